@@ -2,7 +2,7 @@
 
 /// Reads one integer at `at` and moves `at` past it. `None`: the bytes are cut off, or the integer has more than 64
 /// bits.
-#[inline]
+#[inline(always)]
 pub fn read(bytes: &[u8], at: &mut usize) -> Option<u64> {
     // Most integers take one byte.
     if let Some(&byte) = bytes.get(*at)

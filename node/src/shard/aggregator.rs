@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use clicktally_proto::click::record_texts::ClickTexts;
 use clicktally_proto::click::view::ClickView;
-use clicktally_proto::counts::cell_counts::CostSum;
+use clicktally_proto::counts::cell_counts::{CellId, CostSum};
 use clicktally_proto::counts::dimensions::Dimensions;
 use clicktally_proto::counts::user_sketch::UserSketch;
 use clicktally_proto::counts::window_cells::{Sparse, WindowCells};
@@ -25,6 +25,7 @@ use clicktally_proto::identity::ids::{AdId, CampaignId};
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 
+use super::cell_order::sorted_numbers;
 use super::group_texts::{Acquaintance, GroupTexts};
 use super::shard_state::PENDING_CLICKS_MAX;
 
@@ -207,7 +208,10 @@ impl OpenMinute {
 
     /// Passivates all aggregators of the minute.
     fn take(&mut self) -> WindowCells {
-        let numbers = self.sorted_numbers();
+        let numbers = sorted_numbers(self.hosted.len() as u32, |number| {
+            let (campaign_id, ad_id) = self.ids_of(number as usize);
+            CellId { campaign_id, ad_id, dimensions: self.hosted[number as usize].dimensions }
+        });
         let of = |number: &u32| &self.hosted[*number as usize];
         let has_dimensions = self.hosted.iter().any(|it| it.dimensions != Dimensions::NONE);
         let dimensions = numbers.iter().filter(|_| has_dimensions).map(|number| of(number).dimensions).collect();
@@ -224,34 +228,6 @@ impl OpenMinute {
         self.text_ids.0.clear();
         self.by_address.clear();
         cells
-    }
-
-    /// Returns the numbers in the order of their addresses.
-    fn sorted_numbers(&self) -> Vec<u32> {
-        let bits_of = |value: u64| u64::BITS - value.leading_zeros();
-        let dimensions_of = |number: usize| self.hosted[number].dimensions.number();
-        let (campaigns, ads, dimensions) = (0..self.hosted.len()).fold((0, 0, 0), |all, number| {
-            let (campaign_id, ad_id) = self.ids_of(number);
-            (all.0 | campaign_id, all.1 | ad_id, all.2 | u64::from(dimensions_of(number)))
-        });
-        let number_bits = bits_of(self.hosted.len() as u64);
-        let (ad_bits, dimension_bits) = (bits_of(ads), bits_of(dimensions));
-        if bits_of(campaigns) + ad_bits + dimension_bits + number_bits <= u64::BITS {
-            // Ids of usual size and the number fit one integer. Sorting integers takes a quarter of the time.
-            let key = |number: usize| {
-                let (campaign_id, ad_id) = self.ids_of(number);
-                let ids = campaign_id << ad_bits | ad_id;
-                (ids << dimension_bits | u64::from(dimensions_of(number))) << number_bits | number as u64
-            };
-            let mut keys: Vec<u64> = (0..self.hosted.len()).map(key).collect();
-            keys.sort_unstable();
-            let number_mask = (1 << number_bits) - 1;
-            return keys.into_iter().map(|key| (key & number_mask) as u32).collect();
-        }
-        let mut keys: Vec<(AdIds, u32, u32)> =
-            (0..self.hosted.len()).map(|number| (self.ids_of(number), dimensions_of(number), number as u32)).collect();
-        keys.sort_unstable();
-        keys.into_iter().map(|(_, _, number)| number).collect()
     }
 }
 
@@ -323,7 +299,7 @@ impl Aggregators {
 
 #[cfg(test)]
 mod tests {
-    use clicktally_proto::counts::cell_counts::{CellDelta, CellId};
+    use clicktally_proto::counts::cell_counts::CellDelta;
     use clicktally_proto::counts::user_mark::UserMark;
     use clicktally_proto::identity::id_text::{TEXT_IDS_FROM, TextId};
     use clicktally_proto::identity::ids::ClickId;

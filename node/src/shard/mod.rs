@@ -8,6 +8,7 @@
 //! The rules come first (no I/O), then the shells.
 
 pub mod aggregator;
+mod cell_order;
 pub mod commit_answer;
 pub mod dedup;
 pub mod group_memory;

@@ -1,7 +1,7 @@
 //! The click: its record, its packed form in columns, the form that counting reads, and the validity rules.
 //!
-//! In dependency order: `encode` writes with `columns`; `view` reads with `found_columns` and `json_click`; all know
-//! `record`. `record_texts` and `set_aside` are on top of them.
+//! In dependency order: `encode` writes with `columns`; `view` reads with `row`, `found_columns` and `json_click`; all
+//! know `record`. `record_texts` and `set_aside` are on top of them.
 
 pub mod record;
 
@@ -15,6 +15,7 @@ pub mod json_click;
 pub mod json_object;
 pub mod malformed;
 mod record_ids;
+mod row;
 pub mod view;
 
 pub mod record_texts;

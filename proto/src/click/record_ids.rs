@@ -1,17 +1,12 @@
 //! How a record names the ad and the campaign of a click: by a number, or by a text that counts instead.
 
-use crate::click::fields::{AD_TEXT, CAMPAIGN_TEXT, check_text};
+use crate::click::fields::{AD_TEXT, check_text};
 use crate::click::malformed::Malformed;
 use crate::identity::id_key::IdKey;
 use crate::identity::id_text::is_of_text;
 
-/// The tags of the two texts take two bytes. This is the first one, and the second is 1.
-pub(super) const AD_TEXT_TAG: u8 = (AD_TEXT << 3 | 2) as u8 | 0x80;
-pub(super) const CAMPAIGN_TEXT_TAG: u8 = (CAMPAIGN_TEXT << 3 | 2) as u8 | 0x80;
-const _: () = assert!(AD_TEXT << 3 >> 7 == 1 && CAMPAIGN_TEXT << 3 >> 7 == 1);
-
 /// What a record says of one click. A missing number is 0, and a missing text is empty.
-#[derive(Default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct RecordIds<'a> {
     pub(super) ad: u64,
     pub(super) ad_text: &'a [u8],
@@ -30,14 +25,19 @@ impl<'a> RecordIds<'a> {
     /// The keys of the ad and of the campaign.
     #[inline]
     pub(super) fn keys(&self) -> Result<(IdKey, IdKey), Malformed> {
-        let key = |field, id, text: &[u8]| match text {
-            [] => key_of_number(field, id),
-            text => IdKey::of(text).map_err(|error| Malformed::IdText { field, error }),
-        };
-        Ok((key("ad_id", self.ad, self.ad_text)?, key("campaign_id", self.campaign, self.campaign_text)?))
+        Ok((key_of("ad_id", self.ad, self.ad_text)?, key_of("campaign_id", self.campaign, self.campaign_text)?))
     }
 }
 
+#[inline(always)]
+fn key_of(field: &'static str, id: u64, text: &[u8]) -> Result<IdKey, Malformed> {
+    match text {
+        [] => key_of_number(field, id),
+        text => IdKey::of(text).map_err(|error| Malformed::IdText { field, error }),
+    }
+}
+
+#[inline]
 pub(super) fn key_of_number(field: &'static str, id: u64) -> Result<IdKey, Malformed> {
     match id {
         0 => Err(Malformed::Missing(field)),

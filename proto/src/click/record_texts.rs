@@ -8,6 +8,7 @@ use crate::click::fields::{AD_TEXT, CAMPAIGN_TEXT, IMPRESSION_TOKEN, Value, read
 use crate::click::found_columns::FoundColumns;
 use crate::click::malformed::Malformed;
 use crate::click::record::Click;
+use crate::click::row::Row;
 use crate::click::view::{ClickView, decode_record_owned};
 use crate::identity::ids::CampaignId;
 
@@ -69,17 +70,9 @@ pub fn record_texts(record: &[u8]) -> Result<Vec<ClickTexts<'_>>, Malformed> {
 }
 
 fn texts_of_click(message: &[u8]) -> Result<ClickTexts<'_>, Malformed> {
-    let mut texts = ClickTexts::default();
-    let mut at = 0;
-    while at < message.len() {
-        match read_field(message, &mut at)? {
-            (AD_TEXT, Value::Bytes(ad)) => texts.ad = ad.into(),
-            (CAMPAIGN_TEXT, Value::Bytes(campaign)) => texts.campaign = campaign.into(),
-            (IMPRESSION_TOKEN, Value::Bytes(token)) => texts.token = token.into(),
-            _ => {}
-        }
-    }
-    Ok(texts)
+    let mut row = Row::default();
+    row.read(message)?;
+    Ok(ClickTexts { ad: row.ids.ad_text.into(), campaign: row.ids.campaign_text.into(), token: row.token.into() })
 }
 
 fn texts_of_columns(message: &[u8]) -> Result<Vec<ClickTexts<'_>>, Malformed> {

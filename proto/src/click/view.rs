@@ -8,15 +8,16 @@
 
 use crate::click::columns::{COLUMNS_FIELD, ROWS_FIELD};
 use crate::click::fields::{
-    AD_FORMAT, AD_ID, AD_TEXT, ATTRIBUTES, CAMPAIGN_ID, CAMPAIGN_TEXT, COST, DEVICE_TYPE, EVENT_TIME, EVIDENCE,
-    IMPRESSION_TOKEN, USER_AGENT, USER_ID, Value, check_text, evidence_of, read_field,
+    AD_ID, AD_TEXT, CAMPAIGN_ID, CAMPAIGN_TEXT, COST, EVENT_TIME, EVIDENCE, USER_AGENT, USER_ID, Value, evidence_of,
+    read_field,
 };
 use crate::click::found_columns::{FoundColumns, TextKeys};
 use crate::click::invalid_traffic;
 use crate::click::json_click::read_json_click;
 use crate::click::malformed::Malformed;
 use crate::click::record::{CLICKS_PER_RECORD_MAX, Click, RECORD_BYTES_MAX};
-use crate::click::record_ids::{AD_TEXT_TAG, CAMPAIGN_TEXT_TAG, RecordIds, key_of_number};
+use crate::click::record_ids::key_of_number;
+use crate::click::row::Row;
 use crate::counts::dimensions::Dimensions;
 use crate::counts::user_mark::UserMark;
 use crate::event_time::UnixMillis;
@@ -72,8 +73,7 @@ fn decode_into(record: &[u8], into: &mut Vec<ClickView>) -> Result<(), Malformed
         Some(_) => {}
     }
     if !is_batch(record) {
-        into.push(decode_click(record)?);
-        return Ok(());
+        return decode_click(record, into);
     }
     let mut at = 0;
     let mut clicks = 0;
@@ -85,7 +85,7 @@ fn decode_into(record: &[u8], into: &mut Vec<ClickView>) -> Result<(), Malformed
             (COLUMNS, Value::Bytes(_)) if has_columns => return Err(Malformed::ColumnTwice(COLUMNS)),
             (ROWS, Value::Bytes(click)) => {
                 clicks += 1;
-                into.push(decode_click(click)?);
+                decode_click(click, into)?;
             }
             (COLUMNS, Value::Bytes(columns)) => {
                 has_columns = true;
@@ -180,162 +180,36 @@ fn is_batch(record: &[u8]) -> bool {
 }
 
 fn view_of(click: &Click) -> Result<ClickView, Malformed> {
-    let ids = RecordIds {
-        ad: click.ad_id,
-        ad_text: click.ad_text.as_bytes(),
-        campaign: click.campaign_id,
-        campaign_text: click.campaign_text.as_bytes(),
-    };
-    let labels = [&click.device_type, &click.country, &click.region, &click.ad_format];
-    checked(
-        ClickView {
-            click_id: click.id(),
-            event_time_ms: click.event_time_ms,
-            cost_per_click_micros: click.cost_per_click_micros,
-            dimensions: Dimensions::of(labels.map(|label| label.as_bytes())),
-            has_token: !click.impression_token.is_empty(),
-            ..EMPTY
-        },
-        click.evidence,
-        click.user_agent.as_bytes(),
-        click.user_id.as_bytes(),
-        &ids,
-    )
+    ClickView::of(&Row::of(click))
 }
 
-const EMPTY: ClickView = ClickView {
-    click_id: ClickId(0),
-    campaign: IdKey::NONE,
-    ad: IdKey::NONE,
-    event_time_ms: 0,
-    is_invalid: false,
-    user: None,
-    cost_per_click_micros: 0,
-    dimensions: Dimensions::NONE,
-    has_token: false,
-};
-
-fn decode_click(bytes: &[u8]) -> Result<ClickView, Malformed> {
-    let mut view = EMPTY;
-    let mut evidence = 0;
-    let mut user_agent: &[u8] = &[];
-    let mut user_id: &[u8] = &[];
-    let mut ids = RecordIds::default();
-    // Device type, country, region, ad format.
-    let mut labels: [&[u8]; 4] = [&[]; 4];
-    // From the first short text field to the last. All producers write them in one piece, so they are checked in one
-    // piece.
-    let mut texts = bytes.len()..0;
-    let mut at = 0;
-    while at < bytes.len() {
-        // Nearly all tags take one byte, and so do the lengths of most texts.
-        if let [tag @ ..0x80, length @ 0..=0x7f, rest @ ..] = &bytes[at..]
-            && tag & 7 == 2
-            && SHORT_TEXT_TAGS.contains(tag)
-        {
-            let Some(text) = rest.get(..usize::from(*length)) else { return Err(Malformed::Truncated(at)) };
-            match u64::from(tag >> 3) {
-                USER_ID => user_id = text,
-                USER_AGENT => user_agent = text,
-                field @ DEVICE_TYPE..=AD_FORMAT => labels[(field - DEVICE_TYPE) as usize] = text,
-                _ => {}
-            }
-            texts.start = texts.start.min(at);
-            at += 2 + text.len();
-            texts.end = at;
-            continue;
-        }
-        if let tag @ ..0x80 = bytes[at]
-            && tag & 7 == 0
-        {
-            let start = at;
-            at += 1;
-            let Some(value) = varint::read(bytes, &mut at) else { return Err(Malformed::Truncated(start)) };
-            match tag >> 3 {
-                1 => view.click_id = ClickId(value),
-                2 => ids.campaign = value,
-                3 => ids.ad = value,
-                4 => view.event_time_ms = value,
-                15 => view.cost_per_click_micros = value.cast_signed(),
-                5 => {}
-                field => return Err(Malformed::WireType(field.into())),
-            }
-            continue;
-        }
-        // The texts of ids have tags of two bytes. They are checked with their keys.
-        if let [tag @ (AD_TEXT_TAG | CAMPAIGN_TEXT_TAG), 1, length @ 0..=0x7f, rest @ ..] = &bytes[at..] {
-            let Some(text) = rest.get(..usize::from(*length)) else { return Err(Malformed::Truncated(at)) };
-            ids.name(if *tag == AD_TEXT_TAG { AD_TEXT } else { CAMPAIGN_TEXT }, text)?;
-            at += 3 + text.len();
-            continue;
-        }
-        match read_field(bytes, &mut at)? {
-            (EVIDENCE, Value::Integer(value)) => evidence = evidence_of(value)?,
-            (field @ (6..=7 | 9), Value::Bytes(text)) => check_text(field, text)?,
-            (field @ DEVICE_TYPE..=AD_FORMAT, Value::Bytes(text)) => {
-                check_text(field, text)?;
-                labels[(field - DEVICE_TYPE) as usize] = text;
-            }
-            (USER_ID, Value::Bytes(text)) => {
-                check_text(USER_ID, text)?;
-                user_id = text;
-            }
-            (USER_AGENT, Value::Bytes(text)) => {
-                check_text(USER_AGENT, text)?;
-                user_agent = text;
-            }
-            (IMPRESSION_TOKEN, Value::Bytes(token)) => view.has_token = !token.is_empty(),
-            (field @ (AD_TEXT | CAMPAIGN_TEXT), Value::Bytes(text)) => ids.name(field, text)?,
-            (ATTRIBUTES, Value::Bytes(text)) => check_text(ATTRIBUTES, text)?,
-            // A tag may be encoded in more bytes than it needs.
-            (1, Value::Integer(value)) => view.click_id = ClickId(value),
-            (2, Value::Integer(value)) => ids.campaign = value,
-            (3, Value::Integer(value)) => ids.ad = value,
-            (4, Value::Integer(value)) => view.event_time_ms = value,
-            (15, Value::Integer(value)) => view.cost_per_click_micros = value.cast_signed(),
-            (5, Value::Integer(_)) => {}
-            (field @ 1..=ATTRIBUTES, _) => return Err(Malformed::WireType(field)),
-            _ => {}
-        }
-    }
-    if !bytes.get(texts).is_none_or(<[u8]>::is_ascii) {
-        check_short_texts(bytes)?;
-    }
-    view.dimensions = Dimensions::of(labels);
-    checked(view, evidence, user_agent, user_id, &ids)
-}
-
-/// Checks the texts one by one, because some byte among or between them is not ASCII.
-#[cold]
-fn check_short_texts(bytes: &[u8]) -> Result<(), Malformed> {
-    let mut at = 0;
-    while at < bytes.len() {
-        if let (field @ 6..=14, Value::Bytes(text)) = read_field(bytes, &mut at)? {
-            check_text(field, text)?;
-        }
-    }
+fn decode_click(message: &[u8], into: &mut Vec<ClickView>) -> Result<(), Malformed> {
+    let mut row = Row::default();
+    row.read(message)?;
+    into.push(ClickView::of(&row)?);
     Ok(())
 }
 
-/// Fields 6 to 14 are all text.
-const SHORT_TEXT_TAGS: std::ops::RangeInclusive<u8> = 6 << 3..=14 << 3 | 7;
-
-fn checked(
-    mut view: ClickView,
-    evidence: u32,
-    user_agent: &[u8],
-    user_id: &[u8],
-    ids: &RecordIds<'_>,
-) -> Result<ClickView, Malformed> {
-    (view.ad, view.campaign) = ids.keys()?;
-    view.is_invalid = invalid_traffic::is_invalid(evidence, user_agent);
-    if !view.is_invalid {
-        view.user = UserMark::of(user_id);
-    }
-    view.complete()
-}
-
 impl ClickView {
+    #[inline(always)]
+    fn of(row: &Row<'_>) -> Result<ClickView, Malformed> {
+        // The keys come first, because they begin to fetch memory that counting needs.
+        let (ad, campaign) = row.ids.keys()?;
+        let is_invalid = invalid_traffic::is_invalid(row.evidence, row.user_agent);
+        let view = ClickView {
+            click_id: ClickId(row.click_id),
+            campaign,
+            ad,
+            event_time_ms: row.event_time_ms,
+            is_invalid,
+            user: if is_invalid { None } else { UserMark::of(row.user_id) },
+            cost_per_click_micros: row.cost_per_click_micros,
+            dimensions: Dimensions::of(row.labels),
+            has_token: !row.token.is_empty(),
+        };
+        view.complete()
+    }
+
     /// Checks the fields that every click must have, and the bound of its cost.
     #[inline]
     fn complete(self) -> Result<ClickView, Malformed> {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::counts::country_codes::alpha_2_of;
+use crate::counts::word_list::{WordList, is_word};
 use crate::fault::{Mutant, is_broken};
 
 /// In the order of the fields of a click.
@@ -67,6 +68,8 @@ const AD_FORMATS: [&str; 25] = [
     "in_stream",
     "out_stream",
 ];
+static DEVICE_LIST: WordList = WordList::of(&DEVICE_TYPES);
+static AD_FORMAT_LIST: WordList = WordList::of(&AD_FORMATS);
 
 /// How many numbers each dimension has.
 const AD_FORMAT_NUMBERS: u32 = 32;
@@ -121,16 +124,16 @@ impl Dimension {
     }
 
     /// The number of a value as a click names it.
+    #[inline(always)]
     fn number_of(self, text: &[u8]) -> u32 {
         if text.is_empty() {
             return NONE_NUMBER;
         }
         let number = match self {
-            Dimension::AdFormat => word_number(&AD_FORMATS, text),
-            Dimension::DeviceType => word_number(&DEVICE_TYPES, text).or_else(|| {
-                let (_, device) = DEVICE_ALIASES.iter().find(|(alias, _)| is_word(alias, text))?;
-                word_number(&DEVICE_TYPES, device.as_bytes())
-            }),
+            Dimension::AdFormat => AD_FORMAT_LIST.place_of(text).map(|place| FIRST + place),
+            Dimension::DeviceType => {
+                DEVICE_LIST.place_of(text).or_else(|| device_place_by_alias(text)).map(|place| FIRST + place)
+            }
             Dimension::Country => country_number(text),
             Dimension::Region => region_number(text),
         };
@@ -154,20 +157,14 @@ impl Dimension {
     }
 }
 
-fn word_number(words: &[&str], text: &[u8]) -> Option<u32> {
-    // Nearly all senders write a word as it is here, and comparing bytes takes the least time.
-    let as_written = words.iter().position(|word| word.as_bytes() == text);
-    let place = as_written.or_else(|| words.iter().position(|word| is_word(word, text)))?;
-    Some(FIRST + place as u32)
-}
-
-/// `Rich-Media` and `rich media` are the same word as `rich_media`.
-fn is_word(word: &str, text: &[u8]) -> bool {
-    let folded = |byte: &u8| if matches!(byte, b'-' | b' ') { b'_' } else { byte.to_ascii_lowercase() };
-    word.len() == text.len() && text.iter().map(folded).eq(word.bytes())
+#[inline(never)]
+fn device_place_by_alias(text: &[u8]) -> Option<u32> {
+    let (_, device) = DEVICE_ALIASES.iter().find(|(alias, _)| is_word(alias, text))?;
+    DEVICE_LIST.place_of(device.as_bytes())
 }
 
 /// ISO 3166-1, of two or three letters.
+#[inline]
 fn country_number(text: &[u8]) -> Option<u32> {
     let two = match text {
         [first, second] => [*first, *second],
@@ -179,6 +176,7 @@ fn country_number(text: &[u8]) -> Option<u32> {
 }
 
 /// The code of a subdivision by ISO 3166-2, with its country (`US-CA`) or without.
+#[inline]
 fn region_number(text: &[u8]) -> Option<u32> {
     let code = match text {
         [first, second, b'-', code @ ..] if first.is_ascii_alphabetic() && second.is_ascii_alphabetic() => code,
@@ -243,6 +241,7 @@ impl Dimensions {
     pub const NONE: Dimensions = Dimensions(0);
 
     /// What a value as a click names it adds to the combination. Look it up once for clicks that share the value.
+    #[inline(always)]
     pub fn part(dimension: Dimension, text: &[u8]) -> Dimensions {
         Dimensions(dimension.number_of(text) * dimension.weight())
     }
@@ -254,9 +253,13 @@ impl Dimensions {
     }
 
     /// `texts`: in the order of [`Dimension::ALL`].
+    #[inline]
     pub fn of(texts: [&[u8]; 4]) -> Dimensions {
-        let parts = Dimension::ALL.into_iter().zip(texts).filter(|(_, text)| !text.is_empty());
-        parts.fold(Dimensions::NONE, |all, (dimension, text)| all.with(Dimensions::part(dimension, text)))
+        // Without a loop, each dimension gets its own code.
+        Dimensions::part(Dimension::DeviceType, texts[0])
+            .with(Dimensions::part(Dimension::Country, texts[1]))
+            .with(Dimensions::part(Dimension::Region, texts[2]))
+            .with(Dimensions::part(Dimension::AdFormat, texts[3]))
     }
 
     /// `None`: no combination has this number.

@@ -2,6 +2,7 @@
 
 mod country_codes;
 pub mod dimensions;
+mod word_list;
 
 pub mod cell_counts;
 

@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use foldhash::quality::RandomState;
+use prefetch_index::prefetch_index;
 
 use super::id_text::{IdTextError, TEXT_IDS_FROM, checked_text, id_of_text, number_of};
 
@@ -38,7 +39,15 @@ impl IdKey {
             return Ok(IdKey(number));
         }
         checked_text(text)?;
-        Ok(IdKey(HASHES.hash_one(text) | TEXT_KEYS_FROM))
+        let key = IdKey(HASHES.hash_one(text) | TEXT_KEYS_FROM);
+        // Its click may open a cell. The shelf arrives in the cache while the rest of the click is read and judged.
+        MEMORY.with_borrow(|memory| prefetch_index(&memory.0, key.shelf()));
+        Ok(key)
+    }
+
+    #[inline]
+    fn shelf(self) -> usize {
+        self.0 as usize % SHELVES
     }
 
     #[inline]
@@ -132,9 +141,10 @@ thread_local! {
 impl Memory {
     #[inline]
     fn find(&mut self, key: IdKey) -> Option<(&mut Shelf, usize)> {
-        let shelf = self.0.get_mut(key.0 as usize % SHELVES)?;
-        let place = shelf.keys.iter().position(|held| *held == key.0)?;
-        Some((shelf, place))
+        let shelf = self.0.get_mut(key.shelf())?;
+        // The place is unpredictable, so it is computed without a branch.
+        let place = (usize::from(shelf.keys[1] == key.0) + 2 * usize::from(shelf.keys[2] == key.0)).min(2);
+        (shelf.keys[place] == key.0).then_some((shelf, place))
     }
 
     /// Forgets the oldest text of the shelf.
@@ -143,7 +153,7 @@ impl Memory {
         if self.0.is_empty() {
             self.0.resize(SHELVES, Shelf::default());
         }
-        let Shelf { keys, ids, books } = &mut self.0[key.0 as usize % SHELVES];
+        let Shelf { keys, ids, books } = &mut self.0[key.shelf()];
         keys.rotate_right(1);
         ids.rotate_right(1);
         books.rotate_right(1);

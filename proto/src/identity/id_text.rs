@@ -13,6 +13,7 @@ use thiserror::Error;
 
 use super::id_key::IdKey;
 use crate::event_time::Minute;
+use crate::text::ascii;
 
 /// The longest text of an id, in UTF-8 bytes.
 pub const ID_TEXT_BYTES_MAX: usize = 64;
@@ -101,27 +102,13 @@ pub(super) fn checked_text(text: &[u8]) -> Result<(), IdTextError> {
     if text.len() > ID_TEXT_BYTES_MAX {
         return Err(IdTextError::TooLong);
     }
-    if is_plain(text) {
-        return Ok(());
-    }
-    let text = std::str::from_utf8(text).map_err(|_| IdTextError::NotUtf8)?;
-    if text.chars().any(char::is_control) { Err(IdTextError::Control) } else { Ok(()) }
+    if ascii::is_printable(text) { Ok(()) } else { check_characters(text) }
 }
 
-/// Whether the text is ASCII without control characters, as nearly all texts are. Looks at eight bytes at once.
-#[inline]
-fn is_plain(text: &[u8]) -> bool {
-    const EACH: u64 = 0x0101_0101_0101_0101;
-    let (chunks, rest) = text.as_chunks::<8>();
-    let mut last = [b' '; 8];
-    last[..rest.len()].copy_from_slice(rest);
-    let strange = chunks.iter().chain([&last]).fold(0, |strange, chunk| {
-        let chunk = u64::from_ne_bytes(*chunk);
-        // Each of these sets the highest bit of a byte that is below a space, above 0x7f, or 0x7f. A borrow or a carry
-        // comes from such a byte only.
-        strange | chunk | chunk.wrapping_sub(EACH * 0x20) | chunk.wrapping_add(EACH)
-    });
-    strange & (EACH * 0x80) == 0
+#[cold]
+fn check_characters(text: &[u8]) -> Result<(), IdTextError> {
+    let text = std::str::from_utf8(text).map_err(|_| IdTextError::NotUtf8)?;
+    if text.chars().any(char::is_control) { Err(IdTextError::Control) } else { Ok(()) }
 }
 
 /// The id of a text that is no number.
@@ -137,7 +124,7 @@ pub(super) fn id_of_text(text: &[u8]) -> u64 {
 #[inline]
 pub(super) fn number_of(text: &[u8]) -> Option<u64> {
     // 2^62 has nineteen digits, and nineteen digits fit 64 bits.
-    if text.len() > 19 || text.first().is_none_or(|first| *first == b'0') || !text.iter().all(u8::is_ascii_digit) {
+    if !matches!(text, [b'1'..=b'9', ..]) || text.len() > 19 || !text.iter().all(u8::is_ascii_digit) {
         return None;
     }
     let number = text.iter().fold(0_u64, |number, digit| number * 10 + u64::from(digit - b'0'));

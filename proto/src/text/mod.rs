@@ -1,4 +1,5 @@
-//! Numbers and times as people and programs write them. Pure.
+//! Texts, numbers and times as people and programs write them. Pure.
 
+pub(crate) mod ascii;
 pub mod decimal;
 pub mod time;

@@ -19,6 +19,7 @@ use clicktally_proto::counts::cell_counts::{CellDelta, CellKey, Counts};
 use clicktally_proto::delivery::{Delivery, LocalDay, LocalTime};
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::identity::shard_key::{GroupId, ShardId};
+use clicktally_proto::log_time::LogMillis;
 use clicktally_proto::money::{Currency, Micros};
 use clicktally_state::group_state::GroupState;
 
@@ -148,7 +149,7 @@ impl Story {
                 .map_or_else(DeliveryFacts::default, |known| known.facts(campaign, now_ms, now_ms)),
             staleness: Some(Duration::ZERO),
             complete_to_ms: now_ms,
-            log_now_ms: Some(now_ms),
+            log_now_ms: Some(LogMillis(now_ms)),
             clock_difference_ms: 0,
             velocity_micros: 0,
             now_ms,

@@ -12,7 +12,7 @@ use clicktally_proto::click_log::{ClickLog, LogError};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault::{Mutant, is_broken};
-use clicktally_proto::log_time::LogTime;
+use clicktally_proto::log_time::{LogMillis, LogTime};
 use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::metrics_registry::{FIXED, registered};
 use parking_lot::Mutex;
@@ -47,9 +47,9 @@ impl LogClock {
     }
 
     /// A time that the log's clock has certainly reached. `None` without a recent answer.
-    pub fn reached(&self) -> Option<UnixMillis> {
+    pub fn reached(&self) -> Option<LogMillis> {
         if is_broken(Mutant::ProofByOwnClock) {
-            return Some(self.clock.now_ms());
+            return Some(LogMillis(self.clock.now_ms()));
         }
         let now = self.clock.monotonic();
         self.known.lock().and_then(|known| known.reached(now))
@@ -179,7 +179,7 @@ pub(crate) mod tests {
         // The broker is an hour behind, so this node is an hour ahead.
         log.0.store(-3_600_000, Ordering::SeqCst);
         until(|reason| reason.contains("3600 s ahead of") || reason.contains("3599 s ahead of")).await;
-        let (reached, wall_ms) = (clock.reached().unwrap(), SystemClock.now_ms());
+        let (reached, wall_ms) = (clock.reached().unwrap().0, SystemClock.now_ms());
         assert!(reached <= wall_ms - 3_600_000, "a proof carries a time that the log has not reached");
         log.0.store(3_600_000, Ordering::SeqCst);
         until(|reason| reason.contains("s behind the broker's")).await;

@@ -15,6 +15,11 @@ use crate::event_time::UnixMillis;
 /// An older answer counts no longer: too much may have happened to either clock since.
 pub const ANSWER_AGE_MAX: Duration = Duration::from_secs(60);
 
+/// A time of the log's clock. Proofs of emptiness and budget answers take this type, so that a node's wall clock or a
+/// click's event time does not compile in its place.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogMillis(pub UnixMillis);
+
 /// One answer of the log, and when it was asked for and received, in monotonic time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogTime {
@@ -31,9 +36,9 @@ impl LogTime {
     }
 
     /// A time that the log's clock has certainly reached at `now`. `None` if the answer is too old.
-    pub fn reached(&self, now: Duration) -> Option<UnixMillis> {
+    pub fn reached(&self, now: Duration) -> Option<LogMillis> {
         let age = now.saturating_sub(self.answered_at);
-        (age <= ANSWER_AGE_MAX).then(|| self.stamped_ms.saturating_add(millis(age)))
+        (age <= ANSWER_AGE_MAX).then(|| LogMillis(self.stamped_ms.saturating_add(millis(age))))
     }
 
     /// How far a wall clock that shows `wall_ms` at `now` is certainly off the log's. The time that the answer took is

@@ -155,7 +155,7 @@ fn own_key(state: &ApiState) -> Result<u128, Problem> {
 
 fn log_now_ms(state: &ApiState) -> Result<UnixMillis, Problem> {
     let unknown = || Problem::new(ProblemKind::NotReady, "this node does not know the time of the click log");
-    state.budget.log_now_ms().ok_or_else(unknown)
+    state.budget.log_now_ms().map(|reached| reached.0).ok_or_else(unknown)
 }
 
 /// The currency of a campaign never changes, so an older replica knows it as well.

@@ -1,8 +1,8 @@
 //! The node's budget lane, as the HTTP interface asks it.
 
 use clicktally_budget::{BudgetAnswer, LastDecision};
-use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::log_time::LogMillis;
 use clicktally_proto::money::Money;
 
 /// A campaign that this node was asked about lately, as of the last answer.
@@ -19,7 +19,7 @@ pub trait BudgetLane: Send + Sync {
     fn check(&self, campaigns: &[CampaignId]) -> Vec<BudgetAnswer>;
 
     /// A time that the log's clock has certainly reached. `None` if this node does not know.
-    fn log_now_ms(&self) -> Option<UnixMillis>;
+    fn log_now_ms(&self) -> Option<LogMillis>;
 
     /// What this node has answered about a campaign lately, newest first.
     fn last_decisions(&self, campaign: CampaignId) -> Vec<LastDecision>;

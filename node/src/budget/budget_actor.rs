@@ -11,6 +11,7 @@ use clicktally_budget::{
 };
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::log_time::LogMillis;
 use clicktally_proto::money::{Currency, Micros, Money};
 use clicktally_state::group_state::GroupState;
 use clicktally_state::windows::Window;
@@ -35,7 +36,7 @@ pub(super) struct Moment {
     /// The index of the last log entry that the replica has applied.
     pub(super) applied: u64,
     pub(super) complete_to_ms: UnixMillis,
-    pub(super) log_now_ms: Option<UnixMillis>,
+    pub(super) log_now_ms: Option<LogMillis>,
     pub(super) clock_difference_ms: u64,
     pub(super) now_ms: UnixMillis,
     /// The time of the clock that never goes back.
@@ -60,7 +61,7 @@ impl Known {
     pub(super) fn of(state: &GroupState, campaign_id: CampaignId, moment: &Moment) -> Option<Known> {
         let campaign = state.campaign(campaign_id)?;
         // Without the time of the log no answer is positive.
-        let at_ms = moment.log_now_ms.unwrap_or(moment.now_ms);
+        let at_ms = moment.log_now_ms.map_or(moment.now_ms, |reached| reached.0);
         let delivery = state.delivered(campaign_id);
         Some(Known {
             currency: campaign.terms.currency,

@@ -12,9 +12,9 @@ use std::time::Duration;
 use clicktally_api::ports::{AtRisk, BudgetLane};
 use clicktally_budget::{BudgetAnswer, BudgetRules, LaneFailure, LastDecision, RECENT_MINUTES, close};
 use clicktally_proto::clock::Clock;
-use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner};
+use clicktally_proto::log_time::LogMillis;
 use clicktally_proto::money::{Currency, Micros};
 use clicktally_raft_store::group::Group;
 use clicktally_state::group_state::GroupState;
@@ -157,7 +157,7 @@ impl BudgetLane for BudgetDesk {
         answers
     }
 
-    fn log_now_ms(&self) -> Option<UnixMillis> {
+    fn log_now_ms(&self) -> Option<LogMillis> {
         self.log_clock.reached()
     }
 

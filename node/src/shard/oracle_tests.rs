@@ -20,6 +20,7 @@ use clicktally_proto::counts::window_count::LateClick;
 use clicktally_proto::event_time::{EventTimeRules, WINDOW_MS};
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner, ShardId, salt};
+use clicktally_proto::log_time::LogMillis;
 use clicktally_state::group_state::GroupState;
 use proptest::prelude::*;
 use prost::Message;
@@ -384,7 +385,7 @@ proptest! {
                 ProofEvent::Prove { seconds } => (seconds, false),
                 ProofEvent::ProveAndDie { seconds } => (seconds, true),
             };
-            owner.prove_empty(START_MS + seconds * 1_000);
+            owner.prove_empty(LogMillis(START_MS + seconds * 1_000));
             if let Some(cut) = owner.cut() {
                 let late = cut.out_records.iter().filter(|out| out.topic == LATE_CLICKS);
                 late_ids.extend(late.map(|out| LateClick::decode(&out.value[..]).unwrap().ad_id));
@@ -441,7 +442,7 @@ fn an_idle_shard_cuts_a_checkpoint_only_with_a_proof_and_only_once() {
     let mut replica = Replica::new();
     let mut owner = replica.new_owner();
     assert_eq!(owner.cut(), None);
-    owner.prove_empty(START_MS);
+    owner.prove_empty(LogMillis(START_MS));
     let cut = owner.cut().unwrap();
     let checkpoint = &cut.checkpoint;
     assert_eq!((checkpoint.from, checkpoint.to, checkpoint.complete_to_ms), (0, 0, START_MS));

@@ -13,6 +13,7 @@ use clicktally_proto::clock::Clock;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault::{self, Mutant, is_broken};
 use clicktally_proto::identity::id_text::TextId;
+use clicktally_proto::log_time::LogMillis;
 use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::group::Group;
 use tokio::sync::oneshot;
@@ -196,7 +197,7 @@ impl ShardActor {
     }
 
     /// `asked_at_ms`: time of the log before the question, if this node knows it.
-    fn note_end(&mut self, asked_at_ms: Option<UnixMillis>, end: Result<u64, LogError>) {
+    fn note_end(&mut self, asked_at_ms: Option<LogMillis>, end: Result<u64, LogError>) {
         let state = &mut self.parts.state;
         let shard = state.shard();
         match end {

@@ -32,6 +32,7 @@ use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::identity::seen_ids::{DamagedBlock, SeenBlock};
 use clicktally_proto::identity::shard_key::{Partitioner, Place, ShardId};
 use clicktally_proto::lease::{CHARGES_MAX, LeaseCharge, LeaseToken};
+use clicktally_proto::log_time::LogMillis;
 use clicktally_state::shards::ShardEntry;
 
 use super::aggregator::{Aggregators, Counting};
@@ -381,7 +382,7 @@ impl ShardState {
 
     /// Takes the log's answer to the question for its end. `asked_at_ms` is the log's time *before* the question,
     /// because the answer does not cover later arrivals.
-    pub fn note_end(&mut self, asked_at_ms: UnixMillis, end: u64) {
+    pub fn note_end(&mut self, asked_at_ms: LogMillis, end: u64) {
         // If the end is *before* our position, the log has lost records. Such an end proves nothing, and the reader
         // halts the shard.
         let is_read = self.position == end || (self.position > end && is_broken(Mutant::LostTailProves));
@@ -392,7 +393,7 @@ impl ShardState {
 
     /// Records that everything that arrived before `proven_at_ms` has been read. The log's end, asked for after that
     /// moment, was not beyond [`ShardState::position`].
-    pub fn prove_empty(&mut self, proven_at_ms: UnixMillis) {
+    pub fn prove_empty(&mut self, LogMillis(proven_at_ms): LogMillis) {
         self.watermark.prove_empty(proven_at_ms);
         self.complete_to_ms = self.complete_to_ms.max(proven_at_ms);
     }

@@ -9,6 +9,7 @@ use clicktally_proto::counts::window_count::LateClick;
 use clicktally_proto::event_time::{EventTimeRules, WINDOW_MS};
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
+use clicktally_proto::log_time::LogMillis;
 use clicktally_state::shards::ShardEntry;
 use prost::Message;
 
@@ -82,7 +83,7 @@ fn a_marker_at_the_end_of_a_partition_is_read_and_committed() {
     let mut state = ShardState::restore(terms, &entry, &[]).unwrap();
     state.take(LogRecord { offset: 12, arrival_ms: 1, value: b"garbage" });
     state.pass_to(14);
-    state.note_end(1_000_000, 14);
+    state.note_end(LogMillis(1_000_000), 14);
     assert_eq!(state.watermark_ms(), 1_000_000 - terms.event_time.out_of_orderness_ms);
     let range = |state: &mut ShardState| state.cut().map(|cut| (cut.checkpoint.from, cut.checkpoint.to));
     assert_eq!(range(&mut state), Some((10, 14)));
@@ -98,7 +99,7 @@ fn only_an_end_at_the_position_proves_a_shard_empty() {
     let entry = ShardEntry { committed_offset: 10, ..ShardEntry::default() };
     let watermark_ms = |end: u64| {
         let mut state = ShardState::restore(terms, &entry, &[]).unwrap();
-        state.note_end(1_000_000, end);
+        state.note_end(LogMillis(1_000_000), end);
         state.watermark_ms()
     };
     assert_eq!(watermark_ms(10), 1_000_000 - terms.event_time.out_of_orderness_ms);
@@ -120,7 +121,7 @@ fn the_first_cut_after_a_start_is_small() {
         state.position() - from
     };
     // A proof of emptiness has no record.
-    state.prove_empty(1);
+    state.prove_empty(LogMillis(1));
     assert_eq!(state.cut().map(|cut| cut.records), Some(0));
     assert_eq!(records_until_full(&mut state), FIRST_CLICKS_MAX);
     assert_eq!(records_until_full(&mut state), PENDING_CLICKS_MAX);
@@ -130,7 +131,7 @@ fn the_first_cut_after_a_start_is_small() {
 fn a_late_click_is_reported_in_the_words_of_its_sender() {
     let terms = terms();
     let mut state = ShardState::restore(terms, &ShardEntry::default(), &[]).unwrap();
-    state.prove_empty(100 * 60 * WINDOW_MS);
+    state.prove_empty(LogMillis(100 * 60 * WINDOW_MS));
     let click = |click_id: u64| {
         let (ad_text, campaign_text) = ("ad_456".to_owned(), "7".to_owned());
         let click = Click { click_id, ad_text, campaign_text, event_time_ms: 1, ..Click::default() };

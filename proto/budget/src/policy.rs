@@ -23,6 +23,7 @@ use std::time::Duration;
 use clicktally_proto::delivery::Closed;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::log_time::LogMillis;
 use clicktally_proto::money::Micros;
 
 use crate::answer::BudgetDecision;
@@ -94,7 +95,7 @@ pub struct BudgetFacts {
     /// Time of the log before which every arrived click is in the spend.
     pub complete_to_ms: UnixMillis,
     /// A time that the log's clock has certainly reached; `None` if this node does not know.
-    pub log_now_ms: Option<UnixMillis>,
+    pub log_now_ms: Option<LogMillis>,
     /// How far this node's wall clock is certainly off the log's.
     pub clock_difference_ms: u64,
     /// Spend per second in millionths, as last observed.
@@ -123,7 +124,7 @@ impl BudgetRules {
         let remaining_micros = unspent_micros.min(left_today_micros).saturating_sub(facts.leased_micros);
         // Both times are the log's. A wall clock that is behind would make any count seem fresh.
         let lag = match facts.log_now_ms {
-            Some(log_now_ms) => Duration::from_millis(log_now_ms.saturating_sub(facts.complete_to_ms)),
+            Some(LogMillis(log_now_ms)) => Duration::from_millis(log_now_ms.saturating_sub(facts.complete_to_ms)),
             None => Duration::MAX,
         };
         let staleness = facts.staleness.unwrap_or(Duration::MAX);
@@ -160,7 +161,7 @@ impl BudgetRules {
         if is_stale && !is_broken(Mutant::StalenessIgnored) {
             return pause("replica_stale");
         }
-        let Some(log_now_ms) = facts.log_now_ms else { return pause("log_time_unknown") };
+        let Some(LogMillis(log_now_ms)) = facts.log_now_ms else { return pause("log_time_unknown") };
         // Counts that are complete to a time which the log has not reached: two brokers' clocks differ.
         let ahead_ms = facts.complete_to_ms.saturating_sub(log_now_ms).max(facts.clock_difference_ms);
         if Duration::from_millis(ahead_ms) > CLOCK_DIFFERENCE_MAX && !is_broken(Mutant::ClockDifferenceIgnored) {
@@ -256,7 +257,7 @@ mod tests {
             delivery: DeliveryFacts::default(),
             staleness: Some(Duration::from_millis(100)),
             complete_to_ms: NOW_MS - 1_000,
-            log_now_ms: Some(NOW_MS),
+            log_now_ms: Some(LogMillis(NOW_MS)),
             clock_difference_ms: 0,
             velocity_micros: 10_000,
             now_ms: NOW_MS,
@@ -361,7 +362,7 @@ mod tests {
         ) {
             let facts = BudgetFacts {
                 budget_micros, cost_per_click_micros, spend_micros, leased_micros, tolerance_micros, velocity_micros, complete_to_ms,
-                delivery: DeliveryFacts::default(), log_now_ms, clock_difference_ms, staleness: Some(Duration::from_millis(stale_ms)), now_ms: NOW_MS,
+                delivery: DeliveryFacts::default(), log_now_ms: log_now_ms.map(LogMillis), clock_difference_ms, staleness: Some(Duration::from_millis(stale_ms)), now_ms: NOW_MS,
             };
             let verdict = BudgetRules::default().decide(&facts);
             prop_assert!(verdict.expires_at_ms <= NOW_MS + 1_000);

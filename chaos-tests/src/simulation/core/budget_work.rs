@@ -78,7 +78,7 @@ impl World {
         velocity.observe(complete_to_ms, campaign.spend_micros + state.given_back(campaign_id).micros);
         let velocity_micros = velocity.micros_per_second();
         let rules = BudgetRules::default();
-        let at_ms = log_now_ms.unwrap_or(wall_ms);
+        let at_ms = log_now_ms.map_or(wall_ms, |reached| reached.0);
         let delivered = state.delivered(campaign_id);
         let delivery =
             delivered.map_or_else(DeliveryFacts::default, |known| known.facts(campaign, at_ms, complete_to_ms));

@@ -7,7 +7,7 @@ use clicktally_budget::SpendVelocity;
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::identity::ids::{CampaignId, NodeId};
 use clicktally_proto::identity::shard_key::ShardId;
-use clicktally_proto::log_time::LogTime;
+use clicktally_proto::log_time::{LogMillis, LogTime};
 use clicktally_raft_store::peers::heartbeats::HeartbeatTable;
 
 use super::event::{IndexFor, Life, Proposer, Publication};
@@ -128,9 +128,9 @@ impl SimNode {
     }
 
     /// A time of the log that a proof may carry.
-    pub(super) fn log_reached(&mut self, now_ms: u64) -> Option<u64> {
+    pub(super) fn log_reached(&mut self, now_ms: u64) -> Option<LogMillis> {
         if is_broken(Mutant::ProofByOwnClock) {
-            return Some(self.clock.wall_ms(now_ms));
+            return Some(LogMillis(self.clock.wall_ms(now_ms)));
         }
         let now = self.clock.monotonic(now_ms);
         self.memory.log_time.and_then(|known| known.reached(now))

@@ -10,6 +10,7 @@ use clicktally_proto::click_log::{LogError, LogRecord};
 use clicktally_proto::command::{AssignShard, Command, Outcome, Rejection};
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
+use clicktally_proto::log_time::LogMillis;
 use clicktally_raft_store::group::ProposeError;
 
 use super::event::{Event, IndexFor, Life, NodeEvent, Proposal, Proposer, ShardEvent};
@@ -279,7 +280,7 @@ impl World {
             if is_reachable && counted_id == self.log.id() { self.log.end_offset(shard) } else { Err(unavailable()) };
         let delay_ms = self.latency_ms();
         let is_stamped_late = is_broken(Mutant::ProofAfterAnswer);
-        let proven_at_ms = asked_at_ms.map(|asked_at_ms| asked_at_ms + if is_stamped_late { delay_ms } else { 0 });
+        let proven_at_ms = asked_at_ms.map(|asked_at| asked_at.0 + if is_stamped_late { delay_ms } else { 0 });
         self.soon(life, shard, attempt, delay_ms, ShardEvent::End { proven_at_ms, end });
     }
 
@@ -296,7 +297,7 @@ impl World {
             return;
         }
         if let (Ok(end), Some(proven_at_ms)) = (end, proven_at_ms) {
-            counting.state.note_end(proven_at_ms, end);
+            counting.state.note_end(LogMillis(proven_at_ms), end);
         }
         self.cut(life, shard, attempt);
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_kafka::KafkaLog;
+use clicktally_proto::click_log::LogError;
 use clicktally_proto::next_move::NextMove;
 use tokio::sync::watch;
 
@@ -15,16 +16,46 @@ use crate::halts::{Halts, Part};
 use crate::retry;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(60 * 60);
+/// After a check that failed, so that an operator soon sees whether the cure has worked.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Ends when `stop` turns true.
 pub async fn watch_topics(log: Arc<KafkaLog>, halts: Arc<Halts>, mut stop: watch::Receiver<bool>) {
-    while retry::pause(CHECK_INTERVAL, &mut stop).await.is_some() {
-        match log.check_topics().await {
-            Ok(()) => halts.works(Part::LogTopics),
-            Err(error) if error.next_move() == NextMove::Retry => {
-                tracing::warn!(%error, "the settings of the log's topics are checked again in an hour");
-            }
-            Err(error) => halts.halted(Part::LogTopics, &error),
-        }
+    let mut interval = CHECK_INTERVAL;
+    while retry::pause(interval, &mut stop).await.is_some() {
+        interval = report(log.check_topics().await, &halts);
+    }
+}
+
+/// Returns the time until the next check.
+fn report(checked: Result<(), LogError>, halts: &Halts) -> Duration {
+    let Err(error) = checked else {
+        halts.works(Part::LogTopics);
+        return CHECK_INTERVAL;
+    };
+    if error.next_move() == NextMove::Retry {
+        tracing::warn!(%error, "the settings of the log's topics are checked again in a minute");
+    } else {
+        halts.halted(Part::LogTopics, &error);
+    }
+    RECHECK_INTERVAL
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_api::ports::HaltedParts;
+    use clicktally_proto::clock::SystemClock;
+
+    use super::*;
+
+    #[test]
+    fn a_wrong_setting_is_shown_and_checked_every_minute_until_it_is_cured() {
+        let halts = Halts::new(Arc::new(SystemClock));
+        let after = |checked| (report(checked, &halts), HaltedParts::halted(&halts).len());
+        let silent = || Err(LogError::Unavailable("no answer".into()));
+        assert_eq!(after(silent()), (RECHECK_INTERVAL, 0));
+        assert_eq!(after(Err(LogError::Fatal("cleanup.policy=compact".into()))), (RECHECK_INTERVAL, 1));
+        assert_eq!(after(silent()), (RECHECK_INTERVAL, 1), "silence is no cure");
+        assert_eq!(after(Ok(())), (CHECK_INTERVAL, 0));
     }
 }

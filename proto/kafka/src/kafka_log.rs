@@ -73,7 +73,7 @@ impl KafkaLog {
         self.check_topics().await
     }
 
-    /// Checks the settings of all topics.
+    /// Checks the partitions and the settings of all topics.
     ///
     /// # Errors
     /// As [`KafkaLog::ensure_topics`].
@@ -90,7 +90,11 @@ impl KafkaLog {
                 LogError::Unavailable(format!("the settings of topic {} cannot be read: {code}", spec.name))
             })?;
             let values = described.entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?)));
-            let copies = copies.get(spec.name).copied().unwrap_or(0);
+            let partitions = copies.get(spec.name).map_or(&[][..], Vec::as_slice);
+            if !partitions.is_empty() {
+                spec.check(partitions.len())?;
+            }
+            let copies = partitions.iter().copied().min().unwrap_or(0);
             wrong.extend(spec.complaints(&values.collect(), copies, *replication, connection.brokers()));
         }
         if wrong.is_empty() { Ok(()) } else { Err(LogError::Fatal(wrong.join("; "))) }
@@ -107,15 +111,14 @@ impl KafkaLog {
         TopicReaders::start(connection, topic, *fetch, Arc::clone(&self.queries))
     }
 
-    /// The copies of each topic's partition that has the fewest.
-    async fn copies(&self) -> Result<BTreeMap<String, usize>, LogError> {
+    /// The number of copies of each partition, by topic.
+    async fn copies(&self) -> Result<BTreeMap<String, Vec<usize>>, LogError> {
         let queries = Arc::clone(&self.queries);
         off_thread(move || {
             let metadata =
                 queries.ask(Destination::Cluster, |log| log.fetch_metadata(None, Timeout::After(ADMIN_TIMEOUT)))?;
-            let least =
-                |topic: &MetadataTopic| topic.partitions().iter().map(|p| p.replicas().len()).min().unwrap_or(0);
-            Ok(metadata.topics().iter().map(|topic| (topic.name().to_owned(), least(topic))).collect())
+            let copies = |topic: &MetadataTopic| topic.partitions().iter().map(|p| p.replicas().len()).collect();
+            Ok(metadata.topics().iter().map(|topic| (topic.name().to_owned(), copies(topic))).collect())
         })
         .await
     }

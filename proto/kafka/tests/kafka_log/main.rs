@@ -72,6 +72,8 @@ async fn another_number_of_partitions_is_refused_with_the_remedy(kafka: &Kafka) 
     let log = KafkaLog::connect(settings(kafka.bootstrap(), 2, FetchBy::Direct)).unwrap();
     let error = log.ensure_topics().await.unwrap_err();
     assert!(matches!(&error, LogError::Fatal(text) if text.contains("cluster.groups")), "{error}");
+    let error = log.check_topics().await.expect_err("a running node looks at the partitions, too");
+    assert!(matches!(&error, LogError::Fatal(text) if text.contains("has 16 partitions")), "{error}");
 }
 
 /// The broker claims to hold a record that it has never seen, and the client library takes that for a success.

@@ -156,6 +156,7 @@ impl RaftStore {
             let _ = stop.wait_for(|stop| *stop).await;
         };
         let served = tokio::spawn(async move {
+            let _guard = FailStopOnPanic("accepting the connections of peers");
             // The shutdown is graceful, so that it also closes the peers' connections. An open connection would keep
             // answering for a stopped node.
             if let Err(error) = axum::serve(listener, router).with_graceful_shutdown(stopped).await {

@@ -1,4 +1,4 @@
-//! How numbers cross between Rust and PostgreSQL, whose integers are all signed.
+//! How values cross between Rust and PostgreSQL, whose integers are all signed, and whose texts have no NUL.
 
 use chrono::{DateTime, Utc};
 use clicktally_proto::event_time::{Minute, UnixMillis};
@@ -19,6 +19,11 @@ pub(crate) fn from_bigint(value: i64, what: &'static str) -> Result<u64, Databas
 /// The same, for a number that is calculated with as a signed one.
 pub(crate) fn not_negative(value: i64, what: &'static str) -> Result<i64, DatabaseError> {
     if value >= 0 { Ok(value) } else { Err(DatabaseError::OutOfRange(what)) }
+}
+
+/// For the text of something that has happened already. Refusing it would hold up every record behind it.
+pub(crate) fn to_text(text: &str) -> String {
+    text.replace('\0', "\u{fffd}")
 }
 
 pub(crate) fn to_timestamp(time_ms: UnixMillis) -> Result<DateTime<Utc>, DatabaseError> {

@@ -148,3 +148,38 @@ pub(super) fn end_offsets(
         })
         .collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use clicktally_proto::click_log::LogRecord;
+
+    use super::*;
+
+    /// A partition without an end, whose records are all alike.
+    struct Backlog {
+        record: Vec<u8>,
+        next: u64,
+    }
+
+    impl ShardReader for Backlog {
+        fn drain(&mut self, records_max: usize, take: &mut dyn FnMut(LogRecord<'_>)) -> Result<usize, LogError> {
+            for _ in 0..records_max {
+                take(LogRecord { offset: self.next, arrival_ms: 1, value: &self.record });
+                self.next += 1;
+            }
+            Ok(records_max)
+        }
+
+        fn position(&self) -> u64 {
+            self.next
+        }
+    }
+
+    #[test]
+    fn what_waits_for_the_archiver_is_bounded_by_bytes_as_well_as_by_records() {
+        for (bytes, records) in [(10, READ_RECORDS_MAX), (READ_BYTES_MAX / 4, 4), (4 * READ_BYTES_MAX, 1)] {
+            let read = read_some(ShardId(0), &mut Backlog { record: vec![0; bytes], next: 0 }).unwrap().unwrap();
+            assert_eq!((read.records.len(), read.next), (records, records as u64));
+        }
+    }
+}

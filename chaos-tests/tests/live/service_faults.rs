@@ -72,9 +72,10 @@ async fn until_every_node_works(trial: &Trial, deadline: Duration) {
     let click =
         |ad_id| json!({ "ad_id": ad_id, "campaign_id": CAMPAIGN, "timestamp": clicked_s, "user_agent": "a bot" });
     let clicks = json!((1..=200).map(click).collect::<Vec<_>>());
+    let due = SystemClock.monotonic() + deadline;
     for node in &trial.cluster.nodes {
         let client = trial.cluster.client.through(vec![node.url.clone()]);
-        eventually(&format!("node {} works", node.id), deadline, async || {
+        eventually(&format!("node {} works", node.id), due.saturating_sub(SystemClock.monotonic()), async || {
             let unsure = client.cluster().await?.shards().values().filter(|shard| shard.lag_records.is_none()).count();
             anyhow::ensure!(unsure == 0, "it cannot tell the lag of {unsure} shards");
             client.post("/v1/clicks", &clicks).await?;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::serve::Listener;
+use clicktally_raft_store::FailStopOnPanic;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
@@ -37,6 +38,7 @@ impl TlsListener {
 
 /// Ends when the receiver is gone.
 async fn accept_all(mut listener: TcpListener, certificate: Certificate, ready: mpsc::Sender<Connection>) {
+    let _guard = FailStopOnPanic("accepting TLS connections");
     let slots = Arc::new(Semaphore::new(HANDSHAKES_MAX));
     while let Ok(slot) = Arc::clone(&slots).acquire_owned().await {
         let (stream, address) = tokio::select! {

@@ -221,8 +221,9 @@ impl Watcher {
             first_clicks_max: FIRST_CLICKS_MAX,
             stop: stop.clone(),
         };
-        let lives = self.lives.clone();
-        let begin = move || drop(lives.spawn_local(life.live()));
+        let (lives, halts) = (self.lives.clone(), Arc::clone(&self.halts));
+        let begin =
+            move || drop(lives.spawn_local(async move { halts.supervise(Part::Shard(shard), life.live()).await }));
         if let Err(stopped) = self.threads.run(usize::from(shard.0), begin).await {
             let reason = format!("cannot start shard {}: {stopped}; restart this node", shard.0);
             self.halts.halted(Part::ShardWatch(group.id()), &reason);

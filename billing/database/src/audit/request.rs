@@ -5,7 +5,7 @@ use clicktally_proto::identity::ids::NodeId;
 use serde::Serialize;
 use sqlx::Row;
 
-use crate::column::{from_bigint, from_timestamp, to_bigint, to_timestamp};
+use crate::column::{from_bigint, from_timestamp, to_bigint, to_text, to_timestamp};
 use crate::connection::Database;
 use crate::error::DatabaseError;
 
@@ -60,7 +60,7 @@ pub async fn add_requests(database: &Database, node: NodeId, requests: &[Audited
         )
         .bind(to_bigint(node, "node id")?)
         .bind(to_timestamp(request.at_ms)?)
-        .bind(&request.caller)
+        .bind(to_text(&request.caller))
         .bind(&request.method)
         .bind(&request.path)
         .bind(i16::try_from(request.status).map_err(|_| DatabaseError::OutOfRange("HTTP status"))?)

@@ -6,7 +6,8 @@ use serde::Serialize;
 use sqlx::Row;
 
 use crate::column::{
-    from_bigint, from_timestamp, generation_from_integer, generation_to_integer, to_bigint, to_shard, to_timestamp,
+    from_bigint, from_timestamp, generation_from_integer, generation_to_integer, to_bigint, to_shard, to_text,
+    to_timestamp,
 };
 use crate::connection::Database;
 use crate::error::DatabaseError;
@@ -39,8 +40,8 @@ pub async fn add_gaps(database: &Database, gaps: &[LogGap]) -> Result<(), Databa
         .bind(i32::from(gap.shard.0))
         .bind(to_bigint(gap.offset_from, "log offset")?)
         .bind(to_bigint(gap.offset_to, "log offset")?)
-        .bind(&gap.decided_by)
-        .bind(&gap.reason)
+        .bind(to_text(&gap.decided_by))
+        .bind(to_text(&gap.reason))
         .bind(to_timestamp(gap.decided_at_ms)?)
         .execute(database.pool())
         .await?;

@@ -18,7 +18,7 @@ use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
 use tokio::runtime;
 use tokio::sync::Notify;
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -82,7 +82,7 @@ impl Fetcher {
         let thread = std::thread::Builder::new().name("log-fetch".into()).spawn(move || {
             runtime.block_on(async {
                 tokio::select! {
-                    () = keep_leaders(fetching) => {}
+                    () = supervise(fetching) => {}
                     () = stopped.cancelled() => {}
                 }
             });
@@ -136,8 +136,18 @@ impl Drop for OpenFeed {
     }
 }
 
-/// Learns the leaders when some are wanted, and keeps one task for each broker.
-async fn keep_leaders(shared: Arc<Shared>) {
+/// A panic is a bug of ours. Every reader then fails and is opened again at the offset due, and all tasks start anew.
+async fn supervise(shared: Arc<Shared>) {
+    loop {
+        let (Ok(error) | Err(error)) = tokio::spawn(keep_leaders(Arc::clone(&shared))).await;
+        tracing::error!(%error, "a task that fetches from the log panicked");
+        *shared.leaders.lock() = Leaders::default();
+        shared.fail_all(&LogError::Unavailable("the fetching task panicked".into()));
+    }
+}
+
+/// Learns the leaders when some are wanted, and keeps one task for each broker. Returns if one of those panics.
+async fn keep_leaders(shared: Arc<Shared>) -> JoinError {
     let mut brokers: BTreeSet<BrokerId> = BTreeSet::new();
     let mut asking: JoinSet<BrokerId> = JoinSet::new();
     let (mut backoff, mut asked_last) = (LEADERS_BACKOFF_MIN, None);
@@ -148,15 +158,7 @@ async fn keep_leaders(shared: Arc<Shared>) {
                 Ok(broker) => {
                     brokers.remove(&broker);
                 }
-                // This is a bug of ours. Every reader fails, is opened again at the offset due, and all tasks start
-                // anew.
-                Err(error) => {
-                    tracing::error!(%error, "a task that fetches from the log panicked");
-                    asking = JoinSet::new();
-                    brokers.clear();
-                    *shared.leaders.lock() = Leaders::default();
-                    shared.fail_all(&LogError::Unavailable("the fetching task panicked".into()));
-                }
+                Err(error) => return error,
             },
         }
         if shared.is_any_leader_unknown() {

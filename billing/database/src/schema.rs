@@ -70,6 +70,7 @@ mod tests {
             (24, "55d0270790acd902"),
             (25, "ed184ab8f70588a0"),
             (26, "88c24a336bf382a1"),
+            (27, "a4c26e7039a4ef4c"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -123,6 +123,7 @@ async fn a_click_whose_ad_nobody_knew_is_counted_from_quarantine() {
     write_to_log(&trial, &json!({"event_id": "e", "timestamp": minute_s, "ad_id": "ad_456", "country": "US"})).await;
     let mut config = Config::default();
     config.log.brokers = trial.services.kafka.bootstrap();
+    config.postgres.url = trial.services.postgres.url();
     let listed = eventually("the click is set aside", HANG_MAX, async || {
         let listed = quarantine::list(&config).await?;
         anyhow::ensure!(listed.records == 1, "{listed:?}");
@@ -134,7 +135,7 @@ async fn a_click_whose_ad_nobody_knew_is_counted_from_quarantine() {
     assert_eq!((left.clicks_replayed, left.left[0].records), (0, 1));
 
     let money = |micros: i64| json!({"amount_micros": micros, "currency": "USD"});
-    let terms = json!({
+    let mut terms = json!({
         "campaign_id": "spring", "advertiser_id": "acme", "name": "spring",
         "cost_per_click": money(500_000), "budget": money(1_000_000_000),
     });
@@ -147,7 +148,11 @@ async fn a_click_whose_ad_nobody_knew_is_counted_from_quarantine() {
     })
     .await
     .unwrap();
-    // A second replay repeats the click.
+    // A second replay repeats the click under its first campaign, although the ad has another one by now.
+    terms["campaign_id"] = json!("summer");
+    client.post("/v1/campaigns", &terms).await.unwrap();
+    client.post("/v1/ads", &json!({"ad_id": "ad_456", "campaign_id": "summer"})).await.unwrap();
+    assert_eq!(client.get("/v1/ads/ad_456").await.unwrap()["campaign_id"], "summer");
     assert_eq!(replay().await.unwrap().clicks_replayed, 1);
     let path = format!("/v1/ads/ad_456/aggregated_count?from={minute_s}&to={}&filter_country=US", minute_s + 60);
     eventually("it is counted once", HANG_MAX, async || {

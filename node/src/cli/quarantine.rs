@@ -12,7 +12,7 @@ use crate::tools::token::TokenOptions;
 
 #[derive(Debug, Args)]
 pub struct QuarantineCommand {
-    /// Configuration file (TOML) of a node: it names the brokers.
+    /// Configuration file (TOML) of a node: it names the brokers and PostgreSQL.
     #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(subcommand)]

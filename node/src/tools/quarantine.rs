@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clicktally_api::capture::records::pack;
+use clicktally_database::Database;
+use clicktally_database::catalog::{Attributions, attribute_clicks};
 use clicktally_kafka::{KafkaConnection, KafkaLog, KafkaLogSettings};
 use clicktally_proto::click::record::{CLICKS_PER_RECORD_MAX, Click};
 use clicktally_proto::click::set_aside::read_again;
@@ -61,10 +63,11 @@ pub struct ReplaySummary {
 }
 
 /// Writes every click that can be read by now to the raw log once more. `url`: a node whose catalogue knows the
-/// campaigns of ads, asked by `client`.
+/// campaigns of ads, asked by `client`. A click keeps the campaign of its first replay, so it counts once even if
+/// its ad moves to another campaign.
 ///
 /// # Errors
-/// Kafka or the node does not answer. Repeating is harmless.
+/// Kafka, PostgreSQL or the node does not answer. Repeating is harmless.
 pub async fn replay(config: &Config, url: &str, client: reqwest::Client) -> anyhow::Result<ReplaySummary> {
     let partitioner = Partitioner::new(config.cluster.groups);
     let settings = KafkaLogSettings {
@@ -74,12 +77,13 @@ pub async fn replay(config: &Config, url: &str, client: reqwest::Client) -> anyh
         fetch: config.log.fetch,
     };
     let log = KafkaLog::connect(settings)?;
+    let database = Database::connect_and_migrate(&config.postgres.url).await?;
     let mut catalogue = Catalogue { url, client, campaigns: BTreeMap::new() };
     let mut summary = ReplaySummary::default();
     let mut left = Reasons::default();
     let mut reader = QuarantineReader::open(config.log.connection()).await?;
     while let Some(records) = reader.next().await? {
-        catalogue.look_up(&records).await?;
+        let campaigns = attribute_clicks(&database, &catalogue.look_up(&records).await?).await?;
         let mut clicks: Vec<Click> = Vec::new();
         for record in &records {
             summary.records += 1;
@@ -87,7 +91,7 @@ pub async fn replay(config: &Config, url: &str, client: reqwest::Client) -> anyh
                 left.add(record, "only its beginning was kept: it is too long");
                 continue;
             }
-            match read_again(&record.record, &mut |ad| catalogue.campaigns.get(ad).cloned().flatten()) {
+            match read_again(&record.record, &mut |click, ad| TextId::of(campaigns.get(&(click, ad.id))?).ok()) {
                 Ok(read) => clicks.extend(read),
                 Err(malformed) => left.add(record, &malformed.to_string()),
             }
@@ -132,23 +136,25 @@ struct Catalogue<'a> {
 }
 
 impl Catalogue<'_> {
-    /// Asks for the ads of clicks that name no campaign.
-    async fn look_up(&mut self, records: &[Quarantined]) -> anyhow::Result<()> {
+    /// The present campaigns of the clicks that name none, as far as their ads are known.
+    async fn look_up(&mut self, records: &[Quarantined]) -> anyhow::Result<Attributions> {
         let mut unknown = Vec::new();
         for record in records {
             // The result does not matter yet.
-            let _ = read_again(&record.record, &mut |ad| {
-                unknown.push(ad.clone());
+            let _ = read_again(&record.record, &mut |click, ad| {
+                unknown.push((click, ad.clone()));
                 None
             });
         }
-        for ad in unknown {
+        let mut found = Attributions::new();
+        for (click, ad) in unknown {
             if !self.campaigns.contains_key(&ad) {
                 let campaign = self.campaign_of(&ad).await?;
-                self.campaigns.insert(ad, campaign);
+                self.campaigns.insert(ad.clone(), campaign);
             }
+            found.extend(self.campaigns[&ad].as_ref().map(|campaign| ((click, ad.id), campaign.written())));
         }
-        Ok(())
+        Ok(found)
     }
 
     async fn campaign_of(&self, ad: &TextId) -> anyhow::Result<Option<TextId>> {

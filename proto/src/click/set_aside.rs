@@ -9,21 +9,26 @@ use crate::identity::ids::ClickId;
 
 const CAMPAIGN: Malformed = Malformed::Missing("campaign_id");
 
-/// The clicks of a record. A JSON click that names no campaign gets that of its ad.
+/// The clicks of a record. A JSON click that names no campaign gets it from `campaign_of`, by the id that the click
+/// has without a campaign, and its ad.
 ///
 /// # Errors
 /// The record still cannot be read, or `campaign_of` does not know the ad.
 pub fn read_again(
     record: &[u8],
-    campaign_of: &mut dyn FnMut(&TextId) -> Option<TextId>,
+    campaign_of: &mut dyn FnMut(ClickId, &TextId) -> Option<TextId>,
 ) -> Result<Vec<Click>, Malformed> {
     match decode_record_owned(record) {
         Err(CAMPAIGN) if record.first() == Some(&b'{') => {}
         decoded => return decoded,
     }
     let mut click = read_json_click(record)?;
+    // Otherwise the click would come back to quarantine, once for each replay.
+    if click.click_id == 0 {
+        return Err(Malformed::Missing("click_id"));
+    }
     let ad = TextId { id: click.ad_id, text: click.ad_text.clone() };
-    let campaign = campaign_of(&ad).ok_or(CAMPAIGN)?;
+    let campaign = campaign_of(click.id(), &ad).ok_or(CAMPAIGN)?;
     // The identity of an event includes its campaign.
     if click.click_id == ClickId::foreign(&click.source, 0, &click.event_id).0 {
         click.click_id = ClickId::foreign(&click.source, campaign.id, &click.event_id).0;

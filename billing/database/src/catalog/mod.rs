@@ -4,12 +4,14 @@ pub mod advertiser;
 pub mod campaign_terms;
 pub mod terms_export;
 
+mod attributed_click;
 mod id_text;
 
 pub(crate) use advertiser::newest_advertisers;
 pub use advertiser::{
     Address, Advertiser, AdvertiserChange, NewAdvertiser, Precondition, advertiser, set_advertiser, some_advertisers,
 };
+pub use attributed_click::{Attributions, attribute_clicks};
 pub use campaign_terms::{NewTerms, RefusedTerms, Terms, add_terms, all_terms, newest_revisions};
 pub use id_text::{keep_texts, texts_without_id};
 pub use terms_export::{TermsExport, exports, note_exports};

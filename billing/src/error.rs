@@ -100,7 +100,7 @@ pub enum BillingError {
     #[error("limit reached: {0}")]
     Limit(String),
     #[error(
-        "revision {revision} of campaign {campaign_id} does not say what it said when it was billed; restore it, and add a new revision for new terms"
+        "the row of catalog.campaign_terms with campaign_id {campaign_id} and revision {revision} does not say what it said when it was billed; restore it, and add a new revision for new terms"
     )]
     TermsRewritten { campaign_id: i64, revision: i64 },
     #[error("a worker thread ended early: {0}")]

@@ -14,5 +14,5 @@ mod tax;
 pub use close::{ClosedRow, Closing, close};
 pub(crate) use drafts::late_cause;
 pub use drafts::{Draft, drafts};
-pub use numbered::{InvoiceRules, LeftOut, Numbering, OpenAccounts};
-pub use run::{IssuedRow, IssuedRun, issue};
+pub use numbered::{InvoiceRules, Numbering, OpenAccounts};
+pub use run::{IssuedRow, IssuedRun, LeftOut, issue};

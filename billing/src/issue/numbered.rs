@@ -9,7 +9,6 @@ use clicktally_database::catalog::Advertiser;
 use clicktally_forms::{Invoice, InvoiceKind, Line, Party, Totals};
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::money::Micros;
-use serde::Serialize;
 
 use super::drafts::{Draft, drafts};
 use super::tax::tax_between;
@@ -42,13 +41,6 @@ pub struct OpenAccounts {
     pub activity: Vec<CampaignActivity>,
 }
 
-/// Who gets no invoice, and why.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct LeftOut {
-    pub advertiser_id: String,
-    pub reason: String,
-}
-
 /// The next number of a series, and the date that it gets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Numbering {
@@ -68,7 +60,7 @@ impl Numbering {
 
 impl InvoiceRules {
     /// The invoices and credit notes of a period, in the order of their numbers. The first one of a debtor names all
-    /// documents that they are over.
+    /// documents that they are over. Also returns the debtors that get none, because their address is not known.
     ///
     /// # Errors
     /// `Overflow`; `Damaged` for a memo that takes back what no invoice has.
@@ -77,7 +69,7 @@ impl InvoiceRules {
         period: Period,
         open: &OpenAccounts,
         mut numbering: Numbering,
-    ) -> Result<(Vec<NewInvoice>, Vec<LeftOut>), BillingError> {
+    ) -> Result<(Vec<NewInvoice>, Vec<Debtor>), BillingError> {
         let buyers: BTreeMap<i64, &Advertiser> =
             open.buyers.iter().map(|buyer| (buyer.id.cast_signed(), buyer)).collect();
         let (mut invoices, mut left_out) = (Vec::new(), Vec::new());
@@ -91,10 +83,7 @@ impl InvoiceRules {
             let known = buyers.get(&debtor.advertiser_id);
             let Some((account, buyer)) = known.and_then(|known| Some((known.written.as_str(), party_of(known)?)))
             else {
-                let advertiser_id =
-                    known.map_or_else(|| debtor.advertiser_id.to_string(), |known| known.written.clone());
-                let reason = format!("no address is known: set it with PUT /v1/advertisers/{advertiser_id}");
-                left_out.push(LeftOut { advertiser_id, reason });
+                left_out.push(*debtor);
                 continue;
             };
             let first = invoices.len();

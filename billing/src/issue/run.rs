@@ -1,12 +1,13 @@
 //! Issues invoices for a period, some debtors at a time.
 
 use clicktally_database::billing::{Debtor, Issuing, NewInvoice};
+use clicktally_database::catalog::written;
 use clicktally_database::{Database, Day};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::money::Money;
 use serde::Serialize;
 
-use super::numbered::{InvoiceRules, LeftOut, Numbering, OpenAccounts};
+use super::numbered::{InvoiceRules, Numbering, OpenAccounts};
 use crate::error::BillingError;
 use crate::period::Period;
 
@@ -18,6 +19,13 @@ pub struct IssuedRun {
     pub issued: Vec<IssuedRow>,
     /// Their documents stay open, and the next run finds them again.
     pub left_out: Vec<LeftOut>,
+}
+
+/// Who gets no invoice, and why.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct LeftOut {
+    pub advertiser_id: String,
+    pub reason: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -75,7 +83,11 @@ pub async fn issue(
         issuing.commit().await?;
         tracing::info!(%period, debtors = open.debtors.len(), invoices = invoices.len(), "issued");
         run.issued.extend(invoices.iter().map(row_of));
-        run.left_out.extend(left_out);
+        for debtor in left_out {
+            let advertiser_id = written(database, debtor.advertiser_id).await?;
+            let reason = format!("no address is known: set it with PUT /v1/advertisers/{advertiser_id}");
+            run.left_out.push(LeftOut { advertiser_id, reason });
+        }
     }
 }
 

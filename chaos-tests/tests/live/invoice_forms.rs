@@ -4,29 +4,30 @@ use std::path::Path;
 
 use clicktally_chaos_tests::cluster::binary_beside_this_program;
 use clicktally_chaos_tests::cluster_client::ClusterClient;
+use clicktally_proto::identity::id_text::id_of;
 use serde_json::json;
 use sqlx::{Connection, PgConnection};
 
-/// A final document over three clicks of campaign 7. Their prices sum to fractions of a cent.
+/// A final document over three clicks of the campaign `spring` of `acme`. Their prices sum to fractions of a cent.
 const BOOKS: &str = "
+    INSERT INTO catalog.id_text VALUES (:acme, 'acme'), (:spring, 'spring');
     INSERT INTO billing.batch_run (day, revision, state, manifest_sha256, files, rows_read, unique_valid_clicks, invalid_clicks,
         duplicates, conflicts, quarantined, misrouted, malformed, computed_at)
         VALUES ('2026-11-02', 1, 'draft', '', '{}', 3, 3, 0, 0, 0, 0, 0, 0, now());
     INSERT INTO billing.invoice (invoice_id, day, revision, advertiser_id, currency, kind, state, amount_micros)
-        VALUES ('20261102-5-EUR-1', '2026-11-02', 1, 5, 'EUR', 'invoice', 'draft', 999999);
+        VALUES ('20261102-5-EUR-1', '2026-11-02', 1, :acme, 'EUR', 'invoice', 'draft', 999999);
     INSERT INTO billing.invoice_line (invoice_id, line, campaign_id, campaign_name, terms_revision, clicks, price_micros,
         amount_micros, unbilled_clicks, manifest_sha256)
-        VALUES ('20261102-5-EUR-1', 1, 7, 'Frühling', 1, 3, 333333, 999999, 0, '');
+        VALUES ('20261102-5-EUR-1', 1, :spring, 'Frühling', 1, 3, 333333, 999999, 0, '');
     UPDATE billing.invoice SET state = 'final', finalized_at = now();
     UPDATE billing.batch_run SET state = 'final'";
 
 /// `data`: the folder of a local system, which has its configuration files.
 pub(super) async fn issue_and_read(data: &Path, client: &ClusterClient, database_url: &str) {
     let mut postgres = PgConnection::connect(database_url).await.unwrap();
-    sqlx::raw_sql(BOOKS).execute(&mut postgres).await.unwrap();
-    let address =
-        json!({ "street": "", "city": "Wien", "postal_code": "1010", "country": "AT", "vat_id": "ATU12345678" });
-    client.post("/v1/advertisers", &json!({ "advertiser_id": 5, "name": "Acme", "address": address })).await.unwrap();
+    let id = |text| id_of(text).unwrap().to_string();
+    let books = BOOKS.replace(":acme", &id("acme")).replace(":spring", &id("spring"));
+    sqlx::raw_sql(sqlx::AssertSqlSafe(books)).execute(&mut postgres).await.unwrap();
     let issue = async || {
         let mut command = tokio::process::Command::new(binary_beside_this_program().unwrap());
         command
@@ -38,6 +39,13 @@ pub(super) async fn issue_and_read(data: &Path, client: &ClusterClient, database
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         serde_json::from_slice::<serde_json::Value>(&output.stdout).unwrap()
     };
+    assert_eq!(issue().await["left_out"][0]["reason"], "no address is known: set it with PUT /v1/advertisers/acme");
+    let address =
+        json!({ "street": "", "city": "Wien", "postal_code": "1010", "country": "AT", "vat_id": "ATU12345678" });
+    client
+        .post("/v1/advertisers", &json!({ "advertiser_id": "acme", "name": "Acme", "address": address }))
+        .await
+        .unwrap();
     assert_eq!(issue().await["issued"][0]["number"], "CT-000001");
     assert_eq!(issue().await["issued"], json!([]), "a repeat issues nothing");
 
@@ -46,7 +54,8 @@ pub(super) async fn issue_and_read(data: &Path, client: &ClusterClient, database
     assert_eq!([&invoice["payable"]["amount_micros"], &invoice["tax"]["amount_micros"]], [1_000_000, 0]);
     assert_eq!(invoice["seller"]["postal_code"], "10119");
     assert_eq!((&invoice["lines"][0]["campaign"], &invoice["lines"][0]["billable"]), (&json!("Frühling"), &json!(3)));
-    let list = client.get("/v1/invoices?advertiser_id=5").await.unwrap();
+    assert_eq!(invoice["lines"][0]["campaign_id"], "spring");
+    let list = client.get("/v1/invoices?advertiser_id=acme").await.unwrap();
     assert_eq!((&list["items"][0]["number"], &list["next_cursor"]), (&json!("CT-000001"), &json!(null)));
     for (ending, beginning) in
         [("pdf", "%PDF-"), ("xml", "<?xml"), ("csv", "invoice,"), ("focus.csv", "AvailabilityZone,")]

@@ -52,6 +52,14 @@ pub async fn texts_without_id(
     Ok(without)
 }
 
+/// An id as its user writes it.
+///
+/// # Errors
+/// `Sql`.
+pub async fn written(database: &Database, id: i64) -> Result<String, DatabaseError> {
+    Ok(sqlx::query_scalar("SELECT catalog.written($1)").bind(id).fetch_one(database.pool()).await?)
+}
+
 /// Keeps the text of an id. The first text of an id stays.
 ///
 /// # Errors

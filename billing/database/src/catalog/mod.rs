@@ -13,5 +13,5 @@ pub use advertiser::{
 };
 pub use attributed_click::{Attributions, attribute_clicks};
 pub use campaign_terms::{NewTerms, RefusedTerms, Terms, add_terms, all_terms, newest_revisions};
-pub use id_text::{keep_texts, texts_without_id};
+pub use id_text::{keep_texts, texts_without_id, written};
 pub use terms_export::{TermsExport, exports, note_exports};

@@ -11,7 +11,7 @@ use crate::text_forms::money_body::MoneyBody;
 static TEMPLATE: &str = include_str!("page/index.html");
 
 /// A cell with the heading of its column, which narrow screens show beside it.
-type Cell<'a> = (&'a str, String);
+type TableCell<'a> = (&'a str, String);
 
 /// Columns of numbers, which end at the same place.
 const NUMBERS: [&str; 6] = ["Clicks", "At risk", "Leads", "Shards", "Clicks a second", "Waiting"];
@@ -68,7 +68,7 @@ fn value(place: &str, figures: &LiveFigures) -> String {
     }
 }
 
-fn budget(LiveBudget { name, status }: &LiveBudget) -> Vec<Cell<'_>> {
+fn budget(LiveBudget { name, status }: &LiveBudget) -> Vec<TableCell<'_>> {
     let name = if name.is_empty() { &status.answer.campaign_id } else { name };
     let at_risk = status.answer.at_risk.as_ref().map_or_else(|| "unknown".to_owned(), amount);
     vec![
@@ -89,7 +89,7 @@ fn amount(money: &MoneyBody) -> String {
 }
 
 /// The first cell is the heading of its row.
-fn rows<'a>(rows: impl IntoIterator<Item = Vec<Cell<'a>>>) -> String {
+fn rows<'a>(rows: impl IntoIterator<Item = Vec<TableCell<'a>>>) -> String {
     let mut text = String::new();
     for row in rows {
         text.push_str("<tr>");

@@ -43,7 +43,7 @@ pub static VERSION: LazyLock<String> = LazyLock::new(|| {
         hash.update(file.name);
         hash.update(file.content);
     }
-    hash.finalize().iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&hash.finalize()[..8])
 });
 
 pub fn page_file(name: &str) -> Option<&'static PageFile> {

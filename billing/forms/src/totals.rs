@@ -83,8 +83,8 @@ fn decimals_of(currency: Currency) -> u32 {
     if WITHOUT_DECIMALS.contains(&currency.as_str()) { 0 } else { 2 }
 }
 
-/// For amounts from zero on.
 fn half_up(amount: i128, unit: i128) -> i128 {
+    assert!(amount >= 0, "amounts of forms are positive, also those of a credit note");
     (2 * amount + unit) / (2 * unit)
 }
 
@@ -92,6 +92,7 @@ fn half_up(amount: i128, unit: i128) -> i128 {
 fn share_out(whole: i128, parts: &[i128], unit: i128) -> Vec<i128> {
     let mut shares: Vec<i128> = parts.iter().map(|part| part / unit).collect();
     let missing = usize::try_from(whole - shares.iter().sum::<i128>()).unwrap_or(0);
+    assert!(missing <= parts.len(), "rounding down takes less than one unit from each line");
     let mut by_remainder: Vec<usize> = (0..parts.len()).collect();
     by_remainder.sort_by_key(|&line| std::cmp::Reverse(parts[line] % unit));
     by_remainder.into_iter().take(missing).for_each(|line| shares[line] += 1);

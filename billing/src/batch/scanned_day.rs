@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use clicktally_archive_file::scan::{Allowed, Cell, IdentityPart, ShardScan};
+use clicktally_archive_file::scan::{Allowed, IdentityPart, ScannedCell, ShardScan};
 use clicktally_archive_file::{FileError, Verdicts};
 use clicktally_database::billing::{ManifestFile, StagedCell};
 use clicktally_database::{Database, Day};
@@ -140,7 +140,7 @@ async fn scan_files(
     Ok(scan)
 }
 
-fn staged(cell: Cell) -> Result<StagedCell, BillingError> {
+fn staged(cell: ScannedCell) -> Result<StagedCell, BillingError> {
     Ok(StagedCell {
         campaign_id: bigint(cell.campaign_id, "campaign id")?,
         ad_id: bigint(cell.ad_id, "ad id")?,

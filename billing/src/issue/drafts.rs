@@ -41,6 +41,7 @@ struct LineKey<'a> {
 /// # Errors
 /// `Overflow`; `Damaged` for a memo that takes back what no invoice has.
 pub fn drafts(period: Period, open: &[OpenLine], activity: &[CampaignActivity]) -> Result<Vec<Draft>, BillingError> {
+    assert!(open.iter().all(|line| line.debtor == open[0].debtor), "a draft has one advertiser and one currency");
     let mut sums: BTreeMap<LineKey<'_>, (i64, &OpenLine)> = BTreeMap::new();
     for line in open {
         let service = period.of(line.day);

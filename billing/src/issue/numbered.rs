@@ -94,6 +94,7 @@ impl InvoiceRules {
             documents.dedup();
             invoices[first].documents = documents;
         }
+        assert!(invoices.is_sorted_by(|one, next| one.sequence + 1 == next.sequence), "CT-30: numbers have no gap");
         Ok((invoices, left_out))
     }
 
@@ -105,6 +106,7 @@ impl InvoiceRules {
         period: Period,
         numbering: &mut Numbering,
     ) -> Result<NewInvoice, BillingError> {
+        assert!(!draft.lines.is_empty(), "no number is spent on an empty invoice");
         let (sequence, issued_on) = (numbering.next, numbering.issued_on);
         numbering.next += 1;
         let invoice = Invoice {
@@ -130,6 +132,7 @@ impl InvoiceRules {
         let micros = |amount: i64| amount.checked_mul(unit).ok_or_else(overflow);
         let exact: i128 = invoice.lines.iter().map(Line::exact_micros).sum();
         let rounding = micros(totals.net)? - i64::try_from(exact).map_err(|_| overflow())?;
+        assert!(2 * rounding.abs() <= unit, "an invoice is rounded once, so it is within half a unit of the ledger");
         let sign = if invoice.kind == InvoiceKind::CreditNote { -1 } else { 1 };
         let entries =
             entries_of_issue(debtor.advertiser_id, debtor.currency, sign * micros(totals.tax)?, sign * rounding)

@@ -70,6 +70,7 @@ pub async fn issue(
         }
         let debtors = issuing.debtors(after, last, DEBTORS_AT_ONCE).await?;
         let Some(newest) = debtors.last() else { return Ok(run) };
+        assert!(after != Some(*newest), "each round takes later debtors, so one that is left out holds up no other");
         after = Some(*newest);
         let numbering = Numbering::after(issuing.last_number(&rules.series).await?, today.date());
         let open = OpenAccounts {

@@ -26,6 +26,7 @@ pub(super) fn tax_between(seller: &Party, buyer: &Party, rate_basis_points: u32)
         TaxCategory::Standard
     };
     let rate_basis_points = if category == TaxCategory::Standard { rate_basis_points } else { 0 };
+    assert!(rate_basis_points == 0 || seller.vat_id.is_some(), "EN 16931, BR-S-02: tax needs the seller's VAT id");
     TaxRule { category, rate_basis_points }
 }
 

@@ -35,7 +35,7 @@ pub struct CatalogCommand {
 #[derive(Debug, Subcommand)]
 enum CatalogAction {
     /// Sets the campaign of each ad in a file: CSV with the columns ad_id and campaign_id, or JSON lines with these
-    /// fields. Clicks that name only their ad get it. Importing a file again changes nothing.
+    /// fields. Clicks that name only their ad get it. Importing a file again changes only the ETags of its ads.
     Import { file: PathBuf },
 }
 

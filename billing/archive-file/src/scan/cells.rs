@@ -12,7 +12,7 @@ use super::buckets::Buckets;
 
 /// The clicks of one campaign, ad, minute, combination of dimensions and revision of terms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Cell {
+pub struct ScannedCell {
     pub campaign_id: CampaignId,
     pub ad_id: AdId,
     pub minute: Minute,
@@ -79,20 +79,20 @@ impl CountedCells {
     }
 
     /// Each bucket has cells of its own.
-    pub fn into_buckets(self) -> impl Iterator<Item = Vec<Cell>> {
+    pub fn into_buckets(self) -> impl Iterator<Item = Vec<ScannedCell>> {
         let mut places: HashMap<CellKey, u32, FixedState> = HashMap::default();
         self.counted.into_buckets().map(move |counted| cells_of(&counted, &mut places))
     }
 }
 
-fn cells_of(counted: &[Counted], places: &mut HashMap<CellKey, u32, FixedState>) -> Vec<Cell> {
+fn cells_of(counted: &[Counted], places: &mut HashMap<CellKey, u32, FixedState>) -> Vec<ScannedCell> {
     assert!(u32::try_from(counted.len()).is_ok(), "no count of a bucket overflows");
     places.clear();
-    let mut cells: Vec<Cell> = Vec::new();
+    let mut cells: Vec<ScannedCell> = Vec::new();
     for Counted { key, finding, is_judged } in counted {
         let place = *places.entry(*key).or_insert_with(|| {
             let CellKey { campaign_id, ad_id, minute, dimensions, terms_revision } = *key;
-            cells.push(Cell {
+            cells.push(ScannedCell {
                 campaign_id,
                 ad_id,
                 minute,

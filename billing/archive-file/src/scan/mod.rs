@@ -20,7 +20,7 @@ mod labels;
 mod rows;
 mod texts;
 
-pub use cells::{Cell, CountedCells};
+pub use cells::{CountedCells, ScannedCell};
 pub use identity_part::IdentityPart;
 pub use rows::{Allowed, SetAside, ShardScan};
 pub use texts::ArchivedText;

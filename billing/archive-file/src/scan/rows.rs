@@ -12,6 +12,7 @@ use clicktally_proto::click::robots::declares_a_robot;
 use clicktally_proto::counts::dimensions::{Dimension, Dimensions};
 use clicktally_proto::event_time::{UnixMillis, WINDOW_MS};
 use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::limits::ID_MAX;
 use clicktally_proto::verdict::TrafficClass;
 use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
@@ -31,8 +32,6 @@ const ROWS_PER_BATCH: usize = 8_192;
 const NUMBERS: [&str; 8] =
     ["shard", "arrival_ms", "home_shard", "click_id", "campaign_id", "ad_id", "event_time_ms", "evidence"];
 const TEXTS: [&str; 7] = ["user_agent", "device_type", "country", "region", "ad_format", "ad_text", "campaign_text"];
-/// PostgreSQL has no unsigned numbers.
-const ID_MAX: u64 = i64::MAX.unsigned_abs();
 /// What a click takes until it is in a cell.
 const CLICK_BYTES: usize = size_of::<Copy>() + size_of::<Counted>();
 

@@ -60,7 +60,7 @@ fn nonce() -> Result<String, BrokerError> {
     let mut random = [0_u8; 18];
     let drawn = SystemRandom::new().fill(&mut random);
     drawn.map_err(|_| BrokerError::Protocol("this machine gives no random numbers".to_owned()))?;
-    Ok(random.iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(hex::encode(random))
 }
 
 #[cfg(test)]

@@ -204,9 +204,12 @@ async fn join_deadline(groups: &[Group]) {
 }
 
 async fn bind(key: &str, address: &str) -> anyhow::Result<TcpListener> {
-    TcpListener::bind(address)
+    let listener = TcpListener::bind(address)
         .await
-        .with_context(|| format!("{key}: cannot listen on {address}; choose a free address"))
+        .with_context(|| format!("{key}: cannot listen on {address}; choose a free address"))?;
+    // Connections inherit it. Otherwise the second piece of an answer may wait 40 ms for a delayed acknowledgement.
+    socket2::SockRef::from(&listener).set_tcp_nodelay(true)?;
+    Ok(listener)
 }
 
 /// # Errors
@@ -288,4 +291,16 @@ fn store_config(config: &Config) -> anyhow::Result<StoreConfig> {
         heartbeat_gap_max: heartbeat_interval(Duration::from_millis(config.cluster.node_lease_ms)) * 2,
         command_level: COMMAND_LEVEL,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn answers_are_sent_without_delay() {
+        let listener = bind("a port", "127.0.0.1:0").await.unwrap();
+        let _client = tokio::net::TcpSocket::new_v4().unwrap().connect(listener.local_addr().unwrap()).await.unwrap();
+        assert!(listener.accept().await.unwrap().0.nodelay().unwrap());
+    }
 }

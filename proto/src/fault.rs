@@ -121,6 +121,10 @@ mutants! {
         TextsForgottenEarly = "texts-forgotten-early": "texts of ids are forgotten while windows of their span are held",
         LabelsSwapped = "labels-swapped": "rows name the country of their clicks as the region",
         OtherTakenForNone = "other-taken-for-none": "a country or device that has no row of its own is counted as missing",
+        OverflowLost = "overflow-lost": "the clicks of a country that has no row of its own are not counted",
+        AliasesSwapped = "aliases-swapped": "the fields `device` and `format` of a JSON click change places",
+        CollisionIgnored = "collision-ignored": "the clicks of two texts with one id are added together",
+        CollisionCredited = "collision-credited": "a click that was set aside for its id is given back (this happened once)",
     }
     Nodes {
         AckBeforeFsync = "ack-before-fsync": "an entry is acknowledged to the leader before it is on disk",

@@ -14,9 +14,11 @@ use clicktally_proto::click::view::decode_record_owned;
 use clicktally_proto::click_log::LATE_CLICKS;
 use clicktally_proto::counts::window_count::LateClick;
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
+use clicktally_proto::identity::id_text::TWINS;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use prost::Message;
 
+use super::script_click::ScriptClick;
 use super::sim_log::{Content, SimLog};
 use crate::cluster_client::OutcomesView;
 use crate::oracle::{Counts, Measures, RowKey, labels};
@@ -62,6 +64,14 @@ pub fn declared_late(log: &SimLog, ends: &BTreeMap<ShardId, u64>) -> BTreeSet<In
     };
     let stands = |at: &Instance| ends.get(&at.shard).is_none_or(|end| at.offset < *end);
     clicks.map(instance).filter(stands).collect()
+}
+
+/// `None`: the record is unreadable.
+fn clicks_of(record: &[u8]) -> Option<Vec<Click>> {
+    match record {
+        [b'{', ..] => ScriptClick::read(record).map(|click| vec![click]),
+        _ => decode_record_owned(record).ok(),
+    }
 }
 
 /// A record, decoded once.
@@ -166,7 +176,7 @@ impl ClickOracle {
             let offset = (known.len() - begin) as u64;
             // An offset without a readable record counts as a record without clicks.
             let is_readable = record.content == Content::Record;
-            let clicks = if is_readable { decode_record_owned(&record.value).ok() } else { Some(Vec::new()) };
+            let clicks = if is_readable { clicks_of(&record.value) } else { Some(Vec::new()) };
             let honest = clicks.iter().flatten().filter(|click| {
                 self.partitioner.shard(click.campaign_id, click.id()) == shard
                     && click.event_time_ms <= record.arrival_ms + self.rules.max_ahead_ms
@@ -322,6 +332,11 @@ impl ClickOracle {
                         continue;
                     }
                     counted.insert(identity, minute);
+                    // The catalogue has the other text from the start.
+                    if click.ad_text == TWINS[1] {
+                        outcomes.quarantined += 1;
+                        continue;
+                    }
                     if is_invalid {
                         outcomes.invalid += 1;
                         continue;

@@ -38,7 +38,7 @@ impl Edition {
     /// Budgets are lowered to almost nothing.
     /// Tier 1: in most clusters of five nodes three vote, and in the end two voters die for good.
     pub const OPERATOR: Edition = Edition(8);
-    /// Both tiers: in half of the clusters ads are named by text, and in half clicks name devices and countries.
+    /// Both tiers: in half of the clusters ads are named by text. Tier 0: in half, clicks name devices and countries.
     pub const CLICK_FIELDS: Edition = Edition(9);
     /// Tiers 0 and 2: terms are planned, cancelled, and come into force when their time has come.
     pub const PLANNED_TERMS: Edition = Edition(10);
@@ -60,8 +60,11 @@ impl Edition {
     pub const REFUSED_ROWS: Edition = Edition(18);
     /// Tier 0: an ad server keeps answers about budgets, and now and then reaches no node.
     pub const AD_SERVERS: Edition = Edition(19);
+    /// Both tiers: clicks name all four dimensions, come as JSON with aliases, and name ads of no known campaign.
+    /// Tier 0: two texts have one id.
+    pub const SENDERS: Edition = Edition(20);
     /// What fresh seeds are run with.
-    pub const NEWEST: Edition = Edition::AD_SERVERS;
+    pub const NEWEST: Edition = Edition::SENDERS;
 
     /// `None` for an edition that this build does not know.
     pub fn of(number: u16) -> Option<Edition> {

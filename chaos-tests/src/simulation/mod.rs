@@ -6,6 +6,7 @@
 pub mod edition;
 pub mod foreign_id;
 pub mod random;
+mod script_click;
 pub mod traffic;
 pub mod transactions;
 

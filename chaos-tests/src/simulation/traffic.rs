@@ -10,7 +10,7 @@ use std::sync::Arc;
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::event_time::{EventTimeRules, UnixMillis, WINDOW_MS};
-use clicktally_proto::identity::id_text::TextId;
+use clicktally_proto::identity::id_text::{TWINS, TextId};
 use clicktally_proto::identity::ids::{ClickId, SnowflakeMinter};
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use clicktally_proto::lease::LeaseToken;
@@ -18,6 +18,7 @@ use clicktally_proto::lease::LeaseToken;
 use super::edition::{Edition, Story};
 use super::foreign_id::foreign_id;
 use super::random::{Seed, Stream};
+use super::script_click::ScriptClick;
 
 /// Originals that may still be repeated.
 const RECENT_MAX: usize = 256;
@@ -159,22 +160,71 @@ impl SharedEvents {
 struct Labels {
     random: Stream,
     are_named: bool,
+    /// Earlier editions have no regions and no ad formats.
+    are_four: bool,
 }
 
 impl Labels {
     fn draw(story: Story) -> Labels {
         let mut random = story.seed.stream("labels");
         let are_named = story.edition >= Edition::CLICK_FIELDS && random.permille(500);
-        Labels { random, are_named }
+        Labels { random, are_named, are_four: story.edition >= Edition::SENDERS }
     }
 
-    fn next(&mut self) -> [&'static str; 2] {
-        if !self.are_named {
-            return ["", ""];
-        }
-        let devices = ["", "mobile", "desktop", "fridge"];
-        let countries = ["", "US", "DE", "Atlantis"];
-        [devices, countries].map(|values| self.random.pick(&values).copied().unwrap_or_default())
+    /// Device type, country, region, ad format.
+    fn next(&mut self) -> [String; 4] {
+        let (are_named, are_all) = (self.are_named, self.are_named && self.are_four);
+        let choices = [
+            (are_named, ["", "mobile", "desktop", "fridge"]),
+            (are_named, ["", "US", "DE", "Atlantis"]),
+            (are_all, ["", "", "CA", "Far North"]),
+            (are_all, ["", "", "banner", "skywriting"]),
+        ];
+        choices.map(|(is_named, values)| {
+            let value = if is_named { self.random.pick(&values).copied() } else { None };
+            value.unwrap_or_default().to_owned()
+        })
+    }
+}
+
+/// What other senders than our own do. Drawn from a stream of its own; chances are in thousandths.
+#[derive(Debug)]
+struct Senders {
+    random: Stream,
+    json: u64,
+    twins: u64,
+}
+
+impl Senders {
+    fn draw(story: Story) -> Senders {
+        let mut random = story.seed.stream("senders");
+        let mut chance = || {
+            let is_wanted = story.edition >= Edition::SENDERS && random.permille(500);
+            if is_wanted { random.between(10, 200) } else { 0 }
+        };
+        Senders { json: chance(), twins: chance(), random }
+    }
+
+    /// Now and then one of two ads that have the same id.
+    fn twin(&mut self) -> Option<String> {
+        let twin = self.random.pick(&TWINS).map(|twin| (*twin).to_owned());
+        twin.filter(|_| self.random.permille(self.twins))
+    }
+
+    fn record(&mut self, shard: ShardId, clicks: &[Click]) -> Produced {
+        let mut ids: Vec<u64> = clicks.iter().map(|click| click.click_id).collect();
+        let value = match clicks {
+            [click] if self.random.permille(self.json) => {
+                let mut click = ScriptClick::of(click.clone());
+                if self.random.permille(200) {
+                    click.campaign_id = None;
+                    ids.clear();
+                }
+                serde_json::to_vec(&click).expect("texts and numbers are JSON")
+            }
+            clicks => encode_record(clicks),
+        };
+        Produced { shard, value: value.into(), ids }
     }
 }
 
@@ -218,6 +268,7 @@ pub struct Traffic {
     /// Ads are named by text, and not by number.
     has_texts: bool,
     labels: Labels,
+    senders: Senders,
     paid: PaidClicks,
     plan: TrafficPlan,
     partitioner: Partitioner,
@@ -237,6 +288,7 @@ impl Traffic {
             shared: SharedEvents::draw(story),
             has_texts: story.edition >= Edition::CLICK_FIELDS && story.seed.stream("text ids").permille(500),
             labels: Labels::draw(story),
+            senders: Senders::draw(story),
             paid: PaidClicks::draw(story),
             plan,
             partitioner,
@@ -249,10 +301,12 @@ impl Traffic {
         }
     }
 
-    /// Clicks name no countries and devices. Groups with members of older builds count without them, which the oracle
-    /// does not know.
-    pub fn without_labels(self) -> Traffic {
-        Traffic { labels: Labels { are_named: false, ..self.labels }, ..self }
+    /// For tier 1. A group with a member of an older build keeps no texts, so no two texts have one id. Its earlier
+    /// editions have no labels.
+    pub fn for_mixed_builds(mut self) -> Traffic {
+        self.senders.twins = 0;
+        self.labels.are_named &= self.labels.are_four;
+        self
     }
 
     /// Ad servers hold these leases by now.
@@ -291,10 +345,7 @@ impl Traffic {
         }
         for (shard, clicks) in waiting {
             let packed = usize::try_from(self.random.between(1, self.plan.packed_max)).unwrap_or(1);
-            for clicks in clicks.chunks(packed) {
-                let ids = clicks.iter().map(|click| click.click_id).collect();
-                produced.push(Produced { shard, value: encode_record(clicks).into(), ids });
-            }
+            produced.extend(clicks.chunks(packed).map(|clicks| self.senders.record(shard, clicks)));
         }
         produced
     }
@@ -340,10 +391,10 @@ impl Traffic {
             "" => self.minter.mint(now_ms),
             event_id => self.shared.id(campaign_id, event_id),
         };
-        let ad =
-            TextId::of(&if self.has_texts { format!("ad_{ad_id}") } else { ad_id.to_string() }).unwrap_or_default();
+        let ad = if self.has_texts { format!("ad_{ad_id}") } else { ad_id.to_string() };
+        let ad = TextId::of(&self.senders.twin().unwrap_or(ad)).unwrap_or_default();
         let user = random.below(40);
-        let [device_type, country] = self.labels.next();
+        let [device_type, country, region, ad_format] = self.labels.next();
         Click {
             click_id: click_id.0,
             campaign_id,
@@ -353,8 +404,10 @@ impl Traffic {
             ingest_time_ms: now_ms,
             event_id,
             user_id: if user == 0 { String::new() } else { format!("user-{user}") },
-            device_type: device_type.to_owned(),
-            country: country.to_owned(),
+            device_type,
+            country,
+            region,
+            ad_format,
             impression_token: self.paid.token(campaign_id),
             user_agent: if random.permille(plan.robots) { ROBOT.into() } else { PEOPLE.into() },
             cost_per_click_micros: if random.permille(300) { i64::try_from(random.below(900)).unwrap_or(0) } else { 0 },

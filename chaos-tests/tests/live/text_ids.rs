@@ -7,7 +7,7 @@ use clicktally_node::config::Config;
 use clicktally_node::tools::quarantine;
 use clicktally_proto::click_log::RAW_CLICKS;
 use clicktally_proto::clock::{Clock, SystemClock};
-use clicktally_proto::identity::id_text::id_of;
+use clicktally_proto::identity::id_text::{TWINS, id_of};
 use rdkafka::producer::FutureRecord;
 use serde_json::{Value, json};
 
@@ -165,9 +165,6 @@ async fn a_click_whose_ad_nobody_knew_is_counted_from_quarantine() {
     .await
     .unwrap();
 }
-
-/// Three thousand million hashes were searched for these two.
-const TWINS: [&str; 2] = ["ad_2784cbe3c49cbe97", "ad_16f254fe37f839cc"];
 
 #[tokio::test]
 async fn two_texts_with_one_id_are_never_added_together() {

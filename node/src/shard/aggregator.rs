@@ -301,11 +301,10 @@ impl Aggregators {
 mod tests {
     use clicktally_proto::counts::cell_counts::CellDelta;
     use clicktally_proto::counts::user_mark::UserMark;
-    use clicktally_proto::identity::id_text::{TEXT_IDS_FROM, TextId};
+    use clicktally_proto::identity::id_text::{TEXT_IDS_FROM, TWINS, TextId};
     use clicktally_proto::identity::ids::ClickId;
 
     use super::*;
-    use crate::shard::group_texts::TWINS;
 
     fn click(ad_id: u64, is_invalid: bool) -> ClickView {
         ClickView {

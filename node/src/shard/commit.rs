@@ -102,6 +102,7 @@ pub(super) async fn commit(
                              start or upgrade it, or remove it from the cluster"
                         );
                     }
+                    METRICS.plain_checkpoints.inc();
                     command = older;
                 }
                 None => return (CommitEnd::Halted(rejection.to_string()), committed),

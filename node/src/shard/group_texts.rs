@@ -71,6 +71,7 @@ impl Book {
         }
         match self.marks.get(&span).and_then(|marks| marks.get(&named.id)) {
             Some(known) if *known == named.mark => Acquaintance::Known,
+            Some(_) if is_broken(Mutant::CollisionIgnored) => Acquaintance::Known,
             Some(_) => Acquaintance::Clash,
             None => Acquaintance::Unknown,
         }
@@ -187,12 +188,10 @@ impl GroupTexts {
     }
 }
 
-/// Two texts with one id.
-#[cfg(test)]
-pub(super) const TWINS: [&str; 2] = ["ad_2784cbe3c49cbe97", "ad_16f254fe37f839cc"];
-
 #[cfg(test)]
 mod tests {
+    use clicktally_proto::identity::id_text::TWINS;
+
     use super::*;
 
     fn marked(text: &str) -> MarkedId {

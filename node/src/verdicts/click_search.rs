@@ -5,8 +5,9 @@
 //! arrives would be too late to be charged.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use clicktally_proto::click::record_texts::LazyTexts;
+use clicktally_proto::click::record_texts::{ClickTexts, LazyTexts};
 use clicktally_proto::click::view::{ClickView, decode_record};
 use clicktally_proto::click_log::LogRecord;
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
@@ -14,6 +15,7 @@ use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::identity::ids::{CampaignId, ClickId, SNOWFLAKE_EPOCH_MS};
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use clicktally_proto::verdict::Verdict;
+use clicktally_state::id_texts::IdTexts;
 
 /// The clocks of producers may be ahead of the log's by this much. A click from a clock that is further ahead is not
 /// found, and gives nothing back before the bill.
@@ -34,6 +36,8 @@ pub struct ClickSearch {
     shard: ShardId,
     partitioner: Partitioner,
     rules: EventTimeRules,
+    /// As the group had them when the search began.
+    texts: Arc<IdTexts>,
     /// Clicks that are still to be found, and the earliest time at which each may have arrived.
     wanted: BTreeMap<Wanted, UnixMillis>,
     /// The same, the earliest first.
@@ -49,11 +53,12 @@ fn wanted_by(verdict: &Verdict) -> Wanted {
 }
 
 impl ClickSearch {
-    pub fn new(shard: ShardId, partitioner: Partitioner, rules: EventTimeRules) -> ClickSearch {
+    pub fn new(shard: ShardId, partitioner: Partitioner, rules: EventTimeRules, texts: Arc<IdTexts>) -> ClickSearch {
         ClickSearch {
             shard,
             partitioner,
             rules,
+            texts,
             wanted: BTreeMap::new(),
             due: BTreeSet::new(),
             found: BTreeMap::new(),
@@ -137,9 +142,19 @@ impl ClickSearch {
         }
         self.wanted.remove(&wanted);
         self.due.remove(&(arrival_ms, wanted));
+        if texts.of(index).is_some_and(|named| self.has_taken_id(click, named)) && !is_broken(Mutant::CollisionCredited)
+        {
+            return;
+        }
         if !click.is_invalid || is_broken(Mutant::UnchargedCredited) {
             self.found.insert(wanted, FoundClick { campaign_id, offset: record.offset });
         }
+    }
+
+    /// Whether the id of its ad or campaign belongs to another text, so that the stream has quarantined the click.
+    fn has_taken_id(&self, click: &ClickView, named: &ClickTexts<'_>) -> bool {
+        let mut ids = [(click.ad, &*named.ad), (click.campaign, &*named.campaign)].into_iter();
+        ids.any(|(key, text)| self.texts.get(key.id_of(text)).is_some_and(|holder| holder.as_bytes() != text))
     }
 
     /// The click of a verdict. `None`: it was not found, or no budget is charged for it.
@@ -169,7 +184,7 @@ mod tests {
 
     fn search(clicks: &[&Click]) -> ClickSearch {
         let shard = ShardId(salt(clicks[0].id()));
-        let mut search = ClickSearch::new(shard, Partitioner::new(1), EventTimeRules::default());
+        let mut search = ClickSearch::new(shard, Partitioner::new(1), EventTimeRules::default(), Arc::default());
         clicks.iter().for_each(|click| search.want(&verdict(click)));
         search
     }

@@ -1,6 +1,7 @@
 //! Verdicts that were read from the topic, and what they are for one group. Pure.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::ids::ClickId;
@@ -40,6 +41,7 @@ impl GroupVerdicts {
         let (group, rules) = (state.group(), state.settings().map(|settings| settings.event_time).unwrap_or_default());
         let partitioner = Partitioner::new(state.settings().map_or(1, |settings| settings.groups));
         let oldest = state.credits_from();
+        let texts = Arc::new(state.id_texts().clone());
         let mut searches = BTreeMap::new();
         for batch in batches {
             let read_to = state.verdicts_read_to(topic, batch.partition);
@@ -47,7 +49,9 @@ impl GroupVerdicts {
                 |(offset, verdict): &&(u64, Verdict)| *offset >= read_to && Minute::of(verdict.event_time_ms) >= oldest;
             for (_, verdict) in batch.verdicts.iter().filter(is_due) {
                 let shard = ShardId::new(group, salt(ClickId(verdict.click_id)));
-                let search = searches.entry(shard).or_insert_with(|| ClickSearch::new(shard, partitioner, rules));
+                let search = searches
+                    .entry(shard)
+                    .or_insert_with(|| ClickSearch::new(shard, partitioner, rules, Arc::clone(&texts)));
                 search.want(verdict);
             }
         }

@@ -21,6 +21,9 @@ pub const ID_TEXT_BYTES_MAX: usize = 64;
 /// The smallest id of a text that is not a number.
 pub const TEXT_IDS_FROM: u64 = 1 << 62;
 
+/// Two texts with one id, for tests of collisions. Three thousand million hashes were searched for them.
+pub const TWINS: [&str; 2] = ["ad_2784cbe3c49cbe97", "ad_16f254fe37f839cc"];
+
 /// Why a text cannot name an ad, a campaign or an advertiser.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum IdTextError {

@@ -1,9 +1,11 @@
 //! One simulated node: what a crash takes, and what survives it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_budget::SpendVelocity;
+use clicktally_node::shard::group_texts::GroupTexts;
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::identity::ids::{CampaignId, NodeId};
 use clicktally_proto::identity::shard_key::ShardId;
@@ -40,6 +42,7 @@ pub(super) struct Memory {
     /// When each peer was last heard, in true time (milliseconds).
     pub(super) heard_at_ms: BTreeMap<NodeId, u64>,
     pub(super) owners: BTreeMap<ShardId, Owner>,
+    pub(super) texts: Arc<GroupTexts>,
     pub(super) pending: BTreeMap<u64, Proposer>,
     pub(super) placements_in_flight: u32,
     pub(super) publication: Option<Publication>,
@@ -61,6 +64,7 @@ impl Memory {
             heartbeats: HeartbeatTable::new(LEASE / 2),
             heard_at_ms: BTreeMap::new(),
             owners: BTreeMap::new(),
+            texts: Arc::default(),
             pending: BTreeMap::new(),
             placements_in_flight: 0,
             publication: None,

@@ -140,8 +140,11 @@ impl World {
         let Some(entry) = state.shard(shard).filter(|entry| entry.epoch == owner.epoch) else { return };
         let terms = ShardTerms { shard, epoch: owner.epoch, partitioner: Partitioner::new(1), event_time };
         let restored = ShardState::restore(terms, entry, &state.seen_blocks(shard)).expect("blocks are whole");
+        // In the stories of earlier editions, each shard has texts of its own.
+        let texts =
+            if self.report.edition < Edition::SENDERS { Arc::default() } else { Arc::clone(&node.memory.texts) };
         owner.phase = Phase::Counting(Box::new(Counting {
-            state: restored,
+            state: restored.with_texts(texts),
             log_id,
             checkpoint: CheckpointStep::None,
             is_due: false,
@@ -321,12 +324,18 @@ impl World {
         let (noted, unsent) = texts.unsent();
         for unsent in unsent {
             let kept = self.consensus.leader.map(|_| self.commit_unannounced(Command::KeepTexts(unsent)));
+            if let Some(Outcome::Rejected(Rejection::TextTaken(holder))) = &kept {
+                texts.note_holder(holder);
+            }
             let is_kept = matches!(kept, Some(Outcome::Done | Outcome::AlreadyApplied));
             if !is_kept {
                 return self.rest(life, shard, attempt, "the group does not have its texts yet");
             }
         }
         texts.note_kept(noted);
+        if texts.are_disputed(cut.texts) {
+            return self.rest(life, shard, attempt, "a text that was counted has the id of another one");
+        }
         if self.dies_at(life, Step::Cut) {
             return;
         }

@@ -5,7 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use clicktally_proto::codec;
-use clicktally_proto::command::{CampaignTerms, Command, GroupSettings, NodeRecord, Outcome};
+use clicktally_proto::command::{CampaignTerms, Command, GroupSettings, KeepTexts, NodeRecord, Outcome};
+use clicktally_proto::identity::id_text::{TWINS, TextId};
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::{Partitioner, SALTS};
 use clicktally_proto::verdict::Verdict;
@@ -22,7 +23,7 @@ use super::plan::{LEADER_DEADLINE_MS, Plan, START_MS};
 use super::sink_work::Sink;
 use super::watch::Watch;
 use crate::simulation::commands;
-use crate::simulation::edition::Story;
+use crate::simulation::edition::{Edition, Story};
 use crate::simulation::random::Stream;
 use crate::simulation::report::SeedReport;
 use crate::simulation::sim_log::SimLog;
@@ -114,6 +115,10 @@ impl World {
     fn found(&mut self) {
         let settings = GroupSettings::new(1, self.plan.rules);
         self.commit_directly(Command::Configure(settings));
+        if self.report.edition >= Edition::SENDERS {
+            let texts = vec![TextId::of(TWINS[0]).expect("a short text")];
+            self.commit_directly(Command::KeepTexts(KeepTexts { span: None, texts }));
+        }
         for node in self.nodes.keys().copied().collect::<Vec<_>>() {
             self.commit_directly(register(node));
         }

@@ -86,7 +86,7 @@ impl Run {
         let mut run = Run {
             world,
             hosts,
-            traffic: Traffic::new(story, plan, partitioner, rules).without_labels(),
+            traffic: Traffic::new(story, plan, partitioner, rules).for_mixed_builds(),
             transactions: Transactions::draw(story),
             oracle: ClickOracle::new(partitioner, rules),
             watch: Watch::default(),

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use clicktally_proto::checkpoint::Checkpoint;
 use clicktally_proto::command::{Outcome, Rejection};
+use clicktally_proto::counts::dimensions::{Dimension, OTHER};
 use clicktally_proto::counts::window_cells::WindowCells;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::fault::{Mutant, is_broken};
@@ -71,7 +72,11 @@ impl GroupState {
     }
 
     /// What the entry at `index` adds to one minute, at the prices in force.
-    fn priced(&self, index: u64, cells: WindowCells) -> CellRun {
+    fn priced(&self, index: u64, mut cells: WindowCells) -> CellRun {
+        if is_broken(Mutant::OverflowLost) {
+            let all = cells.clicks.iter_mut().zip(&cells.dimensions);
+            all.filter(|(_, of)| of.text(Dimension::Country) == OTHER).for_each(|(clicks, _)| *clicks = 0);
+        }
         let mut spend_micros = Vec::with_capacity(cells.len());
         let mut clicks = cells.clicks.iter();
         for ids in cells.ids.chunk_by(|a, b| a.0 == b.0) {

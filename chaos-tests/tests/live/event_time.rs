@@ -12,6 +12,7 @@ use clicktally_proto::click_log::RAW_CLICKS;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
+use clicktally_proto::text::time::parse_time;
 use rdkafka::producer::FutureRecord;
 
 const MINUTE_MS: u64 = 60_000;
@@ -166,4 +167,20 @@ async fn a_stalled_owner_holds_windows_back_and_nothing_is_lost_or_late() {
 /// Milliseconds of an RFC 3339 time; 0 of what is none.
 fn watermark_ms(text: &str) -> u64 {
     chrono::DateTime::parse_from_rfc3339(text).map_or(0, |time| u64::try_from(time.timestamp_millis()).unwrap_or(0))
+}
+
+#[tokio::test]
+async fn clicks_dated_five_minutes_ahead_are_counted_and_move_no_watermark_beyond_the_clock() {
+    let trial = Trial::start().await.unwrap();
+    for shard in 0..16 {
+        write_to_log(&trial, &name_for(shard, "ahead"), 78, SystemClock.now_ms() + 290_000).await;
+    }
+    let counted = eventually("every shard has counted its click", HANG_MAX, async || {
+        let shards = trial.view().await?.shards();
+        anyhow::ensure!(shards.values().all(|shard| shard.outcomes.counted == 1), "{shards:?}");
+        Ok(shards)
+    });
+    for shard in counted.await.unwrap().values() {
+        assert!(parse_time(&shard.watermark).unwrap() <= SystemClock.now_ms(), "{shard:?}");
+    }
 }

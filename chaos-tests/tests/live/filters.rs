@@ -4,12 +4,22 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
+use clicktally_api::capture::records::pack;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::oracle::{self, Recount, SeenClick};
 use clicktally_chaos_tests::trial::Trial;
+use clicktally_kafka::KafkaConnection;
+use clicktally_node::tools::load::LoadSummary;
+use clicktally_proto::click::record::Click;
+use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::counts::window_count::LateClick;
+use clicktally_proto::identity::ids::ClickId;
+use clicktally_proto::identity::shard_key::Partitioner;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
+use rdkafka::producer::FutureRecord;
+
+use crate::foreign_producers::expect;
 
 const QUESTIONS: usize = 1_000;
 const MINUTES_PER_DAY: u64 = 24 * 60;
@@ -17,32 +27,38 @@ const MINUTES_PER_DAY: u64 = 24 * 60;
 const STREAM_DAYS: u64 = 2;
 const BATCH_DAYS: u64 = 10;
 
+/// Each dimension in the order of a row's labels: its filter, and the values that clicks and questions have.
+const FILTERS: [(&str, &[&str]); 4] = [
+    ("filter_device", &["mobile", "desktop", "tablet", "other"]),
+    ("filter_country", &["US", "DE", "PT", "JP", "other"]),
+    ("filter_region", &["CA", "other"]),
+    ("filter_ad_format", &["banner", "other"]),
+];
+const ADS: u64 = 40;
+
 /// What a question asks for. `None`: any value.
 #[derive(Debug, Clone, Copy)]
 struct Question {
     ad_id: u64,
-    device: Option<&'static str>,
-    country: Option<&'static str>,
+    labels: [Option<&'static str>; 4],
 }
 
 impl Question {
     fn draw(random: &mut ChaCha8Rng) -> Question {
-        let mut pick = |of: &[&'static str]| random.random_bool(0.6).then(|| of[random.random_range(0..of.len())]);
-        let (device, country) = (pick(&["mobile", "desktop", "tablet", "tv"]), pick(&["US", "DE", "PT", "JP", "FR"]));
-        Question { ad_id: random.random_range(1..40), device, country }
+        let labels = FILTERS.map(|(_, of)| random.random_bool(0.5).then(|| of[random.random_range(0..of.len())]));
+        Question { ad_id: random.random_range(1..ADS), labels }
     }
 
     fn parameters(self) -> String {
-        let of = |name: &str, value: Option<&str>| value.map(|value| format!("&{name}={value}")).unwrap_or_default();
-        format!("{}{}", of("filter_device", self.device), of("filter_country", self.country))
+        let named = FILTERS.iter().zip(self.labels);
+        named.filter_map(|((name, _), value)| Some(format!("&{name}={}", value?))).collect()
     }
 
     /// The clicks of these minutes, as the log has them.
     fn count(self, recount: &Recount, late: &HashMap<u64, LateClick>, minutes: Range<u64>) -> u64 {
         recount.clicks_where(late, |ad_id, minute, labels| {
-            let mut labels = labels.split('/');
-            let mut is = |wanted: Option<&str>| labels.next().is_some_and(|found| wanted.is_none_or(|it| it == found));
-            ad_id == self.ad_id && minutes.contains(&minute) && is(self.device) && is(self.country)
+            let is_wanted = |(found, wanted): (&str, Option<&str>)| wanted.is_none_or(|wanted| wanted == found);
+            ad_id == self.ad_id && minutes.contains(&minute) && labels.split('/').zip(self.labels).all(is_wanted)
         })
     }
 }
@@ -50,7 +66,10 @@ impl Question {
 #[tokio::test]
 async fn a_naive_recount_agrees_on_a_thousand_random_questions() {
     let trial = Trial::start().await.unwrap();
-    let summary = trial.load(&["--ads=40"]).await.unwrap();
+    let mut summary = trial.load(&[&format!("--ads={ADS}")]).await.unwrap();
+    let mut random = ChaCha8Rng::seed_from_u64(1);
+    let clicks: Vec<Click> = (0..2_000).map(|number| click_with_any_labels(number, &mut random)).collect();
+    write_and_expect(&trial, clicks, &mut summary).await;
     trial.settle_and_check(&summary).await.unwrap();
     let rows = trial.database.ad_minutes().await.unwrap();
     let minutes = || rows.iter().map(|row| row.minute.unsigned_abs());
@@ -62,8 +81,11 @@ async fn a_naive_recount_agrees_on_a_thousand_random_questions() {
     let (recount, late) = tokio::task::spawn_blocking(read).await.unwrap();
 
     ask_for_single_clicks(&trial, &recount, first, end).await;
+    for _ in 0..20 {
+        ask_for_top_ads(&trial, Question::draw(&mut random), |question| question.count(&recount, &late, first..end))
+            .await;
+    }
 
-    let mut random = ChaCha8Rng::seed_from_u64(1);
     let mut sources: HashMap<String, u64> = HashMap::new();
     for _ in 0..QUESTIONS {
         let question = Question::draw(&mut random);
@@ -90,11 +112,54 @@ async fn a_naive_recount_agrees_on_a_thousand_random_questions() {
     assert!(["stream", "batch", "mixed"].iter().all(|source| sources.contains_key(*source)), "{sources:?}");
 }
 
+/// The load names no regions and no ad formats, and no value that lacks a row of its own.
+fn click_with_any_labels(number: u64, random: &mut ChaCha8Rng) -> Click {
+    let Question { ad_id, labels } = Question::draw(random);
+    let [device_type, country, region, ad_format] =
+        labels.map(|label| label.unwrap_or_default().replace("other", "unheard of"));
+    let event_id = format!("labelled-{number}");
+    let (click_id, event_time_ms) = (ClickId::foreign("", 1, &event_id).0, SystemClock.now_ms() - 150_000);
+    Click {
+        click_id,
+        campaign_id: 1,
+        ad_id,
+        event_time_ms,
+        event_id,
+        device_type,
+        country,
+        region,
+        ad_format,
+        ..Click::default()
+    }
+}
+
+async fn write_and_expect(trial: &Trial, clicks: Vec<Click>, summary: &mut LoadSummary) {
+    let producer = KafkaConnection::plaintext(trial.services.kafka.bootstrap()).probe_producer().unwrap();
+    for packed in pack(clicks.clone(), Partitioner::new(1)) {
+        let record =
+            FutureRecord::<(), _>::to(packed.topic).partition(packed.partition.unwrap()).payload(&packed.value);
+        producer.send(record, HANG_MAX).await.unwrap();
+    }
+    expect(summary, clicks);
+}
+
+/// The list has every ad that has such clicks, with their number.
+async fn ask_for_top_ads(trial: &Trial, question: Question, count: impl Fn(Question) -> u64) {
+    let all = (1..=ADS).map(|ad_id| (ad_id.to_string(), count(Question { ad_id, ..question })));
+    let expected: HashMap<String, u64> = all.filter(|(_, clicks)| *clicks > 0).collect();
+    let path = format!("/ads/popular_ads?window_size=60&top_n=100{}", question.parameters());
+    let answer =
+        eventually("the top ads are named", HANG_MAX, async || trial.cluster.client.get(&path).await).await.unwrap();
+    let ads = answer.as_array().unwrap().iter();
+    let found = ads.map(|ad| (ad["ad_id"].as_str().unwrap().to_owned(), ad["count"].as_u64().unwrap()));
+    assert_eq!(found.collect::<HashMap<_, _>>(), expected, "{path}");
+}
+
 /// Filters that no count knows are answered from the clicks themselves, those of this moment included.
 async fn ask_for_single_clicks(trial: &Trial, recount: &Recount, first: u64, end: u64) {
     let minutes = first..end;
     let clicks = || recount.valid_clicks().filter(|click| minutes.contains(&(click.event_time_ms / 60_000)));
-    let address = &clicks().find(|click| click.ad_id == 1).unwrap().ip_address;
+    let address = &clicks().find(|click| click.ad_id == 1 && !click.ip_address.is_empty()).unwrap().ip_address;
     // A busy machine may take long to read the archive, so the client waits as long as the trial.
     let client = reqwest::Client::new();
     let ask = async |path: &str| -> serde_json::Value {

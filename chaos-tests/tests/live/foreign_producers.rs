@@ -113,7 +113,8 @@ async fn write_without_idempotence(trial: &Trial, clicks: &[Click]) {
     }
 }
 
-fn expect(summary: &mut LoadSummary, clicks: Vec<Click>) {
+/// Adds valid clicks that the load has not sent to its tally.
+pub(crate) fn expect(summary: &mut LoadSummary, clicks: Vec<Click>) {
     for click in clicks {
         summary.tally.add_click(Fate::Counted, click.campaign_id, &click.event_id, click.ad_id, click.event_time_ms);
         summary.counted += 1;
@@ -135,6 +136,10 @@ async fn clicks_of_other_makes_are_counted_archived_and_billed_like_our_own() {
         expect(&mut summary, clicks);
     }
     trial.settle_and_check(&summary).await.unwrap();
+    assert_batch_agrees(&trial).await;
+}
+
+pub(crate) async fn assert_batch_agrees(trial: &Trial) {
     trial.check_archive().await.unwrap();
     for day in trial.database.archived_days().await.unwrap() {
         for verb in ["run", "reconcile"] {

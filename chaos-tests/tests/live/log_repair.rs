@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use clicktally_chaos_tests::checks::{self, ct1_conservation};
+use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::cluster::binary_beside_this_program;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually, eventually_by_progress};
 use clicktally_chaos_tests::oracle::{self, Counts, Recount};
@@ -100,7 +101,8 @@ async fn halted_shards_go_on_where_an_operator_says_and_the_reconciliation_names
 
 #[tokio::test]
 async fn a_topic_that_was_made_again_is_counted_from_its_beginning_once_an_operator_adopts_it() {
-    let trial = Trial::start().await.unwrap();
+    let mut trial = Trial::prepare(ClusterOptions { groups: 2, ..ClusterOptions::default() }).await.unwrap();
+    trial.cluster.start().await.unwrap();
     let before = trial.load(&[]).await.unwrap();
     trial.settle_and_check(&before).await.unwrap();
     trial.check_archive().await.unwrap();

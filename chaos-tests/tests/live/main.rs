@@ -25,6 +25,7 @@ mod filters;
 mod foreign_producers;
 mod founded_anew;
 mod full_disk;
+mod groups;
 mod halted_parts;
 mod hot_key;
 mod invoice_forms;

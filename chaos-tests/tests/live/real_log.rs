@@ -9,6 +9,7 @@ use clicktally_chaos_tests::checks::{self, ct1_conservation};
 use clicktally_chaos_tests::oracle::Counts;
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::identity::id_text::id_of;
 
 const PACKAGE: &str = "obp==0.4.1";
 const FILE: &str = "obp/dataset/obd/random/men/men.csv";
@@ -56,9 +57,10 @@ fn count_independently(file: &Path, anchor_ms: u64) -> Counts {
         let fields: Vec<&str> = line.split(',').collect();
         let at = millis_of(fields[1]);
         let start = *first.get_or_insert(at);
-        let item: u64 = fields[2].parse().unwrap();
+        // Items are numbered from 0, and "0" is a text.
+        let item = id_of(fields[2]).unwrap();
         let event_time_ms = anchor_ms + (at - start) / SPEED;
-        *counts.entry((item + 1, event_time_ms / 60_000)).or_default() += 1;
+        *counts.entry((item, event_time_ms / 60_000)).or_default() += 1;
     }
     counts
 }
@@ -75,8 +77,6 @@ async fn a_real_week_is_counted_exactly_per_item_and_minute() {
         format!("--from={}", file.display()),
         "--format=csv".into(),
         "--columns=ad_id=item_id".into(),
-        // Items are numbered from 0, which is no ad.
-        "--ad-id-offset=1".into(),
         format!("--speed={SPEED}"),
         format!("--anchor-ms={anchor_ms}"),
     ];

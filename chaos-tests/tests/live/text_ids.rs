@@ -1,5 +1,6 @@
 //! A sender of `ad_456` reads `ad_456`: in every answer, in the topics and in the tables.
 
+use clicktally_chaos_tests::cluster::binary_beside_this_program;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_kafka::KafkaConnection;
@@ -8,6 +9,7 @@ use clicktally_node::tools::quarantine;
 use clicktally_proto::click_log::RAW_CLICKS;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::{TWINS, id_of};
+use clicktally_proto::text::time::format_time;
 use rdkafka::producer::FutureRecord;
 use serde_json::{Value, json};
 
@@ -105,6 +107,63 @@ async fn a_text_comes_back_from_every_endpoint_and_table() {
     })
     .await
     .unwrap();
+}
+
+/// The clicks and the questions of three descriptions of this problem, each in its own spelling.
+#[tokio::test]
+async fn clicks_and_questions_are_understood_in_the_spellings_of_their_senders() {
+    let trial = Trial::start().await.unwrap();
+    let client = &trial.cluster.client;
+    let money = json!({"amount_micros": 500_000, "currency": "USD"});
+    let terms =
+        json!({"campaign_id": "campaign_123", "advertiser_id": "acme", "cost_per_click": money, "budget": money});
+    eventually("the campaign exists", HANG_MAX, async || client.post("/v1/campaigns", &terms).await).await.unwrap();
+    let file = trial.folder().join("ads.csv");
+    std::fs::write(&file, "ad_id,campaign_id\nad_12345,campaign_123\nad_001,campaign_123\n").unwrap();
+    let mut import = tokio::process::Command::new(binary_beside_this_program().unwrap());
+    let imported =
+        import.args(["catalog", "import"]).arg(file).env("CLICKTALLY_URL", &client.urls[0]).output().await.unwrap();
+    assert!(imported.status.success(), "{imported:?}");
+
+    let at_s = SystemClock.now_ms() / 60_000 * 60 - 60;
+    let [at, later] = [at_s, at_s + 300].map(|time_s| format_time(time_s * 1_000));
+    let clicks = [
+        json!({
+            "event_id": "3f2b6c1e-8f57-4f0e-9f43-0d5a5a0b9a11", "timestamp": at, "campaign_id": "campaign_123",
+            "ad_id": "ad_456", "user_id": "user_hash", "ip_address": "203.0.113.4", "device_type": "mobile",
+            "country": "US", "cost_per_click": 0.50,
+        }),
+        json!({
+            "ad_id": "ad_12345", "click_timestamp": at_s, "user_id": "usr_78901", "ip": "192.0.2.100", "country": "US",
+            "user_agent": "Mozilla/5.0 (iPhone; CPU iPhone OS 16_0 like Mac OS X)",
+        }),
+        json!({
+            "ad_id": "ad_001", "timestamp": at[..19].replace('T', " "), "user_id": "user_789", "ip": "203.0.113.42",
+            "country": "US", "device": "mobile", "ad_format": "banner",
+        }),
+    ];
+    for click in &clicks {
+        eventually("the click is accepted", HANG_MAX, async || client.post("/v1/clicks", click).await).await.unwrap();
+    }
+    let (minutes, seconds) =
+        (format!("from={}&to={}", &at[..16], &later[..16]), format!("from={at_s}&to={}", at_s + 60));
+    for ad in ["ad_456", "ad_12345", "ad_001"] {
+        eventually("every question finds the click", HANG_MAX, async || {
+            let short = client.get(&format!("/ads/{ad}/aggregated_count?{minutes}&filter_id=country:US")).await?;
+            anyhow::ensure!(short == json!({"ad_id": ad, "count": 1, "filter_id": "country:US"}), "{short}");
+            let filters = "filter_region=US&filter_user_agent=mobile";
+            let count = client.get(&format!("/v1/ads/{ad}/aggregated_count?{seconds}&{filters}")).await?;
+            anyhow::ensure!(count["ad_id"] == ad && count["click_count"] == 1, "{count}");
+            let report = format!("/v1/reports?campaign_id=campaign_123&{seconds}&granularity=minute&dimensions=ad_id");
+            for path in [report.as_str(), "/v1/ads/top_k?window_minutes=15&k=100"] {
+                let answer = client.get(path).await?.to_string();
+                anyhow::ensure!(answer.contains(&format!("\"{ad}\"")), "{path}: {answer}");
+            }
+            Ok(())
+        })
+        .await
+        .unwrap();
+    }
 }
 
 /// As another program does, into some partition.

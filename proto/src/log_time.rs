@@ -77,7 +77,7 @@ mod tests {
             let known = LogTime::new(offset + asked + there, ms(asked), ms(answered));
             let now = answered + later;
             match known.reached(ms(now)) {
-                Some(reached) => {
+                Some(LogMillis(reached)) => {
                     prop_assert!(reached <= offset + now);
                     prop_assert_eq!(offset + now - reached, back);
                 }

@@ -10,6 +10,7 @@ use clicktally_proto::click::invalid_traffic::is_invalid;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click::view::decode_record_owned;
 use clicktally_proto::counts::dimensions::Dimension;
+use clicktally_proto::identity::id_text::TWINS;
 
 use crate::billing_claims::run_day;
 use crate::clicks::{HOUR_MS, NOON_MS, generate, produce, record};
@@ -84,7 +85,7 @@ pub(crate) async fn the_rows_of_the_batch_can_be_read_in_the_words_of_users(envi
 
 pub(crate) async fn two_texts_with_one_id_are_not_billed_together(environment: &Environment) {
     // These two have one id. The first to arrive has it; with equal times, the first by name.
-    let [first, second] = ["ad_16f254fe37f839cc", "ad_2784cbe3c49cbe97"];
+    let [second, first] = TWINS;
     let billed = billed_ads(environment, &[first, second, second, first, second]).await;
     assert_eq!(billed, [format!("{first} of spring: 2")]);
 }

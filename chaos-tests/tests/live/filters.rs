@@ -15,6 +15,7 @@ use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::counts::window_count::LateClick;
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::shard_key::Partitioner;
+use clicktally_proto::text::time::parse_time;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use rdkafka::producer::FutureRecord;
@@ -82,8 +83,7 @@ async fn a_naive_recount_agrees_on_a_thousand_random_questions() {
 
     ask_for_single_clicks(&trial, &recount, first, end).await;
     for _ in 0..20 {
-        ask_for_top_ads(&trial, Question::draw(&mut random), |question| question.count(&recount, &late, first..end))
-            .await;
+        ask_for_top_ads(&trial, Question::draw(&mut random), &recount, &late).await;
     }
 
     let mut sources: HashMap<String, u64> = HashMap::new();
@@ -144,14 +144,15 @@ async fn write_and_expect(trial: &Trial, clicks: Vec<Click>, summary: &mut LoadS
 }
 
 /// The list has every ad that has such clicks, with their number.
-async fn ask_for_top_ads(trial: &Trial, question: Question, count: impl Fn(Question) -> u64) {
-    let all = (1..=ADS).map(|ad_id| (ad_id.to_string(), count(Question { ad_id, ..question })));
+async fn ask_for_top_ads(trial: &Trial, question: Question, recount: &Recount, late: &HashMap<u64, LateClick>) {
+    let path = format!("/v1/ads/top_k?window_minutes=15&k=100{}", question.parameters());
+    let ask = async || trial.cluster.client.get(&path).await;
+    let answer = eventually("the top ads are named", HANG_MAX, ask).await.unwrap();
+    let [from, to] = ["from", "to"].map(|end| parse_time(answer[end].as_str().unwrap()).unwrap() / 60_000);
+    let all = (1..=ADS).map(|ad_id| (ad_id.to_string(), Question { ad_id, ..question }.count(recount, late, from..to)));
     let expected: HashMap<String, u64> = all.filter(|(_, clicks)| *clicks > 0).collect();
-    let path = format!("/ads/popular_ads?window_size=60&top_n=100{}", question.parameters());
-    let answer =
-        eventually("the top ads are named", HANG_MAX, async || trial.cluster.client.get(&path).await).await.unwrap();
-    let ads = answer.as_array().unwrap().iter();
-    let found = ads.map(|ad| (ad["ad_id"].as_str().unwrap().to_owned(), ad["count"].as_u64().unwrap()));
+    let ads = answer["ads"].as_array().unwrap().iter();
+    let found = ads.map(|ad| (ad["ad_id"].as_str().unwrap().to_owned(), ad["click_count"].as_u64().unwrap()));
     assert_eq!(found.collect::<HashMap<_, _>>(), expected, "{path}");
 }
 

@@ -154,7 +154,7 @@ async fn clicks_and_questions_are_understood_in_the_spellings_of_their_senders()
             let filters = "filter_region=US&filter_user_agent=mobile";
             let count = client.get(&format!("/v1/ads/{ad}/aggregated_count?{seconds}&{filters}")).await?;
             anyhow::ensure!(count["ad_id"] == ad && count["click_count"] == 1, "{count}");
-            let report = format!("/v1/reports?campaign_id=campaign_123&{seconds}&granularity=minute&dimensions=ad_id");
+            let report = format!("/v1/reports?campaign_id=campaign_123&{seconds}&granularity=minute&dimensions=ad");
             for path in [report.as_str(), "/v1/ads/top_k?window_minutes=15&k=100"] {
                 let answer = client.get(path).await?.to_string();
                 anyhow::ensure!(answer.contains(&format!("\"{ad}\"")), "{path}: {answer}");

@@ -48,13 +48,15 @@ mod tests {
         let spring = TextId::of("spring").unwrap();
         let expected = decode_record_owned(named).unwrap();
         let mut asked = Vec::new();
-        let read = read_again(brief, &mut |ad| {
+        let read = read_again(brief, &mut |_, ad| {
             asked.push(ad.written());
             Some(spring.clone())
         });
         assert_eq!((read, asked), (Ok(expected.clone()), vec!["ad_1".to_owned()]));
-        assert_eq!(read_again(named, &mut |_| None), Ok(expected));
-        assert_eq!(read_again(brief, &mut |_| None), Err(CAMPAIGN));
-        assert!(read_again(b"\xff", &mut |_| None).is_err());
+        assert_eq!(read_again(named, &mut |_, _| None), Ok(expected));
+        assert_eq!(read_again(brief, &mut |_, _| None), Err(CAMPAIGN));
+        let nameless = br#"{"timestamp": 1700000000, "ad_id": "ad_1"}"#;
+        assert_eq!(read_again(nameless, &mut |_, _| Some(spring.clone())), Err(Malformed::Missing("click_id")));
+        assert!(read_again(b"\xff", &mut |_, _| None).is_err());
     }
 }

@@ -1,7 +1,6 @@
 //! The body of a request: bounded in size and time, and decompressed if it came as gzip.
 
 use std::io::Read;
-use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use axum::http::{HeaderMap, header};
 use flate2::read::MultiGzDecoder;
 use futures::StreamExt;
 use serde::de::DeserializeOwned;
+use tokio::time::timeout_at;
 
 use crate::problem::{Problem, ProblemKind};
 
@@ -47,8 +47,7 @@ impl<S: Send + Sync> FromRequest<S> for BodyBytes {
 
     async fn from_request(request: Request, _: &S) -> Result<BodyBytes, Problem> {
         let is_gzip = is_gzip(request.headers())?;
-        let read = tokio::time::timeout(BODY_DEADLINE, whole(request.into_body())).await;
-        let bytes = read.unwrap_or_else(|_| Err(too_slow()))?;
+        let bytes = whole(request.into_body()).await?;
         Ok(BodyBytes(if is_gzip { decompressed(&bytes)?.into() } else { bytes }))
     }
 }
@@ -60,20 +59,12 @@ async fn whole(body: Body) -> Result<Bytes, Problem> {
         return Err(too_large("the body"));
     }
     let (mut arriving, mut chunks) = (Arriving(0), Vec::new());
-    let mut patience = pin!(tokio::time::sleep(BODY_GRACE));
+    let begun = tokio::time::Instant::now();
     let mut body = body.into_data_stream();
-    loop {
-        let chunk = tokio::select! {
-            biased;
-            chunk = body.next() => chunk,
-            () = patience.as_mut() => return Err(too_slow()),
-        };
-        let Some(chunk) = chunk else { break };
+    // A timer is only registered when a chunk is not there yet. Most bodies come with their headers.
+    while let Some(chunk) = timeout_at(begun + arriving.patience(), body.next()).await.map_err(|_| too_slow())? {
         let chunk = chunk.map_err(|error| Problem::invalid(format!("the body cannot be read: {error}")))?;
         arriving.add(chunk.len())?;
-        let earned = Duration::from_secs(chunk.len() as u64) / BODY_BYTES_PER_S_MIN;
-        let deadline = patience.deadline() + earned;
-        patience.as_mut().reset(deadline);
         chunks.push(chunk);
     }
     // Most bodies come in one piece, which is not copied.
@@ -84,6 +75,11 @@ async fn whole(body: Body) -> Result<Bytes, Problem> {
 struct Arriving(usize);
 
 impl Arriving {
+    /// How long after the start of the body its next chunk must be there.
+    fn patience(&self) -> Duration {
+        (BODY_GRACE + Duration::from_secs(self.0 as u64) / BODY_BYTES_PER_S_MIN).min(BODY_DEADLINE)
+    }
+
     fn add(&mut self, bytes: usize) -> Result<(), Problem> {
         self.0 += bytes;
         let all = ARRIVING_BYTES.fetch_add(bytes, Ordering::Relaxed) + bytes;

@@ -7,5 +7,6 @@
 pub mod check_metrics;
 pub mod leases;
 pub mod post_check;
+mod risk_body;
 pub mod status;
 pub mod top_risk;

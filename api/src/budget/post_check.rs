@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::check_metrics::BUDGET_CHECK;
+use super::risk_body::RiskBody;
 use crate::problem::Problem;
 use crate::request::body_bytes::BodyBytes;
 use crate::state::ApiState;
@@ -31,6 +32,9 @@ pub struct BudgetCheck {
     pub campaign_id: Option<Scalar>,
     /// 1 to 1,000 ids.
     pub campaign_ids: Option<Vec<Scalar>>,
+    /// Adds `risk` to each answer, which nearly doubles its size.
+    #[serde(default)]
+    pub explain: bool,
 }
 
 /// The answer about one campaign.
@@ -45,6 +49,9 @@ pub struct BudgetAnswerBody {
     pub remaining: Option<MoneyBody>,
     /// What may be spent unseen until the answer expires, and what ad servers have leased.
     pub at_risk: Option<MoneyBody>,
+    /// What `at_risk` is made of. A check has it with `explain`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub risk: Option<RiskBody>,
     #[schema(value_type = Option<String>)]
     pub as_of: Option<Arc<str>>,
     pub staleness_ms: Option<u64>,
@@ -86,13 +93,16 @@ pub async fn check_budget(
 }
 
 fn check_as_json(state: &ApiState, body: &[u8]) -> Result<Response, Problem> {
-    let asked = read_campaigns(body).map_err(Problem::invalid)?;
+    let Question { asked, is_explained } = read_question(body).map_err(Problem::invalid)?;
     let campaigns: Vec<CampaignId> = asked.iter().map(|campaign| campaign.id).collect();
     let (answers, now_ms) = check_closed(state, &campaigns);
     let mut times = TimeTexts::default();
     let answers = asked.iter().zip(answers);
-    let results = answers.map(|(campaign, answer)| to_body(campaign, answer, now_ms, &mut times)).collect();
-    Ok(Json(BudgetAnswers { results }).into_response())
+    let results = answers.map(|(campaign, answer)| {
+        let risk = if is_explained { RiskBody::of(&answer) } else { None };
+        to_body(campaign, answer, risk, now_ms, &mut times)
+    });
+    Ok(Json(BudgetAnswers { results: results.collect() }).into_response())
 }
 
 fn check_compactly(state: &ApiState, body: &[u8]) -> Result<Response, Problem> {
@@ -113,7 +123,12 @@ pub(super) fn check_closed(state: &ApiState, campaigns: &[CampaignId]) -> (Vec<B
     (close_missing(campaigns, answers, now_ms), now_ms)
 }
 
-fn read_campaigns(body: &[u8]) -> Result<Vec<TextId>, String> {
+struct Question {
+    asked: Vec<TextId>,
+    is_explained: bool,
+}
+
+fn read_question(body: &[u8]) -> Result<Question, String> {
     let check: BudgetCheck = serde_json::from_slice(body).map_err(|error| error.to_string())?;
     let asked = match (check.campaign_id, check.campaign_ids) {
         (Some(one), None) => vec![one],
@@ -125,7 +140,7 @@ fn read_campaigns(body: &[u8]) -> Result<Vec<TextId>, String> {
     let read = |(index, id): (usize, Scalar)| {
         TextId::of(&id.into_text()).map_err(|error| format!("campaign id {index} (counted from 0) {error}"))
     };
-    named.map(read).collect()
+    Ok(Question { asked: named.map(read).collect::<Result<_, _>>()?, is_explained: check.explain })
 }
 
 /// The answers of a request have few different times, and writing a time takes longer than deciding.
@@ -149,6 +164,7 @@ pub(super) fn decision_text(decision: BudgetDecision) -> &'static str {
 pub(super) fn to_body(
     campaign: &TextId,
     answer: BudgetAnswer,
+    risk: Option<RiskBody>,
     now_ms: UnixMillis,
     times: &mut TimeTexts,
 ) -> BudgetAnswerBody {
@@ -164,6 +180,7 @@ pub(super) fn to_body(
         serve_permille,
         remaining: answer.remaining.map(MoneyBody::from),
         at_risk: answer.at_risk.map(MoneyBody::from),
+        risk,
         as_of: (answer.as_of_ms > 0).then(|| times.of(answer.as_of_ms)),
         staleness_ms: answer.staleness.map(millis),
         expires_at: times.of(answer.expires_at_ms),
@@ -181,14 +198,15 @@ mod tests {
 
     #[test]
     fn one_or_many_campaigns_are_understood() {
-        let asked =
-            |body: &str| read_campaigns(body.as_bytes()).map(|ids| ids.iter().map(TextId::written).collect::<Vec<_>>());
+        let asked = |body: &str| {
+            read_question(body.as_bytes()).map(|read| read.asked.iter().map(TextId::written).collect::<Vec<_>>())
+        };
         assert_eq!(asked(r#"{"campaign_id": "7"}"#), Ok(vec!["7".to_owned()]));
         assert_eq!(asked(r#"{"campaign_ids": [7, "spring"]}"#), Ok(vec!["7".to_owned(), "spring".to_owned()]));
         for refused in
             ["{}", r#"{"campaign_ids": []}"#, r#"{"campaign_id": ""}"#, r#"{"campaign_id": 1, "campaign_ids": [2]}"#]
         {
-            assert!(read_campaigns(refused.as_bytes()).is_err(), "{refused}");
+            assert!(read_question(refused.as_bytes()).is_err(), "{refused}");
         }
     }
 
@@ -197,7 +215,7 @@ mod tests {
         let valid_for = |expires_at_ms| {
             let closed = close_missing(&[7], Vec::new(), 5_000).remove(0);
             let answer = BudgetAnswer { expires_at_ms, ..closed };
-            to_body(&TextId::of("7").unwrap(), answer, 5_000, &mut TimeTexts::default()).valid_for_ms
+            to_body(&TextId::of("7").unwrap(), answer, None, 5_000, &mut TimeTexts::default()).valid_for_ms
         };
         assert_eq!((valid_for(5_900), valid_for(5_000), valid_for(4_000)), (900, 0, 0));
     }
@@ -205,7 +223,7 @@ mod tests {
     proptest! {
         #[test]
         fn garbage_never_panics(body in proptest::collection::vec(any::<u8>(), 0..100)) {
-            let _ = read_campaigns(&body);
+            let _ = read_question(&body);
         }
     }
 }

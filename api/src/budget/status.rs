@@ -13,6 +13,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::post_check::{BudgetAnswerBody, TimeTexts, check_closed, decision_text, to_body};
+use super::risk_body::RiskBody;
 use crate::access::principal::Tenant;
 use crate::catalogue::campaign_view::unknown;
 use crate::problem::Problem;
@@ -102,6 +103,7 @@ pub async fn budget_status(
     let (known, leased_micros, given_back, today) = found.ok_or_else(|| unknown(&campaign_id))?;
     let money = |amount_micros: Micros| Money { amount_micros, currency: known.terms.currency }.into();
     let answer = answers.remove(0);
+    let risk = RiskBody::of(&answer);
     let decisions = state.budget.last_decisions(campaign.id).into_iter().map(|past| PastDecision {
         since: format_time(past.since_ms),
         decision: decision_text(past.decision),
@@ -115,6 +117,6 @@ pub async fn budget_status(
         leased: money(leased_micros),
         today,
         decisions: decisions.collect(),
-        answer: to_body(&campaign, answer, now_ms, &mut TimeTexts::default()),
+        answer: to_body(&campaign, answer, risk, now_ms, &mut TimeTexts::default()),
     }))
 }

@@ -141,7 +141,20 @@ async fn serves(url: &str, campaign: &str) -> bool {
     answers.into_iter().any(|serve_permille| serve_permille > 0)
 }
 
+async fn the_risk_follows_from_its_inputs(trial: &Trial, campaign: &str) {
+    let question = json!({ "campaign_id": campaign, "explain": true });
+    let ask = async || {
+        let answer = trial.cluster.client.post("/v1/budget/check", &question).await?["results"][0].take();
+        anyhow::Ok((answer["risk"]["blind_ms"].as_u64().context("the node does not know its blind time")?, answer))
+    };
+    let (blind_ms, answer) = eventually("a check is explained", HANG_MAX, ask).await.unwrap();
+    let micros = |money: &Value| money["amount_micros"].as_u64().unwrap();
+    let unseen = (micros(&answer["risk"]["velocity_per_s"]) * blind_ms).div_ceil(1_000);
+    assert_eq!(micros(&answer["at_risk"]), unseen + micros(&answer["risk"]["leased"]), "{answer}");
+}
+
 /// In the midst of the requests. A leader that sleeps or is cut off comes back when others have decided many of them.
+/// `CLICKTALLY_PAUSE_S` says for how long it sleeps at least.
 async fn disturb(trial: &mut Trial, links: &PeerLinks, round: u32, answered: &Semaphore) {
     let some = async |requests: u32| answered.acquire_many(requests).await.unwrap().forget();
     some(1 + round * 613 % (REQUESTS / 2)).await;
@@ -151,7 +164,8 @@ async fn disturb(trial: &mut Trial, links: &PeerLinks, round: u32, answered: &Se
         0 => node.kill().await,
         1 => {
             node.pause();
-            some(REQUESTS / 4).await;
+            let pause_s = std::env::var("CLICKTALLY_PAUSE_S").map_or(0, |seconds| seconds.parse().unwrap());
+            tokio::join!(some(REQUESTS / 4), tokio::time::sleep(Duration::from_secs(pause_s)));
             node.resume();
         }
         _ => {
@@ -212,6 +226,7 @@ async fn the_leases_of_a_dead_ad_server_come_back_and_budgets_close_where_nothin
     let client = BudgetClient::new(&urls).unwrap();
     let until = async |expected| while client.check("quiet").await.unwrap() != expected {};
     until(BudgetDecision::Serve).await;
+    the_risk_follows_from_its_inputs(&trial, "quiet").await;
 
     // The last node has no majority, and hears of no spend. Once its yes has expired, it says none again.
     let mut nodes = trial.cluster.nodes.iter_mut();

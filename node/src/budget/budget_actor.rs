@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_budget::{
-    BudgetAnswer, BudgetFacts, BudgetRules, DeliveryFacts, LastDecision, LastDecisions, SpendVelocity,
+    BudgetAnswer, BudgetFacts, BudgetRules, DeliveryFacts, LastDecision, LastDecisions, RiskInputs, SpendVelocity,
 };
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::CampaignId;
@@ -150,6 +150,12 @@ impl BudgetActor {
             decision: verdict.decision,
             remaining: money(verdict.remaining_micros),
             at_risk: money(at_risk_micros),
+            risk_inputs: RiskInputs {
+                velocity_micros: verdict.velocity_micros,
+                velocity_error_micros: self.velocity.error_micros(known.cost_per_click_micros),
+                blind_ms: u32::try_from(verdict.blind.as_millis()).ok(),
+                leased_micros: known.leased_micros,
+            },
             as_of_ms: moment.complete_to_ms,
             staleness: moment.staleness,
             expires_at_ms: verdict.expires_at_ms,

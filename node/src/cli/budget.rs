@@ -49,12 +49,15 @@ pub(super) async fn run(command: BudgetCommand, output: Output) -> anyhow::Resul
     }
 }
 
-/// The day's part has rows of its own, and its pace is a picture.
+/// The day and the inputs of the risk have rows of their own, and the day's pace is a picture.
 fn rows(mut found: Map<String, Value>) -> Map<String, Value> {
     if let Some(Value::Object(today)) = found.remove("today") {
         let chart = pace(&today);
         found.extend(today.into_iter().map(|(name, value)| (format!("today_{name}"), value)));
         found.extend(chart.map(|chart| ("today_pace".to_owned(), chart.into())));
+    }
+    if let Some(Value::Object(risk)) = found.remove("risk") {
+        found.extend(risk);
     }
     found.into_iter().map(|(name, value)| (name, readable(value))).collect()
 }

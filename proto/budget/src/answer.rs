@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::CampaignId;
-use clicktally_proto::money::Money;
+use clicktally_proto::money::{Micros, Money};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BudgetDecision {
@@ -41,6 +41,18 @@ impl BudgetDecision {
     }
 }
 
+/// What the money at risk is made of: `velocity × blind time + leased`. Amounts are in the campaign's currency.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct RiskInputs {
+    /// What the campaign spends in a second, or may begin to spend at any moment.
+    pub velocity_micros: Micros,
+    /// See [`SpendVelocity::error_micros`](crate::SpendVelocity::error_micros).
+    pub velocity_error_micros: Micros,
+    /// From the newest click that is certainly counted to the end of the answer. `None` if that is not known.
+    pub blind_ms: Option<u32>,
+    pub leased_micros: Micros,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BudgetAnswer {
     pub campaign_id: CampaignId,
@@ -50,6 +62,7 @@ pub struct BudgetAnswer {
     /// What may be spent unseen until the answer expires, and what ad servers have leased. `None` if the campaign is
     /// not known.
     pub at_risk: Option<Money>,
+    pub risk_inputs: RiskInputs,
     /// Wall time before which every arrived click is in `remaining`; 0 if nothing is known.
     pub as_of_ms: UnixMillis,
     /// Age of the replica's proof that it is current; `None` if it has no proof.

@@ -6,7 +6,7 @@ use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::CampaignId;
 use thiserror::Error;
 
-use crate::answer::{BudgetAnswer, BudgetDecision};
+use crate::answer::{BudgetAnswer, BudgetDecision, RiskInputs};
 
 /// An ad server cannot wait longer for an answer.
 pub const CHECK_DEADLINE: Duration = Duration::from_millis(100);
@@ -39,6 +39,7 @@ pub fn close(campaign_id: CampaignId, failure: LaneFailure, now_ms: UnixMillis) 
         decision: BudgetDecision::Pause,
         remaining: None,
         at_risk: None,
+        risk_inputs: RiskInputs::default(),
         as_of_ms: 0,
         staleness: None,
         expires_at_ms: now_ms,

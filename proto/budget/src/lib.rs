@@ -16,7 +16,7 @@ pub mod pace;
 pub mod policy;
 pub mod velocity;
 
-pub use answer::{BudgetAnswer, BudgetDecision};
+pub use answer::{BudgetAnswer, BudgetDecision, RiskInputs};
 pub use day_plan::{CampaignMoney, PacePlan};
 pub use fail_closed::{CHECK_DEADLINE, LaneFailure, close, close_missing};
 pub use kept::KeptAnswer;

@@ -110,6 +110,9 @@ pub struct BudgetVerdict {
     pub remaining_micros: Micros,
     /// What may have been spent unseen, or may be spent before the answer expires.
     pub at_risk_micros: Micros,
+    /// The spend per second and the time whose product is at risk.
+    pub velocity_micros: Micros,
+    pub blind: Duration,
     pub expires_at_ms: UnixMillis,
     /// How long after its end the answer still allows a part, if no node can be reached.
     pub grace: Duration,
@@ -143,6 +146,8 @@ impl BudgetRules {
             decision,
             remaining_micros,
             at_risk_micros,
+            velocity_micros: fastest_micros(facts),
+            blind,
             expires_at_ms: facts.now_ms.saturating_add(life_ms),
             grace: if decision.is_positive() { grace(facts, blind) } else { Duration::ZERO },
             reason,

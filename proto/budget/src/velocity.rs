@@ -31,6 +31,12 @@ pub struct SpendVelocity {
     busiest_micros: Micros,
 }
 
+/// A velocity, and for how long it was watched.
+struct Rate {
+    micros_per_second: Micros,
+    span_ms: u64,
+}
+
 impl SpendVelocity {
     /// `spends`: the campaign's, in each of the [`RECENT_MINUTES`].
     pub fn look_back(&mut self, spends: impl Iterator<Item = Micros>) {
@@ -66,15 +72,29 @@ impl SpendVelocity {
 
     /// Micros per second, rounded up.
     pub fn micros_per_second(&self) -> Micros {
-        self.measured().unwrap_or(0).max(self.busiest_micros)
+        self.estimate().micros_per_second
+    }
+
+    /// Two standard errors of [`Self::micros_per_second`], if clicks of this price come independently of each other:
+    /// `n` counted clicks are then off by `√n`. It says nothing of a burst that has not begun.
+    pub fn error_micros(&self, cost_per_click_micros: Micros) -> Micros {
+        let Rate { micros_per_second, span_ms } = self.estimate();
+        let product = u128::from(micros_per_second.unsigned_abs()) * u128::from(cost_per_click_micros.unsigned_abs());
+        let variance = product.saturating_mul(1_000) / u128::from(span_ms);
+        Micros::try_from(2 * variance.isqrt()).unwrap_or(Micros::MAX)
     }
 
     pub fn heap_bytes(&self) -> usize {
         self.samples.capacity() * size_of::<(UnixMillis, Micros)>()
     }
 
+    fn estimate(&self) -> Rate {
+        let busiest = Rate { micros_per_second: self.busiest_micros, span_ms: WINDOW_MS };
+        self.measured().filter(|rate| rate.micros_per_second > busiest.micros_per_second).unwrap_or(busiest)
+    }
+
     /// `None` until the campaign was watched long enough.
-    fn measured(&self) -> Option<Micros> {
+    fn measured(&self) -> Option<Rate> {
         let (first, last) = (self.samples.front()?, self.samples.back()?);
         assert!(first.0 <= last.0, "samples ascend in time");
         let span_ms = last.0 - first.0;
@@ -83,7 +103,8 @@ impl SpendVelocity {
         }
         let spent = u64::try_from(last.1.saturating_sub(first.1)).unwrap_or(0);
         let rate = spent.checked_mul(1_000).map(|spent| spent.div_ceil(span_ms));
-        Some(rate.and_then(|rate| Micros::try_from(rate).ok()).unwrap_or(Micros::MAX))
+        let micros_per_second = rate.and_then(|rate| Micros::try_from(rate).ok()).unwrap_or(Micros::MAX);
+        Some(Rate { micros_per_second, span_ms })
     }
 }
 
@@ -126,5 +147,19 @@ mod tests {
         velocity.observe(14_000, 100);
         velocity.observe(14_000, 4_000);
         assert_eq!(velocity.micros_per_second(), 1_000);
+    }
+
+    #[test]
+    fn the_error_is_that_of_the_clicks_that_were_counted() {
+        const PRICE: Micros = 1_000;
+        let mut velocity = SpendVelocity::default();
+        assert_eq!(velocity.error_micros(PRICE), 0);
+        // 900 clicks in a minute are 900 ± 60: one click a second.
+        velocity.look_back([900 * PRICE].into_iter());
+        assert_eq!(velocity.error_micros(PRICE), PRICE);
+        // 400 clicks in four seconds are 400 ± 40: ten clicks a second.
+        velocity.observe(10_000, 0);
+        velocity.observe(14_000, 400 * PRICE);
+        assert_eq!((velocity.micros_per_second(), velocity.error_micros(PRICE)), (100 * PRICE, 10 * PRICE));
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clicktally_budget::compact::CompactAnswer;
-use clicktally_budget::{BudgetAnswer, BudgetDecision, KeptAnswer};
+use clicktally_budget::{BudgetAnswer, BudgetDecision, KeptAnswer, RiskInputs};
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::identity::ids::{CampaignId, NodeId};
 
@@ -74,6 +74,7 @@ impl World {
             decision: verdict.decision,
             remaining: None,
             at_risk: None,
+            risk_inputs: RiskInputs::default(),
             as_of_ms: 0,
             staleness: None,
             expires_at_ms: verdict.expires_at_ms,

@@ -114,16 +114,23 @@ async fn a_text_comes_back_from_every_endpoint_and_table() {
 async fn clicks_and_questions_are_understood_in_the_spellings_of_their_senders() {
     let trial = Trial::start().await.unwrap();
     let client = &trial.cluster.client;
-    let money = json!({"amount_micros": 500_000, "currency": "USD"});
-    let terms =
-        json!({"campaign_id": "campaign_123", "advertiser_id": "acme", "cost_per_click": money, "budget": money});
-    eventually("the campaign exists", HANG_MAX, async || client.post("/v1/campaigns", &terms).await).await.unwrap();
-    let file = trial.folder().join("ads.csv");
-    std::fs::write(&file, "ad_id,campaign_id\nad_12345,campaign_123\nad_001,campaign_123\n").unwrap();
-    let mut import = tokio::process::Command::new(binary_beside_this_program().unwrap());
-    let imported =
-        import.args(["catalog", "import"]).arg(file).env("CLICKTALLY_URL", &client.urls[0]).output().await.unwrap();
-    assert!(imported.status.success(), "{imported:?}");
+    let campaign = |budget: u64| {
+        let columns = "cost_per_click.amount_micros,cost_per_click.currency,budget.amount_micros,budget.currency";
+        format!("campaign_id,advertiser_id,{columns}\ncampaign_123,acme,500000,USD,{budget},USD\n")
+    };
+    let tables = [
+        ("advertisers", "advertiser_id,name\nacme,Acme Ltd\n".to_owned()),
+        ("campaigns", campaign(500_000)),
+        ("ads", "ad_id,campaign_id\nad_12345,campaign_123\nad_001,campaign_123\n".to_owned()),
+    ];
+    // Each twice: a repeat is no error.
+    for (kind, table) in tables.iter().chain(&tables) {
+        eventually("the file is imported", HANG_MAX, async || import(&trial, kind, table).await).await.unwrap();
+    }
+    let raised = import(&trial, "campaigns", &campaign(900_000)).await.unwrap_err().to_string();
+    assert!(raised.contains("line 2: "), "{raised}");
+    an_old_etag_replaces_nothing(&trial, "/v1/ads/ad_001", &json!({"campaign_id": "campaign_123"})).await;
+    an_old_etag_replaces_nothing(&trial, "/v1/advertisers/acme", &json!({"name": "Acme Inc"})).await;
 
     let at_s = SystemClock.now_ms() / 60_000 * 60 - 60;
     let [at, later] = [at_s, at_s + 300].map(|time_s| format_time(time_s * 1_000));
@@ -164,6 +171,27 @@ async fn clicks_and_questions_are_understood_in_the_spellings_of_their_senders()
         .await
         .unwrap();
     }
+}
+
+async fn import(trial: &Trial, kind: &str, table: &str) -> anyhow::Result<()> {
+    let file = trial.folder().join("catalogue.csv");
+    std::fs::write(&file, table)?;
+    let mut command = tokio::process::Command::new(binary_beside_this_program()?);
+    command.args(["catalog", "import", "--of", kind]).arg(file).env("CLICKTALLY_URL", &trial.cluster.client.urls[0]);
+    let imported = command.output().await?;
+    anyhow::ensure!(imported.status.success(), "{imported:?}");
+    Ok(())
+}
+
+async fn an_old_etag_replaces_nothing(trial: &Trial, path: &str, body: &Value) {
+    let (http, url) = (reqwest::Client::new(), format!("{}{path}", trial.cluster.client.urls[0]));
+    let put = async |etag| http.put(&url).header("if-match", etag).json(body).send().await;
+    let replace = async || {
+        let etag = http.get(&url).send().await?.error_for_status()?.headers()["etag"].clone();
+        put(etag.clone()).await?.error_for_status().map(|_| etag)
+    };
+    let old = eventually("the present ETag is taken", HANG_MAX, replace).await.unwrap();
+    assert_eq!(put(old).await.unwrap().status(), reqwest::StatusCode::PRECONDITION_FAILED, "{path}");
 }
 
 /// As another program does, into some partition.

@@ -1,16 +1,16 @@
-//! `clicktally catalog import`: the campaigns of many ads, from a file.
+//! `clicktally catalog import`: many ads, campaigns or advertisers from a file.
 
-use std::fs::File;
-use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 
 use anyhow::{Context, bail};
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use indicatif::{ProgressBar, ProgressStyle};
+use reqwest::StatusCode;
 use reqwest::header::CONTENT_TYPE;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use sha2::{Digest, Sha256};
 
+use super::catalog_file::{Item, items};
 use super::result::show;
 use super::{Output, say};
 use crate::tools::token::TokenOptions;
@@ -24,7 +24,7 @@ const REFUSED_SHOWN_MAX: usize = 20;
 #[derive(Debug, Args)]
 pub struct CatalogCommand {
     /// Base URL of a node.
-    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8080")]
+    #[arg(long, global = true, env = "CLICKTALLY_URL", value_name = "URL", default_value = "http://127.0.0.1:8080")]
     url: String,
     #[command(flatten)]
     token: TokenOptions,
@@ -34,19 +34,36 @@ pub struct CatalogCommand {
 
 #[derive(Debug, Subcommand)]
 enum CatalogAction {
-    /// Sets the campaign of each ad in a file: CSV with the columns ad_id and campaign_id, or JSON lines with these
-    /// fields. Clicks that name only their ad get it. Importing a file again changes only the ETags of its ads.
-    Import { file: PathBuf },
+    /// Imports a file of JSON lines with the fields of the HTTP interface, or a CSV file whose first line names them.
+    /// A column names a part of a field with a dot, as budget.amount_micros. A file may be imported again.
+    Import {
+        file: PathBuf,
+        /// What the file holds.
+        #[arg(long, value_enum, default_value_t = Kind::Ads)]
+        of: Kind,
+    },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Kind {
+    /// Sets the campaign of each ad (ad_id, campaign_id). Clicks that name only their ad get it.
+    Ads,
+    /// Creates campaigns. One that exists with other terms is refused, so that no file changes a budget.
+    Campaigns,
+    /// Creates advertisers. One that exists with another name or address is refused.
+    Advertisers,
 }
 
 #[derive(Debug, Default, Serialize)]
 struct ImportSummary {
-    ads: usize,
+    imported: usize,
     refused: usize,
 }
 
 #[derive(Debug, Deserialize)]
 struct Answer {
+    #[serde(default)]
+    detail: String,
     #[serde(default)]
     errors: Vec<RefusedItem>,
 }
@@ -58,129 +75,83 @@ struct RefusedItem {
 }
 
 pub(super) async fn run(command: CatalogCommand, output: Output) -> anyhow::Result<bool> {
-    let CatalogAction::Import { file } = command.action;
-    let url = format!("{}/v1/ads", command.url.trim_end_matches('/'));
-    let lines = AdLines::open(&file)?;
-    let bar = ProgressBar::new_spinner();
-    bar.set_style(ProgressStyle::with_template("{elapsed_precise} {human_pos} ads {per_sec}")?);
-    let client = command.token.client()?;
-    let mut summary = ImportSummary::default();
-    let mut batch: Vec<(usize, String)> = Vec::new();
-    let mut bytes = 0;
-    for line in lines {
-        let (number, line) = line.with_context(|| file.display().to_string())?;
-        bytes += line.len() + 1;
-        batch.push((number, line));
-        if batch.len() == LINES_PER_REQUEST || bytes >= BYTES_PER_REQUEST {
-            send(&client, &url, &std::mem::take(&mut batch), &mut summary).await?;
-            bar.set_position(summary.ads as u64);
+    let CatalogAction::Import { file, of } = command.action;
+    let (collection, columns) = match of {
+        Kind::Ads => ("ads", Some(&["ad_id", "campaign_id"][..])),
+        Kind::Campaigns => ("campaigns", None),
+        Kind::Advertisers => ("advertisers", None),
+    };
+    let bar = ProgressBar::new_spinner().with_message(collection);
+    bar.set_style(ProgressStyle::with_template("{elapsed_precise} {human_pos} {msg} {per_sec}")?);
+    let url = format!("{}/v1/{collection}", command.url.trim_end_matches('/'));
+    let mut import = Import { client: command.token.client()?, url, summary: ImportSummary::default() };
+    let cannot = || format!("cannot read {}", file.display());
+    let (mut ads, mut bytes) = (Vec::new(), 0);
+    for item in items(&file, columns).with_context(cannot)? {
+        let Item { line, json } = item.with_context(cannot)?;
+        match json {
+            Err(reason) => import.refuse(line, &reason),
+            Ok(json) if of == Kind::Ads => {
+                bytes += json.len() + 1;
+                ads.push((line, json));
+            }
+            Ok(json) => import.create(line, json).await?,
+        }
+        if ads.len() == LINES_PER_REQUEST || bytes >= BYTES_PER_REQUEST {
+            import.set_ads(&std::mem::take(&mut ads)).await?;
             bytes = 0;
         }
+        bar.set_position(import.summary.imported as u64);
     }
-    if !batch.is_empty() {
-        send(&client, &url, &batch, &mut summary).await?;
+    if !ads.is_empty() {
+        import.set_ads(&ads).await?;
     }
     bar.finish_and_clear();
-    show(&summary, output)?;
-    Ok(summary.refused == 0)
+    show(&import.summary, output)?;
+    Ok(import.summary.refused == 0)
 }
 
-async fn send(
-    client: &reqwest::Client,
-    url: &str,
-    batch: &[(usize, String)],
-    summary: &mut ImportSummary,
-) -> anyhow::Result<()> {
-    let body = batch.iter().map(|(_, line)| line.as_str()).collect::<Vec<_>>().join("\n");
-    let response = client.post(url).header(CONTENT_TYPE, "application/x-ndjson").body(body).send().await?;
-    let (status, text) = (response.status(), response.text().await?);
-    let answer: Answer = serde_json::from_str(&text).with_context(|| format!("{url} answers {status}: {text}"))?;
-    // A request in which every item is refused names them, too.
-    if !status.is_success() && answer.errors.len() != batch.len() {
-        bail!("{url} answers {status}: {text}");
-    }
-    for RefusedItem { index, detail } in &answer.errors {
-        if summary.refused < REFUSED_SHOWN_MAX {
-            say(&format!("line {}: {detail}", batch.get(*index).map_or(0, |(number, _)| *number)));
+struct Import {
+    client: reqwest::Client,
+    url: String,
+    summary: ImportSummary,
+}
+
+impl Import {
+    async fn set_ads(&mut self, ads: &[(u64, String)]) -> anyhow::Result<()> {
+        let body = ads.iter().map(|(_, json)| json.as_str()).collect::<Vec<_>>().join("\n");
+        let (status, answer) = self.post((CONTENT_TYPE.as_str(), "application/x-ndjson"), body).await?;
+        // A request in which every item is refused names them, too.
+        if !status.is_success() && answer.errors.len() != ads.len() {
+            bail!("{} answers {status}: {}", self.url, answer.detail);
         }
-        summary.refused += 1;
-    }
-    summary.ads += batch.len() - answer.errors.len();
-    Ok(())
-}
-
-/// The lines of a file as JSON, with their numbers.
-struct AdLines {
-    lines: std::io::Lines<BufReader<File>>,
-    number: usize,
-    /// Where a line of CSV has the ad and the campaign. `None`: the lines are JSON.
-    columns: Option<(usize, usize)>,
-}
-
-impl AdLines {
-    fn open(file: &std::path::Path) -> anyhow::Result<AdLines> {
-        let cannot = || format!("cannot read {}", file.display());
-        let mut lines = BufReader::new(File::open(file).with_context(cannot)?).lines();
-        if file.extension().is_some_and(|extension| extension != "csv") {
-            return Ok(AdLines { lines, number: 0, columns: None });
+        for RefusedItem { index, detail } in &answer.errors {
+            self.refuse(ads.get(*index).map_or(0, |(line, _)| *line), detail);
         }
-        let header = lines.next().transpose().with_context(cannot)?.unwrap_or_default();
-        let names = fields(&header)?;
-        let column = |name: &str| names.iter().position(|found| found.trim() == name);
-        let (Some(ad), Some(campaign)) = (column("ad_id"), column("campaign_id")) else {
-            bail!("{}: the first line must name the columns ad_id and campaign_id", file.display());
-        };
-        Ok(AdLines { lines, number: 1, columns: Some((ad, campaign)) })
+        self.summary.imported += ads.len() - answer.errors.len();
+        Ok(())
     }
 
-    fn to_json(&self, line: String) -> anyhow::Result<String> {
-        let Some((ad, campaign)) = self.columns else { return Ok(line) };
-        let fields = fields(&line).with_context(|| format!("line {}", self.number))?;
-        let (Some(ad), Some(campaign)) = (fields.get(ad), fields.get(campaign)) else {
-            bail!("line {} has {} columns only", self.number, fields.len());
-        };
-        Ok(json!({"ad_id": ad, "campaign_id": campaign}).to_string())
-    }
-}
-
-impl Iterator for AdLines {
-    type Item = anyhow::Result<(usize, String)>;
-
-    fn next(&mut self) -> Option<anyhow::Result<(usize, String)>> {
-        loop {
-            let line = self.lines.next()?;
-            self.number += 1;
-            match line {
-                Ok(line) if line.trim().is_empty() => {}
-                Ok(line) => return Some(self.to_json(line).map(|line| (self.number, line))),
-                Err(error) => return Some(Err(error.into())),
-            }
+    async fn create(&mut self, line: u64, json: String) -> anyhow::Result<()> {
+        let key = hex::encode(Sha256::digest(&json));
+        match self.post(("idempotency-key", &key), json).await? {
+            (StatusCode::CREATED, _) => self.summary.imported += 1,
+            (StatusCode::BAD_REQUEST | StatusCode::CONFLICT, answer) => self.refuse(line, &answer.detail),
+            (status, answer) => bail!("line {line}: {} answers {status}: {}", self.url, answer.detail),
         }
+        Ok(())
     }
-}
 
-fn fields(line: &str) -> anyhow::Result<Vec<String>> {
-    let mut reader = csv::ReaderBuilder::new().has_headers(false).from_reader(line.as_bytes());
-    let record = reader.records().next().context("the line is empty")??;
-    Ok(record.iter().map(str::to_owned).collect())
-}
+    async fn post(&self, (header, value): (&str, &str), body: String) -> anyhow::Result<(StatusCode, Answer)> {
+        let response = self.client.post(&self.url).header(header, value).body(body).send().await?;
+        let (status, text) = (response.status(), response.text().await?);
+        Ok((status, serde_json::from_str(&text).with_context(|| format!("{} answers {status}: {text}", self.url))?))
+    }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_table_and_json_lines_name_the_same_ads() {
-        let folder = tempfile::tempdir().unwrap();
-        let read = |name: &str, text: &str| {
-            let file = folder.path().join(name);
-            std::fs::write(&file, text).unwrap();
-            AdLines::open(&file)?.collect::<anyhow::Result<Vec<_>>>()
-        };
-        let expected = r#"{"ad_id":"ad,1","campaign_id":"7"}"#.to_owned();
-        assert_eq!(read("ads.csv", "campaign_id,x,ad_id\n7,,\"ad,1\"\n\n").unwrap(), [(2, expected.clone())]);
-        assert_eq!(read("ads.jsonl", &format!("{expected}\n")).unwrap(), [(1, expected)]);
-        assert!(read("ads.csv", "ad,campaign\n1,2\n").unwrap_err().to_string().contains("ad_id and campaign_id"));
-        assert!(read("ads.csv", "ad_id,campaign_id\n1\n").unwrap_err().to_string().contains("line 2"));
+    fn refuse(&mut self, line: u64, reason: &str) {
+        if self.summary.refused < REFUSED_SHOWN_MAX {
+            say(&format!("line {line}: {reason}"));
+        }
+        self.summary.refused += 1;
     }
 }

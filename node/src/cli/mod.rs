@@ -7,6 +7,7 @@ mod audit;
 mod billing;
 mod budget;
 mod catalog;
+mod catalog_file;
 mod cluster;
 mod import;
 mod link;
@@ -61,7 +62,7 @@ pub enum Verb {
     Budget(budget::BudgetCommand),
     /// Clicks, users and spend over time, by country, device and more.
     Report(report::ReportCommand),
-    /// The ads of the catalogue.
+    /// Imports ads, campaigns and advertisers from files.
     Catalog(catalog::CatalogCommand),
     /// Who may call the nodes: keys, and their roles.
     Access(access::AccessCommand),

@@ -3,15 +3,18 @@
 
 use clicktally_billing::Day;
 use clicktally_database::RowFilter;
-use clicktally_database::billing::statement;
+use clicktally_database::audit::{AuditedRequest, add_requests, newest_requests};
+use clicktally_database::billing::{LogGap, add_gaps, statement};
 use clicktally_database::catalog::{NewTerms, add_terms, all_terms};
 use clicktally_database::reports::totals_of_ad;
 use clicktally_proto::event_time::Minute;
+use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::money::Currency;
 
 use crate::billing_claims::{run_day, set_terms, valid_clicks, valid_clicks_of};
 use crate::clicks::{NOON_MS, produce};
 use crate::environment::Environment;
+use crate::gap_claims::gap;
 
 fn new_terms(campaign_id: u64, name: &str) -> NewTerms<'_> {
     NewTerms {
@@ -77,4 +80,15 @@ pub(crate) async fn costs_without_a_sum_do_not_hide_the_history_of_their_ad(envi
     .unwrap();
     let totals = totals_of_ad(&world.database, 7, RowFilter::default(), Minute(1)..Minute(3)).await.unwrap();
     assert_eq!((totals.clicks, totals.costs.sum_micros, totals.costs.count), (2, i64::MAX, 2));
+}
+
+pub(crate) async fn a_nul_in_a_name_holds_up_neither_the_audit_nor_the_gaps(environment: &Environment) {
+    let world = environment.world().await;
+    let (caller, method, path) = ("e\0ve".to_owned(), "POST".to_owned(), "/v1/ads".to_owned());
+    let skipped = LogGap { decided_by: caller.clone(), reason: caller.clone(), ..gap(ShardId(0), 0, 1) };
+    add_gaps(&world.database, &[skipped]).await.unwrap();
+    add_requests(&world.database, 1, &[AuditedRequest { at_ms: NOON_MS, caller, method, path, status: 200 }])
+        .await
+        .unwrap();
+    assert_eq!(newest_requests(&world.database, 1).await.unwrap()[0].request.caller, "e\u{fffd}ve");
 }

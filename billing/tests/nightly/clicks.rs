@@ -51,6 +51,7 @@ pub(crate) fn random_click(rng: &mut ChaCha8Rng) -> Click {
             _ => "Mozilla/5.0 (X11; Linux x86_64)".to_owned(),
         },
         country: ["PT", "US", ""][rng.random_range(0..3)].to_owned(),
+        attributes: if n.is_multiple_of(4) { format!(r#"{{"slot":{n}}}"#) } else { String::new() },
         evidence: if rng.random_bool(0.01) { EVIDENCE_AUTOMATED } else { 0 },
         ..Click::default()
     }

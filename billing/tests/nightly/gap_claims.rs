@@ -26,7 +26,7 @@ async fn lose_all_records(world: &World) {
     admin.delete_records(&all, &AdminOptions::new()).await.unwrap();
 }
 
-fn gap(shard: ShardId, offset_from: u64, offset_to: u64) -> LogGap {
+pub(crate) fn gap(shard: ShardId, offset_from: u64, offset_to: u64) -> LogGap {
     let (decided_by, reason) = ("eve".to_owned(), "retention was faster".to_owned());
     LogGap { log_generation: 0, shard, offset_from, offset_to, decided_by, reason, decided_at_ms: 1_700_000_000_000 }
 }

@@ -82,6 +82,7 @@ fn main() {
                 finality_claims::a_day_is_not_finalised_before_it_is_over_and_reconciled,
                 bounds_claims::terms_that_postgresql_refuses_are_named_and_the_others_arrive,
                 bounds_claims::a_price_beyond_all_bounds_does_not_stop_the_bills_of_others,
+                bounds_claims::a_nul_in_a_name_holds_up_neither_the_audit_nor_the_gaps,
                 bounds_claims::costs_without_a_sum_do_not_hide_the_history_of_their_ad,
                 advertiser_claims::an_advertiser_is_created_once_and_loses_no_change,
                 query_claims::a_question_in_sql_reads_clicks_and_windows_and_changes_nothing,

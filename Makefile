@@ -77,14 +77,16 @@ sim-mutants: deps ## Plants every known mistake, fails if one is not found, writ
 	$(BUILD) --bin sim
 	"$$CARGO_TARGET_DIR/debug/sim" mutants --document docs/simulation.md
 
-bench: deps ## Measures clicks/s and CPU-s/M of the shard path and of bare reading; BENCH_CLICKS=… is the size.
+bench: deps ## Measures clicks/s and CPU-s/M of the shard path and of bare reading; BENCH_CLICKS=…, IDS=number, DIMENSIONS=1.
 	$(CARGO) build --locked --release -p clicktally
-	"$$CARGO_TARGET_DIR/release/clicktally" bench $(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS))
+	"$$CARGO_TARGET_DIR/release/clicktally" bench $(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS)) $(if $(IDS),--ids $(IDS)) \
+		$(if $(DIMENSIONS),--dimensions)
 
-bench-peers: deps ## Measures the same for Apache Flink and Kafka Streams, on one topic in one run.
+bench-peers: deps ## Measures the same for Apache Flink and Kafka Streams, in one run; DIMENSIONS=1 keys Flink by them.
 	@deploy/install-deps $(PEER_PACKAGES)
 	$(CARGO) build --locked --release -p clicktally
-	"$$CARGO_TARGET_DIR/release/clicktally" bench --topic single --clicks $(or $(BENCH_CLICKS),5000000) --peers bench/run-peers
+	$(if $(DIMENSIONS),BENCH_PEERS='flink-heap-dedup-cells flink-rocksdb-dedup-cells') "$$CARGO_TARGET_DIR/release/clicktally" bench \
+		--topic single --clicks $(or $(BENCH_CLICKS),5000000) --peers bench/run-peers $(if $(DIMENSIONS),--dimensions)
 
 bench-flame: deps ## Draws where the CPU time of the shard path goes: docs/flamegraph-shard-path.svg, and a table.
 	@deploy/install-deps $(FLAME_PACKAGES)

@@ -111,6 +111,7 @@ pub(crate) mod tests {
     use clicktally_proto::identity::ids::CampaignId;
     use clicktally_proto::identity::log_id::LogId;
     use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
+    use clicktally_proto::event_time::UnixMillis;
     use clicktally_proto::log_time::LogMillis;
     use futures::StreamExt;
     use proptest::prelude::*;
@@ -159,7 +160,7 @@ pub(crate) mod tests {
         }
 
         fn log_now_ms(&self) -> Option<LogMillis> {
-            Some(0)
+            Some(LogMillis(0))
         }
 
         fn last_decisions(&self, _: CampaignId) -> Vec<LastDecision> {

@@ -10,7 +10,6 @@ use std::time::Duration;
 use clicktally_budget::CLOCK_DIFFERENCE_MAX;
 use clicktally_proto::click_log::{ClickLog, LogError};
 use clicktally_proto::clock::Clock;
-use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::log_time::{LogMillis, LogTime};
 use clicktally_proto::next_move::NextMove;
@@ -114,6 +113,7 @@ pub(crate) mod tests {
     use clicktally_api::ports::HaltedParts;
     use clicktally_proto::click_log::{OutRecord, ShardReader};
     use clicktally_proto::clock::SystemClock;
+    use clicktally_proto::event_time::UnixMillis;
     use clicktally_proto::identity::log_id::LogId;
     use clicktally_proto::identity::shard_key::ShardId;
 

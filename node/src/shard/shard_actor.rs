@@ -10,7 +10,6 @@ use std::time::Duration;
 use actix::prelude::*;
 use clicktally_proto::click_log::{ClickLog, LogError, ShardReader};
 use clicktally_proto::clock::Clock;
-use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault::{self, Mutant, is_broken};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::log_time::LogMillis;

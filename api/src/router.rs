@@ -108,10 +108,10 @@ pub(crate) mod tests {
     use clicktally_proto::click::click_rule::RawQuestion;
     use clicktally_proto::click_log::{ClickLog, LogError, OutRecord, ShardReader};
     use clicktally_proto::clock::SystemClock;
+    use clicktally_proto::event_time::UnixMillis;
     use clicktally_proto::identity::ids::CampaignId;
     use clicktally_proto::identity::log_id::LogId;
     use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
-    use clicktally_proto::event_time::UnixMillis;
     use clicktally_proto::log_time::LogMillis;
     use futures::StreamExt;
     use proptest::prelude::*;

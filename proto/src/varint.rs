@@ -15,7 +15,7 @@ pub fn read(bytes: &[u8], at: &mut usize) -> Option<u64> {
 }
 
 /// Reads one integer of the signed form, in which small numbers of either sign are short. Otherwise as [`read`].
-#[inline]
+#[inline(always)]
 pub fn read_signed(bytes: &[u8], at: &mut usize) -> Option<i64> {
     read(bytes, at).map(zigzag)
 }
@@ -28,10 +28,10 @@ pub fn zigzag(value: u64) -> i64 {
 
 /// Reads eight bytes at once where so many are left. Ids and times take five to nine bytes, and a loop over them costs
 /// several times as much, because its length is never as predicted.
-#[inline]
+#[inline(always)]
 fn read_long(bytes: &[u8], at: &mut usize) -> Option<u64> {
     let Some(chunk) = bytes.get(*at..).and_then(<[u8]>::first_chunk::<8>) else {
-        return read_bytewise(bytes, at, 0, 0);
+        return read_rest(bytes, at, 0, 0);
     };
     let chunk = u64::from_le_bytes(*chunk);
     let ends = !chunk & 0x8080_8080_8080_8080;
@@ -44,7 +44,7 @@ fn read_long(bytes: &[u8], at: &mut usize) -> Option<u64> {
             *at += 1;
             return Some(seven_bits_of_each(chunk) | u64::from(byte) << 56);
         }
-        return read_bytewise(bytes, at, seven_bits_of_each(chunk), 56);
+        return read_rest(bytes, at, seven_bits_of_each(chunk), 56);
     }
     // Bits up to and including the last byte of the integer.
     let bits = ends.trailing_zeros() + 1;
@@ -62,6 +62,15 @@ fn seven_bits_of_each(chunk: u64) -> u64 {
 }
 
 /// Continues from a `value` that already has the bits below `shift`.
+#[inline(always)]
+fn read_rest(bytes: &[u8], at: &mut usize, value: u64, shift: u32) -> Option<u64> {
+    // Only a copy is lent to the call, so that the caller's position can stay in a register.
+    let mut moved = *at;
+    let value = read_bytewise(bytes, &mut moved, value, shift);
+    *at = moved;
+    value
+}
+
 #[cold]
 fn read_bytewise(bytes: &[u8], at: &mut usize, mut value: u64, shift: u32) -> Option<u64> {
     for shift in (shift..70).step_by(7) {
@@ -79,7 +88,13 @@ fn read_bytewise(bytes: &[u8], at: &mut usize, mut value: u64, shift: u32) -> Op
     None
 }
 
+#[inline]
 pub(crate) fn write(mut value: u64, into: &mut Vec<u8>) {
+    // The ids of texts take nine bytes, so long integers are written four bytes at a time.
+    while value >= 1 << 28 {
+        into.extend_from_slice(&[value, value >> 7, value >> 14, value >> 21].map(|bits| bits as u8 | 0x80));
+        value >>= 28;
+    }
     while value >= 0x80 {
         into.push((value & 0x7f) as u8 | 0x80);
         value >>= 7;

@@ -273,7 +273,13 @@ impl Aggregators {
     #[cold]
     fn change_minute(&mut self, minute: Minute) {
         self.now = self.open.iter().position(|open| open.minute == minute).unwrap_or_else(|| {
-            let empty = self.spare.pop().unwrap_or_default();
+            let mut empty = self.spare.pop().unwrap_or_default();
+            // The next minute of a replay is about as busy as the one before, and a table that grows is built anew.
+            let before = self.open.last().filter(|last| last.minute < minute);
+            let cells = before.map_or(0, |before| before.hosted.len());
+            if cells > empty.by_address.capacity() {
+                empty.by_address = HashTable::with_capacity(cells);
+            }
             self.open.push(OpenMinute { minute, book: self.texts.book(TextSpan::of(minute)), ..empty });
             self.open.len() - 1
         });

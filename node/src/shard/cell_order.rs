@@ -37,7 +37,7 @@ pub(super) fn sorted_numbers(cells: u32, id_of: impl Fn(u32) -> CellId) -> Vec<u
         let later_bits = number_bits + parts[shortened + 1..].iter().map(|part| part.kept_bits).sum::<u32>();
         let mut next = 1;
         while next < keys.len() {
-            if is_before(id_of(number_of(keys[next - 1])), id_of(number_of(keys[next]))) {
+            if id_of(number_of(keys[next - 1])).is_before(id_of(number_of(keys[next]))) {
                 next += 1;
                 continue;
             }
@@ -48,13 +48,6 @@ pub(super) fn sorted_numbers(cells: u32, id_of: impl Fn(u32) -> CellId) -> Vec<u
         }
     }
     keys.into_iter().map(number_of).collect()
-}
-
-/// As `one < other`, without branches: it is unpredictable in which part two neighbours differ.
-#[inline]
-fn is_before(one: CellId, other: CellId) -> bool {
-    let [ours, theirs] = [one, other].map(|id| u128::from(id.campaign_id) << u64::BITS | u128::from(id.ad_id));
-    ours < theirs + u128::from(one.dimensions < other.dimensions)
 }
 
 /// Shortens the widest part until all fit into `room_bits`.

@@ -23,7 +23,7 @@ impl<'a> RecordIds<'a> {
     }
 
     /// The keys of the ad and of the campaign.
-    #[inline]
+    #[inline(always)]
     pub(super) fn keys(&self) -> Result<(IdKey, IdKey), Malformed> {
         Ok((key_of("ad_id", self.ad, self.ad_text)?, key_of("campaign_id", self.campaign, self.campaign_text)?))
     }

@@ -53,14 +53,14 @@ impl<'a> Row<'a> {
     }
 
     /// Fills an empty row. It is filled in place, because returning a row would copy it.
-    #[inline]
+    #[inline(always)]
     pub(super) fn read(&mut self, message: &'a [u8]) -> Result<(), Malformed> {
         let at = self.read_in_order(message);
         if at == message.len() { Ok(()) } else { self.read_in_any_order(message, at) }
     }
 
     /// Returns the byte from which the general loop must go on.
-    #[inline]
+    #[inline(always)]
     fn read_in_order(&mut self, message: &'a [u8]) -> usize {
         let mut next = Expected { rest: message };
         let at = |next: &Expected<'_>| message.len() - next.rest.len();
@@ -131,32 +131,34 @@ struct Expected<'a> {
 impl<'a> Expected<'a> {
     #[inline(always)]
     fn integer<const FIELD: u64>(&mut self) -> u64 {
-        let Some((value, rest)) = self.behind_tag(FIELD << 3) else { return 0 };
-        self.rest = rest;
+        let Some(rest) = self.behind_tag(FIELD << 3) else { return 0 };
+        let mut at = 0;
+        let Some(value) = varint::read(rest, &mut at) else { return 0 };
+        self.rest = &rest[at..];
         value
     }
 
     #[inline(always)]
     fn bytes<const FIELD: u64>(&mut self) -> &'a [u8] {
-        let Some((length, rest)) = self.behind_tag(FIELD << 3 | 2) else { return &[] };
-        let length = usize::try_from(length).unwrap_or(usize::MAX);
+        let (length, rest) = match self.behind_tag(FIELD << 3 | 2) {
+            Some([length @ 0..0x80, rest @ ..]) => (usize::from(*length), rest),
+            Some([low, high @ 0..0x80, rest @ ..]) => (usize::from(low & 0x7f) | usize::from(*high) << 7, rest),
+            _ => return &[],
+        };
         let Some((value, rest)) = rest.split_at_checked(length) else { return &[] };
         self.rest = rest;
         value
     }
 
-    /// The integer that follows the tag, and the bytes behind it.
+    /// What follows the tag, if the next field has it.
     #[inline(always)]
-    fn behind_tag(&self, tag: u64) -> Option<(u64, &'a [u8])> {
+    fn behind_tag(&self, tag: u64) -> Option<&'a [u8]> {
         debug_assert!(tag < 0x100, "a tag is one byte, or one byte and a 1");
-        let rest = match self.rest {
-            [first, rest @ ..] if tag < 0x80 && u64::from(*first) == tag => rest,
-            [first, 1, rest @ ..] if tag >= 0x80 && u64::from(*first) == tag => rest,
-            _ => return None,
-        };
-        let mut at = 0;
-        let value = varint::read(rest, &mut at)?;
-        Some((value, rest.get(at..)?))
+        match self.rest {
+            [first, rest @ ..] if tag < 0x80 && u64::from(*first) == tag => Some(rest),
+            [first, 1, rest @ ..] if tag >= 0x80 && u64::from(*first) == tag => Some(rest),
+            _ => None,
+        }
     }
 }
 

@@ -60,6 +60,7 @@ pub fn decode_record(record: &[u8], into: &mut Vec<ClickView>) -> Result<(), Mal
     outcome
 }
 
+#[inline(always)]
 fn decode_into(record: &[u8], into: &mut Vec<ClickView>) -> Result<(), Malformed> {
     if record.len() > RECORD_BYTES_MAX {
         return Err(Malformed::TooLong);
@@ -151,7 +152,7 @@ fn decode_columns(columns: &FoundColumns<'_>, into: &mut Vec<ClickView>) -> Resu
 /// The owned clicks of a record, for readers that need every field (the archive, tests).
 pub fn decode_record_owned(record: &[u8]) -> Result<Vec<Click>, Malformed> {
     // Decode by the counting path's rules first, so that both paths refuse the same records.
-    decode_into(record, &mut Vec::new())?;
+    decode_record(record, &mut Vec::new())?;
     let owned = |bytes: &[u8]| {
         <Click as prost::Message>::decode(bytes).map_err(|_| Malformed::Truncated(0)).and_then(Click::identified)
     };

@@ -196,7 +196,7 @@ impl Reader<'_> {
         DamagedCells { at: self.at }
     }
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Result<u64, DamagedCells> {
         let damaged = self.damaged();
         varint::read(self.packed, &mut self.at).ok_or(damaged)
@@ -230,18 +230,24 @@ impl Reader<'_> {
         let mut dimensions = Vec::new();
         let start = self.at;
         if self.next()? == HAS_DIMENSIONS {
-            dimensions.reserve_exact(ids.len());
-            for _ in ids {
-                let found = u32::try_from(self.next()?).ok().and_then(Dimensions::from_number);
-                dimensions.push(found.ok_or(self.damaged())?);
+            dimensions = vec![Dimensions::NONE; ids.len()];
+            // A copy of the position stays in a register.
+            let mut reader = Reader { packed: self.packed, at: self.at };
+            for of_cell in &mut dimensions {
+                let found = u32::try_from(reader.next()?).ok().and_then(Dimensions::from_number);
+                *of_cell = found.ok_or(reader.damaged())?;
             }
+            self.at = reader.at;
         } else {
             self.at = start;
         }
         let of = |number: usize| dimensions.get(number).copied().unwrap_or_default();
-        let is_ordered = |number: usize| ids[number - 1] != ids[number] || of(number - 1) < of(number);
+        // The ad is compared first, because it nearly always decides.
+        let is_ordered = |(before, pair): (usize, &[(CampaignId, AdId)])| {
+            pair[0].1 != pair[1].1 || pair[0].0 != pair[1].0 || of(before) < of(before + 1)
+        };
         let is_needed = dimensions.is_empty() || dimensions.iter().any(|dimensions| *dimensions != Dimensions::NONE);
-        if is_needed && (1..ids.len()).all(is_ordered) { Ok(dimensions) } else { Err(self.damaged()) }
+        if is_needed && ids.windows(2).enumerate().all(is_ordered) { Ok(dimensions) } else { Err(self.damaged()) }
     }
 
     fn read_ids(&mut self) -> Result<Vec<(CampaignId, AdId)>, DamagedCells> {

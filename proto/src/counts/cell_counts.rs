@@ -69,6 +69,14 @@ pub struct CellId {
 }
 
 impl CellId {
+    /// As `self < other`, without branches: it is unpredictable in which part two ids differ.
+    #[inline(always)]
+    pub fn is_before(self, other: CellId) -> bool {
+        let joined = |id: CellId| u128::from(id.campaign_id) << u64::BITS | u128::from(id.ad_id);
+        let (ours, theirs) = (joined(self), joined(other));
+        (ours < theirs) | (ours == theirs) & (self.dimensions.number() < other.dimensions.number())
+    }
+
     /// The cell of clicks that name none of the dimensions.
     pub fn plain(campaign_id: CampaignId, ad_id: AdId) -> CellId {
         CellId { campaign_id, ad_id, dimensions: Dimensions::NONE }

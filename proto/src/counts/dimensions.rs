@@ -253,7 +253,7 @@ impl Dimensions {
     }
 
     /// `texts`: in the order of [`Dimension::ALL`].
-    #[inline]
+    #[inline(always)]
     pub fn of(texts: [&[u8]; 4]) -> Dimensions {
         // Without a loop, each dimension gets its own code.
         Dimensions::part(Dimension::DeviceType, texts[0])

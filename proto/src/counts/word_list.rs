@@ -24,13 +24,22 @@ impl WordList {
     #[inline]
     pub(super) fn place_of(&self, text: &[u8]) -> Option<u32> {
         let place = self.places[slot_of(text)];
-        if self.words[usize::from(place)].as_bytes() == text { Some(place.into()) } else { self.search(text) }
+        if is_equal(self.words[usize::from(place)].as_bytes(), text) { Some(place.into()) } else { self.search(text) }
     }
 
     #[inline(never)]
     fn search(&self, text: &[u8]) -> Option<u32> {
         (0..).zip(self.words).find_map(|(place, word)| is_word(word, text).then_some(place))
     }
+}
+
+/// As `word == text`, without a call for words of the usual lengths.
+#[inline(always)]
+fn is_equal(word: &[u8], text: &[u8]) -> bool {
+    if word.len() == text.len() && (4..=8).contains(&text.len()) {
+        return word.first_chunk::<4>() == text.first_chunk() && word.last_chunk::<4>() == text.last_chunk();
+    }
+    word == text
 }
 
 #[inline]

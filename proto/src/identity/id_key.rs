@@ -33,7 +33,7 @@ impl IdKey {
 
     /// # Errors
     /// The text cannot name anything.
-    #[inline]
+    #[inline(always)]
     pub fn of(text: &[u8]) -> Result<IdKey, IdTextError> {
         if let Some(number) = number_of(text) {
             return Ok(IdKey(number));

@@ -67,6 +67,7 @@ impl Partitioner {
         i32::from(self.groups * SALTS)
     }
 
+    #[inline]
     pub fn group(self, campaign: CampaignId) -> GroupId {
         let groups = u64::from(self.groups);
         GroupId(u16::try_from(mix(campaign) % groups).unwrap_or(0))
@@ -77,6 +78,7 @@ impl Partitioner {
         self.group(ad)
     }
 
+    #[inline]
     pub fn shard(self, campaign: CampaignId, click: ClickId) -> ShardId {
         ShardId::new(self.group(campaign), salt(click))
     }
@@ -87,6 +89,7 @@ impl Partitioner {
 /// For a minted id it is low time plus sequence. So each run of sixteen milliseconds visits every salt once per
 /// sequence number, and a shard's set of seen ids stays dense. The hash of the run rotates the order, so that clicks
 /// which arrive in step with a power of two do not all meet. For a foreign id it is the low bits of the hash.
+#[inline]
 pub fn salt(click: ClickId) -> u16 {
     let salts = u64::from(SALTS);
     let value = if click.is_foreign() {

@@ -22,19 +22,13 @@ pub(crate) fn is_printable(text: &[u8]) -> bool {
 #[inline]
 fn marks_no_byte(text: &[u8], mark: impl Fn(u64) -> u64) -> bool {
     let mark = |word: [u8; 8]| mark(u64::from_le_bytes(word));
-    let marks = match (text.last_chunk(), text.first_chunk().zip(text.last_chunk())) {
-        (Some(last), _) => {
-            let (mut marks, mut rest) = (mark(*last), text);
-            while let Some((word, behind)) = rest.split_first_chunk() {
-                marks |= mark(*word);
-                rest = behind;
-            }
-            marks
-        }
-        (None, Some((&[a, b, c, d], &[e, f, g, h]))) => mark([a, b, c, d, e, f, g, h]),
-        (None, None) => text.iter().fold(0, |marks, byte| marks | mark([*byte; 8])),
-    };
-    marks & (EACH * 0x80) == 0
+    let is_clean = |marks: u64| marks & (EACH * 0x80) == 0;
+    match (text.last_chunk(), text.first_chunk().zip(text.last_chunk())) {
+        // A loop that may end early stays a plain one. Vector code takes longer to begin than these texts take.
+        (Some(last), _) => is_clean(mark(*last)) && text.as_chunks().0.iter().all(|word| is_clean(mark(*word))),
+        (None, Some((&[a, b, c, d], &[e, f, g, h]))) => is_clean(mark([a, b, c, d, e, f, g, h])),
+        (None, None) => text.iter().all(|byte| is_clean(mark([*byte; 8]))),
+    }
 }
 
 #[cfg(test)]

@@ -29,8 +29,9 @@ use crate::storage::{Completion, LogEntry, LogOperation, LogStorage, LogWrite, S
 /// Limit of the writes waiting for the writer thread. Each group has at most a few in flight, so this limit is never
 /// the bottleneck.
 const WRITE_QUEUE_MAX: usize = 1_024;
-/// The writer thread merges no further writes into one fsync once they have this many bytes.
-const MERGED_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The writer thread merges no further writes into one fsync once they have this many bytes. Merging copies
+/// them, and to read one entry again, raft-engine reads all that it was merged with.
+const MERGED_BYTES_MAX: usize = 1024 * 1024;
 /// Size of one log file. Disk space is freed in units of this size.
 const FILE_BYTES: u64 = 32 * 1024 * 1024;
 /// Above this size, raft-engine deletes files whose entries are all purged and rewrites the live rest of old files.
@@ -91,6 +92,8 @@ impl LogEngine {
             dir: path.clone(),
             target_file_size: ReadableSize(FILE_BYTES),
             purge_threshold: ReadableSize(PURGE_THRESHOLD_BYTES),
+            // No compression: checkpoints are packed already, and the ids of texts are hashes.
+            batch_compression_threshold: ReadableSize(0),
             ..Config::default()
         };
         let failed = |source| StorageError::OpenLog { path: path.clone(), source };

@@ -7,18 +7,18 @@
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::shard_key::MintedRun;
 use hashbrown::HashMap;
-use roaring::RoaringBitmap;
 
 use super::Horizon;
+use super::code_set::CodeSet;
 
 /// What a run costs besides its bitmaps: its slot in the table, and its list.
 const RUN_BYTES: usize = 48;
 /// What a bitmap costs besides its containers' data.
-const BITMAP_BYTES: usize = 64;
+const BITMAP_BYTES: usize = 72;
 
 #[derive(Debug, Default)]
 struct Run {
-    by_minute: Vec<(Minute, RoaringBitmap)>,
+    by_minute: Vec<(Minute, CodeSet)>,
 }
 
 #[derive(Debug, Default)]
@@ -42,13 +42,12 @@ impl MintedIds {
                 return false;
             }
         }
-        match own {
-            Some(index) => by_minute[index].1.insert(code),
-            None => {
-                by_minute.push((minute, RoaringBitmap::from_iter([code])));
-                true
-            }
-        }
+        let own = own.unwrap_or_else(|| {
+            by_minute.reserve_exact(1);
+            by_minute.push((minute, CodeSet::default()));
+            by_minute.len() - 1
+        });
+        by_minute[own].1.insert(code)
     }
 
     pub(super) fn contains(&self, run: MintedRun, code: u32, horizon: &Horizon) -> bool {
@@ -66,16 +65,16 @@ impl MintedIds {
         }
     }
 
-    fn bitmaps(&self) -> impl Iterator<Item = &RoaringBitmap> {
+    fn bitmaps(&self) -> impl Iterator<Item = &CodeSet> {
         self.runs.values().flat_map(|run| &run.by_minute).map(|(_, codes)| codes)
     }
 
     pub(super) fn len(&self) -> u64 {
-        self.bitmaps().map(RoaringBitmap::len).sum()
+        self.bitmaps().map(CodeSet::len).sum()
     }
 
     pub(super) fn bytes(&self) -> usize {
-        let held: usize = self.bitmaps().map(|codes| BITMAP_BYTES + codes.serialized_size()).sum();
+        let held: usize = self.bitmaps().map(|codes| BITMAP_BYTES + codes.bytes()).sum();
         held + self.runs.len() * RUN_BYTES
     }
 }

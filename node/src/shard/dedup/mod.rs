@@ -4,6 +4,7 @@
 //! decides this, not the time of a memory sweep. So an owner restored from replicated state decides as its predecessor
 //! would have.
 
+mod code_set;
 mod foreign_ids;
 mod minted_ids;
 

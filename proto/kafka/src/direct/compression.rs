@@ -1,6 +1,6 @@
 //! Decompresses the records of a batch, in each way that Kafka's producers compress them.
 
-use std::io::{Cursor, Read};
+use std::io::{BufRead, BufReader, Cursor, Read};
 
 use bytes::Bytes;
 
@@ -41,11 +41,11 @@ impl Codec {
     /// Decompresses what producers wrote with this codec.
     pub(super) fn open(self, compressed: Bytes) -> Result<Decompressor, BatchError> {
         let input = Cursor::new(compressed);
-        let output: Box<dyn Read + Send> = match self {
-            Codec::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(input)),
+        let output: Box<dyn BufRead + Send> = match self {
+            Codec::Gzip => Box::new(BufReader::new(flate2::bufread::MultiGzDecoder::new(input))),
             Codec::Lz4 => Box::new(lz4_flex::frame::FrameDecoder::new(input)),
-            Codec::Zstd => Box::new(zstd::stream::read::Decoder::with_buffer(input).map_err(damaged)?),
-            Codec::Snappy => Box::new(SnappyBlocks::new(input.into_inner()).map_err(damaged)?),
+            Codec::Zstd => Box::new(BufReader::new(zstd::stream::read::Decoder::with_buffer(input).map_err(damaged)?)),
+            Codec::Snappy => Box::new(BufReader::new(SnappyBlocks::new(input.into_inner()).map_err(damaged)?)),
         };
         Ok(Decompressor { output, bytes: 0 })
     }
@@ -53,7 +53,7 @@ impl Codec {
 
 /// Hands over the records of a batch piece by piece, so that a small batch cannot ask for much memory.
 pub(super) struct Decompressor {
-    output: Box<dyn Read + Send>,
+    output: Box<dyn BufRead + Send>,
     /// Decompressed so far.
     bytes: u64,
 }
@@ -61,9 +61,19 @@ pub(super) struct Decompressor {
 impl Decompressor {
     /// Appends the next bytes to `into`, at most `bytes_max`. Returns whether these were the last ones.
     pub(super) fn read(&mut self, into: &mut Vec<u8>, bytes_max: usize) -> Result<bool, BatchError> {
-        let read = (&mut self.output).take(bytes_max as u64).read_to_end(into).map_err(damaged)?;
-        self.count(read as u64)?;
-        Ok(read < bytes_max)
+        let mut left = bytes_max;
+        while left > 0 {
+            let ready = self.output.fill_buf().map_err(damaged)?;
+            let taken = ready.len().min(left);
+            if taken == 0 {
+                return Ok(true);
+            }
+            into.extend_from_slice(&ready[..taken]);
+            self.output.consume(taken);
+            self.count(taken as u64)?;
+            left -= taken;
+        }
+        Ok(false)
     }
 
     /// Passes over the next bytes.

@@ -282,13 +282,18 @@ impl RecordWalk {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn signed(bytes: &[u8], at: &mut usize) -> Result<i64, BatchError> {
+    // Most lengths and offsets of a batch take two bytes. With this guess the next field need not wait for them.
+    if let Some(&[low @ 0x80..=0xff, high @ 0..0x80]) = bytes.get(*at..).and_then(<[u8]>::first_chunk) {
+        *at += 2;
+        return Ok(varint::zigzag(u64::from(low & 0x7f) | u64::from(high) << 7));
+    }
     varint::read_signed(bytes, at).ok_or(BatchError::EndsEarly)
 }
 
 /// A length of −1 means that the field is absent.
-#[inline]
+#[inline(always)]
 fn length(bytes: &[u8], at: &mut usize) -> Result<Option<usize>, BatchError> {
     match signed(bytes, at)? {
         -1 => Ok(None),

@@ -12,7 +12,9 @@ use super::feed::Chunk;
 use super::fetcher::{Fetcher, OpenFeed};
 use super::record_batch::{BatchError, BatchHeader, HEADER_BYTES, RecordWalk, Walked};
 
-/// Decompressed at a time. A larger batch is read in pieces.
+/// Decompressed at a time, so that records are still in the core's cache when they are read.
+const PIECE_BYTES: usize = 64 << 10;
+/// The window doubles up to this size until it holds the next record.
 const WINDOW_BYTES: usize = 32 << 20;
 const _: () = assert!(RECORD_BYTES_MAX < WINDOW_BYTES, "the window holds what a reader hands over");
 /// The window keeps this much between batches, so that one large batch does not hold memory for good.
@@ -57,7 +59,7 @@ impl OpenBatch {
         if window.len() == WINDOW_BYTES {
             return Ok(false);
         }
-        *is_at_end = rest.read(window, WINDOW_BYTES - window.len())?;
+        *is_at_end = rest.read(window, window.len().max(PIECE_BYTES).min(WINDOW_BYTES - window.len()))?;
         Ok(true)
     }
 }

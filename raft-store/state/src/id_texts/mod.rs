@@ -98,7 +98,7 @@ impl IdTexts {
 
     /// Keeps all of the texts, or none. Returns whether any of them is new.
     pub(crate) fn keep(&mut self, span: Option<TextSpan>, texts: &[TextId]) -> Result<bool, Rejection> {
-        let mut new: BTreeMap<u64, &str> = BTreeMap::new();
+        let mut new: HashMap<u64, &str, _> = HashMap::with_capacity_and_hasher(texts.len(), FixedState::default());
         let table = self.tables.get(&span);
         for TextId { id, text } in texts {
             // The shards of other nodes send the same texts.
@@ -117,7 +117,7 @@ impl IdTexts {
             return Err(Rejection::Limit(format!("{TEXTS_MAX} texts of ids in one group; configure more groups")));
         }
         let table = self.tables.entry(span).or_default();
-        let added = new.into_iter().filter(|(id, text)| table.insert(*id, text)).count();
+        let added = texts.iter().filter(|TextId { id, text }| new.contains_key(id) && table.insert(*id, text)).count();
         self.count += added as u64;
         Ok(added > 0)
     }

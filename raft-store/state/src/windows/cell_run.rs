@@ -4,6 +4,7 @@
 //! Merging walks through two runs in order. That is several times faster than looking each cell up in a table larger
 //! than the processor's cache (`docs/decisions/016-runs-of-cells.md`).
 
+use std::borrow::Cow;
 use std::fmt;
 
 use clicktally_proto::counts::cell_counts::{CellId, Counts};
@@ -15,6 +16,7 @@ use clicktally_proto::identity::ids::{AdId, CampaignId};
 use clicktally_proto::money::Micros;
 
 use crate::windows::cell::Cell;
+use crate::windows::merge_plan::MergePlan;
 
 pub(crate) type AdIds = (CampaignId, AdId);
 
@@ -182,65 +184,28 @@ impl CellRun {
 
     /// The sum of two runs, by the merge law of [`Counts::merge`]. Their order does not matter.
     pub(crate) fn merge(one: &CellRun, other: &CellRun) -> CellRun {
-        let (one_ids, other_ids) = (&one.cells.ids[..], &other.cells.ids[..]);
-        let most = one_ids.len() + other_ids.len();
-        let has_dimensions = !one.cells.dimensions.is_empty() || !other.cells.dimensions.is_empty();
-        let has_spend = !one.spend_micros.is_empty() || !other.spend_micros.is_empty();
-        let mut cells = WindowCells::default();
-        cells.ids.reserve_exact(most);
-        cells.clicks.reserve_exact(most);
-        cells.dimensions.reserve_exact(if has_dimensions { most } else { 0 });
-        let mut changed_at = Vec::with_capacity(most);
-        let mut spend_micros = Vec::with_capacity(if has_spend { most } else { 0 });
+        let (ours, theirs) = (&one.cells, &other.cells);
+        let plan = MergePlan::of(ours, theirs);
         let replaces = is_broken(Mutant::MergeReplaces);
-        let (mut left, mut right) = (0, 0);
-        while left < one_ids.len() && right < other_ids.len() {
-            let (ours, theirs) = (one_ids[left], other_ids[right]);
-            // The order of the two ids is unpredictable, so selecting is faster than branching.
-            let (our_key, their_key) = (ordered(ours), ordered(theirs));
-            let (mut is_ours, mut is_theirs) = (our_key <= their_key, their_key <= our_key);
-            if has_dimensions {
-                let (our_part, their_part) = (one.cells.dimensions_of(left), other.cells.dimensions_of(right));
-                let is_another_ad = our_key != their_key;
-                is_ours &= is_another_ad | (our_part <= their_part);
-                is_theirs &= is_another_ad | (their_part <= our_part);
-                cells.dimensions.push(if is_ours { our_part } else { their_part });
-            }
-            cells.ids.push(if is_ours { ours } else { theirs });
-            let our_clicks = if is_ours && !(is_theirs && replaces) { one.cells.clicks[left] } else { 0 };
-            let their_clicks = if is_theirs { other.cells.clicks[right] } else { 0 };
-            cells.clicks.push(our_clicks.saturating_add(their_clicks));
-            let our_change = if is_ours { one.changed_at(left) } else { 0 };
-            let their_change = if is_theirs { other.changed_at(right) } else { 0 };
-            changed_at.push(our_change.max(their_change));
-            if has_spend {
-                let our_spend = if is_ours { one.spend_of(left) } else { 0 };
-                let their_spend = if is_theirs { other.spend_of(right) } else { 0 };
-                spend_micros.push(our_spend.saturating_add(their_spend));
-            }
-            left += usize::from(is_ours);
-            right += usize::from(is_theirs);
-        }
-        for (rest, from) in [(one, left), (other, right)] {
-            cells.ids.extend_from_slice(&rest.cells.ids[from..]);
-            cells.clicks.extend_from_slice(&rest.cells.clicks[from..]);
-            if has_dimensions {
-                cells.dimensions.extend((from..rest.len()).map(|number| rest.cells.dimensions_of(number)));
-            }
-            changed_at.extend((from..rest.len()).map(|number| rest.changed_at(number)));
-            if has_spend {
-                spend_micros.extend((from..rest.len()).map(|number| rest.spend_of(number)));
-            }
-        }
-        let sides = [&one.cells, &other.cells];
-        cells.invalid_clicks =
-            merge_sparse(sides.map(|side| renumbered(side, &side.invalid_clicks, &cells)), |a, b| {
-                *a = a.saturating_add(b);
-            });
-        cells.costs = merge_sparse(sides.map(|side| renumbered(side, &side.costs, &cells)), |a, b| a.merge(b));
-        cells.users = merge_sparse(sides.map(|side| renumbered(side, &side.users, &cells)), |a, b| a.merge(&b));
+        let cells = WindowCells {
+            minute: Minute::default(),
+            ids: plan.dense([&ours.ids, &theirs.ids], |_, same| same),
+            dimensions: plan.dense([&ours.dimensions, &theirs.dimensions], |_, same| same),
+            clicks: plan.dense([&ours.clicks, &theirs.clicks], |a, b| if replaces { b } else { a.saturating_add(b) }),
+            invalid_clicks: plan
+                .sparse([&ours.invalid_clicks, &theirs.invalid_clicks], |a, b| *a = a.saturating_add(*b)),
+            costs: plan.sparse([&ours.costs, &theirs.costs], |a, b| a.merge(*b)),
+            users: plan.sparse([&ours.users, &theirs.users], |a, b| a.merge(b)),
+        };
+        let spend_micros = plan.dense([&one.spend_micros, &other.spend_micros], Micros::saturating_add);
+        let changed_at = plan.dense([&one.changes(), &other.changes()], u64::max);
         let newest = one.newest.max(other.newest);
         CellRun { cells, spend_micros, newest, changed_at, bytes: 0 }.sealed()
+    }
+
+    /// The index of the newest log entry of each cell.
+    fn changes(&self) -> Cow<'_, [u64]> {
+        if self.changed_at.is_empty() { vec![self.newest; self.len()].into() } else { Cow::Borrowed(&self.changed_at) }
     }
 
     #[inline]
@@ -252,48 +217,6 @@ impl CellRun {
     fn spend_of(&self, number: usize) -> Micros {
         if self.spend_micros.is_empty() { 0 } else { self.spend_micros[number] }
     }
-}
-
-/// An integer that sorts as the ids do, because integers are compared without a branch.
-#[inline]
-fn ordered((campaign_id, ad_id): AdIds) -> u128 {
-    u128::from(campaign_id) << u64::BITS | u128::from(ad_id)
-}
-
-/// Renumbers a column of `side` by the positions of its cells in `all`, which has all of them.
-fn renumbered<T: Clone>(side: &WindowCells, column: &Sparse<T>, all: &WindowCells) -> Sparse<T> {
-    let mut at = 0;
-    let place = |(number, value): &(u32, T)| {
-        let number = *number as usize;
-        let (ids, dimensions) = (side.ids[number], side.dimensions_of(number));
-        while all.ids[at] != ids || all.dimensions_of(at) != dimensions {
-            at += 1;
-        }
-        (at as u32, value.clone())
-    };
-    column.iter().map(place).collect()
-}
-
-fn merge_sparse<T>([one, other]: [Sparse<T>; 2], add: impl Fn(&mut T, T)) -> Sparse<T> {
-    if other.is_empty() {
-        return one;
-    }
-    if one.is_empty() {
-        return other;
-    }
-    let mut merged: Sparse<T> = Vec::with_capacity(one.len() + other.len());
-    let mut other = other.into_iter().peekable();
-    for (number, value) in one {
-        while let Some(before) = other.next_if(|(held, _)| *held < number) {
-            merged.push(before);
-        }
-        merged.push((number, value));
-        if let (Some((_, more)), Some((_, value))) = (other.next_if(|(held, _)| *held == number), merged.last_mut()) {
-            add(value, more);
-        }
-    }
-    merged.extend(other);
-    merged
 }
 
 /// A position in a run, and the matching position in each sparse column.

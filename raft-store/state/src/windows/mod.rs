@@ -3,6 +3,7 @@
 pub(crate) mod cell;
 pub(crate) mod cell_run;
 pub(crate) mod cell_runs;
+mod merge_plan;
 pub(crate) mod window;
 
 use std::collections::BTreeMap;

@@ -123,7 +123,7 @@ struct OpenMinute {
 }
 
 impl OpenMinute {
-    #[inline]
+    #[inline(always)]
     fn count(
         &mut self,
         click: &ClickView,
@@ -254,7 +254,7 @@ impl Aggregators {
         self.count_with(minute, click, Some(named))
     }
 
-    #[inline]
+    #[inline(always)]
     fn count_with(&mut self, minute: Minute, click: &ClickView, named: Option<&ClickTexts<'_>>) -> Counting {
         if self.open.get(self.now).is_none_or(|open| open.minute != minute) {
             self.change_minute(minute);
@@ -279,6 +279,7 @@ impl Aggregators {
             let cells = before.map_or(0, |before| before.hosted.len());
             if cells > empty.by_address.capacity() {
                 empty.by_address = HashTable::with_capacity(cells);
+                empty.hosted.reserve(cells.next_power_of_two());
             }
             self.open.push(OpenMinute { minute, book: self.texts.book(TextSpan::of(minute)), ..empty });
             self.open.len() - 1

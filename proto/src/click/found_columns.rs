@@ -136,7 +136,7 @@ impl<'a> FoundColumns<'a> {
         }
         // Counting does not look at this column. Read it here, so that no other reader fails on it later.
         let mut delays = self.numbers(INGEST_TIME)?;
-        (0..self.clicks).try_for_each(|_| delays.next().map(drop))?;
+        (0..self.numbers[INGEST_TIME as usize].values).try_for_each(|_| delays.next().map(drop))?;
         for (field, column) in (0..).zip(&self.bytes) {
             match column.numbers.values {
                 0 => fits(field, column.lengths.values)?,
@@ -188,7 +188,10 @@ impl<'a> FoundColumns<'a> {
             [] => Ok(None),
             text => IdKey::of(text).map(Some).map_err(|error| Malformed::IdText { field: name, error }),
         };
-        let keys = self.values(field).map(read).collect::<Result<_, _>>()?;
+        let mut keys = Vec::with_capacity(self.bytes[field as usize].lengths.values);
+        for text in self.values(field) {
+            keys.push(read(text)?);
+        }
         Ok(Some(TextKeys { keys, numbers: self.value_numbers(field) }))
     }
 
@@ -196,14 +199,10 @@ impl<'a> FoundColumns<'a> {
     pub(crate) fn dimensions(&self) -> DimensionsOfClicks<'a> {
         let mut found = DimensionsOfClicks::default();
         for (field, dimension) in (DEVICE_TYPE..=AD_FORMAT).zip(Dimension::ALL) {
-            let mut parts: Vec<Dimensions> =
-                self.values(field).map(|value| Dimensions::part(dimension, value)).collect();
-            if let [part] = parts[..] {
-                found.shared = found.shared.with(part);
-                parts.clear();
-            }
-            if !parts.is_empty() {
-                found.differing.push((parts, self.value_numbers(field)));
+            let parts = self.values(field).map(|value| Dimensions::part(dimension, value));
+            match self.value_numbers(field) {
+                ValueNumbers::Same => found.shared = parts.fold(found.shared, Dimensions::with),
+                numbers => found.differing.push((parts.collect(), numbers)),
             }
         }
         found
@@ -366,7 +365,7 @@ pub(crate) struct Numbers<'a> {
 impl Numbers<'_> {
     /// # Errors
     /// The number has more than 64 bits, or is missing.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn next(&mut self) -> Result<u64, Malformed> {
         if let Some(value) = self.constant {
             return Ok(value);
@@ -386,7 +385,7 @@ pub(crate) struct DimensionsOfClicks<'a> {
 }
 
 impl DimensionsOfClicks<'_> {
-    #[inline]
+    #[inline(always)]
     pub(crate) fn next(&mut self) -> Result<Dimensions, Malformed> {
         let mut all = self.shared;
         for (parts, numbers) in &mut self.differing {
@@ -405,7 +404,7 @@ pub(crate) struct TextKeys<'a> {
 
 impl TextKeys<'_> {
     /// `None` for a click without a text.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn next(&mut self) -> Result<Option<IdKey>, Malformed> {
         Ok(self.keys[self.numbers.next()?])
     }
@@ -422,7 +421,7 @@ pub(crate) enum ValueNumbers<'a> {
 }
 
 impl ValueNumbers<'_> {
-    #[inline]
+    #[inline(always)]
     pub(crate) fn next(&mut self) -> Result<usize, Malformed> {
         match self {
             ValueNumbers::Same => Ok(0),

@@ -105,6 +105,7 @@ fn decode_into(record: &[u8], into: &mut Vec<ClickView>) -> Result<(), Malformed
     Ok(())
 }
 
+#[inline(never)]
 fn decode_columns(columns: &FoundColumns<'_>, into: &mut Vec<ClickView>) -> Result<(), Malformed> {
     // Computed once for each agent and user, not for each click.
     let are_robots: Vec<bool> =
@@ -125,12 +126,10 @@ fn decode_columns(columns: &FoundColumns<'_>, into: &mut Vec<ClickView>) -> Resu
         // Every column advances with every click, even if another column makes the click invalid.
         let (evidence, is_robot) = (evidence_of(evidence.next()?)?, are_robots[agent.next()?]);
         let (campaign, ad) = (campaigns.next()?, ads.next()?);
-        let campaign_text = campaign_texts.as_mut().map_or(Ok(None), TextKeys::next)?;
-        let ad_text = ad_texts.as_mut().map_or(Ok(None), TextKeys::next)?;
         let mut view = ClickView {
             click_id: ClickId(ids.next().unwrap_or(0)),
-            campaign: campaign_text.map_or_else(|| key_of_number("campaign_id", campaign), Ok)?,
-            ad: ad_text.map_or_else(|| key_of_number("ad_id", ad), Ok)?,
+            campaign: next_key(&mut campaign_texts, "campaign_id", campaign)?,
+            ad: next_key(&mut ad_texts, "ad_id", ad)?,
             event_time_ms,
             is_invalid: evidence != 0 || is_robot,
             user: users[user.next()?],
@@ -147,6 +146,17 @@ fn decode_columns(columns: &FoundColumns<'_>, into: &mut Vec<ClickView>) -> Resu
         into.push(view.complete()?);
     }
     Ok(())
+}
+
+/// The key of the next click's text, or of its number if it has no text.
+#[inline(always)]
+fn next_key(texts: &mut Option<TextKeys<'_>>, field: &'static str, number: u64) -> Result<IdKey, Malformed> {
+    if let Some(texts) = texts
+        && let Some(key) = texts.next()?
+    {
+        return Ok(key);
+    }
+    key_of_number(field, number)
 }
 
 /// The owned clicks of a record, for readers that need every field (the archive, tests).

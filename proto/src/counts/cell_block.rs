@@ -210,8 +210,13 @@ impl Reader<'_> {
     }
 
     fn read_window(&mut self, minute: Minute) -> Result<WindowCells, DamagedCells> {
-        let ids = self.read_ids()?;
-        let dimensions = self.read_dimensions(&ids)?;
+        let (ids, repeats_an_ad) = self.read_ids()?;
+        let dimensions = self.read_dimensions(ids.len())?;
+        // Cells of one ad differ in their dimensions, and are in the order of those.
+        let is_ordered = |at: usize| (ids[at - 1] != ids[at]) | (dimensions.get(at - 1) < dimensions.get(at));
+        if repeats_an_ad && !(1..ids.len()).all(is_ordered) {
+            return Err(self.damaged());
+        }
         let clicks = self.read_clicks(ids.len())?;
         let invalid_clicks = self.read_sparse(&clicks, &INVALID)?;
         let mut costs = Vec::new();
@@ -225,38 +230,43 @@ impl Reader<'_> {
         Ok(WindowCells { minute, ids, dimensions, clicks, invalid_clicks, costs, users })
     }
 
-    /// Empty if no cell has any. Cells of one ad differ in their dimensions, and are in the order of those.
-    fn read_dimensions(&mut self, ids: &[(CampaignId, AdId)]) -> Result<Vec<Dimensions>, DamagedCells> {
-        let mut dimensions = Vec::new();
-        let start = self.at;
-        if self.next()? == HAS_DIMENSIONS {
-            dimensions = vec![Dimensions::NONE; ids.len()];
-            // A copy of the position stays in a register.
-            let mut reader = Reader { packed: self.packed, at: self.at };
-            for of_cell in &mut dimensions {
-                let found = u32::try_from(reader.next()?).ok().and_then(Dimensions::from_number);
-                *of_cell = found.ok_or(reader.damaged())?;
-            }
-            self.at = reader.at;
-        } else {
-            self.at = start;
+    /// Empty if no cell has any.
+    #[inline(never)]
+    fn read_dimensions(&mut self, cells: usize) -> Result<Vec<Dimensions>, DamagedCells> {
+        let before = self.at;
+        if self.next()? != HAS_DIMENSIONS {
+            self.at = before;
+            return Ok(Vec::new());
         }
-        let of = |number: usize| dimensions.get(number).copied().unwrap_or_default();
-        // The ad is compared first, because it nearly always decides.
-        let is_ordered = |(before, pair): (usize, &[(CampaignId, AdId)])| {
-            pair[0].1 != pair[1].1 || pair[0].0 != pair[1].0 || of(before) < of(before + 1)
-        };
-        let is_needed = dimensions.is_empty() || dimensions.iter().any(|dimensions| *dimensions != Dimensions::NONE);
-        if is_needed && ids.windows(2).enumerate().all(is_ordered) { Ok(dimensions) } else { Err(self.damaged()) }
+        let start = self.at;
+        let mut dimensions = vec![self.next_dimensions()?; cells];
+        let width = self.at - start;
+        match self.packed.get(start..start + cells * width) {
+            // All cells are alike, as where senders name only their one country.
+            Some(column) if column.starts_with(&column[width..]) => self.at = start + column.len(),
+            _ => {
+                for of_cell in &mut dimensions[1..] {
+                    *of_cell = self.next_dimensions()?;
+                }
+            }
+        }
+        if dimensions.iter().all(|of_cell| *of_cell == Dimensions::NONE) { Err(self.damaged()) } else { Ok(dimensions) }
     }
 
-    fn read_ids(&mut self) -> Result<Vec<(CampaignId, AdId)>, DamagedCells> {
+    #[inline(always)]
+    fn next_dimensions(&mut self) -> Result<Dimensions, DamagedCells> {
+        u32::try_from(self.next()?).ok().and_then(Dimensions::from_number).ok_or(self.damaged())
+    }
+
+    /// Also returns whether some ad may have several cells.
+    #[inline(never)]
+    fn read_ids(&mut self) -> Result<(Vec<(CampaignId, AdId)>, bool), DamagedCells> {
         let mut left = self.next_length()?;
         if left == 0 || u32::try_from(left).is_err() {
             return Err(self.damaged());
         }
         let mut ids = Vec::with_capacity(left);
-        let mut campaign_id = 0_u64;
+        let (mut campaign_id, mut repeats_an_ad) = (0_u64, false);
         while left > 0 {
             let step = self.next()?;
             if step >> 1 == 0 && !ids.is_empty() {
@@ -267,11 +277,13 @@ impl Reader<'_> {
             left = left.checked_sub(ads).ok_or(self.damaged())?;
             let mut ad_id = 0_u64;
             for _ in 0..ads {
-                ad_id = ad_id.checked_add(self.next()?).ok_or(self.damaged())?;
+                let step = self.next()?;
+                repeats_an_ad |= step == 0;
+                ad_id = ad_id.checked_add(step).ok_or(self.damaged())?;
                 ids.push((campaign_id, ad_id));
             }
         }
-        Ok(ids)
+        Ok((ids, repeats_an_ad))
     }
 
     fn read_form(&mut self, guesses: &[Guess]) -> Result<Option<Guess>, DamagedCells> {

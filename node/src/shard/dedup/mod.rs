@@ -53,7 +53,7 @@ pub struct SeenIds {
 
 impl SeenIds {
     /// Remembers the id under `minute`. Returns true if it is new, false if it is already known.
-    #[inline]
+    #[inline(always)]
     pub fn insert(&mut self, place: Place, minute: Minute, horizon: &Horizon) -> bool {
         match place.parts() {
             PlaceParts::Minted { run, code } => self.minted.insert(run, code, minute, horizon),

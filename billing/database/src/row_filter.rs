@@ -16,7 +16,8 @@ macro_rules! has_wanted_dimensions {
     () => {
         "(($1::text[])[1] IS NULL OR device_type = ($1::text[])[1]) \
          AND (($1::text[])[2] IS NULL OR country = ($1::text[])[2]) \
-         AND (($1::text[])[3] IS NULL OR region = ($1::text[])[3] OR region = '' AND country = ($1::text[])[3]) \
+         AND (($1::text[])[3] IS NULL OR region = ($1::text[])[3] \
+              OR region = '' AND country = nullif(($1::text[])[3], 'other')) \
          AND (($1::text[])[4] IS NULL OR ad_format = ($1::text[])[4])"
     };
 }

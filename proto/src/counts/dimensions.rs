@@ -333,6 +333,7 @@ impl DimensionFilter {
             let is_country = || {
                 number == NONE_NUMBER
                     && dimension == Dimension::Region
+                    && wanted != OTHER_NUMBER
                     && dimension.text_of(wanted) == dimensions.text(Dimension::Country)
             };
             number == wanted || is_country()
@@ -412,6 +413,7 @@ mod tests {
             assert_eq!(filter(wanted).unwrap().matches(here), matches, "{wanted:?}");
         }
         assert!(filter(&[(Dimension::Region, "US")]).unwrap().matches(of("", "US", "", "")), "a country as a region");
+        assert!(!filter(&[(Dimension::Region, OTHER)]).unwrap().matches(of("", "Atlantis", "", "")), "it names none");
         let error = filter(&[(Dimension::AdFormat, "skywriting")]).unwrap_err().to_string();
         assert!(error.contains("'skywriting'") && error.contains("banner"), "{error}");
         let twice = filter(&[(Dimension::Country, "US"), (Dimension::Country, "DE")]);

@@ -86,11 +86,11 @@ async fn an_advertiser_sees_its_own_alone_and_the_access_file_may_change_at_any_
     until_refused(&stranger, "/v1/cluster", "401").await;
 
     // Both advertisers call an ad "banner", and each has a campaign.
-    let (five_id, five_key) = create(&file, &["five", "--role=advertiser", "--advertiser=5"]).await;
+    let (acme_id, acme_key) = create(&file, &["acme", "--role=advertiser", "--advertiser=acme"]).await;
     let (_, six_key) = create(&file, &["six", "--role=advertiser", "--advertiser=6"]).await;
-    let (five, six) = (stranger.with_key(&five_key).unwrap(), stranger.with_key(&six_key).unwrap());
+    let (acme, six) = (stranger.with_key(&acme_key).unwrap(), stranger.with_key(&six_key).unwrap());
     let money = |micros: i64| json!({"amount_micros": micros, "currency": "EUR"});
-    for (campaign, advertiser) in [(7, 5), (8, 6)] {
+    for (campaign, advertiser) in [(7, "acme"), (8, "6")] {
         let terms = json!({
             "campaign_id": campaign, "advertiser_id": advertiser, "cost_per_click": money(10), "budget": money(1_000_000),
         });
@@ -101,23 +101,23 @@ async fn an_advertiser_sees_its_own_alone_and_the_access_file_may_change_at_any_
     let clicks: Vec<Value> = (0..8).map(|number| click((number, if number < 3 { 7 } else { 8 }))).collect();
     stranger.post("/v1/clicks", &json!(clicks)).await.unwrap();
     let count = format!("/v1/ads/banner/aggregated_count?from={minute_s}&to={}", minute_s + 60);
-    for (client, clicks) in [(&five, 3), (&six, 5), (&operator, 8)] {
+    for (client, clicks) in [(&acme, 3), (&six, 5), (&operator, 8)] {
         until_answers(client, &count, |answer| answer["click_count"] == clicks).await;
         let first = json!([{"ad_id": "banner", "count": clicks}]);
         until_answers(client, "/ads/popular_ads?window_size=15&top_n=1", |answer| *answer == first).await;
     }
-    until_answers(&five, "/v1/campaigns/7/budget", |budget| budget["spent"]["amount_micros"] == 30).await;
-    until_refused(&five, "/v1/campaigns/8/budget", "404").await;
-    until_refused(&five, &format!("{count}&filter_ip=10.0.0.0/8"), "403").await;
-    until_refused(&five, "/v1/cluster", "403").await;
+    until_answers(&acme, "/v1/campaigns/7/budget", |budget| budget["spent"]["amount_micros"] == 30).await;
+    until_refused(&acme, "/v1/campaigns/8/budget", "404").await;
+    until_refused(&acme, &format!("{count}&filter_ip=10.0.0.0/8"), "403").await;
+    until_refused(&acme, "/v1/cluster", "403").await;
 
     issue_and_read(trial.folder(), &operator, &trial.services.postgres.url()).await;
     let numbers = |list: &Value| list["items"].as_array().map_or(0, Vec::len);
-    for (client, invoices) in [(&five, 1), (&six, 0)] {
+    for (client, invoices) in [(&acme, 1), (&six, 0)] {
         until_answers(client, "/v1/invoices", |list| numbers(list) == invoices).await;
     }
     for path in ["/v1/invoices/CT-000001", "/v1/invoices/CT-000001/lines", "/v1/invoices/CT-000001.pdf"] {
-        assert!(five.get_form(path).await.unwrap().status().is_success(), "{path}");
+        assert!(acme.get_form(path).await.unwrap().status().is_success(), "{path}");
         assert_eq!(six.get_form(path).await.unwrap().status(), 404, "{path}");
     }
 
@@ -129,14 +129,14 @@ async fn an_advertiser_sees_its_own_alone_and_the_access_file_may_change_at_any_
 
     check_the_record(&trial, &six).await;
 
-    run(&["access", &format!("--file={}", file.display()), "revoke", &five_id], &[]).await.unwrap();
-    until_refused(&five, "/v1/campaigns", "401").await;
+    run(&["access", &format!("--file={}", file.display()), "revoke", &acme_id], &[]).await.unwrap();
+    until_refused(&acme, "/v1/campaigns", "401").await;
 
     // A damaged file changes nothing: keys are accepted and refused as before.
     let sound = std::fs::read_to_string(&file).unwrap();
     std::fs::write(&file, "keys = 7").unwrap();
     until_answers(&operator, "/readyz", |health| health["halted"][0]["part"] == "access file").await;
-    until_refused(&five, "/v1/campaigns", "401").await;
+    until_refused(&acme, "/v1/campaigns", "401").await;
     until_answers(&six, "/v1/campaigns", |list| numbers(list) == 1).await;
     std::fs::write(&file, sound).unwrap();
     until_answers(&operator, "/readyz", |health| health["status"] == "ready").await;

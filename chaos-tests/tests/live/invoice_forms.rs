@@ -10,7 +10,7 @@ use sqlx::{Connection, PgConnection};
 
 /// A final document over three clicks of the campaign `spring` of `acme`. Their prices sum to fractions of a cent.
 const BOOKS: &str = "
-    INSERT INTO catalog.id_text VALUES (:acme, 'acme'), (:spring, 'spring');
+    INSERT INTO catalog.id_text VALUES (:acme, 'acme'), (:spring, 'spring') ON CONFLICT DO NOTHING;
     INSERT INTO billing.batch_run (day, revision, state, manifest_sha256, files, rows_read, unique_valid_clicks, invalid_clicks,
         duplicates, conflicts, quarantined, misrouted, malformed, computed_at)
         VALUES ('2026-11-02', 1, 'draft', '', '{}', 3, 3, 0, 0, 0, 0, 0, 0, now());
@@ -28,7 +28,7 @@ pub(super) async fn issue_and_read(data: &Path, client: &ClusterClient, database
     let id = |text| id_of(text).unwrap().to_string();
     let books = BOOKS.replace(":acme", &id("acme")).replace(":spring", &id("spring"));
     sqlx::raw_sql(sqlx::AssertSqlSafe(books)).execute(&mut postgres).await.unwrap();
-    let issue = async || {
+    let issue = async |is_complete: bool| {
         let mut command = tokio::process::Command::new(binary_beside_this_program().unwrap());
         command
             .args(["--output=json", "billing", "issue", "--period=2026-11", "--config"])
@@ -36,18 +36,21 @@ pub(super) async fn issue_and_read(data: &Path, client: &ClusterClient, database
         let seller = [("NAME", "Clicks & Co"), ("COUNTRY", "DE"), ("POSTAL_CODE", "10119"), ("VAT_ID", "DE123456789")];
         command.envs(seller.map(|(key, value)| (format!("CLICKTALLY_INVOICES__SELLER_{key}"), value)));
         let output = command.env("CLICKTALLY_INVOICES__VAT_BASIS_POINTS", "1900").output().await.unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert_eq!(output.status.success(), is_complete, "{}", String::from_utf8_lossy(&output.stderr));
         serde_json::from_slice::<serde_json::Value>(&output.stdout).unwrap()
     };
-    assert_eq!(issue().await["left_out"][0]["reason"], "no address is known: set it with PUT /v1/advertisers/acme");
+    assert_eq!(
+        issue(false).await["left_out"][0]["reason"],
+        "no address is known: set it with PUT /v1/advertisers/acme"
+    );
     let address =
         json!({ "street": "", "city": "Wien", "postal_code": "1010", "country": "AT", "vat_id": "ATU12345678" });
     client
         .post("/v1/advertisers", &json!({ "advertiser_id": "acme", "name": "Acme", "address": address }))
         .await
         .unwrap();
-    assert_eq!(issue().await["issued"][0]["number"], "CT-000001");
-    assert_eq!(issue().await["issued"], json!([]), "a repeat issues nothing");
+    assert_eq!(issue(true).await["issued"][0]["number"], "CT-000001");
+    assert_eq!(issue(true).await["issued"], json!([]), "a repeat issues nothing");
 
     let invoice = client.get("/v1/invoices/CT-000001").await.unwrap();
     // Within the Union the buyer pays the tax.

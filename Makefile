@@ -77,7 +77,7 @@ sim-mutants: deps ## Plants every known mistake, fails if one is not found, writ
 	$(BUILD) --bin sim
 	"$$CARGO_TARGET_DIR/debug/sim" mutants --document docs/simulation.md
 
-bench: deps ## Measures clicks/s and CPU-s/M of the shard path and of bare reading; BENCH_CLICKS=…, IDS=number, DIMENSIONS=1.
+bench: deps ## Measures the shard path and bare reading; BENCH_CLICKS=…, IDS=number, DIMENSIONS=1.
 	$(CARGO) build --locked --release -p clicktally
 	"$$CARGO_TARGET_DIR/release/clicktally" bench $(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS)) $(if $(IDS),--ids $(IDS)) \
 		$(if $(DIMENSIONS),--dimensions)

@@ -117,7 +117,20 @@ pub(super) async fn run(world: Arc<World>, host: NodeId, groups: Arc<[Group]>) {
                 tokio::time::timeout(PATIENCE, carry_out(&groups, node, chore, world.shape.voters())).await;
             if carried_out.unwrap_or(false) {
                 world.chore_done(node, chore);
+            } else if chore == Chore::Return {
+                take_back_late_drains(&world, &groups);
             }
+        }
+    }
+}
+
+/// A drain whose outcome was unknown may take effect after it was taken back. Its node then gets no vote, and the
+/// operator who waits for that vote sees why in the status.
+fn take_back_late_drains(world: &World, groups: &[Group]) {
+    for node in groups.iter().flat_map(|group| group.read(|state| state.draining().clone())) {
+        let is_unintended = world.chores.lock().of(node).is_none();
+        if is_unintended {
+            world.set_chore(node, Chore::Undrain);
         }
     }
 }

@@ -5,6 +5,8 @@
 //! payload alone), so a damaged version is not mistaken for one of a newer build. An unknown version is an error, never
 //! a skip.
 
+use bincode::enc::write::SizeWriter;
+use bincode::error::EncodeError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
@@ -38,12 +40,16 @@ fn configuration() -> impl bincode::config::Config {
 }
 
 pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, CodecError> {
-    let mut frame = vec![0_u8; HEADER_BYTES];
-    bincode::serde::encode_into_std_write(value, &mut frame, configuration())
-        .map_err(|e| CodecError::Payload(e.to_string()))?;
-    if frame.len() > FRAME_BYTES_MAX {
-        return Err(CodecError::TooLong(frame.len()));
+    let refused = |error: EncodeError| CodecError::Payload(error.to_string());
+    // The size is taken first: a frame that grew would be copied, and keep up to twice the memory that it needs.
+    let mut size = SizeWriter { bytes_written: HEADER_BYTES };
+    bincode::serde::encode_into_writer(value, &mut size, configuration()).map_err(refused)?;
+    if size.bytes_written > FRAME_BYTES_MAX {
+        return Err(CodecError::TooLong(size.bytes_written));
     }
+    let mut frame = Vec::with_capacity(size.bytes_written);
+    frame.resize(HEADER_BYTES, 0);
+    bincode::serde::encode_into_std_write(value, &mut frame, configuration()).map_err(refused)?;
     frame[0] = CODEC_VERSION;
     let checksum = checksum(CODEC_VERSION, &frame[HEADER_BYTES..]);
     frame[1..HEADER_BYTES].copy_from_slice(&checksum.to_le_bytes());

@@ -11,7 +11,7 @@ pub fn read(bytes: &[u8], at: &mut usize) -> Option<u64> {
         *at += 1;
         return Some(u64::from(byte));
     }
-    read_long(bytes, at)
+    read_of_any_length(bytes, at)
 }
 
 /// Reads one integer of the signed form, in which small numbers of either sign are short. Otherwise as [`read`].
@@ -27,9 +27,10 @@ pub fn zigzag(value: u64) -> i64 {
 }
 
 /// Reads eight bytes at once where so many are left. Ids and times take five to nine bytes, and a loop over them costs
-/// several times as much, because its length is never as predicted.
+/// several times as much, because its length is never as predicted. Otherwise as [`read`], which is faster only
+/// where nearly all integers take one byte.
 #[inline(always)]
-fn read_long(bytes: &[u8], at: &mut usize) -> Option<u64> {
+pub(crate) fn read_of_any_length(bytes: &[u8], at: &mut usize) -> Option<u64> {
     let Some(chunk) = bytes.get(*at..).and_then(<[u8]>::first_chunk::<8>) else {
         return read_rest(bytes, at, 0, 0);
     };

@@ -175,7 +175,7 @@ impl OpenMinute {
     ) -> Result<AdIds, Counting> {
         let (campaign_id, ad_id) = match (click.campaign.remembered(self.book), click.ad.remembered(self.book), named) {
             (Some((campaign_id, true)), Some((ad_id, true)), _) => return Ok((campaign_id, ad_id)),
-            (_, _, Some(named)) => (click.campaign.id_of(&named.campaign), click.ad.id_of(&named.ad)),
+            (_, _, Some(named)) => (click.campaign.id_of(named.campaign), click.ad.id_of(named.ad)),
             (Some((campaign_id, _)), Some((ad_id, _)), None) => (campaign_id, ad_id),
             (_, _, None) => return Err(Counting::Unknown),
         };
@@ -187,7 +187,7 @@ impl OpenMinute {
             (Acquaintance::Clash, _) => return Err(Counting::Clash),
             (Acquaintance::Unknown, None) => return Err(Counting::Unknown),
             (Acquaintance::Unknown, Some(named)) => {
-                if !texts.learn(span, [(ad, &named.ad), (campaign, &named.campaign)]) {
+                if !texts.learn(span, [(ad, named.ad), (campaign, named.campaign)]) {
                     return Err(Counting::Clash);
                 }
             }
@@ -280,6 +280,7 @@ impl Aggregators {
             if cells > empty.by_address.capacity() {
                 empty.by_address = HashTable::with_capacity(cells);
                 empty.hosted.reserve(cells.next_power_of_two());
+                empty.text_ids.0.reserve(before.map_or(0, |before| before.text_ids.0.len().next_power_of_two()));
             }
             self.open.push(OpenMinute { minute, book: self.texts.book(TextSpan::of(minute)), ..empty });
             self.open.len() - 1
@@ -422,7 +423,7 @@ mod tests {
         let mut aggregators = Aggregators::default();
         let [first, second] = TWINS;
         let named = |text: &str| ClickView { ad: IdKey::of(text.as_bytes()).unwrap(), ..click(1, false) };
-        let texts = |text: &'static str| ClickTexts { ad: text.as_bytes().into(), ..ClickTexts::default() };
+        let texts = |text: &'static str| ClickTexts { ad: text.as_bytes(), ..ClickTexts::default() };
         assert_eq!(aggregators.count(Minute(1), &named(first)), Counting::Unknown);
         assert_eq!(aggregators.count_named(Minute(1), &named(first), &texts(first)), Counting::Counted);
         assert_eq!(aggregators.count(Minute(1), &named(second)), Counting::Unknown);

@@ -157,8 +157,9 @@ impl GroupTexts {
             by_span.clear();
         }
         let of_span = |(span, texts): (TextSpan, Vec<TextId>)| {
-            let parts = texts.chunks(TEXTS_PER_COMMAND_MAX).map(<[TextId]>::to_vec).collect::<Vec<_>>();
-            parts.into_iter().map(move |texts| KeepTexts { span: Some(span), texts })
+            let mut texts = texts.into_iter();
+            let parts = std::iter::repeat_with(move || texts.by_ref().take(TEXTS_PER_COMMAND_MAX).collect::<Vec<_>>());
+            parts.take_while(|texts| !texts.is_empty()).map(move |texts| KeepTexts { span: Some(span), texts })
         };
         (noted, by_span.into_iter().flat_map(of_span).collect())
     }

@@ -3,8 +3,6 @@
 //! A shard sends them before it proposes the checkpoint that accounts for them, so a crash in between repeats them.
 //! Their readers identify a repeat by the click's id, or by shard and offset.
 
-use std::borrow::Cow;
-
 use clicktally_kafka::WRITTEN_RECORD_BYTES_MAX;
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::{CLICKS_PER_RECORD_MAX, Click};
@@ -23,21 +21,20 @@ pub(super) fn late(
     offset: u64,
     watermark_ms: UnixMillis,
     click: &ClickView,
-    named: Option<&ClickTexts<'_>>,
+    named: Option<ClickTexts<'_>>,
 ) -> OutRecord {
-    let owned =
-        |text: Option<&Cow<'_, [u8]>>| text.map(|text| String::from_utf8_lossy(text).into_owned()).unwrap_or_default();
+    let owned = |text: Option<&[u8]>| text.map(|text| String::from_utf8_lossy(text).into_owned()).unwrap_or_default();
     let late = LateClick {
         click_id: click.click_id.0,
-        campaign_id: id_of(click.campaign, named.map(|named| &*named.campaign)),
-        ad_id: id_of(click.ad, named.map(|named| &*named.ad)),
+        campaign_id: id_of(click.campaign, named.map(|named| named.campaign)),
+        ad_id: id_of(click.ad, named.map(|named| named.ad)),
         event_time_ms: click.event_time_ms,
         shard: u32::from(shard.0),
         offset: signed(offset),
         watermark_ms,
         valid: !click.is_invalid,
-        ad_text: owned(named.map(|named| &named.ad)),
-        campaign_text: owned(named.map(|named| &named.campaign)),
+        ad_text: owned(named.map(|named| named.ad)),
+        campaign_text: owned(named.map(|named| named.campaign)),
     };
     OutRecord {
         topic: LATE_CLICKS,

@@ -293,7 +293,7 @@ impl ShardState {
         if counting == Counting::Unknown
             && let Some(named) = texts.of(index)
         {
-            counting = self.aggregators.count_named(minute, click, named);
+            counting = self.aggregators.count_named(minute, click, &named);
         }
         match counting {
             Counting::Counted if click.is_invalid => self.outcomes.invalid += 1,
@@ -302,14 +302,20 @@ impl ShardState {
                 if click.has_token
                     && let Some(named) = texts.of(index)
                 {
-                    self.charge(click.campaign.id_of(&named.campaign), &named.token);
+                    self.charge(click.campaign.id_of(named.campaign), named.token);
                 }
             }
             Counting::Unknown | Counting::Clash => self.set_aside(record, index),
         }
         match self.fresh_ids.iter_mut().rev().find(|(held, _)| *held == minute) {
             Some((_, places)) => places.push(place),
-            None => self.fresh_ids.push((minute, vec![place])),
+            None => {
+                // The next minute of a replay is about as busy as the one before, and a list that grows is copied.
+                let before = self.fresh_ids.last().filter(|(last, _)| *last < minute);
+                let mut places = Vec::with_capacity(before.map_or(0, |(_, places)| places.len()).next_power_of_two());
+                places.push(place);
+                self.fresh_ids.push((minute, places));
+            }
         }
     }
 

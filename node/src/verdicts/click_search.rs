@@ -152,8 +152,8 @@ impl ClickSearch {
     }
 
     /// Whether the id of its ad or campaign belongs to another text, so that the stream has quarantined the click.
-    fn has_taken_id(&self, click: &ClickView, named: &ClickTexts<'_>) -> bool {
-        let mut ids = [(click.ad, &*named.ad), (click.campaign, &*named.campaign)].into_iter();
+    fn has_taken_id(&self, click: &ClickView, named: ClickTexts<'_>) -> bool {
+        let mut ids = [(click.ad, named.ad), (click.campaign, named.campaign)].into_iter();
         ids.any(|(key, text)| self.texts.get(key.id_of(text)).is_some_and(|holder| holder.as_bytes() != text))
     }
 

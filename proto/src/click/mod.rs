@@ -5,6 +5,7 @@
 
 pub mod record;
 
+mod column_values;
 mod columns;
 pub mod encode;
 mod id_texts;

@@ -22,7 +22,7 @@ impl<'a> RecordIds<'a> {
         check_text(field, std::mem::replace(held, text))
     }
 
-    /// The keys of the ad and of the campaign.
+    /// The keys of the ad and of the campaign; [`IdKey::NONE`] for one that is not named.
     #[inline(always)]
     pub(super) fn keys(&self) -> Result<(IdKey, IdKey), Malformed> {
         Ok((key_of("ad_id", self.ad, self.ad_text)?, key_of("campaign_id", self.campaign, self.campaign_text)?))
@@ -31,17 +31,15 @@ impl<'a> RecordIds<'a> {
 
 #[inline(always)]
 fn key_of(field: &'static str, id: u64, text: &[u8]) -> Result<IdKey, Malformed> {
-    match text {
-        [] => key_of_number(field, id),
-        text => IdKey::of(text).map_err(|error| Malformed::IdText { field, error }),
-    }
+    if text.is_empty() { key_of_number(field, id) } else { key_of_text(field, text) }
+}
+
+#[inline(always)]
+pub(super) fn key_of_text(field: &'static str, text: &[u8]) -> Result<IdKey, Malformed> {
+    IdKey::of(text).map_err(|error| Malformed::IdText { field, error })
 }
 
 #[inline]
 pub(super) fn key_of_number(field: &'static str, id: u64) -> Result<IdKey, Malformed> {
-    match id {
-        0 => Err(Malformed::Missing(field)),
-        id if is_of_text(id) => Err(Malformed::Textless(field)),
-        id => Ok(IdKey::of_number(id)),
-    }
+    if is_of_text(id) { Err(Malformed::Textless(field)) } else { Ok(IdKey::of_number(id)) }
 }

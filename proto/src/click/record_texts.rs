@@ -1,8 +1,6 @@
 //! The texts of ads and campaigns in a record, and the tokens of its clicks. Counting needs them rarely, so they are
 //! not in a [`ClickView`].
 
-use std::borrow::Cow;
-
 use crate::click::columns::{COLUMNS_FIELD, ROWS_FIELD};
 use crate::click::fields::{AD_TEXT, CAMPAIGN_TEXT, IMPRESSION_TOKEN, Value, read_field};
 use crate::click::found_columns::FoundColumns;
@@ -16,19 +14,28 @@ const ROWS: u64 = ROWS_FIELD as u64;
 const COLUMNS: u64 = COLUMNS_FIELD as u64;
 
 /// The texts of one click in UTF-8. Empty if the id is a number, or if there is no token.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ClickTexts<'a> {
-    pub ad: Cow<'a, [u8]>,
-    pub campaign: Cow<'a, [u8]>,
+    pub ad: &'a [u8],
+    pub campaign: &'a [u8],
     /// The impression token.
-    pub token: Cow<'a, [u8]>,
+    pub token: &'a [u8],
 }
 
 /// A record whose texts are read when one is first needed. `decode_record` must have taken it.
 #[derive(Debug)]
 pub struct LazyTexts<'a> {
     record: &'a [u8],
-    texts: Option<Vec<ClickTexts<'a>>>,
+    texts: Option<RecordTexts<'a>>,
+}
+
+/// The texts of every click, by the form of their record.
+#[derive(Debug)]
+enum RecordTexts<'a> {
+    Single(ClickTexts<'a>),
+    Columns(Vec<ClickTexts<'a>>),
+    /// Rows and JSON, which are rare.
+    Decoded(Vec<Click>),
 }
 
 impl<'a> LazyTexts<'a> {
@@ -37,54 +44,54 @@ impl<'a> LazyTexts<'a> {
     }
 
     /// Those of the click at this index.
-    pub fn of(&mut self, index: usize) -> Option<&ClickTexts<'a>> {
-        self.texts.get_or_insert_with(|| record_texts(self.record).unwrap_or_default()).get(index)
+    pub fn of(&mut self, index: usize) -> Option<ClickTexts<'_>> {
+        if self.texts.is_none() {
+            self.texts = record_texts(self.record).ok();
+        }
+        match self.texts.as_ref()? {
+            RecordTexts::Single(texts) => (index == 0).then_some(*texts),
+            RecordTexts::Columns(texts) => texts.get(index).copied(),
+            RecordTexts::Decoded(clicks) => clicks.get(index).map(|click| texts_of_row(&Row::of(click))),
+        }
     }
 
     /// The campaign of the click at this index, whose view is `click`.
     #[inline]
     pub fn campaign_id(&mut self, index: usize, click: &ClickView) -> CampaignId {
-        let of_text = || self.of(index).map(|texts| click.campaign.id_of(&texts.campaign));
+        let of_text = || self.of(index).map(|texts| click.campaign.id_of(texts.campaign));
         click.campaign.id().or_else(of_text).unwrap_or_default()
     }
 }
 
-/// Reads the texts of every click, in order. The record must be one that `decode_record` takes.
-pub fn record_texts(record: &[u8]) -> Result<Vec<ClickTexts<'_>>, Malformed> {
+fn record_texts(record: &[u8]) -> Result<RecordTexts<'_>, Malformed> {
     if record.first() != Some(&b'{') {
         let mut at = 0;
         match read_field(record, &mut at)? {
-            (COLUMNS, Value::Bytes(message)) if at == record.len() => return texts_of_columns(message),
-            (field, _) if field < ROWS => return Ok(vec![texts_of_click(record)?]),
+            (COLUMNS, Value::Bytes(message)) if at == record.len() => {
+                return texts_of_columns(message).map(RecordTexts::Columns);
+            }
+            (field, _) if field < ROWS => {
+                let mut row = Row::default();
+                row.read(record)?;
+                return Ok(RecordTexts::Single(texts_of_row(&row)));
+            }
             _ => {}
         }
     }
-    // Rows and JSON are rare.
-    let clicks = decode_record_owned(record)?.into_iter();
-    let texts = |click: Click| ClickTexts {
-        ad: Cow::Owned(click.ad_text.into_bytes()),
-        campaign: Cow::Owned(click.campaign_text.into_bytes()),
-        token: Cow::Owned(click.impression_token),
-    };
-    Ok(clicks.map(texts).collect())
+    decode_record_owned(record).map(RecordTexts::Decoded)
 }
 
-fn texts_of_click(message: &[u8]) -> Result<ClickTexts<'_>, Malformed> {
-    let mut row = Row::default();
-    row.read(message)?;
-    Ok(ClickTexts { ad: row.ids.ad_text.into(), campaign: row.ids.campaign_text.into(), token: row.token.into() })
+fn texts_of_row<'a>(row: &Row<'a>) -> ClickTexts<'a> {
+    ClickTexts { ad: row.ids.ad_text, campaign: row.ids.campaign_text, token: row.token }
 }
 
 fn texts_of_columns(message: &[u8]) -> Result<Vec<ClickTexts<'_>>, Malformed> {
     let columns = FoundColumns::some(message, &[AD_TEXT, CAMPAIGN_TEXT, IMPRESSION_TOKEN])?;
-    let ads = columns.value_of_each(AD_TEXT)?.into_iter();
-    let others = columns.value_of_each(CAMPAIGN_TEXT)?.into_iter().zip(columns.value_of_each(IMPRESSION_TOKEN)?);
-    let texts = |(ad, (campaign, token))| ClickTexts {
-        ad: Cow::Borrowed(ad),
-        campaign: Cow::Borrowed(campaign),
-        token: Cow::Borrowed(token),
-    };
-    Ok(ads.zip(others).map(texts).collect())
+    let mut texts = vec![ClickTexts::default(); columns.clicks()];
+    columns.bytes(AD_TEXT).deal(&mut texts, Ok, |texts, ad| texts.ad = ad)?;
+    columns.bytes(CAMPAIGN_TEXT).deal(&mut texts, Ok, |texts, campaign| texts.campaign = campaign)?;
+    columns.bytes(IMPRESSION_TOKEN).deal(&mut texts, Ok, |texts, token| texts.token = token)?;
+    Ok(texts)
 }
 
 #[cfg(test)]
@@ -110,16 +117,17 @@ mod tests {
             encode_rows(&clicks),
             [encode_rows(&clicks[..3]), encode_record(&clicks[3..])].concat(),
         ] {
-            let texts = record_texts(&record).unwrap();
-            assert_eq!(texts.len(), clicks.len());
-            for (texts, click) in texts.iter().zip(&clicks) {
-                assert_eq!((&*texts.ad, &*texts.campaign), (click.ad_text.as_bytes(), click.campaign_text.as_bytes()));
+            let mut all = LazyTexts::new(&record);
+            assert_eq!(all.of(clicks.len()), None);
+            for (index, click) in clicks.iter().enumerate() {
+                let texts = all.of(index).unwrap();
+                assert_eq!((texts.ad, texts.campaign), (click.ad_text.as_bytes(), click.campaign_text.as_bytes()));
                 assert_eq!(*texts.token, click.impression_token);
             }
         }
         let json = serde_json::to_vec(&clicks[1]).unwrap();
         for record in [json, encode_record(&clicks[1..2])] {
-            assert_eq!(record_texts(&record).unwrap()[0].ad.to_vec(), b"ad_1");
+            assert_eq!(LazyTexts::new(&record).of(0).unwrap().ad, b"ad_1");
         }
     }
 }

@@ -6,19 +6,20 @@
 //! The counting path needs twelve fields of a click. Parsing just those, borrowed, costs a fraction of building the
 //! owned message. Unknown fields are skipped, so that newer producers work.
 
+use crate::click::column_values::{FoundBytes, FoundNumbers};
 use crate::click::columns::{COLUMNS_FIELD, ROWS_FIELD};
 use crate::click::fields::{
-    AD_ID, AD_TEXT, CAMPAIGN_ID, CAMPAIGN_TEXT, COST, EVENT_TIME, EVIDENCE, USER_AGENT, USER_ID, Value, evidence_of,
-    read_field,
+    AD_FORMAT, AD_ID, AD_TEXT, CAMPAIGN_ID, CAMPAIGN_TEXT, COST, DEVICE_TYPE, EVIDENCE, IMPRESSION_TOKEN, USER_AGENT,
+    USER_ID, Value, read_field,
 };
-use crate::click::found_columns::{FoundColumns, TextKeys};
+use crate::click::found_columns::FoundColumns;
 use crate::click::invalid_traffic;
 use crate::click::json_click::read_json_click;
 use crate::click::malformed::Malformed;
 use crate::click::record::{CLICKS_PER_RECORD_MAX, Click, RECORD_BYTES_MAX};
-use crate::click::record_ids::key_of_number;
+use crate::click::record_ids::{key_of_number, key_of_text};
 use crate::click::row::Row;
-use crate::counts::dimensions::Dimensions;
+use crate::counts::dimensions::{Dimension, Dimensions};
 use crate::counts::user_mark::UserMark;
 use crate::event_time::UnixMillis;
 use crate::identity::id_key::IdKey;
@@ -107,56 +108,52 @@ fn decode_into(record: &[u8], into: &mut Vec<ClickView>) -> Result<(), Malformed
 
 #[inline(never)]
 fn decode_columns(columns: &FoundColumns<'_>, into: &mut Vec<ClickView>) -> Result<(), Malformed> {
-    // Computed once for each agent and user, not for each click.
-    let are_robots: Vec<bool> =
-        columns.values(USER_AGENT).map(|user_agent| invalid_traffic::is_invalid(0, user_agent)).collect();
-    let users: Vec<Option<UserMark>> = columns.values(USER_ID).map(UserMark::of).collect();
-    let mut ids = columns.click_ids();
-    let (mut campaigns, mut ads) = (columns.numbers(CAMPAIGN_ID)?, columns.numbers(AD_ID)?);
-    let (mut steps, mut costs, mut evidence) =
-        (columns.numbers(EVENT_TIME)?, columns.numbers(COST)?, columns.numbers(EVIDENCE)?);
-    let (mut agent, mut user) = (columns.value_numbers(USER_AGENT), columns.value_numbers(USER_ID));
-    let (mut ad_texts, mut campaign_texts) = (columns.text_keys(AD_TEXT)?, columns.text_keys(CAMPAIGN_TEXT)?);
-    let mut dimensions = columns.dimensions();
-    let mut tokens = columns.tokens();
-    let mut event_time_ms = 0_u64;
-    into.reserve(columns.clicks());
-    for _ in 0..columns.clicks() {
-        event_time_ms = event_time_ms.wrapping_add_signed(zigzag(steps.next()?));
-        // Every column advances with every click, even if another column makes the click invalid.
-        let (evidence, is_robot) = (evidence_of(evidence.next()?)?, are_robots[agent.next()?]);
-        let (campaign, ad) = (campaigns.next()?, ads.next()?);
-        let mut view = ClickView {
-            click_id: ClickId(ids.next().unwrap_or(0)),
-            campaign: next_key(&mut campaign_texts, "campaign_id", campaign)?,
-            ad: next_key(&mut ad_texts, "ad_id", ad)?,
-            event_time_ms,
-            is_invalid: evidence != 0 || is_robot,
-            user: users[user.next()?],
-            cost_per_click_micros: zigzag(costs.next()?),
-            dimensions: dimensions.next()?,
-            has_token: false,
-        };
-        if let Some((are_there, numbers)) = &mut tokens {
-            view.has_token = are_there[numbers.next()?];
-        }
-        if view.is_invalid {
-            view.user = None;
-        }
-        into.push(view.complete()?);
+    let labels = (DEVICE_TYPE..=AD_FORMAT).map(|field| columns.bytes(field)).zip(Dimension::ALL);
+    let shared = labels.clone().filter_map(|(labels, dimension)| Some(Dimensions::part(dimension, labels.shared()?)));
+    let shared = shared.fold(Dimensions::NONE, Dimensions::with);
+    let first = into.len();
+    into.extend((0..columns.clicks()).map(|index| ClickView::begun(ClickId(columns.click_id(index)), shared)));
+    let views = &mut into[first..];
+    // The keys come first, because they begin to fetch memory that counting needs.
+    deal_keys(columns.bytes(AD_TEXT), columns.numbers(AD_ID), "ad_id", views, |view| &mut view.ad)?;
+    let (texts, numbers) = (columns.bytes(CAMPAIGN_TEXT), columns.numbers(CAMPAIGN_ID));
+    deal_keys(texts, numbers, "campaign_id", views, |view| &mut view.campaign)?;
+    columns.deal_event_times(views, |view, time_ms| view.event_time_ms = time_ms)?;
+    columns.numbers(COST).deal(views, |view, cost| view.cost_per_click_micros = zigzag(cost))?;
+    columns.numbers(EVIDENCE).deal(views, |view, evidence| view.is_invalid = evidence != 0)?;
+    let is_robot = |agent| Ok(invalid_traffic::is_invalid(0, agent));
+    columns.bytes(USER_AGENT).deal(views, is_robot, |view, is_robot| view.is_invalid |= is_robot)?;
+    let user = |id| Ok(UserMark::of(id));
+    columns.bytes(USER_ID).deal(views, user, |view, user| view.user = user.filter(|_| !view.is_invalid))?;
+    columns.bytes(IMPRESSION_TOKEN).deal(views, Ok, |view, token| view.has_token = !token.is_empty())?;
+    for (labels, dimension) in labels.filter(|(labels, _)| labels.shared().is_none()) {
+        let part = |label| Ok(Dimensions::part(dimension, label));
+        labels.deal(views, part, |view, part| view.dimensions = view.dimensions.with(part))?;
     }
-    Ok(())
+    views.iter().try_for_each(ClickView::check)
 }
 
-/// The key of the next click's text, or of its number if it has no text.
+/// Gives each click the key of its text, or of its number if it has no text.
 #[inline(always)]
-fn next_key(texts: &mut Option<TextKeys<'_>>, field: &'static str, number: u64) -> Result<IdKey, Malformed> {
-    if let Some(texts) = texts
-        && let Some(key) = texts.next()?
-    {
-        return Ok(key);
-    }
-    key_of_number(field, number)
+fn deal_keys(
+    texts: &FoundBytes<'_>,
+    numbers: FoundNumbers<'_>,
+    field: &'static str,
+    views: &mut [ClickView],
+    key_of: impl Fn(&mut ClickView) -> &mut IdKey,
+) -> Result<(), Malformed> {
+    let read = |text: &[u8]| if text.is_empty() { Ok(IdKey::NONE) } else { key_of_text(field, text) };
+    texts.deal(views, read, |view, key| *key_of(view) = key)?;
+    let mut refusal = Ok(());
+    numbers.deal(views, |view, number| {
+        if *key_of(view) == IdKey::NONE {
+            match key_of_number(field, number) {
+                Ok(key) => *key_of(view) = key,
+                Err(error) => refusal = Err(error),
+            }
+        }
+    })?;
+    refusal
 }
 
 /// The owned clicks of a record, for readers that need every field (the archive, tests).
@@ -202,6 +199,22 @@ fn decode_click(message: &[u8], into: &mut Vec<ClickView>) -> Result<(), Malform
 }
 
 impl ClickView {
+    /// A click whose other fields are still to be read.
+    #[inline]
+    fn begun(click_id: ClickId, dimensions: Dimensions) -> ClickView {
+        ClickView {
+            click_id,
+            campaign: IdKey::NONE,
+            ad: IdKey::NONE,
+            event_time_ms: 0,
+            is_invalid: false,
+            user: None,
+            cost_per_click_micros: 0,
+            dimensions,
+            has_token: false,
+        }
+    }
+
     #[inline(always)]
     fn of(row: &Row<'_>) -> Result<ClickView, Malformed> {
         // The keys come first, because they begin to fetch memory that counting needs.
@@ -218,12 +231,18 @@ impl ClickView {
             dimensions: Dimensions::of(row.labels),
             has_token: !row.token.is_empty(),
         };
-        view.complete()
+        view.check().map(|()| view)
     }
 
     /// Checks the fields that every click must have, and the bound of its cost.
     #[inline]
-    fn complete(self) -> Result<ClickView, Malformed> {
+    fn check(&self) -> Result<(), Malformed> {
+        if self.ad == IdKey::NONE {
+            return Err(Malformed::Missing("ad_id"));
+        }
+        if self.campaign == IdKey::NONE {
+            return Err(Malformed::Missing("campaign_id"));
+        }
         if self.click_id.0 == 0 {
             return Err(Malformed::Missing("click_id"));
         }
@@ -234,7 +253,7 @@ impl ClickView {
         if self.cost_per_click_micros > PRICE_MICROS_MAX {
             return Err(Malformed::CostTooHigh);
         }
-        Ok(self)
+        Ok(())
     }
 }
 

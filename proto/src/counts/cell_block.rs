@@ -43,6 +43,9 @@ pub struct DamagedCells {
     pub at: usize,
 }
 
+/// Room for a cell with dimensions whose ad is named by text. Memory that is never written costs nothing.
+const CELL_BYTES_USUAL: usize = 20;
+
 /// Says that the dimensions of the cells follow.
 const HAS_DIMENSIONS: u64 = 2;
 
@@ -59,7 +62,7 @@ impl CellBlock {
     /// Takes windows in order of time, none empty. Ids are below 2^63, and cost sums are not negative.
     pub fn pack_windows(windows: &[WindowCells]) -> CellBlock {
         let cells: usize = windows.iter().map(WindowCells::len).sum();
-        let mut packed = Vec::with_capacity(cells * 4 + 64);
+        let mut packed = Vec::with_capacity(cells * CELL_BYTES_USUAL + 64);
         let mut minute_before = None;
         for window in windows {
             let minute = u64::from(window.minute.0);
@@ -117,7 +120,7 @@ fn write_window(window: &WindowCells, packed: &mut Vec<u8>) {
     if !window.dimensions.is_empty() {
         assert_eq!(window.dimensions.len(), window.ids.len(), "every cell has dimensions, or none has");
         varint::write(HAS_DIMENSIONS, packed);
-        window.dimensions.iter().for_each(|dimensions| varint::write(dimensions.number().into(), packed));
+        write_dimensions(&window.dimensions, packed);
     }
     let clicks = &window.clicks;
     assert_eq!(clicks.len(), window.ids.len(), "every cell has clicks");
@@ -149,6 +152,16 @@ fn write_ids(ids: &[(CampaignId, AdId)], packed: &mut Vec<u8>) {
             varint::write(ad_id - ad_before, packed);
             ad_before = *ad_id;
         }
+    }
+}
+
+fn write_dimensions(dimensions: &[Dimensions], packed: &mut Vec<u8>) {
+    if dimensions.iter().all(|of_cell| *of_cell == dimensions[0]) {
+        let mut each = Vec::new();
+        varint::write(dimensions[0].number().into(), &mut each);
+        packed.extend(each.repeat(dimensions.len()));
+    } else {
+        dimensions.iter().for_each(|of_cell| varint::write(of_cell.number().into(), packed));
     }
 }
 
@@ -276,12 +289,14 @@ impl Reader<'_> {
             let ads = if step & 1 == 0 { 1 } else { self.next_length()?.saturating_add(2) };
             left = left.checked_sub(ads).ok_or(self.damaged())?;
             let mut ad_id = 0_u64;
+            let (packed, mut at) = (self.packed, self.at);
             for _ in 0..ads {
-                let step = self.next()?;
+                let step = varint::read_of_any_length(packed, &mut at).ok_or(DamagedCells { at })?;
                 repeats_an_ad |= step == 0;
-                ad_id = ad_id.checked_add(step).ok_or(self.damaged())?;
+                ad_id = ad_id.checked_add(step).ok_or(DamagedCells { at })?;
                 ids.push((campaign_id, ad_id));
             }
+            self.at = at;
         }
         Ok((ids, repeats_an_ad))
     }

@@ -169,7 +169,8 @@ impl LogStorage for LogEngine {
         let mut entries: Vec<BytesValue> = Vec::new();
         self.with(|engine| engine.fetch_entries_to::<StoredEntry>(region(group), from, to, bytes_max, &mut entries))?
             .map_err(|error| StorageError::Read(error.into()))?;
-        Ok(entries.into_iter().map(|mut entry| entry.value.split_off(INDEX_BYTES)).collect())
+        entries.iter_mut().for_each(|entry| drop(entry.value.drain(..INDEX_BYTES)));
+        Ok(entries.into_iter().map(|entry| entry.value).collect())
     }
 
     fn used_bytes(&self) -> u64 {

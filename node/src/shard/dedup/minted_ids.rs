@@ -6,13 +6,13 @@
 
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::shard_key::MintedRun;
-use hashbrown::HashMap;
+use indexmap::IndexMap;
 
 use super::Horizon;
 use super::code_set::CodeSet;
 
 /// What a run costs besides its bitmaps: its slot in the table, and its list.
-const RUN_BYTES: usize = 48;
+const RUN_BYTES: usize = 56;
 /// What a bitmap costs besides its containers' data.
 const BITMAP_BYTES: usize = 72;
 
@@ -23,13 +23,20 @@ struct Run {
 
 #[derive(Debug, Default)]
 pub(super) struct MintedIds {
-    runs: HashMap<MintedRun, Run, foldhash::fast::RandomState>,
+    runs: IndexMap<MintedRun, Run, foldhash::fast::RandomState>,
+    /// Where the run of the last id was. The next id is mostly of the same run, and then needs no hash.
+    last: usize,
 }
 
 impl MintedIds {
     #[inline]
     pub(super) fn insert(&mut self, run: MintedRun, code: u32, minute: Minute, horizon: &Horizon) -> bool {
-        let by_minute = &mut self.runs.entry(run).or_default().by_minute;
+        if self.runs.get_index(self.last).is_none_or(|(last, _)| *last != run) {
+            let entry = self.runs.entry(run);
+            self.last = entry.index();
+            entry.or_default();
+        }
+        let by_minute = &mut self.runs[self.last].by_minute;
         // Forgotten bitmaps are dropped before an insert could write to them, so that a forgotten id stays forgotten.
         if by_minute.iter().any(|(held, _)| horizon.is_forgotten(*held)) {
             by_minute.retain(|(held, _)| !horizon.is_forgotten(*held));

@@ -8,12 +8,12 @@ use crate::topics::{ENVELOPE_BYTES_MAX, WRITTEN_RECORD_BYTES_MAX};
 
 /// Bytes asked for of one partition, and of a whole Fetch. Both are soft: a broker sends at least one whole batch,
 /// however large.
-pub(super) const PARTITION_BYTES: usize = 1024 * 1024;
-pub(super) const ANSWER_BYTES: usize = 4 * 1024 * 1024;
+pub(super) const PARTITION_BYTES: usize = 256 * 1024;
+pub(super) const ANSWER_BYTES: usize = 1024 * 1024;
 /// The largest answer accepted: what was asked for, one batch beyond it, and the names and numbers around them.
 pub(super) const ANSWER_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// A partition whose chunks pin this many bytes of answers is left out until its reader has read some.
-const PARTITION_PINNED_BYTES_MAX: usize = 8 * 1024 * 1024;
+const PARTITION_PINNED_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// The least that all partitions together may hold, including an answer on its way.
 pub(super) const HELD_BYTES_MAX_MIN: usize = 2 * ANSWER_BYTES;
 

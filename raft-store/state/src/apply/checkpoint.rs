@@ -23,7 +23,7 @@ use clicktally_proto::money::price_of;
 
 use crate::group_state::GroupState;
 use crate::shards::ShardEntry;
-use crate::windows::cell_run::CellRun;
+use crate::windows::cell_run::{AdIds, CellRun};
 use crate::windows::cell_runs::MergeAllowance;
 
 impl GroupState {
@@ -77,14 +77,16 @@ impl GroupState {
             let all = cells.clicks.iter_mut().zip(&cells.dimensions);
             all.filter(|(_, of)| of.text(Dimension::Country) == OTHER).for_each(|(clicks, _)| *clicks = 0);
         }
-        let mut spend_micros = Vec::with_capacity(cells.len());
-        let mut clicks = cells.clicks.iter();
-        for ids in cells.ids.chunk_by(|a, b| a.0 == b.0) {
-            let price = self.catalogue.price_micros(ids[0].0);
+        let mut last = None;
+        let spend = |(&(campaign_id, _), clicks): (&AdIds, &u64)| {
+            let price = match last {
+                Some((id, price)) if id == campaign_id => price,
+                _ => last.insert((campaign_id, self.catalogue.price_micros(campaign_id))).1,
+            };
             // A price that overflows saturates: the budget lane pauses, which is the safe side.
-            spend_micros
-                .extend(clicks.by_ref().take(ids.len()).map(|clicks| price_of(*clicks, price).unwrap_or(i64::MAX)));
-        }
+            price_of(*clicks, price).unwrap_or(i64::MAX)
+        };
+        let spend_micros = cells.ids.iter().zip(&cells.clicks).map(spend).collect();
         CellRun::of_checkpoint(index, cells, spend_micros)
     }
 

@@ -129,6 +129,7 @@ impl CellRun {
     }
 
     /// Returns the cell at the cursor and moves the cursor on. `None` at the end.
+    #[inline]
     pub(crate) fn next_row(&self, cursor: &mut Cursor) -> Option<(CellId, Cell)> {
         let number = cursor.number;
         if number == self.len() {
@@ -239,6 +240,7 @@ impl Cursor {
         }
     }
 
+    #[inline]
     fn step(&mut self, cells: &WindowCells) -> Counts {
         let number = self.number as u32;
         self.number += 1;

@@ -63,8 +63,10 @@ impl Edition {
     /// Both tiers: clicks name all four dimensions, come as JSON with aliases, and name ads of no known campaign.
     /// Tier 0: two texts have one id.
     pub const SENDERS: Edition = Edition(20);
+    /// Tier 1: ad servers hold leases, and in the end the raw topic is made again and adopted.
+    pub const LEASE_HOLDERS: Edition = Edition(21);
     /// What fresh seeds are run with.
-    pub const NEWEST: Edition = Edition::SENDERS;
+    pub const NEWEST: Edition = Edition::LEASE_HOLDERS;
 
     /// `None` for an edition that this build does not know.
     pub fn of(number: u16) -> Option<Edition> {

@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use clicktally_proto::click_log::{LATE_CLICKS, LogError, OutRecord, QUARANTINE, RAW_CLICKS, WINDOW_COUNTS};
+use clicktally_proto::command::{AdoptLog, Command, Decision};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::identity::log_id::LogId;
@@ -126,6 +127,12 @@ impl SimLog {
     pub fn adopt(&mut self) {
         assert!(self.former.is_some(), "there is only one topic");
         self.is_adopted = true;
+    }
+
+    /// The operator's request to count the topic that the brokers have now.
+    pub fn adoption(&self, at_ms: UnixMillis) -> Command {
+        let decision = Decision { by: "an operator".to_owned(), reason: "lost".to_owned(), at_ms };
+        Command::AdoptLog(AdoptLog { log: self.id(), expected: SimLog::first_id(), decision })
     }
 
     /// The raw topic is deleted and made again, once in a run.

@@ -5,8 +5,8 @@
 //! stays the same ([`crate::simulation::edition`]).
 
 use clicktally_proto::command::{
-    AdEntry, AdoptLog, COMMAND_LEVEL, COMMAND_LEVEL_MIN, CampaignTerms, Command, Decision, DeliveredTerms, Outcome,
-    PlannedTerms, SkipOffsets,
+    AdEntry, COMMAND_LEVEL, COMMAND_LEVEL_MIN, CampaignTerms, Command, Decision, DeliveredTerms, Outcome, PlannedTerms,
+    SkipOffsets,
 };
 use clicktally_proto::delivery::{Delivery, LocalTime, Pacing, WeekHours};
 use clicktally_proto::event_time::{Minute, UnixMillis};
@@ -21,7 +21,6 @@ use super::world::World;
 use super::{ad_server, verdict_work};
 use crate::simulation::edition::{Edition, Story};
 use crate::simulation::random::Stream;
-use crate::simulation::sim_log::SimLog;
 
 /// One kind of happening.
 #[derive(Debug)]
@@ -292,9 +291,7 @@ fn adopt_log(world: &mut World, _: &mut Stream) {
     }
     // A halted shard may have declared clicks late that the oracle has not looked at yet.
     world.log.shards().for_each(|shard| world.watch.read_on(&world.log, shard));
-    let decision = Decision { by: "an operator".to_owned(), reason: "lost".to_owned(), at_ms: world.log_ms() };
-    let adoption = AdoptLog { log: world.log.id(), expected: SimLog::first_id(), decision };
-    if world.commit_unannounced(Command::AdoptLog(adoption)) == Outcome::Done {
+    if world.commit_unannounced(world.log.adoption(world.log_ms())) == Outcome::Done {
         world.log.adopt();
     }
 }

@@ -10,7 +10,6 @@ use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::ShardId;
 use parking_lot::Mutex;
 
-use super::shape::Shape;
 use super::world::{LogWeather, World};
 use crate::simulation::edition::Story;
 use crate::simulation::random::{Seed, Stream};
@@ -59,17 +58,18 @@ impl NodeLog {
 
 #[async_trait::async_trait]
 impl ClickLog for NodeLog {
-    fn open(&self, shard: ShardId, from: u64, _: Option<LogId>) -> Result<Box<dyn ShardReader>, LogError> {
+    fn open(&self, shard: ShardId, from: u64, topic: Option<LogId>) -> Result<Box<dyn ShardReader>, LogError> {
         self.world.log.lock().read(shard, from, 0)?;
         if !self.opened.lock().insert(shard) {
             return Err(LogError::Unavailable(format!("an earlier reader of shard {} is still open", shard.0)));
         }
         let (world, opened) = (Arc::clone(&self.world), Arc::clone(&self.opened));
-        Ok(Box::new(Reader { world, opened, shard, position: from, failed: None }))
+        let topic = topic.unwrap_or_else(|| world.log.lock().id());
+        Ok(Box::new(Reader { world, opened, topic, shard, position: from, failed: None }))
     }
 
     async fn log_id(&self) -> Result<Option<LogId>, LogError> {
-        Ok(self.world.log_id.get().copied())
+        Ok(self.world.names_its_log.then(|| self.world.log.lock().id()))
     }
 
     async fn end_offset(&self, shard: ShardId) -> Result<u64, LogError> {
@@ -109,6 +109,8 @@ impl ClickLog for NodeLog {
 struct Reader {
     world: Arc<World>,
     opened: Arc<Mutex<BTreeSet<ShardId>>>,
+    /// The one that its offsets belong to.
+    topic: LogId,
     shard: ShardId,
     position: u64,
     failed: Option<LogError>,
@@ -126,6 +128,10 @@ impl ShardReader for Reader {
             return Err(error.clone());
         }
         let log = self.world.log.lock();
+        if log.id() != self.topic {
+            let detail = "the topic was deleted".to_owned();
+            return Err(LogError::OffsetLost { shard: self.shard, offset: self.position, detail });
+        }
         let mut taken = 0;
         while taken < records_max {
             let records = match log.read(self.shard, self.position, records_max - taken) {
@@ -157,7 +163,7 @@ pub struct LoneLog(Arc<World>);
 
 impl LoneLog {
     pub fn new(seed: Seed) -> LoneLog {
-        LoneLog(Arc::new(World::new(seed, Shape::draw(Story::newest(seed.0)))))
+        LoneLog(Arc::new(World::new(Story::newest(seed.0))))
     }
 
     /// One node's view of it.

@@ -15,7 +15,6 @@ use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::next_move::NextMove;
 use tokio::sync::watch;
 
-use super::shape::Shape;
 use super::world::World;
 use crate::checks::ct4_revisions_rise::RevisionsRise;
 use crate::checks::{Invariant, Violation};
@@ -297,7 +296,7 @@ pub struct LoneTables(Arc<World>);
 
 impl LoneTables {
     pub fn new(seed: Seed) -> LoneTables {
-        LoneTables(Arc::new(World::new(seed, Shape::draw(Story::newest(seed.0)))))
+        LoneTables(Arc::new(World::new(Story::newest(seed.0))))
     }
 
     /// One node's view of them.

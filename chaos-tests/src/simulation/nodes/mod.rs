@@ -8,6 +8,7 @@ mod builds;
 mod committed;
 mod entropy;
 mod hosts;
+mod lease_book;
 mod shape;
 mod world;
 
@@ -15,6 +16,7 @@ mod click_log;
 mod database;
 mod disk;
 mod host_clock;
+mod lease_holder;
 mod network;
 mod operator;
 mod probe;
@@ -23,6 +25,7 @@ mod wire;
 
 mod cures;
 mod faults;
+mod new_log;
 mod supervisor;
 mod verdict;
 mod watch;

@@ -99,10 +99,28 @@ impl World {
     }
 }
 
+/// Once the operator has decided so. Every host asks, so requests are repeated.
+async fn adopt_new_log(world: &World, groups: &[Group]) {
+    let (new, adoption) = {
+        let log = world.log.lock();
+        if !log.was_made_again() || log.awaits_adoption() {
+            return;
+        }
+        (log.id(), log.adoption(world.now_ms()))
+    };
+    for group in groups {
+        if group.read(|state| state.log_id()) != Some(new) {
+            // The next round asks again if this fails.
+            let _ = group.propose(&adoption).await;
+        }
+    }
+}
+
 /// Runs as long as the host's node lives.
 pub(super) async fn run(world: Arc<World>, host: NodeId, groups: Arc<[Group]>) {
     loop {
         tokio::time::sleep(PAUSE).await;
+        adopt_new_log(&world, &groups).await;
         let chores = world.chores.lock().all();
         for &(node, chore) in &chores {
             let is_hand = |other: &&NodeId| {

@@ -43,9 +43,7 @@ impl Probe {
     /// Each write raises the budget by one and names the revision it replaces. So a write that arrives late or twice
     /// changes nothing.
     fn campaign(&self) -> CampaignId {
-        let partitioner = self.world.shape.partitioner();
-        let mut of_node = FIRST_CAMPAIGN + self.node * CAMPAIGNS_PER_NODE..;
-        of_node.find(|campaign| partitioner.group(*campaign) == self.group.id()).unwrap_or(FIRST_CAMPAIGN)
+        self.world.shape.campaign_of(self.group.id(), FIRST_CAMPAIGN + self.node * CAMPAIGNS_PER_NODE)
     }
 
     /// Runs as long as the node lives.

@@ -24,6 +24,7 @@ use tokio::sync::watch;
 use super::click_log::NodeLog;
 use super::database::{NodeOutTopics, NodeTables};
 use super::host_clock::HostClock;
+use super::lease_holder::LeaseHolder;
 use super::network::{Endpoint, SimTransport, address};
 use super::operator::{self, Chore};
 use super::probe::Probe;
@@ -148,6 +149,11 @@ async fn run(world: Arc<World>, node: NodeId, life: u64) -> Ended {
         let (clock, desk) = (Arc::clone(&clock), member.budget_desk());
         let probe = Probe { world: Arc::clone(&world), node, group: group.clone(), desk, clock };
         until_stopped(&mut member, Part::Placement, probe.run());
+        if let Some(book) = world.leases.clone() {
+            let holder =
+                LeaseHolder { world: Arc::clone(&world), book, group: group.clone(), desk: member.budget_desk() };
+            until_stopped(&mut member, Part::Placement, holder.run());
+        }
     }
     let _ = stopped.wait_for(|stop| *stop).await;
     world.line(format_args!("node {node} stops in order"));

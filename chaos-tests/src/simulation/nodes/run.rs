@@ -12,9 +12,9 @@ use super::disk::End;
 use super::entropy;
 use super::faults::{Action, Faults};
 use super::hosts::Hosts;
+use super::new_log::NewLog;
 use super::operator::Chore;
 use super::process::{event_time_rules, live};
-use super::shape::Shape;
 use super::verdict;
 use super::watch::{Watch, breach};
 use super::world::{World, millis};
@@ -35,6 +35,10 @@ const FAULTS_MS: u64 = 60_000;
 const HEALED_WITHIN_MS: u64 = 30_000;
 /// Several elections.
 const ALONE_MS: u64 = 6_000;
+/// In this many of a thousand stories, the raw topic is made again in the end.
+const NEW_LOG: u64 = 400;
+/// Until the operator adopts it: a node starts, and shards find owners.
+const UNADOPTED_MS: u64 = 6_000;
 /// A dead voter must have been replaced within this: an election, three leases of silence, and a change of voters.
 const REPLACED_WITHIN_MS: u64 = 8_000;
 
@@ -62,19 +66,16 @@ struct Run {
     dead: BTreeSet<NodeId>,
     /// Draws the nodes that are alone together.
     pairs: Stream,
+    /// Draws whether the raw topic is made again, and which node restarts then.
+    topics: Stream,
     report: SeedReport,
 }
 
 impl Run {
     fn new(story: Story) -> Run {
         let seed = story.seed;
-        let shape = Shape::draw(story);
-        let partitioner = shape.partitioner();
-        let world = World::new(seed, shape).install();
-        if story.edition >= Edition::LOG_IDENTITY {
-            let id = world.log.lock().id();
-            world.log_id.get_or_init(|| id);
-        }
+        let world = World::new(story).install();
+        let (shape, partitioner) = (world.shape, world.shape.partitioner());
         world.line(format_args!("{shape}"));
         let builds = Builds::new(story, &world, START_MS);
         let hosts = Hosts::new(Arc::clone(&world), seed.stream("hosts"));
@@ -94,6 +95,7 @@ impl Run {
             deaths: seed.stream("deaths"),
             dead: BTreeSet::new(),
             pairs: seed.stream("pairs"),
+            topics: seed.stream("topics"),
             report,
         };
         shape.nodes().for_each(|node| run.start(node));
@@ -134,7 +136,33 @@ impl Run {
         }
         let sent = self.world.wire.lock().sent;
         self.world.line(format_args!("{sent} datagrams were sent"));
-        self.judge()
+        let groups = self.replicas()?;
+        verdict::judge(&self.world, &mut self.oracle, &groups)?;
+        // Groups name their log when a shard starts after the last upgrade.
+        let is_named = groups.iter().all(|group| group.read(|state| state.log_id().is_some()));
+        drop(groups);
+        if self.report.edition >= Edition::LEASE_HOLDERS && is_named && self.topics.permille(NEW_LOG) {
+            self.make_log_again()?;
+        }
+        Ok(())
+    }
+
+    /// The raw topic is deleted and made again while a node restarts. Later an operator adopts it.
+    fn make_log_again(&mut self) -> Result<(), Breach> {
+        self.world.line(format_args!("the raw topic is made again"));
+        self.report.fault("log made again");
+        let new_log = NewLog::make(&self.world, &self.replicas()?);
+        // Not the first one, whose replicas are judged.
+        let others: Vec<NodeId> = self.living().skip(1).collect();
+        if let Some(&node) = self.topics.pick(&others) {
+            self.end(node);
+            self.start(node);
+        }
+        self.until(millis(self.world.elapsed()) + UNADOPTED_MS)?;
+        new_log.judge(&self.world, &self.replicas()?)?;
+        self.world.log.lock().adopt();
+        self.converge(millis(self.world.elapsed()) + HEALED_WITHIN_MS)?;
+        Ok(new_log.judge(&self.world, &self.replicas()?)?)
     }
 
     /// One voter is down while another one leaves and comes back. Then they are alone for a while. As far as the first
@@ -215,7 +243,7 @@ impl Run {
 
     /// The voters of a group, as a living node knows them.
     fn voters(&self, group: GroupId) -> Vec<NodeId> {
-        let groups = self.living().find_map(|node| self.world.groups(node));
+        let groups = self.replicas().ok();
         let reign = groups.and_then(|groups| Some(groups.iter().find(|known| known.id() == group)?.reign()));
         reign.into_iter().flat_map(|reign| reign.voters).collect()
     }
@@ -351,8 +379,9 @@ impl Run {
         })
     }
 
-    fn judge(&mut self) -> Result<(), Breach> {
-        let Some(groups) = self.living().find_map(|node| self.world.groups(node)) else { return Ok(()) };
-        Ok(verdict::judge(&self.world, &mut self.oracle, &groups)?)
+    /// Those of the first living node.
+    fn replicas(&self) -> Result<Arc<[Group]>, Breach> {
+        let groups = self.living().find_map(|node| self.world.groups(node));
+        groups.ok_or_else(|| breach(Invariant::Liveness, "no node is up".to_owned()).into())
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use clicktally_proto::identity::ids::NodeId;
+use clicktally_proto::identity::ids::{CampaignId, NodeId};
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner};
 
 use crate::simulation::edition::{Edition, Story};
@@ -52,6 +52,11 @@ impl Shape {
 
     pub(super) fn partitioner(self) -> Partitioner {
         Partitioner::new(self.groups)
+    }
+
+    /// The first campaign from `first` on that belongs to the group.
+    pub(super) fn campaign_of(self, group: GroupId, first: CampaignId) -> CampaignId {
+        (first..).find(|campaign| self.partitioner().group(*campaign) == group).unwrap_or(first)
     }
 
     pub(super) fn voters(self) -> usize {

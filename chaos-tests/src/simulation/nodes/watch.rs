@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use clicktally_proto::identity::ids::NodeId;
+use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::{GroupId, ShardId};
 use clicktally_raft_store::group::Group;
 
@@ -33,6 +34,8 @@ struct Look {
 struct Progress {
     index: u64,
     epoch: u64,
+    /// The topic that the offset belongs to.
+    log: Option<LogId>,
     offset: u64,
     watermark_ms: u64,
     owner: Option<NodeId>,
@@ -96,7 +99,10 @@ impl Watch {
         let progress = group.read(|state| {
             let progress = |(&shard, entry): (&ShardId, &clicktally_state::shards::ShardEntry)| {
                 let (epoch, offset, watermark_ms) = (entry.epoch.0, entry.committed_offset, entry.watermark_ms);
-                (shard, Progress { index: applied, epoch, offset, watermark_ms, owner: entry.owner })
+                (
+                    shard,
+                    Progress { index: applied, epoch, log: state.log_id(), offset, watermark_ms, owner: entry.owner },
+                )
             };
             state.shards().iter().map(progress).collect::<Vec<_>>()
         });
@@ -113,7 +119,9 @@ impl Watch {
         let before = self.shards.entry(shard).or_default();
         let (old, new) = if now.index >= before.index { (*before, now) } else { (now, *before) };
         let place = |at: &Progress| (at.epoch, at.offset, at.watermark_ms);
-        let goes_back = new.epoch < old.epoch || new.offset < old.offset || new.watermark_ms < old.watermark_ms;
+        let is_adopted = old.log.is_some() && old.log != new.log;
+        let goes_back =
+            new.epoch < old.epoch || new.offset < old.offset && !is_adopted || new.watermark_ms < old.watermark_ms;
         let two_owners = new.epoch == old.epoch && new.owner != old.owner && old.index > 0;
         if goes_back || two_owners {
             let detail = format!("shard {}: from {old:?} to {new:?}", shard.0);

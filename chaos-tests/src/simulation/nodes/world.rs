@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::{CampaignId, NodeId};
-use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_raft_store::group::Group;
 use clicktally_raft_store::{blocking, on_fail_stop};
@@ -21,11 +20,13 @@ use super::builds::Build;
 use super::committed::Committed;
 use super::database::SimDatabase;
 use super::disk::{End, SimDisk};
+use super::lease_book::LeaseBook;
 use super::operator::Chores;
 use super::shape::Shape;
 use super::wire::Wire;
 use crate::checks::Violation;
-use crate::simulation::random::{Seed, Stream};
+use crate::simulation::edition::{Edition, Story};
+use crate::simulation::random::Stream;
 use crate::simulation::sim_log::{Fate, SimLog};
 use crate::simulation::trace::Trace;
 
@@ -38,8 +39,10 @@ pub(super) struct World {
     pub(super) log: Mutex<SimLog>,
     pub(super) log_weather: Mutex<LogWeather>,
     pub(super) wire: Mutex<Wire>,
-    /// Empty in the stories of earlier editions, whose groups do not name their log.
-    pub(super) log_id: OnceLock<LogId>,
+    /// The groups of earlier editions do not name their log.
+    pub(super) names_its_log: bool,
+    /// `None` if no ad server leases.
+    pub(super) leases: Option<Arc<Mutex<LeaseBook>>>,
     pub(super) database: Mutex<SimDatabase>,
     disks: BTreeMap<NodeId, SimDisk>,
     hosts: Mutex<BTreeMap<NodeId, Host>>,
@@ -117,7 +120,8 @@ static WORLD: OnceLock<Arc<World>> = OnceLock::new();
 struct HostEnded;
 
 impl World {
-    pub(super) fn new(seed: Seed, shape: Shape) -> World {
+    pub(super) fn new(story: Story) -> World {
+        let (seed, shape) = (story.seed, Shape::draw(story));
         let nodes: Vec<NodeId> = shape.nodes().collect();
         let partitions = u16::try_from(shape.partitioner().partitions()).unwrap_or(0);
         let disk = |&node: &NodeId| (node, SimDisk::new(node, seed.stream(&format!("disk {node}"))));
@@ -132,7 +136,8 @@ impl World {
                 next_write: None,
             }),
             wire: Mutex::new(Wire::new(seed.stream("network"))),
-            log_id: OnceLock::new(),
+            names_its_log: story.edition >= Edition::LOG_IDENTITY,
+            leases: LeaseBook::draw(story).map(|book| Arc::new(Mutex::new(book))),
             database: Mutex::new(SimDatabase::new(seed.stream("database"))),
             disks: nodes.iter().map(disk).collect(),
             hosts: Mutex::new(nodes.iter().map(|node| (*node, Host::default())).collect()),

@@ -82,6 +82,21 @@ pub(crate) fn is_browser(user_agent: &str, browser: &str) -> bool {
     Parser::new().parse(user_agent).is_some_and(|agent| agent.name == browser)
 }
 
+/// The operating systems that clicks can be asked for, as they are written in answers.
+pub(crate) const OPERATING_SYSTEMS: [&str; 6] = ["Android", "iOS", "Windows", "macOS", "Linux", "ChromeOS"];
+
+/// Whether the agent runs on this one of [`OPERATING_SYSTEMS`], in any version.
+pub(crate) fn runs_on(user_agent: &str, operating_system: &str) -> bool {
+    let Some(agent) = Parser::new().parse(user_agent) else { return false };
+    let family = match agent.os {
+        "iPhone" | "iPad" | "iPod" => "iOS",
+        "Mac OSX" => "macOS",
+        version if version.starts_with("Windows") => "Windows",
+        family => family,
+    };
+    family == operating_system
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -110,7 +110,7 @@ impl Source {
         ("filter_user_agent" = Option<String>, Query, description = "the same as filter_device, or a browser such as Firefox. A browser takes seconds: the clicks are read one by one"),
         ("filter_ip" = Option<String>, Query, description = "an address or a network such as 203.0.113.0/24. Takes seconds, too"),
         ("filter_ad_format" = Option<String>, Query, description = "such as banner, video or native"),
-        ("filter_id" = Option<String>, Query, description = "the same in one parameter: country:US,device:mobile"),
+        ("filter_id" = Option<String>, Query, description = "the same in one parameter: country:US,device:mobile. It also takes an operating system, such as os:Android, which is as slow as a browser"),
     ),
     responses(
         (status = 200, body = AggregatedCount),

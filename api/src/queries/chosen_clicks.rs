@@ -26,7 +26,7 @@ pub async fn count_chosen(
     rule: ClickRule,
 ) -> Result<RawCounts, Problem> {
     if tenant.0.is_some() {
-        let detail = "filters by address and by browser read the clicks of all advertisers: leave them out";
+        let detail = "filters by address, browser and os read the clicks of all advertisers: leave them out";
         return Err(Problem::new(ProblemKind::Forbidden, detail));
     }
     let rules = state.group_rules.of(&state.groups).and_then(<[_]>::first).copied().unwrap_or_default();

@@ -7,7 +7,7 @@ use clicktally_proto::counts::dimensions::{Dimension, DimensionFilter, FilterErr
 use ipnet::IpNet;
 use thiserror::Error;
 
-use crate::enrichment::{BROWSERS, is_browser};
+use crate::enrichment::{BROWSERS, OPERATING_SYSTEMS, is_browser, runs_on};
 use crate::text_forms::query_parameters::Parameters;
 
 /// The parameters that choose clicks.
@@ -27,12 +27,14 @@ pub enum FilterParameterError {
     Value(#[from] FilterError),
     #[error("filter_id must be dimension:value, or several of them joined by commas: country:US,device:mobile")]
     Form,
-    #[error("there is no filter by '{0}'; known: country, region, device, ad_format, browser, ip")]
+    #[error("there is no filter by '{0}'; known: country, region, device, ad_format, browser, os, ip")]
     Dimension(String),
     #[error("an address must be one of IPv4 or IPv6, or a network such as 203.0.113.0/24")]
     Address,
     #[error("'{0}' is neither a type of device nor a known browser; known browsers: {known}", known = BROWSERS.join(", "))]
     Browser(String),
+    #[error("'{0}' is not a known operating system; known: {known}", known = OPERATING_SYSTEMS.join(", "))]
+    OperatingSystem(String),
     #[error("{0} is filtered twice")]
     Twice(&'static str),
 }
@@ -44,12 +46,14 @@ pub struct ClickFilter {
     address: Option<IpNet>,
     /// One of [`BROWSERS`].
     browser: Option<&'static str>,
+    /// One of [`OPERATING_SYSTEMS`].
+    os: Option<&'static str>,
 }
 
 impl ClickFilter {
     /// `None`: the cells answer. Otherwise the clicks must be looked at one by one.
     pub fn rule(self) -> Option<ClickRule> {
-        let ClickFilter { dimensions, address, browser } = self;
+        let ClickFilter { dimensions, address, browser, os } = self;
         let is_from = |text: &str, network: &IpNet| {
             text.parse().is_ok_and(|address: IpAddr| network.contains(&address.to_canonical()))
         };
@@ -57,8 +61,9 @@ impl ClickFilter {
             dimensions.matches(click.dimensions)
                 && address.is_none_or(|network| is_from(click.ip_address, &network))
                 && browser.is_none_or(|browser| is_browser(click.user_agent, browser))
+                && os.is_none_or(|os| runs_on(click.user_agent, os))
         };
-        (address.is_some() || browser.is_some()).then(|| ClickRule::new(chooses))
+        (address.is_some() || browser.is_some() || os.is_some()).then(|| ClickRule::new(chooses))
     }
 
     fn add(&mut self, name: &str, value: &str) -> Result<(), FilterParameterError> {
@@ -73,6 +78,7 @@ impl ClickFilter {
                 added => return Ok(added?),
             },
             "browser" => return self.add_browser(value),
+            "os" => return self.add_os(value),
             "ip" | "ip_address" => return self.add_address(value),
             other => return Err(FilterParameterError::Dimension(other.chars().take(64).collect())),
         };
@@ -80,10 +86,13 @@ impl ClickFilter {
     }
 
     fn add_browser(&mut self, value: &str) -> Result<(), FilterParameterError> {
-        let found = BROWSERS.into_iter().find(|browser| browser.eq_ignore_ascii_case(value));
-        let unknown = || FilterParameterError::Browser(value.chars().take(64).collect());
-        let former = self.browser.replace(found.ok_or_else(unknown)?);
-        former.map_or(Ok(()), |_| Err(FilterParameterError::Twice("browser")))
+        let browser = one_of(&BROWSERS, value).map_err(FilterParameterError::Browser)?;
+        self.browser.replace(browser).map_or(Ok(()), |_| Err(FilterParameterError::Twice("browser")))
+    }
+
+    fn add_os(&mut self, value: &str) -> Result<(), FilterParameterError> {
+        let os = one_of(&OPERATING_SYSTEMS, value).map_err(FilterParameterError::OperatingSystem)?;
+        self.os.replace(os).map_or(Ok(()), |_| Err(FilterParameterError::Twice("os")))
     }
 
     fn add_address(&mut self, value: &str) -> Result<(), FilterParameterError> {
@@ -117,8 +126,14 @@ pub fn written_filter(filter: ClickFilter) -> Option<String> {
     let mut parts: Vec<String> =
         parts.filter_map(|(dimension, text)| Some(format!("{}:{}", dimension.name(), value(&text?)))).collect();
     parts.extend(filter.browser.map(|browser| format!("browser:{browser}")));
+    parts.extend(filter.os.map(|os| format!("os:{os}")));
     parts.extend(filter.address.map(|address| format!("ip:{address}")));
     (!parts.is_empty()).then(|| parts.join(","))
+}
+
+/// The name as answers write it. The error is the beginning of an unknown one.
+fn one_of(known: &[&'static str], name: &str) -> Result<&'static str, String> {
+    known.iter().copied().find(|known| known.eq_ignore_ascii_case(name)).ok_or_else(|| name.chars().take(64).collect())
 }
 
 #[cfg(test)]
@@ -143,6 +158,7 @@ mod tests {
         assert_eq!(written(&[("filter_country", "USA"), ("filter_user_agent", "mobile")]), expected);
         assert_eq!(written(&[("filter_region", "none")]), Ok(Some("region:none".to_owned())));
         assert_eq!(written(&[("last_minutes", "5")]), Ok(None));
+        assert_eq!(written(&[("filter_id", "os:ios")]), Ok(Some("os:iOS".to_owned())));
         let expected = Ok(Some("browser:Firefox,ip:203.0.113.0/24".to_owned()));
         assert_eq!(written(&[("filter_user_agent", "firefox"), ("filter_ip", "203.0.113.0/24")]), expected);
         assert_eq!(written(&[("filter_id", "browser:Firefox,ip:203.0.113.0/24")]), expected);
@@ -175,5 +191,28 @@ mod tests {
         assert_eq!(chooses(&[("filter_ip", "10.0.0.0/8")], "11.0.0.1"), Some(false));
         assert_eq!(chooses(&[("filter_ip", "2001:db8::/32")], "2001:db8::7"), Some(true));
         assert_eq!(chooses(&[("filter_ip", "10.0.0.0/8")], ""), Some(false));
+    }
+
+    #[test]
+    fn an_operating_system_chooses_its_own_agents_alone() {
+        let agents = [
+            "Mozilla/5.0 (Linux; Android 15; Pixel 9) AppleWebKit/537.36 Chrome/138.0.0.0 Mobile Safari/537.36",
+            "Mozilla/5.0 (iPad; CPU OS 17_0 like Mac OS X) AppleWebKit/605.1.15 Version/17.0 Safari/604.1",
+            "Mozilla/5.0 (Windows NT 6.1; Win64; x64; rv:115.0) Gecko/20100101 Firefox/115.0",
+            "Mozilla/5.0 (Macintosh; Intel Mac OS X 10.15; rv:140.0) Gecko/20100101 Firefox/140.0",
+            "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0",
+            "Mozilla/5.0 (X11; CrOS x86_64 14541.0.0) AppleWebKit/537.36 Chrome/138.0.0.0 Safari/537.36",
+            "",
+        ];
+        for (os, own) in OPERATING_SYSTEMS.into_iter().zip(agents) {
+            let mut filter = ClickFilter::default();
+            filter.add("os", os).unwrap();
+            let rule = filter.rule().expect("no cell knows it");
+            let click = |user_agent| ClickTraits { ip_address: "", user_agent, dimensions: Default::default() };
+            let chosen: Vec<&str> = agents.into_iter().filter(|agent| rule.chooses(&click(agent))).collect();
+            assert_eq!(chosen, [own], "{os}");
+        }
+        let unknown = written(&[("filter_id", "os:Amiga")]);
+        assert_eq!(unknown, Err(FilterParameterError::OperatingSystem("Amiga".to_owned())));
     }
 }

@@ -1,5 +1,5 @@
 //! Counts of clicks. The batch answers where a run is complete, then the replicated state, then the rows that the
-//! stream wrote to PostgreSQL. A filter by address or browser is answered from the archive instead.
+//! stream wrote to PostgreSQL. A filter by address or user agent is answered from the archive instead.
 //!
 //! *Reads* the local replicas, `reports.ad_minute`, `billing.batch_ad_minute`, the archive. *Writes* nothing.
 //! *Promises*: no answer mixes two views of one (campaign, minute), and each states how fresh it is. A query waits for

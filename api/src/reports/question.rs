@@ -71,7 +71,9 @@ impl Question {
         let granularity = granularity.ok_or("granularity must be minute, hour or day")?;
         let filter = filter_of(parameters).map_err(|error| text(&error))?;
         if filter.rule().is_some() {
-            return Err("reports do not know addresses and browsers: ask /v1/ads/{ad_id}/aggregated_count".to_owned());
+            return Err(
+                "reports do not know addresses and user agents: ask /v1/ads/{ad_id}/aggregated_count".to_owned()
+            );
         }
         let only_complete = match value("complete", "") {
             "" => false,

@@ -218,6 +218,7 @@ pub(crate) mod tests {
             postgres: None,
             sources,
             gate: None,
+            insecure_listeners: Vec::new(),
             request_log,
             enrichment: Enrichment::default(),
             links: Arc::default(),
@@ -495,5 +496,13 @@ pub(crate) mod tests {
             let is_ours = path.ends_with("bundle.js") || !body.contains("//cdn") && !body.contains("https:");
             assert!(is_ours && !body.is_empty(), "{path}: {body}");
         }
+    }
+
+    #[tokio::test]
+    async fn readiness_names_interfaces_without_tls() {
+        let state = || state_of(Roles { capture: true, serve: true }, Sources::default());
+        let plain = router(ApiState { insecure_listeners: vec!["node.http_listen"], ..state() });
+        assert_eq!(ask(&plain, "GET", "/readyz").await.1, r#"{"status":"ready","insecure":["node.http_listen"]}"#);
+        assert_eq!(ask(&router(state()), "GET", "/readyz").await.1, r#"{"status":"ready"}"#);
     }
 }

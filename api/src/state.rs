@@ -60,6 +60,8 @@ pub struct ApiState {
     pub sources: Sources,
     /// `None`: every caller may do everything.
     pub gate: Option<Arc<Gate>>,
+    /// The keys of the interfaces that other hosts can reach without TLS.
+    pub insecure_listeners: Vec<&'static str>,
     pub request_log: RequestLog,
     pub enrichment: Enrichment,
     pub links: Arc<Links>,

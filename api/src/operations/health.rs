@@ -26,11 +26,14 @@ pub struct Health {
     /// These parts. Absent if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub halted: Vec<HaltedPart>,
+    /// The keys of the interfaces that other hosts can reach without TLS. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub insecure: Vec<&'static str>,
 }
 
 #[utoipa::path(get, path = "/healthz", tag = "operations", responses((status = 200, body = Health)))]
 pub async fn show_health() -> Json<Health> {
-    Json(Health { status: "alive", halted: Vec::new() })
+    Json(Health { status: "alive", halted: Vec::new(), insecure: Vec::new() })
 }
 
 #[utoipa::path(
@@ -55,7 +58,7 @@ pub async fn show_readiness(State(state): State<Arc<ApiState>>) -> Result<Json<H
     if missing.is_empty() {
         let halted = state.halted.halted();
         let status = if halted.is_empty() { "ready" } else { "degraded" };
-        Ok(Json(Health { status, halted }))
+        Ok(Json(Health { status, halted, insecure: state.insecure_listeners.clone() }))
     } else {
         missing.extend(state.halted.halted().into_iter().map(|part| match part.number {
             Some(number) => format!("{} {number} is halted: {}", part.part, part.reason),

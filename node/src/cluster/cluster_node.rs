@@ -65,6 +65,9 @@ impl ClusterNode {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
         let http = bind("node.http_listen", &config.node.http_listen).await?;
         let peers = bind("node.peer_listen", &config.node.peer_listen).await?;
+        for key in config.insecure_listeners() {
+            tracing::warn!("other hosts can reach {key} without TLS, because node.insecure is true");
+        }
 
         // Open the log first: without its topics there is nothing to count, and wrong partitions or settings must stop
         // the node here.
@@ -147,6 +150,7 @@ impl ClusterNode {
             postgres: Some(database),
             sources: Sources::new(sources),
             gate: access.as_ref().map(AccessWatch::gate),
+            insecure_listeners: config.insecure_listeners(),
             request_log,
             enrichment,
             links,

@@ -24,6 +24,7 @@ mod source;
 mod stream;
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -113,7 +114,25 @@ impl Config {
                  regular operation, and every budget would pause",
             );
         }
+        if let Some(key) = self.insecure_listeners().first().filter(|_| !self.node.insecure) {
+            return invalid(format!(
+                "other hosts can reach {key} without TLS: set the tls_ keys ([node] for HTTP, [cluster] for peers), \
+                 listen on 127.0.0.1, or accept it with node.insecure = true"
+            ));
+        }
         check_all(&self.sources)
+    }
+
+    /// The keys of the interfaces that other hosts can reach without TLS.
+    pub fn insecure_listeners(&self) -> Vec<&'static str> {
+        let is_loopback =
+            |address: &str| address.parse().is_ok_and(|at: SocketAddr| at.ip().to_canonical().is_loopback());
+        let listeners = [
+            ("node.http_listen", &self.node.http_listen, &self.node.tls_certificate),
+            ("node.peer_listen", &self.node.peer_listen, &self.cluster.tls_certificate),
+        ];
+        let plain = listeners.into_iter().filter(|(.., certificate)| certificate.is_empty());
+        plain.filter(|(_, address, _)| !is_loopback(address)).map(|(key, ..)| key).collect()
     }
 
     /// Returns the founding members by id; a single node needs no list.
@@ -251,6 +270,25 @@ mod tests {
         ] {
             let error = load(text).unwrap_err().to_string();
             assert!(error.contains(expected), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn other_hosts_reach_no_interface_without_tls_unless_that_is_accepted() {
+        let insecure = |keys: &str| load(&format!("[node]\n{keys}")).map(|config| config.insecure_listeners());
+        let http_tls = "tls_certificate = 'a'\ntls_key = 'b'";
+        let peer_tls = format!("[cluster]\ntls_ca = 'c'\n{http_tls}");
+        for (key, own_tls, other_tls) in [("http_listen", http_tls, &*peer_tls), ("peer_listen", &peer_tls, http_tls)] {
+            for address in ["0.0.0.0:1", "[::]:1", "10.1.2.3:1"] {
+                let with = |more: &str| insecure(&format!("{key} = '{address}'\n{more}"));
+                let error = with(other_tls).unwrap_err().to_string();
+                assert!(error.contains(key) && error.contains("node.insecure = true"), "{error}");
+                assert_eq!(with("insecure = true").unwrap(), [format!("node.{key}")]);
+                assert!(with(own_tls).unwrap().is_empty());
+            }
+            for address in ["127.0.0.2:1", "[::1]:1", "[::ffff:127.0.0.1]:1"] {
+                assert!(insecure(&format!("{key} = '{address}'")).unwrap().is_empty());
+            }
         }
     }
 

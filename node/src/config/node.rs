@@ -6,7 +6,7 @@ use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::limits::NODE_ID_MAX;
 use serde::{Deserialize, Serialize};
 
-use super::bound::{ADVERTISED_ADDRESS, Bound, Folder, LISTEN_ADDRESS, OPTIONAL_FILE};
+use super::bound::{ADVERTISED_ADDRESS, Bound, Folder, LISTEN_ADDRESS, OPTIONAL_FILE, Switch};
 use super::error::{ConfigError, invalid};
 use super::section::section;
 
@@ -58,6 +58,9 @@ section! {
         pub tls_key: String = String::new(), in OPTIONAL_FILE;
         /// The address of the interface for other nodes, `IP:PORT`.
         pub peer_listen: String = "127.0.0.1:7080".into(), in LISTEN_ADDRESS;
+        /// Allows interfaces without TLS at other addresses than loopback, as behind a proxy that encrypts. The log
+        /// and `/readyz` name them.
+        pub insecure: bool = false, in Switch;
         /// The folder of everything that this node stores.
         pub data_dir: PathBuf = PathBuf::from("clicktally-data"), in Folder;
         /// Threads that host the actors of shards and of their placement.

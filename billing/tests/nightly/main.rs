@@ -22,6 +22,7 @@ mod month_claims;
 mod night_claims;
 mod proof_claims;
 mod query_claims;
+mod reader_claims;
 mod recalculation_claims;
 mod recount;
 mod report_claims;
@@ -70,6 +71,8 @@ fn main() {
                 archive_claims::what_is_read_back_is_what_the_log_delivered,
                 amounts_claims::a_price_that_never_arrived_pages_until_it_does,
                 figures_claims::the_last_reconciliation_of_each_day_is_shown_and_an_absent_server_makes_it_old,
+                reader_claims::an_advertiser_reads_its_own_reports_and_nothing_else,
+                reader_claims::no_role_comes_to_see_more_by_its_other_rights,
                 tls_claims::a_server_is_believed_only_with_its_certificate,
                 lock_claims::a_standby_keeps_no_snapshot_so_an_index_can_be_built,
                 lock_claims::a_node_that_waits_for_migrations_keeps_no_snapshot,

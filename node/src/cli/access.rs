@@ -1,21 +1,25 @@
-//! `clicktally access`: the keys of the access file.
+//! `clicktally access`: the keys of the access file, and who reads reports in PostgreSQL.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use clicktally_api::access::access_file::{AccessFile, KeyRecord};
 use clicktally_api::access::api_key::NewKey;
 use clicktally_api::access::role::Grant;
+use clicktally_database::Database;
+use clicktally_database::catalog::{grant_reports, revoke_reports};
 use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 use toml_edit::{ArrayOfTables, DocumentMut, Item, Table, value};
 
 use super::result::show;
 use super::{Output, say};
+use crate::config::Config;
 use crate::whole_file;
 
 #[derive(Debug, Args)]
@@ -49,6 +53,31 @@ enum AccessAction {
         /// As `access list` shows it.
         id: String,
     },
+    /// Lets a role of PostgreSQL read the reports of one advertiser, and nothing else.
+    GrantReports {
+        #[command(flatten)]
+        reader: ReportReader,
+        /// Whose campaigns it sees.
+        #[arg(long, value_name = "ID", value_parser = TextId::of)]
+        advertiser: TextId,
+    },
+    /// Takes that back, also from open sessions.
+    RevokeReports(ReportReader),
+}
+
+#[derive(Debug, Args)]
+struct ReportReader {
+    /// A role of PostgreSQL without other rights.
+    role: String,
+    /// The configuration of a node, which names the database.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+}
+
+impl ReportReader {
+    async fn database(&self) -> anyhow::Result<Database> {
+        Ok(Database::connect_and_migrate(&Config::load(self.config.as_deref())?.postgres.url).await?)
+    }
 }
 
 #[derive(Serialize)]
@@ -71,7 +100,7 @@ struct ListedKey {
     created_at: String,
 }
 
-pub(super) fn run(command: AccessCommand, output: Output) -> anyhow::Result<()> {
+pub(super) async fn run(command: AccessCommand, output: Output) -> anyhow::Result<()> {
     let path = &command.file;
     match command.action {
         AccessAction::Create { name, role, advertiser } => {
@@ -94,6 +123,17 @@ pub(super) fn run(command: AccessCommand, output: Output) -> anyhow::Result<()> 
         AccessAction::Revoke { id } => {
             edit(path, |document| remove(document, &id))?;
             say(&format!("key {id} is revoked"));
+            Ok(())
+        }
+        AccessAction::GrantReports { reader, advertiser } => {
+            grant_reports(&reader.database().await?, &reader.role, advertiser.id).await?;
+            say(&format!("the role {} reads the reports of advertiser {}", reader.role, advertiser.written()));
+            Ok(())
+        }
+        AccessAction::RevokeReports(reader) => {
+            let was_granted = revoke_reports(&reader.database().await?, &reader.role).await?;
+            ensure!(was_granted, "the role {} is no advertiser's: the view pg_policies lists those", reader.role);
+            say(&format!("the role {} reads no reports any more", reader.role));
             Ok(())
         }
     }
@@ -149,7 +189,7 @@ mod tests {
     use super::*;
 
     fn run_on(file: &Path, action: AccessAction) -> anyhow::Result<()> {
-        run(AccessCommand { file: file.to_owned(), action }, Output::Json)
+        futures::executor::block_on(run(AccessCommand { file: file.to_owned(), action }, Output::Json))
     }
 
     fn create(role: &str, advertiser: Option<&str>) -> AccessAction {

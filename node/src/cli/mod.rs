@@ -64,7 +64,7 @@ pub enum Verb {
     Report(report::ReportCommand),
     /// Imports ads, campaigns and advertisers from files.
     Catalog(catalog::CatalogCommand),
-    /// Who may call the nodes: keys, and their roles.
+    /// Who may call the nodes: keys, and their roles. Who may read reports in PostgreSQL.
     Access(access::AccessCommand),
     /// Signed links, which count the clicks of those who follow them.
     Link(link::LinkCommand),
@@ -122,7 +122,7 @@ pub async fn run(verb: Verb, output: Output) -> anyhow::Result<ExitCode> {
             let is_whole = catalog::run(command, output).await?;
             return Ok(if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
-        Verb::Access(command) => access::run(command, output)?,
+        Verb::Access(command) => access::run(command, output).await?,
         Verb::Quarantine(command) => quarantine::run(command, output).await?,
         Verb::Query(command) => query::run(command, output).await?,
         Verb::Archive(command) => return archive::run(command, output).await,

@@ -6,6 +6,7 @@ pub mod terms_export;
 
 mod attributed_click;
 mod id_text;
+mod report_reader;
 
 pub(crate) use advertiser::newest_advertisers;
 pub use advertiser::{
@@ -14,4 +15,5 @@ pub use advertiser::{
 pub use attributed_click::{Attributions, attribute_clicks};
 pub use campaign_terms::{NewTerms, RefusedTerms, Terms, add_terms, all_terms, newest_revisions};
 pub use id_text::{keep_texts, texts_without_id, written};
+pub use report_reader::{grant_reports, revoke_reports};
 pub use terms_export::{TermsExport, exports, note_exports};

@@ -7,8 +7,8 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 pub enum DatabaseError {
     /// A refusal by the server, or a broken connection. The next move depends on the SQLSTATE.
-    #[error("PostgreSQL: {0}")]
-    Sql(#[from] sqlx::Error),
+    #[error("PostgreSQL: {}", reason_of(.0))]
+    Sql(sqlx::Error),
 
     // Retry.
     #[error("PostgreSQL at {address} cannot be reached: {detail}; start it, or correct the database URL")]
@@ -65,6 +65,18 @@ pub enum DatabaseError {
          [postgres] url"
     )]
     ForeignTerms { campaign_id: u64, revision: u64, found: u64 },
+}
+
+/// The driver's error is not given as the source, because a report would then tell its reason three times.
+impl From<sqlx::Error> for DatabaseError {
+    fn from(error: sqlx::Error) -> DatabaseError {
+        DatabaseError::Sql(error)
+    }
+}
+
+/// The server's own words. The driver would add a line number of the server's source code.
+fn reason_of(error: &sqlx::Error) -> String {
+    error.as_database_error().map_or_else(|| error.to_string(), |refusal| refusal.message().to_owned())
 }
 
 impl DatabaseError {

@@ -78,7 +78,8 @@ pub(crate) async fn an_advertiser_reads_its_own_reports_and_nothing_else(environ
 pub(crate) async fn no_role_comes_to_see_more_by_its_other_rights(environment: &Environment) {
     let world = environment.world().await;
     let refusal = async |role| grant_reports(&world.database, role, 7).await.unwrap_err().to_string();
-    assert!(refusal("public").await.contains("CREATE ROLE"));
+    assert_eq!(refusal("nobody").await, "PostgreSQL: there is no role nobody: make it with CREATE ROLE nobody LOGIN");
+    assert!(refusal("public").await.contains("there is no role"));
     for (role, rights) in [("a", "SUPERUSER"), ("b", "BYPASSRLS"), ("c", "NOINHERIT IN ROLE pg_read_server_files")] {
         new_login(&world, role, rights).await;
         assert!(refusal(role).await.contains("could read more"), "{rights}");

@@ -56,7 +56,7 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
 
 fn start_tracing(verb: &AnyVerb) {
     // A chaos run reports what it breaks. What its clients log of that would hide the report.
-    let default = if matches!(verb, AnyVerb::Chaos(_)) { "off" } else { "info,openraft=warn" };
+    let default = if matches!(verb, AnyVerb::Chaos(_)) { "off" } else { "info,openraft=warn,sqlx=warn" };
     let filter = EnvFilter::try_from_env("CLICKTALLY_LOG").unwrap_or_else(|_| EnvFilter::new(default));
     // `up` waits for the line that says that a node is ready, whatever else is logged.
     let filter = match "clicktally_node::cli=info".parse() {

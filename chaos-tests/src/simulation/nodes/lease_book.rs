@@ -16,7 +16,7 @@ const LEASING: u64 = 500;
 pub(super) struct LeaseBook {
     /// For all choices of the ad servers.
     pub(super) random: Stream,
-    /// The leases that were granted, and that nobody has begun to settle.
+    /// The leases that were granted, and that no ad server has begun to settle.
     held: BTreeMap<LeaseToken, Micros>,
 }
 
@@ -26,7 +26,7 @@ pub(super) fn lives(lease: &LeaseToken, now_ms: UnixMillis) -> bool {
 }
 
 impl LeaseBook {
-    /// `None`: nobody leases in this story.
+    /// `None`: no ad server leases in this story.
     pub(super) fn draw(story: Story) -> Option<LeaseBook> {
         let mut random = story.seed.stream("lease holders");
         let is_leasing = story.edition >= Edition::LEASE_HOLDERS && random.permille(LEASING);

@@ -14,7 +14,7 @@ use crate::checks::{Invariant, Violation};
 const FIRST_CAMPAIGN: CampaignId = 7_000;
 
 pub(super) struct NewLog {
-    /// Of all groups, when the former topic was deleted.
+    /// What all groups had read when the former topic was deleted.
     before: OutcomeCounts,
     /// The clicks of the new topic. All are valid, in time, and distinct.
     clicks: u64,

@@ -34,6 +34,7 @@ pub mod dashboard;
 pub mod operations;
 
 pub mod history_error;
+mod own_writes;
 pub mod problem;
 pub mod request;
 pub mod text_forms;

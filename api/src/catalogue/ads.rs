@@ -18,6 +18,7 @@ use utoipa::ToSchema;
 use super::etag::{IfMatch, Tagged, tagged};
 use super::fields::{PASSED_MAX, PageRequest, own_id};
 use crate::access::principal::Tenant;
+use crate::own_writes::{catch_up, commit};
 use crate::problem::{ItemError, Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::json_items::{cut_items, is_ndjson};
@@ -91,6 +92,7 @@ pub async fn put_ad(
 ) -> Result<Tagged<AdOutput>, Problem> {
     let input: AdInput = body.json()?;
     let path = text_id("ad_id", &ad_id).map_err(Problem::invalid)?;
+    know_all_campaigns(&state).await;
     let new = input.named(&state, Some(path)).map_err(Problem::invalid)?;
     let expected_revision = match IfMatch::of(&headers)? {
         IfMatch::Absent => None,
@@ -175,6 +177,7 @@ pub async fn import_ads(
     headers: HeaderMap,
     BodyBytes(body): BodyBytes,
 ) -> Result<Json<ImportedAds>, Problem> {
+    know_all_campaigns(&state).await;
     let mut by_group: BTreeMap<GroupId, Vec<NewAd>> = BTreeMap::new();
     let mut errors = Vec::new();
     for (index, item) in cut_items(&body, is_ndjson(&headers), ITEMS_MAX)?.into_iter().enumerate() {
@@ -193,6 +196,11 @@ pub async fn import_ads(
         set(&state, group, &ads, None).await?;
     }
     Ok(Json(ImportedAds { accepted, errors }))
+}
+
+/// The campaign of an ad may have been created through another node a moment ago.
+async fn know_all_campaigns(state: &ApiState) {
+    futures::future::join_all(state.groups.iter().map(|group| catch_up(group))).await;
 }
 
 impl AdInput {
@@ -226,7 +234,7 @@ async fn set(state: &ApiState, group: GroupId, ads: &[NewAd], expected_revision:
         }
     }
     let entry = |new: &NewAd| AdEntry { ad_id: new.ad.id, campaign_id: new.campaign.id, expected_revision };
-    match group.propose(&Command::SetAds(ads.iter().map(entry).collect())).await? {
+    match commit(group, &Command::SetAds(ads.iter().map(entry).collect())).await? {
         Outcome::AdsSet { revision } => Ok(revision),
         other => Err(refused(other)),
     }

@@ -10,6 +10,7 @@ use clicktally_state::catalogue::Campaign;
 use super::campaign_body::{CampaignOutput, NamedTerms};
 use super::campaign_view::{CampaignView, unknown};
 use super::etag::Tagged;
+use crate::own_writes::commit;
 use crate::problem::{Problem, ProblemKind};
 use crate::state::ApiState;
 
@@ -51,17 +52,15 @@ pub(super) async fn set(
         let agreed = current.as_ref().map(|current| &*current.campaign);
         let terms = guarded(agreed, wanted.clone(), |id| state.written(id))?;
         let command = command(terms.clone(), delivery.clone(), are_planned);
-        match group.propose(&command).await? {
+        match commit(group, &command).await? {
             Outcome::Done => {
-                // The answer shows the plan.
-                group.read_barrier().await?;
                 let found = CampaignView::look_up(state, campaign_id);
                 return Ok(found.ok_or_else(|| unknown(&state.written(campaign_id)))?.answer(state, status));
             }
             // These come first: they begin before the new terms. Who enacts them does not matter.
             Outcome::Rejected(Rejection::TermsDue(due)) => drop(group.propose(&Command::EnactTerms(due)).await?),
             Outcome::CampaignSet { revision } => {
-                // The local replica may be behind this decision: answer with the terms and revision that were decided.
+                // Another edit may have followed this one: answer with the terms and revision that were decided.
                 let found = CampaignView::look_up(state, campaign_id);
                 let (spend_micros, clicks) =
                     found.as_ref().map_or((0, 0), |there| (there.campaign.spend_micros, there.campaign.clicks));

@@ -9,6 +9,7 @@ use clicktally_proto::text::time::parse_time;
 
 use super::campaign_edit::refused;
 use super::campaigns::id_of;
+use crate::own_writes::commit;
 use crate::problem::{Problem, ProblemKind};
 use crate::request::path_text::PathText;
 use crate::state::ApiState;
@@ -37,7 +38,7 @@ pub async fn cancel_planned_terms(
         effective_from_ms: parse_time(&effective_from).ok_or_else(nothing_planned)?,
     };
     let group = state.replica_of(plan.campaign_id)?;
-    match group.propose(&Command::CancelTerms(plan)).await? {
+    match commit(group, &Command::CancelTerms(plan)).await? {
         Outcome::Done => Ok(StatusCode::NO_CONTENT),
         Outcome::AlreadyApplied => Err(nothing_planned()),
         Outcome::Rejected(rejection) => Err(refused(&rejection, ProblemKind::RevisionMoved)),

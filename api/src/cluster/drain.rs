@@ -8,6 +8,7 @@ use clicktally_proto::command::{Command, Outcome, Rejection};
 use clicktally_proto::identity::ids::NodeId;
 
 use super::members::node_id;
+use crate::own_writes::commit;
 use crate::problem::{Problem, ProblemKind};
 use crate::request::path_text::PathText;
 use crate::state::ApiState;
@@ -55,7 +56,7 @@ pub async fn rebalance(State(state): State<Arc<ApiState>>) -> Result<StatusCode,
 
 async fn set_draining(state: &ApiState, node: NodeId, is_draining: bool) -> Result<StatusCode, Problem> {
     for group in &state.groups {
-        match group.propose(&Command::SetDraining { node, is_draining }).await? {
+        match commit(group, &Command::SetDraining { node, is_draining }).await? {
             Outcome::Done | Outcome::AlreadyApplied => {}
             Outcome::Rejected(rejection @ Rejection::UnknownNode(_)) => {
                 return Err(Problem::new(ProblemKind::NotFound, rejection.to_string()));

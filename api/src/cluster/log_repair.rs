@@ -13,6 +13,7 @@ use clicktally_proto::identity::shard_key::ShardId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::own_writes::commit;
 use crate::problem::{Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::path_text::PathText;
@@ -72,7 +73,7 @@ pub async fn skip_offsets(
         expected_offset,
         decision: Decision { by, reason, at_ms: state.clock.now_ms() },
     });
-    match group.propose(&command).await? {
+    match commit(group, &command).await? {
         Outcome::Done => Ok(StatusCode::NO_CONTENT),
         other => Err(refused(other)),
     }
@@ -119,7 +120,7 @@ pub async fn adopt_log(State(state): State<Arc<ApiState>>, body: BodyBytes) -> R
     let (mut groups, mut others) = (Vec::new(), Vec::new());
     for group in &state.groups {
         let command = Command::AdoptLog(AdoptLog { log, expected, decision: decision.clone() });
-        match group.propose(&command).await? {
+        match commit(group, &command).await? {
             Outcome::Done => groups.push(group.id().0),
             // A group without a log gets the one that its first owner finds.
             Outcome::AlreadyApplied | Outcome::Rejected(Rejection::UnnamedLog) => {}

@@ -1,6 +1,6 @@
 //! A sender of `ad_456` reads `ad_456`: in every answer, in the topics and in the tables.
 
-use clicktally_chaos_tests::cluster::binary_beside_this_program;
+use clicktally_chaos_tests::cluster::{ClusterOptions, binary_beside_this_program};
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_kafka::KafkaConnection;
@@ -251,6 +251,25 @@ async fn a_click_whose_ad_nobody_knew_is_counted_from_quarantine() {
     })
     .await
     .unwrap();
+}
+
+#[tokio::test]
+async fn a_node_shows_each_change_of_the_catalogue_that_it_has_acknowledged() {
+    // No leader is lost meanwhile, however busy the machine is.
+    let options = ClusterOptions { node_lease_ms: Some(10_000), ..ClusterOptions::default() };
+    let mut trial = Trial::prepare(options).await.unwrap();
+    trial.cluster.start().await.unwrap();
+    let client = &trial.cluster.client;
+    let money = json!({"amount_micros": 1, "currency": "USD"});
+    for round in 0..150 {
+        let [one, other] = [round, round + 1].map(|node| client.through(vec![client.urls[node % 3].clone()]));
+        let campaign = format!("campaign_{round}");
+        let terms = json!({"campaign_id": campaign, "advertiser_id": 1, "cost_per_click": money, "budget": money});
+        one.post("/v1/campaigns", &terms).await.unwrap();
+        one.get(&format!("/v1/campaigns/{campaign}")).await.unwrap();
+        other.post("/v1/ads", &json!({"ad_id": "banner", "campaign_id": campaign})).await.unwrap();
+        assert_eq!(other.get("/v1/ads/banner").await.unwrap()["campaign_id"], campaign);
+    }
 }
 
 #[tokio::test]

@@ -26,6 +26,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS
 CREATE FUNCTION catalog.revoke_reports(reader text) RETURNS boolean LANGUAGE plpgsql SET lock_timeout = '5s' AS $$
 DECLARE
     own record;
+    drops text := '';
 BEGIN
     FOR own IN
         SELECT polname, polrelid::regclass AS report FROM pg_policy JOIN pg_roles ON polroles = ARRAY[pg_roles.oid]
@@ -35,10 +36,16 @@ BEGIN
         IF has_any_column_privilege(reader, own.report, 'SELECT') THEN
             RAISE 'the role % reads % by another grant, and would see all rows: revoke that first', reader, own.report;
         END IF;
-        EXECUTE format('DROP POLICY %I ON %s', own.polname, own.report);
+        drops := drops || format('DROP POLICY %I ON %s;', own.polname, own.report);
     END LOOP;
     IF FOUND THEN
         EXECUTE format('REVOKE USAGE ON SCHEMA reports FROM %I', reader);
+        BEGIN
+            EXECUTE drops;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            -- The role must not keep its rights by holding a lock. Its policies allow nothing, so they may stay.
+            NULL;
+        END;
     END IF;
     RETURN FOUND;
 END $$;

@@ -71,7 +71,7 @@ mod tests {
             (25, "ed184ab8f70588a0"),
             (26, "88c24a336bf382a1"),
             (27, "a4c26e7039a4ef4c"),
-            (28, "b769856e374157cc"),
+            (28, "05eda5114e0de284"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -70,8 +70,12 @@ pub(crate) async fn an_advertiser_reads_its_own_reports_and_nothing_else(environ
 
     grant_reports(&world.database, role, 8).await.unwrap();
     assert_sees(&acme, &[2, 3]).await;
+    let mut holds_a_lock = acme.begin().await.unwrap();
+    sqlx::raw_sql("TABLE reports.ad_minute").execute(&mut *holds_a_lock).await.unwrap();
     assert!(revoke_reports(&world.database, role).await.unwrap());
+    holds_a_lock.rollback().await.unwrap();
     assert_denied(&acme, "TABLE reports.ad_minute").await;
+    assert!(revoke_reports(&world.database, role).await.unwrap(), "its policies were left");
     assert!(!revoke_reports(&world.database, role).await.unwrap());
 }
 

@@ -61,7 +61,7 @@ enum AccessAction {
         #[arg(long, value_name = "ID", value_parser = TextId::of)]
         advertiser: TextId,
     },
-    /// Takes that back, also from open sessions.
+    /// Takes that back, from the role's next transaction on.
     RevokeReports(ReportReader),
 }
 

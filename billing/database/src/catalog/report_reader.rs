@@ -15,10 +15,10 @@ pub async fn grant_reports(database: &Database, role: &str, advertiser: Advertis
     Ok(())
 }
 
-/// Takes that back, also from open sessions. Returns whether the role was an advertiser's.
+/// Takes that back, from the role's next transaction on. Returns whether the role was an advertiser's.
 ///
 /// # Errors
-/// `Sql`: another grant would show it all rows, or a table was in use for five seconds. Nothing has changed then.
+/// `Sql`: another grant would show it all rows. Nothing has changed then.
 pub async fn revoke_reports(database: &Database, role: &str) -> Result<bool, DatabaseError> {
     Ok(sqlx::query_scalar("SELECT catalog.revoke_reports($1)").bind(role).fetch_one(database.pool()).await?)
 }

@@ -30,6 +30,14 @@ pub struct OutcomeCounts {
     pub misrouted: u64,
 }
 
+impl std::iter::Sum for OutcomeCounts {
+    fn sum<I: Iterator<Item = OutcomeCounts>>(parts: I) -> OutcomeCounts {
+        let mut all = OutcomeCounts::default();
+        parts.for_each(|part| all.add(&part));
+        all
+    }
+}
+
 impl OutcomeCounts {
     pub fn is_conserved(&self) -> bool {
         self.read == self.counted + self.duplicate + self.late + self.invalid + self.quarantined + self.misrouted

@@ -114,11 +114,7 @@ fn top_ads_question() -> QueryParameters {
 }
 
 fn outcomes(state: &ApiState) -> OutcomeCounts {
-    let mut sum = OutcomeCounts::default();
-    for group in &state.groups {
-        group.read(|replica| replica.shards().values().for_each(|shard| sum.add(&shard.outcomes)));
-    }
-    sum
+    state.groups.iter().map(|group| group.read(|replica| replica.outcomes())).sum()
 }
 
 /// A campaign that is deleted between the choice and the question is left out.

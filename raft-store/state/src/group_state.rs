@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use clicktally_proto::checkpoint::OutcomeCounts;
 use clicktally_proto::command::{CampaignTerms, Command, GroupSettings, NodeRecord, PlannedTerms};
 use clicktally_proto::delivery::Delivery;
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
@@ -141,6 +142,11 @@ impl GroupState {
 
     pub fn shards(&self) -> &BTreeMap<ShardId, ShardEntry> {
         self.shards.entries()
+    }
+
+    /// What became of the clicks of all shards.
+    pub fn outcomes(&self) -> OutcomeCounts {
+        self.shards().values().map(|shard| shard.outcomes).sum()
     }
 
     pub fn shard(&self, shard: ShardId) -> Option<&ShardEntry> {

@@ -54,9 +54,5 @@ impl NewLog {
 }
 
 fn outcomes(groups: &[Group]) -> OutcomeCounts {
-    let mut all = OutcomeCounts::default();
-    for group in groups {
-        group.read(|state| state.shards().values().for_each(|shard| all.add(&shard.outcomes)));
-    }
-    all
+    groups.iter().map(|group| group.read(|state| state.outcomes())).sum()
 }

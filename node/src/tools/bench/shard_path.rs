@@ -5,10 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use clicktally_proto::checkpoint::OutcomeCounts;
 use clicktally_proto::click_log::ClickLog;
 use clicktally_proto::clock::Clock;
-use clicktally_state::group_state::GroupState;
 use tokio::runtime;
 use tokio::sync::watch;
 
@@ -58,10 +56,10 @@ pub(super) async fn count(
     let groups = vec![Arc::clone(&group)];
     let host = ShardHost::start(config, groups, log, Arc::clone(&clock), log_clock, threads, halts);
     let mut applied = group.applied();
-    while group.read(|state| outcomes(state).read) < filled.clicks {
+    while group.read(|state| state.outcomes().read) < filled.clicks {
         applied.changed().await.context("the replica stopped")?;
     }
-    let (outcomes, windows) = group.read(|state| (outcomes(state), state.windows().clone()));
+    let (outcomes, windows) = group.read(|state| (state.outcomes(), state.windows().clone()));
     // A replica adds cells up only when they are first read. That happens once for every cell, so it belongs to the
     // cost.
     let (mut cells, mut clicks) = (0_u64, 0);
@@ -82,10 +80,4 @@ pub(super) async fn count(
         cells,
         shares: after.shares_since(&before, filled.clicks),
     })
-}
-
-fn outcomes(state: &GroupState) -> OutcomeCounts {
-    let mut all = OutcomeCounts::default();
-    state.shards().values().for_each(|shard| all.add(&shard.outcomes));
-    all
 }

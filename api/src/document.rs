@@ -49,7 +49,7 @@ fn add_common_errors(operation: &mut Operation, route: &Route) {
         (needs_a_role, 403, "The role of the caller does not allow this"),
         (has_body, 408, "The body did not arrive in time"),
         (has_body, 413, "The body is larger than 1 MiB, as sent or decompressed"),
-        (has_body, 415, "The body has a Content-Encoding other than gzip"),
+        (has_body, 415, "The body has a Content-Encoding other than gzip and zstd"),
         (route.role != NodeRole::Any, 421, "This node lacks the role of the route"),
         (route.audit == Audit::EachRequest, 503, "The request cannot be recorded now, so nothing was changed"),
     ];

@@ -8,8 +8,8 @@ use clicktally_raft_store::group::ProposeError;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-/// The one content coding of bodies that is decoded.
-const ENCODING_ACCEPTED: &str = "gzip";
+/// The content codings of bodies that are decoded.
+const ENCODING_ACCEPTED: &str = "gzip, zstd";
 
 /// The media type of every error.
 pub const PROBLEM_TYPE: &str = "application/problem+json";

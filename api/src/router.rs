@@ -7,6 +7,8 @@ use axum::http::{Method, Uri};
 use axum::middleware::{self, Next};
 use axum::routing::MethodRouter;
 use axum::{Extension, Json, Router};
+use tower_http::compression::predicate::{DefaultPredicate, Predicate, SizeAbove};
+use tower_http::compression::{CompressionLayer, CompressionLevel};
 use utoipa_swagger_ui::{Config, SwaggerUi};
 
 use crate::access::gate::{Door, Gate, admit};
@@ -20,6 +22,9 @@ use crate::state::ApiState;
 
 /// The most of a path that an error repeats.
 const PATH_CHARS_SHOWN: usize = 200;
+
+/// A smaller answer fits into one packet as it is.
+const COMPRESSED_BYTES_MIN: u64 = 1_024;
 
 /// The whole public interface of a node: the table, and two pages about it.
 pub fn router(state: ApiState) -> Router {
@@ -68,10 +73,19 @@ fn guarded(route: &Route, gate: Option<&Arc<Gate>>) -> MethodRouter<Arc<ApiState
     match gate.filter(|_| route.caller.needs_a_role()) {
         Some(gate) => {
             let door = Door { gate: Arc::clone(gate), caller: route.caller };
-            route.handler().route_layer(middleware::from_fn_with_state(door, admit))
+            compressed(route).route_layer(middleware::from_fn_with_state(door, admit))
         }
-        None => route.handler(),
+        None => compressed(route),
     }
+}
+
+/// Only reads have large answers. Clicks and budget checks pay nothing for it.
+fn compressed(route: &Route) -> MethodRouter<Arc<ApiState>> {
+    if route.method != Method::GET {
+        return route.handler();
+    }
+    let pays = DefaultPredicate::new().and(SizeAbove::new(COMPRESSED_BYTES_MIN));
+    route.handler().route_layer(CompressionLayer::new().quality(CompressionLevel::Fastest).compress_when(pays))
 }
 
 fn role_absent(role: NodeRole) -> Problem {
@@ -504,5 +518,18 @@ pub(crate) mod tests {
         let plain = router(ApiState { insecure_listeners: vec!["node.http_listen"], ..state() });
         assert_eq!(ask(&plain, "GET", "/readyz").await.1, r#"{"status":"ready","insecure":["node.http_listen"]}"#);
         assert_eq!(ask(&router(state()), "GET", "/readyz").await.1, r#"{"status":"ready"}"#);
+    }
+
+    #[tokio::test]
+    async fn a_large_answer_is_compressed_on_request_and_events_are_not_held_back() {
+        let node = node_with(Roles { capture: true, serve: true });
+        for (path, coding, is_used) in
+            [("/", "gzip", true), ("/", "zstd", true), ("/healthz", "gzip", false), ("/v1/stream", "gzip", false)]
+        {
+            let request = Request::get(path).header(header::ACCEPT_ENCODING, coding).body(Body::empty()).unwrap();
+            let answer = node.clone().oneshot(request).await.unwrap();
+            let used = answer.headers().get(header::CONTENT_ENCODING).map(|used| used.to_str().unwrap());
+            assert_eq!(used, is_used.then_some(coding), "{path}");
+        }
     }
 }

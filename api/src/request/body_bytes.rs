@@ -1,4 +1,4 @@
-//! The body of a request: bounded in size and time, and decompressed if it came as gzip.
+//! The body of a request: bounded in size and time, and decompressed if it came as gzip or zstd.
 
 use std::io::Read;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -46,9 +46,12 @@ impl<S: Send + Sync> FromRequest<S> for BodyBytes {
     type Rejection = Problem;
 
     async fn from_request(request: Request, _: &S) -> Result<BodyBytes, Problem> {
-        let is_gzip = is_gzip(request.headers())?;
+        let coding = coding_of(request.headers())?;
         let bytes = whole(request.into_body()).await?;
-        Ok(BodyBytes(if is_gzip { decompressed(&bytes)?.into() } else { bytes }))
+        Ok(BodyBytes(match coding {
+            Some(coding) => decompressed(coding, &bytes)?.into(),
+            None => bytes,
+        }))
     }
 }
 
@@ -113,8 +116,30 @@ fn too_large(what: &str) -> Problem {
     Problem::new(ProblemKind::BodyTooLarge, detail)
 }
 
+#[derive(Debug, Clone, Copy)]
+enum Coding {
+    Gzip,
+    Zstd,
+}
+
+/// A frame of zstd names the memory that its reader must set aside. RFC 9659 allows 8 MiB in HTTP.
+const ZSTD_WINDOW_BITS_MAX: u32 = 23;
+
+impl Coding {
+    fn decoder(self, compressed: &[u8]) -> std::io::Result<Box<dyn Read + '_>> {
+        Ok(match self {
+            Coding::Gzip => Box::new(MultiGzDecoder::new(compressed)),
+            Coding::Zstd => {
+                let mut decoder = zstd::Decoder::with_buffer(compressed)?;
+                decoder.window_log_max(ZSTD_WINDOW_BITS_MAX)?;
+                Box::new(decoder)
+            }
+        })
+    }
+}
+
 /// Codings are listed in the order in which they were applied; `identity` changes nothing.
-fn is_gzip(headers: &HeaderMap) -> Result<bool, Problem> {
+fn coding_of(headers: &HeaderMap) -> Result<Option<Coding>, Problem> {
     let listed = headers.get_all(header::CONTENT_ENCODING).into_iter();
     let listed: Vec<String> = listed
         .flat_map(|value| value.as_bytes().split(|byte| *byte == b','))
@@ -122,20 +147,20 @@ fn is_gzip(headers: &HeaderMap) -> Result<bool, Problem> {
         .filter(|coding| !coding.is_empty() && coding != "identity")
         .collect();
     match listed.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
-        [] => Ok(false),
-        ["gzip" | "x-gzip"] => Ok(true),
+        [] => Ok(None),
+        ["gzip" | "x-gzip"] => Ok(Some(Coding::Gzip)),
+        ["zstd"] => Ok(Some(Coding::Zstd)),
         _ => Err(Problem::new(
             ProblemKind::UnsupportedEncoding,
-            "the body has a Content-Encoding that is not decoded here: send it with gzip, or uncompressed",
+            "the body has a Content-Encoding that is not decoded here: send it with gzip or zstd, or uncompressed",
         )),
     }
 }
 
-fn decompressed(gzip: &[u8]) -> Result<Vec<u8>, Problem> {
+fn decompressed(coding: Coding, compressed: &[u8]) -> Result<Vec<u8>, Problem> {
     let mut bytes = Vec::new();
-    let mut bounded = MultiGzDecoder::new(gzip).take(BODY_BYTES_MAX as u64 + 1);
-    let read = bounded.read_to_end(&mut bytes);
-    read.map_err(|error| Problem::invalid(format!("the body is not gzip, as its Content-Encoding says: {error}")))?;
+    let read = coding.decoder(compressed).and_then(|all| all.take(BODY_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
+    read.map_err(|error| Problem::invalid(format!("the body is not what its Content-Encoding says: {error}")))?;
     if bytes.len() > BODY_BYTES_MAX { Err(too_large("the decompressed body")) } else { Ok(bytes) }
 }
 
@@ -165,7 +190,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn gzip_is_decoded_and_any_other_encoding_is_refused() {
+    async fn gzip_is_decoded_and_an_unknown_encoding_is_refused() {
         let click = b"{\"ad_id\": 1}".to_vec();
         for encodings in [&["gzip"][..], &["GZIP"], &["x-gzip"], &["identity", "gzip"], &["identity, gzip"]] {
             assert_eq!(read(encodings, gzip(&click)).await, Ok(click.clone()), "{encodings:?}");
@@ -173,7 +198,7 @@ mod tests {
         for encodings in [&[][..], &["identity"], &[""]] {
             assert_eq!(read(encodings, click.clone()).await, Ok(click.clone()), "{encodings:?}");
         }
-        for encodings in [&["br"][..], &["zstd"], &["deflate"], &["gzip, gzip"], &["gzip", "br"], &["nonsense"]] {
+        for encodings in [&["br"][..], &["deflate"], &["gzip, gzip"], &["gzip", "br"], &["nonsense"]] {
             assert_eq!(read(encodings, gzip(&click)).await, Err(415), "{encodings:?}");
         }
     }
@@ -216,5 +241,19 @@ mod tests {
         for damaged in [b"{}".to_vec(), whole[..whole.len() - 3].to_vec(), Vec::new()] {
             assert_eq!(read(&["gzip"], damaged).await, Err(400));
         }
+    }
+
+    #[tokio::test]
+    async fn zstd_has_the_same_limits_and_one_for_its_window() {
+        let spaces = |count: usize, window_bits: u32| {
+            let mut encoder = zstd::Encoder::new(Vec::new(), 1).unwrap();
+            encoder.window_log(window_bits).unwrap();
+            encoder.write_all(&vec![b' '; count]).unwrap();
+            encoder.finish().unwrap()
+        };
+        assert_eq!(read(&["zstd"], spaces(3, ZSTD_WINDOW_BITS_MAX)).await, Ok(b"   ".to_vec()));
+        assert_eq!(read(&["zstd"], spaces(3, ZSTD_WINDOW_BITS_MAX + 1)).await, Err(400));
+        assert_eq!(read(&["zstd"], spaces(BODY_BYTES_MAX + 1, 20)).await, Err(413));
+        assert_eq!(read(&["zstd"], spaces(3, 20)[..8].to_vec()).await, Err(400));
     }
 }

@@ -16,10 +16,10 @@ use clicktally_raft_store::group::Group;
 
 use super::answer::{Report, ReportRow, ReportStatistics, RowContext};
 use super::breakdown::names;
-use super::csv_form;
 use super::cursor::cursor_of;
 use super::held_minutes::HeldMinutes;
 use super::question::{Question, ROWS_DEFAULT, ROWS_MAX, Subject};
+use super::table_forms::TableForm;
 use crate::access::principal::Tenant;
 use crate::catalogue::campaign_view::unknown;
 use crate::history_error::{HistoryError, configured, in_time, within};
@@ -35,10 +35,8 @@ use crate::state::ApiState;
 /// A report may read years. One that takes longer is given up.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-const CSV: &str = "text/csv";
-
-/// Clicks, invalid clicks, users and spend over time, by the dimensions that are asked for. The answer is JSON, or CSV
-/// with `Accept: text/csv`.
+/// Clicks, invalid clicks, users and spend over time, by the dimensions that are asked for. The answer is JSON, or a
+/// table with `Accept: text/csv` or `Accept: application/vnd.apache.parquet`.
 #[utoipa::path(
     get, path = "/v1/reports", tag = "reports",
     params(
@@ -56,13 +54,13 @@ const CSV: &str = "text/csv";
         ("filter_ad_format" = Option<String>, Query),
         ("filter_id" = Option<String>, Query, description = "the same in one parameter: country:US,device:mobile"),
         ("complete" = Option<String>, Query, description = "only: refuse instead of answering before the range is final"),
-        ("limit" = Option<u32>, Query, description = "1 to 10,000 rows, default 1,000; CSV is never cut, so its default is 10,000"),
+        ("limit" = Option<u32>, Query, description = "1 to 10,000 rows, default 1,000; a table is never cut, so its default is 10,000"),
         ("cursor" = Option<String>, Query, description = "next of the answer before"),
     ),
     responses(
-        (status = 200, content((Report = "application/json"), (String = "text/csv"))),
+        (status = 200, content((Report = "application/json"), (String = "text/csv"), (String = "application/vnd.apache.parquet"))),
         (status = 400, body = Problem),
-        (status = 409, description = "The range is not final yet, and only a complete answer was asked for; or CSV would have more rows than limit", body = Problem),
+        (status = 409, description = "The range is not final yet, and only a complete answer was asked for; or a table would have more rows than limit", body = Problem),
         (status = 503, description = "Too many reads are in flight; or the range includes older minutes, and PostgreSQL cannot be reached or does not have them yet", body = Problem),
     )
 )]
@@ -73,21 +71,19 @@ pub async fn get_report(
     QueryParameters(parameters): QueryParameters,
 ) -> Result<Response, Problem> {
     let accepted = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
-    let wants_csv = accepted.is_some_and(|accept| accept.contains(CSV));
-    let question = Question::of(&parameters, if wants_csv { ROWS_MAX } else { ROWS_DEFAULT });
+    let form = accepted.and_then(TableForm::accepted);
+    let question = Question::of(&parameters, if form.is_some() { ROWS_MAX } else { ROWS_DEFAULT });
     let question = question.map_err(Problem::invalid)?;
     require_own(&state, tenant, &question.subject)?;
     let report = report(&state, question).await?;
-    if !wants_csv {
-        return Ok(Json(report).into_response());
-    }
+    let Some(form) = form else { return Ok(Json(report).into_response()) };
     if report.next.is_some() {
-        let detail = "CSV has no place for a cursor, and the report has more rows than limit: ask for a shorter range or \
+        let detail = "a table has no place for a cursor, and the report has more rows than limit: ask for a shorter range or \
                       a coarser granularity, or for JSON";
         return Err(Problem::new(ProblemKind::LimitReached, detail));
     }
-    let table = csv_form::write(&report).map_err(|error| Problem::new(ProblemKind::NotReady, error.to_string()))?;
-    Ok(([(header::CONTENT_TYPE, "text/csv; charset=utf-8")], table).into_response())
+    let table = form.write(&report).map_err(|error| Problem::new(ProblemKind::NotReady, error.to_string()))?;
+    Ok(([(header::CONTENT_TYPE, form.content_type())], table).into_response())
 }
 
 async fn report(state: &ApiState, question: Question) -> Result<Report, Problem> {

@@ -12,6 +12,6 @@ pub mod question;
 pub mod held_minutes;
 
 pub mod answer;
-pub mod csv_form;
+pub mod table_forms;
 
 pub mod get_report;

@@ -12,7 +12,8 @@ pub mod lines_csv;
 pub mod pdf;
 pub mod ubl;
 
-pub mod table;
+mod table;
+pub mod typed_table;
 mod xml;
 
 #[cfg(test)]

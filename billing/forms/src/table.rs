@@ -1,13 +1,13 @@
-//! Tables as CSV, also those of reports.
+//! Tables as CSV.
 
 use std::io;
 
 /// A heading, and what stands under it for a row.
-pub type Column<Row> = (&'static str, fn(&Row) -> String);
+pub(crate) type Column<Row> = (&'static str, fn(&Row) -> String);
 
 /// # Errors
 /// Only if memory is short.
-pub fn write<Row>(columns: &[Column<Row>], rows: impl IntoIterator<Item = Row>) -> io::Result<Vec<u8>> {
+pub(crate) fn write<Row>(columns: &[Column<Row>], rows: impl IntoIterator<Item = Row>) -> io::Result<Vec<u8>> {
     let mut writer = csv::Writer::from_writer(Vec::new());
     writer.write_record(columns.iter().map(|(heading, _)| heading))?;
     for row in rows {
@@ -17,10 +17,10 @@ pub fn write<Row>(columns: &[Column<Row>], rows: impl IntoIterator<Item = Row>) 
 }
 
 /// A text of a customer. Spreadsheets run a cell that begins like a formula, and leave one with an apostrophe alone.
-pub fn text(text: &str) -> String {
+pub(crate) fn text(text: &str) -> String {
     if text.starts_with(['=', '+', '-', '@', '\t', '\r']) { format!("'{text}") } else { text.to_owned() }
 }
 
-pub fn optional(text: Option<&String>) -> String {
+pub(crate) fn optional(text: Option<&String>) -> String {
     text.map_or_else(String::new, |text| self::text(text))
 }

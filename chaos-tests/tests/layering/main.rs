@@ -45,7 +45,7 @@ const ONLY_IN: [(&str, &[&str]); 8] = [
     ("bincode", &["clicktally-proto"]),
     ("kafka-protocol", &["clicktally-kafka"]),
     ("datafusion", &["clicktally-billing"]),
-    ("parquet", &["clicktally-billing", "clicktally-archive-file"]),
+    ("parquet", &["clicktally-billing", "clicktally-archive-file", "clicktally-forms"]),
     ("actix", &["clicktally-node"]),
 ];
 

@@ -1,0 +1,110 @@
+//! A report as a table: CSV or Parquet. Pure.
+
+use std::io;
+
+use clicktally_forms::typed_table::Cells::{self, Text, Time, Whole};
+use clicktally_forms::typed_table::{to_csv, to_parquet};
+use clicktally_proto::text::time::parse_time;
+
+use super::answer::{Report, ReportRow};
+
+const PARQUET: &str = "application/vnd.apache.parquet";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TableForm {
+    Csv,
+    Parquet,
+}
+
+const COLUMNS: [(&str, Cells<ReportRow>); 16] = [
+    ("start", Time(|row| parse_time(&row.start))),
+    ("campaign", Text(|row| row.campaign.clone())),
+    ("ad", Text(|row| row.ad.clone())),
+    ("device_type", Text(|row| row.device_type.clone())),
+    ("country", Text(|row| row.country.clone())),
+    ("region", Text(|row| row.region.clone())),
+    ("ad_format", Text(|row| row.ad_format.clone())),
+    ("clicks", Whole(|row| row.clicks.try_into().ok())),
+    ("invalid_clicks", Whole(|row| row.invalid_clicks.try_into().ok())),
+    ("unique_users", Whole(|row| row.unique_users?.try_into().ok())),
+    ("spend_micros", Whole(|row| row.spend?.amount_micros.to_i64())),
+    ("average_cost_per_click_micros", Whole(|row| row.average_cost_per_click?.amount_micros.to_i64())),
+    ("currency", Text(|row| Some(row.spend?.currency.to_string()))),
+    ("state", Text(|row| Some(row.state.to_owned()))),
+    ("revision", Whole(|row| row.revision.try_into().ok())),
+    ("source", Text(|_| Some("stream".to_owned()))),
+];
+
+/// The columns of dimensions. The others are in every report.
+const DIMENSIONS: std::ops::Range<usize> = 1..7;
+
+impl TableForm {
+    /// The form that an `Accept` header names. `None`: JSON.
+    pub fn accepted(accept: &str) -> Option<TableForm> {
+        let forms = [("text/csv", TableForm::Csv), (PARQUET, TableForm::Parquet)];
+        forms.into_iter().find(|(name, _)| accept.contains(name)).map(|(_, form)| form)
+    }
+
+    pub fn content_type(self) -> &'static str {
+        match self {
+            TableForm::Csv => "text/csv; charset=utf-8",
+            TableForm::Parquet => PARQUET,
+        }
+    }
+
+    /// # Errors
+    /// Only if memory is short.
+    pub fn write(self, report: &Report) -> io::Result<Vec<u8>> {
+        let placed = COLUMNS.into_iter().enumerate();
+        let wanted =
+            placed.filter(|(place, (name, _))| !DIMENSIONS.contains(place) || report.dimensions.contains(name));
+        let columns: Vec<_> = wanted.map(|(_, column)| column).collect();
+        match self {
+            TableForm::Csv => to_csv(&columns, &report.rows),
+            TableForm::Parquet => to_parquet(&columns, &report.rows),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_database::reports::{Breakdown, ReportCounts, ReportKey};
+    use clicktally_proto::counts::window_count::WindowState;
+
+    use super::*;
+    use crate::queries::aggregated_count::Source;
+    use crate::reports::answer::{ReportStatistics, RowContext};
+
+    #[test]
+    fn a_cell_that_a_spreadsheet_would_run_is_a_text() {
+        let breakdown = Breakdown { by_ad: true, ..Breakdown::default() };
+        let context = RowContext {
+            breakdown,
+            state: WindowState::Final,
+            currency: "USD".to_owned().try_into().ok(),
+            campaign: String::new(),
+            ad: "=HYPERLINK(\"http://example.org\")".to_owned(),
+        };
+        let counts = ReportCounts { clicks: 3, spend_micros: 1_500_000, revision: 9, ..ReportCounts::default() };
+        let report = Report {
+            from: String::new(),
+            to: String::new(),
+            granularity: "hour",
+            time_zone: "UTC",
+            dimensions: vec!["ad"],
+            filter: None,
+            rows: vec![ReportRow::of(ReportKey::default(), &counts, context)],
+            next: None,
+            state: "final",
+            revision: 9,
+            watermark: String::new(),
+            staleness_ms: None,
+            final_at: String::new(),
+            source: Source::Stream,
+            statistics: ReportStatistics { elapsed_ms: 0, rows_read: 1 },
+        };
+        let expected = "start,ad,clicks,invalid_clicks,unique_users,spend_micros,average_cost_per_click_micros,currency,state,revision,source\n\
+            1970-01-01T00:00:00Z,\"'=HYPERLINK(\"\"http://example.org\"\")\",3,0,0,1500000,,USD,final,9,stream\n";
+        assert_eq!(String::from_utf8(TableForm::Csv.write(&report).unwrap()).unwrap(), expected);
+    }
+}

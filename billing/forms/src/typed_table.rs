@@ -1,0 +1,80 @@
+//! A table whose columns have types, as CSV for spreadsheets or as Parquet for programs. Reports are such tables.
+
+use std::io;
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray, TimestampMillisecondArray};
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::text::time::format_time;
+use parquet::arrow::ArrowWriter;
+
+use crate::table;
+
+/// How a row gives the cell of a column. `None` is null.
+pub enum Cells<R> {
+    Text(fn(&R) -> Option<String>),
+    Whole(fn(&R) -> Option<i64>),
+    Time(fn(&R) -> Option<UnixMillis>),
+}
+
+/// # Errors
+/// Only if memory is short.
+pub fn to_csv<R>(columns: &[(&str, Cells<R>)], rows: &[R]) -> io::Result<Vec<u8>> {
+    let mut writer = csv::Writer::from_writer(Vec::new());
+    writer.write_record(columns.iter().map(|(heading, _)| heading))?;
+    for row in rows {
+        let cells = columns.iter().map(|(_, cells)| match cells {
+            Cells::Text(of) => of(row).as_deref().map(table::text),
+            Cells::Whole(of) => of(row).map(|number| number.to_string()),
+            Cells::Time(of) => of(row).map(format_time),
+        });
+        writer.write_record(cells.map(Option::unwrap_or_default))?;
+    }
+    writer.into_inner().map_err(csv::IntoInnerError::into_error)
+}
+
+/// The schema depends on the columns alone, so that files of several answers can be read as one.
+///
+/// # Errors
+/// There is no column.
+pub fn to_parquet<R>(columns: &[(&str, Cells<R>)], rows: &[R]) -> io::Result<Vec<u8>> {
+    let array = |cells: &Cells<R>| -> ArrayRef {
+        match cells {
+            Cells::Text(of) => Arc::new(StringArray::from_iter(rows.iter().map(of))),
+            Cells::Whole(of) => Arc::new(Int64Array::from_iter(rows.iter().map(of))),
+            Cells::Time(of) => {
+                let times = rows.iter().map(|row| of(row).map(u64::cast_signed));
+                Arc::new(TimestampMillisecondArray::from_iter(times).with_timezone("UTC"))
+            }
+        }
+    };
+    let arrays = columns.iter().map(|(name, cells)| (name, array(cells), true));
+    let batch = RecordBatch::try_from_iter_with_nullable(arrays).map_err(io::Error::other)?;
+    let mut writer = ArrowWriter::try_new(Vec::new(), batch.schema(), None)?;
+    writer.write(&batch)?;
+    Ok(writer.into_inner()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use parquet::file::reader::SerializedFileReader;
+    use parquet::record::Field;
+    use parquet::record::reader::RowIter;
+
+    use super::*;
+
+    #[test]
+    fn parquet_keeps_types_nulls_and_texts_that_look_like_formulas() {
+        let columns: [(_, Cells<Option<i64>>); 3] = [
+            ("start", Cells::Time(|_| Some(60_000))),
+            ("ad", Cells::Text(|_| Some("=1".to_owned()))),
+            ("micros", Cells::Whole(|micros| *micros)),
+        ];
+        let file = bytes::Bytes::from(to_parquet(&columns, &[Some(i64::MAX), None]).unwrap());
+        let rows = RowIter::from_file_into(Box::new(SerializedFileReader::new(file).unwrap()))
+            .map(|row| row.unwrap().into_columns());
+        let found: Vec<Field> = rows.flatten().map(|(_, field)| field).collect();
+        let row = |micros| [Field::TimestampMillis(60_000), Field::Str("=1".to_owned()), micros];
+        assert_eq!(found, [row(Field::Long(i64::MAX)), row(Field::Null)].concat());
+    }
+}

@@ -1,6 +1,7 @@
 //! Fills in what a sender left out and what follows from the rest of its click: the type of the device from the user
 //! agent, and the place from the address. What the sender names always stays.
 
+use std::cell::RefCell;
 use std::fmt;
 use std::net::IpAddr;
 use std::path::Path;
@@ -32,7 +33,7 @@ impl Enrichment {
 
     pub(crate) fn complete(&self, click: &mut Click) {
         if click.device_type.is_empty() && !click.user_agent.is_empty() {
-            device_type(&click.user_agent).clone_into(&mut click.device_type);
+            remembered_device_type(&click.user_agent).clone_into(&mut click.device_type);
         }
         if click.country.is_empty()
             && click.region.is_empty()
@@ -51,6 +52,24 @@ impl Enrichment {
         let country = text(&path!["country", "iso_code"]).or_else(|| text(&path!["country_code"]))?;
         Some((country, text(&path!["subdivisions", 0, "iso_code"]).unwrap_or_default()))
     }
+}
+
+/// How many agents a thread remembers. A few hundred make nearly all clicks.
+const AGENTS_MAX: usize = 4_096;
+
+fn remembered_device_type(user_agent: &str) -> &'static str {
+    thread_local! {
+        static KNOWN: RefCell<foldhash::HashMap<String, &'static str>> = RefCell::default();
+    }
+    KNOWN.with_borrow_mut(|known| {
+        if let Some(&device) = known.get(user_agent) {
+            return device;
+        }
+        if known.len() == AGENTS_MAX {
+            known.clear();
+        }
+        *known.entry(user_agent.to_owned()).or_insert(device_type(user_agent))
+    })
 }
 
 /// Empty if the agent does not tell.

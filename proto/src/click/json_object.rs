@@ -10,6 +10,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fmt;
 use std::str::FromStr;
 
@@ -70,7 +71,15 @@ pub struct OtherFields {
 #[derive(Debug, Default)]
 pub struct JsonObject<'a> {
     /// `None` for `null`.
-    fields: BTreeMap<Cow<'a, str>, Option<&'a str>>,
+    fields: BTreeMap<ByLength<'a>, Option<&'a str>>,
+}
+
+/// A name behind its length, so that most comparisons of two names read no byte of them.
+type ByLength<'a> = (usize, Cow<'a, str>);
+
+fn by_length<'a>(name: impl Into<Cow<'a, str>>) -> ByLength<'a> {
+    let name = name.into();
+    (name.len(), name)
 }
 
 impl<'a> JsonObject<'a> {
@@ -92,14 +101,14 @@ impl<'a> JsonObject<'a> {
 
     /// A text.
     pub fn text(&mut self, field: &'static str) -> Result<Option<String>, JsonError> {
-        self.taken(field, "a string", |raw| raw.starts_with('"').then(|| parsed(field, raw)))
+        self.taken(field, "a string", |raw| raw.starts_with('"').then(|| unquoted(field, raw)))
     }
 
     /// A text, or a whole number as its exact digits: what names a thing.
     pub fn name(&mut self, field: &'static str) -> Result<Option<String>, JsonError> {
         self.taken(field, "a string, or a whole number in plain digits", |raw| match is_whole(raw) {
             true => Some(Ok(raw.to_owned())),
-            false => raw.starts_with('"').then(|| parsed(field, raw)),
+            false => raw.starts_with('"').then(|| unquoted(field, raw)),
         })
     }
 
@@ -107,7 +116,7 @@ impl<'a> JsonObject<'a> {
     /// 0.10000000000000001.
     pub fn measure(&mut self, field: &'static str) -> Result<Option<String>, JsonError> {
         self.taken(field, "a number or a string", |raw| match raw.as_bytes().first() {
-            Some(b'"') => Some(parsed(field, raw)),
+            Some(b'"') => Some(unquoted(field, raw)),
             Some(b'-' | b'0'..=b'9') => Some(parsed(field, raw).map(|number: serde_json::Number| number.to_string())),
             _ => None,
         })
@@ -129,7 +138,7 @@ impl<'a> JsonObject<'a> {
     /// An array of bytes, or a text for its own bytes.
     pub fn bytes(&mut self, field: &'static str) -> Result<Option<Vec<u8>>, JsonError> {
         self.taken(field, "a string, or an array of numbers from 0 to 255", |raw| match raw.as_bytes().first() {
-            Some(b'"') => Some(parsed(field, raw).map(String::into_bytes)),
+            Some(b'"') => Some(unquoted(field, raw).map(String::into_bytes)),
             Some(b'[') => serde_json::from_str(raw).ok().map(Ok),
             _ => None,
         })
@@ -140,8 +149,8 @@ impl<'a> JsonObject<'a> {
     /// # Errors
     /// It came under both.
     pub fn rename(&mut self, other: &'static str, field: &'static str) -> Result<(), JsonError> {
-        let Some(value) = self.fields.remove(other).flatten() else { return Ok(()) };
-        match self.fields.insert(Cow::Borrowed(field), Some(value)).flatten() {
+        let Some(value) = self.fields.remove(&by_length(other)).flatten() else { return Ok(()) };
+        match self.fields.insert(by_length(field), Some(value)).flatten() {
             Some(_) => Err(JsonError::SentTwice { field, other }),
             None => Ok(()),
         }
@@ -150,8 +159,10 @@ impl<'a> JsonObject<'a> {
     /// The fields with a value that nothing has taken, as far as a click may keep them.
     pub fn others(self) -> OtherFields {
         let mut others = OtherFields::default();
-        for (field, value) in self.fields {
-            let Some(value) = value else { continue };
+        let mut left: Vec<_> =
+            self.fields.into_iter().filter_map(|((_, field), value)| Some((field, value?))).collect();
+        left.sort_unstable();
+        for (field, value) in left {
             let written = format!("{}:{value}", serde_json::Value::from(field.as_ref()));
             let has_room = others.names.len() < OTHER_FIELDS_MAX && others.json.len() + written.len() < OTHER_BYTES_MAX;
             if !has_room {
@@ -175,7 +186,7 @@ impl<'a> JsonObject<'a> {
         expected: &'static str,
         read: impl FnOnce(&str) -> Option<Result<T, JsonError>>,
     ) -> Result<Option<T>, JsonError> {
-        let Some(raw) = self.fields.remove(field).flatten() else { return Ok(None) };
+        let Some(raw) = self.fields.remove(&by_length(field)).flatten() else { return Ok(None) };
         read(raw).unwrap_or(Err(JsonError::Unexpected { field, expected })).map(Some)
     }
 }
@@ -184,6 +195,11 @@ impl<'a> JsonObject<'a> {
 fn is_whole(text: &str) -> bool {
     let digits = text.strip_prefix('-').unwrap_or(text);
     !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// `raw` is a string of JSON, whose syntax was checked when the object was read.
+fn unquoted(field: &str, raw: &str) -> Result<String, JsonError> {
+    if raw.contains('\\') { parsed(field, raw) } else { Ok(raw[1..raw.len() - 1].to_owned()) }
 }
 
 fn parsed<'a, T: Deserialize<'a>>(field: &str, raw: &'a str) -> Result<T, JsonError> {
@@ -228,13 +244,13 @@ impl<'a> Visitor<'a> for &mut Collect<'_, 'a> {
 
     fn visit_map<M: MapAccess<'a>>(self, mut map: M) -> Result<(), M::Error> {
         while let Some(Key(key)) = map.next_key()? {
-            self.is_twice = self.into.fields.contains_key(&key);
             self.reading = Some(key.clone());
-            if self.is_twice {
+            let Entry::Vacant(place) = self.into.fields.entry(by_length(key)) else {
+                self.is_twice = true;
                 return Err(M::Error::custom("a field occurs twice"));
-            }
+            };
             let value: &'a RawValue = map.next_value()?;
-            self.into.fields.insert(key, Some(value.get()).filter(|raw| *raw != "null"));
+            place.insert(Some(value.get()).filter(|raw| *raw != "null"));
             self.reading = None;
         }
         Ok(())
@@ -338,6 +354,13 @@ mod tests {
                     let _ = (object.name("a"), object.measure("b"), object.bytes("c"));
                 }
             }
+        }
+    }
+
+    #[test]
+    fn a_text_without_an_escape_is_checked_all_the_same() {
+        for wrong in [&b"{\"a\": \"\x01\"}"[..], b"{\"a\": \"\xff\"}"] {
+            assert!(JsonObject::read(wrong).and_then(|mut object| object.text("a")).is_err());
         }
     }
 }

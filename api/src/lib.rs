@@ -14,6 +14,7 @@ pub mod state;
 
 pub mod access;
 pub mod enrichment;
+pub mod recent_clicks;
 
 pub mod capture;
 

@@ -143,7 +143,9 @@ pub(crate) mod tests {
     use crate::enrichment::Enrichment;
     use crate::ports::group_rules::GroupRules;
     use crate::ports::id_minter::IdMinter;
-    use crate::ports::{AtRisk, BudgetLane, HaltedPart, HaltedParts, OwnShard, OwnShards, RawClicks, RawCounts};
+    use crate::ports::{
+        AtRisk, BudgetLane, ClickSpool, HaltedPart, HaltedParts, OwnShard, OwnShards, RawClicks, RawCounts,
+    };
     use crate::state::Roles;
 
     /// A node that owns nothing, with a log that is not there.
@@ -186,6 +188,13 @@ pub(crate) mod tests {
         }
     }
 
+    #[async_trait]
+    impl ClickSpool for Nothing {
+        async fn keep(&self, _: &[OutRecord]) -> Result<(), String> {
+            Err("there is no disk".to_owned())
+        }
+    }
+
     impl OwnShards for Nothing {
         fn shards(&self) -> BTreeMap<ShardId, OwnShard> {
             BTreeMap::new()
@@ -224,6 +233,8 @@ pub(crate) mod tests {
             group_rules: GroupRules::default(),
             clock: Arc::new(SystemClock),
             log: Arc::new(Nothing),
+            spool: Arc::new(Nothing),
+            recent_clicks: Default::default(),
             minter,
             budget: Arc::new(Nothing),
             shards: Arc::new(Nothing),
@@ -238,6 +249,7 @@ pub(crate) mod tests {
             links: Arc::default(),
             address_rates: AddressRates::new(1_000),
             capture_slots: CaptureSlots::default(),
+            fast_capture_slots: CaptureSlots::default(),
             heavy_reads: HeavyReads::default(),
             stopping: RUNNING.subscribe(),
         }

@@ -12,6 +12,7 @@ use clicktally_proto::identity::ids::{AdId, CampaignId, NodeId};
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use clicktally_raft_store::group::Group;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::access::address_rates::AddressRates;
@@ -25,8 +26,9 @@ use crate::access::source::Sources;
 use crate::enrichment::Enrichment;
 use crate::ports::group_rules::GroupRules;
 use crate::ports::id_minter::IdMinter;
-use crate::ports::{BudgetLane, HaltedParts, OwnShards, RawClicks};
+use crate::ports::{BudgetLane, ClickSpool, HaltedParts, OwnShards, RawClicks};
 use crate::problem::{Problem, ProblemKind};
+use crate::recent_clicks::RecentClicks;
 
 /// Those roles of this node that have routes of their own. Every node answers the other routes: health, metrics,
 /// members, campaigns.
@@ -49,6 +51,8 @@ pub struct ApiState {
     pub group_rules: GroupRules,
     pub clock: Arc<dyn Clock>,
     pub log: Arc<dyn ClickLog>,
+    pub spool: Arc<dyn ClickSpool>,
+    pub recent_clicks: Mutex<RecentClicks>,
     /// Armed once a worker id is leased. Until then clicks without an `event_id` are refused.
     pub minter: IdMinter,
     pub budget: Arc<dyn BudgetLane>,
@@ -67,6 +71,8 @@ pub struct ApiState {
     pub links: Arc<Links>,
     pub address_rates: AddressRates,
     pub capture_slots: CaptureSlots,
+    /// Those of `ack=fast`. While the log is away, captures that wait for it take all the others.
+    pub fast_capture_slots: CaptureSlots,
     pub heavy_reads: HeavyReads,
     /// Turns true when the node stops. An answer that has no end of its own ends then.
     pub stopping: watch::Receiver<bool>,

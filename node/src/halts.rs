@@ -54,6 +54,7 @@ pub enum Part {
     AccessFile,
     LinkKeys,
     Certificate,
+    Spool,
     HttpInterface,
 }
 
@@ -85,6 +86,7 @@ impl Part {
             Part::AccessFile => "access file",
             Part::LinkKeys => "link keys",
             Part::Certificate => "certificate",
+            Part::Spool => "spool",
             Part::HttpInterface => "http interface",
         }
     }
@@ -124,6 +126,7 @@ impl Part {
             Part::AccessFile => "callers are let in by the file as it was before",
             Part::LinkKeys => "links are followed by the keys as they were before",
             Part::Certificate => "clients get the certificate as it was before, until it expires",
+            Part::Spool => "clicks that were acknowledged with ack=fast are not counted",
             Part::HttpInterface => "this node answers nothing",
         }
     }
@@ -157,6 +160,14 @@ impl Halts {
                 parts.insert(part, Halt { reason: reason.to_string(), since_ms: self.clock.now_ms() });
                 gauge(part).inc();
             }
+        }
+    }
+
+    /// The same for a part that looks many times a second: the log gets each reason once.
+    pub fn halted_once(&self, part: Part, reason: &str) {
+        let is_known = self.parts.lock().get(&part).is_some_and(|halt| halt.reason == reason);
+        if !is_known {
+            self.halted(part, &reason);
         }
     }
 

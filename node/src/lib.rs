@@ -12,6 +12,8 @@ pub mod log_clock;
 pub mod retry;
 pub mod whole_file;
 
+pub mod spool;
+
 pub mod shard;
 
 pub mod sink;

@@ -3,11 +3,16 @@
 use std::sync::LazyLock;
 
 use clicktally_raft_store::metrics_registry::{FIXED, registered};
-use prometheus::{IntCounterVec, Opts};
+use prometheus::{IntCounter, IntCounterVec, Opts};
 
 /// `outcome`: accepted, invalid, unavailable, expired (of a signed link).
 pub static CAPTURE_CLICKS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     let options =
         Opts::new("clicktally_capture_clicks_total", "Clicks offered to this node's capture, by what became of them");
     registered(IntCounterVec::new(options, &["outcome"]).expect(FIXED))
+});
+
+pub static CAPTURE_DUPLICATES: LazyLock<IntCounter> = LazyLock::new(|| {
+    let help = "Accepted clicks that this node had accepted shortly before";
+    registered(IntCounter::new("clicktally_capture_duplicates_total", help).expect(FIXED))
 });

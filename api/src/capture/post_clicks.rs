@@ -1,7 +1,7 @@
 //! `POST /v1/clicks`: read, check, identify, pack, publish, answer. The answer is 202 only for clicks that are
-//! durable in the log.
+//! stored as the request asks.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -14,9 +14,10 @@ use clicktally_proto::identity::ids::ClickId;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::ack::Ack;
 use super::arrival::Arrival;
 use super::body_items::{Item, read_items};
-use super::capture_metrics::CAPTURE_CLICKS;
+use super::capture_metrics::{CAPTURE_CLICKS, CAPTURE_DUPLICATES};
 use super::click_fields::{CampaignOf, ClickRefusal, IncomingClick, check};
 use super::records::pack;
 use crate::access::client_address::client_address;
@@ -25,12 +26,15 @@ use crate::ports::id_minter::IdMinter;
 use crate::problem::{ItemError, Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::json_items::is_ndjson;
+use crate::request::query::QueryParameters;
 use crate::state::ApiState;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Captured {
-    /// How many clicks of this request are durable in the log now.
+    /// How many clicks of this request are stored now.
     pub accepted: usize,
+    /// Where they are. A node whose spool is full answers `ack=fast` with `durable`.
+    pub ack: Ack,
     pub results: Vec<CapturedClick>,
     /// The items that were refused, and why. Repeating them unchanged cannot succeed.
     pub errors: Vec<ItemError>,
@@ -48,16 +52,18 @@ pub struct CapturedClick {
     pub index: usize,
     /// Decimal, as text: it may exceed what JavaScript holds exactly.
     pub click_id: String,
-    /// True if an earlier item of the same request is the same click. It is written twice and counted once.
+    /// True if the same click came earlier in this request, or to this node in the last five minutes. A node that is
+    /// busy or was restarted forgets sooner. Every click is counted once, whatever this says.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub duplicate: bool,
 }
 
 #[utoipa::path(
     post, path = "/v1/clicks", tag = "capture",
+    params(("ack" = Option<Ack>, Query, description = "where the clicks are when the answer comes; default durable")),
     request_body(content = Vec<IncomingClick>, description = "One click, an array of up to 1,000, or one per line (application/x-ndjson)"),
     responses(
-        (status = 202, description = "Durable in the log, except those listed under `errors`", body = Captured),
+        (status = 202, description = "Stored, except those listed under `errors`", body = Captured),
         (status = 400, description = "No click of the request is valid", body = Problem),
         (status = 401, description = "No known bearer token", body = Problem),
         (status = 413, description = "More than 1 MiB (also decompressed) or more than 1,000 clicks", body = Problem),
@@ -67,6 +73,7 @@ pub struct CapturedClick {
 )]
 pub async fn post_clicks(
     State(state): State<Arc<ApiState>>,
+    QueryParameters(parameters): QueryParameters,
     request: Request,
 ) -> Result<(StatusCode, Json<Captured>), Problem> {
     // Who asks, and whether there is room, is decided before a byte of the body is read.
@@ -75,15 +82,12 @@ pub async fn post_clicks(
         .sources
         .authenticate(&headers)
         .ok_or_else(|| Problem::new(ProblemKind::Unauthorized, "send 'Authorization: Bearer TOKEN'"))?;
-    let free_slot = || {
-        let detail = "this node has reached its limit of captures in flight: try another node";
-        state.capture_slots.take().ok_or_else(|| Problem::new(ProblemKind::Overloaded, detail))
-    };
-    drop(free_slot()?);
+    let ack = Ack::of(&parameters)?;
+    drop(ack.free_slot(&state)?);
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|ConnectInfo(peer)| peer.ip());
     let BodyBytes(body) = BodyBytes::from_request(request, &state).await?;
     // Only now, because a client that sends slowly must not hold the slot of another.
-    let _slot = free_slot()?;
+    let _slot = ack.free_slot(&state)?;
     let items = read_items(&body, is_ndjson(&headers))?;
     // An ad server with a token sends the clicks of all its users from one address.
     if let Some(peer) = peer.filter(|_| source == ANONYMOUS) {
@@ -106,24 +110,31 @@ pub async fn post_clicks(
         let detail = "every item was refused: errors has the reason for each";
         return Err(Problem::new(ProblemKind::NoValidClick, detail).with_errors(sorted.errors));
     }
-    publish(&state, sorted.clicks).await.inspect_err(|_| count("unavailable", accepted))?;
+    let Sorted { clicks, ids, errors, ignored_fields } = sorted;
+    let stored = ack.store(&state, pack(clicks, state.partitioner)).await;
+    let ack = stored.inspect_err(|_| count("unavailable", accepted))?;
     count("accepted", accepted);
-    let Sorted { results, errors, ignored_fields, .. } = sorted;
-    let captured = Captured { accepted, results, errors, ignored_fields, misspelt_fields };
+    let captured = Captured { accepted, ack, results: results(&state, ids), errors, ignored_fields, misspelt_fields };
     Ok((StatusCode::ACCEPTED, Json(captured)))
 }
 
-async fn publish(state: &ApiState, clicks: Vec<Click>) -> Result<(), Problem> {
-    let records = pack(clicks, state.partitioner);
-    state.publish(records).await.map_err(|detail| {
-        let detail = format!("{detail}; no click is acknowledged: repeat the request with the same event ids");
-        Problem::new(ProblemKind::LogUnavailable, detail)
-    })
+/// Only for clicks that are stored: the repeat of a request that failed is no duplicate to its sender.
+fn results(state: &ApiState, ids: Vec<(usize, ClickId)>) -> Vec<CapturedClick> {
+    let (now, mut recent) = (state.clock.monotonic(), state.recent_clicks.lock());
+    let result = |(index, id): (usize, ClickId)| {
+        let duplicate = id.is_foreign() && recent.note(id, now);
+        if duplicate {
+            CAPTURE_DUPLICATES.inc();
+        }
+        CapturedClick { index, click_id: id.0.to_string(), duplicate }
+    };
+    ids.into_iter().map(result).collect()
 }
 
 struct Sorted {
     clicks: Vec<Click>,
-    results: Vec<CapturedClick>,
+    /// The position of each click in the request, and its id.
+    ids: Vec<(usize, ClickId)>,
     errors: Vec<ItemError>,
     ignored_fields: BTreeSet<String>,
 }
@@ -148,11 +159,10 @@ fn sort_items(
 ) -> Result<Sorted, Problem> {
     let mut sorted = Sorted {
         clicks: Vec::with_capacity(items.len()),
-        results: Vec::new(),
+        ids: Vec::with_capacity(items.len()),
         errors: Vec::new(),
         ignored_fields: BTreeSet::new(),
     };
-    let mut seen = HashSet::with_capacity(items.len());
     for (index, mut item) in items.into_iter().enumerate() {
         let ignored = item.as_mut().map(|incoming| std::mem::take(&mut incoming.others.names)).unwrap_or_default();
         let checked = item
@@ -177,7 +187,7 @@ fn sort_items(
         };
         click.click_id = id.0;
         sorted.ignored_fields.extend(ignored);
-        sorted.results.push(CapturedClick { index, click_id: id.0.to_string(), duplicate: !seen.insert(id) });
+        sorted.ids.push((index, id));
         sorted.clicks.push(click);
     }
     Ok(sorted)
@@ -205,6 +215,8 @@ mod tests {
     use clicktally_proto::identity::shard_key::Partitioner;
 
     use super::*;
+    use crate::router::tests::state_of;
+    use crate::state::Roles;
 
     fn arrival() -> Arrival<'static> {
         Arrival { now_ms: 1_700_000_000_000, partitioner: Partitioner::new(1), rules: &[] }
@@ -215,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn good_items_pass_beside_bad_ones_and_a_repeat_is_marked() {
+    fn good_items_pass_beside_bad_ones_and_a_repeat_has_the_same_id() {
         let items = vec![
             item(r#"{"event_id": "a", "timestamp": 1700000000, "campaign_id": 1, "ad_id": 1}"#),
             item(r#"{"event_id": "b", "timestamp": 1, "campaign_id": 1, "ad_id": 1}"#),
@@ -224,7 +236,7 @@ mod tests {
         ];
         let sorted =
             sort_items(items, "shop", 0, &arrival(), &|_| None, &IdMinter::default()).unwrap_or_else(|_| panic!());
-        assert_eq!(sorted.results.iter().map(|r| (r.index, r.duplicate)).collect::<Vec<_>>(), [(0, false), (2, true)]);
+        assert_eq!(sorted.ids, [0, 2].map(|index| (index, ClickId::foreign("shop", 1, "a"))));
         assert_eq!(sorted.clicks.len(), 2);
         assert_eq!(sorted.clicks[0].click_id, ClickId::foreign("shop", 1, "a").0);
         let errors: Vec<_> = sorted.errors.iter().map(|e| (e.index, e.r#type.as_str())).collect();
@@ -258,5 +270,22 @@ mod tests {
         assert_eq!(evidence_of(&headers), 0);
         headers.insert("sec-purpose", "prefetch;prerender".parse().unwrap());
         assert_eq!(evidence_of(&headers), EVIDENCE_AUTOMATED);
+    }
+
+    #[tokio::test]
+    async fn a_repeat_is_marked_within_and_across_requests_and_a_full_spool_gives_way_to_the_log() {
+        let state = Arc::new(state_of(Roles { capture: true, serve: false }, Default::default()));
+        let post = async |ack: &str, event_ids: &[&str]| {
+            let now_s = state.clock.now_ms() / 1_000;
+            let click = |id| serde_json::json!({"event_id": id, "timestamp": now_s, "campaign_id": 1, "ad_id": 1});
+            let body = serde_json::Value::from_iter(event_ids.iter().map(click)).to_string();
+            let query = QueryParameters([("ack".to_owned(), ack.to_owned())].into());
+            let answer = post_clicks(State(Arc::clone(&state)), query, Request::new(body.into())).await;
+            let (_, Json(captured)) = answer.map_err(|problem| problem.status)?;
+            Ok((captured.ack, captured.results.iter().map(|click| click.duplicate).collect::<Vec<_>>()))
+        };
+        assert_eq!(post("soon", &["a"]).await, Err(400_u16));
+        assert_eq!(post("durable", &["a", "b", "a"]).await, Ok((Ack::Durable, vec![false, false, true])));
+        assert_eq!(post("fast", &["b", "c"]).await, Ok((Ack::Durable, vec![true, false])));
     }
 }

@@ -1,7 +1,8 @@
 //! `GET /v1/click?t=TOKEN`: writes the click, and sends the browser on.
 //!
 //! A person is never held up. If the log does not answer at once, the browser goes on, and the click is written behind
-//! it. One that cannot be written at all is in `clicktally_capture_clicks_total{outcome="unavailable"}`.
+//! it, to the log or else to the spool. One that neither takes is in
+//! `clicktally_capture_clicks_total{outcome="unavailable"}`.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -97,7 +98,11 @@ fn click_of(
 async fn write(state: &Arc<ApiState>, click: Click) {
     let shared = Arc::clone(state);
     let writing = tokio::spawn(async move {
-        let written = shared.publish(pack(vec![click], shared.partitioner)).await;
+        let records = pack(vec![click], shared.partitioner);
+        let written = match shared.publish(records.clone()).await {
+            Err(of_log) => shared.spool.keep(&records).await.map_err(|of_spool| format!("{of_log}; {of_spool}")),
+            published => published,
+        };
         count(if written.is_ok() { "accepted" } else { "unavailable" }, 1);
         if let Err(error) = written {
             tracing::warn!(error, "a click by a signed link was not written, so it is not counted");

@@ -18,6 +18,7 @@ use clicktally_api::{ApiState, Roles};
 use clicktally_budget::BudgetRules;
 use clicktally_database::{Database, PoolLimits};
 use clicktally_kafka::{KafkaLog, KafkaLogSettings};
+use clicktally_proto::click_log::{ClickLog, LogError};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::command::{COMMAND_LEVEL, NodeRecord};
 use clicktally_proto::identity::cluster_id::ClusterId;
@@ -27,6 +28,7 @@ use clicktally_raft_store::disk_storage::DiskStorage;
 use clicktally_raft_store::group::Group;
 use clicktally_raft_store::store_config::{RaftTiming, SnapshotRules, StoreConfig};
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 
 use crate::actor_threads::ActorThreads;
 use crate::archived_clicks::ArchivedClicks;
@@ -39,6 +41,7 @@ use crate::duties::{database, log_topics};
 use crate::halts::Part;
 use crate::interface::{AccessWatch, CertificateWatch, ClientLimits, LinkKeysWatch, PeerInterface, serve};
 use crate::shard::ShardHostConfig;
+use crate::spool::{Spool, drain};
 use crate::verdicts::credit_keeper::CreditKeeper;
 
 /// How long the first election may take. The other founders may still be starting.
@@ -71,7 +74,7 @@ impl ClusterNode {
 
         // Open the log first: without its topics there is nothing to count, and wrong partitions or settings must stop
         // the node here.
-        let log = open_log(&config, Partitioner::new(config.cluster.groups)).await?;
+        let (log, is_log_checked) = open_log(&config, Partitioner::new(config.cluster.groups)).await?;
 
         let between_nodes = PeerInterface::open(&config.cluster)?;
         let limits = PoolLimits { connections_max: QUERY_CONNECTIONS_MAX, acquire_timeout: QUERY_CONNECT_DEADLINE };
@@ -86,8 +89,10 @@ impl ClusterNode {
             shard_threads: threads("shards")?,
             actor_threads: threads("actors")?,
         };
-        let member = Member::open(member_config(&config, clock.as_ref())?, seams).await?;
+        let mut member = Member::open(member_config(&config, clock.as_ref())?, seams).await?;
         between_nodes.serve(member.store(), peers)?;
+        let topics = log_topics::watch_topics(Arc::clone(&log), is_log_checked, member.halts(), member.stopped());
+        member.spawn(Part::LogTopics, topics);
         let mut node = ClusterNode { member };
         if let Err(error) = node.run(config, http, log, clock, database).await {
             node.stop().await;
@@ -118,8 +123,12 @@ impl ClusterNode {
         let (halts, stopped) = (member.halts(), member.stopped());
         let duties = database::run(config.clone(), groups, shared_log, changes, Arc::clone(&clock), halts, stopped);
         member.spawn(Part::PostgreSql, duties);
-        let topics = log_topics::watch_topics(Arc::clone(&log), member.halts(), member.stopped());
-        member.spawn(Part::LogTopics, topics);
+        let folder = config.spool_folder();
+        let spool = Spool::open(&folder, config.capture.spool_bytes_max);
+        let spool = Arc::new(spool.with_context(|| format!("cannot read the spool {}", folder.display()))?);
+        // The requests that are answered while the node stops may still add to the spool.
+        let (interface_ended, after_interface) = watch::channel(false);
+        member.spawn(Part::Spool, drain(Arc::clone(&spool), Arc::clone(&log) as _, member.halts(), after_interface));
         let credits = CreditKeeper::new(Arc::clone(member.groups()), &log, Arc::clone(&clock))?;
         member.spawn(Part::Credits, credits.run(member.halts(), member.stopped()));
         let partitioner = Partitioner::new(config.cluster.groups);
@@ -142,6 +151,8 @@ impl ClusterNode {
             group_rules: GroupRules::default(),
             clock,
             log,
+            spool,
+            recent_clicks: Default::default(),
             minter,
             budget: Arc::new(member.budget_desk()),
             shards: member.meters().unwrap_or_default(),
@@ -156,6 +167,7 @@ impl ClusterNode {
             links,
             address_rates: AddressRates::new(config.capture.clicks_per_s_max),
             capture_slots: CaptureSlots::default(),
+            fast_capture_slots: CaptureSlots::default(),
             heavy_reads: HeavyReads::default(),
             stopping: member.stopped(),
         });
@@ -176,6 +188,7 @@ impl ClusterNode {
             if let Err(error) = served.await {
                 halts.halted(Part::HttpInterface, &error);
             }
+            interface_ended.send_replace(true);
         });
         Ok(())
     }
@@ -216,9 +229,12 @@ async fn bind(key: &str, address: &str) -> anyhow::Result<TcpListener> {
     Ok(listener)
 }
 
+/// Returns the log, and whether its topics are checked. A node that has used its spool starts without the log, because
+/// its senders count on it just then.
+///
 /// # Errors
 /// Fails if the log is unreachable for the whole deadline, or if its topics do not fit this cluster.
-async fn open_log(config: &Config, partitioner: Partitioner) -> anyhow::Result<Arc<KafkaLog>> {
+async fn open_log(config: &Config, partitioner: Partitioner) -> anyhow::Result<(Arc<KafkaLog>, bool)> {
     let settings = KafkaLogSettings {
         connection: config.log.connection(),
         partitioner,
@@ -226,6 +242,12 @@ async fn open_log(config: &Config, partitioner: Partitioner) -> anyhow::Result<A
         fetch: config.log.fetch,
     };
     let log = KafkaLog::connect(settings)?;
+    if config.spool_folder().exists()
+        && let Err(error @ LogError::Unavailable(_)) = log.log_id().await
+    {
+        tracing::warn!(%error, brokers = config.log.brokers, "starting without the log, to take clicks into the spool");
+        return Ok((Arc::new(log), false));
+    }
     let ready = async {
         loop {
             match log.ensure_topics().await {
@@ -238,7 +260,7 @@ async fn open_log(config: &Config, partitioner: Partitioner) -> anyhow::Result<A
         }
     };
     match tokio::time::timeout(LOG_DEADLINE, ready).await {
-        Ok(Ok(())) => Ok(Arc::new(log)),
+        Ok(Ok(())) => Ok((Arc::new(log), true)),
         Ok(Err(error)) => Err(error.into()),
         Err(_) => anyhow::bail!(
             "Kafka does not answer at {}: start it, or correct [log] brokers in the configuration",

@@ -142,6 +142,8 @@ pub(super) const ARCHIVE_LOCATION: Text = Text {
 pub(super) const OPTIONAL_FILE: Text =
     Text { allowed: "a file, or empty", allows: |text| !text.contains('\0'), is_secret: false };
 
+pub(super) const OPTIONAL_FOLDER: Text = Text { allowed: "a folder, or empty", ..OPTIONAL_FILE };
+
 /// The first part of invoice numbers, which stand in URLs and file names.
 pub(super) const SERIES: Text = Text {
     allowed: "1 to 20 letters of ASCII, digits or hyphens",

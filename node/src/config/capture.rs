@@ -1,6 +1,6 @@
 //! `[capture]`: what a node that takes clicks adds to them.
 
-use super::bound::OPTIONAL_FILE;
+use super::bound::{OPTIONAL_FILE, OPTIONAL_FOLDER};
 use super::error::ConfigError;
 use super::section::section;
 
@@ -19,6 +19,11 @@ section! {
         /// The most clicks a second that one client address may send to this node; 0: any number. An IPv6 client is a
         /// /64 network. Sources with a token and programs of this machine have no limit.
         pub clicks_per_s_max: u32 = 1_000, in 0..=1_000_000;
+        /// Where the folder `spool-ID` is, in which clicks with `ack=fast` wait for the log. Empty: `node.data_dir`.
+        /// Change it only while the spool is empty.
+        pub spool_dir: String = String::new(), in OPTIONAL_FOLDER;
+        /// The most that may wait there. Beyond it, and with 0, `ack=fast` waits for the log as `ack=durable` does.
+        pub spool_bytes_max: u64 = 1 << 30, in 0..=64 << 30;
     }
 }
 

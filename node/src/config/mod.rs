@@ -25,7 +25,7 @@ mod stream;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clicktally_proto::command::GroupSettings;
@@ -169,6 +169,13 @@ impl Config {
         } else {
             self.archive.location.clone()
         }
+    }
+
+    /// It has the id of the node in its name, because two nodes must never share one.
+    pub fn spool_folder(&self) -> PathBuf {
+        let own = &self.capture.spool_dir;
+        let parent = if own.is_empty() { self.node.data_dir.as_path() } else { Path::new(own) };
+        parent.join(format!("spool-{}", self.node.id))
     }
 
     /// The settings for `config show`, without secrets.

@@ -2,7 +2,7 @@
 //!
 //! *Reads* the settings of the topics. *Writes* nothing. *Promises*: a setting under which clicks would be lost, or
 //! counts would seem fresher than they are, is shown as a halted part within an hour. *On restart* the node itself
-//! checks them before it counts.
+//! checks them before it counts, unless it has a spool and the log is away.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,11 +19,18 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60 * 60);
 /// After a check that failed, so that an operator soon sees whether the cure has worked.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Ends when `stop` turns true.
-pub async fn watch_topics(log: Arc<KafkaLog>, halts: Arc<Halts>, mut stop: watch::Receiver<bool>) {
-    let mut interval = CHECK_INTERVAL;
+/// `is_checked`: the node has made and checked the topics at its start. Ends when `stop` turns true.
+pub async fn watch_topics(
+    log: Arc<KafkaLog>,
+    mut is_checked: bool,
+    halts: Arc<Halts>,
+    mut stop: watch::Receiver<bool>,
+) {
+    let mut interval = if is_checked { CHECK_INTERVAL } else { Duration::ZERO };
     while retry::pause(interval, &mut stop).await.is_some() {
-        interval = report(log.check_topics().await, &halts);
+        let checked = if is_checked { log.check_topics().await } else { log.ensure_topics().await };
+        is_checked |= checked.is_ok();
+        interval = report(checked, &halts);
     }
 }
 

@@ -1,0 +1,13 @@
+//! The disk of this node, on which clicks wait for the log.
+
+use async_trait::async_trait;
+use clicktally_proto::click_log::OutRecord;
+
+#[async_trait]
+pub trait ClickSpool: Send + Sync {
+    /// Returns once these records of the raw log survive a power cut. They reach the log later, at least once.
+    ///
+    /// # Errors
+    /// Why they may not be kept, for people.
+    async fn keep(&self, records: &[OutRecord]) -> Result<(), String>;
+}

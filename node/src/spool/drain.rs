@@ -1,0 +1,102 @@
+//! Moves the spool into the log, file by file.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clicktally_proto::click_log::{ClickLog, OutRecord};
+use clicktally_proto::next_move::NextMove;
+use futures::future::join_all;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::frames::{self, Decoded};
+use super::group_commit::Spool;
+use super::segments::Segments;
+use crate::halts::{Halts, Part};
+use crate::retry::{self, Backoff, HALT_PAUSE};
+
+/// How long clicks gather in one file while the log keeps up.
+const GATHER: Duration = Duration::from_millis(100);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How long a stopping node goes on. It gives its tasks five seconds.
+const STOP_PATIENCE: Duration = Duration::from_secs(3);
+
+/// Runs until `stop` turns true, and then writes what is left, if the log answers.
+pub async fn drain(spool: Arc<Spool>, log: Arc<dyn ClickLog>, halts: Arc<Halts>, mut stop: watch::Receiver<bool>) {
+    let drain = Drain { spool, log, halts };
+    let mut running = std::pin::pin!(drain.run(stop.clone()));
+    let stopped = async { drop(stop.wait_for(|stop| *stop).await) };
+    tokio::select! {
+        () = &mut running => {}
+        () = stopped => drop(timeout(STOP_PATIENCE, running).await),
+    }
+    if let Ok(bytes @ 1..) = drain.waiting_bytes().await {
+        tracing::warn!(bytes, "acknowledged clicks stay in the spool: start this node again, with the same disk");
+    }
+}
+
+struct Drain {
+    spool: Arc<Spool>,
+    log: Arc<dyn ClickLog>,
+    halts: Arc<Halts>,
+}
+
+impl Drain {
+    async fn run(&self, mut stop: watch::Receiver<bool>) {
+        let mut pause = Duration::ZERO;
+        loop {
+            let is_last = retry::pause(pause, &mut stop).await.is_none();
+            pause = GATHER;
+            if let Err(error) = self.round().await {
+                self.halts.halted(Part::Spool, &format!("{error}: mend the disk of the spool"));
+                pause = HALT_PAUSE;
+            }
+            if is_last {
+                return;
+            }
+        }
+    }
+
+    /// Writes what waits now. What comes meanwhile gathers for the next round.
+    async fn round(&self) -> io::Result<()> {
+        let mut due = self.waiting_bytes().await?;
+        while due > 0
+            && let Some((number, bytes)) = self.spool.files(Segments::oldest).await?
+        {
+            let Decoded { records, is_damaged } = frames::decode(&bytes);
+            let mut by_partition: BTreeMap<_, Vec<OutRecord>> = BTreeMap::new();
+            for record in records {
+                by_partition.entry(record.partition).or_default().push(record);
+            }
+            join_all(by_partition.values().map(|records| self.publish(records))).await;
+            self.spool.files(move |files| files.release(number, is_damaged)).await?;
+            due = due.saturating_sub(bytes.len() as u64);
+        }
+        match self.spool.files(|files| Ok(files.damaged())).await? {
+            None => self.halts.works(Part::Spool),
+            Some(file) => {
+                let advice = "the log has what could be read of it; check the disk, and move the file away";
+                self.halts.halted_once(Part::Spool, &format!("{} is damaged: {advice}", file.display()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Each partition is repeated by itself, so that one without a leader does not fill the others with duplicates.
+    async fn publish(&self, records: &[OutRecord]) {
+        while let Err(error) = self.log.publish(records.to_vec()).await {
+            if error.next_move() == NextMove::Retry {
+                tracing::warn!(%error, "clicks wait in the spool");
+            } else {
+                self.halts.halted(Part::Spool, &error);
+            }
+            sleep(Backoff::steady(RETRY_PAUSE).after(error.next_move())).await;
+        }
+    }
+
+    async fn waiting_bytes(&self) -> io::Result<u64> {
+        self.spool.files(|files| Ok(files.bytes())).await
+    }
+}

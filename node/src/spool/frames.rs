@@ -1,0 +1,83 @@
+//! Records as bytes of a file. Pure.
+//!
+//! Each is `length u32 LE ‖ !length u32 LE ‖ frame of the codec`. The second length tells a write that was cut off,
+//! which was never acknowledged, from a damaged length. It also lets a reader find the next record behind damage.
+
+use clicktally_proto::click_log::{OutRecord, RAW_CLICKS};
+use clicktally_proto::codec::{self, CodecError};
+use serde_bytes::{ByteBuf, Bytes};
+
+const HEADER_BYTES: usize = 8;
+
+pub(super) fn encode(records: &[OutRecord]) -> Result<Vec<u8>, CodecError> {
+    let mut bytes = Vec::new();
+    for OutRecord { topic, partition, key, value } in records {
+        assert_eq!(*topic, RAW_CLICKS, "only clicks wait in the spool");
+        let frame = codec::encode(&(partition, Bytes::new(key), Bytes::new(value)))?;
+        let length = u32::try_from(frame.len()).map_err(|_| CodecError::TooLong(frame.len()))?;
+        bytes.extend(length.to_le_bytes());
+        bytes.extend((!length).to_le_bytes());
+        bytes.extend(frame);
+    }
+    Ok(bytes)
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Decoded {
+    pub(super) records: Vec<OutRecord>,
+    /// Some bytes are no record, and no cut-off end either. They may have been acknowledged.
+    pub(super) is_damaged: bool,
+}
+
+/// Every record that can be read, in order.
+pub(super) fn decode(mut bytes: &[u8]) -> Decoded {
+    let mut decoded = Decoded::default();
+    while let Some((&[a, b, c, d, ref check @ ..], rest)) = bytes.split_first_chunk::<HEADER_BYTES>() {
+        let length = u32::from_le_bytes([a, b, c, d]);
+        let is_header = *check == (!length).to_le_bytes();
+        match rest.split_at_checked(length as usize) {
+            Some((frame, behind)) if is_header => {
+                if let Ok((partition, key, value)) = codec::decode::<(_, ByteBuf, ByteBuf)>(frame) {
+                    let (key, value) = (key.into_vec(), value.into_vec());
+                    decoded.records.push(OutRecord { topic: RAW_CLICKS, partition, key, value });
+                    bytes = behind;
+                    continue;
+                }
+            }
+            // Inside a damaged record, bytes may only look like a header.
+            None if is_header && !decoded.is_damaged => break,
+            _ => {}
+        }
+        decoded.is_damaged = true;
+        bytes = &bytes[1..];
+    }
+    decoded
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::record;
+    use super::*;
+
+    #[test]
+    fn a_file_that_ends_anywhere_has_its_whole_records_and_is_not_damaged() {
+        let records = [1, 2, 3].map(record);
+        let bytes = encode(&records).unwrap();
+        for end in 0..=bytes.len() {
+            let whole = records[..end / (bytes.len() / 3)].to_vec();
+            assert_eq!(decode(&bytes[..end]), Decoded { records: whole, is_damaged: false }, "{end}");
+        }
+    }
+
+    #[test]
+    fn any_flipped_bit_is_noticed_and_costs_one_record() {
+        let records = [1, 2, 3].map(record);
+        let sound = encode(&records).unwrap();
+        for bit in 0..sound.len() * 8 {
+            let (mut bytes, mut others) = (sound.clone(), records.to_vec());
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            others.remove(bit / 8 / (sound.len() / 3));
+            assert_eq!(decode(&bytes), Decoded { records: others, is_damaged: true }, "{bit}");
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Takes the records of many requests, and syncs all that have come during one write together with the next.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use clicktally_api::ports::ClickSpool;
+use clicktally_proto::click_log::OutRecord;
+use clicktally_raft_store::blocking;
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
+
+use super::frames;
+use super::segments::Segments;
+
+/// Requests that one write takes. As many may wait for the next.
+const GROUP_MAX: usize = 128;
+
+/// The bytes of a request, and where their outcome goes.
+type Append = (Vec<u8>, oneshot::Sender<Result<(), String>>);
+
+pub struct Spool {
+    segments: Arc<Mutex<Segments>>,
+    appends: mpsc::Sender<Append>,
+}
+
+impl Spool {
+    /// Its thread ends when the spool is dropped.
+    ///
+    /// # Errors
+    /// The folder is there and cannot be read.
+    pub fn open(folder: &Path, bytes_max: u64) -> io::Result<Spool> {
+        let segments = Arc::new(Mutex::new(Segments::open(folder, bytes_max)?));
+        let (appends, waiting) = mpsc::channel(GROUP_MAX);
+        let written = Arc::clone(&segments);
+        std::thread::Builder::new().name("spool".into()).spawn(move || write_groups(waiting, &written))?;
+        Ok(Spool { segments, appends })
+    }
+
+    /// Works on the files, off the threads that answer requests.
+    pub(super) async fn files<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Segments) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let segments = Arc::clone(&self.segments);
+        blocking::run(move || work(&mut segments.lock())).await.map_err(io::Error::other)?
+    }
+}
+
+fn write_groups(mut waiting: mpsc::Receiver<Append>, segments: &Mutex<Segments>) {
+    let (mut group, mut was_written) = (Vec::new(), true);
+    while waiting.blocking_recv_many(&mut group, GROUP_MAX) > 0 {
+        let (bytes, requests): (Vec<_>, Vec<_>) = group.drain(..).unzip();
+        let outcome = segments.lock().append(&bytes.concat());
+        let outcome = outcome.map_err(|error| format!("the spool takes no clicks: {error}"));
+        if let (Err(reason), true) = (&outcome, was_written) {
+            tracing::warn!(reason, "captures with ack=fast wait for the log");
+        }
+        was_written = outcome.is_ok();
+        for request in requests {
+            // A client that has left repeats its request.
+            let _ = request.send(outcome.clone());
+        }
+    }
+}
+
+#[async_trait]
+impl ClickSpool for Spool {
+    async fn keep(&self, records: &[OutRecord]) -> Result<(), String> {
+        const ENDED: &str = "the thread of the spool has ended: restart this node";
+        let bytes = frames::encode(records).map_err(|error| error.to_string())?;
+        let (request, outcome) = oneshot::channel();
+        self.appends.send((bytes, request)).await.map_err(|_| ENDED)?;
+        outcome.await.map_err(|_| ENDED)?
+    }
+}

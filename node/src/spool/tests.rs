@@ -1,0 +1,87 @@
+//! The spool on real files, before a log that fails as told. `chaos-tests/tests/live/spool.rs` has the real one.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use clicktally_api::ports::{ClickSpool, HaltedParts};
+use clicktally_proto::click_log::{ClickLog, LogError, OutRecord, RAW_CLICKS, ShardReader};
+use clicktally_proto::clock::SystemClock;
+use clicktally_proto::identity::log_id::LogId;
+use clicktally_proto::identity::shard_key::ShardId;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::{Spool, drain};
+use crate::halts::Halts;
+
+/// Odd numbers are in partition 1.
+pub(super) fn record(number: u8) -> OutRecord {
+    OutRecord { topic: RAW_CLICKS, partition: Some((number % 2).into()), key: vec![number], value: vec![number; 80] }
+}
+
+#[derive(Default)]
+struct Log {
+    without_leader: Option<i32>,
+    numbers: Mutex<Vec<u8>>,
+}
+
+#[async_trait::async_trait]
+impl ClickLog for Log {
+    fn open(&self, _: ShardId, _: u64, _: Option<LogId>) -> Result<Box<dyn ShardReader>, LogError> {
+        unreachable!("a spool only writes")
+    }
+    async fn log_id(&self) -> Result<Option<LogId>, LogError> {
+        unreachable!("a spool only writes")
+    }
+    async fn end_offset(&self, _: ShardId) -> Result<u64, LogError> {
+        unreachable!("a spool only writes")
+    }
+    async fn time_ms(&self) -> Result<u64, LogError> {
+        unreachable!("a spool only writes")
+    }
+    async fn publish(&self, records: Vec<OutRecord>) -> Result<(), LogError> {
+        let (refused, taken): (Vec<_>, Vec<_>) = records.iter().partition(|out| out.partition == self.without_leader);
+        self.numbers.lock().extend(taken.iter().map(|out| out.key[0]));
+        if refused.is_empty() { Ok(()) } else { Err(LogError::Unavailable("no leader".to_owned())) }
+    }
+}
+
+/// One life of a node, which ends without draining. The spool has room for five records.
+async fn keep(folder: &Path, numbers: &[u8]) -> Result<(), String> {
+    Spool::open(folder, 500).unwrap().keep(&numbers.iter().copied().map(record).collect::<Vec<_>>()).await
+}
+
+/// Another life, which is stopped at once. Returns what the log got, and whether the spool is halted.
+async fn drained(folder: &Path, without_leader: Option<i32>) -> (Vec<u8>, bool) {
+    let (log, halts) =
+        (Arc::new(Log { without_leader, ..Log::default() }), Arc::new(Halts::new(Arc::new(SystemClock))));
+    drain(Arc::new(Spool::open(folder, 0).unwrap()), log.clone(), halts.clone(), watch::channel(true).1).await;
+    (log.numbers.lock().clone(), !HaltedParts::halted(&*halts).is_empty())
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_stay_over_restarts_until_the_log_has_all_of_their_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = &folder.path().join("spool");
+    keep(folder, &[1, 2, 3]).await.unwrap();
+    keep(folder, &[5, 7]).await.unwrap();
+    assert!(keep(folder, &[9]).await.unwrap_err().contains("capture.spool_bytes_max"));
+    assert_eq!(drained(folder, Some(1)).await, (vec![2], false));
+    assert_eq!(drained(folder, None).await, (vec![2, 1, 3, 5, 7], false));
+    keep(folder, &[9]).await.unwrap();
+    assert_eq!(drained(folder, None).await, (vec![9], false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_file_gives_what_it_can_holds_up_no_other_and_is_shown_until_it_is_moved() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    keep(folder, &[1, 3]).await.unwrap();
+    let file = std::fs::read_dir(folder).unwrap().next().unwrap().unwrap().path();
+    std::fs::write(&file, &std::fs::read(&file).unwrap()[20..]).unwrap();
+    assert_eq!(drained(folder, None).await, (vec![3], true));
+    keep(folder, &[5]).await.unwrap();
+    assert_eq!(drained(folder, None).await, (vec![5], true));
+    std::fs::remove_file(file.with_extension("damaged")).unwrap();
+    assert_eq!(drained(folder, None).await, (vec![], false));
+}

@@ -46,12 +46,13 @@ fn add_common_errors(operation: &mut Operation, route: &Route) {
     let errors = [
         (has_input, 400, "A parameter or the body is not valid"),
         (needs_a_role, 401, "The cluster has an access file, and the request has no known key"),
-        (needs_a_role, 403, "The role of the caller does not allow this"),
+        (needs_a_role, 403, "The role of the caller does not allow this, or the route is on the admin port"),
         (has_body, 408, "The body did not arrive in time"),
         (has_body, 413, "The body is larger than 1 MiB, as sent or decompressed"),
         (has_body, 415, "The body has a Content-Encoding other than gzip and zstd"),
         (route.role != NodeRole::Any, 421, "This node lacks the role of the route"),
         (route.audit == Audit::EachRequest, 503, "The request cannot be recorded now, so nothing was changed"),
+        (needs_a_role, 503, "The role of the caller has too many requests in flight"),
     ];
     for (_, status, description) in errors.into_iter().filter(|(can_occur, ..)| *can_occur) {
         let error = || RefOr::T(problem(description));

@@ -40,5 +40,5 @@ pub mod problem;
 pub mod request;
 pub mod text_forms;
 
-pub use router::router;
+pub use router::{public_and_admin_routers, router};
 pub use state::{ApiState, Roles};

@@ -55,11 +55,13 @@ impl NodeRole {
     }
 }
 
-/// Whether a request leaves a record of who changed what (`audit.request`).
+/// Whether a request leaves a record of who asked for what (`audit.request`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Audit {
     /// It changes nothing that an auditor asks about.
     Unaudited,
+    /// Recorded if the node has an access file. Without one, a record could not say who has read.
+    Read,
     EachRequest,
 }
 
@@ -116,48 +118,48 @@ routes! {
 
     POST "/v1/verdicts", Any, Finance, EachRequest => post_verdicts::post_verdicts;
 
-    GET "/v1/ads/{ad_id}/aggregated_count", Serve, Reader, Unaudited => aggregated_count::aggregated_count;
-    GET "/v1/ads/top_k", Serve, Reader, Unaudited => top_k::top_k;
-    GET "/v1/ads/popular_ads", Serve, Reader, Unaudited => top_k::popular_ads;
-    GET "/ads/{ad_id}/aggregated_count", Serve, Reader, Unaudited => short_forms::short_aggregated_count;
-    GET "/ads/popular_ads", Serve, Reader, Unaudited => short_forms::short_popular_ads;
+    GET "/v1/ads/{ad_id}/aggregated_count", Serve, Reader, Read => aggregated_count::aggregated_count;
+    GET "/v1/ads/top_k", Serve, Reader, Read => top_k::top_k;
+    GET "/v1/ads/popular_ads", Serve, Reader, Read => top_k::popular_ads;
+    GET "/ads/{ad_id}/aggregated_count", Serve, Reader, Read => short_forms::short_aggregated_count;
+    GET "/ads/popular_ads", Serve, Reader, Read => short_forms::short_popular_ads;
 
-    GET "/v1/reports", Serve, Reader, Unaudited => get_report::get_report;
+    GET "/v1/reports", Serve, Reader, Read => get_report::get_report;
 
     POST "/v1/budget/check", Serve, AdServer, Unaudited => post_check::check_budget;
     POST "/v1/budget/leases", Serve, AdServer, Unaudited => leases::draw_lease;
     POST "/v1/budget/leases/{lease_id}/settle", Serve, AdServer, Unaudited => leases::settle_lease;
 
-    GET "/v1/stream", Serve, Finance, Unaudited => stream::follow;
+    GET "/v1/stream", Serve, Finance, Read => stream::follow;
 
-    GET "/v1/budget/top_risk", Serve, Operator, Unaudited => top_risk::top_risk;
-    GET "/v1/campaigns/{campaign_id}/budget", Serve, Reader, Unaudited => status::budget_status;
+    GET "/v1/budget/top_risk", Serve, Operator, Read => top_risk::top_risk;
+    GET "/v1/campaigns/{campaign_id}/budget", Serve, Reader, Read => status::budget_status;
 
     POST "/v1/campaigns", Any, Operator, EachRequest => campaigns::create_campaign;
-    GET "/v1/campaigns", Any, Reader, Unaudited => campaigns::list_campaigns;
-    GET "/v1/campaigns/{campaign_id}", Any, Reader, Unaudited => campaigns::get_campaign;
+    GET "/v1/campaigns", Any, Reader, Read => campaigns::list_campaigns;
+    GET "/v1/campaigns/{campaign_id}", Any, Reader, Read => campaigns::get_campaign;
     PUT "/v1/campaigns/{campaign_id}", Any, Operator, EachRequest => campaigns::put_campaign;
 
     DELETE "/v1/campaigns/{campaign_id}/planned/{effective_from}", Any, Operator, EachRequest => planned_terms::cancel_planned_terms;
 
     POST "/v1/ads", Any, Operator, EachRequest => ads::import_ads;
-    GET "/v1/ads", Any, Reader, Unaudited => ads::list_ads;
-    GET "/v1/ads/{ad_id}", Any, Reader, Unaudited => ads::get_ad;
+    GET "/v1/ads", Any, Reader, Read => ads::list_ads;
+    GET "/v1/ads/{ad_id}", Any, Reader, Read => ads::get_ad;
     PUT "/v1/ads/{ad_id}", Any, Operator, EachRequest => ads::put_ad;
 
     POST "/v1/advertisers", Any, Operator, EachRequest => advertisers::create_advertiser;
-    GET "/v1/advertisers", Any, Reader, Unaudited => advertisers::list_advertisers;
-    GET "/v1/advertisers/{advertiser_id}", Any, Reader, Unaudited => advertisers::get_advertiser;
+    GET "/v1/advertisers", Any, Reader, Read => advertisers::list_advertisers;
+    GET "/v1/advertisers/{advertiser_id}", Any, Reader, Read => advertisers::get_advertiser;
     PUT "/v1/advertisers/{advertiser_id}", Any, Operator, EachRequest => advertisers::put_advertiser;
 
-    GET "/v1/invoices", Any, Reader, Unaudited => invoices::list_invoices;
-    GET "/v1/invoices/{invoice}", Any, Reader, Unaudited => invoices::get_invoice;
-    GET "/v1/invoices/{number}/lines", Any, Reader, Unaudited => invoices::get_invoice_lines;
-    GET "/v1/billing/runs", Any, Finance, Unaudited => runs::list_billing_runs;
-    GET "/v1/reconciliation", Any, Finance, Unaudited => reconciliation::show_reconciliation;
+    GET "/v1/invoices", Any, Reader, Read => invoices::list_invoices;
+    GET "/v1/invoices/{invoice}", Any, Reader, Read => invoices::get_invoice;
+    GET "/v1/invoices/{number}/lines", Any, Reader, Read => invoices::get_invoice_lines;
+    GET "/v1/billing/runs", Any, Finance, Read => runs::list_billing_runs;
+    GET "/v1/reconciliation", Any, Finance, Read => reconciliation::show_reconciliation;
 
-    GET "/v1/cluster", Any, Operator, Unaudited => cluster_view::show_cluster;
-    GET "/v1/cluster/hot_keys", Any, Operator, Unaudited => hot_keys::show_hot_keys;
+    GET "/v1/cluster", Any, Operator, Read => cluster_view::show_cluster;
+    GET "/v1/cluster/hot_keys", Any, Operator, Read => hot_keys::show_hot_keys;
     POST "/v1/cluster/members", Any, Operator, EachRequest => members::add_member;
     DELETE "/v1/cluster/members/{node}", Any, Operator, EachRequest => members::remove_member;
     POST "/v1/cluster/nodes/{node}/drain", Any, Operator, EachRequest => drain::drain_node;
@@ -169,7 +171,7 @@ routes! {
     GET "/healthz", Any, Anyone, Unaudited => health::show_health;
     GET "/readyz", Any, Anyone, Unaudited => health::show_readiness;
     GET "/metrics", Any, Operator, Unaudited => metrics_page::show_metrics;
-    GET "/", Any, Reader, Unaudited => dashboard::show_dashboard;
+    GET "/", Any, Reader, Read => dashboard::show_dashboard;
     GET "/page/{version}/{file}", Any, Anyone, Unaudited => dashboard::show_page_file;
 }
 
@@ -208,10 +210,12 @@ mod tests {
         ["/v1/clicks", "/v1/budget/check", "/v1/budget/leases", "/v1/budget/leases/{lease_id}/settle"];
 
     #[test]
-    fn each_request_that_changes_a_setting_is_marked_for_the_audit() {
+    fn each_request_that_changes_a_setting_or_shows_data_is_marked_for_the_audit() {
         for route in ROUTES {
             let is_mutating = route.method != Method::GET && !CHANGES_NO_SETTING.contains(&route.path);
-            let expected = if is_mutating { Audit::EachRequest } else { Audit::Unaudited };
+            let shows_data = route.method == Method::GET && route.caller.needs_a_role() && route.path != "/metrics";
+            let unchanging = if shows_data { Audit::Read } else { Audit::Unaudited };
+            let expected = if is_mutating { Audit::EachRequest } else { unchanging };
             assert_eq!(route.audit, expected, "{} {}", route.method, route.path);
         }
     }

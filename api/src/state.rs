@@ -64,6 +64,8 @@ pub struct ApiState {
     pub sources: Sources,
     /// `None`: every caller may do everything.
     pub gate: Option<Arc<Gate>>,
+    /// Senders of clicks pass the gate as ad servers, instead of showing a token of `sources`.
+    pub gate_covers_capture: bool,
     /// The keys of the interfaces that other hosts can reach without TLS.
     pub insecure_listeners: Vec<&'static str>,
     pub request_log: RequestLog,

@@ -55,6 +55,9 @@ pub enum Part {
     LinkKeys,
     Certificate,
     Spool,
+    IssuerKeys,
+    PeerCertificate,
+    AdminCertificate,
     HttpInterface,
 }
 
@@ -87,6 +90,9 @@ impl Part {
             Part::LinkKeys => "link keys",
             Part::Certificate => "certificate",
             Part::Spool => "spool",
+            Part::IssuerKeys => "issuer keys",
+            Part::PeerCertificate => "peer certificate",
+            Part::AdminCertificate => "admin certificate",
             Part::HttpInterface => "http interface",
         }
     }
@@ -127,6 +133,9 @@ impl Part {
             Part::LinkKeys => "links are followed by the keys as they were before",
             Part::Certificate => "clients get the certificate as it was before, until it expires",
             Part::Spool => "clicks that were acknowledged with ack=fast are not counted",
+            Part::IssuerKeys => "tokens are checked with the keys that their issuer had before",
+            Part::PeerCertificate => "other nodes get the certificate as it was before, until it expires",
+            Part::AdminCertificate => "the admin interface goes by the certificates as they were before",
             Part::HttpInterface => "this node answers nothing",
         }
     }
@@ -163,7 +172,7 @@ impl Halts {
         }
     }
 
-    /// The same for a part that looks many times a second: the log gets each reason once.
+    /// The same for a part that looks often: the log gets each reason once.
     pub fn halted_once(&self, part: Part, reason: &str) {
         let is_known = self.parts.lock().get(&part).is_some_and(|halt| halt.reason == reason);
         if !is_known {

@@ -39,11 +39,29 @@ pub struct IssuerRecord {
     pub audience: String,
     pub algorithm: String,
     /// A JSON Web Key Set, relative to the access file.
+    #[serde(default)]
     pub keys_file: String,
+    /// Where the issuer publishes that set, instead of `keys_file`.
+    #[serde(default)]
+    pub keys_url: String,
+    /// How often it is fetched from there.
+    #[serde(default = "keys_refresh_s")]
+    pub keys_refresh_s: u32,
     #[serde(default = "role_claim")]
     pub role_claim: String,
     #[serde(default = "advertiser_claim")]
     pub advertiser_claim: String,
+}
+
+impl IssuerRecord {
+    /// The file or the URL of its keys.
+    pub fn keys(&self) -> &str {
+        if self.keys_url.is_empty() { &self.keys_file } else { &self.keys_url }
+    }
+}
+
+fn keys_refresh_s() -> u32 {
+    60
 }
 
 fn role_claim() -> String {
@@ -78,7 +96,7 @@ struct KnownKey {
 }
 
 impl AccessRules {
-    /// `read`: gives the text of an issuer's `keys_file`.
+    /// `read`: gives the text behind [`IssuerRecord::keys`].
     ///
     /// # Errors
     /// The record that is wrong, and how.
@@ -99,7 +117,7 @@ impl AccessRules {
             }
         }
         let issuer = |record: &IssuerRecord| {
-            let found = read(&record.keys_file).and_then(|key_set| Issuer::new(record, &key_set));
+            let found = read(record.keys()).and_then(|key_set| Issuer::new(record, &key_set));
             found.map_err(|detail| AccessError::Issuer { issuer: record.issuer.clone(), detail })
         };
         Ok(AccessRules { keys, issuers: file.issuers.iter().map(issuer).collect::<Result<_, _>>()? })

@@ -12,14 +12,18 @@ use base64::engine::general_purpose::STANDARD;
 use clicktally_proto::clock::Clock;
 use parking_lot::{Mutex, RwLock};
 use sha2::{Digest, Sha256};
+use tokio::sync::Semaphore;
 
 use super::access_file::AccessRules;
 use super::principal::Principal;
-use super::role::Caller;
+use super::role::{Caller, Grant};
 use crate::problem::{Problem, ProblemKind};
 
 /// A signature takes some fifty microseconds to check, and a caller sends one token with many requests.
 const TOKENS_REMEMBERED_MAX: usize = 10_000;
+
+/// Requests that each of [`Grant::ROLES`] may have in flight, so that no role takes the node from the others.
+pub(crate) const IN_FLIGHT_MAX: [usize; Grant::ROLES.len()] = [256, 4_096, 256, 256];
 
 const HOW: &str =
     "send 'Authorization: Bearer KEY' with a key of `clicktally access create` or a token of a known issuer";
@@ -30,6 +34,7 @@ const BROWSERS_MAY_ASK: HeaderValue = HeaderValue::from_static("Basic realm=\"cl
 /// Who may call this node. Shared by all routes.
 pub struct Gate {
     in_force: RwLock<Arc<InForce>>,
+    in_flight: [Semaphore; Grant::ROLES.len()],
     clock: Arc<dyn Clock>,
 }
 
@@ -48,7 +53,7 @@ impl InForce {
 
 impl Gate {
     pub fn new(rules: AccessRules, clock: Arc<dyn Clock>) -> Gate {
-        Gate { in_force: RwLock::new(InForce::new(rules)), clock }
+        Gate { in_force: RwLock::new(InForce::new(rules)), in_flight: IN_FLIGHT_MAX.map(Semaphore::new), clock }
     }
 
     /// A key or an issuer that the new rules lack is refused from now on.
@@ -132,6 +137,11 @@ pub(crate) async fn admit(State(door): State<Door>, mut request: Request, next: 
         let detail = format!("'{name}' has the role {}, which may not do this", grant.role());
         return named(Problem::new(ProblemKind::Forbidden, detail).into_response(), principal);
     }
+    let Ok(_in_flight) = door.gate.in_flight[principal.grant.place()].try_acquire() else {
+        let detail =
+            format!("the role {} has too many requests in flight here: try another node", principal.grant.role());
+        return named(Problem::new(ProblemKind::Overloaded, detail).into_response(), principal);
+    };
     request.extensions_mut().insert(principal.clone());
     named(next.run(request).await, principal)
 }

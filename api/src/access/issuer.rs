@@ -9,7 +9,7 @@ use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
 use serde_json::{Map, Value};
 
 use super::access_file::IssuerRecord;
-use super::principal::Principal;
+use super::principal::{Principal, UNNAMED};
 use super::ring_verifier::{ALGORITHMS, install};
 use super::role::Grant;
 use crate::text_forms::json_scalar::Scalar;
@@ -35,7 +35,7 @@ impl Issuer {
             let known = ALGORITHMS.map(|algorithm| format!("{algorithm:?}")).join(", ");
             format!("algorithm must be one of {known}, is '{}'", record.algorithm)
         })?;
-        let of_file = |detail: String| format!("{}: {detail}", record.keys_file);
+        let of_file = |detail: String| format!("{}: {detail}", record.keys());
         let set: JwkSet = serde_json::from_str(key_set)
             .map_err(|error| of_file(format!("must be a JSON Web Key Set (RFC 7517): {error}")))?;
         let mut keys = BTreeMap::new();
@@ -83,7 +83,7 @@ impl Issuer {
         let advertiser = advertiser.map(serde_json::from_value::<Scalar>).transpose();
         let advertiser = advertiser.map_err(|error| format!("the claim {}: {error}", self.advertiser_claim))?;
         let grant = Grant::of(role, advertiser.map(Scalar::into_text).as_deref())?;
-        let name = claims.get("sub").and_then(Value::as_str).unwrap_or("unnamed").to_owned();
+        let name = claims.get("sub").and_then(Value::as_str).unwrap_or(UNNAMED).to_owned();
         Ok((Principal { name, grant }, valid_until_s))
     }
 }
@@ -106,6 +106,8 @@ mod tests {
             audience,
             algorithm: algorithm.to_owned(),
             keys_file: "keys.json".to_owned(),
+            keys_url: String::new(),
+            keys_refresh_s: 60,
             role_claim: "role".to_owned(),
             advertiser_claim: "advertiser_id".to_owned(),
         }

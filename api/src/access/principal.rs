@@ -8,6 +8,9 @@ use clicktally_proto::identity::ids::AdvertiserId;
 
 use super::role::Grant;
 
+/// The name of a caller whose token has no subject.
+pub(super) const UNNAMED: &str = "unnamed";
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Principal {
     /// For people and records: the name of a key, or the subject of a token.

@@ -1,12 +1,14 @@
-//! Records each request that changes something: who asked, for what, when, and what came of it.
+//! Records requests: who asked, for what, when, and what came of it.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use clicktally_database::audit::AuditedRequest;
 use clicktally_proto::clock::Clock;
+use clicktally_raft_store::metrics_registry::{FIXED, registered};
+use prometheus::IntCounter;
 use tokio::sync::mpsc;
 
 use super::principal::Principal;
@@ -14,6 +16,16 @@ use crate::problem::{Problem, ProblemKind};
 
 /// So many requests may wait for PostgreSQL. Then no more are taken, because what cannot be recorded is not done.
 const WAITING_MAX: usize = 10_000;
+
+/// Reads leave this much room to changes. They are answered without a record then, so that an operator can still look.
+const ROOM_OF_CHANGES: usize = WAITING_MAX / 2;
+/// A stranger chooses the path, and must not fill memory and disk with it. No path of ours is longer.
+const PATH_CHARS_MAX: usize = 300;
+
+static UNRECORDED: LazyLock<IntCounter> = LazyLock::new(|| {
+    let help = "Reads and changes of files that audit.request lacks, because PostgreSQL did not keep up";
+    registered(IntCounter::new("clicktally_audit_unrecorded_total", help).expect(FIXED))
+});
 
 /// Takes what the routes record. Its receiver writes it.
 #[derive(Clone)]
@@ -26,6 +38,14 @@ impl RequestLog {
     pub fn open(clock: Arc<dyn Clock>) -> (RequestLog, mpsc::Receiver<AuditedRequest>) {
         let (waiting, receiver) = mpsc::channel(WAITING_MAX);
         (RequestLog { waiting, clock }, receiver)
+    }
+
+    /// Records that this node goes by a configuration or a file from now on.
+    pub fn loaded(&self, what: &str) {
+        let (at_ms, method, path) = (self.clock.now_ms(), "LOAD".to_owned(), what.to_owned());
+        if self.waiting.try_send(AuditedRequest { at_ms, caller: String::new(), method, path, status: 200 }).is_err() {
+            UNRECORDED.inc();
+        }
     }
 }
 
@@ -45,6 +65,10 @@ impl Drop for Pending {
 
 /// Runs before the gate, so that refused callers are recorded as well.
 pub(crate) async fn record(State(log): State<RequestLog>, request: Request, next: Next) -> Response {
+    if request.method().is_safe() && (log.waiting.capacity() <= ROOM_OF_CHANGES || log.waiting.is_closed()) {
+        UNRECORDED.inc();
+        return next.run(request).await;
+    }
     let Ok(room) = log.waiting.try_reserve_owned() else {
         let detail =
             "the record of requests is full, because PostgreSQL does not take it: nothing was changed, retry later";
@@ -56,7 +80,7 @@ pub(crate) async fn record(State(log): State<RequestLog>, request: Request, next
             at_ms: log.clock.now_ms(),
             caller: String::new(),
             method: request.method().to_string(),
-            path: request.uri().path().to_owned(),
+            path: request.uri().path().chars().take(PATH_CHARS_MAX).collect(),
             status: 0,
         },
     };
@@ -66,4 +90,24 @@ pub(crate) async fn record(State(log): State<RequestLog>, request: Request, next
     }
     pending.request.status = response.status().as_u16();
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::{Router, body::Body, middleware};
+    use clicktally_proto::clock::SystemClock;
+    use tower::ServiceExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_flood_of_reads_is_answered_and_leaves_room_for_changes() {
+        let (log, unwritten) = RequestLog::open(Arc::new(SystemClock));
+        let node = Router::new().fallback(async || ()).layer(middleware::from_fn_with_state(log, record));
+        for method in std::iter::repeat_n("GET", WAITING_MAX).chain(["PUT"]) {
+            let request = Request::builder().method(method).body(Body::empty()).unwrap();
+            assert_eq!(node.clone().oneshot(request).await.unwrap().status(), 200, "{method}");
+        }
+        assert_eq!((unwritten.len(), UNRECORDED.get()), (5_001, 5_000));
+    }
 }

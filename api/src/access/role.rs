@@ -40,13 +40,17 @@ impl Grant {
     }
 
     pub fn role(self) -> &'static str {
-        let place = match self {
+        Grant::ROLES[self.place()]
+    }
+
+    /// Where its role is in [`Grant::ROLES`].
+    pub(crate) fn place(self) -> usize {
+        match self {
             Grant::Advertiser(_) => 0,
             Grant::AdServer => 1,
             Grant::Finance => 2,
             Grant::Operator => 3,
-        };
-        Grant::ROLES[place]
+        }
     }
 }
 

@@ -21,7 +21,8 @@ use super::capture_metrics::{CAPTURE_CLICKS, CAPTURE_DUPLICATES};
 use super::click_fields::{CampaignOf, ClickRefusal, IncomingClick, check};
 use super::records::pack;
 use crate::access::client_address::client_address;
-use crate::access::source::ANONYMOUS;
+use crate::access::principal::Principal;
+use crate::access::source::{ANONYMOUS, source_of};
 use crate::ports::id_minter::IdMinter;
 use crate::problem::{ItemError, Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
@@ -66,6 +67,7 @@ pub struct CapturedClick {
         (status = 202, description = "Stored, except those listed under `errors`", body = Captured),
         (status = 400, description = "No click of the request is valid", body = Problem),
         (status = 401, description = "No known bearer token", body = Problem),
+        (status = 403, description = "The access file covers capture, and the caller is no ad server with a name", body = Problem),
         (status = 413, description = "More than 1 MiB (also decompressed) or more than 1,000 clicks", body = Problem),
         (status = 429, description = "The client's address sends more clicks a second than this node takes from one. Retry-After, RateLimit and RateLimit-Policy say when to go on", body = Problem),
         (status = 503, description = "Not acknowledged; repeat the request with the same event ids", body = Problem),
@@ -78,10 +80,12 @@ pub async fn post_clicks(
 ) -> Result<(StatusCode, Json<Captured>), Problem> {
     // Who asks, and whether there is room, is decided before a byte of the body is read.
     let headers = request.headers().clone();
-    let source = state
-        .sources
-        .authenticate(&headers)
-        .ok_or_else(|| Problem::new(ProblemKind::Unauthorized, "send 'Authorization: Bearer TOKEN'"))?;
+    let principal = request.extensions().get::<Principal>().cloned();
+    let unknown = || Problem::new(ProblemKind::Unauthorized, "send 'Authorization: Bearer TOKEN'");
+    let source = match &principal {
+        Some(principal) => source_of(principal)?,
+        None => state.sources.authenticate(&headers).ok_or_else(unknown)?,
+    };
     let ack = Ack::of(&parameters)?;
     drop(ack.free_slot(&state)?);
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|ConnectInfo(peer)| peer.ip());

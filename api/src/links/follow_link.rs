@@ -17,6 +17,7 @@ use clicktally_proto::identity::ids::ClickId;
 
 use crate::access::client_address::client_address;
 use crate::access::signed_link::SignedLink;
+use crate::access::source::SIGNED_LINK;
 use crate::capture::arrival::Arrival;
 use crate::capture::click_fields::{ClickRefusal, IncomingClick, check};
 use crate::capture::post_clicks::{count, is_prefetch};
@@ -25,8 +26,6 @@ use crate::problem::{Problem, ProblemKind};
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
 
-/// The source of all clicks by links. So a link that was signed again with a new key is still the same click.
-const SOURCE: &str = "signed link";
 /// How long a browser waits for the log.
 const PATIENCE: Duration = Duration::from_millis(500);
 
@@ -89,8 +88,8 @@ fn click_of(
     incoming.ip_address = incoming.ip_address.or(address);
     let rules = state.group_rules.of(&state.groups).unwrap_or(&[]);
     let arrival = Arrival { now_ms, partitioner: state.partitioner, rules };
-    let mut click = check(incoming, SOURCE, 0, &arrival, &|ad| state.campaign_of_ad(ad))?;
-    click.click_id = ClickId::foreign(SOURCE, click.campaign_id, &event_id).0;
+    let mut click = check(incoming, SIGNED_LINK, 0, &arrival, &|ad| state.campaign_of_ad(ad))?;
+    click.click_id = ClickId::foreign(SIGNED_LINK, click.campaign_id, &event_id).0;
     state.enrichment.complete(&mut click);
     Ok(click)
 }

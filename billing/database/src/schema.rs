@@ -72,6 +72,7 @@ mod tests {
             (26, "88c24a336bf382a1"),
             (27, "a4c26e7039a4ef4c"),
             (28, "05eda5114e0de284"),
+            (29, "c6a65ec56df964dd"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -3,7 +3,7 @@
 
 use clicktally_billing::Day;
 use clicktally_database::RowFilter;
-use clicktally_database::audit::{AuditedRequest, add_requests, newest_requests};
+use clicktally_database::audit::{AuditedRequest, RequestKind, add_requests, newest_requests};
 use clicktally_database::billing::{LogGap, add_gaps, statement};
 use clicktally_database::catalog::{NewTerms, add_terms, all_terms};
 use clicktally_database::reports::totals_of_ad;
@@ -90,5 +90,8 @@ pub(crate) async fn a_nul_in_a_name_holds_up_neither_the_audit_nor_the_gaps(envi
     add_requests(&world.database, 1, &[AuditedRequest { at_ms: NOON_MS, caller, method, path, status: 200 }])
         .await
         .unwrap();
-    assert_eq!(newest_requests(&world.database, 1).await.unwrap()[0].request.caller, "e\u{fffd}ve");
+    assert_eq!(
+        newest_requests(&world.database, RequestKind::Change, 1).await.unwrap()[0].request.caller,
+        "e\u{fffd}ve"
+    );
 }

@@ -10,7 +10,9 @@ use clicktally_billing::archive::ArchiveStore;
 use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::proofs::{InvoiceLine, audit, checkpoint_in, consistency, sample, sample_size};
 use clicktally_database::Database;
-use clicktally_database::audit::{BrokenChain, ChainEnd, RecordedRequest, newest_requests, verify_requests};
+use clicktally_database::audit::{
+    BrokenChain, ChainEnd, RecordedRequest, RequestKind, newest_requests, verify_requests,
+};
 use clicktally_proof::Checkpoint;
 use clicktally_proto::identity::shard_key::Partitioner;
 use serde::Serialize;
@@ -57,6 +59,9 @@ struct LogOptions {
     /// How many are shown.
     #[arg(long, default_value_t = 50)]
     limit: u32,
+    /// Shows who read what instead.
+    #[arg(long)]
+    reads: bool,
     /// Reads all of them again, and fails if one was changed or removed. Keep what it prints: it shows later whether
     /// the newest ones were removed.
     #[arg(long)]
@@ -166,19 +171,20 @@ async fn draw(wanted: SampleOptions, output: Output) -> anyhow::Result<()> {
     show(&sample(&database, &store, wanted.period, (&wanted.seed, size), &options).await?, output)
 }
 
-async fn show_requests(LogOptions { config, limit, verify }: LogOptions, output: Output) -> anyhow::Result<()> {
+async fn show_requests(LogOptions { config, limit, reads, verify }: LogOptions, output: Output) -> anyhow::Result<()> {
     let config = Config::load(config.as_deref())?;
     let database = Database::connect_and_migrate(&config.postgres.url).await?;
     if !verify {
-        return show(&Requests { requests: newest_requests(&database, limit).await? }, output);
+        let kind = if reads { RequestKind::Read } else { RequestKind::Change };
+        return show(&Requests { requests: newest_requests(&database, kind, limit).await? }, output);
     }
     let (chains, broken) = verify_requests(&database).await?;
     let first = broken.first().cloned();
     show(&VerifiedRequests { chains, broken }, output)?;
     match first {
         None => Ok(()),
-        Some(BrokenChain { node, number }) => anyhow::bail!(
-            "request {number} of node {node} is not as it was recorded, or the one before it is gone: compare with a backup of PostgreSQL"
+        Some(BrokenChain { node, kind, number }) => anyhow::bail!(
+            "{kind} request {number} of node {node} is not as it was recorded, or the one before it is gone: compare with a backup of PostgreSQL"
         ),
     }
 }

@@ -27,19 +27,19 @@ use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::disk_storage::DiskStorage;
 use clicktally_raft_store::group::Group;
 use clicktally_raft_store::store_config::{RaftTiming, SnapshotRules, StoreConfig};
-use tokio::net::TcpListener;
-use tokio::sync::watch;
+use sha2::{Digest, Sha256};
 
 use crate::actor_threads::ActorThreads;
 use crate::archived_clicks::ArchivedClicks;
 use crate::archived_log::ArchivedLog;
+use crate::cluster::http_ports::{HttpPorts, bind, follow_files, open_gate};
 use crate::cluster::member::{Member, MemberConfig, Seams};
 use crate::cluster::membership;
 use crate::cluster::presence::heartbeat_interval;
-use crate::config::{Config, NodeSection, Role};
+use crate::config::{Config, Role};
 use crate::duties::{database, log_topics};
 use crate::halts::Part;
-use crate::interface::{AccessWatch, CertificateWatch, ClientLimits, LinkKeysWatch, PeerInterface, serve};
+use crate::interface::{LinkKeysWatch, PeerInterface};
 use crate::shard::ShardHostConfig;
 use crate::spool::{Spool, drain};
 use crate::verdicts::credit_keeper::CreditKeeper;
@@ -66,7 +66,7 @@ impl ClusterNode {
     /// Fails if something essential is missing, and names the remedy: ports, the data folder, the log and its topics.
     pub async fn start(config: Config) -> anyhow::Result<ClusterNode> {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
-        let http = bind("node.http_listen", &config.node.http_listen).await?;
+        let http = HttpPorts::open(&config).await?;
         let peers = bind("node.peer_listen", &config.node.peer_listen).await?;
         for key in config.insecure_listeners() {
             tracing::warn!("other hosts can reach {key} without TLS, because node.insecure is true");
@@ -85,7 +85,7 @@ impl ClusterNode {
             // Shards go on in the archive where the log has lost records that they have not counted.
             log: Arc::new(ArchivedLog::new(Arc::clone(&log), database.clone(), config.archive_location())),
             storage: Arc::new(DiskStorage::new(config.node.data_dir.join("raft"))),
-            transport: Arc::clone(&between_nodes.transport) as _,
+            transport: between_nodes.transport(),
             shard_threads: threads("shards")?,
             actor_threads: threads("actors")?,
         };
@@ -94,7 +94,7 @@ impl ClusterNode {
         let topics = log_topics::watch_topics(Arc::clone(&log), is_log_checked, member.halts(), member.stopped());
         member.spawn(Part::LogTopics, topics);
         let mut node = ClusterNode { member };
-        if let Err(error) = node.run(config, http, log, clock, database).await {
+        if let Err(error) = node.run(config, http, between_nodes, log, clock, database).await {
             node.stop().await;
             return Err(error);
         }
@@ -104,7 +104,8 @@ impl ClusterNode {
     async fn run(
         &mut self,
         config: Config,
-        http: TcpListener,
+        http: HttpPorts,
+        between_nodes: PeerInterface,
         log: Arc<KafkaLog>,
         clock: Arc<dyn Clock>,
         database: Database,
@@ -120,15 +121,15 @@ impl ClusterNode {
         };
         let shared_log = Arc::<KafkaLog>::clone(&log);
         let (request_log, changes) = RequestLog::open(Arc::clone(&clock));
+        let settings = Sha256::digest(toml::to_string(&config.masked())?);
+        request_log.loaded(&format!("configuration {}", hex::encode(&settings[..8])));
+        follow_files(member, Part::PeerCertificate, between_nodes, &request_log);
         let (halts, stopped) = (member.halts(), member.stopped());
         let duties = database::run(config.clone(), groups, shared_log, changes, Arc::clone(&clock), halts, stopped);
         member.spawn(Part::PostgreSql, duties);
         let folder = config.spool_folder();
         let spool = Spool::open(&folder, config.capture.spool_bytes_max);
         let spool = Arc::new(spool.with_context(|| format!("cannot read the spool {}", folder.display()))?);
-        // The requests that are answered while the node stops may still add to the spool.
-        let (interface_ended, after_interface) = watch::channel(false);
-        member.spawn(Part::Spool, drain(Arc::clone(&spool), Arc::clone(&log) as _, member.halts(), after_interface));
         let credits = CreditKeeper::new(Arc::clone(member.groups()), &log, Arc::clone(&clock))?;
         member.spawn(Part::Credits, credits.run(member.halts(), member.stopped()));
         let partitioner = Partitioner::new(config.cluster.groups);
@@ -137,12 +138,13 @@ impl ClusterNode {
         let minter = IdMinter::default();
         minter.arm(worker);
         let enrichment = enrichment(&config)?;
-        let NodeSection { tls_certificate, tls_key, .. } = &config.node;
-        let certificate = CertificateWatch::open(tls_certificate, tls_key)?;
-        let access = AccessWatch::open(&config.access.file, Arc::clone(&clock))?;
+        let gate = open_gate(member, &config, &clock, &request_log).await?;
         let (links, link_keys) = LinkKeysWatch::open(&config.capture.link_keys, config.capture.trusted_proxies.into())?;
+        if let Some(link_keys) = link_keys {
+            follow_files(member, Part::LinkKeys, link_keys, &request_log);
+        }
         let sources = config.sources.iter().map(|source| (source.token.clone(), source.name.clone())).collect();
-        let router = clicktally_api::router(ApiState {
+        let state = ApiState {
             node: config.node.id,
             roles: Roles { capture: config.has(Role::Capture), serve: config.has(Role::Serve) },
             groups: member.shared_groups(),
@@ -150,8 +152,8 @@ impl ClusterNode {
             partitioner,
             group_rules: GroupRules::default(),
             clock,
-            log,
-            spool,
+            log: Arc::clone(&log) as _,
+            spool: Arc::clone(&spool) as _,
             recent_clicks: Default::default(),
             minter,
             budget: Arc::new(member.budget_desk()),
@@ -160,7 +162,8 @@ impl ClusterNode {
             raw_clicks: Arc::new(raw_clicks),
             postgres: Some(database),
             sources: Sources::new(sources),
-            gate: access.as_ref().map(AccessWatch::gate),
+            gate,
+            gate_covers_capture: config.access.covers_capture,
             insecure_listeners: config.insecure_listeners(),
             request_log,
             enrichment,
@@ -170,26 +173,10 @@ impl ClusterNode {
             fast_capture_slots: CaptureSlots::default(),
             heavy_reads: HeavyReads::default(),
             stopping: member.stopped(),
-        });
-        if let Some(access) = access {
-            member.spawn(Part::AccessFile, access.follow(member.halts(), member.stopped()));
-        }
-        if let Some(link_keys) = link_keys {
-            member.spawn(Part::LinkKeys, link_keys.follow(member.halts(), member.stopped()));
-        }
-        let limits = ClientLimits::behind(config.capture.trusted_proxies);
-        let in_use = certificate.as_ref().map(CertificateWatch::certificate);
-        let served = serve(http, in_use, router, limits, member.stopped());
-        if let Some(certificate) = certificate {
-            member.spawn(Part::Certificate, certificate.follow(member.halts(), member.stopped()));
-        }
-        let halts = member.halts();
-        member.spawn(Part::HttpInterface, async move {
-            if let Err(error) = served.await {
-                halts.halted(Part::HttpInterface, &error);
-            }
-            interface_ended.send_replace(true);
-        });
+        };
+        // The requests that are answered while the node stops may still add to the spool.
+        let after_last_answer = http.serve(member, state);
+        member.spawn(Part::Spool, drain(spool, log, member.halts(), after_last_answer));
         Ok(())
     }
 
@@ -218,15 +205,6 @@ async fn join_deadline(groups: &[Group]) {
         tokio::time::sleep(JOIN_LOOK).await;
         waited = if groups.iter().any(is_receiving) { Duration::ZERO } else { waited + JOIN_LOOK };
     }
-}
-
-async fn bind(key: &str, address: &str) -> anyhow::Result<TcpListener> {
-    let listener = TcpListener::bind(address)
-        .await
-        .with_context(|| format!("{key}: cannot listen on {address}; choose a free address"))?;
-    // Connections inherit it. Otherwise the second piece of an answer may wait 40 ms for a delayed acknowledgement.
-    socket2::SockRef::from(&listener).set_tcp_nodelay(true)?;
-    Ok(listener)
 }
 
 /// Returns the log, and whether its topics are checked. A node that has used its spool starts without the log, because
@@ -317,16 +295,4 @@ fn store_config(config: &Config) -> anyhow::Result<StoreConfig> {
         heartbeat_gap_max: heartbeat_interval(Duration::from_millis(config.cluster.node_lease_ms)) * 2,
         command_level: COMMAND_LEVEL,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn answers_are_sent_without_delay() {
-        let listener = bind("a port", "127.0.0.1:0").await.unwrap();
-        let _client = tokio::net::TcpSocket::new_v4().unwrap().connect(listener.local_addr().unwrap()).await.unwrap();
-        assert!(listener.accept().await.unwrap().0.nodelay().unwrap());
-    }
 }

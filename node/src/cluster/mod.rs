@@ -3,6 +3,7 @@
 //! into force. It leaves in order.
 
 pub mod cluster_node;
+mod http_ports;
 pub mod member;
 
 pub mod founding;

@@ -1,6 +1,6 @@
 //! `[access]`: who may call this node.
 
-use super::bound::OPTIONAL_FILE;
+use super::bound::{OPTIONAL_FILE, Switch};
 use super::error::ConfigError;
 use super::section::section;
 
@@ -10,6 +10,13 @@ section! {
         /// The file with the keys of callers and the issuers of their tokens; the same on every node. `clicktally
         /// access` makes it, and a change counts within seconds. Empty: every caller may do everything.
         pub file: String = String::new(), in OPTIONAL_FILE;
+        /// How long the record of who changed what is kept: seven years. The lowest value of any node counts.
+        pub changes_kept_days: u32 = 2_557, in 1..=36_525;
+        /// The same for the record of who read what.
+        pub reads_kept_days: u32 = 366, in 1..=36_525;
+        /// Senders of clicks need a key or a token of the role `ad_server`, instead of one of `[[sources]]`. Its name
+        /// is their source.
+        pub covers_capture: bool = false, in Switch;
     }
 }
 

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
+use clicktally_api::access::source::is_source_name;
 use clicktally_billing::nights::Schedule;
 use url::Url;
 
@@ -103,17 +104,20 @@ impl Bound<String> for Text {
 /// The name of a cluster goes into the headers of peers.
 pub(super) const CLUSTER_NAME: Text = Text {
     allowed: "1 to 64 printable ASCII characters",
-    allows: |text| is_name(text) && text.is_ascii(),
+    allows: |text| is_source_name(text) && text.is_ascii(),
     is_secret: false,
 };
 
 /// The name of a source is a part of the identity of its clicks.
 pub(super) const SOURCE_NAME: Text =
-    Text { allowed: "1 to 64 bytes without control characters", allows: is_name, is_secret: false };
+    Text { allowed: "1 to 64 bytes without control characters", allows: is_source_name, is_secret: false };
 
 /// An address to listen on.
 pub(super) const LISTEN_ADDRESS: Text =
     Text { allowed: "IP:PORT with a port above 0", allows: is_listen_address, is_secret: false };
+
+pub(super) const OPTIONAL_LISTEN_ADDRESS: Text =
+    Text { allowed: "IP:PORT, or empty", allows: |text| text.is_empty() || is_listen_address(text), is_secret: false };
 
 /// An address that others connect to; it may be left empty.
 pub(super) const ADVERTISED_ADDRESS: Text =
@@ -193,10 +197,6 @@ pub(super) const TOKEN: Text =
 
 fn is_token(text: &str) -> bool {
     (16..=512).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
-}
-
-fn is_name(text: &str) -> bool {
-    (1..=64).contains(&text.len()) && !text.chars().any(char::is_control)
 }
 
 fn is_listen_address(text: &str) -> bool {

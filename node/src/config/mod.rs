@@ -6,6 +6,7 @@
 //! code that uses it.
 
 mod access;
+mod admin;
 mod archive;
 mod billing;
 mod bound;
@@ -36,6 +37,7 @@ use figment::value::Value;
 use serde::{Deserialize, Serialize};
 
 pub use self::access::AccessSection;
+pub use self::admin::AdminSection;
 pub use self::archive::ArchiveSection;
 pub use self::billing::BillingSection;
 pub use self::budget::BudgetSection;
@@ -66,6 +68,7 @@ pub struct Config {
     pub budget: BudgetSection,
     pub capture: CaptureSection,
     pub access: AccessSection,
+    pub admin: AdminSection,
     pub archive: ArchiveSection,
     pub billing: BillingSection,
     pub invoices: InvoicesSection,
@@ -104,6 +107,7 @@ impl Config {
         self.budget.check()?;
         self.capture.check()?;
         self.access.check()?;
+        self.admin.check()?;
         self.archive.check()?;
         self.billing.check()?;
         self.invoices.check()?;
@@ -119,6 +123,9 @@ impl Config {
                 "other hosts can reach {key} without TLS: set the tls_ keys ([node] for HTTP, [cluster] for peers), \
                  listen on 127.0.0.1, or accept it with node.insecure = true"
             ));
+        }
+        if self.access.covers_capture && (self.access.file.is_empty() || !self.sources.is_empty()) {
+            return invalid("access.covers_capture needs access.file, and no [[sources]]: give each a key of its name");
         }
         check_all(&self.sources)
     }
@@ -148,7 +155,8 @@ impl Config {
     }
 
     pub fn http_advertised(&self) -> &str {
-        if self.node.http_advertise.is_empty() { &self.node.http_listen } else { &self.node.http_advertise }
+        let named = [&self.node.http_advertise, &self.admin.listen].into_iter().find(|address| !address.is_empty());
+        named.unwrap_or(&self.node.http_listen)
     }
 
     pub fn group_settings(&self) -> GroupSettings {
@@ -225,6 +233,8 @@ mod tests {
         for (text, expected) in [
             ("[node]\nid = 0", "node.id"),
             ("[node]\nhttp_listen = \"nowhere\"", "IP:PORT"),
+            ("[access]\ncovers_capture = true", "needs access.file"),
+            ("[admin]\nlisten = \"127.0.0.1:9\"", "must all be set"),
             ("[cluster]\ngroups = 0", "cluster.groups"),
             ("[cluster]\nelection_min_ms = 60", "heartbeat_ms"),
             ("[cluster]\nsnapshot_every_entries = 0", "snapshot_every_entries"),
@@ -348,7 +358,7 @@ mod tests {
     type Key = (&'static str, String, &'static str);
 
     /// The keys by section.
-    fn sections() -> [(&'static str, Vec<Key>); 13] {
+    fn sections() -> [(&'static str, Vec<Key>); 14] {
         [
             ("node", NodeSection::keys()),
             ("cluster", ClusterSection::keys()),
@@ -359,6 +369,7 @@ mod tests {
             ("budget", BudgetSection::keys()),
             ("capture", CaptureSection::keys()),
             ("access", AccessSection::keys()),
+            ("admin", AdminSection::keys()),
             ("archive", ArchiveSection::keys()),
             ("billing", BillingSection::keys()),
             ("invoices", InvoicesSection::keys()),

@@ -49,7 +49,7 @@ section! {
         pub roles: Vec<Role> = vec![Role::Capture, Role::Aggregate, Role::Serve, Role::Archive], in Roles;
         /// The address of the HTTP interface, `IP:PORT`.
         pub http_listen: String = "127.0.0.1:8080".into(), in LISTEN_ADDRESS;
-        /// The address that other nodes get; empty: `http_listen`.
+        /// Where `cluster status` asks this node; empty: `admin.listen`, or else `http_listen`.
         pub http_advertise: String = String::new(), in ADVERTISED_ADDRESS;
         /// A chain of certificates as PEM, with that of this node first. The HTTP interface then takes TLS 1.3 alone. A
         /// new certificate counts within seconds. Empty: connections are not encrypted.

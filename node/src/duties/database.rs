@@ -52,6 +52,8 @@ pub async fn run(
     duties.spawn(supervised(Part::Reconciliation, &halts, figures));
     let recorded = requests::run(database.clone(), config.node.id, changes, Arc::clone(&halts), stop.clone());
     duties.spawn(supervised(Part::RequestLog, &halts, recorded));
+    let expiry = requests::expire(database.clone(), config.access.clone(), stop.clone());
+    duties.spawn(supervised(Part::RequestLog, &halts, expiry));
     if config.has(Role::Serve) {
         let tables = Arc::new(PostgresTables::new(database.clone(), own_cluster(&groups), Arc::clone(&halts)));
         let topics = Arc::new(KafkaOutTopics::new(config.log.connection(), Arc::clone(&clock)));

@@ -1,17 +1,16 @@
 //! The access file: who may call, and as what.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Context;
 use clicktally_api::access::access_file::{AccessFile, AccessRules};
 use clicktally_api::access::gate::Gate;
 use clicktally_proto::clock::Clock;
-use tokio::sync::watch;
 
-use super::followed_files::{follow, text_of};
-use crate::halts::{Halts, Part};
+use super::followed_files::{FollowedFiles, text_of};
+use super::issuer_keys::AccessPaths;
 
 /// What the rules come from.
 #[derive(Debug, PartialEq, Eq)]
@@ -21,11 +20,14 @@ struct Contents {
 }
 
 impl Contents {
-    fn read(path: &Path) -> anyhow::Result<Contents> {
-        let file: AccessFile = toml::from_str(&text_of(path)?).with_context(|| path.display().to_string())?;
-        let folder = path.parent().unwrap_or(Path::new(""));
-        let key_set = |name: &String| anyhow::Ok((name.clone(), text_of(&folder.join(name))?));
-        let key_sets = file.issuers.iter().map(|issuer| key_set(&issuer.keys_file)).collect::<anyhow::Result<_>>()?;
+    fn read(paths: &AccessPaths) -> anyhow::Result<Contents> {
+        let file = paths.read()?;
+        let mut key_sets = BTreeMap::new();
+        for issuer in &file.issuers {
+            let key_set =
+                text_of(&paths.key_set(issuer)?).with_context(|| format!("no keys from {}", issuer.keys()))?;
+            key_sets.insert(issuer.keys().to_owned(), key_set);
+        }
         Ok(Contents { file, key_sets })
     }
 
@@ -38,41 +40,32 @@ impl Contents {
 /// The gate of a node, and the file that it follows.
 pub struct AccessWatch {
     gate: Arc<Gate>,
-    path: PathBuf,
+    paths: AccessPaths,
     contents: Contents,
 }
 
 impl AccessWatch {
-    /// `file`: as configured. `None` if it is empty: then every caller may do everything.
-    ///
     /// # Errors
     /// The file cannot be used. Without its rules every caller would get in.
-    pub fn open(file: &str, clock: Arc<dyn Clock>) -> anyhow::Result<Option<AccessWatch>> {
-        if file.is_empty() {
-            return Ok(None);
-        }
-        let path = PathBuf::from(file);
-        let contents = Contents::read(&path).context("access.file")?;
-        let rules = contents.rules(&path).context("access.file")?;
-        Ok(Some(AccessWatch { gate: Arc::new(Gate::new(rules, clock)), path, contents }))
+    pub fn open(paths: AccessPaths, clock: Arc<dyn Clock>) -> anyhow::Result<AccessWatch> {
+        let contents = Contents::read(&paths).context("access.file")?;
+        let rules = contents.rules(&paths.file).context("access.file")?;
+        Ok(AccessWatch { gate: Arc::new(Gate::new(rules, clock)), paths, contents })
     }
 
     pub fn gate(&self) -> Arc<Gate> {
         Arc::clone(&self.gate)
     }
+}
 
-    /// Ends when `stop` turns true.
-    pub async fn follow(mut self, halts: Arc<Halts>, stop: watch::Receiver<bool>) {
-        follow(Part::AccessFile, halts, stop, move || self.look()).await;
-    }
-
-    fn look(&mut self) -> anyhow::Result<()> {
-        let contents = Contents::read(&self.path)?;
-        if contents != self.contents {
-            self.gate.replace(contents.rules(&self.path)?);
+impl FollowedFiles for AccessWatch {
+    fn look(&mut self) -> anyhow::Result<bool> {
+        let contents = Contents::read(&self.paths)?;
+        let has_changed = contents != self.contents;
+        if has_changed {
+            self.gate.replace(contents.rules(&self.paths.file)?);
             self.contents = contents;
-            tracing::info!(file = %self.path.display(), "the access file has changed, and counts from now on");
         }
-        Ok(())
+        Ok(has_changed)
     }
 }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context;
+use clicktally_raft_store::peers::transport::PeerTls;
 use parking_lot::RwLock;
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
@@ -11,10 +12,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::version::TLS13;
 use rustls::{RootCertStore, ServerConfig};
-use tokio::sync::watch;
 
-use super::followed_files::{follow, text_of};
-use crate::halts::{Halts, Part};
+use super::followed_files::{FollowedFiles, text_of};
 
 /// What new connections are answered with.
 #[derive(Debug, Clone)]
@@ -67,7 +66,7 @@ impl CertificateWatch {
     ///
     /// # Errors
     /// As [`CertificateWatch::open`].
-    pub fn for_peers(chain: &str, key: &str, client_ca: &str) -> anyhow::Result<CertificateWatch> {
+    pub fn mutual(chain: &str, key: &str, client_ca: &str) -> anyhow::Result<CertificateWatch> {
         CertificateWatch::read(chain.into(), key.into(), Some(client_ca.into()))
     }
 
@@ -77,23 +76,26 @@ impl CertificateWatch {
         Ok(CertificateWatch { certificate, chain, key, client_ca, contents })
     }
 
+    /// The same files, for calls to nodes that ask for them. `None` unless it is [`CertificateWatch::mutual`].
+    pub(super) fn as_client(&self) -> Option<PeerTls> {
+        let Contents { chain, key, client_ca } = &self.contents;
+        Some(PeerTls { ca: client_ca.clone()?.into(), identity: format!("{key}\n{chain}").into() })
+    }
+
     pub fn certificate(&self) -> Certificate {
         self.certificate.clone()
     }
+}
 
-    /// Ends when `stop` turns true.
-    pub async fn follow(mut self, halts: Arc<Halts>, stop: watch::Receiver<bool>) {
-        follow(Part::Certificate, halts, stop, move || self.look()).await;
-    }
-
-    pub(super) fn look(&mut self) -> anyhow::Result<()> {
+impl FollowedFiles for CertificateWatch {
+    fn look(&mut self) -> anyhow::Result<bool> {
         let contents = Contents::read(&self.chain, &self.key, self.client_ca.as_deref())?;
-        if contents != self.contents {
+        let has_changed = contents != self.contents;
+        if has_changed {
             *self.certificate.0.write() = config_of(&contents)?;
             self.contents = contents;
-            tracing::info!(file = %self.chain.display(), "new connections get the new certificate");
         }
-        Ok(())
+        Ok(has_changed)
     }
 }
 

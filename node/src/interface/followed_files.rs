@@ -5,24 +5,38 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use clicktally_api::access::request_log::RequestLog;
 use tokio::sync::watch;
 
 use crate::halts::{Halts, Part};
 use crate::retry;
 
-const LOOK: Duration = Duration::from_secs(1);
+pub(super) const LOOK: Duration = Duration::from_secs(1);
 
-/// `look`: reads the files, and puts them in force if they have changed. Ends when `stop` turns true.
-pub(super) async fn follow(
+/// Files that may change while the node runs.
+pub trait FollowedFiles: Send {
+    /// Reads them, and puts them in force if they have changed. Returns whether they have.
+    fn look(&mut self) -> anyhow::Result<bool>;
+}
+
+/// Records each change. Ends when `stop` turns true.
+pub async fn follow(
     part: Part,
+    mut files: Box<dyn FollowedFiles>,
+    record: RequestLog,
     halts: Arc<Halts>,
     mut stop: watch::Receiver<bool>,
-    mut look: impl FnMut() -> anyhow::Result<()>,
 ) {
     while retry::pause(LOOK, &mut stop).await.is_some() {
-        match look() {
-            Ok(()) => halts.works(part),
-            Err(error) => halts.halted(part, &format!("{error:#}")),
+        match files.look() {
+            Ok(has_changed) => {
+                halts.works(part);
+                if has_changed {
+                    tracing::info!(part = part.name(), "its files have changed, and count from now on");
+                    record.loaded(part.name());
+                }
+            }
+            Err(error) => halts.halted_once(part, &format!("{error:#}")),
         }
     }
 }

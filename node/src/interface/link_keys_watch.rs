@@ -6,10 +6,8 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use clicktally_api::access::signed_link::{LinkKeys, Links};
-use tokio::sync::watch;
 
-use super::followed_files::{follow, text_of};
-use crate::halts::{Halts, Part};
+use super::followed_files::{FollowedFiles, text_of};
 
 /// Reads a file of keys: `NAME = "SECRET"` in each line.
 pub fn read_link_keys(path: &Path) -> anyhow::Result<LinkKeys> {
@@ -44,19 +42,16 @@ impl LinkKeysWatch {
         let links = Arc::new(Links::new(link_keys(&text, &path).context("capture.link_keys")?, trusted_proxies));
         Ok((Arc::clone(&links), Some(LinkKeysWatch { links, path, text })))
     }
+}
 
-    /// Ends when `stop` turns true.
-    pub async fn follow(mut self, halts: Arc<Halts>, stop: watch::Receiver<bool>) {
-        follow(Part::LinkKeys, halts, stop, move || self.look()).await;
-    }
-
-    fn look(&mut self) -> anyhow::Result<()> {
+impl FollowedFiles for LinkKeysWatch {
+    fn look(&mut self) -> anyhow::Result<bool> {
         let text = text_of(&self.path)?;
-        if text != self.text {
+        let has_changed = text != self.text;
+        if has_changed {
             self.links.replace(link_keys(&text, &self.path)?);
             self.text = text;
-            tracing::info!(file = %self.path.display(), "links are followed by the new keys from now on");
         }
-        Ok(())
+        Ok(has_changed)
     }
 }

@@ -1,4 +1,4 @@
-//! The public interface as this node offers it: its port, its certificate, and who may call.
+//! The interfaces of this node: their ports, their certificates, and who may call.
 //!
 //! *Reads* the certificate, the access file and the keys of links. *Promises*: all may change while the node runs. *On
 //! restart*: a file that cannot be used stops the node before it takes a request.
@@ -8,6 +8,7 @@ mod certificate;
 mod connection;
 mod connection_places;
 mod followed_files;
+mod issuer_keys;
 mod link_keys_watch;
 mod peer_interface;
 mod serve;
@@ -18,6 +19,8 @@ mod tests;
 
 pub use access_watch::AccessWatch;
 pub use certificate::{Certificate, CertificateWatch};
+pub use followed_files::{FollowedFiles, follow};
+pub use issuer_keys::{AccessPaths, IssuerKeys};
 pub use link_keys_watch::{LinkKeysWatch, read_link_keys};
 pub use peer_interface::PeerInterface;
 pub use serve::{ClientLimits, serve};

@@ -1,4 +1,4 @@
-//! The key or token that a command sends to nodes.
+//! The key, token or certificate that a command shows to nodes.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -16,6 +16,9 @@ pub struct TokenOptions {
     /// A file with the token; it takes precedence.
     #[arg(long, global = true, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
+    /// A certificate and its key as PEM, for the admin interface of a node.
+    #[arg(long, global = true, env = "CLICKTALLY_CLIENT_CERTIFICATE", value_name = "FILE")]
+    pub client_certificate: Option<PathBuf>,
 }
 
 /// Refuses to print itself.
@@ -44,7 +47,12 @@ impl TokenOptions {
     }
 
     /// The same with other settings.
-    pub(super) fn client_of(&self, settings: reqwest::ClientBuilder) -> anyhow::Result<reqwest::Client> {
+    pub(super) fn client_of(&self, mut settings: reqwest::ClientBuilder) -> anyhow::Result<reqwest::Client> {
+        if let Some(path) = &self.client_certificate {
+            let pem = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+            let wrong = || format!("{} must have a certificate and its key, as PEM", path.display());
+            settings = settings.identity(reqwest::Identity::from_pem(&pem).with_context(wrong)?);
+        }
         let headers = self.authorization()?.map(|value| (AUTHORIZATION, value)).into_iter().collect();
         settings.default_headers(headers).build().context("the HTTP client cannot start")
     }
@@ -80,7 +88,7 @@ mod tests {
         let file = dir.path().join("token");
         std::fs::write(&file, "from-the-file\n").unwrap();
         let given = parse_token("given-0123").unwrap();
-        let options = TokenOptions { token: Some(given), token_file: None };
+        let options = TokenOptions { token: Some(given), ..TokenOptions::default() };
         assert_eq!(options.authorization().unwrap().unwrap(), "Bearer given-0123");
         let both = TokenOptions { token_file: Some(file), ..options };
         let header = both.authorization().unwrap().unwrap();
@@ -93,7 +101,7 @@ mod tests {
     #[test]
     fn a_token_that_cannot_be_sent_is_refused_without_printing_it() {
         for wrong in ["", " ", "se cret", "se\ncret"] {
-            let options = TokenOptions { token: Some(parse_token(wrong).unwrap()), token_file: None };
+            let options = TokenOptions { token: Some(parse_token(wrong).unwrap()), ..TokenOptions::default() };
             assert!(!options.authorization().unwrap_err().to_string().contains("cret"));
         }
     }

@@ -7,5 +7,6 @@ pub mod request;
 pub use cluster::{Adoption, adopt_database, require_owner};
 pub use generation::{Generation, REVISION_END};
 pub use request::{
-    AuditedRequest, BrokenChain, ChainEnd, RecordedRequest, add_requests, newest_requests, verify_requests,
+    AuditedRequest, BrokenChain, ChainEnd, RecordedRequest, RequestKind, add_requests, expire_requests,
+    newest_requests, verify_requests,
 };

@@ -1,0 +1,135 @@
+//! The table of routes as a service of HTTP.
+
+use std::sync::Arc;
+
+use axum::extract::{DefaultBodyLimit, Request};
+use axum::http::{Method, Uri};
+use axum::middleware::{self, Next};
+use axum::routing::MethodRouter;
+use axum::{Extension, Json, Router};
+use tower_http::compression::predicate::{DefaultPredicate, Predicate, SizeAbove};
+use tower_http::compression::{CompressionLayer, CompressionLevel};
+use utoipa_swagger_ui::{Config, SwaggerUi};
+
+use crate::access::gate::{Door, admit};
+use crate::access::request_log::record;
+use crate::access::role::Caller;
+use crate::document::document;
+use crate::live::shared_look::SharedLook;
+use crate::problem::{Problem, ProblemKind};
+use crate::request::body_bytes::BODY_BYTES_MAX;
+use crate::routes::{Audit, NodeRole, ROUTES, Route};
+use crate::state::ApiState;
+
+/// The most of a path that an error repeats.
+const PATH_CHARS_SHOWN: usize = 200;
+
+/// A smaller answer fits into one packet as it is.
+const COMPRESSED_BYTES_MIN: u64 = 1_024;
+
+/// Whether a port answers the routes of operators.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Operators {
+    Here,
+    OnAdminPort,
+}
+
+/// The whole interface of a node: the table, and two pages about it.
+pub fn router(state: ApiState) -> Router {
+    of_port(Arc::new(state), Operators::Here)
+}
+
+/// The same for a node with two ports. The first refuses the routes of operators, and the second has all routes.
+pub fn public_and_admin_routers(state: ApiState) -> (Router, Router) {
+    let state = Arc::new(state);
+    (of_port(Arc::clone(&state), Operators::OnAdminPort), of_port(state, Operators::Here))
+}
+
+fn of_port(state: Arc<ApiState>, operators: Operators) -> Router {
+    table(&state, operators)
+        .route("/openapi.json", axum::routing::get(async || Json(document())))
+        .merge(docs())
+        .fallback(no_such_path)
+        .method_not_allowed_fallback(no_such_method)
+        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+        .layer(Extension(Arc::new(SharedLook::default())))
+        .with_state(state)
+}
+
+/// The program has all that the page needs. A browser asks no other host, which may be out of reach, or would learn who
+/// reads the page.
+fn docs() -> SwaggerUi {
+    SwaggerUi::new("/docs").config(Config::from("/openapi.json").validator_url("none"))
+}
+
+/// Every route, whatever the roles: one whose role this node lacks answers with the role's name.
+fn table(state: &ApiState, operators: Operators) -> Router<Arc<ApiState>> {
+    NodeRole::ALL.into_iter().fold(Router::new(), |all, role| all.merge(routes_of(role, state, operators)))
+}
+
+fn routes_of(role: NodeRole, state: &ApiState, operators: Operators) -> Router<Arc<ApiState>> {
+    let rows = ROUTES.iter().filter(|route| route.role == role);
+    let router = rows.fold(Router::new(), |router, route| router.route(route.path, recorded(route, state, operators)));
+    // Decided once at start, so that a request to a node with the role pays nothing for it.
+    if role.is_among(state.roles) {
+        return router;
+    }
+    router.route_layer(middleware::from_fn(move |_: Request, _: Next| async move { role_absent(role) }))
+}
+
+/// The gate, and before it the record of requests. Clicks and budget checks pay nothing for it.
+fn recorded(route: &Route, state: &ApiState, operators: Operators) -> MethodRouter<Arc<ApiState>> {
+    let mut handler = guarded(route, state);
+    if route.caller == Caller::Operator && operators == Operators::OnAdminPort {
+        let detail = "this node takes requests of operators only at [admin] listen, with a client certificate";
+        let refuse = move |_: Request, _: Next| async move { Problem::new(ProblemKind::Forbidden, detail) };
+        handler = handler.route_layer(middleware::from_fn(refuse));
+    }
+    match (route.audit, &state.gate) {
+        (Audit::Unaudited, _) | (Audit::Read, None) => handler,
+        _ => handler.route_layer(middleware::from_fn_with_state(state.request_log.clone(), record)),
+    }
+}
+
+/// The handler behind its gate. Without an access file there are no gates, and requests pay nothing for them.
+fn guarded(route: &Route, state: &ApiState) -> MethodRouter<Arc<ApiState>> {
+    let caller =
+        if route.caller == Caller::Source && state.gate_covers_capture { Caller::AdServer } else { route.caller };
+    match state.gate.as_ref().filter(|_| caller.needs_a_role()) {
+        Some(gate) => {
+            let door = Door { gate: Arc::clone(gate), caller };
+            compressed(route).route_layer(middleware::from_fn_with_state(door, admit))
+        }
+        None => compressed(route),
+    }
+}
+
+/// Only reads have large answers. Clicks and budget checks pay nothing for it.
+fn compressed(route: &Route) -> MethodRouter<Arc<ApiState>> {
+    if route.method != Method::GET {
+        return route.handler();
+    }
+    let pays = DefaultPredicate::new().and(SizeAbove::new(COMPRESSED_BYTES_MIN));
+    route.handler().route_layer(CompressionLayer::new().quality(CompressionLevel::Fastest).compress_when(pays))
+}
+
+fn role_absent(role: NodeRole) -> Problem {
+    let role = role.name();
+    let detail = format!("this node lacks the role '{role}': ask a node that has it, or add it to [node] roles here");
+    Problem::new(ProblemKind::RoleAbsent, detail)
+}
+
+async fn no_such_path(uri: Uri) -> Problem {
+    Problem::new(ProblemKind::NotFound, format!("there is no path {}; see /docs", shown(&uri)))
+}
+
+async fn no_such_method(method: Method, uri: Uri) -> Problem {
+    Problem::new(ProblemKind::MethodNotAllowed, format!("{} does not support {method}; see /docs", shown(&uri)))
+}
+
+fn shown(uri: &Uri) -> String {
+    uri.path().chars().take(PATH_CHARS_SHOWN).collect()
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

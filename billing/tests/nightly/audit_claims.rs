@@ -1,0 +1,34 @@
+//! The record of requests as it gets old.
+
+use clicktally_database::audit::{AuditedRequest, RequestKind, add_requests, expire_requests, verify_requests};
+use clicktally_proto::clock::{Clock, SystemClock};
+
+use crate::environment::Environment;
+
+fn request(method: &str, days_ago: u64) -> AuditedRequest {
+    let at_ms = SystemClock.now_ms() - days_ago * 86_400_000;
+    AuditedRequest { at_ms, caller: "ann".to_owned(), method: method.to_owned(), path: "/".to_owned(), status: 200 }
+}
+
+pub(crate) async fn old_requests_expire_by_kind_and_any_other_deletion_shows(environment: &Environment) {
+    let world = environment.world().await;
+    let database = &world.database;
+    // The clock of node 1 was wrong for its fourth read. Node 2 has nothing young.
+    add_requests(database, 1, &[400, 390, 3, 999, 1].map(|days| request("GET", days))).await.unwrap();
+    add_requests(database, 2, &[request("PUT", 400), request("GET", 400)]).await.unwrap();
+    for _ in 0..2 {
+        expire_requests(database, RequestKind::Read, 366).await.unwrap();
+    }
+    add_requests(database, 2, &[request("GET", 0)]).await.unwrap();
+    let (ends, broken) = verify_requests(database).await.unwrap();
+    let chains: Vec<_> = ends.iter().map(|end| (end.node, end.kind.as_str(), end.requests, end.expired)).collect();
+    assert_eq!(chains, [(1, "read", 5, 2), (2, "change", 1, 0), (2, "read", 2, 1)]);
+    assert_eq!(broken, []);
+
+    let run = async |sql: &'static str| sqlx::raw_sql(sql).execute(&world.pool).await;
+    let delete = "DELETE FROM audit.request WHERE node = 1 AND number <= 3";
+    run(delete).await.unwrap_err();
+    run("ALTER TABLE audit.request DISABLE TRIGGER kept_until_expired").await.unwrap();
+    assert_eq!(run(delete).await.unwrap().rows_affected(), 1);
+    assert_eq!(verify_requests(database).await.unwrap().1[0].number, 4);
+}

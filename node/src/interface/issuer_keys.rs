@@ -1,0 +1,138 @@
+//! Key sets that issuers publish at a URL. The node keeps a copy of each, and the gate follows the copies.
+//!
+//! So a node starts while an issuer is away, a slow issuer delays no revocation, and no request causes a fetch.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use clicktally_api::access::access_file::{AccessFile, AccessRules, IssuerRecord};
+use clicktally_proto::clock::Clock;
+use sha2::{Digest, Sha256};
+use tokio::sync::watch;
+use url::{Host, Url};
+
+use super::followed_files::{LOOK, text_of};
+use crate::halts::{Halts, Part};
+use crate::{retry, whole_file};
+
+const FETCH_DEADLINE: Duration = Duration::from_secs(4);
+const KEY_SET_BYTES_MAX: usize = 1024 * 1024;
+
+/// Where a node finds who may call.
+#[derive(Debug, Clone)]
+pub struct AccessPaths {
+    pub file: PathBuf,
+    /// The folder for the copies of key sets.
+    pub copies: PathBuf,
+}
+
+impl AccessPaths {
+    pub(super) fn read(&self) -> anyhow::Result<AccessFile> {
+        toml::from_str(&text_of(&self.file)?).with_context(|| self.file.display().to_string())
+    }
+
+    /// The file that has the issuer's keys.
+    pub(super) fn key_set(&self, issuer: &IssuerRecord) -> anyhow::Result<PathBuf> {
+        match (issuer.keys_file.as_str(), issuer.keys_url.as_str()) {
+            ("", url) if is_protected(url) => {
+                Ok(self.copies.join(format!("issuer-{}.json", hex::encode(&Sha256::digest(url)[..16]))))
+            }
+            (file, "") if !file.is_empty() => Ok(whole_file::folder_of(&self.file).join(file)),
+            _ => bail!("issuer {} needs either keys_file, or a keys_url with https://", issuer.issuer),
+        }
+    }
+}
+
+/// A key that is replaced on its way would sign any token.
+fn is_protected(url: &str) -> bool {
+    let Ok(url) = Url::parse(url) else { return false };
+    let address: Option<IpAddr> = match url.host() {
+        Some(Host::Ipv4(address)) => Some(address.into()),
+        Some(Host::Ipv6(address)) => Some(address.into()),
+        _ => None,
+    };
+    url.scheme() == "https" || address.is_some_and(|address| address.is_loopback())
+}
+
+pub struct IssuerKeys {
+    paths: AccessPaths,
+    client: reqwest::Client,
+    clock: Arc<dyn Clock>,
+    /// By URL: when it was asked last, and why that failed.
+    fetched: BTreeMap<String, (Duration, Option<String>)>,
+}
+
+impl IssuerKeys {
+    /// Fetches each set once. One that cannot be fetched halts the part, and its earlier copy counts.
+    ///
+    /// # Errors
+    /// This machine cannot make an HTTP client.
+    pub async fn open(paths: AccessPaths, clock: Arc<dyn Clock>, halts: &Halts) -> anyhow::Result<IssuerKeys> {
+        let client = reqwest::Client::builder().timeout(FETCH_DEADLINE).redirect(reqwest::redirect::Policy::none());
+        let mut keys = IssuerKeys { paths, client: client.build()?, clock, fetched: BTreeMap::new() };
+        keys.fetch_due(halts).await;
+        Ok(keys)
+    }
+
+    /// Ends when `stop` turns true.
+    pub async fn follow(mut self, halts: Arc<Halts>, mut stop: watch::Receiver<bool>) {
+        while retry::pause(LOOK, &mut stop).await.is_some() {
+            self.fetch_due(&halts).await;
+        }
+    }
+
+    async fn fetch_due(&mut self, halts: &Halts) {
+        // The watch of the access file tells what is wrong with it.
+        let Ok(AccessFile { mut issuers, .. }) = self.paths.read() else { return };
+        issuers.retain(|issuer| !issuer.keys_url.is_empty());
+        self.fetched.retain(|url, _| issuers.iter().any(|issuer| issuer.keys_url == *url));
+        for issuer in issuers {
+            let (now, refresh) = (self.clock.monotonic(), Duration::from_secs(issuer.keys_refresh_s.into()));
+            if self.fetched.get(&issuer.keys_url).is_none_or(|(last, _)| now >= *last + refresh) {
+                let failure = self.fetch(&issuer).await.err().map(|error| format!("{}: {error:#}", issuer.keys_url));
+                self.fetched.insert(issuer.keys_url, (now, failure));
+            }
+        }
+        match self.fetched.values().find_map(|(_, failure)| failure.as_ref()) {
+            Some(failure) => halts.halted_once(Part::IssuerKeys, failure),
+            None => halts.works(Part::IssuerKeys),
+        }
+    }
+
+    async fn fetch(&self, issuer: &IssuerRecord) -> anyhow::Result<()> {
+        let copy = self.paths.key_set(issuer)?;
+        let mut answer = self.client.get(&issuer.keys_url).send().await?;
+        ensure!(answer.status().is_success(), "it answers {}: check keys_url", answer.status());
+        let mut key_set = Vec::new();
+        while let Some(chunk) = answer.chunk().await? {
+            key_set.extend(chunk);
+            ensure!(key_set.len() <= KEY_SET_BYTES_MAX, "its answer is too long for a key set: check keys_url");
+        }
+        keep_if_usable(issuer, &String::from_utf8(key_set)?, &copy)
+    }
+}
+
+fn keep_if_usable(issuer: &IssuerRecord, key_set: &str, copy: &Path) -> anyhow::Result<()> {
+    AccessRules::new(&AccessFile { keys: Vec::new(), issuers: vec![issuer.clone()] }, |_| Ok(key_set.to_owned()))?;
+    if text_of(copy).is_ok_and(|kept| kept == key_set) {
+        return Ok(());
+    }
+    let written = whole_file::replace(copy, key_set.as_bytes(), whole_file::PRIVATE);
+    written.with_context(|| format!("cannot write {}", copy.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_come_by_tls_or_from_this_machine() {
+        assert!(["https://login.example/keys", "http://127.0.0.1:9/", "http://[::1]/"].into_iter().all(is_protected));
+        let open = ["", "http://login.example/", "http://127.0.0.1.example/", "http://127.0.0.1@example/", "file:///k"];
+        assert!(!open.into_iter().any(is_protected));
+    }
+}

@@ -10,6 +10,7 @@ pub mod foreign_log;
 pub mod id_form;
 pub mod import;
 pub mod load;
+pub mod local_certificates;
 pub mod quarantine;
 pub mod token;
 pub mod up;

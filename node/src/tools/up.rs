@@ -15,6 +15,8 @@ use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
+use crate::tools::local_certificates::LocalCertificates;
+use crate::whole_file;
 
 const NODE_READY_DEADLINE: Duration = Duration::from_secs(60);
 /// Longer than a node may take to hand over its shards and end its tasks.
@@ -40,6 +42,10 @@ pub struct UpOptions {
     /// Print CLICKTALLY_URL, CLICKTALLY_KAFKA and DATABASE_URL once ready, for scripts.
     #[arg(long)]
     pub print_env: bool,
+    /// Makes certificates, encrypts the interfaces of the nodes, and gives each an admin port that asks for the
+    /// operator's certificate. Kafka and PostgreSQL stay unencrypted, on loopback.
+    #[arg(long)]
+    pub secure: bool,
 }
 
 /// The ports, chosen at the first start and kept from then on.
@@ -54,12 +60,15 @@ struct Layout {
 struct NodePorts {
     http: u16,
     peer: u16,
+    /// From the first start with `--secure` on.
+    admin: Option<u16>,
 }
 
 /// A whole system. Dropping it kills all its processes; [`LocalSystem::stop`] ends them in order.
 pub struct LocalSystem {
     pub kafka: Kafka,
     pub postgres: Postgres,
+    certificates: Option<LocalCertificates>,
     nodes: Vec<LocalNode>,
 }
 
@@ -67,6 +76,8 @@ struct LocalNode {
     id: u64,
     spec: ChildSpec,
     http: String,
+    /// Where all routes are answered: the admin port, if there is one.
+    operators_url: String,
     child: Option<Child>,
 }
 
@@ -76,6 +87,7 @@ impl LocalSystem {
         std::fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
         let folder = folder.canonicalize().with_context(|| format!("opening {}", folder.display()))?;
         let layout = Layout::of(&folder, options)?;
+        let certificates = options.secure.then(|| LocalCertificates::of(&folder.join("tls"))).transpose()?;
         let (kafka, postgres) = tokio::try_join!(
             async {
                 let mut kafka = KafkaOptions::serving(folder.join("kafka"));
@@ -88,7 +100,7 @@ impl LocalSystem {
                 Postgres::start(postgres).await
             }
         )?;
-        let mut system = LocalSystem { kafka, postgres, nodes: Vec::new() };
+        let mut system = LocalSystem { kafka, postgres, certificates, nodes: Vec::new() };
         for number in 0..layout.nodes.len() {
             let node = system.prepare_node(&folder, &layout, number, options)?;
             system.nodes.push(node);
@@ -126,6 +138,10 @@ impl LocalSystem {
             // All nodes share one archive, like an object store.
             config.archive.location = folder.join("archive").display().to_string();
         }
+        if let Some((certificates, admin)) = self.certificates.as_ref().zip(ports.admin) {
+            certificates.secure(&mut config);
+            config.admin.listen = format!("127.0.0.1:{admin}");
+        }
         let path = folder.join(format!("node-{id}.toml"));
         std::fs::write(&path, toml::to_string(&config)?).with_context(|| format!("writing {}", path.display()))?;
         let program = std::env::current_exe().context("finding this program's own file")?;
@@ -139,7 +155,9 @@ impl LocalSystem {
             orphan_signal: Signal::SIGTERM,
             run_as: None,
         };
-        Ok(LocalNode { id, spec, http: format!("http://127.0.0.1:{}", ports.http), child: None })
+        let url = |address: &str| format!("{}://{address}", if options.secure { "https" } else { "http" });
+        let (http, operators_url) = (url(&config.node.http_listen), url(config.http_advertised()));
+        Ok(LocalNode { id, spec, http, operators_url, child: None })
     }
 
     pub fn urls(&self) -> Vec<String> {
@@ -188,19 +206,34 @@ impl LocalNode {
 impl Layout {
     fn of(folder: &Path, options: &UpOptions) -> anyhow::Result<Layout> {
         let path = folder.join("layout.toml");
-        if !path.exists() {
-            let layout = Layout::choose(options)?;
-            std::fs::write(&path, toml::to_string(&layout)?).with_context(|| format!("writing {}", path.display()))?;
-            return Ok(layout);
+        let kept = path.exists().then(|| Layout::read(&path, options)).transpose()?;
+        let mut layout = kept.clone().map_or_else(|| Layout::choose(options), Ok)?;
+        while options.secure
+            && let Some(lacking) = layout.nodes.iter().position(|node| node.admin.is_none())
+        {
+            let free = port::choose_free().context("finding a free port")?;
+            let is_new = layout.ports().all(|port| port != free);
+            layout.nodes[lacking].admin = is_new.then_some(free);
         }
-        let text = std::fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
+        if kept.as_ref() != Some(&layout) {
+            whole_file::replace(&path, toml::to_string(&layout)?.as_bytes(), whole_file::PUBLIC)
+                .with_context(|| format!("writing {}", path.display()))?;
+        }
+        Ok(layout)
+    }
+
+    fn read(path: &Path, options: &UpOptions) -> anyhow::Result<Layout> {
+        let text = std::fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
         let layout: Layout = toml::from_str(&text)
             .with_context(|| format!("{} is damaged; restore it, or start with a new --data-dir", path.display()))?;
         let held = layout.nodes.len();
         if held as u64 != options.nodes {
-            bail!("{} holds {held} nodes: give --nodes {held}, or another --data-dir", folder.display());
+            bail!(
+                "{} holds {held} nodes: give --nodes {held}, or another --data-dir",
+                whole_file::folder_of(path).display()
+            );
         }
-        layout.check_free(&path)?;
+        layout.check_free(path)?;
         Ok(layout)
     }
 
@@ -225,14 +258,18 @@ impl Layout {
                 0 => 0,
                 first => first.saturating_add(u16::try_from(number)?),
             };
-            nodes.push(NodePorts { http: free(wished)?, peer: free(0)? });
+            nodes.push(NodePorts { http: free(wished)?, peer: free(0)?, admin: None });
         }
         Ok(Layout { kafka_port: free(0)?, postgres_port: free(0)?, nodes })
     }
 
+    fn ports(&self) -> impl Iterator<Item = u16> {
+        let of_nodes = self.nodes.iter().flat_map(|node| [node.http, node.peer].into_iter().chain(node.admin));
+        [self.kafka_port, self.postgres_port].into_iter().chain(of_nodes)
+    }
+
     fn check_free(&self, path: &Path) -> anyhow::Result<()> {
-        let services = [self.kafka_port, self.postgres_port].into_iter();
-        for port in services.chain(self.nodes.iter().flat_map(|node| [node.http, node.peer])) {
+        for port in self.ports() {
             if !port::is_free(port) {
                 bail!(
                     "port {port}, named in {}, is in use: stop this system if it is running, or the program that uses the port",
@@ -248,8 +285,12 @@ impl Layout {
 pub async fn run(options: UpOptions, tell: impl Fn(&str)) -> anyhow::Result<()> {
     let mut system = LocalSystem::start(&options).await?;
     let urls = system.urls();
+    let mut for_commands = vec![format!("CLICKTALLY_URL={}", system.nodes[0].operators_url)];
+    if let Some(LocalCertificates { nodes_ca, operator, .. }) = &system.certificates {
+        for_commands.extend([format!("SSL_CERT_FILE={nodes_ca}"), format!("CLICKTALLY_CLIENT_CERTIFICATE={operator}")]);
+    }
     if options.print_env {
-        tell(&format!("CLICKTALLY_URL={}", urls[0]));
+        for_commands.iter().for_each(|line| tell(line));
         tell(&format!("CLICKTALLY_KAFKA={}", system.kafka.bootstrap()));
         tell(&format!("DATABASE_URL={}", system.postgres.url()));
     } else {
@@ -258,6 +299,10 @@ pub async fn run(options: UpOptions, tell: impl Fn(&str)) -> anyhow::Result<()> 
         tell(&format!("  log         {}", system.kafka.bootstrap()));
         tell(&format!("  PostgreSQL  {}", system.postgres.url()));
         tell(&format!("  data        {}", options.data_dir.display()));
+        if options.secure {
+            tell("Commands reach the admin port with:");
+            for_commands.iter().for_each(|line| tell(&format!("  export {line}")));
+        }
         tell("Ctrl-C stops it; the same command starts it again where it stopped.");
     }
     let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
@@ -277,7 +322,7 @@ mod tests {
     use super::*;
 
     fn options(nodes: u64) -> UpOptions {
-        UpOptions { data_dir: PathBuf::new(), nodes, http_port: 0, settings: None, print_env: false }
+        UpOptions { data_dir: PathBuf::new(), nodes, http_port: 0, settings: None, print_env: false, secure: false }
     }
 
     #[test]

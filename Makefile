@@ -13,8 +13,8 @@ BUILD := $(CARGO) build --locked --workspace
 DEBIAN_PACKAGES := build-essential cmake pkg-config libcurl4-openssl-dev libssl-dev zlib1g-dev libzstd-dev libsasl2-dev \
 	openjdk-17-jre-headless maven postgresql python3-pip
 
-# The browser in which a test uses the page.
-TEST_PACKAGES := chromium
+# The browser in which a test uses the page, and clients of TLS that share no code with our servers.
+TEST_PACKAGES := chromium curl openssl
 
 # Building the peers needs this in addition to the runtime that Kafka needs.
 PEER_PACKAGES := openjdk-17-jdk-headless

@@ -8,6 +8,7 @@ pub use clicktally_chaos::{
     checks, cluster, cluster_client, database, eventually, node_process, oracle, sent, services,
 };
 
+pub mod token_issuer;
 pub mod trial;
 
 pub mod simulation;

@@ -3,29 +3,43 @@
 use std::process::Command;
 
 use clicktally_chaos_tests::cluster::ClusterOptions;
+use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
 
-#[tokio::test]
-async fn nodes_with_certificates_count_exactly_and_take_no_call_from_a_stranger() {
-    let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
-    let path = |name: &str| trial.folder().join(name).display().to_string();
-    let (certificate, key) = (path("node.pem"), path("node.key"));
+fn make_certificate(certificate: &str, key: &str) {
     let made = Command::new("openssl")
         .args(["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2"])
-        .args(["-subj", "/CN=node", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", &key, "-out", &certificate])
+        .args(["-subj", "/CN=node", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", certificate])
         .args(["-addext", "basicConstraints=critical,CA:FALSE"])
         .output()
         .unwrap();
     assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+}
+
+#[tokio::test]
+async fn nodes_whose_certificates_change_count_exactly_and_take_no_call_from_a_stranger() {
+    let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
+    let path = |name: &str| trial.folder().join(name).display().to_string();
+    let (certificate, key) = (path("node.pem"), path("node.key"));
+    make_certificate(&certificate, &key);
+    let secure = [
+        // All nodes have the same certificate, so it vouches for each of them.
+        ("CLICKTALLY_CLUSTER__TLS_CA", certificate.as_str()),
+        ("CLICKTALLY_CLUSTER__TLS_CERTIFICATE", &certificate),
+        ("CLICKTALLY_CLUSTER__TLS_KEY", &key),
+    ];
     for node in &mut trial.cluster.nodes {
-        let secure = [
-            // All nodes have the same certificate, so it vouches for each of them.
-            ("CLICKTALLY_CLUSTER__TLS_CA", certificate.as_str()),
-            ("CLICKTALLY_CLUSTER__TLS_CERTIFICATE", &certificate),
-            ("CLICKTALLY_CLUSTER__TLS_KEY", &key),
-        ];
         node.start(&secure).await.unwrap();
     }
+    trial.cluster.wait_ready().await.unwrap();
+    // A node that starts after the change knows the new certificate alone, so the others must have taken it up.
+    make_certificate(&certificate, &key);
+    for node in &trial.cluster.nodes {
+        let has_changed = async || node.has_logged("its files have changed").unwrap().then_some(()).ok_or("it has not");
+        eventually("each node has the new certificate", HANG_MAX, has_changed).await.unwrap();
+    }
+    trial.cluster.nodes[2].kill().await;
+    trial.cluster.nodes[2].start(&secure).await.unwrap();
     trial.cluster.wait_ready().await.unwrap();
     let load = trial.load(&[]).await.unwrap();
     trial.settle_and_check(&load).await.unwrap();

@@ -21,11 +21,12 @@ use crate::invoice_forms::issue_and_read;
 const NAMES: [&str; 3] = ["CLICKTALLY_URL", "CLICKTALLY_KAFKA", "DATABASE_URL"];
 
 /// Starts it and waits until it has printed every line that scripts wait for.
-async fn start(data: &Path, log_path: &Path) -> (Child, BTreeMap<String, String>) {
+pub(crate) async fn start(data: &Path, log_path: &Path, more: &[&str]) -> (Child, BTreeMap<String, String>) {
     let log = std::fs::File::options().create(true).append(true).open(log_path).unwrap();
     let mut up = tokio::process::Command::new(binary_beside_this_program().unwrap())
         .args(["up", "--print-env", "--http-port=0", "--data-dir"])
         .arg(data)
+        .args(more)
         .env("CLICKTALLY_NIGHTLY__SCHEDULE", "* * * * *")
         .env("CLICKTALLY_LOG", "warn")
         .stdout(Stdio::piped())
@@ -36,7 +37,7 @@ async fn start(data: &Path, log_path: &Path) -> (Child, BTreeMap<String, String>
     let mut lines = BufReader::new(up.stdout.take().unwrap()).lines();
     let mut environment = BTreeMap::new();
     let printed = async {
-        while environment.len() < NAMES.len() {
+        while !environment.contains_key("DATABASE_URL") {
             let line = lines.next_line().await?.context("it ended before it was ready")?;
             let (name, value) = line.split_once('=').with_context(|| format!("not NAME=VALUE: {line}"))?;
             environment.insert(name.to_owned(), value.to_owned());
@@ -49,7 +50,7 @@ async fn start(data: &Path, log_path: &Path) -> (Child, BTreeMap<String, String>
     (up, environment)
 }
 
-async fn stop(mut up: Child) {
+pub(crate) async fn stop(mut up: Child) {
     let pid = Pid::from_raw(i32::try_from(up.id().unwrap()).unwrap());
     kill(pid, Signal::SIGINT).unwrap();
     let status = tokio::time::timeout(HANG_MAX, up.wait()).await.expect("it does not stop").unwrap();
@@ -67,7 +68,7 @@ async fn send_click(client: &ClusterClient, event: &str) -> serde_json::Value {
 }
 
 /// The program as its user calls it, with the configuration of the first node.
-async fn command(data: &Path, arguments: &[&str]) -> Vec<serde_json::Value> {
+pub(crate) async fn command(data: &Path, arguments: &[&str]) -> Vec<serde_json::Value> {
     let mut command = tokio::process::Command::new(binary_beside_this_program().unwrap());
     command.arg("--output=json").args(arguments).arg("--config").arg(data.join("node-1.toml"));
     let output = command.output().await.unwrap();
@@ -145,7 +146,7 @@ async fn until_status_knows_every_lag(url: &str) {
 async fn a_local_system_prints_its_addresses_takes_a_click_and_goes_on_where_it_stopped() {
     let folder = tempfile::Builder::new().prefix("clicktally-up-").tempdir().unwrap();
     let (data, log) = (folder.path().join("data"), folder.path().join("up.log"));
-    let (up, first) = start(&data, &log).await;
+    let (up, first) = start(&data, &log, &[]).await;
     let client = ClusterClient::new(vec![first["CLICKTALLY_URL"].clone()]).unwrap();
     send_click(&client, "one").await;
     until_counted(&client, 1).await;
@@ -153,7 +154,7 @@ async fn a_local_system_prints_its_addresses_takes_a_click_and_goes_on_where_it_
     issue_and_read(&data, &client, &first["DATABASE_URL"]).await;
     stop(up).await;
 
-    let (up, second) = start(&data, &log).await;
+    let (up, second) = start(&data, &log, &[]).await;
     assert_eq!(second, first, "members and clients know each other by address");
     eventually("the first node is ready", HANG_MAX, async || {
         anyhow::ensure!(client.is_ready(&second["CLICKTALLY_URL"]).await, "it is not");

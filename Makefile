@@ -24,7 +24,7 @@ FLAME_PACKAGES := linux-perf
 # Where `bench-batch` keeps the day that it makes, and the engines that it asks.
 BATCH_FOLDER := $(HOME)/.cache/clicktally/batch
 
-.PHONY: help deps build demo test trial lint verify fix bench bench-peers bench-flame bench-budget bench-batch bench-budget-race bench-pacing bench-freshness bench-failover fuzz-api chaos sim sim-mutants
+.PHONY: help deps build demo test trial lint verify fix bench bench-peers bench-flame bench-budget bench-capture bench-batch bench-budget-race bench-pacing bench-freshness bench-failover fuzz-api chaos sim sim-mutants
 
 help: ## Prints this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -96,8 +96,13 @@ bench-flame: deps ## Draws where the CPU time of the shard path goes: docs/flame
 
 bench-budget: deps ## Measures the cost and the time of budget checks, beside Redis and bare HTTP.
 	@deploy/install-deps redis-server
-	$(CARGO) build --locked --release --bin clicktally_under_test --bin budget_cost
-	"$$CARGO_TARGET_DIR/release/budget_cost"
+	$(CARGO) build --locked --release --bin clicktally_under_test --bin request_cost
+	"$$CARGO_TARGET_DIR/release/request_cost" budget
+
+bench-capture: deps ## Measures the cost and the time of taking clicks, beside nginx and bare HTTP.
+	@deploy/install-deps nginx
+	$(CARGO) build --locked --release --bin clicktally_under_test --bin request_cost
+	"$$CARGO_TARGET_DIR/release/request_cost" capture
 
 bench-budget-race: deps ## A viral campaign races its budget, without and with leases: target/bench/budget-race.json.
 	$(BUILD) --bin clicktally_under_test --bin budget_race

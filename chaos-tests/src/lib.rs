@@ -15,8 +15,8 @@ pub mod simulation;
 
 mod report_file;
 
-pub mod budget_cost;
 pub mod budget_race;
 pub mod demo;
 pub mod failover;
 pub mod freshness;
+pub mod request_cost;

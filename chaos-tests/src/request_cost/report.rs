@@ -9,13 +9,13 @@ use serde::Serialize;
 pub struct Cost {
     #[serde(skip)]
     pub form: &'static str,
-    /// Campaigns.
+    /// Items: campaigns that are checked, or clicks.
     pub rate_per_s: f64,
-    /// The time of a request, which may ask about many campaigns.
+    /// The time of a request, which may have many items.
     pub p50_us: u64,
     pub p99_us: u64,
     pub p999_us: u64,
-    /// For a million campaigns.
+    /// For a million items.
     pub cpu_s_per_million: f64,
 }
 
@@ -23,31 +23,31 @@ impl Cost {
     pub(super) fn of(
         form: &'static str,
         mut times: Vec<Duration>,
-        campaigns_of_each: u32,
+        items_of_each: u32,
         length: Duration,
         cpu: Duration,
     ) -> Cost {
         assert!(!times.is_empty(), "nothing was asked");
         times.sort_unstable();
-        let campaigns = times.len() as f64 * f64::from(campaigns_of_each);
+        let items = times.len() as f64 * f64::from(items_of_each);
         let at = |permille: usize| {
             let rank = (times.len() * permille).div_ceil(1_000).max(1);
             u64::try_from(times[rank - 1].as_micros()).unwrap_or(u64::MAX)
         };
         Cost {
             form,
-            rate_per_s: (campaigns / length.as_secs_f64()).round(),
+            rate_per_s: (items / length.as_secs_f64()).round(),
             p50_us: at(500),
             p99_us: at(990),
             p999_us: at(999),
-            cpu_s_per_million: cpu.as_secs_f64() * 1e6 / campaigns,
+            cpu_s_per_million: cpu.as_secs_f64() * 1e6 / items,
         }
     }
 }
 
-pub fn table(costs: &[Cost]) -> Table {
+pub fn table(costs: &[Cost], items: &str) -> Table {
     let mut table = Table::new();
-    table.set_header(["form", "campaigns/s", "p50, µs", "p99", "p99.9", "CPU-s/M campaigns"]);
+    table.set_header(["form", &format!("{items}/s"), "p50, µs", "p99", "p99.9", &format!("CPU-s/M {items}")]);
     for cost in costs {
         table.add_row([
             cost.form.to_owned(),

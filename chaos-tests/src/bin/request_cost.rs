@@ -1,0 +1,35 @@
+//! `make bench-budget` and `make bench-capture`.
+
+use std::process::ExitCode;
+
+use clap::Parser;
+use clicktally_chaos_tests::request_cost::{CostOptions, bare_server, budget_costs, capture_costs, table};
+
+#[derive(Debug, Parser)]
+enum Subject {
+    /// Budget checks, beside Redis.
+    Budget(CostOptions),
+    /// Taking clicks, beside nginx.
+    Capture(CostOptions),
+    #[command(hide = true)]
+    BareServer { port: u16 },
+}
+
+#[allow(clippy::print_stdout, clippy::print_stderr)] // This is the program's face; it talks to a person.
+#[tokio::main]
+async fn main() -> ExitCode {
+    let done = match Subject::parse() {
+        Subject::Budget(options) => {
+            budget_costs(&options).await.map(|costs| println!("{}", table(&costs, "campaigns")))
+        }
+        Subject::Capture(options) => capture_costs(&options).await.map(|costs| println!("{}", table(&costs, "clicks"))),
+        Subject::BareServer { port } => bare_server(port).await,
+    };
+    match done {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("request_cost: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Taking clicks, beside nginx and a bare HTTP server that keep nothing.
+//!
+//! Node 1 only captures, node 2 does so with TLS and tokens, and node 3 counts and archives. All three are replicas.
+
+use std::cell::Cell;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+
+use clicktally_node::tools::local_certificates::LocalCertificates;
+use clicktally_node::tools::up::READY_LINE;
+use clicktally_proto::clock::{Clock, SystemClock};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::{ClientConfig, RootCertStore};
+use serde_json::json;
+
+use super::load::{Questions, ask, http_post};
+use super::measure::{CostOptions, CpuTime};
+use super::report::Cost;
+use super::servers::{start_bare_server, start_nginx};
+use crate::cluster::{Cluster, ClusterOptions, binary_beside_this_program};
+use crate::eventually::{HANG_MAX, eventually};
+use crate::services::Services;
+use crate::token_issuer::{ISSUER_ENTRY, IssuerKey};
+
+const KEY: IssuerKey = IssuerKey(1);
+/// Each request waits some milliseconds for the log.
+const CONNECTIONS: usize = 64;
+
+/// Where clicks go, and whose CPU time that is.
+#[derive(Clone, Copy)]
+struct Receiver<'a> {
+    address: SocketAddr,
+    path: &'static str,
+    tls: Option<&'a Arc<ClientConfig>>,
+    cpu: CpuTime<'a>,
+}
+
+pub async fn capture_costs(options: &CostOptions) -> anyhow::Result<Vec<Cost>> {
+    let dir = tempfile::Builder::new().prefix("clicktally-capture-").tempdir()?;
+    let (bare, nginx) = (start_bare_server(dir.path()).await?, start_nginx(dir.path()).await?);
+    let mut services = Services::serving(dir.path()).await?;
+    let mut cluster =
+        Cluster::prepare(dir.path(), &binary_beside_this_program()?, &services, ClusterOptions::default())?;
+    let tls = start_nodes(&mut cluster, dir.path()).await?;
+
+    let address = |node: usize| cluster.nodes[node].url.trim_start_matches("http://").parse::<SocketAddr>();
+    let plain = Receiver { address: address(0)?, path: "/v1/clicks", tls: None, cpu: &|| cluster.nodes[0].cpu_time() };
+    let secure = Receiver { address: address(1)?, tls: Some(&tls), cpu: &|| cluster.nodes[1].cpu_time(), ..plain };
+    let fast = Receiver { path: "/v1/clicks?ack=fast", ..plain };
+    let all_nodes = Receiver { cpu: &|| cluster.cpu_time(), ..plain };
+    let bare = Receiver { address: bare.address, cpu: &|| bare.cpu_time(), ..plain };
+    let nginx = Receiver { address: nginx.address, cpu: &|| nginx.cpu_time(), ..plain };
+
+    let (batches, singles, clicks_made) = (options.rate / 100, options.rate / 4, Cell::new(0));
+    // Kafka compiles its own code during its first seconds of work.
+    ask(&questions(plain, 1, 50_000, &clicks_made), 50_000, Some(5_000))?;
+    let mut costs = Vec::new();
+    for (form, receiver, clicks, per_second) in [
+        ("ndjson100", plain, 100, Some(batches)),
+        ("ndjson100_tls_jwt", secure, 100, Some(batches)),
+        ("ndjson100_fast", fast, 100, Some(batches)),
+        ("ndjson100_all_nodes", all_nodes, 100, Some(batches)),
+        ("ndjson100_axum", bare, 100, Some(batches)),
+        ("ndjson100_nginx", nginx, 100, Some(batches)),
+        ("single", plain, 1, Some(singles)),
+        ("single_tls_jwt", secure, 1, Some(singles)),
+        ("single_fast", fast, 1, Some(singles)),
+        ("single_axum", bare, 1, Some(singles)),
+        ("single_nginx", nginx, 1, Some(singles)),
+        ("full_speed_axum", bare, 100, None),
+        ("full_speed", plain, 100, None),
+    ] {
+        let requests = per_second.unwrap_or(5 * batches) * options.seconds;
+        costs.push(options.measure(
+            form,
+            questions(receiver, clicks, requests, &clicks_made),
+            per_second,
+            receiver.cpu,
+        )?);
+    }
+    cluster.stop().await?;
+    services.postgres.stop().await?;
+    services.kafka.stop().await?;
+    options.write("capture.json", &costs)?;
+    Ok(costs)
+}
+
+/// Returns the settings of a client of node 2.
+async fn start_nodes(cluster: &mut Cluster, folder: &Path) -> anyhow::Result<Arc<ClientConfig>> {
+    let (certificates, access) = (LocalCertificates::of(folder)?, folder.join("access.toml").display().to_string());
+    std::fs::write(folder.join("keys.json"), KEY.key_set())?;
+    std::fs::write(&access, format!("{ISSUER_ENTRY}keys_file = 'keys.json'"))?;
+    let captures = ("CLICKTALLY_NODE__ROLES", "[capture]");
+    let secure = [
+        captures,
+        ("CLICKTALLY_NODE__TLS_CERTIFICATE", &certificates.node),
+        ("CLICKTALLY_NODE__TLS_KEY", &certificates.node),
+        ("CLICKTALLY_ACCESS__FILE", &access),
+        ("CLICKTALLY_ACCESS__COVERS_CAPTURE", "true"),
+    ];
+    for (node, environment) in cluster.nodes.iter_mut().zip([&[captures][..], &secure, &[]]) {
+        node.start(environment).await?;
+    }
+    for node in &cluster.nodes {
+        eventually("a node is ready", HANG_MAX, async || {
+            anyhow::ensure!(node.has_logged(READY_LINE)?, "{}", node.log_tail());
+            Ok(())
+        })
+        .await?;
+    }
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(&certificates.nodes_ca)?)?;
+    Ok(Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()))
+}
+
+/// Every click is a new one, of about 300 bytes: 1,000 ads of 100 campaigns, and 100 agents.
+fn questions(receiver: Receiver<'_>, clicks: u32, requests: u32, clicks_made: &Cell<u64>) -> Questions {
+    let now_s = SystemClock.now_ms() / 1_000;
+    let line = |_| {
+        let number = clicks_made.replace(clicks_made.get() + 1);
+        let click = json!({
+            "event_id": format!("event_{number}"), "timestamp": now_s, "campaign_id": format!("campaign_{}", number % 100),
+            "ad_id": format!("ad_{}", number % 1_000), "user_id": format!("user_{}", number % 50_021), "country": "US",
+            "ip_address": format!("203.0.113.{}", number % 251),
+            "user_agent": format!(
+                "Mozilla/5.0 (Linux; Android 14) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/1{:02}.0.0.0 Mobile Safari/537.36",
+                number % 100
+            ),
+        });
+        format!("{click}\n")
+    };
+    let bearer = format!("Bearer {}", KEY.token(json!({"role": "ad_server", "sub": "shop"})));
+    let header =
+        if receiver.tls.is_some() { ("Authorization", &*bearer) } else { ("Content-Type", "application/x-ndjson") };
+    let texts =
+        (0..requests).map(|_| http_post(receiver.path, header, (0..clicks).map(line).collect::<String>().as_bytes()));
+    Questions {
+        connections: CONNECTIONS,
+        tls: receiver.tls.cloned(),
+        ..Questions::by_http(receiver.address, clicks, texts.collect())
+    }
+}

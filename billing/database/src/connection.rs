@@ -5,12 +5,14 @@
 //! notifications.
 
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_proto::next_move::NextMove;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgPool, PgPoolOptions};
 
 use crate::error::{DatabaseError, next_move_of};
+use crate::password_file::PasswordFile;
 
 /// Connections one node may hold for billing, the window writer and the catalogue writer together.
 const CONNECTIONS_MAX: u32 = 8;
@@ -27,6 +29,7 @@ pub struct PoolLimits {
 #[derive(Debug, Clone)]
 pub struct Database {
     pool: PgPool,
+    password_file: Option<Arc<PasswordFile>>,
 }
 
 impl Database {
@@ -36,14 +39,14 @@ impl Database {
     /// `Unreachable` while the server is down; `Url` for a URL that is not one; `AccessRefused` for a wrong password or
     /// database.
     pub(crate) async fn connect(url: &str) -> Result<Database, DatabaseError> {
-        let options = options_of(url)?;
+        let (options, password_file) = options_of(url)?;
         let address = address_of(&options);
         let pool = PgPoolOptions::new()
             .max_connections(CONNECTIONS_MAX)
             .connect_with(options)
             .await
             .map_err(|error| refused_or_unreachable(&error, address))?;
-        Ok(Database { pool })
+        Ok(Database { pool, password_file })
     }
 
     /// Connects at the first query, and leaves the schema as it is.
@@ -52,11 +55,12 @@ impl Database {
     /// `Url` for a URL that is not one.
     pub fn connect_lazy(url: &str, limits: PoolLimits) -> Result<Database, DatabaseError> {
         assert!(limits.connections_max > 0, "a pool without a connection would answer nothing");
+        let (options, password_file) = options_of(url)?;
         let pool = PgPoolOptions::new()
             .max_connections(limits.connections_max)
             .acquire_timeout(limits.acquire_timeout)
-            .connect_lazy_with(options_of(url)?);
-        Ok(Database { pool })
+            .connect_lazy_with(options);
+        Ok(Database { pool, password_file })
     }
 
     /// The host and the port, for messages.
@@ -65,13 +69,20 @@ impl Database {
     }
 
     pub(crate) fn pool(&self) -> &PgPool {
+        if let Some(file) = &self.password_file {
+            let renew = |password: &str| {
+                self.pool.set_connect_options((*self.pool.connect_options()).clone().password(password))
+            };
+            // While the file is away, the last password counts. If that is wrong by now, the server says so.
+            let _ = file.if_changed(renew);
+        }
         &self.pool
     }
 
     /// A connection that the pool forgets: what it holds (a lock, a temporary table) ends with it, and never reaches
     /// the next user of the pool.
     pub(crate) async fn detached(&self) -> Result<PgConnection, DatabaseError> {
-        Ok(self.pool.acquire().await?.detach())
+        Ok(self.pool().acquire().await?.detach())
     }
 }
 
@@ -79,13 +90,18 @@ fn address_of(options: &PgConnectOptions) -> String {
     format!("{}:{}", options.get_host(), options.get_port())
 }
 
-fn options_of(url: &str) -> Result<PgConnectOptions, DatabaseError> {
+fn options_of(url: &str) -> Result<(PgConnectOptions, Option<Arc<PasswordFile>>), DatabaseError> {
     // The driver accepts any scheme.
     if !url.starts_with("postgres://") && !url.starts_with("postgresql://") {
         return Err(DatabaseError::Url("it must begin with postgres://".to_owned()));
     }
-    let options = PgConnectOptions::from_str(url).map_err(|e| DatabaseError::Url(e.to_string()))?;
-    Ok(options.application_name("clicktally"))
+    let mut url = url::Url::parse(url).map_err(|e| DatabaseError::Url(e.to_string()))?;
+    let password_file = PasswordFile::take_from(&mut url);
+    let mut options = PgConnectOptions::from_str(url.as_str()).map_err(|e| DatabaseError::Url(e.to_string()))?;
+    if let Some(file) = &password_file {
+        file.if_changed(|password| options = options.clone().password(password))?;
+    }
+    Ok((options.application_name("clicktally"), password_file.map(Arc::new)))
 }
 
 /// Waiting does not correct a wrong password; anything else about a new connection may pass.

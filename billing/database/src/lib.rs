@@ -16,6 +16,7 @@ pub mod billing;
 pub mod catalog;
 pub mod reports;
 
+mod password_file;
 pub mod pieces;
 
 mod binary_copy;

@@ -75,6 +75,7 @@ fn main() {
                 reader_claims::an_advertiser_reads_its_own_reports_and_nothing_else,
                 reader_claims::no_role_comes_to_see_more_by_its_other_rights,
                 audit_claims::old_requests_expire_by_kind_and_any_other_deletion_shows,
+                tls_claims::a_password_in_a_file_may_change_while_the_pool_lives,
                 tls_claims::a_server_is_believed_only_with_its_certificate,
                 lock_claims::a_standby_keeps_no_snapshot_so_an_index_can_be_built,
                 lock_claims::a_node_that_waits_for_migrations_keeps_no_snapshot,

@@ -1,6 +1,6 @@
-//! The connection to PostgreSQL can be encrypted, and the server must prove who it is.
+//! The connection to PostgreSQL can be encrypted, and the server must prove who it is. Our password may change.
 
-use clicktally_database::Database;
+use clicktally_database::{AdvisoryLock, Database};
 
 use crate::environment::Environment;
 
@@ -37,4 +37,20 @@ pub(crate) async fn a_server_is_believed_only_with_its_certificate(environment: 
     assert!(refused.is_err(), "nothing vouches for the server");
     run("ALTER SYSTEM RESET ssl").await;
     run("SELECT pg_reload_conf()").await;
+}
+
+pub(crate) async fn a_password_in_a_file_may_change_while_the_pool_lives(environment: &Environment) {
+    let world = environment.world().await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let (_, server) = world.database_url.rsplit_once('@').unwrap();
+    let url = format!("postgres://rotating@{server}?password_file={}", file.path().display());
+    sqlx::raw_sql("CREATE ROLE rotating LOGIN SUPERUSER PASSWORD 'one'").execute(&world.pool).await.unwrap();
+    std::fs::write(&file, "one\n").unwrap();
+    let database = Database::connect_and_migrate(&url).await.unwrap();
+    let rotate = "ALTER ROLE rotating PASSWORD 'two';
+        SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = 'rotating'";
+    sqlx::raw_sql(rotate).execute(&world.pool).await.unwrap();
+    assert!(database.try_lock(AdvisoryLock::RollUps).await.is_err());
+    std::fs::write(&file, "two\n").unwrap();
+    database.try_lock(AdvisoryLock::RollUps).await.unwrap();
 }

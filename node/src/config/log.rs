@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use clicktally_kafka::connection::{Login, SaslMechanism, SecureConnection};
+use clicktally_kafka::connection::{Login, Password, SaslMechanism, SecureConnection};
 use clicktally_kafka::{FetchBy, KafkaConnection};
 
 use super::bound::{BROKERS, Bound, OPTIONAL_FILE, PASSWORD, Switch, USER};
@@ -64,6 +64,9 @@ section! {
         pub password: String = String::new(), in PASSWORD;
         /// How the user proves who it is.
         pub sasl_mechanism: SaslMechanism = SaslMechanism::default(), in Mechanism;
+        /// A file with the password, instead of `password`. It may change while the node runs, unless `fetch` is
+        /// `librdkafka`.
+        pub password_file: String = String::new(), in OPTIONAL_FILE;
     }
 }
 
@@ -74,8 +77,12 @@ impl LogSection {
         if needs_tls && !self.tls {
             return invalid("log.tls must be true where log.user or log.ca_file is set".to_owned());
         }
-        if self.user.is_empty() != self.password.is_empty() {
-            return invalid("log.user and log.password must be set together".to_owned());
+        let passwords = [&self.password, &self.password_file].into_iter().filter(|set| !set.is_empty()).count();
+        if passwords != usize::from(!self.user.is_empty()) {
+            return invalid(
+                "log.user and log.password must be set together; log.password_file may take the place of the password"
+                    .to_owned(),
+            );
         }
         Ok(())
     }
@@ -84,7 +91,11 @@ impl LogSection {
         if !self.tls {
             return KafkaConnection::plaintext(self.brokers.clone());
         }
-        let login = Login { mechanism: self.sasl_mechanism, user: self.user.clone(), password: self.password.clone() };
+        let password = match self.password_file.as_str() {
+            "" => Password::Given(self.password.clone()),
+            file => Password::InFile(file.into()),
+        };
+        let login = Login { mechanism: self.sasl_mechanism, user: self.user.clone(), password };
         let secure = SecureConnection {
             ca_file: (!self.ca_file.is_empty()).then(|| self.ca_file.clone().into()),
             login: (!self.user.is_empty()).then_some(login),

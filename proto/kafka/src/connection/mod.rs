@@ -16,7 +16,7 @@ mod security;
 pub use durable_producer::{DurableProducer, Lane};
 pub use query_client::QueryClient;
 pub use replacement_rule::Destination;
-pub use security::{Login, SaslMechanism, SecureConnection};
+pub use security::{Login, Password, SaslMechanism, SecureConnection};
 
 use acknowledgement::require_offset;
 use security::Security;

@@ -31,7 +31,28 @@ pub struct SecureConnection {
 pub struct Login {
     pub mechanism: SaslMechanism,
     pub user: String,
-    pub password: String,
+    pub password: Password,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub enum Password {
+    Given(String),
+    /// Read for each login of the direct fetcher, and for each new client of the library. A client that can no longer
+    /// log in gets no answers, and is replaced for that.
+    InFile(PathBuf),
+}
+
+impl Password {
+    /// # Errors
+    /// Why the file cannot be read, for people.
+    pub(crate) fn current(&self) -> Result<String, String> {
+        match self {
+            Password::Given(password) => Ok(password.clone()),
+            Password::InFile(file) => std::fs::read_to_string(file)
+                .map(|line| line.trim_end_matches(['\r', '\n']).to_owned())
+                .map_err(|error| format!("cannot read [log] password_file, {}: {error}", file.display())),
+        }
+    }
 }
 
 impl fmt::Debug for Login {
@@ -96,7 +117,10 @@ impl Security {
         if let Some(Login { mechanism, user, password }) = login {
             settings.push(("sasl.mechanisms", mechanism.name().to_owned()));
             settings.push(("sasl.username", user.clone()));
-            settings.push(("sasl.password", password.clone()));
+            // Without a password the library makes no client, so the caller gets an error as well.
+            let password =
+                password.current().inspect_err(|reason| tracing::error!(reason, "no client of the log can log in"));
+            settings.extend(password.map(|password| ("sasl.password", password)));
         }
         settings
     }
@@ -147,7 +171,8 @@ mod tests {
 
     #[test]
     fn a_password_reaches_the_client_library_and_no_log() {
-        let login = Login { mechanism: SaslMechanism::Plain, user: "me".into(), password: "hunter2".into() };
+        let login =
+            Login { mechanism: SaslMechanism::Plain, user: "me".into(), password: Password::Given("hunter2".into()) };
         let security = Security::Secure(SecureConnection { ca_file: None, login: Some(login) });
         assert!(security.settings().contains(&("sasl.password", "hunter2".to_owned())));
         assert!(!format!("{security:?}").contains("hunter2"));

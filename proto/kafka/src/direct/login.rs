@@ -31,12 +31,13 @@ impl BrokerConnection {
             let (wanted, offered) = (login.mechanism.name(), offered.join(", "));
             return Err(BrokerError::Refused(format!("it offers {offered}, and not {wanted}")));
         }
+        let password = login.password.current().map_err(BrokerError::Refused)?;
         let Some(hash) = login.mechanism.scram() else {
-            self.authenticate(format!("\0{}\0{}", login.user, login.password)).await?;
+            self.authenticate(format!("\0{}\0{}", login.user, password)).await?;
             return Ok(());
         };
         let refused = |error: crate::connection::scram::ScramError| BrokerError::Refused(error.to_string());
-        let scram = ScramLogin::new(hash, &login.user, &login.password, nonce()?);
+        let scram = ScramLogin::new(hash, &login.user, &password, nonce()?);
         let challenge = self.authenticate(scram.first_message()).await?;
         let (answer, expected) = scram.final_message(&challenge).map_err(refused)?;
         let last = self.authenticate(answer).await?;

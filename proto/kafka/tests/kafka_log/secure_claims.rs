@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use clicktally_embedded::{Kafka, KafkaOptions, SecureListener, port};
-use clicktally_kafka::connection::{Login, SaslMechanism, SecureConnection};
+use clicktally_kafka::connection::{Login, Password, SaslMechanism, SecureConnection};
 use clicktally_kafka::{FetchBy, KafkaConnection, KafkaLog, KafkaLogSettings};
 use clicktally_proto::click_log::{ClickLog, LogError};
 use clicktally_proto::identity::shard_key::Partitioner;
@@ -50,12 +50,15 @@ async fn a_log_is_encrypted_its_brokers_are_checked_and_every_login_works_for_bo
     let port = port::choose_free().unwrap();
     let secure = SecureListener { port, key_and_certificate, plain_user: ("plain".into(), "p,=1".into()) };
     let options = KafkaOptions { secure: Some(secure), ..KafkaOptions::for_tests(folder.path().join("kafka")) };
-    let kafka = Kafka::start(options).await.unwrap();
+    let mut kafka = Kafka::start(options).await.unwrap();
     for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
         add_scram_user(&kafka, mechanism, "scram", "hunter2").await;
     }
+    let password_file = folder.path().join("password");
+    let set_password = |password: &str| std::fs::write(&password_file, format!("{password}\n")).unwrap();
     let connect = |ca_file: &Path, mechanism, user: &str, password: &str, fetch| {
-        let login = Login { mechanism, user: user.to_owned(), password: password.to_owned() };
+        set_password(password);
+        let login = Login { mechanism, user: user.to_owned(), password: Password::InFile(password_file.clone()) };
         let secure = SecureConnection { ca_file: Some(ca_file.to_owned()), login: Some(login) };
         let connection = KafkaConnection::secure(format!("127.0.0.1:{port}"), secure);
         let settings = KafkaLogSettings { connection, partitioner: Partitioner::new(1), replication: None, fetch };
@@ -81,4 +84,16 @@ async fn a_log_is_encrypted_its_brokers_are_checked_and_every_login_works_for_bo
     }
     let refused = connect(&stranger, SaslMechanism::Plain, "plain", "p,=1", FetchBy::Direct).ensure_topics().await;
     assert!(matches!(&refused, Err(LogError::Fatal(why)) if why.contains("ca_file")), "{refused:?}");
+
+    // The password changes, and then every connection ends.
+    let log = connect(&certificate, SaslMechanism::ScramSha512, "scram", "hunter2", FetchBy::Direct);
+    let mut reader = log.open(SHARD, written, None).unwrap();
+    add_scram_user(&kafka, "SCRAM-SHA-512", "scram", "hunter3").await;
+    set_password("hunter3");
+    kafka.stop().await.unwrap();
+    kafka.restart().await.unwrap();
+    let works =
+        async { while log.publish(records(SHARD, 0..1)).await.is_err() || log.end_offset(SHARD).await.is_err() {} };
+    tokio::time::timeout(std::time::Duration::from_secs(300), works).await.expect("the new password is used");
+    assert_eq!(read(&mut *reader, 1).await.unwrap()[0].0, written);
 }

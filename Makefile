@@ -24,7 +24,7 @@ FLAME_PACKAGES := linux-perf
 # Where `bench-batch` keeps the day that it makes, and the engines that it asks.
 BATCH_FOLDER := $(HOME)/.cache/clicktally/batch
 
-.PHONY: help deps build demo test trial lint verify fix bench bench-peers bench-flame bench-budget bench-capture bench-batch bench-budget-race bench-pacing bench-freshness bench-failover fuzz-api chaos sim sim-mutants
+.PHONY: help deps build demo test trial lint verify fix bench bench-peers bench-flame bench-budget bench-capture bench-batch bench-budget-race bench-pacing bench-freshness bench-failover fuzz-api fuzz-logs chaos sim sim-mutants
 
 help: ## Prints this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -64,6 +64,9 @@ fix: ## Formats the code and applies the fixes that the lints suggest.
 fuzz-api: deps ## Plays every route of a system of its own from the OpenAPI document; SEED=… repeats a run, EXAMPLES=50.
 	$(BUILD) --bin clicktally
 	api/fuzz-routes "$$CARGO_TARGET_DIR/debug/clicktally" "$(SEED)" $(or $(EXAMPLES),50)
+
+fuzz-logs: deps ## Feeds hostile lines to the readers of foreign logs, for FUZZ_S=600 seconds.
+	node/foreign-logs/fuzz/run $(or $(FUZZ_S),600)
 
 chaos: deps ## Breaks a cluster of its own on purpose: SUITE=smoke, SEED=… to repeat a run; the report is target/chaos.
 	$(BUILD) --bin clicktally

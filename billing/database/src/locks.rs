@@ -68,14 +68,23 @@ impl LockSession {
     }
 }
 
+/// PostgreSQL lists the number of a lock in two halves.
+const IS_TAKEN: &str = "SELECT EXISTS (SELECT FROM pg_locks JOIN pg_database ON oid = database
+    WHERE locktype = 'advisory' AND granted AND datname = current_database() AND objsubid = 1
+        AND (classid::bigint << 32 | objid::bigint) = $1)";
+
 impl Database {
     /// Takes the lock if it is free; `None` if another session holds it.
     ///
     /// # Errors
     /// `Sql` when PostgreSQL does not answer.
     pub async fn try_lock(&self, lock: AdvisoryLock) -> Result<Option<LockSession>, DatabaseError> {
+        // Standbys ask all day, and a session of their own would cost both sides a login each time.
+        if is_true(IS_TAKEN, &mut *self.pool().acquire().await?, lock).await? {
+            return Ok(None);
+        }
         let mut connection = self.detached().await?;
-        if is_obtained("SELECT pg_try_advisory_lock($1)", &mut connection, lock).await? {
+        if is_true("SELECT pg_try_advisory_lock($1)", &mut connection, lock).await? {
             return Ok(Some(LockSession { lock, connection }));
         }
         connection.close().await?;
@@ -93,7 +102,7 @@ impl Database {
     /// `Sql` when PostgreSQL does not answer.
     pub(crate) async fn lock(&self, lock: AdvisoryLock) -> Result<LockSession, DatabaseError> {
         let mut connection = self.detached().await?;
-        while !is_obtained("SELECT pg_try_advisory_lock($1)", &mut connection, lock).await? {
+        while !is_true("SELECT pg_try_advisory_lock($1)", &mut connection, lock).await? {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
         Ok(LockSession { lock, connection })
@@ -103,16 +112,16 @@ impl Database {
 /// Waits for the lock and holds it until the transaction ends. The transaction is READ COMMITTED and has not changed
 /// anything yet: between two tries it has neither a snapshot nor a transaction id, so it keeps nothing alive.
 pub(crate) async fn lock_in_transaction(t: &mut PgConnection, lock: AdvisoryLock) -> Result<(), DatabaseError> {
-    while !is_obtained("SELECT pg_try_advisory_xact_lock($1)", t, lock).await? {
+    while !is_true("SELECT pg_try_advisory_xact_lock($1)", t, lock).await? {
         tokio::time::sleep(RETRY_PAUSE).await;
     }
     Ok(())
 }
 
-async fn is_obtained(
-    attempt: &'static str,
+async fn is_true(
+    question: &'static str,
     connection: &mut PgConnection,
     lock: AdvisoryLock,
 ) -> Result<bool, DatabaseError> {
-    Ok(sqlx::query_scalar(attempt).bind(lock as i64).fetch_one(connection).await?)
+    Ok(sqlx::query_scalar(question).bind(lock as i64).fetch_one(connection).await?)
 }

@@ -3,11 +3,11 @@
 use std::pin::pin;
 
 use clicktally_database::billing::Finalisation;
-use clicktally_database::{AdvisoryLock, Database, Day};
+use clicktally_database::{AdvisoryLock, Database, Day, PoolLimits};
 use clicktally_proto::next_move::NextMove;
 
 use crate::clicks::HANG_MAX;
-use crate::environment::{Environment, World, duty};
+use crate::environment::{Environment, World, duty, hold};
 
 /// Sessions of this database that wait for an advisory lock inside PostgreSQL.
 async fn sessions_in_line(world: &World) -> i64 {
@@ -78,4 +78,16 @@ pub(crate) async fn an_idle_archiver_whose_session_ends_loses_its_duty(environme
     let outcome = tokio::time::timeout(HANG_MAX, running).await.expect("the archiver notices").unwrap();
     assert_eq!(outcome.unwrap_err().next_move(), NextMove::Retry);
     drop(other);
+}
+
+pub(crate) async fn a_standby_does_not_log_in_again_for_each_try(environment: &Environment) {
+    let world = environment.world().await;
+    let _held = hold(&world.database, AdvisoryLock::Nights).await;
+    sqlx::raw_sql("CREATE ROLE standby LOGIN PASSWORD 'secret'").execute(&world.pool).await.unwrap();
+    let url = format!("postgres://standby:secret@{}", world.database_url.rsplit_once('@').unwrap().1);
+    let standby = Database::connect_lazy(&url, PoolLimits { connections_max: 1, acquire_timeout: HANG_MAX }).unwrap();
+    assert!(standby.try_lock(AdvisoryLock::Nights).await.unwrap().is_none());
+    sqlx::raw_sql("ALTER ROLE standby NOLOGIN").execute(&world.pool).await.unwrap();
+    assert!(standby.try_lock(AdvisoryLock::Nights).await.unwrap().is_none());
+    assert!(standby.try_lock(AdvisoryLock::Importer).await.unwrap().is_some());
 }

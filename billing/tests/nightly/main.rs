@@ -77,6 +77,7 @@ fn main() {
                 audit_claims::old_requests_expire_by_kind_and_any_other_deletion_shows,
                 tls_claims::a_password_in_a_file_may_change_while_the_pool_lives,
                 tls_claims::a_server_is_believed_only_with_its_certificate,
+                lock_claims::a_standby_does_not_log_in_again_for_each_try,
                 lock_claims::a_standby_keeps_no_snapshot_so_an_index_can_be_built,
                 lock_claims::a_node_that_waits_for_migrations_keeps_no_snapshot,
                 lock_claims::an_idle_archiver_whose_session_ends_loses_its_duty,

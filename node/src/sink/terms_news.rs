@@ -120,12 +120,14 @@ impl Offered {
         let replaced = replaced.filter(|_| !is_broken(Mutant::TermsRevisionLost));
         let mut news: Vec<Revision> =
             replaced.map(|(revision, terms)| Revision::of(*revision, Arc::clone(terms), state)).collect();
-        let mut through_revision = news.last().map_or(1, |newest| newest.revision);
-        for campaign in state.campaigns().values() {
-            through_revision = through_revision.max(campaign.revision);
-            if self.is_new(campaign.terms.campaign_id, campaign.revision) {
-                news.push(Revision::of(campaign.revision, Arc::new(campaign.terms.clone()), state));
-            }
+        let through_revision = state.newest_terms().max(1);
+        // The replica applies nothing while a million campaigns are compared, and nearly all rounds would find none.
+        // Revision 1 is also that of a group without campaigns.
+        let is_unchanged = offered == through_revision && offered > 1;
+        if !is_unchanged || !self.refused.is_empty() {
+            let all = state.campaigns().values();
+            let new = all.filter(|campaign| self.is_new(campaign.terms.campaign_id, campaign.revision));
+            news.extend(new.map(|campaign| Revision::of(campaign.revision, Arc::new(campaign.terms.clone()), state)));
         }
         Reading {
             group,

@@ -257,6 +257,11 @@ impl GroupState {
         self.catalogue.exported_through()
     }
 
+    /// The revision of the terms that came into force last; 0 without campaigns.
+    pub fn newest_terms(&self) -> u64 {
+        self.catalogue.newest_revision()
+    }
+
     /// The lowest watermark of the group's shards. Never goes back.
     pub fn watermark_ms(&self) -> UnixMillis {
         self.shards.watermark_ms()

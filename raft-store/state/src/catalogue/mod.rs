@@ -40,6 +40,8 @@ const PLANNED_TERMS: Field<BTreeMap<PlannedTerms, Arc<CampaignTerms>>> =
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Catalogue {
     campaigns: BTreeMap<CampaignId, Arc<Campaign>>,
+    /// The highest among `campaigns`. It follows from them, so no snapshot has it.
+    newest_revision: u64,
     /// PostgreSQL holds all terms up to this revision. 0: nothing was reported yet, so replaced terms are not kept, as
     /// in builds that know no reports.
     exported_through: u64,
@@ -96,6 +98,10 @@ impl Catalogue {
         &self.replaced
     }
 
+    pub(crate) fn newest_revision(&self) -> u64 {
+        self.newest_revision
+    }
+
     pub(crate) fn exported_through(&self) -> u64 {
         self.exported_through
     }
@@ -136,6 +142,7 @@ impl Catalogue {
             self.deliveries.set(terms.campaign_id, delivery, terms.effective_from_ms);
         }
         let (spend_micros, clicks) = counted.map_or((0, 0), |campaign| (campaign.spend_micros, campaign.clicks));
+        self.newest_revision = self.newest_revision.max(revision);
         self.campaigns.insert(terms.campaign_id, Arc::new(Campaign { terms, revision, spend_micros, clicks }));
     }
 
@@ -211,6 +218,7 @@ impl Catalogue {
 
     /// For the reader of a snapshot. Returns whether the campaign is new.
     pub(crate) fn restore(&mut self, id: CampaignId, campaign: Arc<Campaign>) -> bool {
+        self.newest_revision = self.newest_revision.max(campaign.revision);
         self.campaigns.insert(id, campaign).is_none()
     }
 
@@ -262,7 +270,7 @@ impl Catalogue {
     }
 
     pub(crate) fn put(&self, head: &mut HeadWriter) -> Result<(), HeadError> {
-        let Catalogue { campaigns: _, exported_through, replaced, planned, deliveries } = self;
+        let Catalogue { campaigns: _, newest_revision: _, exported_through, replaced, planned, deliveries } = self;
         head.put(&EXPORTED_TERMS, exported_through)?;
         head.put(&REPLACED_TERMS, replaced)?;
         head.put(&PLANNED_TERMS, planned)?;
@@ -274,7 +282,14 @@ impl Catalogue {
         let (exported_through, replaced) = (head.take(&EXPORTED_TERMS)?, head.take(&REPLACED_TERMS)?);
         let planned = head.take(&PLANNED_TERMS)?;
         let deliveries = Deliveries::take(head)?;
-        Ok(Catalogue { campaigns: BTreeMap::new(), exported_through, replaced, planned, deliveries })
+        Ok(Catalogue {
+            newest_revision: 0,
+            campaigns: BTreeMap::new(),
+            exported_through,
+            replaced,
+            planned,
+            deliveries,
+        })
     }
 
     /// Checks up to `count` campaigns after the given id. Returns the last id checked; 0 once there are no more.

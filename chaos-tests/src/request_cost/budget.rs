@@ -36,6 +36,8 @@ pub async fn budget_costs(options: &CostOptions) -> anyhow::Result<Vec<Cost>> {
     let address = node.url.trim_start_matches("http://").parse()?;
     let http = |campaigns, texts| Questions::by_http(address, campaigns, texts);
     let cpu_of_node = || node.cpu_time();
+    // Kafka compiles its own code during its first seconds, on the same cores.
+    ask(&http(1, json_questions(1)), 40_000, Some(2_000))?;
     let mut costs = vec![
         options.measure("json_single", http(1, json_questions(1)), Some(options.rate), &cpu_of_node)?,
         options.measure("json_batch64", http(64, json_questions(64)), Some(options.rate / 10), &cpu_of_node)?,

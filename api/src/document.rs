@@ -110,4 +110,15 @@ mod tests {
         let types: Vec<&Value> = forms.iter().map(|form| &form["type"]).collect();
         assert_eq!(types, ["number", "string"]);
     }
+
+    #[test]
+    fn the_committed_copy_is_this_document() {
+        let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/openapi.json");
+        let document = document().to_pretty_json().unwrap() + "\n";
+        if std::env::var_os("CLICKTALLY_WRITE_OPENAPI").is_some() {
+            std::fs::write(&path, &document).unwrap();
+        }
+        let advice = "the interface has changed: run this test with CLICKTALLY_WRITE_OPENAPI=1, and see docs/api.md";
+        assert!(std::fs::read_to_string(path).unwrap() == document, "{advice}");
+    }
 }

@@ -230,7 +230,9 @@ async fn follow_drain(client: &reqwest::Client, base: &str, node: u64, waits: bo
 }
 
 async fn send(request: reqwest::RequestBuilder) -> anyhow::Result<reqwest::Response> {
-    let answer = request.send().await.context("no answer; check the URL, and that a node is running there")?;
+    let answer = request.send().await.context(
+        "no answer; check the URL, and that a node is running there; an admin port needs --client-certificate",
+    )?;
     if !answer.status().is_success() {
         bail!("{} answered {}: {}", answer.url().clone(), answer.status(), answer.text().await.unwrap_or_default());
     }

@@ -85,3 +85,11 @@ async fn a_topic_with_the_wrong_number_of_partitions_is_refused() {
     let config = write_config(dir.path(), &format!("[log]\nbrokers = \"{}\"\n", kafka.bootstrap()));
     assert_says(&complaint(&["node", "--config", &config]).await, &[RAW_CLICKS, "partitions", "3", "16"]);
 }
+
+#[test]
+fn a_reader_that_has_left_is_no_error() {
+    let (_, unread) = std::io::pipe().unwrap();
+    let mut command = std::process::Command::new(binary_beside_this_program().unwrap());
+    let ended = command.args(["config", "show"]).stdout(unread).output().unwrap();
+    assert!(ended.status.success(), "{ended:?}");
+}

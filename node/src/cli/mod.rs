@@ -21,6 +21,7 @@ mod row_bar;
 mod signature;
 mod watch;
 
+use std::io::{ErrorKind, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -154,7 +155,9 @@ async fn run_node(config: &Config) -> anyhow::Result<()> {
     Ok(())
 }
 
-#[allow(clippy::print_stdout)] // The command line talks to a person.
+/// Prints a line. A reader that has seen enough, as `head` does, stops no work half way.
 pub fn say(text: &str) {
-    println!("{text}");
+    if let Err(error) = writeln!(std::io::stdout(), "{text}") {
+        assert!(error.kind() == ErrorKind::BrokenPipe, "cannot write the output: {error}");
+    }
 }

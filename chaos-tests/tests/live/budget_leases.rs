@@ -198,9 +198,15 @@ async fn a_budget_is_divided_exactly_once_whatever_happens_to_its_leader() {
         let distinct: BTreeSet<&String> = leases.iter().collect();
         assert_eq!((leases.len(), distinct.len()), (100, 100), "round {round}: the budget is for a hundred leases");
         assert!(history.is_linearizable(), "round {round}: no order of the requests explains their answers");
-        let status = trial.cluster.client.get(&format!("/v1/campaigns/{divided}/budget")).await.unwrap();
-        let micros = ["spent", "leased", "remaining"].map(|part| status[part]["amount_micros"].as_i64());
-        assert_eq!(micros, [Some(0), Some(BUDGET_MICROS), Some(0)], "round {round}: {status}");
+        // The node that answers may be the one that was cut off.
+        eventually("all of the budget is leased", HANG_MAX, async || {
+            let status = trial.cluster.client.get(&format!("/v1/campaigns/{divided}/budget")).await?;
+            let micros = ["spent", "leased", "remaining"].map(|part| status[part]["amount_micros"].as_i64());
+            anyhow::ensure!(micros == [Some(0), Some(BUDGET_MICROS), Some(0)], "round {round}: {status}");
+            Ok(())
+        })
+        .await
+        .unwrap();
         for node in trial.cluster.nodes.iter_mut().filter(|node| !node.is_running()) {
             node.start(&[]).await.unwrap();
         }

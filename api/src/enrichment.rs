@@ -6,6 +6,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::Path;
 
+use clicktally_proto::click::known_agents::KnownAgents;
 use clicktally_proto::click::record::Click;
 use maxminddb::{MaxMindDbError, PathElement, Reader, path};
 use woothee::parser::Parser;
@@ -54,22 +55,11 @@ impl Enrichment {
     }
 }
 
-/// How many agents a thread remembers. A few hundred make nearly all clicks.
-const AGENTS_MAX: usize = 4_096;
-
 fn remembered_device_type(user_agent: &str) -> &'static str {
     thread_local! {
-        static KNOWN: RefCell<foldhash::HashMap<String, &'static str>> = RefCell::default();
+        static DEVICES: RefCell<KnownAgents<&'static str>> = RefCell::default();
     }
-    KNOWN.with_borrow_mut(|known| {
-        if let Some(&device) = known.get(user_agent) {
-            return device;
-        }
-        if known.len() == AGENTS_MAX {
-            known.clear();
-        }
-        *known.entry(user_agent.to_owned()).or_insert(device_type(user_agent))
-    })
+    DEVICES.with_borrow_mut(|known| known.of(user_agent.as_bytes(), || device_type(user_agent)))
 }
 
 /// Empty if the agent does not tell.

@@ -3,10 +3,8 @@
 //! This is a *definition*: the stream and the batch share it, and each applies it in its own way.
 
 use std::cell::RefCell;
-use std::hash::BuildHasher;
 
-use foldhash::fast::FixedState;
-
+use super::known_agents::KnownAgents;
 use super::robots::declares_a_robot;
 
 /// Capture found that the request is automated (declared prefetch, known data-centre agent, …).
@@ -14,38 +12,11 @@ pub const EVIDENCE_AUTOMATED: u32 = 1;
 
 /// True if any evidence bit is set or the user agent declares a robot. Ignores ASCII case.
 pub fn is_invalid(evidence: u32, user_agent: &[u8]) -> bool {
-    evidence != 0 || (!user_agent.is_empty() && VERDICTS.with_borrow_mut(|verdicts| verdicts.of(user_agent)))
-}
-
-/// How many agents a thread remembers, and how long a remembered agent may be.
-const AGENTS_MAX: usize = 1_024;
-const AGENT_BYTES_MAX: usize = 512;
-
-thread_local! {
-    static VERDICTS: RefCell<Verdicts> = RefCell::default();
-}
-
-/// Verdicts on recent agents. A few hundred agents make nearly all clicks, and comparing is many times cheaper than
-/// searching. Each agent has one slot, and the latest agent of a slot replaces the one before.
-#[derive(Default)]
-struct Verdicts {
-    slots: Vec<(Box<[u8]>, bool)>,
-}
-
-impl Verdicts {
-    fn of(&mut self, user_agent: &[u8]) -> bool {
-        if user_agent.len() > AGENT_BYTES_MAX {
-            return declares_a_robot(user_agent);
-        }
-        if self.slots.is_empty() {
-            self.slots.resize(AGENTS_MAX, Default::default());
-        }
-        let slot = &mut self.slots[FixedState::default().hash_one(user_agent) as usize % AGENTS_MAX];
-        if *slot.0 != *user_agent {
-            *slot = (user_agent.into(), declares_a_robot(user_agent));
-        }
-        slot.1
+    thread_local! {
+        static ROBOTS: RefCell<KnownAgents<bool>> = RefCell::default();
     }
+    let is_robot = || ROBOTS.with_borrow_mut(|known| known.of(user_agent, || declares_a_robot(user_agent)));
+    evidence != 0 || (!user_agent.is_empty() && is_robot())
 }
 
 #[cfg(test)]

@@ -24,5 +24,6 @@ pub mod robots;
 pub mod set_aside;
 
 pub mod invalid_traffic;
+pub mod known_agents;
 
 pub mod click_rule;

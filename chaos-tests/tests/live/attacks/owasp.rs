@@ -61,7 +61,7 @@ pub(super) async fn api4_a_request_asks_for_much_memory(target: &Target) {
     assert_eq!(target.public(&token("finance"), "/v1/campaigns?limit=1000000", &[]).await.0, 400);
     let long = format!("x: {}", "x".repeat(100_000));
     // The node may close the connection before curl has read the refusal.
-    assert!(matches!(target.public("", "/healthz", &["--http1.1", "-H", &long]).await.0, 0 | 431));
+    assert!(matches!(target.public("", "/healthz", &["-H", &long]).await.0, 0 | 431));
 }
 
 pub(super) async fn api5_a_role_calls_the_functions_of_another(target: &Target) {

@@ -98,8 +98,10 @@ impl Target {
     /// Status 0: there was no answer. A 503 is asked again, because a busy machine may cause it.
     pub(super) async fn curl(&self, token: &str, url: &str, more: &[&str]) -> (u16, Value) {
         let (ca, bearer) = (&self.environment["SSL_CERT_FILE"], format!("Authorization: Bearer {token}"));
+        // Over HTTP/2, curl 7.88 can lose a refusal that comes before the node has read the body.
         let arguments =
-            [&["-s", "--noproxy", "*", "--cacert", ca, "-H", &bearer, "-w", "\n%{http_code}", url], more].concat();
+            [&["-s", "--http1.1", "--noproxy", "*", "--cacert", ca, "-H", &bearer, "-w", "\n%{http_code}", url], more]
+                .concat();
         let answered = eventually(url, HANG_MAX, async || {
             let printed = String::from_utf8(self.run("curl", &arguments).await.stdout)?;
             let (body, status) = printed.rsplit_once('\n').unwrap();

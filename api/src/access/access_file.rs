@@ -96,11 +96,11 @@ struct KnownKey {
 }
 
 impl AccessRules {
-    /// `read`: gives the text behind [`IssuerRecord::keys`].
+    /// `read`: gives the text behind [`IssuerRecord::keys`]. An issuer without one has no keys yet.
     ///
     /// # Errors
     /// The record that is wrong, and how.
-    pub fn new(file: &AccessFile, read: impl Fn(&str) -> Result<String, String>) -> Result<AccessRules, AccessError> {
+    pub fn new(file: &AccessFile, read: impl Fn(&str) -> Option<String>) -> Result<AccessRules, AccessError> {
         if file.keys.is_empty() && file.issuers.is_empty() {
             return Err(AccessError::Empty);
         }
@@ -117,7 +117,7 @@ impl AccessRules {
             }
         }
         let issuer = |record: &IssuerRecord| {
-            let found = read(record.keys()).and_then(|key_set| Issuer::new(record, &key_set));
+            let found = Issuer::new(record, read(record.keys()).as_deref());
             found.map_err(|detail| AccessError::Issuer { issuer: record.issuer.clone(), detail })
         };
         Ok(AccessRules { keys, issuers: file.issuers.iter().map(issuer).collect::<Result<_, _>>()? })
@@ -157,7 +157,7 @@ pub(crate) mod tests {
     pub(crate) fn one_key_each() -> (AccessRules, Vec<String>) {
         let (keys, texts) = (1..).zip(Grant::ROLES).map(|(number, role)| record(number, role)).unzip();
         let file = AccessFile { keys, issuers: Vec::new() };
-        (AccessRules::new(&file, |_| Err("there is no issuer".to_owned())).unwrap(), texts)
+        (AccessRules::new(&file, |_| None).unwrap(), texts)
     }
 
     #[test]
@@ -172,7 +172,7 @@ pub(crate) mod tests {
     #[test]
     fn a_file_that_would_lock_everyone_out_or_means_two_things_is_refused() {
         let refused = |keys: Vec<KeyRecord>| {
-            AccessRules::new(&AccessFile { keys, issuers: Vec::new() }, |_| Ok(String::new())).unwrap_err().to_string()
+            AccessRules::new(&AccessFile { keys, issuers: Vec::new() }, |_| None).unwrap_err().to_string()
         };
         assert!(refused(Vec::new()).contains("clicktally access create"));
         let good = record(1, "finance").0;

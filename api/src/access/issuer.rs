@@ -27,27 +27,16 @@ pub(super) struct Issuer {
 }
 
 impl Issuer {
-    /// `key_set`: the issuer's public keys as a JSON Web Key Set.
-    pub(super) fn new(record: &IssuerRecord, key_set: &str) -> Result<Issuer, String> {
+    /// `key_set`: the issuer's public keys as a JSON Web Key Set. Without one, no token of the issuer is valid.
+    pub(super) fn new(record: &IssuerRecord, key_set: Option<&str>) -> Result<Issuer, String> {
         install();
         let algorithm = record.algorithm.parse::<Algorithm>().ok().filter(|algorithm| ALGORITHMS.contains(algorithm));
         let algorithm = algorithm.ok_or_else(|| {
             let known = ALGORITHMS.map(|algorithm| format!("{algorithm:?}")).join(", ");
             format!("algorithm must be one of {known}, is '{}'", record.algorithm)
         })?;
-        let of_file = |detail: String| format!("{}: {detail}", record.keys());
-        let set: JwkSet = serde_json::from_str(key_set)
-            .map_err(|error| of_file(format!("must be a JSON Web Key Set (RFC 7517): {error}")))?;
-        let mut keys = BTreeMap::new();
-        for key in &set.keys {
-            let decoded = DecodingKey::from_jwk(key).ok().filter(|key| key.family() == algorithm.family());
-            // A set may have keys for other purposes.
-            let Some((id, key)) = key.common.key_id.clone().zip(decoded) else { continue };
-            keys.insert(id, key);
-        }
-        if keys.is_empty() {
-            return Err(of_file(format!("has no key with a kid for {algorithm:?}")));
-        }
+        let keys = key_set.map_or(Ok(BTreeMap::new()), |key_set| keys_in(key_set, algorithm));
+        let keys = keys.map_err(|detail| format!("{}: {detail}", record.keys()))?;
         let mut validation = Validation::new(algorithm);
         validation.set_issuer(&[&record.issuer]);
         validation.set_audience(&[&record.audience]);
@@ -86,6 +75,23 @@ impl Issuer {
         let name = claims.get("sub").and_then(Value::as_str).unwrap_or(UNNAMED).to_owned();
         Ok((Principal { name, grant }, valid_until_s))
     }
+}
+
+/// The keys for the algorithm, by key id.
+fn keys_in(key_set: &str, algorithm: Algorithm) -> Result<BTreeMap<String, DecodingKey>, String> {
+    let set: JwkSet =
+        serde_json::from_str(key_set).map_err(|error| format!("must be a JSON Web Key Set (RFC 7517): {error}"))?;
+    let mut keys = BTreeMap::new();
+    for key in &set.keys {
+        let decoded = DecodingKey::from_jwk(key).ok().filter(|key| key.family() == algorithm.family());
+        // A set may have keys for other purposes.
+        let Some((id, key)) = key.common.key_id.clone().zip(decoded) else { continue };
+        keys.insert(id, key);
+    }
+    if keys.is_empty() {
+        return Err(format!("has no key with a kid for {algorithm:?}"));
+    }
+    Ok(keys)
 }
 
 #[cfg(test)]
@@ -150,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_token_names_its_subject_and_the_advertiser_that_it_is_for() {
-        let issuer = Issuer::new(&record("EdDSA"), &own_key_set()).unwrap();
+        let issuer = Issuer::new(&record("EdDSA"), Some(&own_key_set())).unwrap();
         let (header, claims) = parts();
         let read = |claims: &Value| issuer.read(&signed(&header, claims), NOW_S).unwrap();
         let ada = |grant| Principal { name: "ada".to_owned(), grant };
@@ -164,7 +170,7 @@ mod tests {
         let golden: Value = serde_json::from_str(include_str!("../../tests/golden/tokens_of_pyjwt.json")).unwrap();
         for algorithm in ["RS256", "ES256"] {
             let (token, key_set) = (golden[algorithm]["token"].as_str().unwrap(), &golden[algorithm]["key_set"]);
-            let issuer = Issuer::new(&record(algorithm), &key_set.to_string()).unwrap();
+            let issuer = Issuer::new(&record(algorithm), Some(&key_set.to_string())).unwrap();
             let (principal, _) = issuer.read(token, NOW_S).unwrap().unwrap();
             assert_eq!((principal.name.as_str(), principal.grant), ("ada", Grant::Finance));
             // One letter of the claims differs.
@@ -177,7 +183,7 @@ mod tests {
 
     #[test]
     fn a_token_that_is_forged_foreign_or_out_of_its_time_is_refused() {
-        let issuer = Issuer::new(&record("EdDSA"), &own_key_set()).unwrap();
+        let issuer = Issuer::new(&record("EdDSA"), Some(&own_key_set())).unwrap();
         let (header, claims) = parts();
         let refused = |token: &str| issuer.read(token, NOW_S).is_none_or(|read| read.is_err());
         assert!(!refused(&signed(&header, &claims)));
@@ -227,7 +233,7 @@ mod tests {
             ("ES256", own_key_set(), "keys.json: has no key with a kid for ES256"),
             ("EdDSA", "{}".to_owned(), "keys.json: must be a JSON Web Key Set"),
         ] {
-            let error = Issuer::new(&record(algorithm), &key_set).unwrap_err();
+            let error = Issuer::new(&record(algorithm), Some(&key_set)).unwrap_err();
             assert!(error.contains(expected), "{error}");
         }
     }

@@ -67,7 +67,7 @@ pub struct IssuerKeys {
 }
 
 impl IssuerKeys {
-    /// Fetches each set once. One that cannot be fetched halts the part, and its earlier copy counts.
+    /// Fetches each set once. One that cannot be fetched halts the part, and its earlier copy counts, if there is one.
     ///
     /// # Errors
     /// This machine cannot make an HTTP client.
@@ -117,7 +117,7 @@ impl IssuerKeys {
 }
 
 fn keep_if_usable(issuer: &IssuerRecord, key_set: &str, copy: &Path) -> anyhow::Result<()> {
-    AccessRules::new(&AccessFile { keys: Vec::new(), issuers: vec![issuer.clone()] }, |_| Ok(key_set.to_owned()))?;
+    AccessRules::new(&AccessFile { keys: Vec::new(), issuers: vec![issuer.clone()] }, |_| Some(key_set.to_owned()))?;
     if text_of(copy).is_ok_and(|kept| kept == key_set) {
         return Ok(());
     }

@@ -10,7 +10,7 @@ use clicktally_state::catalogue::Campaign;
 use super::campaign_body::{CampaignOutput, NamedTerms};
 use super::campaign_view::{CampaignView, unknown};
 use super::etag::Tagged;
-use crate::own_writes::commit;
+use crate::own_writes::catch_up;
 use crate::problem::{Problem, ProblemKind};
 use crate::state::ApiState;
 
@@ -52,14 +52,17 @@ pub(super) async fn set(
         let agreed = current.as_ref().map(|current| &*current.campaign);
         let terms = guarded(agreed, wanted.clone(), |id| state.written(id))?;
         let command = command(terms.clone(), delivery.clone(), are_planned);
-        match commit(group, &command).await? {
+        match group.propose(&command).await? {
             Outcome::Done => {
+                // The answer is read from the replica. Without the barrier it could lack the plan that was just made.
+                group.read_barrier().await?;
                 let found = CampaignView::look_up(state, campaign_id);
                 return Ok(found.ok_or_else(|| unknown(&state.written(campaign_id)))?.answer(state, status));
             }
             // These come first: they begin before the new terms. Who enacts them does not matter.
             Outcome::Rejected(Rejection::TermsDue(due)) => drop(group.propose(&Command::EnactTerms(due)).await?),
             Outcome::CampaignSet { revision } => {
+                catch_up(group).await;
                 // Another edit may have followed this one: answer with the terms and revision that were decided.
                 let found = CampaignView::look_up(state, campaign_id);
                 let (spend_micros, clicks) =

@@ -20,14 +20,19 @@ impl IssuerKey {
     }
 
     /// Valid for a day, unless the claims say otherwise.
-    pub fn token(self, mut claims: Value) -> String {
+    pub fn token(self, claims: Value) -> String {
+        self.token_that_names("EdDSA", claims)
+    }
+
+    /// The same with a right signature, whatever algorithm its header names.
+    pub fn token_that_names(self, algorithm: &str, mut claims: Value) -> String {
         let tomorrow_s = SystemClock.now_ms() / 1_000 + 86_400;
         for (name, default) in [("iss", json!("login")), ("aud", json!("clicktally")), ("exp", json!(tomorrow_s))] {
             if claims[name].is_null() {
                 claims[name] = default;
             }
         }
-        let parts = [json!({"alg": "EdDSA", "kid": "k"}), claims];
+        let parts = [json!({"alg": algorithm, "kid": "k"}), claims];
         let message = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
         format!("{message}.{}", URL_SAFE_NO_PAD.encode(self.pair().sign(message.as_bytes())))
     }

@@ -34,6 +34,8 @@ pub(super) async fn api2_a_token_is_forged_or_meant_for_something_else(target: &
         KEY.token(json!({"role": "finance", "iss": "another"})),
         with_header(&json!({"alg": "none", "kid": "k"})),
         with_header(&json!({"alg": "HS256", "kid": "k"})),
+        KEY.token_that_names("none", json!({"role": "finance"})),
+        KEY.token_that_names("HS256", json!({"role": "finance"})),
     ] {
         assert_eq!(target.public(&forged, "/v1/campaigns", &[]).await.0, 401, "{forged}");
     }

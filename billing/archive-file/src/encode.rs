@@ -41,8 +41,7 @@ pub struct EncodedFile {
 /// # Errors
 /// `Parquet`; `Columns`.
 pub fn encode(shard: ShardId, records: &[RawRecord], partitioner: Partitioner) -> Result<EncodedFile, FileError> {
-    let properties = writer_properties(&["log_offset", "arrival_ms", "click_id", "event_time_ms", "ingest_time_ms"])?;
-    let mut writer = ArrowWriter::try_new(Vec::new(), schema(), Some(properties))?;
+    let mut writer = ArrowWriter::try_new(Vec::new(), schema(), Some(writer_properties()?))?;
     let mut columns = Columns::new(shard, partitioner);
     for record in records {
         columns.push_record(record);
@@ -66,16 +65,19 @@ pub fn encode(shard: ShardId, records: &[RawRecord], partitioner: Partitioner) -
     })
 }
 
-/// `integers`: columns whose values do not repeat. A dictionary would only be tried and thrown away; near-sorted
-/// integers pack as deltas.
-pub(crate) fn writer_properties(integers: &[&str]) -> Result<WriterProperties, FileError> {
+/// Columns of clicks and of verdicts whose values do not repeat. A dictionary would only be tried and thrown away;
+/// near-sorted integers pack as deltas.
+const DISTINCT_INTEGERS: [&str; 6] =
+    ["log_offset", "arrival_ms", "click_id", "event_time_ms", "ingest_time_ms", "decided_at_ms"];
+
+pub(crate) fn writer_properties() -> Result<WriterProperties, FileError> {
     let zstd = Compression::ZSTD(ZstdLevel::try_new(3)?);
     let mut properties =
         WriterProperties::builder().set_compression(zstd).set_max_row_group_row_count(Some(ROWS_PER_GROUP));
-    for column in integers {
+    for column in DISTINCT_INTEGERS {
         properties = properties
-            .set_column_dictionary_enabled(ColumnPath::from(*column), false)
-            .set_column_encoding(ColumnPath::from(*column), Encoding::DELTA_BINARY_PACKED);
+            .set_column_dictionary_enabled(ColumnPath::from(column), false)
+            .set_column_encoding(ColumnPath::from(column), Encoding::DELTA_BINARY_PACKED);
     }
     Ok(properties.build())
 }

@@ -12,6 +12,8 @@ pub enum FileError {
     Columns(#[from] ArrowError),
     #[error("an archive file has no column {0} of the known type")]
     Mistyped(&'static str),
+    #[error("a merged file has other rows than its parts, so they stay as they are: report this defect")]
+    MergeDiffers,
     /// Count a smaller [`crate::scan::IdentityPart`].
     #[error("the clicks need {needed_bytes} bytes of memory, and {allowed_bytes} are allowed")]
     MemoryFull { needed_bytes: usize, allowed_bytes: usize },

@@ -4,6 +4,7 @@
 mod encode;
 mod file_error;
 mod inspect;
+mod merge;
 mod raw_record;
 pub mod scan;
 mod schema;
@@ -12,6 +13,7 @@ mod verdicts;
 pub use encode::{EncodedFile, encode};
 pub use file_error::FileError;
 pub use inspect::{FileFacts, inspect};
+pub use merge::{MergedFile, merge};
 pub use raw_record::RawRecord;
 pub use schema::schema;
 pub use verdicts::{Verdicts, encode_verdicts, verdict_schema};

@@ -21,6 +21,8 @@ pub enum DatabaseError {
     Unnamed { owner: ClusterId },
     #[error("another cluster has adopted the database meanwhile, or this one has; reading its owner again")]
     OwnerChanged,
+    #[error("files of this run were merged and deleted while it ran, so nothing was committed: run the day again")]
+    FilesDeleted,
 
     // Reject.
     #[error("the database URL cannot be used: {0}")]
@@ -83,9 +85,10 @@ impl DatabaseError {
     pub fn next_move(&self) -> NextMove {
         match self {
             DatabaseError::Sql(error) => next_move_of(error),
-            DatabaseError::Unreachable { .. } | DatabaseError::Unnamed { .. } | DatabaseError::OwnerChanged => {
-                NextMove::Retry
-            }
+            DatabaseError::Unreachable { .. }
+            | DatabaseError::Unnamed { .. }
+            | DatabaseError::OwnerChanged
+            | DatabaseError::FilesDeleted => NextMove::Retry,
             DatabaseError::Url(_) | DatabaseError::AccessRefused { .. } => NextMove::Reject,
             DatabaseError::Migration(_)
             | DatabaseError::ManifestRefused { .. }

@@ -28,6 +28,8 @@ pub enum AdvisoryLock {
     VerdictArchiver = 0x7665_7264,
     /// Writes imported clicks into the archive: "impo" in ASCII.
     Importer = 0x696d_706f,
+    /// Merges files of the archive, or deletes those that the manifest lacks: "comp" in ASCII.
+    Compactor = 0x636f_6d70,
     /// Serialises everything that changes documents, because budgets are compared over all days: "bill" in ASCII.
     Billing = 0x6269_6c6c,
     /// Bills a scheduled night: "nigh" in ASCII.
@@ -100,7 +102,7 @@ impl Database {
     ///
     /// # Errors
     /// `Sql` when PostgreSQL does not answer.
-    pub(crate) async fn lock(&self, lock: AdvisoryLock) -> Result<LockSession, DatabaseError> {
+    pub async fn lock(&self, lock: AdvisoryLock) -> Result<LockSession, DatabaseError> {
         let mut connection = self.detached().await?;
         while !is_true("SELECT pg_try_advisory_lock($1)", &mut connection, lock).await? {
             tokio::time::sleep(RETRY_PAUSE).await;

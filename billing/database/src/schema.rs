@@ -73,6 +73,7 @@ mod tests {
             (27, "a4c26e7039a4ef4c"),
             (28, "05eda5114e0de284"),
             (29, "c6a65ec56df964dd"),
+            (30, "a3c8c1a1a6df7290"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -6,11 +6,12 @@
 //! range. Offsets of clicks that the log does not give are passed only if an operator gave them up, and are named in
 //! `billing.log_gap`. A file is durable before its row is. A record that cannot be decoded is archived as its bytes. On
 //! restart: reads on from the manifest. A file without a row is an orphan that no query reads; it is overwritten or
-//! left.
+//! left. Small files are merged once their hour is over.
 
 mod archived_records;
 mod archiver;
 mod buffer;
+mod compaction;
 mod fetcher;
 mod gap;
 mod importer;
@@ -25,10 +26,11 @@ mod write_file;
 
 pub use archived_records::ArchivedRecords;
 pub use archiver::Archiver;
+pub use compaction::{Compaction, compact_next, remove_replaced};
 pub use importer::{Imported, Importer};
 pub use offsets::{log_end_offsets, lost_offsets, show_lag, verdict_end_offsets, wait_until_archived};
 pub use options::ArchiveOptions;
 pub use store::ArchiveStore;
 pub(crate) use store::{require_hash, sha256_of};
 pub(crate) use stored_file::StoredFile;
-pub use verify::{ArchiveFault, VerifiedArchive, verify_archive};
+pub use verify::{ArchiveFault, VerifiedArchive, remove_orphans, verify_archive};

@@ -65,7 +65,7 @@ impl ArchiveStore {
 
     /// Writes a file whole and durably, replacing one of the same name.
     ///
-    /// Callers name files by what they hold, and hold the archiver's lock: what is replaced can only be an orphan.
+    /// Callers name files by what they hold, and hold the lock of their writer: what is replaced can only be an orphan.
     pub(crate) async fn put(&self, name: &str, content: Vec<u8>) -> Result<(), BillingError> {
         let Some(folder) = &self.folder else {
             self.objects.put(&name.into(), PutPayload::from(content)).await?;
@@ -95,10 +95,15 @@ impl ArchiveStore {
         Ok(files.try_collect().await?)
     }
 
+    /// A file that is gone already is no error.
+    ///
     /// # Errors
     /// `Store`.
-    pub async fn remove(&self, name: &str) -> Result<(), BillingError> {
-        Ok(self.objects.delete(&name.into()).await?)
+    pub(crate) async fn remove(&self, name: &str) -> Result<(), BillingError> {
+        match self.objects.delete(&name.into()).await {
+            Err(object_store::Error::NotFound { .. }) => Ok(()),
+            deleted => Ok(deleted?),
+        }
     }
 
     /// A whole file, as it is stored now.

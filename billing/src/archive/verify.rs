@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_archive_file::{FileFacts, inspect};
-use clicktally_database::Database;
+use clicktally_database::billing::compaction::{replaced_files_of_runs, stored_files};
 use clicktally_database::billing::{ArchivedStream, ManifestFile, all_files};
+use clicktally_database::{AdvisoryLock, Database};
 use clicktally_proto::identity::shard_key::ShardId;
 use serde::Serialize;
 
@@ -18,8 +19,7 @@ pub struct VerifiedArchive {
     pub rows: u64,
     /// Empty if every file holds what the manifest says.
     pub faults: Vec<ArchiveFault>,
-    /// Files without a row in the manifest, which none will ever get. An archiver that dies leaves one, and no query
-    /// reads it.
+    /// Files that PostgreSQL does not know. An archiver or a compactor that dies leaves one, and no query reads it.
     pub orphans: Vec<String>,
 }
 
@@ -30,7 +30,7 @@ pub struct ArchiveFault {
 }
 
 /// Compares every file with its row in the manifest: its hash, its rows, and the offsets of its records. The files of a
-/// shard must follow each other without gap or overlap.
+/// shard must follow each other without gap or overlap. Replaced files that a run names are compared as well.
 ///
 /// # Errors
 /// `Database`; `Store`, unless a single file is absent, which is a fault.
@@ -44,23 +44,46 @@ pub async fn verify_archive(database: &Database, store: &ArchiveStore) -> Result
         found.files += 1;
         found.rows += file.rows;
     }
+    for file in replaced_files_of_runs(database).await? {
+        found.faults.extend(fault_of(store, &file).await?.map(|fault| ArchiveFault { file: file.file, fault }));
+    }
+    found.orphans = orphans(database, store).await?;
+    Ok(found)
+}
+
+/// Deletes the orphans. Waits for the compactor: a merged file looks like one until it has its row.
+///
+/// # Errors
+/// `Database`; `Store`.
+pub async fn remove_orphans(database: &Database, store: &ArchiveStore) -> Result<(), BillingError> {
+    let mut session = database.lock(AdvisoryLock::Compactor).await?;
+    for orphan in orphans(database, store).await? {
+        session.require_held().await?;
+        store.remove(&orphan).await?;
+    }
+    Ok(())
+}
+
+async fn orphans(database: &Database, store: &ArchiveStore) -> Result<Vec<String>, BillingError> {
+    let files = stored_files(database).await?;
     let known: BTreeSet<&str> = files.iter().map(|file| file.file.as_str()).collect();
     let mut ends: BTreeMap<(ArchivedStream, u32, ShardId), u64> = BTreeMap::new();
     for file in &files {
         let end = ends.entry((file.stream, file.log_generation, file.shard)).or_default();
         *end = file.offset_to.max(*end);
     }
-    // The archive continues where its manifest ends, and names files by their offsets. So a name from before that end
-    // is never written again. Any other file may get its row at any moment.
+    // The archiver continues where the manifest ends, and names files by their offsets. So it never writes a name from
+    // before that end again. Any other file may get its row at any moment.
     let is_passed = |file: &String| {
         place_in_log(file)
             .is_some_and(|(stream, log, shard, from)| ends.get(&(stream, log, shard)).is_some_and(|end| from < *end))
     };
+    let mut orphans = Vec::new();
     for stream in [ArchivedStream::Clicks, ArchivedStream::Verdicts] {
         let stored = store.files(folder_of(stream)).await?.into_iter();
-        found.orphans.extend(stored.filter(|file| !known.contains(file.as_str()) && is_passed(file)));
+        orphans.extend(stored.filter(|file| !known.contains(file.as_str()) && is_passed(file)));
     }
-    Ok(found)
+    Ok(orphans)
 }
 
 fn gap_between(before: Option<&ManifestFile>, file: &ManifestFile) -> Option<String> {

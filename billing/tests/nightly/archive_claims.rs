@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_billing::BillingError;
-use clicktally_billing::archive::{ArchiveOptions, ArchivedRecords, Archiver, verify_archive, wait_until_archived};
+use clicktally_billing::archive::{
+    ArchiveOptions, ArchivedRecords, Archiver, remove_orphans, verify_archive, wait_until_archived,
+};
 use clicktally_database::AdvisoryLock;
 use clicktally_database::billing::{ArchivedStream, all_files, archived_offsets};
 use clicktally_kafka::{FetchBy, KafkaConnection, PartitionReaders};
@@ -75,7 +77,8 @@ pub(crate) async fn a_file_that_is_not_as_it_was_written_is_named(environment: &
         found.faults.iter().map(|fault| (fault.file.as_str(), fault.fault.contains("gone"))).collect();
     assert_eq!(faults, [(files[1].file.as_str(), true), (files[2].file.as_str(), false)]);
     assert_eq!(found.orphans, [orphan]);
-    world.store.remove(orphan).await.unwrap();
+    remove_orphans(&world.database, &world.store).await.unwrap();
+    assert!(world.folder.path().join(next).exists());
     assert!(verify().await.orphans.is_empty());
 }
 

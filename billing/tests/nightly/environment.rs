@@ -116,14 +116,14 @@ impl World {
     pub(crate) fn archive_killed_at(&self, point: &str, file_records_max: usize) -> bool {
         let folder = self.folder.path().to_str().unwrap();
         let task = format!("{} {} {} {folder} {file_records_max}", self.brokers, self.topic, self.database_url);
-        let status = Command::new(std::env::current_exe().unwrap())
-            .env(CHILD, task)
-            .env("CLICKTALLY_FAIL_AT", point)
-            .stderr(Stdio::null())
-            .status()
-            .unwrap();
-        !status.success()
+        is_killed_at(point, CHILD, &task)
     }
+}
+
+/// Starts this program again, with a task in the variable `child`. True if it was killed at the point.
+pub(crate) fn is_killed_at(point: &str, child: &str, task: &str) -> bool {
+    let mut program = Command::new(std::env::current_exe().unwrap());
+    !program.env(child, task).env("CLICKTALLY_FAIL_AT", point).stderr(Stdio::null()).status().unwrap().success()
 }
 
 /// The duty of archiving clicks.

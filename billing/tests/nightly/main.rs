@@ -10,6 +10,7 @@ mod audit_claims;
 mod billing_claims;
 mod bounds_claims;
 mod clicks;
+mod compaction_claims;
 mod currency_claims;
 mod environment;
 mod figures_claims;
@@ -32,6 +33,7 @@ mod terms_claims;
 mod tls_claims;
 mod verdict_claims;
 
+use compaction_claims::compact_as_child;
 use environment::{Environment, archive_as_child};
 use report_claims::roll_up_as_child;
 
@@ -50,7 +52,7 @@ macro_rules! claims {
 
 fn main() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    if archive_as_child(&runtime) || roll_up_as_child(&runtime) {
+    if archive_as_child(&runtime) || roll_up_as_child(&runtime) || compact_as_child(&runtime) {
         return;
     }
     let filter = std::env::args().skip(1).find(|argument| !argument.starts_with('-'));
@@ -115,6 +117,10 @@ fn main() {
                 report_claims::a_kill_between_sums_and_mark_leaves_nothing_doubled,
                 verdict_claims::a_verdict_changes_the_bill_and_is_taken_back,
                 verdict_claims::a_click_that_comes_again_as_one_of_another_day_is_billed_once,
+                compaction_claims::merged_files_give_the_same_bill_whatever_dies,
+                compaction_claims::a_run_keeps_the_files_that_it_has_read,
+                compaction_claims::the_manifest_takes_no_successor_that_loses_a_record,
+                compaction_claims::a_run_whose_files_are_gone_commits_nothing,
                 billing_claims::the_schema_comes_up_twice_and_an_absent_server_is_named,
             ]
         );

@@ -1,7 +1,6 @@
 //! Minutes are summed up by hour and by day, once, and reports read as few rows as they can.
 
 use std::collections::BTreeSet;
-use std::process::{Command, Stdio};
 
 use clicktally_database::reports::{
     Breakdown, Decision, Recalculation, ReportPage, ReportQuestion, ReportSubject, WrittenMinutes, report_page,
@@ -12,7 +11,7 @@ use clicktally_proto::counts::window_count::WindowCount;
 use clicktally_proto::event_time::Minute;
 
 use crate::billing_claims::count;
-use crate::environment::{Environment, World, hold};
+use crate::environment::{Environment, World, hold, is_killed_at};
 
 /// Set for a child process that rolls up until it dies: the URL of its database.
 const CHILD: &str = "CLICKTALLY_TEST_ROLL_UP";
@@ -148,13 +147,7 @@ pub(crate) fn roll_up_as_child(runtime: &tokio::runtime::Runtime) -> bool {
 pub(crate) async fn a_kill_between_sums_and_mark_leaves_nothing_doubled(environment: &Environment) {
     let world = environment.world().await;
     fill(&world).await;
-    let status = Command::new(std::env::current_exe().unwrap())
-        .env(CHILD, &world.database_url)
-        .env("CLICKTALLY_FAIL_AT", "roll_up.before_mark")
-        .stderr(Stdio::null())
-        .status()
-        .unwrap();
-    assert!(!status.success(), "the point is reached");
+    assert!(is_killed_at("roll_up.before_mark", CHILD, &world.database_url), "the point is reached");
     assert_eq!(count(&world, "SELECT count(*) FROM reports.ad_hour").await, 0, "all or nothing");
     roll_up_all(&world.database).await;
     for table in ["ad_minute", "ad_hour", "ad_day", "campaign_hour", "campaign_day"] {

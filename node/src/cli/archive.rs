@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use clicktally_billing::archive::{ArchiveStore, lost_offsets, verify_archive};
+use clicktally_billing::archive::{self, ArchiveStore, lost_offsets, verify_archive};
 use clicktally_database::Database;
 use clicktally_database::billing::{ArchivedStream, LogGap, add_gaps, log_generations};
 use clicktally_proto::click_log::RAW_CLICKS;
@@ -53,9 +53,7 @@ pub(super) async fn run(command: ArchiveCommand, output: Output) -> anyhow::Resu
     let store = ArchiveStore::open(&config.archive_location())?;
     let verified = verify_archive(&database, &store).await?;
     if remove_orphans {
-        for orphan in &verified.orphans {
-            store.remove(orphan).await?;
-        }
+        archive::remove_orphans(&database, &store).await?;
     }
     show(&verified, output)?;
     Ok(if verified.faults.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_OPERATOR) })

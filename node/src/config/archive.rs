@@ -6,6 +6,8 @@ use super::section::section;
 
 /// The rows of a file are in memory until it is written.
 const FLUSH_ROWS_MAX: usize = 10_000_000;
+/// A run holds two files in memory.
+const COMPACT_MIB_MAX: u64 = 1_024;
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
 section! {
@@ -17,6 +19,9 @@ section! {
         pub flush_rows: usize = 1_000_000, in 1..=FLUSH_ROWS_MAX;
         /// A file is written at the latest this long after its first row.
         pub flush_ms: u64 = 60_000, in 100..=DAY_MS;
+        /// The files of an hour that is over are merged into files of up to this size, which takes twice as much
+        /// memory. 0: they stay as they are.
+        pub compact_mib: u64 = 128, in 0..=COMPACT_MIB_MAX;
     }
 }
 

@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 
 use super::archive::{self, ArchiveDuty};
 use super::nights::{self, NightDuty};
-use super::{cluster_file, reconciliation, requests, roll_ups};
+use super::{cluster_file, compaction, reconciliation, requests, roll_ups};
 use crate::config::{Config, Role};
 use crate::halts::{Halts, Part};
 use crate::retry::{self, Backoff};
@@ -85,6 +85,8 @@ pub async fn run(
         }
         let own = own_cluster(&groups);
         let duty = ArchiveDuty { config, groups, click_log, database, own, clock };
+        let merging = compaction::run(duty.clone(), Arc::clone(&halts), stop.clone());
+        duties.spawn(supervised(Part::Compaction, &halts, merging));
         match BillingMetrics::register(prometheus::default_registry()) {
             Ok(metrics) => {
                 let lag = duty.clone().watch(metrics.clone(), stop.clone());

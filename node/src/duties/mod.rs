@@ -3,9 +3,11 @@
 
 pub mod archive;
 pub mod cluster_file;
+pub mod compaction;
 pub mod database;
 pub mod log_topics;
 pub mod nights;
 pub mod reconciliation;
 pub mod requests;
 pub mod roll_ups;
+mod turns;

@@ -51,8 +51,7 @@ pub fn verdict_schema() -> SchemaRef {
 /// # Errors
 /// `Parquet`; `Columns`.
 pub fn encode_verdicts(partition: u16, records: &[RawRecord]) -> Result<EncodedFile, FileError> {
-    let properties = writer_properties(&["log_offset", "arrival_ms", "click_id", "event_time_ms", "decided_at_ms"])?;
-    let mut writer = ArrowWriter::try_new(Vec::new(), verdict_schema(), Some(properties))?;
+    let mut writer = ArrowWriter::try_new(Vec::new(), verdict_schema(), Some(writer_properties()?))?;
     let mut file =
         EncodedFile { content: Vec::new(), rows: 0, malformed_rows: 0, event_times_ms: None, days: BTreeSet::new() };
     for records in records.chunks(ROWS_PER_BATCH) {

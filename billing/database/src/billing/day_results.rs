@@ -11,6 +11,7 @@ use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::money::{Currency, Micros};
 use sqlx::{Connection, Postgres, Row, Transaction};
 
+use super::compaction::require_stored;
 use super::documents::{NewDocument, insert_document};
 use super::stage::Stage;
 use crate::column::{to_bigint, to_currency, to_timestamp};
@@ -303,6 +304,7 @@ async fn insert_run(
     revision: i32,
     bill_sha256: &str,
 ) -> Result<(), DatabaseError> {
+    require_stored(t, &run.files).await?;
     sqlx::query(
         "INSERT INTO billing.batch_run (day, revision, state, manifest_sha256, files, rows_read, unique_valid_clicks,
             invalid_clicks, duplicates, conflicts, quarantined, misrouted, malformed, computed_at, bill_sha256)

@@ -1,4 +1,5 @@
-//! `billing.archive_manifest`: which file holds which offsets of which shard. Append-only.
+//! `billing.archive_manifest`: which file holds which offsets of which shard. A row never changes, and leaves only
+//! when its file is merged ([`super::compaction`]).
 
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
@@ -42,13 +43,18 @@ pub struct ManifestFile {
 /// Selects the columns that [`file_of`] reads.
 macro_rules! select_files {
     ($condition:literal) => {
+        select_files!("billing.archive_manifest", $condition)
+    };
+    ($table:literal, $condition:literal) => {
         concat!(
-            "SELECT file, stream, log_generation, shard, offset_from, offset_to, rows, bytes, sha256, hour
-             FROM billing.archive_manifest ",
+            "SELECT file, stream, log_generation, shard, offset_from, offset_to, rows, bytes, sha256, hour FROM ",
+            $table,
+            " ",
             $condition
         )
     };
 }
+pub(super) use select_files;
 
 /// A file that is in the object store and is to be in the manifest.
 #[derive(Debug)]
@@ -280,12 +286,13 @@ pub async fn files_of_newest_run(database: &Database, day: Day) -> Result<Option
     files_of_run(database, day, newest).await.map(Some)
 }
 
-/// The same of one run of the day.
+/// The same of one run of the day. They may have left the manifest since.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
 pub async fn files_of_run(database: &Database, day: Day, revision: i32) -> Result<Vec<ManifestFile>, DatabaseError> {
     let rows = sqlx::query(select_files!(
+        "billing.stored_file",
         "WHERE file = ANY (SELECT unnest(files) FROM billing.batch_run WHERE day = $1 AND revision = $2)
          ORDER BY stream, shard, log_generation, offset_from"
     ))
@@ -296,7 +303,7 @@ pub async fn files_of_run(database: &Database, day: Day, revision: i32) -> Resul
     files_of(&rows)
 }
 
-fn files_of(rows: &[PgRow]) -> Result<Vec<ManifestFile>, DatabaseError> {
+pub(super) fn files_of(rows: &[PgRow]) -> Result<Vec<ManifestFile>, DatabaseError> {
     rows.iter().map(file_of).collect()
 }
 

@@ -9,6 +9,8 @@ pub mod log_gap;
 pub mod log_generation;
 pub mod manifest;
 
+pub mod compaction;
+
 pub mod stage;
 
 pub mod closing;

@@ -13,7 +13,7 @@ use utoipa::OpenApi;
 use crate::access::role::Caller;
 use crate::budget::{leases, post_check, status, top_risk};
 use crate::capture::post_clicks;
-use crate::catalogue::{ads, advertisers, campaigns, planned_terms};
+use crate::catalogue::{ads, advertisers, campaigns, orders, planned_terms};
 use crate::cluster::{cluster_view, drain, hot_keys, log_repair, members};
 use crate::dashboard;
 use crate::finance::{invoices, reconciliation, runs};
@@ -139,6 +139,8 @@ routes! {
     GET "/v1/campaigns", Any, Reader, Read => campaigns::list_campaigns;
     GET "/v1/campaigns/{campaign_id}", Any, Reader, Read => campaigns::get_campaign;
     PUT "/v1/campaigns/{campaign_id}", Any, Operator, EachRequest => campaigns::put_campaign;
+    GET "/v1/campaigns/{campaign_id}/order", Any, Reader, Read => orders::get_order;
+    PUT "/v1/campaigns/{campaign_id}/order", Any, Operator, EachRequest => orders::put_order;
 
     DELETE "/v1/campaigns/{campaign_id}/planned/{effective_from}", Any, Operator, EachRequest => planned_terms::cancel_planned_terms;
 

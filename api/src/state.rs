@@ -7,6 +7,7 @@ use clicktally_database::Database;
 use clicktally_proto::click_log::{ClickLog, OutRecord};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::command::Rejection;
+use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::{AdId, CampaignId, NodeId};
 use clicktally_proto::identity::log_id::LogId;
@@ -118,6 +119,11 @@ impl ApiState {
             Ok(id) => id.map_err(|error| error.to_string()),
             Err(_) => Err("the log did not answer in time".to_owned()),
         }
+    }
+
+    /// `None` until the cluster has one.
+    pub(crate) fn cluster_id(&self) -> Option<ClusterId> {
+        self.groups.first().and_then(|group| group.read(|state| state.cluster_id()))
     }
 
     /// An ad, a campaign or an advertiser as its user writes it.

@@ -12,7 +12,6 @@ use clicktally_database::catalog::{
 use clicktally_proto::command::Rejection;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::limits::NAME_BYTES_MAX;
-use clicktally_state::group_state::GroupState;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -152,11 +151,7 @@ pub async fn put_advertiser(
     let path = id_of(&advertiser_id)?;
     let (id, name, address) = body.json::<AdvertiserInput>()?.checked(Some(path)).map_err(Problem::invalid)?;
     let wanted = NewAdvertiser { name: &name, address: address.as_ref() };
-    let precondition = match IfMatch::of(&headers)? {
-        IfMatch::Absent => Precondition::Any,
-        IfMatch::Exists => Precondition::Exists,
-        IfMatch::Revision(revision) => Precondition::Revision(revision),
-    };
+    let precondition = IfMatch::of(&headers)?.into();
     change(&state, &id, wanted, precondition).await?.map(|changed| answer(StatusCode::OK, changed)).map_err(|there| {
         let detail = match there {
             Some(there) => format!("advertiser {advertiser_id} is at revision {}: read it again", there.revision),
@@ -239,8 +234,7 @@ async fn change(
     wanted: NewAdvertiser<'_>,
     precondition: Precondition,
 ) -> Result<Result<Advertiser, Option<Advertiser>>, Problem> {
-    let cluster = state.groups.first().and_then(|group| group.read(GroupState::cluster_id));
-    let change = set_advertiser(database(state)?, cluster, id, wanted, precondition);
+    let change = set_advertiser(database(state)?, state.cluster_id(), id, wanted, precondition);
     match in_time(change).await.map_err(unavailable)? {
         AdvertiserChange::Made(advertiser) => Ok(Ok(advertiser)),
         AdvertiserChange::Refused(there) => Ok(Err(there)),
@@ -251,7 +245,7 @@ async fn change(
     }
 }
 
-fn database(state: &ApiState) -> Result<&Database, Problem> {
+pub(super) fn database(state: &ApiState) -> Result<&Database, Problem> {
     configured(state.postgres.as_ref()).map_err(unavailable)
 }
 

@@ -2,6 +2,7 @@
 
 use axum::Json;
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
+use clicktally_database::catalog::Precondition;
 
 use crate::problem::Problem;
 
@@ -38,5 +39,15 @@ impl IfMatch {
         let revision = text.strip_prefix('"').and_then(|text| text.strip_suffix('"')?.parse().ok());
         let detail = "If-Match must be * or an ETag of this interface, such as \"42\"";
         revision.map(IfMatch::Revision).ok_or_else(|| Problem::invalid(detail))
+    }
+}
+
+impl From<IfMatch> for Precondition {
+    fn from(if_match: IfMatch) -> Precondition {
+        match if_match {
+            IfMatch::Absent => Precondition::Any,
+            IfMatch::Exists => Precondition::Exists,
+            IfMatch::Revision(revision) => Precondition::Revision(revision),
+        }
     }
 }

@@ -32,13 +32,18 @@ pub(super) fn own_id(field: &str, path: Option<TextId>, body: Option<Scalar>) ->
 /// # Errors
 /// Says what is wrong with the name.
 pub(super) fn own_name(name: Option<String>) -> Result<String, String> {
-    let name = name.unwrap_or_default();
+    printable("name", name.unwrap_or_default())
+}
+
+/// # Errors
+/// Names the field, and says what is wrong with its text.
+pub(super) fn printable(field: &str, name: String) -> Result<String, String> {
     if name.len() > NAME_BYTES_MAX {
-        return Err(format!("name is longer than {NAME_BYTES_MAX} bytes"));
+        return Err(format!("{field} is longer than {NAME_BYTES_MAX} bytes"));
     }
     // PostgreSQL refuses U+0000, and reports and invoices print names.
     if name.chars().any(char::is_control) {
-        return Err("name contains a control character, such as a line break or U+0000: remove it".to_owned());
+        return Err(format!("{field} contains a control character, such as a line break or U+0000: remove it"));
     }
     Ok(name)
 }

@@ -1,7 +1,7 @@
 //! Campaigns, their terms and their budgets; their ads; and the advertisers who pay for them.
 //!
-//! *Reads* the local replicas, and PostgreSQL for advertisers. *Writes* campaigns and ads through Raft, and advertisers
-//! to PostgreSQL. *Promises*: a change that names a revision is applied to that revision or not at all.
+//! *Reads* the local replicas, and PostgreSQL for advertisers and orders. *Writes* campaigns and ads through Raft, and
+//! the others to PostgreSQL. *Promises*: a change that names a revision is applied to that revision or not at all.
 
 pub mod ads;
 pub mod advertisers;
@@ -12,5 +12,6 @@ pub mod campaigns;
 pub mod delivery_body;
 mod etag;
 mod fields;
+pub mod orders;
 pub mod planned_terms;
 pub(crate) mod time_zone;

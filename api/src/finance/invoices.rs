@@ -14,6 +14,7 @@ use clicktally_proto::money::{Currency, Money};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::evidence::InvoiceEvidence;
 use crate::access::principal::Tenant;
 use crate::catalogue::advertisers::AddressBody;
 use crate::history_error::{configured, in_time, unavailable};
@@ -85,6 +86,8 @@ pub struct InvoiceOutput {
     pub net: MoneyBody,
     pub tax: MoneyBody,
     pub lines: Vec<InvoiceLine>,
+    /// Null on an invoice of an earlier build.
+    pub evidence: Option<InvoiceEvidence>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -105,6 +108,9 @@ impl From<Party> for InvoiceParty {
 pub struct InvoiceLine {
     pub campaign_id: String,
     pub campaign: String,
+    /// This and the next: as /v1/campaigns/{campaign_id}/order had it when the invoice was issued.
+    pub insertion_order: Option<String>,
+    pub line_item: Option<String>,
     /// When the clicks happened. Late clicks are of an earlier month than their invoice.
     pub from: String,
     pub to: String,
@@ -128,6 +134,8 @@ impl InvoiceLine {
         InvoiceLine {
             campaign_id: line.campaign_id.clone(),
             campaign: line.name.clone(),
+            insertion_order: line.insertion_order.clone(),
+            line_item: line.line_item.clone(),
             from: line.from.to_string(),
             to: line.to.to_string(),
             gross: line.clicks.gross().into(),
@@ -274,6 +282,7 @@ fn output_of(issued: IssuedInvoice, invoice: Invoice, totals: &Totals) -> Invoic
         lines: lines.map(|(line, amount)| InvoiceLine::of(line, money(*amount), currency)).collect(),
         seller: invoice.seller.into(),
         buyer: invoice.buyer.into(),
+        evidence: invoice.evidence.map(InvoiceEvidence::from),
         net: money(totals.net),
         tax: money(totals.tax),
     }

@@ -2,6 +2,7 @@
 //!
 //! *Reads* the batch's tables in PostgreSQL. *Writes* nothing.
 
+pub mod evidence;
 pub mod invoices;
 pub mod reconciliation;
 pub mod runs;

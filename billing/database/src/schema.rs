@@ -74,6 +74,7 @@ mod tests {
             (28, "05eda5114e0de284"),
             (29, "c6a65ec56df964dd"),
             (30, "a3c8c1a1a6df7290"),
+            (31, "acd22444c560b12f"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -119,17 +119,23 @@ impl Clicks {
 /// With this, anyone can check the counts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evidence {
-    /// Over the billable clicks, in hexadecimal digits.
-    pub merkle_root: String,
+    /// The root of the signed tree of all books, in hexadecimal digits. Through the lines it covers every billable
+    /// click. `None`: a day was not proven when the invoice was issued.
+    pub merkle_root: Option<String>,
+    /// The signed note that has this root (C2SP `tlog-checkpoint`).
+    pub checkpoint: Option<String>,
     /// The edition of the rules by which clicks were counted.
     pub methodology: String,
     pub log: Vec<LogRange>,
 }
 
-/// Both offsets are inclusive.
+/// The records that the clicks were counted from, those of other advertisers included. Both offsets are inclusive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogRange {
+    /// `imports` for clicks that were never in the log.
     pub topic: String,
+    /// How often the topic had been made again before.
+    pub generation: u32,
     pub partition: u32,
     pub first_offset: u64,
     pub last_offset: u64,

@@ -49,8 +49,12 @@ fn the_same_invoice_gives_the_same_pdf() {
         let mut invoice = invoice(&mut rng, number);
         let lines = invoice.lines.clone();
         invoice.lines = lines.iter().cycle().take(lines.len() * (1 + number as usize)).cloned().collect();
-        invoice.evidence =
-            Some(Evidence { merkle_root: "5e7a".repeat(16), methodology: "2026.1".to_owned(), log: Vec::new() });
+        invoice.evidence = Some(Evidence {
+            merkle_root: Some("5e7a".repeat(16)),
+            checkpoint: None,
+            methodology: "2026.1".to_owned(),
+            log: Vec::new(),
+        });
         let drawn = draw(&invoice);
         assert_eq!(drawn, draw(&invoice));
         if let Ok(folder) = std::env::var("CLICKTALLY_FORMS") {

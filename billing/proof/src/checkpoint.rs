@@ -26,7 +26,15 @@ impl Checkpoint {
     /// # Errors
     /// `Form`; `Unsigned`; `Checkpoint`.
     pub fn open(note: &str, key: &PublicKey) -> Result<Checkpoint, NoteError> {
-        let mut lines = key.open(note)?.lines();
+        Checkpoint::unverified(key.open(note)?)
+    }
+
+    /// Reads a checkpoint without a look at its signature: only for one that we have signed and stored ourselves.
+    ///
+    /// # Errors
+    /// `Checkpoint`.
+    pub fn unverified(note: &str) -> Result<Checkpoint, NoteError> {
+        let mut lines = note.lines();
         let (Some(origin), Some(size), Some(root)) = (lines.next(), lines.next(), lines.next()) else {
             return Err(NoteError::Checkpoint);
         };

@@ -7,6 +7,7 @@
 
 mod close;
 mod drafts;
+mod evidence;
 mod numbered;
 mod run;
 mod tax;

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use chrono::{Days, NaiveDate};
 use chrono_tz::Tz;
-use clicktally_database::billing::{CampaignActivity, Debtor, NewEntry, NewInvoice, OpenLine};
+use clicktally_database::billing::{BooksEvidence, CampaignActivity, Debtor, NewEntry, NewInvoice, OpenLine};
 use clicktally_database::catalog::Advertiser;
-use clicktally_forms::{Invoice, InvoiceKind, Line, Party, Totals};
+use clicktally_forms::{Evidence, Invoice, InvoiceKind, Line, Party, Totals};
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::money::Micros;
 
 use super::drafts::{Draft, drafts};
+use super::evidence::evidence_of;
 use super::tax::tax_between;
 use crate::error::BillingError;
 use crate::ledger::{entries_of_issue, is_balanced};
@@ -39,6 +40,8 @@ pub struct OpenAccounts {
     /// The oldest first.
     pub lines: Vec<OpenLine>,
     pub activity: Vec<CampaignActivity>,
+    /// It has the days of the lines.
+    pub evidence: BooksEvidence,
 }
 
 /// The next number of a series, and the date that it gets.
@@ -87,8 +90,9 @@ impl InvoiceRules {
                 continue;
             };
             let first = invoices.len();
+            let evidence = evidence_of(&open.evidence, &lines.iter().map(|line| line.day).collect())?;
             for draft in drafts {
-                invoices.push(self.number(draft, *debtor, (account, &buyer), period, &mut numbering)?);
+                invoices.push(self.number(draft, &evidence, *debtor, (account, &buyer), period, &mut numbering)?);
             }
             let mut documents: Vec<String> = lines.into_iter().map(|line| line.invoice_id).collect();
             documents.dedup();
@@ -101,6 +105,7 @@ impl InvoiceRules {
     fn number(
         &self,
         draft: Draft,
+        evidence: &Evidence,
         debtor: Debtor,
         (account, buyer): (&str, &Party),
         period: Period,
@@ -124,7 +129,7 @@ impl InvoiceRules {
             tax: tax_between(&self.seller, buyer, self.vat_basis_points),
             corrects: draft.corrects,
             lines: draft.lines,
-            evidence: None,
+            evidence: Some(evidence.clone()),
         };
         let overflow = || BillingError::Overflow("an invoice");
         let totals = Totals::of(&invoice).map_err(|_| overflow())?;

@@ -1,5 +1,7 @@
 //! Issues invoices for a period, some debtors at a time.
 
+use std::collections::BTreeSet;
+
 use clicktally_database::billing::{Debtor, Issuing, NewInvoice};
 use clicktally_database::catalog::written;
 use clicktally_database::{Database, Day};
@@ -73,9 +75,12 @@ pub async fn issue(
         assert!(after != Some(*newest), "each round takes later debtors, so one that is left out holds up no other");
         after = Some(*newest);
         let numbering = Numbering::after(issuing.last_number(&rules.series).await?, today.date());
+        let lines = issuing.open_lines(&debtors, last).await?;
+        let days: BTreeSet<Day> = lines.iter().map(|line| line.day).collect();
         let open = OpenAccounts {
             buyers: issuing.buyers(&debtors).await?,
-            lines: issuing.open_lines(&debtors, last).await?,
+            lines,
+            evidence: issuing.evidence(&Vec::from_iter(days)).await?,
             activity: issuing.activity(&debtors, period.first(), last).await?,
             debtors,
         };

@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clicktally_billing::issue::{Closing, InvoiceRules, IssuedRun, close, issue};
+use clicktally_billing::proofs::prove;
 use clicktally_billing::{BillingError, Day, Period};
 use clicktally_database::billing::issued_invoice;
-use clicktally_database::catalog::{Address, NewAdvertiser, Precondition, set_advertiser};
+use clicktally_database::catalog::{Address, NewAdvertiser, Order, Precondition, set_advertiser, set_order};
 use clicktally_forms::{Invoice, Party, Totals};
+use clicktally_proof::{Checkpoint, SigningKey};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::next_move::NextMove;
@@ -76,11 +78,26 @@ pub(crate) async fn a_month_is_invoiced_once_and_late_clicks_follow(environment:
     let advertiser = TextId::of("10").unwrap();
     let acme = NewAdvertiser { name: "Acme", address: Some(&berlin()) };
     set_advertiser(&world.database, None, &advertiser, acme, Precondition::Any).await.unwrap();
+    let order = async |number: &str, precondition| {
+        let order = Order { insertion_order: Some(number.to_owned()), line_item: None };
+        set_order(&world.database, None, 1, order, precondition).await.unwrap().map(|made| made.revision)
+    };
+    assert_eq!(order("IO-1", Precondition::Revision(0)).await, Ok(1));
+    assert_eq!(order("IO-9", Precondition::Revision(0)).await, Err(1));
+    let key = SigningKey::of_seed("clicktally.example", &[7; 32]).unwrap();
+    prove(&world.database, &world.store, &Default::default(), &key).await.unwrap();
     let run = issue_month(&world, day).await.unwrap();
     let [issued] = &run.issued[..] else { panic!("{run:?}") };
     // 1.666665, rounded, with 19 %.
     assert_eq!((issued.number.as_str(), issued.payable.as_str()), ("T-000001", "1.990000 USD"));
     assert_eq!(issue_month(&world, day).await.unwrap(), IssuedRun::default());
+
+    let evidence = content(&world, "T-000001").await.evidence.unwrap();
+    let signed = Checkpoint::open(&evidence.checkpoint.unwrap(), &key.public()).unwrap();
+    assert_eq!((signed.size, evidence.merkle_root), (1, Some(hex::encode(signed.root))));
+    let records: u64 = evidence.log.iter().map(|range| range.last_offset + 1 - range.first_offset).sum();
+    assert_eq!(records, 5);
+    assert_eq!(order("IO-2", Precondition::Any).await, Ok(2));
 
     // The ledger has what is to be paid.
     assert_eq!(count(&world, RECEIVABLE).await, 1_990_000);
@@ -94,6 +111,9 @@ pub(crate) async fn a_month_is_invoiced_once_and_late_clicks_follow(environment:
     let line = &late.lines[0];
     assert_eq!((late.lines.len(), line.clicks.billable), (1, 3));
     assert_eq!(line.cause.as_deref(), Some("Found after invoice T-000001"));
+    let former = content(&world, "T-000001").await.lines.remove(0).insertion_order;
+    assert_eq!((former.as_deref(), line.insertion_order.as_deref()), (Some("IO-1"), Some("IO-2")));
+    assert_eq!(late.evidence.unwrap().merkle_root, None, "the late clicks are not proven yet");
 
     an_invoice_is_paid_or_void(&world, day).await;
 

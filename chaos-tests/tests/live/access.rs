@@ -71,6 +71,20 @@ async fn check_the_record(trial: &Trial, advertiser: &ClusterClient) {
     assert!(verify().await.unwrap_err().to_string().contains("request 1 of node"));
 }
 
+/// The order of campaign 7 is set on one node, and read by its advertiser alone.
+async fn check_orders(trial: &Trial, operator_key: &str, [own, other]: [&ClusterClient; 2]) {
+    let order = json!({"insertion_order": "IO-7", "line_item": null});
+    for (campaign, body, status) in
+        [(7, &order, 200), (7, &order, 412), (9, &order, 404), (7, &json!({"line_item": "a\nb"}), 400)]
+    {
+        let put = reqwest::Client::new().put(format!("{}/v1/campaigns/{campaign}/order", trial.cluster.nodes[1].url));
+        let answer = put.bearer_auth(operator_key).header("If-Match", "\"0\"").json(body).send().await.unwrap();
+        assert_eq!(answer.status(), status, "{answer:?}");
+    }
+    assert_eq!(own.get("/v1/campaigns/7/order").await.unwrap(), order);
+    until_refused(other, "/v1/campaigns/7/order", "404").await;
+}
+
 #[tokio::test]
 async fn an_advertiser_sees_its_own_alone_and_the_access_file_may_change_at_any_time() {
     let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
@@ -110,6 +124,8 @@ async fn an_advertiser_sees_its_own_alone_and_the_access_file_may_change_at_any_
     until_refused(&acme, "/v1/campaigns/8/budget", "404").await;
     until_refused(&acme, &format!("{count}&filter_ip=10.0.0.0/8"), "403").await;
     until_refused(&acme, "/v1/cluster", "403").await;
+    until_refused(&acme, "/v1/ads/top_k?approximate=true", "403").await;
+    check_orders(&trial, &operator_key, [&acme, &six]).await;
 
     issue_and_read(trial.folder(), &operator, &trial.services.postgres.url()).await;
     let numbers = |list: &Value| list["items"].as_array().map_or(0, Vec::len);

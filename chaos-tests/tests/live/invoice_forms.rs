@@ -19,6 +19,7 @@ const BOOKS: &str = "
     INSERT INTO billing.invoice_line (invoice_id, line, campaign_id, campaign_name, terms_revision, clicks, price_micros,
         amount_micros, unbilled_clicks, manifest_sha256)
         VALUES ('20261102-5-EUR-1', 1, :spring, 'Frühling', 1, 3, 333333, 999999, 0, '');
+    INSERT INTO catalog.campaign_order VALUES (:spring, 1, 'IO-114', null);
     UPDATE billing.invoice SET state = 'final', finalized_at = now();
     UPDATE billing.batch_run SET state = 'final'";
 
@@ -58,6 +59,8 @@ pub(super) async fn issue_and_read(data: &Path, client: &ClusterClient, database
     assert_eq!(invoice["seller"]["postal_code"], "10119");
     assert_eq!((&invoice["lines"][0]["campaign"], &invoice["lines"][0]["billable"]), (&json!("Frühling"), &json!(3)));
     assert_eq!(invoice["lines"][0]["campaign_id"], "spring");
+    assert_eq!(invoice["lines"][0]["insertion_order"], "IO-114");
+    assert_eq!(invoice["evidence"], json!({ "methodology": "1", "merkle_root": null, "checkpoint": null, "log": [] }));
     let list = client.get("/v1/invoices?advertiser_id=acme").await.unwrap();
     assert_eq!((&list["items"][0]["number"], &list["next_cursor"]), (&json!("CT-000001"), &json!(null)));
     for (ending, beginning) in

@@ -11,7 +11,7 @@ use sqlx::types::JsonValue;
 use sqlx::{PgConnection, Postgres, Row, Transaction};
 
 use super::finalisation::NewEntry;
-use crate::catalog::{Advertiser, newest_advertisers};
+use crate::catalog::{Advertiser, Order, newest_advertisers};
 use crate::column::{from_bigint, to_bigint, to_currency};
 use crate::connection::Database;
 use crate::day::Day;
@@ -36,6 +36,8 @@ pub struct OpenLine {
     /// The id as its user writes it.
     pub campaign: String,
     pub campaign_name: String,
+    /// As the catalogue has it now.
+    pub order: Order,
     /// Below zero where a memo takes back.
     pub clicks: i64,
     pub price_micros: Micros,
@@ -149,7 +151,7 @@ impl Issuing<'_> {
         let rows = sqlx::query(
             "SELECT document.advertiser_id, document.currency::text AS currency, document.invoice_id, document.day,
                 line.campaign_id, catalog.written(line.campaign_id) AS campaign, line.campaign_name, line.clicks,
-                line.price_micros,
+                line.price_micros, ordered.insertion_order, ordered.line_item,
                 (SELECT issued.number
                  FROM billing.invoice earlier JOIN billing.billed_document issued USING (invoice_id)
                  WHERE earlier.day = document.day AND earlier.advertiser_id = document.advertiser_id
@@ -159,6 +161,9 @@ impl Issuing<'_> {
              JOIN billing.invoice document
                 ON document.advertiser_id = debtor.advertiser_id AND document.currency::text = debtor.currency
              JOIN billing.invoice_line line USING (invoice_id)
+             LEFT JOIN LATERAL (
+                SELECT insertion_order, line_item FROM catalog.campaign_order WHERE campaign_id = line.campaign_id
+                ORDER BY revision DESC LIMIT 1) ordered ON true
              WHERE document.state = 'final' AND document.day <= $3
                 AND NOT EXISTS (SELECT 1 FROM billing.billed_document WHERE invoice_id = document.invoice_id)
              ORDER BY document.day, document.revision, document.invoice_id, line.line",
@@ -177,6 +182,10 @@ impl Issuing<'_> {
                     campaign_id: row.try_get("campaign_id")?,
                     campaign: row.try_get("campaign")?,
                     campaign_name: row.try_get("campaign_name")?,
+                    order: Order {
+                        insertion_order: row.try_get("insertion_order")?,
+                        line_item: row.try_get("line_item")?,
+                    },
                     clicks: row.try_get("clicks")?,
                     price_micros: row.try_get("price_micros")?,
                     corrects: row.try_get("corrects")?,

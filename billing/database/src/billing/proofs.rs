@@ -6,7 +6,7 @@ use std::ops::Range;
 use chrono::NaiveDate;
 use clicktally_proto::money::{Currency, Micros};
 use sqlx::postgres::PgRow;
-use sqlx::{Postgres, Row, Transaction};
+use sqlx::{PgConnection, Postgres, Row, Transaction};
 
 use crate::column::{from_bigint, to_bigint, to_currency};
 use crate::connection::Database;
@@ -237,8 +237,7 @@ impl ProofTree<'_> {
     /// # Errors
     /// `Sql`.
     pub async fn checkpoint(&mut self) -> Result<Option<String>, DatabaseError> {
-        let newest = "SELECT checkpoint FROM billing.proven_run ORDER BY size DESC, signed_at DESC LIMIT 1";
-        Ok(sqlx::query_scalar(newest).fetch_optional(&mut *self.t).await?)
+        newest_checkpoint(&mut self.t).await
     }
 
     /// The roots of all whole blocks, in order.
@@ -321,4 +320,9 @@ impl ProofTree<'_> {
         self.t.commit().await?;
         Ok(())
     }
+}
+
+pub(super) async fn newest_checkpoint(t: &mut PgConnection) -> Result<Option<String>, DatabaseError> {
+    let newest = "SELECT checkpoint FROM billing.proven_run ORDER BY size DESC, signed_at DESC LIMIT 1";
+    Ok(sqlx::query_scalar(newest).fetch_optional(t).await?)
 }

@@ -47,7 +47,7 @@ pub struct Advertiser {
     pub revision: u64,
 }
 
-/// What must be true of an advertiser for a change to be made.
+/// What must be true of an entry of the catalogue for a change to be made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Precondition {
     Any,
@@ -57,7 +57,7 @@ pub enum Precondition {
 }
 
 impl Precondition {
-    fn holds(self, revision_now: Option<u64>) -> bool {
+    pub(super) fn holds(self, revision_now: Option<u64>) -> bool {
         match self {
             Precondition::Any => true,
             Precondition::Absent => revision_now.is_none(),

@@ -1,6 +1,7 @@
 //! Schema `catalog`: who the advertisers are, and what they agreed to.
 
 pub mod advertiser;
+pub mod campaign_order;
 pub mod campaign_terms;
 pub mod terms_export;
 
@@ -13,6 +14,7 @@ pub use advertiser::{
     Address, Advertiser, AdvertiserChange, NewAdvertiser, Precondition, advertiser, set_advertiser, some_advertisers,
 };
 pub use attributed_click::{Attributions, attribute_clicks};
+pub use campaign_order::{CampaignOrder, Order, campaign_order, set_order};
 pub use campaign_terms::{NewTerms, RefusedTerms, Terms, add_terms, all_terms, newest_revisions};
 pub use id_text::{keep_texts, texts_without_id, written};
 pub use report_reader::{grant_reports, revoke_reports};

@@ -213,8 +213,8 @@ impl Page<'_> {
                 .to_owned(),
         ];
         if let Some(evidence) = &self.invoice.evidence {
-            notes.push(format!("Counted by rules {}.", evidence.methodology));
-            notes.push(format!("Merkle root of the billable clicks: {}", evidence.merkle_root));
+            notes.push(format!("Counted by edition {} of the rules of billing.", evidence.methodology));
+            notes.extend(evidence.merkle_root.iter().map(|root| format!("Merkle root of the signed books: {root}")));
         }
         if !sheet.has_room(24.0 + notes.len() as f32 * SMALL.leading()) {
             sheet.begin_page();

@@ -86,6 +86,7 @@ impl Tables {
                 campaign_id: line.campaign_id,
                 campaign: line.campaign_id.to_string(),
                 campaign_name: line.campaign_name.clone(),
+                order: Default::default(),
                 clicks: line.clicks,
                 price_micros: line.price_micros,
                 corrects: corrects.clone(),

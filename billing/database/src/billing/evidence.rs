@@ -1,0 +1,67 @@
+//! What the final runs of a day were counted from, and whether their lines are proven. Read while invoices are issued.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use chrono::NaiveDate;
+use clicktally_proto::identity::shard_key::ShardId;
+
+use super::archived_stream::ArchivedStream;
+use super::issuing::Issuing;
+use super::proofs::newest_checkpoint;
+use crate::column::{from_bigint, generation_from_integer, to_shard};
+use crate::day::Day;
+use crate::error::DatabaseError;
+
+/// A stream, a generation of its topic, and a partition.
+pub type LogPartition = (ArchivedStream, u32, ShardId);
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct DayEvidence {
+    /// From the first file that a final run has read to the last one.
+    pub offsets: BTreeMap<LogPartition, Range<u64>>,
+    /// The lines of all final runs are in the tree.
+    pub is_proven: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BooksEvidence {
+    pub days: BTreeMap<Day, DayEvidence>,
+    /// The newest signed root of the tree. `None`: nothing is proven.
+    pub checkpoint: Option<String>,
+}
+
+impl Issuing<'_> {
+    /// A day without a final run is left out.
+    ///
+    /// # Errors
+    /// `Sql`; `OutOfRange`.
+    pub async fn evidence(&mut self, days: &[Day]) -> Result<BooksEvidence, DatabaseError> {
+        let dates: Vec<NaiveDate> = days.iter().map(|day| day.date()).collect();
+        let proven: Vec<(NaiveDate, bool)> = sqlx::query_as(
+            "SELECT day, bool_and(size IS NOT NULL) FROM billing.batch_run LEFT JOIN billing.proven_run USING (day, revision)
+             WHERE state = 'final' AND day = ANY ($1) GROUP BY day",
+        )
+        .bind(&dates)
+        .fetch_all(self.connection())
+        .await?;
+        let of_day = |(day, is_proven)| (Day::from(day), DayEvidence { offsets: BTreeMap::new(), is_proven });
+        let mut days: BTreeMap<Day, DayEvidence> = proven.into_iter().map(of_day).collect();
+        let spans: Vec<(NaiveDate, String, i32, i32, i64, i64)> = sqlx::query_as(
+            "SELECT day, stream, log_generation, shard, min(offset_from), max(offset_to)
+             FROM (SELECT day, unnest(files) AS file FROM billing.batch_run WHERE state = 'final' AND day = ANY ($1)) named
+             JOIN billing.stored_file USING (file) GROUP BY 1, 2, 3, 4",
+        )
+        .bind(&dates)
+        .fetch_all(self.connection())
+        .await?;
+        for (day, stream, generation, shard, from, to) in spans {
+            let partition =
+                (ArchivedStream::from_text(&stream)?, generation_from_integer(generation)?, to_shard(shard)?);
+            let offsets = from_bigint(from, "log offset")?..from_bigint(to, "log offset")?;
+            days.entry(day.into()).or_default().offsets.insert(partition, offsets);
+        }
+        // Read last: the tree only grows, so it has all that was found proven above.
+        Ok(BooksEvidence { days, checkpoint: newest_checkpoint(self.connection()).await? })
+    }
+}

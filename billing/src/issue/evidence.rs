@@ -1,0 +1,74 @@
+//! What an invoice says of the records and the proofs behind it. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use clicktally_database::billing::{ArchivedStream, BooksEvidence, IMPORTS, LogPartition};
+use clicktally_database::{DatabaseError, Day};
+use clicktally_forms::{Evidence, LogRange};
+use clicktally_proof::Checkpoint;
+use clicktally_proto::click_log::{RAW_CLICKS, VERDICTS};
+
+/// The edition of `docs/billing.md`. Raise it when the same clicks and terms would be billed differently.
+const METHODOLOGY: &str = "1";
+
+/// # Errors
+/// `Damaged` for a stored checkpoint that cannot be read.
+pub(super) fn evidence_of(books: &BooksEvidence, days: &BTreeSet<Day>) -> Result<Evidence, DatabaseError> {
+    let mut offsets: BTreeMap<LogPartition, Range<u64>> = BTreeMap::new();
+    for (partition, of_day) in days.iter().filter_map(|day| books.days.get(day)).flat_map(|day| &day.offsets) {
+        let all = offsets.entry(*partition).or_insert_with(|| of_day.clone());
+        *all = all.start.min(of_day.start)..all.end.max(of_day.end);
+    }
+    let are_proven = days.iter().all(|day| books.days.get(day).is_some_and(|day| day.is_proven));
+    let checkpoint = books.checkpoint.clone().filter(|_| are_proven);
+    let signed = checkpoint.as_deref().map(Checkpoint::unverified).transpose();
+    let signed =
+        signed.map_err(|error| DatabaseError::Damaged { table: "billing.proven_run", detail: error.to_string() })?;
+    Ok(Evidence {
+        merkle_root: signed.map(|signed| hex::encode(signed.root)),
+        checkpoint,
+        methodology: METHODOLOGY.to_owned(),
+        log: offsets.into_iter().map(range_of).collect(),
+    })
+}
+
+fn range_of(((stream, generation, shard), offsets): (LogPartition, Range<u64>)) -> LogRange {
+    assert!(offsets.start < offsets.end, "a file covers at least one offset");
+    let (topic, generation) = match (stream, generation) {
+        (ArchivedStream::Clicks, IMPORTS) => ("imports", 0),
+        (ArchivedStream::Clicks, _) => (RAW_CLICKS, generation),
+        (ArchivedStream::Verdicts, _) => (VERDICTS, generation),
+    };
+    let (first_offset, last_offset) = (offsets.start, offsets.end - 1);
+    LogRange { topic: topic.to_owned(), generation, partition: shard.0.into(), first_offset, last_offset }
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_database::billing::DayEvidence;
+    use clicktally_proof::SigningKey;
+    use clicktally_proto::identity::shard_key::ShardId;
+
+    use super::*;
+
+    #[test]
+    fn an_invoice_names_the_offsets_of_its_own_days_and_a_root_only_if_all_are_proven() {
+        let [first, second, third] = ["2026-12-01", "2026-12-02", "2026-12-03"].map(|day| day.parse::<Day>().unwrap());
+        let day = |offsets: Range<u64>, is_proven| DayEvidence {
+            offsets: BTreeMap::from([((ArchivedStream::Clicks, 0, ShardId(3)), offsets)]),
+            is_proven,
+        };
+        let key = SigningKey::of_seed("books", &[7; 32]).unwrap();
+        let books = BooksEvidence {
+            days: BTreeMap::from([(first, day(5..20, true)), (second, day(15..30, true)), (third, day(30..40, false))]),
+            checkpoint: Some(Checkpoint { origin: "books".to_owned(), size: 2, root: [0xab; 32] }.sign(&key)),
+        };
+        let shown = |days: [Day; 2]| {
+            let Evidence { log, merkle_root, .. } = evidence_of(&books, &days.into()).unwrap();
+            (log[0].first_offset, log[0].last_offset, merkle_root)
+        };
+        assert_eq!(shown([first, second]), (5, 29, Some("ab".repeat(32))));
+        assert_eq!(shown([second, third]), (15, 39, None));
+    }
+}

@@ -34,6 +34,8 @@ pub enum AdvisoryLock {
     Billing = 0x6269_6c6c,
     /// Bills a scheduled night: "nigh" in ASCII.
     Nights = 0x6e69_6768,
+    /// Sends alerts to the webhook: "alrt" in ASCII.
+    Alerts = 0x616c_7274,
     /// Rolls up final minutes, or replaces them: "roll" in ASCII.
     RollUps = 0x726f_6c6c,
     /// Brings the schema up to date: "migr" in ASCII.

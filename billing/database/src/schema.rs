@@ -75,6 +75,7 @@ mod tests {
             (29, "c6a65ec56df964dd"),
             (30, "a3c8c1a1a6df7290"),
             (31, "acd22444c560b12f"),
+            (32, "4e9f8cc45f5ac494"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

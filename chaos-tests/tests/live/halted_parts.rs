@@ -19,7 +19,7 @@ const TABLES: [(&str, &str); 3] = [
     ("billing.archive_manifest", "archive"),
 ];
 
-async fn sql(trial: &Trial, statement: String) {
+pub(crate) async fn sql(trial: &Trial, statement: String) {
     let pool = sqlx::PgPool::connect(&trial.services.postgres.url()).await.unwrap();
     sqlx::query(sqlx::AssertSqlSafe(statement)).execute(&pool).await.unwrap();
 }

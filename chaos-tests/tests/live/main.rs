@@ -13,6 +13,7 @@
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
 mod access;
+mod alerts;
 mod attacks;
 mod broken_links;
 mod budget_leases;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clicktally_billing::batch::BatchOptions;
 
+use super::bound::OPTIONAL_FILE;
 use super::error::ConfigError;
 use super::section::section;
 
@@ -20,6 +21,9 @@ section! {
         /// What a run may hold in memory of the clicks of one shard, and again of all verdicts of the day. A larger
         /// shard is counted in parts.
         pub memory_mib: usize = 512, in 16..=MEMORY_MIB_MAX;
+        /// A file with the URL of a webhook, which gets a POST for each reconciliation that pages. It may change while
+        /// the node runs.
+        pub alert_url_file: String = String::new(), in OPTIONAL_FILE;
     }
 }
 

@@ -5,14 +5,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use clicktally_billing::BillingError;
 use clicktally_billing::archive::{ArchiveStore, Compaction, compact_next, remove_replaced};
 use clicktally_database::AdvisoryLock;
 use clicktally_database::audit::require_owner;
 use tokio::sync::watch;
 
 use super::archive::ArchiveDuty;
-use super::turns::{Pace, Turn, take_turns};
+use super::turns::{Failure, Pace, Turn, take_turns};
 use crate::halts::{Halts, Part};
 
 const INTERVAL: Duration = Duration::from_secs(10 * 60);
@@ -24,7 +23,7 @@ pub async fn run(duty: ArchiveDuty, halts: Arc<Halts>, stop: watch::Receiver<boo
     take_turns(Part::Compaction, Pace { delay: INTERVAL, interval: INTERVAL }, &halts, stop, || take_turn(&duty)).await;
 }
 
-async fn take_turn(duty: &ArchiveDuty) -> Result<Turn, BillingError> {
+async fn take_turn(duty: &ArchiveDuty) -> Result<Turn, Failure> {
     let ArchiveDuty { config, database, own, clock, .. } = duty;
     let Some(mut session) = database.try_lock(AdvisoryLock::Compactor).await? else { return Ok(Turn::Done) };
     require_owner(database, own()).await?;

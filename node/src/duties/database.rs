@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 
 use super::archive::{self, ArchiveDuty};
 use super::nights::{self, NightDuty};
-use super::{cluster_file, compaction, reconciliation, requests, roll_ups};
+use super::{alerts, cluster_file, compaction, reconciliation, requests, roll_ups};
 use crate::config::{Config, Role};
 use crate::halts::{Halts, Part};
 use crate::retry::{self, Backoff};
@@ -50,6 +50,11 @@ pub async fn run(
     let Some(database) = connect(&config.postgres.url, &halts, &mut stop).await else { return };
     let figures = reconciliation::show(database.clone(), Arc::clone(&clock), Arc::clone(&halts), stop.clone());
     duties.spawn(supervised(Part::Reconciliation, &halts, figures));
+    let url_file = config.billing.alert_url_file.clone();
+    if !url_file.is_empty() {
+        let alerts = alerts::run(database.clone(), url_file, Arc::clone(&halts), stop.clone());
+        duties.spawn(supervised(Part::Alerts, &halts, alerts));
+    }
     let recorded = requests::run(database.clone(), config.node.id, changes, Arc::clone(&halts), stop.clone());
     duties.spawn(supervised(Part::RequestLog, &halts, recorded));
     let expiry = requests::expire(database.clone(), config.access.clone(), stop.clone());

@@ -7,12 +7,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use clicktally_billing::BillingError;
 use clicktally_database::reports::roll_up_next;
 use clicktally_database::{AdvisoryLock, Database};
 use tokio::sync::watch;
 
-use super::turns::{Pace, Turn, take_turns};
+use super::turns::{Failure, Pace, Turn, take_turns};
 use crate::halts::{Halts, Part};
 use crate::sink::postgres_tables::OwnCluster;
 
@@ -26,7 +25,7 @@ pub async fn run(database: Database, own: OwnCluster, groups: u16, halts: Arc<Ha
     take_turns(Part::RollUps, PACE, &halts, stop, || take_turn(&database, &own, groups)).await;
 }
 
-async fn take_turn(database: &Database, own: &OwnCluster, groups: u16) -> Result<Turn, BillingError> {
+async fn take_turn(database: &Database, own: &OwnCluster, groups: u16) -> Result<Turn, Failure> {
     let Some(mut session) = database.try_lock(AdvisoryLock::RollUps).await? else { return Ok(Turn::Done) };
     for _ in 0..STEPS_PER_TURN {
         if !roll_up_next(&mut session, own(), groups).await? {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clicktally_billing::BillingError;
+use clicktally_database::DatabaseError;
 use clicktally_proto::next_move::NextMove;
 use tokio::sync::watch;
 
@@ -28,8 +29,27 @@ pub(super) struct Pace {
     pub(super) interval: Duration,
 }
 
+/// Why a turn ended early.
+#[derive(Debug)]
+pub(super) struct Failure {
+    pub(super) next_move: NextMove,
+    pub(super) reason: String,
+}
+
+impl From<BillingError> for Failure {
+    fn from(error: BillingError) -> Failure {
+        Failure { next_move: error.next_move(), reason: error.to_string() }
+    }
+}
+
+impl From<DatabaseError> for Failure {
+    fn from(error: DatabaseError) -> Failure {
+        BillingError::from(error).into()
+    }
+}
+
 /// Runs until stopped. An error that does not pass by itself halts the part until a turn succeeds.
-pub(super) async fn take_turns<F: Future<Output = Result<Turn, BillingError>>>(
+pub(super) async fn take_turns<F: Future<Output = Result<Turn, Failure>>>(
     part: Part,
     pace: Pace,
     halts: &Halts,
@@ -48,13 +68,13 @@ pub(super) async fn take_turns<F: Future<Output = Result<Turn, BillingError>>>(
                 halts.works(part);
                 if turn == Turn::Behind { BEHIND_PAUSE } else { pace.interval }
             }
-            Err(error) => {
-                if error.next_move() != NextMove::Retry {
-                    halts.halted(part, &error);
+            Err(Failure { next_move, reason }) => {
+                if next_move != NextMove::Retry {
+                    halts.halted(part, &reason);
                 } else if !failed_before {
-                    tracing::warn!(part = part.name(), %error, "interrupted; it is tried again until it succeeds");
+                    tracing::warn!(part = part.name(), %reason, "interrupted; it is tried again until it succeeds");
                 }
-                Backoff::steady(pace.interval).after(error.next_move())
+                Backoff::steady(pace.interval).after(next_move)
             }
         };
     }

@@ -58,7 +58,7 @@ pub use proofs::{
     BilledLine, FinalLine, IssuedLine, Leaf, ProofTree, final_lines, issued_lines, newest_lines, unproven_runs,
 };
 pub use reconciled_amounts::{BatchAmounts, PricedClicks, amounts_by_currency};
-pub use reconciled_days::{ReconciledDay, differing_clicks, newest_reconciled_days};
+pub use reconciled_days::{ReconciledDay, days_to_alert, differing_clicks, newest_reconciled_days, note_alerted};
 pub use reconciliation::{
     CauseTotals, DayTotals, DayVerdict, DifferingWindow, NewDifference, Reconciliation, differences_by_cause,
 };

@@ -1,10 +1,11 @@
-//! `billing.reconciled_day`: the last reconciliation of each day, read for metrics.
+//! `billing.reconciled_day`: the last reconciliation of each day, read for metrics and alerts.
 
 use chrono::NaiveDate;
 use clicktally_proto::event_time::UnixMillis;
 use sqlx::Row;
+use sqlx::postgres::PgRow;
 
-use crate::column::{from_bigint, from_timestamp};
+use crate::column::{from_bigint, from_timestamp, to_timestamp};
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
@@ -16,6 +17,8 @@ pub struct ReconciledDay {
     /// By the batch: distinct and valid.
     pub batch_clicks: u64,
     pub unexplained: u64,
+    /// Campaigns whose amounts differ without a cause.
+    pub unexplained_amounts: u64,
     pub pages: bool,
 }
 
@@ -25,23 +28,47 @@ pub struct ReconciledDay {
 /// `Sql`; `OutOfRange`.
 pub async fn newest_reconciled_days(database: &Database, count: u32) -> Result<Vec<ReconciledDay>, DatabaseError> {
     let rows = sqlx::query(
-        "SELECT day, reconciled_at, batch_clicks, unexplained, pages FROM billing.reconciled_day
+        "SELECT day, reconciled_at, batch_clicks, unexplained, unexplained_amounts, pages FROM billing.reconciled_day
          ORDER BY day DESC LIMIT $1",
     )
-    .bind(i64::from(count))
-    .fetch_all(database.pool())
-    .await?;
-    rows.iter()
-        .map(|row| {
-            Ok(ReconciledDay {
-                day: row.try_get::<NaiveDate, _>("day")?.into(),
-                reconciled_at_ms: from_timestamp(row.try_get("reconciled_at")?)?,
-                batch_clicks: from_bigint(row.try_get("batch_clicks")?, "clicks")?,
-                unexplained: from_bigint(row.try_get("unexplained")?, "clicks")?,
-                pages: row.try_get("pages")?,
-            })
-        })
-        .collect()
+    .bind(i64::from(count));
+    rows.fetch_all(database.pool()).await?.iter().map(day_of).collect()
+}
+
+/// Days whose last reconciliation pages and has had no alert, the oldest first.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn days_to_alert(database: &Database) -> Result<Vec<ReconciledDay>, DatabaseError> {
+    let rows = sqlx::query(
+        "SELECT day, reconciled_at, batch_clicks, unexplained, unexplained_amounts, pages FROM billing.reconciled_day
+         WHERE pages AND alerted_for IS DISTINCT FROM date_trunc('milliseconds', reconciled_at) ORDER BY day",
+    );
+    rows.fetch_all(database.pool()).await?.iter().map(day_of).collect()
+}
+
+/// A later reconciliation of the day still gets an alert of its own.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn note_alerted(database: &Database, alerted: &ReconciledDay) -> Result<(), DatabaseError> {
+    sqlx::query("UPDATE billing.reconciled_day SET alerted_for = $2 WHERE day = $1")
+        .bind(alerted.day.date())
+        .bind(to_timestamp(alerted.reconciled_at_ms)?)
+        .execute(database.pool())
+        .await?;
+    Ok(())
+}
+
+fn day_of(row: &PgRow) -> Result<ReconciledDay, DatabaseError> {
+    Ok(ReconciledDay {
+        day: row.try_get::<NaiveDate, _>("day")?.into(),
+        reconciled_at_ms: from_timestamp(row.try_get("reconciled_at")?)?,
+        batch_clicks: from_bigint(row.try_get("batch_clicks")?, "clicks")?,
+        unexplained: from_bigint(row.try_get("unexplained")?, "clicks")?,
+        unexplained_amounts: from_bigint(row.try_get("unexplained_amounts")?, "campaigns")?,
+        pages: row.try_get("pages")?,
+    })
 }
 
 /// Clicks of the day that differ, by scope and cause. Differences of opposite sign do not cancel.

@@ -74,9 +74,16 @@ impl Environment {
         let (server, _) = self.database_url.rsplit_once('/').unwrap();
         let database_url = format!("{server}/{name}");
         create_topic(&self.brokers, &topic).await;
+        World::open(self.brokers.clone(), topic, database_url).await
+    }
+}
+
+impl World {
+    /// With an empty folder as its archive.
+    pub(crate) async fn open(brokers: String, topic: String, database_url: String) -> World {
         let folder = tempfile::tempdir().unwrap();
         World {
-            brokers: self.brokers.clone(),
+            brokers,
             topic,
             database: Database::connect_and_migrate(&database_url).await.unwrap(),
             pool: PgPool::connect(&database_url).await.unwrap(),
@@ -86,9 +93,7 @@ impl Environment {
             metrics: BillingMetrics::register(&prometheus::Registry::new()).unwrap(),
         }
     }
-}
 
-impl World {
     pub(crate) fn archive_options(&self, file_records_max: usize) -> ArchiveOptions {
         archive_options(&self.brokers, &self.topic, file_records_max)
     }

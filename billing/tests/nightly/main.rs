@@ -28,6 +28,7 @@ mod reader_claims;
 mod recalculation_claims;
 mod recount;
 mod report_claims;
+mod s3_claims;
 mod search_claims;
 mod terms_claims;
 mod tls_claims;
@@ -36,6 +37,7 @@ mod verdict_claims;
 use compaction_claims::compact_as_child;
 use environment::{Environment, archive_as_child};
 use report_claims::roll_up_as_child;
+use s3_claims::use_bucket_as_child;
 
 /// Runs a claim in a task of its own, so that its panic is its failure.
 macro_rules! claims {
@@ -52,7 +54,8 @@ macro_rules! claims {
 
 fn main() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    if archive_as_child(&runtime) || roll_up_as_child(&runtime) || compact_as_child(&runtime) {
+    let children = [archive_as_child, roll_up_as_child, compact_as_child, use_bucket_as_child];
+    if children.iter().any(|child| child(&runtime)) {
         return;
     }
     let filter = std::env::args().skip(1).find(|argument| !argument.starts_with('-'));
@@ -121,6 +124,7 @@ fn main() {
                 compaction_claims::a_run_keeps_the_files_that_it_has_read,
                 compaction_claims::the_manifest_takes_no_successor_that_loses_a_record,
                 compaction_claims::a_run_whose_files_are_gone_commits_nothing,
+                s3_claims::a_day_is_archived_merged_and_billed_in_a_bucket,
                 billing_claims::the_schema_comes_up_twice_and_an_absent_server_is_named,
             ]
         );

@@ -25,18 +25,11 @@ fn run(command: &mut Command) -> Result<String, String> {
     if output.status.success() { Ok(text) } else { Err(text) }
 }
 
-/// Fetched once. The folder gets its name when it is complete.
 static PACKAGES_FOLDER: LazyLock<PathBuf> = LazyLock::new(|| {
-    let place = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let complete = place.join("en16931");
-    if !complete.exists() {
-        let partial = tempfile::tempdir_in(place).unwrap();
-        let mut install = Command::new("python3");
-        install.args(["-m", "pip", "install", "--quiet", "--no-deps", "--target"]).arg(partial.path()).args(PACKAGES);
-        run(&mut install).unwrap_or_else(|text| panic!("the rules cannot be fetched: {text}"));
-        fs::rename(partial.keep(), &complete).unwrap();
-    }
-    complete
+    let mut install = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/python-packages"));
+    let installed = install.args([env!("CARGO_TARGET_TMPDIR"), "--no-deps"]).args(PACKAGES).output().unwrap();
+    assert!(installed.status.success(), "the rules cannot be fetched: {installed:?}");
+    String::from_utf8(installed.stdout).unwrap().into()
 });
 
 fn validate(folder: &Path) -> Result<String, String> {

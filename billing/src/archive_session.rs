@@ -22,25 +22,40 @@ pub(crate) fn archive_session(store: &ArchiveStore, memory_bytes_max: usize) -> 
         RuntimeEnvBuilder::new().with_memory_pool(Arc::new(FairSpillPool::new(memory_bytes_max))).build_arc()?;
     let config = SessionConfig::new().with_target_partitions(PARTITIONS);
     let session = SessionContext::new_with_config_rt(config, runtime);
-    let url = Url::parse(STORE_URL).map_err(|e| BillingError::Worker(e.to_string()))?;
-    session.register_object_store(&url, store.objects());
+    session.register_object_store(&store_url(), store.objects());
     Ok(session)
+}
+
+fn store_url() -> Url {
+    Url::parse(STORE_URL).expect("a constant that is a URL")
+}
+
+fn url_of(store: &ArchiveStore, file: &ManifestFile) -> String {
+    let mut url = store_url();
+    url.path_segments_mut().expect("a URL with a host has a path").extend(store.path(&file.file).parts());
+    url.into()
 }
 
 /// The rows of these files, with the generation of their log. `None`: there are no files.
 ///
 /// # Errors
-/// `Query` when a file is absent or not readable with this schema.
+/// `RowsMissing` when a file is absent; `Query` when one is not readable with this schema.
 pub(crate) async fn archived_rows(
     session: &SessionContext,
+    store: &ArchiveStore,
     files: &[&ManifestFile],
     schema: &SchemaRef,
 ) -> Result<Option<DataFrame>, BillingError> {
     let mut archived: Option<DataFrame> = None;
     for of_log in files.chunk_by(|a, b| a.log_generation == b.log_generation) {
         // Exactly the manifest's files, by name: an orphan beside them is never read.
-        let paths: Vec<String> = of_log.iter().map(|file| format!("{STORE_URL}/{}", file.file)).collect();
+        let paths: Vec<String> = of_log.iter().map(|file| url_of(store, file)).collect();
         let read = session.read_parquet(paths, ParquetReadOptions::default().schema(schema)).await?;
+        // DataFusion takes a file that it does not find for an empty folder. The footers are enough for this count.
+        let (found, expected) = (read.clone().count().await? as u64, of_log.iter().map(|file| file.rows).sum());
+        if found != expected {
+            return Err(BillingError::RowsMissing { found, expected });
+        }
         // Offsets alone do not order the records of a topic that was deleted and made again.
         let read = read.with_column("log_generation", lit(of_log[0].log_generation))?;
         archived = Some(match archived {

@@ -80,6 +80,11 @@ pub enum BillingError {
     NotArchived { shard: u16, from: u64, to: u64 },
     #[error("archive file {file} is not the one in the manifest (sha256 {found}, not {expected}); restore it")]
     FileChanged { file: String, expected: String, found: String },
+    #[error(
+        "a query finds {found} rows in files that have {expected} by the manifest; `clicktally archive verify` names what is \
+         missing"
+    )]
+    RowsMissing { found: u64, expected: u64 },
     #[error(transparent)]
     ArchiveFile(#[from] FileError),
     #[error("an archive file cannot be read: {0}")]
@@ -123,6 +128,7 @@ impl BillingError {
             E::Answer(_) => NextMove::Reject,
             E::OffsetRepeated { .. }
             | E::FileChanged { .. }
+            | E::RowsMissing { .. }
             | E::NotArchived { .. }
             | E::ArchiveFile(_)
             | E::Parquet(_)

@@ -58,8 +58,8 @@ pub async fn answer(
     let files = files_between(database, span.clone(), 0).await?;
     let session = archive_session(store, options.memory_bytes_max)?;
     let of = |stream| files.iter().filter(|file| file.stream == stream).collect::<Vec<&ManifestFile>>();
-    register(&session, "clicks", &of(ArchivedStream::Clicks), &schema()).await?;
-    register(&session, "verdicts", &of(ArchivedStream::Verdicts), &verdict_schema()).await?;
+    register(&session, store, "clicks", &of(ArchivedStream::Clicks), &schema()).await?;
+    register(&session, store, "verdicts", &of(ArchivedStream::Verdicts), &verdict_schema()).await?;
     session.register_table("windows", Arc::new(windows_table(database, span)?))?;
 
     let only_reads = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
@@ -90,11 +90,12 @@ fn unwritten(error: Box<dyn Error + Send + Sync>) -> BillingError {
 /// A table is there also on days without files.
 async fn register(
     session: &SessionContext,
+    store: &ArchiveStore,
     name: &str,
     files: &[&ManifestFile],
     schema: &SchemaRef,
 ) -> Result<(), BillingError> {
-    let found = archived_rows(session, files, schema).await?;
+    let found = archived_rows(session, store, files, schema).await?;
     let rows = match found {
         Some(rows) => rows,
         None => {

@@ -9,7 +9,7 @@ use clicktally_database::billing::ManifestFile;
 use futures::{StreamExt, TryStreamExt};
 use object_store::aws::AmazonS3Builder;
 use object_store::local::LocalFileSystem;
-use object_store::prefix::PrefixStore;
+use object_store::path::Path as ObjectPath;
 use object_store::{ObjectStore, ObjectStoreExt, PutPayload};
 use ring::digest;
 
@@ -32,6 +32,9 @@ pub(crate) fn require_hash(file: &ManifestFile, found: String) -> Result<(), Bil
 #[derive(Debug, Clone)]
 pub struct ArchiveStore {
     objects: Arc<dyn ObjectStore>,
+    /// Where the archive is within them. `PrefixStore` of `object_store` 0.13 leaves its prefix in the answer to a
+    /// HEAD. DataFusion then takes the file for another one, and reads no row of it.
+    prefix: ObjectPath,
     /// For a folder: where it is, because `object_store` does not sync what it writes.
     folder: Option<PathBuf>,
 }
@@ -53,14 +56,14 @@ impl ArchiveStore {
         }
         let bucket =
             AmazonS3Builder::from_env().with_bucket_name(bucket).build().map_err(|e| refused(e.to_string()))?;
-        Ok(ArchiveStore { objects: Arc::new(PrefixStore::new(bucket, prefix)), folder: None })
+        Ok(ArchiveStore { objects: Arc::new(bucket), prefix: prefix.into(), folder: None })
     }
 
     fn open_folder(folder: &Path) -> Result<ArchiveStore, String> {
         std::fs::create_dir_all(folder).map_err(|e| e.to_string())?;
         let folder = folder.canonicalize().map_err(|e| e.to_string())?;
         let objects = LocalFileSystem::new_with_prefix(&folder).map_err(|e| e.to_string())?;
-        Ok(ArchiveStore { objects: Arc::new(objects), folder: Some(folder) })
+        Ok(ArchiveStore { objects: Arc::new(objects), prefix: ObjectPath::default(), folder: Some(folder) })
     }
 
     /// Writes a file whole and durably, replacing one of the same name.
@@ -68,7 +71,7 @@ impl ArchiveStore {
     /// Callers name files by what they hold, and hold the lock of their writer: what is replaced can only be an orphan.
     pub(crate) async fn put(&self, name: &str, content: Vec<u8>) -> Result<(), BillingError> {
         let Some(folder) = &self.folder else {
-            self.objects.put(&name.into(), PutPayload::from(content)).await?;
+            self.objects.put(&self.path(name), PutPayload::from(content)).await?;
             return Ok(());
         };
         let path = folder.join(name);
@@ -81,7 +84,7 @@ impl ArchiveStore {
 
     /// SHA-256 of a file as it is stored now, in hexadecimal; reads it in pieces.
     pub(crate) async fn sha256(&self, name: &str) -> Result<String, BillingError> {
-        let mut pieces = self.objects.get(&name.into()).await?.into_stream();
+        let mut pieces = self.objects.get(&self.path(name)).await?.into_stream();
         let mut hasher = digest::Context::new(&digest::SHA256);
         while let Some(piece) = pieces.next().await {
             hasher.update(&piece?);
@@ -91,7 +94,9 @@ impl ArchiveStore {
 
     /// The names of all files in a folder, and in those below it.
     pub(crate) async fn files(&self, folder: &str) -> Result<Vec<String>, BillingError> {
-        let files = self.objects.list(Some(&folder.into())).map_ok(|file| file.location.to_string());
+        let name =
+            |path: ObjectPath| path.parts().skip(self.prefix.parts().count()).collect::<ObjectPath>().to_string();
+        let files = self.objects.list(Some(&self.path(folder))).map_ok(|file| name(file.location));
         Ok(files.try_collect().await?)
     }
 
@@ -100,7 +105,7 @@ impl ArchiveStore {
     /// # Errors
     /// `Store`.
     pub(crate) async fn remove(&self, name: &str) -> Result<(), BillingError> {
-        match self.objects.delete(&name.into()).await {
+        match self.objects.delete(&self.path(name)).await {
             Err(object_store::Error::NotFound { .. }) => Ok(()),
             deleted => Ok(deleted?),
         }
@@ -108,7 +113,12 @@ impl ArchiveStore {
 
     /// A whole file, as it is stored now.
     pub(crate) async fn read(&self, name: &str) -> Result<Bytes, BillingError> {
-        Ok(self.objects.get(&name.into()).await?.bytes().await?)
+        Ok(self.objects.get(&self.path(name)).await?.bytes().await?)
+    }
+
+    /// Where a file is within [`ArchiveStore::objects`].
+    pub(crate) fn path(&self, name: &str) -> ObjectPath {
+        self.prefix.parts().chain(ObjectPath::from(name).parts()).collect()
     }
 
     pub(crate) fn objects(&self) -> Arc<dyn ObjectStore> {

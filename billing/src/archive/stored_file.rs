@@ -24,7 +24,7 @@ pub(crate) struct StoredFile {
 
 impl StoredFile {
     pub(crate) fn new(store: &ArchiveStore, file: &ManifestFile) -> StoredFile {
-        StoredFile { objects: store.objects(), path: file.file.as_str().into(), bytes: file.bytes }
+        StoredFile { objects: store.objects(), path: store.path(&file.file), bytes: file.bytes }
     }
 }
 

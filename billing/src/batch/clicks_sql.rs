@@ -66,7 +66,7 @@ pub(super) struct Judging {
 
 impl ShardQuery {
     /// # Errors
-    /// `Query` when a file is absent or not readable as the published schema.
+    /// `RowsMissing` when a file is absent; `Query` when one is not readable as the published schema.
     pub(crate) async fn open(
         store: &ArchiveStore,
         files: &[&ManifestFile],
@@ -76,7 +76,7 @@ impl ShardQuery {
         let session = archive_session(store, options.memory_bytes_max)?;
         session.register_udf(dimensions_function());
         session.register_udf(robot_function());
-        let archived = archived_rows(&session, files, &schema()).await?.ok_or_else(|| mistyped("file"))?;
+        let archived = archived_rows(&session, store, files, &schema()).await?.ok_or_else(|| mistyped("file"))?;
         session.register_table("archived", archived.into_view())?;
         let judging = Judging {
             from: "archived",

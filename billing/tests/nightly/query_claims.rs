@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use clicktally_billing::ad_hoc::{AnswerForm, QueryOptions, answer};
 use clicktally_billing::{BillingError, Day};
+use clicktally_database::billing::all_files;
 use serde_json::{Value, json};
 
 use crate::billing_claims::valid_clicks;
@@ -71,4 +72,9 @@ pub(crate) async fn a_question_in_sql_reads_clicks_and_windows_and_changes_nothi
     }
     assert!(!elsewhere.exists());
     assert_eq!(objects(&world, count).await, [json!({"rows": 25, "clicks": 20})]);
+
+    let lost = all_files(&world.database).await.unwrap().remove(0);
+    std::fs::remove_file(world.folder.path().join(lost.file)).unwrap();
+    let outcome = ask(&world, count, AnswerForm::Csv).await;
+    assert!(matches!(outcome, Err(BillingError::RowsMissing { expected: 25, .. })), "{outcome:?}");
 }

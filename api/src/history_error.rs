@@ -12,8 +12,8 @@ use crate::problem::{Problem, ProblemKind};
 /// A query that takes longer is cancelled: the client gets a problem instead of waiting.
 pub const HISTORY_DEADLINE: Duration = Duration::from_secs(2);
 
-/// It has no `next_move()`, because no handler decides on one. Every variant becomes the same problem, and that tells
-/// the client to try again.
+/// It has no `next_move()`, because no handler decides on one. The problem tells the client to try again, unless
+/// what it asks for has expired.
 #[derive(Debug, Error)]
 pub enum HistoryError {
     #[error("this node has no PostgreSQL configured")]
@@ -33,6 +33,18 @@ pub enum HistoryError {
 /// The answer to a question that only PostgreSQL can answer.
 pub fn unavailable(error: HistoryError) -> Problem {
     Problem::new(ProblemKind::DatabaseUnavailable, error.to_string())
+}
+
+/// The answer to a question about counts, of which the replicas hold the youngest.
+pub fn counts_unavailable(error: HistoryError) -> Problem {
+    if let HistoryError::Database(DatabaseError::Expired { .. }) = error {
+        let advice =
+            "ask for a later range; /v1/reports has sums of whole hours and days (UTC) for longer than minutes";
+        return Problem::new(ProblemKind::Expired, format!("{error}: {advice}"));
+    }
+    tracing::warn!(%error, "older minutes cannot be read");
+    let rest = "minutes that may still get clicks are available all the same";
+    Problem::new(ProblemKind::HistoryUnavailable, format!("{error}; {rest}"))
 }
 
 /// # Errors

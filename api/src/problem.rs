@@ -74,6 +74,7 @@ problem_kinds! {
     NotShown = "not-shown", CONFLICT, "The campaign is not shown at this time";
     BudgetShort = "budget-short", CONFLICT, "The budget has less left than was asked for";
     InvoiceVoid = "invoice-void", GONE, "The invoice is void";
+    Expired = "expired", GONE, "The counts are no longer kept";
     NotFinal = "not-final", CONFLICT, "The counts are not final yet";
     LimitReached = "limit-reached", CONFLICT, "A limit is reached";
     TooManyClicks = "too-many-clicks", TOO_MANY_REQUESTS, "This address sends too many clicks";

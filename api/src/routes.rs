@@ -21,7 +21,7 @@ use crate::links::follow_link;
 use crate::live::stream;
 use crate::operations::{health, metrics_page};
 use crate::queries::{aggregated_count, short_forms, top_k};
-use crate::reports::get_report;
+use crate::reports::{get_report, restatements};
 use crate::state::{ApiState, Roles};
 use crate::verdicts::post_verdicts;
 
@@ -125,6 +125,8 @@ routes! {
     GET "/ads/popular_ads", Serve, Reader, Read => short_forms::short_popular_ads;
 
     GET "/v1/reports", Serve, Reader, Read => get_report::get_report;
+    GET "/v1/restatements", Serve, Reader, Read => restatements::list_restatements;
+    GET "/v1/ads/{ad_id}/revisions", Serve, Reader, Read => restatements::list_revisions;
 
     POST "/v1/budget/check", Serve, AdServer, Unaudited => post_check::check_budget;
     POST "/v1/budget/leases", Serve, AdServer, Unaudited => leases::draw_lease;
@@ -181,7 +183,7 @@ routes! {
 mod tests {
     use std::collections::BTreeSet;
 
-    use serde_json::json;
+    use serde_json::{Map, Value, json};
 
     use super::*;
 
@@ -230,14 +232,41 @@ mod tests {
         }
     }
 
+    /// The properties of a schema, with those of the schemas that it is made of.
+    fn properties_of(document: &Value, schema: &Value) -> Map<String, Value> {
+        if let Some(reference) = schema["$ref"].as_str() {
+            return properties_of(document, document.pointer(&reference[1..]).unwrap());
+        }
+        let parts = schema["allOf"].as_array().into_iter().flatten().flat_map(|part| properties_of(document, part));
+        parts.chain(schema["properties"].as_object().cloned().unwrap_or_default()).collect()
+    }
+
+    /// The paths without `/v1` have the shapes of other documents. The live stream has a state for each of its minutes.
+    #[test]
+    fn every_answer_about_counts_says_how_final_it_is() {
+        let document = serde_json::to_value(Document::openapi()).unwrap();
+        let mut checked = 0;
+        for route in ROUTES.iter().filter(|route| route.path.starts_with("/v1/") && route.path != "/v1/stream") {
+            let operation = &document["paths"][route.path]["get"];
+            if !["queries", "reports"].iter().any(|tag| operation["tags"][0] == *tag) {
+                continue;
+            }
+            let answer = &operation["responses"]["200"]["content"]["application/json"]["schema"];
+            for field in ["state", "revision", "watermark", "staleness_ms", "final_at", "source", "statistics"] {
+                assert!(properties_of(&document, answer).contains_key(field), "{}: no {field}", route.path);
+            }
+            checked += 1;
+        }
+        assert!(checked >= 4, "only {checked} routes were checked");
+    }
+
     #[test]
     fn no_id_and_no_amount_of_an_answer_is_a_number_that_a_float_would_round() {
         let document = serde_json::to_value(Document::openapi()).unwrap();
         let exact = ["#/components/schemas/ExactNumber", "#/components/schemas/Scalar"];
         let mut checked = 0;
         for (schema, definition) in document["components"]["schemas"].as_object().unwrap() {
-            let Some(properties) = definition["properties"].as_object() else { continue };
-            for (name, property) in properties {
+            for (name, property) in &properties_of(&document, definition) {
                 if !name.ends_with("_id") && !name.ends_with("_micros") {
                     continue;
                 }

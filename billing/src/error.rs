@@ -51,6 +51,11 @@ pub enum BillingError {
     NotRun(Day),
     #[error("day {day} is not finalised: {reasons}; to finalise it all the same: --override --by WHO --reason TEXT")]
     NotReady { day: Day, reasons: String },
+    #[error(
+        "day {0} cannot be reconciled: the minutes of the stream are no longer kept ([reports] minutes_kept_days); to \
+         finalise it all the same: --override --by WHO --reason TEXT"
+    )]
+    StreamExpired(Day),
     #[error("day {day} cannot be counted again: {reason}")]
     NotRecalculable { day: Day, reason: String },
     #[error(transparent)]
@@ -122,7 +127,7 @@ impl BillingError {
             E::Folder { .. } | E::ArchiveBehind { .. } | E::TermsBehind { .. } => NextMove::Retry,
             E::OtherGroups { .. } | E::RulesDiffer(_) => NextMove::Reject,
             E::NotADay(_) | E::StoreLocation { .. } | E::NotRun(_) | E::NotReady { .. } => NextMove::Reject,
-            E::NotRecalculable { .. } => NextMove::Reject,
+            E::NotRecalculable { .. } | E::StreamExpired(_) => NextMove::Reject,
             E::NotAPeriod(_) | E::NotClosed { .. } | E::PeriodOpen { .. } | E::NoSeller(_) => NextMove::Reject,
             E::NoInvoiceLine(_) | E::OtherTerms(..) | E::NotProven(_) | E::KeyFile { .. } => NextMove::Reject,
             E::Answer(_) => NextMove::Reject,

@@ -19,7 +19,7 @@ use crate::access::principal::Tenant;
 use crate::budget::status::{BudgetStatus, budget_status};
 use crate::cluster::cluster_view::{Outcomes, show_cluster};
 use crate::problem::Problem;
-use crate::queries::aggregated_count::greatest_staleness_ms;
+use crate::queries::finality::greatest_staleness_ms;
 use crate::queries::group_view::GroupView;
 use crate::queries::top_k::{TopAds, top_k};
 use crate::request::path_text::PathText;

@@ -17,15 +17,16 @@ use utoipa::ToSchema;
 
 use super::ad_count::{AdCosts, AdCount, Asked};
 use super::chosen_clicks::count_chosen;
-use super::filter::{ClickFilter, filter_of, written_filter};
+use super::filter::{filter_of, written_filter};
+use super::finality::{Counted, Finality, Source, only_complete, require_final};
 use super::group_view::GroupView;
-use super::history;
+use super::history::{self, HistoryCount};
 use super::minute_range::{MinuteRange, parse_range};
 use super::minute_source::{EpochDay, Plan, plan};
 use super::written_minutes::until_written;
 use crate::access::principal::Tenant;
-use crate::history_error::{HistoryError, configured, in_time};
-use crate::problem::{Problem, ProblemKind};
+use crate::history_error::{HistoryError, configured, counts_unavailable, in_time};
+use crate::problem::Problem;
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
@@ -53,17 +54,10 @@ pub struct AggregatedCount {
     pub cost: Option<Cost>,
     /// Which clicks the answer covers, such as `country:US,device_type:mobile`. Null: all of the ad.
     pub filter: Option<String>,
-    pub source: Source,
     /// Every click that arrived before this is counted, unless it was late beyond the horizon.
     pub as_of: String,
-    /// Grows with every change of the stream's count.
-    pub revision: u64,
-    /// The state of the least final minute: open, fired, corrected or final.
-    pub state: String,
-    /// Below this event time no more on-time clicks are expected.
-    pub watermark: String,
-    /// Age of the oldest proof that a replica read here is current; null if one was never proven current.
-    pub staleness_ms: Option<u64>,
+    #[serde(flatten)]
+    pub finality: Finality,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -73,28 +67,6 @@ pub struct Cost {
     pub click_count: u64,
     /// Rounded down to millionths.
     pub average_cost_per_click: MoneyBody,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum Source {
-    Batch,
-    Stream,
-    Mixed,
-    /// The clicks themselves, one by one: the filter goes by more than is counted. Clicks that came too late for
-    /// their minute are in this answer.
-    Archive,
-}
-
-impl Source {
-    pub fn of(plan: &Plan) -> Source {
-        let is_stream = !plan.state.is_empty() || plan.needs_stream_history();
-        match (plan.batch.is_empty(), is_stream) {
-            (false, false) => Source::Batch,
-            (false, true) => Source::Mixed,
-            (true, _) => Source::Stream,
-        }
-    }
 }
 
 #[utoipa::path(
@@ -111,10 +83,13 @@ impl Source {
         ("filter_ip" = Option<String>, Query, description = "an address or a network such as 203.0.113.0/24. Takes seconds, too"),
         ("filter_ad_format" = Option<String>, Query, description = "such as banner, video or native"),
         ("filter_id" = Option<String>, Query, description = "the same in one parameter: country:US,device:mobile. It also takes an operating system, such as os:Android, which is as slow as a browser"),
+        ("complete" = Option<String>, Query, description = "only: refuse instead of answering before the range is final"),
     ),
     responses(
         (status = 200, body = AggregatedCount),
         (status = 400, body = Problem),
+        (status = 409, description = "The range is not final yet, and only a complete answer was asked for", body = Problem),
+        (status = 410, description = "The range has minutes that are no longer kept", body = Problem),
         (status = 503, description = "Too many reads are in flight; or the range includes older minutes, and PostgreSQL cannot be reached or does not have them yet", body = Problem),
     )
 )]
@@ -128,24 +103,40 @@ pub async fn aggregated_count(
     let now_ms = state.clock.now_ms();
     let filter = filter_of(&parameters).map_err(|error| Problem::invalid(error.to_string()))?;
     let range = parse_range(&parameters, now_ms).map_err(|error| Problem::invalid(error.to_string()))?;
+    let only_complete = only_complete(&parameters).map_err(Problem::invalid)?;
     state.require_own_id(&ad)?;
     let views: Vec<GroupView> = state.groups.iter().map(|group| GroupView::of(group, range)).collect();
-    if let Some(rule) = filter.rule() {
+    let (answer, as_of_ms) = if let Some(rule) = filter.rule() {
         let found = count_chosen(&state, tenant, Some(ad.id), range, rule).await?;
-        let clicks = found.clicks.get(&ad.id).copied().unwrap_or(0);
-        let answer = Answer::from_archive(clicks, range, views).into_json(ad.written(), filter, range, None);
-        return Ok(Json(AggregatedCount { as_of: format_time(found.as_of_ms), ..answer }));
+        (Answer::from_archive(found.clicks.get(&ad.id).copied().unwrap_or(0), range, views), found.as_of_ms)
+    } else {
+        let as_of_ms = views.iter().map(|view| view.complete_to_ms).min().unwrap_or(0);
+        let asked = Asked { ad_id: ad.id, filter: filter.dimensions, tenant };
+        (Answer::gather(&state, asked, range, views, now_ms).await?, as_of_ms)
+    };
+    let Answer { count, least_final, source, rows_read, views } = answer;
+    if only_complete {
+        require_final(least_final, &views, range)?;
     }
-    let asked = Asked { ad_id: ad.id, filter: filter.dimensions, tenant };
-    let answer = Answer::gather(&state, asked, range, views, now_ms).await?;
-    let currency = answer.count.costs.as_ref().and_then(|costs| currency_of(&state, &costs.campaigns));
-    Ok(Json(answer.into_json(ad.written(), filter, range, currency)))
+    let counted = Counted { state: least_final, revision: count.revision, source, rows_read };
+    Ok(Json(AggregatedCount {
+        ad_id: ad.written(),
+        from: format_time(range.from.start_ms()),
+        to: format_time(range.to.start_ms()),
+        click_count: count.clicks,
+        unique_users: count.users.as_ref().map(UserSketch::estimate),
+        cost: count.costs.and_then(|costs| cost_of(&costs, currency_of(&state, &costs.campaigns)?)),
+        filter: written_filter(filter),
+        as_of: format_time(as_of_ms),
+        finality: Finality::of(&views, range, counted, state.clock.now_ms().saturating_sub(now_ms)),
+    }))
 }
 
 struct Answer {
     count: AdCount,
     least_final: WindowState,
     source: Source,
+    rows_read: u64,
     views: Vec<GroupView>,
 }
 
@@ -157,29 +148,29 @@ impl Answer {
         views: Vec<GroupView>,
         now_ms: u64,
     ) -> Result<Answer, Problem> {
-        let batch_days = finished_days(state, range, &views, now_ms).await.map_err(unavailable)?;
+        let batch_days = finished_days(state, range, &views, now_ms).await.map_err(counts_unavailable)?;
         let plan = plan(range, &views, &batch_days);
         let tenant = asked.tenant;
-        let source = Source::of(&plan);
+        let source = Source::of(!plan.batch.is_empty(), !plan.state.is_empty() || plan.needs_stream_history());
         let covered = plan.state.iter().flat_map(|range| range.minutes());
         let minutes: Vec<Minute> = covered.chain(plan.lingering.iter().copied()).collect();
-        let mut answer = Answer { count: AdCount::default(), least_final: WindowState::Final, source, views };
+        let mut answer =
+            Answer { count: AdCount::default(), least_final: WindowState::Final, source, rows_read: 0, views };
         if !minutes.is_empty() {
             let catalogue = Arc::clone(state);
             let read = move || answer.with_state(asked, &minutes, |campaign| catalogue.shows(tenant, campaign));
             answer = state.heavy_reads.run(read).await?;
         }
         if !plan.batch.is_empty() || plan.needs_stream_history() {
-            in_time(answer.add_history(state, asked, &plan)).await.map_err(unavailable)?;
+            in_time(answer.add_history(state, asked, &plan)).await.map_err(counts_unavailable)?;
         }
         Ok(answer)
     }
 
     fn from_archive(clicks: u64, range: MinuteRange, views: Vec<GroupView>) -> Answer {
-        let states = views.iter().flat_map(|view| range.minutes().map(|minute| view.state(minute)));
-        let least_final = states.min().unwrap_or(WindowState::Unspecified);
+        let least_final = views.iter().map(|view| view.least_final(range)).min().unwrap_or(WindowState::Unspecified);
         let count = AdCount { clicks, revision: 0, users: None, costs: None };
-        Answer { count, least_final, source: Source::Archive, views }
+        Answer { count, least_final, source: Source::Archive, rows_read: 0, views }
     }
 
     /// Looks at every cell of these minutes.
@@ -216,7 +207,7 @@ impl Answer {
         plan: &Plan,
     ) -> Result<(), HistoryError> {
         for range in &plan.batch {
-            self.count.merge(history::batch_count(database, asked, *range).await?);
+            self.add(history::batch_count(database, asked, *range).await?);
         }
         let minutes: usize = plan.history.iter().map(|range| range.minutes().count()).sum();
         for range in &plan.history {
@@ -224,8 +215,7 @@ impl Answer {
             if self.count.users.is_some() && minutes <= history::USER_MINUTES_MAX as usize {
                 old.count.users = history::stream_users(database, asked, *range).await?;
             }
-            self.count.merge(old.count);
-            self.least_final = self.least_final.min(old.state);
+            self.add(old);
         }
         if plan.lingering.is_empty() {
             return Ok(());
@@ -236,36 +226,15 @@ impl Answer {
             if self.views.get(group).is_some_and(|view| view.covers(row.minute)) {
                 continue;
             }
-            self.count.merge(row.count);
-            self.least_final = self.least_final.min(row.state);
+            self.add(HistoryCount { count: row.count, state: row.state, rows_read: 1 });
         }
         Ok(())
     }
 
-    fn into_json(
-        self,
-        ad_id: String,
-        filter: ClickFilter,
-        range: MinuteRange,
-        currency: Option<Currency>,
-    ) -> AggregatedCount {
-        let complete_to_ms = self.views.iter().map(|view| view.complete_to_ms).min().unwrap_or(0);
-        let watermark_ms = self.views.iter().map(|view| view.watermark_ms).min().unwrap_or(0);
-        AggregatedCount {
-            ad_id,
-            from: format_time(range.from.start_ms()),
-            to: format_time(range.to.start_ms()),
-            click_count: self.count.clicks,
-            unique_users: self.count.users.as_ref().map(UserSketch::estimate),
-            cost: self.count.costs.zip(currency).and_then(|(costs, currency)| cost_of(&costs, currency)),
-            filter: written_filter(filter),
-            source: self.source,
-            as_of: format_time(complete_to_ms),
-            revision: self.count.revision,
-            state: self.least_final.as_str().to_owned(),
-            watermark: format_time(watermark_ms),
-            staleness_ms: greatest_staleness_ms(&self.views),
-        }
+    fn add(&mut self, HistoryCount { count, state, rows_read }: HistoryCount) {
+        self.count.merge(count);
+        self.least_final = self.least_final.min(state);
+        self.rows_read += rows_read;
     }
 }
 
@@ -305,16 +274,4 @@ async fn finished_days(
         Err(_) if !plan(range, views, &BTreeSet::new()).needs_stream_history() => Ok(BTreeSet::new()),
         Err(error) => Err(error),
     }
-}
-
-/// `None` if any replica was never proven current.
-pub fn greatest_staleness_ms(views: &[GroupView]) -> Option<u64> {
-    let staleness: Option<Vec<_>> = views.iter().map(|view| view.staleness).collect();
-    staleness?.into_iter().max().map(|longest| u64::try_from(longest.as_millis()).unwrap_or(u64::MAX))
-}
-
-pub fn unavailable(error: HistoryError) -> Problem {
-    tracing::warn!(%error, "older minutes cannot be read");
-    let rest = "minutes that may still get clicks are available all the same";
-    Problem::new(ProblemKind::HistoryUnavailable, format!("{error}; {rest}"))
 }

@@ -60,6 +60,16 @@ impl GroupView {
         count
     }
 
+    /// The state of the least final minute.
+    pub fn least_final(&self, range: MinuteRange) -> WindowState {
+        // Most minutes of a range that goes on for long are alike.
+        if !self.rules.has_fired(Minute(range.to.0.saturating_sub(1)), self.watermark_ms) {
+            return WindowState::Unspecified;
+        }
+        let first = self.rules.final_before(self.watermark_ms).clamp(range.from, range.to);
+        (first.0..range.to.0).map(|minute| self.state(Minute(minute))).min().unwrap_or(WindowState::Final)
+    }
+
     pub fn state(&self, minute: Minute) -> WindowState {
         if let Some(window) = self.windows.get(&minute) {
             return window.state();

@@ -32,6 +32,7 @@ pub struct HistoryCount {
     pub count: AdCount,
     /// The least final state of any row; final if there are no rows.
     pub state: WindowState,
+    pub rows_read: u64,
 }
 
 /// Days of the range that a batch run covered to their end. A run during the day does not cover the whole day: the
@@ -43,17 +44,20 @@ pub async fn batch_days(database: &Database, range: MinuteRange) -> Result<BTree
 }
 
 /// Without users and costs: the batch keeps only clicks.
-pub async fn batch_count(database: &Database, asked: Asked, range: MinuteRange) -> Result<AdCount, HistoryError> {
-    let clicks = billing::clicks_of_ad(database, asked.ad_id, rows_of(asked), range.from..range.to).await?;
-    Ok(AdCount { clicks, revision: 0, users: None, costs: None })
+pub async fn batch_count(database: &Database, asked: Asked, range: MinuteRange) -> Result<HistoryCount, HistoryError> {
+    let (clicks, rows_read) =
+        billing::clicks_of_ad(database, asked.ad_id, rows_of(asked), range.from..range.to).await?;
+    let count = AdCount { clicks, revision: 0, users: None, costs: None };
+    Ok(HistoryCount { count, state: WindowState::Final, rows_read })
 }
 
 /// Everything except the users, which [`stream_users`] merges.
 pub async fn stream_count(database: &Database, asked: Asked, range: MinuteRange) -> Result<HistoryCount, HistoryError> {
+    reports::kept(database).await?.require_minute(range.from)?;
     let totals = reports::totals_of_ad(database, asked.ad_id, rows_of(asked), range.from..range.to).await?;
     let costs = AdCosts { sum: totals.costs, campaigns: totals.campaigns_with_costs };
     let count = AdCount { clicks: totals.clicks, revision: totals.revision, users: None, costs: Some(costs) };
-    Ok(HistoryCount { count, state: totals.state })
+    Ok(HistoryCount { count, state: totals.state, rows_read: totals.rows_read })
 }
 
 /// The users of the range's rows; `None` if a row was written before users were kept. At most [`USER_MINUTES_MAX`]

@@ -41,7 +41,7 @@ pub enum RangeError {
 
 /// `last_minutes=M` means the M full minutes before the current one.
 pub fn parse_range(parameters: &Parameters, now_ms: UnixMillis) -> Result<MinuteRange, RangeError> {
-    refuse_unknown(parameters, &[&["from", "to", "last_minutes"][..], &FILTERS].concat())?;
+    refuse_unknown(parameters, &[&["from", "to", "last_minutes", "complete"][..], &FILTERS].concat())?;
     let asked = ["from", "to", "last_minutes"].map(|name| parameters.contains_key(name));
     let range = match asked {
         [true, true, false] => MinuteRange { from: aligned(parameters, "from")?, to: aligned(parameters, "to")? },

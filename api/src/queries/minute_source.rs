@@ -24,6 +24,10 @@ impl EpochDay {
         EpochDay(minute.0 / MINUTES_PER_DAY)
     }
 
+    pub fn start(self) -> Minute {
+        Minute(self.0 * MINUTES_PER_DAY)
+    }
+
     /// Exclusive.
     pub fn end(self) -> Minute {
         Minute((self.0 + 1) * MINUTES_PER_DAY)

@@ -10,6 +10,7 @@ pub mod filter;
 pub mod minute_range;
 
 pub mod ad_count;
+pub mod finality;
 pub mod group_view;
 pub mod history;
 pub mod minute_source;
@@ -18,6 +19,7 @@ pub mod written_minutes;
 pub mod chosen_clicks;
 
 pub mod aggregated_count;
+pub mod ranking;
 pub mod top_k;
 
 pub mod short_forms;

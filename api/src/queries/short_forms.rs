@@ -35,6 +35,8 @@ pub struct AdClicks {
     responses(
         (status = 200, description = "The answer of /v1 says more", body = AdClicks),
         (status = 400, body = Problem),
+        (status = 409, description = "As for /v1/ads/{ad_id}/aggregated_count", body = Problem),
+        (status = 410, description = "As for /v1/ads/{ad_id}/aggregated_count", body = Problem),
         (status = 503, description = "As for /v1/ads/{ad_id}/aggregated_count", body = Problem),
     )
 )]

@@ -1,34 +1,40 @@
-//! `GET /v1/ads/top_k` and its alias `popular_ads`: the ads with the most clicks in the last complete minutes, exactly.
+//! `GET /v1/ads/top_k` and its alias `popular_ads`: the ads with the most clicks in the last complete minutes. Some
+//! minutes are ranked exactly, and a day within a bound (docs/decisions/071-top-ads-of-a-day.md).
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
+use clicktally_database::reports::top_ads::{ListedAds, listed_ads, texts_of_ads};
 use clicktally_database::{RowFilter, reports};
-use clicktally_proto::counts::dimensions::DimensionFilter;
-use clicktally_proto::event_time::Minute;
-use clicktally_proto::identity::ids::{AdId, CampaignId};
-use clicktally_proto::identity::shard_key::Partitioner;
+use clicktally_proto::counts::window_count::WindowState;
+use clicktally_proto::event_time::{Minute, UnixMillis};
+use clicktally_proto::identity::ids::AdId;
+use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::aggregated_count::{greatest_staleness_ms, unavailable};
 use super::chosen_clicks::count_chosen;
-use super::filter::{FILTERS, filter_of, written_filter};
+use super::filter::{ClickFilter, FILTERS, filter_of, written_filter};
+use super::finality::{Counted, Finality, Source};
 use super::group_view::GroupView;
 use super::minute_range::MinuteRange;
+use super::ranking::{add, add_gone, gone_minutes, held_by_ad, rank};
 use super::written_minutes::until_written;
 use crate::access::principal::Tenant;
-use crate::history_error::{HistoryError, configured, in_time};
-use crate::problem::Problem;
+use crate::history_error::{HISTORY_DEADLINE, HistoryError, configured, counts_unavailable, in_time, within};
+use crate::problem::{Problem, ProblemKind};
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
 use crate::text_forms::query_parameters::{ParameterError, Parameters, refuse_unknown, whole_number};
-use clicktally_proto::text::time::format_time;
 
 /// Replicas keep windows for at least the allowed lateness.
 pub const WINDOW_MINUTES_MAX: u32 = 15;
+const APPROXIMATE_MINUTES_MAX: u32 = 24 * 60;
+/// A minute that has no list yet is ranked while the question waits.
+const LISTS_DEADLINE: Duration = Duration::from_secs(30);
 pub const K_MAX: u32 = 1_000;
 const K_DEFAULT: u32 = 100;
 
@@ -40,13 +46,17 @@ pub struct TopAds {
     /// Exclusive.
     pub to: String,
     pub k: u32,
-    /// Always false: every click of the window is counted.
+    /// As it was asked for.
     pub approximate: bool,
+    /// An ad has at least its `click_count`, and at most this many clicks more. One that is not shown has at most this
+    /// many more than the last one. 0: the answer is exact.
+    pub error_bound: u64,
     /// Which clicks are counted, such as `country:US,device_type:mobile`. Null: all.
     pub filter: Option<String>,
     pub ads: Vec<RankedAd>,
     pub as_of: String,
-    pub staleness_ms: Option<u64>,
+    #[serde(flatten)]
+    pub finality: Finality,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
@@ -62,6 +72,7 @@ pub struct RankedAd {
     params(
         ("window_minutes" = Option<u32>, Query, description = "1 to 15, default 1"),
         ("k" = Option<u32>, Query, description = "1 to 1,000, default 100"),
+        ("approximate" = Option<bool>, Query, description = "true: the window may have up to 1,440 minutes, and no filter"),
         ("filter_id" = Option<String>, Query, description = "as for aggregated_count, and so are all other filters: country:US,device:mobile"),
     ),
     responses(
@@ -83,6 +94,7 @@ pub async fn top_k(
     params(
         ("window_size" = Option<u32>, Query, description = "minutes, 1 to 15, default 1"),
         ("top_n" = Option<u32>, Query, description = "1 to 1,000, default 100"),
+        ("approximate" = Option<bool>, Query, description = "true: the window may have up to 1,440 minutes, and no filter"),
         ("filter_id" = Option<String>, Query, description = "as for aggregated_count, and so are all other filters: country:US,device:mobile"),
     ),
     responses(
@@ -99,174 +111,172 @@ pub async fn popular_ads(
     answer(state, tenant, &parameters, ["window_size", "top_n"]).await
 }
 
+/// `names`: those of the parameters for the minutes and for the number of ads.
 async fn answer(
     state: Arc<ApiState>,
     tenant: Tenant,
     parameters: &Parameters,
     names: [&'static str; 2],
 ) -> Result<Json<TopAds>, Problem> {
-    let (window_minutes, k) = window_and_k(parameters, names).map_err(|error| Problem::invalid(error.to_string()))?;
-    let filter = filter_of(parameters).map_err(|error| Problem::invalid(error.to_string()))?;
+    let started_ms = state.clock.now_ms();
+    let question = Question::of(parameters, names).map_err(Problem::invalid)?;
+    if question.is_approximate && tenant.0.is_some() {
+        let detail = "approximate answers rank the ads of all advertisers: ask /v1/reports with dimensions=ad";
+        return Err(Problem::new(ProblemKind::Forbidden, detail));
+    }
     let lowest = state.groups.iter().map(|group| group.read(|state| state.watermark_ms())).min().unwrap_or(0);
     let to = Minute::of(lowest);
-    let range = MinuteRange { from: Minute(to.0.saturating_sub(window_minutes)), to };
+    let range = MinuteRange { from: Minute(to.0.saturating_sub(question.window_minutes)), to };
     let views: Vec<GroupView> = state.groups.iter().map(|group| GroupView::of(group, range)).collect();
-    let mut as_of_ms = views.iter().map(|view| view.complete_to_ms).min().unwrap_or(0);
-    let staleness_ms = greatest_staleness_ms(&views);
-    let places = usize::try_from(k).unwrap_or(usize::MAX);
-    let dimensions = filter.dimensions;
-    let ranked = if let Some(rule) = filter.rule() {
-        let found = count_chosen(&state, tenant, None, range, rule).await?;
-        as_of_ms = found.as_of_ms;
-        rank(found.clicks.into_iter().collect(), places)
-    } else {
-        ranked_from_counts(&state, range, views, RowFilter { dimensions, advertiser: tenant.0 }, places).await?
+    let ranking = match question.filter.rule() {
+        Some(rule) => {
+            let found = count_chosen(&state, tenant, None, range, rule).await?;
+            let ads = rank(found.clicks.into_iter().collect(), question.places());
+            Ranking { ads, as_of_ms: Some(found.as_of_ms), ..Ranking::default() }
+        }
+        None => ranked_from_counts(&state, tenant, &question, range, views.clone()).await?,
     };
-    let ads = (1..).zip(ranked).map(|(rank, (ad_id, click_count))| RankedAd {
+    let Ranking { ads, mut texts, error_bound, rows_read, as_of_ms } = ranking;
+    let ads = (1..).zip(ads).map(|(rank, (ad_id, click_count))| RankedAd {
         rank,
-        ad_id: state.written(ad_id),
+        ad_id: texts.remove(&ad_id).unwrap_or_else(|| state.written(ad_id)),
         click_count,
     });
-    let ads = ads.collect();
+    let windows = views.iter().flat_map(|view| view.windows.values());
+    let counted = Counted {
+        state: views.iter().map(|view| view.least_final(range)).min().unwrap_or(WindowState::Unspecified),
+        revision: windows.filter_map(|window| window.newest_revision()).max().unwrap_or(0),
+        source: if as_of_ms.is_some() { Source::Archive } else { Source::Stream },
+        rows_read,
+    };
     Ok(Json(TopAds {
-        window_minutes,
+        window_minutes: question.window_minutes,
         from: format_time(range.from.start_ms()),
         to: format_time(range.to.start_ms()),
-        k,
-        approximate: false,
-        filter: written_filter(filter),
-        as_of: format_time(as_of_ms),
-        staleness_ms,
-        ads,
+        k: question.k,
+        approximate: question.is_approximate,
+        error_bound,
+        filter: written_filter(question.filter),
+        as_of: format_time(as_of_ms.or(views.iter().map(|view| view.complete_to_ms).min()).unwrap_or(0)),
+        ads: ads.collect(),
+        finality: Finality::of(&views, range, counted, state.clock.now_ms().saturating_sub(started_ms)),
     }))
 }
 
+#[derive(Debug)]
+struct Question {
+    window_minutes: u32,
+    k: u32,
+    is_approximate: bool,
+    filter: ClickFilter,
+}
+
+impl Question {
+    fn of(parameters: &Parameters, [window, k]: [&'static str; 2]) -> Result<Question, String> {
+        let text = |error: ParameterError| error.to_string();
+        refuse_unknown(parameters, &[&[window, k, "approximate"][..], &FILTERS].concat()).map_err(text)?;
+        let is_approximate = parameters.get("approximate").map_or(Ok(false), |value| value.parse());
+        let is_approximate = is_approximate.map_err(|_| "approximate must be true or false")?;
+        let filter = filter_of(parameters).map_err(|error| error.to_string())?;
+        if is_approximate && filter != ClickFilter::default() {
+            return Err(format!(
+                "an approximate answer has no filters: ask for an exact one of up to {WINDOW_MINUTES_MAX} minutes"
+            ));
+        }
+        let minutes_max = if is_approximate { APPROXIMATE_MINUTES_MAX } else { WINDOW_MINUTES_MAX };
+        let window_minutes = whole_number(parameters, window, 1, minutes_max)
+            .map_err(|error| format!("{error}; with approximate=true it may be up to {APPROXIMATE_MINUTES_MAX}"))?;
+        Ok(Question {
+            window_minutes,
+            k: whole_number(parameters, k, K_DEFAULT, K_MAX).map_err(text)?,
+            is_approximate,
+            filter,
+        })
+    }
+
+    fn places(&self) -> usize {
+        usize::try_from(self.k).unwrap_or(usize::MAX)
+    }
+}
+
+#[derive(Debug, Default)]
+struct Ranking {
+    /// Most clicks first.
+    ads: Vec<(AdId, u64)>,
+    /// Replicas forget the text of an ad together with its last window.
+    texts: HashMap<AdId, String>,
+    error_bound: u64,
+    rows_read: u64,
+    /// Set if the clicks themselves were read.
+    as_of_ms: Option<UnixMillis>,
+}
+
+/// Minutes that some replica holds are exact. Older ones are too, unless the question is approximate: then they come
+/// from the list of each minute's top ads.
 async fn ranked_from_counts(
     state: &Arc<ApiState>,
+    tenant: Tenant,
+    question: &Question,
     range: MinuteRange,
     views: Vec<GroupView>,
-    filter: RowFilter,
-    places: usize,
-) -> Result<Vec<(AdId, u64)>, Problem> {
+) -> Result<Ranking, Problem> {
+    let filter = RowFilter { dimensions: question.filter.dimensions, advertiser: tenant.0 };
+    let database = || configured(state.postgres.as_ref());
     let gone = gone_minutes(range, &views);
-    let mut rows = Vec::new();
+    let is_listed = |minute: &Minute| question.is_approximate && !views.iter().any(|view| view.covers(*minute));
+    let (by_list, by_rows): (Vec<Minute>, Vec<Minute>) = gone.iter().copied().partition(is_listed);
+    let (mut rows, mut listed) = (Vec::new(), ListedAds::default());
     if !gone.is_empty() {
-        let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
-        let written = in_time(async {
-            until_written(database, &gone, &views).await?;
-            Ok::<_, HistoryError>(reports::clicks_of_minutes(database, filter, &gone).await?)
-        });
-        rows = written.await.map_err(unavailable)?;
+        let written = async {
+            until_written(database()?, &gone, &views).await?;
+            let rows = reports::clicks_of_minutes(database()?, filter, &by_rows).await?;
+            Ok::<_, HistoryError>((rows, listed_ads(database()?, &by_list).await?))
+        };
+        let deadline = if question.is_approximate { LISTS_DEADLINE } else { HISTORY_DEADLINE };
+        (rows, listed) = within(deadline, written).await.map_err(counts_unavailable)?;
     }
-    let partitioner = state.partitioner;
-    let catalogue = Arc::clone(state);
+    let (error_bound, rows_read) = (listed.left_out_clicks, (rows.len() + by_list.len()) as u64);
+    let (catalogue, places) = (Arc::clone(state), question.places());
     let count_and_rank = move || {
-        let shows = |campaign| catalogue.shows(Tenant(filter.advertiser), campaign);
-        let mut clicks = held_by_ad(&views, filter.dimensions, shows);
-        add_gone(&mut clicks, &views, partitioner, &rows);
-        rank(clicks, places)
+        let mut clicks = held_by_ad(&views, filter.dimensions, |campaign| catalogue.shows(tenant, campaign));
+        add_gone(&mut clicks, &views, catalogue.partitioner, &rows);
+        let listed = listed.ads;
+        listed.iter().for_each(|(ad_id, (more, _))| add(&mut clicks, *ad_id, *more));
+        let ads = rank(clicks, places);
+        let ranked: BTreeSet<AdId> = ads.iter().map(|(ad_id, _)| *ad_id).collect();
+        let in_lists = listed.into_iter().map(|(ad_id, (_, minute))| (ad_id, minute));
+        let written = in_lists.chain(rows.iter().map(|row| (row.ad_id, row.minute)));
+        let written: BTreeMap<AdId, Minute> = written.filter(|(ad_id, _)| ranked.contains(ad_id)).collect();
+        (ads, Vec::from_iter(written))
     };
-    state.heavy_reads.run(count_and_rank).await
-}
-
-fn window_and_k(parameters: &Parameters, names: [&'static str; 2]) -> Result<(u32, u32), ParameterError> {
-    refuse_unknown(parameters, &[&names[..], &FILTERS].concat())?;
-    let [window, k] = names;
-    Ok((whole_number(parameters, window, 1, WINDOW_MINUTES_MAX)?, whole_number(parameters, k, K_DEFAULT, K_MAX)?))
-}
-
-/// `shows`: whether the answer may count a campaign.
-fn held_by_ad(views: &[GroupView], filter: DimensionFilter, shows: impl Fn(CampaignId) -> bool) -> HashMap<AdId, u64> {
-    let mut clicks: HashMap<AdId, u64> = HashMap::new();
-    let cells = views.iter().flat_map(|view| view.windows.values()).flat_map(|window| window.cells());
-    for (id, cell) in cells.filter(|(id, _)| filter.matches(id.dimensions) && shows(id.campaign_id)) {
-        add(&mut clicks, id.ad_id, cell.clicks());
+    let (ads, written) = state.heavy_reads.run(count_and_rank).await?;
+    let mut texts = HashMap::new();
+    if !written.is_empty() {
+        let named = async { Ok::<_, HistoryError>(texts_of_ads(database()?, &written).await?) };
+        texts = in_time(named).await.map_err(counts_unavailable)?;
     }
-    clicks
-}
-
-fn add(clicks: &mut HashMap<AdId, u64>, ad_id: AdId, more: u64) {
-    let sum = clicks.entry(ad_id).or_default();
-    *sum = sum.saturating_add(more);
-}
-
-/// The minutes that have left the memory of some group: it is ahead of the slowest group, or short of room.
-fn gone_minutes(range: MinuteRange, views: &[GroupView]) -> Vec<Minute> {
-    range.minutes().filter(|minute| !views.iter().all(|view| view.covers(*minute))).collect()
-}
-
-/// Adds the rows of groups that hold the minute no more. The other rows are already counted from memory.
-fn add_gone(
-    clicks: &mut HashMap<AdId, u64>,
-    views: &[GroupView],
-    partitioner: Partitioner,
-    rows: &[reports::MinuteClicks],
-) {
-    for row in rows {
-        let view = views.get(usize::from(partitioner.group(row.campaign_id).0));
-        if view.is_some_and(|view| !view.covers(row.minute)) {
-            add(clicks, row.ad_id, row.clicks);
-        }
-    }
-}
-
-/// Most clicks first. Equal counts are ordered by id, so that the same state always gives the same answer.
-fn rank(clicks: HashMap<AdId, u64>, k: usize) -> Vec<(AdId, u64)> {
-    let mut ads: Vec<(AdId, u64)> = clicks.into_iter().filter(|(_, clicks)| *clicks > 0).collect();
-    let order = |a: &(AdId, u64), b: &(AdId, u64)| b.1.cmp(&a.1).then(a.0.cmp(&b.0));
-    if ads.len() > k {
-        ads.select_nth_unstable_by(k, order);
-        ads.truncate(k);
-    }
-    ads.sort_unstable_by(order);
-    ads
+    Ok(Ranking { ads, texts, error_bound, rows_read, as_of_ms: None })
 }
 
 #[cfg(test)]
 mod tests {
-    use clicktally_proto::identity::shard_key::GroupId;
-    use proptest::prelude::*;
-
     use super::*;
-    use crate::queries::minute_source::tests::view;
 
-    proptest! {
-        #[test]
-        fn the_selection_equals_sorting_everything(
-            clicks in proptest::collection::hash_map(0_u64..500, 0_u64..20, 0..200), k in 1_usize..50,
-        ) {
-            let mut expected: Vec<(u64, u64)> = clicks.iter().map(|(ad, n)| (*ad, *n)).filter(|(_, n)| *n > 0).collect();
-            expected.sort_by_key(|(ad, n)| (std::cmp::Reverse(*n), *ad));
-            expected.truncate(k);
-            prop_assert_eq!(rank(clicks, k), expected);
+    fn asked(query: &str) -> Result<Question, String> {
+        let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
+        Question::of(&pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(), ["window_minutes", "k"])
+    }
+
+    #[test]
+    fn only_an_approximate_answer_covers_a_day_and_it_has_no_filters() {
+        assert_eq!(asked("approximate=true&window_minutes=1440").unwrap().window_minutes, 1_440);
+        for (query, expected) in [
+            ("window_minutes=16", "approximate=true"),
+            ("approximate=true&window_minutes=1441", "from 1 to 1440"),
+            ("approximate=yes", "true or false"),
+            ("approximate=true&filter_country=US", "no filters"),
+        ] {
+            assert!(asked(query).unwrap_err().contains(expected), "{query}");
         }
-    }
-
-    #[test]
-    fn a_group_that_is_ahead_is_asked_of_postgresql_and_no_click_is_summed_twice() {
-        let partitioner = Partitioner::new(2);
-        let of_group = |group: u16| (1..).find(|id| partitioner.group(*id) == GroupId(group)).unwrap();
-        let (ahead, behind) = (of_group(0), of_group(1));
-        let views = [view(1_100, &[]), view(1_002, &[1_000])];
-        let range = MinuteRange { from: Minute(1_000), to: Minute(1_002) };
-        let gone = gone_minutes(range, &views);
-        assert_eq!(gone, [Minute(1_000), Minute(1_001)]);
-        let row = |minute, campaign_id, ad_id, clicks| reports::MinuteClicks {
-            minute: Minute(minute),
-            campaign_id,
-            ad_id,
-            clicks,
-        };
-        let rows =
-            [row(1_000, ahead, 7, 5), row(1_001, ahead, 7, 2), row(1_000, behind, 7, 9), row(1_000, ahead, 8, 1)];
-        let mut clicks = held_by_ad(&views, DimensionFilter::default(), |_| true);
-        add_gone(&mut clicks, &views, partitioner, &rows);
-        assert_eq!(clicks, HashMap::from([(7, 7), (8, 1)]), "group 1 still holds its minutes in memory");
-    }
-
-    #[test]
-    fn a_request_for_an_approximate_answer_is_refused() {
-        let parameters = Parameters::from([("approximate".to_owned(), "true".to_owned())]);
-        assert!(window_and_k(&parameters, ["window_minutes", "k"]).is_err());
     }
 }

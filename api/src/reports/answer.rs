@@ -8,7 +8,7 @@ use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::queries::aggregated_count::Source;
+use crate::queries::finality::{Finality, Source};
 use crate::text_forms::money_body::MoneyBody;
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -28,18 +28,8 @@ pub struct Report {
     pub rows: Vec<ReportRow>,
     /// Send it as `cursor`, with the same other parameters, to get the rows that follow. Null: these are the last.
     pub next: Option<String>,
-    /// The state of the least final minute of the range: open, fired, corrected or final.
-    pub state: &'static str,
-    /// The highest of the rows.
-    pub revision: u64,
-    /// Below this event time no more on-time clicks are expected.
-    pub watermark: String,
-    /// Age of the oldest proof that a replica read here is current; null if one was never proven current.
-    pub staleness_ms: Option<u64>,
-    /// When the range is final at the earliest. From then on only a recorded recalculation changes it.
-    pub final_at: String,
-    pub source: Source,
-    pub statistics: ReportStatistics,
+    #[serde(flatten)]
+    pub finality: Finality,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -62,6 +52,16 @@ pub struct ReportRow {
     /// Valid clicks, each once.
     pub clicks: u64,
     pub invalid_clicks: u64,
+    /// This and the next: the invalid clicks by class. Rules and lists find these (GIVT).
+    pub general_invalid_clicks: u64,
+    /// An analysis found these (SIVT). Only the batch knows them.
+    pub sophisticated_invalid_clicks: u64,
+    /// This and the next two are words of the Media Rating Council. All clicks, each once; invoices add their copies.
+    pub gross_clicks: u64,
+    /// Without general invalid traffic.
+    pub net_clicks: u64,
+    /// Without any invalid traffic: the same as `clicks`.
+    pub total_net_clicks: u64,
     /// Distinct `user_id`s of the valid clicks, with a standard error of 1.6 %. Null if a part was counted by a version
     /// that kept no users.
     pub unique_users: Option<u64>,
@@ -77,17 +77,11 @@ pub struct ReportRow {
     pub source: Source,
 }
 
-#[derive(Debug, Serialize, ToSchema)]
-pub struct ReportStatistics {
-    pub elapsed_ms: u64,
-    /// Rows of PostgreSQL that were summed up.
-    pub rows_read: u64,
-}
-
 /// What a row needs to know besides its counts.
 pub struct RowContext {
     pub breakdown: Breakdown,
     pub state: WindowState,
+    pub source: Source,
     /// What the clicks of the row were paid in.
     pub currency: Option<Currency>,
     /// As their users write them.
@@ -97,13 +91,10 @@ pub struct RowContext {
 
 impl ReportRow {
     pub fn of(key: ReportKey, counts: &ReportCounts, context: RowContext) -> ReportRow {
-        let RowContext { breakdown, state, currency, campaign, ad } = context;
+        let RowContext { breakdown, state, source, currency, campaign, ad } = context;
         let money = |amount_micros| currency.map(|currency| MoneyBody::from(Money { amount_micros, currency }));
         let [device_type, country, region, ad_format] = key.dimensions;
-        let value = |place: usize, text: String| {
-            let text = if text.is_empty() { "none".to_owned() } else { text };
-            breakdown.by_dimension[place].then_some(text)
-        };
+        let value = |place: usize, text: String| breakdown.by_dimension[place].then(|| shown_value(text));
         ReportRow {
             start: format_time(key.begins.start_ms()),
             campaign: breakdown.by_campaign.then_some(campaign),
@@ -114,12 +105,22 @@ impl ReportRow {
             ad_format: value(3, ad_format),
             clicks: counts.clicks,
             invalid_clicks: counts.invalid_clicks,
+            general_invalid_clicks: counts.invalid_clicks.saturating_sub(counts.sophisticated_clicks),
+            sophisticated_invalid_clicks: counts.sophisticated_clicks,
+            gross_clicks: counts.clicks.saturating_add(counts.invalid_clicks),
+            net_clicks: counts.clicks.saturating_add(counts.sophisticated_clicks),
+            total_net_clicks: counts.clicks,
             unique_users: counts.users.as_ref().map(UserSketch::estimate),
             spend: money(counts.spend_micros),
             average_cost_per_click: counts.costs.average_micros().and_then(money),
             state: state.as_str(),
             revision: counts.revision,
-            source: Source::Stream,
+            source,
         }
     }
+}
+
+/// The value of a dimension as answers show it.
+pub(super) fn shown_value(stored: String) -> String {
+    if stored.is_empty() { "none".to_owned() } else { stored }
 }

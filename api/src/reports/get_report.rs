@@ -1,6 +1,6 @@
 //! `GET /v1/reports`: clicks, users and spend of a campaign, an ad or an advertiser over time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,12 +9,12 @@ use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use clicktally_database::reports::{ReportCounts, ReportKey, ReportPage, ReportQuestion, ReportSubject, report_page};
-use clicktally_proto::counts::window_count::WindowState;
+use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::text::time::format_time;
 use clicktally_raft_store::group::Group;
 
-use super::answer::{Report, ReportRow, ReportStatistics, RowContext};
+use super::answer::{Report, ReportRow, RowContext};
 use super::breakdown::names;
 use super::cursor::cursor_of;
 use super::held_minutes::HeldMinutes;
@@ -22,18 +22,20 @@ use super::question::{Question, ROWS_DEFAULT, ROWS_MAX, Subject};
 use super::table_forms::TableForm;
 use crate::access::principal::Tenant;
 use crate::catalogue::campaign_view::unknown;
-use crate::history_error::{HistoryError, configured, in_time, within};
+use crate::history_error::{HistoryError, configured, counts_unavailable, in_time, within};
 use crate::problem::{Problem, ProblemKind};
-use crate::queries::aggregated_count::{Source, currency_of, greatest_staleness_ms, unavailable};
+use crate::queries::aggregated_count::currency_of;
 use crate::queries::filter::written_filter;
+use crate::queries::finality::{Counted, Finality, Source, require_final};
 use crate::queries::group_view::GroupView;
 use crate::queries::minute_range::MinuteRange;
+use crate::queries::minute_source::EpochDay;
 use crate::queries::written_minutes::until_written;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
 
 /// A report may read years. One that takes longer is given up.
-const DEADLINE: Duration = Duration::from_secs(30);
+pub(super) const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Clicks, invalid clicks, users and spend over time, by the dimensions that are asked for. The answer is JSON, or a
 /// table with `Accept: text/csv` or `Accept: application/vnd.apache.parquet`.
@@ -61,6 +63,7 @@ const DEADLINE: Duration = Duration::from_secs(30);
         (status = 200, content((Report = "application/json"), (String = "text/csv"), (String = "application/vnd.apache.parquet"))),
         (status = 400, body = Problem),
         (status = 409, description = "The range is not final yet, and only a complete answer was asked for; or a table would have more rows than limit", body = Problem),
+        (status = 410, description = "The range needs minutes or sums that are no longer kept", body = Problem),
         (status = 503, description = "Too many reads are in flight; or the range includes older minutes, and PostgreSQL cannot be reached or does not have them yet", body = Problem),
     )
 )]
@@ -93,12 +96,8 @@ async fn report(state: &ApiState, question: Question) -> Result<Report, Problem>
     let held = HeldMinutes::of(state.partitioner, views, question.range);
     let concerned: Vec<GroupView> = held.of_campaigns(campaigns.as_deref()).cloned().collect();
     let range_state = held.state(campaigns.as_deref(), question.range);
-    let rules = concerned.iter().map(|view| view.rules);
-    let lateness_ms = rules.map(|rules| rules.out_of_orderness_ms.saturating_add(rules.allowed_lateness_ms)).max();
-    let final_at = format_time(question.range.to.start_ms().saturating_add(lateness_ms.unwrap_or(0)));
-    if question.only_complete && range_state != WindowState::Final {
-        let detail = format!("the range is {} and final at {final_at} at the earliest", range_state.as_str());
-        return Err(Problem::new(ProblemKind::NotFinal, detail));
+    if question.only_complete {
+        require_final(range_state, &concerned, question.range)?;
     }
     let asked = ReportQuestion {
         subject,
@@ -108,8 +107,7 @@ async fn report(state: &ApiState, question: Question) -> Result<Report, Problem>
         after: question.after.clone(),
         rows_max: question.rows_max,
     };
-    let written = written_rows(state, &asked, &held).await.map_err(unavailable)?;
-    let rows_read = written.rows_read;
+    let written = written_rows(state, &asked, &held).await.map_err(counts_unavailable)?;
     let (page, held) = state.heavy_reads.run(move || (merged(written, &asked, &held), held)).await?;
 
     let own_currency = campaigns.as_ref().and_then(|ids| currency_of(state, &ids.iter().copied().collect()));
@@ -121,15 +119,25 @@ async fn report(state: &ApiState, question: Question) -> Result<Report, Problem>
             (true, "") => state.written(id),
             (true, known) => known.to_owned(),
         };
+        let period = period_of(&question, &key);
         let context = RowContext {
             breakdown: question.breakdown,
-            state: held.state(campaigns.as_deref(), period_of(&question, &key)),
+            state: held.state(campaigns.as_deref(), period),
+            source: source_of(period, &page.batch_days),
             currency: if counts.paying.is_empty() { own_currency } else { currency_of(state, &counts.paying) },
             campaign: text(question.breakdown.by_campaign, &counts.campaign_text, key.campaign_id),
             ad: text(question.breakdown.by_ad, &counts.ad_text, key.ad_id),
         };
         rows.push(ReportRow::of(key, &counts, context));
     }
+    let asked_now =
+        MinuteRange { from: question.bounds.first().copied().unwrap_or(question.range.from), ..question.range };
+    let counted = Counted {
+        state: range_state,
+        revision: rows.iter().map(|row| row.revision).max().unwrap_or(0),
+        source: source_of(asked_now, &page.batch_days),
+        rows_read: page.rows_read,
+    };
     Ok(Report {
         from: format_time(question.range.from.start_ms()),
         to: format_time(question.range.to.start_ms()),
@@ -138,14 +146,8 @@ async fn report(state: &ApiState, question: Question) -> Result<Report, Problem>
         dimensions: names(question.breakdown),
         filter: written_filter(question.filter),
         next,
-        state: range_state.as_str(),
-        revision: rows.iter().map(|row| row.revision).max().unwrap_or(0),
         rows,
-        watermark: format_time(concerned.iter().map(|view| view.watermark_ms).min().unwrap_or(0)),
-        staleness_ms: greatest_staleness_ms(&concerned),
-        final_at,
-        source: Source::Stream,
-        statistics: ReportStatistics { elapsed_ms: state.clock.now_ms().saturating_sub(started_ms), rows_read },
+        finality: Finality::of(&concerned, question.range, counted, state.clock.now_ms().saturating_sub(started_ms)),
     })
 }
 
@@ -214,10 +216,31 @@ fn merged(written: ReportPage, asked: &ReportQuestion, held: &HeldMinutes) -> Re
     let mut rows: Vec<(ReportKey, ReportCounts)> = rows.into_iter().filter(|(_, counts)| counts.has_clicks()).collect();
     let has_more = written.has_more || rows.len() > asked.rows_max;
     rows.truncate(asked.rows_max);
-    ReportPage { rows, has_more, rows_read: written.rows_read }
+    ReportPage { rows, has_more, ..written }
 }
 
 fn period_of(question: &Question, key: &ReportKey) -> MinuteRange {
     let after = question.bounds.partition_point(|bound| *bound <= key.begins);
     MinuteRange { from: key.begins, to: question.bounds.get(after).copied().unwrap_or(question.range.to) }
+}
+
+/// `batch_days`: the first minute of each.
+fn source_of(period: MinuteRange, batch_days: &BTreeSet<Minute>) -> Source {
+    let (first, last) = (EpochDay::of(period.from), EpochDay::of(Minute(period.to.0.saturating_sub(1))));
+    let of_batch = batch_days.range(first.start()..period.to).count();
+    Source::of(of_batch > 0, of_batch < (first.0..=last.0).count())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_period_is_of_the_batch_if_all_of_its_days_are() {
+        let batch_days = BTreeSet::from([Minute(1_440), Minute(2_880)]);
+        let source = |from, to| source_of(MinuteRange { from: Minute(from), to: Minute(to) }, &batch_days);
+        assert_eq!([source(1_440, 4_320), source(1_500, 1_501)], [Source::Batch; 2]);
+        assert_eq!([source(1_439, 1_441), source(4_319, 4_321)], [Source::Mixed; 2]);
+        assert_eq!([source(0, 1_440), source(4_320, 9_000)], [Source::Stream; 2]);
+    }
 }

@@ -82,7 +82,7 @@ impl HeldMinutes {
 
     /// The state of the least final minute of a period, among the groups of some campaigns; `None` for all.
     pub fn state(&self, campaigns: Option<&[CampaignId]>, period: MinuteRange) -> WindowState {
-        self.of_campaigns(campaigns).map(|view| state_of(view, period)).min().unwrap_or(WindowState::Unspecified)
+        self.of_campaigns(campaigns).map(|view| view.least_final(period)).min().unwrap_or(WindowState::Unspecified)
     }
 
     /// The views of the groups that these campaigns are in.
@@ -101,16 +101,6 @@ fn first_held(view: &GroupView, range: MinuteRange) -> Minute {
         first = Minute(first.0 - 1);
     }
     first
-}
-
-fn state_of(view: &GroupView, period: MinuteRange) -> WindowState {
-    // Most minutes of a period that goes on for long are alike.
-    if !view.rules.has_fired(Minute(period.to.0 - 1), view.watermark_ms) {
-        return WindowState::Unspecified;
-    }
-    let first = view.rules.final_before(view.watermark_ms).clamp(period.from, period.to);
-    let states = (first.0..period.to.0).map(|minute| view.state(Minute(minute)));
-    states.min().unwrap_or(WindowState::Final)
 }
 
 fn cells_of(window: &Window, subject: &ReportSubject) -> Box<dyn Iterator<Item = (CellId, Cell)>> {

@@ -15,3 +15,4 @@ pub mod answer;
 pub mod table_forms;
 
 pub mod get_report;
+pub mod restatements;

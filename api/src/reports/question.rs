@@ -12,6 +12,7 @@ use super::cursor::parse_cursor;
 use super::periods::{Granularity, PERIODS_MAX, bounds};
 use crate::catalogue::time_zone::{local_time_over, zone_of};
 use crate::queries::filter::{ClickFilter, FILTERS, filter_of};
+use crate::queries::finality::only_complete;
 use crate::queries::minute_range::{MinuteRange, RangeError, aligned};
 use crate::text_forms::json_scalar::text_id;
 use crate::text_forms::query_parameters::{Parameters, refuse_unknown, whole_number};
@@ -75,11 +76,7 @@ impl Question {
                 "reports do not know addresses and user agents: ask /v1/ads/{ad_id}/aggregated_count".to_owned()
             );
         }
-        let only_complete = match value("complete", "") {
-            "" => false,
-            "only" => true,
-            _ => return Err("complete must be 'only', or absent".to_owned()),
-        };
+        let only_complete = only_complete(parameters)?;
         let too_many = || {
             format!(
                 "the range has more than {PERIODS_MAX} periods: ask for a shorter one, or for a coarser granularity"
@@ -123,7 +120,7 @@ fn subject_of(parameters: &Parameters) -> Result<Subject, String> {
 }
 
 /// A time, or a day, which begins at its midnight in the zone.
-fn begin(parameters: &Parameters, name: &'static str, zone: Tz) -> Result<Minute, String> {
+pub(super) fn begin(parameters: &Parameters, name: &'static str, zone: Tz) -> Result<Minute, String> {
     let day = parameters.get(name).and_then(|text| text.parse::<NaiveDate>().ok());
     let Some(day) = day.and_then(|day| u32::try_from(day.to_epoch_days()).ok()) else {
         return aligned(parameters, name).map_err(|error| match error {

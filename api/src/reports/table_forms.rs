@@ -16,7 +16,7 @@ pub enum TableForm {
     Parquet,
 }
 
-const COLUMNS: [(&str, Cells<ReportRow>); 16] = [
+const COLUMNS: [(&str, Cells<ReportRow>); 21] = [
     ("start", Time(|row| parse_time(&row.start))),
     ("campaign", Text(|row| row.campaign.clone())),
     ("ad", Text(|row| row.ad.clone())),
@@ -32,7 +32,12 @@ const COLUMNS: [(&str, Cells<ReportRow>); 16] = [
     ("currency", Text(|row| Some(row.spend?.currency.to_string()))),
     ("state", Text(|row| Some(row.state.to_owned()))),
     ("revision", Whole(|row| row.revision.try_into().ok())),
-    ("source", Text(|_| Some("stream".to_owned()))),
+    ("source", Text(|row| Some(row.source.as_str().to_owned()))),
+    ("general_invalid_clicks", Whole(|row| row.general_invalid_clicks.try_into().ok())),
+    ("sophisticated_invalid_clicks", Whole(|row| row.sophisticated_invalid_clicks.try_into().ok())),
+    ("gross_clicks", Whole(|row| row.gross_clicks.try_into().ok())),
+    ("net_clicks", Whole(|row| row.net_clicks.try_into().ok())),
+    ("total_net_clicks", Whole(|row| row.total_net_clicks.try_into().ok())),
 ];
 
 /// The columns of dimensions. The others are in every report.
@@ -72,8 +77,8 @@ mod tests {
     use clicktally_proto::counts::window_count::WindowState;
 
     use super::*;
-    use crate::queries::aggregated_count::Source;
-    use crate::reports::answer::{ReportStatistics, RowContext};
+    use crate::queries::finality::{Finality, Source, Statistics};
+    use crate::reports::answer::RowContext;
 
     #[test]
     fn a_cell_that_a_spreadsheet_would_run_is_a_text() {
@@ -81,11 +86,19 @@ mod tests {
         let context = RowContext {
             breakdown,
             state: WindowState::Final,
+            source: Source::Batch,
             currency: "USD".to_owned().try_into().ok(),
             campaign: String::new(),
             ad: "=HYPERLINK(\"http://example.org\")".to_owned(),
         };
-        let counts = ReportCounts { clicks: 3, spend_micros: 1_500_000, revision: 9, ..ReportCounts::default() };
+        let counts = ReportCounts {
+            clicks: 3,
+            invalid_clicks: 7,
+            sophisticated_clicks: 2,
+            spend_micros: 1_500_000,
+            revision: 9,
+            ..ReportCounts::default()
+        };
         let report = Report {
             from: String::new(),
             to: String::new(),
@@ -95,16 +108,19 @@ mod tests {
             filter: None,
             rows: vec![ReportRow::of(ReportKey::default(), &counts, context)],
             next: None,
-            state: "final",
-            revision: 9,
-            watermark: String::new(),
-            staleness_ms: None,
-            final_at: String::new(),
-            source: Source::Stream,
-            statistics: ReportStatistics { elapsed_ms: 0, rows_read: 1 },
+            finality: Finality {
+                state: "final",
+                revision: 9,
+                watermark: String::new(),
+                staleness_ms: None,
+                final_at: String::new(),
+                source: Source::Batch,
+                statistics: Statistics::default(),
+            },
         };
-        let expected = "start,ad,clicks,invalid_clicks,unique_users,spend_micros,average_cost_per_click_micros,currency,state,revision,source\n\
-            1970-01-01T00:00:00Z,\"'=HYPERLINK(\"\"http://example.org\"\")\",3,0,0,1500000,,USD,final,9,stream\n";
+        let expected = "start,ad,clicks,invalid_clicks,unique_users,spend_micros,average_cost_per_click_micros,currency,state,revision,source,\
+            general_invalid_clicks,sophisticated_invalid_clicks,gross_clicks,net_clicks,total_net_clicks\n\
+            1970-01-01T00:00:00Z,\"'=HYPERLINK(\"\"http://example.org\"\")\",3,7,0,1500000,,USD,final,9,batch,5,2,10,5,3\n";
         assert_eq!(String::from_utf8(TableForm::Csv.write(&report).unwrap()).unwrap(), expected);
     }
 }

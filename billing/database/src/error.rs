@@ -1,7 +1,9 @@
 //! What can go wrong between us and PostgreSQL, sorted by the caller's next move.
 
+use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::next_move::NextMove;
+use clicktally_proto::text::time::format_time;
 use thiserror::Error;
 
 #[derive(Debug, Error)]
@@ -25,6 +27,8 @@ pub enum DatabaseError {
     FilesDeleted,
 
     // Reject.
+    #[error("{what} from before {} are no longer kept", format_time(.since.start_ms()))]
+    Expired { what: &'static str, since: Minute },
     #[error("the database URL cannot be used: {0}")]
     Url(String),
     #[error(
@@ -89,7 +93,9 @@ impl DatabaseError {
             | DatabaseError::Unnamed { .. }
             | DatabaseError::OwnerChanged
             | DatabaseError::FilesDeleted => NextMove::Retry,
-            DatabaseError::Url(_) | DatabaseError::AccessRefused { .. } => NextMove::Reject,
+            DatabaseError::Expired { .. } | DatabaseError::Url(_) | DatabaseError::AccessRefused { .. } => {
+                NextMove::Reject
+            }
             DatabaseError::Migration(_)
             | DatabaseError::ManifestRefused { .. }
             | DatabaseError::OutOfRange(_)

@@ -76,6 +76,8 @@ mod tests {
             (30, "a3c8c1a1a6df7290"),
             (31, "acd22444c560b12f"),
             (32, "4e9f8cc45f5ac494"),
+            (33, "ff34355753698d7b"),
+            (34, "c7121bb85ba827de"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

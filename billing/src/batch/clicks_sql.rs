@@ -194,7 +194,8 @@ impl ShardQuery {
         let sql = format!(
             "WITH {copies}
              SELECT arrow_cast(minute, 'UInt32') AS minute, ad_id, campaign_id, dimensions,
-                coalesce(revision, 0) AS terms_revision, is_valid, coalesce(user_id, '') AS user_id,
+                coalesce(revision, 0) AS terms_revision, is_valid, traffic = 2 AS is_sophisticated,
+                coalesce(user_id, '') AS user_id,
                 coalesce(cost_per_click_micros, 0) AS cost_per_click_micros, coalesce(ad_text, '') AS ad_text,
                 coalesce(campaign_text, '') AS campaign_text
              FROM copies LEFT JOIN terms ON {HAS_TERMS}

@@ -1,6 +1,7 @@
 //! One night: every day that has clicks beyond its final books.
 
 use clicktally_database::billing::{NightlyDay, days_to_bill};
+use clicktally_database::reports::{Purpose, days_to_restate};
 use clicktally_database::{Database, Day};
 use clicktally_proof::SigningKey;
 use clicktally_proto::clock::Clock;
@@ -12,6 +13,7 @@ use crate::batch::{BatchOptions, run};
 use crate::error::BillingError;
 use crate::invoice::finalize;
 use crate::proofs::prove;
+use crate::recalculation::{RecalculationOptions, recalculate, require_released};
 use crate::reconcile::reconcile;
 
 /// What a night needs besides PostgreSQL and the archive.
@@ -22,10 +24,14 @@ pub struct Nightly {
     pub lateness_ms: u64,
     /// Signs proofs. `None`: none are made.
     pub key: Option<SigningKey>,
+    /// For how long nodes answer for a final minute from memory.
+    pub retain_final_ms: u64,
+    /// Reports get the numbers of the batch.
+    pub restates_reports: bool,
 }
 
-/// Runs, reconciles and finalises the days, then proves them. Repeating it is harmless, whatever it did before.
-/// [`super::wait_for_inputs`] comes first, and has the options.
+/// Runs, reconciles and finalises the days, then proves them and restates their reports. Repeating it is harmless,
+/// whatever it did before. [`super::wait_for_inputs`] comes first, and has the options.
 ///
 /// # Errors
 /// Only what may pass by itself. A day that needs an operator is named with its reason, and the others go on.
@@ -53,7 +59,33 @@ pub async fn run_night(
     if let Some(key) = &nightly.key {
         prove(database, store, options, key).await?;
     }
+    if nightly.restates_reports {
+        restate(database, store, nightly, options).await?;
+    }
     Ok(days)
+}
+
+/// Gives reports the numbers of every final run that they do not show yet. A day that cannot have them now waits for
+/// the next night.
+async fn restate(
+    database: &Database,
+    store: &ArchiveStore,
+    nightly: &Nightly,
+    options: &BatchOptions,
+) -> Result<(), BillingError> {
+    let options = RecalculationOptions { batch: options.clone(), workers: 1 };
+    for (day, revision) in days_to_restate(database).await? {
+        let restated = async {
+            require_released(database, day, nightly.groups, nightly.retain_final_ms).await?;
+            recalculate(database, store, &[day], &options, Purpose::FollowRun(revision)).await
+        };
+        match restated.await {
+            Ok(_) => {}
+            Err(error) if error.next_move() == NextMove::Retry => return Err(error),
+            Err(error) => tracing::error!(%day, %error, "reports of this day do not show what was billed yet"),
+        }
+    }
+    Ok(())
 }
 
 async fn bill_day(

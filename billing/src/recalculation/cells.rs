@@ -3,6 +3,7 @@
 use arrow::array::AsArray;
 use arrow::datatypes::{Int64Type, UInt32Type, UInt64Type};
 use arrow::record_batch::RecordBatch;
+use clicktally_database::reports::RecountedWindow;
 use clicktally_proto::counts::cell_counts::{CellId, CellKey, Counts};
 use clicktally_proto::counts::dimensions::Dimensions;
 use clicktally_proto::counts::user_mark::UserMark;
@@ -25,6 +26,7 @@ pub(super) struct CellCounter<'a> {
 struct OpenCell {
     key: CellKey,
     counts: Counts,
+    sophisticated_clicks: u64,
     spend_micros: Micros,
     ad_text: String,
     campaign_text: String,
@@ -36,7 +38,7 @@ impl CellCounter<'_> {
     }
 
     /// Counts clicks, and returns the cells that they end.
-    pub(super) fn add(&mut self, clicks: &RecordBatch) -> Result<Vec<WindowCount>, BillingError> {
+    pub(super) fn add(&mut self, clicks: &RecordBatch) -> Result<Vec<RecountedWindow>, BillingError> {
         let (minutes, dimensions) =
             (numbers::<UInt32Type>(clicks, "minute")?, numbers::<UInt32Type>(clicks, "dimensions")?);
         let (ads, campaigns) = (numbers::<UInt64Type>(clicks, "ad_id")?, numbers::<UInt64Type>(clicks, "campaign_id")?);
@@ -44,7 +46,8 @@ impl CellCounter<'_> {
         let costs = numbers::<Int64Type>(clicks, "cost_per_click_micros")?;
         let (users, ad_texts, campaign_texts) =
             (texts(clicks, "user_id")?, texts(clicks, "ad_text")?, texts(clicks, "campaign_text")?);
-        let are_valid = column(clicks, "is_valid")?.as_boolean_opt().ok_or_else(|| mistyped("is_valid"))?;
+        let flags = |name| column(clicks, name)?.as_boolean_opt().ok_or_else(|| mistyped(name));
+        let (are_valid, are_sophisticated) = (flags("is_valid")?, flags("is_sophisticated")?);
 
         let mut ended = Vec::new();
         for row in 0..clicks.num_rows() {
@@ -57,12 +60,14 @@ impl CellCounter<'_> {
             let cell = self.open.get_or_insert_with(|| OpenCell {
                 key,
                 counts: Counts::default(),
+                sophisticated_clicks: 0,
                 spend_micros: 0,
                 ad_text: ad_texts.value(row).to_owned(),
                 campaign_text: campaign_texts.value(row).to_owned(),
             });
             if !are_valid.value(row) {
                 cell.counts.invalid_clicks += 1;
+                cell.sophisticated_clicks += u64::from(are_sophisticated.value(row));
                 continue;
             }
             let terms = self.terms.get(bigint(id.campaign_id, "campaign id")?, revisions.value(row));
@@ -77,9 +82,10 @@ impl CellCounter<'_> {
     }
 
     /// The cell that is open.
-    pub(super) fn end(&mut self) -> Option<WindowCount> {
-        let OpenCell { key, counts, spend_micros, ad_text, campaign_text } = self.open.take()?;
+    pub(super) fn end(&mut self) -> Option<RecountedWindow> {
+        let OpenCell { key, counts, sophisticated_clicks, spend_micros, ad_text, campaign_text } = self.open.take()?;
         let state = WindowState::Final.into();
-        Some(WindowCount { spend_micros, state, ad_text, campaign_text, ..WindowCount::of(key, &counts) })
+        let window = WindowCount { spend_micros, state, ad_text, campaign_text, ..WindowCount::of(key, &counts) };
+        Some(RecountedWindow { window, sophisticated_clicks })
     }
 }

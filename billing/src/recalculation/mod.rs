@@ -1,4 +1,4 @@
-//! Counts final days again from the archive, such as after a mistake of the stream.
+//! Counts final days again from the archive: after a night has billed them, or after a mistake of the stream.
 //!
 //! Reads: the archive and the terms, by the rules of the batch. Writes: `reports.ad_minute` and
 //! `reports.recalculation`, in one transaction. Promises: readers see the old rows or the new ones, and never some of

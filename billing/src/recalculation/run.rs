@@ -1,10 +1,9 @@
 //! One recalculation of some days.
 
-use clicktally_database::billing::log_gaps;
+use clicktally_database::billing::{files_of_run, log_gaps};
 use clicktally_database::catalog::all_terms;
-use clicktally_database::reports::{Decision, Recalculated, Recalculation};
+use clicktally_database::reports::{Purpose, Recalculated, Recalculation, RecountedWindow};
 use clicktally_database::{Database, Day};
-use clicktally_proto::counts::window_count::WindowCount;
 use clicktally_proto::event_time::Minute;
 use futures::{StreamExt, TryStreamExt};
 use tokio::sync::Mutex;
@@ -26,8 +25,8 @@ pub struct RecalculationOptions {
     pub workers: usize,
 }
 
-/// Counts days again, and replaces what differs from the stream's rows. `None` for a decision only shows the
-/// difference. The days follow each other, and [`super::require_released`] holds for the last one.
+/// Counts days again, and replaces the rows that differ. The days follow each other, and [`super::require_released`]
+/// holds for the last one.
 ///
 /// # Errors
 /// `NotRecalculable`, and whatever a batch run fails with. Nothing has changed then.
@@ -36,9 +35,10 @@ pub async fn recalculate(
     store: &ArchiveStore,
     days: &[Day],
     options: &RecalculationOptions,
-    decision: Option<Decision<'_>>,
+    purpose: Purpose<'_>,
 ) -> Result<Recalculated, BillingError> {
     assert!(days.windows(2).all(|pair| pair[0].end_ms() == pair[1].start_ms()), "the days follow each other");
+    assert!(days.len() == 1 || !matches!(purpose, Purpose::FollowRun(_)), "a run is of one day");
     let (Some(first), Some(last)) = (days.first(), days.last()) else { return Ok(Recalculated::default()) };
     let minutes = Minute::of(first.start_ms())..Minute::of(last.end_ms());
     let terms = TermsTimeline::new(all_terms(database).await?);
@@ -46,6 +46,7 @@ pub async fn recalculate(
         database,
         store,
         options: &options.batch,
+        purpose,
         intervals: terms.intervals(),
         terms: &terms,
         counted: Mutex::new(Recalculation::begin(database, minutes).await?),
@@ -55,7 +56,7 @@ pub async fn recalculate(
         .buffer_unordered(options.workers.max(1))
         .try_collect::<()>()
         .await?;
-    let difference = recount.counted.into_inner().finish(decision).await?;
+    let difference = recount.counted.into_inner().finish(purpose).await?;
     let Recalculated { changed_windows, clicks_before, clicks_after, .. } = difference;
     tracing::info!(%first, %last, changed_windows, clicks_before, clicks_after, "counted again");
     Ok(difference)
@@ -66,25 +67,35 @@ struct Recount<'a> {
     database: &'a Database,
     store: &'a ArchiveStore,
     options: &'a BatchOptions,
+    purpose: Purpose<'a>,
     terms: &'a TermsTimeline,
     intervals: Vec<TermsInterval>,
     counted: Mutex<Recalculation>,
 }
 
 impl Recount<'_> {
-    async fn count(&self, day: Day) -> Result<(), BillingError> {
-        let files = RunFiles::of_day(self.database, self.store, day, self.options).await?;
-        let refused = |reason: String| Err(BillingError::NotRecalculable { day, reason });
-        if files.clicks.is_empty() {
-            return refused("the archive has no clicks of it".to_owned());
+    async fn files(&self, day: Day) -> Result<RunFiles, BillingError> {
+        // What was billed counts, also behind a gap: the numbers of the stream are kept.
+        if let Purpose::FollowRun(revision) = self.purpose {
+            return Ok(RunFiles::of(files_of_run(self.database, day, revision).await?));
         }
+        let files = RunFiles::of_day(self.database, self.store, day, self.options).await?;
         if let Some(gap) = gaps_in(&files.clicks, log_gaps(self.database).await?).first() {
             let (shard, from, to) = (gap.shard.0, gap.offset_from, gap.offset_to);
-            return refused(format!(
+            let reason = format!(
                 "the archive may lack offsets {from} to {to} of shard {shard}, which {} gave up, and the stream may have \
                  counted them",
                 gap.decided_by
-            ));
+            );
+            return Err(BillingError::NotRecalculable { day, reason });
+        }
+        Ok(files)
+    }
+
+    async fn count(&self, day: Day) -> Result<(), BillingError> {
+        let files = self.files(day).await?;
+        if files.clicks.is_empty() {
+            return Err(BillingError::NotRecalculable { day, reason: "the archive has no clicks of it".to_owned() });
         }
         verify_files(self.store, &files.clicks).await?;
         let verdicts = files.read_verdicts(self.store, self.options).await?;
@@ -92,7 +103,7 @@ impl Recount<'_> {
         let query = query_as_billed(self.database, self.store, (day, &clicks), &verdicts, self.options).await?;
         let mut clicks = query.clicks_by_cell(&self.intervals).await?;
         let mut counter = CellCounter::new(self.terms);
-        let mut rows: Vec<WindowCount> = Vec::new();
+        let mut rows: Vec<RecountedWindow> = Vec::new();
         while let Some(some) = clicks.next().await {
             rows.extend(counter.add(&some?)?);
             if rows.len() >= ROWS_SENT {

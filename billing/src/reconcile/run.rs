@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use clicktally_database::billing::{Reconciliation, StagedCell};
 use clicktally_database::catalog::all_terms;
+use clicktally_database::reports::kept;
 use clicktally_database::{Database, DatabaseError, Day};
 use clicktally_proto::identity::shard_key::Partitioner;
 
@@ -19,7 +20,7 @@ use crate::error::{BillingError, bigint};
 /// `partitioner` is the cluster's.
 ///
 /// # Errors
-/// `NotRun` before the first batch run of the day.
+/// `NotRun` before the first batch run of the day; `StreamExpired`.
 pub async fn reconcile(
     database: &Database,
     store: &ArchiveStore,
@@ -47,6 +48,11 @@ pub async fn reconcile(
         unbilled,
     };
     let judgement = compared.judge(partitioner, options.max_ahead_ms)?;
+    // Imported history needs no rows of the stream. Other clicks would look lost, and page for nothing.
+    let is_expired = kept(database).await?.minutes_since.start_ms() > day.start_ms();
+    if is_expired && (judgement.summary.pages() || !judgement.summary.is_whole()) {
+        return Err(BillingError::StreamExpired(day));
+    }
     reconciliation.replace(&judgement.differences, &judgement.amounts, &judgement.verdict).await?;
     report(&judgement.summary);
     Ok(judgement.summary)

@@ -28,10 +28,13 @@ mod reader_claims;
 mod recalculation_claims;
 mod recount;
 mod report_claims;
+mod restatement_claims;
+mod retention_claims;
 mod s3_claims;
 mod search_claims;
 mod terms_claims;
 mod tls_claims;
+mod top_ads_claims;
 mod verdict_claims;
 
 use compaction_claims::compact_as_child;
@@ -125,6 +128,12 @@ fn main() {
                 compaction_claims::the_manifest_takes_no_successor_that_loses_a_record,
                 compaction_claims::a_run_whose_files_are_gone_commits_nothing,
                 s3_claims::a_day_is_archived_merged_and_billed_in_a_bucket,
+                restatement_claims::reports_follow_the_books_and_reconciliation_still_sees_the_stream,
+                restatement_claims::each_correction_is_recorded_once_and_no_read_is_torn,
+                retention_claims::what_has_expired_is_refused_first_and_deleted_later,
+                retention_claims::a_week_of_minutes_is_dropped_whole,
+                retention_claims::an_expired_day_gets_its_sums_from_the_batch,
+                top_ads_claims::the_lists_of_a_day_are_within_their_bound,
                 billing_claims::the_schema_comes_up_twice_and_an_absent_server_is_named,
             ]
         );

@@ -13,9 +13,10 @@ use crate::environment::{Environment, World, partitioner};
 use crate::finality_claims::stream_counts;
 
 /// Each day with the reason for which it is open.
-async fn bill(world: &World) -> Vec<(Day, Option<String>)> {
+pub(crate) async fn bill(world: &World) -> Vec<(Day, Option<String>)> {
     let key = SigningKey::of_seed("clicktally.example", &[7; 32]);
-    let nightly = Nightly { groups: partitioner().groups(), lateness_ms: 0, key };
+    let nightly =
+        Nightly { groups: partitioner().groups(), lateness_ms: 0, key, retain_final_ms: 0, restates_reports: true };
     let options = BatchOptions::default();
     let days = run_night(&world.database, &world.store, &nightly, &options, &SystemClock).await.unwrap();
     assert!(days.iter().all(|day| day.is_final == day.reason.is_none()), "{days:?}");

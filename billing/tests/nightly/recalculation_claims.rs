@@ -6,7 +6,7 @@ use clicktally_billing::Day;
 use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::recalculation::{RecalculationOptions, recalculate, require_released};
 use clicktally_database::billing::{LogGap, add_gaps};
-use clicktally_database::reports::{Decision, Recalculated};
+use clicktally_database::reports::{Decision, Purpose, Recalculated};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::shard_key::ShardId;
 
@@ -44,9 +44,9 @@ async fn windows(world: &World) -> Vec<String> {
     .unwrap()
 }
 
-async fn count_again(world: &World, days: &[Day], workers: usize, decision: Option<Decision<'_>>) -> Recalculated {
+async fn count_again(world: &World, days: &[Day], workers: usize, purpose: Purpose<'_>) -> Recalculated {
     let options = RecalculationOptions { batch: BatchOptions::default(), workers };
-    recalculate(&world.database, &world.store, days, &options, decision).await.unwrap()
+    recalculate(&world.database, &world.store, days, &options, purpose).await.unwrap()
 }
 
 /// (Clicks of ad 3, clicks of ad 4), until the recalculation is recorded.
@@ -107,10 +107,10 @@ pub(crate) async fn a_mistake_of_the_stream_is_counted_again(environment: &Envir
         let wrong = windows(&world).await;
         let found = reconcile_day(&world, days[0]).await;
         assert!(found.pages() && found.unexplained > 0, "{found:?}");
-        let shown = count_again(&world, &days, workers, None).await;
+        let shown = count_again(&world, &days, workers, Purpose::Show).await;
         assert_eq!(windows(&world).await, wrong, "to show the difference changes nothing");
         let reader = tokio::spawn(read_meanwhile(world.pool.clone(), recorded));
-        let done = count_again(&world, &days, workers, Some(decision)).await;
+        let done = count_again(&world, &days, workers, Purpose::Mend(decision)).await;
         assert_eq!(done, shown);
         assert_eq!(windows(&world).await, right);
         let seen = reader.await.unwrap();
@@ -132,7 +132,7 @@ pub(crate) async fn a_mistake_of_the_stream_is_counted_again(environment: &Envir
         assert_eq!(summary.batch_clicks, summary.stream_clicks);
     }
     // A repeat finds nothing, and is not recorded.
-    assert_eq!(count_again(&world, &days, 2, Some(decision)).await, Recalculated::default());
+    assert_eq!(count_again(&world, &days, 2, Purpose::Mend(decision)).await, Recalculated::default());
     assert_eq!(count(&world, "SELECT count(*) FROM reports.recalculation WHERE decided_by = 'ann'").await, 2);
     refuses_what_it_cannot_count(&world, days).await;
 }
@@ -155,7 +155,7 @@ async fn refuses_what_it_cannot_count(world: &World, [day, next]: [Day; 2]) {
     }
     let options = RecalculationOptions { batch: BatchOptions::default(), workers: 1 };
     let refusal = async |day: Day| {
-        recalculate(&world.database, &world.store, &[day], &options, None).await.unwrap_err().to_string()
+        recalculate(&world.database, &world.store, &[day], &options, Purpose::Show).await.unwrap_err().to_string()
     };
     assert!(refusal(Day::of(NOON_MS - 48 * HOUR_MS).unwrap()).await.contains("has no clicks of it"));
     let gap = LogGap {

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use clicktally_database::reports::{
-    Breakdown, Decision, Recalculation, ReportPage, ReportQuestion, ReportSubject, WrittenMinutes, report_page,
-    roll_up_next,
+    Breakdown, Decision, Purpose, Recalculation, RecountedWindow, ReportPage, ReportQuestion, ReportSubject,
+    WrittenMinutes, report_page, roll_up_next,
 };
-use clicktally_database::{AdvisoryLock, Database};
+use clicktally_database::{AdvisoryLock, Database, DatabaseError};
 use clicktally_proto::counts::window_count::WindowCount;
 use clicktally_proto::event_time::Minute;
 
@@ -16,12 +16,12 @@ use crate::environment::{Environment, World, hold, is_killed_at};
 /// Set for a child process that rolls up until it dies: the URL of its database.
 const CHILD: &str = "CLICKTALLY_TEST_ROLL_UP";
 
-const HOUR: u32 = 60;
-const DAY: u32 = 24 * HOUR;
+pub(crate) const HOUR: u32 = 60;
+pub(crate) const DAY: u32 = 24 * HOUR;
 /// 2026-11-01.
-const FIRST: u32 = 20_758 * DAY;
+pub(crate) const FIRST: u32 = 20_758 * DAY;
 const DAYS: u32 = 30;
-const END: u32 = FIRST + DAYS * DAY;
+pub(crate) const END: u32 = FIRST + DAYS * DAY;
 
 /// A click in each minute for each of two devices, of campaign 1, and as many of campaign 2.
 const MINUTES: &str =
@@ -47,26 +47,33 @@ impl WrittenMinutes for All {
     }
 }
 
-async fn fill(world: &World) {
+pub(crate) async fn fill(world: &World) {
     sqlx::query(MINUTES)
         .bind(i32::try_from(FIRST).unwrap())
         .bind(i32::try_from(END).unwrap())
         .execute(&world.pool)
         .await
         .unwrap();
-    sqlx::query("INSERT INTO reports.complete_before VALUES (0, to_timestamp($1::bigint * 60))")
-        .bind(i64::from(END))
-        .execute(&world.pool)
-        .await
-        .unwrap();
+    complete_before(world, END).await;
 }
 
-async fn roll_up_all(database: &Database) {
+/// The stream has written every window before this minute.
+pub(crate) async fn complete_before(world: &World, minute: u32) {
+    let complete = "INSERT INTO reports.complete_before VALUES (0, to_timestamp($1::bigint * 60))";
+    sqlx::query(complete).bind(i64::from(minute)).execute(&world.pool).await.unwrap();
+}
+
+pub(crate) async fn roll_up_all(database: &Database) {
     let mut session = hold(database, AdvisoryLock::RollUps).await;
     while roll_up_next(&mut session, None, 1).await.unwrap() {}
 }
 
-async fn ask(world: &World, step: usize, from: u32, to: u32) -> ReportPage {
+pub(crate) async fn ask(world: &World, step: usize, from: u32, to: u32) -> ReportPage {
+    try_to_ask(world, step, from, to).await.unwrap()
+}
+
+/// Campaign 1 in periods of `step` minutes.
+pub(crate) async fn try_to_ask(world: &World, step: usize, from: u32, to: u32) -> Result<ReportPage, DatabaseError> {
     let question = ReportQuestion {
         subject: ReportSubject::Campaigns(vec![1]),
         filter: Default::default(),
@@ -75,10 +82,10 @@ async fn ask(world: &World, step: usize, from: u32, to: u32) -> ReportPage {
         after: None,
         rows_max: 10_000,
     };
-    report_page(&world.database, &question, &All).await.unwrap()
+    report_page(&world.database, &question, &All).await
 }
 
-fn clicks(page: &ReportPage) -> u64 {
+pub(crate) fn clicks(page: &ReportPage) -> u64 {
     page.rows.iter().map(|(_, counts)| counts.clicks).sum()
 }
 
@@ -112,13 +119,14 @@ pub(crate) async fn a_recalculated_day_is_right_at_every_level_at_once(environme
     // Each minute of the two days gets three clicks of one device instead.
     let minutes = Minute(FIRST)..Minute(FIRST + 2 * DAY);
     let mut recalculation = Recalculation::begin(&world.database, minutes.clone()).await.unwrap();
-    let rows: Vec<WindowCount> = (minutes.start.0..minutes.end.0)
+    let rows: Vec<RecountedWindow> = (minutes.start.0..minutes.end.0)
         .map(|minute| WindowCount { minute, ad_id: 10, campaign_id: 1, clicks: 3, ..WindowCount::default() })
+        .map(|window| RecountedWindow { window, sophisticated_clicks: 0 })
         .collect();
     recalculation.add(&rows).await.unwrap();
     let decision = Decision { by: "ann", reason: "a device was counted twice" };
     let mut seen = BTreeSet::new();
-    let replace = recalculation.finish(Some(decision));
+    let replace = recalculation.finish(Purpose::Mend(decision));
     let read_until_replaced = async {
         while count(&world, "SELECT count(*) FROM reports.recalculation").await == 0 {
             let page = ask(&world, (to - from) as usize, from, to).await;

@@ -26,20 +26,20 @@ const PRICE_MICROS: i64 = 100;
 const PARTITIONS: u64 = 4;
 
 /// The topic of verdicts, and how many records each of its partitions has.
-struct Judges {
+pub(crate) struct Judges {
     topic: String,
     ends: BTreeMap<ShardId, u64>,
 }
 
 impl Judges {
-    async fn of(world: &World) -> Judges {
+    pub(crate) async fn of(world: &World) -> Judges {
         let topic = format!("{}_verdicts", world.topic);
         create_topic(&world.brokers, &topic).await;
         Judges { topic, ends: BTreeMap::new() }
     }
 
     /// Sends verdicts, and archives them.
-    async fn judge(&mut self, world: &World, verdicts: &[(u64, TrafficClass, VerdictTier)]) {
+    pub(crate) async fn judge(&mut self, world: &World, verdicts: &[(u64, TrafficClass, VerdictTier)]) {
         let mut records: Vec<(i32, Vec<u8>)> = Vec::new();
         for (click_id, traffic, tier) in verdicts {
             let partition = u16::try_from(click_id % PARTITIONS).unwrap();

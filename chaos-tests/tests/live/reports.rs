@@ -2,19 +2,23 @@
 //! the replicas, and older ones from sums by hour and by day.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 use chrono::{DateTime, Datelike, Days, NaiveDate};
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::database::ReportedRow;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
+use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::counts::user_sketch::UserSketch;
 use clicktally_proto::text::time::format_time;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Map, Value, json};
 
-const QUESTIONS: usize = 300;
+use crate::halted_parts::sql;
+
+const QUESTIONS: usize = 2_000;
 const DAY: u64 = 24 * 60;
 /// Longer than the replicas hold a minute, by far.
 const COPY_MIN: u64 = 180;
@@ -27,6 +31,28 @@ const ZONES: [&str; 3] = ["UTC", "Europe/Berlin", "Asia/Kolkata"];
 
 fn advertiser_of(campaign: u64) -> u64 {
     1 + campaign % 2
+}
+
+/// The batch has counted every other day before this one, and found that the invalid clicks of every other ad were
+/// sophisticated.
+static TODAY: LazyLock<u64> = LazyLock::new(|| (SystemClock.now_ms() / 60_000 - COPY_MIN) / DAY);
+
+fn is_of_batch(minute: u64) -> bool {
+    minute / DAY < *TODAY && (minute / DAY).is_multiple_of(2)
+}
+
+/// Tells PostgreSQL the same, of the copies that are still to be made.
+async fn play_the_batch(trial: &Trial, copies: &[u64]) {
+    let (today, day) = (*TODAY, "extract(epoch FROM moved)::bigint / 86400");
+    let statement = format!(
+        "WITH days AS (INSERT INTO reports.batch_day SELECT date '1970-01-01' + day, 1
+            FROM generate_series({today} - 300, {today} - 1) day WHERE day % 2 = 0)
+         INSERT INTO reports.sophisticated_minute
+         SELECT moved, ad_id, campaign_id, device_type, country, region, ad_format, invalid_clicks
+         FROM reports.ad_minute, unnest(ARRAY{copies:?}) back, LATERAL (SELECT minute - back * interval '1 minute' AS moved) m
+         WHERE invalid_clicks > 0 AND ad_id % 2 = 0 AND {day} < {today} AND {day} % 2 = 0"
+    );
+    sql(trial, statement).await;
 }
 
 /// How far clocks are ahead, in minutes.
@@ -151,6 +177,17 @@ impl Question {
         let written = |((begin, labels), sum): ((u64, Vec<Label>), Sum)| {
             let mut row = Map::from_iter([("start".to_owned(), format_time(begin * 60_000).into())]);
             row.extend(self.dimensions.iter().map(|name| (*name).to_owned()).zip(labels.iter().map(Label::written)));
+            let minutes =
+                begins.partition_point(|other| *other < begin)..begins.partition_point(|other| *other <= begin);
+            let sides: BTreeSet<bool> = minutes.map(|place| is_of_batch(self.from + place as u64)).collect();
+            let source = if sides.len() > 1 {
+                "mixed"
+            } else if sides.contains(&true) {
+                "batch"
+            } else {
+                "stream"
+            };
+            row.insert("source".to_owned(), source.into());
             row.extend(sum.written(self.subject.0 != "ad_id"));
             Value::Object(row)
         };
@@ -187,6 +224,7 @@ impl Label {
 struct Sum {
     clicks: u64,
     invalid_clicks: u64,
+    sophisticated_clicks: u64,
     spend_micros: i64,
     cost_sum_micros: i64,
     cost_count: i64,
@@ -197,6 +235,9 @@ impl Sum {
     fn add(&mut self, row: &ReportedRow) {
         self.clicks += row.clicks;
         self.invalid_clicks += row.invalid_clicks;
+        if is_of_batch(row.minute) && row.ad_id.is_multiple_of(2) {
+            self.sophisticated_clicks += row.invalid_clicks;
+        }
         self.spend_micros += row.spend_micros;
         self.cost_sum_micros += row.cost_sum_micros;
         self.cost_count += row.cost_count;
@@ -209,9 +250,12 @@ impl Sum {
         let money = |micros: i64| json!({ "amount_micros": micros, "currency": "EUR" });
         let spend = if is_known { money(self.spend_micros) } else { Value::Null };
         let average = self.cost_sum_micros.checked_div(self.cost_count).map_or(Value::Null, money);
+        let (gross, general) = (self.clicks + self.invalid_clicks, self.invalid_clicks - self.sophisticated_clicks);
         let fields = json!({
             "clicks": self.clicks, "invalid_clicks": self.invalid_clicks, "unique_users": self.users.estimate(),
             "spend": spend, "average_cost_per_click": average,
+            "sophisticated_invalid_clicks": self.sophisticated_clicks, "general_invalid_clicks": general,
+            "gross_clicks": gross, "net_clicks": gross - general, "total_net_clicks": gross - self.invalid_clicks,
         });
         fields.as_object().unwrap().clone()
     }
@@ -228,7 +272,7 @@ async fn ask(trial: &Trial, question: &Question) -> Vec<Value> {
         let Value::Array(mut page) = answer["rows"].take() else { panic!("{path}: {answer}") };
         assert!(page.len() <= question.limit, "{path}");
         for row in page.iter_mut().filter_map(Value::as_object_mut) {
-            for name in ["state", "revision", "source"] {
+            for name in ["state", "revision"] {
                 assert!(row.remove(name).is_some(), "{path}: no {name}");
             }
         }
@@ -241,7 +285,7 @@ async fn ask(trial: &Trial, question: &Question) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn a_naive_sum_agrees_on_hundreds_of_random_reports() {
+async fn a_naive_sum_agrees_on_thousands_of_random_reports() {
     let options = ClusterOptions { nodes: 1, groups: 2, ..ClusterOptions::default() };
     let mut trial = Trial::prepare(options).await.unwrap();
     trial.cluster.start().await.unwrap();
@@ -260,7 +304,9 @@ async fn a_naive_sum_agrees_on_hundreds_of_random_reports() {
     let mut random = ChaCha8Rng::seed_from_u64(7);
     // Half an hour apart, so that no copy hits another one.
     let copies: BTreeSet<u64> = (0..COPIES).map(|_| random.random_range(COPY_MIN / 30..COPY_MAX / 30) * 30).collect();
-    trial.database.copy_rows_back(&copies.into_iter().collect::<Vec<_>>()).await.unwrap();
+    let copies = Vec::from_iter(copies);
+    play_the_batch(&trial, &copies).await;
+    trial.database.copy_rows_back(&copies).await.unwrap();
     let rolled_up = async || {
         anyhow::ensure!(trial.database.is_rolled_up().await?, "hours or days are missing");
         Ok(())
@@ -268,7 +314,7 @@ async fn a_naive_sum_agrees_on_hundreds_of_random_reports() {
     eventually("hours and days are rolled up", HANG_MAX, rolled_up).await.unwrap();
 
     let rows = trial.database.reported_rows().await.unwrap();
-    let mut compared = 0;
+    let (mut compared, mut sources, mut sophisticated) = (0, BTreeSet::new(), 0);
     for _ in 0..QUESTIONS {
         let question = Question::draw(&mut random, &rows);
         let expected = question.expected(&rows);
@@ -276,6 +322,9 @@ async fn a_naive_sum_agrees_on_hundreds_of_random_reports() {
         let differing = answered.iter().zip(&expected).find(|(answered, expected)| answered != expected);
         assert_eq!((differing, answered.len()), (None, expected.len()), "{}", question.path());
         compared += answered.len();
+        sources.extend(answered.iter().map(|row| row["source"].to_string()));
+        sophisticated += answered.iter().filter(|row| row["sophisticated_invalid_clicks"] != 0).count();
     }
     assert!(compared > 10 * QUESTIONS, "only {compared} rows were compared");
+    assert!(sources.len() == 3 && sophisticated > 0, "{sources:?}, {sophisticated}");
 }

@@ -11,7 +11,7 @@ use clicktally_billing::archive::ArchiveStore;
 use clicktally_billing::nights::wait_for_inputs;
 use clicktally_billing::recalculation::{RecalculationOptions, recalculate, require_released};
 use clicktally_database::Database;
-use clicktally_database::reports::Decision;
+use clicktally_database::reports::{Decision, Purpose};
 use clicktally_proto::clock::SystemClock;
 
 use super::Output;
@@ -61,6 +61,6 @@ pub(super) async fn run(command: RecalcCommand, output: Output) -> anyhow::Resul
     let batch = wait_for_inputs(&database, &log, groups, deadline, config.billing.options(), &SystemClock).await?;
     let options = RecalculationOptions { batch, workers: usize::from(command.workers) };
     let decision = command.by.as_deref().zip(command.reason.as_deref()).map(|(by, reason)| Decision { by, reason });
-    let decision = decision.filter(|_| !command.dry_run);
-    show(&recalculate(&database, &store, &days, &options, decision).await?, output)
+    let purpose = decision.filter(|_| !command.dry_run).map_or(Purpose::Show, Purpose::Mend);
+    show(&recalculate(&database, &store, &days, &options, purpose).await?, output)
 }

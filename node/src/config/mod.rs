@@ -20,6 +20,7 @@ mod log;
 mod nightly;
 mod node;
 mod postgres;
+mod reports;
 mod section;
 mod source;
 mod stream;
@@ -52,6 +53,7 @@ pub use self::nightly::NightlySection;
 pub use self::node::{NodeSection, Role};
 pub use self::postgres::PostgresSection;
 use self::postgres::{MASK, masked_url};
+pub use self::reports::ReportsSection;
 pub use self::source::SourceSection;
 use self::source::check_all;
 pub use self::stream::StreamSection;
@@ -73,6 +75,7 @@ pub struct Config {
     pub billing: BillingSection,
     pub invoices: InvoicesSection,
     pub nightly: NightlySection,
+    pub reports: ReportsSection,
     /// The sources that may send clicks, by bearer token. If empty, every sender is accepted as source "anonymous".
     pub sources: Vec<SourceSection>,
 }
@@ -112,6 +115,7 @@ impl Config {
         self.billing.check()?;
         self.invoices.check()?;
         self.nightly.check()?;
+        self.reports.check()?;
         if self.budget.counting_lag_max_ms < self.stream.checkpoint_ms.saturating_mul(2) {
             return invalid(
                 "budget.counting_lag_max_ms must be at least twice stream.checkpoint_ms: counts are that far behind in \
@@ -358,7 +362,7 @@ mod tests {
     type Key = (&'static str, String, &'static str);
 
     /// The keys by section.
-    fn sections() -> [(&'static str, Vec<Key>); 14] {
+    fn sections() -> [(&'static str, Vec<Key>); 15] {
         [
             ("node", NodeSection::keys()),
             ("cluster", ClusterSection::keys()),
@@ -374,6 +378,7 @@ mod tests {
             ("billing", BillingSection::keys()),
             ("invoices", InvoicesSection::keys()),
             ("nightly", NightlySection::keys()),
+            ("reports", ReportsSection::keys()),
         ]
     }
 

@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 
 use super::archive::{self, ArchiveDuty};
 use super::nights::{self, NightDuty};
-use super::{alerts, cluster_file, compaction, reconciliation, requests, roll_ups};
+use super::{alerts, cluster_file, compaction, reconciliation, requests, retention, roll_ups};
 use crate::config::{Config, Role};
 use crate::halts::{Halts, Part};
 use crate::retry::{self, Backoff};
@@ -67,6 +67,9 @@ pub async fn run(
         let own = own_cluster(&groups);
         let sums = roll_ups::run(database.clone(), own, config.cluster.groups, Arc::clone(&halts), stop.clone());
         duties.spawn(supervised(Part::RollUps, &halts, sums));
+        let (own, days) = (own_cluster(&groups), config.reports.retention());
+        let expiry = retention::run(database.clone(), own, days, Arc::clone(&halts), stop.clone());
+        duties.spawn(supervised(Part::Retention, &halts, expiry));
         let terms = catalog_writer::run(
             Arc::clone(&groups),
             database.clone(),

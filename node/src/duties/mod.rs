@@ -10,5 +10,6 @@ pub mod log_topics;
 pub mod nights;
 pub mod reconciliation;
 pub mod requests;
+pub mod retention;
 pub mod roll_ups;
 mod turns;

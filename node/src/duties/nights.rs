@@ -113,6 +113,8 @@ impl NightDuty {
             groups: config.cluster.groups,
             lateness_ms: config.event_time.lateness_ms(),
             key: if key_file.is_empty() { None } else { Some(proofs::read_key(key_file.as_ref())?) },
+            retain_final_ms: config.event_time.retain_final_ms,
+            restates_reports: config.reports.follows_batch,
         };
         let store = ArchiveStore::open(&config.archive_location())?;
         let (log, clock) = (config.log.connection(), self.clock.as_ref());

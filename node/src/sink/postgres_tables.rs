@@ -88,6 +88,7 @@ impl WriterSession for PostgresSession {
             cluster: (self.cluster)(),
             generation: self.generation,
             windows: rows.windows.values().collect(),
+            superseded: rows.superseded.values().collect(),
             doubtful: rows.doubtful.iter().collect(),
             late: rows.late.values().collect(),
             progress,

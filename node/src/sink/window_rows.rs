@@ -31,6 +31,8 @@ pub type OutProgress = BTreeMap<(&'static str, i32), i64>;
 pub struct WindowRows {
     /// The newest revision of each.
     pub windows: BTreeMap<WindowKey, WindowCount>,
+    /// The first revision of each that a later one with other counts has replaced.
+    pub superseded: BTreeMap<WindowKey, WindowCount>,
     /// Rows that no publisher of ours writes. They are kept apart, so that they take no other row's place.
     pub doubtful: Vec<WindowCount>,
     /// By click id: the first record of each.
@@ -84,8 +86,13 @@ impl WindowRows {
             Ok(row) => {
                 self.sketch_bytes += row.user_sketch.len();
                 let cluster = ClusterId::from_bytes(&row.cluster);
-                match self.windows.entry((row.minute, row.ad_id, row.campaign_id, row.dimensions(), cluster)) {
+                let key = (row.minute, row.ad_id, row.campaign_id, row.dimensions(), cluster);
+                let counts = |row: &WindowCount| (row.clicks, row.invalid_clicks);
+                match self.windows.entry(key) {
                     Entry::Occupied(held) if held.get().revision >= row.revision => {}
+                    Entry::Occupied(mut held) if counts(held.get()) != counts(&row) => {
+                        self.superseded.entry(key).or_insert(held.insert(row));
+                    }
                     entry => {
                         entry.insert_entry(row);
                     }
@@ -108,6 +115,19 @@ fn is_possible(row: &WindowCount) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_first_revision_of_a_corrected_window_is_kept_beside_the_newest() {
+        let mut rows = WindowRows::default();
+        for (offset, (ad_id, revision, clicks)) in (0..).zip([(1, 5, 10), (2, 5, 3), (1, 6, 11), (1, 7, 12), (2, 9, 3)])
+        {
+            let row = WindowCount { ad_id, revision, clicks, ..WindowCount::default() };
+            rows.take(WINDOW_COUNTS, 0, offset, &row.encode_to_vec());
+        }
+        let revisions =
+            |rows: &BTreeMap<WindowKey, WindowCount>| rows.values().map(|row| row.revision).collect::<Vec<_>>();
+        assert_eq!((revisions(&rows.superseded), revisions(&rows.windows)), (vec![5], vec![7, 9]));
+    }
 
     #[test]
     fn the_newest_revision_of_a_window_wins_in_any_order() {

@@ -31,7 +31,7 @@ pub async fn finished_days(database: &Database, first: Day, last: Day) -> Result
     Ok(days.into_iter().map(Day::from).collect())
 }
 
-/// The clicks of an ad over some minutes that match, by the newest batch runs.
+/// The clicks of an ad over some minutes that match, by the newest batch runs, and the rows that have them.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -40,9 +40,9 @@ pub async fn clicks_of_ad(
     ad_id: AdId,
     filter: RowFilter,
     minutes: Range<Minute>,
-) -> Result<u64, DatabaseError> {
+) -> Result<(u64, u64), DatabaseError> {
     let row = sqlx::query(concat!(
-        "SELECT coalesce(sum(clicks), 0)::bigint FROM billing.batch_ad_minute \
+        "SELECT coalesce(sum(clicks), 0)::bigint, count(*) FROM billing.batch_ad_minute \
          WHERE minute >= $2 AND minute < $3 AND ad_id = $4 AND ",
         has_wanted_dimensions!(),
         is_of_wanted_advertiser!("batch_ad_minute")
@@ -53,5 +53,5 @@ pub async fn clicks_of_ad(
     .bind(to_bigint(ad_id, "ad id")?)
     .fetch_one(database.pool())
     .await?;
-    from_bigint(row.try_get(0)?, "clicks")
+    Ok((from_bigint(row.try_get(0)?, "clicks")?, from_bigint(row.try_get(1)?, "rows")?))
 }

@@ -54,7 +54,7 @@ impl Reconciliation<'_> {
                 least(coalesce(sum(stream.spend_micros), 0), 9223372036854775807)::bigint AS stream_micros,
                 coalesce(max(stream.revision), 0) AS newest_revision
              FROM (SELECT * FROM billing.batch_ad_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') batch
-             FULL JOIN (SELECT * FROM reports.ad_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') stream
+             FULL JOIN (SELECT * FROM reports.stream_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') stream
                 USING (minute, ad_id, campaign_id)
              LEFT JOIN repriced USING (campaign_id)
              GROUP BY campaign_id, CASE WHEN repriced.campaign_id IS NOT NULL THEN minute END

@@ -109,7 +109,7 @@ impl Reconciliation<'_> {
                 coalesce(stream.clicks, 0) AS stream_clicks, coalesce(stream.invalid_clicks, 0) AS stream_invalid,
                 coalesce(batch.strayed_copies, 0) AS strayed_copies
              FROM (SELECT * FROM billing.batch_ad_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') batch
-             FULL JOIN (SELECT * FROM reports.ad_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') stream
+             FULL JOIN (SELECT * FROM reports.stream_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') stream
                 USING (minute, ad_id, campaign_id)
              WHERE coalesce(batch.clicks, 0) <> coalesce(stream.clicks, 0)
              ORDER BY minute, ad_id, campaign_id",
@@ -172,7 +172,7 @@ impl Reconciliation<'_> {
         assert!(campaigns.windows(2).all(|pair| pair[0] < pair[1]), "each campaign is asked for once");
         let rows: Vec<(i64, i64, i64)> = sqlx::query_as(
             "SELECT campaign_id,
-                coalesce((SELECT sum(clicks) FROM reports.ad_minute
+                coalesce((SELECT sum(clicks) FROM reports.stream_minute_total
                     WHERE campaign_id = c AND minute >= $2 AND minute < $2 + interval '1 day'), 0)::bigint AS stream_clicks,
                 coalesce((SELECT sum(billed_clicks) FROM billing.batch_campaign_day
                     WHERE campaign_id = c AND day = $3), 0)::bigint AS billed_clicks
@@ -194,7 +194,7 @@ impl Reconciliation<'_> {
         let row = sqlx::query(
             "SELECT (SELECT coalesce(sum(clicks), 0)::bigint FROM billing.batch_ad_minute
                     WHERE minute >= $1 AND minute < $1 + interval '1 day') AS batch_clicks,
-                (SELECT coalesce(sum(clicks), 0)::bigint FROM reports.ad_minute
+                (SELECT coalesce(sum(clicks), 0)::bigint FROM reports.stream_minute_total
                     WHERE minute >= $1 AND minute < $1 + interval '1 day') AS stream_clicks,
                 (SELECT coalesce(sum(billed_clicks), 0)::bigint FROM billing.batch_campaign_day WHERE day = $2) AS billed_clicks",
         )

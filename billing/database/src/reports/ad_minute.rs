@@ -40,6 +40,7 @@ pub struct AdTotals {
     pub costs: CostSum,
     /// The campaigns with any cost.
     pub campaigns_with_costs: BTreeSet<CampaignId>,
+    pub rows_read: u64,
 }
 
 /// # Errors
@@ -57,7 +58,7 @@ pub async fn totals_of_ad(
         "SELECT coalesce(sum(clicks), 0)::bigint, coalesce(max(revision), 0)::bigint, \
                 coalesce(min(array_position(ARRAY['open', 'fired', 'corrected', 'final'], state)), 4), \
                 least(coalesce(sum(cost_sum_micros), 0), 9223372036854775807)::bigint, coalesce(sum(cost_count), 0)::bigint, \
-                coalesce(array_agg(DISTINCT campaign_id) FILTER (WHERE cost_count > 0), '{}') \
+                coalesce(array_agg(DISTINCT campaign_id) FILTER (WHERE cost_count > 0), '{}'), count(*) \
          FROM reports.ad_minute WHERE minute >= $2 AND minute < $3 AND ad_id = $4 AND ",
         has_wanted_dimensions!(),
         is_of_wanted_advertiser!("ad_minute")
@@ -78,6 +79,7 @@ pub async fn totals_of_ad(
             .into_iter()
             .map(|id| from_bigint(id, "campaign id"))
             .collect::<Result<_, _>>()?,
+        rows_read: from_bigint(row.try_get(6)?, "rows")?,
     })
 }
 
@@ -184,7 +186,7 @@ pub async fn clicks_of_minutes(
         .collect()
 }
 
-fn starts(minutes: &[Minute]) -> Result<Vec<DateTime<Utc>>, DatabaseError> {
+pub(super) fn starts(minutes: &[Minute]) -> Result<Vec<DateTime<Utc>>, DatabaseError> {
     minutes.iter().map(|minute| to_timestamp(minute.start_ms())).collect()
 }
 

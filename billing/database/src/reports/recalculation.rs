@@ -11,16 +11,20 @@ use clicktally_proto::event_time::Minute;
 use serde::Serialize;
 use sqlx::{Connection, PgConnection, Row};
 
+use super::batch_day::note_batch_days;
+use super::kept::kept_in;
+use super::restatement::RestatementCause;
 use super::roll_up::renew;
 use super::stream_rows::{MINUTE_COLUMNS, UPSERT, encode_minute};
+use super::top_ads::forget_lists;
 use crate::binary_copy::{CopyTarget, copy_rows};
 use crate::column::{from_bigint, to_bigint, to_minute, to_timestamp};
 use crate::connection::Database;
 use crate::error::{DatabaseError, require_count};
 use crate::locks::AdvisoryLock;
 
-/// Takes the columns of `reports.ad_minute`.
-const RECALCULATED: CopyTarget = CopyTarget { table: "pg_temp.recalculated", columns: MINUTE_COLUMNS };
+/// Takes the columns of `reports.classed_minute`.
+const RECALCULATED: CopyTarget = CopyTarget { table: "pg_temp.recalculated", columns: MINUTE_COLUMNS + 1 };
 /// The ads that a result names, those that changed most.
 const ADS_NAMED: i64 = 50;
 
@@ -30,6 +34,25 @@ pub struct Decision<'a> {
     /// Who decided it.
     pub by: &'a str,
     pub reason: &'a str,
+}
+
+/// What becomes of the minutes that were counted again.
+#[derive(Debug, Clone, Copy)]
+pub enum Purpose<'a> {
+    /// Only shows what would change.
+    Show,
+    /// The stream was wrong. Reconciliation compares the new rows from now on.
+    Mend(Decision<'a>),
+    /// Reports follow the final run of this revision. Reconciliation still compares what the stream said.
+    FollowRun(i32),
+}
+
+/// A row as the batch counts it.
+#[derive(Debug, Clone, Default)]
+pub struct RecountedWindow {
+    pub window: WindowCount,
+    /// Those of its invalid clicks that an analysis found, and not a rule.
+    pub sophisticated_clicks: u64,
 }
 
 /// What the rows of an ad that change have before and after.
@@ -68,7 +91,8 @@ impl Recalculation {
     pub async fn begin(database: &Database, minutes: Range<Minute>) -> Result<Recalculation, DatabaseError> {
         assert!(minutes.start < minutes.end, "a recalculation has at least one minute");
         let mut connection = database.detached().await?;
-        sqlx::raw_sql("CREATE TEMPORARY TABLE recalculated (LIKE reports.ad_minute)").execute(&mut connection).await?;
+        let create = "CREATE TEMPORARY TABLE recalculated (LIKE reports.ad_minute, sophisticated_clicks bigint)";
+        sqlx::raw_sql(create).execute(&mut connection).await?;
         Ok(Recalculation { database: database.clone(), connection, minutes })
     }
 
@@ -76,24 +100,32 @@ impl Recalculation {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`; `Miscounted`.
-    pub async fn add(&mut self, rows: &[WindowCount]) -> Result<(), DatabaseError> {
-        copy_rows(&mut self.connection, RECALCULATED, rows, |fields, row| {
-            assert!(self.minutes.contains(&Minute(row.minute)), "only the named minutes are counted again");
-            encode_minute(fields, row, 0)
-        })
+    pub async fn add(&mut self, rows: &[RecountedWindow]) -> Result<(), DatabaseError> {
+        copy_rows(
+            &mut self.connection,
+            RECALCULATED,
+            rows,
+            |fields, RecountedWindow { window, sophisticated_clicks }| {
+                assert!(self.minutes.contains(&Minute(window.minute)), "only the named minutes are counted again");
+                assert!(*sophisticated_clicks <= window.invalid_clicks, "an analysis finds some of the invalid clicks");
+                encode_minute(fields, window, 0)?;
+                fields.int8(sophisticated_clicks.cast_signed());
+                Ok(())
+            },
+        )
         .await
     }
 
-    /// Replaces the rows that differ. `None` only shows what would change.
+    /// Replaces the rows that differ.
     ///
     /// # Errors
     /// `Sql`, also if one of the rows was written meanwhile. Then nothing has changed.
-    pub async fn finish(mut self, decision: Option<Decision<'_>>) -> Result<Recalculated, DatabaseError> {
+    pub async fn finish(mut self, purpose: Purpose<'_>) -> Result<Recalculated, DatabaseError> {
         let (from, to) = (to_timestamp(self.minutes.start.start_ms())?, to_timestamp(self.minutes.end.start_ms())?);
         // Before the transaction sees anything: what is rolled up meanwhile would make it fail.
-        let _duty = match decision {
-            Some(_) => Some(self.database.lock(AdvisoryLock::RollUps).await?),
-            None => None,
+        let _duty = match purpose {
+            Purpose::Show => None,
+            Purpose::Mend(_) | Purpose::FollowRun(_) => Some(self.database.lock(AdvisoryLock::RollUps).await?),
         };
         let mut transaction = self.connection.begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ").await?;
         let t = &mut *transaction;
@@ -110,12 +142,13 @@ impl Recalculation {
         let changed = sqlx::query(CHANGED).bind(from).bind(to).bind(revision).execute(&mut *t).await?.rows_affected();
         let difference = difference(t).await?;
         assert_eq!(difference.changed_windows, changed, "every row that changes belongs to an ad");
-        if let (Some(Decision { by, reason }), true) = (decision, changed > 0) {
-            let replaced = sqlx::raw_sql(UPSERT).execute(&mut *t).await?.rows_affected();
-            require_count("recalculated rows", changed, replaced)?;
-            let minutes: Vec<DateTime<Utc>> =
-                sqlx::query_scalar("SELECT DISTINCT minute FROM new_minute").fetch_all(&mut *t).await?;
-            renew(t, &minutes.into_iter().map(to_minute).collect::<Result<Vec<_>, _>>()?).await?;
+        let (cause, decision, run) = match purpose {
+            Purpose::Show => return Ok(difference),
+            Purpose::Mend(decision) => (RestatementCause::Recalculation, decision, 0),
+            Purpose::FollowRun(run) => (RestatementCause::Batch, BY_THE_NIGHT, run),
+        };
+        if changed > 0 {
+            replace(t, &self.minutes, cause, changed).await?;
             sqlx::query(
                 "INSERT INTO reports.recalculation (minute_from, minute_to, revision, changed_windows, clicks_before,
                     clicks_after, decided_by, reason) VALUES ($1, $2, $3, $4, $5, $6, $7, $8)",
@@ -126,15 +159,58 @@ impl Recalculation {
             .bind(to_bigint(changed, "windows")?)
             .bind(to_bigint(difference.clicks_before, "clicks")?)
             .bind(to_bigint(difference.clicks_after, "clicks")?)
-            .bind(by)
-            .bind(reason)
+            .bind(decision.by)
+            .bind(decision.reason)
             .execute(&mut *t)
             .await?;
-            transaction.commit().await?;
         }
+        let stale = stale_minutes(t, &self.minutes).await?;
+        renew(t, &stale).await?;
+        note_batch_days(t, &self.minutes, run).await?;
+        transaction.commit().await?;
         Ok(difference)
     }
 }
+
+const BY_THE_NIGHT: Decision<'static> = Decision { by: "nightly billing", reason: "reports show what was billed" };
+
+/// Puts the `changed` rows of `new_minute` in the place of the stored ones.
+async fn replace(
+    t: &mut PgConnection,
+    minutes: &Range<Minute>,
+    cause: RestatementCause,
+    changed: u64,
+) -> Result<(), DatabaseError> {
+    let (from, to) = (to_timestamp(minutes.start.start_ms())?, to_timestamp(minutes.end.start_ms())?);
+    // The triggers of `reports.ad_minute` record each change under this cause.
+    sqlx::query("SELECT set_config('clicktally.restated_by', $1, true)").bind(cause.as_str()).execute(&mut *t).await?;
+    let of_stream = if cause == RestatementCause::Batch { KEEP_STREAM } else { FORGET_STREAM };
+    for statement in [of_stream, FORGET_SOPHISTICATED, KEEP_SOPHISTICATED] {
+        sqlx::query(statement).bind(from).bind(to).execute(&mut *t).await?;
+    }
+    require_count("recalculated rows", changed, sqlx::raw_sql(UPSERT).execute(&mut *t).await?.rows_affected())?;
+    forget_lists(t, minutes).await
+}
+
+/// The minutes whose sums are out of date. An expired minute is one of them, because it is not known what it had.
+async fn stale_minutes(t: &mut PgConnection, minutes: &Range<Minute>) -> Result<Vec<Minute>, DatabaseError> {
+    let expired = minutes.start.0..minutes.end.min(kept_in(t).await?.minutes_since).0;
+    let changed: Vec<DateTime<Utc>> = sqlx::query_scalar("SELECT DISTINCT minute FROM new_minute").fetch_all(t).await?;
+    changed.into_iter().map(to_minute).chain(expired.map(|minute| Ok(Minute(minute)))).collect()
+}
+
+/// A row that an earlier night has changed is there already.
+const KEEP_STREAM: &str = "INSERT INTO reports.overruled_minute
+    SELECT minute, ad_id, campaign_id, device_type, country, region, ad_format, coalesce(stored.clicks, 0),
+        coalesce(stored.invalid_clicks, 0), coalesce(stored.spend_micros, 0), coalesce(stored.revision, 0)
+    FROM new_minute LEFT JOIN (SELECT * FROM reports.ad_minute WHERE minute >= $1 AND minute < $2) stored
+        USING (minute, ad_id, campaign_id, device_type, country, region, ad_format)
+    ON CONFLICT DO NOTHING";
+const FORGET_STREAM: &str = "DELETE FROM reports.overruled_minute WHERE minute >= $1 AND minute < $2";
+const FORGET_SOPHISTICATED: &str = "DELETE FROM reports.sophisticated_minute WHERE minute >= $1 AND minute < $2";
+const KEEP_SOPHISTICATED: &str = "INSERT INTO reports.sophisticated_minute
+    SELECT minute, ad_id, campaign_id, device_type, country, region, ad_format, sophisticated_clicks FROM recalculated
+    WHERE minute >= $1 AND minute < $2 AND sophisticated_clicks > 0";
 
 /// Collects the rows that differ. One that has nothing any more stays, with zeros.
 const CHANGED: &str = "INSERT INTO new_minute
@@ -144,13 +220,15 @@ const CHANGED: &str = "INSERT INTO new_minute
         coalesce(nullif(counted.ad_text, ''), stored.ad_text, ''),
         coalesce(nullif(counted.campaign_text, ''), stored.campaign_text, ''), device_type, country, region, ad_format
     FROM recalculated counted
-    FULL JOIN (SELECT * FROM reports.ad_minute WHERE minute >= $1 AND minute < $2) stored
+    FULL JOIN (SELECT * FROM reports.classed_minute WHERE minute >= $1 AND minute < $2) stored
         USING (minute, ad_id, campaign_id, device_type, country, region, ad_format)
     WHERE (coalesce(counted.clicks, 0), coalesce(counted.invalid_clicks, 0), coalesce(counted.spend_micros, 0),
-            coalesce(counted.user_sketch, ''), coalesce(counted.cost_sum_micros, 0), coalesce(counted.cost_count, 0))
+            coalesce(counted.user_sketch, ''), coalesce(counted.cost_sum_micros, 0), coalesce(counted.cost_count, 0),
+            coalesce(counted.sophisticated_clicks, 0))
         IS DISTINCT FROM
         (coalesce(stored.clicks, 0), coalesce(stored.invalid_clicks, 0), coalesce(stored.spend_micros, 0),
-            coalesce(stored.user_sketch, ''), coalesce(stored.cost_sum_micros, 0), coalesce(stored.cost_count, 0))";
+            coalesce(stored.user_sketch, ''), coalesce(stored.cost_sum_micros, 0), coalesce(stored.cost_count, 0),
+            coalesce(stored.sophisticated_clicks, 0))";
 
 /// What the rows of `new_minute` change.
 async fn difference(t: &mut PgConnection) -> Result<Recalculated, DatabaseError> {

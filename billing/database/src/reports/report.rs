@@ -2,6 +2,8 @@
 //!
 //! Promises: a page is made of one state of the database. A row counts each of its minutes once, whatever level has it.
 
+use std::collections::BTreeSet;
+
 use chrono::{DateTime, Utc};
 use clicktally_proto::counts::cell_counts::CostSum;
 use clicktally_proto::counts::dimensions::DimensionFilter;
@@ -12,6 +14,8 @@ use futures::TryStreamExt;
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 
+use super::batch_day::batch_days;
+use super::kept::kept_in;
 use super::report_counts::{ReportCounts, ReportKey};
 use super::report_parts::{Part, parts};
 use super::roll_up::rolled_up;
@@ -55,6 +59,8 @@ pub struct ReportPage {
     pub has_more: bool,
     /// Rows of tables that were summed up.
     pub rows_read: u64,
+    /// The first minute of each day that the batch has counted.
+    pub batch_days: BTreeSet<Minute>,
 }
 
 /// Which minutes of a report PostgreSQL answers for.
@@ -77,7 +83,7 @@ macro_rules! details {
             $begins,
             " AS moment, campaign_id, ad_id, device_type, country, region, ad_format, campaign_text, \
                 ad_text, clicks, invalid_clicks, spend_micros, cost_sum_micros, cost_count, revision, \
-                user_sketch FROM unnest(",
+                user_sketch, sophisticated_clicks FROM unnest(",
             $times,
             "::timestamptz[], ",
             $periods,
@@ -100,7 +106,7 @@ macro_rules! totals {
         concat!(
             "SELECT period, begins AS moment, campaign_id, 0::bigint, '', '', '', '', campaign_text, \
                 '', clicks, invalid_clicks, spend_micros, cost_sum_micros, cost_count, revision, \
-                user_sketch FROM unnest(",
+                user_sketch, sophisticated_clicks FROM unnest(",
             $times,
             "::timestamptz[], ",
             $periods,
@@ -122,24 +128,24 @@ macro_rules! report {
                 CASE WHEN ($3::bool[])[5] THEN region ELSE '' END COLLATE \"C\", \
                 CASE WHEN ($3::bool[])[6] THEN ad_format ELSE '' END COLLATE \"C\", \
                 moment, campaign_id, campaign_text, ad_text, clicks, invalid_clicks, spend_micros, cost_sum_micros, cost_count, \
-                revision, CASE WHEN clicks > 0 THEN user_sketch ELSE '' END
+                revision, CASE WHEN clicks > 0 THEN user_sketch ELSE '' END, sophisticated_clicks
              FROM (", $minutes, " UNION ALL ", $hours, " UNION ALL ", $days, ") part ORDER BY 1, 2, 3, 4, 5, 6, 7"
         )
     };
 }
 
 const OF_CAMPAIGNS: &str = report!(
-    details!("reports.ad_minute", "minute", "campaign_id", "$4", "$5"),
+    details!("reports.classed_minute", "minute", "campaign_id", "$4", "$5"),
     details!("reports.ad_hour", "begins", "campaign_id", "$6", "$7"),
     details!("reports.ad_day", "begins", "campaign_id", "$8", "$9")
 );
 const OF_WHOLE_CAMPAIGNS: &str = report!(
-    details!("reports.ad_minute", "minute", "campaign_id", "$4", "$5"),
+    details!("reports.classed_minute", "minute", "campaign_id", "$4", "$5"),
     totals!("reports.campaign_hour", "$6", "$7"),
     totals!("reports.campaign_day", "$8", "$9")
 );
 const OF_AD: &str = report!(
-    details!("reports.ad_minute", "minute", "ad_id", "$4", "$5"),
+    details!("reports.classed_minute", "minute", "ad_id", "$4", "$5"),
     details!("reports.ad_hour", "begins", "ad_id", "$6", "$7"),
     details!("reports.ad_day", "begins", "ad_id", "$8", "$9")
 );
@@ -147,7 +153,7 @@ const OF_AD: &str = report!(
 /// Reads until the page is full.
 ///
 /// # Errors
-/// `Sql`; `OutOfRange` for a value that no writer of ours stores.
+/// `Expired`; `Sql`; `OutOfRange` for a value that no writer of ours stores.
 pub async fn report_page(
     database: &Database,
     question: &ReportQuestion,
@@ -159,6 +165,11 @@ pub async fn report_page(
     rolled_up.hours_before = rolled_up.hours_before.min(written.shared_before());
     rolled_up.days_before = rolled_up.days_before.min(written.shared_before());
     let parts = parts(&question.bounds, written.end(), rolled_up);
+    let first = question.bounds.first().copied().unwrap_or_default();
+    let kept = kept_in(&mut transaction).await?;
+    kept.require_sums(first)?;
+    parts.minutes.first().map_or(Ok(()), |part| kept.require_minute(part.at))?;
+    let batch_days = batch_days(&mut transaction, first..written.shared_before()).await?;
     let (sql, ids) = match &question.subject {
         ReportSubject::Campaigns(ids) if question.is_of_whole_campaigns() => (OF_WHOLE_CAMPAIGNS, ids.as_slice()),
         ReportSubject::Campaigns(ids) => (OF_CAMPAIGNS, ids.as_slice()),
@@ -173,7 +184,7 @@ pub async fn report_page(
         };
         query = query.bind(times(|part| part.at)?).bind(times(|part| part.period)?);
     }
-    let mut page = PageBuilder { question, page: ReportPage::default(), open: None };
+    let mut page = PageBuilder { question, page: ReportPage { batch_days, ..ReportPage::default() }, open: None };
     let mut rows = query.fetch(&mut *transaction);
     while let Some(row) = rows.try_next().await? {
         let (campaign_id, at) = (from_bigint(row.try_get(8)?, "campaign id")?, to_minute(row.try_get(7)?)?);
@@ -261,6 +272,7 @@ fn counts_of(row: &PgRow, campaign_id: CampaignId, breakdown: Breakdown) -> Resu
     Ok(ReportCounts {
         clicks: number(11)?,
         invalid_clicks: number(12)?,
+        sophisticated_clicks: number(18)?,
         spend_micros,
         costs,
         users: users.map(UserSketch::from_bytes).transpose().map_err(|_| DatabaseError::OutOfRange("user sketch"))?,

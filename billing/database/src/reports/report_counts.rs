@@ -22,6 +22,8 @@ pub struct ReportKey {
 pub struct ReportCounts {
     pub clicks: u64,
     pub invalid_clicks: u64,
+    /// Those of the invalid clicks that an analysis found, and not a rule.
+    pub sophisticated_clicks: u64,
     /// In the currency of `paying`, if they share one.
     pub spend_micros: Micros,
     pub costs: CostSum,
@@ -42,6 +44,7 @@ impl Default for ReportCounts {
         ReportCounts {
             clicks: 0,
             invalid_clicks: 0,
+            sophisticated_clicks: 0,
             spend_micros: 0,
             costs: CostSum::default(),
             users: Some(UserSketch::default()),
@@ -58,6 +61,7 @@ impl ReportCounts {
     pub fn merge(&mut self, other: ReportCounts) {
         self.clicks = self.clicks.saturating_add(other.clicks);
         self.invalid_clicks = self.invalid_clicks.saturating_add(other.invalid_clicks);
+        self.sophisticated_clicks = self.sophisticated_clicks.saturating_add(other.sophisticated_clicks);
         self.spend_micros = self.spend_micros.saturating_add(other.spend_micros);
         self.costs.merge(other.costs);
         self.users = self.users.take().zip(other.users).map(|(mut ours, theirs)| {

@@ -20,6 +20,7 @@ use sqlx::{Connection, PgConnection, Row};
 
 use super::report_counts::{ReportCounts, ReportKey};
 use super::report_parts::{DAY_MINUTES, HOUR_MINUTES, RolledUp};
+use super::top_ads::keep_lists;
 use crate::audit::cluster::claim;
 use crate::column::{from_bigint, to_bigint, to_minute, to_timestamp};
 use crate::error::DatabaseError;
@@ -57,7 +58,8 @@ macro_rules! add_ads {
         add!(
             $table,
             "$2::bigint[], $3::bigint[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[], ",
-            "$10::bigint[], $11::bigint[], $12::bigint[], $13::bigint[], $14::bigint[], $15::bytea[], $16::bigint[]"
+            "$10::bigint[], $11::bigint[], $12::bigint[], $13::bigint[], $14::bigint[], $15::bytea[], $16::bigint[], \
+             $17::bigint[]"
         )
     };
 }
@@ -67,7 +69,7 @@ macro_rules! add_campaigns {
         add!(
             $table,
             "$2::bigint[], $3::text[], ",
-            "$4::bigint[], $5::bigint[], $6::bigint[], $7::bigint[], $8::bigint[], $9::bytea[], $10::bigint[]"
+            "$4::bigint[], $5::bigint[], $6::bigint[], $7::bigint[], $8::bigint[], $9::bytea[], $10::bigint[], $11::bigint[]"
         )
     };
 }
@@ -80,7 +82,8 @@ macro_rules! sums {
                 least(sum(clicks), 9223372036854775807)::bigint, least(sum(invalid_clicks), 9223372036854775807)::bigint, \
                 least(sum(spend_micros), 9223372036854775807)::bigint, least(sum(cost_sum_micros), 9223372036854775807)::bigint, \
                 least(sum(cost_count), 9223372036854775807)::bigint, max(revision), \
-                coalesce(array_agg(user_sketch) FILTER (WHERE clicks > 0), '{}')
+                coalesce(array_agg(user_sketch) FILTER (WHERE clicks > 0), '{}'), \
+                least(sum(sophisticated_clicks), 9223372036854775807)::bigint
              FROM ", $table, " WHERE ", $begins, " >= $1 AND ", $begins, " < $2
              GROUP BY 1, 2, 3, 4, 5, 6 ORDER BY 1"
         )
@@ -111,7 +114,7 @@ impl Level {
                     "DELETE FROM reports.ad_hour WHERE begins = $1",
                     "DELETE FROM reports.campaign_hour WHERE begins = $1",
                 ],
-                sums: sums!("reports.ad_minute", "minute"),
+                sums: sums!("reports.classed_minute", "minute"),
             },
             Level::Day => Tables {
                 add_ads: add_ads!("reports.ad_day"),
@@ -150,8 +153,8 @@ fn of_levels(rows: Vec<PgRow>) -> Result<RolledUp, DatabaseError> {
     Ok(RolledUp { hours_before: to_minute(hours.try_get(0)?)?, days_before: to_minute(days.try_get(0)?)? })
 }
 
-/// Rolls up the next hour or day that is complete. Returns `false` if there is none. `groups`: how many the cluster
-/// has.
+/// Rolls up the next hour or day that is complete, or else lists the top ads of some minutes. Returns `false` if
+/// nothing is left to do. `groups`: how many the cluster has.
 ///
 /// # Errors
 /// `ForeignDatabase`; `Sql`; `OutOfRange` for a damaged sketch.
@@ -165,16 +168,19 @@ pub async fn roll_up_next(
     let t = &mut *transaction;
     claim(t, cluster).await?;
     let RolledUp { hours_before, days_before } = locked(t).await?;
-    let complete = Level::Hour.begin(complete_for_all(t, groups).await?);
+    let complete_minutes = complete_for_all(t, groups).await?;
+    let complete = Level::Hour.begin(complete_minutes);
     // Days without clicks are passed in one step.
     let (level, before, next) = if Level::Day.begin(hours_before) > days_before {
         let first = "SELECT min(begins) FROM reports.ad_hour WHERE begins >= $1 AND begins < $2";
         (Level::Day, days_before, next(t, first, Level::Day, days_before..Level::Day.begin(hours_before)).await?)
     } else if complete > hours_before {
-        let first = "SELECT min(minute) FROM reports.ad_minute WHERE minute >= $1 AND minute < $2";
+        let first = "SELECT min(minute) FROM reports.classed_minute WHERE minute >= $1 AND minute < $2";
         (Level::Hour, hours_before, next(t, first, Level::Hour, hours_before..complete).await?)
     } else {
-        return Ok(false);
+        let has_listed = keep_lists(t, complete_minutes).await?;
+        transaction.commit().await?;
+        return Ok(has_listed);
     };
     assert!(next.end > before, "each step goes on");
     if !next.is_empty() {
@@ -310,7 +316,8 @@ fn bind_counts<'q, 'c>(
         .bind(counts.clone().map(|counts| counts.costs.sum_micros).collect::<Vec<i64>>())
         .bind(numbers(|counts| counts.costs.count)?)
         .bind(counts.clone().map(|counts| counts.users.as_ref().map(UserSketch::to_bytes)).collect::<Vec<_>>())
-        .bind(numbers(|counts| counts.revision)?))
+        .bind(numbers(|counts| counts.revision)?)
+        .bind(numbers(|counts| counts.sophisticated_clicks)?))
 }
 
 fn sum_of(row: &PgRow) -> Result<AdSum, DatabaseError> {
@@ -335,6 +342,7 @@ fn sum_of(row: &PgRow) -> Result<AdSum, DatabaseError> {
         counts: ReportCounts {
             clicks: number(8)?,
             invalid_clicks: number(9)?,
+            sophisticated_clicks: number(15)?,
             spend_micros: row.try_get(10)?,
             costs: CostSum { sum_micros: row.try_get(11)?, count: number(12)? },
             users,

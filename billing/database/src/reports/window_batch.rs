@@ -24,6 +24,9 @@ pub struct WindowBatch<'a> {
     pub generation: Generation,
     /// In order of (minute, ad, campaign, dimensions), at most one of each for each cluster.
     pub windows: Vec<&'a WindowCount>,
+    /// Earlier revisions of some of them with other counts, in the same order. They are written first, so that
+    /// `reports.restatement` shows a correction also when the writer is behind.
+    pub superseded: Vec<&'a WindowCount>,
     /// Rows with values that the table does not allow. They are offered apart from the others.
     pub doubtful: Vec<&'a WindowCount>,
     pub late: Vec<&'a LateClick>,
@@ -92,7 +95,8 @@ pub async fn write_batch(session: &mut LockSession, batch: &WindowBatch<'_>) -> 
         return Err(DatabaseError::OwnerChanged);
     }
     let StoredWindows { rows, strays } = StoredWindows::of(&owners, &batch.windows).newest();
-    let mut refused = write_rows(t, &rows).await?;
+    let mut refused = write_rows(t, &StoredWindows::of(&owners, &batch.superseded).newest().rows).await?;
+    refused.extend(write_rows(t, &rows).await?);
     refused.extend(write_rows(t, &StoredWindows::of(&owners, &batch.doubtful).rows).await?);
     refused.extend(write_rows(t, &batch.late).await?);
     for range in &batch.progress {

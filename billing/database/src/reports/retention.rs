@@ -1,0 +1,113 @@
+//! Lets old reports expire, and deletes them (docs/decisions/070-retention.md).
+//!
+//! Promises: a minute expires only after it is summed up. Rows are deleted five minutes after readers were told, so a
+//! reader gets all of its rows or an error.
+
+use clicktally_proto::identity::cluster_id::ClusterId;
+use sqlx::Connection;
+
+use crate::audit::cluster::claim;
+use crate::error::DatabaseError;
+use crate::locks::{AdvisoryLock, LockSession};
+
+/// For how long rows are kept at least.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RetentionDays {
+    pub minutes: u16,
+    /// Hours and days.
+    pub sums: u16,
+}
+
+/// Moves the bound of a level to the begin of a week or a day. It moves only if rows expire, so a young cluster can
+/// still import old minutes. Age is also measured from the end of the sums: a clock that jumps ahead deletes nothing.
+macro_rules! expire {
+    ($level:literal, $unit:literal, $table:literal, $begins:literal) => {
+        concat!(
+            "UPDATE reports.kept SET since = bound, changed_at = now()
+             FROM (SELECT date_trunc('",
+            $unit,
+            "', least(now(), min(before)) - $1 * interval '24 hours', 'UTC') AS bound
+                FROM reports.rolled_up) due
+             WHERE level = '",
+            $level,
+            "' AND bound > since AND bound > (SELECT min(",
+            $begins,
+            ") FROM ",
+            $table,
+            ")"
+        )
+    };
+}
+
+/// Deletes the oldest hour of a table, if it has expired long enough.
+macro_rules! delete {
+    ($level:literal, $table:literal, $begins:literal) => {
+        concat!(
+            "DELETE FROM ",
+            $table,
+            " WHERE ",
+            $begins,
+            " < (
+                SELECT least(since, (SELECT min(",
+            $begins,
+            ") FROM ",
+            $table,
+            ") + interval '1 hour')
+                FROM reports.kept WHERE level = '",
+            $level,
+            "' AND changed_at < now() - interval '5 minutes')"
+        )
+    };
+}
+
+const DROP_WEEKS: &str = "SELECT reports.drop_partitions(since) FROM reports.kept
+    WHERE level = 'minutes' AND changed_at < now() - interval '5 minutes'";
+
+const DELETES: [&str; 8] = [
+    // Minutes in a partition that has younger ones too.
+    delete!("minutes", "reports.ad_minute", "minute"),
+    delete!("minutes", "reports.overruled_minute", "minute"),
+    delete!("minutes", "reports.sophisticated_minute", "minute"),
+    delete!("minutes", "reports.restatement", "minute"),
+    delete!("sums", "reports.ad_hour", "begins"),
+    delete!("sums", "reports.ad_day", "begins"),
+    delete!("sums", "reports.campaign_hour", "begins"),
+    delete!("sums", "reports.campaign_day", "begins"),
+];
+
+/// Tells readers what has expired, and adds partitions for the weeks to come.
+///
+/// # Errors
+/// `ForeignDatabase`; `Sql`, also if a long query of `reports.ad_minute` holds up a new partition.
+pub async fn expire(
+    session: &mut LockSession,
+    cluster: Option<ClusterId>,
+    days: RetentionDays,
+) -> Result<(), DatabaseError> {
+    assert_eq!(session.lock(), AdvisoryLock::RollUps, "nothing expires while a recalculation replaces it");
+    let mut transaction = session.connection().begin().await?;
+    claim(&mut transaction, cluster).await?;
+    for (statement, days) in [
+        (expire!("minutes", "week", "reports.ad_minute", "minute"), days.minutes),
+        (expire!("sums", "day", "reports.ad_hour", "begins"), days.sums),
+    ] {
+        sqlx::query(statement).bind(i32::from(days)).execute(&mut *transaction).await?;
+    }
+    transaction.commit().await?;
+    sqlx::query("SELECT reports.add_partitions(now())").execute(session.connection()).await?;
+    Ok(())
+}
+
+/// Deletes some of what has expired. Returns `false` if nothing is left that may go now.
+///
+/// # Errors
+/// `Sql`, also if a long query of `reports.ad_minute` holds up the drop of a partition.
+pub async fn delete_expired(session: &mut LockSession) -> Result<bool, DatabaseError> {
+    assert_eq!(session.lock(), AdvisoryLock::RollUps, "nothing is deleted while a recalculation sums it up");
+    sqlx::query(DROP_WEEKS).execute(session.connection()).await?;
+    let mut deleted = 0;
+    for delete in DELETES {
+        deleted += sqlx::query(delete).execute(session.connection()).await?.rows_affected();
+    }
+    Ok(deleted > 0)
+}

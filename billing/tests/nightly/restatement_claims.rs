@@ -1,0 +1,146 @@
+//! Reports show what was billed, and every change of a row is on record.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use clicktally_billing::Day;
+use clicktally_database::reports::RestatementCause::{Batch, Correction};
+use clicktally_database::reports::{
+    BatchOutcome, RestatementCause, WindowBatch, days_to_restate, movements, restatements_of_window, write_batch,
+};
+use clicktally_database::{AdvisoryLock, RowFilter};
+use clicktally_proto::counts::window_count::{WindowCount, WindowState};
+use clicktally_proto::event_time::Minute;
+use clicktally_proto::verdict::TrafficClass::{GeneralInvalid, SophisticatedInvalid, Valid};
+use clicktally_proto::verdict::VerdictTier::Review;
+
+use crate::billing_claims::{count, reconcile_day, run_day, set_terms, valid_clicks};
+use crate::clicks::{NOON_MS, produce};
+use crate::environment::{Environment, World, hold};
+use crate::finality_claims::stream_counts;
+use crate::night_claims::bill;
+use crate::report_claims::{DAY, FIRST, HOUR, ask, clicks, complete_before, roll_up_all};
+use crate::verdict_claims::Judges;
+
+/// (Cause, clicks added, clicks removed) of the day that begins at `first`.
+async fn moved(world: &World, advertiser: Option<u64>, first: u32) -> Vec<(RestatementCause, u64, u64)> {
+    let filter = RowFilter { advertiser, ..RowFilter::default() };
+    let moved = movements(&world.database, filter, None, Minute(first)..Minute(first + DAY)).await.unwrap();
+    moved.into_iter().map(|moved| (moved.cause, moved.clicks_added, moved.clicks_removed)).collect()
+}
+
+/// The stream has counted 20 clicks of campaign 1 at noon. Returns their ids.
+pub(crate) async fn a_counted_day(world: &World) -> Vec<u64> {
+    set_terms(world, 1, 1, 100, 1_000_000, 0).await;
+    let records = valid_clicks(20, NOON_MS);
+    produce(world, &records);
+    world.archive_all().await;
+    run_day(world, Day::of(NOON_MS).unwrap()).await;
+    stream_counts(world, NOON_MS).await;
+    records.iter().map(|record| record.clicks[0].click_id).collect()
+}
+
+pub(crate) async fn reports_follow_the_books_and_reconciliation_still_sees_the_stream(environment: &Environment) {
+    let world = environment.world().await;
+    let day = Day::of(NOON_MS).unwrap();
+    let first = Minute::of(day.start_ms()).0;
+    let ids = a_counted_day(&world).await;
+    // (Clicks, invalid ones, sophisticated ones, spend), the same at every level.
+    let shown = async || {
+        let mut levels = Vec::new();
+        for step in [1, HOUR, DAY] {
+            let (_, counts) = ask(&world, step as usize, first, first + DAY).await.rows.remove(0);
+            levels.push((counts.clicks, counts.invalid_clicks, counts.sophisticated_clicks, counts.spend_micros));
+        }
+        assert!(levels.iter().all(|level| *level == levels[0]), "{levels:?}");
+        levels[0]
+    };
+    let mut judges = Judges::of(&world).await;
+    let found = [(ids[0], GeneralInvalid), (ids[1], SophisticatedInvalid), (ids[2], SophisticatedInvalid)];
+    judges.judge(&world, &found.map(|(click_id, traffic)| (click_id, traffic, Review))).await;
+    assert_eq!(bill(&world).await, [(day, None)]);
+    assert_eq!(shown().await, (20, 0, 0, 2_000), "nodes may still answer for the day");
+    assert!(ask(&world, DAY as usize, first, first + DAY).await.batch_days.is_empty());
+
+    complete_before(&world, first + 2 * DAY).await;
+    roll_up_all(&world.database).await;
+    assert_eq!(bill(&world).await, [], "the next night makes up for it");
+    assert_eq!(shown().await, (17, 3, 2, 1_700));
+    assert_eq!(ask(&world, DAY as usize, first, first + DAY).await.batch_days, [Minute(first)].into());
+    assert_eq!(days_to_restate(&world.database).await.unwrap(), []);
+
+    // One is taken back, and one only changes its class.
+    judges.judge(&world, &[(ids[1], Valid, Review), (ids[0], SophisticatedInvalid, Review)]).await;
+    assert_eq!(bill(&world).await, [(day, None)]);
+    assert_eq!(shown().await, (18, 2, 2, 1_800));
+    let billed = "SELECT sum(amount_micros)::bigint FROM billing.invoice WHERE state = 'final'";
+    assert_eq!(count(&world, billed).await, 1_800);
+    judges.judge(&world, &[(ids[0], GeneralInvalid, Review)]).await;
+    bill(&world).await;
+    assert_eq!(shown().await, (18, 2, 1, 1_800));
+
+    let found = reconcile_day(&world, day).await;
+    assert_eq!((found.stream_clicks, found.batch_clicks, found.invalid), (20, 18, 2));
+    assert_eq!((found.unexplained, found.unexplained_amounts), (0, 0));
+    let [(Batch, added, removed)] = moved(&world, Some(10), first).await[..] else { panic!("another cause") };
+    assert_eq!(removed - added, 2);
+    assert_eq!(moved(&world, Some(11), first).await, [], "another advertiser sees nothing of it");
+}
+
+/// `CLICKTALLY_CELLS` says another number.
+const CELLS: u64 = 2_000;
+/// Each round corrects a tenth of the cells.
+const ROUNDS: u64 = 50;
+
+pub(crate) async fn each_correction_is_recorded_once_and_no_read_is_torn(environment: &Environment) {
+    let world = environment.world().await;
+    let cells = std::env::var("CLICKTALLY_CELLS").map_or(CELLS, |cells| cells.parse().unwrap());
+    assert!(cells.is_multiple_of(1_000), "a hundred minutes have the same ads, and a round a tenth of them");
+    let cell = |number: u64, revision: u64, clicks: u64| WindowCount {
+        minute: FIRST + u32::try_from(number / (cells / 100)).unwrap(),
+        ad_id: number % (cells / 100),
+        campaign_id: 1,
+        clicks,
+        revision,
+        state: if revision == 0 { WindowState::Fired } else { WindowState::Corrected }.into(),
+        ..WindowCount::default()
+    };
+    let mut session = hold(&world.database, AdvisoryLock::WindowWriter).await;
+    let mut write = async |superseded: &[WindowCount], windows: &[WindowCount]| {
+        let (superseded, windows) = (superseded.iter().collect(), windows.iter().collect());
+        let outcome = write_batch(&mut session, &WindowBatch { superseded, windows, ..WindowBatch::default() }).await;
+        assert_eq!(outcome.unwrap(), BatchOutcome::Committed { strays: 0, refused: Vec::new() });
+    };
+    let fired: Vec<WindowCount> = (0..cells).map(|number| cell(number, 0, 1)).collect();
+    let round = |round: u64| -> Vec<WindowCount> {
+        let corrected = (0..cells).filter(|number| number % 10 == (round - 1) % 10);
+        corrected.map(|number| cell(number, round, 1 + round.div_ceil(10))).collect()
+    };
+    // The writer is behind, and finds the first round beside the rows that it corrects.
+    write(&fired, &round(1)).await;
+
+    let is_done = AtomicBool::new(false);
+    let correct = async {
+        for number in 2..=ROUNDS {
+            write(&[], &round(number)).await;
+            // The topic may deliver anything again.
+            write(&[], &round(number - 1)).await;
+        }
+        write(&[], &fired).await;
+        is_done.store(true, Ordering::Relaxed);
+    };
+    let read = async {
+        let mut seen = 0;
+        while !is_done.load(Ordering::Relaxed) || seen < ROUNDS {
+            let page = ask(&world, DAY as usize, FIRST, FIRST + DAY).await;
+            let revision = page.rows[0].1.revision;
+            assert!(revision >= seen, "revision {revision} after {seen}");
+            assert_eq!(clicks(&page), cells + revision * cells / 10, "at revision {revision}");
+            seen = revision;
+        }
+    };
+    tokio::join!(correct, read);
+    assert_eq!(moved(&world, None, FIRST).await, [(Correction, ROUNDS * cells / 10, 0)]);
+    let history = restatements_of_window(&world.database, RowFilter::default(), (0, Minute(FIRST)), 100).await.unwrap();
+    let history: Vec<_> = history.into_iter().map(|change| (change.revision, change.clicks)).collect();
+    assert_eq!(history, [(1, (1, 2)), (11, (2, 3)), (21, (3, 4)), (31, (4, 5)), (41, (5, 6))]);
+}

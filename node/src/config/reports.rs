@@ -1,0 +1,42 @@
+//! `[reports]`: whose numbers reports show, and how far back they go.
+
+use clicktally_database::reports::RetentionDays;
+
+use super::bound::Switch;
+use super::error::{ConfigError, invalid};
+use super::section::section;
+
+/// A day is billed and reconciled against its minutes, and copies of its clicks may come for a week.
+const KEPT_DAYS_MIN: u16 = 7;
+/// A century stands for "always".
+const KEPT_DAYS_MAX: u16 = 36_500;
+
+section! {
+    #[derive(Debug)]
+    ["reports"] pub struct ReportsSection {
+        /// Each night of billing counts its days once more, so that reports show late clicks and verdicts as invoices
+        /// do. That takes many times as long as the run itself.
+        pub follows_batch: bool = true, in Switch;
+        /// Counts by minute are deleted, a week at a time, once they are older. Give every node the same value: the
+        /// shortest one counts.
+        pub minutes_kept_days: u16 = 90, in KEPT_DAYS_MIN..=KEPT_DAYS_MAX;
+        /// The same for sums by hour and by day.
+        pub sums_kept_days: u16 = 1_098, in KEPT_DAYS_MIN..=KEPT_DAYS_MAX;
+    }
+}
+
+impl ReportsSection {
+    pub(super) fn check(&self) -> Result<(), ConfigError> {
+        self.check_keys()?;
+        if self.sums_kept_days < self.minutes_kept_days {
+            return invalid(
+                "reports.sums_kept_days must be at least reports.minutes_kept_days: reports read the sums first",
+            );
+        }
+        Ok(())
+    }
+
+    pub fn retention(&self) -> RetentionDays {
+        RetentionDays { minutes: self.minutes_kept_days, sums: self.sums_kept_days }
+    }
+}

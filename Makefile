@@ -24,7 +24,7 @@ FLAME_PACKAGES := linux-perf
 # Where `bench-batch` keeps the day that it makes, and the engines that it asks.
 BATCH_FOLDER := $(HOME)/.cache/clicktally/batch
 
-.PHONY: help deps build demo test trial lint verify fix bench bench-peers bench-flame bench-budget bench-capture bench-batch bench-budget-race bench-pacing bench-freshness bench-failover fuzz-api fuzz-logs chaos sim sim-mutants
+.PHONY: help deps build demo test trial lint verify fix bench bench-peers bench-flame bench-budget bench-capture bench-batch bench-budget-race bench-sink bench-pacing bench-freshness bench-failover fuzz-api fuzz-logs chaos sim sim-mutants
 
 help: ## Prints this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -116,6 +116,10 @@ bench-batch: deps ## Counts a day of 20 million clicks as the nightly run does, 
 		$(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS))
 	@python3 -m pip install --quiet --target "$(BATCH_FOLDER)/engines" duckdb polars datafusion chdb pyspark
 	PYTHONPATH="$(BATCH_FOLDER)/engines" bench/batch-peers "$(BATCH_FOLDER)/$(or $(BENCH_CLICKS),20000000)"
+
+bench-sink: deps ## Measures what the rows of windows cost PostgreSQL: target/bench/sink.json.
+	$(BUILD) --bin sink_cost
+	"$$CARGO_TARGET_DIR/debug/sink_cost"
 
 bench-pacing: ## Paces a hundred campaigns over seven days under three policies: target/bench/pacing.json.
 	$(CARGO) bench --locked -p clicktally-budget --bench pacing

@@ -20,3 +20,4 @@ pub mod demo;
 pub mod failover;
 pub mod freshness;
 pub mod request_cost;
+pub mod sink_cost;

@@ -25,6 +25,11 @@ pub fn of(pid: u32) -> Option<Duration> {
     fs::read_to_string(format!("/proc/{pid}/stat")).ok().and_then(|stat| ticks(&stat)).map(in_time)
 }
 
+/// Adds the time of its children that have ended: fields 16 and 17.
+pub fn with_ended_children(pid: u32) -> Option<Duration> {
+    fs::read_to_string(format!("/proc/{pid}/stat")).ok().and_then(|stat| sum_of_times(&stat, 4)).map(in_time)
+}
+
 /// Returns the same for the living threads whose names begin with `prefix` (procfs keeps 15 bytes of a name).
 pub(super) fn of_threads(prefix: &str) -> Duration {
     let Ok(threads) = fs::read_dir("/proc/self/task") else { return Duration::ZERO };
@@ -42,10 +47,12 @@ fn in_time(ticks: u32) -> Duration {
 
 /// Parses fields 14 and 15 of proc(5) `stat`; the name before them may hold spaces and brackets.
 fn ticks(stat: &str) -> Option<u32> {
+    sum_of_times(stat, 2)
+}
+
+fn sum_of_times(stat: &str, count: usize) -> Option<u32> {
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
-    let user: u32 = fields.next()?.parse().ok()?;
-    let system: u32 = fields.next()?.parse().ok()?;
-    Some(user + system)
+    (0..count).map(|_| fields.next()?.parse::<u32>().ok()).sum()
 }
 
 /// CPU of a whole run, by the task of its threads.

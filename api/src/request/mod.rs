@@ -5,3 +5,4 @@ pub(crate) mod idempotency;
 pub mod json_items;
 pub mod path_text;
 pub mod query;
+pub(crate) mod trace_context;

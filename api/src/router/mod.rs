@@ -18,6 +18,7 @@ use crate::document::document;
 use crate::live::shared_look::SharedLook;
 use crate::problem::{Problem, ProblemKind};
 use crate::request::body_bytes::BODY_BYTES_MAX;
+use crate::request::trace_context::follow_trace;
 use crate::routes::{Audit, NodeRole, ROUTES, Route};
 use crate::state::ApiState;
 
@@ -77,13 +78,16 @@ fn routes_of(role: NodeRole, state: &ApiState, operators: Operators) -> Router<A
     router.route_layer(middleware::from_fn(move |_: Request, _: Next| async move { role_absent(role) }))
 }
 
-/// The gate, and before it the record of requests. Clicks and budget checks pay nothing for it.
+/// The gate, and before it the trace and the record of requests. Clicks and budget checks pay nothing for it.
 fn recorded(route: &Route, state: &ApiState, operators: Operators) -> MethodRouter<Arc<ApiState>> {
     let mut handler = guarded(route, state);
     if route.caller == Caller::Operator && operators == Operators::OnAdminPort {
         let detail = "this node takes requests of operators only at [admin] listen, with a client certificate";
         let refuse = move |_: Request, _: Next| async move { Problem::new(ProblemKind::Forbidden, detail) };
         handler = handler.route_layer(middleware::from_fn(refuse));
+    }
+    if route.audit != Audit::Unaudited {
+        handler = handler.route_layer(middleware::from_fn(follow_trace));
     }
     match (route.audit, &state.gate) {
         (Audit::Unaudited, _) | (Audit::Read, None) => handler,

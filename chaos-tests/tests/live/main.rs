@@ -23,6 +23,7 @@ mod credits;
 mod elasticity;
 mod event_time;
 mod fail_points;
+mod feed;
 mod filters;
 mod foreign_producers;
 mod founded_anew;

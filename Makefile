@@ -19,12 +19,15 @@ TEST_PACKAGES := chromium curl openssl
 # Building the peers needs this in addition to the runtime that Kafka needs.
 PEER_PACKAGES := openjdk-17-jdk-headless
 
+# The faults of disks and of clocks.
+CHAOS_PACKAGES := strace libfaketime
+
 FLAME_PACKAGES := linux-perf
 
 # Where `bench-batch` keeps the day that it makes, and the engines that it asks.
 BATCH_FOLDER := $(HOME)/.cache/clicktally/batch
 
-.PHONY: help deps build demo test trial lint verify fix bench bench-peers bench-flame bench-budget bench-capture bench-batch bench-budget-race bench-sink bench-pacing bench-freshness bench-failover fuzz-api fuzz-logs chaos sim sim-mutants
+.PHONY: help deps build demo test trial lint verify fix bench bench-peers bench-flame bench-budget bench-capture bench-batch bench-budget-race bench-sink bench-pacing bench-freshness bench-failover fuzz-api fuzz-logs chaos chaos-mutants sim sim-mutants
 
 help: ## Prints this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -69,8 +72,15 @@ fuzz-logs: deps ## Feeds hostile lines to the readers of foreign logs, for FUZZ_
 	node/foreign-logs/fuzz/run $(or $(FUZZ_S),600)
 
 chaos: deps ## Breaks a cluster of its own on purpose: SUITE=smoke, SEED=… to repeat a run; the report is target/chaos.
+	@deploy/install-deps $(CHAOS_PACKAGES)
 	$(BUILD) --bin clicktally
-	"$$CARGO_TARGET_DIR/debug/clicktally" chaos run $(or $(SUITE),smoke) $(if $(SEED),--seed $(SEED)) --report target/chaos
+	"$$CARGO_TARGET_DIR/debug/clicktally" chaos run $(or $(SUITE),smoke) $(if $(SEED),--seed $(SEED)) $(if $(FROM),--from "$(FROM)") \
+		--report target/chaos
+
+chaos-mutants: deps ## Plants the mistakes of docs/chaos.md, and fails if a suite misses one; MUTANTS=… names some.
+	@deploy/install-deps $(CHAOS_PACKAGES)
+	$(BUILD) --bin clicktally
+	chaos-tests/hunt-mutants "$$CARGO_TARGET_DIR/debug/clicktally" $(MUTANTS)
 
 sim: deps ## Simulates the cluster: SEEDS=1000 schedules from SEED=1 on, TIER=1 for whole nodes, TIER=2 for billing.
 	$(BUILD) --bin sim

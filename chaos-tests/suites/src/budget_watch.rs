@@ -41,7 +41,8 @@ const ANSWER_DEADLINE: Duration = Duration::from_secs(1);
 /// A replica that has not proven to be current for so long must say no (`BudgetRules::staleness_max`).
 const STALE_AFTER: Duration = Duration::from_secs(2);
 
-/// A node was cut off from all others. Monotonic times of this process.
+/// A node could not know what was spent: it was cut off from all others, or its clock was wrong. Monotonic times of
+/// this process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Isolation {
     pub node: u64,
@@ -57,6 +58,7 @@ pub struct Yes {
     pub asked_at: Duration,
     /// The same by the wall clock, for people.
     pub asked_ms: u64,
+    pub valid_for: Duration,
 }
 
 /// The answers so far.
@@ -82,6 +84,11 @@ impl Answers {
             Decision::Pause => counts.pause += 1,
         }
         all.extend(yes.filter(|_| decision != Decision::Pause));
+    }
+
+    /// The longest life of a positive answer.
+    pub fn longest_life(&self) -> Duration {
+        self.0.lock().1.iter().map(|yes| yes.valid_for).max().unwrap_or_default()
     }
 
     /// Positive answers by nodes that could not know what was spent.
@@ -149,12 +156,16 @@ impl BudgetWatch {
     }
 }
 
+/// As requests write money.
+pub fn dollars(micros: i64) -> Value {
+    json!({ "amount_micros": micros, "currency": "USD" })
+}
+
 /// Sets the budget of a campaign, at a price of [`PRICE_MICROS`]. The campaign may be shown from here on.
 pub async fn set_terms(client: &ClusterClient, campaign_id: u64, budget: i64, tolerance: i64) -> anyhow::Result<()> {
-    let money = |micros: i64| json!({ "amount_micros": micros, "currency": "USD" });
     let terms = json!({
-        "campaign_id": campaign_id, "advertiser_id": 1, "cost_per_click": money(PRICE_MICROS), "budget": money(budget),
-        "tolerance": money(tolerance),
+        "campaign_id": campaign_id, "advertiser_id": 1, "cost_per_click": dollars(PRICE_MICROS), "budget": dollars(budget),
+        "tolerance": dollars(tolerance),
     });
     eventually("the campaign is there", HANG_MAX, async || client.post("/v1/campaigns", &terms).await).await?;
     eventually("the campaign may be shown", HANG_MAX, async || {
@@ -200,7 +211,11 @@ fn click(number: &mut u64, sent: &mut Sent) -> Value {
     let event_id = format!("shown-{number}");
     let clicked_s = SystemClock.now_ms() / 1_000 - BEHIND_S;
     sent.add_click(SHOWN, event_id.clone(), SHOWN, clicked_s / 60);
-    json!({ "event_id": event_id, "timestamp": clicked_s, "campaign_id": SHOWN, "ad_id": SHOWN })
+    // The loads have no country that lacks a row of its own. Rows are told apart by their users.
+    json!({
+        "event_id": event_id, "timestamp": clicked_s, "campaign_id": SHOWN, "ad_id": SHOWN, "country": "Atlantis",
+        "user_id": event_id,
+    })
 }
 
 async fn ask_every_node(
@@ -219,8 +234,8 @@ async fn ask_every_node(
             async move {
                 let (asked_at, asked_ms) = (SystemClock.monotonic(), SystemClock.now_ms());
                 let answer = tokio::time::timeout(ANSWER_DEADLINE, Allowance::ask(&client, ENDLESS)).await;
-                if let Ok(Ok(allowance)) = answer {
-                    answers.add(allowance.decision, Some(Yes { node: *node, asked_at, asked_ms }));
+                if let Ok(Ok(Allowance { decision, valid_for, .. })) = answer {
+                    answers.add(decision, Some(Yes { node: *node, asked_at, asked_ms, valid_for }));
                 }
             }
         });
@@ -236,7 +251,8 @@ mod tests {
     fn a_node_without_the_others_may_say_yes_for_two_seconds_and_no_longer() {
         let seconds = Duration::from_secs;
         let isolation = Isolation { node: 2, from: seconds(10), to: seconds(20) };
-        let is_wrong = |node, asked_at| is_wrong(&Yes { node, asked_at: seconds(asked_at), asked_ms: 0 }, &isolation);
+        let yes = |node, asked_at| Yes { node, asked_at: seconds(asked_at), asked_ms: 0, valid_for: seconds(1) };
+        let is_wrong = |node, asked_at| is_wrong(&yes(node, asked_at), &isolation);
         assert_eq!([11, 12, 19, 20].map(|asked_at| is_wrong(2, asked_at)), [false, true, true, false]);
         assert!(!is_wrong(1, 15));
     }

@@ -16,6 +16,7 @@ use tokio::task::LocalSet;
 use crate::faults::is_safe_on_others;
 use crate::game_day::hold;
 use crate::other_cluster::OtherCluster;
+use crate::own_cluster::this_program;
 use crate::run::{RunPlan, run as run_suite};
 use crate::suite::Suite;
 
@@ -70,6 +71,9 @@ struct RunOptions {
     /// How long faults are injected. Default: as long as the suite needs to have each of its faults once.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_440))]
     minutes: Option<u64>,
+    /// For the suite upgrade: the binary of the former build, with which the nodes begin.
+    #[arg(long, value_name = "FILE", conflicts_with = "nodes")]
+    from: Option<PathBuf>,
     /// The folder for report.html, record.json and junit.xml.
     #[arg(long, value_name = "DIR", default_value = "chaos-report")]
     report: PathBuf,
@@ -141,15 +145,17 @@ fn suite_of(name: &str) -> anyhow::Result<&'static Suite> {
 }
 
 async fn run_and_report(options: RunOptions, output: Output) -> anyhow::Result<ExitCode> {
-    let RunOptions { suite, seed, minutes, report, other } = options;
+    let RunOptions { suite, seed, minutes, from, report, other } = options;
     let suite = suite_of(&suite)?;
+    let former = former_build(suite, from)?;
     let seed = seed.unwrap_or_else(seed_of_now);
     let plan = RunPlan {
         suite,
         seed,
         length: Duration::from_secs(minutes.map_or(suite.length_s, |minutes| minutes * 60)),
-        replay_command: replay_command(suite, seed, minutes, &other),
+        replay_command: replay_command(suite, seed, minutes, former.as_deref(), &other)?,
         other,
+        former,
     };
     std::fs::create_dir_all(&report).with_context(|| format!("cannot create {}", report.display()))?;
     let tell = |text: &str| {
@@ -163,19 +169,39 @@ async fn run_and_report(options: RunOptions, output: Output) -> anyhow::Result<E
     show(&record, &report, output)
 }
 
+fn former_build(suite: &Suite, from: Option<PathBuf>) -> anyhow::Result<Option<PathBuf>> {
+    let Some(from) = from else {
+        anyhow::ensure!(!suite.needs_former_build, "name the binary of the former build with --from");
+        return Ok(None);
+    };
+    anyhow::ensure!(suite.needs_former_build, "the suite {} has no use for --from: leave it out", suite.name);
+    let former = from.canonicalize().with_context(|| format!("cannot find {}", from.display()))?;
+    anyhow::ensure!(former != this_program()?, "--from names this program: name the binary of a former build");
+    Ok(Some(former))
+}
+
 /// What a person types to repeat the run. It names the addresses of another cluster, but not the password of its
 /// database.
-fn replay_command(suite: &Suite, seed: u64, minutes: Option<u64>, other: &OtherCluster) -> String {
+fn replay_command(
+    suite: &Suite,
+    seed: u64,
+    minutes: Option<u64>,
+    former: Option<&Path>,
+    other: &OtherCluster,
+) -> anyhow::Result<String> {
     let mut command = format!("clicktally chaos run {} --seed {seed}", suite.name);
     if let Some(minutes) = minutes {
         command += &format!(" --minutes {minutes}");
+    }
+    if let Some(former) = former {
+        command += &format!(" --from {}", shlex::try_quote(&former.to_string_lossy())?);
     }
     if other.is_named() {
         let (nodes, brokers) = (other.nodes.join(","), other.brokers.as_deref().unwrap_or_default());
         command += &format!(" --nodes {nodes} --brokers {brokers} --postgres \"$DATABASE_URL\"");
         command += &format!(" --yes-on {}", other.yes_on.join(","));
     }
-    command
+    Ok(command)
 }
 
 fn show(record: &RunRecord, report: &Path, output: Output) -> anyhow::Result<ExitCode> {
@@ -212,8 +238,8 @@ struct RunArguments {
 
 impl RunArguments {
     fn parse_command(command: &str) -> anyhow::Result<RunOptions> {
-        // Without `clicktally chaos`. Nothing in the command of such a run has a space.
-        let words = command.split_whitespace().skip(2);
+        // Without `clicktally chaos`.
+        let words = shlex::Shlex::new(command).skip(2);
         let arguments = <RunArguments as clap::Parser>::try_parse_from(words);
         Ok(arguments.with_context(|| format!("this version does not know the command: {command}"))?.options)
     }
@@ -231,8 +257,10 @@ mod tests {
     #[test]
     fn a_recorded_command_gives_the_same_run() {
         let suite = &Suite::ALL[0];
-        let command = replay_command(suite, 77, Some(3), &OtherCluster::default());
+        let former = Path::new("/opt/last year's/clicktally");
+        let command = replay_command(suite, 77, Some(3), Some(former), &OtherCluster::default()).unwrap();
         let options = RunArguments::parse_command(&command).unwrap();
         assert_eq!((options.suite.as_str(), options.seed, options.minutes), (suite.name, Some(77), Some(3)));
+        assert_eq!(options.from.as_deref(), Some(former));
     }
 }

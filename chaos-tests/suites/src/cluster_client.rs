@@ -168,9 +168,16 @@ impl ClusterClient {
 
     /// Asks one node after the other until one answers with success. Only for requests that may be repeated.
     pub async fn post(&self, path: &str, body: &Value) -> anyhow::Result<Value> {
+        self.post_with_key(path, body, None).await
+    }
+
+    /// The same with an `Idempotency-Key`.
+    pub async fn post_with_key(&self, path: &str, body: &Value, key: Option<&str>) -> anyhow::Result<Value> {
         let mut failure = String::from("no node given");
         for url in &self.urls {
-            let response = self.client.post(format!("{url}{path}")).json(body).send().await;
+            let request = self.client.post(format!("{url}{path}")).json(body);
+            let response =
+                key.into_iter().fold(request, |request, key| request.header("Idempotency-Key", key)).send().await;
             let answer = match response {
                 Ok(response) => read(response).await,
                 Err(error) => Err(error.into()),

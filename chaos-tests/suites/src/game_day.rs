@@ -27,7 +27,7 @@ const LINES_AHEAD_MAX: usize = 16;
 /// # Errors
 /// Fails if there is no cluster, or if the notes cannot be written.
 pub async fn hold(suite: &'static Suite, seed: u64, notes: &Path) -> anyhow::Result<()> {
-    let Ground { own, target: load, first, audit } = Ground::own(suite, &say).await?;
+    let Ground { own, target: load, first, audit } = Ground::own(suite, None, &say).await?;
     let mut stage = Stage { own, traffic: Traffic::start(load, first, seed)? };
     say(&look_around(&stage)?);
     let planned = each_once(suite, seed);

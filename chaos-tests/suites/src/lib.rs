@@ -36,6 +36,7 @@ pub mod traffic;
 pub mod faults;
 
 pub mod budget_watch;
+pub mod lease_watch;
 pub mod observer;
 
 pub mod timeline;

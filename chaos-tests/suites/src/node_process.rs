@@ -31,6 +31,11 @@ impl NodeProcess {
         &self.binary
     }
 
+    /// From its next start on.
+    pub fn set_binary(&mut self, binary: PathBuf) {
+        self.binary = binary;
+    }
+
     pub fn config(&self) -> &Path {
         &self.config
     }

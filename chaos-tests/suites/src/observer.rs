@@ -130,7 +130,7 @@ pub async fn halted_parts(client: &ClusterClient) -> Vec<String> {
     parts
 }
 
-fn names_of_halted(health: &Value) -> Vec<String> {
+pub(crate) fn names_of_halted(health: &Value) -> Vec<String> {
     let name = |part: &Value| {
         let name = part["part"].as_str()?;
         Some(part["number"].as_u64().map_or_else(|| name.to_owned(), |number| format!("{name} {number}")))

@@ -1,9 +1,10 @@
 //! A cluster that a run starts for itself: Kafka, PostgreSQL and three nodes, in a folder that goes with it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
+use rdkafka::producer::FutureProducer;
 use tempfile::TempDir;
 
 use crate::cluster::{Cluster, ClusterOptions};
@@ -15,26 +16,45 @@ use crate::services::Services;
 const NODES: u64 = 3;
 const LEADER_DEADLINE: Duration = Duration::from_secs(30);
 
-#[derive(Debug)]
+/// For a node to start, to stop, or to notice something.
+pub const NODE_DEADLINE: Duration = Duration::from_secs(60);
+
 pub struct OwnCluster {
     pub cluster: Cluster,
     pub services: Services,
     pub links: PeerLinks,
+    /// Changes the system calls of a node, while a fault of its disk lasts.
+    pub tracer: Option<tokio::process::Child>,
+    /// A foreign producer whose transaction is open.
+    pub transaction: Option<FutureProducer>,
     // After the processes that live in it.
     dir: TempDir,
 }
 
+pub fn this_program() -> anyhow::Result<PathBuf> {
+    std::env::current_exe().context("cannot tell where this program is")
+}
+
 impl OwnCluster {
-    /// All nodes run this same program. Returns when they are ready.
-    pub async fn start() -> anyhow::Result<OwnCluster> {
+    /// Returns when all nodes run the program and are ready. `snapshot_every_entries`: `None` for the default.
+    pub async fn start(program: &Path, snapshot_every_entries: Option<u64>) -> anyhow::Result<OwnCluster> {
         let dir = tempfile::Builder::new().prefix("clicktally-chaos-").tempdir()?;
         let services = Services::for_tests(dir.path()).await?;
-        let program = std::env::current_exe().context("cannot tell where this program is")?;
-        let options = ClusterOptions { nodes: NODES, has_doors: true, ..ClusterOptions::default() };
-        let mut cluster = Cluster::prepare(dir.path(), &program, &services, options)?;
+        let options =
+            ClusterOptions { nodes: NODES, has_doors: true, snapshot_every_entries, ..ClusterOptions::default() };
+        let mut cluster = Cluster::prepare(dir.path(), program, &services, options)?;
         let links = PeerLinks::open(&cluster).await?;
         cluster.start().await?;
-        Ok(OwnCluster { cluster, services, links, dir })
+        Ok(OwnCluster { cluster, services, links, tracer: None, transaction: None, dir })
+    }
+
+    /// Kills the node if it still runs, and returns when it is ready.
+    pub async fn start_again(&mut self, node: u64, environment: &[(&str, &str)]) -> anyhow::Result<()> {
+        let (client, node) = (self.cluster.client.clone(), self.cluster.node(node)?);
+        node.kill().await;
+        node.start(environment).await?;
+        let is_ready = async || client.is_ready(&node.url).await.then_some(()).ok_or_else(|| node.log_tail());
+        eventually("the node is ready again", NODE_DEADLINE, is_ready).await
     }
 
     /// The node that is meant at this moment.

@@ -1,11 +1,11 @@
 //! One run of a suite: a cluster, its load, the faults of the schedule, and what all of it must come to.
 
 use std::future::Future;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
-use clicktally_chaos_report::{ClusterRecord, NotTested, Outcome, Ownership, RunRecord, Tally};
+use clicktally_chaos_report::{ClusterRecord, FaultKind, NotTested, Outcome, Ownership, RunRecord, Tally};
 use clicktally_proto::clock::{Clock, SystemClock};
 
 use crate::budget_watch::{BudgetWatch, ENDLESS_MICROS, set_terms};
@@ -13,9 +13,10 @@ use crate::click_audit::ClickAudit;
 use crate::cluster_client::ClusterClient;
 use crate::database::Database;
 use crate::faults::Stage;
+use crate::lease_watch::LeaseWatch;
 use crate::observer::{Observed, Observer};
 use crate::other_cluster::OtherCluster;
-use crate::own_cluster::OwnCluster;
+use crate::own_cluster::{OwnCluster, this_program};
 use crate::schedule;
 use crate::suite::Suite;
 use crate::timeline::Timeline;
@@ -30,6 +31,9 @@ const LATENESS_MS: u64 = 900_000;
 const OUT_OF_ORDERNESS_MS: u64 = 5_000;
 /// Ads and campaigns of a run on a cluster of others, per second since the epoch. No other run has the same.
 const NUMBERS_PER_S: u64 = 1_000_000;
+/// Every quarter of a minute, at the load of a run.
+const SNAPSHOT_EVERY_ENTRIES: u64 = 1_000;
+
 /// What to run.
 #[derive(Debug, Clone)]
 pub struct RunPlan {
@@ -38,6 +42,8 @@ pub struct RunPlan {
     /// How long faults are injected.
     pub length: Duration,
     pub other: OtherCluster,
+    /// The build that the nodes begin with; `None` for this one.
+    pub former: Option<PathBuf>,
     /// For a person to copy.
     pub replay_command: String,
 }
@@ -63,7 +69,7 @@ pub async fn run(plan: &RunPlan, report: &Path, tell: &(dyn Fn(&str) + Sync)) ->
     tell(&format!("{}: {}", suite.name, suite.does));
     let ground = tokio::select! {
         ground = async {
-            if plan.other.is_named() { Ground::of_others(&plan.other).await } else { Ground::own(suite, tell).await }
+            if plan.other.is_named() { Ground::of_others(&plan.other).await } else { Ground::own(suite, plan.former.clone(), tell).await }
         } => ground?,
         () = &mut interrupted => anyhow::bail!("stopped before the first fault"),
     };
@@ -73,6 +79,8 @@ pub async fn run(plan: &RunPlan, report: &Path, tell: &(dyn Fn(&str) + Sync)) ->
         Some(own) => Some(BudgetWatch::start(&own.cluster, *length).await?),
         None => None,
     };
+    let leases =
+        if suite.draws_leases && own.is_some() { Some(LeaseWatch::start(&client, *seed).await?) } else { None };
     let traffic = Traffic::start(target, first, *seed)?;
     let observer = Observer::start(Observed {
         client: client.clone(),
@@ -96,16 +104,21 @@ pub async fn run(plan: &RunPlan, report: &Path, tell: &(dyn Fn(&str) + Sync)) ->
             Some(budget) => Some(budget.end().await.context("ending the budget checks")?),
             None => None,
         };
-        anyhow::Ok((sent, shown))
+        let leases = match leases {
+            Some(leases) => Some(leases.end().await.context("ending the leases")?),
+            None => None,
+        };
+        anyhow::Ok((sent, shown, leases))
     });
-    let (mut sent, shown) = ended.await.context("stopped while clicks were waiting for their acknowledgement")??;
+    let (mut sent, shown, leases) =
+        ended.await.context("stopped while clicks were waiting for their acknowledgement")??;
     shown.iter().for_each(|shown| sent.merge(&shown.sent));
     let (mut verdicts, mut is_interrupted) = (Vec::new(), played.is_interrupted);
     if !is_interrupted {
         tell(&format!("Comparing {} clicks …", sent.clicks));
         let billed = own.as_ref().filter(|_| suite.is_billed).map(|own| &own.cluster);
         let (shown, isolations) = (shown.as_ref(), &played.isolations);
-        let evidence = Evidence { audit: &audit, sent: &sent, shown, isolations, billed };
+        let evidence = Evidence { audit: &audit, sent: &sent, shown, isolations, leases: leases.as_ref(), billed };
         match unless_interrupted(evidence.judge(tell)).await {
             Some(judged) => verdicts = judged?,
             None => is_interrupted = true,
@@ -132,7 +145,7 @@ pub async fn run(plan: &RunPlan, report: &Path, tell: &(dyn Fn(&str) + Sync)) ->
         budget: shown.map(|shown| shown.limit),
         verdicts,
         recovery_goals: played.goals,
-        not_tested: not_tested(),
+        not_tested: not_tested(suite),
     };
     if let Some(own) = own {
         if Tally::of(&record).outcome() == Outcome::Broken {
@@ -160,9 +173,15 @@ pub(crate) async fn unless_interrupted<T>(work: impl Future<Output = T>) -> Opti
 }
 
 impl Ground {
-    pub(crate) async fn own(suite: &Suite, tell: &(dyn Fn(&str) + Sync)) -> anyhow::Result<Ground> {
+    pub(crate) async fn own(
+        suite: &Suite,
+        former: Option<PathBuf>,
+        tell: &(dyn Fn(&str) + Sync),
+    ) -> anyhow::Result<Ground> {
         tell("Starting Kafka, PostgreSQL and three nodes …");
-        let own = OwnCluster::start().await?;
+        // A snapshot must be there to be damaged.
+        let snapshot_every_entries = suite.faults.contains(&FaultKind::BitRot).then_some(SNAPSHOT_EVERY_ENTRIES);
+        let own = OwnCluster::start(&former.map_or_else(this_program, Ok)?, snapshot_every_entries).await?;
         let client = own.cluster.client.clone();
         let first = 1;
         if suite.is_billed {
@@ -207,14 +226,12 @@ impl Ground {
     }
 }
 
-fn not_tested() -> Vec<NotTested> {
+fn not_tested(suite: &Suite) -> Vec<NotTested> {
     let part = |what: &str, reason: &str| NotTested { what: what.to_owned(), reason: reason.to_owned() };
-    vec![
-        part(
-            "full and slow disks, failing writes, damaged files",
-            "no suite has these faults yet; `make sim TIER=1` has them",
-        ),
-        part("clocks that jump or drift", "no suite has these faults yet; `make sim` has them"),
-        part("nodes of different versions", "no suite has an upgrade yet; `make sim TIER=1` has one"),
-    ]
+    let others: Vec<&str> =
+        FaultKind::ALL.iter().filter(|kind| !suite.faults.contains(kind)).map(|kind| kind.name()).collect();
+    let others = (!others.is_empty()).then(|| part(&others.join(", "), "other suites have these faults"));
+    let never =
+        part("a disk that loses what was not synced, and clocks that drift", "only `make sim TIER=1` has these");
+    others.into_iter().chain([never]).collect()
 }

@@ -57,16 +57,21 @@ fn lane(kind: FaultKind) -> Lane {
     use FaultKind::*;
     match kind {
         Kill | Pause | Restart | RestartAll | CrashPoint | Partition | OneWayPartition => Lane::Nodes,
-        Delay | Loss => Lane::Network,
-        BrokerDown | BrokerFrozen => Lane::Log,
+        TornWrite | BitRot | SlowDisk | FailingDisk | FullDisk | ClockJump | Upgrade => Lane::Nodes,
+        Delay | Loss | Bandwidth => Lane::Network,
+        BrokerDown | BrokerFrozen | ForeignProducer => Lane::Log,
         PostgresDown | PostgresFrozen => Lane::Database,
         PoisonRecords | LateStorm | DuplicateStorm | HotKey | Overload => Lane::Traffic,
     }
 }
 
+pub fn is_of_one_node(kind: FaultKind) -> bool {
+    lane(kind) == Lane::Nodes && kind != FaultKind::RestartAll
+}
+
 /// No shard counts while such a fault lasts.
 pub fn stops_all_counting(kind: FaultKind) -> bool {
-    matches!(kind, FaultKind::RestartAll | FaultKind::BrokerDown | FaultKind::BrokerFrozen)
+    kind == FaultKind::RestartAll || lane(kind) == Lane::Log
 }
 
 /// How long a fault lasts.
@@ -74,9 +79,10 @@ fn lasts_ms(kind: FaultKind) -> RangeInclusive<u64> {
     use FaultKind::*;
     match kind {
         // They end when the nodes run again.
-        Restart | RestartAll | PoisonRecords => 500..=1_000,
-        BrokerDown => 1_000..=5_000,
+        Restart | Upgrade | RestartAll | PoisonRecords => 500..=1_000,
+        BrokerDown | ForeignProducer => 1_000..=5_000,
         Kill | Pause | Partition | OneWayPartition | Overload => 4_000..=8_000,
+        TornWrite | BitRot | SlowDisk | FailingDisk | FullDisk | ClockJump | Bandwidth => 4_000..=8_000,
         Delay | Loss | CrashPoint | PostgresDown | PostgresFrozen | BrokerFrozen | LateStorm | DuplicateStorm
         | HotKey => 6_000..=12_000,
     }
@@ -130,6 +136,8 @@ mod tests {
             for kind in suite.faults {
                 prop_assert!(planned.iter().any(|fault| fault.kind == *kind), "{} lacks {}", suite.name, kind.name());
             }
+            let upgrades = planned.iter().filter(|fault| fault.kind == FaultKind::Upgrade).count();
+            prop_assert!(!suite.needs_former_build || upgrades >= 3, "only {upgrades} nodes are upgraded");
             for (number, fault) in planned.iter().enumerate() {
                 prop_assert!(fault.begin_ms < fault.end_ms && fault.end_ms < length_ms, "{fault:?} is not undone in time");
                 for later in planned[number + 1..].iter().filter(|later| overlap(fault, later)) {

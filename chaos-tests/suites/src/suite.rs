@@ -2,10 +2,7 @@
 
 use clicktally_chaos_report::FaultKind;
 
-use FaultKind::{
-    BrokerDown, BrokerFrozen, CrashPoint, Delay, DuplicateStorm, HotKey, Kill, LateStorm, Loss, OneWayPartition,
-    Overload, Partition, Pause, PoisonRecords, PostgresDown, PostgresFrozen, Restart, RestartAll,
-};
+use FaultKind::*;
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Suite {
@@ -18,6 +15,10 @@ pub struct Suite {
     pub faults: &'static [FaultKind],
     /// Whether the nightly batch bills all clicks at the end, and the books are checked.
     pub is_billed: bool,
+    /// Whether ad servers draw leases on a small budget all the while.
+    pub draws_leases: bool,
+    /// Whether the nodes begin with the build that `--from` names.
+    pub needs_former_build: bool,
 }
 
 impl Suite {
@@ -28,6 +29,8 @@ impl Suite {
             length_s: 80,
             faults: &[Kill, Pause, Partition, PostgresDown, DuplicateStorm, PoisonRecords],
             is_billed: false,
+            draws_leases: false,
+            needs_former_build: false,
         },
         Suite {
             name: "standard",
@@ -49,6 +52,8 @@ impl Suite {
                 Overload,
             ],
             is_billed: false,
+            draws_leases: false,
+            needs_former_build: false,
         },
         Suite {
             name: "network",
@@ -56,6 +61,8 @@ impl Suite {
             length_s: 120,
             faults: &[Partition, OneWayPartition, Delay, Loss, Pause],
             is_billed: false,
+            draws_leases: false,
+            needs_former_build: false,
         },
         Suite {
             name: "boundary",
@@ -63,6 +70,8 @@ impl Suite {
             length_s: 120,
             faults: &[PostgresDown, PostgresFrozen, BrokerDown, BrokerFrozen, CrashPoint, PoisonRecords],
             is_billed: false,
+            draws_leases: false,
+            needs_former_build: false,
         },
         Suite {
             name: "money",
@@ -70,6 +79,44 @@ impl Suite {
             length_s: 120,
             faults: &[Kill, RestartAll, PostgresDown, BrokerDown, LateStorm, DuplicateStorm],
             is_billed: true,
+            draws_leases: false,
+            needs_former_build: false,
+        },
+        Suite {
+            name: "budget",
+            does: "Nodes that cannot know what was spent, while ad servers ask about budgets and draw leases.",
+            length_s: 100,
+            faults: &[Partition, ClockJump, Kill, Pause, ForeignProducer],
+            is_billed: false,
+            draws_leases: true,
+            needs_former_build: false,
+        },
+        Suite {
+            name: "storage",
+            does: "Disks that are slow, full or failing, and files that are torn or have rotted.",
+            length_s: 100,
+            faults: &[FailingDisk, FullDisk, SlowDisk, TornWrite, BitRot, Bandwidth],
+            is_billed: false,
+            draws_leases: false,
+            needs_former_build: false,
+        },
+        Suite {
+            name: "upgrade",
+            does: "Nodes of a former build (--from) get this one in turn, beside other faults. Then the nightly batch.",
+            length_s: 100,
+            faults: &[Upgrade, Partition, DuplicateStorm],
+            is_billed: true,
+            draws_leases: true,
+            needs_former_build: true,
+        },
+        Suite {
+            name: "soak",
+            does: "Every fault but an upgrade, and every workload, then the nightly batch. Give it more time with --minutes.",
+            length_s: 420,
+            faults: FaultKind::ALL,
+            is_billed: true,
+            draws_leases: true,
+            needs_former_build: false,
         },
     ];
 

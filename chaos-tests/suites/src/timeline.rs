@@ -16,7 +16,7 @@ use crate::budget_watch::Isolation;
 use crate::cluster_client::{ClusterClient, ClusterView};
 use crate::database::Database;
 use crate::eventually::eventually;
-use crate::faults::{self, Injected, Stage};
+use crate::faults::{self, Impossible, Injected, Stage};
 use crate::recovery::{CountingWatch, until_reports_go_on};
 use crate::schedule::{PlannedFault, stops_all_counting};
 
@@ -67,7 +67,8 @@ pub struct Timeline<'a> {
 
 /// The others take over from the node while the fault lasts.
 fn is_overcome_by_others(kind: FaultKind) -> bool {
-    matches!(kind, FaultKind::Kill | FaultKind::Pause | FaultKind::Partition)
+    use FaultKind::*;
+    matches!(kind, Kill | Pause | Partition | TornWrite | BitRot | FailingDisk | FullDisk)
 }
 
 fn delays_reports_only(kind: FaultKind) -> bool {
@@ -134,7 +135,10 @@ impl Timeline<'_> {
         step.progress = match std::mem::replace(&mut step.progress, Progress::Planned) {
             Progress::Planned => self.begin(step).await,
             Progress::GoingOn(injected, before) => self.undo(step, injected, before, isolations).await,
-            over => over,
+            over => {
+                step.progress = over;
+                return;
+            }
         };
         if let Progress::Failed(details) = &step.progress {
             (self.tell)(&format!("failed: {} of {}: {details}", step.fault.kind.name(), step.target));
@@ -144,8 +148,7 @@ impl Timeline<'_> {
     async fn begin(&mut self, step: &mut Step) -> Progress {
         let kind = step.fault.kind;
         if let Some(reason) = faults::reason_to_skip(kind, self.stage.own.is_some()) {
-            (self.tell)(&format!("skipped: {}, because {reason}", kind.name()));
-            return Progress::Skipped(reason.to_owned());
+            return self.skip(kind, reason);
         }
         let view = match eventually("a node answers", RECOVERY_DEADLINE, async || self.client.cluster().await).await {
             Ok(view) => view,
@@ -166,8 +169,14 @@ impl Timeline<'_> {
                 });
                 Progress::GoingOn(injected, Before { view, began, takeover })
             }
+            Err(error) if error.is::<Impossible>() => self.skip(kind, &error.to_string()),
             Err(error) => Progress::Failed(format!("it was not injected: {error:#}")),
         }
+    }
+
+    fn skip(&self, kind: FaultKind, reason: &str) -> Progress {
+        (self.tell)(&format!("skipped: {}, because {reason}", kind.name()));
+        Progress::Skipped(reason.to_owned())
     }
 
     async fn undo(
@@ -178,7 +187,7 @@ impl Timeline<'_> {
         isolations: &mut Vec<Isolation>,
     ) -> Progress {
         let kind = step.fault.kind;
-        if let (FaultKind::Partition, Some(node)) = (kind, injected.node) {
+        if let (FaultKind::Partition | FaultKind::ClockJump, Some(node)) = (kind, injected.node) {
             isolations.push(Isolation { node, from: before.began, to: SystemClock.monotonic() });
         }
         // Its clock starts here, because what is down has to start first.
@@ -214,11 +223,12 @@ pub(crate) fn target(kind: FaultKind) -> &'static str {
     use FaultKind::*;
     match kind {
         Kill | Pause | Restart | CrashPoint | Partition | OneWayPartition => "a node",
+        TornWrite | BitRot | SlowDisk | FailingDisk | FullDisk | ClockJump | Upgrade => "a node",
         RestartAll => "all nodes",
-        Delay | Loss => "all links",
+        Delay | Loss | Bandwidth => "all links",
         PostgresDown | PostgresFrozen => "PostgreSQL",
         BrokerDown | BrokerFrozen => "Kafka",
-        PoisonRecords | LateStorm | DuplicateStorm | HotKey | Overload => "the raw log",
+        PoisonRecords | LateStorm | DuplicateStorm | HotKey | Overload | ForeignProducer => "the raw log",
     }
 }
 
@@ -278,7 +288,7 @@ fn goals() -> Vec<RecoveryGoal> {
 fn goal_of(kind: FaultKind) -> Option<usize> {
     use FaultKind::*;
     match kind {
-        Kill | Pause | Partition => Some(0),
+        _ if is_overcome_by_others(kind) => Some(0),
         RestartAll => Some(1),
         BrokerDown | BrokerFrozen => Some(2),
         PostgresDown | PostgresFrozen => Some(3),

@@ -10,6 +10,7 @@ use crate::checks::{Invariant, Violation, ct5_budget};
 use crate::click_audit::{Checked, ClickAudit};
 use crate::cluster::Cluster;
 use crate::eventually::while_it_progresses;
+use crate::lease_watch::DrawnLeases;
 use crate::observer::halted_parts;
 use crate::sent::Sent;
 use crate::silence;
@@ -26,6 +27,8 @@ pub struct Evidence<'a> {
     /// `None` on a cluster of others.
     pub shown: Option<&'a Shown>,
     pub isolations: &'a [Isolation],
+    /// `None` if the suite draws no leases.
+    pub leases: Option<&'a DrawnLeases>,
     /// The nightly batch runs on this cluster, and its books are checked.
     pub billed: Option<&'a Cluster>,
 }
@@ -63,6 +66,10 @@ impl Evidence<'_> {
             verdicts.push(self.check_spend(shown).await?);
             verdicts.push(self.check_fail_closed(shown));
         }
+        verdicts.push(match self.leases {
+            Some(leases) => of_checked(leases.check(&self.audit.client, self.audit.patience).await),
+            None => not_checked(Invariant::LeasesFit, "the suite draws no leases"),
+        });
         let no_bill = match self.billed {
             None => Some("the suite runs no nightly batch"),
             Some(_) if verdicts.iter().any(|verdict| matches!(verdict.finding, Finding::Broken { .. })) => {
@@ -84,7 +91,7 @@ impl Evidence<'_> {
         Ok(verdicts)
     }
 
-    /// The campaign has spent its clicks, each once, and no more than it may.
+    /// The campaign has spent its clicks, each once, and no more than it may. No yes has held too long.
     async fn check_spend(&self, shown: &Shown) -> anyhow::Result<Verdict> {
         let clicks = shown.sent.counted();
         let path = format!("/v1/campaigns/{SHOWN}/budget");
@@ -110,19 +117,24 @@ impl Evidence<'_> {
             let (budget, tolerance) = (limit.budget_micros, limit.tolerance_micros);
             details.push(format!("{spent} micros spent of a budget of {budget}, with {tolerance} tolerated"));
         }
+        let life_ms = shown.answers.longest_life().as_millis();
+        if life_ms > u128::from(ct5_budget::ANSWER_LIFE_MS_MAX) {
+            details.push(format!("a yes held for {life_ms} ms"));
+        }
         let compared = format!("{clicks} clicks at their price with {spent} micros spent, and with the budget");
         Ok(of_invariant(Invariant::Budget, compared, details))
     }
 
     fn check_fail_closed(&self, shown: &Shown) -> Verdict {
         if self.isolations.is_empty() {
-            return not_checked(Invariant::FailClosed, "no node was cut off from the others");
+            return not_checked(Invariant::FailClosed, "no node was cut off from the others, or had a wrong clock");
         }
         let late = shown.answers.wrong(self.isolations);
-        let details =
-            late.iter().map(|yes| format!("node {} said yes without a majority, {:?}", yes.node, yes.asked_at));
+        let details = late
+            .iter()
+            .map(|yes| format!("node {} said yes without a majority or a right clock, {:?}", yes.node, yes.asked_at));
         let compared =
-            format!("{} answers; times that a node had no majority: {}", shown.answers.total(), self.isolations.len());
+            format!("{} answers; times that a node had to say no: {}", shown.answers.total(), self.isolations.len());
         of_invariant(Invariant::FailClosed, compared, details.collect())
     }
 }

@@ -3,12 +3,18 @@
 //! A fault ends in the order of the schedule. [`undo_everything`] also ends what is still going on after an error or
 //! after Ctrl-C.
 
+mod bad_disk;
+mod bandwidth;
 mod broker_down;
 mod broker_frozen;
+mod clock_jump;
 mod crash_point;
+mod damaged_files;
 mod delay;
 mod duplicate_storm;
+mod foreign_producer;
 mod hot_key;
+mod impossible;
 mod kill;
 mod late_storm;
 mod loss;
@@ -21,13 +27,15 @@ mod postgres_down;
 mod postgres_frozen;
 mod restart;
 mod restart_all;
+mod upgrade;
 
 use anyhow::Context;
 use clicktally_chaos_report::FaultKind;
 
+pub use self::impossible::Impossible;
 use crate::own_cluster::OwnCluster;
 use crate::peer_links::LinkQuality;
-use crate::schedule::PlannedFault;
+use crate::schedule::{PlannedFault, is_of_one_node};
 use crate::traffic::Traffic;
 
 /// What faults disturb.
@@ -69,13 +77,12 @@ pub fn reason_to_skip(kind: FaultKind, is_own: bool) -> Option<&'static str> {
     None
 }
 
-/// Begins a fault. Returns when it is in force.
+/// Begins a fault. Returns when it is in force. The error is [`Impossible`] if this machine cannot inject it.
 pub async fn inject(stage: &mut Stage, fault: PlannedFault) -> anyhow::Result<Injected> {
     use FaultKind::*;
     let node = match fault.kind {
-        Kill | Pause | Restart | CrashPoint | Partition | OneWayPartition => {
-            Some(stage.own()?.choose(fault.target).await?)
-        }
+        Upgrade => Some(upgrade::next_node(stage.own()?)?),
+        kind if is_of_one_node(kind) => Some(stage.own()?.choose(fault.target).await?),
         _ => None,
     };
     let target = node.unwrap_or_default();
@@ -83,6 +90,7 @@ pub async fn inject(stage: &mut Stage, fault: PlannedFault) -> anyhow::Result<In
         Kill => kill::inject(stage.own()?, target).await?,
         Pause => pause::inject(stage.own()?, target)?,
         Restart => restart::inject(stage.own()?, target).await?,
+        Upgrade => upgrade::inject(stage.own()?, target).await?,
         RestartAll => restart_all::inject(stage.own()?).await,
         CrashPoint => crash_point::inject(stage.own()?, target, fault.draw).await?,
         Partition => partition::inject(stage.own()?, target),
@@ -98,6 +106,14 @@ pub async fn inject(stage: &mut Stage, fault: PlannedFault) -> anyhow::Result<In
         DuplicateStorm => stage.traffic.begin_storm(duplicate_storm::LOAD).await?,
         HotKey => stage.traffic.begin_storm(hot_key::LOAD).await?,
         Overload => stage.traffic.begin_storm(overload::LOAD).await?,
+        TornWrite => damaged_files::tear_write(stage.own()?, target, fault.draw).await?,
+        BitRot => damaged_files::flip_bit(stage.own()?, target, fault.draw).await?,
+        SlowDisk => bad_disk::inject(stage.own()?, target, bad_disk::SLOW).await?,
+        FailingDisk => bad_disk::inject(stage.own()?, target, bad_disk::FAILING).await?,
+        FullDisk => bad_disk::inject(stage.own()?, target, bad_disk::FULL).await?,
+        ClockJump => clock_jump::inject(stage.own()?, target).await?,
+        Bandwidth => bandwidth::inject(stage.own()?),
+        ForeignProducer => foreign_producer::inject(stage.own()?, fault.draw).await?,
     }
     Ok(Injected { fault, node })
 }
@@ -108,6 +124,7 @@ pub async fn undo(stage: &mut Stage, injected: Injected) -> anyhow::Result<()> {
     let target = injected.node.unwrap_or_default();
     match injected.fault.kind {
         Kill | Restart => stage.own()?.cluster.node(target)?.start(&[]).await,
+        Upgrade => stage.own()?.start_again(target, &[]).await,
         Pause => pause::undo(stage.own()?, target),
         RestartAll => restart_all::undo(stage.own()?).await,
         CrashPoint => crash_point::undo(stage.own()?, target).await,
@@ -115,7 +132,7 @@ pub async fn undo(stage: &mut Stage, injected: Injected) -> anyhow::Result<()> {
             stage.own()?.links.set_around(target, LinkQuality::default());
             Ok(())
         }
-        Delay | Loss => {
+        Delay | Loss | Bandwidth => {
             stage.own()?.links.set_everywhere(LinkQuality::default());
             Ok(())
         }
@@ -124,6 +141,11 @@ pub async fn undo(stage: &mut Stage, injected: Injected) -> anyhow::Result<()> {
         BrokerDown => Ok(stage.own()?.services.kafka.restart().await?),
         BrokerFrozen => broker_frozen::undo(stage.own()?),
         PoisonRecords => Ok(()),
+        TornWrite | BitRot => stage.own()?.start_again(target, &[]).await,
+        SlowDisk => bad_disk::undo(stage.own()?).await,
+        FailingDisk | FullDisk => bad_disk::undo_after_stop(stage.own()?, target).await,
+        ClockJump => clock_jump::undo(stage.own()?, target).await,
+        ForeignProducer => foreign_producer::undo(stage.own()?).await,
         LateStorm | DuplicateStorm | HotKey | Overload => stage.traffic.end_storm().await,
     }
 }

@@ -118,6 +118,9 @@ impl Lane {
         let give = async {
             while let Some((due, piece)) = pieces.recv().await {
                 sleep_until(due).await;
+                if let Some(bytes_per_s) = self.quality().bytes_per_s {
+                    sleep(Duration::from_secs(piece.len() as u64) / bytes_per_s.get()).await;
+                }
                 self.until_whole().await;
                 sink.write_all(&piece).await?;
             }

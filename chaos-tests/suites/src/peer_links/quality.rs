@@ -1,6 +1,7 @@
 //! How well a link works.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 /// How bytes get from one node to another.
@@ -8,6 +9,8 @@ use std::time::Duration;
 pub struct LinkQuality {
     pub is_cut: bool,
     pub delay: Duration,
+    /// The most that one connection carries in one direction.
+    pub bytes_per_s: Option<NonZeroU32>,
     /// A connection breaks when it has carried so many pieces, up to 64 KiB each.
     pub breaks_after: Option<u32>,
 }
@@ -27,6 +30,7 @@ impl Qualities {
         LinkQuality {
             is_cut: all.is_cut || own.is_cut,
             delay: all.delay + own.delay,
+            bytes_per_s: all.bytes_per_s.into_iter().chain(own.bytes_per_s).min(),
             breaks_after: all.breaks_after.into_iter().chain(own.breaks_after).min(),
         }
     }

@@ -59,6 +59,11 @@ impl KafkaConnection {
         self.client().set("acks", "all").create()
     }
 
+    /// Writes in transactions, as the sinks of Flink and Kafka Connect do. For the faults of `chaos-tests`.
+    pub fn transactional_producer(&self, codec: &str) -> Result<FutureProducer, KafkaError> {
+        self.client().set("transactional.id", "clicktally-chaos").set("compression.codec", codec).create()
+    }
+
     /// Reads partitions of the raw log, where the direct fetcher cannot.
     pub fn partition_reader(&self) -> Result<BaseConsumer, KafkaError> {
         self.reader("clicktally-shards")

@@ -1,0 +1,19 @@
+//! A node of a former build stops in order, and starts again with this one. The others go on beside it.
+
+use super::impossible::Impossible;
+use crate::own_cluster::{OwnCluster, this_program};
+
+/// The first node that runs a former build.
+pub(super) fn next_node(own: &OwnCluster) -> anyhow::Result<u64> {
+    let program = this_program()?;
+    let former = own.cluster.nodes.iter().find(|node| node.binary() != program);
+    Ok(former.ok_or_else(|| Impossible("every node runs this build".to_owned()))?.id)
+}
+
+/// Returns when the node has handed over its shards and ended.
+pub(super) async fn inject(own: &mut OwnCluster, node: u64) -> anyhow::Result<()> {
+    let node = own.cluster.node(node)?;
+    node.stop().await?;
+    node.set_binary(this_program()?);
+    Ok(())
+}

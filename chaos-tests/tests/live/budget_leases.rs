@@ -1,5 +1,6 @@
 //! Ad servers divide a budget among themselves, while its leader dies, sleeps, or is cut off.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -38,17 +39,25 @@ const ROUNDS: u32 = 3;
 struct AdServer {
     http: reqwest::Client,
     urls: Vec<String>,
+    /// How often it has sent its last request.
+    tries: Cell<u32>,
 }
 
 impl AdServer {
     fn new(urls: &[String]) -> AdServer {
-        AdServer { http: reqwest::Client::builder().timeout(ANSWER_DEADLINE).build().unwrap(), urls: urls.to_vec() }
+        AdServer {
+            http: reqwest::Client::builder().timeout(ANSWER_DEADLINE).build().unwrap(),
+            urls: urls.to_vec(),
+            tries: Cell::new(0),
+        }
     }
 
     async fn ask(&self, path: &str, key: &str, body: &Value) -> (StatusCode, Value) {
+        self.tries.set(0);
         eventually("a request is decided", HANG_MAX, async || {
             let mut undecided = "no node answers".to_owned();
             for url in &self.urls {
+                self.tries.update(|tries| tries + 1);
                 let request = self.http.post(format!("{url}{path}")).header("Idempotency-Key", key).json(body);
                 let Ok(response) = request.send().await else { continue };
                 let status = response.status();
@@ -114,7 +123,11 @@ async fn draw_and_settle(urls: &[String], campaign: &str) -> LeaseHistory {
             let mut lease = None;
             let draw = async {
                 lease = ad_server.draw(campaign, micros, 120, &format!("{campaign}-{number}-{request}")).await;
-                if lease.is_some() { LeaseStep::Drawn(micros) } else { LeaseStep::Refused(micros) }
+                match (&lease, ad_server.tries.get()) {
+                    (Some(_), _) => LeaseStep::Drawn(micros),
+                    (None, 1) => LeaseStep::Refused(micros),
+                    (None, _) => LeaseStep::RefusedInDoubt(micros),
+                }
             };
             history.note(number, draw).await;
             if let Some(lease) = lease.filter(|_| request % 4 != 3) {
@@ -197,7 +210,10 @@ async fn a_budget_is_divided_exactly_once_whatever_happens_to_its_leader() {
         );
         let distinct: BTreeSet<&String> = leases.iter().collect();
         assert_eq!((leases.len(), distinct.len()), (100, 100), "round {round}: the budget is for a hundred leases");
-        assert!(history.is_linearizable(), "round {round}: no order of the requests explains their answers");
+        assert!(
+            history.is_linearizable(),
+            "round {round}: no order of the requests explains their answers: {history:?}"
+        );
         // The node that answers may be the one that was cut off.
         eventually("all of the budget is leased", HANG_MAX, async || {
             let status = trial.cluster.client.get(&format!("/v1/campaigns/{divided}/budget")).await?;

@@ -14,6 +14,8 @@ pub(super) const BUDGET_MICROS: i64 = 100;
 pub(super) enum LeaseStep {
     Drawn(i64),
     Refused(i64),
+    /// Refused after a try without an answer. No refusal is remembered, so that try may still be granted.
+    RefusedInDoubt(i64),
     /// What a settled lease gives back.
     GivenBack(i64),
 }
@@ -21,25 +23,26 @@ pub(super) enum LeaseStep {
 struct OneBudget;
 
 impl Specification for OneBudget {
-    /// What is free.
-    type State = i64;
+    /// What is free, and how much of it tries without an answer may hold.
+    type State = (i64, i64);
     type Operation = LeaseStep;
 
-    fn init() -> i64 {
-        BUDGET_MICROS
+    fn init() -> (i64, i64) {
+        (BUDGET_MICROS, 0)
     }
 
-    fn apply(step: &LeaseStep, free: &i64) -> (bool, i64) {
-        match step {
-            LeaseStep::Drawn(amount) => (amount <= free, free - amount),
-            LeaseStep::Refused(amount) => (amount > free, *free),
-            LeaseStep::GivenBack(amount) => (true, free + amount),
+    fn apply(step: &LeaseStep, &(free, in_doubt): &(i64, i64)) -> (bool, (i64, i64)) {
+        match *step {
+            LeaseStep::Drawn(amount) => (amount <= free, (free - amount, in_doubt)),
+            LeaseStep::Refused(amount) => (amount > free - in_doubt, (free, in_doubt)),
+            LeaseStep::RefusedInDoubt(amount) => (amount > free - in_doubt, (free, in_doubt + amount)),
+            LeaseStep::GivenBack(amount) => (true, (free + amount, in_doubt)),
         }
     }
 }
 
 /// Requests and answers in the order in which the ad servers sent and got them.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(super) struct LeaseHistory {
     actions: Mutex<Vec<(usize, Action<LeaseStep>)>>,
 }
@@ -74,10 +77,13 @@ async fn an_answer_that_no_order_explains_is_found() {
         }
         history.is_linearizable()
     };
-    use LeaseStep::{Drawn, GivenBack, Refused};
+    use LeaseStep::{Drawn, GivenBack, Refused, RefusedInDoubt};
     assert!(after_each_other(&[Drawn(60), Refused(41), GivenBack(10), Drawn(50), Refused(1)]).await);
     assert!(!after_each_other(&[Drawn(60), Drawn(41)]).await, "more than the budget has");
     assert!(!after_each_other(&[Drawn(60), Refused(40)]).await, "refused what is there");
+    let after_doubt = async |step| after_each_other(&[Drawn(60), RefusedInDoubt(41), GivenBack(60), step]).await;
+    assert!(after_doubt(Refused(60)).await && after_doubt(Drawn(100)).await);
+    assert!(!after_doubt(Refused(59)).await && !after_doubt(Drawn(101)).await);
 
     // The second request is sent while the first one is open, so it may come first.
     let history = LeaseHistory::default();

@@ -2,9 +2,9 @@
 //! and how far they are complete; then `TermsExported`.
 //!
 //! Promises: every revision of a campaign arrives, each once (insert-only, keyed by revision). Replicated state keeps
-//! replaced terms until their arrival is reported. A revision that PostgreSQL refuses is logged, shown in
-//! `clicktally_catalog_terms_refused`, and offered again after some minutes; the others arrive. On restart: offers
-//! everything again.
+//! replaced terms until their arrival is reported, and that of the newest ones is not. A revision that PostgreSQL
+//! refuses is logged, shown in `clicktally_catalog_terms_refused`, and offered again after some minutes; the others
+//! arrive. On restart, and after a restart of PostgreSQL: offers everything again.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -53,6 +53,11 @@ pub async fn run(
             if retry::pause(pause, &mut stop).await.is_none() {
                 return;
             }
+            // The rounds use other connections. These may live longer than the one that has the duty, or lead to an
+            // older copy of PostgreSQL, which lacks some of what was offered.
+            if !held.is_held().await {
+                break;
+            }
             pause = match round(&groups, &database, clock.as_ref(), &mut offered).await {
                 Ok(()) => {
                     halts.works(Part::CatalogueWriter);
@@ -67,10 +72,6 @@ pub async fn run(
                     Backoff::steady(ROUND).after(error.next_move())
                 }
             };
-            // The rounds use other connections, which may live longer than the one that has the duty.
-            if !held.is_held().await {
-                break;
-            }
         }
     }
 }
@@ -95,8 +96,8 @@ async fn round(
     for group in groups {
         let reading = group.read(|state| offered.read(state));
         write(database, cluster, &reading, offered).await?;
-        if reading.is_unreported && (is_proof_due || !reading.news.is_empty()) {
-            report(group, reading.through_revision).await;
+        if let Some(through_revision) = reading.to_report.filter(|_| is_proof_due || !reading.news.is_empty()) {
+            report(group, through_revision).await;
         }
         exports.push(reading.export(asked_at_ms));
     }

@@ -11,9 +11,13 @@ use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_state::group_state::GroupState;
+use clicktally_state::limits::REPLACED_TERMS_MAX;
 
 /// A refused revision is offered again after this many rounds, five minutes or more.
 const REFUSED_ROUNDS: u32 = 1_500;
+/// So many replaced terms stay in the state after PostgreSQL has them. A failover to an older copy of PostgreSQL loses
+/// the newest ones, and the next writer offers them again.
+const SPARE_TERMS: usize = REPLACED_TERMS_MAX / 4;
 
 /// One revision of a campaign's terms in a replica.
 #[derive(Debug, Clone)]
@@ -35,8 +39,8 @@ pub struct Reading {
     pub news: Vec<Revision>,
     /// No terms in the replica are newer.
     pub through_revision: u64,
-    /// Some terms are not reported as exported yet.
-    pub is_unreported: bool,
+    /// The revision to report as exported once the news are written; `None` if the state knows it.
+    pub to_report: Option<u64>,
     pub max_ahead_ms: u64,
     /// The earliest time of terms that are planned and not in force yet.
     pub planned_from_ms: Option<UnixMillis>,
@@ -129,11 +133,13 @@ impl Offered {
             let new = all.filter(|campaign| self.is_new(campaign.terms.campaign_id, campaign.revision));
             news.extend(new.map(|campaign| Revision::of(campaign.revision, Arc::new(campaign.terms.clone()), state)));
         }
+        // A report of revision 1 lets nothing go. But the state keeps replaced terms only from the first report on.
+        let unneeded = state.replaced_terms().keys().nth_back(SPARE_TERMS).copied().unwrap_or(1);
         Reading {
             group,
             news,
             through_revision,
-            is_unreported: through_revision > state.exported_terms(),
+            to_report: (unneeded > state.exported_terms()).then_some(unneeded),
             max_ahead_ms: state.settings().map_or(0, |settings| settings.event_time.max_ahead_ms),
             planned_from_ms: state.first_planned_ms(),
         }
@@ -189,21 +195,35 @@ mod tests {
         let mut commands = vec![Command::SetCampaign(terms(7, 5)), Command::TermsExported { through_revision: 1 }];
         let mut offered = Offered::default();
         let reading = offered.read(&replica(&commands));
-        assert_eq!((revisions(&reading), reading.through_revision, reading.is_unreported), (vec![(1, 5)], 1, false));
+        assert_eq!((revisions(&reading), reading.through_revision, reading.to_report), (vec![(1, 5)], 1, None));
         offered.record(&reading, &[]);
         // PostgreSQL is away; two changes come.
         commands.extend([3, 2].map(|micros| Command::SetCampaign(terms(7, micros))));
         let reading = offered.read(&replica(&commands));
-        assert_eq!(
-            (revisions(&reading), reading.through_revision, reading.is_unreported),
-            (vec![(3, 3), (4, 2)], 4, true)
-        );
+        assert_eq!((revisions(&reading), reading.through_revision), (vec![(3, 3), (4, 2)], 4));
         offered.record(&reading, &[]);
-        assert_eq!(revisions(&offered.read(&replica(&commands))), [], "although the report is still to come");
-        commands.push(Command::TermsExported { through_revision: 4 });
-        assert!(!offered.read(&replica(&commands)).is_unreported);
-        let another_writer = Offered::default().read(&replica(&commands));
-        assert_eq!(revisions(&another_writer), [(4, 2)]);
+        assert_eq!(revisions(&offered.read(&replica(&commands))), []);
+    }
+
+    #[test]
+    fn another_writer_offers_the_newest_replaced_terms_again() {
+        let (mut state, mut offered, mut index) = (replica(&[]), Offered::default(), 0);
+        let mut commit = |state: &mut GroupState, command| {
+            index += 1;
+            state.apply(index, &codec::encode(&command).unwrap(), COMMAND_LEVEL).unwrap();
+        };
+        let last = i64::try_from(2 * REPLACED_TERMS_MAX).unwrap();
+        for price in 1..=last {
+            let reading = offered.read(&state);
+            offered.record(&reading, &[]);
+            if let Some(through_revision) = reading.to_report {
+                commit(&mut state, Command::TermsExported { through_revision });
+            }
+            commit(&mut state, Command::SetCampaign(terms(7, price)));
+        }
+        let again: Vec<i64> = revisions(&Offered::default().read(&state)).iter().map(|(_, price)| *price).collect();
+        let first = last - i64::try_from(SPARE_TERMS).unwrap() - 1;
+        assert_eq!(again, Vec::from_iter(first..=last));
     }
 
     #[test]

@@ -33,8 +33,8 @@ impl World {
         // A report may be lost; the next round repeats it. The state keeps replaced terms from the first report on.
         let is_first = self.now_ms == self.plan.begins_ms();
         if is_first || !self.draws.terms.permille(200) {
-            for reading in readings.iter().filter(|reading| reading.is_unreported) {
-                self.stream.report_exported(reading.group, reading.through_revision);
+            for (group, revision) in readings.iter().filter_map(|reading| Some((reading.group, reading.to_report?))) {
+                self.stream.report_exported(group, revision);
             }
         }
         let terms = self.tables.terms.len();

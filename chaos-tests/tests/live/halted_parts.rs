@@ -130,18 +130,20 @@ async fn shards_whose_records_are_lost_say_so_show_their_lag_and_move_when_told(
 }
 
 #[tokio::test]
-async fn a_topic_that_takes_no_windows_is_named() {
+async fn a_topic_that_takes_no_windows_or_would_lose_them_is_named() {
     let trial = Trial::start().await.unwrap();
     let admin = KafkaConnection::plaintext(trial.services.kafka.bootstrap()).admin().unwrap();
-    let limited = |bytes| AlterConfig::new(ResourceSpecifier::Topic(WINDOW_COUNTS)).set("max.message.bytes", bytes);
-    for answer in admin.alter_configs(&[limited("1")], &AdminOptions::new()).await.unwrap() {
-        answer.unwrap();
-    }
+    let set = async |bytes, cleanup| {
+        let topic = AlterConfig::new(ResourceSpecifier::Topic(WINDOW_COUNTS));
+        let settings = topic.set("max.message.bytes", bytes).set("cleanup.policy", cleanup);
+        for answer in admin.alter_configs(&[settings], &AdminOptions::new()).await.unwrap() {
+            answer.unwrap();
+        }
+    };
+    set("1", "delete").await;
     let load = trial.start_load(&[]).unwrap();
-    until_said_everywhere(&trial, &["window publisher"]).await;
-    for answer in admin.alter_configs(&[limited("1048576")], &AdminOptions::new()).await.unwrap() {
-        answer.unwrap();
-    }
+    until_said_everywhere(&trial, &["window publisher", "log topics"]).await;
+    set("1048576", "compact").await;
     until_said_everywhere(&trial, &[]).await;
     let summary = load.end().await.unwrap();
     trial.settle_and_check(&summary).await.unwrap();

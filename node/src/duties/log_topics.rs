@@ -1,8 +1,9 @@
-//! Checks the settings of the log's topics once an hour: an operator may change them while nodes run.
+//! Watches the settings of the log's topics: an operator may change them while nodes run.
 //!
 //! *Reads* the settings of the topics. *Writes* nothing. *Promises*: a setting under which clicks would be lost, or
-//! counts would seem fresher than they are, is shown as a halted part within an hour. *On restart* the node itself
-//! checks them before it counts, unless it has a spool and the log is away.
+//! counts would seem fresher than they are, is shown as a halted part within seconds. Partitions and their copies are
+//! checked once an hour. *On restart* the node itself checks them before it counts, unless it has a spool and the log
+//! is away.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,26 +12,40 @@ use clicktally_kafka::KafkaLog;
 use clicktally_proto::click_log::LogError;
 use clicktally_proto::next_move::NextMove;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::halts::{Halts, Part};
-use crate::retry;
 
+/// A broker deletes by a shorter retention within five minutes, so a changed setting cannot wait for the next check.
+const LOOK_INTERVAL: Duration = Duration::from_secs(3);
 const CHECK_INTERVAL: Duration = Duration::from_secs(60 * 60);
 /// After a check that failed, so that an operator soon sees whether the cure has worked.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// `is_checked`: the node has made and checked the topics at its start. Ends when `stop` turns true.
-pub async fn watch_topics(
-    log: Arc<KafkaLog>,
-    mut is_checked: bool,
-    halts: Arc<Halts>,
-    mut stop: watch::Receiver<bool>,
-) {
-    let mut interval = if is_checked { CHECK_INTERVAL } else { Duration::ZERO };
-    while retry::pause(interval, &mut stop).await.is_some() {
-        let checked = if is_checked { log.check_topics().await } else { log.ensure_topics().await };
-        is_checked |= checked.is_ok();
-        interval = report(checked, &halts);
+pub async fn watch_topics(log: Arc<KafkaLog>, is_checked: bool, halts: Arc<Halts>, mut stop: watch::Receiver<bool>) {
+    tokio::select! {
+        () = check_when_due(&log, is_checked, &halts) => {}
+        _ = stop.wait_for(|stop| *stop) => {}
+    }
+}
+
+async fn check_when_due(log: &KafkaLog, mut is_checked: bool, halts: &Halts) {
+    let mut due = Instant::now() + if is_checked { CHECK_INTERVAL } else { Duration::ZERO };
+    let mut seen = None;
+    loop {
+        if due <= Instant::now() {
+            let checked = if is_checked { log.check_topics().await } else { log.ensure_topics().await };
+            is_checked |= checked.is_ok();
+            due = Instant::now() + report(checked, halts);
+        }
+        tokio::time::sleep(LOOK_INTERVAL).await;
+        // Other parts report a log that does not answer.
+        if let Ok(settings) = log.topic_settings().await
+            && seen.as_ref() != Some(&settings)
+        {
+            (seen, due) = (Some(settings), Instant::now());
+        }
     }
 }
 

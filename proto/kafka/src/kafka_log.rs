@@ -8,7 +8,9 @@ use clicktally_proto::click_log::{ClickLog, LOG_CLOCK, LogError, OutRecord, RAW_
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
-use rdkafka::admin::{AdminOptions, ResourceSpecifier};
+use parking_lot::Mutex;
+use rdkafka::admin::{AdminClient, AdminOptions, ResourceSpecifier};
+use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::Consumer;
 use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::metadata::MetadataTopic;
@@ -47,7 +49,12 @@ pub struct KafkaLog {
     queries: Arc<QueryClient>,
     producer: DurableProducer,
     topic_id: SharedTopicId,
+    /// Reads the settings of topics. It is kept for as long as it gets answers.
+    admin: Mutex<Option<AdminClient<DefaultClientContext>>>,
 }
+
+/// The settings of each topic as the brokers have them, by the name of the topic and of the setting.
+pub type FoundSettings = BTreeMap<&'static str, BTreeMap<String, String>>;
 
 impl KafkaLog {
     /// Prepares the clients. They connect in the background, so a log that is down now is not an error here.
@@ -56,7 +63,14 @@ impl KafkaLog {
         let readers = PartitionReaders::start(connection, RAW_CLICKS, settings.fetch, NODE_HELD_BYTES_MAX)?;
         let queries = Arc::new(connection.query_client().map_err(log_error)?);
         let producer = connection.durable_producer().map_err(log_error)?;
-        Ok(KafkaLog { settings, readers, queries, producer, topic_id: SharedTopicId::default() })
+        Ok(KafkaLog {
+            settings,
+            readers,
+            queries,
+            producer,
+            topic_id: SharedTopicId::default(),
+            admin: Mutex::default(),
+        })
     }
 
     /// Makes the topics that are missing, and checks the settings of all of them.
@@ -81,23 +95,41 @@ impl KafkaLog {
         let KafkaLogSettings { connection, partitioner, replication, .. } = &self.settings;
         let specs = topics::all(*partitioner, *replication);
         let copies = self.copies().await?;
-        let admin = connection.admin().map_err(log_error)?;
-        let asked: Vec<_> = specs.iter().map(|spec| ResourceSpecifier::Topic(spec.name)).collect();
-        let options = AdminOptions::new().request_timeout(Some(ADMIN_TIMEOUT));
+        let mut found = self.topic_settings().await?;
         let mut wrong = Vec::new();
-        for (spec, described) in specs.iter().zip(admin.describe_configs(&asked, &options).await.map_err(log_error)?) {
-            let described = described.map_err(|code| {
-                LogError::Unavailable(format!("the settings of topic {} cannot be read: {code}", spec.name))
-            })?;
-            let values = described.entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?)));
+        for spec in &specs {
             let partitions = copies.get(spec.name).map_or(&[][..], Vec::as_slice);
             if !partitions.is_empty() {
                 spec.check(partitions.len())?;
             }
             let copies = partitions.iter().copied().min().unwrap_or(0);
-            wrong.extend(spec.complaints(&values.collect(), copies, *replication, connection.brokers()));
+            let values = found.remove(spec.name).unwrap_or_default();
+            wrong.extend(spec.complaints(&values, copies, *replication, connection.brokers()));
         }
         if wrong.is_empty() { Ok(()) } else { Err(LogError::Fatal(wrong.join("; "))) }
+    }
+
+    /// Costs one small request, however many topics of others the brokers have.
+    ///
+    /// # Errors
+    /// [`LogError::Unavailable`] while the brokers do not answer, or lack a topic.
+    pub async fn topic_settings(&self) -> Result<FoundSettings, LogError> {
+        let names = topics::all(self.settings.partitioner, self.settings.replication).map(|spec| spec.name);
+        let kept = self.admin.lock().take();
+        let admin = kept.map_or_else(|| self.settings.connection.admin(), Ok).map_err(log_error)?;
+        let options = AdminOptions::new().request_timeout(Some(ADMIN_TIMEOUT));
+        let described = admin.describe_configs(&names.map(ResourceSpecifier::Topic), &options).await;
+        let described = described.map_err(log_error)?;
+        *self.admin.lock() = Some(admin);
+        let mut found = FoundSettings::new();
+        for (name, described) in names.into_iter().zip(described) {
+            let described = described.map_err(|code| {
+                LogError::Unavailable(format!("the settings of topic {name} cannot be read: {code}"))
+            })?;
+            let values = described.entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?)));
+            found.insert(name, values.collect());
+        }
+        Ok(found)
     }
 
     /// The first offset that the shard's partition still has.

@@ -31,7 +31,7 @@ mod topic_readers;
 pub use client_error::log_error;
 pub use connection::KafkaConnection;
 pub use direct::topic_id;
-pub use kafka_log::{KafkaLog, KafkaLogSettings};
+pub use kafka_log::{FoundSettings, KafkaLog, KafkaLogSettings};
 pub use partition_readers::{FetchBy, PartitionReaders};
 pub use topic_readers::TopicReaders;
 pub use topics::WRITTEN_RECORD_BYTES_MAX;

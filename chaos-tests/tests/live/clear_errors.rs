@@ -47,6 +47,13 @@ fn assert_says(said: &str, expected: &[&str]) {
 }
 
 #[tokio::test]
+async fn a_node_that_takes_a_request_and_never_answers_is_given_up() {
+    let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", frozen.local_addr().unwrap());
+    assert_says(&complaint(&["cluster", "status", "--url", &url]).await, &["no answer", "timed out"]);
+}
+
+#[tokio::test]
 async fn an_unknown_key_names_the_nearest_known_one() {
     let dir = tempfile::tempdir().unwrap();
     let config = write_config(dir.path(), "[log]\nbroker = \"127.0.0.1:9092\"\n");

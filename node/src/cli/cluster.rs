@@ -16,6 +16,8 @@ use crate::tools::token::TokenOptions;
 
 /// How long the status waits for a node that does not answer.
 const NODE_DEADLINE: Duration = Duration::from_secs(2);
+/// For the node that is asked first. An operator who has met a frozen one must soon be free to ask another.
+const STATUS_DEADLINE: Duration = Duration::from_secs(20);
 
 /// How often `drain --wait` asks.
 const DRAIN_LOOK: Duration = Duration::from_millis(500);
@@ -86,7 +88,7 @@ pub(super) async fn run(command: ClusterCommand, output: Output) -> anyhow::Resu
     let client = command.token.client()?;
     match command.action {
         ClusterAction::Status => {
-            let mut cluster: Value = send(client.get(&base)).await?.json().await?;
+            let mut cluster: Value = send(client.get(&base).timeout(STATUS_DEADLINE)).await?.json().await?;
             let views = views_of_nodes(&client, &base, &cluster).await;
             fill_in(&mut cluster, &views);
             show(&cluster, output)?;

@@ -112,12 +112,14 @@ impl ClusterNode {
     ) -> anyhow::Result<()> {
         let member = &mut self.member;
         let groups = Arc::clone(member.groups());
+        let cure = if config.cluster.joins {
+            "start it again, and let it in with `clicktally cluster add`, asked of a member"
+        } else {
+            "start the other members, and check that every node has the same [cluster.peers]"
+        };
         let worker = tokio::select! {
             joined = member.join() => joined?,
-            () = join_deadline(&groups) => anyhow::bail!(
-                "no leader after {} s: start the other members, and check that every node has the same [cluster.peers]",
-                JOIN_DEADLINE.as_secs()
-            ),
+            () = join_deadline(&groups) => anyhow::bail!("no leader after {} s: {cure}", JOIN_DEADLINE.as_secs()),
         };
         let shared_log = Arc::<KafkaLog>::clone(&log);
         let (request_log, changes) = RequestLog::open(Arc::clone(&clock));

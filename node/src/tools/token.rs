@@ -2,10 +2,15 @@
 
 use std::fmt;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::Args;
 use reqwest::header::{AUTHORIZATION, HeaderValue};
+
+/// A frozen node takes a request and never answers. The slowest answer of one that works is that to a change of
+/// members, after two minutes.
+const SILENCE_MAX: Duration = Duration::from_secs(150);
 
 #[derive(Debug, Clone, Default, Args)]
 pub struct TokenOptions {
@@ -43,7 +48,7 @@ impl TokenOptions {
     /// # Errors
     /// The token cannot be read or sent.
     pub fn client(&self) -> anyhow::Result<reqwest::Client> {
-        self.client_of(reqwest::Client::builder())
+        self.client_of(reqwest::Client::builder().read_timeout(SILENCE_MAX))
     }
 
     /// The same with other settings.

@@ -9,7 +9,7 @@ use clicktally_embedded::{Child, ChildSpec, child};
 use clicktally_node::tools::bench::cpu_time;
 use nix::sys::signal::Signal;
 
-use crate::eventually::HANG_MAX;
+use crate::eventually::{HANG_MAX, eventually};
 
 #[derive(Debug)]
 pub struct NodeProcess {
@@ -40,6 +40,13 @@ impl NodeProcess {
         &self.config
     }
 
+    /// Leaves an empty folder. The node must be down.
+    pub fn delete_data(&self) -> anyhow::Result<()> {
+        let data = self.config.with_extension("");
+        std::fs::remove_dir_all(&data).with_context(|| format!("cannot delete {}", data.display()))?;
+        std::fs::create_dir(&data).with_context(|| format!("cannot create {}", data.display()))
+    }
+
     pub fn is_running(&self) -> bool {
         self.child.as_ref().is_some_and(Child::is_running)
     }
@@ -63,6 +70,12 @@ impl NodeProcess {
         };
         self.child = Some(Child::spawn(spec).await?);
         Ok(())
+    }
+
+    /// The same, after it has killed the node if that runs.
+    pub async fn restart(&mut self, environment: &[(&str, &str)]) -> anyhow::Result<()> {
+        self.kill().await;
+        self.start(environment).await
     }
 
     /// `kill -9`; returns when it is gone.
@@ -102,7 +115,17 @@ impl NodeProcess {
         Ok(status)
     }
 
-    /// Whether this is anywhere in its log, of this life or an earlier one.
+    /// Waits until this is in its log. A thread copies the lines there, so a line may come later than an answer.
+    pub async fn until_logged(&self, text: &str) -> anyhow::Result<()> {
+        eventually(&format!("node {} has logged {text:?}", self.id), HANG_MAX, async || {
+            anyhow::ensure!(self.has_logged(text)?, "{}", self.log_tail());
+            Ok(())
+        })
+        .await
+    }
+
+    /// Whether this is in its log so far, of this life or an earlier one. For a line that must come, there is
+    /// [`NodeProcess::until_logged`].
     pub fn has_logged(&self, text: &str) -> anyhow::Result<bool> {
         Ok(String::from_utf8_lossy(&std::fs::read(&self.log)?).contains(text))
     }

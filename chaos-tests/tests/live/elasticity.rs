@@ -169,6 +169,6 @@ async fn a_node_whose_shards_are_hot_gives_some_of_them_away_and_the_count_stays
     assert!((2..hot.len()).contains(&moved), "{moved} of {hot:?} have moved");
     let summary = load.end().await.unwrap();
     trial.settle_and_check(&summary).await.unwrap();
-    assert!(has_logged(&trial, 0, "counting on after a planned move"), "they were handed over in order");
+    until_logged(&trial, 0, "counting on after a planned move").await;
     assert!(!has_logged(&trial, 0, "counting on after a failover move"), "nobody was taken for dead");
 }

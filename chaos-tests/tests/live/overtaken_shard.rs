@@ -42,8 +42,7 @@ async fn a_shard_counts_from_the_archive_what_the_log_has_lost() {
     .await
     .unwrap_or_else(|error| panic!("{error:#}\n{}", trial.cluster.log_tails()));
     require_none(&ct1_conservation::check(&expected, &trial.database.stream_counts().await.unwrap())).unwrap();
-    let node = &trial.cluster.nodes[0];
-    assert!(node.has_logged("counting them from the archive").unwrap());
+    trial.cluster.nodes[0].until_logged("counting them from the archive").await.unwrap();
     // The shard goes on in the log.
     trial.load(&["--seed=2"]).await.unwrap();
     let bootstrap = trial.services.kafka.bootstrap();

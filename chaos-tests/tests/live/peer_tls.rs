@@ -3,7 +3,6 @@
 use std::process::Command;
 
 use clicktally_chaos_tests::cluster::ClusterOptions;
-use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
 
 fn make_certificate(certificate: &str, key: &str) {
@@ -35,8 +34,7 @@ async fn nodes_whose_certificates_change_count_exactly_and_take_no_call_from_a_s
     // A node that starts after the change knows the new certificate alone, so the others must have taken it up.
     make_certificate(&certificate, &key);
     for node in &trial.cluster.nodes {
-        let has_changed = async || node.has_logged("its files have changed").unwrap().then_some(()).ok_or("it has not");
-        eventually("each node has the new certificate", HANG_MAX, has_changed).await.unwrap();
+        node.until_logged("its files have changed").await.unwrap();
     }
     trial.cluster.nodes[2].kill().await;
     trial.cluster.nodes[2].start(&secure).await.unwrap();

@@ -55,8 +55,8 @@ async fn an_empty_node_gets_a_snapshot_where_the_log_is_purged_and_the_count_is_
     })
     .await
     .unwrap();
-    let installed = trial.cluster.node(NEWCOMER).unwrap().has_logged("installing a snapshot").unwrap();
-    assert!(installed, "only a snapshot can have told it what was purged");
+    // Only a snapshot can have told it what was purged.
+    trial.cluster.node(NEWCOMER).unwrap().until_logged("installing a snapshot").await.unwrap();
 
     // From here on a majority of the four needs the newcomer: its vote, and what it holds.
     let leader = eventually("there is a leader", HANG_MAX, async || {

@@ -54,8 +54,7 @@ async fn every_click_that_was_acknowledged_without_the_log_is_counted_once() {
     let sender = send(client.through(vec![node.url.clone()]), requests, told);
     let faults = async {
         if let Some(disk) = &disk {
-            let is_full = async || node.has_logged("No space left").unwrap().then_some(()).ok_or("it is not");
-            eventually("the disk is full", HANG_MAX, is_full).await.unwrap();
+            node.until_logged("No space left").await.unwrap();
             disk.resize("256m");
         }
         for third in 1..=2 {

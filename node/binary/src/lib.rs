@@ -1,5 +1,6 @@
 //! The command line of the `clicktally` binary: the verbs of the node, and those of the crates above it.
 
+use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use anyhow::Context;
@@ -63,7 +64,9 @@ fn start_tracing(verb: &AnyVerb) {
         Ok(always) => filter.add_directive(always),
         Err(_) => filter,
     };
-    tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
+    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    // In a file, the codes of colours would hide `shard=3` from a search. At a terminal, NO_COLOR decides.
+    if std::io::stderr().is_terminal() { log.init() } else { log.with_ansi(false).init() }
 }
 
 #[allow(clippy::print_stderr)] // The command line talks to a person.

@@ -108,6 +108,11 @@ async fn a_day_is_ranked_until_its_minutes_expire(trial: &Trial, minute: u64) {
     assert_eq!(day["ads"][0], json!({ "rank": 1, "ad_id": "yesterday's hit", "click_count": 1_000_000 }));
     assert_eq!(day["ads"][1]["ad_id"], exact["ads"][0]["ad_id"]);
     assert_eq!((&day["error_bound"], &exact["error_bound"]), (&json!(4), &json!(0)));
+    let day_before = format!("date '1970-01-01' + {}", (minute - 1_400) / 1_440);
+    sql(trial, format!("INSERT INTO reports.batch_day VALUES ({day_before}, 1)")).await;
+    let restated = get(trial, "/v1/ads/top_k?window_minutes=1440&approximate=true").await;
+    assert_eq!([&day["source"], &restated["source"]], ["stream", "mixed"]);
+    sql(trial, "DELETE FROM reports.batch_day".to_owned()).await;
 
     let range = format!("from={}&to={}", (minute - 180) * 60, (minute - 179) * 60);
     let paths = ["ads/77777/aggregated_count?", "reports?ad_id=77777&", "restatements?"];
@@ -125,7 +130,8 @@ async fn a_failure_is_logged_under_the_trace_of_its_caller(trial: &mut Trial) {
     let request = reqwest::Client::new().get(format!("{}/v1/restatements?from=2026-01-01&to=2026-01-02", node.url));
     let answer = request.header("traceparent", format!("00-{trace_id}-00f067aa0ba902b7-01")).send().await.unwrap();
     assert_eq!(answer.status(), 503);
-    assert!(node.has_logged(trace_id).unwrap(), "{}", node.log_tail());
+    node.until_logged(trace_id).await.unwrap();
+    assert!(!node.has_logged("\x1b[").unwrap(), "a file gets no colours");
 }
 
 #[tokio::test]

@@ -46,7 +46,7 @@ demo: deps ## Runs the main job on three nodes with a kill in mid-stream; KEEP=1
 
 test: deps ## Runs every test, on real Kafka and real PostgreSQL, and in a real browser.
 	@deploy/install-deps $(TEST_PACKAGES)
-	$(CARGO) test --locked --workspace
+	$(CARGO) test --locked --workspace --no-fail-fast
 
 trial: deps ## Repeats the tests named like NAME, TIMES=20, BESIDE=1 with busy loops beside; TEST=live is their program.
 	@deploy/install-deps $(TEST_PACKAGES)
@@ -138,6 +138,7 @@ bench-freshness: deps ## Measures the delay from a click to its count and spend,
 	$(BUILD) --bin clicktally_under_test --bin freshness
 	"$$CARGO_TARGET_DIR/debug/freshness"
 
-bench-failover: deps ## Measures how long counting pauses when a node dies or stops; RUNS=10 of each, RAFT_GROUPS=1.
+bench-failover: deps ## Measures how long counting pauses when a node dies or stops; RUNS=10 of each, RAFT_GROUPS=1, COUNTERS=… to restart all.
 	$(BUILD) --bin clicktally_under_test --bin failover
-	"$$CARGO_TARGET_DIR/debug/failover" --runs $(or $(RUNS),10) --groups $(or $(RAFT_GROUPS),1) --report target/failover/report.json
+	"$$CARGO_TARGET_DIR/debug/failover" --runs $(or $(RUNS),10) --groups $(or $(RAFT_GROUPS),1) \
+		$(if $(COUNTERS),--counters $(COUNTERS)) --report target/failover/report.json

@@ -7,9 +7,7 @@ use std::sync::LazyLock;
 
 use clicktally_chaos::click_audit::ClickAudit;
 use clicktally_chaos::trial_load::{LoadTarget, TrialLoad, load_options};
-use clicktally_kafka::{FetchBy, KafkaConnection, KafkaLog, KafkaLogSettings};
 use clicktally_node::tools::load::{LoadSummary, run};
-use clicktally_proto::identity::shard_key::Partitioner;
 use tempfile::TempDir;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -18,6 +16,7 @@ use crate::cluster::{Cluster, ClusterOptions, binary_beside_this_program};
 use crate::cluster_client::ClusterView;
 use crate::database::Database;
 use crate::eventually::{HANG_MAX, eventually};
+use crate::oracle::DeletedRecords;
 use crate::sent::Sent;
 use crate::services::Services;
 
@@ -68,13 +67,7 @@ impl Trial {
 
     /// The raw log's topics, for a load that comes before the first node.
     pub async fn make_topics(&self) -> anyhow::Result<()> {
-        let settings = KafkaLogSettings {
-            connection: KafkaConnection::plaintext(self.services.kafka.bootstrap()),
-            partitioner: Partitioner::new(self.cluster.options.groups),
-            replication: Some(1),
-            fetch: FetchBy::default(),
-        };
-        Ok(KafkaLog::connect(settings)?.ensure_topics().await?)
+        self.services.make_topics(self.cluster.options.groups).await
     }
 
     /// Throws away everything that was made of the raw log: the nodes and their data, the other topics, PostgreSQL.
@@ -154,6 +147,7 @@ impl Trial {
             kafka: self.services.kafka.bootstrap(),
             patience: HANG_MAX,
             shared_from: None,
+            deleted: DeletedRecords::default(),
         }
     }
 

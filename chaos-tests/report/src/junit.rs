@@ -69,9 +69,9 @@ fn of_verdict(verdict: &Verdict) -> Case {
 fn of_fault(record: &RunRecord, fault: &FaultRecord) -> Case {
     let at = |began_ms: u64| format!(", at {}", since_start(began_ms.saturating_sub(record.start_ms)));
     let (at, time_ms, end) = match &fault.outcome {
-        FaultOutcome::Recovered { began_ms, healed_ms, recovered_after_ms } => {
+        FaultOutcome::Recovered { began_ms, healed_ms, recovered_after_ms, .. } => {
             let said = format!("recovered after {}", duration(*recovered_after_ms));
-            let lasted_ms = healed_ms.saturating_sub(*began_ms).saturating_add(*recovered_after_ms);
+            let lasted_ms = healed_ms.saturating_sub(*began_ms).saturating_add(fault.outcome.after_healing_ms());
             (at(*began_ms), lasted_ms, End::Passed(said))
         }
         FaultOutcome::NotRecovered { began_ms, details, .. } => {

@@ -78,9 +78,12 @@ pub enum FaultOutcome {
     Recovered {
         began_ms: u64,
         healed_ms: u64,
-        /// From the healing until counting went on. For a fault that the cluster must heal by itself, such as a killed
-        /// node, from its beginning.
+        /// From `measured_from_ms` until counting went on.
         recovered_after_ms: u64,
+        /// The beginning of a fault that the cluster must overcome by itself, such as a killed node. The start of what
+        /// was down, such as Kafka. `None` means `healed_ms`.
+        #[serde(default)]
+        measured_from_ms: Option<u64>,
     },
     NotRecovered {
         began_ms: u64,
@@ -92,6 +95,14 @@ pub enum FaultOutcome {
     Skipped {
         reason: String,
     },
+}
+
+impl FaultOutcome {
+    /// How long the cluster still took after the healing; 0 if it had recovered by then, or never did.
+    pub fn after_healing_ms(&self) -> u64 {
+        let FaultOutcome::Recovered { healed_ms, recovered_after_ms, measured_from_ms, .. } = *self else { return 0 };
+        recovered_after_ms.saturating_sub(healed_ms.saturating_sub(measured_from_ms.unwrap_or(healed_ms)))
+    }
 }
 
 /// What was seen at one moment. Counters are totals since the start of the run, so a lost sample loses nothing.
@@ -183,4 +194,18 @@ pub struct RecoveryGoal {
 pub struct NotTested {
     pub what: String,
     pub reason: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recovery_that_began_before_the_healing_ends_so_much_earlier() {
+        let after_healing = |measured_from_ms| {
+            FaultOutcome::Recovered { began_ms: 10, healed_ms: 20, recovered_after_ms: 7, measured_from_ms }
+                .after_healing_ms()
+        };
+        assert_eq!([None, Some(15), Some(10)].map(after_healing), [7, 2, 0]);
+    }
 }

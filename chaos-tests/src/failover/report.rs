@@ -14,6 +14,16 @@ use crate::report_file::write_json;
 pub struct FailoverReport {
     pub groups: u16,
     pub kinds: Vec<KindReport>,
+    pub restarts: Vec<Restart>,
+}
+
+/// All nodes were killed, and started again.
+#[derive(Debug, Clone, Serialize)]
+pub struct Restart {
+    /// In the state after the start.
+    pub counters: u64,
+    /// From the start until all nodes were ready and every shard had counted a new click.
+    pub recovered_ms: u128,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -75,6 +85,11 @@ impl fmt::Display for Spread {
 impl FailoverReport {
     pub fn table(&self) -> String {
         let mut table = Table::new();
+        if !self.restarts.is_empty() {
+            table.set_header(["counters", "ms from the start of all nodes until all shards count (goal: 30000)"]);
+            table.add_rows(self.restarts.iter().map(|run| [run.counters.to_string(), run.recovered_ms.to_string()]));
+            return table.to_string();
+        }
         table.set_header(["what happens to the leader", "runs", "its shards", "all shards", "undisturbed"]);
         for KindReport { kind, all, moved, undisturbed, runs } in &self.kinds {
             table.add_row([

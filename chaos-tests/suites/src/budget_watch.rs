@@ -21,12 +21,15 @@ use crate::cluster::Cluster;
 use crate::cluster_client::ClusterClient;
 use crate::eventually::{HANG_MAX, eventually};
 use crate::sent::Sent;
-use crate::traffic::BEHIND_S;
+use crate::traffic::{BEHIND_S, Gate};
+use crate::workload::Workload;
 
 /// The campaign that the ad server shows, with its only ad.
 pub const SHOWN: u64 = 9_000_001;
 /// The campaign that every node is asked about.
 const ENDLESS: u64 = 9_000_002;
+/// All campaigns of a run are this one's.
+pub const ADVERTISER: u64 = 1;
 pub const PRICE_MICROS: i64 = 100_000;
 /// More than any run can spend.
 pub const ENDLESS_MICROS: i64 = 100_000_000 * 1_000_000;
@@ -39,13 +42,15 @@ const ASK_EVERY: Duration = Duration::from_millis(200);
 /// A frozen node must not keep the others from being asked.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(1);
 /// A replica that has not proven to be current for so long must say no (`BudgetRules::staleness_max`).
-const STALE_AFTER: Duration = Duration::from_secs(2);
+pub const STALE_AFTER: Duration = Duration::from_secs(2);
 
 /// A node could not know what was spent: it was cut off from all others, or its clock was wrong. Monotonic times of
 /// this process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Isolation {
     pub node: u64,
+    /// Otherwise its clock was wrong, and it had noticed that.
+    pub is_cut_off: bool,
     pub from: Duration,
     pub to: Duration,
 }
@@ -91,6 +96,13 @@ impl Answers {
         self.0.lock().1.iter().map(|yes| yes.valid_for).max().unwrap_or_default()
     }
 
+    /// How long after the beginning of the isolation its node was last asked and said yes.
+    pub fn last_yes(&self, isolation: &Isolation) -> Duration {
+        let during = |yes: &&Yes| yes.node == isolation.node && yes.asked_at < isolation.to;
+        let last = self.0.lock().1.iter().filter(during).map(|yes| yes.asked_at).max();
+        last.unwrap_or_default().saturating_sub(isolation.from)
+    }
+
     /// Positive answers by nodes that could not know what was spent.
     pub fn wrong(&self, isolations: &[Isolation]) -> Vec<Yes> {
         self.0
@@ -122,14 +134,14 @@ pub struct BudgetWatch {
     pub answers: Answers,
     stop: watch::Sender<bool>,
     ad_server: JoinHandle<anyhow::Result<Sent>>,
-    questions: JoinHandle<()>,
+    questions: Workload<()>,
 }
 
 impl BudgetWatch {
     /// Makes both campaigns, and begins. The first one's budget lasts for half of `length`.
-    pub async fn start(cluster: &Cluster, length: Duration) -> anyhow::Result<BudgetWatch> {
+    pub async fn start(cluster: &Cluster, length: Duration, gate: Gate) -> anyhow::Result<BudgetWatch> {
         let client = &cluster.client;
-        let nodes = cluster.nodes.iter().map(|node| (node.id, node.url.clone())).collect();
+        let nodes: Vec<_> = cluster.nodes.iter().map(|node| (node.id, node.url.clone())).collect();
         let micros = |seconds: u64| i64::try_from(seconds * CLICKS_PER_S).map(|clicks| clicks * PRICE_MICROS);
         let limit = BudgetLimit {
             currency: "USD".to_owned(),
@@ -139,8 +151,9 @@ impl BudgetWatch {
         set_terms(client, SHOWN, limit.budget_micros, limit.tolerance_micros).await?;
         set_terms(client, ENDLESS, ENDLESS_MICROS, 0).await?;
         let (stop, answers) = (watch::Sender::new(false), Answers::default());
-        let ad_server = spawn_local(show(client.clone(), answers.clone(), stop.subscribe()));
-        let questions = spawn_local(ask_every_node(client.clone(), nodes, answers.clone(), stop.subscribe()));
+        let ad_server = spawn_local(show(client.clone(), answers.clone(), gate, stop.subscribe()));
+        let (client, heard) = (client.clone(), answers.clone());
+        let questions = Workload::repeat(ASK_EVERY, async move |()| ask_every_node(&client, &nodes, &heard).await);
         Ok(BudgetWatch { limit, answers, stop, ad_server, questions })
     }
 
@@ -151,7 +164,7 @@ impl BudgetWatch {
     /// Returns once all clicks of the first campaign are acknowledged.
     pub async fn end(self) -> anyhow::Result<Shown> {
         self.stop.send_replace(true);
-        self.questions.await?;
+        self.questions.end().await?;
         Ok(Shown { limit: self.limit, answers: self.answers, sent: self.ad_server.await?? })
     }
 }
@@ -161,12 +174,17 @@ pub fn dollars(micros: i64) -> Value {
     json!({ "amount_micros": micros, "currency": "USD" })
 }
 
+/// The body of a request for terms. Amounts are in micros.
+pub fn terms(campaign_id: u64, price: i64, budget: i64, tolerance: i64) -> Value {
+    json!({
+        "campaign_id": campaign_id, "advertiser_id": ADVERTISER, "cost_per_click": dollars(price),
+        "budget": dollars(budget), "tolerance": dollars(tolerance),
+    })
+}
+
 /// Sets the budget of a campaign, at a price of [`PRICE_MICROS`]. The campaign may be shown from here on.
 pub async fn set_terms(client: &ClusterClient, campaign_id: u64, budget: i64, tolerance: i64) -> anyhow::Result<()> {
-    let terms = json!({
-        "campaign_id": campaign_id, "advertiser_id": 1, "cost_per_click": dollars(PRICE_MICROS), "budget": dollars(budget),
-        "tolerance": dollars(tolerance),
-    });
+    let terms = terms(campaign_id, PRICE_MICROS, budget, tolerance);
     eventually("the campaign is there", HANG_MAX, async || client.post("/v1/campaigns", &terms).await).await?;
     eventually("the campaign may be shown", HANG_MAX, async || {
         let allowance = Allowance::ask(client, campaign_id).await?;
@@ -177,13 +195,19 @@ pub async fn set_terms(client: &ClusterClient, campaign_id: u64, budget: i64, to
 }
 
 /// Every impression is clicked.
-async fn show(client: ClusterClient, answers: Answers, stop: watch::Receiver<bool>) -> anyhow::Result<Sent> {
+async fn show(
+    client: ClusterClient,
+    answers: Answers,
+    gate: Gate,
+    stop: watch::Receiver<bool>,
+) -> anyhow::Result<Sent> {
     let (mut sent, mut number) = (Sent::default(), 0);
     let (mut permille, mut holds_until, mut owed) = (0, Duration::ZERO, 0);
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while !*stop.borrow() {
         ticks.tick().await;
+        let _passing = gate.read().await;
         let asked_at = SystemClock.monotonic();
         if asked_at >= holds_until {
             // Without an answer nothing is shown.
@@ -218,29 +242,16 @@ fn click(number: &mut u64, sent: &mut Sent) -> Value {
     })
 }
 
-async fn ask_every_node(
-    client: ClusterClient,
-    nodes: Vec<(u64, String)>,
-    answers: Answers,
-    stop: watch::Receiver<bool>,
-) {
-    let mut ticks = interval(ASK_EVERY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while !*stop.borrow() {
-        ticks.tick().await;
-        let questions = nodes.iter().map(|(node, url)| {
-            let client = client.through(vec![url.clone()]);
-            let answers = &answers;
-            async move {
-                let (asked_at, asked_ms) = (SystemClock.monotonic(), SystemClock.now_ms());
-                let answer = tokio::time::timeout(ANSWER_DEADLINE, Allowance::ask(&client, ENDLESS)).await;
-                if let Ok(Ok(Allowance { decision, valid_for, .. })) = answer {
-                    answers.add(decision, Some(Yes { node: *node, asked_at, asked_ms, valid_for }));
-                }
-            }
-        });
-        join_all(questions).await;
-    }
+async fn ask_every_node(client: &ClusterClient, nodes: &[(u64, String)], answers: &Answers) {
+    let questions = nodes.iter().map(async |(node, url)| {
+        let client = client.through(vec![url.clone()]);
+        let (asked_at, asked_ms) = (SystemClock.monotonic(), SystemClock.now_ms());
+        let answer = tokio::time::timeout(ANSWER_DEADLINE, Allowance::ask(&client, ENDLESS)).await;
+        if let Ok(Ok(Allowance { decision, valid_for, .. })) = answer {
+            answers.add(decision, Some(Yes { node: *node, asked_at, asked_ms, valid_for }));
+        }
+    });
+    join_all(questions).await;
 }
 
 #[cfg(test)]
@@ -250,7 +261,7 @@ mod tests {
     #[test]
     fn a_node_without_the_others_may_say_yes_for_two_seconds_and_no_longer() {
         let seconds = Duration::from_secs;
-        let isolation = Isolation { node: 2, from: seconds(10), to: seconds(20) };
+        let isolation = Isolation { node: 2, is_cut_off: true, from: seconds(10), to: seconds(20) };
         let yes = |node, asked_at| Yes { node, asked_at: seconds(asked_at), asked_ms: 0, valid_for: seconds(1) };
         let is_wrong = |node, asked_at| is_wrong(&yes(node, asked_at), &isolation);
         assert_eq!([11, 12, 19, 20].map(|asked_at| is_wrong(2, asked_at)), [false, true, true, false]);

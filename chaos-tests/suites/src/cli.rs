@@ -17,8 +17,10 @@ use crate::faults::is_safe_on_others;
 use crate::game_day::hold;
 use crate::other_cluster::OtherCluster;
 use crate::own_cluster::this_program;
+use crate::pieces::Pieces;
 use crate::run::{RunPlan, run as run_suite};
 use crate::suite::Suite;
+use crate::traffic::RATE;
 
 /// The run could not begin, or could not be judged.
 const COULD_NOT_RUN: u8 = 2;
@@ -61,7 +63,7 @@ enum ChaosAction {
     },
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 struct RunOptions {
     /// `clicktally chaos list` names them.
     suite: String,
@@ -71,6 +73,13 @@ struct RunOptions {
     /// How long faults are injected. Default: as long as the suite needs to have each of its faults once.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_440))]
     minutes: Option<u64>,
+    /// Clicks per second, without the storms.
+    #[arg(long, default_value_t = RATE, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    rate: u64,
+    /// Repeats the suite with the next seeds until so many clicks have held. Each piece has a folder in --report. The
+    /// same command goes on after the last piece that held.
+    #[arg(long, value_name = "CLICKS")]
+    total_clicks: Option<u64>,
     /// For the suite upgrade: the binary of the former build, with which the nodes begin.
     #[arg(long, value_name = "FILE", conflicts_with = "nodes")]
     from: Option<PathBuf>,
@@ -85,7 +94,10 @@ struct RunOptions {
 pub async fn run(command: ChaosCommand, output: Output) -> ExitCode {
     let done = match command.action {
         ChaosAction::List => Ok(list(output)),
-        ChaosAction::Run(options) => run_and_report(options, output).await,
+        ChaosAction::Run(options) => match options.total_clicks {
+            Some(clicks) => run_in_pieces(options, clicks, output).await,
+            None => run_and_report(options, output).await,
+        },
         ChaosAction::GameDay { suite, seed, notes } => hold_game_day(&suite, seed, &notes).await,
         ChaosAction::Report { folder } => report_again(&folder, output),
         ChaosAction::Replay { folder } => replay(&folder, output).await,
@@ -144,8 +156,29 @@ fn suite_of(name: &str) -> anyhow::Result<&'static Suite> {
     Suite::of_name(name).with_context(|| format!("there is no suite {name}; there are {}", names()))
 }
 
+async fn run_in_pieces(options: RunOptions, clicks: u64, output: Output) -> anyhow::Result<ExitCode> {
+    loop {
+        let pieces = Pieces::read(&options.report);
+        let report = pieces.next_folder(&options.report);
+        if output == Output::Table {
+            say(&pieces.sentence());
+        }
+        if pieces.is_broken {
+            return show(&read_record(&report)?, &report, output);
+        }
+        if pieces.clicks >= clicks {
+            return Ok(ExitCode::SUCCESS);
+        }
+        let seed = options.seed.map(|first| first.wrapping_add(pieces.held));
+        let code = run_and_report(RunOptions { seed, report, ..options.clone() }, output).await?;
+        if code != ExitCode::SUCCESS {
+            return Ok(code);
+        }
+    }
+}
+
 async fn run_and_report(options: RunOptions, output: Output) -> anyhow::Result<ExitCode> {
-    let RunOptions { suite, seed, minutes, from, report, other } = options;
+    let RunOptions { suite, seed, minutes, rate, from, report, other, .. } = options;
     let suite = suite_of(&suite)?;
     let former = former_build(suite, from)?;
     let seed = seed.unwrap_or_else(seed_of_now);
@@ -153,7 +186,8 @@ async fn run_and_report(options: RunOptions, output: Output) -> anyhow::Result<E
         suite,
         seed,
         length: Duration::from_secs(minutes.map_or(suite.length_s, |minutes| minutes * 60)),
-        replay_command: replay_command(suite, seed, minutes, former.as_deref(), &other)?,
+        replay_command: replay_command(suite, seed, minutes, rate, former.as_deref(), &other)?,
+        rate,
         other,
         former,
     };
@@ -186,12 +220,16 @@ fn replay_command(
     suite: &Suite,
     seed: u64,
     minutes: Option<u64>,
+    rate: u64,
     former: Option<&Path>,
     other: &OtherCluster,
 ) -> anyhow::Result<String> {
     let mut command = format!("clicktally chaos run {} --seed {seed}", suite.name);
     if let Some(minutes) = minutes {
         command += &format!(" --minutes {minutes}");
+    }
+    if rate != RATE {
+        command += &format!(" --rate {rate}");
     }
     if let Some(former) = former {
         command += &format!(" --from {}", shlex::try_quote(&former.to_string_lossy())?);
@@ -258,9 +296,9 @@ mod tests {
     fn a_recorded_command_gives_the_same_run() {
         let suite = &Suite::ALL[0];
         let former = Path::new("/opt/last year's/clicktally");
-        let command = replay_command(suite, 77, Some(3), Some(former), &OtherCluster::default()).unwrap();
+        let command = replay_command(suite, 77, Some(3), 9, Some(former), &OtherCluster::default()).unwrap();
         let options = RunArguments::parse_command(&command).unwrap();
         assert_eq!((options.suite.as_str(), options.seed, options.minutes), (suite.name, Some(77), Some(3)));
-        assert_eq!(options.from.as_deref(), Some(former));
+        assert_eq!((options.from.as_deref(), options.rate), (Some(former), 9));
     }
 }

@@ -15,7 +15,7 @@ use crate::checks::{
 use crate::cluster_client::{ClusterClient, ClusterView};
 use crate::database::Database;
 use crate::eventually::{eventually, while_it_progresses};
-use crate::oracle::{self, Recount};
+use crate::oracle::{self, DeletedRecords, Recount};
 use crate::sent::Sent;
 
 /// What one check found.
@@ -26,6 +26,9 @@ pub struct Checked {
     pub compared: String,
     pub violations: Vec<Violation>,
 }
+
+/// What was compared, and the contradictions. For a promise that may have no number.
+pub type Found = (String, Vec<String>);
 
 #[derive(Debug, Clone)]
 pub struct ClickAudit {
@@ -39,20 +42,58 @@ pub struct ClickAudit {
     /// Where the log began, in the order of partitions, if others have used or use the cluster. `None` if the cluster
     /// has had no click before the load, and has none beside it.
     pub shared_from: Option<Vec<u64>>,
+    pub deleted: DeletedRecords,
 }
 
 impl ClickAudit {
     /// Waits until every shard has read to the end of the log, and PostgreSQL holds at least as many clicks as must be
     /// counted.
     pub async fn settle(&self, sent: &Sent) -> anyhow::Result<()> {
+        self.until_read(&self.end_offsets().await?).await?;
+        while_it_progresses("PostgreSQL has the windows", self.patience, async || {
+            let (clicks, _) = self.database.stream_progress().await?;
+            let late = self.database.late_valid().await?;
+            anyhow::ensure!(clicks >= sent.counted(), "{clicks} of {} clicks are there", sent.counted());
+            anyhow::ensure!(late >= sent.late_beyond, "{late} of {} late clicks are there", sent.late_beyond);
+            Ok::<_, anyhow::Error>(())
+        })
+        .await
+    }
+
+    /// For a log to which nothing is written: waits until it is counted and archived. The recount then keeps the records
+    /// of these partitions, so that a fault may delete them.
+    pub async fn secure(&self, is_deleted: impl Fn(i32) -> bool + Send + 'static) -> anyhow::Result<()> {
         let ends = self.end_offsets().await?;
+        self.until_read(&ends).await?;
+        self.until_archived(&ends).await?;
+        let (kafka, deleted) = (self.kafka.clone(), self.deleted.clone());
+        tokio::task::spawn_blocking(move || deleted.keep(&kafka, is_deleted)).await?
+    }
+
+    async fn recount(&self) -> anyhow::Result<Recount> {
+        let ClickAudit { kafka, shared_from, deleted, .. } = self.clone();
+        let recount = move || Recount::of_log_from(&kafka, &shared_from.unwrap_or_default(), &deleted);
+        tokio::task::spawn_blocking(recount).await?
+    }
+
+    async fn until_archived(&self, ends: &[u64]) -> anyhow::Result<()> {
+        while_it_progresses("the archive reaches the end of the log", self.patience, async || {
+            let archived = self.database.archived_to().await?;
+            let missing = (0_u16..).zip(ends).filter(|(shard, end)| archived.get(shard).unwrap_or(&0) < end).count();
+            anyhow::ensure!(missing == 0, "{missing} shards are not archived to their end: {archived:?}");
+            Ok::<_, anyhow::Error>(())
+        })
+        .await
+    }
+
+    async fn until_read(&self, ends: &[u64]) -> anyhow::Result<()> {
         while_it_progresses("all shards have read to the end of the log", self.patience, async || {
             let view = self.client.cluster().await?;
             if self.shared_from.is_some() {
-                let behind = ct2_offset_chain::check_read_up_to(&view, &ends);
+                let behind = ct2_offset_chain::check_read_up_to(&view, ends);
                 checks::require_none(&behind)?;
             } else {
-                checks::require_none(&ct2_offset_chain::check_read_to_end(&view, &ends))?;
+                checks::require_none(&ct2_offset_chain::check_read_to_end(&view, ends))?;
             }
             for group in &view.groups {
                 anyhow::ensure!(
@@ -64,25 +105,14 @@ impl ClickAudit {
             }
             Ok::<_, anyhow::Error>(())
         })
-        .await?;
-        while_it_progresses("PostgreSQL has the windows", self.patience, async || {
-            let (clicks, _) = self.database.stream_progress().await?;
-            let late = self.database.late_valid().await?;
-            anyhow::ensure!(clicks >= sent.counted(), "{clicks} of {} clicks are there", sent.counted());
-            anyhow::ensure!(late >= sent.late_beyond, "{late} of {} late clicks are there", sent.late_beyond);
-            Ok::<_, anyhow::Error>(())
-        })
         .await
     }
 
     /// What differs between the load's tally, a naive recount of the log, and the rows in PostgreSQL. What explains the
     /// rest comes first.
     pub async fn check(&self, sent: &Sent) -> anyhow::Result<Vec<Checked>> {
-        let (kafka, from) = (self.kafka.clone(), self.shared_from.clone().unwrap_or_default());
-        let (recount, late) = tokio::task::spawn_blocking(move || -> anyhow::Result<_> {
-            Ok((Recount::of_log_from(&kafka, &from)?, oracle::late_clicks(&kafka)?))
-        })
-        .await??;
+        let (recount, kafka) = (self.recount().await?, self.kafka.clone());
+        let late = tokio::task::spawn_blocking(move || oracle::late_clicks(&kafka)).await??;
         let counted = self.database.stream_counts().await?;
         let rows = self.database.ad_minutes().await?;
         let late_valid = self.database.late_valid().await?;
@@ -143,15 +173,8 @@ impl ClickAudit {
     /// Waits until the archive reaches the end of the log; then checks that it holds all of it, once.
     pub async fn check_archive(&self) -> anyhow::Result<Checked> {
         let ends = self.end_offsets().await?;
-        while_it_progresses("the archive reaches the end of the log", self.patience, async || {
-            let archived = self.database.archived_to().await?;
-            let missing = (0_u16..).zip(&ends).filter(|(shard, end)| archived.get(shard).unwrap_or(&0) < end).count();
-            anyhow::ensure!(missing == 0, "{missing} shards are not archived to their end: {archived:?}");
-            Ok::<_, anyhow::Error>(())
-        })
-        .await?;
-        let kafka = self.kafka.clone();
-        let recount = tokio::task::spawn_blocking(move || Recount::of_log(&kafka)).await??;
+        self.until_archived(&ends).await?;
+        let recount = self.recount().await?;
         let (archived_clicks, archived_malformed) = self.database.archived_rows().await?;
         let facts = ArchiveFacts {
             archived_to: self.database.archived_to().await?,

@@ -33,6 +33,8 @@ pub struct ClusterOptions {
     /// Each node is known to the others by the address of a door before it, which
     /// [`PeerLinks`](crate::peer_links::PeerLinks) must keep open.
     pub has_doors: bool,
+    /// How the nodes reach PostgreSQL; `None` for its own address.
+    pub database_url: Option<String>,
 }
 
 impl Default for ClusterOptions {
@@ -48,6 +50,7 @@ impl Default for ClusterOptions {
             state_bytes_max: None,
             node_lease_ms: None,
             has_doors: false,
+            database_url: None,
         }
     }
 }
@@ -123,12 +126,7 @@ impl Cluster {
     /// Stops all nodes and deletes their data folders, but not the archive. They are a new cluster when they start.
     pub async fn found_anew(&mut self) -> anyhow::Result<()> {
         self.stop().await?;
-        for node in &self.nodes {
-            let data = node.config().with_extension("");
-            std::fs::remove_dir_all(&data).with_context(|| format!("cannot delete {}", data.display()))?;
-            std::fs::create_dir(&data).with_context(|| format!("cannot create {}", data.display()))?;
-        }
-        Ok(())
+        self.nodes.iter().try_for_each(NodeProcess::delete_data)
     }
 
     /// Waits until some running node ends by itself; its id.
@@ -148,17 +146,24 @@ impl Cluster {
 
     /// Runs `clicktally billing` on the first node's configuration. Returns what it prints.
     pub async fn billing(&self, arguments: &[&str]) -> anyhow::Result<String> {
+        self.run_verb("billing", arguments, &[]).await
+    }
+
+    /// Runs a verb on the first node's configuration, with these additions to the environment. Returns what it prints.
+    pub async fn run_verb(
+        &self,
+        verb: &str,
+        arguments: &[&str],
+        environment: &[(&str, &str)],
+    ) -> anyhow::Result<String> {
         let config = self.nodes.first().context("there is no node")?.config();
-        let output = tokio::process::Command::new(self.binary()?)
-            .args(["billing", "--config"])
-            .arg(config)
-            .args(arguments)
-            .output()
-            .await?;
+        let mut command = tokio::process::Command::new(self.binary()?);
+        command.args([verb, "--config"]).arg(config).args(arguments).envs(environment.iter().copied());
+        let output = command.kill_on_drop(true).output().await?;
         let (printed, said) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
         anyhow::ensure!(
             output.status.success(),
-            "billing {} ended with {}:\n{printed}{said}",
+            "{verb} {} ended with {}:\n{printed}{said}",
             arguments.join(" "),
             output.status
         );
@@ -267,7 +272,7 @@ flush_ms = {flush_ms}
         lease = line("node_lease_ms", options.node_lease_ms),
         elections = options.node_lease_ms.map(election_lines).unwrap_or_default(),
         brokers = services.kafka.bootstrap(),
-        url = services.postgres.url(),
+        url = options.database_url.clone().unwrap_or_else(|| services.postgres.url()),
         out_of_orderness_ms = options.out_of_orderness_ms,
         allowed_lateness_ms = options.allowed_lateness_ms,
         stream = line("checkpoint_ms", options.checkpoint_interval_ms),

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clicktally_proto::checkpoint::OutcomeCounts;
-use reqwest::StatusCode;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
+use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -63,6 +63,11 @@ pub struct GroupView {
     /// What its replica takes in memory, by the law that its budget is kept by.
     #[serde(default)]
     pub state_bytes: u64,
+    #[serde(default)]
+    pub cells: u64,
+    /// The topics that operators have adopted after the first one.
+    #[serde(default)]
+    pub adopted_logs: Vec<Value>,
     pub shards: Vec<ShardView>,
 }
 
@@ -105,6 +110,11 @@ impl From<&OutcomeCounts> for OutcomesView {
 impl ClusterView {
     pub fn shards(&self) -> BTreeMap<u16, ShardView> {
         self.groups.iter().flat_map(|group| &group.shards).map(|shard| (shard.shard, shard.clone())).collect()
+    }
+
+    /// The leader of the first group.
+    pub fn leader(&self) -> Option<u64> {
+        self.groups.first()?.leader
     }
 
     pub fn node(&self, id: u64) -> Option<&MemberView> {
@@ -173,9 +183,18 @@ impl ClusterClient {
 
     /// The same with an `Idempotency-Key`.
     pub async fn post_with_key(&self, path: &str, body: &Value, key: Option<&str>) -> anyhow::Result<Value> {
+        self.send(Method::POST, path, body, key).await
+    }
+
+    /// Asks one node after the other until one answers with success.
+    pub async fn put(&self, path: &str, body: &Value) -> anyhow::Result<Value> {
+        self.send(Method::PUT, path, body, None).await
+    }
+
+    async fn send(&self, method: Method, path: &str, body: &Value, key: Option<&str>) -> anyhow::Result<Value> {
         let mut failure = String::from("no node given");
         for url in &self.urls {
-            let request = self.client.post(format!("{url}{path}")).json(body);
+            let request = self.client.request(method.clone(), format!("{url}{path}")).json(body);
             let response =
                 key.into_iter().fold(request, |request, key| request.header("Idempotency-Key", key)).send().await;
             let answer = match response {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use anyhow::Context;
+use chrono::NaiveDate;
 use sqlx::postgres::{PgPool, PgPoolOptions};
 use sqlx::{FromRow, Row};
 
@@ -59,6 +60,17 @@ pub struct ReportedRow {
     pub cost_sum_micros: i64,
     pub cost_count: i64,
     pub user_sketch: Vec<u8>,
+}
+
+/// One row of `billing.issued_invoice`, with the documents that it is over.
+#[derive(Debug, Clone, FromRow)]
+pub struct IssuedInvoice {
+    pub number: String,
+    pub sequence: i64,
+    pub issued_on: NaiveDate,
+    pub advertiser_id: i64,
+    pub currency: String,
+    pub documents: Vec<String>,
 }
 
 /// What the batch made of everything.
@@ -211,6 +223,14 @@ impl Database {
         let sql = "SELECT invoice_id, amount_micros FROM billing.invoice WHERE state = 'final'";
         let rows: Vec<(String, i64)> = sqlx::query_as(sql).fetch_all(&self.pool).await?;
         Ok(rows.into_iter().collect())
+    }
+
+    /// In the order of their numbers.
+    pub async fn issued_invoices(&self) -> anyhow::Result<Vec<IssuedInvoice>> {
+        let sql = "SELECT number, sequence, issued_on, advertiser_id, currency::text, \
+                   ARRAY(SELECT invoice_id FROM billing.issued_document d WHERE d.number = i.number) AS documents \
+                   FROM billing.issued_invoice i ORDER BY series, sequence";
+        Ok(sqlx::query_as(sql).fetch_all(&self.pool).await?)
     }
 
     pub async fn clicks_billed_at(&self, price_micros: i64) -> anyhow::Result<u64> {

@@ -15,7 +15,7 @@ use crate::run::{Ground, unless_interrupted};
 use crate::schedule::{self, PlannedFault};
 use crate::suite::Suite;
 use crate::timeline::{Timeline, target};
-use crate::traffic::Traffic;
+use crate::traffic::{RATE, Traffic};
 
 /// Ends the game day once no more lines come, and at Ctrl-C.
 const NO_MORE_LINES: &str = "q";
@@ -28,12 +28,13 @@ const LINES_AHEAD_MAX: usize = 16;
 /// Fails if there is no cluster, or if the notes cannot be written.
 pub async fn hold(suite: &'static Suite, seed: u64, notes: &Path) -> anyhow::Result<()> {
     let Ground { own, target: load, first, audit } = Ground::own(suite, None, &say).await?;
-    let mut stage = Stage { own, traffic: Traffic::start(load, first, seed)? };
+    let client = audit.client.clone();
+    let mut stage = Stage { own, traffic: Traffic::start(load, first, seed, RATE)?, audit };
     say(&look_around(&stage)?);
     let planned = each_once(suite, seed);
     let named = |fault: &PlannedFault| NamedFault { kind: fault.kind, target: target(fault.kind).to_owned() };
     let (mut day, mut step) = GameDay::begin(planned.iter().map(named).collect());
-    let mut timeline = Timeline { stage: &mut stage, client: &audit.client, database: &audit.database, tell: &|_| {} };
+    let mut timeline = Timeline { stage: &mut stage, client: &client, tell: &|_| {} };
     let mut lines = operators_lines();
     let mut going_on = None;
     loop {
@@ -70,7 +71,7 @@ pub async fn hold(suite: &'static Suite, seed: u64, notes: &Path) -> anyhow::Res
     }
     std::fs::write(notes, day.notes()).with_context(|| format!("cannot write {}", notes.display()))?;
     say(&format!("Your notes are in {}", notes.display()));
-    let Stage { own, traffic } = stage;
+    let Stage { own, traffic, .. } = stage;
     traffic.end().await.context("ending the load")?;
     if let Some(own) = own {
         own.stop().await?;

@@ -10,15 +10,13 @@ use clicktally_proto::clock::{Clock, SystemClock};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
-use tokio::sync::watch;
-use tokio::task::{JoinHandle, spawn_local};
-use tokio::time::{MissedTickBehavior, interval};
 
 use crate::budget_watch::{PRICE_MICROS, dollars, set_terms};
 use crate::checks::{Invariant, Violation};
 use crate::click_audit::Checked;
 use crate::cluster_client::ClusterClient;
 use crate::eventually::eventually;
+use crate::workload::Workload;
 
 /// It has no clicks, so all of its budget can be leased.
 const CAMPAIGN: u64 = 9_000_003;
@@ -44,27 +42,26 @@ pub struct DrawnLeases {
 }
 
 pub struct LeaseWatch {
-    stop: watch::Sender<bool>,
-    ad_servers: Vec<JoinHandle<DrawnLeases>>,
+    ad_servers: Vec<Workload<DrawnLeases>>,
 }
 
 impl LeaseWatch {
     /// Makes the campaign, and begins.
     pub async fn start(client: &ClusterClient, seed: u64) -> anyhow::Result<LeaseWatch> {
         set_terms(client, CAMPAIGN, BUDGET_MICROS, 0).await?;
-        let stop = watch::Sender::new(false);
         let ad_server = |(number, url): (u64, &String)| {
-            spawn_local(serve(client.through(vec![url.clone()]), seed.wrapping_add(number), stop.subscribe()))
+            let (client, mut random) =
+                (client.through(vec![url.clone()]), ChaCha8Rng::seed_from_u64(seed.wrapping_add(number)));
+            Workload::repeat(DRAW_EVERY, async move |drawn| serve(&client, &mut random, drawn).await)
         };
         let ad_servers = (0..).zip(&client.urls).map(ad_server).collect();
-        Ok(LeaseWatch { stop, ad_servers })
+        Ok(LeaseWatch { ad_servers })
     }
 
     pub async fn end(self) -> anyhow::Result<DrawnLeases> {
-        self.stop.send_replace(true);
         let mut all = DrawnLeases::default();
         for ad_server in self.ad_servers {
-            let DrawnLeases { held, granted_twice } = ad_server.await?;
+            let DrawnLeases { held, granted_twice } = ad_server.end().await?;
             all.held.extend(held);
             all.granted_twice.extend(granted_twice);
         }
@@ -72,33 +69,26 @@ impl LeaseWatch {
     }
 }
 
-async fn serve(client: ClusterClient, seed: u64, stop: watch::Receiver<bool>) -> DrawnLeases {
-    let (mut random, mut drawn) = (ChaCha8Rng::seed_from_u64(seed), DrawnLeases::default());
-    let mut ticks = interval(DRAW_EVERY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while !*stop.borrow() {
-        ticks.tick().await;
-        let (key, micros) = (format!("{:x}", random.random::<u64>()), random.random_range(1..=4) * PRICE_MICROS);
-        let asked_at = SystemClock.monotonic();
-        let Ok(lease) = draw(&client, micros, &key).await else { continue };
-        let valid_for = Duration::from_millis(lease["valid_for_ms"].as_u64().unwrap_or(0));
-        let mut during = SystemClock.monotonic()..asked_at + valid_for.saturating_sub(CLOCK_MARGIN);
-        let repeated = draw(&client, micros, &key).await;
-        if repeated.is_ok_and(|again| again["lease_id"] != lease["lease_id"])
-            && during.contains(&SystemClock.monotonic())
-        {
-            drawn.granted_twice.push(key);
-        }
-        if random.random_bool(0.7) {
-            ticks.tick().await;
-            during.end = during.end.min(SystemClock.monotonic());
-            let path = format!("/v1/budget/leases/{}/settle", lease["lease_id"].as_str().unwrap_or_default());
-            // Without an answer it is abandoned.
-            let _ = client.post(&path, &json!({ "used": dollars(0) })).await;
-        }
-        drawn.held.push(Held { micros, during });
+/// Draws one lease.
+async fn serve(client: &ClusterClient, random: &mut ChaCha8Rng, drawn: &mut DrawnLeases) {
+    let (key, micros) = (format!("{:x}", random.random::<u64>()), random.random_range(1..=4) * PRICE_MICROS);
+    let asked_at = SystemClock.monotonic();
+    let Ok(lease) = draw(client, micros, &key).await else { return };
+    let valid_for = Duration::from_millis(lease["valid_for_ms"].as_u64().unwrap_or(0));
+    let mut during = SystemClock.monotonic()..asked_at + valid_for.saturating_sub(CLOCK_MARGIN);
+    let repeated = draw(client, micros, &key).await;
+    if repeated.is_ok_and(|again| again["lease_id"] != lease["lease_id"]) && during.contains(&SystemClock.monotonic()) {
+        drawn.granted_twice.push(key);
     }
-    drawn
+    if random.random_bool(0.7) {
+        // The ad server shows its impressions.
+        tokio::time::sleep(DRAW_EVERY).await;
+        during.end = during.end.min(SystemClock.monotonic());
+        let path = format!("/v1/budget/leases/{}/settle", lease["lease_id"].as_str().unwrap_or_default());
+        // Without an answer it is abandoned.
+        let _ = client.post(&path, &json!({ "used": dollars(0) })).await;
+    }
+    drawn.held.push(Held { micros, during });
 }
 
 async fn draw(client: &ClusterClient, micros: i64, key: &str) -> anyhow::Result<Value> {

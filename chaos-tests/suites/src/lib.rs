@@ -3,6 +3,8 @@
 //! In the order of a run: bring up, drive, break, wait, recount, check. The live trials share the harness.
 
 pub mod cluster;
+pub mod database_link;
+pub mod faketime;
 pub mod newcomer;
 pub mod node_process;
 pub mod peer_links;
@@ -24,6 +26,7 @@ pub mod books;
 pub mod silence;
 
 pub mod allowance;
+pub mod goals;
 pub mod recovery;
 
 pub mod schedule;
@@ -38,12 +41,17 @@ pub mod faults;
 pub mod budget_watch;
 pub mod lease_watch;
 pub mod observer;
+pub mod report_watch;
+pub mod terms_watch;
+pub mod workload;
 
+pub mod invoices;
 pub mod timeline;
 pub mod verdicts;
 
 pub mod run;
 
 pub mod game_day;
+pub mod pieces;
 
 pub mod cli;

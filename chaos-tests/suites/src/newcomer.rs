@@ -1,6 +1,7 @@
 //! Nodes that join a running cluster by the command line, as an operator adds them.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
 
 use anyhow::Context;
 use clicktally_embedded::port;
@@ -14,20 +15,17 @@ impl Cluster {
     /// because it is not one of them. Returns the node, not started, and its peer address.
     pub fn prepare_newcomer(&mut self, id: u64) -> anyhow::Result<(NodeProcess, SocketAddr)> {
         let founder = self.node(1)?.config().to_owned();
-        let mut config: toml::Table = std::fs::read_to_string(&founder)?.parse()?;
         let free = || port::choose_free().map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
         let (http, peer) = (free()?, free()?);
         let folder = founder.with_file_name(format!("node-{id}"));
         std::fs::create_dir(&folder)?;
-        let node = config.get_mut("node").and_then(toml::Value::as_table_mut).context("no [node]")?;
-        node.insert("id".into(), toml::Value::Integer(i64::try_from(id)?));
-        node.insert("http_listen".into(), http.to_string().into());
-        node.insert("peer_listen".into(), peer.to_string().into());
-        node.insert("data_dir".into(), folder.display().to_string().into());
-        let cluster = config.get_mut("cluster").and_then(toml::Value::as_table_mut).context("no [cluster]")?;
-        cluster.insert("joins".into(), true.into());
+        let own = [
+            ("http_listen", http.to_string()),
+            ("peer_listen", peer.to_string()),
+            ("data_dir", folder.display().to_string()),
+        ];
         let path = folder.with_extension("toml");
-        std::fs::write(&path, config.to_string())?;
+        std::fs::write(&path, joining_config(&founder, id, &own)?)?;
         Ok((NodeProcess::new(id, format!("http://{http}"), self.binary()?.to_owned(), path), peer))
     }
 
@@ -40,4 +38,15 @@ impl Cluster {
         anyhow::ensure!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
         Ok(())
     }
+}
+
+/// The configuration in this file, for a node that joins with the id. `own`: other values for keys of `[node]`.
+pub(crate) fn joining_config(file: &Path, id: u64, own: &[(&str, String)]) -> anyhow::Result<String> {
+    let mut config: toml::Table = std::fs::read_to_string(file)?.parse()?;
+    let node = config.get_mut("node").and_then(toml::Value::as_table_mut).context("no [node]")?;
+    node.insert("id".into(), toml::Value::Integer(i64::try_from(id)?));
+    node.extend(own.iter().map(|(key, value)| ((*key).to_owned(), value.as_str().into())));
+    let cluster = config.get_mut("cluster").and_then(toml::Value::as_table_mut).context("no [cluster]")?;
+    cluster.insert("joins".into(), true.into());
+    Ok(config.to_string())
 }

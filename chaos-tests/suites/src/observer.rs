@@ -1,5 +1,6 @@
 //! Looks at the cluster once a second, from the beginning of a run to its end.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clicktally_chaos_report::Sample;
@@ -28,6 +29,8 @@ pub struct Observed {
     pub acknowledged: Acknowledged,
     /// `None` if the run watches no budget.
     pub answers: Option<Answers>,
+    /// Others have had clicks counted before the run.
+    pub is_shared: bool,
 }
 
 /// What was seen.
@@ -56,20 +59,25 @@ impl Observer {
 }
 
 async fn observe(observed: Observed, stop: watch::Receiver<bool>) -> Seen {
-    let (mut samples, mut chain, mut counted_before) = (Vec::new(), OffsetChain::default(), None);
+    let (mut samples, mut counted_before) = (Vec::new(), (!observed.is_shared).then_some(0));
+    // Offsets begin anew with each adopted topic.
+    let mut chains: BTreeMap<usize, OffsetChain> = BTreeMap::new();
     let mut ticks = interval(LOOK_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         // The last look comes after the end, so that the samples reach to it.
         let is_last = *stop.borrow();
         let views = observed.views().await;
-        views.iter().for_each(|view| chain.observe(view));
+        for view in &views {
+            chains.entry(view.groups.iter().map(|group| group.adopted_logs.len()).sum()).or_default().observe(view);
+        }
         let newest = views.into_iter().max_by_key(read);
         let before = *counted_before.get_or_insert_with(|| newest.as_ref().map_or(0, counted));
         samples.push(observed.sample(newest.as_ref(), before).await);
         if is_last {
             let compared = format!("{} looks at every node", samples.len());
-            let chain = Checked { invariant: Invariant::OffsetChain, compared, violations: chain.finish() };
+            let violations = chains.into_values().flat_map(OffsetChain::finish).collect();
+            let chain = Checked { invariant: Invariant::OffsetChain, compared, violations };
             return Seen { samples, chain };
         }
         ticks.tick().await;

@@ -2,6 +2,7 @@
 //! record schema and the definition of validity with the system, and no counting code.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use clicktally_kafka::KafkaConnection;
@@ -10,6 +11,7 @@ use clicktally_proto::click::record::Click;
 use clicktally_proto::click::view::decode_record_owned;
 use clicktally_proto::click_log::{LATE_CLICKS, RAW_CLICKS};
 use clicktally_proto::counts::window_count::LateClick;
+use parking_lot::Mutex;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::message::{BorrowedMessage, Message};
@@ -71,19 +73,41 @@ pub struct Recount {
     pub events: HashSet<(u64, String)>,
 }
 
+/// Records that a fault has deleted from the log after they were counted, with their partitions.
+#[derive(Debug, Clone, Default)]
+pub struct DeletedRecords(Arc<Mutex<Vec<RawRecord>>>);
+
+type RawRecord = (i32, Vec<u8>);
+
+impl DeletedRecords {
+    /// Keeps what these partitions of `raw_clicks` have now.
+    pub fn keep(&self, bootstrap: &str, is_deleted: impl Fn(i32) -> bool) -> anyhow::Result<()> {
+        read_topic(bootstrap, RAW_CLICKS, |message| {
+            if is_deleted(message.partition()) {
+                self.0.lock().push((message.partition(), message.payload().unwrap_or_default().to_vec()));
+            }
+            Ok(())
+        })
+    }
+}
+
 impl Recount {
     /// Reads all of `raw_clicks` up to its present end.
     pub fn of_log(bootstrap: &str) -> anyhow::Result<Recount> {
-        Recount::of_log_from(bootstrap, &[])
+        Recount::of_log_from(bootstrap, &[], &DeletedRecords::default())
     }
 
-    /// The same, from these offsets on, in the order of partitions.
-    pub fn of_log_from(bootstrap: &str, from: &[u64]) -> anyhow::Result<Recount> {
+    /// The same, from these offsets on, in the order of partitions. What was deleted comes first.
+    pub fn of_log_from(bootstrap: &str, from: &[u64], deleted: &DeletedRecords) -> anyhow::Result<Recount> {
         let mut recount = Recount::default();
-        read_topic_from(bootstrap, RAW_CLICKS, from, |message| {
-            let taken = recount.take(message.payload().unwrap_or_default());
-            *recount.by_partition.entry(u16::try_from(message.partition())?).or_default() += taken;
+        let mut take = |partition: i32, record: &[u8]| {
+            let taken = recount.take(record);
+            *recount.by_partition.entry(u16::try_from(partition)?).or_default() += taken;
             Ok(())
+        };
+        deleted.0.lock().iter().try_for_each(|(partition, record)| take(*partition, record))?;
+        read_topic_from(bootstrap, RAW_CLICKS, from, |message| {
+            take(message.partition(), message.payload().unwrap_or_default())
         })?;
         Ok(recount)
     }

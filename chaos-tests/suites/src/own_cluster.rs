@@ -1,14 +1,18 @@
 //! A cluster that a run starts for itself: Kafka, PostgreSQL and three nodes, in a folder that goes with it.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
+use clicktally_embedded::Kafka;
 use rdkafka::producer::FutureProducer;
 use tempfile::TempDir;
 
 use crate::cluster::{Cluster, ClusterOptions};
+use crate::database_link::DatabaseLink;
 use crate::eventually::eventually;
+use crate::node_process::NodeProcess;
 use crate::peer_links::PeerLinks;
 use crate::schedule::NodeChoice;
 use crate::services::Services;
@@ -23,6 +27,17 @@ pub struct OwnCluster {
     pub cluster: Cluster,
     pub services: Services,
     pub links: PeerLinks,
+    pub database_link: DatabaseLink,
+    /// The id by which the cluster knows each node. A replacement has the number and the addresses of the node before
+    /// it, and a new id.
+    pub members: BTreeMap<u64, u64>,
+    last_member: u64,
+    /// A fourth node, while it is a member.
+    pub guest: Option<NodeProcess>,
+    /// While it has the partitions of the raw log.
+    pub second_broker: Option<Kafka>,
+    /// How long nodes took to report a part that a fault had halted, in milliseconds.
+    pub halts_noticed_ms: Vec<u64>,
     /// Changes the system calls of a node, while a fault of its disk lasts.
     pub tracer: Option<tokio::process::Child>,
     /// A foreign producer whose transaction is open.
@@ -40,19 +55,56 @@ impl OwnCluster {
     pub async fn start(program: &Path, snapshot_every_entries: Option<u64>) -> anyhow::Result<OwnCluster> {
         let dir = tempfile::Builder::new().prefix("clicktally-chaos-").tempdir()?;
         let services = Services::for_tests(dir.path()).await?;
-        let options =
-            ClusterOptions { nodes: NODES, has_doors: true, snapshot_every_entries, ..ClusterOptions::default() };
+        let database_link = DatabaseLink::open(&services.postgres).await?;
+        let database_url = Some(database_link.url().to_owned());
+        let options = ClusterOptions {
+            nodes: NODES,
+            has_doors: true,
+            snapshot_every_entries,
+            database_url,
+            ..ClusterOptions::default()
+        };
         let mut cluster = Cluster::prepare(dir.path(), program, &services, options)?;
         let links = PeerLinks::open(&cluster).await?;
         cluster.start().await?;
-        Ok(OwnCluster { cluster, services, links, tracer: None, transaction: None, dir })
+        Ok(OwnCluster {
+            cluster,
+            services,
+            links,
+            database_link,
+            members: (1..=NODES).zip(1..).collect(),
+            last_member: NODES,
+            guest: None,
+            second_broker: None,
+            halts_noticed_ms: Vec::new(),
+            tracer: None,
+            transaction: None,
+            dir,
+        })
+    }
+
+    /// All files of the cluster are in it.
+    pub fn folder(&self) -> &Path {
+        self.dir.path()
+    }
+
+    /// An id that no node has had.
+    pub fn new_member(&mut self) -> u64 {
+        self.last_member += 1;
+        self.last_member
+    }
+
+    /// Runs `clicktally cluster …` as a runbook says, until it succeeds. `absent`: a node that must not be asked.
+    pub async fn operate(&self, arguments: &[&str], absent: Option<u64>) -> anyhow::Result<()> {
+        let node = self.cluster.nodes.iter().find(|node| Some(node.id) != absent).context("there is no other node")?;
+        let command = async || self.cluster.command(&node.url, arguments).await;
+        eventually("the command of the runbook succeeds", NODE_DEADLINE, command).await
     }
 
     /// Kills the node if it still runs, and returns when it is ready.
     pub async fn start_again(&mut self, node: u64, environment: &[(&str, &str)]) -> anyhow::Result<()> {
         let (client, node) = (self.cluster.client.clone(), self.cluster.node(node)?);
-        node.kill().await;
-        node.start(environment).await?;
+        node.restart(environment).await?;
         let is_ready = async || client.is_ready(&node.url).await.then_some(()).ok_or_else(|| node.log_tail());
         eventually("the node is ready again", NODE_DEADLINE, is_ready).await
     }
@@ -60,8 +112,9 @@ impl OwnCluster {
     /// The node that is meant at this moment.
     pub async fn choose(&self, choice: NodeChoice) -> anyhow::Result<u64> {
         let leader = eventually("the first group has a leader", LEADER_DEADLINE, async || {
-            let view = self.cluster.client.cluster().await?;
-            view.groups.first().and_then(|group| group.leader).context("it has none")
+            let leader = self.cluster.client.cluster().await?.leader();
+            let found = self.members.iter().find(|(_, member)| Some(**member) == leader);
+            found.map(|(node, _)| *node).context("it has none")
         })
         .await?;
         match choice {

@@ -10,6 +10,7 @@ use clicktally_proto::clock::{Clock, SystemClock};
 use crate::cluster_client::{ClusterClient, ClusterView};
 use crate::database::Database;
 use crate::eventually::eventually;
+use crate::goals::millis;
 
 /// The shards at the moment of a fault. Under load, each must count further than it had.
 #[derive(Debug, Clone)]
@@ -50,7 +51,7 @@ impl CountingWatch {
             Ok::<_, anyhow::Error>(())
         })
         .await?;
-        elapsed_ms(self.since)
+        Ok(elapsed_ms(self.since))
     }
 
     fn stalled_shards(&self, now: &ClusterView) -> Vec<u16> {
@@ -84,11 +85,24 @@ pub async fn until_reports_go_on(
         Ok(())
     })
     .await?;
-    elapsed_ms(since)
+    Ok(elapsed_ms(since))
 }
 
-fn elapsed_ms(since: Duration) -> anyhow::Result<u64> {
-    Ok(u64::try_from(SystemClock.monotonic().saturating_sub(since).as_millis())?)
+/// Waits until the nodes of the client name a leader of the first group other than `lost`. Returns how long that took,
+/// in milliseconds.
+pub async fn until_another_leads(client: ClusterClient, lost: u64, deadline: Duration) -> anyhow::Result<u64> {
+    let since = SystemClock.monotonic();
+    eventually("another node leads", deadline, async || {
+        let leader = client.cluster().await?.leader();
+        anyhow::ensure!(leader.is_some_and(|leader| leader != lost), "the leader is {leader:?}");
+        Ok(())
+    })
+    .await?;
+    Ok(elapsed_ms(since))
+}
+
+pub fn elapsed_ms(since: Duration) -> u64 {
+    millis(SystemClock.monotonic().saturating_sub(since))
 }
 
 #[cfg(test)]

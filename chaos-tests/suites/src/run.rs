@@ -5,24 +5,31 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
-use clicktally_chaos_report::{ClusterRecord, FaultKind, NotTested, Outcome, Ownership, RunRecord, Tally};
+use clicktally_chaos_report::{
+    ClusterRecord, FaultKind, NotTested, Outcome, Ownership, RecoveryGoal, RunRecord, Tally,
+};
 use clicktally_proto::clock::{Clock, SystemClock};
+use futures::future::OptionFuture;
 
-use crate::budget_watch::{BudgetWatch, ENDLESS_MICROS, set_terms};
+use crate::budget_watch::{BudgetWatch, ENDLESS_MICROS, Shown, set_terms};
 use crate::click_audit::ClickAudit;
 use crate::cluster_client::ClusterClient;
 use crate::database::Database;
 use crate::faults::Stage;
+use crate::goals::{self, Goal, millis};
 use crate::lease_watch::LeaseWatch;
 use crate::observer::{Observed, Observer};
+use crate::oracle::DeletedRecords;
 use crate::other_cluster::OtherCluster;
 use crate::own_cluster::{OwnCluster, this_program};
-use crate::schedule;
+use crate::report_watch::Question;
 use crate::suite::Suite;
-use crate::timeline::Timeline;
+use crate::timeline::{Played, Timeline};
 use crate::traffic::{CAMPAIGNS, Traffic};
 use crate::trial_load::LoadTarget;
 use crate::verdicts::{Evidence, of_checked};
+use crate::workload::Workload;
+use crate::{schedule, terms_watch};
 
 /// The checks wait for the cluster as long as it makes progress. It has recovered from every fault by then.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -41,6 +48,8 @@ pub struct RunPlan {
     pub seed: u64,
     /// How long faults are injected.
     pub length: Duration,
+    /// Clicks per second, without the storms.
+    pub rate: u64,
     pub other: OtherCluster,
     /// The build that the nodes begin with; `None` for this one.
     pub former: Option<PathBuf>,
@@ -75,27 +84,31 @@ pub async fn run(plan: &RunPlan, report: &Path, tell: &(dyn Fn(&str) + Sync)) ->
     };
     let Ground { own, target, first, audit } = ground;
     let (client, groups) = (audit.client.clone(), target.groups);
+    let question = Question::about(first);
+    let traffic = Traffic::start(target, first, *seed, plan.rate)?;
     let budget = match &own {
-        Some(own) => Some(BudgetWatch::start(&own.cluster, *length).await?),
+        Some(own) => Some(BudgetWatch::start(&own.cluster, *length, traffic.gate()).await?),
         None => None,
     };
     let leases =
         if suite.draws_leases && own.is_some() { Some(LeaseWatch::start(&client, *seed).await?) } else { None };
-    let traffic = Traffic::start(target, first, *seed)?;
+    let (prices, reports) = (own.is_some().then(|| terms_watch::start(client.clone())), question.start(client.clone()));
     let observer = Observer::start(Observed {
         client: client.clone(),
         acknowledged: traffic.acknowledged(),
         answers: budget.as_ref().map(BudgetWatch::answers),
+        is_shared: own.is_none(),
     });
     let planned = schedule::plan(suite, *seed, u64::try_from(length.as_millis())?);
-    tell(&format!("{} faults in {} s, while clicks arrive:", planned.len(), length.as_secs()));
+    let last_ms = planned.iter().map(|fault| fault.end_ms).max().unwrap_or(0);
+    tell(&format!("{} faults in {} s or more, while clicks arrive:", planned.len(), last_ms / 1_000));
     let begun_ms = SystemClock.now_ms();
     let say = |text: &str| tell(&format!("{:>4} s  {text}", SystemClock.now_ms().saturating_sub(begun_ms) / 1_000));
-    let mut stage = Stage { own, traffic };
-    let mut timeline = Timeline { stage: &mut stage, client: &client, database: &audit.database, tell: &say };
+    let mut stage = Stage { own, traffic, audit };
+    let mut timeline = Timeline { stage: &mut stage, client: &client, tell: &say };
     let played = timeline.play(&planned, interrupted).await;
 
-    let Stage { own, traffic } = stage;
+    let Stage { own, traffic, audit } = stage;
     tell("All faults are undone. Waiting for the last clicks …");
     // Everything is undone here, so another Ctrl-C may end the run at once.
     let ended = unless_interrupted(async {
@@ -108,17 +121,19 @@ pub async fn run(plan: &RunPlan, report: &Path, tell: &(dyn Fn(&str) + Sync)) ->
             Some(leases) => Some(leases.end().await.context("ending the leases")?),
             None => None,
         };
-        anyhow::Ok((sent, shown, leases))
+        let prices = OptionFuture::from(prices.map(Workload::end)).await.transpose()?;
+        anyhow::Ok((sent, shown, leases, prices, reports.end().await?))
     });
-    let (mut sent, shown, leases) =
+    let (mut sent, shown, leases, prices, read) =
         ended.await.context("stopped while clicks were waiting for their acknowledgement")??;
     shown.iter().for_each(|shown| sent.merge(&shown.sent));
     let (mut verdicts, mut is_interrupted) = (Vec::new(), played.is_interrupted);
     if !is_interrupted {
         tell(&format!("Comparing {} clicks …", sent.clicks));
-        let billed = own.as_ref().filter(|_| suite.is_billed).map(|own| &own.cluster);
+        let billed = own.as_ref().filter(|_| suite.is_billed);
         let (shown, isolations) = (shown.as_ref(), &played.isolations);
-        let evidence = Evidence { audit: &audit, sent: &sent, shown, isolations, leases: leases.as_ref(), billed };
+        let (leases, prices, reports) = (leases.as_ref(), prices.as_ref(), (question, &read));
+        let evidence = Evidence { audit: &audit, sent: &sent, shown, isolations, leases, prices, reports, billed };
         match unless_interrupted(evidence.judge(tell)).await {
             Some(judged) => verdicts = judged?,
             None => is_interrupted = true,
@@ -131,6 +146,7 @@ pub async fn run(plan: &RunPlan, report: &Path, tell: &(dyn Fn(&str) + Sync)) ->
     }
     verdicts.push(of_checked(seen.chain));
     let ownership = if own.is_some() { Ownership::Own } else { Ownership::Foreign };
+    let recovery_goals = recovery_goals(&played, own.as_ref(), shown.as_ref());
     let record = RunRecord {
         suite: suite.name.to_owned(),
         seed: *seed,
@@ -144,7 +160,7 @@ pub async fn run(plan: &RunPlan, report: &Path, tell: &(dyn Fn(&str) + Sync)) ->
         samples: seen.samples,
         budget: shown.map(|shown| shown.limit),
         verdicts,
-        recovery_goals: played.goals,
+        recovery_goals,
         not_tested: not_tested(suite),
     };
     if let Some(own) = own {
@@ -154,6 +170,15 @@ pub async fn run(plan: &RunPlan, report: &Path, tell: &(dyn Fn(&str) + Sync)) ->
         own.stop().await?;
     }
     Ok(record)
+}
+
+fn recovery_goals(played: &Played, own: Option<&OwnCluster>, shown: Option<&Shown>) -> Vec<RecoveryGoal> {
+    let mut measured = played.measured.clone();
+    measured.extend(own.iter().flat_map(|own| &own.halts_noticed_ms).map(|ms| (Goal::HaltNoticed, *ms)));
+    for isolation in played.isolations.iter().filter(|isolation| isolation.is_cut_off) {
+        measured.extend(shown.map(|shown| (Goal::FailClosed, millis(shown.answers.last_yes(isolation)))));
+    }
+    goals::recorded(&measured)
 }
 
 /// Ends at the next Ctrl-C.
@@ -200,7 +225,7 @@ impl Ground {
             out_of_orderness_ms: options.out_of_orderness_ms,
         };
         let database = Database::new(&own.services.postgres.url())?;
-        let audit = ClickAudit { client: client.clone(), database, kafka, patience: PATIENCE, shared_from: None };
+        let audit = audit_of(client, database, kafka);
         Ok(Ground { own: Some(own), target, first, audit })
     }
 
@@ -220,10 +245,14 @@ impl Ground {
         };
         let database = Database::new(other.postgres.as_deref().context("--postgres is missing")?)?;
         let database = database.of_ads(Traffic::ads(first))?;
-        let audit = ClickAudit { client, database, kafka, patience: PATIENCE, shared_from: None };
+        let audit = audit_of(client, database, kafka);
         let shared_from = Some(audit.end_offsets().await?);
         Ok(Ground { own: None, target, first, audit: ClickAudit { shared_from, ..audit } })
     }
+}
+
+fn audit_of(client: ClusterClient, database: Database, kafka: String) -> ClickAudit {
+    ClickAudit { client, database, kafka, patience: PATIENCE, shared_from: None, deleted: DeletedRecords::default() }
 }
 
 fn not_tested(suite: &Suite) -> Vec<NotTested> {
@@ -232,6 +261,7 @@ fn not_tested(suite: &Suite) -> Vec<NotTested> {
         FaultKind::ALL.iter().filter(|kind| !suite.faults.contains(kind)).map(|kind| kind.name()).collect();
     let others = (!others.is_empty()).then(|| part(&others.join(", "), "other suites have these faults"));
     let never =
-        part("a disk that loses what was not synced, and clocks that drift", "only `make sim TIER=1` has these");
-    others.into_iter().chain([never]).collect()
+        part("a disk that loses what was not synced, and clocks that are behind", "only `make sim TIER=1` has these");
+    let fatal = part("a Kafka producer that fails for good", "no suite can bring that about");
+    others.into_iter().chain([never, fatal]).collect()
 }

@@ -58,18 +58,24 @@ fn lane(kind: FaultKind) -> Lane {
     match kind {
         Kill | Pause | Restart | RestartAll | CrashPoint | Partition | OneWayPartition => Lane::Nodes,
         TornWrite | BitRot | SlowDisk | FailingDisk | FullDisk | ClockJump | Upgrade => Lane::Nodes,
+        ShortPause | LongPause | NodeReplaced | MembershipChurn | ClockDrift => Lane::Nodes,
         Delay | Loss | Bandwidth => Lane::Network,
         BrokerDown | BrokerFrozen | ForeignProducer => Lane::Log,
-        PostgresDown | PostgresFrozen => Lane::Database,
-        PoisonRecords | LateStorm | DuplicateStorm | HotKey | Overload => Lane::Traffic,
+        LeaderMoved | LogTruncated | TopicRecreated | TopicSettings => Lane::Log,
+        PostgresDown | PostgresFrozen | PostgresSlow | UnknownCommit | PostgresOlderCopy => Lane::Database,
+        PoisonRecords | LateStorm | DuplicateStorm | HotKey | Overload | ClocksAhead => Lane::Traffic,
     }
 }
 
 pub fn is_of_one_node(kind: FaultKind) -> bool {
-    lane(kind) == Lane::Nodes && kind != FaultKind::RestartAll
+    lane(kind) == Lane::Nodes && !matches!(kind, FaultKind::RestartAll | FaultKind::MembershipChurn)
 }
 
-/// No shard counts while such a fault lasts.
+pub fn is_of_postgres(kind: FaultKind) -> bool {
+    lane(kind) == Lane::Database
+}
+
+/// Any shard may stand still while such a fault lasts.
 pub fn stops_all_counting(kind: FaultKind) -> bool {
     kind == FaultKind::RestartAll || lane(kind) == Lane::Log
 }
@@ -80,7 +86,11 @@ fn lasts_ms(kind: FaultKind) -> RangeInclusive<u64> {
     match kind {
         // They end when the nodes run again.
         Restart | Upgrade | RestartAll | PoisonRecords => 500..=1_000,
-        BrokerDown | ForeignProducer => 1_000..=5_000,
+        ShortPause => 100..=900,
+        LongPause => 30_000..=60_000,
+        BrokerDown | ForeignProducer | MembershipChurn => 1_000..=5_000,
+        LeaderMoved | LogTruncated | TopicRecreated | TopicSettings => 1_000..=5_000,
+        NodeReplaced | ClockDrift | ClocksAhead | PostgresSlow | UnknownCommit | PostgresOlderCopy => 4_000..=8_000,
         Kill | Pause | Partition | OneWayPartition | Overload => 4_000..=8_000,
         TornWrite | BitRot | SlowDisk | FailingDisk | FullDisk | ClockJump | Bandwidth => 4_000..=8_000,
         Delay | Loss | CrashPoint | PostgresDown | PostgresFrozen | BrokerFrozen | LateStorm | DuplicateStorm
@@ -88,7 +98,8 @@ fn lasts_ms(kind: FaultKind) -> RangeInclusive<u64> {
     }
 }
 
-/// The faults in the order of their beginnings. All are undone before `length_ms`.
+/// The faults in the order of their beginnings. All are undone before `length_ms`. But a run that has at least the
+/// length of its suite goes on until it has had each fault.
 pub fn plan(suite: &Suite, seed: u64, length_ms: u64) -> Vec<PlannedFault> {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let mut planned: Vec<PlannedFault> = Vec::new();
@@ -103,7 +114,8 @@ pub fn plan(suite: &Suite, seed: u64, length_ms: u64) -> Vec<PlannedFault> {
             let earliest = if stops_all_counting(kind) { all_free } else { lane_free.max(alone_until) };
             begin_ms = earliest.max(begin_ms + random.random_range(STEP_MS));
             let end_ms = begin_ms + random.random_range(lasts_ms(kind));
-            if end_ms + REST_MS > length_ms {
+            let is_owed = planned.len() < suite.faults.len() && length_ms >= suite.length_s * 1_000;
+            if end_ms + REST_MS > length_ms && !is_owed {
                 return planned;
             }
             let target = if random.random_bool(0.5) { NodeChoice::Leader } else { NodeChoice::Follower };
@@ -139,7 +151,8 @@ mod tests {
             let upgrades = planned.iter().filter(|fault| fault.kind == FaultKind::Upgrade).count();
             prop_assert!(!suite.needs_former_build || upgrades >= 3, "only {upgrades} nodes are upgraded");
             for (number, fault) in planned.iter().enumerate() {
-                prop_assert!(fault.begin_ms < fault.end_ms && fault.end_ms < length_ms, "{fault:?} is not undone in time");
+                let is_in_time = fault.end_ms < length_ms || number < suite.faults.len();
+                prop_assert!(fault.begin_ms < fault.end_ms && is_in_time, "{fault:?} is not undone in time");
                 for later in planned[number + 1..].iter().filter(|later| overlap(fault, later)) {
                     prop_assert!(fault.begin_ms <= later.begin_ms);
                     prop_assert!(lane(fault.kind) != lane(later.kind), "{fault:?} and {later:?}");

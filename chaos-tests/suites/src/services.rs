@@ -4,8 +4,9 @@ use std::path::Path;
 
 use anyhow::Context;
 use clicktally_embedded::{Kafka, KafkaOptions, Postgres, PostgresOptions};
-use clicktally_kafka::KafkaConnection;
+use clicktally_kafka::{FetchBy, KafkaConnection, KafkaLog, KafkaLogSettings};
 use clicktally_proto::click_log::{LATE_CLICKS, QUARANTINE, WINDOW_COUNTS};
+use clicktally_proto::identity::shard_key::Partitioner;
 use rdkafka::admin::AdminOptions;
 use rdkafka::consumer::Consumer;
 
@@ -30,23 +31,35 @@ impl Services {
         Services::start(KafkaOptions::serving(dir.join("kafka")), PostgresOptions::serving(dir.join("postgres"))).await
     }
 
-    /// Deletes the topics that nodes write to, and starts another PostgreSQL, empty, in `dir`.
-    pub async fn forget_all_but_the_log(&mut self, dir: &Path) -> anyhow::Result<()> {
-        let log = KafkaConnection::plaintext(self.kafka.bootstrap());
-        let derived = [WINDOW_COUNTS, LATE_CLICKS, QUARANTINE];
-        let admin = log.admin()?;
-        for deleted in admin.delete_topics(&derived, &AdminOptions::new()).await? {
+    pub fn log(&self) -> KafkaConnection {
+        KafkaConnection::plaintext(self.kafka.bootstrap())
+    }
+
+    /// Makes the topics that are missing, as a node does.
+    pub async fn make_topics(&self, groups: u16) -> anyhow::Result<()> {
+        let (connection, partitioner) = (self.log(), Partitioner::new(groups));
+        let settings = KafkaLogSettings { connection, partitioner, replication: Some(1), fetch: FetchBy::default() };
+        Ok(KafkaLog::connect(settings)?.ensure_topics().await?)
+    }
+
+    /// Returns when the broker knows them no more: a node must not find a topic that is about to go.
+    pub async fn delete_topics(&self, names: &[&str]) -> anyhow::Result<()> {
+        for deleted in self.log().admin()?.delete_topics(names, &AdminOptions::new()).await? {
             deleted.map_err(|(topic, code)| anyhow::anyhow!("cannot delete topic {topic}: {code}"))?;
         }
-        let consumer = log.metadata_reader()?;
-        // A node must not find a topic that is about to go.
+        let consumer = self.log().metadata_reader()?;
         eventually("the topics are gone", HANG_MAX, async || {
             let metadata = consumer.fetch_metadata(None, HANG_MAX)?;
-            let left = metadata.topics().iter().find(|topic| derived.contains(&topic.name()));
+            let left = metadata.topics().iter().find(|topic| names.contains(&topic.name()));
             anyhow::ensure!(left.is_none(), "{} is still there", left.map_or("", |topic| topic.name()));
             Ok::<_, anyhow::Error>(())
         })
-        .await?;
+        .await
+    }
+
+    /// Deletes the topics that nodes write to, and starts another PostgreSQL, empty, in `dir`.
+    pub async fn forget_all_but_the_log(&mut self, dir: &Path) -> anyhow::Result<()> {
+        self.delete_topics(&[WINDOW_COUNTS, LATE_CLICKS, QUARANTINE]).await?;
         let data = tempfile::Builder::new().prefix("postgres-").tempdir_in(dir)?.keep();
         let another = Postgres::start(PostgresOptions::for_tests(data)).await.context("another PostgreSQL")?;
         std::mem::replace(&mut self.postgres, another).stop().await?;

@@ -8,17 +8,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use clicktally_chaos_report::{FaultKind, FaultOutcome, FaultRecord, RecoveryGoal};
+use clicktally_chaos_report::{FaultKind, FaultOutcome, FaultRecord};
 use clicktally_proto::clock::{Clock, SystemClock};
 use tokio::task::{JoinHandle, spawn_local};
 
 use crate::budget_watch::Isolation;
 use crate::cluster_client::{ClusterClient, ClusterView};
-use crate::database::Database;
 use crate::eventually::eventually;
 use crate::faults::{self, Impossible, Injected, Stage};
-use crate::recovery::{CountingWatch, until_reports_go_on};
-use crate::schedule::{PlannedFault, stops_all_counting};
+use crate::goals::Goal;
+use crate::recovery::{CountingWatch, until_another_leads, until_reports_go_on};
+use crate::schedule::{PlannedFault, is_of_postgres, stops_all_counting};
 
 /// A cluster that does not go on by then has not recovered.
 const RECOVERY_DEADLINE: Duration = Duration::from_secs(60);
@@ -28,7 +28,8 @@ const RECOVERY_DEADLINE: Duration = Duration::from_secs(60);
 pub struct Played {
     pub faults: Vec<FaultRecord>,
     pub isolations: Vec<Isolation>,
-    pub goals: Vec<RecoveryGoal>,
+    /// In milliseconds.
+    pub measured: Vec<(Goal, u64)>,
     pub is_interrupted: bool,
 }
 
@@ -38,7 +39,11 @@ pub(crate) struct Step {
     target: String,
     began_ms: u64,
     healed_ms: Option<u64>,
+    /// When the recovery began to be measured, if that was before the healing.
+    measured_from_ms: Option<u64>,
     progress: Progress,
+    /// How long the group was without a leader, if the fault took its leader away.
+    election: Option<JoinHandle<anyhow::Result<u64>>>,
 }
 
 enum Progress {
@@ -61,18 +66,18 @@ struct Before {
 pub struct Timeline<'a> {
     pub stage: &'a mut Stage,
     pub client: &'a ClusterClient,
-    pub database: &'a Database,
     pub tell: &'a (dyn Fn(&str) + Sync),
 }
 
 /// The others take over from the node while the fault lasts.
 fn is_overcome_by_others(kind: FaultKind) -> bool {
     use FaultKind::*;
-    matches!(kind, Kill | Pause | Partition | TornWrite | BitRot | FailingDisk | FullDisk)
+    matches!(kind, Kill | Pause | LongPause | NodeReplaced | Partition | TornWrite | BitRot | FailingDisk | FullDisk)
 }
 
-fn delays_reports_only(kind: FaultKind) -> bool {
-    matches!(kind, FaultKind::PostgresDown | FaultKind::PostgresFrozen)
+/// Offsets have jumped, so those from before the fault say nothing.
+fn moves_offsets(kind: FaultKind) -> bool {
+    matches!(kind, FaultKind::LogTruncated | FaultKind::TopicRecreated)
 }
 
 impl Timeline<'_> {
@@ -101,13 +106,19 @@ impl Timeline<'_> {
                 self.take(step, &mut isolations).await;
             }
         }
-        let mut played = Played { isolations, goals: goals(), is_interrupted, ..Played::default() };
-        for step in steps {
+        let mut played = Played { isolations, is_interrupted, ..Played::default() };
+        for mut step in steps {
+            // Without a leader no shard is taken over, and that is reported.
+            if let Some(election) = step.election.take()
+                && let Ok(Ok(after_ms)) = election.await
+            {
+                played.measured.push((Goal::RaftFailover, after_ms));
+            }
             let (kind, record) = (step.fault.kind, step.finish().await);
             if let FaultOutcome::Recovered { recovered_after_ms, .. } = record.outcome
                 && let Some(goal) = goal_of(kind)
             {
-                played.goals[goal].measured_ms.push(recovered_after_ms);
+                played.measured.push((goal, recovered_after_ms));
             }
             played.faults.push(record);
         }
@@ -157,13 +168,17 @@ impl Timeline<'_> {
         step.began_ms = SystemClock.now_ms();
         match faults::inject(self.stage, step.fault).await {
             Ok(injected) => {
-                step.target = injected.node.map_or_else(|| target(kind).to_owned(), |node| format!("node {node}"));
+                step.target = injected.member.map_or_else(|| target(kind).to_owned(), |node| format!("node {node}"));
                 (self.tell)(&format!("begins: {} of {}", kind.name(), step.target));
                 let began = SystemClock.monotonic();
                 let takeover = is_overcome_by_others(kind).then(|| {
                     let others = self.client.urls.iter().zip(1_u64..).filter(|(_, node)| Some(*node) != injected.node);
                     let others = self.client.through(others.map(|(url, _)| url.clone()).collect());
-                    let watch = CountingWatch::begin(&others, &view, injected.node);
+                    let lost_leader = injected.member.filter(|member| view.leader() == Some(*member));
+                    step.election = lost_leader
+                        .map(|lost| spawn_local(until_another_leads(others.clone(), lost, RECOVERY_DEADLINE)));
+                    step.measured_from_ms = Some(SystemClock.now_ms());
+                    let watch = CountingWatch::begin(&others, &view, injected.member);
                     let back = watch.back();
                     (spawn_local(watch.until_all_count(RECOVERY_DEADLINE)), back)
                 });
@@ -187,11 +202,13 @@ impl Timeline<'_> {
         isolations: &mut Vec<Isolation>,
     ) -> Progress {
         let kind = step.fault.kind;
-        if let (FaultKind::Partition | FaultKind::ClockJump, Some(node)) = (kind, injected.node) {
-            isolations.push(Isolation { node, from: before.began, to: SystemClock.monotonic() });
+        if let (FaultKind::Partition | FaultKind::ClockJump | FaultKind::ClockDrift, Some(node)) = (kind, injected.node)
+        {
+            let is_cut_off = kind == FaultKind::Partition;
+            isolations.push(Isolation { node, is_cut_off, from: before.began, to: SystemClock.monotonic() });
         }
         // Its clock starts here, because what is down has to start first.
-        let restarted = CountingWatch::begin(self.client, &before.view, None);
+        let (restarted, restarted_ms) = (CountingWatch::begin(self.client, &before.view, None), SystemClock.now_ms());
         if let Err(error) = faults::undo(self.stage, injected).await {
             return Progress::Failed(format!("it could not be undone: {error:#}"));
         }
@@ -201,12 +218,13 @@ impl Timeline<'_> {
             back.store(true, Ordering::Relaxed);
             return Progress::Undone(takeover);
         }
-        if stops_all_counting(kind) {
+        if stops_all_counting(kind) && !moves_offsets(kind) {
+            step.measured_from_ms = Some(restarted_ms);
             return Progress::Undone(spawn_local(restarted.until_all_count(RECOVERY_DEADLINE)));
         }
         let client = self.client.clone();
-        if delays_reports_only(kind) {
-            let database = self.database.clone();
+        if is_of_postgres(kind) {
+            let database = self.stage.audit.database.clone();
             return Progress::Undone(spawn_local(async move {
                 until_reports_go_on(&client, &database, RECOVERY_DEADLINE).await
             }));
@@ -224,21 +242,32 @@ pub(crate) fn target(kind: FaultKind) -> &'static str {
     match kind {
         Kill | Pause | Restart | CrashPoint | Partition | OneWayPartition => "a node",
         TornWrite | BitRot | SlowDisk | FailingDisk | FullDisk | ClockJump | Upgrade => "a node",
+        ShortPause | LongPause | NodeReplaced | ClockDrift => "a node",
+        MembershipChurn => "a fourth node",
         RestartAll => "all nodes",
         Delay | Loss | Bandwidth => "all links",
-        PostgresDown | PostgresFrozen => "PostgreSQL",
-        BrokerDown | BrokerFrozen => "Kafka",
+        PostgresDown | PostgresFrozen | PostgresSlow | UnknownCommit | PostgresOlderCopy => "PostgreSQL",
+        BrokerDown | BrokerFrozen | LeaderMoved => "Kafka",
+        ClocksAhead | LogTruncated | TopicRecreated | TopicSettings => "the raw log",
         PoisonRecords | LateStorm | DuplicateStorm | HotKey | Overload | ForeignProducer => "the raw log",
     }
 }
 
 impl Step {
     fn new(fault: PlannedFault) -> Step {
-        Step { fault, target: target(fault.kind).to_owned(), began_ms: 0, healed_ms: None, progress: Progress::Planned }
+        Step {
+            fault,
+            target: target(fault.kind).to_owned(),
+            began_ms: 0,
+            healed_ms: None,
+            measured_from_ms: None,
+            progress: Progress::Planned,
+            election: None,
+        }
     }
 
     async fn finish(self) -> FaultRecord {
-        let Step { fault, target, began_ms, healed_ms, progress } = self;
+        let Step { fault, target, began_ms, healed_ms, measured_from_ms, progress, .. } = self;
         let outcome = match progress {
             Progress::Planned => FaultOutcome::Skipped { reason: "the run ended before it".to_owned() },
             Progress::Skipped(reason) => FaultOutcome::Skipped { reason },
@@ -246,9 +275,12 @@ impl Step {
             Progress::GoingOn(..) => not_recovered(began_ms, healed_ms, "it was not undone".to_owned()),
             Progress::Failed(details) => not_recovered(began_ms, healed_ms, details),
             Progress::Undone(recovery) => match recovery.await {
-                Ok(Ok(recovered_after_ms)) => {
-                    FaultOutcome::Recovered { began_ms, healed_ms: healed_ms.unwrap_or(began_ms), recovered_after_ms }
-                }
+                Ok(Ok(recovered_after_ms)) => FaultOutcome::Recovered {
+                    began_ms,
+                    healed_ms: healed_ms.unwrap_or(began_ms),
+                    recovered_after_ms,
+                    measured_from_ms,
+                },
                 Ok(Err(error)) => not_recovered(began_ms, healed_ms, format!("{error:#}")),
                 Err(error) => not_recovered(began_ms, healed_ms, error.to_string()),
             },
@@ -269,29 +301,14 @@ fn moments(planned: &[PlannedFault]) -> Vec<(u64, usize)> {
     moments
 }
 
-fn goals() -> Vec<RecoveryGoal> {
-    let goal = |name: &str, median_goal_ms, p99_goal_ms| RecoveryGoal {
-        name: name.to_owned(),
-        median_goal_ms,
-        p99_goal_ms,
-        measured_ms: Vec::new(),
-    };
-    vec![
-        goal("shard takeover", Some(2_000), 5_000),
-        goal("restart of all nodes", None, 30_000),
-        goal("counting after Kafka's return", None, 30_000),
-        goal("reports after PostgreSQL's return", None, 30_000),
-    ]
-}
-
-/// The goal of [`goals`] that a recovery from such a fault measures.
-fn goal_of(kind: FaultKind) -> Option<usize> {
+/// The goal that a recovery from such a fault measures.
+fn goal_of(kind: FaultKind) -> Option<Goal> {
     use FaultKind::*;
     match kind {
-        _ if is_overcome_by_others(kind) => Some(0),
-        RestartAll => Some(1),
-        BrokerDown | BrokerFrozen => Some(2),
-        PostgresDown | PostgresFrozen => Some(3),
+        _ if is_overcome_by_others(kind) => Some(Goal::ShardTakeover),
+        RestartAll => Some(Goal::RestartOfAll),
+        BrokerDown | BrokerFrozen => Some(Goal::KafkaBack),
+        _ if is_of_postgres(kind) => Some(Goal::PostgresBack),
         _ => None,
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use clicktally_kafka::KafkaConnection;
 use clicktally_node::tools::load::LoadWatch;
 use parking_lot::Mutex;
+use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
 
 use crate::sent::Sent;
 use crate::trial_load::{LoadTarget, TrialLoad};
@@ -12,8 +13,8 @@ use crate::trial_load::{LoadTarget, TrialLoad};
 /// How far event times are behind the wall clock. Their minute is over, so their windows fire at once. Nodes refuse
 /// clicks that are five minutes old, and the rest of that time is for outages.
 pub const BEHIND_S: u64 = 75;
-/// Clicks per second of the steady load.
-const RATE: u64 = 1_000;
+/// Clicks per second of the steady load, unless a run names another rate.
+pub const RATE: u64 = 1_000;
 /// The ads of one load. Each load has its own, so that a wrong count names its load.
 const ADS: u64 = 200;
 pub const CAMPAIGNS: u64 = 20;
@@ -30,12 +31,19 @@ impl Acknowledged {
     }
 }
 
+/// A sender beside the loads reads it while it sends a click. It is locked while the traffic rests.
+pub type Gate = Arc<RwLock<()>>;
+
 pub struct Traffic {
     target: LoadTarget,
     /// Ads and campaigns are numbered from here on.
     first: u64,
     seed: u64,
-    steady: TrialLoad,
+    rate: u64,
+    /// `None` while the traffic rests.
+    steady: Option<TrialLoad>,
+    gate: Gate,
+    closed_gate: Option<OwnedRwLockWriteGuard<()>>,
     storm: Option<TrialLoad>,
     loads: u64,
     acknowledged: Acknowledged,
@@ -44,11 +52,47 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    /// `first`: the number of the first ad and of the first campaign.
-    pub fn start(target: LoadTarget, first: u64, seed: u64) -> anyhow::Result<Traffic> {
-        let acknowledged = Acknowledged::default();
-        let steady = begin(&target, first, seed, 0, &acknowledged, &[&format!("--rate={RATE}")])?;
-        Ok(Traffic { target, first, seed, steady, storm: None, loads: 1, acknowledged, sent: Sent::default() })
+    /// `first`: the number of the first ad and of the first campaign. `rate`: clicks per second of the steady load.
+    pub fn start(target: LoadTarget, first: u64, seed: u64, rate: u64) -> anyhow::Result<Traffic> {
+        let mut traffic = Traffic {
+            target,
+            first,
+            seed,
+            rate,
+            steady: None,
+            gate: Gate::default(),
+            closed_gate: None,
+            storm: None,
+            loads: 0,
+            acknowledged: Acknowledged::default(),
+            sent: Sent::default(),
+        };
+        traffic.go_on()?;
+        Ok(traffic)
+    }
+
+    pub fn gate(&self) -> Gate {
+        Arc::clone(&self.gate)
+    }
+
+    /// Returns once all clicks are acknowledged. No more come until [`Traffic::go_on`].
+    pub async fn rest(&mut self) -> anyhow::Result<()> {
+        if self.closed_gate.is_none() {
+            self.closed_gate = Some(self.gate().write_owned().await);
+        }
+        self.end_storm().await?;
+        if let Some(steady) = self.steady.take() {
+            self.sent.add(&steady.end().await?);
+        }
+        Ok(())
+    }
+
+    pub fn go_on(&mut self) -> anyhow::Result<()> {
+        self.closed_gate = None;
+        if self.steady.is_none() {
+            self.steady = Some(self.begin(&[&format!("--rate={}", self.rate)])?);
+        }
+        Ok(())
     }
 
     pub fn acknowledged(&self) -> Acknowledged {
@@ -63,8 +107,7 @@ impl Traffic {
     /// Starts one more load, which goes on until [`Traffic::end_storm`].
     pub async fn begin_storm(&mut self, arguments: &[&str]) -> anyhow::Result<()> {
         self.end_storm().await?;
-        self.storm = Some(begin(&self.target, self.first, self.seed, self.loads, &self.acknowledged, arguments)?);
-        self.loads += 1;
+        self.storm = Some(self.begin(arguments)?);
         Ok(())
     }
 
@@ -87,32 +130,26 @@ impl Traffic {
 
     /// Ends all loads. Returns what they sent, once all of it is acknowledged.
     pub async fn end(mut self) -> anyhow::Result<Sent> {
-        self.end_storm().await?;
-        self.sent.add(&self.steady.end().await?);
+        self.rest().await?;
         Ok(self.sent)
     }
-}
 
-fn begin(
-    target: &LoadTarget,
-    first: u64,
-    seed: u64,
-    number: u64,
-    acknowledged: &Acknowledged,
-    arguments: &[&str],
-) -> anyhow::Result<TrialLoad> {
-    let ads = [
-        format!("--first-ad={}", first + number * ADS),
-        format!("--ads={ADS}"),
-        format!("--first-campaign={first}"),
-        format!("--campaigns={CAMPAIGNS}"),
-        format!("--seed={}", seed.wrapping_add(number)),
-        format!("--run-id=chaos-{first}-{seed}-{number}"),
-        "--clicks=1".to_owned(),
-        format!("--behind-s={BEHIND_S}"),
-    ];
-    let arguments: Vec<&str> = ads.iter().map(String::as_str).chain(arguments.iter().copied()).collect();
-    let load = TrialLoad::start(target, &arguments)?;
-    acknowledged.0.lock().push(load.watch());
-    Ok(load)
+    fn begin(&mut self, arguments: &[&str]) -> anyhow::Result<TrialLoad> {
+        let (first, seed, number) = (self.first, self.seed, self.loads);
+        let ads = [
+            format!("--first-ad={}", first + number * ADS),
+            format!("--ads={ADS}"),
+            format!("--first-campaign={first}"),
+            format!("--campaigns={CAMPAIGNS}"),
+            format!("--seed={}", seed.wrapping_add(number)),
+            format!("--run-id=chaos-{first}-{seed}-{number}"),
+            "--clicks=1".to_owned(),
+            format!("--behind-s={BEHIND_S}"),
+        ];
+        let arguments: Vec<&str> = ads.iter().map(String::as_str).chain(arguments.iter().copied()).collect();
+        let load = TrialLoad::start(&self.target, &arguments)?;
+        self.acknowledged.0.lock().push(load.watch());
+        self.loads += 1;
+        Ok(load)
+    }
 }

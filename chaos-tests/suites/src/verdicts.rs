@@ -1,23 +1,33 @@
 //! What a run found: one verdict for each promise that it checks.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use clicktally_chaos_report::{Finding, Verdict};
+use clicktally_proto::clock::{Clock, SystemClock};
 
-use crate::books;
 use crate::budget_watch::{Isolation, PRICE_MICROS, SHOWN, Shown};
 use crate::checks::{Invariant, Violation, ct5_budget};
-use crate::click_audit::{Checked, ClickAudit};
-use crate::cluster::Cluster;
+use crate::click_audit::{Checked, ClickAudit, Found};
 use crate::eventually::while_it_progresses;
+use crate::invoices::Invoices;
 use crate::lease_watch::DrawnLeases;
 use crate::observer::halted_parts;
+use crate::own_cluster::OwnCluster;
+use crate::report_watch::{Question, ReadReports};
 use crate::sent::Sent;
 use crate::silence;
+use crate::terms_watch::SetPrices;
+use crate::{books, faketime};
 
 /// Lines of one verdict. A wrong count can have thousands.
 const DETAILS_MAX: usize = 100;
 const SHARED: &str = "others use the cluster as well";
+const WRONG_ALREADY: &str = "a promise is broken already";
+/// Promises without a number.
+const NO_SILENCE: &str = "nothing halts in silence.";
+const REPORTS: &str = "a report never has too many clicks, grows with its revision, and is exact in the end.";
+const PROOFS: &str = "the lines of invoices are proven, with their amounts.";
 
 /// What is known when all clicks are acknowledged and all faults are undone.
 pub struct Evidence<'a> {
@@ -29,8 +39,11 @@ pub struct Evidence<'a> {
     pub isolations: &'a [Isolation],
     /// `None` if the suite draws no leases.
     pub leases: Option<&'a DrawnLeases>,
+    /// `None` on a cluster of others.
+    pub prices: Option<&'a SetPrices>,
+    pub reports: (Question, &'a ReadReports),
     /// The nightly batch runs on this cluster, and its books are checked.
-    pub billed: Option<&'a Cluster>,
+    pub billed: Option<&'a OwnCluster>,
 }
 
 impl Evidence<'_> {
@@ -39,6 +52,7 @@ impl Evidence<'_> {
     /// # Errors
     /// Fails if the log or PostgreSQL cannot be read.
     pub async fn judge(&self, tell: &(dyn Fn(&str) + Sync)) -> anyhow::Result<Vec<Verdict>> {
+        self.until_minutes_are_over(tell).await;
         let settled = self.audit.settle(self.sent).await;
         let ends = self.audit.end_offsets().await?;
         let halted: BTreeSet<String> = halted_parts(&self.audit.client).await.into_iter().collect();
@@ -47,21 +61,27 @@ impl Evidence<'_> {
         stuck.extend(halted.iter().map(|part| format!("still halted after all faults: {part}")));
         let mut verdicts = vec![
             of_invariant(Invariant::Liveness, format!("{} shards, read to their ends", ends.len()), stuck),
-            Verdict {
-                invariant: None,
-                title: "nothing halts in silence.".to_owned(),
-                finding: finding(format!("{} shards and the parts that nodes report", ends.len()), silent),
-            },
+            of_promise(NO_SILENCE, (format!("{} shards and the parts that nodes report", ends.len()), silent)),
         ];
         verdicts.extend(self.audit.check(self.sent).await?.into_iter().map(of_checked));
         if self.audit.shared_from.is_some() {
             let unchecked = [Invariant::ReadOnce, Invariant::ArchiveWhole, Invariant::Budget, Invariant::FailClosed];
             verdicts.extend(unchecked.map(|invariant| not_checked(invariant, SHARED)));
-        } else if verdicts.iter().any(|verdict| matches!(verdict.finding, Finding::Broken { .. })) {
-            verdicts.push(not_checked(Invariant::ArchiveWhole, "the clicks are wrong already"));
+        } else if is_broken(&verdicts) {
+            verdicts.push(not_checked(Invariant::ArchiveWhole, WRONG_ALREADY));
         } else {
             verdicts.push(of_checked(self.audit.check_archive().await?));
         }
+        let (question, read) = self.reports;
+        verdicts.push(if is_broken(&verdicts) {
+            unchecked_promise(REPORTS, WRONG_ALREADY)
+        } else {
+            of_promise(REPORTS, question.check(read, self.audit, &self.sent.counts).await)
+        });
+        verdicts.push(match self.prices {
+            Some(prices) => of_checked(prices.check(self.audit).await),
+            None => not_checked(Invariant::TermsHeld, SHARED),
+        });
         if let Some(shown) = self.shown {
             verdicts.push(self.check_spend(shown).await?);
             verdicts.push(self.check_fail_closed(shown));
@@ -70,24 +90,37 @@ impl Evidence<'_> {
             Some(leases) => of_checked(leases.check(&self.audit.client, self.audit.patience).await),
             None => not_checked(Invariant::LeasesFit, "the suite draws no leases"),
         });
-        let no_bill = match self.billed {
-            None => Some("the suite runs no nightly batch"),
-            Some(_) if verdicts.iter().any(|verdict| matches!(verdict.finding, Finding::Broken { .. })) => {
-                Some("the clicks are wrong already")
-            }
-            Some(_) => None,
-        };
-        match (self.billed, no_bill) {
-            (Some(cluster), None) => {
-                books::bill_all(cluster, &self.audit.database, "chaos", tell).await?;
-                let checked = books::check(&self.audit.database, self.sent.unique_valid).await?;
-                verdicts.extend(checked.into_iter().map(of_checked));
-            }
-            (_, reason) => {
-                let books = [Invariant::DifferencesExplained, Invariant::LedgerBalanced];
-                verdicts.extend(books.map(|invariant| not_checked(invariant, reason.unwrap_or_default())));
-            }
+        verdicts.extend(match self.billed {
+            None => unchecked_books("the suite runs no nightly batch"),
+            Some(_) if is_broken(&verdicts) => unchecked_books(WRONG_ALREADY),
+            Some(own) => self.check_money(own, tell).await?,
+        });
+        Ok(verdicts)
+    }
+
+    /// The window of a click that is dated ahead cannot fire before its minute has ended.
+    async fn until_minutes_are_over(&self, tell: &(dyn Fn(&str) + Sync)) {
+        let end_ms = self.sent.counts.keys().map(|(_, minute)| (minute + 1) * 60_000).max().unwrap_or(0);
+        if let left_ms @ 1.. = end_ms.saturating_sub(SystemClock.now_ms()) {
+            tell("Waiting for the minute of the newest click to end …");
+            tokio::time::sleep(Duration::from_millis(left_ms)).await;
         }
+    }
+
+    async fn check_money(&self, own: &OwnCluster, tell: &(dyn Fn(&str) + Sync)) -> anyhow::Result<Vec<Verdict>> {
+        let database = &self.audit.database;
+        books::bill_all(&own.cluster, database, "chaos", tell).await?;
+        let mut verdicts: Vec<Verdict> =
+            books::check(database, self.sent.unique_valid).await?.into_iter().map(of_checked).collect();
+        let Some(faketime) = faketime::environment() else {
+            verdicts.extend(unchecked_invoices(faketime::MISSING));
+            return Ok(verdicts);
+        };
+        tell("Issuing invoices, and proving their lines …");
+        let invoices = Invoices::issue(own, database, &faketime).await?;
+        let (compared, details) = invoices.check_numbers(database).await?;
+        verdicts.push(of_invariant(Invariant::InvoicesNumbered, compared, details));
+        verdicts.push(of_promise(PROOFS, invoices.check_proofs().await));
         Ok(verdicts)
     }
 
@@ -150,6 +183,27 @@ fn of_invariant(invariant: Invariant, compared: String, details: Vec<String>) ->
 
 fn not_checked(invariant: Invariant, reason: &str) -> Verdict {
     verdict(invariant, Finding::NotChecked { reason: reason.to_owned() })
+}
+
+fn of_promise(title: &str, (compared, details): Found) -> Verdict {
+    Verdict { invariant: None, title: title.to_owned(), finding: finding(compared, details) }
+}
+
+fn unchecked_promise(title: &str, reason: &str) -> Verdict {
+    Verdict { invariant: None, title: title.to_owned(), finding: Finding::NotChecked { reason: reason.to_owned() } }
+}
+
+fn unchecked_books(reason: &str) -> Vec<Verdict> {
+    let books = [Invariant::DifferencesExplained, Invariant::LedgerBalanced];
+    books.into_iter().map(|invariant| not_checked(invariant, reason)).chain(unchecked_invoices(reason)).collect()
+}
+
+fn unchecked_invoices(reason: &str) -> [Verdict; 2] {
+    [not_checked(Invariant::InvoicesNumbered, reason), unchecked_promise(PROOFS, reason)]
+}
+
+fn is_broken(verdicts: &[Verdict]) -> bool {
+    verdicts.iter().any(|verdict| matches!(verdict.finding, Finding::Broken { .. }))
 }
 
 fn verdict(invariant: Invariant, finding: Finding) -> Verdict {

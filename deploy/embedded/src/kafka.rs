@@ -1,4 +1,4 @@
-//! Runs a single Apache Kafka broker (KRaft, combined with its controller) in a data directory.
+//! Runs an Apache Kafka broker (KRaft, combined with its controller) in a data directory. A second one can join it.
 //!
 //! On restart: data, port and cluster id stay the same, so clients reconnect by themselves.
 
@@ -76,6 +76,10 @@ impl KafkaOptions {
 pub struct Kafka {
     options: KafkaOptions,
     port: u16,
+    /// The port of the controller.
+    controller: u16,
+    /// Another process is the controller.
+    is_second: bool,
     /// Where Java archives the classes it has loaded when it ends.
     archive: Option<PathBuf>,
     child: Option<Child>,
@@ -92,12 +96,23 @@ impl Kafka {
         options: KafkaOptions,
         archive: Option<PathBuf>,
     ) -> Result<Kafka, EmbeddedError> {
+        let mut kafka = Kafka { archive, ..Kafka::prepare(options)? };
+        kafka.restart().await?;
+        Ok(kafka)
+    }
+
+    /// Starts the broker with the id 2 in the cluster of this one, which has the id 1.
+    pub async fn start_second(&self, options: KafkaOptions) -> Result<Kafka, EmbeddedError> {
+        let mut second = Kafka { controller: self.controller, is_second: true, ..Kafka::prepare(options)? };
+        second.restart().await?;
+        Ok(second)
+    }
+
+    fn prepare(options: KafkaOptions) -> Result<Kafka, EmbeddedError> {
         let dir = &options.data_dir;
         std::fs::create_dir_all(dir).map_err(EmbeddedError::io("create", dir))?;
         let port = port::choose(options.port, &dir.join("port"))?;
-        let mut kafka = Kafka { options, port, archive, child: None };
-        kafka.restart().await?;
-        Ok(kafka)
+        Ok(Kafka { options, port, controller: 0, is_second: false, archive: None, child: None })
     }
 
     /// Prepares this machine, once, so that later brokers start in half the time. It takes about eight seconds, so it
@@ -136,9 +151,13 @@ impl Kafka {
         let quick_start = QuickStart::of(&installed);
         let dir = std::path::absolute(&self.options.data_dir)
             .map_err(EmbeddedError::io("resolve", &self.options.data_dir))?;
+        if !self.is_second {
+            self.controller = port::choose(None, &dir.join("controller-port"))?;
+        }
         let properties = self.write_properties(&dir)?;
         let storage = dir.join("log");
-        if !storage.join("meta.properties").is_file() && !quick_start.copy_storage(&storage)? {
+        // The prepared storage is that of broker 1.
+        if !storage.join("meta.properties").is_file() && (self.is_second || !quick_start.copy_storage(&storage)?) {
             format(&installed.jars, &properties, &dir).await?;
         }
         let mut arguments = self.java_arguments(&installed.jars, &quick_start);
@@ -215,8 +234,12 @@ impl Kafka {
     }
 
     fn write_properties(&self, dir: &Path) -> Result<PathBuf, EmbeddedError> {
-        let controller = port::choose(None, &dir.join("controller-port"))?;
-        let (port, log) = (self.port, dir.join("log"));
+        let (port, controller, log) = (self.port, self.controller, dir.join("log"));
+        let (id, roles, of_controller) = if self.is_second {
+            (2, "broker", String::new())
+        } else {
+            (1, "broker,controller", format!(",CONTROLLER://127.0.0.1:{controller}"))
+        };
         let log = log.display();
         let secure = self.options.secure.as_ref();
         let more_listeners = secure.map(|secure| format!(",SECURE://127.0.0.1:{}", secure.port)).unwrap_or_default();
@@ -224,10 +247,10 @@ impl Kafka {
         let text = format!(
             "\
 # Written at every start.
-process.roles=broker,controller
-node.id=1
+process.roles={roles}
+node.id={id}
 controller.quorum.voters=1@127.0.0.1:{controller}
-listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}{more_listeners}
+listeners=PLAINTEXT://127.0.0.1:{port}{of_controller}{more_listeners}
 advertised.listeners=PLAINTEXT://127.0.0.1:{port}{more_listeners}
 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SECURE:SASL_SSL
 controller.listener.names=CONTROLLER

@@ -80,6 +80,11 @@ impl Postgres {
         self.port
     }
 
+    /// What PostgreSQL calls its data directory.
+    pub fn cluster_dir(&self) -> PathBuf {
+        self.options.data_dir.join("cluster")
+    }
+
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::pid)
     }
@@ -149,7 +154,7 @@ impl Postgres {
             "logging_collector=off".to_owned(),
             "max_connections=200".to_owned(),
         ];
-        let mut arguments = vec!["-D".to_owned(), dir.join("cluster").display().to_string()];
+        let mut arguments = vec!["-D".to_owned(), self.cluster_dir().display().to_string()];
         arguments.extend(settings.into_iter().flat_map(|setting| ["-c".to_owned(), setting]));
         let mut child = Child::spawn(ChildSpec {
             service: "PostgreSQL",
@@ -168,7 +173,7 @@ impl Postgres {
     }
 
     async fn ensure_cluster(&self, dir: &Path) -> Result<(), EmbeddedError> {
-        let cluster = dir.join("cluster");
+        let cluster = self.cluster_dir();
         let log = dir.join("initdb.log");
         if let Ok(found) = std::fs::read_to_string(cluster.join("PG_VERSION")) {
             return self.check_version(&cluster, found.trim()).await;

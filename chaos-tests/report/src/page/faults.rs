@@ -72,7 +72,7 @@ fn one_by_one(out: &mut String, record: &RunRecord, injected: &[&FaultRecord]) {
     out.push_str("</tr></thead>\n<tbody>\n");
     for fault in injected {
         let (began_ms, healed_ms, recovered) = match fault.outcome {
-            FaultOutcome::Recovered { began_ms, healed_ms, recovered_after_ms } => {
+            FaultOutcome::Recovered { began_ms, healed_ms, recovered_after_ms, .. } => {
                 (began_ms, Some(healed_ms), duration(recovered_after_ms))
             }
             FaultOutcome::NotRecovered { began_ms, healed_ms, .. } => {

@@ -116,8 +116,10 @@ fn lane(out: &mut String, kind: &str, record: &RunRecord, frame: &Frame) {
     for fault in record.faults.iter().filter(|fault| fault.kind == kind) {
         let Some((from_ms, to_ms)) = span(fault, record, frame.length_ms) else { continue };
         match fault.outcome {
-            FaultOutcome::Recovered { recovered_after_ms, .. } => {
-                healing.push((to_ms, to_ms.saturating_add(recovered_after_ms)));
+            FaultOutcome::Recovered { .. } => {
+                if let after_ms @ 1.. = fault.outcome.after_healing_ms() {
+                    healing.push((to_ms, to_ms.saturating_add(after_ms)));
+                }
                 lasting.push((from_ms, to_ms));
             }
             _ => stuck.push((from_ms, frame.length_ms)),

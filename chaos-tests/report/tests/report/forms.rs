@@ -145,7 +145,7 @@ proptest! {
             (sample.watermark_delay_ms, sample.spend_micros) = (Some(time), Some(i64::MIN));
         }
         record.recovery_goals[0].measured_ms = vec![time, u64::MAX, 0];
-        record.faults[0].outcome = FaultOutcome::Recovered { began_ms: time, healed_ms: 0, recovered_after_ms: u64::MAX };
+        record.faults[0].outcome = FaultOutcome::Recovered { began_ms: time, healed_ms: 0, recovered_after_ms: u64::MAX, measured_from_ms: None };
         record.verdicts[0].finding = Finding::Broken { details: Vec::new() };
         let page = page::page(&record);
         prop_assert!(page.ends_with("</html>\n"));

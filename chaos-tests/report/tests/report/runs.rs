@@ -16,7 +16,7 @@ fn verdict(number: u8, title: &str, compared: &str) -> Verdict {
 
 fn recovered(began_s: u64, lasted_ms: u64, recovered_after_ms: u64) -> FaultOutcome {
     let began_ms = START_MS + began_s * 1_000;
-    FaultOutcome::Recovered { began_ms, healed_ms: began_ms + lasted_ms, recovered_after_ms }
+    FaultOutcome::Recovered { began_ms, healed_ms: began_ms + lasted_ms, recovered_after_ms, measured_from_ms: None }
 }
 
 /// A sample a second. While `is_down`, nothing is counted, and the clicks wait.

@@ -16,14 +16,10 @@ const STEPS: [&str; 7] = [
 
 pub(super) async fn inject(own: &mut OwnCluster, node: u64, draw: u64) -> anyhow::Result<()> {
     let step = STEPS[usize::try_from(draw % STEPS.len() as u64)?];
-    let node = own.cluster.node(node)?;
-    node.kill().await;
-    node.start(&[("CLICKTALLY_FAIL_AT", step)]).await
+    own.cluster.node(node)?.restart(&[("CLICKTALLY_FAIL_AT", step)]).await
 }
 
 /// Also where the node did not get to the step: it must not crash later.
 pub(super) async fn undo(own: &mut OwnCluster, node: u64) -> anyhow::Result<()> {
-    let node = own.cluster.node(node)?;
-    node.kill().await;
-    node.start(&[]).await
+    own.cluster.node(node)?.restart(&[]).await
 }

@@ -1,6 +1,5 @@
 //! Another program writes clicks in a transaction, and aborts it. No shard may count them.
 
-use clicktally_kafka::KafkaConnection;
 use clicktally_proto::click_log::RAW_CLICKS;
 use clicktally_proto::clock::{Clock, SystemClock};
 use futures::future::try_join_all;
@@ -19,7 +18,7 @@ const PARTITIONS: i32 = 16;
 /// Returns when every partition has a click of the open transaction.
 pub(super) async fn inject(own: &mut OwnCluster, draw: u64) -> anyhow::Result<()> {
     let codec = CODECS[usize::try_from(draw % CODECS.len() as u64)?];
-    let producer = KafkaConnection::plaintext(own.services.kafka.bootstrap()).transactional_producer(codec)?;
+    let producer = own.services.log().transactional_producer(codec)?;
     let begin =
         move || producer.init_transactions(HANG_MAX).and_then(|()| producer.begin_transaction()).map(|()| producer);
     let producer = tokio::task::spawn_blocking(begin).await??;

@@ -1,23 +1,26 @@
 //! The faults, one file each: how each is injected, and how it is undone. [`FaultKind`] has their descriptions.
 //!
-//! A fault ends in the order of the schedule. [`undo_everything`] also ends what is still going on after an error or
-//! after Ctrl-C.
+//! The timeline undoes every fault that has begun, also after an error or after Ctrl-C.
 
 mod bad_disk;
 mod bandwidth;
 mod broker_down;
 mod broker_frozen;
-mod clock_jump;
+mod clocks_ahead;
 mod crash_point;
 mod damaged_files;
 mod delay;
 mod duplicate_storm;
 mod foreign_producer;
+mod halts;
 mod hot_key;
 mod impossible;
 mod kill;
 mod late_storm;
+mod leader_moved;
 mod loss;
+mod lost_log;
+mod members;
 mod one_way_partition;
 mod overload;
 mod partition;
@@ -25,14 +28,19 @@ mod pause;
 mod poison_records;
 mod postgres_down;
 mod postgres_frozen;
+mod postgres_link;
+mod postgres_older_copy;
 mod restart;
 mod restart_all;
+mod topic_settings;
 mod upgrade;
+mod wrong_clock;
 
 use anyhow::Context;
 use clicktally_chaos_report::FaultKind;
 
 pub use self::impossible::Impossible;
+use crate::click_audit::ClickAudit;
 use crate::own_cluster::OwnCluster;
 use crate::peer_links::LinkQuality;
 use crate::schedule::{PlannedFault, is_of_one_node};
@@ -43,6 +51,7 @@ pub struct Stage {
     /// `None` if the cluster belongs to others.
     pub own: Option<OwnCluster>,
     pub traffic: Traffic,
+    pub audit: ClickAudit,
 }
 
 /// A fault that is going on.
@@ -51,6 +60,8 @@ pub struct Injected {
     pub fault: PlannedFault,
     /// The disturbed node, if the fault is one of a node.
     pub node: Option<u64>,
+    /// Its id in the cluster.
+    pub member: Option<u64>,
 }
 
 impl Stage {
@@ -62,7 +73,7 @@ impl Stage {
 /// A fault that only sends clicks or records disturbs nothing that it would have to repair.
 pub fn is_safe_on_others(kind: FaultKind) -> bool {
     use FaultKind::*;
-    matches!(kind, PoisonRecords | LateStorm | DuplicateStorm | HotKey | Overload)
+    matches!(kind, PoisonRecords | LateStorm | DuplicateStorm | HotKey | Overload | ClocksAhead)
 }
 
 /// Why a fault cannot be injected here; `None` if it can.
@@ -86,9 +97,10 @@ pub async fn inject(stage: &mut Stage, fault: PlannedFault) -> anyhow::Result<In
         _ => None,
     };
     let target = node.unwrap_or_default();
+    let member = stage.own.as_ref().and_then(|own| own.members.get(&node?).copied());
     match fault.kind {
         Kill => kill::inject(stage.own()?, target).await?,
-        Pause => pause::inject(stage.own()?, target)?,
+        Pause | ShortPause | LongPause => pause::inject(stage.own()?, target)?,
         Restart => restart::inject(stage.own()?, target).await?,
         Upgrade => upgrade::inject(stage.own()?, target).await?,
         RestartAll => restart_all::inject(stage.own()?).await,
@@ -111,11 +123,22 @@ pub async fn inject(stage: &mut Stage, fault: PlannedFault) -> anyhow::Result<In
         SlowDisk => bad_disk::inject(stage.own()?, target, bad_disk::SLOW).await?,
         FailingDisk => bad_disk::inject(stage.own()?, target, bad_disk::FAILING).await?,
         FullDisk => bad_disk::inject(stage.own()?, target, bad_disk::FULL).await?,
-        ClockJump => clock_jump::inject(stage.own()?, target).await?,
+        ClockJump => wrong_clock::jump(stage.own()?, target).await?,
+        ClockDrift => wrong_clock::drift(stage.own()?, target).await?,
+        ClocksAhead => stage.traffic.begin_storm(clocks_ahead::LOAD).await?,
+        NodeReplaced => members::lose(stage.own()?, target).await?,
+        MembershipChurn => members::invite(stage.own()?).await?,
+        PostgresSlow => postgres_link::slow_down(stage.own()?),
+        UnknownCommit => postgres_link::lose_commits(stage.own()?).await?,
+        PostgresOlderCopy => postgres_older_copy::copy(stage.own()?).await?,
+        LeaderMoved => leader_moved::inject(stage.own()?).await?,
+        LogTruncated => lost_log::truncate(stage, fault.draw).await?,
+        TopicRecreated => lost_log::make_again(stage).await?,
+        TopicSettings => topic_settings::inject(stage.own()?).await?,
         Bandwidth => bandwidth::inject(stage.own()?),
         ForeignProducer => foreign_producer::inject(stage.own()?, fault.draw).await?,
     }
-    Ok(Injected { fault, node })
+    Ok(Injected { fault, node, member })
 }
 
 /// Ends a fault. Returns when everything runs that the fault had stopped, though it may not be ready yet.
@@ -125,7 +148,7 @@ pub async fn undo(stage: &mut Stage, injected: Injected) -> anyhow::Result<()> {
     match injected.fault.kind {
         Kill | Restart => stage.own()?.cluster.node(target)?.start(&[]).await,
         Upgrade => stage.own()?.start_again(target, &[]).await,
-        Pause => pause::undo(stage.own()?, target),
+        Pause | ShortPause | LongPause => pause::undo(stage.own()?, target),
         RestartAll => restart_all::undo(stage.own()?).await,
         CrashPoint => crash_point::undo(stage.own()?, target).await,
         Partition | OneWayPartition => {
@@ -144,8 +167,19 @@ pub async fn undo(stage: &mut Stage, injected: Injected) -> anyhow::Result<()> {
         TornWrite | BitRot => stage.own()?.start_again(target, &[]).await,
         SlowDisk => bad_disk::undo(stage.own()?).await,
         FailingDisk | FullDisk => bad_disk::undo_after_stop(stage.own()?, target).await,
-        ClockJump => clock_jump::undo(stage.own()?, target).await,
+        ClockJump | ClockDrift => wrong_clock::undo(stage.own()?, target).await,
+        NodeReplaced => members::replace(stage.own()?, target).await,
+        MembershipChurn => members::dismiss(stage.own()?).await,
+        PostgresSlow | UnknownCommit => {
+            postgres_link::undo(stage.own()?);
+            Ok(())
+        }
+        PostgresOlderCopy => postgres_older_copy::fail_over(stage.own()?).await,
+        LeaderMoved => leader_moved::undo(stage.own()?).await,
+        LogTruncated => lost_log::skip(stage, injected.fault.draw).await,
+        TopicRecreated => lost_log::adopt(stage).await,
+        TopicSettings => topic_settings::undo(stage.own()?).await,
         ForeignProducer => foreign_producer::undo(stage.own()?).await,
-        LateStorm | DuplicateStorm | HotKey | Overload => stage.traffic.end_storm().await,
+        LateStorm | DuplicateStorm | HotKey | Overload | ClocksAhead => stage.traffic.end_storm().await,
     }
 }

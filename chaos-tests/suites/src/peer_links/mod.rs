@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::cluster::Cluster;
+use crate::node_process::NodeProcess;
 use proxy::Door;
 use quality::Qualities;
 use socket_owner::SocketOwners;
@@ -28,6 +29,7 @@ use socket_owner::SocketOwners;
 pub struct PeerLinks {
     nodes: Vec<u64>,
     qualities: Arc<watch::Sender<Qualities>>,
+    owners: Arc<SocketOwners>,
     _doors: JoinSet<()>,
 }
 
@@ -45,7 +47,12 @@ impl PeerLinks {
             let door = Door { node: node.id, port, leads_to, owners, qualities };
             doors.spawn(Arc::new(door).serve(listener));
         }
-        Ok(PeerLinks { nodes: cluster.nodes.iter().map(|node| node.id).collect(), qualities, _doors: doors })
+        Ok(PeerLinks { nodes: cluster.nodes.iter().map(|node| node.id).collect(), qualities, owners, _doors: doors })
+    }
+
+    /// Lets a node that joins later through the doors. It has no door of its own.
+    pub fn admit(&self, node: &NodeProcess) {
+        self.owners.add(node.id, node.config().to_owned());
     }
 
     /// Changes one direction between two nodes.

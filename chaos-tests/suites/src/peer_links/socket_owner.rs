@@ -10,13 +10,17 @@ use parking_lot::Mutex;
 #[derive(Debug)]
 pub(super) struct SocketOwners {
     /// The nodes, and their configuration files.
-    configs: Vec<(u64, PathBuf)>,
+    configs: Mutex<Vec<(u64, PathBuf)>>,
     processes: Mutex<Vec<(u64, PathBuf)>>,
 }
 
 impl SocketOwners {
     pub(super) fn new(configs: Vec<(u64, PathBuf)>) -> SocketOwners {
-        SocketOwners { configs, processes: Mutex::default() }
+        SocketOwners { configs: Mutex::new(configs), processes: Mutex::default() }
+    }
+
+    pub(super) fn add(&self, node: u64, config: PathBuf) {
+        self.configs.lock().push((node, config));
     }
 
     /// Returns the node whose process has the connection from `port` to `door`, both on this machine.
@@ -29,7 +33,8 @@ impl SocketOwners {
         let known = owner(&self.processes.lock());
         known.or_else(|| {
             let all = std::fs::read_dir("/proc").ok()?.flatten().map(|entry| entry.path());
-            let found: Vec<_> = all.filter_map(|process| Some((node_of(&process, &self.configs)?, process))).collect();
+            let configs = self.configs.lock().clone();
+            let found: Vec<_> = all.filter_map(|process| Some((node_of(&process, &configs)?, process))).collect();
             let owner = owner(&found);
             *self.processes.lock() = found;
             owner

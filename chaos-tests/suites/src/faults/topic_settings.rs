@@ -1,0 +1,35 @@
+//! An operator shortens the retention of the raw log. A node must say so long before a record is lost.
+
+use clicktally_proto::click_log::RAW_CLICKS;
+use rdkafka::admin::{AdminOptions, AlterConfig, ConfigSource, ResourceSpecifier};
+
+use super::halts;
+use crate::own_cluster::OwnCluster;
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+
+pub(super) async fn inject(own: &mut OwnCluster) -> anyhow::Result<()> {
+    keep_for(own, DAY_MS).await?;
+    halts::until_reported(own, "log topics").await
+}
+
+pub(super) async fn undo(own: &OwnCluster) -> anyhow::Result<()> {
+    keep_for(own, 7 * DAY_MS).await?;
+    halts::until_all_work(own).await
+}
+
+async fn keep_for(own: &OwnCluster, retention_ms: u64) -> anyhow::Result<()> {
+    let (admin, topic, options) =
+        (own.services.log().admin()?, ResourceSpecifier::Topic(RAW_CLICKS), AdminOptions::new());
+    let described = admin.describe_configs(&[topic], &options).await?.into_iter().collect::<Result<Vec<_>, _>>()?;
+    // The request replaces all settings of the topic.
+    let set =
+        described.iter().flat_map(|topic| &topic.entries).filter(|entry| entry.source == ConfigSource::DynamicTopic);
+    let kept = set.filter_map(|entry| Some((&entry.name, entry.value.as_ref()?)));
+    let retention_ms = retention_ms.to_string();
+    let settings = kept.fold(AlterConfig::new(topic), |all, (key, value)| all.set(key, value));
+    for altered in admin.alter_configs(&[settings.set("retention.ms", &retention_ms)], &options).await? {
+        altered.map_err(|(_, code)| code)?;
+    }
+    Ok(())
+}

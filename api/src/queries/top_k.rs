@@ -9,6 +9,7 @@ use axum::Json;
 use axum::extract::State;
 use clicktally_database::reports::top_ads::{ListedAds, listed_ads, texts_of_ads};
 use clicktally_database::{RowFilter, reports};
+use clicktally_proto::counts::window_count::WindowState;
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::ids::AdId;
 use clicktally_proto::text::time::format_time;
@@ -17,11 +18,9 @@ use utoipa::ToSchema;
 
 use super::chosen_clicks::count_chosen;
 use super::filter::{ClickFilter, FILTERS, filter_of, written_filter};
-use super::finality::{Counted, Finality, Source, complete_to_ms, least_final};
+use super::finality::{Counted, Finality, Source};
 use super::group_view::GroupView;
-use super::history::batch_days;
 use super::minute_range::MinuteRange;
-use super::minute_source::EpochDay;
 use super::ranking::{add, add_gone, gone_minutes, held_by_ad, rank};
 use super::written_minutes::until_written;
 use crate::access::principal::Tenant;
@@ -137,18 +136,17 @@ async fn answer(
         }
         None => ranked_from_counts(&state, tenant, &question, range, views.clone()).await?,
     };
-    let Ranking { ads, mut texts, error_bound, rows_read, batch_minutes, as_of_ms } = ranking;
+    let Ranking { ads, mut texts, error_bound, rows_read, as_of_ms } = ranking;
     let ads = (1..).zip(ads).map(|(rank, (ad_id, click_count))| RankedAd {
         rank,
         ad_id: texts.remove(&ad_id).unwrap_or_else(|| state.written(ad_id)),
         click_count,
     });
     let windows = views.iter().flat_map(|view| view.windows.values());
-    let of_counts = Source::of(batch_minutes > 0, batch_minutes < range.minutes().count());
     let counted = Counted {
-        state: least_final(&views, range),
+        state: views.iter().map(|view| view.least_final(range)).min().unwrap_or(WindowState::Unspecified),
         revision: windows.filter_map(|window| window.newest_revision()).max().unwrap_or(0),
-        source: if as_of_ms.is_some() { Source::Archive } else { of_counts },
+        source: if as_of_ms.is_some() { Source::Archive } else { Source::Stream },
         rows_read,
     };
     Ok(Json(TopAds {
@@ -159,7 +157,7 @@ async fn answer(
         approximate: question.is_approximate,
         error_bound,
         filter: written_filter(question.filter),
-        as_of: format_time(as_of_ms.unwrap_or_else(|| complete_to_ms(&views))),
+        as_of: format_time(as_of_ms.or(views.iter().map(|view| view.complete_to_ms).min()).unwrap_or(0)),
         ads: ads.collect(),
         finality: Finality::of(&views, range, counted, state.clock.now_ms().saturating_sub(started_ms)),
     }))
@@ -209,8 +207,6 @@ struct Ranking {
     texts: HashMap<AdId, String>,
     error_bound: u64,
     rows_read: u64,
-    /// Minutes whose rows the batch has restated.
-    batch_minutes: usize,
     /// Set if the clicks themselves were read.
     as_of_ms: Option<UnixMillis>,
 }
@@ -229,19 +225,16 @@ async fn ranked_from_counts(
     let gone = gone_minutes(range, &views);
     let is_listed = |minute: &Minute| question.is_approximate && !views.iter().any(|view| view.covers(*minute));
     let (by_list, by_rows): (Vec<Minute>, Vec<Minute>) = gone.iter().copied().partition(is_listed);
-    let (mut rows, mut listed, mut restated) = (Vec::new(), ListedAds::default(), BTreeSet::new());
+    let (mut rows, mut listed) = (Vec::new(), ListedAds::default());
     if !gone.is_empty() {
         let written = async {
             until_written(database()?, &gone, &views).await?;
             let rows = reports::clicks_of_minutes(database()?, filter, &by_rows).await?;
-            let listed =
-                if by_list.is_empty() { ListedAds::default() } else { listed_ads(database()?, &by_list).await? };
-            Ok::<_, HistoryError>((rows, listed, batch_days(database()?, range).await?))
+            Ok::<_, HistoryError>((rows, listed_ads(database()?, &by_list).await?))
         };
         let deadline = if question.is_approximate { LISTS_DEADLINE } else { HISTORY_DEADLINE };
-        (rows, listed, restated) = within(deadline, written).await.map_err(counts_unavailable)?;
+        (rows, listed) = within(deadline, written).await.map_err(counts_unavailable)?;
     }
-    let batch_minutes = gone.iter().filter(|minute| restated.contains(&EpochDay::of(**minute))).count();
     let (error_bound, rows_read) = (listed.left_out_clicks, (rows.len() + by_list.len()) as u64);
     let (catalogue, places) = (Arc::clone(state), question.places());
     let count_and_rank = move || {
@@ -262,7 +255,7 @@ async fn ranked_from_counts(
         let named = async { Ok::<_, HistoryError>(texts_of_ads(database()?, &written).await?) };
         texts = in_time(named).await.map_err(counts_unavailable)?;
     }
-    Ok(Ranking { ads, texts, error_bound, rows_read, batch_minutes, as_of_ms: None })
+    Ok(Ranking { ads, texts, error_bound, rows_read, as_of_ms: None })
 }
 
 #[cfg(test)]

@@ -138,7 +138,7 @@ bench-freshness: deps ## Measures the delay from a click to its count and spend,
 	$(BUILD) --bin clicktally_under_test --bin freshness
 	"$$CARGO_TARGET_DIR/debug/freshness"
 
-bench-failover: deps ## Measures how long counting pauses when a node dies or stops; RUNS=10 of each, RAFT_GROUPS=1, COUNTERS=… to restart all.
+bench-failover: deps ## Measures the pause when a node dies or stops; RUNS=10, RAFT_GROUPS=1; COUNTERS=… restarts all.
 	$(BUILD) --bin clicktally_under_test --bin failover
 	"$$CARGO_TARGET_DIR/debug/failover" --runs $(or $(RUNS),10) --groups $(or $(RAFT_GROUPS),1) \
 		$(if $(COUNTERS),--counters $(COUNTERS)) --report target/failover/report.json

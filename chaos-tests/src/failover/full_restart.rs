@@ -10,7 +10,7 @@ use super::report::Restart;
 use crate::cluster::Cluster;
 use crate::eventually::{HANG_MAX, eventually};
 
-/// Of one load. Each load has as many ads of its own, so that most clicks make a counter.
+/// Each load has so many clicks, and as many ads of its own, so that most clicks make a counter.
 const CLICKS: u64 = 500_000;
 const MIX: [&str; 5] = ["--rate=0", "--zipf=0", "--hot-percent=0", "--beyond-horizon-percent=0", "--behind-s=0"];
 

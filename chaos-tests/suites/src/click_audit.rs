@@ -60,8 +60,8 @@ impl ClickAudit {
         .await
     }
 
-    /// For a log to which nothing is written: waits until it is counted and archived. The recount then keeps the records
-    /// of these partitions, so that a fault may delete them.
+    /// For a log to which nothing is written: waits until it is counted and archived. The recount then keeps the
+    /// records of these partitions, so that a fault may delete them.
     pub async fn secure(&self, is_deleted: impl Fn(i32) -> bool + Send + 'static) -> anyhow::Result<()> {
         let ends = self.end_offsets().await?;
         self.until_read(&ends).await?;

@@ -1,4 +1,5 @@
-//! PostgreSQL fails over to a standby that is behind. The copy is made when the fault begins, and takes over at its end.
+//! PostgreSQL fails over to a standby that is behind. The copy is made when the fault begins, and takes over at its
+//! end.
 
 use std::path::PathBuf;
 

@@ -98,8 +98,7 @@ impl Trial {
     }
 
     fn load_target(&self, urls: Vec<String>) -> LoadTarget {
-        let ClusterOptions { groups, allowed_lateness_ms, out_of_orderness_ms, .. } = self.cluster.options;
-        LoadTarget { urls, kafka: self.services.kafka.bootstrap(), groups, allowed_lateness_ms, out_of_orderness_ms }
+        self.cluster.load_target(urls, self.services.kafka.bootstrap())
     }
 
     /// A whole load, to its last acknowledgement.

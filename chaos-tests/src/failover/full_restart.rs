@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clicktally_chaos::trial_load::{LoadTarget, TrialLoad};
+use clicktally_chaos::trial_load::TrialLoad;
 use clicktally_proto::clock::{Clock, SystemClock};
 
 use super::probe::Probe;
@@ -16,14 +16,7 @@ const MIX: [&str; 5] = ["--rate=0", "--zipf=0", "--hot-percent=0", "--beyond-hor
 
 /// Sends clicks straight into the log until the state has so many counters.
 pub(super) async fn fill(cluster: &Cluster, probe: &mut Probe, kafka: String, counters: u64) -> anyhow::Result<()> {
-    let options = &cluster.options;
-    let target = LoadTarget {
-        urls: Vec::new(),
-        kafka,
-        groups: options.groups,
-        allowed_lateness_ms: options.allowed_lateness_ms,
-        out_of_orderness_ms: options.out_of_orderness_ms,
-    };
+    let target = cluster.load_target(Vec::new(), kafka);
     let (mut loads, mut held) = (0, 0);
     while held < counters {
         loads += 1;

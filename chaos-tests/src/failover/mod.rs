@@ -120,7 +120,7 @@ async fn leader_with_shards(cluster: &Cluster) -> anyhow::Result<(u64, BTreeSet<
     eventually("shards are spread and none is moving", RECOVERY_DEADLINE, async || {
         let view = cluster.client.cluster().await?;
         anyhow::ensure!(is_at_rest(&view, cluster.nodes.len()), "{:?}", view.nodes);
-        let leader = view.groups.first().and_then(|group| group.leader).context("the first group has no leader")?;
+        let leader = view.leader().context("the first group has no leader")?;
         let owned = view.shards().into_iter().filter(|(_, shard)| shard.owner == Some(leader)).map(|(shard, _)| shard);
         Ok::<_, anyhow::Error>((leader, owned.collect()))
     })

@@ -11,6 +11,7 @@ use crate::cluster_client::ClusterClient;
 use crate::eventually::{HANG_MAX, eventually};
 use crate::node_process::NodeProcess;
 use crate::services::Services;
+use crate::trial_load::LoadTarget;
 
 /// What a test may choose; the rest is the product's defaults.
 #[derive(Debug, Clone)]
@@ -109,6 +110,12 @@ impl Cluster {
     /// The port by which the other nodes know this one, and the port on which it listens to them.
     pub fn peer_ports(&self, id: u64) -> (u16, u16) {
         (self.ports.of(&self.ports.door, id), self.ports.of(&self.ports.peer, id))
+    }
+
+    /// For a load through these nodes and these brokers.
+    pub fn load_target(&self, urls: Vec<String>, kafka: String) -> LoadTarget {
+        let ClusterOptions { groups, allowed_lateness_ms, out_of_orderness_ms, .. } = self.options;
+        LoadTarget { urls, kafka, groups, allowed_lateness_ms, out_of_orderness_ms }
     }
 
     /// The program that the nodes run.

@@ -28,13 +28,12 @@ const LINES_AHEAD_MAX: usize = 16;
 /// Fails if there is no cluster, or if the notes cannot be written.
 pub async fn hold(suite: &'static Suite, seed: u64, notes: &Path) -> anyhow::Result<()> {
     let Ground { own, target: load, first, audit } = Ground::own(suite, None, &say).await?;
-    let client = audit.client.clone();
     let mut stage = Stage { own, traffic: Traffic::start(load, first, seed, RATE)?, audit };
     say(&look_around(&stage)?);
     let planned = each_once(suite, seed);
     let named = |fault: &PlannedFault| NamedFault { kind: fault.kind, target: target(fault.kind).to_owned() };
     let (mut day, mut step) = GameDay::begin(planned.iter().map(named).collect());
-    let mut timeline = Timeline { stage: &mut stage, client: &client, tell: &|_| {} };
+    let mut timeline = Timeline { stage: &mut stage, tell: &|_| {} };
     let mut lines = operators_lines();
     let mut going_on = None;
     loop {

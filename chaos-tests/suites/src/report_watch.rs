@@ -43,7 +43,7 @@ pub struct Question {
 }
 
 impl Question {
-    /// Its range begins before the latest click that a run from now on may send.
+    /// Its range begins before the oldest event time of a run that starts now.
     pub fn about(ad_id: u64) -> Question {
         Question { ad_id, from_s: (SystemClock.now_ms() / 1_000 / HOUR_S - 1) * HOUR_S }
     }

@@ -105,7 +105,7 @@ pub async fn run(plan: &RunPlan, report: &Path, tell: &(dyn Fn(&str) + Sync)) ->
     let begun_ms = SystemClock.now_ms();
     let say = |text: &str| tell(&format!("{:>4} s  {text}", SystemClock.now_ms().saturating_sub(begun_ms) / 1_000));
     let mut stage = Stage { own, traffic, audit };
-    let mut timeline = Timeline { stage: &mut stage, client: &client, tell: &say };
+    let mut timeline = Timeline { stage: &mut stage, tell: &say };
     let played = timeline.play(&planned, interrupted).await;
 
     let Stage { own, traffic, audit } = stage;
@@ -215,15 +215,8 @@ impl Ground {
                 set_terms(&client, campaign, ENDLESS_MICROS, 0).await?;
             }
         }
-        let options = &own.cluster.options;
         let kafka = own.services.kafka.bootstrap();
-        let target = LoadTarget {
-            urls: client.urls.clone(),
-            kafka: kafka.clone(),
-            groups: options.groups,
-            allowed_lateness_ms: options.allowed_lateness_ms,
-            out_of_orderness_ms: options.out_of_orderness_ms,
-        };
+        let target = own.cluster.load_target(client.urls.clone(), kafka.clone());
         let database = Database::new(&own.services.postgres.url())?;
         let audit = audit_of(client, database, kafka);
         Ok(Ground { own: Some(own), target, first, audit })

@@ -13,7 +13,7 @@ use clicktally_proto::clock::{Clock, SystemClock};
 use tokio::task::{JoinHandle, spawn_local};
 
 use crate::budget_watch::Isolation;
-use crate::cluster_client::{ClusterClient, ClusterView};
+use crate::cluster_client::ClusterView;
 use crate::eventually::eventually;
 use crate::faults::{self, Impossible, Injected, Stage};
 use crate::goals::Goal;
@@ -65,7 +65,6 @@ struct Before {
 
 pub struct Timeline<'a> {
     pub stage: &'a mut Stage,
-    pub client: &'a ClusterClient,
     pub tell: &'a (dyn Fn(&str) + Sync),
 }
 
@@ -161,10 +160,13 @@ impl Timeline<'_> {
         if let Some(reason) = faults::reason_to_skip(kind, self.stage.own.is_some()) {
             return self.skip(kind, reason);
         }
-        let view = match eventually("a node answers", RECOVERY_DEADLINE, async || self.client.cluster().await).await {
-            Ok(view) => view,
-            Err(error) => return Progress::Failed(format!("it was not injected: {error:#}")),
-        };
+        let view =
+            match eventually("a node answers", RECOVERY_DEADLINE, async || self.stage.audit.client.cluster().await)
+                .await
+            {
+                Ok(view) => view,
+                Err(error) => return Progress::Failed(format!("it was not injected: {error:#}")),
+            };
         step.began_ms = SystemClock.now_ms();
         match faults::inject(self.stage, step.fault).await {
             Ok(injected) => {
@@ -172,8 +174,15 @@ impl Timeline<'_> {
                 (self.tell)(&format!("begins: {} of {}", kind.name(), step.target));
                 let began = SystemClock.monotonic();
                 let takeover = is_overcome_by_others(kind).then(|| {
-                    let others = self.client.urls.iter().zip(1_u64..).filter(|(_, node)| Some(*node) != injected.node);
-                    let others = self.client.through(others.map(|(url, _)| url.clone()).collect());
+                    let others = self
+                        .stage
+                        .audit
+                        .client
+                        .urls
+                        .iter()
+                        .zip(1_u64..)
+                        .filter(|(_, node)| Some(*node) != injected.node);
+                    let others = self.stage.audit.client.through(others.map(|(url, _)| url.clone()).collect());
                     let lost_leader = injected.member.filter(|member| view.leader() == Some(*member));
                     step.election = lost_leader
                         .map(|lost| spawn_local(until_another_leads(others.clone(), lost, RECOVERY_DEADLINE)));
@@ -208,7 +217,8 @@ impl Timeline<'_> {
             isolations.push(Isolation { node, is_cut_off, from: before.began, to: SystemClock.monotonic() });
         }
         // Its clock starts here, because what is down has to start first.
-        let (restarted, restarted_ms) = (CountingWatch::begin(self.client, &before.view, None), SystemClock.now_ms());
+        let (restarted, restarted_ms) =
+            (CountingWatch::begin(&self.stage.audit.client, &before.view, None), SystemClock.now_ms());
         if let Err(error) = faults::undo(self.stage, injected).await {
             return Progress::Failed(format!("it could not be undone: {error:#}"));
         }
@@ -222,7 +232,7 @@ impl Timeline<'_> {
             step.measured_from_ms = Some(restarted_ms);
             return Progress::Undone(spawn_local(restarted.until_all_count(RECOVERY_DEADLINE)));
         }
-        let client = self.client.clone();
+        let client = self.stage.audit.client.clone();
         if is_of_postgres(kind) {
             let database = self.stage.audit.database.clone();
             return Progress::Undone(spawn_local(async move {

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use anyhow::Context;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
-use clicktally_kafka::KafkaConnection;
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click_log::RAW_CLICKS;
@@ -33,7 +32,7 @@ fn name_for(shard: u16, purpose: &str) -> String {
 async fn write_to_log(trial: &Trial, name: &str, ad_id: u64, event_time_ms: u64) -> u16 {
     let (id, shard) = shard_of(name);
     let click = Click { click_id: id.0, campaign_id: CAMPAIGN, ad_id, event_time_ms, ..Click::default() };
-    let producer = KafkaConnection::plaintext(trial.services.kafka.bootstrap()).probe_producer().unwrap();
+    let producer = trial.services.log().probe_producer().unwrap();
     let value = encode_record(&[click]);
     let record: FutureRecord<'_, (), _> = FutureRecord::to(RAW_CLICKS).payload(&value).partition(shard.partition());
     producer.send(record, HANG_MAX).await.unwrap();

@@ -8,7 +8,6 @@ use clicktally_api::capture::records::pack;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::oracle::{self, Recount, SeenClick};
 use clicktally_chaos_tests::trial::Trial;
-use clicktally_kafka::KafkaConnection;
 use clicktally_node::tools::load::LoadSummary;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::{Clock, SystemClock};
@@ -134,7 +133,7 @@ fn click_with_any_labels(number: u64, random: &mut ChaCha8Rng) -> Click {
 }
 
 async fn write_and_expect(trial: &Trial, clicks: Vec<Click>, summary: &mut LoadSummary) {
-    let producer = KafkaConnection::plaintext(trial.services.kafka.bootstrap()).probe_producer().unwrap();
+    let producer = trial.services.log().probe_producer().unwrap();
     for packed in pack(clicks.clone(), Partitioner::new(1)) {
         let record =
             FutureRecord::<(), _>::to(packed.topic).partition(packed.partition.unwrap()).payload(&packed.value);

@@ -8,7 +8,6 @@ use std::process::Stdio;
 use clicktally_chaos_tests::eventually::HANG_MAX;
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_embedded::Kafka;
-use clicktally_kafka::KafkaConnection;
 use clicktally_node::tools::load::LoadSummary;
 use clicktally_node::tools::load::plan::Fate;
 use clicktally_proto::click::encode::encode_record;
@@ -101,7 +100,7 @@ async fn write_from_a_script(trial: &Trial, clicks: &[Click]) {
 
 /// Sends every record twice, as a producer does that did not hear the answer.
 async fn write_without_idempotence(trial: &Trial, clicks: &[Click]) {
-    let producer = KafkaConnection::plaintext(trial.services.kafka.bootstrap()).probe_producer().unwrap();
+    let producer = trial.services.log().probe_producer().unwrap();
     let partitioner = Partitioner::new(trial.cluster.options.groups);
     for click in clicks {
         let partition = partitioner.shard(click.campaign_id, click.id()).partition();

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use clicktally_chaos_tests::cluster::binary_beside_this_program;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
-use clicktally_kafka::KafkaConnection;
 use clicktally_proto::click_log::{RAW_CLICKS, WINDOW_COUNTS};
 use rdkafka::admin::{AdminOptions, AlterConfig, ResourceSpecifier};
 use rdkafka::{Offset, TopicPartitionList};
@@ -104,7 +103,7 @@ async fn shards_whose_records_are_lost_say_so_show_their_lag_and_move_when_told(
     trial.cluster.stop().await.unwrap();
     trial.start_log_load(&[]).unwrap().end().await.unwrap();
     // Retention overtakes the shards while no node runs.
-    let admin = KafkaConnection::plaintext(trial.services.kafka.bootstrap()).admin().unwrap();
+    let admin = trial.services.log().admin().unwrap();
     let mut cut = TopicPartitionList::new();
     for shard in 0..16 {
         cut.add_partition_offset(RAW_CLICKS, shard, Offset::End).unwrap();
@@ -132,7 +131,7 @@ async fn shards_whose_records_are_lost_say_so_show_their_lag_and_move_when_told(
 #[tokio::test]
 async fn a_topic_that_takes_no_windows_or_would_lose_them_is_named() {
     let trial = Trial::start().await.unwrap();
-    let admin = KafkaConnection::plaintext(trial.services.kafka.bootstrap()).admin().unwrap();
+    let admin = trial.services.log().admin().unwrap();
     let set = async |bytes, cleanup| {
         let topic = AlterConfig::new(ResourceSpecifier::Topic(WINDOW_COUNTS));
         let settings = topic.set("max.message.bytes", bytes).set("cleanup.policy", cleanup);

@@ -8,7 +8,6 @@ use clicktally_chaos_tests::cluster::binary_beside_this_program;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually, eventually_by_progress};
 use clicktally_chaos_tests::oracle::{self, Counts, Recount};
 use clicktally_chaos_tests::trial::Trial;
-use clicktally_kafka::KafkaConnection;
 use clicktally_node::tools::load::LoadSummary;
 use clicktally_proto::click_log::RAW_CLICKS;
 use rdkafka::admin::AdminOptions;
@@ -72,7 +71,7 @@ async fn halted_shards_go_on_where_an_operator_says_and_the_reconciliation_names
     trial.cluster.stop().await.unwrap();
     trial.start_log_load(&[]).unwrap().end().await.unwrap();
     // Retention overtakes the shards while no node runs.
-    let admin = KafkaConnection::plaintext(trial.services.kafka.bootstrap()).admin().unwrap();
+    let admin = trial.services.log().admin().unwrap();
     let mut lost = TopicPartitionList::new();
     for shard in 0..16 {
         lost.add_partition_offset(RAW_CLICKS, shard, Offset::End).unwrap();
@@ -108,10 +107,7 @@ async fn a_topic_that_was_made_again_is_counted_from_its_beginning_once_an_opera
     trial.check_archive().await.unwrap();
     let (archived_before, _) = trial.database.archived_rows().await.unwrap();
 
-    let log = KafkaConnection::plaintext(trial.services.kafka.bootstrap());
-    for deleted in log.admin().unwrap().delete_topics(&[RAW_CLICKS], &AdminOptions::new()).await.unwrap() {
-        deleted.unwrap();
-    }
+    trial.services.delete_topics(&[RAW_CLICKS]).await.unwrap();
     eventually("the topic is there again", HANG_MAX, async || trial.make_topics().await).await.unwrap();
     let url = &trial.cluster.nodes[0].url;
     eventually("a shard names the cure", HANG_MAX, async || {

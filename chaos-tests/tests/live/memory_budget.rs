@@ -11,7 +11,6 @@ use std::time::Duration;
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually, eventually_by_progress};
 use clicktally_chaos_tests::trial::Trial;
-use clicktally_kafka::KafkaConnection;
 use clicktally_node::tools::load::plan::{DoorKind, Fate, PlannedClick};
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
@@ -144,7 +143,7 @@ async fn write_to_log(trial: &Trial, click: &PlannedClick) {
     let &PlannedClick { ad_id, campaign_id, event_time_ms, .. } = click;
     let (click_id, event_id) = (click.log_click_id().0, click.event_id.clone());
     let value = encode_record(&[Click { click_id, event_id, ad_id, campaign_id, event_time_ms, ..Click::default() }]);
-    let producer = KafkaConnection::plaintext(trial.services.kafka.bootstrap()).probe_producer().unwrap();
+    let producer = trial.services.log().probe_producer().unwrap();
     let record: FutureRecord<'_, (), _> =
         FutureRecord::to(RAW_CLICKS).payload(&value).partition(ShardId(HELD_SHARD).partition());
     producer.send(record, HANG_MAX).await.unwrap();

@@ -5,7 +5,6 @@ use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::eventually_by_progress;
 use clicktally_chaos_tests::oracle::{self, Counts};
 use clicktally_chaos_tests::trial::Trial;
-use clicktally_kafka::KafkaConnection;
 use clicktally_proto::click_log::RAW_CLICKS;
 use rdkafka::admin::AdminOptions;
 use rdkafka::{Offset, TopicPartitionList};
@@ -25,7 +24,7 @@ async fn a_shard_counts_from_the_archive_what_the_log_has_lost() {
     let held = trial.view().await.unwrap().shards()[&u16::try_from(HELD_SHARD).unwrap()].clone();
     assert_eq!(held.committed_offset, 0, "the shard was held back");
 
-    let admin = KafkaConnection::plaintext(trial.services.kafka.bootstrap()).admin().unwrap();
+    let admin = trial.services.log().admin().unwrap();
     let mut cut = TopicPartitionList::new();
     cut.add_partition_offset(RAW_CLICKS, HELD_SHARD, Offset::End).unwrap();
     admin.delete_records(&cut, &AdminOptions::new()).await.unwrap();

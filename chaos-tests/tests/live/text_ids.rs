@@ -3,7 +3,6 @@
 use clicktally_chaos_tests::cluster::{ClusterOptions, binary_beside_this_program};
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
-use clicktally_kafka::KafkaConnection;
 use clicktally_node::config::Config;
 use clicktally_node::tools::quarantine;
 use clicktally_proto::click_log::RAW_CLICKS;
@@ -196,7 +195,7 @@ async fn an_old_etag_replaces_nothing(trial: &Trial, path: &str, body: &Value) {
 
 /// As another program does, into some partition.
 async fn write_to_log(trial: &Trial, click: &Value) {
-    let producer = KafkaConnection::plaintext(trial.services.kafka.bootstrap()).probe_producer().unwrap();
+    let producer = trial.services.log().probe_producer().unwrap();
     let line = click.to_string();
     let record: FutureRecord<'_, (), _> = FutureRecord::to(RAW_CLICKS).payload(&line).partition(0);
     producer.send(record, HANG_MAX).await.unwrap();

@@ -4,7 +4,6 @@ use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_database::Database;
-use clicktally_kafka::KafkaConnection;
 use clicktally_proto::click_log::WINDOW_COUNTS;
 use clicktally_proto::counts::window_count::WindowCount;
 use prost::Message;
@@ -18,7 +17,7 @@ const MINUTE_S: u64 = 60;
 /// As a foreign producer may. It must not keep the other rows from PostgreSQL.
 async fn write_an_impossible_row(trial: &Trial) {
     let row = WindowCount { ad_id: 1, campaign_id: 1, minute: 5, clicks: u64::MAX, revision: 1, ..Default::default() };
-    let producer = KafkaConnection::plaintext(trial.services.kafka.bootstrap()).probe_producer().unwrap();
+    let producer = trial.services.log().probe_producer().unwrap();
     let value = row.encode_to_vec();
     let record = FutureRecord::to(WINDOW_COUNTS).key("a key, because the topic is compacted").payload(&value);
     producer.send(record, HANG_MAX).await.unwrap();

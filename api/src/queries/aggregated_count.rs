@@ -18,7 +18,7 @@ use utoipa::ToSchema;
 use super::ad_count::{AdCosts, AdCount, Asked};
 use super::chosen_clicks::count_chosen;
 use super::filter::{filter_of, written_filter};
-use super::finality::{Counted, Finality, Source, only_complete, require_final};
+use super::finality::{Counted, Finality, Source, complete_to_ms, least_final, only_complete, require_final};
 use super::group_view::GroupView;
 use super::history::{self, HistoryCount};
 use super::minute_range::{MinuteRange, parse_range};
@@ -110,7 +110,7 @@ pub async fn aggregated_count(
         let found = count_chosen(&state, tenant, Some(ad.id), range, rule).await?;
         (Answer::from_archive(found.clicks.get(&ad.id).copied().unwrap_or(0), range, views), found.as_of_ms)
     } else {
-        let as_of_ms = views.iter().map(|view| view.complete_to_ms).min().unwrap_or(0);
+        let as_of_ms = complete_to_ms(&views);
         let asked = Asked { ad_id: ad.id, filter: filter.dimensions, tenant };
         (Answer::gather(&state, asked, range, views, now_ms).await?, as_of_ms)
     };
@@ -168,7 +168,7 @@ impl Answer {
     }
 
     fn from_archive(clicks: u64, range: MinuteRange, views: Vec<GroupView>) -> Answer {
-        let least_final = views.iter().map(|view| view.least_final(range)).min().unwrap_or(WindowState::Unspecified);
+        let least_final = least_final(&views, range);
         let count = AdCount { clicks, revision: 0, users: None, costs: None };
         Answer { count, least_final, source: Source::Archive, rows_read: 0, views }
     }

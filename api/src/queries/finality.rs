@@ -93,6 +93,16 @@ fn final_at(views: &[GroupView], range: MinuteRange) -> String {
     format_time(range.to.start_ms().saturating_add(views.iter().map(lateness_ms).max().unwrap_or(0)))
 }
 
+/// The state of the least final minute of the range, as the replicas know it.
+pub fn least_final(views: &[GroupView], range: MinuteRange) -> WindowState {
+    views.iter().map(|view| view.least_final(range)).min().unwrap_or(WindowState::Unspecified)
+}
+
+/// Every click that arrived before this time of the log is counted.
+pub fn complete_to_ms(views: &[GroupView]) -> u64 {
+    views.iter().map(|view| view.complete_to_ms).min().unwrap_or(0)
+}
+
 /// `None` if any replica was never proven current.
 pub fn greatest_staleness_ms(views: &[GroupView]) -> Option<u64> {
     let staleness: Option<Vec<_>> = views.iter().map(|view| view.staleness).collect();

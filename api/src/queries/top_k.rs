@@ -9,7 +9,6 @@ use axum::Json;
 use axum::extract::State;
 use clicktally_database::reports::top_ads::{ListedAds, listed_ads, texts_of_ads};
 use clicktally_database::{RowFilter, reports};
-use clicktally_proto::counts::window_count::WindowState;
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::ids::AdId;
 use clicktally_proto::text::time::format_time;
@@ -18,7 +17,7 @@ use utoipa::ToSchema;
 
 use super::chosen_clicks::count_chosen;
 use super::filter::{ClickFilter, FILTERS, filter_of, written_filter};
-use super::finality::{Counted, Finality, Source};
+use super::finality::{Counted, Finality, Source, complete_to_ms, least_final};
 use super::group_view::GroupView;
 use super::minute_range::MinuteRange;
 use super::ranking::{add, add_gone, gone_minutes, held_by_ad, rank};
@@ -136,17 +135,18 @@ async fn answer(
         }
         None => ranked_from_counts(&state, tenant, &question, range, views.clone()).await?,
     };
-    let Ranking { ads, mut texts, error_bound, rows_read, as_of_ms } = ranking;
+    let Ranking { ads, mut texts, error_bound, rows_read, batch_minutes, as_of_ms } = ranking;
     let ads = (1..).zip(ads).map(|(rank, (ad_id, click_count))| RankedAd {
         rank,
         ad_id: texts.remove(&ad_id).unwrap_or_else(|| state.written(ad_id)),
         click_count,
     });
     let windows = views.iter().flat_map(|view| view.windows.values());
+    let of_counts = Source::of(batch_minutes > 0, batch_minutes < range.minutes().count());
     let counted = Counted {
-        state: views.iter().map(|view| view.least_final(range)).min().unwrap_or(WindowState::Unspecified),
+        state: least_final(&views, range),
         revision: windows.filter_map(|window| window.newest_revision()).max().unwrap_or(0),
-        source: if as_of_ms.is_some() { Source::Archive } else { Source::Stream },
+        source: if as_of_ms.is_some() { Source::Archive } else { of_counts },
         rows_read,
     };
     Ok(Json(TopAds {
@@ -157,7 +157,7 @@ async fn answer(
         approximate: question.is_approximate,
         error_bound,
         filter: written_filter(question.filter),
-        as_of: format_time(as_of_ms.or(views.iter().map(|view| view.complete_to_ms).min()).unwrap_or(0)),
+        as_of: format_time(as_of_ms.unwrap_or_else(|| complete_to_ms(&views))),
         ads: ads.collect(),
         finality: Finality::of(&views, range, counted, state.clock.now_ms().saturating_sub(started_ms)),
     }))
@@ -207,6 +207,8 @@ struct Ranking {
     texts: HashMap<AdId, String>,
     error_bound: u64,
     rows_read: u64,
+    /// Minutes whose rows the batch has restated.
+    batch_minutes: usize,
     /// Set if the clicks themselves were read.
     as_of_ms: Option<UnixMillis>,
 }
@@ -225,15 +227,17 @@ async fn ranked_from_counts(
     let gone = gone_minutes(range, &views);
     let is_listed = |minute: &Minute| question.is_approximate && !views.iter().any(|view| view.covers(*minute));
     let (by_list, by_rows): (Vec<Minute>, Vec<Minute>) = gone.iter().copied().partition(is_listed);
-    let (mut rows, mut listed) = (Vec::new(), ListedAds::default());
+    let (mut rows, mut listed, mut batch_minutes) = (Vec::new(), ListedAds::default(), 0);
     if !gone.is_empty() {
         let written = async {
             until_written(database()?, &gone, &views).await?;
             let rows = reports::clicks_of_minutes(database()?, filter, &by_rows).await?;
-            Ok::<_, HistoryError>((rows, listed_ads(database()?, &by_list).await?))
+            let listed =
+                if by_list.is_empty() { ListedAds::default() } else { listed_ads(database()?, &by_list).await? };
+            Ok::<_, HistoryError>((rows, listed, reports::restated_minutes(database()?, &gone).await?))
         };
         let deadline = if question.is_approximate { LISTS_DEADLINE } else { HISTORY_DEADLINE };
-        (rows, listed) = within(deadline, written).await.map_err(counts_unavailable)?;
+        (rows, listed, batch_minutes) = within(deadline, written).await.map_err(counts_unavailable)?;
     }
     let (error_bound, rows_read) = (listed.left_out_clicks, (rows.len() + by_list.len()) as u64);
     let (catalogue, places) = (Arc::clone(state), question.places());
@@ -255,7 +259,7 @@ async fn ranked_from_counts(
         let named = async { Ok::<_, HistoryError>(texts_of_ads(database()?, &written).await?) };
         texts = in_time(named).await.map_err(counts_unavailable)?;
     }
-    Ok(Ranking { ads, texts, error_bound, rows_read, as_of_ms: None })
+    Ok(Ranking { ads, texts, error_bound, rows_read, batch_minutes, as_of_ms: None })
 }
 
 #[cfg(test)]

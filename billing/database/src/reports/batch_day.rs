@@ -7,6 +7,7 @@ use chrono::{DateTime, NaiveDate, Utc};
 use clicktally_proto::event_time::Minute;
 use sqlx::PgConnection;
 
+use super::ad_minute::starts;
 use crate::column::{to_minute, to_timestamp};
 use crate::connection::Database;
 use crate::day::Day;
@@ -26,6 +27,21 @@ pub async fn days_to_restate(database: &Database) -> Result<Vec<(Day, i32)>, Dat
     .fetch_all(database.pool())
     .await?;
     Ok(days.into_iter().map(|(day, revision)| (day.into(), revision)).collect())
+}
+
+/// How many of the minutes lie on a day that reports show by the rules of the batch.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn restated_minutes(database: &Database, minutes: &[Minute]) -> Result<usize, DatabaseError> {
+    let count: i64 = sqlx::query_scalar(
+        "SELECT count(*) FROM unnest($1::timestamptz[]) minute
+         JOIN reports.batch_day ON day = (minute AT TIME ZONE 'UTC')::date",
+    )
+    .bind(starts(minutes)?)
+    .fetch_one(database.pool())
+    .await?;
+    Ok(usize::try_from(count).unwrap_or(0))
 }
 
 /// Notes the days that lie wholly within the minutes. `revision`: the run that they follow, or 0.

@@ -18,7 +18,7 @@ pub mod window_batch;
 pub mod window_row;
 
 pub use ad_minute::{AdMinute, AdTotals, MinuteClicks, clicks_of_minutes, rows_of_ad, totals_of_ad, users_of_ad};
-pub use batch_day::days_to_restate;
+pub use batch_day::{days_to_restate, restated_minutes};
 pub use complete_before::{CompleteBefore, complete_before, note_complete};
 pub use kept::{Kept, kept};
 pub use late_click::{LateRecord, late_records};

@@ -108,6 +108,11 @@ async fn a_day_is_ranked_until_its_minutes_expire(trial: &Trial, minute: u64) {
     assert_eq!(day["ads"][0], json!({ "rank": 1, "ad_id": "yesterday's hit", "click_count": 1_000_000 }));
     assert_eq!(day["ads"][1]["ad_id"], exact["ads"][0]["ad_id"]);
     assert_eq!((&day["error_bound"], &exact["error_bound"]), (&json!(4), &json!(0)));
+    let day_before = format!("date '1970-01-01' + {}", (minute - 1_400) / 1_440);
+    sql(trial, format!("INSERT INTO reports.batch_day VALUES ({day_before}, 1)")).await;
+    let restated = get(trial, "/v1/ads/top_k?window_minutes=1440&approximate=true").await;
+    assert_eq!([&day["source"], &restated["source"]], ["stream", "mixed"]);
+    sql(trial, "DELETE FROM reports.batch_day".to_owned()).await;
 
     let range = format!("from={}&to={}", (minute - 180) * 60, (minute - 179) * 60);
     let paths = ["ads/77777/aggregated_count?", "reports?ad_id=77777&", "restatements?"];

@@ -148,6 +148,7 @@ impl Story {
                 .delivered(CAMPAIGN)
                 .map_or_else(DeliveryFacts::default, |known| known.facts(campaign, now_ms, now_ms)),
             staleness: Some(Duration::ZERO),
+            hears_majority: true,
             complete_to_ms: now_ms,
             log_now_ms: Some(LogMillis(now_ms)),
             clock_difference_ms: 0,

@@ -86,6 +86,7 @@ mutants! {
         MoveEpochUnchecked = "move-epoch-unchecked": "assignments do not compare the epoch they saw",
         ResetToLatest = "reset-to-latest": "a newly opened reader begins at the log's end",
         StalenessIgnored = "staleness-ignored": "a stale replica says yes about a budget",
+        CutOffIgnored = "cut-off-ignored": "a node that hears no majority says yes for as long as one that waits for an election",
         ClockDifferenceIgnored = "clock-difference-ignored": "a node whose clock is far off the log's says yes about a budget",
         AnswerOutlives = "answer-outlives": "a yes about a budget holds for ten times its life",
         AdServerOpensAlone = "ad-server-opens-alone": "an ad server that reaches no node goes on as the last answer said",

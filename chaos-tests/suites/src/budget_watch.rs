@@ -42,7 +42,7 @@ const ASK_EVERY: Duration = Duration::from_millis(200);
 /// A frozen node must not keep the others from being asked.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(1);
 /// A replica that has not proven to be current for so long must say no (`BudgetRules::staleness_max`).
-pub const STALE_AFTER: Duration = Duration::from_secs(2);
+const STALE_AFTER: Duration = Duration::from_secs(2);
 
 /// A node could not know what was spent: it was cut off from all others, or its clock was wrong. Monotonic times of
 /// this process.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clicktally_chaos_report::RecoveryGoal;
 
-use crate::budget_watch::STALE_AFTER;
+use crate::checks::ct6_fail_closed::CUT_OFF_MS;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Goal {
@@ -21,7 +21,7 @@ pub enum Goal {
 const GOALS: [(Goal, &str, Option<Duration>, Duration); 7] = [
     (Goal::RaftFailover, "another Raft leader", None, Duration::from_millis(1_500)),
     (Goal::ShardTakeover, "shard takeover", Some(Duration::from_secs(2)), Duration::from_secs(5)),
-    (Goal::FailClosed, "the last yes of a node that is cut off", None, STALE_AFTER),
+    (Goal::FailClosed, "the last yes of a node that is cut off", None, Duration::from_millis(CUT_OFF_MS)),
     (Goal::HaltNoticed, "a halted part is reported", None, Duration::from_secs(5)),
     (Goal::RestartOfAll, "restart of all nodes", None, Duration::from_secs(30)),
     (Goal::KafkaBack, "counting after Kafka's return", None, Duration::from_secs(30)),

@@ -33,6 +33,7 @@ const AT_RISK_SHOWN_MAX: Micros = 1_000_000_000_000;
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Moment {
     pub(super) staleness: Option<Duration>,
+    pub(super) hears_majority: bool,
     /// The index of the last log entry that the replica has applied.
     pub(super) applied: u64,
     pub(super) complete_to_ms: UnixMillis,
@@ -137,6 +138,7 @@ impl BudgetActor {
             tolerance_micros: known.tolerance_micros,
             delivery: known.delivery,
             staleness: moment.staleness,
+            hears_majority: moment.hears_majority,
             complete_to_ms: moment.complete_to_ms,
             log_now_ms: moment.log_now_ms,
             clock_difference_ms: moment.clock_difference_ms,

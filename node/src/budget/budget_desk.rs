@@ -84,8 +84,11 @@ impl BudgetDesk {
         if let Some(age) = staleness {
             metrics::STALENESS.observe(age.as_secs_f64());
         }
+        // A proof needs a majority. So the heartbeats, which cost more to read, matter only once it is old.
+        let lately = self.rules.cut_off_max;
         Moment {
             staleness,
+            hears_majority: staleness.is_some_and(|age| age <= lately) || group.hears_majority(lately),
             applied: 0,
             complete_to_ms: 0,
             log_now_ms: self.log_clock.reached(),
@@ -289,7 +292,7 @@ mod tests {
 
         fn desk(&self, staleness_max: Duration) -> BudgetDesk {
             let groups = vec![Arc::new(self.group().clone())];
-            let rules = BudgetRules { staleness_max, counting_lag_max: PATIENT, ..BudgetRules::default() };
+            let rules = BudgetRules { staleness_max, cut_off_max: staleness_max, counting_lag_max: PATIENT, ..BudgetRules::default() };
             BudgetDesk::new(groups, Partitioner::new(1), Arc::new(SystemClock), agreeing(), rules)
         }
     }

@@ -44,6 +44,8 @@ pub const GRACE_MAX: Duration = Duration::from_secs(60);
 pub struct BudgetRules {
     /// A replica whose last proof of being current is older than this gives no positive answer.
     pub staleness_max: Duration,
+    /// The same for a node that has not heard a majority of its group for so long. An election would not cure that.
+    pub cut_off_max: Duration,
     /// How far the counting may be behind the log's clock.
     pub counting_lag_max: Duration,
     /// How long an answer holds; at most one second.
@@ -54,6 +56,8 @@ impl Default for BudgetRules {
     fn default() -> Self {
         BudgetRules {
             staleness_max: Duration::from_secs(2),
+            // A node gives an answer again for a tenth of a second. Together that is one second.
+            cut_off_max: Duration::from_millis(900),
             counting_lag_max: Duration::from_secs(10),
             answer_life: Duration::from_secs(1),
         }
@@ -92,6 +96,8 @@ pub struct BudgetFacts {
     pub delivery: DeliveryFacts,
     /// Age of the replica's proof that it is current; `None` if it was never proven.
     pub staleness: Option<Duration>,
+    /// Whether a majority of the group's voters was heard within [`BudgetRules::cut_off_max`].
+    pub hears_majority: bool,
     /// Time of the log before which every arrived click is in the spend.
     pub complete_to_ms: UnixMillis,
     /// A time that the log's clock has certainly reached; `None` if this node does not know.
@@ -162,7 +168,9 @@ impl BudgetRules {
         at_risk: Micros,
     ) -> (BudgetDecision, &'static str) {
         let pause = |reason| (BudgetDecision::Pause, reason);
-        let is_stale = facts.staleness.is_none_or(|staleness| staleness > self.staleness_max);
+        let is_cut_off = !facts.hears_majority && !is_broken(Mutant::CutOffIgnored);
+        let allowed = if is_cut_off { self.cut_off_max } else { self.staleness_max };
+        let is_stale = facts.staleness.is_none_or(|staleness| staleness > allowed);
         if is_stale && !is_broken(Mutant::StalenessIgnored) {
             return pause("replica_stale");
         }
@@ -261,6 +269,7 @@ mod tests {
             tolerance_micros: 0,
             delivery: DeliveryFacts::default(),
             staleness: Some(Duration::from_millis(100)),
+            hears_majority: true,
             complete_to_ms: NOW_MS - 1_000,
             log_now_ms: Some(LogMillis(NOW_MS)),
             clock_difference_ms: 0,
@@ -293,6 +302,15 @@ mod tests {
         assert_eq!(reason(BudgetFacts { spend_micros: 10_000_000, ..facts() }), "budget_spent");
         assert_eq!(reason(BudgetFacts { budget_micros: 0, spend_micros: 0, ..facts() }), "budget_spent");
         assert_eq!(reason(BudgetFacts { leased_micros: 9_000_000, ..facts() }), "budget_spent");
+    }
+
+    #[test]
+    fn an_election_pauses_nothing_and_a_node_that_is_cut_off_pauses_sooner() {
+        let after = |ms, hears_majority| {
+            reason(BudgetFacts { staleness: Some(Duration::from_millis(ms)), hears_majority, ..facts() })
+        };
+        assert_eq!([after(2_000, true), after(900, false)], ["within_budget"; 2]);
+        assert_eq!(after(901, false), "replica_stale");
     }
 
     #[test]
@@ -368,6 +386,7 @@ mod tests {
             let facts = BudgetFacts {
                 budget_micros, cost_per_click_micros, spend_micros, leased_micros, tolerance_micros, velocity_micros, complete_to_ms,
                 delivery: DeliveryFacts::default(), log_now_ms: log_now_ms.map(LogMillis), clock_difference_ms, staleness: Some(Duration::from_millis(stale_ms)), now_ms: NOW_MS,
+                hears_majority: true,
             };
             let verdict = BudgetRules::default().decide(&facts);
             prop_assert!(verdict.expires_at_ms <= NOW_MS + 1_000);

@@ -133,6 +133,12 @@ impl Group {
         self.core.heartbeats.view(self.core.clock.monotonic())
     }
 
+    /// Whether this node has heard more than half of the group's voters within `time`.
+    pub fn hears_majority(&self, time: Duration) -> bool {
+        let voters = self.core.metrics().membership_config.membership().voter_ids().collect();
+        self.heartbeats().hears_majority(&voters, time)
+    }
+
     /// Asks the leader to rebalance the load in its next round, even if the gain is small.
     pub async fn ask_rebalance(&self) -> Result<(), ProposeError> {
         match self.ask_leader(LeaderRequest::Rebalance).await? {

@@ -1,7 +1,7 @@
 //! The contents of heartbeats: the facts by which placement and leadership decide. The table that receives
 //! heartbeats, and the clock it needs, are in `raft-store/src/peers/heartbeats.rs`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clicktally_proto::identity::ids::NodeId;
@@ -56,6 +56,11 @@ impl HeartbeatView {
             .iter()
             .filter(move |(_, heard)| heard.silent_for < lease)
             .map(|(&node, heard)| (node, &heard.heartbeat))
+    }
+
+    /// Whether more than half of the voters were heard within `time`. A node hears its own heartbeats, too.
+    pub fn hears_majority(&self, voters: &BTreeSet<NodeId>, time: Duration) -> bool {
+        2 * self.live(time).filter(|(node, _)| voters.contains(node)).count() > voters.len()
     }
 
     /// Whether this node has listened long enough to declare another one dead after `lease`.

@@ -1,12 +1,13 @@
 //! The budget lane of each node: how current its replica is, and which answers it gives.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clicktally_budget::{
     BudgetDecision, BudgetFacts, BudgetRules, BudgetVerdict, CLOCK_DIFFERENCE_MAX, DeliveryFacts, RECENT_MINUTES,
 };
 use clicktally_proto::event_time::UnixMillis;
-use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::identity::ids::{CampaignId, NodeId};
 
 use super::event::{Event, IndexFor, Life, NodeEvent};
 use super::world::World;
@@ -62,6 +63,7 @@ impl World {
     /// What a node says about a campaign; `None` if it knows none. Checks a positive answer.
     pub(super) fn answer_budget(&mut self, life: Life, campaign_id: CampaignId) -> Option<Answered> {
         let (now_ms, log_ms) = (self.now_ms(), self.log_ms());
+        let voters: BTreeSet<NodeId> = self.nodes.keys().copied().collect();
         let node = self.nodes.get_mut(&life.node).expect("a living node");
         node.ask_log_time(now_ms, log_ms);
         let log_now_ms = node.log_reached(now_ms);
@@ -90,6 +92,7 @@ impl World {
             tolerance_micros: campaign.terms.tolerance_micros,
             delivery,
             staleness,
+            hears_majority: node.memory.heartbeats.view(now).hears_majority(&voters, rules.cut_off_max),
             complete_to_ms,
             log_now_ms,
             clock_difference_ms: difference_ms.unsigned_abs(),
@@ -115,6 +118,8 @@ impl World {
             blind_ms: log_ms.saturating_sub(complete_to_ms).max(staleness_ms.unwrap_or(u64::MAX / 2)),
         };
         let committed_then = node.memory.fresh.map_or(u64::MAX, |(_, committed)| committed);
+        let others = node.memory.heard_at_ms.iter().filter(|(other, _)| **other != life.node);
+        let heard_ago_ms: Vec<u64> = others.map(|(_, at_ms)| now_ms - at_ms).collect();
         let uncounted_for_ms = self.uncounted_for_ms();
         let clock_off_ms = wall_ms.abs_diff(log_ms);
         let sight =
@@ -127,6 +132,7 @@ impl World {
         self.watch.positive_answers += 1;
         self.watch.found(ct5_budget::check_answer(&answer));
         self.watch.found(ct6_fail_closed::check(&sight, &allowed));
+        self.watch.found(ct6_fail_closed::check_cut_off(&sight, &heard_ago_ms, voters.len()));
         Some(answered)
     }
 }

@@ -4,6 +4,9 @@
 
 use super::{Invariant, Violation};
 
+/// A node that is cut off from the majority says no after this time.
+pub const CUT_OFF_MS: u64 = 1_000;
+
 /// A positive answer about a budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AnswerSight {
@@ -45,6 +48,16 @@ pub fn check(answer: &AnswerSight, allowed: &Allowed) -> Vec<Violation> {
         details.push(format!("node {node}: a yes from a node whose clock is off by {clock_off_ms} ms"));
     }
     details.into_iter().map(|detail| Violation { invariant: Invariant::FailClosed, detail }).collect()
+}
+
+/// `heard_ago_ms`: when the node last heard each of the other voters.
+pub fn check_cut_off(answer: &AnswerSight, heard_ago_ms: &[u64], voters: usize) -> Option<Violation> {
+    let in_touch = 1 + heard_ago_ms.iter().filter(|ago_ms| **ago_ms <= CUT_OFF_MS).count();
+    let is_cut_off = 2 * in_touch <= voters && answer.staleness_ms.is_none_or(|staleness| staleness > CUT_OFF_MS);
+    is_cut_off.then(|| Violation {
+        invariant: Invariant::FailClosed,
+        detail: format!("node {}: a yes, though it last heard the others {heard_ago_ms:?} ms ago", answer.node),
+    })
 }
 
 /// What an ad server does with a campaign at some moment.
@@ -106,6 +119,7 @@ mod tests {
         };
         let allowed = Allowed { staleness_ms: 2_000, uncounted_ms: 9, clock_off_ms: 5 };
         assert_eq!(check(&fresh, &allowed), []);
+        assert!(check_cut_off(&fresh, &[1_000, 5_000], 3).is_none() && check_cut_off(&fresh, &[1_001], 3).is_some());
         assert_eq!(check(&fresh, &Allowed { uncounted_ms: 8, ..allowed }).len(), 1);
         assert_eq!(check(&fresh, &Allowed { clock_off_ms: 4, ..allowed }).len(), 1);
         assert_eq!(check(&AnswerSight { staleness_ms: None, ..fresh }, &allowed).len(), 1);

@@ -105,6 +105,11 @@ pub enum BillingError {
     ClicksMissing { day: Day, campaign: String, terms_revision: i64, billed: u64, found: u64 },
     #[error("the proof of {0} is over other clicks than the archive has: one of them was changed")]
     ProofDiffers(Day),
+    #[error(
+        "no invoices are issued: series {series} has reached number {issued}, and PostgreSQL has only {committed} of them. It \
+         is an older copy; follow docs/runbooks/postgres-older-copy.md"
+    )]
+    InvoicesLost { series: String, committed: u64, issued: u64 },
     #[error("an amount or a count overflows: {0}")]
     Overflow(&'static str),
     #[error("limit reached: {0}")]
@@ -141,6 +146,7 @@ impl BillingError {
             | E::Query(_)
             | E::ClicksMissing { .. }
             | E::ProofDiffers(_)
+            | E::InvoicesLost { .. }
             | E::Overflow(_)
             | E::Limit(_)
             | E::TermsRewritten { .. }

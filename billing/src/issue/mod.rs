@@ -8,6 +8,7 @@
 mod close;
 mod drafts;
 mod evidence;
+mod number_marks;
 mod numbered;
 mod run;
 mod tax;

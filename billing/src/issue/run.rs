@@ -9,7 +9,9 @@ use clicktally_proto::clock::Clock;
 use clicktally_proto::money::Money;
 use serde::Serialize;
 
+use super::number_marks::NumberMarks;
 use super::numbered::{InvoiceRules, Numbering, OpenAccounts};
+use crate::archive::ArchiveStore;
 use crate::error::BillingError;
 use crate::period::Period;
 
@@ -42,9 +44,10 @@ pub struct IssuedRow {
 /// Puts every final document up to the end of the period on an invoice, if none has it yet. So a repeat issues nothing.
 ///
 /// # Errors
-/// `NoSeller`; `PeriodOpen` while the period lasts, or while one of its days is not final.
+/// `NoSeller`; `PeriodOpen` while the period lasts, or while one of its days is not final; `InvoicesLost`.
 pub async fn issue(
     database: &Database,
+    store: &ArchiveStore,
     period: Period,
     rules: &InvoiceRules,
     clock: &dyn Clock,
@@ -62,8 +65,12 @@ pub async fn issue(
     }
     let mut run = IssuedRun::default();
     let mut after: Option<Debtor> = None;
+    let mut marks = NumberMarks::read(store, &rules.series).await?;
     loop {
         let mut issuing = Issuing::begin(database).await?;
+        // This marks what the round before has committed, or an issuer that died right after its commit.
+        let last_number = issuing.last_number(&rules.series).await?;
+        marks.follow(last_number.map_or(0, |(sequence, _)| sequence)).await?;
         let open_days = issuing.open_days(period.first(), last).await?;
         if !open_days.is_empty() {
             let days: Vec<String> = open_days.iter().map(ToString::to_string).collect();
@@ -74,7 +81,7 @@ pub async fn issue(
         let Some(newest) = debtors.last() else { return Ok(run) };
         assert!(after != Some(*newest), "each round takes later debtors, so one that is left out holds up no other");
         after = Some(*newest);
-        let numbering = Numbering::after(issuing.last_number(&rules.series).await?, today.date());
+        let numbering = Numbering::after(last_number, today.date());
         let lines = issuing.open_lines(&debtors, last).await?;
         let days: BTreeSet<Day> = lines.iter().map(|line| line.day).collect();
         let open = OpenAccounts {

@@ -41,7 +41,7 @@ fn rules() -> InvoiceRules {
 
 pub(crate) async fn issue_month(world: &World, day: Day) -> Result<IssuedRun, BillingError> {
     let month: Period = day.to_string()[..7].parse().unwrap();
-    issue(&world.database, month, &rules(), &SystemClock).await
+    issue(&world.database, &world.store, month, &rules(), &SystemClock).await
 }
 
 async fn content(world: &World, number: &str) -> Invoice {
@@ -91,6 +91,12 @@ pub(crate) async fn a_month_is_invoiced_once_and_late_clicks_follow(environment:
     // 1.666665, rounded, with 19 %.
     assert_eq!((issued.number.as_str(), issued.payable.as_str()), ("T-000001", "1.990000 USD"));
     assert_eq!(issue_month(&world, day).await.unwrap(), IssuedRun::default());
+
+    // PostgreSQL fails over to a copy from before the invoice, and the archive stays.
+    let mut older = environment.world().await;
+    older.store = world.store.clone();
+    let refused = issue_month(&older, day).await;
+    assert!(matches!(refused, Err(BillingError::InvoicesLost { committed: 0, issued: 1, .. })), "{refused:?}");
 
     let evidence = content(&world, "T-000001").await.evidence.unwrap();
     let signed = Checkpoint::open(&evidence.checkpoint.unwrap(), &key.public()).unwrap();

@@ -267,7 +267,7 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
         }
         BooksAction::Issue { period } => {
             let period = period.parse().map_err(BillingError::NotAPeriod)?;
-            let run = issue::issue(&database, period, &config.invoices.rules(), &clock).await?;
+            let run = issue::issue(&database, &store, period, &config.invoices.rules(), &clock).await?;
             show(&run, output)?;
             if !run.left_out.is_empty() {
                 code = ExitCode::from(NEEDS_OPERATOR);

@@ -1,0 +1,36 @@
+//! The archive remembers how far each series of invoices has come: an empty file is named after the last number of each
+//! transaction. PostgreSQL may fail over to a copy that lacks its newest invoices, and would not know that itself.
+
+use crate::archive::ArchiveStore;
+use crate::error::BillingError;
+
+pub(super) struct NumberMarks<'a> {
+    store: &'a ArchiveStore,
+    series: &'a str,
+    highest: u64,
+}
+
+impl<'a> NumberMarks<'a> {
+    /// Read them before the last number of PostgreSQL, because another issuer may add to both.
+    pub(super) async fn read(store: &'a ArchiveStore, series: &'a str) -> Result<NumberMarks<'a>, BillingError> {
+        let names = store.files(&folder_of(series)).await?;
+        let highest = names.iter().filter_map(|name| name.rsplit('/').next()?.parse().ok()).max().unwrap_or(0);
+        Ok(NumberMarks { store, series, highest })
+    }
+
+    /// `committed`: the last number that PostgreSQL has, or 0. Marks it, unless a higher one was issued.
+    pub(super) async fn follow(&mut self, committed: u64) -> Result<(), BillingError> {
+        if committed < self.highest {
+            return Err(BillingError::InvoicesLost { series: self.series.to_owned(), committed, issued: self.highest });
+        }
+        if committed > self.highest {
+            self.store.put(&format!("{}/{committed}", folder_of(self.series)), Vec::new()).await?;
+            self.highest = committed;
+        }
+        Ok(())
+    }
+}
+
+fn folder_of(series: &str) -> String {
+    format!("invoice-numbers/{series}")
+}

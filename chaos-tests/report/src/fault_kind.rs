@@ -1,9 +1,38 @@
-//! The table of faults: the only place where the name, the description and the runbook of a kind are written.
+//! The table of faults: the only place where name, target, description and runbook of a kind are written.
 
 use crate::record::{FaultOutcome, FaultRecord};
 
+/// What a fault disturbs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FaultTarget {
+    OneNode,
+    FourthNode,
+    AllNodes,
+    Links,
+    Postgres,
+    Kafka,
+    RawLog,
+    /// The fault only sends clicks or records.
+    Traffic,
+}
+
+impl FaultTarget {
+    /// For people, before a node is chosen.
+    pub fn name(self) -> &'static str {
+        match self {
+            FaultTarget::OneNode => "a node",
+            FaultTarget::FourthNode => "a fourth node",
+            FaultTarget::AllNodes => "all nodes",
+            FaultTarget::Links => "all links",
+            FaultTarget::Postgres => "PostgreSQL",
+            FaultTarget::Kafka => "Kafka",
+            FaultTarget::RawLog | FaultTarget::Traffic => "the raw log",
+        }
+    }
+}
+
 macro_rules! fault_kinds {
-    ($($kind:ident $name:literal $runbook:literal does $does:literal shows $symptom:literal asks $question:literal)+) => {
+    ($($kind:ident $name:literal $target:ident $runbook:literal does $does:literal shows $symptom:literal asks $question:literal)+) => {
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum FaultKind {
             $(#[doc = $does] $kind,)+
@@ -15,6 +44,10 @@ macro_rules! fault_kinds {
             /// As it is typed and recorded.
             pub fn name(self) -> &'static str {
                 match self { $(FaultKind::$kind => $name,)+ }
+            }
+
+            pub fn target(self) -> FaultTarget {
+                match self { $(FaultKind::$kind => FaultTarget::$target,)+ }
             }
 
             /// A file of `docs/runbooks`.
@@ -41,166 +74,174 @@ macro_rules! fault_kinds {
 }
 
 fault_kinds! {
-    Kill "kill" "node-down.md"
+    Kill "kill" OneNode "node-down.md"
         does "Kills a node with SIGKILL."
         shows "clicktally cluster status says that the node does not answer. The other nodes own its shards within seconds."
         asks "Which nodes have the shards of the killed one now, and how long did it take?"
-    Pause "pause" "node-frozen.md"
+    Pause "pause" OneNode "node-frozen.md"
         does "Freezes a node with SIGSTOP, and lets it go on later."
         shows "The node does not answer, though its process exists. The other nodes own its shards within seconds."
         asks "How can you tell a frozen node from a killed one?"
-    Restart "restart" "rolling-restart.md"
+    Restart "restart" OneNode "rolling-restart.md"
         does "Stops a node in order, and starts it again."
         shows "The node hands its shards over before it ends. clicktally_shard_moves_total grows with the cause planned."
         asks "Did counting pause, and for how long?"
-    Upgrade "upgrade" "rolling-restart.md"
+    Upgrade "upgrade" OneNode "rolling-restart.md"
         does "Stops a node of a former build in order, and starts it with this one."
         shows "The node hands its shards over before it ends. Nodes of both builds count side by side."
         asks "Which nodes run the former build, and where do you see it?"
-    RestartAll "restart-all" "all-nodes-down.md"
+    RestartAll "restart-all" AllNodes "all-nodes-down.md"
         does "Kills all nodes at once, and starts them again."
         shows "No node answers. After the start, every shard goes on at its committed offset."
         asks "What do ad servers do while no node answers?"
-    CrashPoint "crash-point" "node-down.md"
+    CrashPoint "crash-point" OneNode "node-down.md"
         does "Crashes a node at a named step of its durable work."
         shows "The node ends in the middle of a write. The other nodes own its shards within seconds."
         asks "Is a click lost or counted twice, and where would you see it?"
-    Partition "partition" "network-partition.md"
+    Partition "partition" OneNode "network-partition.md"
         does "Cuts all links between a node and the others."
         shows "The node answers budget checks with pause and the reason replica_stale. The others own its shards."
         asks "What does clicktally cluster status say on the node that is cut off, and what on the others?"
-    OneWayPartition "one-way-partition" "network-partition.md"
+    OneWayPartition "one-way-partition" OneNode "network-partition.md"
         does "Cuts one direction of the links of a node."
         shows "The groups may elect other leaders: clicktally_raft_leader_changes_total grows. Counting goes on."
         asks "Does the leader change once, or again and again?"
-    Delay "delay" "slow-network.md"
+    Delay "delay" Links "slow-network.md"
         does "Delays all traffic between nodes."
         shows "clicktally_checkpoint_seconds and clicktally_freshness_seconds grow. Counts come later, and stay exact."
         asks "How old are the newest counts?"
-    Loss "loss" "slow-network.md"
+    Loss "loss" Links "slow-network.md"
         does "Breaks connections between nodes again and again."
         shows "clicktally_checkpoint_failures_total may grow. Counts come later, and stay exact."
         asks "Which metric shows the fault first?"
-    PostgresDown "postgres-down" "postgres-down.md"
+    PostgresDown "postgres-down" Postgres "postgres-down.md"
         does "Stops PostgreSQL, and starts it again."
         shows "Reports answer 503, and clicktally_archive_lag_offsets grows. Counting and budget answers go on."
         asks "What still works, and what does not?"
-    PostgresFrozen "postgres-frozen" "postgres-down.md"
+    PostgresFrozen "postgres-frozen" Postgres "postgres-down.md"
         does "Freezes PostgreSQL, and lets it go on later."
         shows "Reports answer late or with 503. Counting and budget answers go on."
         asks "How can you tell a frozen database from a stopped one?"
-    BrokerDown "broker-down" "broker-down.md"
+    BrokerDown "broker-down" Kafka "broker-down.md"
         does "Stops the Kafka broker, and starts it again."
         shows "Clicks are not acknowledged, /readyz answers 503, and campaigns are paused after about ten seconds."
         asks "Which clicks are lost, and why?"
-    BrokerFrozen "broker-frozen" "broker-down.md"
+    BrokerFrozen "broker-frozen" Kafka "broker-down.md"
         does "Freezes the Kafka broker, and lets it go on later."
         shows "Clicks are not acknowledged, /readyz answers 503, and campaigns are paused after about ten seconds."
         asks "Why are campaigns paused although all nodes run?"
-    PoisonRecords "poison-records" "poison-records.md"
+    PoisonRecords "poison-records" Traffic "poison-records.md"
         does "Writes records to the raw log that are not clicks."
         shows "clicktally_shard_events_total grows with the outcome quarantined. The shards go on."
         asks "What does clicktally quarantine list say about the records?"
-    LateStorm "late-storm" "late-clicks.md"
+    LateStorm "late-storm" Traffic "late-clicks.md"
         does "Sends many clicks long after they happened."
         shows "clicktally_corrections_total grows, because published minutes are corrected."
         asks "Which minutes have changed?"
-    DuplicateStorm "duplicate-storm" "duplicate-clicks.md"
+    DuplicateStorm "duplicate-storm" Traffic "duplicate-clicks.md"
         does "Sends the same clicks many times."
         shows "clicktally_shard_events_total grows with the outcome duplicate. Counts and budgets do not change."
         asks "What share of the clicks are duplicates?"
-    HotKey "hot-key" "hot-ad.md"
+    HotKey "hot-key" Traffic "hot-ad.md"
         does "Sends most clicks to a single ad."
         shows "clicktally cluster hot-keys names the ad. All shards of its group get a part of its clicks."
         asks "Which ad is it, and does a shard fall behind?"
-    Overload "overload" "overload.md"
+    Overload "overload" Traffic "overload.md"
         does "Sends more clicks than the cluster can take."
         shows "clicktally_shard_lag_records grows, or clicks are refused before they are acknowledged."
         asks "Does the cluster fall behind, or does it refuse clicks?"
-    TornWrite "torn-write" "damaged-disk.md"
+    TornWrite "torn-write" OneNode "damaged-disk.md"
         does "Kills a node, and leaves half a record at the end of its Raft log."
         shows "The other nodes own its shards within seconds. The node starts again by itself, and is ready."
         asks "Does the node need anything from you?"
-    BitRot "bit-rot" "damaged-disk.md"
+    BitRot "bit-rot" OneNode "damaged-disk.md"
         does "Kills a node, and flips a bit in its Raft log, its snapshot or its vote."
         shows "At its start the node logs what is damaged, and gets it from its peers."
         asks "Which file was damaged, and what became of it?"
-    SlowDisk "slow-disk" "disk-full.md"
+    SlowDisk "slow-disk" OneNode "disk-full.md"
         does "Delays each fsync of a node."
         shows "clicktally_checkpoint_seconds grows. Counting goes on."
         asks "Can you tell which node has the slow disk?"
-    FailingDisk "failing-disk" "disk-full.md"
+    FailingDisk "failing-disk" OneNode "disk-full.md"
         does "Lets each fsync of a node fail."
         shows "The node ends with the code 70, and says why. The other nodes own its shards within seconds."
         asks "What are the last words of the node?"
-    FullDisk "full-disk" "disk-full.md"
+    FullDisk "full-disk" OneNode "disk-full.md"
         does "Lets each write to the Raft log of a node fail for want of room."
         shows "The node ends with the code 70, and says why. The other nodes own its shards within seconds."
         asks "Does the log of the node tell you what to do?"
-    ClockJump "clock-jump" "clocks-differ.md"
+    ClockJump "clock-jump" OneNode "clocks-differ.md"
         does "Sets the wall clock of a running node a minute ahead, and later back."
         shows "clicktally cluster status names the halted part log clock. The node pauses every campaign, and counts on."
         asks "Which reason do the budget checks of that node give?"
-    Bandwidth "bandwidth" "slow-network.md"
+    Bandwidth "bandwidth" Links "slow-network.md"
         does "Limits each connection between nodes to 4 Mbit/s."
         shows "clicktally_checkpoint_seconds grows while a node catches up. Counting goes on."
         asks "Does a shard fall behind?"
-    ForeignProducer "foreign-producer" "poison-records.md"
+    ForeignProducer "foreign-producer" RawLog "poison-records.md"
         does "Writes clicks in a transaction with another codec, holds it open, and aborts it."
         shows "Counting waits behind the open transaction, and then goes on. None of its clicks is counted."
         asks "Which shards wait, and for how long?"
-    ShortPause "short-pause" "node-frozen.md"
+    ShortPause "short-pause" OneNode "node-frozen.md"
         does "Freezes a node for less than a second."
         shows "Its counts come a moment later. A group that it leads may elect another leader."
         asks "Did any shard move?"
-    LongPause "long-pause" "node-frozen.md"
+    LongPause "long-pause" OneNode "node-frozen.md"
         does "Freezes a node for up to a minute."
         shows "The other nodes own its shards within seconds. The node wakes up, changes nothing, and catches up."
         asks "What does the node answer right after it wakes up?"
-    NodeReplaced "node-replaced" "node-down.md"
+    NodeReplaced "node-replaced" OneNode "node-down.md"
         does "Kills a node and deletes its disk. An empty node with a new id takes its place."
         shows "The other nodes own its shards within seconds. clicktally cluster status names the new node after it is added."
         asks "Which commands bring the cluster back to three voters?"
-    MembershipChurn "membership-churn" "node-down.md"
+    MembershipChurn "membership-churn" FourthNode "node-down.md"
         does "Adds a fourth node, and removes it again as soon as it has shards."
         shows "clicktally_shard_moves_total grows. Counting goes on."
         asks "Which shards has the new node got?"
-    ClockDrift "clock-drift" "clocks-differ.md"
+    ClockDrift "clock-drift" OneNode "clocks-differ.md"
         does "Lets the wall clock of a node run twice as fast, and later sets it back."
         shows "Five seconds ahead, the node names the halted part log clock. It pauses every campaign, and counts on."
         asks "How far ahead was the clock when the node noticed?"
-    ClocksAhead "clocks-ahead" "clocks-differ.md"
+    ClocksAhead "clocks-ahead" Traffic "clocks-differ.md"
         does "Sends clicks of devices whose clocks are ahead."
         shows "The watermark keeps its pace. No other click becomes late."
         asks "When do these clicks appear in reports?"
-    PostgresSlow "postgres-slow" "postgres-down.md"
+    PostgresSlow "postgres-slow" Postgres "postgres-down.md"
         does "Delays every answer of PostgreSQL."
         shows "Reports answer late, and clicktally_archive_lag_offsets grows. Counting and budget answers go on."
         asks "How old are the newest rows in PostgreSQL?"
-    UnknownCommit "unknown-commit" "postgres-down.md"
+    UnknownCommit "unknown-commit" Postgres "postgres-down.md"
         does "Breaks connections to PostgreSQL after it has committed, and before it has said so."
         shows "The logs say that the archive and the window writer were interrupted. Nothing is written twice."
         asks "How does a writer learn whether its rows were committed?"
-    PostgresOlderCopy "postgres-older-copy" "postgres-older-copy.md"
+    PostgresOlderCopy "postgres-older-copy" Postgres "postgres-older-copy.md"
         does "Replaces PostgreSQL by a copy that lacks its newest commits, as a failover does."
         shows "Windows, terms and the archive are written again from where the copy ends."
         asks "What has to be done again by hand?"
-    LeaderMoved "leader-moved" "broker-down.md"
+    LeaderMoved "leader-moved" Kafka "broker-down.md"
         does "Moves all partitions of the raw log to a second broker, and back."
         shows "The shards find the new leaders within seconds. Counting goes on."
         asks "Did a shard fall behind?"
-    LogTruncated "log-truncated" "log-lost-records.md"
+    LogTruncated "log-truncated" RawLog "log-lost-records.md"
         does "Deletes a record of the raw log before any node has read it."
         shows "clicktally cluster status names the halted shard and the cure. Campaigns are paused."
         asks "Which offsets are lost?"
-    TopicRecreated "topic-recreated" "log-made-again.md"
+    TopicRecreated "topic-recreated" RawLog "log-made-again.md"
         does "Deletes the topic of the clicks, and makes it again."
         shows "clicktally cluster status names every shard as halted, and the cure. Campaigns are paused."
         asks "Why do the shards not read on?"
-    TopicSettings "topic-settings" "topic-settings.md"
+    TopicSettings "topic-settings" RawLog "topic-settings.md"
         does "Shortens the retention of the raw log to a day."
         shows "clicktally cluster status names the halted part log topics, and the cure. Counting goes on."
         asks "What would happen if the setting stayed?"
+    FatalProducer "fatal-producer" OneNode "fatal-producer.md"
+        does "Tells the Kafka producer of a node that a write is out of order, although Kafka has taken it."
+        shows "The node logs that the producer failed for good, and makes another one. Repeated clicks are duplicates."
+        asks "What does a sender see, and what must it do?"
+    CrashWriters "crash-writers" AllNodes "all-nodes-down.md"
+        does "Crashes nodes at each step of publishing windows, writing them, archiving and saving a snapshot, in turn."
+        shows "Nodes end in the middle of a write. After each start, that work goes on where its record ends."
+        asks "Is a row in PostgreSQL or in the archive twice, and where would you see it?"
 }
 
 impl FaultKind {

@@ -20,7 +20,7 @@ pub mod junit;
 pub mod page;
 pub mod summary;
 
-pub use fault_kind::FaultKind;
+pub use fault_kind::{FaultKind, FaultTarget};
 pub use figures::grouped;
 pub use files::{ReportError, read_record, write_report};
 pub use game_day::GameDay;

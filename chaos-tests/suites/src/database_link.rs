@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use clicktally_embedded::Postgres;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
+use tokio::net::TcpStream;
+
+use crate::service_proxy::ServiceProxy;
 
 const PIECE_BYTES_MAX: usize = 64 * 1024;
 /// The message by which PostgreSQL says that it has committed: `CommandComplete`, with its length and its tag.
@@ -21,7 +22,7 @@ const LOST_EVERY: u64 = 3;
 pub struct DatabaseLink {
     url: String,
     faults: Arc<Faults>,
-    _door: JoinSet<()>,
+    _proxy: ServiceProxy,
 }
 
 #[derive(Debug, Default)]
@@ -34,12 +35,11 @@ struct Faults {
 
 impl DatabaseLink {
     pub async fn open(postgres: &Postgres) -> io::Result<DatabaseLink> {
-        let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
-        let (port, leads_to) = (listener.local_addr()?.port(), postgres.port());
-        let url = postgres.url().replace(&format!(":{leads_to}/"), &format!(":{port}/"));
-        let (faults, mut door) = (Arc::new(Faults::default()), JoinSet::new());
-        door.spawn(serve(listener, leads_to, Arc::clone(&faults)));
-        Ok(DatabaseLink { url, faults, _door: door })
+        let faults = Arc::new(Faults::default());
+        let shared = Arc::clone(&faults);
+        let proxy = ServiceProxy::open(postgres.port(), move |node, postgres| relay(node, postgres, shared)).await?;
+        let url = postgres.url().replace(&format!(":{}/", postgres.port()), &format!(":{}/", proxy.port));
+        Ok(DatabaseLink { url, faults, _proxy: proxy })
     }
 
     /// For the configuration of a node.
@@ -61,21 +61,7 @@ impl DatabaseLink {
     }
 }
 
-async fn serve(listener: TcpListener, leads_to: u16, faults: Arc<Faults>) {
-    let mut connections = JoinSet::new();
-    loop {
-        // After any error the node opens another connection.
-        let Ok((node, _)) = listener.accept().await else { continue };
-        while connections.try_join_next().is_some() {}
-        connections.spawn(connect(node, leads_to, Arc::clone(&faults)));
-    }
-}
-
-async fn connect(mut node: TcpStream, leads_to: u16, faults: Arc<Faults>) -> io::Result<()> {
-    #[allow(clippy::disallowed_methods)] // This is the network between the nodes and PostgreSQL.
-    let mut postgres = TcpStream::connect(("127.0.0.1", leads_to)).await?;
-    node.set_nodelay(true)?;
-    postgres.set_nodelay(true)?;
+async fn relay(mut node: TcpStream, mut postgres: TcpStream, faults: Arc<Faults>) -> io::Result<()> {
     let ((mut from_node, mut to_node), (mut from_postgres, mut to_postgres)) = (node.split(), postgres.split());
     let answers = async {
         let mut piece = Vec::with_capacity(PIECE_BYTES_MAX);

@@ -14,7 +14,7 @@ use crate::faults::Stage;
 use crate::run::{Ground, unless_interrupted};
 use crate::schedule::{self, PlannedFault};
 use crate::suite::Suite;
-use crate::timeline::{Timeline, target};
+use crate::timeline::Timeline;
 use crate::traffic::{RATE, Traffic};
 
 /// Ends the game day once no more lines come, and at Ctrl-C.
@@ -31,7 +31,7 @@ pub async fn hold(suite: &'static Suite, seed: u64, notes: &Path) -> anyhow::Res
     let mut stage = Stage { own, traffic: Traffic::start(load, first, seed, RATE)?, audit };
     say(&look_around(&stage)?);
     let planned = each_once(suite, seed);
-    let named = |fault: &PlannedFault| NamedFault { kind: fault.kind, target: target(fault.kind).to_owned() };
+    let named = |fault: &PlannedFault| NamedFault { kind: fault.kind, target: fault.kind.target().name().to_owned() };
     let (mut day, mut step) = GameDay::begin(planned.iter().map(named).collect());
     let mut timeline = Timeline { stage: &mut stage, tell: &|_| {} };
     let mut lines = operators_lines();

@@ -2,12 +2,14 @@
 //!
 //! In the order of a run: bring up, drive, break, wait, recount, check. The live trials share the harness.
 
+pub mod broker_link;
 pub mod cluster;
 pub mod database_link;
 pub mod faketime;
 pub mod newcomer;
 pub mod node_process;
 pub mod peer_links;
+mod service_proxy;
 pub mod services;
 
 pub mod cluster_client;

@@ -9,6 +9,7 @@ use clicktally_embedded::Kafka;
 use rdkafka::producer::FutureProducer;
 use tempfile::TempDir;
 
+use crate::broker_link::BrokerLink;
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::database_link::DatabaseLink;
 use crate::eventually::eventually;
@@ -28,6 +29,8 @@ pub struct OwnCluster {
     pub services: Services,
     pub links: PeerLinks,
     pub database_link: DatabaseLink,
+    /// While a node reaches Kafka through it.
+    pub broker_link: Option<BrokerLink>,
     /// The id by which the cluster knows each node. A replacement has the number and the addresses of the node before
     /// it, and a new id.
     pub members: BTreeMap<u64, u64>,
@@ -72,6 +75,7 @@ impl OwnCluster {
             services,
             links,
             database_link,
+            broker_link: None,
             members: (1..=NODES).zip(1..).collect(),
             last_member: NODES,
             guest: None,

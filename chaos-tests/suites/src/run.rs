@@ -204,8 +204,10 @@ impl Ground {
         tell: &(dyn Fn(&str) + Sync),
     ) -> anyhow::Result<Ground> {
         tell("Starting Kafka, PostgreSQL and three nodes …");
-        // A snapshot must be there to be damaged.
-        let snapshot_every_entries = suite.faults.contains(&FaultKind::BitRot).then_some(SNAPSHOT_EVERY_ENTRIES);
+        // A snapshot must be there to be damaged, or to crash in.
+        let needs_snapshots =
+            suite.faults.iter().any(|kind| matches!(kind, FaultKind::BitRot | FaultKind::CrashWriters));
+        let snapshot_every_entries = needs_snapshots.then_some(SNAPSHOT_EVERY_ENTRIES);
         let own = OwnCluster::start(&former.map_or_else(this_program, Ok)?, snapshot_every_entries).await?;
         let client = own.cluster.client.clone();
         let first = 1;
@@ -255,6 +257,7 @@ fn not_tested(suite: &Suite) -> Vec<NotTested> {
     let others = (!others.is_empty()).then(|| part(&others.join(", "), "other suites have these faults"));
     let never =
         part("a disk that loses what was not synced, and clocks that are behind", "only `make sim TIER=1` has these");
-    let fatal = part("a Kafka producer that fails for good", "no suite can bring that about");
-    others.into_iter().chain([never, fatal]).collect()
+    let rare =
+        part("crashes while verdicts are credited, sums are made or files are merged", "only `make test` has these");
+    others.into_iter().chain([never, rare]).collect()
 }

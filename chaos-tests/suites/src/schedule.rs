@@ -2,13 +2,13 @@
 //!
 //! Faults overlap, within two rules:
 //!
-//! 1. At most one node is disturbed at a time, so that a majority always works. The exception is a restart of all.
+//! 1. At most one node is disturbed at a time, so that a majority always works. The exceptions stop all nodes.
 //! 2. While a fault stops all counting, there is no other fault. Otherwise no recovery could be told from the other.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use clicktally_chaos_report::FaultKind;
+use clicktally_chaos_report::{FaultKind, FaultTarget};
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -54,30 +54,18 @@ enum Lane {
 }
 
 fn lane(kind: FaultKind) -> Lane {
-    use FaultKind::*;
-    match kind {
-        Kill | Pause | Restart | RestartAll | CrashPoint | Partition | OneWayPartition => Lane::Nodes,
-        TornWrite | BitRot | SlowDisk | FailingDisk | FullDisk | ClockJump | Upgrade => Lane::Nodes,
-        ShortPause | LongPause | NodeReplaced | MembershipChurn | ClockDrift => Lane::Nodes,
-        Delay | Loss | Bandwidth => Lane::Network,
-        BrokerDown | BrokerFrozen | ForeignProducer => Lane::Log,
-        LeaderMoved | LogTruncated | TopicRecreated | TopicSettings => Lane::Log,
-        PostgresDown | PostgresFrozen | PostgresSlow | UnknownCommit | PostgresOlderCopy => Lane::Database,
-        PoisonRecords | LateStorm | DuplicateStorm | HotKey | Overload | ClocksAhead => Lane::Traffic,
+    match kind.target() {
+        FaultTarget::OneNode | FaultTarget::FourthNode | FaultTarget::AllNodes => Lane::Nodes,
+        FaultTarget::Links => Lane::Network,
+        FaultTarget::Kafka | FaultTarget::RawLog => Lane::Log,
+        FaultTarget::Postgres => Lane::Database,
+        FaultTarget::Traffic => Lane::Traffic,
     }
-}
-
-pub fn is_of_one_node(kind: FaultKind) -> bool {
-    lane(kind) == Lane::Nodes && !matches!(kind, FaultKind::RestartAll | FaultKind::MembershipChurn)
-}
-
-pub fn is_of_postgres(kind: FaultKind) -> bool {
-    lane(kind) == Lane::Database
 }
 
 /// Any shard may stand still while such a fault lasts.
 pub fn stops_all_counting(kind: FaultKind) -> bool {
-    kind == FaultKind::RestartAll || lane(kind) == Lane::Log
+    kind.target() == FaultTarget::AllNodes || lane(kind) == Lane::Log
 }
 
 /// How long a fault lasts.
@@ -85,10 +73,10 @@ fn lasts_ms(kind: FaultKind) -> RangeInclusive<u64> {
     use FaultKind::*;
     match kind {
         // They end when the nodes run again.
-        Restart | Upgrade | RestartAll | PoisonRecords => 500..=1_000,
+        Restart | Upgrade | RestartAll | CrashWriters | PoisonRecords => 500..=1_000,
         ShortPause => 100..=900,
         LongPause => 30_000..=60_000,
-        BrokerDown | ForeignProducer | MembershipChurn => 1_000..=5_000,
+        BrokerDown | ForeignProducer | MembershipChurn | FatalProducer => 1_000..=5_000,
         LeaderMoved | LogTruncated | TopicRecreated | TopicSettings => 1_000..=5_000,
         NodeReplaced | ClockDrift | ClocksAhead | PostgresSlow | UnknownCommit | PostgresOlderCopy => 4_000..=8_000,
         Kill | Pause | Partition | OneWayPartition | Overload => 4_000..=8_000,

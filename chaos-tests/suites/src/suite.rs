@@ -87,6 +87,8 @@ impl Suite {
                 LogTruncated,
                 TopicRecreated,
                 TopicSettings,
+                FatalProducer,
+                CrashWriters,
             ],
             is_billed: false,
             draws_leases: false,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use clicktally_chaos_report::{FaultKind, FaultOutcome, FaultRecord};
+use clicktally_chaos_report::{FaultKind, FaultOutcome, FaultRecord, FaultTarget};
 use clicktally_proto::clock::{Clock, SystemClock};
 use tokio::task::{JoinHandle, spawn_local};
 
@@ -18,7 +18,7 @@ use crate::eventually::eventually;
 use crate::faults::{self, Impossible, Injected, Stage};
 use crate::goals::Goal;
 use crate::recovery::{CountingWatch, until_another_leads, until_reports_go_on};
-use crate::schedule::{PlannedFault, is_of_postgres, stops_all_counting};
+use crate::schedule::{PlannedFault, stops_all_counting};
 
 /// A cluster that does not go on by then has not recovered.
 const RECOVERY_DEADLINE: Duration = Duration::from_secs(60);
@@ -170,7 +170,8 @@ impl Timeline<'_> {
         step.began_ms = SystemClock.now_ms();
         match faults::inject(self.stage, step.fault).await {
             Ok(injected) => {
-                step.target = injected.member.map_or_else(|| target(kind).to_owned(), |node| format!("node {node}"));
+                step.target =
+                    injected.member.map_or_else(|| kind.target().name().to_owned(), |node| format!("node {node}"));
                 (self.tell)(&format!("begins: {} of {}", kind.name(), step.target));
                 let began = SystemClock.monotonic();
                 let takeover = is_overcome_by_others(kind).then(|| {
@@ -233,7 +234,7 @@ impl Timeline<'_> {
             return Progress::Undone(spawn_local(restarted.until_all_count(RECOVERY_DEADLINE)));
         }
         let client = self.stage.audit.client.clone();
-        if is_of_postgres(kind) {
+        if kind.target() == FaultTarget::Postgres {
             let database = self.stage.audit.database.clone();
             return Progress::Undone(spawn_local(async move {
                 until_reports_go_on(&client, &database, RECOVERY_DEADLINE).await
@@ -246,28 +247,11 @@ impl Timeline<'_> {
     }
 }
 
-/// What a fault disturbs, before a node is chosen.
-pub(crate) fn target(kind: FaultKind) -> &'static str {
-    use FaultKind::*;
-    match kind {
-        Kill | Pause | Restart | CrashPoint | Partition | OneWayPartition => "a node",
-        TornWrite | BitRot | SlowDisk | FailingDisk | FullDisk | ClockJump | Upgrade => "a node",
-        ShortPause | LongPause | NodeReplaced | ClockDrift => "a node",
-        MembershipChurn => "a fourth node",
-        RestartAll => "all nodes",
-        Delay | Loss | Bandwidth => "all links",
-        PostgresDown | PostgresFrozen | PostgresSlow | UnknownCommit | PostgresOlderCopy => "PostgreSQL",
-        BrokerDown | BrokerFrozen | LeaderMoved => "Kafka",
-        ClocksAhead | LogTruncated | TopicRecreated | TopicSettings => "the raw log",
-        PoisonRecords | LateStorm | DuplicateStorm | HotKey | Overload | ForeignProducer => "the raw log",
-    }
-}
-
 impl Step {
     fn new(fault: PlannedFault) -> Step {
         Step {
             fault,
-            target: target(fault.kind).to_owned(),
+            target: fault.kind.target().name().to_owned(),
             began_ms: 0,
             healed_ms: None,
             measured_from_ms: None,
@@ -318,7 +302,7 @@ fn goal_of(kind: FaultKind) -> Option<Goal> {
         _ if is_overcome_by_others(kind) => Some(Goal::ShardTakeover),
         RestartAll => Some(Goal::RestartOfAll),
         BrokerDown | BrokerFrozen => Some(Goal::KafkaBack),
-        _ if is_of_postgres(kind) => Some(Goal::PostgresBack),
+        _ if kind.target() == FaultTarget::Postgres => Some(Goal::PostgresBack),
         _ => None,
     }
 }

@@ -140,6 +140,10 @@ impl Kafka {
         format!("127.0.0.1:{}", self.port)
     }
 
+    pub fn port(&self) -> u16 {
+        self.port
+    }
+
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::pid)
     }

@@ -292,7 +292,12 @@ mod tests {
 
         fn desk(&self, staleness_max: Duration) -> BudgetDesk {
             let groups = vec![Arc::new(self.group().clone())];
-            let rules = BudgetRules { staleness_max, cut_off_max: staleness_max, counting_lag_max: PATIENT, ..BudgetRules::default() };
+            let rules = BudgetRules {
+                staleness_max,
+                cut_off_max: staleness_max,
+                counting_lag_max: PATIENT,
+                ..BudgetRules::default()
+            };
             BudgetDesk::new(groups, Partitioner::new(1), Arc::new(SystemClock), agreeing(), rules)
         }
     }

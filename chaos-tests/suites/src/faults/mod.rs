@@ -11,6 +11,7 @@ mod crash_point;
 mod damaged_files;
 mod delay;
 mod duplicate_storm;
+mod fatal_producer;
 mod foreign_producer;
 mod halts;
 mod hot_key;
@@ -37,13 +38,13 @@ mod upgrade;
 mod wrong_clock;
 
 use anyhow::Context;
-use clicktally_chaos_report::FaultKind;
+use clicktally_chaos_report::{FaultKind, FaultTarget};
 
 pub use self::impossible::Impossible;
 use crate::click_audit::ClickAudit;
 use crate::own_cluster::OwnCluster;
 use crate::peer_links::LinkQuality;
-use crate::schedule::{PlannedFault, is_of_one_node};
+use crate::schedule::PlannedFault;
 use crate::traffic::Traffic;
 
 /// What faults disturb.
@@ -72,8 +73,7 @@ impl Stage {
 
 /// A fault that only sends clicks or records disturbs nothing that it would have to repair.
 pub fn is_safe_on_others(kind: FaultKind) -> bool {
-    use FaultKind::*;
-    matches!(kind, PoisonRecords | LateStorm | DuplicateStorm | HotKey | Overload | ClocksAhead)
+    kind.target() == FaultTarget::Traffic
 }
 
 /// Why a fault cannot be injected here; `None` if it can.
@@ -82,7 +82,7 @@ pub fn reason_to_skip(kind: FaultKind, is_own: bool) -> Option<&'static str> {
         return Some("the cluster is not the run's own, and this fault is not safe there");
     }
     let has_fail_points = cfg!(debug_assertions);
-    if kind == FaultKind::CrashPoint && !has_fail_points {
+    if matches!(kind, FaultKind::CrashPoint | FaultKind::CrashWriters) && !has_fail_points {
         return Some("only a debug build has fail points (make build)");
     }
     None
@@ -93,7 +93,7 @@ pub async fn inject(stage: &mut Stage, fault: PlannedFault) -> anyhow::Result<In
     use FaultKind::*;
     let node = match fault.kind {
         Upgrade => Some(upgrade::next_node(stage.own()?)?),
-        kind if is_of_one_node(kind) => Some(stage.own()?.choose(fault.target).await?),
+        kind if kind.target() == FaultTarget::OneNode => Some(stage.own()?.choose(fault.target).await?),
         _ => None,
     };
     let target = node.unwrap_or_default();
@@ -103,7 +103,7 @@ pub async fn inject(stage: &mut Stage, fault: PlannedFault) -> anyhow::Result<In
         Pause | ShortPause | LongPause => pause::inject(stage.own()?, target)?,
         Restart => restart::inject(stage.own()?, target).await?,
         Upgrade => upgrade::inject(stage.own()?, target).await?,
-        RestartAll => restart_all::inject(stage.own()?).await,
+        RestartAll => restart_all::kill(stage.own()?).await,
         CrashPoint => crash_point::inject(stage.own()?, target, fault.draw).await?,
         Partition => partition::inject(stage.own()?, target),
         OneWayPartition => one_way_partition::inject(stage.own()?, target),
@@ -135,6 +135,8 @@ pub async fn inject(stage: &mut Stage, fault: PlannedFault) -> anyhow::Result<In
         LogTruncated => lost_log::truncate(stage, fault.draw).await?,
         TopicRecreated => lost_log::make_again(stage).await?,
         TopicSettings => topic_settings::inject(stage.own()?).await?,
+        FatalProducer => fatal_producer::inject(stage.own()?, target).await?,
+        CrashWriters => crash_point::crash_writers(stage.own()?).await?,
         Bandwidth => bandwidth::inject(stage.own()?),
         ForeignProducer => foreign_producer::inject(stage.own()?, fault.draw).await?,
     }
@@ -149,7 +151,8 @@ pub async fn undo(stage: &mut Stage, injected: Injected) -> anyhow::Result<()> {
         Kill | Restart => stage.own()?.cluster.node(target)?.start(&[]).await,
         Upgrade => stage.own()?.start_again(target, &[]).await,
         Pause | ShortPause | LongPause => pause::undo(stage.own()?, target),
-        RestartAll => restart_all::undo(stage.own()?).await,
+        RestartAll | CrashWriters => restart_all::start(stage.own()?, &[]).await,
+        FatalProducer => fatal_producer::undo(stage.own()?, target).await,
         CrashPoint => crash_point::undo(stage.own()?, target).await,
         Partition | OneWayPartition => {
             stage.own()?.links.set_around(target, LinkQuality::default());

@@ -2,15 +2,15 @@
 
 use crate::own_cluster::OwnCluster;
 
-pub(super) async fn inject(own: &mut OwnCluster) {
+pub(super) async fn kill(own: &mut OwnCluster) {
     for node in &mut own.cluster.nodes {
         node.kill().await;
     }
 }
 
-pub(super) async fn undo(own: &mut OwnCluster) -> anyhow::Result<()> {
+pub(super) async fn start(own: &mut OwnCluster, environment: &[(&str, &str)]) -> anyhow::Result<()> {
     for node in &mut own.cluster.nodes {
-        node.start(&[]).await?;
+        node.start(environment).await?;
     }
     Ok(())
 }

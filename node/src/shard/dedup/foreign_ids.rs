@@ -185,12 +185,20 @@ fn rest_of(entry: &[u8]) -> u64 {
     u64::from_le_bytes([entry[0], entry[1], entry[2], entry[3], entry[4], entry[5], 0, 0])
 }
 
-/// Returns the position of the key's entry in the bucket.
+/// Returns the position of the key's entry in the bucket. It uses no iterator and compares no slices: in a lightly
+/// optimised build those are calls, and took most of the time in which a new owner learns the ids of its shard.
 #[inline]
 fn find(bucket: &[u8], key: u64) -> Option<usize> {
-    let wanted = entry(key, 0);
-    let is_wanted = |held: &[u8]| held[..4] == wanted[..4] && held[4..6] == wanted[4..6];
-    bucket.chunks_exact(ENTRY_BYTES).position(is_wanted).map(|index| index * ENTRY_BYTES)
+    let wanted = key.to_le_bytes();
+    let low = u32::from_le_bytes([wanted[0], wanted[1], wanted[2], wanted[3]]);
+    let mut entries = bucket;
+    while let &[a, b, c, d, e, f, _tag, ref later @ ..] = entries {
+        if u32::from_le_bytes([a, b, c, d]) == low && e == wanted[4] && f == wanted[5] {
+            return Some(bucket.len() - entries.len());
+        }
+        entries = later;
+    }
+    None
 }
 
 /// Returns the newest minute with this tag that a click can have under the present watermark. Entries older than

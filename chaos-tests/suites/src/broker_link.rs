@@ -1,0 +1,105 @@
+//! The way from a node to Kafka: a proxy that now and then turns the acknowledgement of a write into a refusal. An
+//! idempotent producer fails for good at that refusal, and the records are in the log all the same.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use clicktally_embedded::Kafka;
+use clicktally_proto::click_log::RAW_CLICKS;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+
+use crate::service_proxy::ServiceProxy;
+
+/// The first two bytes of a request say its kind.
+const PRODUCE: [u8; 2] = [0, 0];
+const METADATA: [u8; 2] = [0, 3];
+const OUT_OF_ORDER_SEQUENCE_NUMBER: [u8; 2] = [0, 45];
+/// One of so many writes is refused. That is more than a failed producer can have on their way.
+const REFUSED_EVERY: u64 = 200;
+/// More than a client sends before it waits for an answer.
+const UNANSWERED_MAX: usize = 1_024;
+
+/// Dropping it closes all connections.
+#[derive(Debug)]
+pub struct BrokerLink {
+    proxy: ServiceProxy,
+    /// Writes to the raw log that Kafka has taken.
+    writes: Arc<AtomicU64>,
+}
+
+impl BrokerLink {
+    pub async fn open(kafka: &Kafka) -> io::Result<BrokerLink> {
+        let writes = Arc::new(AtomicU64::new(0));
+        let shared = Arc::clone(&writes);
+        let proxy = ServiceProxy::open(kafka.port(), move |node, broker| relay(node, broker, shared)).await?;
+        Ok(BrokerLink { proxy, writes })
+    }
+
+    /// For the configuration of a node.
+    pub fn address(&self) -> String {
+        format!("127.0.0.1:{}", self.proxy.port)
+    }
+
+    pub fn refusals(&self) -> u64 {
+        self.writes.load(Ordering::Relaxed) / REFUSED_EVERY
+    }
+}
+
+async fn relay(mut node: TcpStream, mut broker: TcpStream, writes: Arc<AtomicU64>) -> io::Result<()> {
+    let listed = |port: u16| [b"127.0.0.1".as_slice(), &u32::from(port).to_be_bytes()].concat();
+    let (of_broker, of_proxy) = (listed(broker.peer_addr()?.port()), listed(node.local_addr()?.port()));
+    let ((mut from_node, mut to_node), (mut from_broker, mut to_broker)) = (node.split(), broker.split());
+    // Kafka answers in the order of the requests.
+    let (asked, mut unanswered) = mpsc::channel(UNANSWERED_MAX);
+    let requests = async {
+        loop {
+            let request = read_frame(&mut from_node).await?;
+            asked.send(request.get(4..6).map(<[u8]>::to_vec)).await.map_err(io::Error::other)?;
+            to_broker.write_all(&request).await?;
+        }
+    };
+    let answers = async {
+        loop {
+            let mut answer = read_frame(&mut from_broker).await?;
+            let kind = unanswered.recv().await.flatten().unwrap_or_default();
+            if kind == METADATA
+                && let Some(at) = find(&answer, &of_broker)
+            {
+                // Otherwise the client would go to the broker itself.
+                answer[at..at + of_proxy.len()].copy_from_slice(&of_proxy);
+            } else if kind == PRODUCE
+                && let Some(error_code) = error_code_of_write(&mut answer).filter(|code| **code == [0, 0])
+                && (writes.fetch_add(1, Ordering::Relaxed) + 1).is_multiple_of(REFUSED_EVERY)
+            {
+                *error_code = OUT_OF_ORDER_SEQUENCE_NUMBER;
+            }
+            to_node.write_all(&answer).await?;
+        }
+    };
+    tokio::select! {
+        ended = requests => ended,
+        ended = answers => ended,
+    }
+}
+
+/// With the four bytes of its length.
+async fn read_frame(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+    let length = from.read_u32().await?;
+    let mut frame = length.to_be_bytes().to_vec();
+    frame.resize(4 + length as usize, 0);
+    from.read_exact(&mut frame[4..]).await?;
+    Ok(frame)
+}
+
+/// In the versions 9 to 12 of the answer, the topic is followed by a count of one byte, and a partition of four.
+fn error_code_of_write(answer: &mut [u8]) -> Option<&mut [u8; 2]> {
+    let at = find(answer, RAW_CLICKS.as_bytes())? + RAW_CLICKS.len() + 1 + 4;
+    answer.get_mut(at..)?.first_chunk_mut()
+}
+
+fn find(bytes: &[u8], part: &[u8]) -> Option<usize> {
+    bytes.windows(part.len()).position(|window| window == part)
+}

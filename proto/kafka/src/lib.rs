@@ -23,6 +23,8 @@ mod topics;
 
 mod direct;
 mod librdkafka_reader;
+#[cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
+mod monotonic_wait;
 mod partition_queue;
 mod partition_readers;
 mod rereading;

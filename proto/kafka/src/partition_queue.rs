@@ -1,8 +1,7 @@
 //! One partition's queue of fetched records, emptied many records at a time.
 //!
-//! This is the only file of the workspace with `unsafe` in it. The safe wrapper returns one record a call, each in an
-//! event with an allocation and a reference count of its own. The batch call of the C library costs a third of that,
-//! and the counting path depends on it.
+//! That needs `unsafe`. The safe wrapper returns one record a call, each in an event with an allocation and a reference
+//! count of its own. The batch call of the C library costs a third of that, and the counting path depends on it.
 #![allow(unsafe_code)]
 
 use std::ffi::CString;

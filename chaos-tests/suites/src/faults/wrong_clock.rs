@@ -1,8 +1,5 @@
 //! The wall clock of a running node jumps or drifts ahead, and is later set back. The node starts again with
 //! libfaketime for it, which reads the difference from a file.
-//!
-//! The clock is never behind the true time: libfaketime does not reach the timed waits of librdkafka, which would all
-//! end at once.
 
 use std::path::{Path, PathBuf};
 

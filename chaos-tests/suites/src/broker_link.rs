@@ -4,9 +4,10 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use clicktally_embedded::Kafka;
-use clicktally_proto::click_log::RAW_CLICKS;
+use clicktally_proto::clock::{Clock, SystemClock};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -17,8 +18,9 @@ use crate::service_proxy::ServiceProxy;
 const PRODUCE: [u8; 2] = [0, 0];
 const METADATA: [u8; 2] = [0, 3];
 const OUT_OF_ORDER_SEQUENCE_NUMBER: [u8; 2] = [0, 45];
-/// One of so many writes is refused. That is more than a failed producer can have on their way.
-const REFUSED_EVERY: u64 = 200;
+/// Each connection has one write refused: its first one after this time. A node without clicks still writes every
+/// second, to learn the time of the log.
+const REFUSED_AFTER: Duration = Duration::from_secs(2);
 /// More than a client sends before it waits for an answer.
 const UNANSWERED_MAX: usize = 1_024;
 
@@ -26,16 +28,15 @@ const UNANSWERED_MAX: usize = 1_024;
 #[derive(Debug)]
 pub struct BrokerLink {
     proxy: ServiceProxy,
-    /// Writes to the raw log that Kafka has taken.
-    writes: Arc<AtomicU64>,
+    refusals: Arc<AtomicU64>,
 }
 
 impl BrokerLink {
     pub async fn open(kafka: &Kafka) -> io::Result<BrokerLink> {
-        let writes = Arc::new(AtomicU64::new(0));
-        let shared = Arc::clone(&writes);
+        let refusals = Arc::new(AtomicU64::new(0));
+        let shared = Arc::clone(&refusals);
         let proxy = ServiceProxy::open(kafka.port(), move |node, broker| relay(node, broker, shared)).await?;
-        Ok(BrokerLink { proxy, writes })
+        Ok(BrokerLink { proxy, refusals })
     }
 
     /// For the configuration of a node.
@@ -44,11 +45,11 @@ impl BrokerLink {
     }
 
     pub fn refusals(&self) -> u64 {
-        self.writes.load(Ordering::Relaxed) / REFUSED_EVERY
+        self.refusals.load(Ordering::Relaxed)
     }
 }
 
-async fn relay(mut node: TcpStream, mut broker: TcpStream, writes: Arc<AtomicU64>) -> io::Result<()> {
+async fn relay(mut node: TcpStream, mut broker: TcpStream, refusals: Arc<AtomicU64>) -> io::Result<()> {
     let listed = |port: u16| [b"127.0.0.1".as_slice(), &u32::from(port).to_be_bytes()].concat();
     let (of_broker, of_proxy) = (listed(broker.peer_addr()?.port()), listed(node.local_addr()?.port()));
     let ((mut from_node, mut to_node), (mut from_broker, mut to_broker)) = (node.split(), broker.split());
@@ -62,6 +63,7 @@ async fn relay(mut node: TcpStream, mut broker: TcpStream, writes: Arc<AtomicU64
         }
     };
     let answers = async {
+        let mut refuses_from = SystemClock.monotonic() + REFUSED_AFTER;
         loop {
             let mut answer = read_frame(&mut from_broker).await?;
             let kind = unanswered.recv().await.flatten().unwrap_or_default();
@@ -71,10 +73,12 @@ async fn relay(mut node: TcpStream, mut broker: TcpStream, writes: Arc<AtomicU64
                 // Otherwise the client would go to the broker itself.
                 answer[at..at + of_proxy.len()].copy_from_slice(&of_proxy);
             } else if kind == PRODUCE
+                && SystemClock.monotonic() >= refuses_from
                 && let Some(error_code) = error_code_of_write(&mut answer).filter(|code| **code == [0, 0])
-                && (writes.fetch_add(1, Ordering::Relaxed) + 1).is_multiple_of(REFUSED_EVERY)
             {
                 *error_code = OUT_OF_ORDER_SEQUENCE_NUMBER;
+                refuses_from = Duration::MAX;
+                refusals.fetch_add(1, Ordering::Relaxed);
             }
             to_node.write_all(&answer).await?;
         }
@@ -94,9 +98,10 @@ async fn read_frame(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> 
     Ok(frame)
 }
 
-/// In the versions 9 to 12 of the answer, the topic is followed by a count of one byte, and a partition of four.
+/// In the versions 9 to 12 of the answer, byte 10 has the length of the topic's name plus one. The name is followed by
+/// a count of one byte, and a partition of four.
 fn error_code_of_write(answer: &mut [u8]) -> Option<&mut [u8; 2]> {
-    let at = find(answer, RAW_CLICKS.as_bytes())? + RAW_CLICKS.len() + 1 + 4;
+    let at = 10 + usize::from(*answer.get(10)?) + 1 + 4;
     answer.get_mut(at..)?.first_chunk_mut()
 }
 

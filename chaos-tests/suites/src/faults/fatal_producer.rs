@@ -4,7 +4,7 @@ use crate::broker_link::BrokerLink;
 use crate::eventually::eventually;
 use crate::own_cluster::{NODE_DEADLINE, OwnCluster};
 
-/// Returns when a producer has failed, and its successor has written so much that it was refused too.
+/// Returns when a producer has failed, and its successor has written and was refused too.
 pub(super) async fn inject(own: &mut OwnCluster, node: u64) -> anyhow::Result<()> {
     let link = BrokerLink::open(&own.services.kafka).await?;
     own.cluster.node(node)?.stop().await?;

@@ -110,6 +110,11 @@ pub enum BillingError {
          is an older copy; follow docs/runbooks/postgres-older-copy.md"
     )]
     InvoicesLost { series: String, committed: u64, issued: u64 },
+    #[error(
+        "nothing is signed: this key has signed {signed} lines, and PostgreSQL has only {stored} of them. It is an older \
+         copy, and other lines would take their place; follow docs/runbooks/postgres-older-copy.md"
+    )]
+    ProofsLost { stored: u64, signed: u64 },
     #[error("an amount or a count overflows: {0}")]
     Overflow(&'static str),
     #[error("limit reached: {0}")]
@@ -147,6 +152,7 @@ impl BillingError {
             | E::ClicksMissing { .. }
             | E::ProofDiffers(_)
             | E::InvoicesLost { .. }
+            | E::ProofsLost { .. }
             | E::Overflow(_)
             | E::Limit(_)
             | E::TermsRewritten { .. }

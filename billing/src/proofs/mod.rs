@@ -9,6 +9,7 @@ mod billed_clicks;
 mod consistency;
 mod key_file;
 mod prove;
+mod root_marks;
 mod sample;
 mod stored_tree;
 

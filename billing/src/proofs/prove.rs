@@ -6,6 +6,7 @@ use clicktally_proof::{BLOCK, BlockTree, Checkpoint, ClickRecord, Hash, RootBuil
 use serde::Serialize;
 
 use super::billed_clicks::{BilledRun, record_of};
+use super::root_marks::RootMarks;
 use super::stored_tree::read_tree;
 use crate::archive::ArchiveStore;
 use crate::batch::BatchOptions;
@@ -39,7 +40,7 @@ pub struct UnprovenRun {
 /// Proves every final run that is not proven yet, the oldest first. So a repeat proves nothing.
 ///
 /// # Errors
-/// A run whose clicks are not in the archive as they were billed is no error: it is named and left out.
+/// `ProofsLost`. A run whose clicks are not in the archive as they were billed is no error: it is named and left out.
 pub async fn prove(
     database: &Database,
     store: &ArchiveStore,
@@ -91,10 +92,13 @@ async fn prove_run(
     let blocks: Vec<Hash> = leaves.iter().filter_map(|leaf| tree.add(leaf_hash(leaf.record.as_bytes()))).collect();
     let size = tree.size();
     assert_eq!(size, first + leaves.len() as u64, "a tree only grows");
+    let marks = RootMarks::read(store, key).await?;
+    marks.require_no_fork(first, &tree)?;
     stored.add_leaves(first, &leaves).await?;
     stored.add_blocks(first / BLOCK as u64, &blocks).await?;
     let checkpoint = Checkpoint { origin: key.name().to_owned(), size, root: tree.root() };
     stored.commit(day, revision, size, &checkpoint.sign(key)).await?;
+    marks.add(&tree).await?;
     tracing::info!(%day, revision, lines = lines.len(), clicks, size, "proven");
     Ok(Some(ProvenRun { day, revision, lines: lines.len(), clicks, tree_size: size }))
 }

@@ -113,3 +113,29 @@ pub(crate) async fn what_is_billed_is_proven_click_by_click(environment: &Enviro
     let signed = prove(&world.database, &world.store, &BatchOptions::default(), &key()).await;
     assert!(matches!(&signed, Err(BillingError::Database(_))), "{signed:?}");
 }
+
+pub(crate) async fn lost_leaves_are_signed_again_and_no_others_in_their_place(environment: &Environment) {
+    let world = environment.world().await;
+    let day = Day::of(NOON_MS).unwrap();
+    let sizes = |run: ProofRun| run.proven.iter().map(|run| run.tree_size).collect::<Vec<u64>>();
+    // What a failover to a copy from before the first proof does. The setting turns triggers off.
+    let lose_the_proofs = async || {
+        let lose = "SET LOCAL session_replication_role = replica; DELETE FROM billing.proven_line; \
+            DELETE FROM billing.proven_run";
+        sqlx::raw_sql(lose).execute(&world.pool).await.unwrap();
+    };
+    set_terms(&world, 1, 1, PRICE_MICROS, i64::MAX / 2, 0).await;
+    bill(&world, Day::of(NOON_MS + 24 * HOUR_MS).unwrap(), &valid_clicks(2, NOON_MS + 24 * HOUR_MS)).await;
+    assert_eq!(sizes(prove_all(&world).await), [1]);
+    lose_the_proofs().await;
+    assert_eq!(sizes(prove_all(&world).await), [1], "the same leaf contradicts nothing");
+
+    // The oldest day is proven first, so it would be the first leaf now.
+    lose_the_proofs().await;
+    bill(&world, day, &valid_clicks(3, NOON_MS)).await;
+    let with = async |key: SigningKey| prove(&world.database, &world.store, &BatchOptions::default(), &key).await;
+    let refused = with(key()).await;
+    assert!(matches!(refused, Err(BillingError::ProofsLost { stored: 0, signed: 1 })), "{refused:?}");
+    assert_eq!(count(&world, "SELECT count(*) FROM billing.proven_run").await, 0);
+    assert_eq!(sizes(with(SigningKey::of_seed("clicktally.example/2", &[8; 32]).unwrap()).await.unwrap()), [1, 2]);
+}

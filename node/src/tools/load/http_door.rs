@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use chrono::DateTime;
 use tokio::sync::{Mutex, mpsc};
+use tokio::time::Instant;
 
 use super::door::{Batch, Door, QUEUE_BATCHES_MAX};
 use super::options::LoadOptions;
@@ -20,6 +21,8 @@ const REQUESTS_MAX: usize = 4;
 /// The pause between two attempts of one batch. Nodes that are down answer at once, and must not be asked in a tight
 /// loop.
 const PAUSE_BEFORE_REPEAT: Duration = Duration::from_millis(100);
+/// A node that is frozen holds a batch up for the deadline of a request, so it is not tried often.
+const RETURN_AFTER: Duration = Duration::from_secs(60);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 pub(super) fn open(options: &LoadOptions, watch: &Arc<LoadWatch>) -> anyhow::Result<Door> {
@@ -39,10 +42,15 @@ struct Workers {
 }
 
 impl Workers {
-    /// Takes batches until there are no more. Workers start at different nodes, and stay with the node that answers.
+    /// Takes batches until there are no more. Each worker has a node of its own. It stays with another one that
+    /// answers in its place, and tries its own again from time to time.
     async fn work(self: Arc<Workers>, worker: usize) -> anyhow::Result<()> {
-        let mut node = worker % self.sender.capture.urls().len();
+        let own = worker % self.sender.capture.urls().len();
+        let (mut node, mut tried_at) = (own, Instant::now());
         loop {
+            if node == own || tried_at.elapsed() >= RETURN_AFTER {
+                (node, tried_at) = (own, Instant::now());
+            }
             let Some(batch) = self.batches.lock().await.recv().await else { return Ok(()) };
             let refused = self.sender.deliver(&mut node, &body_of(&batch), batch.len()).await?;
             let malformed = batch.iter().filter(|click| click.fate == Fate::Malformed).count();

@@ -1,4 +1,4 @@
-//! Clicks straight into the topic `raw_clicks`, packed, as the log watcher writes them.
+//! Clicks straight into the topic `raw_clicks`, packed, as capture writes them.
 //!
 //! The records of a partition arrive in the order of the plan, also across repeats. The verdict on clicks beyond the
 //! horizon depends on that order. So after a failure nothing new is sent before everything that failed is sent again.

@@ -16,7 +16,7 @@ pub struct LoadOptions {
     /// Base URL of a node; repeat it for failover. With --kafka, half of the clicks go through HTTP by default.
     #[arg(long = "url", value_name = "URL")]
     pub urls: Vec<String>,
-    /// Kafka bootstrap servers: clicks go straight into the log, packed, as the log watcher writes them.
+    /// Kafka bootstrap servers: clicks go straight into the log, packed, as capture writes them.
     #[arg(long, value_name = "HOST:PORT", env = "CLICKTALLY_KAFKA")]
     pub kafka: Option<String>,
     /// Raft groups of the cluster; the raw topic has 16 partitions for each.

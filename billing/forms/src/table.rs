@@ -8,10 +8,19 @@ pub(crate) type Column<Row> = (&'static str, fn(&Row) -> String);
 /// # Errors
 /// Only if memory is short.
 pub(crate) fn write<Row>(columns: &[Column<Row>], rows: impl IntoIterator<Item = Row>) -> io::Result<Vec<u8>> {
+    write_by(columns, rows, |cell, row| cell(row))
+}
+
+/// The same for columns of any kind. `cell` makes what stands in a column for a row.
+pub(crate) fn write_by<Kind, Row>(
+    columns: &[(&str, Kind)],
+    rows: impl IntoIterator<Item = Row>,
+    cell: impl Fn(&Kind, &Row) -> String,
+) -> io::Result<Vec<u8>> {
     let mut writer = csv::Writer::from_writer(Vec::new());
     writer.write_record(columns.iter().map(|(heading, _)| heading))?;
     for row in rows {
-        writer.write_record(columns.iter().map(|(_, cell)| cell(&row)))?;
+        writer.write_record(columns.iter().map(|(_, kind)| cell(kind, &row)))?;
     }
     writer.into_inner().map_err(csv::IntoInnerError::into_error)
 }

@@ -20,17 +20,14 @@ pub enum Cells<R> {
 /// # Errors
 /// Only if memory is short.
 pub fn to_csv<R>(columns: &[(&str, Cells<R>)], rows: &[R]) -> io::Result<Vec<u8>> {
-    let mut writer = csv::Writer::from_writer(Vec::new());
-    writer.write_record(columns.iter().map(|(heading, _)| heading))?;
-    for row in rows {
-        let cells = columns.iter().map(|(_, cells)| match cells {
+    table::write_by(columns, rows, |cells, row| {
+        let cell = match cells {
             Cells::Text(of) => of(row).as_deref().map(table::text),
             Cells::Whole(of) => of(row).map(|number| number.to_string()),
             Cells::Time(of) => of(row).map(format_time),
-        });
-        writer.write_record(cells.map(Option::unwrap_or_default))?;
-    }
-    writer.into_inner().map_err(csv::IntoInnerError::into_error)
+        };
+        cell.unwrap_or_default()
+    })
 }
 
 /// The schema depends on the columns alone, so that files of several answers can be read as one.

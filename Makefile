@@ -27,7 +27,7 @@ FLAME_PACKAGES := linux-perf
 # Where `bench-batch` keeps the day that it makes, and the engines that it asks.
 BATCH_FOLDER := $(HOME)/.cache/clicktally/batch
 
-.PHONY: help deps build demo test trial lint verify fix bench bench-peers bench-flame bench-budget bench-capture bench-batch bench-budget-race bench-sink bench-pacing bench-freshness bench-failover fuzz-api fuzz-logs chaos chaos-mutants sim sim-mutants
+.PHONY: help deps build demo test trial lint verify fix bench bench-peers bench-flame bench-budget bench-capture bench-batch bench-budget-race bench-serve bench-sink bench-pacing bench-freshness bench-failover clients fuzz-api fuzz-logs chaos chaos-mutants sim sim-mutants
 
 help: ## Prints this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -63,6 +63,9 @@ verify: ## Checks formatting, lints, licences and advisories; writes nothing int
 fix: ## Formats the code and applies the fixes that the lints suggest.
 	$(CARGO) fmt --all
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
+
+clients: deps ## Makes clients for Python and Rust from the OpenAPI document, in target/clients.
+	api/make-clients target/clients
 
 fuzz-api: deps ## Plays every route of a system of its own from the OpenAPI document; SEED=… repeats a run, EXAMPLES=50.
 	$(BUILD) --bin clicktally
@@ -127,6 +130,10 @@ bench-batch: deps ## Counts a day of 20 million clicks as the nightly run does, 
 	@python3 -m pip install --quiet --target "$(BATCH_FOLDER)/engines" duckdb polars datafusion chdb pyspark
 	PYTHONPATH="$(BATCH_FOLDER)/engines" bench/batch-peers "$(BATCH_FOLDER)/$(or $(BENCH_CLICKS),20000000)"
 
+bench-serve: deps ## Measures reports over five million rows under load, beside DuckDB: target/bench/serve.json.
+	$(CARGO) build --locked --release --bin clicktally_under_test --bin request_cost
+	PYTHONPATH="$$(deploy/python-packages "$$CARGO_TARGET_DIR" duckdb==2.0.1)" "$$CARGO_TARGET_DIR/release/request_cost" serve
+
 bench-sink: deps ## Measures what the rows of windows cost PostgreSQL: target/bench/sink.json.
 	$(BUILD) --bin sink_cost
 	"$$CARGO_TARGET_DIR/debug/sink_cost"
@@ -134,7 +141,7 @@ bench-sink: deps ## Measures what the rows of windows cost PostgreSQL: target/be
 bench-pacing: ## Paces a hundred campaigns over seven days under three policies: target/bench/pacing.json.
 	$(CARGO) bench --locked -p clicktally-budget --bench pacing
 
-bench-freshness: deps ## Measures the delay from a click to its count and spend, for several checkpoint intervals.
+bench-freshness: deps ## Measures the delay from a click to its count, report and spend, by checkpoint interval.
 	$(BUILD) --bin clicktally_under_test --bin freshness
 	"$$CARGO_TARGET_DIR/debug/freshness"
 

@@ -3,26 +3,38 @@
 //! A handler names the errors that are its own. Those of its gate, of its node's role and of a body are written here
 //! once, for every route that can give them.
 
-use axum::http::Method;
+use axum::http::{Method, StatusCode};
 use utoipa::OpenApi;
 use utoipa::openapi::path::Operation;
 use utoipa::openapi::response::{Response, ResponseBuilder};
+use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{ContentBuilder, PathItem, Ref, RefOr};
 
+use crate::access::role::Caller;
 use crate::problem::PROBLEM_TYPE;
 use crate::routes::{Audit, Document, NodeRole, ROUTES, Route};
 
 const JSON: &str = "application/json";
+/// The name of the one way to say who calls.
+const BEARER: &str = "bearer";
 const PROBLEM: &str = "#/components/schemas/Problem";
 
 /// The document that `/openapi.json` answers.
 pub fn document() -> utoipa::openapi::OpenApi {
     let mut document = Document::openapi();
+    let bearer = HttpBuilder::new().scheme(HttpAuthScheme::Bearer).description(Some("An API key or a JWT")).build();
+    document.components.get_or_insert_default().add_security_scheme(BEARER, SecurityScheme::Http(bearer));
     for route in ROUTES {
         let path = document.paths.paths.get_mut(route.path);
         if let Some(operation) = path.and_then(|path| operation_of(path, &route.method)) {
             add_common_errors(operation, route);
             name_problems(operation);
+            describe_answers(operation);
+            if route.caller != Caller::Anyone {
+                // A cluster without an access file asks for none.
+                operation.security =
+                    Some(vec![SecurityRequirement::new(BEARER, [""; 0]), SecurityRequirement::default()]);
+            }
         }
     }
     document
@@ -63,6 +75,18 @@ fn add_common_errors(operation: &mut Operation, route: &Route) {
 fn problem(description: &str) -> Response {
     let content = ContentBuilder::new().schema(Some(Ref::new(PROBLEM))).build();
     ResponseBuilder::new().description(description).content(JSON, content).build()
+}
+
+/// OpenAPI requires a description of each answer, and generators of clients refuse a document that lacks one.
+fn describe_answers(operation: &mut Operation) {
+    for (status, response) in &mut operation.responses.responses {
+        let name = status.parse::<StatusCode>().ok().and_then(|status| status.canonical_reason());
+        if let RefOr::T(response) = response
+            && response.description.is_empty()
+        {
+            name.unwrap_or(status).clone_into(&mut response.description);
+        }
+    }
 }
 
 /// The annotations of handlers give every body the type of JSON.

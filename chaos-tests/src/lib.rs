@@ -14,6 +14,8 @@ pub mod trial;
 pub mod simulation;
 
 mod report_file;
+mod steady_load;
+mod window_rows;
 
 pub mod budget_race;
 pub mod demo;

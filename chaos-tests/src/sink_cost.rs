@@ -7,28 +7,24 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use clap::Parser;
-use clicktally_database::audit::Generation;
-use clicktally_database::reports::{BatchOutcome, WindowBatch, note_complete, roll_up_next, write_batch};
-use clicktally_database::{AdvisoryLock, Database, LockSession};
+use clicktally_database::{AdvisoryLock, Database};
 use clicktally_embedded::{Postgres, PostgresOptions};
 use clicktally_node::tools::bench::cpu_time;
 use clicktally_proto::clock::{Clock, SystemClock};
-use clicktally_proto::counts::cell_counts::{CellId, CellKey, Counts};
+use clicktally_proto::counts::cell_counts::{CellId, CellKey};
 use clicktally_proto::counts::dimensions::{Dimension, Dimensions};
-use clicktally_proto::counts::user_mark::UserMark;
 use clicktally_proto::counts::window_count::{WindowCount, WindowState};
 use clicktally_proto::event_time::Minute;
-use clicktally_proto::identity::shard_key::GroupId;
 use comfy_table::Table;
 use serde::Serialize;
 
 use crate::report_file::write_json;
+use crate::window_rows::{DAY_MINUTES, clicks_of, roll_up, write};
 
 /// One transaction, and one minute: 5,000 ads in 250 campaigns, each clicked in two countries.
 const ROWS_PER_MINUTE: u32 = 10_000;
-const DAY_MINUTES: u32 = 24 * 60;
 
 #[derive(Debug, Parser)]
 pub struct SinkOptions {
@@ -52,7 +48,6 @@ pub async fn run(options: &SinkOptions) -> anyhow::Result<Vec<(&'static str, Sin
     let server = postgres.pid().context("PostgreSQL has ended")?;
     let database = Database::connect_and_migrate(&postgres.url()).await?;
     let mut writer = database.lock(AdvisoryLock::WindowWriter).await?;
-    let mut roll_ups = database.lock(AdvisoryLock::RollUps).await?;
     let first = Minute::of(SystemClock.now_ms()).0 / DAY_MINUTES * DAY_MINUTES;
     let (mut costs, mut before) = (Vec::new(), cpu_time_of(server)?);
     let mut note = |step: &'static str| {
@@ -67,15 +62,13 @@ pub async fn run(options: &SinkOptions) -> anyhow::Result<Vec<(&'static str, Sin
     {
         for minute in first..first + options.minutes {
             let rows = rows_of(Minute(minute), clicks).map(|row| WindowCount { revision, state: state.into(), ..row });
-            write(&mut writer, rows.collect()).await?;
+            write(&mut writer, &rows.collect::<Vec<_>>()).await?;
         }
         note(state.as_str())?;
     }
-    let complete = BTreeMap::from([(GroupId(0), Minute(first + DAY_MINUTES))]);
-    note_complete(&mut writer, None, Generation::default(), &complete).await?;
-    while roll_up_next(&mut roll_ups, None, 1).await? {}
+    roll_up(&database, &mut writer, Minute(first + DAY_MINUTES)).await?;
     note("roll_ups")?;
-    drop((writer, roll_ups));
+    drop(writer);
     postgres.stop().await?;
     write_json(&options.report, &costs.iter().copied().collect::<BTreeMap<_, _>>())?;
     Ok(costs)
@@ -92,8 +85,7 @@ pub fn table(costs: &[(&'static str, SinkCost)]) -> Table {
 
 /// In the order of their keys. Each click is of another user.
 fn rows_of(minute: Minute, clicks: u64) -> impl Iterator<Item = WindowCount> {
-    let mut counts = Counts { clicks, ..Counts::default() };
-    (0..clicks).filter_map(|user| UserMark::of(user.to_string().as_bytes())).for_each(|user| counts.users.insert(user));
+    let counts = clicks_of(0..clicks);
     let mut countries = [b"DE", b"US"].map(|country| Dimensions::part(Dimension::Country, country));
     countries.sort_unstable();
     (0..u64::from(ROWS_PER_MINUTE)).zip(countries.into_iter().cycle()).map(move |(number, dimensions)| {
@@ -106,13 +98,6 @@ fn rows_of(minute: Minute, clicks: u64) -> impl Iterator<Item = WindowCount> {
             ..WindowCount::of(CellKey { minute, id }, &counts)
         }
     })
-}
-
-async fn write(writer: &mut LockSession, rows: Vec<WindowCount>) -> anyhow::Result<()> {
-    let outcome =
-        write_batch(writer, &WindowBatch { windows: rows.iter().collect(), ..WindowBatch::default() }).await?;
-    ensure!(outcome == BatchOutcome::Committed { strays: 0, refused: Vec::new() }, "{outcome:?}");
-    Ok(())
 }
 
 /// The server and its children, also those that have ended.

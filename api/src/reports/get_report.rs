@@ -1,4 +1,4 @@
-//! `GET /v1/reports`: clicks, users and spend of a campaign, an ad or an advertiser over time.
+//! `GET /v1/reports`: clicks, users and spend of a campaign, an ad, an advertiser or all campaigns over time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use clicktally_database::reports::{ReportCounts, ReportKey, ReportPage, ReportQuestion, ReportSubject, report_page};
 use clicktally_proto::event_time::Minute;
+use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::text::time::format_time;
 use clicktally_raft_store::group::Group;
@@ -42,9 +43,10 @@ pub(super) const DEADLINE: Duration = Duration::from_secs(30);
 #[utoipa::path(
     get, path = "/v1/reports", tag = "reports",
     params(
-        ("campaign_id" = Option<String>, Query, description = "whose clicks; give this, ad_id or advertiser_id"),
+        ("campaign_id" = Option<String>, Query, description = "whose clicks; give this, ad_id, advertiser_id or all_campaigns"),
         ("ad_id" = Option<String>, Query),
         ("advertiser_id" = Option<String>, Query, description = "all its campaigns of today"),
+        ("all_campaigns" = Option<bool>, Query, description = "true: those of every advertiser; not for the role advertiser"),
         ("from" = String, Query, description = "a day such as 2026-12-01, which begins in time_zone, or a time at a full minute; inclusive"),
         ("to" = String, Query, description = "exclusive"),
         ("granularity" = Option<String>, Query, description = "minute, hour or day; default hour"),
@@ -159,7 +161,7 @@ fn require_own(state: &ApiState, tenant: Tenant, subject: &Subject) -> Result<()
         Subject::Campaign(id) if state.shows(tenant, id.id) => Ok(()),
         Subject::Campaign(id) => Err(unknown(&id.written())),
         Subject::Advertiser(id) if tenant.sees(id.id) => Ok(()),
-        Subject::Advertiser(_) | Subject::Ad(_) => {
+        Subject::Advertiser(_) | Subject::Ad(_) | Subject::AllCampaigns => {
             let detail = "ask for one of your campaigns, or for your advertiser_id; dimensions=ad shows each ad";
             Err(Problem::new(ProblemKind::Forbidden, detail))
         }
@@ -168,12 +170,12 @@ fn require_own(state: &ApiState, tenant: Tenant, subject: &Subject) -> Result<()
 
 /// The subject, and its campaigns. `None`: any campaign may be concerned.
 fn subject_of(state: &ApiState, subject: &Subject) -> Result<(ReportSubject, Option<Vec<CampaignId>>), Problem> {
-    let (Subject::Campaign(id) | Subject::Ad(id) | Subject::Advertiser(id)) = subject;
-    state.require_own_id(id)?;
+    let own = |id: &TextId| state.require_own_id(id).map(|()| id.id);
     let campaigns = match subject {
-        Subject::Ad(ad) => return Ok((ReportSubject::Ad(ad.id), None)),
-        Subject::Campaign(campaign) => vec![campaign.id],
-        Subject::Advertiser(advertiser) => campaigns_of(state, advertiser.id),
+        Subject::AllCampaigns => return Ok((ReportSubject::AllCampaigns, None)),
+        Subject::Ad(ad) => return Ok((ReportSubject::Ad(own(ad)?), None)),
+        Subject::Campaign(campaign) => vec![own(campaign)?],
+        Subject::Advertiser(advertiser) => campaigns_of(state, own(advertiser)?),
     };
     let known = (!campaigns.is_empty()).then(|| campaigns.clone());
     Ok((ReportSubject::Campaigns(campaigns), known))

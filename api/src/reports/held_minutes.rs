@@ -105,6 +105,7 @@ fn first_held(view: &GroupView, range: MinuteRange) -> Minute {
 
 fn cells_of(window: &Window, subject: &ReportSubject) -> Box<dyn Iterator<Item = (CellId, Cell)>> {
     match subject {
+        ReportSubject::AllCampaigns => Box::new(window.cells()),
         ReportSubject::Ad(ad_id) => Box::new(window.cells_of_ad(*ad_id)),
         ReportSubject::Campaigns(ids) => {
             let of_each: Vec<_> = ids.iter().map(|id| window.cells_of_campaign(*id)).collect();
@@ -128,7 +129,6 @@ fn key_of(begins: Minute, id: CellId, breakdown: Breakdown) -> ReportKey {
 
 fn counts_of(id: CellId, cell: &Cell) -> ReportCounts {
     let counts = cell.counts();
-    let is_paying = cell.spend_micros() != 0 || counts.costs.count > 0;
     ReportCounts {
         clicks: counts.clicks,
         invalid_clicks: counts.invalid_clicks,
@@ -136,7 +136,7 @@ fn counts_of(id: CellId, cell: &Cell) -> ReportCounts {
         costs: counts.costs,
         users: Some(counts.users.clone()),
         revision: cell.changed_at(),
-        paying: is_paying.then_some(id.campaign_id).into_iter().collect(),
         ..ReportCounts::default()
     }
+    .of_campaign(id.campaign_id)
 }

@@ -22,7 +22,7 @@ pub const ROWS_MAX: u32 = 10_000;
 /// Hours and days are kept for three years.
 const RANGE_MINUTES_MAX: u32 = 3 * 366 * 24 * 60;
 
-const SUBJECTS: [&str; 3] = ["campaign_id", "ad_id", "advertiser_id"];
+const SUBJECTS: [&str; 4] = ["campaign_id", "ad_id", "advertiser_id", "all_campaigns"];
 const OTHERS: [&str; 9] =
     ["from", "to", "granularity", "dimensions", "time_zone", "complete", "limit", "cursor", "filter_device_type"];
 
@@ -31,6 +31,7 @@ pub enum Subject {
     Campaign(TextId),
     Ad(TextId),
     Advertiser(TextId),
+    AllCampaigns,
 }
 
 #[derive(Debug, Clone)]
@@ -111,11 +112,12 @@ fn subject_of(parameters: &Parameters) -> Result<Subject, String> {
     let (Some((name, text)), None) = (named.next(), named.next()) else {
         return Err(format!("give one of {}", SUBJECTS.join(", ")));
     };
-    let id = text_id(name, text)?;
     Ok(match name {
-        "campaign_id" => Subject::Campaign(id),
-        "ad_id" => Subject::Ad(id),
-        _ => Subject::Advertiser(id),
+        "campaign_id" => Subject::Campaign(text_id(name, text)?),
+        "ad_id" => Subject::Ad(text_id(name, text)?),
+        "advertiser_id" => Subject::Advertiser(text_id(name, text)?),
+        _ if text == "true" => Subject::AllCampaigns,
+        _ => return Err(format!("{name} must be true; leave it out to ask for one campaign, ad or advertiser")),
     })
 }
 
@@ -162,6 +164,8 @@ mod tests {
         for (query, expected) in [
             (range.to_owned(), "give one of campaign_id"),
             (format!("{range}&ad_id=1&campaign_id=2"), "give one of campaign_id"),
+            (format!("{range}&ad_id=1&all_campaigns=true"), "give one of campaign_id"),
+            (format!("{range}&all_campaigns=false"), "all_campaigns must be true"),
             ("ad_id=1&from=2026-12-01".to_owned(), "to must be a day"),
             ("ad_id=1&from=2026-12-01&to=2026-12-01".to_owned(), "from must be before to"),
             ("ad_id=1&from=2020-12-01&to=2026-12-01".to_owned(), "three years"),

@@ -6,7 +6,7 @@
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use utoipa::openapi::RefOr;
-use utoipa::openapi::schema::{ObjectBuilder, OneOfBuilder, Schema, Type};
+use utoipa::openapi::schema::{KnownFormat, ObjectBuilder, OneOfBuilder, Schema, SchemaFormat, Type};
 use utoipa::{PartialSchema, ToSchema};
 
 use super::json_scalar::Scalar;
@@ -67,7 +67,9 @@ impl<'de> Deserialize<'de> for ExactNumber {
 
 impl PartialSchema for ExactNumber {
     fn schema() -> RefOr<Schema> {
-        let number = ObjectBuilder::new().schema_type(Type::Integer).build();
+        // Without a format, generated clients take 32 bits, which end at 2,147 units of a currency.
+        let format = Some(SchemaFormat::KnownFormat(KnownFormat::Int64));
+        let number = ObjectBuilder::new().schema_type(Type::Integer).format(format).build();
         let text = ObjectBuilder::new().schema_type(Type::String).build();
         let description = "A whole number up to 2^53 - 1, or a string of its digits beyond";
         OneOfBuilder::new().item(number).item(text).description(Some(description)).into()

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_proto::next_move::NextMove;
+use sqlx::Executor;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgPool, PgPoolOptions};
 
 use crate::error::{DatabaseError, next_move_of};
@@ -41,8 +42,7 @@ impl Database {
     pub(crate) async fn connect(url: &str) -> Result<Database, DatabaseError> {
         let (options, password_file) = options_of(url)?;
         let address = address_of(&options);
-        let pool = PgPoolOptions::new()
-            .max_connections(CONNECTIONS_MAX)
+        let pool = pool_of(CONNECTIONS_MAX)
             .connect_with(options)
             .await
             .map_err(|error| refused_or_unreachable(&error, address))?;
@@ -56,10 +56,7 @@ impl Database {
     pub fn connect_lazy(url: &str, limits: PoolLimits) -> Result<Database, DatabaseError> {
         assert!(limits.connections_max > 0, "a pool without a connection would answer nothing");
         let (options, password_file) = options_of(url)?;
-        let pool = PgPoolOptions::new()
-            .max_connections(limits.connections_max)
-            .acquire_timeout(limits.acquire_timeout)
-            .connect_lazy_with(options);
+        let pool = pool_of(limits.connections_max).acquire_timeout(limits.acquire_timeout).connect_lazy_with(options);
         Ok(Database { pool, password_file })
     }
 
@@ -84,6 +81,14 @@ impl Database {
     pub(crate) async fn detached(&self) -> Result<PgConnection, DatabaseError> {
         Ok(self.pool().acquire().await?.detach())
     }
+}
+
+/// PostgreSQL compiles a query to machine code if it expects it to be long, and does so for each run. That takes
+/// longer than most of our queries.
+fn pool_of(connections_max: u32) -> PgPoolOptions {
+    PgPoolOptions::new()
+        .max_connections(connections_max)
+        .after_connect(|connection, _| Box::pin(async move { connection.execute("SET jit = off").await.map(drop) }))
 }
 
 fn address_of(options: &PgConnectOptions) -> String {

@@ -78,6 +78,7 @@ mod tests {
             (32, "4e9f8cc45f5ac494"),
             (33, "ff34355753698d7b"),
             (34, "c7121bb85ba827de"),
+            (35, "904844c79defdce9"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -152,8 +152,9 @@ pub(crate) async fn a_month_is_billed_as_another_engine_says(environment: &Envir
     set_terms(&world).await;
     let mut rng = ChaCha8Rng::seed_from_u64(30);
     let mut days: Vec<Day> = (0..DAYS).map(|day| Day::of(NOON_MS + day * 24 * HOUR_MS).unwrap()).collect();
-    // The second time all of it comes days late.
-    for count in [CLICKS, CLICKS / 10] {
+    // After the first round all of it comes days late. With 34 late rounds, a thousand days are run again.
+    let late_rounds = std::env::var("CLICKTALLY_LATE_ROUNDS").map_or(1, |rounds| rounds.parse().unwrap());
+    for count in std::iter::once(CLICKS).chain(std::iter::repeat_n(CLICKS / 10, late_rounds)) {
         produce_and_tell(&world, &clicks(&mut rng, count)).await;
         world.archive_all().await;
         days.shuffle(&mut rng);

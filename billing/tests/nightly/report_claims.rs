@@ -31,7 +31,7 @@ const MINUTES: &str =
     FROM generate_series($1, $2 - 1) minute, generate_series(1, 2) campaign, unnest(ARRAY['mobile', 'tv']) device";
 
 /// No replica holds anything.
-struct All;
+pub(crate) struct All;
 
 impl WrittenMinutes for All {
     fn shared_before(&self) -> Minute {
@@ -89,13 +89,33 @@ pub(crate) fn clicks(page: &ReportPage) -> u64 {
     page.rows.iter().map(|(_, counts)| counts.clicks).sum()
 }
 
+/// How many rows of `reports.campaign_hour` PostgreSQL has read, once one of its figures has reached a number. Sessions
+/// report their figures some seconds late.
+async fn rows_taken(world: &World, figure: &str, reached: i64) -> i64 {
+    let sql = format!(
+        "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = 'campaign_hour' AND {figure} >= {reached}"
+    );
+    for _ in 0..1_200 {
+        if let Some(taken) =
+            sqlx::query_scalar(sqlx::AssertSqlSafe(sql.clone())).fetch_optional(&world.pool).await.unwrap()
+        {
+            return taken;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+    panic!("{figure} does not reach {reached}");
+}
+
 pub(crate) async fn a_month_of_a_campaign_by_hour_reads_720_rows(environment: &Environment) {
     let world = environment.world().await;
     fill(&world).await;
     let by_minute = ask(&world, HOUR as usize, FIRST, END).await;
     assert_eq!(by_minute.rows_read, u64::from(2 * DAYS * DAY), "nothing is rolled up yet");
     roll_up_all(&world.database).await;
+    let before = rows_taken(&world, "n_tup_ins", 2 * 720).await;
     let by_hour = ask(&world, HOUR as usize, FIRST, END).await;
+    let after = rows_taken(&world, "seq_tup_read + idx_tup_fetch", before + 1).await;
+    assert_eq!(after - before, 720, "the plan reads no row of the other campaign");
     assert_eq!((by_hour.rows_read, by_hour.rows.len()), (720, 720));
     assert_eq!(by_hour.rows, by_minute.rows);
     let by_day = ask(&world, DAY as usize, FIRST, END).await;
@@ -158,7 +178,7 @@ pub(crate) async fn a_kill_between_sums_and_mark_leaves_nothing_doubled(environm
     assert!(is_killed_at("roll_up.before_mark", CHILD, &world.database_url), "the point is reached");
     assert_eq!(count(&world, "SELECT count(*) FROM reports.ad_hour").await, 0, "all or nothing");
     roll_up_all(&world.database).await;
-    for table in ["ad_minute", "ad_hour", "ad_day", "campaign_hour", "campaign_day"] {
+    for table in ["ad_minute", "ad_hour", "ad_day", "campaign_hour", "campaign_day", "cube_hour", "cube_day"] {
         let sum = sqlx::AssertSqlSafe(format!("SELECT sum(clicks)::bigint FROM reports.{table}"));
         let sum: i64 = sqlx::query_scalar(sum).fetch_one(&world.pool).await.unwrap();
         assert_eq!(sum, i64::from(4 * DAYS * DAY), "{table}");

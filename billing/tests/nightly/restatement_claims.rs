@@ -86,6 +86,36 @@ pub(crate) async fn reports_follow_the_books_and_reconciliation_still_sees_the_s
     assert_eq!(moved(&world, Some(11), first).await, [], "another advertiser sees nothing of it");
 }
 
+pub(crate) async fn fired_rows_are_written_once_whatever_comes_with_them(environment: &Environment) {
+    let world = environment.world().await;
+    let row = |ad_id: u64, state: WindowState, revision: u64, clicks: u64| WindowCount {
+        minute: FIRST,
+        ad_id,
+        campaign_id: 1,
+        clicks,
+        revision,
+        state: state.into(),
+        ..WindowCount::default()
+    };
+    let fired = |ad_id, revision, clicks| row(ad_id, WindowState::Fired, revision, clicks);
+    let mut session = hold(&world.database, AdvisoryLock::WindowWriter).await;
+    // The rows, how many of them PostgreSQL refuses, and all clicks afterwards.
+    for (rows, refusals, all) in [
+        (vec![fired(1, 1, 1), row(2, WindowState::Final, 1, 10)], 0, 11),
+        (vec![fired(1, 1, 1), fired(2, 0, 5), fired(3, 1, 100)], 0, 111),
+        (vec![fired(1, 2, 2), fired(4, 1, u64::MAX), fired(5, 1, 1_000)], 1, 1_112),
+        (vec![fired(6, u64::MAX, 7), fired(7, 1, 10_000)], 1, 11_112),
+    ] {
+        let batch = WindowBatch { windows: rows.iter().collect(), ..WindowBatch::default() };
+        let outcome = write_batch(&mut session, &batch).await.unwrap();
+        assert!(
+            matches!(&outcome, BatchOutcome::Committed { refused, .. } if refused.len() == refusals),
+            "{outcome:?}"
+        );
+        assert_eq!(count(&world, "SELECT sum(clicks)::bigint FROM reports.ad_minute").await, all);
+    }
+}
+
 /// `CLICKTALLY_CELLS` says another number.
 const CELLS: u64 = 2_000;
 /// Each round corrects a tenth of the cells.

@@ -1,9 +1,11 @@
-//! `make bench-budget` and `make bench-capture`.
+//! `make bench-budget`, `make bench-capture` and `make bench-serve`.
 
 use std::process::ExitCode;
 
 use clap::Parser;
-use clicktally_chaos_tests::request_cost::{CostOptions, bare_server, budget_costs, capture_costs, table};
+use clicktally_chaos_tests::request_cost::{
+    CostOptions, bare_server, budget_costs, capture_costs, serve_costs, serve_table, table,
+};
 
 #[derive(Debug, Parser)]
 enum Subject {
@@ -11,6 +13,8 @@ enum Subject {
     Budget(CostOptions),
     /// Taking clicks, beside nginx.
     Capture(CostOptions),
+    /// Reports, beside DuckDB.
+    Serve(CostOptions),
     #[command(hide = true)]
     BareServer { port: u16 },
 }
@@ -23,6 +27,7 @@ async fn main() -> ExitCode {
             budget_costs(&options).await.map(|costs| println!("{}", table(&costs, "campaigns")))
         }
         Subject::Capture(options) => capture_costs(&options).await.map(|costs| println!("{}", table(&costs, "clicks"))),
+        Subject::Serve(options) => serve_costs(&options).await.map(|served| println!("{}", serve_table(&served))),
         Subject::BareServer { port } => bare_server(port).await,
     };
     match done {

@@ -36,9 +36,7 @@ pub(super) async fn fill(cluster: &Cluster, probe: &mut Probe, kafka: String, co
 }
 
 pub(super) async fn measure(cluster: &mut Cluster, probe: &mut Probe) -> anyhow::Result<Restart> {
-    for node in &mut cluster.nodes {
-        node.kill().await;
-    }
+    cluster.kill().await;
     let began = SystemClock.monotonic();
     let clicks = probe.click_every_shard().await?;
     cluster.start().await?;

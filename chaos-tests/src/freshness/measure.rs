@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::Parser;
-use clicktally_node::tools::load::{LoadOptions, run as run_load};
+use clicktally_node::tools::load::run as run_load;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
@@ -12,6 +12,7 @@ use super::probe::Prober;
 use super::report::{Measured, percentiles};
 use crate::cluster::{Cluster, ClusterOptions, binary_beside_this_program};
 use crate::services::Services;
+use crate::steady_load::steady_load;
 
 #[derive(Debug, Clone, Parser)]
 pub struct FreshnessOptions {
@@ -29,12 +30,6 @@ pub struct FreshnessOptions {
     /// A line of JSON for each interval instead of the table.
     #[arg(long)]
     pub json: bool,
-}
-
-#[derive(Parser)]
-struct LoadArguments {
-    #[command(flatten)]
-    options: LoadOptions,
 }
 
 /// Measures every interval, in the order given.
@@ -56,7 +51,7 @@ async fn measure(options: &FreshnessOptions, checkpoint_ms: u64) -> anyhow::Resu
     let mut prober = Prober::start(cluster.client.clone(), ChaCha8Rng::seed_from_u64(options.seed)).await?;
 
     let cpu_before = cluster.cpu_time()?;
-    let load = tokio::spawn(run_load(load_options(options, &services)?));
+    let load = tokio::spawn(run_load(steady_load(&services, options.rate, options.seconds, options.seed)?));
     let mut seen = Vec::new();
     while !load.is_finished() {
         seen.push(prober.probe(Duration::from_millis(checkpoint_ms)).await?);
@@ -75,20 +70,7 @@ async fn measure(options: &FreshnessOptions, checkpoint_ms: u64) -> anyhow::Resu
         clicks_per_s: clicks * 1e3 / (summary.elapsed_ms.max(1) as f64),
         cpu_s_per_million: cpu.as_secs_f64() * 1e6 / clicks.max(1.0),
         in_count: percentiles(seen.iter().map(|probe| probe.in_count).collect()),
+        in_report: percentiles(seen.iter().map(|probe| probe.in_report).collect()),
         in_spend: percentiles(seen.iter().map(|probe| probe.in_spend).collect()),
     })
-}
-
-/// Through the log, packed, as the watcher writes under load: the measurement covers the way from there on.
-fn load_options(options: &FreshnessOptions, services: &Services) -> anyhow::Result<LoadOptions> {
-    let arguments = [
-        "load".to_owned(),
-        "--quiet".to_owned(),
-        format!("--kafka={}", services.kafka.bootstrap()),
-        format!("--rate={}", options.rate),
-        format!("--clicks={}", options.rate * options.seconds),
-        format!("--seed={}", options.seed),
-        "--ads=10000".to_owned(),
-    ];
-    Ok(LoadArguments::try_parse_from(arguments)?.options)
 }

@@ -29,6 +29,7 @@ pub(super) struct Prober {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Freshness {
     pub(super) in_count: Duration,
+    pub(super) in_report: Duration,
     pub(super) in_spend: Duration,
 }
 
@@ -48,9 +49,9 @@ impl Prober {
         Ok(prober)
     }
 
-    /// Sends one click and looks for it every few milliseconds in both places. Begins at a random moment within
-    /// `checkpoint_interval`, because probes that start as soon as the previous one is seen would all wait for a whole
-    /// interval.
+    /// Sends one click and looks for it every few milliseconds in its count, its report and the spend. Begins at a
+    /// random moment within `checkpoint_interval`, because probes that start as soon as the previous one is seen would
+    /// all wait for a whole interval.
     pub(super) async fn probe(&mut self, checkpoint_interval: Duration) -> anyhow::Result<Freshness> {
         let pause = self.random.random_range(Duration::ZERO..=checkpoint_interval);
         tokio::time::sleep(pause).await;
@@ -62,20 +63,26 @@ impl Prober {
         ensure!(answer["accepted"] == 1, "the probe was not accepted: {answer}");
         let acknowledged = clock.monotonic();
         let minute_s = now_s / MINUTE_S * MINUTE_S;
-        let count = format!("/v1/ads/{ad_id}/aggregated_count?from={minute_s}&to={}", minute_s + MINUTE_S);
+        let range = format!("from={minute_s}&to={}", minute_s + MINUTE_S);
         let expected_micros = i64::try_from(self.sent)? * PRICE_MICROS;
-        let counted = eventually("the click is counted", SEEN_WITHIN, async || {
-            let answer = self.client.get(&count).await?;
-            ensure!(answer["click_count"] == 1, "{answer}");
-            Ok::<_, anyhow::Error>(clock.monotonic())
-        });
+        let shown = async |path: String, clicks: &str| {
+            let look = async || {
+                let answer = self.client.get(&path).await?;
+                ensure!(answer.pointer(clicks) == Some(&json!(1)), "{answer}");
+                Ok::<_, anyhow::Error>(clock.monotonic())
+            };
+            eventually(&format!("the click is in {path}"), SEEN_WITHIN, look).await
+        };
+        let counted = shown(format!("/v1/ads/{ad_id}/aggregated_count?{range}"), "/click_count");
+        let reported = shown(format!("/v1/reports?ad_id={ad_id}&{range}"), "/rows/0/clicks");
         let spent = eventually("the click is in the spend", SEEN_WITHIN, async || {
             let spent_micros = self.spent_micros().await?;
             ensure!(spent_micros >= expected_micros, "{spent_micros} of {expected_micros}");
             Ok::<_, anyhow::Error>(clock.monotonic())
         });
-        let (counted, spent) = tokio::try_join!(counted, spent)?;
-        Ok(Freshness { in_count: counted.saturating_sub(acknowledged), in_spend: spent.saturating_sub(acknowledged) })
+        let times = tokio::try_join!(counted, reported, spent)?;
+        let [in_count, in_report, in_spend] = <[Duration; 3]>::from(times).map(|at| at.saturating_sub(acknowledged));
+        Ok(Freshness { in_count, in_report, in_spend })
     }
 
     async fn spent_micros(&self) -> anyhow::Result<i64> {

@@ -15,6 +15,8 @@ pub struct Measured {
     pub cpu_s_per_million: f64,
     /// From the acknowledgement of a click to its being in `aggregated_count`.
     pub in_count: Percentiles,
+    /// The same until it is in `/v1/reports`.
+    pub in_report: Percentiles,
     /// The same until it is in the answer of the budget check.
     pub in_spend: Percentiles,
 }
@@ -48,25 +50,23 @@ impl Measured {
             "counted p50, ms",
             "p99",
             "max",
+            "reported p50, ms",
+            "p99",
+            "max",
             "spent p50, ms",
             "p99",
             "max",
         ]);
         for row in rows {
-            let Percentiles { p50_ms, p99_ms, max_ms } = row.in_count;
-            let spend = row.in_spend;
-            table.add_row([
+            let load = [
                 row.checkpoint_ms.to_string(),
                 row.probes.to_string(),
                 format!("{:.0}", row.clicks_per_s),
                 format!("{:.1}", row.cpu_s_per_million),
-                p50_ms.to_string(),
-                p99_ms.to_string(),
-                max_ms.to_string(),
-                spend.p50_ms.to_string(),
-                spend.p99_ms.to_string(),
-                spend.max_ms.to_string(),
-            ]);
+            ];
+            let times =
+                [row.in_count, row.in_report, row.in_spend].map(|times| [times.p50_ms, times.p99_ms, times.max_ms]);
+            table.add_row(load.into_iter().chain(times.as_flattened().iter().map(u64::to_string)));
         }
         table
     }

@@ -1,5 +1,7 @@
 //! Budget checks of one node of three, beside Redis and a bare HTTP server.
 
+use std::ops::Range;
+
 use anyhow::Context;
 use clicktally_budget::compact::{COMPACT_TYPE, CompactQuestion};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -30,7 +32,7 @@ pub async fn budget_costs(options: &CostOptions) -> anyhow::Result<Vec<Cost>> {
     let mut cluster =
         Cluster::prepare(dir.path(), &binary_beside_this_program()?, &services, ClusterOptions::default())?;
     cluster.start().await?;
-    set_campaigns(&cluster).await?;
+    set_campaigns(&cluster, 1..CAMPAIGNS + 1).await?;
 
     let node = cluster.nodes.first().context("there is no node")?;
     let address = node.url.trim_start_matches("http://").parse()?;
@@ -71,7 +73,7 @@ pub async fn budget_costs(options: &CostOptions) -> anyhow::Result<Vec<Cost>> {
     Ok(costs)
 }
 
-async fn set_campaigns(cluster: &Cluster) -> anyhow::Result<()> {
+pub(super) async fn set_campaigns(cluster: &Cluster, ids: Range<u64>) -> anyhow::Result<()> {
     let money = |micros: u64| json!({ "amount_micros": micros, "currency": "USD" });
     let set = async |campaign: u64| {
         let terms = json!({
@@ -84,7 +86,7 @@ async fn set_campaigns(cluster: &Cluster) -> anyhow::Result<()> {
         })
         .await
     };
-    stream::iter(1..=CAMPAIGNS).map(set).buffer_unordered(SET_AT_ONCE).try_collect().await
+    stream::iter(ids).map(set).buffer_unordered(SET_AT_ONCE).try_collect().await
 }
 
 /// The campaigns of one question: different ones for each, and all of them in turn.

@@ -14,7 +14,7 @@ use crate::report_file::write_json;
 
 #[derive(Debug, Clone, Args)]
 pub struct CostOptions {
-    /// Single checks, or clicks in batches, per second. The rates of the other forms follow from it.
+    /// Single checks, or clicks in batches or beside reports, per second. The rates of the other forms follow from it.
     #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(100..=100_000))]
     pub rate: u32,
     /// How long each form is asked.

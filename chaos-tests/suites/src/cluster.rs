@@ -83,10 +83,23 @@ impl Cluster {
 
     /// Starts all nodes and waits until all are ready and every shard has an owner.
     pub async fn start(&mut self) -> anyhow::Result<()> {
-        for node in &mut self.nodes {
-            node.start(&[]).await?;
-        }
+        self.start_nodes(&[]).await?;
         self.wait_ready().await
+    }
+
+    /// Starts all nodes with these additions to the environment, and does not wait for them.
+    pub async fn start_nodes(&mut self, environment: &[(&str, &str)]) -> anyhow::Result<()> {
+        for node in &mut self.nodes {
+            node.start(environment).await?;
+        }
+        Ok(())
+    }
+
+    /// Kills all nodes, as a power cut does.
+    pub async fn kill(&mut self) {
+        for node in &mut self.nodes {
+            node.kill().await;
+        }
     }
 
     pub async fn wait_ready(&self) -> anyhow::Result<()> {

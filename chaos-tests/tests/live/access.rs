@@ -20,7 +20,7 @@ async fn run(arguments: &[&str], environment: &[(&str, &str)]) -> anyhow::Result
 }
 
 /// Id and text of a new key.
-async fn create(file: &Path, arguments: &[&str]) -> (String, String) {
+pub(crate) async fn create(file: &Path, arguments: &[&str]) -> (String, String) {
     let file = format!("--file={}", file.display());
     let made = run(&[&["access", &file, "create"], arguments].concat(), &[]).await.unwrap();
     let text = |field: &str| made[field].as_str().unwrap().to_owned();
@@ -90,9 +90,7 @@ async fn an_advertiser_sees_its_own_alone_and_the_access_file_may_change_at_any_
     let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
     let file = trial.folder().join("access.toml");
     let (_, operator_key) = create(&file, &["ops", "--role=operator"]).await;
-    for node in &mut trial.cluster.nodes {
-        node.start(&[("CLICKTALLY_ACCESS__FILE", file.to_str().unwrap())]).await.unwrap();
-    }
+    trial.cluster.start_nodes(&[("CLICKTALLY_ACCESS__FILE", file.to_str().unwrap())]).await.unwrap();
     let stranger = trial.cluster.client.clone();
     trial.cluster.client = stranger.with_key(&operator_key).unwrap();
     trial.cluster.wait_ready().await.unwrap();
@@ -124,6 +122,9 @@ async fn an_advertiser_sees_its_own_alone_and_the_access_file_may_change_at_any_
     until_refused(&acme, "/v1/campaigns/8/budget", "404").await;
     until_refused(&acme, &format!("{count}&filter_ip=10.0.0.0/8"), "403").await;
     until_refused(&acme, "/v1/cluster", "403").await;
+    let all = format!("/v1/reports?all_campaigns=true&from={minute_s}&to={}", minute_s + 60);
+    until_refused(&acme, &all, "403").await;
+    until_answers(&operator, &all, |report| report["rows"][0]["spend"] == money(80)).await;
     until_refused(&acme, "/v1/ads/top_k?approximate=true", "403").await;
     check_orders(&trial, &operator_key, [&acme, &six]).await;
 

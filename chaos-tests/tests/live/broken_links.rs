@@ -7,9 +7,7 @@ use clicktally_chaos_tests::trial::Trial;
 
 async fn assert_the_check_notices(environment: &[(&str, &str)]) {
     let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
-    for node in &mut trial.cluster.nodes {
-        node.start(environment).await.unwrap();
-    }
+    trial.cluster.start_nodes(environment).await.unwrap();
     trial.cluster.wait_ready().await.unwrap();
     let summary = trial.load(&["--duplicate-percent=10"]).await.unwrap();
     trial.settle(&summary).await.unwrap();
@@ -40,9 +38,7 @@ async fn without_the_revision_guard_rows_add_up_and_are_noticed() {
 #[tokio::test]
 async fn with_all_links_whole_lost_acknowledgements_change_nothing() {
     let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
-    for node in &mut trial.cluster.nodes {
-        node.start(&[("CLICKTALLY_LOSE", "checkpoint.ack:3")]).await.unwrap();
-    }
+    trial.cluster.start_nodes(&[("CLICKTALLY_LOSE", "checkpoint.ack:3")]).await.unwrap();
     trial.cluster.wait_ready().await.unwrap();
     let summary = trial.load(&[]).await.unwrap();
     trial.settle_and_check(&summary).await.unwrap();

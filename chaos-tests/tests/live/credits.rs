@@ -52,9 +52,7 @@ async fn judge(trial: &Trial, clicks: &[Value], time_s: u64, verdict: &str) {
 #[tokio::test]
 async fn a_spent_campaign_is_shown_again_once_half_of_its_clicks_are_invalid_and_none_is_given_back_twice() {
     let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
-    for node in &mut trial.cluster.nodes {
-        node.start(&[("CLICKTALLY_FAIL_AT", "credit.after_commit:1")]).await.unwrap();
-    }
+    trial.cluster.start_nodes(&[("CLICKTALLY_FAIL_AT", "credit.after_commit:1")]).await.unwrap();
     trial.cluster.wait_ready().await.unwrap();
     let budget_micros = PRICE_MICROS * i64::try_from(CLICKS).unwrap();
     let terms = json!({

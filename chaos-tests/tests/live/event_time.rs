@@ -88,13 +88,9 @@ async fn one_clock_far_ahead_is_put_aside_and_makes_nobody_late() {
 /// Restarts all nodes with a lease that cannot run out in a trial. Placement moves no shard before it has listened for
 /// a lease, so the owners stay what they are.
 async fn restart_with_endless_lease(trial: &mut Trial) {
-    for node in &mut trial.cluster.nodes {
-        node.kill().await;
-    }
+    trial.cluster.kill().await;
     let lease_ms = (2 * HANG_MAX).as_millis().to_string();
-    for node in &mut trial.cluster.nodes {
-        node.start(&[("CLICKTALLY_CLUSTER__NODE_LEASE_MS", &lease_ms)]).await.unwrap();
-    }
+    trial.cluster.start_nodes(&[("CLICKTALLY_CLUSTER__NODE_LEASE_MS", &lease_ms)]).await.unwrap();
     trial.cluster.wait_ready().await.unwrap();
 }
 

@@ -85,9 +85,7 @@ async fn shards_that_are_ahead_wait_for_room_and_everything_is_counted_exactly()
     let hold = trial.folder().join("hold");
     std::fs::write(&hold, "").unwrap();
     let setting = format!("shard.drain/{HELD_SHARD}:{}", hold.display());
-    for node in &mut trial.cluster.nodes {
-        node.start(&[("CLICKTALLY_HOLD", &setting)]).await.unwrap();
-    }
+    trial.cluster.start_nodes(&[("CLICKTALLY_HOLD", &setting)]).await.unwrap();
     trial.cluster.wait_ready().await.unwrap();
     until_the_others_are_ahead(&trial).await;
     // No ad comes twice, so each click takes 103 bytes whatever the pace. Unlike in a backlog, its id is still kept.

@@ -68,9 +68,7 @@ async fn the_count_is_exact_when_the_whole_cluster_is_killed_and_restarted() {
     })
     .await
     .unwrap();
-    for node in &mut trial.cluster.nodes {
-        node.kill().await;
-    }
+    trial.cluster.kill().await;
     trial.cluster.start().await.unwrap();
     let summary = load.end().await.unwrap();
     trial.settle_and_check(&summary).await.unwrap();

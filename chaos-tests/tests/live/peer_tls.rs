@@ -27,9 +27,7 @@ async fn nodes_whose_certificates_change_count_exactly_and_take_no_call_from_a_s
         ("CLICKTALLY_CLUSTER__TLS_CERTIFICATE", &certificate),
         ("CLICKTALLY_CLUSTER__TLS_KEY", &key),
     ];
-    for node in &mut trial.cluster.nodes {
-        node.start(&secure).await.unwrap();
-    }
+    trial.cluster.start_nodes(&secure).await.unwrap();
     trial.cluster.wait_ready().await.unwrap();
     // A node that starts after the change knows the new certificate alone, so the others must have taken it up.
     make_certificate(&certificate, &key);

@@ -97,7 +97,8 @@ impl Question {
         let from = near.minute - random.random_range(0..600);
         let length = pick(random, &[1, 30, 360, 3 * DAY, longest]);
         let known = [("campaign_id", near.campaign_id), ("ad_id", near.ad_id)];
-        let subject = match random.random_range(0..3) {
+        let subject = match random.random_range(0..4) {
+            3 => ("all_campaigns", 0),
             2 => ("advertiser_id", advertiser_of(near.campaign_id)),
             which => known[which],
         };
@@ -121,6 +122,7 @@ impl Question {
 
     fn path(&self) -> String {
         let (name, id) = self.subject;
+        let id = if name == "all_campaigns" { "true".to_owned() } else { id.to_string() };
         let value = |text: &str| if text.is_empty() { "none".to_owned() } else { text.to_owned() };
         let filter: String =
             self.filter.iter().map(|(place, text)| format!("&filter_{}={}", LABELS[*place], value(text))).collect();
@@ -139,6 +141,7 @@ impl Question {
         let is_subject = match self.subject {
             ("campaign_id", id) => row.campaign_id == id,
             ("ad_id", id) => row.ad_id == id,
+            ("all_campaigns", _) => true,
             (_, id) => advertiser_of(row.campaign_id) == id,
         };
         let has = |(place, text): &(usize, String)| row.labels[*place] == *text;
@@ -188,7 +191,7 @@ impl Question {
                 "stream"
             };
             row.insert("source".to_owned(), source.into());
-            row.extend(sum.written(self.subject.0 != "ad_id"));
+            row.extend(sum.written(["campaign_id", "advertiser_id"].contains(&self.subject.0)));
             Value::Object(row)
         };
         sums.into_iter().map(written).collect()

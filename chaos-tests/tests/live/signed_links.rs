@@ -32,9 +32,7 @@ async fn a_link_counts_once_leads_only_where_it_was_signed_to_and_outlives_its_s
     let folder = tempfile::tempdir().unwrap();
     let keys = folder.path().join("link-keys.toml").display().to_string();
     link(&keys, &["add-key"]).await;
-    for node in &mut trial.cluster.nodes {
-        node.start(&[("CLICKTALLY_CAPTURE__LINK_KEYS", &keys)]).await.unwrap();
-    }
+    trial.cluster.start_nodes(&[("CLICKTALLY_CAPTURE__LINK_KEYS", &keys)]).await.unwrap();
     trial.cluster.wait_ready().await.unwrap();
     let agent = "Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/140.0";
     let browser = Client::builder().redirect(Policy::none()).user_agent(agent).build().unwrap();

@@ -42,9 +42,7 @@ async fn every_click_that_was_acknowledged_without_the_log_is_counted_once() {
     std::fs::create_dir(&folder).unwrap();
     let disk = SmallDisk::mount(&folder, "128k");
     let environment = [("CLICKTALLY_CAPTURE__SPOOL_DIR", folder.to_str().unwrap())];
-    for node in &mut trial.cluster.nodes {
-        node.start(&environment).await.unwrap();
-    }
+    trial.cluster.start_nodes(&environment).await.unwrap();
     trial.cluster.wait_ready().await.unwrap();
     let (client, node) = (trial.cluster.client.clone(), &mut trial.cluster.nodes[0]);
     trial.services.kafka.kill().await;

@@ -29,6 +29,9 @@ pub struct ReportCommand {
     /// All its campaigns.
     #[arg(long, value_name = "ID", group = "subject")]
     advertiser: Option<String>,
+    /// Those of every advertiser.
+    #[arg(long, group = "subject")]
+    all_campaigns: bool,
     /// A day such as 2026-12-01, or a time.
     #[arg(long, value_name = "TIME")]
     from: String,
@@ -58,6 +61,7 @@ impl ReportCommand {
             ("campaign_id", self.campaign.as_deref()),
             ("ad_id", self.ad.as_deref()),
             ("advertiser_id", self.advertiser.as_deref()),
+            ("all_campaigns", self.all_campaigns.then_some("true")),
             ("filter_id", self.filter.as_deref()),
             ("complete", self.complete.then_some("only")),
         ];

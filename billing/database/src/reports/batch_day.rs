@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use chrono::{DateTime, NaiveDate, Utc};
 use clicktally_proto::event_time::Minute;
-use sqlx::PgConnection;
+use sqlx::{PgConnection, PgExecutor};
 
-use super::ad_minute::starts;
+use super::report_parts::DAY_MINUTES;
 use crate::column::{to_minute, to_timestamp};
 use crate::connection::Database;
 use crate::day::Day;
@@ -34,14 +34,9 @@ pub async fn days_to_restate(database: &Database) -> Result<Vec<(Day, i32)>, Dat
 /// # Errors
 /// `Sql`; `OutOfRange`.
 pub async fn restated_minutes(database: &Database, minutes: &[Minute]) -> Result<usize, DatabaseError> {
-    let count: i64 = sqlx::query_scalar(
-        "SELECT count(*) FROM unnest($1::timestamptz[]) minute
-         JOIN reports.batch_day ON day = (minute AT TIME ZONE 'UTC')::date",
-    )
-    .bind(starts(minutes)?)
-    .fetch_one(database.pool())
-    .await?;
-    Ok(usize::try_from(count).unwrap_or(0))
+    let (Some(first), Some(last)) = (minutes.iter().min(), minutes.iter().max()) else { return Ok(0) };
+    let days = batch_days(database.pool(), *first..Minute(last.0.saturating_add(1))).await?;
+    Ok(minutes.iter().filter(|minute| days.contains(&Minute(minute.0 - minute.0 % DAY_MINUTES))).count())
 }
 
 /// Notes the days that lie wholly within the minutes. `revision`: the run that they follow, or 0.
@@ -66,7 +61,7 @@ pub(super) async fn note_batch_days(
 
 /// The first minute of each such day that overlaps the minutes.
 pub(super) async fn batch_days(
-    t: &mut PgConnection,
+    t: impl PgExecutor<'_>,
     minutes: Range<Minute>,
 ) -> Result<BTreeSet<Minute>, DatabaseError> {
     let days: Vec<DateTime<Utc>> = sqlx::query_scalar(

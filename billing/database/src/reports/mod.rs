@@ -3,12 +3,14 @@
 pub mod ad_minute;
 pub mod batch_day;
 pub mod complete_before;
+mod cube;
 pub mod kept;
 pub mod late_click;
 pub mod recalculation;
 pub mod report;
 pub mod report_counts;
 mod report_parts;
+mod report_sql;
 pub mod restatement;
 pub mod retention;
 pub mod roll_up;

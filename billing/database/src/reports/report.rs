@@ -11,24 +11,29 @@ use clicktally_proto::counts::user_sketch::UserSketch;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 use futures::TryStreamExt;
-use sqlx::Row;
 use sqlx::postgres::PgRow;
+use sqlx::{PgConnection, Row};
 
 use super::batch_day::batch_days;
 use super::kept::kept_in;
 use super::report_counts::{ReportCounts, ReportKey};
-use super::report_parts::{Part, parts};
+use super::report_parts::{Part, Parts, parts};
+use super::report_sql::{OF_AD, OF_CAMPAIGNS, OF_CUBE, OF_EACH_CAMPAIGN, OF_EACH_WHOLE_CAMPAIGN, OF_WHOLE_CAMPAIGNS};
 use super::roll_up::rolled_up;
 use crate::column::{from_bigint, to_bigint, to_minute, to_timestamp};
 use crate::connection::Database;
 use crate::error::DatabaseError;
-use crate::row_filter::{RowFilter, has_wanted_dimensions, wanted_rows};
+use crate::row_filter::{RowFilter, wanted_rows};
+
+/// Each query for a page is about so many times the periods of the query before it.
+const PERIODS_GROWTH: usize = 4;
 
 /// Whose clicks a report is about.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReportSubject {
     Campaigns(Vec<CampaignId>),
     Ad(AdId),
+    AllCampaigns,
 }
 
 /// By what the rows of a report differ besides their time.
@@ -75,81 +80,6 @@ pub trait WrittenMinutes {
     fn end_of(&self, campaign_id: CampaignId) -> Minute;
 }
 
-/// The rows of a level that have the times `$at` and are about the ids in `$2`.
-macro_rules! details {
-    ($table:tt, $begins:literal, $id:literal, $times:literal, $periods:literal) => {
-        concat!(
-            "SELECT period, ",
-            $begins,
-            " AS moment, campaign_id, ad_id, device_type, country, region, ad_format, campaign_text, \
-                ad_text, clicks, invalid_clicks, spend_micros, cost_sum_micros, cost_count, revision, \
-                user_sketch, sophisticated_clicks FROM unnest(",
-            $times,
-            "::timestamptz[], ",
-            $periods,
-            "::timestamptz[]) AS part (moment, period)
-              JOIN ",
-            $table,
-            " ON ",
-            $begins,
-            " = part.moment AND ",
-            $id,
-            " = ANY($2) WHERE ",
-            has_wanted_dimensions!()
-        )
-    };
-}
-
-/// The same from the sums over a whole campaign.
-macro_rules! totals {
-    ($table:tt, $times:literal, $periods:literal) => {
-        concat!(
-            "SELECT period, begins AS moment, campaign_id, 0::bigint, '', '', '', '', campaign_text, \
-                '', clicks, invalid_clicks, spend_micros, cost_sum_micros, cost_count, revision, \
-                user_sketch, sophisticated_clicks FROM unnest(",
-            $times,
-            "::timestamptz[], ",
-            $periods,
-            "::timestamptz[]) AS part (moment, period)
-              JOIN ",
-            $table,
-            " ON begins = part.moment AND campaign_id = ANY($2)"
-        )
-    };
-}
-
-/// Rows of one key follow each other.
-macro_rules! report {
-    ($minutes:expr, $hours:expr, $days:expr) => {
-        concat!(
-            "SELECT period, CASE WHEN ($3::bool[])[1] THEN campaign_id ELSE 0 END, CASE WHEN ($3::bool[])[2] THEN ad_id ELSE 0 END, \
-                CASE WHEN ($3::bool[])[3] THEN device_type ELSE '' END COLLATE \"C\", \
-                CASE WHEN ($3::bool[])[4] THEN country ELSE '' END COLLATE \"C\", \
-                CASE WHEN ($3::bool[])[5] THEN region ELSE '' END COLLATE \"C\", \
-                CASE WHEN ($3::bool[])[6] THEN ad_format ELSE '' END COLLATE \"C\", \
-                moment, campaign_id, campaign_text, ad_text, clicks, invalid_clicks, spend_micros, cost_sum_micros, cost_count, \
-                revision, CASE WHEN clicks > 0 THEN user_sketch ELSE '' END, sophisticated_clicks
-             FROM (", $minutes, " UNION ALL ", $hours, " UNION ALL ", $days, ") part ORDER BY 1, 2, 3, 4, 5, 6, 7"
-        )
-    };
-}
-
-const OF_CAMPAIGNS: &str = report!(
-    details!("reports.classed_minute", "minute", "campaign_id", "$4", "$5"),
-    details!("reports.ad_hour", "begins", "campaign_id", "$6", "$7"),
-    details!("reports.ad_day", "begins", "campaign_id", "$8", "$9")
-);
-const OF_WHOLE_CAMPAIGNS: &str = report!(
-    details!("reports.classed_minute", "minute", "campaign_id", "$4", "$5"),
-    totals!("reports.campaign_hour", "$6", "$7"),
-    totals!("reports.campaign_day", "$8", "$9")
-);
-const OF_AD: &str = report!(
-    details!("reports.classed_minute", "minute", "ad_id", "$4", "$5"),
-    details!("reports.ad_hour", "begins", "ad_id", "$6", "$7"),
-    details!("reports.ad_day", "begins", "ad_id", "$8", "$9")
-);
-
 /// Reads until the page is full.
 ///
 /// # Errors
@@ -164,45 +94,42 @@ pub async fn report_page(
     let mut rolled_up = rolled_up(&mut transaction).await?;
     rolled_up.hours_before = rolled_up.hours_before.min(written.shared_before());
     rolled_up.days_before = rolled_up.days_before.min(written.shared_before());
-    let parts = parts(&question.bounds, written.end(), rolled_up);
+    let parts_of = |bounds: &[Minute]| parts(bounds, written.end(), rolled_up);
     let first = question.bounds.first().copied().unwrap_or_default();
     let kept = kept_in(&mut transaction).await?;
     kept.require_sums(first)?;
-    parts.minutes.first().map_or(Ok(()), |part| kept.require_minute(part.at))?;
-    let batch_days = batch_days(&mut transaction, first..written.shared_before()).await?;
-    let (sql, ids) = match &question.subject {
-        ReportSubject::Campaigns(ids) if question.is_of_whole_campaigns() => (OF_WHOLE_CAMPAIGNS, ids.as_slice()),
-        ReportSubject::Campaigns(ids) => (OF_CAMPAIGNS, ids.as_slice()),
-        ReportSubject::Ad(id) => (OF_AD, std::slice::from_ref(id)),
-    };
-    let ids = ids.iter().map(|id| to_bigint(*id, "id")).collect::<Result<Vec<i64>, _>>()?;
-    let filter = RowFilter { dimensions: question.filter, advertiser: None };
-    let mut query = sqlx::query(sql).bind(wanted_rows(filter)).bind(ids).bind(question.breakdown.flags().to_vec());
-    for level in [&parts.minutes, &parts.hours, &parts.days] {
-        let times = |of: fn(&Part) -> Minute| {
-            level.iter().map(|part| to_timestamp(of(part).start_ms())).collect::<Result<Vec<DateTime<Utc>>, _>>()
-        };
-        query = query.bind(times(|part| part.at)?).bind(times(|part| part.period)?);
-    }
+    parts_of(&question.bounds).minutes.first().map_or(Ok(()), |part| kept.require_minute(part.at))?;
+    let batch_days = batch_days(&mut *transaction, first..written.shared_before()).await?;
     let mut page = PageBuilder { question, page: ReportPage { batch_days, ..ReportPage::default() }, open: None };
-    let mut rows = query.fetch(&mut *transaction);
-    while let Some(row) = rows.try_next().await? {
-        let (campaign_id, at) = (from_bigint(row.try_get(8)?, "campaign id")?, to_minute(row.try_get(7)?)?);
-        // What a replica still holds is counted from there.
-        if at >= written.end_of(campaign_id) {
-            continue;
-        }
-        if !page.add(key_of(&row)?, counts_of(&row, campaign_id, question.breakdown)?) {
-            break;
-        }
+    // A page may be full after few periods, and PostgreSQL sorts and sends all that it was asked for.
+    let (mut left, mut periods) = (question.bounds.as_slice(), question.first_periods());
+    while left.len() > 1 && !page.page.has_more {
+        let last = periods.min(left.len() - 1);
+        page.read(&mut transaction, &parts_of(&left[..=last]), written).await?;
+        (left, periods) = (&left[last..], periods.saturating_mul(PERIODS_GROWTH));
     }
     Ok(page.finish())
 }
 
 impl ReportQuestion {
-    fn is_of_whole_campaigns(&self) -> bool {
-        let Breakdown { by_ad, by_dimension, .. } = self.breakdown;
-        self.filter.is_empty() && !by_ad && by_dimension == [false; 4]
+    /// The query that reads the fewest rows, and its ids.
+    fn query(&self) -> (&'static str, &[u64]) {
+        let Breakdown { by_campaign, by_ad, by_dimension } = self.breakdown;
+        let is_whole = self.filter.is_empty() && !by_ad && by_dimension == [false; 4];
+        match &self.subject {
+            ReportSubject::Ad(id) => (OF_AD, std::slice::from_ref(id)),
+            ReportSubject::Campaigns(ids) if is_whole => (OF_WHOLE_CAMPAIGNS, ids),
+            ReportSubject::Campaigns(ids) => (OF_CAMPAIGNS, ids),
+            ReportSubject::AllCampaigns if !by_campaign && !by_ad => (OF_CUBE, &[]),
+            ReportSubject::AllCampaigns if is_whole => (OF_EACH_WHOLE_CAMPAIGN, &[]),
+            ReportSubject::AllCampaigns => (OF_EACH_CAMPAIGN, &[]),
+        }
+    }
+
+    /// How many periods the first query is about. Without a breakdown a period has one row. One more period may be
+    /// that of the cursor, and one more shows that the page is not the last.
+    fn first_periods(&self) -> usize {
+        if self.breakdown == Breakdown::default() { self.rows_max.saturating_add(2) } else { PERIODS_GROWTH }
     }
 }
 
@@ -221,6 +148,38 @@ struct PageBuilder<'a> {
 }
 
 impl PageBuilder<'_> {
+    /// Adds the rows of these parts, until the page is full.
+    async fn read(
+        &mut self,
+        t: &mut PgConnection,
+        parts: &Parts,
+        written: &(dyn WrittenMinutes + Sync),
+    ) -> Result<(), DatabaseError> {
+        let question = self.question;
+        let (sql, ids) = question.query();
+        let ids = ids.iter().map(|id| to_bigint(*id, "id")).collect::<Result<Vec<i64>, _>>()?;
+        let filter = RowFilter { dimensions: question.filter, advertiser: None };
+        let mut query = sqlx::query(sql).bind(wanted_rows(filter)).bind(ids).bind(question.breakdown.flags().to_vec());
+        for level in [&parts.minutes, &parts.hours, &parts.days] {
+            let times = |of: fn(&Part) -> Minute| {
+                level.iter().map(|part| to_timestamp(of(part).start_ms())).collect::<Result<Vec<DateTime<Utc>>, _>>()
+            };
+            query = query.bind(times(|part| part.at)?).bind(times(|part| part.period)?);
+        }
+        let mut rows = query.fetch(t);
+        while let Some(row) = rows.try_next().await? {
+            let (campaign_id, at) = (from_bigint(row.try_get(8)?, "campaign id")?, to_minute(row.try_get(7)?)?);
+            // What a replica still holds is counted from there.
+            if at >= written.end_of(campaign_id) {
+                continue;
+            }
+            if !self.add(key_of(&row)?, counts_of(&row, question.breakdown)?.of_campaign(campaign_id)) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns `false` once the page is full.
     fn add(&mut self, key: ReportKey, counts: ReportCounts) -> bool {
         self.page.rows_read += 1;
@@ -260,24 +219,21 @@ fn key_of(row: &PgRow) -> Result<ReportKey, DatabaseError> {
     })
 }
 
-fn counts_of(row: &PgRow, campaign_id: CampaignId, breakdown: Breakdown) -> Result<ReportCounts, DatabaseError> {
+fn counts_of(row: &PgRow, breakdown: Breakdown) -> Result<ReportCounts, DatabaseError> {
     let number = |column: usize| -> Result<u64, DatabaseError> { from_bigint(row.try_get(column)?, "clicks") };
     let text = |column: usize, is_asked: bool| -> Result<String, DatabaseError> {
         if is_asked { Ok(row.try_get(column)?) } else { Ok(String::new()) }
     };
-    let spend_micros = row.try_get(13)?;
-    let costs = CostSum { sum_micros: row.try_get(14)?, count: number(15)? };
-    let is_paying = spend_micros != 0 || costs.count > 0;
     let users: Option<&[u8]> = row.try_get(17)?;
     Ok(ReportCounts {
         clicks: number(11)?,
         invalid_clicks: number(12)?,
         sophisticated_clicks: number(18)?,
-        spend_micros,
-        costs,
+        spend_micros: row.try_get(13)?,
+        costs: CostSum { sum_micros: row.try_get(14)?, count: number(15)? },
         users: users.map(UserSketch::from_bytes).transpose().map_err(|_| DatabaseError::OutOfRange("user sketch"))?,
         revision: number(16)?,
-        paying: is_paying.then_some(campaign_id).into_iter().collect(),
+        paying: BTreeSet::new(),
         campaign_text: text(9, breakdown.by_campaign)?,
         ad_text: text(10, breakdown.by_ad)?,
     })

@@ -77,6 +77,18 @@ impl ReportCounts {
         }
     }
 
+    /// Whether it has any amount, and so needs a currency.
+    pub fn is_paid(&self) -> bool {
+        self.spend_micros != 0 || self.costs.count > 0
+    }
+
+    /// The same counts, as those of one campaign.
+    #[must_use]
+    pub fn of_campaign(mut self, campaign_id: CampaignId) -> ReportCounts {
+        self.paying = self.is_paid().then_some(campaign_id).into_iter().collect();
+        self
+    }
+
     /// A row that a recalculation has emptied stays in its table.
     pub fn has_clicks(&self) -> bool {
         self.clicks > 0 || self.invalid_clicks > 0

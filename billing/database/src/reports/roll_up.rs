@@ -1,11 +1,11 @@
 //! Sums of final minutes by hour, and of hours by day (UTC): `reports.ad_hour`, `reports.campaign_hour`,
-//! `reports.ad_day`, `reports.campaign_day`.
+//! `reports.cube_hour`, and the same three by day.
 //!
 //! Promises: an hour is rolled up once, after all groups are past it, in the transaction that says so. A final minute
 //! changes only by a recalculation, and that renews the sums in its own transaction. Both lock the rows of
 //! `reports.rolled_up`, so neither misses what the other writes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use chrono::{DateTime, Utc};
@@ -18,6 +18,7 @@ use clicktally_proto::identity::ids::CampaignId;
 use sqlx::postgres::PgRow;
 use sqlx::{Connection, PgConnection, Row};
 
+use super::cube::Cube;
 use super::report_counts::{ReportCounts, ReportKey};
 use super::report_parts::{DAY_MINUTES, HOUR_MINUTES, RolledUp};
 use super::top_ads::keep_lists;
@@ -38,10 +39,11 @@ enum Level {
 
 /// The tables of a level.
 struct Tables {
-    /// Empties both.
+    /// Empties all three: a trigger lets the cube go with the campaigns.
     delete: [&'static str; 2],
     add_ads: &'static str,
     add_campaigns: &'static str,
+    add_cube: &'static str,
     /// The sums over the level below, in the order of campaigns.
     sums: &'static str,
 }
@@ -110,6 +112,7 @@ impl Level {
             Level::Hour => Tables {
                 add_ads: add_ads!("reports.ad_hour"),
                 add_campaigns: add_campaigns!("reports.campaign_hour"),
+                add_cube: add_ads!("reports.cube_hour"),
                 delete: [
                     "DELETE FROM reports.ad_hour WHERE begins = $1",
                     "DELETE FROM reports.campaign_hour WHERE begins = $1",
@@ -119,6 +122,7 @@ impl Level {
             Level::Day => Tables {
                 add_ads: add_ads!("reports.ad_day"),
                 add_campaigns: add_campaigns!("reports.campaign_day"),
+                add_cube: add_ads!("reports.cube_day"),
                 delete: [
                     "DELETE FROM reports.ad_day WHERE begins = $1",
                     "DELETE FROM reports.campaign_day WHERE begins = $1",
@@ -239,10 +243,7 @@ pub(super) async fn renew(t: &mut PgConnection, changed: &[Minute]) -> Result<()
 }
 
 /// The sum of one combination of dimensions of an ad.
-struct AdSum {
-    key: ReportKey,
-    counts: ReportCounts,
-}
+type AdSum = (ReportKey, ReportCounts);
 
 /// Replaces the sums of an hour or a day. Memory is bounded, however many there are.
 async fn roll_up(t: &mut PgConnection, level: Level, begin: Minute) -> Result<(), DatabaseError> {
@@ -253,18 +254,23 @@ async fn roll_up(t: &mut PgConnection, level: Level, begin: Minute) -> Result<()
     }
     sqlx::query(tables.sums).bind(to_timestamp(begin_ms)?).bind(to_timestamp(end_ms)?).execute(&mut *t).await?;
     let mut campaign: Option<(CampaignId, ReportCounts)> = None;
-    let mut is_last = false;
+    let (mut cube, mut is_last) = (Cube::default(), false);
     while !is_last {
         let rows = sqlx::query(FETCH).fetch_all(&mut *t).await?;
         is_last = rows.len() < SUMS_PER_FETCH;
         let sums = rows.iter().map(sum_of).collect::<Result<Vec<AdSum>, _>>()?;
         add_ads(t, tables.add_ads, begin, &sums).await?;
+        let currencies = currencies_of(t, &sums).await?;
         let mut whole = Vec::new();
-        for AdSum { key, counts } in sums {
+        for (key, counts) in sums {
+            cube.add(&key, &counts, currencies.get(&key.campaign_id).map(String::as_str));
             match &mut campaign {
                 Some((id, sum)) if *id == key.campaign_id => sum.merge(counts),
                 _ => whole.extend(campaign.replace((key.campaign_id, counts))),
             }
+        }
+        if is_last || cube.is_full() {
+            add_ads(t, tables.add_cube, begin, &cube.take()).await?;
         }
         if is_last {
             whole.extend(campaign.take());
@@ -279,29 +285,40 @@ async fn roll_up(t: &mut PgConnection, level: Level, begin: Minute) -> Result<()
     Ok(())
 }
 
+/// A campaign that the catalogue does not have is left out.
+async fn currencies_of(t: &mut PgConnection, sums: &[AdSum]) -> Result<BTreeMap<CampaignId, String>, DatabaseError> {
+    let ids = sums.iter().map(|(key, _)| to_bigint(key.campaign_id, "campaign id"));
+    let found: Vec<(i64, String)> =
+        sqlx::query_as("SELECT campaign_id, currency::text FROM catalog.campaign WHERE campaign_id = ANY($1)")
+            .bind(ids.collect::<Result<Vec<i64>, _>>()?)
+            .fetch_all(t)
+            .await?;
+    found.into_iter().map(|(id, currency)| Ok((from_bigint(id, "campaign id")?, currency))).collect()
+}
+
 /// Each column goes as one array. A COPY sends its end apart from its rows, and for few rows that costs 40 ms: the end
 /// waits until the other side acknowledges the rows.
 async fn add_ads(t: &mut PgConnection, add: &'static str, begin: Minute, sums: &[AdSum]) -> Result<(), DatabaseError> {
     let ids = |id: fn(&ReportKey) -> u64| {
-        sums.iter().map(|sum| to_bigint(id(&sum.key), "id")).collect::<Result<Vec<i64>, _>>()
+        sums.iter().map(|(key, _)| to_bigint(id(key), "id")).collect::<Result<Vec<i64>, _>>()
     };
     let mut query = sqlx::query(add)
         .bind(to_timestamp(begin.start_ms())?)
         .bind(ids(|key| key.campaign_id)?)
         .bind(ids(|key| key.ad_id)?);
     for place in 0..4 {
-        query = query.bind(sums.iter().map(|sum| sum.key.dimensions[place].as_str()).collect::<Vec<_>>());
+        query = query.bind(sums.iter().map(|(key, _)| key.dimensions[place].as_str()).collect::<Vec<_>>());
     }
     query = query
-        .bind(sums.iter().map(|sum| sum.counts.campaign_text.as_str()).collect::<Vec<_>>())
-        .bind(sums.iter().map(|sum| sum.counts.ad_text.as_str()).collect::<Vec<_>>());
-    bind_counts(query, sums.iter().map(|sum| &sum.counts))?.execute(t).await?;
+        .bind(sums.iter().map(|(_, counts)| counts.campaign_text.as_str()).collect::<Vec<_>>())
+        .bind(sums.iter().map(|(_, counts)| counts.ad_text.as_str()).collect::<Vec<_>>());
+    bind_counts(query, sums.iter().map(|(_, counts)| counts))?.execute(t).await?;
     Ok(())
 }
 
 type Insert<'q> = sqlx::query::Query<'q, sqlx::Postgres, sqlx::postgres::PgArguments>;
 
-/// The last columns of all four tables.
+/// The last columns of all these tables.
 fn bind_counts<'q, 'c>(
     query: Insert<'q>,
     counts: impl Iterator<Item = &'c ReportCounts> + Clone,
@@ -332,14 +349,14 @@ fn sum_of(row: &PgRow) -> Result<AdSum, DatabaseError> {
             all
         });
     }
-    Ok(AdSum {
-        key: ReportKey {
+    Ok((
+        ReportKey {
             campaign_id: from_bigint(row.try_get(0)?, "campaign id")?,
             ad_id: from_bigint(row.try_get(1)?, "ad id")?,
             dimensions: [row.try_get(2)?, row.try_get(3)?, row.try_get(4)?, row.try_get(5)?],
             ..ReportKey::default()
         },
-        counts: ReportCounts {
+        ReportCounts {
             clicks: number(8)?,
             invalid_clicks: number(9)?,
             sophisticated_clicks: number(15)?,
@@ -351,5 +368,5 @@ fn sum_of(row: &PgRow) -> Result<AdSum, DatabaseError> {
             ad_text: row.try_get(7)?,
             ..ReportCounts::default()
         },
-    })
+    ))
 }

@@ -14,6 +14,7 @@ use crate::binary_copy::{BinaryCopy, CopyTarget, copy_rows};
 use crate::error::DatabaseError;
 use crate::pieces::Pieces;
 
+const AD_MINUTE: CopyTarget = CopyTarget { table: "reports.ad_minute", columns: MINUTE_COLUMNS };
 /// Takes the columns of `reports.ad_minute`.
 const NEW_MINUTE: CopyTarget = CopyTarget { table: "new_minute", columns: MINUTE_COLUMNS };
 pub(super) const MINUTE_COLUMNS: i16 = 18;
@@ -121,11 +122,16 @@ impl StreamRow for StoredWindow<'_> {
     const TOPIC: &'static str = WINDOW_COUNTS;
 
     async fn write(t: &mut PgConnection, rows: &[Self]) -> Result<(), DatabaseError> {
+        let (fired, mut others): (Vec<&Self>, Vec<&Self>) =
+            rows.iter().partition(|row| row.window.state == i32::from(WindowState::Fired));
+        if !add_if_new(t, &fired).await? {
+            others = rows.iter().collect();
+        }
+        if others.is_empty() {
+            return Ok(());
+        }
         sqlx::raw_sql("CREATE TEMP TABLE new_minute (LIKE reports.ad_minute)").execute(&mut *t).await?;
-        copy_rows(t, NEW_MINUTE, rows, |fields, StoredWindow { generation, window }| {
-            encode_minute(fields, window, generation.store(window.revision)?)
-        })
-        .await?;
+        copy_windows(t, NEW_MINUTE, &others).await?;
         sqlx::raw_sql(if is_broken(Mutant::Sink) { ADD_UP } else { UPSERT }).execute(&mut *t).await?;
         sqlx::raw_sql("DROP TABLE new_minute").execute(&mut *t).await?;
         Ok(())
@@ -141,6 +147,33 @@ impl StreamRow for StoredWindow<'_> {
     fn record(&self) -> Vec<u8> {
         self.window.encode_to_vec()
     }
+}
+
+/// Rows that have just fired are new, unless the topic delivers them again. COPY takes new rows at half the cost of an
+/// upsert. Returns `false`, and has written nothing, if PostgreSQL refuses it.
+async fn add_if_new(t: &mut PgConnection, rows: &[&StoredWindow<'_>]) -> Result<bool, DatabaseError> {
+    if rows.is_empty() {
+        return Ok(true);
+    }
+    let mut savepoint = t.begin().await?;
+    match copy_windows(&mut savepoint, AD_MINUTE, rows).await {
+        Ok(()) => savepoint.commit().await?,
+        // The upsert meets the same error, unless a row was there already, or policies of rows forbid COPY.
+        Err(DatabaseError::Sql(sqlx::Error::Database(_))) => {
+            savepoint.rollback().await?;
+            return Ok(false);
+        }
+        Err(error) => {
+            savepoint.rollback().await?;
+            return Err(error);
+        }
+    }
+    Ok(true)
+}
+
+async fn copy_windows(t: &mut PgConnection, to: CopyTarget, rows: &[&StoredWindow<'_>]) -> Result<(), DatabaseError> {
+    copy_rows(t, to, rows, |fields, row| encode_minute(fields, row.window, row.generation.store(row.window.revision)?))
+        .await
 }
 
 /// The columns of `reports.ad_minute`.

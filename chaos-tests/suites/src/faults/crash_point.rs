@@ -1,7 +1,6 @@
 //! A node that crashes at a named step between reading a click and archiving it. The fault arms the step, and load
 //! brings the node there. Only debug builds have fail points (`proto/src/fault.rs`).
 
-use super::restart_all;
 use crate::eventually::eventually;
 use crate::own_cluster::{NODE_DEADLINE, OwnCluster};
 
@@ -31,16 +30,16 @@ const WRITERS_STEPS: [&str; 6] = [
 /// Arms all nodes with one step after the other, and each time waits for a crash. Leaves all nodes down.
 pub(super) async fn crash_writers(own: &mut OwnCluster) -> anyhow::Result<()> {
     for step in WRITERS_STEPS {
-        restart_all::kill(own).await;
-        restart_all::start(own, &[(FAIL_AT, step)]).await?;
+        own.cluster.kill().await;
+        own.cluster.start_nodes(&[(FAIL_AT, step)]).await?;
         let has_crashed = async || own.cluster.nodes.iter().find(|node| !node.is_running()).map(drop).ok_or("all run");
         if let Err(error) = eventually(&format!("a node crashes at {step}"), NODE_DEADLINE, has_crashed).await {
-            restart_all::kill(own).await;
-            restart_all::start(own, &[]).await?;
+            own.cluster.kill().await;
+            own.cluster.start_nodes(&[]).await?;
             return Err(error);
         }
     }
-    restart_all::kill(own).await;
+    own.cluster.kill().await;
     Ok(())
 }
 

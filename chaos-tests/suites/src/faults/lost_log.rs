@@ -9,7 +9,7 @@ use rdkafka::admin::AdminOptions;
 use rdkafka::producer::FutureRecord;
 use rdkafka::{Offset, TopicPartitionList};
 
-use super::{Stage, halts, restart_all};
+use super::{Stage, halts};
 use crate::eventually::{HANG_MAX, eventually};
 
 const SIGNED: [&str; 4] = ["--by", "chaos", "--reason", "a fault of a chaos run"];
@@ -20,13 +20,13 @@ pub(super) async fn truncate(stage: &mut Stage, draw: u64) -> anyhow::Result<()>
     stage.traffic.rest().await?;
     stage.audit.secure(move |partition| partition == shard).await?;
     let own = stage.own()?;
-    restart_all::kill(own).await;
+    own.cluster.kill().await;
     let lost = FutureRecord::<(), str>::to(RAW_CLICKS).partition(shard).payload("never read");
     own.services.log().probe_producer()?.send(lost, HANG_MAX).await.map_err(|(error, _)| error)?;
     let mut all = TopicPartitionList::new();
     all.add_partition_offset(RAW_CLICKS, shard, Offset::End)?;
     own.services.log().admin()?.delete_records(&all, &AdminOptions::new()).await?;
-    restart_all::start(own, &[]).await?;
+    own.cluster.start_nodes(&[]).await?;
     own.cluster.wait_ready().await?;
     halts::until_reported(own, &format!("shard {shard}")).await
 }

@@ -32,7 +32,6 @@ mod postgres_frozen;
 mod postgres_link;
 mod postgres_older_copy;
 mod restart;
-mod restart_all;
 mod topic_settings;
 mod upgrade;
 mod wrong_clock;
@@ -103,7 +102,7 @@ pub async fn inject(stage: &mut Stage, fault: PlannedFault) -> anyhow::Result<In
         Pause | ShortPause | LongPause => pause::inject(stage.own()?, target)?,
         Restart => restart::inject(stage.own()?, target).await?,
         Upgrade => upgrade::inject(stage.own()?, target).await?,
-        RestartAll => restart_all::kill(stage.own()?).await,
+        RestartAll => stage.own()?.cluster.kill().await,
         CrashPoint => crash_point::inject(stage.own()?, target, fault.draw).await?,
         Partition => partition::inject(stage.own()?, target),
         OneWayPartition => one_way_partition::inject(stage.own()?, target),
@@ -151,7 +150,7 @@ pub async fn undo(stage: &mut Stage, injected: Injected) -> anyhow::Result<()> {
         Kill | Restart => stage.own()?.cluster.node(target)?.start(&[]).await,
         Upgrade => stage.own()?.start_again(target, &[]).await,
         Pause | ShortPause | LongPause => pause::undo(stage.own()?, target),
-        RestartAll | CrashWriters => restart_all::start(stage.own()?, &[]).await,
+        RestartAll | CrashWriters => stage.own()?.cluster.start_nodes(&[]).await,
         FatalProducer => fatal_producer::undo(stage.own()?, target).await,
         CrashPoint => crash_point::undo(stage.own()?, target).await,
         Partition | OneWayPartition => {

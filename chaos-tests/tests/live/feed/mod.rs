@@ -1,6 +1,5 @@
 //! A corrected window, as every reader of counts finds it: the API, a consumer of the topic, and ClickHouse.
 
-use std::ffi::OsStr;
 use std::fmt::Write;
 
 use clicktally_chaos_tests::cluster::ClusterOptions;
@@ -12,20 +11,14 @@ use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::text::time::format_time;
 use rdkafka::Message;
 use serde_json::{Value, json};
+use tokio::process::Command;
 
 use crate::halted_parts::sql;
+use crate::programs::{PROJECT, printed, python_packages};
 
-const PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const PACKAGES: [&str; 3] = ["chdb==4.5.1", "confluent-kafka==2.16.2", "grpcio-tools==1.86.0"];
 /// The load has none of this number.
 const AD: u64 = 9_001;
-
-async fn printed(program: &str, arguments: impl IntoIterator<Item: AsRef<OsStr>>, packages: &str) -> String {
-    let output = tokio::process::Command::new(program).args(arguments).env("PYTHONPATH", packages).output().await;
-    let output = output.unwrap();
-    assert!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
-}
 
 async fn get(trial: &Trial, path: &str) -> Value {
     eventually(path, HANG_MAX, async || trial.cluster.client.get(path).await).await.unwrap()
@@ -71,8 +64,7 @@ async fn the_api_shows_the_corrections(trial: &Trial, minute: u64) {
 }
 
 async fn other_programs_load_the_topic(trial: &Trial) {
-    let install = [&[env!("CARGO_TARGET_TMPDIR")][..], &PACKAGES].concat();
-    let packages = printed(&format!("{PROJECT}/deploy/python-packages"), install, "").await;
+    let packages = python_packages(&PACKAGES).await;
     let (brokers, mut records) = (trial.services.kafka.bootstrap(), String::new());
     let as_hex = |record: &rdkafka::message::BorrowedMessage<'_>| {
         record.payload().unwrap_or_default().iter().try_for_each(|byte| write!(records, "{byte:02x}"))?;
@@ -82,7 +74,8 @@ async fn other_programs_load_the_topic(trial: &Trial) {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("records"), records).unwrap();
     let script = format!("{PROJECT}/chaos-tests/tests/live/feed/load.py");
-    let found = printed("python3", [&script, PROJECT, folder.path().to_str().unwrap(), &brokers], &packages).await;
+    let arguments = [&script, PROJECT, folder.path().to_str().unwrap(), &brokers];
+    let found = printed(Command::new("python3").args(arguments).env("PYTHONPATH", packages)).await;
     let found: Value = serde_json::from_str(&found).unwrap();
     let counts = trial.database.stream_counts().await.unwrap();
     let expected: Vec<[u64; 3]> = counts.iter().map(|((ad, minute), clicks)| [*ad, *minute, *clicks]).collect();

@@ -86,6 +86,20 @@ impl Trial {
         eventually("a node answers", HANG_MAX, async || self.cluster.client.cluster().await).await
     }
 
+    /// The value of a metric summed over its series and all nodes. `labelled` selects the series that name this label.
+    pub async fn metric(&self, name: &str, labelled: &str) -> anyhow::Result<f64> {
+        let mut sum = 0.0;
+        for url in &self.cluster.client.urls {
+            let page = reqwest::get(format!("{url}/metrics")).await?.text().await?;
+            let lines =
+                page.lines().filter(|line| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' '])));
+            for line in lines.filter(|line| line.contains(labelled)) {
+                sum += line.rsplit(' ').next().unwrap_or_default().parse::<f64>()?;
+            }
+        }
+        Ok(sum)
+    }
+
     /// Starts a load through both doors with repeats, disorder, late, invalid and malformed clicks; `more` is
     /// appended to it. It goes on until [`TrialLoad::end`].
     pub fn start_load(&self, more: &[&str]) -> anyhow::Result<TrialLoad> {

@@ -27,7 +27,8 @@ async fn every_part_whose_task_dies_is_reported_everywhere_before_the_task_has_e
         Shard(ShardId(3)), ShardWatch(GroupId(1)), WindowPublisher(GroupId(1)), Placement, Presence, Leadership,
         Founding, Voters, PlannedTerms, Budgets, Credits, PostgreSql, WindowWriter, RollUps, CatalogueWriter, Archive,
         VerdictArchive, Reconciliation, Nights, RequestLog, LogTopics, LogClock, AccessFile, LinkKeys, Certificate,
-        Spool, IssuerKeys, PeerCertificate, AdminCertificate, HttpInterface, Compaction, Alerts, Retention
+        Spool, IssuerKeys, PeerCertificate, AdminCertificate, HttpInterface, Compaction, Alerts, Retention,
+        Heartbeat
     };
     for part in parts {
         let label = format!("part=\"{}\"", part.name());

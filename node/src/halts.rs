@@ -41,6 +41,7 @@ pub enum Part {
     Budgets,
     Credits,
     PostgreSql,
+    Heartbeat,
     WindowWriter,
     RollUps,
     Retention,
@@ -79,6 +80,7 @@ impl Part {
             Part::Budgets => "budgets",
             Part::Credits => "budget credits",
             Part::PostgreSql => "postgresql",
+            Part::Heartbeat => "postgresql heartbeat",
             Part::WindowWriter => "window writer",
             Part::RollUps => "roll-ups",
             Part::Retention => "retention",
@@ -125,6 +127,7 @@ impl Part {
             Part::Budgets => "campaigns that are no longer asked about stay in memory",
             Part::Credits => "invalid clicks give nothing back to budgets of groups that this node leads",
             Part::PostgreSql => "reports, invoices and the archive are delayed",
+            Part::Heartbeat => "this node does not notice if PostgreSQL loses commits",
             Part::WindowWriter => "reports do not get newer",
             Part::RollUps => "reports over long times take longer and longer",
             Part::Retention => "old reports are not deleted, and PostgreSQL grows",
@@ -167,26 +170,21 @@ impl Halts {
     }
 
     /// Notes that `part` does not go on before an operator acts. A part that looks again from time to time may note the
-    /// same again.
+    /// same again: the log gets it once.
     pub fn halted(&self, part: Part, reason: &dyn Display) {
-        let (name, number, consequence) = (part.name(), part.number(), part.consequence());
-        tracing::error!(part = name, number, %reason, consequence, "halted until an operator acts");
+        let reason = reason.to_string();
         let mut parts = self.parts.lock();
         match parts.get_mut(&part) {
-            Some(halt) => halt.reason = reason.to_string(),
+            Some(halt) if halt.reason == reason => return,
+            Some(halt) => halt.reason.clone_from(&reason),
             None => {
-                parts.insert(part, Halt { reason: reason.to_string(), since_ms: self.clock.now_ms() });
+                parts.insert(part, Halt { reason: reason.clone(), since_ms: self.clock.now_ms() });
                 gauge(part).inc();
             }
         }
-    }
-
-    /// The same for a part that looks often: the log gets each reason once.
-    pub fn halted_once(&self, part: Part, reason: &str) {
-        let is_known = self.parts.lock().get(&part).is_some_and(|halt| halt.reason == reason);
-        if !is_known {
-            self.halted(part, &reason);
-        }
+        drop(parts);
+        let (name, number, consequence) = (part.name(), part.number(), part.consequence());
+        tracing::error!(part = name, number, %reason, consequence, "halted until an operator acts");
     }
 
     /// Notes that `part` works, again or still.

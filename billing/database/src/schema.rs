@@ -79,6 +79,7 @@ mod tests {
             (33, "ff34355753698d7b"),
             (34, "c7121bb85ba827de"),
             (35, "904844c79defdce9"),
+            (36, "7709d993b20c5d44"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -216,7 +216,7 @@ fault_kinds! {
         asks "How does a writer learn whether its rows were committed?"
     PostgresOlderCopy "postgres-older-copy" Postgres "postgres-older-copy.md"
         does "Replaces PostgreSQL by a copy that lacks its newest commits, as a failover does."
-        shows "Windows, terms and the archive are written again from where the copy ends."
+        shows "clicktally_postgres_older_copies_total rises, and the logs say where the copy ends. Windows, terms and the archive are written again."
         asks "What has to be done again by hand?"
     LeaderMoved "leader-moved" Kafka "broker-down.md"
         does "Moves all partitions of the raw log to a second broker, and back."

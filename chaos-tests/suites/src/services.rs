@@ -1,6 +1,6 @@
 //! The two real services below a cluster, in one directory.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clicktally_embedded::{Kafka, KafkaOptions, Postgres, PostgresOptions};
@@ -64,6 +64,28 @@ impl Services {
         let another = Postgres::start(PostgresOptions::for_tests(data)).await.context("another PostgreSQL")?;
         std::mem::replace(&mut self.postgres, another).stop().await?;
         Ok(())
+    }
+
+    /// Makes a standby of PostgreSQL that gets no later commit. The files of a frozen server are as after a crash.
+    pub async fn make_standby(&self) -> anyhow::Result<()> {
+        let folders = [self.postgres.cluster_dir(), self.standby_dir()];
+        self.postgres.pause();
+        let copied = tokio::process::Command::new("cp").arg("-a").args(folders).output().await;
+        self.postgres.resume();
+        let copied = copied?;
+        anyhow::ensure!(copied.status.success(), "cp: {}", String::from_utf8_lossy(&copied.stderr));
+        Ok(())
+    }
+
+    pub async fn fail_over_to_standby(&mut self) -> anyhow::Result<()> {
+        self.postgres.kill().await;
+        std::fs::remove_dir_all(self.postgres.cluster_dir())?;
+        std::fs::rename(self.standby_dir(), self.postgres.cluster_dir())?;
+        Ok(self.postgres.restart().await?)
+    }
+
+    fn standby_dir(&self) -> PathBuf {
+        self.postgres.cluster_dir().with_extension("standby")
     }
 
     async fn start(kafka: KafkaOptions, postgres: PostgresOptions) -> anyhow::Result<Services> {

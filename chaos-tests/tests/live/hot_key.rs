@@ -6,24 +6,10 @@ use clicktally_chaos_tests::trial::Trial;
 
 const AD: u64 = 1;
 
-/// The value of a metric summed over its series and all nodes. `labelled` selects the series that name this label.
-async fn metric(trial: &Trial, name: &str, labelled: &str) -> anyhow::Result<f64> {
-    let mut sum = 0.0;
-    for url in &trial.cluster.client.urls {
-        let page = reqwest::get(format!("{url}/metrics")).await?.text().await?;
-        let lines =
-            page.lines().filter(|line| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' '])));
-        for line in lines.filter(|line| line.contains(labelled)) {
-            sum += line.rsplit(' ').next().unwrap_or_default().parse::<f64>()?;
-        }
-    }
-    Ok(sum)
-}
-
 /// What a checkpoint brought is in replicated state a moment before its owner's metrics show it.
 async fn until_metrics_show(trial: &Trial, distinct: u64) {
     eventually("every id of the last minutes is remembered, once", HANG_MAX, async || {
-        let ids = metric(trial, "clicktally_seen_ids", "").await?;
+        let ids = trial.metric("clicktally_seen_ids", "").await?;
         anyhow::ensure!(ids == distinct as f64, "{ids} of {distinct}");
         Ok(())
     })
@@ -66,7 +52,7 @@ async fn a_viral_ad_is_shared_evenly_counted_exactly_and_named() {
     let distinct: u64 = shards.values().map(|shard| shard.outcomes.counted + shard.outcomes.invalid).sum();
     until_metrics_show(&trial, distinct).await;
     let ids = distinct as f64;
-    let metric = async |name, labelled| metric(&trial, name, labelled).await.unwrap();
+    let metric = async |name, labelled| trial.metric(name, labelled).await.unwrap();
 
     // Stage two gets one partial count for each shard, checkpoint and row of the ad, however many clicks are in it. How
     // many checkpoints there are depends on the time that counting takes.

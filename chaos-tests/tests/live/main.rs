@@ -40,6 +40,7 @@ mod log_watcher;
 mod membership;
 mod memory_budget;
 mod node_faults;
+mod older_copy;
 mod overtaken_shard;
 mod page_walk;
 mod peer_tls;

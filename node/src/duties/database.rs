@@ -1,5 +1,5 @@
 //! Everything that needs PostgreSQL: the connection, then the window writer, the roll-ups, the catalogue writer, the
-//! archive, the nights of billing, the record of requests, and the metrics of reconciliation.
+//! archive, the nights of billing, the record of requests, the heartbeat, and the metrics of reconciliation.
 //! Counting never waits for any of it.
 
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 
 use super::archive::{self, ArchiveDuty};
 use super::nights::{self, NightDuty};
-use super::{alerts, cluster_file, compaction, reconciliation, requests, retention, roll_ups};
+use super::{alerts, cluster_file, compaction, heartbeat, reconciliation, requests, retention, roll_ups};
 use crate::config::{Config, Role};
 use crate::halts::{Halts, Part};
 use crate::retry::{self, Backoff};
@@ -48,6 +48,8 @@ pub async fn run(
     };
     duties.spawn(supervised(Part::Founding, &halts, named));
     let Some(database) = connect(&config.postgres.url, &halts, &mut stop).await else { return };
+    let heartbeat = heartbeat::run(database.clone(), config.node.id, Arc::clone(&halts), stop.clone());
+    duties.spawn(supervised(Part::Heartbeat, &halts, heartbeat));
     let figures = reconciliation::show(database.clone(), Arc::clone(&clock), Arc::clone(&halts), stop.clone());
     duties.spawn(supervised(Part::Reconciliation, &halts, figures));
     let url_file = config.billing.alert_url_file.clone();

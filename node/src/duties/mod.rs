@@ -6,6 +6,7 @@ pub mod archive;
 pub mod cluster_file;
 pub mod compaction;
 pub mod database;
+pub mod heartbeat;
 pub mod log_topics;
 pub mod nights;
 pub mod reconciliation;

@@ -36,7 +36,7 @@ pub async fn follow(
                     record.loaded(part.name());
                 }
             }
-            Err(error) => halts.halted_once(part, &format!("{error:#}")),
+            Err(error) => halts.halted(part, &format!("{error:#}")),
         }
     }
 }

@@ -98,7 +98,7 @@ impl IssuerKeys {
             }
         }
         match self.fetched.values().find_map(|(_, failure)| failure.as_ref()) {
-            Some(failure) => halts.halted_once(Part::IssuerKeys, failure),
+            Some(failure) => halts.halted(Part::IssuerKeys, &failure),
             None => halts.works(Part::IssuerKeys),
         }
     }

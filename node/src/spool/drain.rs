@@ -78,7 +78,7 @@ impl Drain {
             None => self.halts.works(Part::Spool),
             Some(file) => {
                 let advice = "the log has what could be read of it; check the disk, and move the file away";
-                self.halts.halted_once(Part::Spool, &format!("{} is damaged: {advice}", file.display()));
+                self.halts.halted(Part::Spool, &format!("{} is damaged: {advice}", file.display()));
             }
         }
         Ok(())

@@ -1,11 +1,13 @@
-//! Schema `audit`: whose revisions this database holds, and who changed what.
+//! Schema `audit`: whose revisions this database holds, who changed what, and whether commits were lost.
 
 pub mod cluster;
 pub mod generation;
+pub mod heartbeat;
 pub mod request;
 
 pub use cluster::{Adoption, adopt_database, require_owner};
 pub use generation::{Generation, REVISION_END};
+pub use heartbeat::{Heartbeat, send_heartbeat};
 pub use request::{
     AuditedRequest, BrokenChain, ChainEnd, RecordedRequest, RequestKind, add_requests, expire_requests,
     newest_requests, verify_requests,

@@ -30,7 +30,6 @@ mod poison_records;
 mod postgres_down;
 mod postgres_frozen;
 mod postgres_link;
-mod postgres_older_copy;
 mod restart;
 mod topic_settings;
 mod upgrade;
@@ -129,7 +128,7 @@ pub async fn inject(stage: &mut Stage, fault: PlannedFault) -> anyhow::Result<In
         MembershipChurn => members::invite(stage.own()?).await?,
         PostgresSlow => postgres_link::slow_down(stage.own()?),
         UnknownCommit => postgres_link::lose_commits(stage.own()?).await?,
-        PostgresOlderCopy => postgres_older_copy::copy(stage.own()?).await?,
+        PostgresOlderCopy => stage.own()?.services.make_standby().await?,
         LeaderMoved => leader_moved::inject(stage.own()?).await?,
         LogTruncated => lost_log::truncate(stage, fault.draw).await?,
         TopicRecreated => lost_log::make_again(stage).await?,
@@ -176,7 +175,7 @@ pub async fn undo(stage: &mut Stage, injected: Injected) -> anyhow::Result<()> {
             postgres_link::undo(stage.own()?);
             Ok(())
         }
-        PostgresOlderCopy => postgres_older_copy::fail_over(stage.own()?).await,
+        PostgresOlderCopy => stage.own()?.services.fail_over_to_standby().await,
         LeaderMoved => leader_moved::undo(stage.own()?).await,
         LogTruncated => lost_log::skip(stage, injected.fault.draw).await,
         TopicRecreated => lost_log::adopt(stage).await,

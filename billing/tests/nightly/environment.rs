@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use clicktally_billing::archive::{ArchiveOptions, ArchiveStore, Archiver, log_end_offsets};
 use clicktally_billing::metrics::BillingMetrics;
@@ -19,6 +20,7 @@ use crate::clicks::HANG_MAX;
 
 /// Set for a child process that archives until it dies: `brokers topic database-url folder records-per-file`.
 const CHILD: &str = "CLICKTALLY_TEST_ARCHIVER";
+const LOOK_PAUSE: Duration = Duration::from_millis(20);
 
 pub(crate) struct Services {
     kafka: Kafka,
@@ -138,15 +140,24 @@ pub(crate) async fn duty(database: &Database) -> LockSession {
 
 /// Takes a lock once no other session has it. PostgreSQL may take a moment to see that a process died.
 pub(crate) async fn hold(database: &Database, lock: AdvisoryLock) -> LockSession {
-    let obtained = async {
+    eventually("the duty is free", HANG_MAX, || async { database.try_lock(lock).await.unwrap() }).await
+}
+
+/// Looks again and again until it finds something, for what PostgreSQL does not announce.
+pub(crate) async fn eventually<T, F: Future<Output = Option<T>>>(
+    what: &str,
+    deadline: Duration,
+    look: impl Fn() -> F,
+) -> T {
+    let found = async {
         loop {
-            if let Some(session) = database.try_lock(lock).await.unwrap() {
-                return session;
+            match look().await {
+                Some(found) => return found,
+                None => tokio::time::sleep(LOOK_PAUSE).await,
             }
-            tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(HANG_MAX, obtained).await.expect("the duty is free")
+    tokio::time::timeout(deadline, found).await.expect(what)
 }
 
 fn archive_options(brokers: &str, topic: &str, file_records_max: usize) -> ArchiveOptions {

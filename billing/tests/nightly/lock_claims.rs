@@ -7,7 +7,7 @@ use clicktally_database::{AdvisoryLock, Database, Day, PoolLimits};
 use clicktally_proto::next_move::NextMove;
 
 use crate::clicks::HANG_MAX;
-use crate::environment::{Environment, World, duty, hold};
+use crate::environment::{Environment, World, duty, eventually, hold};
 
 /// Sessions of this database that wait for an advisory lock inside PostgreSQL.
 async fn sessions_in_line(world: &World) -> i64 {
@@ -20,8 +20,11 @@ async fn sessions_in_line(world: &World) -> i64 {
 async fn until_a_lock_was_tried(world: &World, sessions: i64) {
     let tries = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()
         AND (query LIKE '%try_advisory%' OR query LIKE '%pg_advisory%')";
-    let tried = async { while sqlx::query_scalar::<_, i64>(tries).fetch_one(&world.pool).await.unwrap() < sessions {} };
-    tokio::time::timeout(HANG_MAX, tried).await.expect("a session tries the lock");
+    let tried = || async {
+        let found: i64 = sqlx::query_scalar(tries).fetch_one(&world.pool).await.unwrap();
+        (found >= sessions).then_some(())
+    };
+    eventually("a session tries the lock", HANG_MAX, tried).await;
 }
 
 pub(crate) async fn a_standby_keeps_no_snapshot_so_an_index_can_be_built(environment: &Environment) {

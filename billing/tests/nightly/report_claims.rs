@@ -11,7 +11,7 @@ use clicktally_proto::counts::window_count::WindowCount;
 use clicktally_proto::event_time::Minute;
 
 use crate::billing_claims::count;
-use crate::environment::{Environment, World, hold, is_killed_at};
+use crate::environment::{Environment, World, eventually, hold, is_killed_at};
 
 /// Set for a child process that rolls up until it dies: the URL of its database.
 const CHILD: &str = "CLICKTALLY_TEST_ROLL_UP";
@@ -95,15 +95,9 @@ async fn rows_taken(world: &World, figure: &str, reached: i64) -> i64 {
     let sql = format!(
         "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = 'campaign_hour' AND {figure} >= {reached}"
     );
-    for _ in 0..1_200 {
-        if let Some(taken) =
-            sqlx::query_scalar(sqlx::AssertSqlSafe(sql.clone())).fetch_optional(&world.pool).await.unwrap()
-        {
-            return taken;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    }
-    panic!("{figure} does not reach {reached}");
+    let taken =
+        || async { sqlx::query_scalar(sqlx::AssertSqlSafe(sql.clone())).fetch_optional(&world.pool).await.unwrap() };
+    eventually(&format!("{figure} reaches {reached}"), std::time::Duration::from_secs(120), taken).await
 }
 
 pub(crate) async fn a_month_of_a_campaign_by_hour_reads_720_rows(environment: &Environment) {

@@ -2,7 +2,7 @@
 
 use clicktally_database::{AdvisoryLock, Database};
 
-use crate::environment::Environment;
+use crate::environment::{Environment, eventually};
 
 /// The server itself makes its certificate, because the files must belong to its user.
 const MAKE_CERTIFICATE: &str = "COPY (SELECT 1) TO PROGRAM 'openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 \
@@ -22,12 +22,8 @@ pub(crate) async fn a_server_is_believed_only_with_its_certificate(environment: 
     let with = |certificate: &str| format!("{}?sslmode=verify-full&sslrootcert={certificate}", world.database_url);
     // The server reads its new setting a moment later.
     let trusted = with(&format!("{folder}/server.crt"));
-    let connected = async {
-        while Database::connect_and_migrate(&trusted).await.is_err() {
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(std::time::Duration::from_secs(60), connected).await.expect("an encrypted connection");
+    let connected = || async { Database::connect_and_migrate(&trusted).await.ok() };
+    eventually("an encrypted connection", std::time::Duration::from_secs(60), connected).await;
     let encrypted = sqlx::PgPool::connect(&trusted).await.unwrap();
     let is_encrypted = "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
     assert!(sqlx::query_scalar::<_, bool>(is_encrypted).fetch_one(&encrypted).await.unwrap());

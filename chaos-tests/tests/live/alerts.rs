@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::http::StatusCode;
 use clicktally_chaos_tests::cluster::ClusterOptions;
-use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
+use clicktally_chaos_tests::eventually::HANG_MAX;
 use clicktally_chaos_tests::trial::Trial;
 use serde_json::Value;
 use tokio::sync::watch;
@@ -30,8 +30,6 @@ async fn a_day_that_pages_is_posted_until_the_webhook_takes_it() {
     let mut trial = Trial::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::default() }).await.unwrap();
     let setting = ("CLICKTALLY_BILLING__ALERT_URL_FILE", file.path().to_str().unwrap());
     trial.cluster.nodes[0].start(&[setting]).await.unwrap();
-    let is_migrated = async || trial.database.reported_rows().await;
-    eventually("the tables are there", HANG_MAX, is_migrated).await.unwrap();
     let days = "INSERT INTO billing.reconciled_day (day, revision, batch_clicks, stream_clicks, billed_clicks, unexplained, pages)
         VALUES ('2026-11-01', 1, 1000, 1000, 1000, 0, false), ('2026-11-02', 1, 1000, 993, 1000, 7, true)";
     sql(&trial, days.to_owned()).await;

@@ -3,7 +3,6 @@
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
-use clicktally_database::Database;
 use clicktally_proto::click_log::WINDOW_COUNTS;
 use clicktally_proto::counts::window_count::WindowCount;
 use prost::Message;
@@ -31,7 +30,6 @@ async fn a_count_of_windows_that_postgresql_does_not_have_yet_is_refused_and_not
     let backlog = ["--behind-s=7300", "--span-s=7200", "--clicks=30000", "--rate=0", "--ads=20"];
     let summary = trial.start_log_load(&backlog).unwrap().end().await.unwrap();
     write_an_impossible_row(&trial).await;
-    Database::connect_and_migrate(&trial.services.postgres.url()).await.unwrap();
     // Reports can be read meanwhile. Only the writer must wait.
     let pool = sqlx::PgPool::connect(&trial.services.postgres.url()).await.unwrap();
     let mut lock = pool.begin().await.unwrap();

@@ -57,6 +57,14 @@ pub(crate) async fn stop(mut up: Child) {
     assert!(status.success(), "{status}");
 }
 
+/// A script may use the database as soon as it has the address.
+async fn require_all_tables(database_url: &str) {
+    let pool = sqlx::PgPool::connect(database_url).await.unwrap();
+    let applied: i64 = sqlx::query_scalar("SELECT count(*) FROM _sqlx_migrations").fetch_one(&pool).await.unwrap();
+    let migrations = Path::new(env!("CARGO_MANIFEST_DIR")).join("../billing/database/migrations");
+    assert_eq!(usize::try_from(applied).unwrap(), std::fs::read_dir(migrations).unwrap().count());
+}
+
 /// Sends it until it is acknowledged: a request may time out on a busy machine, and a repeat does not count. Returns
 /// the answer.
 async fn send_click(client: &ClusterClient, event: &str) -> serde_json::Value {
@@ -147,6 +155,7 @@ async fn a_local_system_prints_its_addresses_takes_a_click_and_goes_on_where_it_
     let folder = tempfile::Builder::new().prefix("clicktally-up-").tempdir().unwrap();
     let (data, log) = (folder.path().join("data"), folder.path().join("up.log"));
     let (up, first) = start(&data, &log, &[]).await;
+    require_all_tables(&first["DATABASE_URL"]).await;
     let client = ClusterClient::new(vec![first["CLICKTALLY_URL"].clone()]).unwrap();
     send_click(&client, "one").await;
     until_counted(&client, 1).await;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::Args;
+use clicktally_database::Database;
 use clicktally_embedded::{Child, ChildSpec, Kafka, KafkaOptions, Postgres, PostgresOptions, port};
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
@@ -92,12 +93,15 @@ impl LocalSystem {
             async {
                 let mut kafka = KafkaOptions::serving(folder.join("kafka"));
                 kafka.port = Some(layout.kafka_port);
-                Kafka::start(kafka).await
+                Ok(Kafka::start(kafka).await?)
             },
             async {
                 let mut postgres = PostgresOptions::serving(folder.join("postgres"));
                 postgres.port = Some(layout.postgres_port);
-                Postgres::start(postgres).await
+                let postgres = Postgres::start(postgres).await?;
+                // Nodes are ready before they have made the tables, and scripts use the database at once.
+                Database::connect_and_migrate(&postgres.url()).await?;
+                anyhow::Ok(postgres)
             }
         )?;
         let mut system = LocalSystem { kafka, postgres, certificates, nodes: Vec::new() };

@@ -6,6 +6,7 @@ use clicktally_database::Database;
 use clicktally_database::billing::{PastUsage, past_usage};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::money::{Micros, Money, price_of};
+use clicktally_proto::signed_price::click_price;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{BillingError, bigint};
@@ -65,7 +66,7 @@ fn repriced(usage: &[PastUsage], other: &OtherTerms) -> Result<RepricedCampaign,
     let overflow = || BillingError::Overflow("an amount");
     let (mut would_bill_clicks, mut would_bill) = (0_u64, 0_i64);
     for day in usage {
-        let price = other.cost_per_click_micros.unwrap_or(day.price_micros);
+        let price = other.cost_per_click_micros.map_or(day.price_micros, |most| click_price(day.signed_price, most));
         let budget = other.budget_micros.unwrap_or(day.budget_micros);
         let left = budget.saturating_sub(day.billed_before_micros).saturating_sub(would_bill).max(0);
         // Free clicks are always within the budget.
@@ -98,6 +99,7 @@ mod tests {
             campaign_id: 7,
             currency: Currency::USD,
             price_micros: 100,
+            signed_price: None,
             clicks,
             billed_clicks,
             amount_micros: 100 * billed_clicks.cast_signed(),

@@ -17,10 +17,11 @@ use crate::judged_clicks::JudgedClicks;
 use crate::lease::{DrawLease, LeaseCharge, LeaseId, SettleLease};
 use crate::limits::{REASON_BYTES_MAX, WHO_BYTES_MAX};
 use crate::money::{Currency, Micros};
+use crate::signed_price::{SignedClicks, SignedPrice};
 
 /// This build applies the commands of this level and below. Increment it when adding commands, and give each new
 /// command its level in [`Command::level`].
-pub const COMMAND_LEVEL: u16 = 3;
+pub const COMMAND_LEVEL: u16 = 4;
 /// The level that every build applies, and that is assumed of a node which has announced none.
 pub const COMMAND_LEVEL_MIN: u16 = 1;
 
@@ -107,11 +108,31 @@ pub enum Command {
     /// Gives the price of invalid clicks back to their budgets. Without verdicts, it begins to note at which price
     /// clicks are charged.
     JudgeClicks(JudgedClicks),
+    /// A checkpoint with clicks that have signed prices.
+    PricedCheckpoint {
+        checkpoint: Checkpoint,
+        /// What leases pay for the other clicks.
+        charges: Vec<LeaseCharge>,
+        signed: SignedClicks,
+    },
+    /// As `JudgeClicks`, with the signed price of each click.
+    JudgePricedClicks {
+        judged: JudgedClicks,
+        prices: Vec<Option<SignedPrice>>,
+    },
 }
 
 impl Command {
-    /// `has_dimensions`: whether any cell has. Builds that know none apply the other checkpoints all the same.
-    pub fn count(checkpoint: Checkpoint, has_dimensions: bool, charges: Vec<LeaseCharge>) -> Command {
+    /// The oldest command that says all of it. `has_dimensions`: whether any cell has.
+    pub fn count(
+        checkpoint: Checkpoint,
+        has_dimensions: bool,
+        charges: Vec<LeaseCharge>,
+        signed: SignedClicks,
+    ) -> Command {
+        if !signed.cells.is_empty() {
+            return Command::PricedCheckpoint { checkpoint, charges, signed };
+        }
         match (charges.is_empty(), has_dimensions) {
             (false, _) => Command::ChargedCheckpoint { checkpoint, charges },
             (true, true) => Command::DetailedCheckpoint(checkpoint),
@@ -119,20 +140,46 @@ impl Command {
         }
     }
 
+    /// The oldest command that says all of it. `prices`: one for each click.
+    pub fn judge(judged: JudgedClicks, prices: Vec<Option<SignedPrice>>) -> Command {
+        assert_eq!(judged.clicks.len(), prices.len(), "each judged click has a signed price, or none");
+        let has_prices = prices.iter().any(Option::is_some);
+        if has_prices { Command::JudgePricedClicks { judged, prices } } else { Command::JudgeClicks(judged) }
+    }
+
     pub fn checkpoint(&self) -> Option<&Checkpoint> {
         match self {
             Command::Checkpoint(checkpoint)
             | Command::DetailedCheckpoint(checkpoint)
-            | Command::ChargedCheckpoint { checkpoint, .. } => Some(checkpoint),
+            | Command::ChargedCheckpoint { checkpoint, .. }
+            | Command::PricedCheckpoint { checkpoint, .. } => Some(checkpoint),
+            _ => None,
+        }
+    }
+
+    pub fn judged(&self) -> Option<&JudgedClicks> {
+        match self {
+            Command::JudgeClicks(judged) | Command::JudgePricedClicks { judged, .. } => Some(judged),
             _ => None,
         }
     }
 
     /// What to propose instead while a member runs a build that does not know this command. `None`: nothing.
+    ///
+    /// Without signed prices a budget errs on the safe side: it pays the campaign's price, and gets nothing back.
     pub fn for_older_builds(&self) -> Option<Command> {
         match self {
             Command::DetailedCheckpoint(checkpoint) | Command::ChargedCheckpoint { checkpoint, .. } => {
                 checkpoint.without_dimensions().ok().map(Command::Checkpoint)
+            }
+            Command::PricedCheckpoint { checkpoint, charges, signed } => {
+                let charges = charges.iter().chain(signed.charges.iter().map(|(charge, _)| charge)).copied().collect();
+                Some(Command::ChargedCheckpoint { checkpoint: checkpoint.clone(), charges })
+            }
+            Command::JudgePricedClicks { judged, prices } => {
+                let unsigned = judged.clicks.iter().zip(prices).filter(|(_, price)| price.is_none());
+                let clicks = unsigned.map(|(click, _)| *click).collect();
+                Some(Command::JudgeClicks(JudgedClicks { clicks, ..*judged }))
             }
             _ => None,
         }
@@ -168,6 +215,7 @@ impl Command {
             | Command::PlanDelivery(_)
             | Command::ChargedCheckpoint { .. }
             | Command::JudgeClicks(_) => 3,
+            Command::PricedCheckpoint { .. } | Command::JudgePricedClicks { .. } => 4,
         }
     }
 }

@@ -126,6 +126,10 @@ mutants! {
         AliasesSwapped = "aliases-swapped": "the fields `device` and `format` of a JSON click change places",
         CollisionIgnored = "collision-ignored": "the clicks of two texts with one id are added together",
         CollisionCredited = "collision-credited": "a click that was set aside for its id is given back (this happened once)",
+        SignedPriceIgnored = "signed-price-ignored": "the stream charges the campaign's price for a click with a signed one",
+        SignedPriceUncapped = "signed-price-uncapped": "a signed price above that of the campaign is charged",
+        LeaseAtFullPrice = "lease-at-full-price": "a lease pays the campaign's price for a click with a signed one",
+        CreditAtFullPrice = "credit-at-full-price": "a verdict gives back the campaign's price for a click with a signed one",
     }
     Nodes {
         AckBeforeFsync = "ack-before-fsync": "an entry is acknowledged to the leader before it is on disk",
@@ -154,6 +158,7 @@ mutants! {
         PriceIntervalShifted = "price-interval-shifted": "a click at the instant of a change is billed at the terms before it",
         FirstTermsCoverAll = "first-terms-cover-all": "clicks that arrived before a campaign had terms are billed at its first ones",
         AheadBoundOfBatch = "ahead-bound-of-batch": "the batch has a bound of its own for clicks dated ahead (this happened once)",
+        SignedPriceUnbilled = "signed-price-unbilled": "the batch bills the campaign's price for a click with a signed one",
         DailyBudgetUnbilled = "daily-budget-unbilled": "clicks beyond the day's budget are billed",
         LocalDayBilledTwice = "local-day-billed-twice": "the two halves of a local day each get the whole budget of the day",
         BudgetPerDay = "budget-per-day": "what other days have billed is not taken off a budget",

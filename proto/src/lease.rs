@@ -86,8 +86,8 @@ pub struct LeaseCharge {
     pub clicks: u64,
 }
 
-/// The most leases that one checkpoint charges. Clicks of more leases are charged to none, and those leases end by
-/// themselves.
+/// The most charges of one checkpoint; a lease has one for each price. Further clicks are charged to no lease, and
+/// their leases end by themselves.
 pub const CHARGES_MAX: usize = 10_000;
 
 #[cfg(test)]

@@ -25,6 +25,7 @@ use clicktally_proto::identity::shard_key::{Place, ShardId};
 use clicktally_proto::judged_clicks::{JudgedClick, JudgedClicks};
 use clicktally_proto::lease::{DrawLease, LeaseCharge, LeaseId, LeaseToken, SettleLease};
 use clicktally_proto::money::Currency;
+use clicktally_proto::signed_price::{SignedCell, SignedClicks, SignedPrice};
 use clicktally_proto::verdict::VerdictTier;
 
 fn checkpoint() -> Checkpoint {
@@ -88,6 +89,9 @@ fn commands() -> Vec<(Command, &'static str)> {
     let cells = CellBlock::pack(&mut [CellDelta { key, counts: Counts { clicks: 1, ..Counts::default() } }]);
     let detailed = Checkpoint { cells, seen: Vec::new(), ..checkpoint() };
     let empty = Checkpoint { cells: CellBlock::pack(&mut []), seen: Vec::new(), ..checkpoint() };
+    let (charge, price) = (LeaseCharge { lease, clicks: 300 }, SignedPrice::of_micros(420_000).unwrap());
+    let cell = SignedCell { minute: Minute(29_453_734), cell: 1, price, clicks: 300 };
+    let signed = SignedClicks { cells: vec![cell], charges: vec![(charge, price)] };
     let judged = JudgedClick {
         click_id: ClickId(300),
         campaign_id: 7,
@@ -153,12 +157,21 @@ fn commands() -> Vec<(Command, &'static str)> {
             "19070906737072696e6703555344fc20a107000100fd40dac2769b010000010303555443020000fb2c017705fb2c010102030405060701c802090909090909090909090909090909090909090909090909",
         ),
         (
-            Command::ChargedCheckpoint { checkpoint: empty, charges: vec![LeaseCharge { lease, clicks: 300 }] },
+            Command::ChargedCheckpoint { checkpoint: empty.clone(), charges: vec![charge] },
             "1a03056468fd40dac2769b010000fd28dec2769b0100000402000101000000000107052a09fb2c01",
         ),
         (
-            Command::JudgeClicks(judged),
+            Command::JudgeClicks(judged.clone()),
             "1b01303132333435363738396162636465660204090001fb2c0107fca66dc101032a0002fb2c01",
+        ),
+        (
+            Command::PricedCheckpoint { checkpoint: empty, charges: Vec::new(), signed },
+            "1c03056468fd40dac2769b010000fd28dec2769b010000040200010100000000\
+             0001fca66dc101012afb2c010107052a09fb2c012a",
+        ),
+        (
+            Command::JudgePricedClicks { judged, prices: vec![Some(price)] },
+            "1d01303132333435363738396162636465660204090001fb2c0107fca66dc101032a0002fb2c0101012a",
         ),
     ]
 }
@@ -185,4 +198,14 @@ fn every_command_has_golden_bytes_and_the_newest_has_the_level_of_this_build() {
     assert_eq!(commands().len(), known.matches('`').count() / 2, "add the golden bytes of the new command");
     let newest = commands().iter().map(|(command, _)| command.level()).max();
     assert_eq!(newest, Some(COMMAND_LEVEL), "COMMAND_LEVEL and the levels in Command::level do not fit");
+}
+
+#[test]
+fn older_builds_get_the_charges_of_signed_clicks_and_no_verdicts_on_them() {
+    let of_level_4 = commands().into_iter().map(|(command, _)| command).filter(|command| command.level() == 4);
+    let older: Vec<Command> = of_level_4.filter_map(|command| command.for_older_builds()).collect();
+    let [Command::ChargedCheckpoint { charges, .. }, Command::JudgeClicks(judged)] = &older[..] else {
+        panic!("{older:?}")
+    };
+    assert_eq!((charges.len(), judged.clicks.len(), judged.to), (1, 0, 9));
 }

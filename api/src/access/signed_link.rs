@@ -1,5 +1,5 @@
 //! A link's token: `KEY.CONTENT.SIGNATURE`. The content is JSON, and the signature is HMAC-SHA256 over the first two
-//! parts; both are in base64url without padding (`docs/links.md`).
+//! parts; both are in base64url without padding (`docs/links.md`). The same keys sign prices (`docs/prices.md`).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,6 +8,7 @@ use std::sync::Arc;
 use axum::http::Uri;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use clicktally_proto::signed_price::{PriceToken, SignedPrice};
 use parking_lot::RwLock;
 use ring::hmac;
 use serde::{Deserialize, Serialize};
@@ -107,6 +108,36 @@ impl LinkKeys {
         let link: SignedLink =
             serde_json::from_slice(&content).map_err(|error| LinkError::Content(error.to_string()))?;
         if is_web_address(&link.to) { Ok(link) } else { Err(LinkError::Content("to must be an http(s) URL".into())) }
+    }
+
+    /// The impression token of one click, signed as [`LinkKeys::sign`] does. `lease`: empty if none pays.
+    pub fn sign_price(&self, click: PricedEvent<'_>, price: SignedPrice, lease: &str) -> Option<String> {
+        let (name, key) = self.by_name.last_key_value()?;
+        let signature = URL_SAFE_NO_PAD.encode(hmac::sign(key, click.message(price).as_bytes()));
+        Some(PriceToken { price, key: name, signature: &signature, lease }.to_string())
+    }
+
+    /// Whether one of these keys has signed this price for this click.
+    pub fn has_signed(&self, click: PricedEvent<'_>, token: &PriceToken<'_>) -> bool {
+        let (Some(key), Ok(signature)) = (self.by_name.get(token.key), URL_SAFE_NO_PAD.decode(token.signature)) else {
+            return false;
+        };
+        hmac::verify(key, click.message(token.price).as_bytes(), &signature).is_ok()
+    }
+}
+
+/// The click that a price is signed for, so that the token fits no other one.
+#[derive(Debug, Clone, Copy)]
+pub struct PricedEvent<'a> {
+    /// As its user writes it.
+    pub campaign: &'a str,
+    pub event_id: &'a str,
+}
+
+impl PricedEvent<'_> {
+    /// Neither what a link signs nor the id of a campaign has a line feed, so no two things have the same message.
+    fn message(self, price: SignedPrice) -> String {
+        format!("price1\n{}\n{}\n{}", price.micros(), self.campaign, self.event_id)
     }
 }
 

@@ -11,6 +11,7 @@ use clicktally_proto::identity::ids::{AdId, CampaignId};
 use clicktally_proto::limits::{
     EVENT_ID_BYTES_MAX, LABEL_BYTES_MAX, PRICE_MICROS_MAX, USER_AGENT_BYTES_MAX, USER_ID_BYTES_MAX,
 };
+use clicktally_proto::signed_price::PRICE_STEP_MICROS;
 use thiserror::Error;
 use utoipa::ToSchema;
 
@@ -50,9 +51,10 @@ pub struct IncomingClick {
     pub country: Option<String>,
     pub region: Option<String>,
     pub ad_format: Option<String>,
-    /// In the campaign's currency, informative: the campaign's terms decide what is owed.
+    /// In the campaign's currency, informative: the campaign's terms and a signed price decide what is owed.
     #[schema(value_type = Option<Scalar>)]
     pub cost_per_click: Option<String>,
+    /// The id of the lease that pays for the click, a signed price (docs/prices.md), or a token of your own.
     pub impression_token: Option<String>,
     /// At most 16 fields, of 1,024 bytes together.
     #[schema(ignore)]
@@ -144,6 +146,16 @@ pub enum ClickRefusal {
     NegativePrice,
     #[error("cost_per_click is higher than {}; send units of the currency, not micros", PRICE_MICROS_MAX / 1_000_000)]
     PriceTooHigh,
+    #[error(
+        "impression_token must be price1.MICROS.KEY.SIGNATURE, with MICROS a positive multiple of {PRICE_STEP_MICROS}: \
+        see docs/prices.md"
+    )]
+    PriceTokenMalformed,
+    #[error(
+        "the price in impression_token was not signed for this campaign_id and event_id with a key of this cluster: \
+        sign it with a key of [capture] link_keys"
+    )]
+    PriceTokenForged,
 }
 
 impl ClickRefusal {
@@ -160,6 +172,7 @@ impl ClickRefusal {
             ClickRefusal::EmptyEventId => Some("event_id"),
             ClickRefusal::IpAddress => Some("ip_address"),
             ClickRefusal::Price(_) | ClickRefusal::NegativePrice | ClickRefusal::PriceTooHigh => Some("cost_per_click"),
+            ClickRefusal::PriceTokenMalformed | ClickRefusal::PriceTokenForged => Some("impression_token"),
         }
     }
 
@@ -176,7 +189,9 @@ impl ClickRefusal {
             | ClickRefusal::IpAddress
             | ClickRefusal::Price(_)
             | ClickRefusal::NegativePrice
-            | ClickRefusal::PriceTooHigh => ProblemKind::ClickFieldInvalid,
+            | ClickRefusal::PriceTooHigh
+            | ClickRefusal::PriceTokenMalformed
+            | ClickRefusal::PriceTokenForged => ProblemKind::ClickFieldInvalid,
         }
     }
 }

@@ -9,6 +9,7 @@ pub mod arrival;
 pub mod body_items;
 pub mod capture_metrics;
 pub mod click_fields;
+pub mod price_token;
 pub mod records;
 
 pub mod post_clicks;

@@ -19,9 +19,11 @@ use super::arrival::Arrival;
 use super::body_items::{Item, read_items};
 use super::capture_metrics::{CAPTURE_CLICKS, CAPTURE_DUPLICATES};
 use super::click_fields::{CampaignOf, ClickRefusal, IncomingClick, check};
+use super::price_token::with_checked_price;
 use super::records::pack;
 use crate::access::client_address::client_address;
 use crate::access::principal::Principal;
+use crate::access::signed_link::LinkKeys;
 use crate::access::source::{ANONYMOUS, source_of};
 use crate::ports::id_minter::IdMinter;
 use crate::problem::{ItemError, Problem, ProblemKind};
@@ -104,8 +106,9 @@ pub async fn post_clicks(
         Problem::new(ProblemKind::NotReady, "this node does not know the settings of every group yet: retry")
     })?;
     let arrival = Arrival { now_ms: state.clock.now_ms(), partitioner: state.partitioner, rules };
+    let (evidence, keys) = (evidence_of(&headers), state.links.keys());
     let mut sorted =
-        sort_items(items, source, evidence_of(&headers), &arrival, &|ad| state.campaign_of_ad(ad), &state.minter)?;
+        sort_items(items, source, evidence, &arrival, &|ad| state.campaign_of_ad(ad), &keys, &state.minter)?;
     sorted.clicks.iter_mut().for_each(|click| state.enrichment.complete(click));
     let (accepted, refused) = (sorted.clicks.len(), sorted.errors.len());
     let misspelt_fields = misspelt(&sorted.ignored_fields);
@@ -159,6 +162,7 @@ fn sort_items(
     evidence: u32,
     arrival: &Arrival<'_>,
     campaign_of: &CampaignOf<'_>,
+    keys: &LinkKeys,
     minter: &IdMinter,
 ) -> Result<Sorted, Problem> {
     let mut sorted = Sorted {
@@ -171,7 +175,8 @@ fn sort_items(
         let ignored = item.as_mut().map(|incoming| std::mem::take(&mut incoming.others.names)).unwrap_or_default();
         let checked = item
             .map_err(ClickRefusal::from)
-            .and_then(|incoming| check(incoming, source, evidence, arrival, campaign_of));
+            .and_then(|incoming| check(incoming, source, evidence, arrival, campaign_of))
+            .and_then(|click| with_checked_price(click, keys));
         let mut click = match checked {
             Ok(click) => click,
             Err(refusal) => {
@@ -222,8 +227,9 @@ mod tests {
     use crate::router::tests::state_of;
     use crate::state::Roles;
 
-    fn arrival() -> Arrival<'static> {
-        Arrival { now_ms: 1_700_000_000_000, partitioner: Partitioner::new(1), rules: &[] }
+    fn sort(items: Vec<Item>, minter: &IdMinter) -> Result<Sorted, Problem> {
+        let arrival = Arrival { now_ms: 1_700_000_000_000, partitioner: Partitioner::new(1), rules: &[] };
+        sort_items(items, "shop", 0, &arrival, &|_| None, &LinkKeys::default(), minter)
     }
 
     fn item(json: &str) -> Item {
@@ -238,8 +244,7 @@ mod tests {
             item(r#"{"event_id": "a", "timestamp": 1700000000, "campaign_id": 1, "ad_id": 1}"#),
             item("7"),
         ];
-        let sorted =
-            sort_items(items, "shop", 0, &arrival(), &|_| None, &IdMinter::default()).unwrap_or_else(|_| panic!());
+        let sorted = sort(items, &IdMinter::default()).unwrap_or_else(|_| panic!());
         assert_eq!(sorted.ids, [0, 2].map(|index| (index, ClickId::foreign("shop", 1, "a"))));
         assert_eq!(sorted.clicks.len(), 2);
         assert_eq!(sorted.clicks[0].click_id, ClickId::foreign("shop", 1, "a").0);
@@ -252,8 +257,7 @@ mod tests {
         let items = vec![item(
             r#"{"event_id": "a", "timestamp": 1700000000, "campaign_id": 1, "ad_id": 1, "contry": "US", "os": 7}"#,
         )];
-        let sorted =
-            sort_items(items, "shop", 0, &arrival(), &|_| None, &IdMinter::default()).unwrap_or_else(|_| panic!());
+        let sorted = sort(items, &IdMinter::default()).unwrap_or_else(|_| panic!());
         assert_eq!(sorted.ignored_fields, ["contry", "os"].map(str::to_owned).into());
         assert_eq!(misspelt(&sorted.ignored_fields), [("contry".to_owned(), "country")].into());
     }
@@ -262,9 +266,9 @@ mod tests {
     fn ids_are_minted_only_under_a_leased_worker_id() {
         let minter = IdMinter::default();
         let click = || vec![item(r#"{"timestamp": 1700000000, "campaign_id": 1, "ad_id": 1}"#)];
-        assert!(sort_items(click(), "shop", 0, &arrival(), &|_| None, &minter).is_err());
+        assert!(sort(click(), &minter).is_err());
         minter.arm(3);
-        let sorted = sort_items(click(), "shop", 0, &arrival(), &|_| None, &minter).unwrap_or_else(|_| panic!());
+        let sorted = sort(click(), &minter).unwrap_or_else(|_| panic!());
         assert!(!ClickId(sorted.clicks[0].click_id).is_foreign());
     }
 

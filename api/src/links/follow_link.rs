@@ -21,6 +21,7 @@ use crate::access::source::SIGNED_LINK;
 use crate::capture::arrival::Arrival;
 use crate::capture::click_fields::{ClickRefusal, IncomingClick, check};
 use crate::capture::post_clicks::{count, is_prefetch};
+use crate::capture::price_token::with_checked_price;
 use crate::capture::records::pack;
 use crate::problem::{Problem, ProblemKind};
 use crate::request::query::QueryParameters;
@@ -88,7 +89,8 @@ fn click_of(
     incoming.ip_address = incoming.ip_address.or(address);
     let rules = state.group_rules.of(&state.groups).unwrap_or(&[]);
     let arrival = Arrival { now_ms, partitioner: state.partitioner, rules };
-    let mut click = check(incoming, SIGNED_LINK, 0, &arrival, &|ad| state.campaign_of_ad(ad))?;
+    let click = check(incoming, SIGNED_LINK, 0, &arrival, &|ad| state.campaign_of_ad(ad))?;
+    let mut click = with_checked_price(click, &state.links.keys())?;
     click.click_id = ClickId::foreign(SIGNED_LINK, click.campaign_id, &event_id).0;
     state.enrichment.complete(&mut click);
     Ok(click)

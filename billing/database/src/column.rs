@@ -4,6 +4,7 @@ use chrono::{DateTime, Utc};
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::money::Currency;
+use clicktally_proto::signed_price::SignedPrice;
 
 use crate::error::DatabaseError;
 
@@ -48,6 +49,12 @@ pub(crate) fn generation_to_integer(generation: u32) -> Result<i32, DatabaseErro
 
 pub(crate) fn generation_from_integer(column: i32) -> Result<u32, DatabaseError> {
     u32::try_from(column).map_err(|_| DatabaseError::OutOfRange("log generation"))
+}
+
+/// 0 stands for no signed price.
+pub(crate) fn to_signed_price(micros: i64) -> Result<Option<SignedPrice>, DatabaseError> {
+    let price = || SignedPrice::of_micros(micros).ok_or(DatabaseError::OutOfRange("a signed price"));
+    (micros != 0).then(price).transpose()
 }
 
 pub(crate) fn to_currency(code: String) -> Result<Currency, DatabaseError> {

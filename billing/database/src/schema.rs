@@ -80,6 +80,7 @@ mod tests {
             (34, "c7121bb85ba827de"),
             (35, "904844c79defdce9"),
             (36, "7709d993b20c5d44"),
+            (37, "c3beef18bf2ed55a"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

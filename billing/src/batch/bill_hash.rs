@@ -1,12 +1,13 @@
 //! A day's bill as one hash, with the files it was computed from.
 
 use clicktally_database::billing::Usage;
+use clicktally_proto::signed_price::click_price;
 use sha2::{Digest, Sha256};
 
 use crate::bill::{BilledUsage, TermsTimeline};
 
-/// SHA-256 over the files, the clicks of each campaign and terms, and what is billed for them. `billed` is in order of
-/// campaign and revision.
+/// SHA-256 over the files, the clicks of each campaign, terms and price, and what is billed for them. `billed` is in
+/// the order of a bill.
 ///
 /// It covers what is billed and not the budgets that allow it: a budget changes with each bill of another day, mostly
 /// without any effect on this one.
@@ -18,13 +19,14 @@ pub(super) fn bill_hash(manifest_sha256: &str, billed: &[BilledUsage], terms: &T
     let mut hasher = Sha256::new();
     hasher.update(format!("{manifest_sha256}\n"));
     for BilledUsage { usage, billed_clicks, amount_micros, unbilled_cause } in billed {
-        let Usage { campaign_id, terms_revision, local_day: _, clicks, invalid_clicks } = usage;
+        let Usage { campaign_id, terms_revision, signed_price, local_day: _, clicks, invalid_clicks } = usage;
         let cause = unbilled_cause.map_or("", |cause| cause.as_str());
         hasher.update(format!(
             "{campaign_id} {terms_revision} {clicks} {invalid_clicks} {billed_clicks} {amount_micros} {cause}"
         ));
         if let Some(agreed) = terms.get(*campaign_id, *terms_revision) {
-            hasher.update(format!(" {} {} {}", agreed.advertiser_id, agreed.currency, agreed.cost_per_click_micros));
+            let price_micros = click_price(*signed_price, agreed.cost_per_click_micros);
+            hasher.update(format!(" {} {} {price_micros}", agreed.advertiser_id, agreed.currency));
         }
         hasher.update("\n");
     }
@@ -53,7 +55,8 @@ mod tests {
             effective_from_ms: 0,
             delivery: None,
         }]);
-        let usage = Usage { campaign_id: 1, terms_revision: 1, local_day: None, clicks, invalid_clicks: 0 };
+        let usage =
+            Usage { campaign_id: 1, terms_revision: 1, signed_price: None, local_day: None, clicks, invalid_clicks: 0 };
         bill_hash(manifest, &bill(&[usage], &terms, elsewhere).unwrap().billed, &terms)
     }
 

@@ -6,10 +6,11 @@ use arrow::record_batch::RecordBatch;
 use clicktally_database::billing::StagedCell;
 use clicktally_proto::counts::dimensions::Dimensions;
 use clicktally_proto::event_time::Minute;
+use clicktally_proto::signed_price::SignedPrice;
 
 use crate::error::BillingError;
 
-/// Cells of a query result whose columns are named as the fields of [`StagedCell`].
+/// Cells of a query result whose columns are named as the fields of [`StagedCell`], with `signed_micros` as the price.
 pub(crate) fn cells_of(batch: &RecordBatch) -> Result<Vec<StagedCell>, BillingError> {
     let (minutes, dimensions) = (numbers::<UInt32Type>(batch, "minute")?, numbers::<UInt32Type>(batch, "dimensions")?);
     let bigints = |name| numbers::<Int64Type>(batch, name);
@@ -17,6 +18,7 @@ pub(crate) fn cells_of(batch: &RecordBatch) -> Result<Vec<StagedCell>, BillingEr
     let (clicks, invalid, duplicates) = (bigints("clicks")?, bigints("invalid_clicks")?, bigints("duplicates")?);
     let (sophisticated, judged) = (bigints("sophisticated_clicks")?, bigints("judged_clicks")?);
     let (conflicts, strayed) = (bigints("conflicts")?, bigints("strayed_copies")?);
+    let signed_micros = bigints("signed_micros")?;
     (0..batch.num_rows())
         .map(|row| {
             Ok(StagedCell {
@@ -25,6 +27,7 @@ pub(crate) fn cells_of(batch: &RecordBatch) -> Result<Vec<StagedCell>, BillingEr
                 minute: Minute(minutes.value(row)),
                 dimensions: Dimensions::from_number(dimensions.value(row)).ok_or_else(|| mistyped("dimensions"))?,
                 terms_revision: revisions.value(row),
+                signed_price: SignedPrice::of_micros(signed_micros.value(row)),
                 clicks: clicks.value(row),
                 invalid_clicks: invalid.value(row),
                 sophisticated_clicks: sophisticated.value(row),

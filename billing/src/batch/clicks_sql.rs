@@ -17,6 +17,7 @@ use clicktally_proto::click::click_rule::ClickRule;
 use clicktally_proto::event_time::{UnixMillis, WINDOW_MS};
 use clicktally_proto::identity::ids::AdId;
 use clicktally_proto::identity::shard_key::ShardId;
+use clicktally_proto::money::Micros;
 use clicktally_proto::verdict::TrafficClass;
 use datafusion::datasource::MemTable;
 use datafusion::execution::SendableRecordBatchStream;
@@ -26,6 +27,7 @@ use super::cell_columns::{mistyped, numbers, texts};
 use super::chosen_function::{CHOSEN, chosen_function};
 use super::dimensions_function::{DIMENSIONS, dimensions_function};
 use super::options::BatchOptions;
+use super::price_function::{SIGNED_MICROS, price_function};
 use super::robot_function::{DECLARES_A_ROBOT, robot_function};
 use crate::archive::ArchiveStore;
 use crate::archive_session::{archive_session, archived_rows};
@@ -37,11 +39,16 @@ const HAS_TERMS: &str = "copies.campaign_id = terms.terms_campaign_id
     AND copies.event_time_ms >= terms.from_ms AND copies.event_time_ms < terms.to_ms
     AND (copies.event_time_ms >= terms.agreed_ms OR copies.arrival_ms >= terms.agreed_ms)";
 
-/// So many clicks of a campaign are billed under these terms.
+/// What a copy costs under its terms: `proto::signed_price::click_price`, restated.
+const PRICE: &str =
+    "CASE WHEN signed_micros > 0 AND signed_micros < terms_micros THEN signed_micros ELSE terms_micros END";
+
+/// So many clicks of a campaign are billed under these terms at this price.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BilledCount {
     pub(crate) campaign_id: i64,
     pub(crate) terms_revision: i64,
+    pub(crate) price_micros: Micros,
     pub(crate) clicks: u64,
 }
 
@@ -76,6 +83,7 @@ impl ShardQuery {
         let session = archive_session(store, options.memory_bytes_max)?;
         session.register_udf(dimensions_function());
         session.register_udf(robot_function());
+        session.register_udf(price_function());
         let archived = archived_rows(&session, store, files, &schema()).await?.ok_or_else(|| mistyped("file"))?;
         session.register_table("archived", archived.into_view())?;
         let judging = Judging {
@@ -128,24 +136,25 @@ impl ShardQuery {
         let sql = format!(
             "WITH {copies}
              SELECT arrow_cast(copies.campaign_id, 'Int64') AS campaign_id, arrow_cast(copies.ad_id, 'Int64') AS ad_id,
-                arrow_cast(minute, 'UInt32') AS minute, dimensions, coalesce(terms.revision, 0) AS terms_revision,
+                arrow_cast(minute, 'UInt32') AS minute, dimensions, coalesce(terms.revision, 0) AS terms_revision, signed_micros,
                 count(*) FILTER (WHERE copy = 1 AND is_valid) AS clicks,
                 count(*) FILTER (WHERE copy = 1 AND NOT is_valid) AS invalid_clicks,
                 count(*) FILTER (WHERE copy = 1 AND traffic = 2) AS sophisticated_clicks,
                 count(*) FILTER (WHERE copy = 1 AND is_judged) AS judged_clicks,
                 count(*) FILTER (WHERE copy > 1) AS duplicates,
                 count(*) FILTER (WHERE copy > 1 AND (campaign_id <> first_campaign OR ad_id <> first_ad
-                    OR event_time_ms <> first_event_time OR is_valid <> first_is_valid)) AS conflicts,
+                    OR event_time_ms <> first_event_time OR is_valid <> first_is_valid
+                    OR signed_micros <> first_signed_micros)) AS conflicts,
                 count(*) FILTER (WHERE {strayed}) AS strayed_copies
              FROM copies
              LEFT JOIN terms ON {HAS_TERMS}
              WHERE event_time_ms >= {from} AND event_time_ms < {to}
-             GROUP BY 1, 2, 3, 4, 5"
+             GROUP BY 1, 2, 3, 4, 5, 6"
         );
         Ok(self.session.sql(&sql).await?.execute_stream().await?)
     }
 
-    /// The clicks that are billed, by campaign and terms: the first that arrived, as many as the budget paid for.
+    /// The clicks that are billed, by campaign, terms and price: the first to arrive, as many as the budget paid for.
     pub(crate) async fn billed(
         &self,
         terms: &[TermsInterval],
@@ -157,11 +166,13 @@ impl ShardQuery {
             Arc::new(Schema::new(vec![
                 Field::new("billed_campaign_id", DataType::UInt64, false),
                 Field::new("billed_revision", DataType::Int64, false),
+                Field::new("billed_micros", DataType::Int64, false),
                 Field::new("billed_clicks", DataType::UInt64, false),
             ])),
             vec![
                 Arc::new(UInt64Array::from(campaigns.collect::<Result<Vec<u64>, _>>()?)),
                 Arc::new(Int64Array::from_iter_values(counts.iter().map(|count| count.terms_revision))),
+                Arc::new(Int64Array::from_iter_values(counts.iter().map(|count| count.price_micros))),
                 Arc::new(UInt64Array::from_iter_values(counts.iter().map(|count| count.clicks))),
             ],
         )?;
@@ -172,18 +183,18 @@ impl ShardQuery {
             "WITH {copies}, paid AS (
                 SELECT arrow_cast(campaign_id, 'Int64') AS campaign_id, revision AS terms_revision, arrival_ms, shard,
                     log_offset, position, click_id, ad_id, coalesce(ad_text, '') AS ad_text, event_time_ms, billed_clicks,
-                    row_number() OVER (PARTITION BY campaign_id, revision ORDER BY arrival_ms, shard, log_offset, position)
-                        AS number
+                    billed_micros, row_number() OVER (PARTITION BY campaign_id, revision, billed_micros
+                        ORDER BY arrival_ms, shard, log_offset, position) AS number
                 FROM copies
                 JOIN terms ON {HAS_TERMS}
-                JOIN billed ON campaign_id = billed_campaign_id AND revision = billed_revision
+                JOIN billed ON campaign_id = billed_campaign_id AND revision = billed_revision AND ({PRICE}) = billed_micros
                 WHERE copy = 1 AND is_valid AND event_time_ms >= {from} AND event_time_ms < {to})
-             SELECT * FROM paid WHERE number <= billed_clicks ORDER BY campaign_id, terms_revision, number"
+             SELECT * FROM paid WHERE number <= billed_clicks ORDER BY campaign_id, terms_revision, billed_micros, number"
         );
         Ok(self.session.sql(&sql).await?.execute_stream().await?)
     }
 
-    /// Every click of the span, cell after cell, and the terms that it falls under.
+    /// Every click of the span, cell after cell, and what it costs.
     pub(crate) async fn clicks_by_cell(
         &self,
         terms: &[TermsInterval],
@@ -194,7 +205,7 @@ impl ShardQuery {
         let sql = format!(
             "WITH {copies}
              SELECT arrow_cast(minute, 'UInt32') AS minute, ad_id, campaign_id, dimensions,
-                coalesce(revision, 0) AS terms_revision, is_valid, traffic = 2 AS is_sophisticated,
+                coalesce({PRICE}, 0) AS price_micros, is_valid, traffic = 2 AS is_sophisticated,
                 coalesce(user_id, '') AS user_id,
                 coalesce(cost_per_click_micros, 0) AS cost_per_click_micros, coalesce(ad_text, '') AS ad_text,
                 coalesce(campaign_text, '') AS campaign_text
@@ -314,16 +325,17 @@ pub(super) fn copies_sql(usable: &str, Judging { from, traffic, is_judged, is_ov
     let first = |column: &str| format!("first_value({column}) OVER identity");
     let (campaign, ad, time, is_valid) =
         (first("campaign_id"), first("ad_id"), first("event_time_ms"), first("is_valid"));
+    let signed_micros = first("signed_micros");
     format!(
         "usable AS (
             SELECT click_id, campaign_id, ad_id, ad_text, campaign_text, user_id, cost_per_click_micros, event_time_ms,
                 arrival_ms, log_generation, shard, log_offset, position, {traffic} AS traffic, ({traffic}) = 0 AS is_valid, {is_judged} AS is_judged, {is_overruled} AS is_overruled,
-                {DIMENSIONS}(device_type, country, region, ad_format) AS dimensions
+                {DIMENSIONS}(device_type, country, region, ad_format) AS dimensions, {SIGNED_MICROS}(impression_token) AS signed_micros
             FROM {from} WHERE malformed IS NULL AND home_shard = shard AND {usable}),
          copies AS (
             SELECT click_id, campaign_id, ad_id, ad_text, campaign_text, user_id, cost_per_click_micros, event_time_ms,
                 arrival_ms, event_time_ms / {minute_ms} AS minute, log_generation, shard, log_offset, position, traffic, is_valid, is_judged, is_overruled,
-                dimensions, row_number() OVER identity AS copy,
+                dimensions, signed_micros, row_number() OVER identity AS copy, {signed_micros} AS first_signed_micros,
                 {campaign} AS first_campaign, {ad} AS first_ad, {time} AS first_event_time, {is_valid} AS first_is_valid
             FROM usable
             WINDOW identity AS (PARTITION BY shard, click_id ORDER BY log_generation, log_offset, position))"
@@ -364,6 +376,7 @@ fn terms_batch(terms: &[TermsInterval]) -> Result<RecordBatch, BillingError> {
         Arc::new(Schema::new(vec![
             Field::new("terms_campaign_id", DataType::UInt64, false),
             Field::new("revision", DataType::Int64, false),
+            Field::new("terms_micros", DataType::Int64, false),
             Field::new("from_ms", DataType::UInt64, false),
             Field::new("to_ms", DataType::UInt64, false),
             Field::new("agreed_ms", DataType::UInt64, false),
@@ -371,6 +384,7 @@ fn terms_batch(terms: &[TermsInterval]) -> Result<RecordBatch, BillingError> {
         vec![
             Arc::new(UInt64Array::from(campaigns?)),
             Arc::new(Int64Array::from_iter_values(terms.iter().map(|interval| interval.revision))),
+            Arc::new(Int64Array::from_iter_values(terms.iter().map(|interval| interval.price_micros))),
             Arc::new(UInt64Array::from_iter_values(terms.iter().map(|interval| interval.from_ms))),
             Arc::new(UInt64Array::from_iter_values(terms.iter().map(|interval| interval.to_ms))),
             Arc::new(UInt64Array::from_iter_values(terms.iter().map(|interval| interval.agreed_ms))),

@@ -48,7 +48,7 @@ impl ShardQuery {
     pub(crate) async fn evident_cells(&self, evidence: Evidence<'_>) -> Result<Vec<StagedCell>, BillingError> {
         let columns = "arrow_cast(campaign_id, 'Int64') AS campaign_id, arrow_cast(ad_id, 'Int64') AS ad_id,
             arrow_cast(minute, 'UInt32') AS minute, arrow_cast(0, 'UInt32') AS dimensions,
-            0::bigint AS terms_revision, count(*) AS clicks,
+            0::bigint AS terms_revision, 0::bigint AS signed_micros, count(*) AS clicks,
             0::bigint AS invalid_clicks, 0::bigint AS sophisticated_clicks, 0::bigint AS judged_clicks,
             0::bigint AS duplicates, 0::bigint AS conflicts, 0::bigint AS strayed_copies";
         let mut found = Vec::new();

@@ -14,6 +14,7 @@ mod day_bill;
 mod dimensions_function;
 mod evidence_sql;
 mod options;
+mod price_function;
 mod queried_day;
 mod repeats;
 mod robot_function;

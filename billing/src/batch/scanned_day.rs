@@ -147,6 +147,7 @@ fn staged(cell: ScannedCell) -> Result<StagedCell, BillingError> {
         minute: cell.minute,
         dimensions: cell.dimensions,
         terms_revision: cell.terms_revision,
+        signed_price: cell.signed_price,
         clicks: cell.clicks.into(),
         invalid_clicks: cell.invalid_clicks.into(),
         sophisticated_clicks: cell.sophisticated_clicks.into(),

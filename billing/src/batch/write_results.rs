@@ -2,9 +2,10 @@
 
 use clicktally_database::billing::{CampaignDay, NewDocument, NewLine, NewRun, Stage};
 use clicktally_database::require_count;
+use clicktally_proto::signed_price::click_price;
 
 use super::day_bill::{DayBill, UnbilledDay};
-use crate::bill::{BilledUsage, TermsTimeline};
+use crate::bill::{BilledUsage, Terms, TermsTimeline};
 use crate::error::BillingError;
 use crate::invoice::Document;
 
@@ -60,9 +61,10 @@ pub(super) async fn write_results(
 
 fn campaign_day(billed: &BilledUsage, terms: &TermsTimeline) -> CampaignDay {
     let agreed = terms.get(billed.usage.campaign_id, billed.usage.terms_revision);
+    let price_micros = |terms: &Terms| click_price(billed.usage.signed_price, terms.cost_per_click_micros);
     CampaignDay {
         usage: billed.usage,
-        agreed: agreed.map(|terms| (terms.advertiser_id, terms.currency, terms.cost_per_click_micros)),
+        agreed: agreed.map(|terms| (terms.advertiser_id, terms.currency, price_micros(terms))),
         billed_clicks: billed.billed_clicks,
         amount_micros: billed.amount_micros,
         unbilled_cause: billed.unbilled_cause.map(|cause| cause.as_str()),
@@ -87,6 +89,7 @@ fn new_document(document: &Document) -> NewDocument<'_> {
                 terms_revision: line.terms_revision,
                 clicks: line.clicks,
                 price_micros: line.price_micros,
+                is_signed: line.signed_price.is_some(),
                 amount_micros: line.amount_micros,
                 unbilled_clicks: line.unbilled_clicks,
             })

@@ -4,6 +4,8 @@
 //! its own terms. So a budget that is lowered later takes nothing back, as the stream takes nothing back, and a budget
 //! that is raised later pays for no earlier click.
 //!
+//! Under one revision of terms, the clicks with the highest price are billed first. Cheaper ones use up the rest.
+//!
 //! A budget for the day holds for a day in the campaign's time zone, in the same way. Such a day has parts in two of
 //! the days that are billed, and they share its budget.
 //!
@@ -12,6 +14,7 @@
 //! A run that failed for such a campaign could never succeed again, and one that did not bill them would refund what is
 //! invoiced already. So each currency of a campaign has a budget of its own, and no sum mixes two.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use clicktally_database::billing::{BilledByCampaign, BilledElsewhere, LocalDayAmount, Usage};
@@ -20,6 +23,7 @@ use clicktally_proto::delivery::LocalDay;
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::limits::BUDGET_MICROS_MAX;
 use clicktally_proto::money::{Currency, Micros, price_of};
+use clicktally_proto::signed_price::{SignedPrice, click_price};
 
 use super::terms::TermsTimeline;
 use crate::error::BillingError;
@@ -52,7 +56,7 @@ pub struct BilledUsage {
 /// The bill of a day.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Bill {
-    /// In order of campaign and revision.
+    /// In order of campaign and revision, and then the highest price first.
     pub billed: Vec<BilledUsage>,
     /// What of it is for each local day of campaigns with a delivery.
     pub local_days: Vec<LocalDayAmount>,
@@ -78,8 +82,10 @@ pub fn bill(
     terms: &TermsTimeline,
     billed_elsewhere: &BilledByCampaign,
 ) -> Result<Bill, BillingError> {
-    let mut sorted = usages.to_vec();
-    sorted.sort_unstable_by_key(|usage| (usage.campaign_id, usage.terms_revision, usage.local_day));
+    let mut sorted: Vec<Usage> = usages.iter().map(|usage| capped(*usage, terms)).collect();
+    sorted.sort_unstable_by_key(|usage| {
+        (usage.campaign_id, usage.terms_revision, usage.signed_price.map(Reverse), usage.local_day)
+    });
     let mut billed_here: BTreeMap<(i64, Currency), BilledHere> = BTreeMap::new();
     let mut billed = Vec::with_capacity(sorted.len());
     for usage in sorted {
@@ -98,7 +104,7 @@ pub fn bill(
             elsewhere,
             here,
         ));
-        let result = bill_one(usage, agreed.cost_per_click_micros, left_micros)?;
+        let result = bill_one(usage, click_price(usage.signed_price, agreed.cost_per_click_micros), left_micros)?;
         assert!(result.amount_micros <= left_micros, "a click is never billed beyond the budget of its terms");
         let sum = |billed: Micros| billed.checked_add(result.amount_micros).ok_or(BillingError::Overflow("an amount"));
         here.amount_micros = sum(here.amount_micros)?;
@@ -120,11 +126,17 @@ pub fn bill(
     Ok(Bill { billed, local_days: local_days.collect() })
 }
 
-/// One result for each campaign and revision, whatever local days its clicks are of.
+/// A signed price that is not below that of the terms changes nothing, so its clicks join those without one.
+fn capped(usage: Usage, terms: &TermsTimeline) -> Usage {
+    let agreed = terms.get(usage.campaign_id, usage.terms_revision).filter(|_| !is_broken(Mutant::SignedPriceUnbilled));
+    let is_lower = |signed: &SignedPrice| agreed.is_some_and(|agreed| signed.micros() < agreed.cost_per_click_micros);
+    Usage { signed_price: usage.signed_price.filter(is_lower), ..usage }
+}
+
+/// One result for each campaign, revision and price, whatever local days its clicks are of.
 fn add(billed: &mut Vec<BilledUsage>, result: BilledUsage) {
-    let key = |billed: &BilledUsage| (billed.usage.campaign_id, billed.usage.terms_revision);
     let usage = Usage { local_day: None, ..result.usage };
-    match billed.last_mut().filter(|last| key(last) == key(&result)) {
+    match billed.last_mut().filter(|last| last.usage.line() == usage.line()) {
         None => billed.push(BilledUsage { usage, ..result }),
         Some(sum) => {
             sum.usage.clicks += usage.clicks;
@@ -213,7 +225,7 @@ mod tests {
     }
 
     fn usage(terms_revision: i64, clicks: u64) -> Usage {
-        Usage { campaign_id: 1, terms_revision, local_day: None, clicks, invalid_clicks: 0 }
+        Usage { campaign_id: 1, terms_revision, signed_price: None, local_day: None, clicks, invalid_clicks: 0 }
     }
 
     fn billed_before(earlier_micros: i64) -> BilledElsewhere {

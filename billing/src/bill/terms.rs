@@ -7,12 +7,15 @@ use clicktally_database::billing::LocalDaySpan;
 use clicktally_database::catalog::Terms;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::money::Micros;
 
 /// Clicks of the campaign with event times in `[from_ms, to_ms)` fall under `revision`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TermsInterval {
     pub campaign_id: i64,
     pub revision: i64,
+    /// What a click costs under these terms, unless it has a lower signed price.
+    pub price_micros: Micros,
     pub from_ms: u64,
     pub to_ms: u64,
     /// When the terms came into force. Only the first terms of a campaign cover event times before that, and only for
@@ -94,15 +97,17 @@ fn intervals_of(campaign_id: i64, revisions: &BTreeMap<i64, Terms>) -> Vec<Terms
     let mut intervals: Vec<TermsInterval> = Vec::new();
     let mut began_ms = 0;
     for (from_ms, revision) in starts {
-        let agreed_ms = from_ms;
+        let price_micros = revisions[&revision].cost_per_click_micros;
+        let interval =
+            TermsInterval { campaign_id, revision, price_micros, from_ms, to_ms: u64::MAX, agreed_ms: from_ms };
         match intervals.last_mut() {
-            None => intervals.push(TermsInterval { campaign_id, revision, from_ms: 0, to_ms: u64::MAX, agreed_ms }),
+            None => intervals.push(TermsInterval { from_ms: 0, ..interval }),
             Some(before) if revision < before.revision => continue,
             // It was replaced at the instant it began, so it was never in effect.
-            Some(before) if began_ms == from_ms => before.revision = revision,
+            Some(before) if began_ms == from_ms => (before.revision, before.price_micros) = (revision, price_micros),
             Some(before) => {
                 before.to_ms = from_ms;
-                intervals.push(TermsInterval { campaign_id, revision, from_ms, to_ms: u64::MAX, agreed_ms });
+                intervals.push(interval);
             }
         }
         began_ms = from_ms;

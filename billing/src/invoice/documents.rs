@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use clicktally_database::Day;
-use clicktally_database::billing::SettledLine;
+use clicktally_database::billing::{LineKey, SettledLine};
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::money::{Currency, Micros};
+use clicktally_proto::signed_price::{SignedPrice, click_price};
 
-use crate::bill::{BilledUsage, TermsTimeline};
+use crate::bill::{BilledUsage, Terms, TermsTimeline};
 use crate::error::{BillingError, bigint};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +52,8 @@ pub struct Line {
     pub terms_revision: i64,
     pub clicks: i64,
     pub price_micros: Micros,
+    /// The same, if it was signed.
+    pub signed_price: Option<SignedPrice>,
     pub amount_micros: Micros,
     /// Valid clicks of the day that the budget did not cover.
     pub unbilled_clicks: i64,
@@ -62,9 +65,8 @@ pub struct InvoiceBuilder<'a> {
     day: Day,
     revision: i32,
     terms: &'a TermsTimeline,
-    /// By campaign and terms revision.
-    wanted: BTreeMap<(i64, i64), BilledUsage>,
-    settled: BTreeMap<(i64, i64), SettledLine>,
+    wanted: BTreeMap<LineKey, BilledUsage>,
+    settled: BTreeMap<LineKey, SettledLine>,
 }
 
 impl<'a> InvoiceBuilder<'a> {
@@ -75,12 +77,12 @@ impl<'a> InvoiceBuilder<'a> {
     }
 
     pub fn billed(mut self, billed: &[BilledUsage]) -> Self {
-        self.wanted.extend(billed.iter().map(|b| ((b.usage.campaign_id, b.usage.terms_revision), *b)));
+        self.wanted.extend(billed.iter().map(|b| (b.usage.line(), *b)));
         self
     }
 
     pub fn settled(mut self, settled: &[SettledLine]) -> Self {
-        self.settled.extend(settled.iter().map(|s| ((s.campaign_id, s.terms_revision), *s)));
+        self.settled.extend(settled.iter().map(|s| ((s.campaign_id, s.terms_revision, s.signed_price), *s)));
         self
     }
 
@@ -88,17 +90,17 @@ impl<'a> InvoiceBuilder<'a> {
     /// `TermsRewritten` when settled lines do not fit their terms any more; `Overflow`.
     pub fn build(self) -> Result<Vec<Document>, BillingError> {
         let mut by_advertiser: BTreeMap<(i64, Currency), Vec<Line>> = BTreeMap::new();
-        let mut keys: Vec<(i64, i64)> = self.wanted.keys().chain(self.settled.keys()).copied().collect();
+        let mut keys: Vec<LineKey> = self.wanted.keys().chain(self.settled.keys()).copied().collect();
         keys.sort_unstable();
         keys.dedup();
-        for (campaign_id, terms_revision) in keys {
+        for key @ (campaign_id, terms_revision, _) in keys {
             let Some(terms) = self.terms.get(campaign_id, terms_revision) else {
-                if self.settled.contains_key(&(campaign_id, terms_revision)) {
+                if self.settled.contains_key(&key) {
                     return Err(BillingError::TermsRewritten { campaign_id, revision: terms_revision });
                 }
                 continue; // Not billable; shown with the run.
             };
-            if let Some(line) = self.line(campaign_id, terms_revision, &terms.name, terms.cost_per_click_micros)? {
+            if let Some(line) = self.line(key, terms)? {
                 let mut owed = (terms.advertiser_id, terms.currency);
                 if is_broken(Mutant::CurrenciesMixed) {
                     owed.1 =
@@ -114,15 +116,10 @@ impl<'a> InvoiceBuilder<'a> {
     }
 
     /// `None` where the line would be empty: no clicks, or none beyond what earlier revisions say.
-    fn line(
-        &self,
-        campaign_id: i64,
-        terms_revision: i64,
-        name: &str,
-        price_micros: Micros,
-    ) -> Result<Option<Line>, BillingError> {
-        let wanted = self.wanted.get(&(campaign_id, terms_revision));
-        let settled = self.settled.get(&(campaign_id, terms_revision));
+    fn line(&self, key: LineKey, terms: &Terms) -> Result<Option<Line>, BillingError> {
+        let (campaign_id, terms_revision, signed_price) = key;
+        let price_micros = click_price(signed_price, terms.cost_per_click_micros);
+        let (wanted, settled) = (self.wanted.get(&key), self.settled.get(&key));
         if let Some(settled) = settled
             && settled.clicks.checked_mul(price_micros) != Some(settled.amount_micros)
         {
@@ -141,10 +138,11 @@ impl<'a> InvoiceBuilder<'a> {
         }
         Ok(Some(Line {
             campaign_id,
-            campaign_name: name.to_owned(),
+            campaign_name: terms.name.clone(),
             terms_revision,
             clicks,
             price_micros,
+            signed_price,
             amount_micros: clicks.checked_mul(price_micros).ok_or(BillingError::Overflow("an invoice line"))?,
             unbilled_clicks,
         }))
@@ -176,7 +174,7 @@ impl<'a> InvoiceBuilder<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bill::{Terms, Usage};
+    use crate::bill::Usage;
 
     fn timeline() -> TermsTimeline {
         TermsTimeline::new([1, 2].map(|campaign_id| Terms {
@@ -194,7 +192,14 @@ mod tests {
 
     fn billed(campaign_id: i64, billed_clicks: u64) -> BilledUsage {
         BilledUsage {
-            usage: Usage { campaign_id, terms_revision: 1, local_day: None, clicks: billed_clicks, invalid_clicks: 0 },
+            usage: Usage {
+                campaign_id,
+                terms_revision: 1,
+                signed_price: None,
+                local_day: None,
+                clicks: billed_clicks,
+                invalid_clicks: 0,
+            },
             billed_clicks,
             amount_micros: i64::try_from(billed_clicks).unwrap() * 100,
             unbilled_cause: None,
@@ -202,7 +207,7 @@ mod tests {
     }
 
     fn settled(campaign_id: i64, clicks: i64) -> SettledLine {
-        SettledLine { campaign_id, terms_revision: 1, clicks, amount_micros: clicks * 100 }
+        SettledLine { campaign_id, terms_revision: 1, signed_price: None, clicks, amount_micros: clicks * 100 }
     }
 
     fn build(revision: i32, billed: &[BilledUsage], settled: &[SettledLine]) -> Vec<Document> {

@@ -101,27 +101,25 @@ fn add_activity(
     activity: &[CampaignActivity],
 ) -> Result<(), BillingError> {
     let (from, to) = (period.first().date(), period.last().date());
-    for found in activity {
-        let is_of = |line: &&OpenLine| {
-            line.campaign_id == found.campaign_id && line.day >= period.first() && line.corrects.is_none()
-        };
+    let mut by_campaign: BTreeMap<i64, Vec<&CampaignActivity>> = BTreeMap::new();
+    activity.iter().for_each(|found| by_campaign.entry(found.campaign_id).or_default().push(found));
+    for (campaign_id, activity) in by_campaign {
+        let is_of =
+            |line: &&OpenLine| line.campaign_id == campaign_id && line.day >= period.first() && line.corrects.is_none();
         let Some(open) = open.iter().rfind(is_of) else { continue };
-        let is_billed = |line: &&mut Line| {
-            line.campaign_id == open.campaign
-                && line.price_micros == found.price_micros
-                && line.from == from
-                && line.cause.is_none()
-        };
-        let unbilled = Clicks {
-            duplicates: found.duplicates,
-            general_invalid: found.invalid_clicks.saturating_sub(found.sophisticated_clicks),
-            sophisticated_invalid: found.sophisticated_clicks,
-            billable: 0,
-        };
-        if let Some(line) = invoice.iter_mut().find(is_billed) {
-            line.clicks = Clicks { billable: line.clicks.billable, ..unbilled };
+        let is_billed =
+            |line: &&mut Line| line.campaign_id == open.campaign && line.from == from && line.cause.is_none();
+        let mut lines: Vec<&mut Line> = invoice.iter_mut().filter(is_billed).collect();
+        for found in &activity {
+            // A price at which nothing is billed has no line. Its clicks are shown on the campaign's first one.
+            let place = lines.iter().position(|line| line.price_micros == found.price_micros).unwrap_or(0);
+            let Some(Line { clicks, .. }) = lines.get_mut(place) else { break };
+            clicks.duplicates += found.duplicates;
+            clicks.general_invalid += found.invalid_clicks.saturating_sub(found.sophisticated_clicks);
+            clicks.sophisticated_invalid += found.sophisticated_clicks;
         }
-        if found.given_away > 0 {
+        let given_away = activity.iter().map(|found| found.given_away).sum();
+        if given_away > 0 {
             invoice.push(Line {
                 campaign_id: open.campaign.clone(),
                 name: open.campaign_name.clone(),
@@ -130,7 +128,7 @@ fn add_activity(
                 insertion_order: open.order.insertion_order.clone(),
                 line_item: open.order.line_item.clone(),
                 cause: Some("Given away: the budget was spent".to_owned()),
-                clicks: Clicks { billable: found.given_away, ..Clicks::default() },
+                clicks: Clicks { billable: given_away, ..Clicks::default() },
                 price_micros: 0,
             });
         }

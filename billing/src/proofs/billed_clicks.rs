@@ -11,6 +11,7 @@ use clicktally_database::catalog::all_terms;
 use clicktally_database::{Database, Day};
 use clicktally_proof::{ClickRecord, DayRecord, Hash};
 use clicktally_proto::identity::shard_key::GroupId;
+use clicktally_proto::money::Micros;
 use futures::StreamExt;
 
 use crate::archive::ArchiveStore;
@@ -20,7 +21,7 @@ use crate::batch::{
 use crate::bill::{TermsInterval, TermsTimeline};
 use crate::error::{BillingError, bigint, unsigned};
 
-/// All clicks of the line's day and terms that are billed, as of its revision.
+/// All clicks of the line's day, terms and price that are billed, as of its revision.
 pub(super) fn billed_clicks(line: &FinalLine) -> Result<u64, BillingError> {
     unsigned(line.clicks.saturating_add(bigint(line.billed_before, "clicks")?), "clicks of a final document")
 }
@@ -85,14 +86,14 @@ impl BilledRun<'_> {
         mut take: impl FnMut(usize, ClickRecord),
     ) -> Result<(), BillingError> {
         let count = |line: &FinalLine| {
-            let (campaign_id, terms_revision) = (line.campaign_id, line.terms_revision);
-            Ok(BilledCount { campaign_id, terms_revision, clicks: billed_clicks(line)? })
+            let FinalLine { campaign_id, terms_revision, price_micros, .. } = *line;
+            Ok(BilledCount { campaign_id, terms_revision, price_micros, clicks: billed_clicks(line)? })
         };
         let counts: Vec<BilledCount> = lines.iter().map(count).collect::<Result<_, BillingError>>()?;
-        let places: BTreeMap<(i64, i64), usize> = counts
+        let places: BTreeMap<(i64, i64, Micros), usize> = counts
             .iter()
             .enumerate()
-            .map(|(place, count)| ((count.campaign_id, count.terms_revision), place))
+            .map(|(place, count)| ((count.campaign_id, count.terms_revision, count.price_micros), place))
             .collect();
         let mut found = vec![0_u64; lines.len()];
         for files in self.files.chunk_by(|a, b| a.shard.group() == b.shard.group()) {
@@ -126,8 +127,8 @@ impl BilledRun<'_> {
     }
 }
 
-/// A click with its campaign and terms. The text of the campaign is still to be filled in.
-type KeyedClick = ((i64, i64), ClickRecord);
+/// A click with its campaign, terms and price. The text of the campaign is still to be filled in.
+type KeyedClick = ((i64, i64, Micros), ClickRecord);
 
 fn clicks_of(rows: &RecordBatch) -> Result<Vec<KeyedClick>, BillingError> {
     let (campaigns, terms) =
@@ -136,6 +137,7 @@ fn clicks_of(rows: &RecordBatch) -> Result<Vec<KeyedClick>, BillingError> {
     let (offsets, places) = (numbers::<UInt64Type>(rows, "log_offset")?, numbers::<UInt32Type>(rows, "position")?);
     let (ids, times) = (numbers::<UInt64Type>(rows, "click_id")?, numbers::<UInt64Type>(rows, "event_time_ms")?);
     let ads = numbers::<UInt64Type>(rows, "ad_id")?;
+    let prices = numbers::<Int64Type>(rows, "billed_micros")?;
     let texts = texts(rows, "ad_text")?;
     let click = |row: usize| ClickRecord {
         arrival_ms: arrivals.value(row),
@@ -147,5 +149,7 @@ fn clicks_of(rows: &RecordBatch) -> Result<Vec<KeyedClick>, BillingError> {
         ad: if texts.value(row).is_empty() { ads.value(row).to_string() } else { texts.value(row).to_owned() },
         event_time_ms: times.value(row),
     };
-    Ok((0..rows.num_rows()).map(|row| ((campaigns.value(row), terms.value(row)), click(row))).collect())
+    Ok((0..rows.num_rows())
+        .map(|row| ((campaigns.value(row), terms.value(row), prices.value(row)), click(row)))
+        .collect())
 }

@@ -12,13 +12,11 @@ use clicktally_proto::event_time::Minute;
 use clicktally_proto::money::Micros;
 
 use crate::batch::{column, mistyped, numbers, texts};
-use crate::bill::TermsTimeline;
-use crate::error::{BillingError, bigint};
+use crate::error::BillingError;
 
 /// Holds one cell at a time.
-#[derive(Debug)]
-pub(super) struct CellCounter<'a> {
-    terms: &'a TermsTimeline,
+#[derive(Debug, Default)]
+pub(super) struct CellCounter {
     open: Option<OpenCell>,
 }
 
@@ -32,17 +30,13 @@ struct OpenCell {
     campaign_text: String,
 }
 
-impl CellCounter<'_> {
-    pub(super) fn new(terms: &TermsTimeline) -> CellCounter<'_> {
-        CellCounter { terms, open: None }
-    }
-
+impl CellCounter {
     /// Counts clicks, and returns the cells that they end.
     pub(super) fn add(&mut self, clicks: &RecordBatch) -> Result<Vec<RecountedWindow>, BillingError> {
         let (minutes, dimensions) =
             (numbers::<UInt32Type>(clicks, "minute")?, numbers::<UInt32Type>(clicks, "dimensions")?);
         let (ads, campaigns) = (numbers::<UInt64Type>(clicks, "ad_id")?, numbers::<UInt64Type>(clicks, "campaign_id")?);
-        let revisions = numbers::<Int64Type>(clicks, "terms_revision")?;
+        let prices = numbers::<Int64Type>(clicks, "price_micros")?;
         let costs = numbers::<Int64Type>(clicks, "cost_per_click_micros")?;
         let (users, ad_texts, campaign_texts) =
             (texts(clicks, "user_id")?, texts(clicks, "ad_text")?, texts(clicks, "campaign_text")?);
@@ -70,8 +64,7 @@ impl CellCounter<'_> {
                 cell.sophisticated_clicks += u64::from(are_sophisticated.value(row));
                 continue;
             }
-            let terms = self.terms.get(bigint(id.campaign_id, "campaign id")?, revisions.value(row));
-            cell.spend_micros = cell.spend_micros.saturating_add(terms.map_or(0, |terms| terms.cost_per_click_micros));
+            cell.spend_micros = cell.spend_micros.saturating_add(prices.value(row));
             cell.counts.clicks += 1;
             cell.counts.costs.add(costs.value(row));
             if let Some(user) = UserMark::of(users.value(row).as_bytes()) {

@@ -48,7 +48,6 @@ pub async fn recalculate(
         options: &options.batch,
         purpose,
         intervals: terms.intervals(),
-        terms: &terms,
         counted: Mutex::new(Recalculation::begin(database, minutes).await?),
     };
     futures::stream::iter(days.to_vec())
@@ -68,7 +67,6 @@ struct Recount<'a> {
     store: &'a ArchiveStore,
     options: &'a BatchOptions,
     purpose: Purpose<'a>,
-    terms: &'a TermsTimeline,
     intervals: Vec<TermsInterval>,
     counted: Mutex<Recalculation>,
 }
@@ -102,7 +100,7 @@ impl Recount<'_> {
         let clicks: Vec<_> = files.clicks.iter().collect();
         let query = query_as_billed(self.database, self.store, (day, &clicks), &verdicts, self.options).await?;
         let mut clicks = query.clicks_by_cell(&self.intervals).await?;
-        let mut counter = CellCounter::new(self.terms);
+        let mut counter = CellCounter::default();
         let mut rows: Vec<RecountedWindow> = Vec::new();
         while let Some(some) = clicks.next().await {
             rows.extend(counter.add(&some?)?);

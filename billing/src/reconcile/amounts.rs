@@ -6,14 +6,18 @@
 //! amount must be exactly clicks × price. Where terms change nearby, it must lie between what the possible prices make
 //! of the clicks. What lies outside has no cause: terms that never reached PostgreSQL, or a mistake of either side.
 //!
+//! A signed price takes the place of every higher one. Where the stream has counted only some of the clicks, its amount
+//! must lie between that of the cheapest and that of the dearest of them.
+//!
 //! This module looks at the terms in its own way, and not through the intervals that the batch bills by.
 
 use clicktally_database::audit::Generation;
-use clicktally_database::billing::{Amounts, BatchAmounts, CampaignAmounts, PricedClicks};
+use clicktally_database::billing::{Amounts, BatchAmounts, CampaignAmounts, ClicksAtPrice, PricedClicks};
 use clicktally_database::catalog::Terms;
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::money::Micros;
+use clicktally_proto::signed_price::SignedPrice;
 
 use crate::error::BillingError;
 
@@ -35,8 +39,19 @@ impl Range {
         })
     }
 
-    fn times(self, clicks: i64) -> Range {
-        Range { low: self.low * i128::from(clicks), high: self.high * i128::from(clicks) }
+    /// What so many clicks cost at these prices, if they are among `known`. `known` has the lowest signed price first,
+    /// and no signed price last. Clicks beyond the known ones have none.
+    fn times(self, clicks: i64, known: &[(Option<Micros>, i64)]) -> Range {
+        let sum = |price: i128, known: &mut dyn Iterator<Item = &(Option<Micros>, i64)>| {
+            let (mut left, mut amount) = (clicks, 0);
+            for (signed, at_most) in known {
+                let taken = left.min(*at_most);
+                amount += i128::from(taken) * signed.map_or(price, |signed| price.min(signed.into()));
+                left -= taken;
+            }
+            amount + i128::from(left) * price
+        };
+        Range { low: sum(self.low, &mut known.iter()), high: sum(self.high, &mut known.iter().rev()) }
     }
 
     /// Below zero for an amount that is too low.
@@ -71,12 +86,17 @@ pub(super) fn compare(
     let (mut stream, mut counted, mut excess, mut unexplained) = (0, 0, 0, 0);
     for row in clicks {
         let spend = i128::from(row.stream_micros);
-        let charged_too_much = stream_prices(&by_revision, row, max_ahead_ms).times(row.stream_clicks).excess(spend);
+        let valid = by_price(row, |at| at.clicks);
+        let countable = by_price(row, |at| at.clicks.saturating_add(at.disputed_clicks));
+        let charged_too_much =
+            stream_prices(&by_revision, row, max_ahead_ms).times(row.stream_clicks, &countable).excess(spend);
         let at_its_time = batch_prices(&by_revision, row.minute);
-        let of_batch = at_its_time.times(row.batch_clicks);
+        let of_batch = at_its_time.times(row.batch_clicks, &valid);
+        // What the batch would bill for the stream's clicks.
+        let of_stream = Range { high: at_its_time.low, ..at_its_time }.times(row.stream_clicks, &countable);
         possible = Range { low: possible.low + of_batch.low, high: possible.high + of_batch.high };
         stream += spend;
-        counted += i128::from(row.batch_clicks - row.stream_clicks) * at_its_time.low;
+        counted += of_batch.low - (spend - of_stream.excess(spend));
         excess -= charged_too_much;
         unexplained += if is_broken(Mutant::AmountsCancel) { charged_too_much } else { charged_too_much.abs() };
     }
@@ -92,6 +112,14 @@ pub(super) fn compare(
         unexplained_micros: in_micros(unexplained + billed_too_much.abs())?,
     };
     Ok(Some(CampaignAmounts { campaign_id, currency, amounts }))
+}
+
+/// In the order that [`Range::times`] needs.
+fn by_price(row: &PricedClicks, clicks: impl Fn(&ClicksAtPrice) -> i64) -> Vec<(Option<Micros>, i64)> {
+    let mut known: Vec<_> =
+        row.by_price.iter().map(|at| (at.signed_price.map(SignedPrice::micros), clicks(at))).collect();
+    known.sort_unstable_by_key(|(signed, _)| signed.unwrap_or(Micros::MAX));
+    known
 }
 
 /// What the stream may have charged for a click of the row.
@@ -165,6 +193,7 @@ mod tests {
             stream_clicks: clicks,
             stream_micros,
             newest_revision,
+            by_price: Vec::new(),
         }
     }
 
@@ -194,6 +223,28 @@ mod tests {
     }
 
     #[test]
+    fn signed_prices_must_hold_to_the_micro_unless_it_is_unknown_which_clicks_the_stream_has_counted() {
+        let terms = [terms(3, 0, 50_000)];
+        let counted = |stream_clicks, stream_micros, disputed_clicks| {
+            let at = |micros, clicks, disputed_clicks| ClicksAtPrice {
+                signed_price: SignedPrice::of_micros(micros),
+                clicks,
+                disputed_clicks,
+            };
+            let by_price = vec![at(0, 1, 0), at(90_000, 1, 0), at(20_000, 2, disputed_clicks)];
+            [PricedClicks { stream_clicks, stream_micros, by_price, ..row(60, 4, 0, 50) }]
+        };
+        assert_eq!(unexplained(&terms, &counted(4, 140_000, 0), 140_000), 0);
+        assert_eq!(unexplained(&terms, &counted(4, 139_999, 0), 140_002), 3);
+        assert_eq!(unexplained(&terms, &counted(4, 200_000, 0), 140_000), 60_000, "the prices were ignored");
+        // One click was late, and it may be any of them.
+        let late = [89_999, 90_000, 120_000, 120_001].map(|spend| unexplained(&terms, &counted(3, spend, 0), 140_000));
+        assert_eq!(late, [1, 0, 0, 1]);
+        let judged = compared(&terms, &counted(5, 160_000, 1), 140_000);
+        assert_eq!((judged.counted_micros, judged.terms_changed_micros, judged.unexplained_micros), (-20_000, 0, 0));
+    }
+
+    #[test]
     fn clicks_that_one_side_counts_explain_their_own_price() {
         let late = PricedClicks { stream_clicks: 7, stream_micros: 700, ..row(60, 8, 0, 50) };
         let found = compared(&[terms(3, 0, 100)], &[late], 800);
@@ -204,11 +255,11 @@ mod tests {
     fn terms_that_never_arrived_have_no_cause_although_newer_ones_explain_a_change() {
         // 5.00, then 3.00, which PostgreSQL never got, then 2.00.
         let known = [terms(10, 0, 500), terms(30, 120, 200)];
-        let while_lost = row(60, 100, 30_000, 25);
-        assert_eq!(unexplained(&known, &[while_lost], 50_000), 20_000);
+        let while_lost = [row(60, 100, 30_000, 25)];
+        assert_eq!(unexplained(&known, &while_lost, 50_000), 20_000);
         let with_all = [terms(10, 0, 500), terms(20, 50, 300), terms(30, 120, 200)];
-        assert_eq!(unexplained(&with_all, &[while_lost], 30_000), 0);
-        assert_eq!(unexplained(&with_all, &[while_lost], 50_000), 20_000, "the batch used the wrong interval");
+        assert_eq!(unexplained(&with_all, &while_lost, 30_000), 0);
+        assert_eq!(unexplained(&with_all, &while_lost, 50_000), 20_000, "the batch used the wrong interval");
     }
 
     #[test]

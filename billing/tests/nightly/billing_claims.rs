@@ -16,7 +16,7 @@ use clicktally_proto::next_move::NextMove;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
-use crate::clicks::{HOUR_MS, Logged, NOON_MS, UNKNOWN_CAMPAIGN, generate, produce, random_click, record};
+use crate::clicks::{HOUR_MS, Logged, NOON_MS, UNKNOWN_CAMPAIGN, generate, produce, random_click, record, sign};
 use crate::environment::{Environment, World, partitioner};
 use crate::recount::{Recount, Window, recount, window};
 
@@ -83,6 +83,7 @@ async fn dump(world: &World) -> Vec<String> {
     sqlx::query_scalar(
         "SELECT 'run ' || (to_jsonb(t) - 'computed_at')::text FROM billing.batch_run t
          UNION ALL SELECT 'window ' || t::text FROM billing.batch_ad_minute t
+         UNION ALL SELECT 'price ' || t::text FROM billing.batch_signed_price t
          UNION ALL SELECT 'campaign ' || t::text FROM billing.batch_campaign_day t
          UNION ALL SELECT 'document ' || t::text FROM billing.invoice t
          UNION ALL SELECT 'line ' || t::text FROM billing.invoice_line t
@@ -433,7 +434,12 @@ pub(crate) async fn every_way_of_counting_gives_the_same_rows(environment: &Envi
     set_catalogue(&world).await;
     // A cluster that adopted the database has revisions like this one.
     set_terms(&world, 5, 1 << 48, PRICE_MICROS * 2, i64::MAX / 2, RAISE_MS).await;
-    produce(&world, &generate(11, 4_000));
+    let mut records = generate(11, 4_000);
+    // Also copies of one click get other prices.
+    for (cents, logged) in (1..=25).cycle().zip(&mut records).filter(|(cents, _)| cents % 3 == 0) {
+        sign(logged, cents * 10_000);
+    }
+    produce(&world, &records);
     world.archive_all().await;
     let days = archived_days(&world.database).await.unwrap();
     let mut dumps = Vec::new();

@@ -117,6 +117,15 @@ pub(crate) fn record(shard: ShardId, clicks: Vec<Click>) -> Logged {
     Logged { shard, value: encode_record(&clicks), clicks }
 }
 
+/// Gives every click of the record a price. The batch does not check signatures.
+pub(crate) fn sign(logged: &mut Logged, micros: i64) {
+    let token = format!("price1.{micros}.key.signature").into_bytes();
+    logged.clicks.iter_mut().for_each(|click| click.impression_token.clone_from(&token));
+    if !logged.clicks.is_empty() {
+        logged.value = encode_record(&logged.clicks);
+    }
+}
+
 /// Appends the records in order; returns once all are durable.
 pub(crate) fn produce(world: &World, records: &[Logged]) {
     send(&producer(world, &[]), world, records);

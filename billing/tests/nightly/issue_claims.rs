@@ -44,7 +44,7 @@ pub(crate) async fn issue_month(world: &World, day: Day) -> Result<IssuedRun, Bi
     issue(&world.database, &world.store, month, &rules(), &SystemClock).await
 }
 
-async fn content(world: &World, number: &str) -> Invoice {
+pub(crate) async fn content(world: &World, number: &str) -> Invoice {
     let (_, content) = issued_invoice(&world.database, number).await.unwrap().unwrap();
     serde_json::from_value(content).unwrap()
 }

@@ -23,6 +23,7 @@ mod issue_claims;
 mod lock_claims;
 mod month_claims;
 mod night_claims;
+mod price_claims;
 mod proof_claims;
 mod query_claims;
 mod reader_claims;
@@ -105,6 +106,7 @@ fn main() {
                 advertiser_claims::history_has_the_campaigns_of_one_advertiser_alone,
                 issue_claims::a_month_is_invoiced_once_and_late_clicks_follow,
                 issue_claims::numbers_have_no_gap_whatever_dies,
+                price_claims::clicks_are_billed_proven_and_reconciled_at_their_signed_prices,
                 month_claims::a_month_is_billed_as_another_engine_says,
                 night_claims::a_night_closes_what_is_over_and_names_what_stays_open,
                 night_claims::a_night_that_broke_off_is_begun_again,

@@ -19,15 +19,15 @@ use crate::issue_claims::{berlin, issue_month};
 
 const PRICE_MICROS: i64 = 250_000;
 
-fn key() -> SigningKey {
+pub(crate) fn key() -> SigningKey {
     SigningKey::of_seed("clicktally.example/invoices", &[7; 32]).unwrap()
 }
 
-async fn prove_all(world: &World) -> ProofRun {
+pub(crate) async fn prove_all(world: &World) -> ProofRun {
     prove(&world.database, &world.store, &BatchOptions::default(), &key()).await.unwrap()
 }
 
-async fn audit_line(world: &World, line: &str) -> Result<AuditedLine, BillingError> {
+pub(crate) async fn audit_line(world: &World, line: &str) -> Result<AuditedLine, BillingError> {
     let line: InvoiceLine = line.parse().unwrap();
     audit(&world.database, &world.store, &line, &BatchOptions::default(), partitioner()).await
 }

@@ -44,7 +44,7 @@ async fn windows(world: &World) -> Vec<String> {
     .unwrap()
 }
 
-async fn count_again(world: &World, days: &[Day], workers: usize, purpose: Purpose<'_>) -> Recalculated {
+pub(crate) async fn count_again(world: &World, days: &[Day], workers: usize, purpose: Purpose<'_>) -> Recalculated {
     let options = RecalculationOptions { batch: BatchOptions::default(), workers };
     recalculate(&world.database, &world.store, days, &options, purpose).await.unwrap()
 }

@@ -18,6 +18,7 @@ use clicktally_proto::identity::id_text::TWINS;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use prost::Message;
 
+use super::auction::signed_micros;
 use super::script_click::ScriptClick;
 use super::sim_log::{Content, SimLog};
 use crate::cluster_client::OutcomesView;
@@ -102,8 +103,8 @@ pub struct Expected {
     /// Distinct valid on-time clicks.
     pub counts: Counts,
     pub measures: BTreeMap<RowKey, Measures>,
-    /// Distinct valid clicks by campaign.
-    pub counted_by_campaign: BTreeMap<u64, u64>,
+    /// By campaign: the signed price of each distinct valid click, or none.
+    pub counted_by_campaign: BTreeMap<u64, Vec<Option<i64>>>,
     /// The ids of those clicks.
     pub charged: BTreeSet<u64>,
     /// Ids of valid clicks that came after another click with the same id. That one may have been invalid.
@@ -344,7 +345,8 @@ impl ClickOracle {
                     outcomes.counted += 1;
                     expected.charged.insert(click.click_id);
                     *expected.counts.entry((click.ad_id, u64::from(minute.0))).or_default() += 1;
-                    *expected.counted_by_campaign.entry(click.campaign_id).or_default() += 1;
+                    let signed = signed_micros(&click.impression_token);
+                    expected.counted_by_campaign.entry(click.campaign_id).or_default().push(signed);
                     let key = (u64::from(minute.0), click.ad_id, click.campaign_id, labels(click));
                     let measures = expected.measures.entry(key.clone()).or_default();
                     if click.cost_per_click_micros > 0 {

@@ -45,4 +45,6 @@ commands! {
     PlanDelivery
     ChargedCheckpoint
     JudgeClicks
+    PricedCheckpoint
+    JudgePricedClicks
 }

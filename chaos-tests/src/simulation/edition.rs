@@ -11,6 +11,7 @@
 
 use std::fmt;
 
+use clicktally_proto::command::COMMAND_LEVEL;
 use serde::{Deserialize, Serialize};
 
 use super::random::Seed;
@@ -65,12 +66,19 @@ impl Edition {
     pub const SENDERS: Edition = Edition(20);
     /// Tier 1: ad servers hold leases, and in the end the raw topic is made again and adopted.
     pub const LEASE_HOLDERS: Edition = Edition(21);
+    /// Tiers 0 and 2: clicks have signed prices. Tiers 0 and 1: there is a fourth command level.
+    pub const SIGNED_PRICES: Edition = Edition(22);
     /// What fresh seeds are run with.
-    pub const NEWEST: Edition = Edition::LEASE_HOLDERS;
+    pub const NEWEST: Edition = Edition::SIGNED_PRICES;
 
     /// `None` for an edition that this build does not know.
     pub fn of(number: u16) -> Option<Edition> {
         (Edition::FIRST.0..=Edition::NEWEST.0).contains(&number).then_some(Edition(number))
+    }
+
+    /// The newest command level that its stories draw from, so that a level which is added later shifts no draw.
+    pub fn command_level(self) -> u16 {
+        if self >= Edition::SIGNED_PRICES { COMMAND_LEVEL } else { 3 }
     }
 
     pub fn number(self) -> u16 {

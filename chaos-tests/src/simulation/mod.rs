@@ -3,6 +3,7 @@
 //!
 //! First what the tiers share, in the order of a run, then the tiers.
 
+mod auction;
 pub mod edition;
 pub mod foreign_id;
 pub mod random;

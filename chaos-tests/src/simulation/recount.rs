@@ -49,10 +49,9 @@ impl<'a> RecountComparison<'a> {
             self.found.extend(ct10_read_once::check_outcomes(shard.0, &OutcomesView::from(&entry.outcomes), &wanted));
         }
         for (&id, campaign) in state.campaigns() {
-            let counted = self.expected.counted_by_campaign.get(&id).copied().unwrap_or(0);
-            let price = campaign.terms.cost_per_click_micros;
-            let given_back = state.given_back(id).clicks;
-            self.found.extend(ct5_budget::check_spend(id, counted, given_back, price, campaign.spend_micros));
+            let counted = self.expected.counted_by_campaign.get(&id).into_iter().flatten();
+            let cost = counted.map(|signed| ct5_budget::price(*signed, campaign.terms.cost_per_click_micros)).sum();
+            self.found.extend(ct5_budget::check_spend(id, cost, state.given_back(id).micros, campaign.spend_micros));
         }
     }
 

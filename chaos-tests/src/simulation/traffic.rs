@@ -15,6 +15,7 @@ use clicktally_proto::identity::ids::{ClickId, SnowflakeMinter};
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use clicktally_proto::lease::LeaseToken;
 
+use super::auction::Auction;
 use super::edition::{Edition, Story};
 use super::foreign_id::foreign_id;
 use super::random::{Seed, Stream};
@@ -270,6 +271,7 @@ pub struct Traffic {
     labels: Labels,
     senders: Senders,
     paid: PaidClicks,
+    auction: Auction,
     plan: TrafficPlan,
     partitioner: Partitioner,
     rules: EventTimeRules,
@@ -290,6 +292,7 @@ impl Traffic {
             labels: Labels::draw(story),
             senders: Senders::draw(story),
             paid: PaidClicks::draw(story),
+            auction: Auction::draw(story),
             plan,
             partitioner,
             rules,
@@ -301,10 +304,11 @@ impl Traffic {
         }
     }
 
-    /// For tier 1. A group with a member of an older build keeps no texts, so no two texts have one id. Its earlier
-    /// editions have no labels.
+    /// For tier 1. A group with a member of an older build keeps no texts, so no two texts have one id. It also
+    /// charges no signed prices. Earlier editions have no labels.
     pub fn for_mixed_builds(mut self) -> Traffic {
         self.senders.twins = 0;
+        self.auction.close();
         self.labels.are_named &= self.labels.are_four;
         self
     }
@@ -395,6 +399,10 @@ impl Traffic {
         let ad = TextId::of(&self.senders.twin().unwrap_or(ad)).unwrap_or_default();
         let user = random.below(40);
         let [device_type, country, region, ad_format] = self.labels.next();
+        let mut impression_token = self.paid.token(campaign_id);
+        if let Some(micros) = self.auction.next_micros() {
+            impression_token.splice(..0, format!("price1.{micros}.key.signature.").into_bytes());
+        }
         Click {
             click_id: click_id.0,
             campaign_id,
@@ -408,7 +416,7 @@ impl Traffic {
             country,
             region,
             ad_format,
-            impression_token: self.paid.token(campaign_id),
+            impression_token,
             user_agent: if random.permille(plan.robots) { ROBOT.into() } else { PEOPLE.into() },
             cost_per_click_micros: if random.permille(300) { i64::try_from(random.below(900)).unwrap_or(0) } else { 0 },
             ..Click::default()

@@ -127,6 +127,7 @@ impl Evidence<'_> {
     /// The campaign has spent its clicks, each once, and no more than it may. No yes has held too long.
     async fn check_spend(&self, shown: &Shown) -> anyhow::Result<Verdict> {
         let clicks = shown.sent.counted();
+        let cost = PRICE_MICROS * i64::try_from(clicks)?;
         let path = format!("/v1/campaigns/{SHOWN}/budget");
         let spent = async || {
             let status = self.audit.client.get(&path).await?;
@@ -135,15 +136,12 @@ impl Evidence<'_> {
         // What is wrong for good is told below.
         let _ = while_it_progresses("all clicks are charged", self.audit.patience, async || {
             let spent = spent().await?;
-            anyhow::ensure!(
-                ct5_budget::check_spend(SHOWN, clicks, 0, PRICE_MICROS, spent).is_none(),
-                "{spent} are spent"
-            );
+            anyhow::ensure!(ct5_budget::check_spend(SHOWN, cost, 0, spent).is_none(), "{spent} are spent");
             Ok(())
         })
         .await;
         let spent = spent().await?;
-        let wrong = ct5_budget::check_spend(SHOWN, clicks, 0, PRICE_MICROS, spent);
+        let wrong = ct5_budget::check_spend(SHOWN, cost, 0, spent);
         let mut details: Vec<String> = wrong.into_iter().map(|violation| violation.detail).collect();
         let limit = &shown.limit;
         if spent > limit.budget_micros.saturating_add(limit.tolerance_micros) {

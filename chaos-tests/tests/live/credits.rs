@@ -11,7 +11,7 @@ const CLICKS: usize = 100;
 const INVALID: usize = 50;
 const CAMPAIGN: &str = "/v1/campaigns/7/budget";
 
-fn money(micros: i64) -> Value {
+pub(crate) fn money(micros: i64) -> Value {
     json!({ "amount_micros": micros, "currency": "USD" })
 }
 
@@ -41,7 +41,7 @@ async fn until_everywhere(trial: &Trial, charged_clicks: usize, given_back: usiz
     .unwrap();
 }
 
-async fn judge(trial: &Trial, clicks: &[Value], time_s: u64, verdict: &str) {
+pub(crate) async fn judge(trial: &Trial, clicks: &[Value], time_s: u64, verdict: &str) {
     let verdict = |click: &Value| json!({ "click_id": click["click_id"], "timestamp": time_s, "verdict": verdict });
     let verdicts: Vec<Value> = clicks.iter().map(verdict).collect();
     let sent = async || trial.cluster.client.post("/v1/verdicts", &json!(verdicts)).await;

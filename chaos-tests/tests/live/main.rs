@@ -51,6 +51,7 @@ mod replay;
 mod reports;
 mod service_faults;
 mod signed_links;
+mod signed_prices;
 mod small_disk;
 mod snapshot_install;
 mod spool;

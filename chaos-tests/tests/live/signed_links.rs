@@ -11,7 +11,7 @@ use serde_json::json;
 const SHOP: &str = "https://shop.example/shoes?size=42#red";
 
 /// Runs `clicktally link`.
-async fn link(keys: &str, arguments: &[&str]) -> String {
+pub(crate) async fn link(keys: &str, arguments: &[&str]) -> String {
     let program = binary_beside_this_program().unwrap();
     let ran = tokio::process::Command::new(program).args(["link", "--keys", keys]).args(arguments).output().await;
     let ran = ran.unwrap();

@@ -67,7 +67,7 @@ pub enum Verb {
     Catalog(catalog::CatalogCommand),
     /// Who may call the nodes: keys, and their roles. Who may read reports in PostgreSQL.
     Access(access::AccessCommand),
-    /// Signed links, which count the clicks of those who follow them.
+    /// Signed links, which count the clicks of those who follow them, and signed prices of clicks.
     Link(link::LinkCommand),
     /// The records that could not be counted.
     Quarantine(quarantine::QuarantineCommand),

@@ -11,7 +11,8 @@ section! {
         /// their address. Read at the start.
         pub places_file: String = String::new(), in OPTIONAL_FILE;
         /// The keys of signed links (`GET /v1/click`, docs/links.md), the same on every node. `clicktally link add-key`
-        /// makes it, and a change counts within seconds. Empty: no link is followed.
+        /// makes it, and a change counts within seconds. Empty: no link is followed, and no signed price is taken
+        /// (docs/prices.md).
         pub link_keys: String = String::new(), in OPTIONAL_FILE;
         /// How many proxies of yours stand before this node. The address of a client is the one that the first of them
         /// added to `X-Forwarded-For`.

@@ -38,7 +38,8 @@ pub(super) async fn commit(
     memory: Arc<GroupMemory>,
     cut: Cut,
 ) -> (CommitEnd, Committed) {
-    let Cut { checkpoint, records, has_dimensions, partials, oldest_arrival_ms, out_records, texts, charges } = cut;
+    let Cut { checkpoint, records, has_dimensions, partials, oldest_arrival_ms, out_records, texts, charges, signed } =
+        cut;
     let shard_id = checkpoint.shard;
     let shard = shard_id.0;
     let committed = Committed {
@@ -75,7 +76,7 @@ pub(super) async fn commit(
     }
     fault::point("checkpoint.before_propose");
     // 3. Propose offsets and counts in one entry.
-    let mut command = Command::count(checkpoint, has_dimensions, charges);
+    let mut command = Command::count(checkpoint, has_dimensions, charges, signed);
     let mut attempts = CommitAttempts::default();
     let mut is_waiting_for_room = false;
     loop {
@@ -98,8 +99,8 @@ pub(super) async fn commit(
                         tracing::warn!(
                             shard,
                             node,
-                            "clicks are counted without their dimensions until this node runs, and has this build: \
-                             start or upgrade it, or remove it from the cluster"
+                            "clicks may be counted without their dimensions or signed prices until this node runs, and \
+                             has this build: start or upgrade it, or remove it from the cluster"
                         );
                     }
                     METRICS.plain_checkpoints.inc();

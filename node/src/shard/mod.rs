@@ -17,6 +17,7 @@ pub mod log_identity;
 pub mod meters;
 pub mod out_records;
 pub mod shard_state;
+mod token_book;
 pub mod watermark;
 
 #[cfg(test)]

@@ -25,24 +25,26 @@ use clicktally_proto::click::record_texts::LazyTexts;
 use clicktally_proto::click::view::{ClickView, decode_record, decode_record_owned};
 use clicktally_proto::click_log::{LogRecord, OutRecord};
 use clicktally_proto::counts::cell_block::CellBlock;
+use clicktally_proto::counts::cell_counts::{CellId, CellKey};
 use clicktally_proto::counts::window_cells::WindowCells;
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::fault::{Mutant, is_broken};
-use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::identity::seen_ids::{DamagedBlock, SeenBlock};
 use clicktally_proto::identity::shard_key::{Partitioner, Place, ShardId};
-use clicktally_proto::lease::{CHARGES_MAX, LeaseCharge, LeaseToken};
+use clicktally_proto::lease::LeaseCharge;
 use clicktally_proto::log_time::LogMillis;
+use clicktally_proto::signed_price::SignedClicks;
 use clicktally_state::shards::ShardEntry;
 
 use super::aggregator::{Aggregators, Counting};
 use super::dedup::{Horizon, SeenIds};
 use super::group_texts::{GroupTexts, TextsUsed};
 use super::out_records;
+use super::token_book::TokenBook;
 use super::watermark::WatermarkTracker;
 
 /// A shard that has counted this many clicks since the last cut stops reading until its checkpoint is committed. This
-/// bounds a checkpoint to some 2 MB, and the clicks that a successor must read again.
+/// bounds a checkpoint to some 2 MB, or 5 MB with signed prices, and the clicks that a successor must read again.
 pub const PENDING_CLICKS_MAX: u64 = 200_000;
 /// The same limit for the first cut after a start. While a shard has committed nothing, it holds back the watermark of
 /// its group, and may use its reserve of memory. Sixteen such checkpoints fit in the smallest reserve.
@@ -76,6 +78,7 @@ pub struct Cut {
     pub texts: TextsUsed,
     /// Which leases pay for some of its clicks.
     pub charges: Vec<LeaseCharge>,
+    pub signed: SignedClicks,
 }
 
 /// Why a click leaves the counting path.
@@ -102,8 +105,7 @@ pub struct ShardState {
     outcomes: OutcomeCounts,
     records: u64,
     oldest_arrival_ms: Option<UnixMillis>,
-    /// Counted clicks that leases pay for.
-    charges: BTreeMap<LeaseToken, u64>,
+    tokens: TokenBook,
     out_records: Vec<OutRecord>,
     out_bytes: usize,
     /// `None` after the first cut that had a record.
@@ -138,7 +140,7 @@ impl ShardState {
             outcomes: OutcomeCounts::default(),
             records: 0,
             oldest_arrival_ms: None,
-            charges: BTreeMap::new(),
+            tokens: TokenBook::default(),
             out_records: Vec::new(),
             out_bytes: 0,
             first_clicks_max: Some(FIRST_CLICKS_MAX),
@@ -302,7 +304,9 @@ impl ShardState {
                 if click.has_token
                     && let Some(named) = texts.of(index)
                 {
-                    self.charge(click.campaign.id_of(named.campaign), named.token);
+                    let (campaign_id, dimensions) = (click.campaign.id_of(named.campaign), click.dimensions);
+                    let id = || CellId { campaign_id, ad_id: click.ad.id_of(named.ad), dimensions };
+                    self.tokens.note(campaign_id, named.token, || CellKey { minute, id: id() });
                 }
             }
             Counting::Unknown | Counting::Clash => self.set_aside(record, index),
@@ -316,15 +320,6 @@ impl ShardState {
                 places.push(place);
                 self.fresh_ids.push((minute, places));
             }
-        }
-    }
-
-    /// Notes the lease that pays for a click. Whether it exists is decided when the checkpoint is applied.
-    fn charge(&mut self, campaign_id: CampaignId, token: &[u8]) {
-        let lease = LeaseToken::read(token).filter(|lease| lease.campaign_id == campaign_id);
-        let has_room = self.charges.len() < CHARGES_MAX;
-        if let Some(lease) = lease.filter(|lease| has_room || self.charges.contains_key(lease)) {
-            *self.charges.entry(lease).or_default() += 1;
         }
     }
 
@@ -445,8 +440,17 @@ impl ShardState {
         let oldest_arrival_ms = self.oldest_arrival_ms.take();
         let out_records = std::mem::take(&mut self.out_records);
         let texts = self.texts().used(self.first_texts);
-        let charges = std::mem::take(&mut self.charges);
-        let charges = charges.into_iter().map(|(lease, clicks)| LeaseCharge { lease, clicks }).collect();
-        Some(Cut { checkpoint, records, has_dimensions, partials, oldest_arrival_ms, out_records, texts, charges })
+        let (charges, signed) = self.tokens.cut(&cells);
+        Some(Cut {
+            checkpoint,
+            records,
+            has_dimensions,
+            partials,
+            oldest_arrival_ms,
+            out_records,
+            texts,
+            charges,
+            signed,
+        })
     }
 }

@@ -14,6 +14,7 @@ use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::identity::ids::{CampaignId, ClickId, SNOWFLAKE_EPOCH_MS};
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
+use clicktally_proto::signed_price::SignedPrice;
 use clicktally_proto::verdict::Verdict;
 use clicktally_state::id_texts::IdTexts;
 
@@ -29,6 +30,7 @@ type Wanted = (ClickId, Minute);
 pub struct FoundClick {
     pub campaign_id: CampaignId,
     pub offset: u64,
+    pub signed_price: Option<SignedPrice>,
 }
 
 #[derive(Debug)]
@@ -147,7 +149,8 @@ impl ClickSearch {
             return;
         }
         if !click.is_invalid || is_broken(Mutant::UnchargedCredited) {
-            self.found.insert(wanted, FoundClick { campaign_id, offset: record.offset });
+            let signed_price = texts.of(index).and_then(|named| SignedPrice::of_token(named.token));
+            self.found.insert(wanted, FoundClick { campaign_id, offset: record.offset, signed_price });
         }
     }
 
@@ -202,7 +205,7 @@ mod tests {
         assert_eq!(search.found(&verdict(&wanted)), None);
         take(&mut search, 6, NOW_MS + 10, &wanted);
         take(&mut search, 7, NOW_MS + 20, &wanted);
-        assert_eq!(search.found(&verdict(&wanted)), Some(FoundClick { campaign_id: 7, offset: 6 }));
+        assert_eq!(search.found(&verdict(&wanted)), Some(FoundClick { campaign_id: 7, offset: 6, signed_price: None }));
         assert_eq!(search.next_ms(), None);
     }
 

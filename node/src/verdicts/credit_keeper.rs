@@ -6,7 +6,7 @@ use std::time::Duration;
 use clicktally_kafka::{KafkaLog, TopicReaders};
 use clicktally_proto::click_log::{LogError, RAW_CLICKS, VERDICTS};
 use clicktally_proto::clock::Clock;
-use clicktally_proto::command::{Command, Outcome};
+use clicktally_proto::command::{Command, Outcome, Rejection};
 use clicktally_proto::fault;
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::judged_clicks::{JudgedClick, JudgedClicks};
@@ -113,7 +113,7 @@ impl Carrier {
         if !group.read(GroupState::notes_prices) {
             let from = group.read(|state| state.verdicts_read_to(topic, 0));
             let nothing = JudgedClicks { topic, partition: 0, from, to: from, raw_topic: None, clicks: Vec::new() };
-            self.propose(group, nothing).await;
+            self.propose(group, Command::JudgeClicks(nothing)).await;
         }
         if batches.is_empty() {
             return Ok(());
@@ -125,8 +125,8 @@ impl Carrier {
             let from = group.read(|state| state.verdicts_read_to(topic, batch.partition));
             (from < batch.to).then(|| verdicts.judged(batch, from))
         };
-        let commands: Vec<JudgedClicks> = batches.iter().filter_map(judged).collect();
-        join_all(commands.into_iter().map(|judged| self.propose(group, judged))).await;
+        let commands: Vec<Command> = batches.iter().filter_map(judged).collect();
+        join_all(commands.into_iter().map(|command| self.propose(group, command))).await;
         Ok(())
     }
 
@@ -155,14 +155,25 @@ impl Carrier {
     }
 
     /// What fails is read again in the next turn.
-    async fn propose(&self, group: &Group, judged: JudgedClicks) {
+    async fn propose(&self, group: &Group, command: Command) {
+        let judged = command.judged().expect("only verdicts are carried");
         if tokio::time::timeout(COUNTED_DEADLINE, until_counted(group, &judged.clicks)).await.is_err() {
             let group = group.id().0;
             tracing::warn!(group, "a shard does not count, so verdicts on its clicks give nothing back for the moment");
             return;
         }
         let decided: Vec<u64> = judged.clicks.iter().map(|click| click.decided_at_ms).collect();
-        match group.propose(&Command::JudgeClicks(judged)).await {
+        let mut answer = group.propose(&command).await;
+        if let Ok(Outcome::Rejected(Rejection::NeedsUpgrade { node })) = answer
+            && let Some(older) = command.for_older_builds()
+        {
+            tracing::warn!(
+                node,
+                "verdicts on clicks with signed prices give nothing back until this node has this build"
+            );
+            answer = group.propose(&older).await;
+        }
+        match answer {
             Ok(Outcome::Done) => {
                 if !decided.is_empty() {
                     fault::point("credit.after_commit");

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use clicktally_proto::command::Command;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner, ShardId, salt};
 use clicktally_proto::judged_clicks::{JudgedClick, JudgedClicks};
+use clicktally_proto::signed_price::SignedPrice;
 use clicktally_proto::verdict::{TrafficClass, Verdict};
 use clicktally_state::group_state::GroupState;
 
@@ -67,23 +69,21 @@ impl GroupVerdicts {
     }
 
     /// What to propose once the searches are over. `from`: how far the group has read the partition.
-    pub fn judged(&self, batch: &VerdictBatch, from: u64) -> JudgedClicks {
+    pub fn judged(&self, batch: &VerdictBatch, from: u64) -> Command {
         let unread = batch.verdicts.iter().filter(|(offset, _)| *offset >= from);
-        JudgedClicks {
-            topic: self.topic,
-            partition: batch.partition,
-            from,
-            to: batch.to,
-            raw_topic: self.raw_topic,
-            clicks: unread.filter_map(|(_, verdict)| self.judged_click(verdict)).collect(),
-        }
+        let (clicks, prices) = unread.filter_map(|(_, verdict)| self.judged_click(verdict)).unzip();
+        let (topic, raw_topic) = (self.topic, self.raw_topic);
+        Command::judge(
+            JudgedClicks { topic, partition: batch.partition, from, to: batch.to, raw_topic, clicks },
+            prices,
+        )
     }
 
-    fn judged_click(&self, verdict: &Verdict) -> Option<JudgedClick> {
+    fn judged_click(&self, verdict: &Verdict) -> Option<(JudgedClick, Option<SignedPrice>)> {
         let click_id = ClickId(verdict.click_id);
         let shard = ShardId::new(self.group, salt(click_id));
         let found = self.searches.get(&shard)?.found(verdict)?;
-        Some(JudgedClick {
+        let click = JudgedClick {
             click_id,
             campaign_id: found.campaign_id,
             minute: Minute::of(verdict.event_time_ms),
@@ -92,6 +92,7 @@ impl GroupVerdicts {
             is_valid: verdict.traffic() == TrafficClass::Valid,
             tier: verdict.tier(),
             decided_at_ms: verdict.decided_at_ms,
-        })
+        };
+        Some((click, found.signed_price))
     }
 }

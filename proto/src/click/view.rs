@@ -43,7 +43,7 @@ pub struct ClickView {
     /// Zero or less for a click without a cost.
     pub cost_per_click_micros: Micros,
     pub dimensions: Dimensions,
-    /// Its impression token may name a lease that pays for it ([`crate::click::record_texts`]).
+    /// Its impression token may name its price, and a lease that pays ([`crate::click::record_texts`]).
     pub has_token: bool,
 }
 

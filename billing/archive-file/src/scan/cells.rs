@@ -5,12 +5,13 @@ use std::hash::BuildHasher;
 use clicktally_proto::counts::dimensions::Dimensions;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::ids::{AdId, CampaignId};
+use clicktally_proto::signed_price::SignedPrice;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
 use super::buckets::Buckets;
 
-/// The clicks of one campaign, ad, minute, combination of dimensions and revision of terms.
+/// The clicks of one campaign, ad, minute, combination of dimensions, revision of terms and signed price.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ScannedCell {
     pub campaign_id: CampaignId,
@@ -19,6 +20,7 @@ pub struct ScannedCell {
     pub dimensions: Dimensions,
     /// 0: the campaign had no terms.
     pub terms_revision: i64,
+    pub signed_price: Option<SignedPrice>,
     /// Distinct valid clicks.
     pub clicks: u32,
     /// Distinct clicks that are not valid.
@@ -41,6 +43,7 @@ pub(super) struct CellKey {
     pub(super) minute: Minute,
     pub(super) dimensions: Dimensions,
     pub(super) terms_revision: i64,
+    pub(super) signed_price: Option<SignedPrice>,
 }
 
 /// What a record is. Each one after `Duplicate` is also what the one before it is.
@@ -91,13 +94,14 @@ fn cells_of(counted: &[Counted], places: &mut HashMap<CellKey, u32, FixedState>)
     let mut cells: Vec<ScannedCell> = Vec::new();
     for Counted { key, finding, is_judged } in counted {
         let place = *places.entry(*key).or_insert_with(|| {
-            let CellKey { campaign_id, ad_id, minute, dimensions, terms_revision } = *key;
+            let CellKey { campaign_id, ad_id, minute, dimensions, terms_revision, signed_price } = *key;
             cells.push(ScannedCell {
                 campaign_id,
                 ad_id,
                 minute,
                 dimensions,
                 terms_revision,
+                signed_price,
                 clicks: 0,
                 invalid_clicks: 0,
                 sophisticated_clicks: 0,

@@ -3,6 +3,7 @@
 use clicktally_proto::counts::dimensions::Dimensions;
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::ids::{AdId, CampaignId};
+use clicktally_proto::signed_price::SignedPrice;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
@@ -27,6 +28,7 @@ pub(super) struct Copy {
     pub(super) event_time_ms: UnixMillis,
     pub(super) dimensions: Dimensions,
     pub(super) terms_revision: i64,
+    pub(super) signed_price: Option<SignedPrice>,
     pub(super) validity: Validity,
     /// The validity is that of a verdict.
     pub(super) is_judged: bool,
@@ -46,6 +48,7 @@ impl Copy {
             minute: Minute::of(self.event_time_ms),
             dimensions: self.dimensions,
             terms_revision: self.terms_revision,
+            signed_price: self.signed_price,
         }
     }
 
@@ -53,8 +56,8 @@ impl Copy {
     fn compared_with(&self, first: &Copy) -> Finding {
         let ad = |copy: &Copy| (copy.campaign_id, copy.ad_id);
         let is_elsewhere = (ad(self), Minute::of(self.event_time_ms)) != (ad(first), Minute::of(first.event_time_ms));
-        let is_equal =
-            !is_elsewhere && (self.event_time_ms, self.is_valid()) == (first.event_time_ms, first.is_valid());
+        let content = |copy: &Copy| (copy.event_time_ms, copy.is_valid(), copy.signed_price);
+        let is_equal = !is_elsewhere && content(self) == content(first);
         match (is_elsewhere && self.is_valid(), is_equal) {
             (true, _) => Finding::StrayedCopy,
             (false, false) => Finding::Conflict,

@@ -3,7 +3,7 @@
 //! The rules are those of the batch's SQL, written a third time for speed; a test holds the two together:
 //!
 //! * The first record of a click in log order is the click, and later ones are duplicates.
-//! * A click counts in the cell of its own ad, minute, dimensions and terms.
+//! * A click counts in the cell of its own ad, minute, dimensions, terms and signed price.
 //! * Its verdict decides whether it is valid. Without one, the rules at capture do.
 //!
 //! Both steps are look-ups in tables that are larger than the processor's cache. So the rows are first divided into

@@ -13,9 +13,11 @@ use clicktally_proto::counts::dimensions::{Dimension, Dimensions};
 use clicktally_proto::event_time::{UnixMillis, WINDOW_MS};
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::limits::ID_MAX;
+use clicktally_proto::signed_price::{PRICE_TOKEN_PREFIX, SignedPrice};
 use clicktally_proto::verdict::TrafficClass;
 use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
+use parquet::file::metadata::RowGroupMetaData;
 
 use super::buckets::Buckets;
 use super::cells::{Counted, CountedCells};
@@ -32,6 +34,8 @@ const ROWS_PER_BATCH: usize = 8_192;
 const NUMBERS: [&str; 8] =
     ["shard", "arrival_ms", "home_shard", "click_id", "campaign_id", "ad_id", "event_time_ms", "evidence"];
 const TEXTS: [&str; 7] = ["user_agent", "device_type", "country", "region", "ad_format", "ad_text", "campaign_text"];
+/// It is decoded only where it may have a price.
+const TOKEN: &str = "impression_token";
 /// What a click takes until it is in a cell.
 const CLICK_BYTES: usize = size_of::<Copy>() + size_of::<Counted>();
 
@@ -130,12 +134,12 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
     /// `MemoryFull`: count a smaller part, from the first file on. `Parquet`, `Mistyped`: this is no archive file.
     pub fn add_file(&mut self, content: &Bytes) -> Result<(), FileError> {
         let metadata = with_dictionaries(&ArrowReaderMetadata::load(content, ArrowReaderOptions::default())?)?;
-        let columns = NUMBERS.into_iter().chain(TEXTS);
-        let columns = ProjectionMask::columns(metadata.parquet_schema(), columns);
         // A batch over two row groups would need a dictionary of its own.
         for row_group in 0..metadata.metadata().num_row_groups() {
+            let token = may_have_prices(metadata.metadata().row_group(row_group)).then_some(TOKEN);
+            let columns = NUMBERS.into_iter().chain(TEXTS).chain(token);
             let rows = ParquetRecordBatchReaderBuilder::new_with_metadata(content.clone(), metadata.clone())
-                .with_projection(columns.clone())
+                .with_projection(ProjectionMask::columns(metadata.parquet_schema(), columns))
                 .with_row_groups(vec![row_group])
                 .with_batch_size(ROWS_PER_BATCH)
                 .build()?;
@@ -157,6 +161,9 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
             numbers::<UInt64Type>(rows, "event_time_ms")?,
         ];
         let evidence = numbers::<UInt32Type>(rows, "evidence")?;
+        let tokens =
+            rows.column_by_name(TOKEN).map(|column| column.as_binary_opt::<i32>().ok_or(FileError::Mistyped(TOKEN)));
+        let tokens = tokens.transpose()?;
         let text = |name| rows.column_by_name(name).and_then(|column| column.as_dictionary_opt::<Int32Type>());
         let RowLabels { is_robot, dimensions, ads, campaigns } = &mut self.labels;
         let mut is_robot = is_robot.of(text("user_agent"), "user_agent", |agent| declares_a_robot(agent.as_bytes()))?;
@@ -216,6 +223,7 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
                 event_time_ms: time_ms,
                 dimensions: Dimensions::NONE,
                 terms_revision: 0,
+                signed_price: tokens.and_then(|tokens| SignedPrice::of_token(tokens.value(row))),
                 validity,
                 is_judged: verdict.is_some(),
                 is_within,
@@ -247,6 +255,13 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
         }
         (cells, self.texts.into_texts())
     }
+}
+
+/// By the statistics of the tokens. Empty ones and those of leases sort before all that have a price.
+fn may_have_prices(rows: &RowGroupMetaData) -> bool {
+    let tokens = rows.columns().iter().find(|column| column.column_descr().name() == TOKEN);
+    let last = tokens.and_then(|tokens| tokens.statistics()?.max_bytes_opt());
+    last.is_none_or(|last| last >= PRICE_TOKEN_PREFIX.as_bytes())
 }
 
 /// Reads the texts that are counted by as their dictionaries, which the file already has.

@@ -1,5 +1,5 @@
 //! The one transaction that replaces a day's results: `billing.batch_run`, `billing.batch_ad_minute`,
-//! `billing.batch_campaign_day`, and the documents of the day.
+//! `billing.batch_signed_price`, `billing.batch_campaign_day`, and the documents of the day.
 //!
 //! This module decides nothing about money. The batch asks it for usage and for what was billed before, applies the
 //! rules, and hands back rows.
@@ -9,12 +9,13 @@ use std::collections::BTreeMap;
 use clicktally_proto::delivery::LocalDay;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::money::{Currency, Micros};
+use clicktally_proto::signed_price::SignedPrice;
 use sqlx::{Connection, Postgres, Row, Transaction};
 
 use super::compaction::require_stored;
 use super::documents::{NewDocument, insert_document};
 use super::stage::Stage;
-use crate::column::{to_bigint, to_currency, to_timestamp};
+use crate::column::{to_bigint, to_currency, to_signed_price, to_timestamp};
 use crate::day::Day;
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, lock_in_transaction};
@@ -36,11 +37,13 @@ pub struct NewRun {
     pub computed_at_ms: UnixMillis,
 }
 
-/// A campaign's distinct clicks of a day under one revision of its terms; revision 0 where there are none.
+/// A campaign's distinct clicks of a day at one price, under one revision of its terms; revision 0 for none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Usage {
     pub campaign_id: i64,
     pub terms_revision: i64,
+    /// `None`: they cost what the terms say. A bill has only signed prices below that.
+    pub signed_price: Option<SignedPrice>,
     /// A campaign with a delivery has one usage for each of its own days. `None`: it has none, or this is the sum.
     pub local_day: Option<LocalDay>,
     /// Valid ones.
@@ -48,11 +51,21 @@ pub struct Usage {
     pub invalid_clicks: u64,
 }
 
-/// What finalised documents of the day bill under one revision of a campaign's terms, summed.
+impl Usage {
+    pub fn line(&self) -> LineKey {
+        (self.campaign_id, self.terms_revision, self.signed_price)
+    }
+}
+
+/// What a day has one line for: a campaign, a revision of its terms, and a signed price or none.
+pub type LineKey = (i64, i64, Option<SignedPrice>);
+
+/// What finalised documents of the day bill at one price under one revision of a campaign's terms, summed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SettledLine {
     pub campaign_id: i64,
     pub terms_revision: i64,
+    pub signed_price: Option<SignedPrice>,
     pub clicks: i64,
     pub amount_micros: Micros,
 }
@@ -99,6 +112,7 @@ impl Stage {
     /// `Sql`; `OutOfRange`; `Damaged` for a revision that no run of ours has.
     pub async fn replace_day(&mut self, run: &NewRun) -> Result<DayReplacement<'_>, DatabaseError> {
         assert!(run.conflicts <= run.duplicates, "only a duplicate can conflict with the first copy");
+        let has_signed_prices = self.has_signed_prices;
         let mut t = self.connection().begin().await?;
         lock_in_transaction(&mut t, AdvisoryLock::Billing).await?;
         let date = run.day.date();
@@ -107,6 +121,8 @@ impl Stage {
             "DELETE FROM billing.batch_run WHERE day = $1 AND state = 'draft'",
             "DELETE FROM billing.batch_campaign_day WHERE day = $1",
             "DELETE FROM billing.batch_local_day WHERE day = $1",
+            "DELETE FROM billing.batch_signed_price
+             WHERE minute >= $1::timestamp AT TIME ZONE 'UTC' AND minute < ($1 + 1)::timestamp AT TIME ZONE 'UTC'",
             "DELETE FROM billing.batch_ad_minute
              WHERE minute >= $1::timestamp AT TIME ZONE 'UTC' AND minute < ($1 + 1)::timestamp AT TIME ZONE 'UTC'",
         ] {
@@ -122,6 +138,17 @@ impl Stage {
         )
         .execute(&mut *t)
         .await?;
+        if has_signed_prices {
+            sqlx::query(
+                "INSERT INTO billing.batch_signed_price (minute, campaign_id, signed_micros, clicks, disputed_clicks)
+                 SELECT minute, campaign_id, signed_micros, sum(clicks), sum(least(invalid_clicks, judged_clicks) + strayed_copies)
+                 FROM pg_temp.batch_stage
+                 WHERE campaign_id IN (SELECT campaign_id FROM pg_temp.batch_stage WHERE signed_micros > 0)
+                 GROUP BY 1, 2, 3",
+            )
+            .execute(&mut *t)
+            .await?;
+        }
         let revision: i32 = sqlx::query_scalar(
             "SELECT coalesce(max(revision), 0) + 1 FROM billing.batch_run WHERE day = $1 AND state = 'final'",
         )
@@ -205,9 +232,10 @@ impl DayReplacement<'_> {
     /// `Sql`; `Damaged` for documents without a final run.
     pub async fn settled_lines(&mut self) -> Result<Vec<SettledLine>, DatabaseError> {
         let settled: Vec<SettledLine> = sqlx::query(
-            "SELECT campaign_id, terms_revision, sum(clicks)::bigint AS clicks, sum(line.amount_micros)::bigint AS amount_micros
+            "SELECT campaign_id, terms_revision, CASE WHEN is_signed THEN price_micros ELSE 0 END AS signed_micros,
+                sum(clicks)::bigint AS clicks, sum(line.amount_micros)::bigint AS amount_micros
              FROM billing.invoice_line line JOIN billing.invoice USING (invoice_id)
-             WHERE day = $1 GROUP BY campaign_id, terms_revision",
+             WHERE day = $1 GROUP BY 1, 2, 3",
         )
         .bind(self.day.date())
         .fetch_all(&mut *self.t)
@@ -217,6 +245,7 @@ impl DayReplacement<'_> {
             Ok(SettledLine {
                 campaign_id: row.try_get("campaign_id")?,
                 terms_revision: row.try_get("terms_revision")?,
+                signed_price: to_signed_price(row.try_get("signed_micros")?)?,
                 clicks: row.try_get("clicks")?,
                 amount_micros: row.try_get("amount_micros")?,
             })
@@ -241,8 +270,8 @@ impl DayReplacement<'_> {
         );
         sqlx::query(
             "INSERT INTO billing.batch_campaign_day (day, campaign_id, terms_revision, advertiser_id, currency, price_micros,
-                clicks, invalid_clicks, billed_clicks, amount_micros, unbilled_cause)
-             VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)",
+                clicks, invalid_clicks, billed_clicks, amount_micros, unbilled_cause, is_signed)
+             VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)",
         )
         .bind(self.day.date())
         .bind(row.usage.campaign_id)
@@ -255,6 +284,7 @@ impl DayReplacement<'_> {
         .bind(to_bigint(row.billed_clicks, "clicks")?)
         .bind(row.amount_micros)
         .bind(row.unbilled_cause)
+        .bind(row.usage.signed_price.is_some())
         .execute(&mut *self.t)
         .await?;
         Ok(())
@@ -269,11 +299,15 @@ impl DayReplacement<'_> {
         sqlx::query(
             "UPDATE billing.batch_campaign_day result
              SET duplicates = found.duplicates, sophisticated_clicks = found.sophisticated_clicks
-             FROM (SELECT campaign_id, terms_revision, sum(duplicates)::bigint AS duplicates,
-                        sum(sophisticated_clicks)::bigint AS sophisticated_clicks
-                   FROM pg_temp.batch_stage GROUP BY campaign_id, terms_revision) found
+             FROM (SELECT staged.campaign_id, terms_revision,
+                        CASE WHEN signed_micros < cost_per_click_micros THEN signed_micros ELSE 0 END AS signed_micros,
+                        sum(duplicates)::bigint AS duplicates, sum(sophisticated_clicks)::bigint AS sophisticated_clicks
+                   FROM pg_temp.batch_stage staged
+                   LEFT JOIN catalog.campaign_terms terms
+                        ON terms.campaign_id = staged.campaign_id AND terms.revision = terms_revision
+                   WHERE duplicates + sophisticated_clicks > 0 GROUP BY 1, 2, 3) found
              WHERE day = $1 AND result.campaign_id = found.campaign_id AND result.terms_revision = found.terms_revision
-                AND found.duplicates + found.sophisticated_clicks > 0",
+                AND CASE WHEN is_signed THEN price_micros ELSE 0 END = found.signed_micros",
         )
         .bind(self.day.date())
         .execute(&mut *self.t)

@@ -28,6 +28,8 @@ pub struct NewLine<'a> {
     pub terms_revision: i64,
     pub clicks: i64,
     pub price_micros: Micros,
+    /// The price is a signed one, and not that of the terms.
+    pub is_signed: bool,
     pub amount_micros: Micros,
     /// Valid clicks of the day that the budget did not cover.
     pub unbilled_clicks: i64,
@@ -72,8 +74,8 @@ pub(super) async fn insert_document(
     for (number, line) in (1_i32..).zip(&document.lines) {
         sqlx::query(
             "INSERT INTO billing.invoice_line (invoice_id, line, campaign_id, campaign_name, terms_revision, clicks,
-                price_micros, amount_micros, unbilled_clicks, manifest_sha256)
-             VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)",
+                price_micros, amount_micros, unbilled_clicks, manifest_sha256, is_signed)
+             VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)",
         )
         .bind(document.invoice_id)
         .bind(number)
@@ -85,6 +87,7 @@ pub(super) async fn insert_document(
         .bind(line.amount_micros)
         .bind(line.unbilled_clicks)
         .bind(manifest_sha256)
+        .bind(line.is_signed)
         .execute(&mut *t)
         .await?;
     }

@@ -9,7 +9,7 @@ use clicktally_proto::money::{Currency, Micros};
 use sqlx::Row;
 
 use super::day_results::{BilledByCampaign, DayReplacement, Usage};
-use crate::column::{from_bigint, to_currency, to_timestamp};
+use crate::column::{from_bigint, to_currency, to_signed_price, to_timestamp};
 use crate::error::DatabaseError;
 
 /// Minutes that are of one local day by a revision of a campaign's terms.
@@ -49,14 +49,14 @@ impl DayReplacement<'_> {
         let ends = spans.iter().map(|span| to_timestamp(span.minutes.end.start_ms())).collect::<Result<Vec<_>, _>>();
         let days = spans.iter().map(|span| to_integer(span.local_day)).collect::<Result<Vec<_>, _>>();
         sqlx::query(
-            "SELECT stage.campaign_id, stage.terms_revision, local_day,
+            "SELECT stage.campaign_id, stage.terms_revision, signed_micros, local_day,
                 sum(clicks)::bigint AS clicks, sum(invalid_clicks)::bigint AS invalid_clicks
              FROM pg_temp.batch_stage stage
              LEFT JOIN unnest($1::bigint[], $2::bigint[], $3::timestamptz[], $4::timestamptz[], $5::integer[])
                 AS span (campaign_id, terms_revision, begins, ends, local_day)
                 ON span.campaign_id = stage.campaign_id AND span.terms_revision = stage.terms_revision
                 AND minute >= begins AND minute < ends
-             GROUP BY stage.campaign_id, stage.terms_revision, local_day
+             GROUP BY stage.campaign_id, stage.terms_revision, signed_micros, local_day
              HAVING sum(clicks) > 0 OR sum(invalid_clicks) > 0",
         )
         .bind(spans.iter().map(|span| span.campaign_id).collect::<Vec<_>>())
@@ -71,6 +71,7 @@ impl DayReplacement<'_> {
             Ok(Usage {
                 campaign_id: row.try_get("campaign_id")?,
                 terms_revision: row.try_get("terms_revision")?,
+                signed_price: to_signed_price(row.try_get("signed_micros")?)?,
                 local_day: row.try_get::<Option<i32>, _>("local_day")?.map(to_local_day).transpose()?,
                 clicks: from_bigint(row.try_get("clicks")?, "clicks")?,
                 invalid_clicks: from_bigint(row.try_get("invalid_clicks")?, "clicks")?,

@@ -36,7 +36,9 @@ pub use amounts::{Amounts, CampaignAmounts, CurrencyAmounts};
 pub use archived_stream::ArchivedStream;
 pub use batch_view::{clicks_of_ad, finished_days};
 pub use closing::{ClosedState, Decision};
-pub use day_results::{BilledByCampaign, BilledElsewhere, CampaignDay, DayReplacement, NewRun, SettledLine, Usage};
+pub use day_results::{
+    BilledByCampaign, BilledElsewhere, CampaignDay, DayReplacement, LineKey, NewRun, SettledLine, Usage,
+};
 pub use documents::{NewDocument, NewLine};
 pub use evidence::{BooksEvidence, DayEvidence, LogPartition};
 pub use finalisation::{DraftDocument, Finalisation, NewEntry, NewestRun, OverriddenChecks, ReconciledRun};
@@ -57,7 +59,7 @@ pub use past_usage::{PastUsage, past_usage};
 pub use proofs::{
     BilledLine, FinalLine, IssuedLine, Leaf, ProofTree, final_lines, issued_lines, newest_lines, unproven_runs,
 };
-pub use reconciled_amounts::{BatchAmounts, PricedClicks, amounts_by_currency};
+pub use reconciled_amounts::{BatchAmounts, ClicksAtPrice, PricedClicks, amounts_by_currency};
 pub use reconciled_days::{ReconciledDay, days_to_alert, differing_clicks, newest_reconciled_days, note_alerted};
 pub use reconciliation::{
     CauseTotals, DayTotals, DayVerdict, DifferingWindow, NewDifference, Reconciliation, differences_by_cause,

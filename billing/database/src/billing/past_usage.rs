@@ -2,19 +2,22 @@
 
 use chrono::NaiveDate;
 use clicktally_proto::money::{Currency, Micros};
+use clicktally_proto::signed_price::SignedPrice;
 use sqlx::Row;
 
-use crate::column::{from_bigint, not_negative, to_currency};
+use crate::column::{from_bigint, not_negative, to_currency, to_signed_price};
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
 
-/// A campaign on one day, under the terms that its clicks fell under.
+/// A campaign on one day at one price, under the terms that its clicks fell under.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PastUsage {
     pub campaign_id: i64,
     pub currency: Currency,
     pub price_micros: Micros,
+    /// The same, if it was signed.
+    pub signed_price: Option<SignedPrice>,
     /// Distinct valid clicks, billed or not.
     pub clicks: u64,
     pub billed_clicks: u64,
@@ -25,7 +28,7 @@ pub struct PastUsage {
     pub billed_before_micros: Micros,
 }
 
-/// By campaign, currency, day and terms.
+/// By campaign, currency, day and terms, and then the highest price first.
 ///
 /// # Errors
 /// `Sql`; `Currency`; `OutOfRange`.
@@ -41,13 +44,14 @@ pub async fn past_usage(
             SELECT campaign_id, currency, sum(amount_micros)::bigint AS billed FROM billing.batch_campaign_day
             WHERE campaign_id = ANY ($3) AND day < $1 GROUP BY campaign_id, currency)
          SELECT result.campaign_id, result.currency::text AS currency, price_micros, clicks, billed_clicks, amount_micros,
+            CASE WHEN is_signed THEN price_micros ELSE 0 END AS signed_micros,
             terms.budget_micros, coalesce(before.billed, 0) AS billed_before
          FROM billing.batch_campaign_day result
          JOIN catalog.campaign_terms terms
             ON terms.campaign_id = result.campaign_id AND terms.revision = result.terms_revision
          LEFT JOIN before ON before.campaign_id = result.campaign_id AND before.currency = result.currency
          WHERE day BETWEEN $1 AND $2 AND result.campaign_id = ANY ($3)
-         ORDER BY result.campaign_id, result.currency, day, terms_revision",
+         ORDER BY result.campaign_id, result.currency, day, terms_revision, price_micros DESC",
     )
     .bind(first)
     .bind(last)
@@ -60,6 +64,7 @@ pub async fn past_usage(
                 campaign_id: row.try_get("campaign_id")?,
                 currency: to_currency(row.try_get("currency")?)?,
                 price_micros: not_negative(row.try_get("price_micros")?, "price")?,
+                signed_price: to_signed_price(row.try_get("signed_micros")?)?,
                 clicks: from_bigint(row.try_get("clicks")?, "clicks")?,
                 billed_clicks: from_bigint(row.try_get("billed_clicks")?, "clicks")?,
                 amount_micros: not_negative(row.try_get("amount_micros")?, "amount")?,

@@ -32,7 +32,7 @@ pub struct FinalLine {
     pub price_micros: Micros,
     /// What this line adds to the bill; below zero where it takes back.
     pub clicks: i64,
-    /// Clicks of the same day and terms on earlier final documents.
+    /// Clicks of the same day, terms and price on earlier final documents.
     pub billed_before: u64,
 }
 
@@ -71,6 +71,7 @@ macro_rules! select_lines {
                  FROM billing.invoice before JOIN billing.invoice_line earlier USING (invoice_id)
                  WHERE before.day = document.day AND before.revision < document.revision
                     AND earlier.campaign_id = line.campaign_id AND earlier.terms_revision = line.terms_revision
+                    AND earlier.price_micros = line.price_micros
                 ) AS billed_before",
             $more
         )
@@ -153,22 +154,22 @@ pub async fn issued_lines(
     rows.iter().map(issued).collect()
 }
 
-/// What is billed for some days by now: the newest final line of each campaign and its terms, in the order of day,
-/// campaign and terms.
+/// What is billed for some days by now: the newest final line of each campaign, terms and price, in the order of
+/// day, campaign, terms and price.
 ///
 /// # Errors
 /// `Sql`; `Currency`; `OutOfRange`.
 pub async fn newest_lines(database: &Database, first: Day, last: Day) -> Result<Vec<BilledLine>, DatabaseError> {
     let rows = sqlx::query(select_lines!(
         ", leaf.leaf, leaf.record
-         FROM (SELECT DISTINCT ON (day, campaign_id, terms_revision) invoice_id, line
+         FROM (SELECT DISTINCT ON (day, campaign_id, terms_revision, price_micros) invoice_id, line
                FROM billing.invoice JOIN billing.invoice_line USING (invoice_id)
                WHERE state = 'final' AND day BETWEEN $1 AND $2
-               ORDER BY day, campaign_id, terms_revision, revision DESC) newest
+               ORDER BY day, campaign_id, terms_revision, price_micros, revision DESC) newest
          JOIN billing.invoice document ON document.invoice_id = newest.invoice_id
          JOIN billing.invoice_line line ON line.invoice_id = newest.invoice_id AND line.line = newest.line
          LEFT JOIN billing.proven_line leaf ON leaf.invoice_id = line.invoice_id AND leaf.line = line.line
-         ORDER BY document.day, line.campaign_id, line.terms_revision"
+         ORDER BY document.day, line.campaign_id, line.terms_revision, line.price_micros"
     ))
     .bind(first.date())
     .bind(last.date())

@@ -6,18 +6,19 @@ use std::collections::HashMap;
 use chrono::{DateTime, Utc};
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::money::{Currency, Micros};
+use clicktally_proto::signed_price::SignedPrice;
 use futures::TryStreamExt;
 use sqlx::Row;
 
 use super::amounts::{Amounts, CampaignAmounts, CurrencyAmounts};
 use super::reconciliation::Reconciliation;
-use crate::column::{not_negative, to_currency, to_minute};
+use crate::column::{not_negative, to_currency, to_minute, to_signed_price};
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
 
 /// Valid clicks of a campaign as each side counts them, and what the stream charged for its own.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PricedClicks {
     pub campaign_id: i64,
     /// One row has the whole day, under its last minute, if the campaign has had one price since an hour before it.
@@ -27,7 +28,34 @@ pub struct PricedClicks {
     pub stream_micros: Micros,
     /// The log index of the newest change of the stream's counts; 0 where it has none.
     pub newest_revision: i64,
+    /// The batch's clicks by the price in their tokens. Empty if the campaign had no signed price on that day.
+    pub by_price: Vec<ClicksAtPrice>,
 }
+
+/// A sum over rows of `billing.batch_signed_price`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClicksAtPrice {
+    pub signed_price: Option<SignedPrice>,
+    pub clicks: i64,
+    /// The stream may have counted so many more.
+    pub disputed_clicks: i64,
+}
+
+/// Puts the table `repriced` before a query: the campaigns that are compared minute by minute. `$1` begins the day.
+macro_rules! with_repriced {
+    ($query:literal) => {
+        concat!(
+            "WITH repriced AS (
+                SELECT campaign_id FROM catalog.campaign_terms GROUP BY campaign_id
+                HAVING min(cost_per_click_micros) <> max(cost_per_click_micros)
+                    OR min(effective_from) > $1 - interval '1 hour') ",
+            $query
+        )
+    };
+}
+
+/// By campaign, and by minute unless its day is compared as a whole.
+type ByPrice = HashMap<(i64, Option<DateTime<Utc>>), Vec<ClicksAtPrice>>;
 
 /// What the batch makes of a campaign-day.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -43,13 +71,10 @@ impl Reconciliation<'_> {
     /// # Errors
     /// `Sql`; `OutOfRange`.
     pub async fn priced_clicks(&mut self) -> Result<Vec<PricedClicks>, DatabaseError> {
+        let mut by_price = self.clicks_by_price().await?;
         // Sums saturate: an amount beyond all bounds differs from every other, and must not hide them.
-        let mut rows = sqlx::query(
-            "WITH repriced AS (
-                SELECT campaign_id FROM catalog.campaign_terms GROUP BY campaign_id
-                HAVING min(cost_per_click_micros) <> max(cost_per_click_micros)
-                    OR min(effective_from) > $1 - interval '1 hour')
-             SELECT campaign_id, max(minute) AS minute, coalesce(sum(batch.clicks), 0)::bigint AS batch_clicks,
+        let mut rows = sqlx::query(with_repriced!(
+            "SELECT campaign_id, max(minute) AS minute, coalesce(sum(batch.clicks), 0)::bigint AS batch_clicks,
                 coalesce(sum(stream.clicks), 0)::bigint AS stream_clicks,
                 least(coalesce(sum(stream.spend_micros), 0), 9223372036854775807)::bigint AS stream_micros,
                 coalesce(max(stream.revision), 0) AS newest_revision
@@ -58,23 +83,46 @@ impl Reconciliation<'_> {
                 USING (minute, ad_id, campaign_id)
              LEFT JOIN repriced USING (campaign_id)
              GROUP BY campaign_id, CASE WHEN repriced.campaign_id IS NOT NULL THEN minute END
-             ORDER BY 1, 2",
-        )
+             ORDER BY 1, 2"
+        ))
         .bind(self.day.start())
         .fetch(&mut *self.t);
         let mut clicks = Vec::new();
         while let Some(row) = rows.try_next().await? {
             let start: DateTime<Utc> = row.try_get("minute")?;
+            let campaign_id = row.try_get("campaign_id")?;
+            let prices = by_price.remove(&(campaign_id, Some(start))).or_else(|| by_price.remove(&(campaign_id, None)));
             clicks.push(PricedClicks {
-                campaign_id: row.try_get("campaign_id")?,
+                campaign_id,
                 minute: to_minute(start)?,
                 batch_clicks: not_negative(row.try_get("batch_clicks")?, "clicks")?,
                 stream_clicks: not_negative(row.try_get("stream_clicks")?, "clicks")?,
                 stream_micros: not_negative(row.try_get("stream_micros")?, "spend")?,
                 newest_revision: row.try_get("newest_revision")?,
+                by_price: prices.unwrap_or_default(),
             });
         }
         Ok(clicks)
+    }
+
+    async fn clicks_by_price(&mut self) -> Result<ByPrice, DatabaseError> {
+        let mut rows = sqlx::query_as(with_repriced!(
+            "SELECT campaign_id, CASE WHEN repriced.campaign_id IS NOT NULL THEN minute END, signed_micros,
+                sum(clicks)::bigint, sum(disputed_clicks)::bigint
+             FROM billing.batch_signed_price LEFT JOIN repriced USING (campaign_id)
+             WHERE minute >= $1 AND minute < $1 + interval '1 day' GROUP BY 1, 2, 3"
+        ))
+        .bind(self.day.start())
+        .fetch(&mut *self.t);
+        let mut by_price = ByPrice::new();
+        while let Some((campaign_id, minute, signed_micros, clicks, disputed_clicks)) = rows.try_next().await? {
+            by_price.entry((campaign_id, minute)).or_default().push(ClicksAtPrice {
+                signed_price: to_signed_price(signed_micros)?,
+                clicks: not_negative(clicks, "clicks")?,
+                disputed_clicks: not_negative(disputed_clicks, "clicks")?,
+            });
+        }
+        Ok(by_price)
     }
 
     /// By campaign.

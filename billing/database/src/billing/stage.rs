@@ -3,27 +3,31 @@
 
 use clicktally_proto::counts::dimensions::{Dimension, Dimensions};
 use clicktally_proto::event_time::Minute;
+use clicktally_proto::signed_price::SignedPrice;
 use sqlx::PgConnection;
 
 use crate::binary_copy::{CopyTarget, copy_rows};
 use crate::connection::Database;
 use crate::error::DatabaseError;
 
-const STAGE: CopyTarget = CopyTarget { table: "pg_temp.batch_stage", columns: 14 };
+const STAGE: CopyTarget = CopyTarget { table: "pg_temp.batch_stage", columns: 16 };
 
-/// One (campaign, ad, minute, dimensions, terms revision) of one shard. Revision 0: the catalogue has no terms.
+/// One (campaign, ad, minute, dimensions, terms revision, signed price) of one shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StagedCell {
     pub campaign_id: i64,
     pub ad_id: i64,
     pub minute: Minute,
     pub dimensions: Dimensions,
+    /// 0: the catalogue has no terms.
     pub terms_revision: i64,
+    /// As it was signed, also above the campaign's price.
+    pub signed_price: Option<SignedPrice>,
     pub clicks: i64,
     pub invalid_clicks: i64,
     /// Those of them that an analysis found.
     pub sophisticated_clicks: i64,
-    /// Distinct clicks that have a verdict. The stage leaves them out.
+    /// Distinct clicks that have a verdict.
     pub judged_clicks: i64,
     pub duplicates: i64,
     pub conflicts: i64,
@@ -35,6 +39,7 @@ pub struct StagedCell {
 pub struct Stage {
     connection: PgConnection,
     cells: u64,
+    pub(super) has_signed_prices: bool,
 }
 
 impl Stage {
@@ -47,13 +52,13 @@ impl Stage {
                 campaign_id bigint NOT NULL, ad_id bigint NOT NULL, minute timestamptz NOT NULL,
                 terms_revision bigint NOT NULL, clicks bigint NOT NULL, invalid_clicks bigint NOT NULL,
                 sophisticated_clicks bigint NOT NULL, duplicates bigint NOT NULL, conflicts bigint NOT NULL,
-                strayed_copies bigint NOT NULL,
+                strayed_copies bigint NOT NULL, judged_clicks bigint NOT NULL, signed_micros bigint NOT NULL,
                 device_type text COLLATE \"C\" NOT NULL, country text COLLATE \"C\" NOT NULL,
                 region text COLLATE \"C\" NOT NULL, ad_format text COLLATE \"C\" NOT NULL)",
         )
         .execute(&mut connection)
         .await?;
-        Ok(Stage { connection, cells: 0 })
+        Ok(Stage { connection, cells: 0, has_signed_prices: false })
     }
 
     /// Adds cells of one shard.
@@ -78,11 +83,14 @@ impl Stage {
             fields.int8(cell.duplicates);
             fields.int8(cell.conflicts);
             fields.int8(cell.strayed_copies);
+            fields.int8(cell.judged_clicks);
+            fields.int8(cell.signed_price.map_or(0, SignedPrice::micros));
             Dimension::ALL.into_iter().for_each(|dimension| fields.text(&cell.dimensions.text(dimension)));
             Ok(())
         })
         .await?;
         self.cells += cells.len() as u64;
+        self.has_signed_prices |= cells.iter().any(|cell| cell.signed_price.is_some());
         Ok(())
     }
 

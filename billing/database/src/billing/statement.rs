@@ -60,11 +60,13 @@ pub struct LineRow {
     pub manifest_sha256: String,
 }
 
-/// The newest run's view of a campaign, billable or not.
+/// The newest run's view of a campaign at one price, billable or not.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, FromRow)]
 pub struct CampaignRow {
     pub campaign_id: String,
     pub terms_revision: i64,
+    /// `None`: the campaign had no terms.
+    pub price_micros: Option<i64>,
     pub clicks: i64,
     pub invalid_clicks: i64,
     pub billed_clicks: i64,
@@ -112,8 +114,8 @@ pub async fn statement(database: &Database, day: Day) -> Result<Statement, Datab
     .await?;
     let campaigns = sqlx::query_as(
         "SELECT catalog.written(campaign_id) AS campaign_id, terms_revision, clicks, invalid_clicks, billed_clicks, amount_micros,
-            unbilled_cause
-         FROM billing.batch_campaign_day result WHERE day = $1 ORDER BY result.campaign_id, terms_revision",
+            price_micros, unbilled_cause
+         FROM billing.batch_campaign_day result WHERE day = $1 ORDER BY result.campaign_id, terms_revision, price_micros DESC",
     )
     .bind(date)
     .fetch_all(database.pool())

@@ -15,7 +15,7 @@ use super::world::World;
 const HOUR_MS: u64 = 3_600_000;
 
 /// Clicks of the simulation have no id besides their offset.
-fn id_of(click: &Click) -> u64 {
+pub(super) fn id_of(click: &Click) -> u64 {
     click.offset + 1
 }
 

@@ -9,13 +9,14 @@ use clicktally_billing::invoice::{DayFacts, Finalising, ReconciledRun};
 use clicktally_billing::ledger::entries_of;
 use clicktally_billing::reconcile::{ComparedDay, OneSided, campaigns_that_differ};
 use clicktally_billing::{BillingError, Day};
-use clicktally_database::billing::{DayTotals, DifferingWindow, LocalDaySpan, PricedClicks};
+use clicktally_database::billing::{ClicksAtPrice, DayTotals, DifferingWindow, LineKey, LocalDaySpan, PricedClicks};
 use clicktally_proto::delivery::LocalDay;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::money::Micros;
+use clicktally_proto::signed_price::click_price;
 
-use super::judges::{cell_of, is_rightly_valid, is_valid};
+use super::judges::{cell_of, id_of, is_rightly_valid, is_valid};
 use super::recount::is_accepted;
 use super::stream::StreamRow;
 use super::tables::{BatchRow, CellKey, DayResults, Seen, StoredDocument, Transaction};
@@ -122,7 +123,7 @@ impl World {
         };
         for billed in &bill.billed {
             let terms = timeline.get(billed.usage.campaign_id, billed.usage.terms_revision);
-            let price = terms.map_or(0, |terms| terms.cost_per_click_micros);
+            let price = terms.map_or(0, |terms| click_price(billed.usage.signed_price, terms.cost_per_click_micros));
             let amounts = results.amounts.entry(billed.usage.campaign_id).or_default();
             amounts.cost_micros += billed.usage.clicks.cast_signed() * price;
             amounts.billed_micros += billed.amount_micros;
@@ -155,7 +156,7 @@ impl World {
     /// The batch's query over the archive (`billing/src/batch/clicks_sql.rs`).
     fn read_archive(&self, day: Day, terms: &TermsTimeline, max_ahead_ms: u64) -> (Vec<Usage>, DayResults) {
         let (intervals, local_days) = (terms.intervals(), terms.local_days(day));
-        let mut usages: BTreeMap<(i64, i64, Option<LocalDay>), Usage> = BTreeMap::new();
+        let mut usages: BTreeMap<(LineKey, Option<LocalDay>), Usage> = BTreeMap::new();
         let mut results = DayResults::default();
         let verdicts = self.archived_verdicts();
         let of_day = |event_time_ms: u64| (day.start_ms()..day.end_ms()).contains(&event_time_ms);
@@ -173,11 +174,15 @@ impl World {
                     && span.minutes.contains(&Minute::of(click.event_time_ms))
             };
             let local_day = local_days.iter().find(is_of).map(|span| span.local_day);
-            let usage = Usage { campaign_id, terms_revision, local_day, clicks: 0, invalid_clicks: 0 };
-            let usage = usages.entry((campaign_id, terms_revision, local_day)).or_insert(usage);
+            let signed_price = click.signed_price();
+            let usage = Usage { campaign_id, terms_revision, signed_price, local_day, clicks: 0, invalid_clicks: 0 };
+            let usage = usages.entry((usage.line(), local_day)).or_insert(usage);
             let cell: CellKey = (campaign_id, click.ad_id.cast_signed(), Minute::of(click.event_time_ms));
             let row = results.cells.entry(cell).or_default();
-            if is_valid(click, &verdicts) {
+            let (is_valid, is_judged) = (is_valid(click, &verdicts), verdicts.of(id_of(click)).is_some());
+            let (clicks, disputed_clicks) = (i64::from(is_valid), i64::from(!is_valid && is_judged));
+            results.by_price.entry(cell).or_default().push(ClicksAtPrice { signed_price, clicks, disputed_clicks });
+            if is_valid {
                 usage.clicks += 1;
                 row.clicks += 1;
             } else {
@@ -237,6 +242,9 @@ impl World {
             .collect();
         let keys: BTreeSet<CellKey> = rows.keys().chain(results.cells.keys()).copied().collect();
         let both = |key: &CellKey| (results.cells.get(key).copied().unwrap_or_default(), rows.get(key).copied());
+        let is_signed = |at: &ClicksAtPrice| at.signed_price.is_some();
+        let signed = results.by_price.iter().filter(|(_, clicks)| clicks.iter().any(is_signed));
+        let signed: BTreeSet<i64> = signed.map(|((campaign_id, ..), _)| *campaign_id).collect();
         let mut windows = Vec::new();
         let mut clicks: Vec<PricedClicks> = Vec::new();
         for key @ (campaign_id, ad_id, minute) in keys {
@@ -264,6 +272,12 @@ impl World {
                 stream_clicks,
                 stream_micros: stream.spend_micros,
                 newest_revision: stream.revision.cast_signed(),
+                by_price: results
+                    .by_price
+                    .get(&key)
+                    .filter(|_| signed.contains(&campaign_id))
+                    .cloned()
+                    .unwrap_or_default(),
             });
         }
         let unbilled = results.billed.iter().filter_map(|billed| {
@@ -323,6 +337,7 @@ impl World {
                     sum.stream_clicks += row.stream_clicks;
                     sum.stream_micros += row.stream_micros;
                     sum.newest_revision = sum.newest_revision.max(row.newest_revision);
+                    sum.by_price.extend(row.by_price);
                 }
             }
         }

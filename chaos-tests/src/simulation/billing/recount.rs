@@ -1,6 +1,7 @@
 //! What is right: a recount over all clicks and all terms, written from `docs/billing.md`. It shares no code with
 //! `billing`, takes clicks one by one, and is slow.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use clicktally_billing::Day;
@@ -8,6 +9,7 @@ use clicktally_proto::money::Micros;
 
 use super::stream::{AcceptedTerms, Click};
 use super::tables::StoredDocument;
+use crate::checks::ct5_budget;
 
 /// Clicks of a campaign-day under one revision of its terms; revision 0 for those without terms.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -55,22 +57,23 @@ pub(super) fn bill(
     documents: &[StoredDocument],
     elsewhere: &LocalDays,
 ) -> (Bill, LocalDays) {
-    // Campaign, revision and local day.
-    type Key = (u64, u64, Option<u32>);
+    // Campaign, revision, the highest price first, and local day.
+    type Key = (u64, u64, Reverse<Micros>, Option<u32>);
     let mut by_terms: BTreeMap<Key, (i64, Option<&AcceptedTerms>)> = BTreeMap::new();
     for click in clicks {
         let terms = terms_of(click, accepted);
         let local_day = terms.and_then(|terms| terms.days.as_ref()).map(|days| days.local_day(click.event_time_ms));
-        let key = (click.campaign_id, terms.map_or(0, |terms| terms.revision), local_day);
+        let price = terms.map_or(0, |terms| ct5_budget::price(click.signed_micros, terms.terms.cost_per_click_micros));
+        let key = (click.campaign_id, terms.map_or(0, |terms| terms.revision), Reverse(price), local_day);
         by_terms.entry(key).or_insert((0, terms)).0 += 1;
     }
     let (mut bill, mut local_days) = (Bill::new(), LocalDays::new());
     let mut billed_today: BTreeMap<u64, i128> = BTreeMap::new();
-    for ((campaign_id, revision, local_day), (clicks, terms)) in by_terms {
+    for ((campaign_id, revision, Reverse(price_micros), local_day), (clicks, terms)) in by_terms {
         let owed = bill.entry((campaign_id, revision)).or_insert(Owed::default());
         owed.clicks += clicks;
         let Some(AcceptedTerms { terms, days, .. }) = terms else { continue };
-        let price = i128::from(terms.cost_per_click_micros);
+        let price = i128::from(price_micros);
         let daily_budget = days.as_ref().and_then(|days| days.budget_micros).map_or(i128::MAX, i128::from);
         let today = billed_today.entry(campaign_id).or_insert(0);
         for _ in 0..clicks {
@@ -82,7 +85,7 @@ pub(super) fn bill(
             if (fits_day && fits_whole) || price == 0 {
                 *today += price;
                 owed.billed_clicks += 1;
-                owed.amount_micros += terms.cost_per_click_micros;
+                owed.amount_micros += price_micros;
                 if let Some(local) = local.filter(|_| price > 0) {
                     *local_days.entry(local).or_default() += price;
                 }

@@ -18,6 +18,7 @@ use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner, ShardId};
 use clicktally_proto::money::Micros;
+use clicktally_proto::signed_price::{SignedCell, SignedClicks, SignedPrice};
 use clicktally_state::group_state::GroupState;
 
 /// A record of the raw log.
@@ -29,6 +30,17 @@ pub(super) struct Click {
     pub(super) event_time_ms: UnixMillis,
     pub(super) arrival_ms: UnixMillis,
     pub(super) is_valid: bool,
+    pub(super) signed_micros: Option<Micros>,
+}
+
+impl Click {
+    pub(super) fn signed_price(&self) -> Option<SignedPrice> {
+        self.signed_micros.and_then(SignedPrice::of_micros)
+    }
+
+    fn cell(&self) -> CellKey {
+        CellKey::plain(Minute::of(self.event_time_ms), self.campaign_id, self.ad_id)
+    }
 }
 
 /// A budget for the days of a campaign, as its advertiser would write it down.
@@ -123,12 +135,17 @@ impl GroupStream {
     fn count(&mut self, clicks: &[Click]) {
         let mut cells: BTreeMap<CellKey, Counts> = BTreeMap::new();
         for click in clicks {
-            let minute = Minute::of(click.event_time_ms);
-            let key = CellKey::plain(minute, click.campaign_id, click.ad_id);
-            let counts = cells.entry(key).or_default();
+            let counts = cells.entry(click.cell()).or_default();
             counts.clicks += u64::from(click.is_valid);
             counts.invalid_clicks += u64::from(!click.is_valid);
         }
+        let mut signed = SignedClicks::default();
+        for click in clicks.iter().filter(|click| click.is_valid) {
+            let CellKey { minute, id } = click.cell();
+            let cell = cells.keys().filter(|key| key.minute == minute && key.id < id).count();
+            signed.cells.extend(click.signed_price().map(|price| SignedCell { minute, cell, price, clicks: 1 }));
+        }
+        signed.cells.sort_by_key(|signed| (signed.minute, signed.cell));
         let mut cells: Vec<CellDelta> = cells.into_iter().map(|(key, counts)| CellDelta { key, counts }).collect();
         let valid = clicks.iter().filter(|click| click.is_valid).count() as u64;
         let read = clicks.len() as u64;
@@ -144,7 +161,7 @@ impl GroupStream {
             seen: Vec::new(),
         };
         self.counted += read;
-        let outcome = self.commit(&Command::Checkpoint(checkpoint));
+        let outcome = self.commit(&Command::count(checkpoint, false, Vec::new(), signed));
         assert_eq!(outcome, Outcome::Done, "the only owner of a shard commits its checkpoints");
     }
 }

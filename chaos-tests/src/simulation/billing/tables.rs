@@ -7,7 +7,7 @@ use clicktally_billing::batch::DayBill;
 use clicktally_billing::bill::{BilledByCampaign, BilledUsage, Terms};
 use clicktally_billing::invoice::{Document, DraftDocument, NewestRun, ReconciledRun, SettledLine};
 use clicktally_billing::ledger::Entry;
-use clicktally_database::billing::{BatchAmounts, LocalDayAmount, NewInvoice};
+use clicktally_database::billing::{BatchAmounts, ClicksAtPrice, LineKey, LocalDayAmount, NewInvoice};
 use clicktally_database::catalog::TermsExport;
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::shard_key::GroupId;
@@ -47,6 +47,8 @@ pub(super) struct DayResults {
     pub(super) billed: Vec<BilledUsage>,
     pub(super) local_days: Vec<LocalDayAmount>,
     pub(super) cells: BTreeMap<CellKey, BatchRow>,
+    /// One entry for each click.
+    pub(super) by_price: BTreeMap<CellKey, Vec<ClicksAtPrice>>,
     /// By campaign.
     pub(super) amounts: BTreeMap<i64, BatchAmounts>,
     pub(super) seen: Seen,
@@ -96,14 +98,15 @@ impl Tables {
         self.documents.extend(drafts.map(|document| StoredDocument { document, is_final: false }));
     }
 
-    /// What final documents of the day bill, by campaign and revision.
+    /// What final documents of the day bill, by campaign, revision and price.
     pub(super) fn settled_lines(&self, day: Day) -> Vec<SettledLine> {
-        let mut settled: BTreeMap<(i64, i64), SettledLine> = BTreeMap::new();
+        let mut settled: BTreeMap<LineKey, SettledLine> = BTreeMap::new();
         let of_day = self.documents.iter().filter(|stored| stored.document.day == day && stored.is_final);
         for line in of_day.flat_map(|stored| &stored.document.lines) {
-            let (campaign_id, terms_revision) = (line.campaign_id, line.terms_revision);
-            let empty = SettledLine { campaign_id, terms_revision, clicks: 0, amount_micros: 0 };
-            let sum = settled.entry((campaign_id, terms_revision)).or_insert(empty);
+            let key @ (campaign_id, terms_revision, signed_price) =
+                (line.campaign_id, line.terms_revision, line.signed_price);
+            let empty = SettledLine { campaign_id, terms_revision, signed_price, clicks: 0, amount_micros: 0 };
+            let sum = settled.entry(key).or_insert(empty);
             sum.clicks += line.clicks;
             sum.amount_micros += line.amount_micros;
         }

@@ -8,6 +8,7 @@ use super::plan::PlannedCampaign;
 use super::stream::{Click, DayRule};
 use super::world::World;
 use crate::checks::Violation;
+use crate::simulation::auction::Auction;
 use crate::simulation::random;
 
 const HOUR_MS: u64 = 3_600_000;
@@ -17,10 +18,11 @@ const PRICES: [Micros; 6] = [0, 1, 100, 250, 300, 70_000];
 fn draw_terms(
     draws: &mut random::Stream,
     campaigns: &[PlannedCampaign],
+    auction: &Auction,
     begins: impl FnOnce(&mut random::Stream) -> UnixMillis,
 ) -> Option<CampaignTerms> {
     let campaign = draws.pick(campaigns)?;
-    let cost_per_click_micros = draws.pick(&PRICES).copied().unwrap_or(1);
+    let cost_per_click_micros = auction.scale() * draws.pick(&PRICES).copied().unwrap_or(1);
     let affordable = Micros::try_from(draws.between(0, 60)).unwrap_or(0);
     let effective_from_ms = begins(draws);
     Some(CampaignTerms {
@@ -29,7 +31,7 @@ fn draw_terms(
         name: format!("campaign {}", campaign.campaign_id),
         currency: campaign.currency,
         cost_per_click_micros,
-        budget_micros: affordable * draws.pick(&PRICES).copied().unwrap_or(1),
+        budget_micros: affordable * auction.scale() * draws.pick(&PRICES).copied().unwrap_or(1),
         tolerance_micros: 0,
         effective_from_ms,
         expected_revision: None,
@@ -41,7 +43,9 @@ impl World {
     pub(super) fn terms_change(&mut self) -> Result<(), Violation> {
         let now_ms = self.now_ms;
         let begins = |draws: &mut random::Stream| now_ms - if draws.permille(150) { draws.below(1_500) } else { 0 };
-        let Some(terms) = draw_terms(&mut self.draws.terms, &self.plan.campaigns, begins) else { return Ok(()) };
+        let Some(terms) = draw_terms(&mut self.draws.terms, &self.plan.campaigns, &self.draws.auction, begins) else {
+            return Ok(());
+        };
         self.note(format_args!(
             "campaign {}: {} a click within {} {}",
             terms.campaign_id, terms.cost_per_click_micros, terms.budget_micros, terms.currency
@@ -58,7 +62,10 @@ impl World {
             return;
         }
         let now_ms = self.now_ms;
-        let Some(terms) = draw_terms(&mut self.draws.days, &self.plan.campaigns, |_| now_ms) else { return };
+        let Some(terms) = draw_terms(&mut self.draws.days, &self.plan.campaigns, &self.draws.auction, |_| now_ms)
+        else {
+            return;
+        };
         let draws = &mut self.draws.days;
         let first = draws.pick(&[-300, 0, 60, 330, 540]).copied().unwrap_or(0);
         let changes = u32::try_from((now_ms + draws.below(40 * HOUR_MS)) / 60_000).unwrap_or(1);
@@ -83,7 +90,9 @@ impl World {
         let begins = |draws: &mut random::Stream| {
             if draws.permille(500) { midnight_ms } else { now_ms + draws.between(1, 5 * HOUR_MS) }
         };
-        let Some(terms) = draw_terms(&mut self.draws.plans, &self.plan.campaigns, begins) else { return };
+        let Some(terms) = draw_terms(&mut self.draws.plans, &self.plan.campaigns, &self.draws.auction, begins) else {
+            return;
+        };
         let in_ms = terms.effective_from_ms - now_ms;
         self.note(format_args!(
             "campaign {}: in {in_ms} ms {} a click within {} {}",
@@ -105,6 +114,7 @@ impl World {
                 event_time_ms,
                 arrival_ms: self.now_ms,
                 is_valid: !self.draws.traffic.permille(60),
+                signed_micros: self.draws.auction.next_micros(),
             };
             self.stream.arrive(click);
         }

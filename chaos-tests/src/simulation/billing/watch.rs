@@ -11,6 +11,7 @@ use clicktally_proto::money::{Currency, Micros};
 use super::recount::{self, Bill, LocalDays, terms_of};
 use super::stream::{AcceptedTerms, RowKey, StreamRow};
 use super::world::World;
+use crate::checks::ct5_budget;
 use crate::checks::ct7_ledger_balanced::{self, Posted};
 use crate::checks::ct9_differences_explained::{self, Found};
 use crate::checks::ct23_billed_as_of_the_click::{self, Billed};
@@ -261,8 +262,13 @@ impl World {
         prices.len() > 1 || begins_ms.is_some_and(|begins_ms| begins_ms > day.start_ms())
     }
 
-    /// The price that PostgreSQL's terms leave for every click of a row, if no change is near.
+    /// The price that PostgreSQL's terms leave for every click of a row, if no change is near, and no click of its
+    /// campaign and minute has a signed one.
     fn only_price(&self, key: &RowKey, row: &StreamRow) -> Option<Micros> {
+        let mut signed = self.stream.log.iter().filter(|click| click.signed_micros.is_some());
+        if signed.any(|click| (click.campaign_id, Minute::of(click.event_time_ms)) == (key.0, key.2)) {
+            return None;
+        }
         let of_campaign = |campaign_id: i64| campaign_id == key.0.cast_signed();
         let known = self.tables.terms.values().filter(|terms| of_campaign(terms.campaign_id));
         let known = known.filter(|terms| terms.revision <= row.revision.cast_signed());
@@ -286,7 +292,8 @@ impl World {
         let accepted: &[AcceptedTerms] = &self.stream.accepted;
         for click in self.accepted_clicks(day, self.seen()) {
             if let (Some(currency), Some(terms)) = (currency_of(click.campaign_id), terms_of(click, accepted)) {
-                expected.entry(currency).or_default().1 += terms.terms.cost_per_click_micros;
+                expected.entry(currency).or_default().1 +=
+                    ct5_budget::price(click.signed_micros, terms.terms.cost_per_click_micros);
             }
         }
         for amounts in &judgement.summary.amounts {

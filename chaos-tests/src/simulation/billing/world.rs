@@ -10,6 +10,7 @@ use super::stream::Stream;
 use super::tables::{Seen, Tables};
 use super::watch::Watch;
 use crate::checks::{Invariant, Violation};
+use crate::simulation::auction::Auction;
 use crate::simulation::edition::{Edition, Story};
 use crate::simulation::random;
 use crate::simulation::report::{Breach, Finding, SeedReport};
@@ -29,6 +30,7 @@ pub(super) struct Draws {
     pub(super) faults: random::Stream,
     pub(super) invoices: random::Stream,
     pub(super) verdicts: random::Stream,
+    pub(super) auction: Auction,
 }
 
 pub(super) struct World {
@@ -78,6 +80,7 @@ impl World {
             days: stream("days"),
             operator: stream("operator"),
             faults: stream("faults"),
+            auction: Auction::draw(story),
             invoices: stream("invoices"),
             verdicts: stream("verdicts"),
         };

@@ -68,7 +68,7 @@ pub(super) enum NodeEvent {
     CheckpointDue,
     Shard(ShardId, AttemptId, ShardEvent),
     /// At the node that the proposer believes to lead.
-    Proposed(Proposal),
+    Proposed(Box<Proposal>),
     Answered(u64, Result<Outcome, ProposeError>),
     AskedIndex(Life, IndexFor),
     Index(IndexFor, u64),

@@ -5,8 +5,7 @@
 //! stays the same ([`crate::simulation::edition`]).
 
 use clicktally_proto::command::{
-    AdEntry, COMMAND_LEVEL, COMMAND_LEVEL_MIN, CampaignTerms, Command, Decision, DeliveredTerms, Outcome, PlannedTerms,
-    SkipOffsets,
+    AdEntry, COMMAND_LEVEL_MIN, CampaignTerms, Command, Decision, DeliveredTerms, Outcome, PlannedTerms, SkipOffsets,
 };
 use clicktally_proto::delivery::{Delivery, LocalTime, Pacing, WeekHours};
 use clicktally_proto::event_time::{Minute, UnixMillis};
@@ -208,7 +207,8 @@ fn lease_worker(world: &mut World, random: &mut Stream) {
 /// A node says which commands its build applies: any supported level, as it may have been upgraded or set back.
 fn announce_level(world: &mut World, random: &mut Stream) {
     let running = world.running();
-    let level = u16::try_from(random.between(COMMAND_LEVEL_MIN.into(), COMMAND_LEVEL.into())).unwrap_or(COMMAND_LEVEL);
+    let newest = world.report.edition.command_level();
+    let level = u16::try_from(random.between(COMMAND_LEVEL_MIN.into(), newest.into())).unwrap_or(newest);
     let Some(&node) = random.pick(&running).filter(|_| world.consensus.leader.is_some()) else { return };
     world.commit_unannounced(Command::AnnounceLevel { node, level });
 }

@@ -73,6 +73,14 @@ impl Plan {
             tolerance_micros: i64::try_from(random.below(20_000)).unwrap_or(0),
         }
     }
+
+    /// With all amounts of money so many times as high.
+    pub(super) fn scaled(mut self, times: i64) -> Self {
+        for micros in [&mut self.cost_per_click_micros, &mut self.budget_micros, &mut self.tolerance_micros] {
+            *micros *= times;
+        }
+        self
+    }
 }
 
 /// 0 (never) in quiet runs and in some others.

@@ -316,7 +316,7 @@ impl World {
         };
         let texts = Arc::clone(counting.state.texts());
         counting.checkpoint = CheckpointStep::Publishing(Box::new(Cutting {
-            command: Command::count(cut.checkpoint, cut.has_dimensions, cut.charges),
+            command: Command::count(cut.checkpoint, cut.has_dimensions, cut.charges, cut.signed),
             out_records: cut.out_records,
             attempts: CommitAttempts::default(),
             tries: 0,

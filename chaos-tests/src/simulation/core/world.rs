@@ -22,6 +22,7 @@ use super::node_clock::NodeClock;
 use super::plan::{LEADER_DEADLINE_MS, Plan, START_MS};
 use super::sink_work::Sink;
 use super::watch::Watch;
+use crate::simulation::auction::Auction;
 use crate::simulation::commands;
 use crate::simulation::edition::{Edition, Story};
 use crate::simulation::random::Stream;
@@ -69,7 +70,7 @@ pub(super) struct World {
 impl World {
     pub(super) fn new(story: Story, kinds: &'static [Kind]) -> World {
         let seed = story.seed;
-        let plan = Plan::draw(seed);
+        let plan = Plan::draw(seed).scaled(Auction::draw(story).scale());
         let partitioner = Partitioner::new(1);
         let mut clocks = seed.stream("clocks");
         let mut clock = || {
@@ -222,7 +223,7 @@ impl World {
             NodeEvent::Drain => self.drain_all(life),
             NodeEvent::CheckpointDue => self.checkpoint_all(life),
             NodeEvent::Shard(shard, attempt, event) => self.work_shard(life, shard, attempt, event),
-            NodeEvent::Proposed(proposal) => self.lead(life, proposal),
+            NodeEvent::Proposed(proposal) => self.lead(life, *proposal),
             NodeEvent::Answered(id, answer) => self.answered(life, id, answer),
             NodeEvent::AskedIndex(from, index_for) => self.answer_index(life, from, index_for),
             NodeEvent::Index(index_for, index) => self.await_index(life, index_for, index),
@@ -275,7 +276,7 @@ impl World {
         self.agenda.after(LEADER_DEADLINE_MS, Event::To(from, NodeEvent::Answered(id, retry)));
         let Some(leader) = leader.and_then(|leader| self.nodes.get(&leader)).map(SimNode::life) else { return };
         let proposal = Proposal { id, from, proposer, command, bytes, term: 0 };
-        self.send(from.node, leader, NodeEvent::Proposed(proposal));
+        self.send(from.node, leader, NodeEvent::Proposed(Box::new(proposal)));
     }
 
     fn leads(&self, node: NodeId) -> bool {

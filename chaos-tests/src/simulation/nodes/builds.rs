@@ -55,7 +55,7 @@ struct OlderLevels {
 impl OlderLevels {
     fn new(story: Story) -> OlderLevels {
         // In the first edition there was one older level; a level added since must not shift its stories.
-        let end = if story.edition < Edition::LEVELS { COMMAND_LEVEL_MIN + 1 } else { COMMAND_LEVEL };
+        let end = if story.edition < Edition::LEVELS { COMMAND_LEVEL_MIN + 1 } else { story.edition.command_level() };
         OlderLevels { random: story.seed.stream("build levels"), end }
     }
 

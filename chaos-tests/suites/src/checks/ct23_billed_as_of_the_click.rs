@@ -1,5 +1,5 @@
-//! CT-23: every accepted click is billed once, at the price in force at its time and within the budget of that time, or
-//! is given away for a named cause.
+//! CT-23: every accepted click is billed once, at the price in force at its time or a lower signed one, and within the
+//! budget of that time, or is given away for a named cause.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -7,7 +7,7 @@ use clicktally_proto::command::{Command, Outcome};
 use clicktally_proto::lease::{DrawLease, LeaseCharge, LeaseId, LeaseToken, SettleLease};
 use clicktally_state::group_state::GroupState;
 
-use super::{Invariant, Violation};
+use super::{Invariant, Violation, ct5_budget};
 
 /// A node knows the time of the log to a second.
 const SETTLED_LATER_MS: u64 = 1_000;
@@ -62,7 +62,12 @@ impl LeasesFit {
             }
             (Command::SettleLease(settlement), Outcome::Done) => self.settled(settlement, counted_ms),
             (Command::ChargedCheckpoint { charges, .. }, Outcome::Done) => {
-                charges.iter().for_each(|charge| self.charged(state, charge));
+                charges.iter().for_each(|charge| self.charged(state, charge, None));
+                None
+            }
+            (Command::PricedCheckpoint { charges, signed, .. }, Outcome::Done) => {
+                charges.iter().for_each(|charge| self.charged(state, charge, None));
+                signed.charges.iter().for_each(|(charge, price)| self.charged(state, charge, Some(price.micros())));
                 None
             }
             _ => None,
@@ -113,12 +118,13 @@ impl LeasesFit {
     }
 
     /// A click takes its price from its own lease, and from no lease that its ad server does not know.
-    fn charged(&mut self, state: &GroupState, charge: &LeaseCharge) {
+    fn charged(&mut self, state: &GroupState, charge: &LeaseCharge, signed_micros: Option<i64>) {
         let LeaseToken { campaign_id, id, secret } = charge.lease;
         let granted = self.granted.get_mut(&id).filter(|known| (known.campaign, known.secret) == (campaign_id, secret));
         let held = self.held.iter_mut().find(|held| held.lease == id);
         let (Some(granted), Some(held), Some(campaign)) = (granted, held, state.campaign(campaign_id)) else { return };
-        let taken = held.micros.min(campaign.terms.cost_per_click_micros * charge.clicks.cast_signed());
+        let price_micros = ct5_budget::price(signed_micros, campaign.terms.cost_per_click_micros);
+        let taken = held.micros.min(price_micros * charge.clicks.cast_signed());
         held.micros -= taken;
         granted.charged_micros += taken;
     }

@@ -8,10 +8,11 @@ use clicktally_proto::command::{Command, Outcome};
 use clicktally_proto::delivery::LocalDay;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::lease::{DrawLease, LeaseId};
+use clicktally_proto::signed_price::SignedCell;
 use clicktally_state::group_state::GroupState;
 
 use super::ct31_credited_once::Credited;
-use super::{Invariant, Violation};
+use super::{Invariant, Violation, ct5_budget};
 
 /// Follows one group, entry by entry, for campaigns whose prices never change.
 #[derive(Debug, Default)]
@@ -43,21 +44,30 @@ impl DaysCharged {
         credited.iter().for_each(|credited| self.credited(state, credited));
         match (command, outcome) {
             (Command::DrawLease(draw), Outcome::LeaseDrawn { lease, .. }) => self.drawn(state, draw, *lease),
-            (_, Outcome::Done) => self.counted(state, command.checkpoint()?),
+            (Command::PricedCheckpoint { checkpoint, signed, .. }, Outcome::Done) => {
+                self.counted(state, checkpoint, &signed.cells)
+            }
+            (_, Outcome::Done) => self.counted(state, command.checkpoint()?, &[]),
             _ => None,
         }
     }
 
-    fn counted(&mut self, state: &GroupState, checkpoint: &Checkpoint) -> Option<Violation> {
+    fn counted(&mut self, state: &GroupState, checkpoint: &Checkpoint, signed: &[SignedCell]) -> Option<Violation> {
         let mut touched: BTreeMap<(u64, LocalDay), u64> = BTreeMap::new();
-        for cell in checkpoint.cells.unpack().ok()? {
+        let windows = checkpoint.cells.unpack_windows().ok()?;
+        for (number, cell) in windows.iter().flat_map(|window| window.deltas().enumerate()) {
             let campaign_id = cell.key.id.campaign_id;
             let (Some(delivered), Some(campaign)) = (state.delivered(campaign_id), state.campaign(campaign_id)) else {
                 continue;
             };
             let clicked_ms = cell.key.minute.start_ms();
             let day = (campaign_id, delivered.delivery.day_at(clicked_ms));
-            let cost_micros = campaign.terms.cost_per_click_micros * cell.counts.clicks.cast_signed();
+            let full_micros = campaign.terms.cost_per_click_micros;
+            let mut cost_micros = full_micros * cell.counts.clicks.cast_signed();
+            for signed in signed.iter().filter(|signed| (signed.minute, signed.cell) == (cell.key.minute, number)) {
+                let saved_micros = full_micros - ct5_budget::price(Some(signed.price.micros()), full_micros);
+                cost_micros -= saved_micros * signed.clicks.cast_signed();
+            }
             *self.spent.entry(day).or_default() += cost_micros;
             touched.insert(day, clicked_ms);
         }
@@ -77,7 +87,7 @@ impl DaysCharged {
 
     /// Only what was charged to a day comes back to it. If the campaign's time zone has changed since, that may be the
     /// day beside it.
-    fn credited(&mut self, state: &GroupState, Credited { click, is_given_back }: &Credited) {
+    fn credited(&mut self, state: &GroupState, Credited { click, signed_micros, is_given_back }: &Credited) {
         let campaign_id = click.campaign_id;
         let (Some(delivered), Some(campaign)) = (state.delivered(campaign_id), state.campaign(campaign_id)) else {
             return;
@@ -85,7 +95,7 @@ impl DaysCharged {
         if click.offset < self.begins[&campaign_id][&click.shard] {
             return;
         }
-        let cost_micros = campaign.terms.cost_per_click_micros;
+        let cost_micros = ct5_budget::price(*signed_micros, campaign.terms.cost_per_click_micros);
         let day = delivered.delivery.day_at(click.minute.start_ms());
         if let Some(spent) = self.spent.get_mut(&(campaign_id, day)) {
             let changed = if *is_given_back { *spent - cost_micros } else { *spent + cost_micros };

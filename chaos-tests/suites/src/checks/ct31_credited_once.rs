@@ -10,7 +10,7 @@ use clicktally_proto::judged_clicks::{JudgedClick, JudgedClicks};
 use clicktally_proto::verdict::VerdictTier;
 use clicktally_state::group_state::GroupState;
 
-use super::{Invariant, Violation};
+use super::{Invariant, Violation, ct5_budget};
 
 /// The verdict in force on a click.
 #[derive(Debug, Clone, Copy)]
@@ -19,12 +19,14 @@ struct InForce {
     is_invalid: bool,
     /// As the first verdict found it. A later one may find a copy, and the charge stays that of the first.
     click: JudgedClick,
+    signed_micros: Option<i64>,
 }
 
 /// A click that one entry gives back, or charges again.
 #[derive(Debug, Clone, Copy)]
 pub struct Credited {
     pub click: JudgedClick,
+    pub signed_micros: Option<i64>,
     pub is_given_back: bool,
 }
 
@@ -50,7 +52,7 @@ impl CreditedOnce {
         command: &Command,
         outcome: &Outcome,
     ) -> (Vec<Credited>, Option<Violation>) {
-        let (Command::JudgeClicks(judged), Outcome::Done) = (command, outcome) else { return (Vec::new(), None) };
+        let (Some(judged), Outcome::Done) = (command.judged(), outcome) else { return (Vec::new(), None) };
         let JudgedClicks { partition, from, to, clicks, .. } = judged;
         let read = self.read.insert(*partition, *to).unwrap_or(0);
         if read != *from {
@@ -60,11 +62,16 @@ impl CreditedOnce {
         if self.begins.is_empty() {
             self.begins = state.shards().iter().map(|(shard, entry)| (*shard, entry.committed_offset)).collect();
         }
-        let credited = clicks.iter().filter_map(|click| self.judge(state, click)).collect();
+        let signed_micros = |place: usize| match command {
+            Command::JudgePricedClicks { prices, .. } => prices[place].map(|price| price.micros()),
+            _ => None,
+        };
+        let judged = clicks.iter().enumerate();
+        let credited = judged.filter_map(|(place, click)| self.judge(state, click, signed_micros(place))).collect();
         (credited, self.compare(state))
     }
 
-    fn judge(&mut self, state: &GroupState, click: &JudgedClick) -> Option<Credited> {
+    fn judge(&mut self, state: &GroupState, click: &JudgedClick, signed_micros: Option<i64>) -> Option<Credited> {
         let is_skipped = |shard| {
             let skips = state.skips(shard).into_iter().flat_map(|skips| &skips.newest);
             skips.into_iter().any(|skip| (skip.from..skip.to).contains(&click.offset))
@@ -82,10 +89,10 @@ impl CreditedOnce {
         if !counts {
             return None;
         }
-        let click = known.map_or(*click, |known| known.click);
-        self.in_force.insert(click.click_id.0, InForce { rank, is_invalid, click });
+        let (click, signed_micros) = known.map_or((*click, signed_micros), |known| (known.click, known.signed_micros));
+        self.in_force.insert(click.click_id.0, InForce { rank, is_invalid, click, signed_micros });
         let was_invalid = known.is_some_and(|known| known.is_invalid);
-        (was_invalid != is_invalid).then_some(Credited { click, is_given_back: is_invalid })
+        (was_invalid != is_invalid).then_some(Credited { click, signed_micros, is_given_back: is_invalid })
     }
 
     fn compare(&self, state: &GroupState) -> Option<Violation> {
@@ -93,12 +100,12 @@ impl CreditedOnce {
             let is_its = |judged: &&InForce| judged.click.campaign_id == *campaign && judged.is_invalid;
             let invalid = self.in_force.values().filter(is_its).count() as u64;
             let price_micros = known.terms.cost_per_click_micros;
+            let prices = self.in_force.values().filter(is_its).map(|judged| judged.signed_micros);
+            let cost: i64 = prices.map(|signed| ct5_budget::price(signed, price_micros)).sum();
             let found = state.given_back(*campaign);
-            let is_right = price_micros == 0
-                || (found.clicks, i128::from(found.micros))
-                    == (invalid, i128::from(invalid) * i128::from(price_micros));
+            let is_right = price_micros == 0 || (found.clicks, found.micros) == (invalid, cost);
             (!is_right).then(|| {
-                violation(format!("campaign {campaign}: {found:?}, and {invalid} clicks of {price_micros} are invalid"))
+                violation(format!("campaign {campaign}: {found:?}, and {invalid} clicks for {cost} are invalid"))
             })
         })
     }

@@ -1,4 +1,4 @@
-//! CT-5: the stream's spend of a campaign is its counted clicks at its price, each once, without those that verdicts
+//! CT-5: the stream's spend of a campaign is its counted clicks at their prices, each once, without those that verdicts
 //! have given back. No positive answer about a budget outlives its expiry, or risks more than what remains plus the
 //! tolerance.
 
@@ -13,21 +13,16 @@ fn violation(detail: String) -> Violation {
     Violation { invariant: Invariant::Budget, detail }
 }
 
-/// For a price that never changed. Amounts in micros.
-pub fn check_spend(
-    campaign: u64,
-    counted_clicks: u64,
-    given_back_clicks: u64,
-    cost_per_click_micros: i64,
-    spend_micros: i64,
-) -> Option<Violation> {
-    let charged_clicks = i128::from(counted_clicks) - i128::from(given_back_clicks);
-    let owed = charged_clicks * i128::from(cost_per_click_micros);
-    (owed != i128::from(spend_micros)).then(|| {
-        violation(format!(
-            "campaign {campaign}: {spend_micros} micros spent; {counted_clicks} clicks counted and {given_back_clicks} given back make {owed}"
-        ))
-    })
+/// What a click costs: its signed price, or that of its campaign if that is lower. In micros.
+pub fn price(signed: Option<i64>, campaign: i64) -> i64 {
+    signed.filter(|signed| *signed < campaign).unwrap_or(campaign)
+}
+
+/// `cost`: of the counted clicks. All amounts are micros.
+pub fn check_spend(campaign: u64, cost: i64, given_back: i64, spend: i64) -> Option<Violation> {
+    let told =
+        || format!("campaign {campaign}: {spend} micros spent; its clicks cost {cost}, and {given_back} came back");
+    (cost - given_back != spend).then(|| violation(told()))
 }
 
 /// A positive answer, and the facts at its time.
@@ -79,9 +74,9 @@ mod tests {
 
     #[test]
     fn a_click_charged_twice_or_not_at_all_is_seen() {
-        assert_eq!((check_spend(1, 5, 0, 10, 50), check_spend(1, 5, 2, 10, 30)), (None, None));
-        assert!(check_spend(1, 5, 0, 10, 60).is_some() && check_spend(1, 5, 0, 10, 40).is_some());
-        assert!(check_spend(1, 5, 2, 10, 50).is_some());
+        assert_eq!((check_spend(1, 50, 0, 50), check_spend(1, 50, 20, 30)), (None, None));
+        assert!(check_spend(1, 50, 0, 60).is_some() && check_spend(1, 50, 0, 40).is_some());
+        assert!(check_spend(1, 50, 20, 50).is_some());
     }
 
     #[test]

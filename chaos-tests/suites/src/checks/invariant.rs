@@ -39,7 +39,7 @@ invariants! {
     2 OffsetChain "a shard's committed offset is the end of the log once it is quiet, and epochs never go back."
     3 ReplicasEqual "replicas that applied the same entries hold the same state, byte for byte."
     4 PublishedRows "a row's revision in PostgreSQL never goes back; what is published is what the replicas hold."
-    5 Budget "what a campaign has spent is its counted clicks at its price, without those given back; a yes about a budget neither \
+    5 Budget "what a campaign has spent is its counted clicks at their prices, without those given back; a yes about a budget neither \
               outlives its expiry nor risks more than remains and is tolerated."
     6 FailClosed "a replica that is stale says no about a budget, and an ad server goes by no answer that has ended."
     7 LedgerBalanced "ledger entries sum to zero per transaction and currency."
@@ -61,8 +61,8 @@ invariants! {
     20 OlderBuildsGoOn "no member is stopped by a command of a newer build, unless it was set back to an older one."
     21 StateSound "every state that apply reaches keeps the rules of its parts."
     22 TermsHeld "from the first report on, terms stay in the state until PostgreSQL is reported to hold them."
-    23 BilledAsOfTheClick "every accepted click is billed once, at the price in force at its time and within the budget of that time, \
-                           or is given away for a named cause."
+    23 BilledAsOfTheClick "every accepted click is billed once, at the price in force at its time or a lower signed one, \
+                           and within the budget of that time, or is given away for a named cause."
     24 BooksAgree "a document is the sum of its lines, the ledger is the sum of the final documents, and no sum mixes two currencies."
     25 FinalStays "a final document never changes; a later run adds the difference as a memo, and adds nothing over equal inputs."
     26 FinalWhenReady "a day becomes final after its end and lateness, from a run that saw all of it and was reconciled without a page, \

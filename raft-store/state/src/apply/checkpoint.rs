@@ -20,7 +20,9 @@ use clicktally_proto::identity::seen_ids::SeenBlock;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::lease::LeaseCharge;
 use clicktally_proto::money::price_of;
+use clicktally_proto::signed_price::{SignedCell, SignedClicks, click_price};
 
+use super::signed_prices::check_signed;
 use crate::group_state::GroupState;
 use crate::shards::ShardEntry;
 use crate::windows::cell_run::{AdIds, CellRun};
@@ -32,6 +34,7 @@ impl GroupState {
         index: u64,
         checkpoint: Checkpoint,
         charges: &[LeaseCharge],
+        signed: &SignedClicks,
     ) -> Result<Outcome, Rejection> {
         let shard = checkpoint.shard;
         let entry = self.shards.get(shard).ok_or(Rejection::ForeignShard(shard))?;
@@ -43,8 +46,9 @@ impl GroupState {
         if windows.iter().any(|cells| rules.is_final(cells.minute, self.watermark_ms())) {
             return Err(Rejection::FinalWindow);
         }
+        check_signed(&windows, &signed.cells)?;
         let runs: Vec<(Minute, CellRun)> =
-            windows.into_iter().map(|cells| (cells.minute, self.priced(index, cells))).collect();
+            windows.into_iter().map(|cells| (cells.minute, self.priced(index, cells, &signed.cells))).collect();
         let mut allowance = MergeAllowance::of_an_apply();
         let cell_bytes = runs.iter().map(|(_, run)| run.bytes()).sum();
         self.make_room(shard, cell_bytes, &checkpoint.seen, &mut allowance)?;
@@ -58,8 +62,10 @@ impl GroupState {
                 self.publication.revised(index);
             }
         }
-        for charge in charges {
-            let price = self.catalogue.price_micros(charge.lease.campaign_id);
+        let signed_charges = signed.charges.iter().map(|(charge, price)| (charge, Some(*price)));
+        for (charge, signed) in charges.iter().map(|charge| (charge, None)).chain(signed_charges) {
+            let signed = signed.filter(|_| !is_broken(Mutant::LeaseAtFullPrice));
+            let price = click_price(signed, self.catalogue.price_micros(charge.lease.campaign_id));
             self.escrow.charge(&charge.lease, price_of(charge.clicks, price).unwrap_or(i64::MAX));
         }
         if let Some(entry) = self.shards.get_mut(shard) {
@@ -72,8 +78,9 @@ impl GroupState {
     }
 
     /// What the entry at `index` adds to one minute, at the prices in force.
-    fn priced(&self, index: u64, mut cells: WindowCells) -> CellRun {
-        if is_broken(Mutant::OverflowLost) {
+    fn priced(&self, index: u64, mut cells: WindowCells, signed: &[SignedCell]) -> CellRun {
+        // The signed prices were checked against the clicks as they are.
+        if is_broken(Mutant::OverflowLost) && signed.is_empty() {
             let all = cells.clicks.iter_mut().zip(&cells.dimensions);
             all.filter(|(_, of)| of.text(Dimension::Country) == OTHER).for_each(|(clicks, _)| *clicks = 0);
         }
@@ -86,7 +93,8 @@ impl GroupState {
             // A price that overflows saturates: the budget lane pauses, which is the safe side.
             price_of(*clicks, price).unwrap_or(i64::MAX)
         };
-        let spend_micros = cells.ids.iter().zip(&cells.clicks).map(spend).collect();
+        let mut spend_micros: Vec<i64> = cells.ids.iter().zip(&cells.clicks).map(spend).collect();
+        self.apply_signed_prices(&cells, signed, &mut spend_micros);
         CellRun::of_checkpoint(index, cells, spend_micros)
     }
 
@@ -144,7 +152,7 @@ mod tests {
 
     use clicktally_proto::checkpoint::{Epoch, OutcomeCounts};
     use clicktally_proto::codec;
-    use clicktally_proto::command::{AssignShard, COMMAND_LEVEL, Command, GroupSettings, NodeRecord};
+    use clicktally_proto::command::{AssignShard, COMMAND_LEVEL, CampaignTerms, Command, GroupSettings, NodeRecord};
     use clicktally_proto::counts::cell_block::CellBlock;
     use clicktally_proto::counts::cell_counts::{CellDelta, CellKey, Counts};
     use clicktally_proto::counts::user_mark::UserMark;
@@ -153,6 +161,7 @@ mod tests {
     use clicktally_proto::identity::ids::ClickId;
     use clicktally_proto::identity::seen_ids::SeenBlock;
     use clicktally_proto::identity::shard_key::{GroupId, Place, ShardId};
+    use clicktally_proto::signed_price::SignedPrice;
     use proptest::prelude::*;
 
     use super::*;
@@ -229,6 +238,31 @@ mod tests {
         let mut bytes = Vec::new();
         state.freeze().write_to(&mut bytes).unwrap();
         bytes
+    }
+
+    #[test]
+    fn signed_prices_lower_the_spend_and_those_of_missing_clicks_change_nothing() {
+        let mut replica = Replica::new();
+        replica.apply(&Command::SetCampaign(CampaignTerms::plain(3, 50_000, 1_000_000)));
+        let at = |micros, clicks| SignedCell {
+            minute: Minute(10),
+            cell: 0,
+            price: SignedPrice::of_micros(micros).unwrap(),
+            clicks,
+        };
+        let priced = |cells| {
+            Command::count(checkpoint(0, 0, 5, 10, 0), false, Vec::new(), SignedClicks { cells, charges: Vec::new() })
+        };
+        let before = replica.state.clone();
+        let (other_cell, other_minute) =
+            (SignedCell { cell: 1, ..at(10_000, 1) }, SignedCell { minute: Minute(9), ..at(10_000, 1) });
+        for wrong in [other_cell, other_minute, at(30_000, 4), at(30_000, u64::MAX)] {
+            let outcome = replica.apply(&priced(vec![at(20_000, 2), wrong]));
+            assert!(matches!(outcome, Outcome::Rejected(Rejection::Undecodable(_))), "{wrong:?}: {outcome:?}");
+            assert_eq!(replica.state, before);
+        }
+        assert_eq!(replica.apply(&priced(vec![at(20_000, 2), at(90_000, 1)])), Outcome::Done);
+        assert_eq!(replica.state.campaign(3).unwrap().spend_micros, 2 * 20_000 + 3 * 50_000);
     }
 
     #[test]

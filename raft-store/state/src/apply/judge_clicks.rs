@@ -8,12 +8,19 @@ use clicktally_proto::command::{Outcome, Rejection};
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::judged_clicks::{JUDGED_PER_COMMAND_MAX, JudgedClick, JudgedClicks};
+use clicktally_proto::signed_price::{SignedPrice, click_price};
 
 use crate::credits::{CREDIT_MS_MAX, Charge, ChargedPrices, PriceChange, charge_of};
 use crate::group_state::GroupState;
 
 impl GroupState {
-    pub(super) fn judge_clicks(&mut self, index: u64, judged: JudgedClicks) -> Result<Outcome, Rejection> {
+    /// `prices`: the signed price of each click. Clicks beyond its end have none.
+    pub(super) fn judge_clicks(
+        &mut self,
+        index: u64,
+        judged: JudgedClicks,
+        prices: &[Option<SignedPrice>],
+    ) -> Result<Outcome, Rejection> {
         let JudgedClicks { topic, partition, from, to, raw_topic, clicks } = judged;
         if partition >= VERDICT_PARTITIONS || clicks.len() > JUDGED_PER_COMMAND_MAX {
             let limits = format!("{VERDICT_PARTITIONS} partitions, {JUDGED_PER_COMMAND_MAX} judged clicks at once");
@@ -39,7 +46,9 @@ impl GroupState {
         self.credits.begin(ChargedPrices::begin(counted_to));
         let oldest = self.credits_from();
         let charges = self.charges(&clicks, oldest);
-        for (click, charge) in clicks.iter().zip(charges) {
+        for (place, (click, charge)) in clicks.iter().zip(charges).enumerate() {
+            let signed = prices.get(place).copied().flatten().filter(|_| !is_broken(Mutant::CreditAtFullPrice));
+            let charge = charge.map(|charge| Charge { micros: click_price(signed, charge.micros), ..charge });
             if let Some(change) = charge.and_then(|charge| self.credits.judge(click, charge)) {
                 self.catalogue.credit(click.campaign_id, click.minute, change);
             }
@@ -59,7 +68,7 @@ impl GroupState {
         Minute::of(self.complete_to_ms().saturating_sub(CREDIT_MS_MAX))
     }
 
-    /// What the stream took for each click. `None`: nothing, or it is not known any more.
+    /// The campaign's price when each click was counted. `None`: nothing was charged, or it is not known any more.
     fn charges(&self, clicks: &[JudgedClick], oldest: Minute) -> Vec<Option<Charge>> {
         let Some(prices) = self.credits.prices() else { return vec![None; clicks.len()] };
         let changes = prices.changes_of(clicks.iter().map(|click| click.campaign_id));
@@ -145,7 +154,7 @@ mod tests {
     /// Prices are noted, and the campaign has ten clicks of 10 micros.
     fn state() -> GroupState {
         let mut state = GroupState::new(GroupId(0));
-        state.judge_clicks(1, judged(0, 0, Vec::new())).unwrap();
+        state.judge_clicks(1, judged(0, 0, Vec::new()), &[]).unwrap();
         set_price(&mut state, 2, 10);
         count(&mut state, 10);
         state
@@ -159,11 +168,11 @@ mod tests {
     fn a_repeated_command_gives_nothing_back_and_a_gap_is_refused() {
         let mut state = state();
         let command = judged(0, 2, vec![click(1, 4), click(2, 5)]);
-        assert_eq!(state.judge_clicks(3, command.clone()), Ok(Outcome::Done));
+        assert_eq!(state.judge_clicks(3, command.clone(), &[]), Ok(Outcome::Done));
         assert_eq!((spent(&state), state.given_back(7).clicks, state.given_back(7).micros), (80, 2, 20));
-        assert_eq!(state.judge_clicks(4, command), Ok(Outcome::OffsetGap { expected: 2 }));
-        assert_eq!(state.judge_clicks(5, judged(3, 4, vec![click(3, 6)])), Ok(Outcome::OffsetGap { expected: 2 }));
-        assert_eq!(state.judge_clicks(6, judged(2, 3, vec![click(1, 4)])), Ok(Outcome::Done));
+        assert_eq!(state.judge_clicks(4, command, &[]), Ok(Outcome::OffsetGap { expected: 2 }));
+        assert_eq!(state.judge_clicks(5, judged(3, 4, vec![click(3, 6)]), &[]), Ok(Outcome::OffsetGap { expected: 2 }));
+        assert_eq!(state.judge_clicks(6, judged(2, 3, vec![click(1, 4)]), &[]), Ok(Outcome::Done));
         assert_eq!(spent(&state), 80, "a second verdict on the same click");
     }
 
@@ -172,10 +181,10 @@ mod tests {
         let mut state = state();
         let before = state.clone();
         let command = judged(0, 2, vec![click(1, 4), click(2, 10)]);
-        assert_eq!(state.judge_clicks(3, command.clone()), Err(Rejection::UncountedClick(SHARD)));
+        assert_eq!(state.judge_clicks(3, command.clone(), &[]), Err(Rejection::UncountedClick(SHARD)));
         assert_eq!(state, before);
         count(&mut state, 11);
-        assert_eq!(state.judge_clicks(4, command), Ok(Outcome::Done));
+        assert_eq!(state.judge_clicks(4, command, &[]), Ok(Outcome::Done));
         assert_eq!(spent(&state), 90);
     }
 
@@ -185,9 +194,9 @@ mod tests {
         set_price(&mut state, 3, 70);
         count(&mut state, 11);
         assert_eq!(spent(&state), 170);
-        state.judge_clicks(4, judged(0, 1, vec![click(1, 9)])).unwrap();
+        state.judge_clicks(4, judged(0, 1, vec![click(1, 9)]), &[]).unwrap();
         assert_eq!(spent(&state), 160);
-        state.judge_clicks(5, judged(1, 2, vec![click(2, 10)])).unwrap();
+        state.judge_clicks(5, judged(1, 2, vec![click(2, 10)]), &[]).unwrap();
         assert_eq!(spent(&state), 90);
     }
 
@@ -200,10 +209,10 @@ mod tests {
         count(&mut state, 13);
         let today = |state: &GroupState| state.delivered(7).unwrap().spent_on_day_of(MINUTE.start_ms());
         assert_eq!(today(&state), 30, "clicks from before the delivery are not charged to the day");
-        state.judge_clicks(4, judged(0, 2, vec![click(1, 9), click(2, 10)])).unwrap();
+        state.judge_clicks(4, judged(0, 2, vec![click(1, 9), click(2, 10)]), &[]).unwrap();
         assert_eq!((today(&state), spent(&state)), (20, 110));
         let valid = JudgedClick { is_valid: true, decided_at_ms: 2, ..click(2, 10) };
-        state.judge_clicks(5, judged(2, 3, vec![valid])).unwrap();
+        state.judge_clicks(5, judged(2, 3, vec![valid]), &[]).unwrap();
         assert_eq!((today(&state), spent(&state)), (30, 120));
     }
 
@@ -213,17 +222,17 @@ mod tests {
         set_price(&mut state, 1, 10);
         count(&mut state, 5);
         // What was counted before prices were noted is not known.
-        state.judge_clicks(2, judged(0, 1, vec![click(1, 4)])).unwrap();
+        state.judge_clicks(2, judged(0, 1, vec![click(1, 4)]), &[]).unwrap();
         let (shard, to, expected_offset) = (SHARD, 9, 5);
         let expected_epoch = state.shard(SHARD).unwrap().epoch;
         let decision = Decision { by: "eve".into(), reason: "disk".into(), at_ms: 1 };
         state.skip_offsets(SkipOffsets { shard, to, expected_epoch, expected_offset, decision }).unwrap();
-        state.judge_clicks(3, judged(1, 2, vec![click(2, 6)])).unwrap();
+        state.judge_clicks(3, judged(1, 2, vec![click(2, 6)]), &[]).unwrap();
         count(&mut state, 10);
         let unknown = JudgedClick { campaign_id: 8, ..click(3, 9) };
-        state.judge_clicks(4, judged(2, 3, vec![unknown])).unwrap();
+        state.judge_clicks(4, judged(2, 3, vec![unknown]), &[]).unwrap();
         assert_eq!((spent(&state), state.given_back(7).clicks), (60, 0));
-        state.judge_clicks(5, judged(3, 4, vec![click(4, 9)])).unwrap();
+        state.judge_clicks(5, judged(3, 4, vec![click(4, 9)]), &[]).unwrap();
         assert_eq!((spent(&state), state.given_back(7).clicks), (50, 1));
     }
 
@@ -234,7 +243,7 @@ mod tests {
         for shard in ShardId::of_group(GroupId(0)) {
             state.shards.get_mut(shard).unwrap().complete_to_ms = later_ms;
         }
-        state.judge_clicks(3, judged(0, 1, vec![click(1, 4)])).unwrap();
+        state.judge_clicks(3, judged(0, 1, vec![click(1, 4)]), &[]).unwrap();
         assert_eq!(spent(&state), 100);
     }
 
@@ -243,8 +252,8 @@ mod tests {
         let mut state = state();
         state.identify_log(LogId([1; 16])).unwrap();
         let command = judged(0, 1, vec![click(1, 4)]);
-        assert_eq!(state.judge_clicks(3, command.clone()), Err(Rejection::OtherLog(LogId([1; 16]))));
+        assert_eq!(state.judge_clicks(3, command.clone(), &[]), Err(Rejection::OtherLog(LogId([1; 16]))));
         let raw_topic = Some(LogId([1; 16]));
-        assert_eq!(state.judge_clicks(4, JudgedClicks { raw_topic, ..command }), Ok(Outcome::Done));
+        assert_eq!(state.judge_clicks(4, JudgedClicks { raw_topic, ..command }, &[]), Ok(Outcome::Done));
     }
 }

@@ -22,6 +22,7 @@ mod remove_node;
 mod set_ads;
 mod set_campaign;
 mod set_draining;
+mod signed_prices;
 mod sink_progress;
 mod skip_offsets;
 mod terms_exported;
@@ -29,6 +30,7 @@ mod terms_exported;
 use clicktally_proto::codec::{self, CodecError};
 use clicktally_proto::command::{Command, Outcome, Rejection};
 use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::signed_price::SignedClicks;
 use thiserror::Error;
 
 use crate::group_state::GroupState;
@@ -83,9 +85,14 @@ impl GroupState {
             Command::RemoveNode(node) => self.remove_node(node),
             Command::AssignShard(assignment) => self.assign_shard(assignment),
             Command::Checkpoint(checkpoint) | Command::DetailedCheckpoint(checkpoint) => {
-                self.apply_checkpoint(index, checkpoint, &[])
+                self.apply_checkpoint(index, checkpoint, &[], &SignedClicks::default())
             }
-            Command::ChargedCheckpoint { checkpoint, charges } => self.apply_checkpoint(index, checkpoint, &charges),
+            Command::ChargedCheckpoint { checkpoint, charges } => {
+                self.apply_checkpoint(index, checkpoint, &charges, &SignedClicks::default())
+            }
+            Command::PricedCheckpoint { checkpoint, charges, signed } => {
+                self.apply_checkpoint(index, checkpoint, &charges, &signed)
+            }
             Command::SetCampaign(terms) => self.set_campaign(index, terms),
             Command::SetDelivery(agreed) => self.agree(index, agreed.terms, Some(agreed.delivery)),
             Command::SinkProgress { published_revision } => self.sink_progress(published_revision),
@@ -106,7 +113,8 @@ impl GroupState {
             Command::EnactTerms(plan) => self.enact_terms(index, plan),
             Command::DrawLease(draw) => self.draw_lease(index, draw),
             Command::SettleLease(settlement) => self.settle_lease(index, settlement),
-            Command::JudgeClicks(judged) => self.judge_clicks(index, judged),
+            Command::JudgeClicks(judged) => self.judge_clicks(index, judged, &[]),
+            Command::JudgePricedClicks { judged, prices } => self.judge_clicks(index, judged, &prices),
         };
         // Only in the tests of this crate: the check takes far longer than the apply.
         #[cfg(test)]

@@ -67,6 +67,7 @@ impl Edition {
     /// Tier 1: ad servers hold leases, and in the end the raw topic is made again and adopted.
     pub const LEASE_HOLDERS: Edition = Edition(21);
     /// Tiers 0 and 2: clicks have signed prices. Tiers 0 and 1: there is a fourth command level.
+    /// Tier 1: snapshots rot more often.
     pub const SIGNED_PRICES: Edition = Edition(22);
     /// What fresh seeds are run with.
     pub const NEWEST: Edition = Edition::SIGNED_PRICES;

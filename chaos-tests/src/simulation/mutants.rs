@@ -10,6 +10,7 @@ use anyhow::{Context, bail, ensure};
 use clicktally_proto::fault::{Layer, Mutant};
 
 use super::campaign::CampaignReport;
+use super::edition::Edition;
 use super::tier::Tier;
 
 /// A mutant of the rules must be found within this many seeds of tier 0 or 2.
@@ -40,6 +41,16 @@ pub fn seeds_max(mutant: Mutant) -> u64 {
     }
 }
 
+/// The edition in which a mutant is hunted.
+fn edition(mutant: Mutant) -> Edition {
+    match mutant {
+        // A new leader must lose its first entry, and then win the same term again. The first hundred stories of the
+        // newest edition do not have that.
+        Mutant::VoteNotDurable => Edition::LEASE_HOLDERS,
+        _ => Edition::NEWEST,
+    }
+}
+
 /// How a hunt ended.
 #[derive(Debug, Clone)]
 pub struct Hunt {
@@ -56,6 +67,7 @@ impl Hunt {
         let seeds = seeds_max(mutant).to_string();
         let output = Command::new(program)
             .args(["hunt", "--tier", &tier(mutant).to_string(), "--seeds", &seeds])
+            .args(["--edition", &edition(mutant).to_string()])
             .env("CLICKTALLY_BREAK", mutant.name())
             .output()
             .with_context(|| format!("cannot run {}", program.display()))?;

@@ -16,6 +16,7 @@ use super::operator::Chore;
 use super::supervisor::{self, DOWN_MS_MAX};
 use super::wire::LinkWeather;
 use super::world::{LOG_ANSWER_MS, World, millis};
+use crate::simulation::edition::{Edition, Story};
 use crate::simulation::random::Stream;
 use crate::simulation::report::SeedReport;
 use crate::simulation::traffic::{Storm, Traffic};
@@ -37,6 +38,9 @@ const TRUNCATE_FROM_MIN: u64 = 20;
 /// One in this many unclean elections that are drawn takes place.
 const TRUNCATE_ONE_IN: u64 = 4;
 
+/// This many of a thousand faults that find nothing to break let the snapshot of a weak node rot, once for each node.
+const SNAPSHOT_ROTS: u64 = 500;
+
 /// An action of the driver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
@@ -54,6 +58,9 @@ pub(super) struct Faults {
     cures: Cures,
     /// The nodes whose disks may rot or be replaced by older ones: a minority.
     weak: BTreeSet<NodeId>,
+    /// Those of them whose snapshot is still to rot, and the stream that says when.
+    to_rot: BTreeSet<NodeId>,
+    rot_random: Stream,
     next_backup_ms: u64,
     /// Logs known to be replaced by a snapshot.
     seen_gone: BTreeSet<(NodeId, GroupId)>,
@@ -67,7 +74,8 @@ pub(super) struct Faults {
 type Struck = Option<&'static str>;
 
 impl Faults {
-    pub(super) fn new(mut random: Stream, builds: Builds, world: &World, begin_ms: u64) -> Faults {
+    pub(super) fn new(story: Story, builds: Builds, world: &World, begin_ms: u64) -> Faults {
+        let mut random = story.seed.stream("faults");
         let mut whole = world.nodes.clone();
         let mut weak = BTreeSet::new();
         for _ in 0..world.shape.minority() {
@@ -78,6 +86,8 @@ impl Faults {
             random,
             next_ms: begin_ms,
             cures: Cures::default(),
+            to_rot: if story.edition >= Edition::SIGNED_PRICES { weak.clone() } else { BTreeSet::new() },
+            rot_random: story.seed.stream("snapshots rot"),
             weak,
             next_backup_ms: begin_ms,
             seen_gone: BTreeSet::new(),
@@ -98,6 +108,8 @@ impl Faults {
         if now_ms >= self.next_ms {
             self.next_ms = now_ms + self.random.below(PAUSE_MS_MAX);
             if let Some(kind) = self.strike(world, traffic, now_ms, &mut actions) {
+                report.fault(kind);
+            } else if let Some(kind) = self.rot_a_snapshot(world, now_ms, &mut actions) {
                 report.fault(kind);
             }
         }
@@ -346,6 +358,20 @@ impl Faults {
             self.start_again(world, node, now_ms, actions);
         }
         has_rotted.then_some(kind)
+    }
+
+    /// [`Faults::rot`] alone hits a snapshot in few stories, and most flipped bits are noticed without a checksum.
+    fn rot_a_snapshot(&mut self, world: &World, now_ms: u64, actions: &mut Vec<Action>) -> Struck {
+        let node = self.to_rot.first().copied().filter(|_| self.rot_random.permille(SNAPSHOT_ROTS))?;
+        let groups: Vec<GroupId> = world.shape.groups().collect();
+        let group = self.rot_random.pick(&groups).copied()?;
+        let has_rotted = self.may_be_damaged(world, node) && world.disk(node).rot(group, Rot::NewestSnapshot);
+        has_rotted.then(|| {
+            world.line(format_args!("fault: snapshot rots, node {node}"));
+            self.to_rot.remove(&node);
+            self.start_again(world, node, now_ms, actions);
+            "snapshot rots"
+        })
     }
 
     /// While a node is away, no other may lose anything: the rest of the cluster may be just a majority.

@@ -79,7 +79,7 @@ impl Run {
         world.line(format_args!("{shape}"));
         let builds = Builds::new(story, &world, START_MS);
         let hosts = Hosts::new(Arc::clone(&world), seed.stream("hosts"));
-        let faults = Faults::new(seed.stream("faults"), builds, &world, START_MS);
+        let faults = Faults::new(story, builds, &world, START_MS);
         let plan = TrafficPlan::draw(seed, u16::try_from(partitioner.partitions()).unwrap_or(0));
         let report =
             SeedReport { seed: seed.0, edition: story.edition, shape: shape.to_string(), ..SeedReport::default() };

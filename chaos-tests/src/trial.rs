@@ -88,6 +88,11 @@ impl Trial {
         eventually("a node answers", HANG_MAX, async || self.cluster.client.cluster().await).await
     }
 
+    /// Waits as [`eventually`] does, for at most [`HANG_MAX`]. The error has the ends of the nodes' logs.
+    pub async fn until<T>(&self, what: &str, condition: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+        eventually(what, HANG_MAX, condition).await.map_err(|error| self.cluster.with_log_tails(error))
+    }
+
     /// The value of a metric summed over its series and all nodes. `labelled` selects the series that name this label.
     pub async fn metric(&self, name: &str, labelled: &str) -> anyhow::Result<f64> {
         let mut sum = 0.0;

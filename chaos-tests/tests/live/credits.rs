@@ -27,18 +27,18 @@ async fn budget(trial: &Trial, url: &str) -> anyhow::Result<(i64, u64, bool)> {
 async fn until_everywhere(trial: &Trial, charged_clicks: usize, given_back: usize, is_paused: bool) {
     let spent_micros = PRICE_MICROS * i64::try_from(charged_clicks).unwrap();
     let expected = (spent_micros, given_back as u64, is_paused);
-    eventually("every node has the spend", HANG_MAX, async || {
-        for url in &trial.cluster.client.urls {
-            let found = budget(trial, url).await?;
-            // More would never come back to what it should be.
-            assert!(found.1 <= INVALID as u64, "{found:?}");
-            anyhow::ensure!(found == expected, "{found:?} instead of {expected:?}");
-        }
-        Ok(())
-    })
-    .await
-    .map_err(|error| trial.cluster.with_log_tails(error))
-    .unwrap();
+    trial
+        .until("every node has the spend", async || {
+            for url in &trial.cluster.client.urls {
+                let found = budget(trial, url).await?;
+                // More would never come back to what it should be.
+                assert!(found.1 <= INVALID as u64, "{found:?}");
+                anyhow::ensure!(found == expected, "{found:?} instead of {expected:?}");
+            }
+            Ok(())
+        })
+        .await
+        .unwrap();
 }
 
 pub(crate) async fn judge(trial: &Trial, clicks: &[Value], time_s: u64, verdict: &str) {

@@ -28,14 +28,14 @@ async fn start(groups: u16) -> Trial {
 }
 
 async fn until(trial: &Trial, what: &str, is_so: impl Fn(&ClusterView) -> bool) -> ClusterView {
-    eventually(what, HANG_MAX, async || {
-        let view = trial.cluster.client.cluster().await?;
-        anyhow::ensure!(is_so(&view), "nodes {:?}, leaders {:?}", view.nodes, leaders(&view));
-        Ok::<_, anyhow::Error>(view)
-    })
-    .await
-    .map_err(|error| trial.cluster.with_log_tails(error))
-    .unwrap()
+    trial
+        .until(what, async || {
+            let view = trial.cluster.client.cluster().await?;
+            anyhow::ensure!(is_so(&view), "nodes {:?}, leaders {:?}", view.nodes, leaders(&view));
+            Ok::<_, anyhow::Error>(view)
+        })
+        .await
+        .unwrap()
 }
 
 fn leaders(view: &ClusterView) -> Vec<Option<u64>> {
@@ -56,13 +56,13 @@ fn has_logged(trial: &Trial, gone: u64, text: &str) -> bool {
 
 /// A new owner says how it got its shard with its first checkpoint, which comes after the assignment a view shows.
 async fn until_logged(trial: &Trial, gone: u64, text: &str) {
-    eventually(text, HANG_MAX, async || {
-        anyhow::ensure!(has_logged(trial, gone, text), "no node but {gone} has logged it");
-        Ok(())
-    })
-    .await
-    .map_err(|error| trial.cluster.with_log_tails(error))
-    .unwrap();
+    trial
+        .until(text, async || {
+            anyhow::ensure!(has_logged(trial, gone, text), "no node but {gone} has logged it");
+            Ok(())
+        })
+        .await
+        .unwrap();
 }
 
 #[tokio::test]

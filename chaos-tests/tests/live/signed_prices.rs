@@ -14,14 +14,14 @@ use crate::signed_links::link;
 const CENT: i64 = 10_000;
 
 async fn until_spent(trial: &Trial, cents: i64) {
-    eventually("the budget has paid", HANG_MAX, async || {
-        let status = trial.cluster.client.get("/v1/campaigns/spring/budget").await?;
-        anyhow::ensure!(status["spent"]["amount_micros"] == cents * CENT, "{}", status["spent"]);
-        Ok(())
-    })
-    .await
-    .map_err(|error| trial.cluster.with_log_tails(error))
-    .unwrap();
+    trial
+        .until("the budget has paid", async || {
+            let status = trial.cluster.client.get("/v1/campaigns/spring/budget").await?;
+            anyhow::ensure!(status["spent"]["amount_micros"] == cents * CENT, "{}", status["spent"]);
+            Ok(())
+        })
+        .await
+        .unwrap();
 }
 
 #[tokio::test]

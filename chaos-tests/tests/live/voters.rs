@@ -6,17 +6,17 @@ use clicktally_chaos_tests::trial::Trial;
 
 /// Waits until the only group has three voters, none of them in `dead`, and every shard has an owner that lives.
 async fn until_three_vote(trial: &Trial, dead: &[u64]) -> Vec<u64> {
-    eventually("three living nodes vote and the living own all shards", HANG_MAX, async || {
-        let view = trial.cluster.client.cluster().await?;
-        let voters = view.groups[0].voters.clone();
-        anyhow::ensure!(voters.len() == 3 && !voters.iter().any(|voter| dead.contains(voter)), "{voters:?} vote");
-        let is_owned = |owner: Option<u64>| owner.is_some_and(|owner| !dead.contains(&owner));
-        anyhow::ensure!(view.shards().values().all(|shard| is_owned(shard.owner)), "shards have no living owner");
-        Ok(voters)
-    })
-    .await
-    .map_err(|error| trial.cluster.with_log_tails(error))
-    .unwrap()
+    trial
+        .until("three living nodes vote and the living own all shards", async || {
+            let view = trial.cluster.client.cluster().await?;
+            let voters = view.groups[0].voters.clone();
+            anyhow::ensure!(voters.len() == 3 && !voters.iter().any(|voter| dead.contains(voter)), "{voters:?} vote");
+            let is_owned = |owner: Option<u64>| owner.is_some_and(|owner| !dead.contains(&owner));
+            anyhow::ensure!(view.shards().values().all(|shard| is_owned(shard.owner)), "shards have no living owner");
+            Ok(voters)
+        })
+        .await
+        .unwrap()
 }
 
 /// Without the replacement of the first, the second death would leave one voter of three.

@@ -351,13 +351,24 @@ impl Faults {
         let (rot, kind) = self.random.pick(&rots).copied()?;
         let groups: Vec<GroupId> = world.shape.groups().collect();
         let group = self.random.pick(&groups).copied()?;
-        let may_rot = self.may_be_damaged(world, node);
-        let has_rotted = may_rot && world.disk(node).rot(group, rot);
+        self.let_rot(world, (node, group), rot, now_ms, actions).then_some(kind)
+    }
+
+    /// Returns whether anything has rotted.
+    fn let_rot(
+        &mut self,
+        world: &World,
+        (node, group): (NodeId, GroupId),
+        rot: Rot,
+        now_ms: u64,
+        actions: &mut Vec<Action>,
+    ) -> bool {
+        let has_rotted = self.may_be_damaged(world, node) && world.disk(node).rot(group, rot);
         // Restarted before there is a newer snapshot: only a start, or a peer that receives it, reads a snapshot.
         if has_rotted && rot == Rot::NewestSnapshot {
             self.start_again(world, node, now_ms, actions);
         }
-        has_rotted.then_some(kind)
+        has_rotted
     }
 
     /// [`Faults::rot`] alone hits a snapshot in few stories, and most flipped bits are noticed without a checksum.
@@ -365,11 +376,9 @@ impl Faults {
         let node = self.to_rot.first().copied().filter(|_| self.rot_random.permille(SNAPSHOT_ROTS))?;
         let groups: Vec<GroupId> = world.shape.groups().collect();
         let group = self.rot_random.pick(&groups).copied()?;
-        let has_rotted = self.may_be_damaged(world, node) && world.disk(node).rot(group, Rot::NewestSnapshot);
-        has_rotted.then(|| {
+        self.let_rot(world, (node, group), Rot::NewestSnapshot, now_ms, actions).then(|| {
             world.line(format_args!("fault: snapshot rots, node {node}"));
             self.to_rot.remove(&node);
-            self.start_again(world, node, now_ms, actions);
             "snapshot rots"
         })
     }

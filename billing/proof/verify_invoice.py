@@ -14,6 +14,8 @@ import time
 P = 2**255 - 19
 L = 2**252 + 27742317777372353535851937790883648493
 D = -121665 * pow(121666, P - 2, P) % P
+# The second form is for a click that has the id of another one. Its last part tells the two apart.
+CLICK_FORMS = {("clicktally-click/1", 9), ("clicktally-click/2", 10)}
 
 
 def add(a, b):
@@ -128,11 +130,12 @@ def main(path, key):
         billed = billed if place[:2] == last[:2] else set()
         last, line, start = place, of_line, calendar.timegm(time.strptime(date, "%Y-%m-%d")) * 1000
         rows = [click.split("\t") for click in day["clicks"]]
-        check(all(row[0] == "clicktally-click/1" and row[6] == campaign for row in rows), "a click is of another campaign")
+        check(all((row[0], len(row)) in CLICK_FORMS for row in rows), "a click is of another version")
+        check(all(row[6] == campaign for row in rows), "a click is of another campaign")
         check(all(start <= int(row[8]) < start + 86_400_000 for row in rows), "a click is of another day")
         places = [tuple(map(int, row[1:5])) for row in rows]
         check(all(one < next_ for one, next_ in zip(places, places[1:])), "the clicks are out of order")
-        ids = {row[5] for row in rows}
+        ids = {(row[5], *row[9:]) for row in rows}
         check(len(ids) == len(rows) and not ids & billed, "a click is billed twice")
         billed |= ids
         check(len(rows) == int(clicks) and root([leaf(c) for c in day["clicks"]]) == decode(clicks_root), "the clicks are others")

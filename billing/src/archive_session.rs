@@ -5,7 +5,8 @@ use std::sync::Arc;
 use arrow::datatypes::SchemaRef;
 use clicktally_database::billing::ManifestFile;
 use datafusion::execution::memory_pool::FairSpillPool;
-use datafusion::execution::runtime_env::RuntimeEnvBuilder;
+use datafusion::execution::object_store::ObjectStoreUrl;
+use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::prelude::{DataFrame, ParquetReadOptions, SessionConfig, SessionContext, lit};
 use url::Url;
 
@@ -18,12 +19,17 @@ const PARTITIONS: usize = 2;
 
 /// Sorts and groups spill to disk beyond this memory.
 pub(crate) fn archive_session(store: &ArchiveStore, memory_bytes_max: usize) -> Result<SessionContext, BillingError> {
+    let config = SessionConfig::new().with_target_partitions(PARTITIONS);
+    Ok(SessionContext::new_with_config_rt(config, archive_runtime(store, memory_bytes_max)?))
+}
+
+/// What sessions share: their memory, and the archive. They can read no other file.
+pub(crate) fn archive_runtime(store: &ArchiveStore, memory_bytes_max: usize) -> Result<Arc<RuntimeEnv>, BillingError> {
     let runtime =
         RuntimeEnvBuilder::new().with_memory_pool(Arc::new(FairSpillPool::new(memory_bytes_max))).build_arc()?;
-    let config = SessionConfig::new().with_target_partitions(PARTITIONS);
-    let session = SessionContext::new_with_config_rt(config, runtime);
-    session.register_object_store(&store_url(), store.objects());
-    Ok(session)
+    runtime.deregister_object_store(ObjectStoreUrl::local_filesystem().as_ref())?;
+    runtime.register_object_store(&store_url(), store.objects());
+    Ok(runtime)
 }
 
 fn store_url() -> Url {

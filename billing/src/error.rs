@@ -34,6 +34,10 @@ pub enum BillingError {
         behind_ms.map_or_else(|| "a group has reported none yet".to_owned(), |ms| format!("they are {ms} ms behind"))
     )]
     TermsBehind { waited_ms: u64, behind_ms: Option<u64> },
+    #[error(
+        "no executor can take part ({0}): start `clicktally billing executor` at each address of [billing] executors"
+    )]
+    NoExecutor(String),
 
     // Reject.
     #[error(transparent)]
@@ -86,7 +90,7 @@ pub enum BillingError {
     #[error("archive file {file} is not the one in the manifest (sha256 {found}, not {expected}); restore it")]
     FileChanged { file: String, expected: String, found: String },
     #[error(
-        "a query finds {found} rows in files that have {expected} by the manifest; `clicktally archive verify` names what is \
+        "a query finds {found} rows where there must be {expected}; `clicktally archive verify` names what is \
          missing"
     )]
     RowsMissing { found: u64, expected: u64 },
@@ -134,7 +138,7 @@ impl BillingError {
             E::Database(error) => error.next_move(),
             E::Log(error) => error.next_move(),
             E::Store(error) => next_move_of_store(error),
-            E::Folder { .. } | E::ArchiveBehind { .. } | E::TermsBehind { .. } => NextMove::Retry,
+            E::Folder { .. } | E::ArchiveBehind { .. } | E::TermsBehind { .. } | E::NoExecutor(_) => NextMove::Retry,
             E::OtherGroups { .. } | E::RulesDiffer(_) => NextMove::Reject,
             E::NotADay(_) | E::StoreLocation { .. } | E::NotRun(_) | E::NotReady { .. } => NextMove::Reject,
             E::NotRecalculable { .. } | E::StreamExpired(_) => NextMove::Reject,

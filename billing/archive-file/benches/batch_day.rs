@@ -6,12 +6,14 @@
 use std::collections::HashMap;
 use std::fs;
 use std::ops::Range;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Parser;
-use clicktally_archive_file::scan::{Allowed, IdentityPart, ShardScan};
+use clicktally_archive_file::scan::{Allowed, IdentityPart, ScanMemory, ShardScan};
 use clicktally_archive_file::{RawRecord, encode};
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
@@ -55,6 +57,9 @@ fn main() {
     let archive = arguments.folder.join(arguments.clicks.to_string());
     if !archive.join("terms.csv").exists() {
         make(&archive, arguments.clicks);
+        // The memory that this took would hide that of the counting. So the program begins again.
+        let error = Command::new(std::env::current_exe().unwrap()).args(std::env::args_os().skip(1)).exec();
+        panic!("cannot begin again: {error}");
     }
     println!("archive: {}", archive.display());
     let mut tally = Tally::default();
@@ -68,11 +73,12 @@ fn main() {
     let (took, cpu) = (SystemClock.monotonic() - began, cpu_time() - cpu - hashing);
     let per_million = |time: Duration| time.as_secs_f64() / (tally.rows as f64 / 1e6);
     println!(
-        "clicktally: {:.3} CPU-s/M, and {:.3} to compare the files with their hashes; {:.1} s; {} parts",
+        "clicktally: {:.3} CPU-s/M, and {:.3} to compare the files with their hashes; {:.1} s; {} parts; at most {} MiB",
         per_million(cpu),
         per_million(hashing),
         took.as_secs_f64(),
-        tally.parts
+        tally.parts,
+        peak_mib()
     );
     println!(
         "totals: rows={} clicks={} invalid={} duplicates={} spend_micros={} cells={}",
@@ -89,6 +95,7 @@ struct Tally {
     spend_micros: u64,
     cells: u64,
     parts: u64,
+    memory: ScanMemory,
 }
 
 impl Tally {
@@ -111,7 +118,8 @@ impl Tally {
         terms().for_each(|(campaign, revision, span)| terms_of.entry(campaign).or_default().push((span, revision)));
         let revision_of = |campaign, time_ms, _| revision_of(&terms_of, campaign, time_ms);
         while let Some(part) = parts.pop() {
-            let scan = ShardScan::new(allowed.clone(), part, rows, revision_of).and_then(|mut scan| {
+            let scan = ShardScan::new(allowed.clone(), (part, rows), revision_of, std::mem::take(&mut self.memory));
+            let scan = scan.and_then(|mut scan| {
                 for hour in 0..24 {
                     let content = Bytes::from(fs::read(file_of(archive, shard, hour)).unwrap());
                     let cpu = cpu_time();
@@ -127,13 +135,15 @@ impl Tally {
             };
             self.parts += 1;
             self.rows += scan.aside().rows_read;
-            for cell in scan.finish().0.into_buckets().flatten() {
+            let (cells, _) = scan.finish();
+            for cell in cells.by_minute().flatten() {
                 self.cells += 1;
                 self.clicks += u64::from(cell.clicks);
                 self.invalid += u64::from(cell.invalid_clicks);
                 self.duplicates += u64::from(cell.duplicates);
                 self.spend_micros += u64::from(cell.clicks) * price_micros(cell.campaign_id, cell.terms_revision);
             }
+            self.memory = cells.into_memory();
         }
     }
 }
@@ -234,4 +244,11 @@ fn cpu_time() -> Duration {
     let fields: Vec<&str> = stat[stat.rfind(')').unwrap() + 2..].split(' ').collect();
     let ticks = |field: usize| fields[field].parse::<u32>().unwrap();
     (ticks(11) + ticks(12)) * TICK
+}
+
+/// The most that this process has had in memory.
+fn peak_mib() -> u64 {
+    let status = fs::read_to_string("/proc/self/status").unwrap();
+    let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB")).unwrap();
+    kib.trim().parse::<u64>().unwrap() >> 10
 }

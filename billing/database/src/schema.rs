@@ -81,6 +81,7 @@ mod tests {
             (35, "904844c79defdce9"),
             (36, "7709d993b20c5d44"),
             (37, "c3beef18bf2ed55a"),
+            (38, "17700900b2761923"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

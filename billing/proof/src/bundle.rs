@@ -12,7 +12,7 @@ use thiserror::Error;
 use crate::checkpoint::Checkpoint;
 use crate::merkle::Hash;
 use crate::note::{NoteError, PublicKey};
-use crate::records::{ClickRecord, DayRecord};
+use crate::records::{ClickRecord, DayRecord, read_hash};
 use crate::root_builder::RootBuilder;
 use crate::verify::{ProofError, verify_inclusion};
 
@@ -104,7 +104,7 @@ impl ProofBundle {
             }
         }
         // A revision has each click once. A later one repeats those of the earlier ones.
-        let mut billed: HashSet<u64> = HashSet::new();
+        let mut billed = HashSet::new();
         let mut revision = (first.day, first.revision);
         for (day, proof) in days.iter().zip(&self.days) {
             proof.verify_record(day, &checkpoint)?;
@@ -135,20 +135,19 @@ impl DayProof {
     }
 
     fn verify_record(&self, day: &DayRecord, checkpoint: &Checkpoint) -> Result<(), BundleError> {
-        let hashes: Option<Vec<Hash>> =
-            self.proof.iter().map(|hash| STANDARD.decode(hash).ok()?.try_into().ok()).collect();
+        let hashes: Option<Vec<Hash>> = self.proof.iter().map(|hash| read_hash(hash)).collect();
         let hashes = hashes.ok_or(BundleError::Form)?;
         verify_inclusion(&day.leaf(), self.index, checkpoint.size, &hashes, &checkpoint.root)
             .map_err(|error| BundleError::Day(day.day, error))
     }
 
-    fn verify_clicks(&self, day: &DayRecord, billed: &mut HashSet<u64>) -> Result<(), BundleError> {
+    fn verify_clicks(&self, day: &DayRecord, billed: &mut HashSet<(u64, Option<Hash>)>) -> Result<(), BundleError> {
         let (mut clicks, mut last) = (RootBuilder::default(), None);
         for (number, text) in self.clicks.iter().enumerate() {
             let click = ClickRecord::read(text).filter(|click| click.is_of(day));
             let click = click.filter(|click| last.is_none_or(|last| last < click.position()));
             let click = click.ok_or(BundleError::Click(day.day, number))?;
-            if !billed.insert(click.click_id) {
+            if !billed.insert((click.click_id, click.event_hash)) {
                 return Err(BundleError::Twice(day.day, number));
             }
             last = Some(click.position());

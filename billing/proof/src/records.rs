@@ -11,6 +11,8 @@ use crate::merkle::{Hash, leaf_hash};
 
 const DAY: &str = "clicktally-day/1";
 const CLICK: &str = "clicktally-click/1";
+/// The same with one more part. Only a click that needs it is written so.
+const COLLIDING_CLICK: &str = "clicktally-click/2";
 
 /// What the books of a day say of a campaign at one price. An invoice line is the sum of such records. Texts have no
 /// control characters, so a tab ends each.
@@ -47,6 +49,8 @@ pub struct ClickRecord {
     pub campaign: String,
     pub ad: String,
     pub event_time_ms: u64,
+    /// Only if an earlier click has the same `click_id`: SHA-256 over its source, a line feed, and its event id.
+    pub event_hash: Option<Hash>,
 }
 
 impl fmt::Display for DayRecord {
@@ -61,11 +65,14 @@ impl fmt::Display for DayRecord {
 
 impl fmt::Display for ClickRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ClickRecord { arrival_ms, partition, offset, place, click_id, campaign, ad, event_time_ms } = self;
+        let ClickRecord { arrival_ms, partition, offset, place, click_id, campaign, ad, event_time_ms, event_hash } =
+            self;
+        let kind = if event_hash.is_some() { COLLIDING_CLICK } else { CLICK };
         write!(
             f,
-            "{CLICK}\t{arrival_ms}\t{partition}\t{offset}\t{place}\t{click_id}\t{campaign}\t{ad}\t{event_time_ms}"
-        )
+            "{kind}\t{arrival_ms}\t{partition}\t{offset}\t{place}\t{click_id}\t{campaign}\t{ad}\t{event_time_ms}"
+        )?;
+        event_hash.map_or(Ok(()), |hash| write!(f, "\t{}", STANDARD.encode(hash)))
     }
 }
 
@@ -84,7 +91,7 @@ impl DayRecord {
             price_micros: price.parse().ok()?,
             clicks: clicks.parse().ok()?,
             billed_before: before.parse().ok()?,
-            clicks_root: Hash::try_from(STANDARD.decode(root).ok()?).ok()?,
+            clicks_root: read_hash(root)?,
         };
         (record.to_string() == text).then_some(record)
     }
@@ -102,9 +109,11 @@ impl DayRecord {
 impl ClickRecord {
     /// As [`DayRecord::read`].
     pub fn read(text: &str) -> Option<ClickRecord> {
-        let [CLICK, arrival, partition, offset, place, click_id, campaign, ad, event_time] = parts(text)? else {
-            return None;
+        let (usual, event_hash) = match text.rsplit_once('\t') {
+            Some((usual, hash)) if text.starts_with(COLLIDING_CLICK) => (usual, Some(read_hash(hash)?)),
+            _ => (text, None),
         };
+        let [_, arrival, partition, offset, place, click_id, campaign, ad, event_time] = parts(usual)?;
         let record = ClickRecord {
             arrival_ms: arrival.parse().ok()?,
             partition: partition.parse().ok()?,
@@ -114,6 +123,7 @@ impl ClickRecord {
             campaign: campaign.to_owned(),
             ad: ad.to_owned(),
             event_time_ms: event_time.parse().ok()?,
+            event_hash,
         };
         (record.to_string() == text).then_some(record)
     }
@@ -131,6 +141,10 @@ impl ClickRecord {
     pub fn leaf(&self) -> Hash {
         leaf_hash(self.to_string().as_bytes())
     }
+}
+
+pub(crate) fn read_hash(text: &str) -> Option<Hash> {
+    STANDARD.decode(text).ok()?.try_into().ok()
 }
 
 /// The parts between tabs, if there are as many as wanted.
@@ -175,7 +189,12 @@ mod tests {
             campaign: day.campaign.clone(),
             ad: "ad_456".to_owned(),
             event_time_ms: 1_796_083_200_000,
+            event_hash: None,
         };
+        let colliding = ClickRecord { event_hash: Some([7; 32]), ..click.clone() };
+        assert_eq!(ClickRecord::read(&colliding.to_string()), Some(colliding.clone()));
+        assert_eq!(ClickRecord::read(&colliding.to_string().replace(COLLIDING_CLICK, CLICK)), None);
+        assert_eq!(ClickRecord::read(&click.to_string().replace(CLICK, COLLIDING_CLICK)), None);
         assert_eq!(ClickRecord::read(&click.to_string()), Some(click.clone()));
         assert!(click.is_of(&day));
         assert!(!ClickRecord { event_time_ms: 1_796_083_199_999, ..click }.is_of(&day));

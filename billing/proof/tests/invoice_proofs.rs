@@ -40,6 +40,7 @@ fn billed(day: u64, revision: u32, count: u64, billed_before: u64) -> Billed {
         campaign: "été".to_owned(),
         ad: format!("ad_{}", number % 3),
         event_time_ms: MIDNIGHT_MS + day * DAY_MS,
+        event_hash: None,
     };
     let record = DayRecord {
         day: NaiveDate::from_ymd_opt(2026, 12, u32::try_from(day).unwrap() + 1).unwrap(),
@@ -55,9 +56,18 @@ fn billed(day: u64, revision: u32, count: u64, billed_before: u64) -> Billed {
     Billed { record, clicks: (0..count).map(click).collect() }
 }
 
-/// Two days, and a click that was found after the second one was final.
+/// Two days, and a click that was found after the second one was final. Clicks 9 and 10 of the first day have one id.
 fn three_records() -> Vec<Billed> {
-    vec![billed(0, 1, 20, 0), billed(1, 1, 7, 0), billed(1, 2, 8, 7)]
+    let mut first = billed(0, 1, 20, 0);
+    (first.clicks[10].click_id, first.clicks[10].event_hash) = (first.clicks[9].click_id, Some([1; 32]));
+    vec![first, billed(1, 1, 7, 0), billed(1, 2, 8, 7)]
+}
+
+/// The second of the two clicks with one id is billed twice.
+fn collision_repeated() -> Vec<Billed> {
+    let mut days = three_records();
+    days[0].clicks[11] = ClickRecord { offset: 11, ..days[0].clicks[10].clone() };
+    days
 }
 
 /// `change` changes what is signed.
@@ -106,6 +116,7 @@ fn what_is_signed_and_wrong_is_named() {
     assert_eq!(verify(&repeated), BundleError::Click(first, 4));
     repeated[0].clicks[4].offset += 1;
     assert_eq!(verify(&repeated), BundleError::Twice(first, 4));
+    assert_eq!(verify(&collision_repeated()), BundleError::Twice(first, 11));
     let mut strayed = days.clone();
     strayed[0].clicks[0].event_time_ms -= 1;
     assert_eq!(verify(&strayed), BundleError::Click(first, 0));
@@ -155,6 +166,7 @@ fn two_programs_that_share_no_code_agree() {
     bad[4].checkpoint = bad[4].checkpoint.replace("\n11\n", "\n12\n");
     bad[5].days.swap(1, 2);
     bad[6].days.clear();
+    bad.push(bundle(&collision_repeated(), |_| {}));
     for (bundle, is_good) in std::iter::once((&good, true)).chain(bad.iter().map(|bundle| (bundle, false))) {
         std::fs::write(&path, bundle.written()).unwrap();
         assert_eq!(run(&mut Command::new(env!("CARGO_BIN_EXE_verify-invoice")), &path), Some(is_good));

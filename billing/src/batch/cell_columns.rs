@@ -18,7 +18,7 @@ pub(crate) fn cells_of(batch: &RecordBatch) -> Result<Vec<StagedCell>, BillingEr
     let (clicks, invalid, duplicates) = (bigints("clicks")?, bigints("invalid_clicks")?, bigints("duplicates")?);
     let (sophisticated, judged) = (bigints("sophisticated_clicks")?, bigints("judged_clicks")?);
     let (conflicts, strayed) = (bigints("conflicts")?, bigints("strayed_copies")?);
-    let signed_micros = bigints("signed_micros")?;
+    let (signed_micros, collisions) = (bigints("signed_micros")?, bigints("collisions")?);
     (0..batch.num_rows())
         .map(|row| {
             Ok(StagedCell {
@@ -32,6 +32,7 @@ pub(crate) fn cells_of(batch: &RecordBatch) -> Result<Vec<StagedCell>, BillingEr
                 invalid_clicks: invalid.value(row),
                 sophisticated_clicks: sophisticated.value(row),
                 judged_clicks: judged.value(row),
+                collisions: collisions.value(row),
                 duplicates: duplicates.value(row),
                 conflicts: conflicts.value(row),
                 strayed_copies: strayed.value(row),

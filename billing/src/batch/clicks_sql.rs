@@ -24,11 +24,8 @@ use datafusion::execution::SendableRecordBatchStream;
 use datafusion::prelude::SessionContext;
 
 use super::cell_columns::{mistyped, numbers, texts};
-use super::chosen_function::{CHOSEN, chosen_function};
-use super::dimensions_function::{DIMENSIONS, dimensions_function};
+use super::functions::{CHOSEN, DECLARES_A_ROBOT, DIMENSIONS, SIGNED_MICROS, chosen_function, counting_functions};
 use super::options::BatchOptions;
-use super::price_function::{SIGNED_MICROS, price_function};
-use super::robot_function::{DECLARES_A_ROBOT, robot_function};
 use crate::archive::ArchiveStore;
 use crate::archive_session::{archive_session, archived_rows};
 use crate::bill::TermsInterval;
@@ -42,6 +39,14 @@ const HAS_TERMS: &str = "copies.campaign_id = terms.terms_campaign_id
 /// What a copy costs under its terms: `proto::signed_price::click_price`, restated.
 const PRICE: &str =
     "CASE WHEN signed_micros > 0 AND signed_micros < terms_micros THEN signed_micros ELSE terms_micros END";
+
+/// What the copies of one click have in common. The click id alone is a hash, which two clicks may share.
+const IDENTITY: &str = "shard, click_id, source, event_id";
+const LOG_ORDER: &str = "log_generation, log_offset, position";
+
+/// The condition for a copy that says something else than the first one.
+pub(super) const CONFLICTS: &str = "copy > 1 AND (campaign_id <> first_campaign OR ad_id <> first_ad
+    OR event_time_ms <> first_event_time OR is_valid <> first_is_valid OR signed_micros <> first_signed_micros)";
 
 /// So many clicks of a campaign are billed under these terms at this price.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,17 +78,18 @@ pub(super) struct Judging {
 
 impl ShardQuery {
     /// # Errors
-    /// `RowsMissing` when a file is absent; `Query` when one is not readable as the published schema.
+    /// `RowsMissing` when a file is absent; `Query` when one is not readable as the published schema; `NoExecutor`.
     pub(crate) async fn open(
         store: &ArchiveStore,
         files: &[&ManifestFile],
         span: Range<UnixMillis>,
         options: &BatchOptions,
     ) -> Result<ShardQuery, BillingError> {
-        let session = archive_session(store, options.memory_bytes_max)?;
-        session.register_udf(dimensions_function());
-        session.register_udf(robot_function());
-        session.register_udf(price_function());
+        let mut session = archive_session(store, options.memory_bytes_max)?;
+        if let Some(executors) = &options.executors {
+            session = executors.distribute(session).await?;
+        }
+        counting_functions().into_iter().for_each(|function| session.register_udf(function));
         let archived = archived_rows(&session, store, files, &schema()).await?.ok_or_else(|| mistyped("file"))?;
         session.register_table("archived", archived.into_view())?;
         let judging = Judging {
@@ -141,10 +147,9 @@ impl ShardQuery {
                 count(*) FILTER (WHERE copy = 1 AND NOT is_valid) AS invalid_clicks,
                 count(*) FILTER (WHERE copy = 1 AND traffic = 2) AS sophisticated_clicks,
                 count(*) FILTER (WHERE copy = 1 AND is_judged) AS judged_clicks,
+                count(*) FILTER (WHERE collides) AS collisions,
                 count(*) FILTER (WHERE copy > 1) AS duplicates,
-                count(*) FILTER (WHERE copy > 1 AND (campaign_id <> first_campaign OR ad_id <> first_ad
-                    OR event_time_ms <> first_event_time OR is_valid <> first_is_valid
-                    OR signed_micros <> first_signed_micros)) AS conflicts,
+                count(*) FILTER (WHERE {CONFLICTS}) AS conflicts,
                 count(*) FILTER (WHERE {strayed}) AS strayed_copies
              FROM copies
              LEFT JOIN terms ON {HAS_TERMS}
@@ -183,6 +188,7 @@ impl ShardQuery {
             "WITH {copies}, paid AS (
                 SELECT arrow_cast(campaign_id, 'Int64') AS campaign_id, revision AS terms_revision, arrival_ms, shard,
                     log_offset, position, click_id, ad_id, coalesce(ad_text, '') AS ad_text, event_time_ms, billed_clicks,
+                    CASE WHEN collides THEN source || chr(10) || event_id END AS colliding_event,
                     billed_micros, row_number() OVER (PARTITION BY campaign_id, revision, billed_micros
                         ORDER BY arrival_ms, shard, log_offset, position) AS number
                 FROM copies
@@ -255,14 +261,17 @@ impl ShardQuery {
         }
     }
 
-    /// Rows that are in the files and in no cell, of whatever day the files hold.
-    pub(crate) async fn set_aside(&self) -> Result<SetAside, BillingError> {
+    /// Rows that are in the files and in no cell, of whatever day the files hold. And how many rows are in the cells.
+    pub(crate) async fn rows(&self) -> Result<(SetAside, u64), BillingError> {
         let usable = &self.usable;
+        let (from, to) = (unsigned_sql(self.span.start), unsigned_sql(self.span.end));
         let sql = format!(
             "SELECT count(*) AS rows_read,
                 count(*) FILTER (WHERE malformed IS NOT NULL) AS malformed,
                 count(*) FILTER (WHERE malformed IS NULL AND home_shard <> shard) AS misrouted,
-                count(*) FILTER (WHERE malformed IS NULL AND home_shard = shard AND NOT ({usable})) AS quarantined
+                count(*) FILTER (WHERE malformed IS NULL AND home_shard = shard AND NOT ({usable})) AS quarantined,
+                count(*) FILTER (WHERE malformed IS NULL AND home_shard = shard AND {usable}
+                    AND event_time_ms >= {from} AND event_time_ms < {to}) AS in_cells
              FROM archived"
         );
         let batches = self.session.sql(&sql).await?.collect().await?;
@@ -271,12 +280,13 @@ impl ShardQuery {
             let column = numbers::<Int64Type>(batch, name)?;
             unsigned(column.value(0), name)
         };
-        Ok(SetAside {
+        let aside = SetAside {
             rows_read: value("rows_read")?,
             quarantined: value("quarantined")?,
             misrouted: value("misrouted")?,
             malformed: value("malformed")?,
-        })
+        };
+        Ok((aside, value("in_cells")?))
     }
 
     /// Distinct valid clicks of the span that the rule chooses, by ad and its text. `None`: all ads.
@@ -293,7 +303,7 @@ impl ShardQuery {
             "WITH copies AS (
                 SELECT ad_id, coalesce(ad_text, '') AS text, event_time_ms, ({traffic}) = 0 AS is_valid,
                     {CHOSEN}(ip_address, user_agent, device_type, country, region, ad_format) AS is_chosen,
-                    row_number() OVER (PARTITION BY shard, click_id ORDER BY log_generation, log_offset, position) AS copy
+                    row_number() OVER (PARTITION BY {IDENTITY} ORDER BY {LOG_ORDER}) AS copy
                 FROM {clicks} WHERE malformed IS NULL AND home_shard = shard AND {usable} {of_ad})
              SELECT ad_id, text, count(*) AS clicks FROM copies
              WHERE copy = 1 AND is_valid AND is_chosen AND event_time_ms >= {from} AND event_time_ms < {to}
@@ -319,7 +329,8 @@ impl ShardQuery {
     }
 }
 
-/// Every usable copy of every click, numbered in log order: copy 1 is the click, the others are duplicates.
+/// Every usable copy of every click, numbered in log order: copy 1 is the click, the others are duplicates. A click
+/// `collides` if an earlier one has its click id.
 pub(super) fn copies_sql(usable: &str, Judging { from, traffic, is_judged, is_overruled }: &Judging) -> String {
     let minute_ms = unsigned_sql(WINDOW_MS);
     let first = |column: &str| format!("first_value({column}) OVER identity");
@@ -328,17 +339,19 @@ pub(super) fn copies_sql(usable: &str, Judging { from, traffic, is_judged, is_ov
     let signed_micros = first("signed_micros");
     format!(
         "usable AS (
-            SELECT click_id, campaign_id, ad_id, ad_text, campaign_text, user_id, cost_per_click_micros, event_time_ms,
+            SELECT click_id, source, event_id, campaign_id, ad_id, ad_text, campaign_text, user_id, cost_per_click_micros, event_time_ms,
                 arrival_ms, log_generation, shard, log_offset, position, {traffic} AS traffic, ({traffic}) = 0 AS is_valid, {is_judged} AS is_judged, {is_overruled} AS is_overruled,
                 {DIMENSIONS}(device_type, country, region, ad_format) AS dimensions, {SIGNED_MICROS}(impression_token) AS signed_micros
             FROM {from} WHERE malformed IS NULL AND home_shard = shard AND {usable}),
          copies AS (
-            SELECT click_id, campaign_id, ad_id, ad_text, campaign_text, user_id, cost_per_click_micros, event_time_ms,
+            SELECT click_id, source, event_id, campaign_id, ad_id, ad_text, campaign_text, user_id, cost_per_click_micros, event_time_ms,
                 arrival_ms, event_time_ms / {minute_ms} AS minute, log_generation, shard, log_offset, position, traffic, is_valid, is_judged, is_overruled,
                 dimensions, signed_micros, row_number() OVER identity AS copy, {signed_micros} AS first_signed_micros,
-                {campaign} AS first_campaign, {ad} AS first_ad, {time} AS first_event_time, {is_valid} AS first_is_valid
+                {campaign} AS first_campaign, {ad} AS first_ad, {time} AS first_event_time, {is_valid} AS first_is_valid,
+                row_number() OVER identity = 1 AND row_number() OVER same_id > 1 AS collides
             FROM usable
-            WINDOW identity AS (PARTITION BY shard, click_id ORDER BY log_generation, log_offset, position))"
+            WINDOW identity AS (PARTITION BY {IDENTITY} ORDER BY {LOG_ORDER}),
+                same_id AS (PARTITION BY shard, click_id ORDER BY {LOG_ORDER}))"
     )
 }
 

@@ -10,7 +10,7 @@ use clicktally_database::reports::LateRecord;
 use clicktally_proto::event_time::UnixMillis;
 
 use super::cell_columns::{cells_of, numbers, texts};
-use super::clicks_sql::{ShardQuery, copies_sql, strayed_sql, unsigned_sql};
+use super::clicks_sql::{CONFLICTS, ShardQuery, copies_sql, strayed_sql, unsigned_sql};
 use crate::error::BillingError;
 
 /// Why a side counts a click, or a copy of one, that the other does not.
@@ -23,6 +23,8 @@ pub(crate) enum Evidence<'a> {
     Skipped(&'a [LogGap]),
     /// The batch counts it from an import.
     Imported,
+    /// An earlier click has its id. The stream takes it for a copy, as long as it remembers that id.
+    Collision,
     /// Only a verdict makes it valid.
     MadeValid,
     /// Only a verdict makes it invalid.
@@ -43,6 +45,9 @@ pub(crate) struct EvidentClick {
     pub(crate) offset: u64,
 }
 
+/// Some records, as what follows `FROM` and what follows `WHERE`.
+type Selection = (&'static str, String);
+
 impl ShardQuery {
     /// The clicks that the evidence is about, by window.
     pub(crate) async fn evident_cells(&self, evidence: Evidence<'_>) -> Result<Vec<StagedCell>, BillingError> {
@@ -50,9 +55,10 @@ impl ShardQuery {
             arrow_cast(minute, 'UInt32') AS minute, arrow_cast(0, 'UInt32') AS dimensions,
             0::bigint AS terms_revision, 0::bigint AS signed_micros, count(*) AS clicks,
             0::bigint AS invalid_clicks, 0::bigint AS sophisticated_clicks, 0::bigint AS judged_clicks,
-            0::bigint AS duplicates, 0::bigint AS conflicts, 0::bigint AS strayed_copies";
+            0::bigint AS collisions, 0::bigint AS duplicates, 0::bigint AS conflicts, 0::bigint AS strayed_copies";
+        let Some(selection) = self.selection(evidence)? else { return Ok(Vec::new()) };
         let mut found = Vec::new();
-        for batch in self.evident(evidence, columns, "GROUP BY 1, 2, 3").await? {
+        for batch in self.select(columns, selection, "GROUP BY 1, 2, 3").await? {
             found.extend(cells_of(&batch)?);
         }
         Ok(found)
@@ -64,6 +70,16 @@ impl ShardQuery {
         evidence: Evidence<'_>,
         limit: usize,
     ) -> Result<Vec<EvidentClick>, BillingError> {
+        let Some(selection) = self.selection(evidence)? else { return Ok(Vec::new()) };
+        self.named_clicks(selection, limit).await
+    }
+
+    /// The copies that say something else than the first one, in the order of their times.
+    pub(crate) async fn conflicts(&self, limit: usize) -> Result<Vec<EvidentClick>, BillingError> {
+        self.named_clicks(("copies", CONFLICTS.to_owned()), limit).await
+    }
+
+    async fn named_clicks(&self, selection: Selection, limit: usize) -> Result<Vec<EvidentClick>, BillingError> {
         let written = |of: &str| {
             let text = format!("coalesce({of}_text, '')");
             format!("CASE WHEN {text} = '' THEN arrow_cast({of}_id, 'Utf8') ELSE {text} END AS {of}")
@@ -72,7 +88,7 @@ impl ShardQuery {
         let columns = format!("click_id, event_time_ms, {campaign}, {ad}, shard, log_offset");
         let order = format!("ORDER BY event_time_ms, click_id LIMIT {limit}");
         let mut found = Vec::new();
-        for batch in self.evident(evidence, &columns, &order).await? {
+        for batch in self.select(&columns, selection, &order).await? {
             let unsigned = |name| numbers::<UInt64Type>(&batch, name);
             let (ids, times, offsets) = (unsigned("click_id")?, unsigned("event_time_ms")?, unsigned("log_offset")?);
             let partitions = numbers::<UInt16Type>(&batch, "shard")?;
@@ -90,14 +106,10 @@ impl ShardQuery {
         Ok(found)
     }
 
-    async fn evident(
-        &self,
-        evidence: Evidence<'_>,
-        columns: &str,
-        order: &str,
-    ) -> Result<Vec<RecordBatch>, BillingError> {
-        let (clicks, condition) = match evidence {
-            Evidence::Late([]) | Evidence::Skipped([]) => return Ok(Vec::new()),
+    /// `None`: the evidence is about no click.
+    fn selection(&self, evidence: Evidence<'_>) -> Result<Option<Selection>, BillingError> {
+        Ok(Some(match evidence {
+            Evidence::Late([]) | Evidence::Skipped([]) => return Ok(None),
             Evidence::Late(late) => {
                 self.register("late", late_batch(late)?)?;
                 let clicks = "copies JOIN late ON click_id = late_click_id AND log_offset = late_offset";
@@ -108,10 +120,19 @@ impl ShardQuery {
                 ("copies", format!("copy = 1 AND is_valid AND ({})", ranges.join(" OR ")))
             }
             Evidence::Imported => ("copies", format!("copy = 1 AND is_valid AND log_generation = {IMPORTS}")),
+            Evidence::Collision => ("copies", "collides AND is_valid".to_owned()),
             Evidence::MadeValid => ("copies", "copy = 1 AND is_overruled AND is_valid".to_owned()),
             Evidence::MadeInvalid => ("copies", "copy = 1 AND is_overruled AND NOT is_valid".to_owned()),
             Evidence::Strayed => ("copies", strayed_sql()),
-        };
+        }))
+    }
+
+    async fn select(
+        &self,
+        columns: &str,
+        (clicks, condition): Selection,
+        order: &str,
+    ) -> Result<Vec<RecordBatch>, BillingError> {
         let (from, to) = (unsigned_sql(self.span.start), unsigned_sql(self.span.end));
         let copies = copies_sql(&self.usable, &self.judging);
         let sql = format!(

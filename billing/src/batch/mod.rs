@@ -7,17 +7,15 @@
 
 mod bill_hash;
 mod cell_columns;
-mod chosen_function;
 mod clicks_sql;
 mod counted_day;
 mod day_bill;
-mod dimensions_function;
 mod evidence_sql;
+mod executors;
+mod functions;
 mod options;
-mod price_function;
 mod queried_day;
 mod repeats;
-mod robot_function;
 mod row_progress;
 mod run;
 mod scanned_day;
@@ -31,6 +29,7 @@ pub(crate) use cell_columns::{column, mistyped, numbers, texts};
 pub(crate) use clicks_sql::{BilledCount, ShardQuery, by_shard};
 pub use day_bill::{DayBill, UnbilledDay};
 pub(crate) use evidence_sql::{Evidence, EvidentClick};
+pub use executors::{ExecutorTls, Executors, executor_service};
 pub use options::{BatchOptions, Counting};
 pub(crate) use queried_day::{query_as_billed, verify_files};
 pub use row_progress::RowProgress;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clicktally_proto::event_time::EventTimeRules;
 
+use super::executors::Executors;
 use super::row_progress::RowProgress;
 
 /// Who counts the clicks of a day. Both give the same rows.
@@ -27,6 +28,8 @@ pub struct BatchOptions {
     /// Memory for the clicks of one shard. A larger shard is counted in parts, and SQL sorts it on disk.
     pub memory_bytes_max: usize,
     pub counting: Counting,
+    /// Where SQL is carried out. `None`: in this program.
+    pub executors: Option<Executors>,
     /// A click that is dated further ahead of its arrival is not billed. This must be the bound of the stream:
     /// [`super::wait_until_terms_exported`] tells it.
     pub max_ahead_ms: u64,
@@ -41,6 +44,7 @@ impl Default for BatchOptions {
             repeats_within: Duration::from_secs(7 * 24 * 3_600),
             memory_bytes_max: 512 << 20,
             counting: Counting::default(),
+            executors: None,
             max_ahead_ms: EventTimeRules::default().max_ahead_ms,
             progress: Arc::default(),
         }

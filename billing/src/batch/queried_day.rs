@@ -10,9 +10,13 @@ use super::clicks_sql::{ShardQuery, by_shard};
 use super::counted_day::CountedDay;
 use super::options::BatchOptions;
 use super::texts::ArrivedTexts;
+use super::totals::StagedTotals;
 use crate::archive::{ArchiveStore, require_hash};
 use crate::bill::TermsInterval;
 use crate::error::BillingError;
+
+/// How often a day is begun if executors fail. Each time, those that do not answer are left out.
+const ATTEMPTS: u32 = 3;
 
 pub(super) async fn query_day(
     database: &Database,
@@ -23,18 +27,52 @@ pub(super) async fn query_day(
     options: &BatchOptions,
 ) -> Result<CountedDay, BillingError> {
     verify_files(store, files).await?;
+    let mut attempt = 1;
+    loop {
+        match count_day(database, store, (day, files), verdicts, terms, options).await {
+            Err(BillingError::Query(error)) if options.executors.is_some() && attempt < ATTEMPTS => {
+                tracing::warn!(%day, attempt, %error, "a query failed on the executors, so the day is counted again");
+                attempt += 1;
+            }
+            counted => return counted,
+        }
+    }
+}
+
+/// Has a stage of its own, so nothing is left of an attempt that failed.
+async fn count_day(
+    database: &Database,
+    store: &ArchiveStore,
+    (day, files): (Day, &[ManifestFile]),
+    verdicts: &Verdicts,
+    terms: &[TermsInterval],
+    options: &BatchOptions,
+) -> Result<CountedDay, BillingError> {
     let texts = ArrivedTexts::read(store, day, files, options).await?;
     texts.keep(database).await?;
     let without_id = texts.without_id(database).await?;
     let mut counted = CountedDay::begin(database).await?;
+    let mut rows_in_cells = 0;
     for (_, files) in by_shard(files) {
         let mut query = ShardQuery::open(store, &files, day.start_ms()..day.end_ms(), options).await?;
         query.leave_out(&without_id);
         query.judge_by(verdicts)?;
-        counted.set_aside += query.set_aside().await?;
+        let (set_aside, in_cells) = query.rows().await?;
+        counted.set_aside += set_aside;
+        rows_in_cells += in_cells;
         let mut pieces = query.cells(terms).await?;
         while let Some(piece) = pieces.next().await {
             counted.add(&cells_of(&piece?)?).await?;
+        }
+    }
+    // An engine that loses a part of a plan, or carries one out twice, must not change a bill.
+    let StagedTotals { clicks, invalid_clicks, duplicates, .. } = counted.totals;
+    let rows_in_files = files.iter().map(|file| file.rows).sum();
+    for (found, expected) in
+        [(counted.set_aside.rows_read, rows_in_files), (clicks + invalid_clicks + duplicates, rows_in_cells)]
+    {
+        if found != expected {
+            return Err(BillingError::RowsMissing { found, expected });
         }
     }
     Ok(counted)

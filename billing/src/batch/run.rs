@@ -34,6 +34,8 @@ pub struct BatchSummary {
     pub judged_clicks: u64,
     /// Verdicts that name a time of the day and a click that is not there. Were they sent with the click's own time?
     pub stray_verdicts: u64,
+    /// Clicks that have the `click_id` of an earlier one, and another `source` or `event_id`. They count as any other.
+    pub collisions: u64,
     /// Copies after the first.
     pub duplicates: u64,
     pub conflicts: u64,
@@ -80,6 +82,7 @@ pub async fn run(
         rows_read: set_aside.rows_read,
         unique_valid_clicks: totals.clicks,
         invalid_clicks: totals.invalid_clicks,
+        collisions: totals.collisions,
         duplicates: totals.duplicates,
         conflicts: totals.conflicts,
         quarantined: set_aside.quarantined,
@@ -89,7 +92,8 @@ pub async fn run(
     };
     let committed = write_results(&mut stage, &record, &terms).await?;
     if totals.conflicts > 0 {
-        tracing::warn!(%day, conflicts = totals.conflicts, "copies of one click disagree; the first log offset was billed");
+        tracing::warn!(%day, conflicts = totals.conflicts, "copies of one click disagree; the first log offset was billed, \
+            and `clicktally billing conflicts` names the others");
     }
     // A verdict near midnight may be on a click of the next day.
     let stray_verdicts = verdicts.within(&span).saturating_sub(totals.judged_clicks);
@@ -111,6 +115,7 @@ pub async fn run(
         invalid_clicks: record.invalid_clicks,
         judged_clicks: totals.judged_clicks,
         stray_verdicts,
+        collisions: record.collisions,
         duplicates: record.duplicates,
         conflicts: record.conflicts,
         quarantined: record.quarantined,

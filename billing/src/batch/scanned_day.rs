@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use clicktally_archive_file::scan::{Allowed, IdentityPart, ScannedCell, ShardScan};
+use clicktally_archive_file::scan::{Allowed, IdentityPart, ScanMemory, ScannedCell, ShardScan};
 use clicktally_archive_file::{FileError, Verdicts};
 use clicktally_database::billing::{ManifestFile, StagedCell};
 use clicktally_database::{Database, Day};
@@ -20,7 +20,7 @@ use crate::archive::{ArchiveStore, require_hash, sha256_of};
 use crate::bill::TermsInterval;
 use crate::error::{BillingError, bigint, unsigned};
 
-/// Cells sent to PostgreSQL in one statement, and a bucket of them more.
+/// Cells sent to PostgreSQL in one statement, and those of one minute more.
 const CELLS_PER_COPY: usize = 65_536;
 
 type RevisionOf = Box<dyn Fn(CampaignId, UnixMillis, UnixMillis) -> i64 + Send>;
@@ -41,13 +41,14 @@ pub(super) async fn scan_day(
         verdicts: Arc::clone(verdicts),
         memory_bytes_max: options.memory_bytes_max,
     };
-    let progress = &options.progress;
+    let mut memory = ScanMemory::default();
     loop {
-        progress.begin(files.iter().map(|file| file.rows).sum());
+        options.progress.begin(files.iter().map(|file| file.rows).sum());
         let mut counted = CountedDay::begin(database).await?;
         let mut texts = ArrivedTexts::default();
+        let scanner = Scanner { store, allowed: &allowed, terms: &terms, progress: &options.progress };
         for (_, files) in by_shard(files) {
-            count_shard(&mut counted, &mut texts, store, &files, &allowed, &terms, progress).await?;
+            scanner.count_shard(&files, &mut counted, &mut texts, &mut memory).await?;
         }
         texts.keep(database).await?;
         let without_id = texts.without_id(database).await?;
@@ -61,83 +62,92 @@ pub(super) async fn scan_day(
     }
 }
 
-async fn count_shard(
-    counted: &mut CountedDay,
-    texts: &mut ArrivedTexts,
-    store: &ArchiveStore,
-    files: &[&ManifestFile],
-    allowed: &Allowed,
-    terms: &Arc<TermsOfCampaigns>,
-    progress: &RowProgress,
-) -> Result<(), BillingError> {
-    let mut parts = vec![IdentityPart::default()];
-    while let Some(part) = parts.pop() {
-        let read_before = progress.read();
-        let scan = match scan_files(store, files, allowed, part, terms, progress).await {
-            Err(BillingError::ArchiveFile(full @ FileError::MemoryFull { .. })) => {
-                parts.extend(part.halves().ok_or(full)?);
-                let rows: u64 = files.iter().map(|file| file.rows).sum();
-                progress.add_expected(rows + progress.read() - read_before);
-                continue;
-            }
-            scan => scan?,
-        };
-        counted.set_aside += scan.aside();
-        let finished = tokio::task::spawn_blocking(|| scan.finish()).await;
-        let (cells, named) = finished.map_err(|error| BillingError::Worker(error.to_string()))?;
-        texts.add(named)?;
-        let mut pending: Vec<StagedCell> = Vec::new();
-        for bucket in cells.into_buckets() {
-            for cell in bucket {
-                pending.push(staged(cell)?);
-            }
-            if pending.len() >= CELLS_PER_COPY {
-                counted.add(&pending).await?;
-                pending.clear();
-            }
-        }
-        counted.add(&pending).await?;
-    }
-    Ok(())
+/// What all shards of a day are counted with.
+struct Scanner<'a> {
+    store: &'a ArchiveStore,
+    allowed: &'a Allowed,
+    terms: &'a Arc<TermsOfCampaigns>,
+    progress: &'a RowProgress,
 }
 
-/// Reads the next file while it counts the one before.
-async fn scan_files(
-    store: &ArchiveStore,
-    files: &[&ManifestFile],
-    allowed: &Allowed,
-    part: IdentityPart,
-    terms: &Arc<TermsOfCampaigns>,
-    progress: &RowProgress,
-) -> Result<ShardScan<RevisionOf>, BillingError> {
-    let terms = Arc::clone(terms);
-    let revision_of: RevisionOf =
-        Box::new(move |campaign, time_ms, arrival_ms| terms.revision(campaign, time_ms, arrival_ms));
-    let rows: u64 = files.iter().map(|file| file.rows).sum();
-    let rows = usize::try_from(rows).map_err(|_| BillingError::Overflow("rows"))?;
-    let mut scan = ShardScan::new(allowed.clone(), part, rows, revision_of)?;
-    let Some(first) = files.first() else { return Ok(scan) };
-    let mut content = store.read(&first.file).await?;
-    for (place, file) in (1..).zip(files) {
-        let file = ManifestFile::clone(file);
-        let rows = file.rows;
-        let counting = tokio::task::spawn_blocking(move || {
-            require_hash(&file, sha256_of(&content))?;
-            scan.add_file(&content)?;
-            Ok::<_, BillingError>(scan)
-        });
-        let reading = async {
-            match files.get(place) {
-                Some(next) => store.read(&next.file).await,
-                None => Ok(bytes::Bytes::new()),
+impl Scanner<'_> {
+    async fn count_shard(
+        &self,
+        files: &[&ManifestFile],
+        counted: &mut CountedDay,
+        texts: &mut ArrivedTexts,
+        memory: &mut ScanMemory,
+    ) -> Result<(), BillingError> {
+        let progress = self.progress;
+        let mut parts = vec![IdentityPart::default()];
+        while let Some(part) = parts.pop() {
+            let read_before = progress.read();
+            let scan = match self.scan_files(files, part, std::mem::take(memory)).await {
+                Err(BillingError::ArchiveFile(full @ FileError::MemoryFull { .. })) => {
+                    parts.extend(part.halves().ok_or(full)?);
+                    let rows: u64 = files.iter().map(|file| file.rows).sum();
+                    progress.add_expected(rows + progress.read() - read_before);
+                    continue;
+                }
+                scan => scan?,
+            };
+            counted.set_aside += scan.aside();
+            let finished = tokio::task::spawn_blocking(|| scan.finish()).await;
+            let (cells, named) = finished.map_err(|error| BillingError::Worker(error.to_string()))?;
+            texts.add(named)?;
+            let mut pending: Vec<StagedCell> = Vec::new();
+            for minute in cells.by_minute() {
+                for cell in minute {
+                    pending.push(staged(cell)?);
+                }
+                if pending.len() >= CELLS_PER_COPY {
+                    counted.add(&pending).await?;
+                    pending.clear();
+                }
             }
-        };
-        let (counted, next) = tokio::join!(counting, reading);
-        scan = counted.map_err(|error| BillingError::Worker(error.to_string()))??;
-        content = next?;
-        progress.add_read(rows);
+            counted.add(&pending).await?;
+            *memory = cells.into_memory();
+        }
+        Ok(())
     }
-    Ok(scan)
+
+    /// Reads the next file while it counts the one before.
+    async fn scan_files(
+        &self,
+        files: &[&ManifestFile],
+        part: IdentityPart,
+        memory: ScanMemory,
+    ) -> Result<ShardScan<RevisionOf>, BillingError> {
+        let Scanner { store, allowed, terms, progress } = *self;
+        let terms = Arc::clone(terms);
+        let revision_of: RevisionOf =
+            Box::new(move |campaign, time_ms, arrival_ms| terms.revision(campaign, time_ms, arrival_ms));
+        let rows: u64 = files.iter().map(|file| file.rows).sum();
+        let rows = usize::try_from(rows).map_err(|_| BillingError::Overflow("rows"))?;
+        let mut scan = ShardScan::new(allowed.clone(), (part, rows), revision_of, memory)?;
+        let Some(first) = files.first() else { return Ok(scan) };
+        let mut content = store.read(&first.file).await?;
+        for (place, file) in (1..).zip(files) {
+            let file = ManifestFile::clone(file);
+            let rows = file.rows;
+            let counting = tokio::task::spawn_blocking(move || {
+                require_hash(&file, sha256_of(&content))?;
+                scan.add_file(&content)?;
+                Ok::<_, BillingError>(scan)
+            });
+            let reading = async {
+                match files.get(place) {
+                    Some(next) => store.read(&next.file).await,
+                    None => Ok(bytes::Bytes::new()),
+                }
+            };
+            let (counted, next) = tokio::join!(counting, reading);
+            scan = counted.map_err(|error| BillingError::Worker(error.to_string()))??;
+            content = next?;
+            progress.add_read(rows);
+        }
+        Ok(scan)
+    }
 }
 
 fn staged(cell: ScannedCell) -> Result<StagedCell, BillingError> {
@@ -152,6 +162,7 @@ fn staged(cell: ScannedCell) -> Result<StagedCell, BillingError> {
         invalid_clicks: cell.invalid_clicks.into(),
         sophisticated_clicks: cell.sophisticated_clicks.into(),
         judged_clicks: cell.judged_clicks.into(),
+        collisions: cell.collisions.into(),
         duplicates: cell.duplicates.into(),
         conflicts: cell.conflicts.into(),
         strayed_copies: cell.strayed_copies.into(),

@@ -11,6 +11,7 @@ pub(super) struct StagedTotals {
     pub(super) invalid_clicks: u64,
     pub(super) sophisticated_clicks: u64,
     pub(super) judged_clicks: u64,
+    pub(super) collisions: u64,
     pub(super) duplicates: u64,
     pub(super) conflicts: u64,
 }
@@ -22,6 +23,7 @@ impl StagedTotals {
             self.invalid_clicks += unsigned(cell.invalid_clicks, "clicks")?;
             self.sophisticated_clicks += unsigned(cell.sophisticated_clicks, "clicks")?;
             self.judged_clicks += unsigned(cell.judged_clicks, "clicks")?;
+            self.collisions += unsigned(cell.collisions, "clicks")?;
             self.duplicates += unsigned(cell.duplicates, "clicks")?;
             self.conflicts += unsigned(cell.conflicts, "clicks")?;
         }

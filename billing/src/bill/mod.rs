@@ -7,3 +7,6 @@ pub use clicktally_database::billing::{BilledByCampaign, BilledElsewhere, Usage}
 pub use clicktally_database::catalog::Terms;
 pub use rules::{Bill, BilledUsage, UnbilledCause, bill};
 pub use terms::{TermsInterval, TermsTimeline};
+
+/// The edition of `docs/billing.md`. Raise it when the same clicks and terms would be billed differently.
+pub(crate) const METHODOLOGY: &str = "3";

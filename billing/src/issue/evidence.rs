@@ -9,8 +9,7 @@ use clicktally_forms::{Evidence, LogRange};
 use clicktally_proof::Checkpoint;
 use clicktally_proto::click_log::{RAW_CLICKS, VERDICTS};
 
-/// The edition of `docs/billing.md`. Raise it when the same clicks and terms would be billed differently.
-const METHODOLOGY: &str = "2";
+use crate::bill::METHODOLOGY;
 
 /// # Errors
 /// `Damaged` for a stored checkpoint that cannot be read.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use arrow::array::Array;
 use arrow::datatypes::{Int64Type, UInt16Type, UInt32Type, UInt64Type};
 use arrow::record_batch::RecordBatch;
 use clicktally_archive_file::Verdicts;
@@ -13,6 +14,7 @@ use clicktally_proof::{ClickRecord, DayRecord, Hash};
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_proto::money::Micros;
 use futures::StreamExt;
+use sha2::{Digest, Sha256};
 
 use crate::archive::ArchiveStore;
 use crate::batch::{
@@ -138,7 +140,7 @@ fn clicks_of(rows: &RecordBatch) -> Result<Vec<KeyedClick>, BillingError> {
     let (ids, times) = (numbers::<UInt64Type>(rows, "click_id")?, numbers::<UInt64Type>(rows, "event_time_ms")?);
     let ads = numbers::<UInt64Type>(rows, "ad_id")?;
     let prices = numbers::<Int64Type>(rows, "billed_micros")?;
-    let texts = texts(rows, "ad_text")?;
+    let (events, texts) = (texts(rows, "colliding_event")?, texts(rows, "ad_text")?);
     let click = |row: usize| ClickRecord {
         arrival_ms: arrivals.value(row),
         partition: partitions.value(row),
@@ -148,6 +150,7 @@ fn clicks_of(rows: &RecordBatch) -> Result<Vec<KeyedClick>, BillingError> {
         campaign: String::new(),
         ad: if texts.value(row).is_empty() { ads.value(row).to_string() } else { texts.value(row).to_owned() },
         event_time_ms: times.value(row),
+        event_hash: events.is_valid(row).then(|| Sha256::digest(events.value(row)).into()),
     };
     Ok((0..rows.num_rows())
         .map(|row| ((campaigns.value(row), terms.value(row), prices.value(row)), click(row)))

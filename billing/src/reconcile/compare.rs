@@ -24,6 +24,8 @@ pub struct OneSided {
     pub skipped: BTreeMap<WindowKey, i64>,
     /// It was imported, and never in the log.
     pub imported: BTreeMap<WindowKey, i64>,
+    /// An earlier click has its click id.
+    pub collisions: BTreeMap<WindowKey, i64>,
     /// A verdict says so, and the rules at capture do not.
     pub made_valid: BTreeMap<WindowKey, i64>,
     /// The other way round.
@@ -49,6 +51,7 @@ pub(super) fn window_differences(
             late: clicks_of(&one_sided.late),
             skipped: clicks_of(&one_sided.skipped),
             imported: clicks_of(&one_sided.imported),
+            collisions: clicks_of(&one_sided.collisions),
             made_valid: clicks_of(&one_sided.made_valid),
             made_invalid: clicks_of(&one_sided.made_invalid),
             strayed_copies: window.strayed_copies,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use clicktally_archive_file::Verdicts;
-use clicktally_database::billing::{IMPORTS, LogGap, ManifestFile, files_of_newest_run, log_gaps};
+use clicktally_database::billing::{IMPORTS, LogGap, ManifestFile, files_of_newest_run, has_collisions, log_gaps};
 use clicktally_database::reports::{LateRecord, late_records};
 use clicktally_database::{Database, Day};
 use clicktally_proto::identity::shard_key::ShardId;
@@ -22,6 +22,7 @@ pub(super) struct DayEvidence<'a> {
     /// Offsets that were given up, in these files.
     pub(super) gaps: Vec<LogGap>,
     verdicts: Arc<Verdicts>,
+    has_collisions: bool,
 }
 
 /// What is known of one shard.
@@ -30,6 +31,7 @@ pub(super) struct ShardEvidence {
     skipped: Vec<LogGap>,
     has_imports: bool,
     has_verdicts: bool,
+    has_collisions: bool,
 }
 
 impl DayEvidence<'_> {
@@ -44,7 +46,8 @@ impl DayEvidence<'_> {
         let run = RunFiles::of(files_of_newest_run(database, day).await?.ok_or(BillingError::NotRun(day))?);
         let gaps = gaps_in(&run.clicks, log_gaps(database).await?);
         let verdicts = run.read_verdicts(store, options).await?;
-        Ok(DayEvidence { database, store, options, day, files: run.clicks, gaps, verdicts })
+        let has_collisions = has_collisions(database, day).await?;
+        Ok(DayEvidence { database, store, options, day, files: run.clicks, gaps, verdicts, has_collisions })
     }
 
     /// `files`: all of the shard.
@@ -58,6 +61,7 @@ impl DayEvidence<'_> {
             skipped: self.gaps.iter().filter(|gap| gap.shard == shard).cloned().collect(),
             has_imports: files.iter().any(|file| file.log_generation == IMPORTS),
             has_verdicts: !self.verdicts.is_empty(),
+            has_collisions: self.has_collisions,
         })
     }
 
@@ -70,11 +74,12 @@ impl DayEvidence<'_> {
 impl ShardEvidence {
     /// What there is to ask for, except for copies: the rows of the batch count those.
     pub(super) fn list(&self) -> Vec<Evidence<'_>> {
-        let ShardEvidence { late, skipped, has_imports, has_verdicts } = self;
+        let ShardEvidence { late, skipped, has_imports, has_verdicts, has_collisions } = self;
         let all = [
             (!late.is_empty(), Evidence::Late(late)),
             (!skipped.is_empty(), Evidence::Skipped(skipped)),
             (*has_imports, Evidence::Imported),
+            (*has_collisions, Evidence::Collision),
             (*has_verdicts, Evidence::MadeValid),
             (*has_verdicts, Evidence::MadeInvalid),
         ];

@@ -1,4 +1,4 @@
-//! The clicks behind the differences of a day, one by one.
+//! The clicks behind the differences and the conflicts of a day, one by one.
 
 use clicktally_database::{Database, Day};
 use clicktally_proto::text::time::format_time;
@@ -16,6 +16,13 @@ pub struct DifferingClick {
     pub cause: &'static str,
     /// `batch` or `stream`.
     pub counted_by: &'static str,
+    #[serde(flatten)]
+    pub click: LoggedClick,
+}
+
+/// A click, or a copy of one, and where it is.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct LoggedClick {
     pub click_id: u64,
     pub ad: String,
     pub campaign: String,
@@ -25,19 +32,24 @@ pub struct DifferingClick {
     pub offset: u64,
 }
 
+impl From<EvidentClick> for LoggedClick {
+    fn from(EvidentClick { click_id, event_time_ms, campaign, ad, partition, offset }: EvidentClick) -> LoggedClick {
+        LoggedClick { click_id, ad, campaign, event_time: format_time(event_time_ms), partition, offset }
+    }
+}
+
 impl DifferingClick {
     fn new(evidence: Evidence<'_>, click: EvidentClick) -> DifferingClick {
         let (cause, counted_by) = match evidence {
             Evidence::Late(_) => (Cause::Late, "batch"),
             Evidence::Skipped(_) => (Cause::Skipped, "batch"),
             Evidence::Imported => (Cause::Imported, "batch"),
+            Evidence::Collision => (Cause::Collision, "batch"),
             Evidence::MadeValid => (Cause::Invalid, "batch"),
             Evidence::MadeInvalid => (Cause::Invalid, "stream"),
             Evidence::Strayed => (Cause::Duplicate, "stream"),
         };
-        let EvidentClick { click_id, event_time_ms, campaign, ad, partition, offset } = click;
-        let event_time = format_time(event_time_ms);
-        DifferingClick { cause: cause.as_str(), counted_by, click_id, ad, campaign, event_time, partition, offset }
+        DifferingClick { cause: cause.as_str(), counted_by, click: click.into() }
     }
 }
 
@@ -65,6 +77,30 @@ pub async fn differing_clicks(
                 return Ok(found);
             }
         }
+    }
+    Ok(found)
+}
+
+/// The copies that say something else than the first one of their click, which is billed. At most `limit`, shard by
+/// shard.
+///
+/// # Errors
+/// `NotRun` before the first batch run of the day.
+pub async fn conflicting_copies(
+    database: &Database,
+    store: &ArchiveStore,
+    day: Day,
+    options: &BatchOptions,
+    limit: usize,
+) -> Result<Vec<LoggedClick>, BillingError> {
+    let evidence = DayEvidence::open(database, store, day, options).await?;
+    let mut found: Vec<LoggedClick> = Vec::new();
+    for (_, files) in by_shard(&evidence.files) {
+        if found.len() >= limit {
+            break;
+        }
+        let copies = evidence.query(&files).await?.conflicts(limit - found.len()).await?;
+        found.extend(copies.into_iter().map(LoggedClick::from));
     }
     Ok(found)
 }

@@ -11,6 +11,8 @@ pub enum Cause {
     Skipped,
     /// Imported into the archive, and never in the log: billed, not counted.
     Imported,
+    /// Has the click id of another click, so the stream took it for a copy: billed, not counted.
+    Collision,
     /// A copy dated into another window or named for another ad, which the stream, looking for copies window by
     /// window, counts.
     Duplicate,
@@ -29,10 +31,11 @@ pub enum Cause {
 }
 
 impl Cause {
-    pub const ALL: [Cause; 10] = [
+    pub const ALL: [Cause; 11] = [
         Cause::Late,
         Cause::Skipped,
         Cause::Imported,
+        Cause::Collision,
         Cause::Duplicate,
         Cause::Invalid,
         Cause::BudgetCap,
@@ -47,6 +50,7 @@ impl Cause {
             Cause::Late => "late",
             Cause::Skipped => "skipped",
             Cause::Imported => "imported",
+            Cause::Collision => "collision",
             Cause::Duplicate => "duplicate",
             Cause::Invalid => "invalid",
             Cause::BudgetCap => "budget_cap",
@@ -65,6 +69,7 @@ impl Cause {
             Cause::Late
             | Cause::Skipped
             | Cause::Imported
+            | Cause::Collision
             | Cause::Duplicate
             | Cause::Invalid
             | Cause::StreamPending
@@ -86,6 +91,8 @@ pub struct ComparedWindow {
     pub skipped: i64,
     /// Valid clicks that the batch counts from an import.
     pub imported: i64,
+    /// Valid clicks that have the click id of an earlier one.
+    pub collisions: i64,
     /// Clicks that only a verdict makes valid, and those that only a verdict makes invalid.
     pub made_valid: i64,
     pub made_invalid: i64,
@@ -112,6 +119,7 @@ pub fn explain(window: &ComparedWindow) -> BTreeMap<Cause, i64> {
         attribute(Cause::Late, window.late);
         attribute(Cause::Skipped, window.skipped);
         attribute(Cause::Imported, window.imported);
+        attribute(Cause::Collision, window.collisions);
         attribute(Cause::Invalid, window.made_valid.max(window.stream_invalid - window.batch_invalid));
         attribute(Cause::StreamPending, if window.is_final { 0 } else { i64::MAX });
     } else {
@@ -170,10 +178,10 @@ mod tests {
         fn the_causes_sum_to_the_difference(
             batch_clicks in 0_i64..50, stream_clicks in 0_i64..50, batch_invalid in 0_i64..9, stream_invalid in 0_i64..9,
             late in 0_i64..9, skipped in 0_i64..9, imported in 0_i64..9, made_valid in 0_i64..9, made_invalid in 0_i64..9,
-            strayed_copies in 0_i64..9, is_final: bool) {
+            collisions in 0_i64..9, strayed_copies in 0_i64..9, is_final: bool) {
             let cell = ComparedWindow {
                 batch_clicks, batch_invalid, stream_clicks, stream_invalid, late, skipped, imported, made_valid,
-                made_invalid, strayed_copies, is_final
+                made_invalid, collisions, strayed_copies, is_final
             };
             let difference = batch_clicks - stream_clicks;
             let causes = explain(&cell);

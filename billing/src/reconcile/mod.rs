@@ -18,7 +18,7 @@ mod summary;
 
 pub use compare::{OneSided, UnbilledClicks, WindowKey, campaigns_that_differ};
 pub(crate) use day_evidence::gaps_in;
-pub use differing_clicks::{DifferingClick, differing_clicks};
+pub use differing_clicks::{DifferingClick, LoggedClick, conflicting_copies, differing_clicks};
 pub use explain::{Cause, ComparedWindow, explain};
 pub use figures::{DAYS_SHOWN, ReconciliationFigures};
 pub use judgement::{ComparedDay, Judgement};

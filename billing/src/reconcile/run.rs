@@ -1,20 +1,18 @@
 //! One reconciliation of one day.
 
-use std::collections::BTreeMap;
-
-use clicktally_database::billing::{Reconciliation, StagedCell};
+use clicktally_database::billing::Reconciliation;
 use clicktally_database::catalog::all_terms;
 use clicktally_database::reports::kept;
-use clicktally_database::{Database, DatabaseError, Day};
+use clicktally_database::{Database, Day};
 use clicktally_proto::identity::shard_key::Partitioner;
 
-use super::compare::{OneSided, WindowKey, campaigns_that_differ};
+use super::compare::{OneSided, campaigns_that_differ};
 use super::day_evidence::DayEvidence;
 use super::judgement::ComparedDay;
 use super::summary::{ReconciliationSummary, report};
 use crate::archive::ArchiveStore;
 use crate::batch::{BatchOptions, Evidence, by_shard};
-use crate::error::{BillingError, bigint};
+use crate::error::BillingError;
 
 /// Compares the newest batch run of a day with what the stream reported of it, and replaces the day's differences.
 /// `partitioner` is the cluster's.
@@ -29,7 +27,7 @@ pub async fn reconcile(
     partitioner: Partitioner,
 ) -> Result<ReconciliationSummary, BillingError> {
     let evidence = DayEvidence::open(database, store, day, options).await?;
-    let one_sided = one_sided(day, &evidence).await?;
+    let one_sided = one_sided(&evidence).await?;
     let mut reconciliation = Reconciliation::begin(database, day).await?;
     let windows = reconciliation.differing_windows().await?;
     let unbilled = reconciliation.unbilled_clicks().await?;
@@ -59,7 +57,7 @@ pub async fn reconcile(
 }
 
 /// The clicks that only one side counts, as far as it is known why.
-async fn one_sided(day: Day, evidence: &DayEvidence<'_>) -> Result<OneSided, BillingError> {
+async fn one_sided(evidence: &DayEvidence<'_>) -> Result<OneSided, BillingError> {
     let mut found = OneSided::default();
     for (shard, files) in by_shard(&evidence.files) {
         let known = evidence.of_shard(shard, &files).await?;
@@ -73,28 +71,15 @@ async fn one_sided(day: Day, evidence: &DayEvidence<'_>) -> Result<OneSided, Bil
                 Evidence::Late(_) => &mut found.late,
                 Evidence::Skipped(_) => &mut found.skipped,
                 Evidence::Imported => &mut found.imported,
+                Evidence::Collision => &mut found.collisions,
                 Evidence::MadeValid => &mut found.made_valid,
                 Evidence::MadeInvalid => &mut found.made_invalid,
                 Evidence::Strayed => continue,
             };
-            let added = add_cells(clicks, query.evident_cells(evidence).await?);
-            if let Evidence::Late(late) = evidence
-                && added > bigint(late.len() as u64, "late clicks")?
-            {
-                let detail = format!("shard {} of {day} has late records that win more than one click", shard.0);
-                return Err(DatabaseError::Damaged { table: "reports.late_click", detail }.into());
+            for cell in query.evident_cells(evidence).await? {
+                *clicks.entry((cell.campaign_id, cell.ad_id, cell.minute)).or_insert(0) += cell.clicks;
             }
         }
     }
     Ok(found)
-}
-
-/// Returns the sum of what it adds.
-fn add_cells(to: &mut BTreeMap<WindowKey, i64>, cells: Vec<StagedCell>) -> i64 {
-    let mut clicks = 0;
-    for cell in cells {
-        clicks += cell.clicks;
-        *to.entry((cell.campaign_id, cell.ad_id, cell.minute)).or_insert(0) += cell.clicks;
-    }
-    clicks
 }

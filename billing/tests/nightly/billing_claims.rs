@@ -79,7 +79,7 @@ pub(crate) async fn reconcile_day(world: &World, day: Day) -> ReconciliationSumm
 }
 
 /// Every row of the results, as text.
-async fn dump(world: &World) -> Vec<String> {
+pub(crate) async fn dump(world: &World) -> Vec<String> {
     sqlx::query_scalar(
         "SELECT 'run ' || (to_jsonb(t) - 'computed_at')::text FROM billing.batch_run t
          UNION ALL SELECT 'window ' || t::text FROM billing.batch_ad_minute t
@@ -303,7 +303,8 @@ async fn reconciliation_names_every_difference(world: &World, recounted: &Recoun
     for day in days {
         let (database, store) = (&world.database, &world.store);
         let clicks = differing_clicks(database, store, day, &BatchOptions::default(), 10_000).await.unwrap();
-        named.extend(clicks.iter().filter(|click| click.cause == "late").map(|click| (click.click_id, click.offset)));
+        named
+            .extend(clicks.iter().filter(|click| click.cause == "late").map(|of| (of.click.click_id, of.click.offset)));
     }
     assert_eq!(named, late.iter().map(|(click, _, offset)| (click.click_id, *offset)).collect());
 

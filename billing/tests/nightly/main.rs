@@ -14,10 +14,12 @@ mod compaction_claims;
 mod cube_claims;
 mod currency_claims;
 mod environment;
+mod executor_claims;
 mod figures_claims;
 mod finality_claims;
 mod gap_claims;
 mod generation_claims;
+mod identity_claims;
 mod import_claims;
 mod issue_claims;
 mod lock_claims;
@@ -93,6 +95,9 @@ fn main() {
                 lock_claims::an_idle_archiver_whose_session_ends_loses_its_duty,
                 billing_claims::a_day_is_billed_as_a_naive_recount_says_and_never_changes_but_by_memo,
                 billing_claims::every_way_of_counting_gives_the_same_rows,
+                identity_claims::clicks_with_one_id_are_billed_explained_and_proven_each_for_itself,
+                executor_claims::executors_give_the_rows_and_proofs_of_one_machine_although_one_fails,
+                executor_claims::a_run_without_executors_says_why_and_writes_nothing,
                 billing_claims::a_file_that_changed_stops_the_batch,
                 billing_claims::a_table_changed_by_hand_is_an_error_that_names_it,
                 currency_claims::a_currency_that_changes_refunds_nothing_and_mixes_nothing,

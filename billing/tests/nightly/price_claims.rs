@@ -42,7 +42,7 @@ async fn lines(world: &World, number: &str) -> Vec<(i64, u64, u64, u64)> {
 }
 
 /// The clicks of a line, and the amount in cents that its proof shows.
-async fn proven(world: &World, line: &str) -> (BTreeSet<u64>, i64) {
+pub(crate) async fn proven(world: &World, line: &str) -> (BTreeSet<u64>, i64) {
     let audited = audit_line(world, line).await.unwrap();
     let written = audited.proof(&world.database).await.unwrap().written();
     let proven = ProofBundle::read(&written).unwrap().verify(&key().public()).unwrap();

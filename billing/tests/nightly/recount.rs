@@ -1,7 +1,7 @@
 //! The naive recount: one loop over the records as they were produced, with a set of ids. Shares no code with the
 //! batch.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::shard_key::ShardId;
@@ -35,7 +35,7 @@ pub(crate) fn window(click: &Click) -> Window {
 pub(crate) fn recount(records: &[Logged]) -> Recount {
     let mut recount = Recount::default();
     let mut offsets: HashMap<ShardId, u64> = HashMap::new();
-    let mut seen: HashMap<u64, ()> = HashMap::new();
+    let mut seen = HashSet::new();
     for record in records {
         let offset = *offsets.entry(record.shard).and_modify(|next| *next += 1).or_insert(0);
         recount.rows += i64::try_from(record.clicks.len().max(1)).unwrap();
@@ -47,7 +47,7 @@ pub(crate) fn recount(records: &[Logged]) -> Recount {
                 continue;
             }
             let tally = recount.windows.entry(window(click)).or_default();
-            if seen.insert(click.click_id, ()).is_some() {
+            if !seen.insert((click.click_id, &click.source, &click.event_id)) {
                 tally.copies += 1;
             } else if click.evidence != 0 || ["BOT", "Spider"].iter().any(|robot| click.user_agent.contains(robot)) {
                 tally.invalid += 1;

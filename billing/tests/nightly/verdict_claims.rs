@@ -70,7 +70,7 @@ fn clicks_of(records: &[Logged]) -> Vec<Click> {
 }
 
 /// By both ways of counting, which must agree.
-async fn run_both_ways(world: &World, day: Day) -> BatchSummary {
+pub(crate) async fn run_both_ways(world: &World, day: Day) -> BatchSummary {
     let by_sql = BatchOptions { counting: Counting::Sql, ..BatchOptions::default() };
     let by_sql = run(&world.database, &world.store, day, &by_sql, &SystemClock).await.unwrap();
     let scanned = run_day(world, day).await;

@@ -37,7 +37,7 @@ const IO_CRATES: &[&str] = &[
 ];
 
 /// Libraries that only one crate may name among its dependencies.
-const ONLY_IN: [(&str, &[&str]); 8] = [
+const ONLY_IN: [(&str, &[&str]); 9] = [
     // The checks read PostgreSQL by SQL of their own: they would prove nothing through the code they check.
     ("sqlx", &["clicktally-database", "clicktally-chaos"]),
     ("openraft", &["clicktally-raft-store"]),
@@ -45,6 +45,7 @@ const ONLY_IN: [(&str, &[&str]); 8] = [
     ("bincode", &["clicktally-proto"]),
     ("kafka-protocol", &["clicktally-kafka"]),
     ("datafusion", &["clicktally-billing"]),
+    ("datafusion-distributed", &["clicktally-billing"]),
     ("parquet", &["clicktally-billing", "clicktally-archive-file", "clicktally-forms"]),
     ("actix", &["clicktally-node"]),
 ];

@@ -5,7 +5,7 @@ use std::process::Command;
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::trial::Trial;
 
-fn make_certificate(certificate: &str, key: &str) {
+pub(crate) fn make_certificate(certificate: &str, key: &str) {
     let made = Command::new("openssl")
         .args(["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2"])
         .args(["-subj", "/CN=node", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", certificate])

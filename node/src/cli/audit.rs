@@ -132,7 +132,7 @@ impl Books {
         let config = Config::load(config)?;
         let database = Database::connect_and_migrate(&config.postgres.url).await?;
         let store = ArchiveStore::open(&config.archive_location())?;
-        let mut options = config.billing.options();
+        let mut options = config.batch_options();
         use_exported_rules(&mut options, &database, &config).await?;
         Ok(Books { config, database, store, options })
     }

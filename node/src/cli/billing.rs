@@ -1,5 +1,6 @@
 //! `clicktally billing`: the nightly batch and its results, for a day or for all days of the archive.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -25,9 +26,10 @@ use serde::Serialize;
 
 use super::result::show;
 use super::row_bar::with_row_bar;
-use super::{Output, say};
+use super::{Output, say, until_stopped};
 use crate::config::Config;
 use crate::duties::cluster_file;
+use crate::interface::ExecutorInterface;
 
 #[derive(Debug, Args)]
 pub struct BillingCommand {
@@ -48,6 +50,13 @@ enum BillingAction {
         /// Names the signer, such as clicktally.example/invoices.
         #[arg(long)]
         name: String,
+    },
+    /// Carries out the SQL of billing for other machines, until it is stopped. Name its address in [billing] executors.
+    /// It needs the archive, and neither Kafka nor PostgreSQL.
+    Executor {
+        /// Other hosts may reach it only if [cluster] has certificates.
+        #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7090")]
+        listen: SocketAddr,
     },
     #[command(flatten)]
     Books(BooksAction),
@@ -137,13 +146,10 @@ enum BooksAction {
         days: Days,
     },
     /// Names the clicks that only the stream or only the batch counts, with the cause and the place in the log.
-    Differences {
-        #[command(flatten)]
-        days: Days,
-        /// The most clicks of a day.
-        #[arg(long, value_name = "COUNT", default_value_t = 100)]
-        limit: u16,
-    },
+    Differences(Listing),
+    /// Names the copies that say something else than the first one of their click, with their places in the log. The
+    /// first one is billed.
+    Conflicts(Listing),
     /// Makes PostgreSQL the database of this cluster, which was founded anew and takes the place of the cluster whose
     /// revisions are there. Its terms and counts then win over the former ones. Invoices, ledger and history stay.
     AdoptDatabase {
@@ -164,6 +170,15 @@ struct Days {
     /// YYYY-MM-DD in UTC, or 'all' for every day with clicks in the archive.
     #[arg(long)]
     day: String,
+}
+
+#[derive(Debug, Args)]
+struct Listing {
+    #[command(flatten)]
+    days: Days,
+    /// The most clicks of a day.
+    #[arg(long, value_name = "COUNT", default_value_t = 100)]
+    limit: u16,
 }
 
 #[derive(Debug, Args)]
@@ -205,6 +220,10 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
             say(&proofs::make_key(&file, &name)?.to_string());
             return Ok(ExitCode::SUCCESS);
         }
+        BillingAction::Executor { listen } => {
+            run_executor(listen, &Config::load(command.config.as_deref())?).await?;
+            return Ok(ExitCode::SUCCESS);
+        }
         BillingAction::Books(action) => action,
     };
     let config = Config::load(command.config.as_deref())?;
@@ -215,7 +234,8 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
         action,
         BooksAction::Show { .. }
             | BooksAction::Runs { .. }
-            | BooksAction::Differences { .. }
+            | BooksAction::Differences(_)
+            | BooksAction::Conflicts(_)
             | BooksAction::Simulate { .. }
             | BooksAction::AdoptDatabase { .. }
     );
@@ -223,7 +243,7 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
         cluster_file::require_own_database(data_dir, &database).await?;
     }
     let store = ArchiveStore::open(&config.archive_location())?;
-    let mut options = config.billing.options();
+    let mut options = config.batch_options();
     let clock = SystemClock;
     let mut code = ExitCode::SUCCESS;
     match action {
@@ -231,7 +251,9 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
             let (log, groups) = (config.log.connection(), config.cluster.groups);
             let deadline = Duration::from_secs(wait_seconds);
             let mut options = wait_for_inputs(&database, &log, groups, deadline, options, &clock).await?;
-            options.counting = if by_sql { Counting::Sql } else { Counting::Scan };
+            if by_sql {
+                options.counting = Counting::Sql;
+            }
             for day in days.resolve(&database).await? {
                 let run = batch::run(&database, &store, day, &options, &clock);
                 show(&with_row_bar(&options.progress, run).await?, output)?;
@@ -308,11 +330,18 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
                 }
             }
         }
-        BooksAction::Differences { days, limit } => {
+        BooksAction::Differences(Listing { days, limit }) => {
             use_exported_rules(&mut options, &database, &config).await?;
             for day in days.resolve(&database).await? {
                 let clicks = reconcile::differing_clicks(&database, &store, day, &options, limit.into()).await?;
                 show(&serde_json::json!({ "day": day, "clicks": clicks }), output)?;
+            }
+        }
+        BooksAction::Conflicts(Listing { days, limit }) => {
+            use_exported_rules(&mut options, &database, &config).await?;
+            for day in days.resolve(&database).await? {
+                let copies = reconcile::conflicting_copies(&database, &store, day, &options, limit.into()).await?;
+                show(&serde_json::json!({ "day": day, "copies": copies }), output)?;
             }
         }
         BooksAction::AdoptDatabase { cluster, by, reason } => {
@@ -330,6 +359,17 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
         }
     }
     Ok(code)
+}
+
+async fn run_executor(listen: SocketAddr, config: &Config) -> anyhow::Result<()> {
+    let interface = ExecutorInterface::open(listen, config).await?;
+    let store = ArchiveStore::open(&config.archive_location())?;
+    let service = batch::executor_service(&store, config.batch_options().memory_bytes_max, config.executor_tls())?;
+    say(&format!("the executor listens on {}", interface.address()?));
+    tokio::select! {
+        ended = interface.serve(service) => Ok(ended?),
+        stopped = until_stopped() => Ok(stopped?),
+    }
 }
 
 /// A night in one row.

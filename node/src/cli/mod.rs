@@ -145,13 +145,19 @@ pub async fn run(verb: Verb, output: Output) -> anyhow::Result<ExitCode> {
 async fn run_node(config: &Config) -> anyhow::Result<()> {
     let node = ClusterNode::start(config.clone()).await?;
     tracing::info!(node = config.node.id, http = config.node.http_listen, "{}", up::READY_LINE);
+    until_stopped().await?;
+    tracing::info!(node = config.node.id, "stopping");
+    node.stop().await;
+    Ok(())
+}
+
+/// Waits for Ctrl-C or SIGTERM.
+async fn until_stopped() -> std::io::Result<()> {
     let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
     tokio::select! {
         _ = tokio::signal::ctrl_c() => {}
         _ = terminate.recv() => {}
     }
-    tracing::info!(node = config.node.id, "stopping");
-    node.stop().await;
     Ok(())
 }
 

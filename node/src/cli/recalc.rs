@@ -58,7 +58,7 @@ pub(super) async fn run(command: RecalcCommand, output: Output) -> anyhow::Resul
     require_released(&database, to, groups, config.event_time.retain_final_ms).await?;
     let store = ArchiveStore::open(&config.archive_location())?;
     let (log, deadline) = (config.log.connection(), Duration::from_secs(command.wait_seconds));
-    let batch = wait_for_inputs(&database, &log, groups, deadline, config.billing.options(), &SystemClock).await?;
+    let batch = wait_for_inputs(&database, &log, groups, deadline, config.batch_options(), &SystemClock).await?;
     let options = RecalculationOptions { batch, workers: usize::from(command.workers) };
     let decision = command.by.as_deref().zip(command.reason.as_deref()).map(|(by, reason)| Decision { by, reason });
     let purpose = decision.filter(|_| !command.dry_run).map_or(Purpose::Show, Purpose::Mend);

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use clicktally_billing::batch::BatchOptions;
+use clicktally_billing::batch::{BatchOptions, Counting, ExecutorTls, Executors};
 
-use super::bound::OPTIONAL_FILE;
+use super::bound::{OPTIONAL_ADDRESSES, OPTIONAL_FILE};
 use super::error::ConfigError;
 use super::section::section;
 
@@ -21,6 +21,9 @@ section! {
         /// What a run may hold in memory of the clicks of one shard, and again of all verdicts of the day. A larger
         /// shard is counted in parts.
         pub memory_mib: usize = 512, in 16..=MEMORY_MIB_MAX;
+        /// Where `clicktally billing executor` runs. A run then counts by SQL, and they carry out all SQL of billing.
+        /// They are called with the certificates of `[cluster]`. Empty: one machine does all the work.
+        pub executors: String = String::new(), in OPTIONAL_ADDRESSES;
         /// A file with the URL of a webhook, which gets a POST for each reconciliation that pages. It may change while
         /// the node runs.
         pub alert_url_file: String = String::new(), in OPTIONAL_FILE;
@@ -32,8 +35,12 @@ impl BillingSection {
         self.check_keys()
     }
 
-    pub fn options(&self) -> BatchOptions {
+    pub(super) fn options(&self, tls: Option<ExecutorTls>) -> BatchOptions {
+        let addresses = self.executors.split(',').map(|address| address.trim().to_owned()).collect();
+        let executors = (!self.executors.is_empty()).then_some(Executors { addresses, tls });
         BatchOptions {
+            counting: if executors.is_some() { Counting::Sql } else { Counting::Scan },
+            executors,
             repeats_within: Duration::from_secs(self.repeats_within_days * 24 * 3_600),
             memory_bytes_max: self.memory_mib << 20,
             ..BatchOptions::default()

@@ -124,9 +124,12 @@ pub(super) const ADVERTISED_ADDRESS: Text =
     Text { allowed: "HOST:PORT, or empty", allows: |text| text.is_empty() || is_host_and_port(text), is_secret: false };
 
 /// Kafka's bootstrap servers.
-pub(super) const BROKERS: Text = Text {
-    allowed: "HOST:PORT, or several separated by commas",
-    allows: |text| text.split(',').all(|broker| is_host_and_port(broker.trim())),
+pub(super) const BROKERS: Text =
+    Text { allowed: "HOST:PORT, or several separated by commas", allows: are_hosts_and_ports, is_secret: false };
+
+pub(super) const OPTIONAL_ADDRESSES: Text = Text {
+    allowed: "HOST:PORT, several separated by commas, or empty",
+    allows: |text| text.is_empty() || are_hosts_and_ports(text),
     is_secret: false,
 };
 
@@ -201,6 +204,10 @@ fn is_token(text: &str) -> bool {
 
 fn is_listen_address(text: &str) -> bool {
     text.parse::<SocketAddr>().is_ok_and(|address| address.port() != 0)
+}
+
+fn are_hosts_and_ports(text: &str) -> bool {
+    text.split(',').all(|address| is_host_and_port(address.trim()))
 }
 
 pub(super) fn is_host_and_port(text: &str) -> bool {

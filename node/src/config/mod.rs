@@ -30,6 +30,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use clicktally_billing::batch::{BatchOptions, ExecutorTls};
 use clicktally_proto::command::GroupSettings;
 use clicktally_proto::identity::ids::NodeId;
 use figment::Figment;
@@ -136,8 +137,7 @@ impl Config {
 
     /// The keys of the interfaces that other hosts can reach without TLS.
     pub fn insecure_listeners(&self) -> Vec<&'static str> {
-        let is_loopback =
-            |address: &str| address.parse().is_ok_and(|at: SocketAddr| at.ip().to_canonical().is_loopback());
+        let is_loopback = |address: &str| address.parse().is_ok_and(is_loopback);
         let listeners = [
             ("node.http_listen", &self.node.http_listen, &self.node.tls_certificate),
             ("node.peer_listen", &self.node.peer_listen, &self.cluster.tls_certificate),
@@ -152,6 +152,17 @@ impl Config {
             return Ok(BTreeMap::from([(self.node.id, self.node.peer_listen.clone())]));
         }
         self.cluster.founders()
+    }
+
+    pub fn batch_options(&self) -> BatchOptions {
+        self.billing.options(self.executor_tls())
+    }
+
+    /// Executors trust each other as nodes do.
+    pub fn executor_tls(&self) -> Option<ExecutorTls> {
+        let ClusterSection { tls_ca, tls_certificate, tls_key, .. } = &self.cluster;
+        let files = ExecutorTls { ca: tls_ca.into(), certificate: tls_certificate.into(), key: tls_key.into() };
+        (!tls_ca.is_empty()).then_some(files)
     }
 
     pub fn has(&self, role: Role) -> bool {
@@ -202,6 +213,11 @@ impl Config {
         }
         masked
     }
+}
+
+/// Whether only this machine can reach the address.
+pub(crate) fn is_loopback(address: SocketAddr) -> bool {
+    address.ip().to_canonical().is_loopback()
 }
 
 /// Those values of the environment that are texts and look like numbers, as a postal code does.

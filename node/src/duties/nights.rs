@@ -119,7 +119,7 @@ impl NightDuty {
         let store = ArchiveStore::open(&config.archive_location())?;
         let (log, clock) = (config.log.connection(), self.clock.as_ref());
         let options =
-            wait_for_inputs(&self.database, &log, nightly.groups, INPUTS_DEADLINE, config.billing.options(), clock)
+            wait_for_inputs(&self.database, &log, nightly.groups, INPUTS_DEADLINE, config.batch_options(), clock)
                 .await?;
         run_night(&self.database, &store, &nightly, &options, clock).await
     }

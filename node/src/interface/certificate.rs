@@ -14,6 +14,7 @@ use rustls::version::TLS13;
 use rustls::{RootCertStore, ServerConfig};
 
 use super::followed_files::{FollowedFiles, text_of};
+use crate::config::ClusterSection;
 
 /// What new connections are answered with.
 #[derive(Debug, Clone)]
@@ -68,6 +69,13 @@ impl CertificateWatch {
     /// As [`CertificateWatch::open`].
     pub fn mutual(chain: &str, key: &str, client_ca: &str) -> anyhow::Result<CertificateWatch> {
         CertificateWatch::read(chain.into(), key.into(), Some(client_ca.into()))
+    }
+
+    /// The same for what only members of the cluster may call. `None` if it has no certificates.
+    pub(super) fn of_cluster(cluster: &ClusterSection) -> anyhow::Result<Option<CertificateWatch>> {
+        let ClusterSection { tls_ca, tls_certificate, tls_key, .. } = cluster;
+        let files = (!tls_ca.is_empty()).then(|| CertificateWatch::mutual(tls_certificate, tls_key, tls_ca));
+        files.transpose().context("[cluster] tls_ca")
     }
 
     fn read(chain: PathBuf, key: PathBuf, client_ca: Option<PathBuf>) -> anyhow::Result<CertificateWatch> {

@@ -7,6 +7,7 @@ mod access_watch;
 mod certificate;
 mod connection;
 mod connection_places;
+mod executor_interface;
 mod followed_files;
 mod issuer_keys;
 mod link_keys_watch;
@@ -19,6 +20,7 @@ mod tests;
 
 pub use access_watch::AccessWatch;
 pub use certificate::{Certificate, CertificateWatch};
+pub use executor_interface::ExecutorInterface;
 pub use followed_files::{FollowedFiles, follow};
 pub use issuer_keys::{AccessPaths, IssuerKeys};
 pub use link_keys_watch::{LinkKeysWatch, read_link_keys};

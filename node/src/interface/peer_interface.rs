@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context;
 use axum::body::Bytes;
 use clicktally_raft_store::peers::transport::{HttpTransport, PeerCall, PeerReply, PeerTarget, PeerTransport};
 use clicktally_raft_store::store::RaftStore;
@@ -37,9 +36,7 @@ impl PeerInterface {
     /// # Errors
     /// A file cannot be used.
     pub fn open(cluster: &ClusterSection) -> anyhow::Result<PeerInterface> {
-        let ClusterSection { name, tls_ca, tls_certificate, tls_key, .. } = cluster;
-        let files = (!tls_ca.is_empty()).then(|| CertificateWatch::mutual(tls_certificate, tls_key, tls_ca));
-        let files = files.transpose().context("[cluster] tls_ca")?;
+        let (name, files) = (&cluster.name, CertificateWatch::of_cluster(cluster)?);
         let first = HttpTransport::with_tls(name, files.as_ref().and_then(CertificateWatch::as_client).as_ref())?;
         let transport = Arc::new(NewestTransport(RwLock::new(Arc::new(first))));
         Ok(PeerInterface { cluster: name.clone(), transport, files })

@@ -5,7 +5,7 @@ const ITEMS_PER_BUCKET: usize = 4_096;
 /// Each bucket that is written to holds a line of the cache.
 const BUCKETS_MAX: usize = 2_048;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Buckets<T> {
     /// How many bits of a hash are not used.
     shift: u32,
@@ -13,12 +13,19 @@ pub(super) struct Buckets<T> {
 }
 
 impl<T> Buckets<T> {
-    /// With room for about so many items.
-    pub(super) fn new(items: usize) -> Buckets<T> {
+    /// Empties it, and makes room for about so many items. This comes before the first one.
+    pub(super) fn begin(&mut self, items: usize) {
         let buckets = (items / ITEMS_PER_BUCKET).next_power_of_two().clamp(2, BUCKETS_MAX);
-        // Hashes spread evenly, but not quite.
-        let room = items / buckets + items / buckets / 16;
-        Buckets { shift: u64::BITS - buckets.ilog2(), all: (0..buckets).map(|_| Vec::with_capacity(room)).collect() }
+        self.shift = u64::BITS - buckets.ilog2();
+        if self.all.len() != buckets {
+            self.all.clear();
+            self.all.resize_with(buckets, Vec::new);
+        }
+        for bucket in &mut self.all {
+            bucket.clear();
+            // Hashes spread evenly, but not quite.
+            bucket.reserve_exact(items / buckets + items / buckets / 8);
+        }
     }
 
     pub(super) fn push(&mut self, hash: u64, item: T) {
@@ -26,7 +33,7 @@ impl<T> Buckets<T> {
         self.all[bucket].push(item);
     }
 
-    pub(super) fn into_buckets(self) -> impl Iterator<Item = Vec<T>> {
-        self.all.into_iter()
+    pub(super) fn buckets(&self) -> impl Iterator<Item = &[T]> {
+        self.all.iter().map(Vec::as_slice)
     }
 }

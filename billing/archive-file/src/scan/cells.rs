@@ -1,15 +1,16 @@
 //! The cells of one shard. There are nearly as many of them as clicks.
 
 use std::hash::BuildHasher;
+use std::ops::Range;
 
 use clicktally_proto::counts::dimensions::Dimensions;
-use clicktally_proto::event_time::Minute;
+use clicktally_proto::event_time::{Minute, UnixMillis, WINDOW_MS};
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 use clicktally_proto::signed_price::SignedPrice;
 use foldhash::fast::FixedState;
-use hashbrown::HashMap;
+use hashbrown::HashTable;
 
-use super::buckets::Buckets;
+use super::copies::{Copy, Finding, ScanMemory, Validity};
 
 /// The clicks of one campaign, ad, minute, combination of dimensions, revision of terms and signed price.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +30,8 @@ pub struct ScannedCell {
     pub sophisticated_clicks: u32,
     /// Distinct clicks, valid or not, that have a verdict.
     pub judged_clicks: u32,
+    /// Distinct clicks, valid or not, that have the click id of an earlier one.
+    pub collisions: u32,
     pub duplicates: u32,
     /// Duplicates that differ from the first copy.
     pub conflicts: u32,
@@ -36,97 +39,125 @@ pub struct ScannedCell {
     pub strayed_copies: u32,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct CellKey {
-    pub(super) campaign_id: CampaignId,
-    pub(super) ad_id: AdId,
-    pub(super) minute: Minute,
-    pub(super) dimensions: Dimensions,
-    pub(super) terms_revision: i64,
-    pub(super) signed_price: Option<SignedPrice>,
+/// What a cell of the minute at hand takes: here, in the table that finds it, and in the form of its reader.
+pub(super) const CELL_BYTES: usize = 3 * size_of::<ScannedCell>();
+
+/// What tells the cells of a minute apart.
+type CellKey = (CampaignId, AdId, Dimensions, i64, Option<SignedPrice>);
+
+fn hash_of((campaign_id, ad_id, dimensions, terms_revision, signed_price): CellKey) -> u64 {
+    // Each wide number is hashed in one step.
+    let wide = |high: u64, low: u64| u128::from(high) << 64 | u128::from(low);
+    let rest =
+        u64::from(dimensions.number()).rotate_left(32) ^ signed_price.map_or(0, SignedPrice::micros).cast_unsigned();
+    FixedState::default().hash_one((wide(campaign_id, ad_id), wide(terms_revision.cast_unsigned(), rest)))
 }
 
-/// What a record is. Each one after `Duplicate` is also what the one before it is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Finding {
-    Click,
-    GeneralInvalid,
-    SophisticatedInvalid,
-    Duplicate,
-    Conflict,
-    StrayedCopy,
+impl ScannedCell {
+    fn empty(minute: Minute, (campaign_id, ad_id, dimensions, terms_revision, signed_price): CellKey) -> ScannedCell {
+        ScannedCell {
+            campaign_id,
+            ad_id,
+            minute,
+            dimensions,
+            terms_revision,
+            signed_price,
+            clicks: 0,
+            invalid_clicks: 0,
+            sophisticated_clicks: 0,
+            judged_clicks: 0,
+            collisions: 0,
+            duplicates: 0,
+            conflicts: 0,
+            strayed_copies: 0,
+        }
+    }
+
+    fn key(&self) -> CellKey {
+        (self.campaign_id, self.ad_id, self.dimensions, self.terms_revision, self.signed_price)
+    }
+
+    fn add(&mut self, copy: &Copy) {
+        if copy.finding < Finding::Duplicate {
+            self.clicks += u32::from(copy.validity == Validity::Valid);
+            self.invalid_clicks += u32::from(copy.validity != Validity::Valid);
+            self.sophisticated_clicks += u32::from(copy.validity == Validity::SophisticatedInvalid);
+            self.judged_clicks += u32::from(copy.is_judged);
+            self.collisions += u32::from(copy.finding == Finding::Collision);
+        } else {
+            self.duplicates += 1;
+            self.conflicts += u32::from(copy.finding >= Finding::Conflict);
+            self.strayed_copies += u32::from(copy.finding == Finding::StrayedCopy);
+        }
+    }
 }
 
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Counted {
-    pub(super) key: CellKey,
-    pub(super) finding: Finding,
-    /// It is a click, and no copy, and has a verdict.
-    pub(super) is_judged: bool,
+/// The places of the records of each minute that is counted.
+#[derive(Debug)]
+pub(super) struct Minutes {
+    start_ms: UnixMillis,
+    places: Vec<Vec<u32>>,
 }
 
-/// The cells of a part, bucket by bucket, in no particular order.
+impl Minutes {
+    pub(super) fn new(span: &Range<UnixMillis>) -> Minutes {
+        assert!(
+            span.start.is_multiple_of(WINDOW_MS) && span.end.is_multiple_of(WINDOW_MS),
+            "a cell is wholly within the span or wholly outside"
+        );
+        Minutes {
+            start_ms: span.start,
+            places: (span.start / WINDOW_MS..span.end / WINDOW_MS).map(|_| Vec::new()).collect(),
+        }
+    }
+
+    /// The time must be within the span.
+    #[inline]
+    pub(super) fn push(&mut self, event_time_ms: UnixMillis, place: u32) {
+        let minute = usize::try_from((event_time_ms - self.start_ms) / WINDOW_MS).unwrap_or(usize::MAX);
+        self.places[minute].push(place);
+    }
+
+    /// The records of the busiest one.
+    pub(super) fn records_max(&self) -> usize {
+        self.places.iter().map(Vec::len).max().unwrap_or(0)
+    }
+}
+
+/// The cells of a part.
 #[derive(Debug)]
 pub struct CountedCells {
-    counted: Buckets<Counted>,
-    hasher: FixedState,
+    pub(super) memory: ScanMemory,
+    pub(super) minutes: Minutes,
 }
 
 impl CountedCells {
-    pub(super) fn new(clicks: usize) -> CountedCells {
-        CountedCells { counted: Buckets::new(clicks), hasher: FixedState::default() }
+    /// The cells of each minute that has any, in no particular order.
+    pub fn by_minute(&self) -> impl Iterator<Item = Vec<ScannedCell>> {
+        let mut table = HashTable::new();
+        let minutes = self.minutes.places.iter().filter(|places| !places.is_empty());
+        minutes.map(move |places| cells_of(&self.memory.copies, places, &mut table))
     }
 
-    pub(super) fn add(&mut self, counted: Counted) {
-        self.counted.push(self.hasher.hash_one(counted.key), counted);
-    }
-
-    /// Each bucket has cells of its own.
-    pub fn into_buckets(self) -> impl Iterator<Item = Vec<ScannedCell>> {
-        let mut places: HashMap<CellKey, u32, FixedState> = HashMap::default();
-        self.counted.into_buckets().map(move |counted| cells_of(&counted, &mut places))
+    pub fn into_memory(self) -> ScanMemory {
+        self.memory
     }
 }
 
-fn cells_of(counted: &[Counted], places: &mut HashMap<CellKey, u32, FixedState>) -> Vec<ScannedCell> {
-    assert!(u32::try_from(counted.len()).is_ok(), "no count of a bucket overflows");
-    places.clear();
-    let mut cells: Vec<ScannedCell> = Vec::new();
-    for Counted { key, finding, is_judged } in counted {
-        let place = *places.entry(*key).or_insert_with(|| {
-            let CellKey { campaign_id, ad_id, minute, dimensions, terms_revision, signed_price } = *key;
-            cells.push(ScannedCell {
-                campaign_id,
-                ad_id,
-                minute,
-                dimensions,
-                terms_revision,
-                signed_price,
-                clicks: 0,
-                invalid_clicks: 0,
-                sophisticated_clicks: 0,
-                judged_clicks: 0,
-                duplicates: 0,
-                conflicts: 0,
-                strayed_copies: 0,
-            });
-            u32::try_from(cells.len() - 1).unwrap_or(u32::MAX)
-        });
-        let cell = &mut cells[place as usize];
-        cell.judged_clicks += u32::from(*is_judged);
-        match finding {
-            Finding::Click => cell.clicks += 1,
-            Finding::GeneralInvalid => cell.invalid_clicks += 1,
-            Finding::SophisticatedInvalid => {
-                cell.invalid_clicks += 1;
-                cell.sophisticated_clicks += 1;
-            }
-            Finding::Duplicate | Finding::Conflict | Finding::StrayedCopy => {
-                cell.duplicates += 1;
-                cell.conflicts += u32::from(*finding >= Finding::Conflict);
-                cell.strayed_copies += u32::from(*finding == Finding::StrayedCopy);
-            }
+/// `places`: some records of one minute.
+fn cells_of(copies: &[Copy], places: &[u32], table: &mut HashTable<usize>) -> Vec<ScannedCell> {
+    let minute = Minute::of(copies[places[0] as usize].event_time_ms);
+    let mut cells: Vec<ScannedCell> = Vec::with_capacity(places.len());
+    table.clear();
+    for place in places {
+        let copy = &copies[*place as usize];
+        let key = (copy.campaign_id, copy.ad_id, copy.dimensions, copy.terms_revision, copy.signed_price);
+        let found = table.entry(hash_of(key), |cell| cells[*cell].key() == key, |cell| hash_of(cells[*cell].key()));
+        let cell = *found.or_insert(cells.len()).get();
+        if cell == cells.len() {
+            cells.push(ScannedCell::empty(minute, key));
         }
+        cells[cell].add(copy);
     }
     cells
 }

@@ -33,7 +33,7 @@ impl<T> Labels<T> {
         &'a mut self,
         column: Option<&'a DictionaryArray<Int32Type>>,
         name: &'static str,
-        judge: impl Fn(&str) -> T,
+        mut judge: impl FnMut(&str) -> T,
     ) -> Result<Labelled<'a, T>, FileError> {
         let Some(column) = column else {
             if self.dictionary.take().is_some() || self.of_text.is_empty() {

@@ -1,6 +1,6 @@
 //! The pass over the rows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{AddAssign, Range};
 use std::sync::Arc;
 
@@ -8,9 +8,8 @@ use arrow::array::{Array, ArrowPrimitiveType, AsArray, PrimitiveArray};
 use arrow::datatypes::{DataType, Field, Int32Type, Schema, UInt16Type, UInt32Type, UInt64Type};
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
-use clicktally_proto::click::robots::declares_a_robot;
 use clicktally_proto::counts::dimensions::{Dimension, Dimensions};
-use clicktally_proto::event_time::{UnixMillis, WINDOW_MS};
+use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::limits::ID_MAX;
 use clicktally_proto::signed_price::{PRICE_TOKEN_PREFIX, SignedPrice};
@@ -19,9 +18,9 @@ use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
 use parquet::file::metadata::RowGroupMetaData;
 
-use super::buckets::Buckets;
-use super::cells::{Counted, CountedCells};
-use super::copies::{Copy, FirstCopies, Validity};
+use super::agents::Agents;
+use super::cells::{CELL_BYTES, CountedCells, Minutes};
+use super::copies::{Copy, Finding, Identity, RECORD_BYTES, ScanMemory, Validity};
 use super::identity_part::IdentityPart;
 use super::labels::Labels;
 use super::texts::{ArchivedText, NamedId, Texts};
@@ -33,11 +32,14 @@ const ROWS_PER_BATCH: usize = 8_192;
 /// The columns that are counted by; a file's other columns are not decoded.
 const NUMBERS: [&str; 8] =
     ["shard", "arrival_ms", "home_shard", "click_id", "campaign_id", "ad_id", "event_time_ms", "evidence"];
-const TEXTS: [&str; 7] = ["user_agent", "device_type", "country", "region", "ad_format", "ad_text", "campaign_text"];
+const TEXTS: [&str; 8] =
+    ["source", "user_agent", "device_type", "country", "region", "ad_format", "ad_text", "campaign_text"];
+/// Its texts do not repeat, so it has no dictionary.
+const EVENT_ID: &str = "event_id";
 /// It is decoded only where it may have a price.
 const TOKEN: &str = "impression_token";
-/// What a click takes until it is in a cell.
-const CLICK_BYTES: usize = size_of::<Copy>() + size_of::<Counted>();
+/// Places of records and counts of cells have 32 bits, and the memory is checked only after a batch of rows.
+const RECORDS_MAX: usize = 1 << 31;
 
 /// Which clicks are counted, and in how much memory.
 #[derive(Debug, Clone)]
@@ -54,8 +56,11 @@ pub struct Allowed {
 }
 
 impl Allowed {
-    fn require_memory(&self, clicks: usize) -> Result<(), FileError> {
-        let (needed_bytes, allowed_bytes) = (clicks.saturating_mul(CLICK_BYTES), self.memory_bytes_max);
+    /// `more_bytes`: what does not follow from the number of records.
+    fn require_memory(&self, records: usize, more_bytes: usize) -> Result<(), FileError> {
+        // A record has a place in its minute as well.
+        let needed_bytes = records.saturating_mul(RECORD_BYTES + size_of::<u32>()).saturating_add(more_bytes);
+        let allowed_bytes = self.memory_bytes_max.min(RECORDS_MAX * RECORD_BYTES);
         if needed_bytes > allowed_bytes { Err(FileError::MemoryFull { needed_bytes, allowed_bytes }) } else { Ok(()) }
     }
 }
@@ -86,9 +91,13 @@ impl AddAssign for SetAside {
 pub struct ShardScan<R> {
     allowed: Allowed,
     part: IdentityPart,
+    expected_records: usize,
     revision_of: R,
-    copies: Buckets<Copy>,
-    clicks: usize,
+    memory: ScanMemory,
+    minutes: Minutes,
+    /// Each with a number of its own.
+    sources: BTreeMap<String, u32>,
+    agents: Agents,
     texts: Texts,
     aside: SetAside,
     labels: RowLabels,
@@ -97,6 +106,7 @@ pub struct ShardScan<R> {
 /// The judgements about the texts of the row group that is read.
 #[derive(Debug, Default)]
 struct RowLabels {
+    sources: Labels<u32>,
     is_robot: Labels<bool>,
     /// In the order of [`Dimension::ALL`].
     dimensions: [Labels<Dimensions>; 4],
@@ -109,19 +119,24 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
     ///
     /// # Errors
     /// `MemoryFull`: count a smaller part.
-    pub fn new(allowed: Allowed, part: IdentityPart, rows: usize, revision_of: R) -> Result<ShardScan<R>, FileError> {
-        assert!(
-            allowed.span.start.is_multiple_of(WINDOW_MS) && allowed.span.end.is_multiple_of(WINDOW_MS),
-            "a cell is wholly within the span or wholly outside"
-        );
-        let clicks = part.share_of(rows);
-        allowed.require_memory(clicks)?;
+    pub fn new(
+        allowed: Allowed,
+        (part, rows): (IdentityPart, usize),
+        revision_of: R,
+        mut memory: ScanMemory,
+    ) -> Result<ShardScan<R>, FileError> {
+        let expected_records = part.share_of(rows);
+        allowed.require_memory(expected_records, 0)?;
+        memory.begin(expected_records);
         Ok(ShardScan {
+            minutes: Minutes::new(&allowed.span),
             allowed,
             part,
+            expected_records,
             revision_of,
-            copies: Buckets::new(clicks),
-            clicks: 0,
+            memory,
+            sources: BTreeMap::new(),
+            agents: Agents::default(),
             texts: Texts::default(),
             aside: SetAside::default(),
             labels: RowLabels::default(),
@@ -133,11 +148,11 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
     /// # Errors
     /// `MemoryFull`: count a smaller part, from the first file on. `Parquet`, `Mistyped`: this is no archive file.
     pub fn add_file(&mut self, content: &Bytes) -> Result<(), FileError> {
-        let metadata = with_dictionaries(&ArrowReaderMetadata::load(content, ArrowReaderOptions::default())?)?;
+        let metadata = without_copies(&ArrowReaderMetadata::load(content, ArrowReaderOptions::default())?)?;
         // A batch over two row groups would need a dictionary of its own.
         for row_group in 0..metadata.metadata().num_row_groups() {
             let token = may_have_prices(metadata.metadata().row_group(row_group)).then_some(TOKEN);
-            let columns = NUMBERS.into_iter().chain(TEXTS).chain(token);
+            let columns = NUMBERS.into_iter().chain(TEXTS).chain([EVENT_ID]).chain(token);
             let rows = ParquetRecordBatchReaderBuilder::new_with_metadata(content.clone(), metadata.clone())
                 .with_projection(ProjectionMask::columns(metadata.parquet_schema(), columns))
                 .with_row_groups(vec![row_group])
@@ -145,10 +160,18 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
                 .build()?;
             for rows in rows {
                 self.add_rows(&rows?)?;
-                self.allowed.require_memory(self.clicks)?;
+                self.require_memory()?;
             }
         }
         Ok(())
+    }
+
+    /// Reckons with the records that are still to come, so that little is read in vain.
+    fn require_memory(&self) -> Result<(), FileError> {
+        let held = self.memory.copies.len();
+        let records = held.max(self.expected_records);
+        let event_bytes = self.memory.event_bytes().div_ceil(held.max(1)).saturating_mul(records);
+        self.allowed.require_memory(records, event_bytes.saturating_add(self.minutes.records_max() * CELL_BYTES))
     }
 
     fn add_rows(&mut self, rows: &RecordBatch) -> Result<(), FileError> {
@@ -165,8 +188,14 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
             rows.column_by_name(TOKEN).map(|column| column.as_binary_opt::<i32>().ok_or(FileError::Mistyped(TOKEN)));
         let tokens = tokens.transpose()?;
         let text = |name| rows.column_by_name(name).and_then(|column| column.as_dictionary_opt::<Int32Type>());
-        let RowLabels { is_robot, dimensions, ads, campaigns } = &mut self.labels;
-        let mut is_robot = is_robot.of(text("user_agent"), "user_agent", |agent| declares_a_robot(agent.as_bytes()))?;
+        let event_ids = rows.column_by_name(EVENT_ID).and_then(|column| column.as_string_view_opt());
+        let event_ids = event_ids.ok_or(FileError::Mistyped(EVENT_ID))?;
+        let RowLabels { sources, is_robot, dimensions, ads, campaigns } = &mut self.labels;
+        let mut sources = sources.of(text("source"), "source", |source| {
+            let next = u32::try_from(self.sources.len()).unwrap_or(u32::MAX);
+            *self.sources.entry(source.to_owned()).or_insert(next)
+        })?;
+        let mut is_robot = is_robot.of(text("user_agent"), "user_agent", |agent| self.agents.is_robot(agent))?;
         let parts = dimensions.iter_mut().zip(Dimension::ALL).map(|(labels, dimension)| {
             let name = dimension.name();
             labels.of(text(name), name, |text| Dimensions::part(dimension, text.as_bytes()))
@@ -217,7 +246,6 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
                 TrafficClass::Unspecified | TrafficClass::GeneralInvalid => Validity::GeneralInvalid,
             };
             let mut copy = Copy {
-                click_id: id,
                 campaign_id: campaign,
                 ad_id: ad,
                 event_time_ms: time_ms,
@@ -226,14 +254,18 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
                 signed_price: tokens.and_then(|tokens| SignedPrice::of_token(tokens.value(row))),
                 validity,
                 is_judged: verdict.is_some(),
-                is_within,
+                finding: Finding::Click,
             };
             if is_within {
                 copy.dimensions = dimensions.iter_mut().fold(Dimensions::NONE, |all, part| all.with(*part.at(row)));
                 copy.terms_revision = (self.revision_of)(campaign, time_ms, arrival_ms);
             }
-            self.copies.push(hash, copy);
-            self.clicks += 1;
+            let identity =
+                Identity { click_id: id, source: *sources.at(row), event_id: event_ids.value(row).as_bytes() };
+            let place = self.memory.push(hash, identity, copy);
+            if is_within {
+                self.minutes.push(time_ms, place);
+            }
         }
         if counts_aside {
             self.aside += aside;
@@ -247,13 +279,9 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
     }
 
     /// The cells of the span. The first part also has every text that names an ad or a campaign in the files.
-    pub fn finish(self) -> (CountedCells, Vec<ArchivedText>) {
-        let mut cells = CountedCells::new(self.clicks);
-        let mut first_copies = FirstCopies::default();
-        for copies in self.copies.into_buckets() {
-            first_copies.find(&copies, |counted| cells.add(counted));
-        }
-        (cells, self.texts.into_texts())
+    pub fn finish(mut self) -> (CountedCells, Vec<ArchivedText>) {
+        self.memory.find_copies();
+        (CountedCells { memory: self.memory, minutes: self.minutes }, self.texts.into_texts())
     }
 }
 
@@ -264,16 +292,17 @@ fn may_have_prices(rows: &RowGroupMetaData) -> bool {
     last.is_none_or(|last| last >= PRICE_TOKEN_PREFIX.as_bytes())
 }
 
-/// Reads the texts that are counted by as their dictionaries, which the file already has.
-fn with_dictionaries(read: &ArrowReaderMetadata) -> Result<ArrowReaderMetadata, FileError> {
-    let as_dictionary = |field: &Arc<Field>| {
-        if !TEXTS.contains(&field.name().as_str()) {
-            return Arc::clone(field);
-        }
-        let dictionary = DataType::Dictionary(Box::new(DataType::Int32), Box::new(DataType::Utf8));
-        Arc::new(field.as_ref().clone().with_data_type(dictionary))
+/// Reads texts in the forms that need no copy of them. Most have a dictionary in the file already.
+fn without_copies(read: &ArrowReaderMetadata) -> Result<ArrowReaderMetadata, FileError> {
+    let as_read = |field: &Arc<Field>| {
+        let kind = match field.name().as_str() {
+            EVENT_ID => DataType::Utf8View,
+            name if TEXTS.contains(&name) => DataType::Dictionary(Box::new(DataType::Int32), Box::new(DataType::Utf8)),
+            _ => return Arc::clone(field),
+        };
+        Arc::new(field.as_ref().clone().with_data_type(kind))
     };
-    let fields: Vec<Arc<Field>> = read.schema().fields().iter().map(as_dictionary).collect();
+    let fields: Vec<Arc<Field>> = read.schema().fields().iter().map(as_read).collect();
     let options = ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields)));
     Ok(ArrowReaderMetadata::try_new(Arc::clone(read.metadata()), options)?)
 }
@@ -289,6 +318,7 @@ fn numbers<'a, T: ArrowPrimitiveType>(
 mod tests {
     use clicktally_proto::click::encode::encode_record;
     use clicktally_proto::click::record::Click;
+    use clicktally_proto::event_time::WINDOW_MS;
     use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 
     use super::*;
@@ -329,7 +359,7 @@ mod tests {
         };
         let (mut unread, mut parts, mut sums) = (vec![IdentityPart::default()], 0, [0; 4]);
         while let Some(part) = unread.pop() {
-            let scan = ShardScan::new(allowed.clone(), part, 2_000, |_, _, _| 1);
+            let scan = ShardScan::new(allowed.clone(), (part, 2_000), |_, _, _| 1, ScanMemory::default());
             let scan = scan.and_then(|mut scan| scan.add_file(&file()).map(|()| scan));
             match scan {
                 Err(FileError::MemoryFull { .. }) => unread.extend(part.halves().unwrap()),
@@ -337,7 +367,7 @@ mod tests {
                     let scan = scan.unwrap();
                     parts += 1;
                     sums[0] += scan.aside().rows_read;
-                    for cell in scan.finish().0.into_buckets().flatten() {
+                    for cell in scan.finish().0.by_minute().flatten() {
                         sums[1] += u64::from(cell.clicks);
                         sums[2] += u64::from(cell.duplicates);
                         sums[3] += u64::from(cell.conflicts);

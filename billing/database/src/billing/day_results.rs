@@ -29,6 +29,7 @@ pub struct NewRun {
     pub rows_read: u64,
     pub unique_valid_clicks: u64,
     pub invalid_clicks: u64,
+    pub collisions: u64,
     pub duplicates: u64,
     pub conflicts: u64,
     pub quarantined: u64,
@@ -341,8 +342,8 @@ async fn insert_run(
     require_stored(t, &run.files).await?;
     sqlx::query(
         "INSERT INTO billing.batch_run (day, revision, state, manifest_sha256, files, rows_read, unique_valid_clicks,
-            invalid_clicks, duplicates, conflicts, quarantined, misrouted, malformed, computed_at, bill_sha256)
-         VALUES ($1, $2, 'draft', $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)",
+            invalid_clicks, duplicates, conflicts, quarantined, misrouted, malformed, computed_at, bill_sha256, collisions)
+         VALUES ($1, $2, 'draft', $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15)",
     )
     .bind(run.day.date())
     .bind(revision)
@@ -358,6 +359,7 @@ async fn insert_run(
     .bind(to_bigint(run.malformed, "clicks")?)
     .bind(to_timestamp(run.computed_at_ms)?)
     .bind(bill_sha256)
+    .bind(to_bigint(run.collisions, "clicks")?)
     .execute(&mut **t)
     .await?;
     Ok(())

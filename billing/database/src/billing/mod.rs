@@ -65,4 +65,6 @@ pub use reconciliation::{
     CauseTotals, DayTotals, DayVerdict, DifferingWindow, NewDifference, Reconciliation, differences_by_cause,
 };
 pub use stage::{Stage, StagedCell};
-pub use statement::{CampaignRow, DifferenceRow, DocumentRow, LineRow, RunRow, Statement, days_run, statement};
+pub use statement::{
+    CampaignRow, DifferenceRow, DocumentRow, LineRow, RunRow, Statement, days_run, has_collisions, statement,
+};

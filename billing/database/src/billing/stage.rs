@@ -29,6 +29,8 @@ pub struct StagedCell {
     pub sophisticated_clicks: i64,
     /// Distinct clicks that have a verdict.
     pub judged_clicks: i64,
+    /// Distinct clicks that have the click id of an earlier one. Only their sum is stored.
+    pub collisions: i64,
     pub duplicates: i64,
     pub conflicts: i64,
     pub strayed_copies: i64,

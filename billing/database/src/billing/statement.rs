@@ -28,6 +28,7 @@ pub struct RunRow {
     pub rows_read: i64,
     pub unique_valid_clicks: i64,
     pub invalid_clicks: i64,
+    pub collisions: i64,
     pub duplicates: i64,
     pub conflicts: i64,
     pub quarantined: i64,
@@ -84,13 +85,24 @@ pub struct DifferenceRow {
     pub clicks: i64,
 }
 
+/// Whether two clicks of the day's newest run have one click id.
+///
+/// # Errors
+/// `Sql`.
+pub async fn has_collisions(database: &Database, day: Day) -> Result<bool, DatabaseError> {
+    let newest = sqlx::query_scalar(
+        "SELECT collisions > 0 FROM billing.batch_run WHERE day = $1 ORDER BY revision DESC LIMIT 1",
+    );
+    Ok(newest.bind(day.date()).fetch_optional(database.pool()).await?.unwrap_or(false))
+}
+
 /// # Errors
 /// `Sql`.
 pub async fn statement(database: &Database, day: Day) -> Result<Statement, DatabaseError> {
     let date = day.date();
     let runs = sqlx::query_as(
         "SELECT revision, state, manifest_sha256::text, cardinality(files)::bigint AS files, rows_read, unique_valid_clicks,
-            invalid_clicks, duplicates, conflicts, quarantined, misrouted, malformed
+            invalid_clicks, collisions, duplicates, conflicts, quarantined, misrouted, malformed
          FROM billing.batch_run WHERE day = $1 ORDER BY revision",
     )
     .bind(date)

@@ -8,7 +8,7 @@ use clicktally_proto::signed_price::SignedPrice;
 use datafusion::common::cast::as_binary_array;
 use datafusion::logical_expr::{ColumnarValue, ScalarUDF, Volatility, create_udf};
 
-pub(super) const SIGNED_MICROS: &str = "signed_micros";
+pub(crate) const SIGNED_MICROS: &str = "signed_micros";
 
 pub(super) fn price_function() -> ScalarUDF {
     let of_rows = |arguments: &[ColumnarValue]| {

@@ -9,7 +9,7 @@ use datafusion::common::cast::as_string_array;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ColumnarValue, ScalarUDF, Volatility, create_udf};
 
-pub(super) const DIMENSIONS: &str = "dimensions";
+pub(crate) const DIMENSIONS: &str = "dimensions";
 
 pub(super) fn dimensions_function() -> ScalarUDF {
     let of_rows = |arguments: &[ColumnarValue]| Ok(ColumnarValue::Array(of_columns(arguments)?));

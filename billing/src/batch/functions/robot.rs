@@ -9,9 +9,9 @@ use datafusion::common::cast::as_string_array;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ColumnarValue, ScalarUDF, Volatility, create_udf};
 
-use super::dimensions_function::text_at;
+use super::dimensions::text_at;
 
-pub(super) const DECLARES_A_ROBOT: &str = "declares_a_robot";
+pub(crate) const DECLARES_A_ROBOT: &str = "declares_a_robot";
 
 pub(super) fn robot_function() -> ScalarUDF {
     let of_rows = |arguments: &[ColumnarValue]| {

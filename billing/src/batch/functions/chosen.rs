@@ -10,11 +10,11 @@ use datafusion::common::cast::as_string_array;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ColumnarValue, ScalarUDF, Volatility, create_udf};
 
-use super::dimensions_function::text_at;
+use super::dimensions::text_at;
 
-pub(super) const CHOSEN: &str = "chosen";
+pub(crate) const CHOSEN: &str = "chosen";
 
-pub(super) fn chosen_function(rule: ClickRule) -> ScalarUDF {
+pub(crate) fn chosen_function(rule: ClickRule) -> ScalarUDF {
     let of_rows = move |arguments: &[ColumnarValue]| Ok(ColumnarValue::Array(of_columns(&rule, arguments)?));
     create_udf(CHOSEN, vec![DataType::Utf8; 6], DataType::Boolean, Volatility::Immutable, Arc::new(of_rows))
 }

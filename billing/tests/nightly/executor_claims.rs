@@ -1,0 +1,133 @@
+//! The SQL of the batch on executors. They are reached over TCP, in this process; `chaos-tests` kills real ones.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::middleware::{Next, from_fn};
+use axum::response::IntoResponse;
+use axum::serve::ListenerExt;
+use clicktally_billing::archive::ArchiveStore;
+use clicktally_billing::batch::{BatchOptions, Counting, Executors, executor_service, run};
+use clicktally_billing::proofs::{prove, sample};
+use clicktally_billing::{BillingError, Day};
+use clicktally_proto::click::record::Click;
+use clicktally_proto::clock::SystemClock;
+use clicktally_proto::verdict::{TrafficClass, VerdictTier};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+
+use crate::billing_claims::{dump, finalize_by_override, run_day, set_catalogue, valid_clicks};
+use crate::clicks::{NOON_MS, generate, produce, record, sign};
+use crate::environment::{Environment, World, partitioner};
+use crate::proof_claims::key;
+use crate::verdict_claims::Judges;
+
+#[derive(Default)]
+struct Fleet {
+    addresses: Vec<String>,
+    /// The requests that each has carried out a part of a plan for.
+    tasks: Vec<Arc<AtomicU32>>,
+    serving: JoinSet<()>,
+}
+
+impl Fleet {
+    /// Starts an executor. After `tasks_max` it refuses every request.
+    async fn add(&mut self, store: &ArchiveStore, tasks_max: u32) {
+        let tasks = Arc::new(AtomicU32::new(0));
+        self.tasks.push(Arc::clone(&tasks));
+        let count = from_fn(move |request: Request, next: Next| {
+            let is_task = request.uri().path().ends_with("/ExecuteTask");
+            let has_failed = tasks.fetch_add(is_task.into(), Ordering::Relaxed) >= tasks_max;
+            async move { if has_failed { StatusCode::SERVICE_UNAVAILABLE.into_response() } else { next.run(request).await } }
+        });
+        let service = executor_service(store, 64 << 20, None).unwrap().layer(count);
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        self.addresses.push(listener.local_addr().unwrap().to_string());
+        let listener = listener.tap_io(|stream| drop(stream.set_nodelay(true)));
+        self.serving.spawn(async { axum::serve(listener, service).await.unwrap() });
+    }
+
+    fn options(&self) -> BatchOptions {
+        let executors = Some(Executors { addresses: self.addresses.clone(), tls: None });
+        BatchOptions { counting: Counting::Sql, executors, ..BatchOptions::default() }
+    }
+
+    fn tasks(&self) -> Vec<u32> {
+        self.tasks.iter().map(|tasks| tasks.load(Ordering::Relaxed)).collect()
+    }
+}
+
+/// A day with all that the SQL has a rule for, in four shards of several files.
+async fn archive_a_day(world: &World) {
+    set_catalogue(world).await;
+    let mut records = generate(12, 6_000);
+    records.retain(|logged| logged.shard.0 < 4);
+    records.iter_mut().step_by(5).for_each(|logged| sign(logged, 10_000));
+    let clicks: Vec<Click> = records.iter().flat_map(|logged| logged.clicks.clone()).collect();
+    for click in clicks.iter().step_by(40) {
+        let colliding = Click { source: "other".to_owned(), ..click.clone() };
+        records.push(record(partitioner().shard(click.campaign_id, click.id()), vec![colliding]));
+    }
+    produce(world, &records);
+    let ends = world.log_ends().await;
+    world.archiver(30).await.archive_until(&ends).await.unwrap();
+    let verdict = |click: &Click| (click.click_id, TrafficClass::SophisticatedInvalid, VerdictTier::Review);
+    Judges::of(world).await.judge(world, &clicks.iter().step_by(25).map(verdict).collect::<Vec<_>>()).await;
+}
+
+pub(crate) async fn executors_give_the_rows_and_proofs_of_one_machine_although_one_fails(environment: &Environment) {
+    let world = environment.world().await;
+    let day = Day::of(NOON_MS).unwrap();
+    archive_a_day(&world).await;
+    let scanned = run_day(&world, day).await;
+    assert!(scanned.collisions > 0 && scanned.conflicts > 0 && scanned.judged_clicks > 0, "{scanned:?}");
+    let rows = dump(&world).await;
+
+    let mut fleet = Fleet::default();
+    fleet.add(&world.store, u32::MAX).await;
+    fleet.add(&world.store, u32::MAX).await;
+    assert_eq!(run(&world.database, &world.store, day, &fleet.options(), &SystemClock).await.unwrap(), scanned);
+    assert!(dump(&world).await == rows);
+    let tasks = fleet.tasks();
+    assert!(tasks.iter().all(|tasks| *tasks > 0), "{tasks:?}");
+
+    // The third one fails when the cells of some shards are staged already.
+    let fails_at = tasks[0] * 3 / 4;
+    fleet.add(&world.store, fails_at).await;
+    assert_eq!(run(&world.database, &world.store, day, &fleet.options(), &SystemClock).await.unwrap(), scanned);
+    assert!(dump(&world).await == rows);
+    assert!(fleet.tasks()[2] > fails_at, "it was asked once too often");
+
+    // An audit on one machine finds the clicks that the executors have proven, in the same order.
+    finalize_by_override(&world, day).await;
+    let proven = prove(&world.database, &world.store, &fleet.options(), &key()).await.unwrap();
+    assert!(proven.left_out.is_empty(), "{proven:?}");
+    let period = format!("{day}..{day}").parse().unwrap();
+    let all = sample(&world.database, &world.store, period, ("dice", 10_000), &BatchOptions::default()).await.unwrap();
+    assert_eq!(all.clicks.iter().filter(|click| click.leaf.is_some()).count() as u64, scanned.billed_clicks);
+}
+
+pub(crate) async fn a_run_without_executors_says_why_and_writes_nothing(environment: &Environment) {
+    let world = environment.world().await;
+    produce(&world, &valid_clicks(1, NOON_MS));
+    world.archive_all().await;
+    let day = Day::of(NOON_MS).unwrap();
+    let refusal =
+        async |fleet: Fleet| run(&world.database, &world.store, day, &fleet.options(), &SystemClock).await.unwrap_err();
+
+    let mut failed = Fleet::default();
+    failed.add(&world.store, 0).await;
+    let address = failed.addresses[0].clone();
+    let error = refusal(failed).await;
+    assert!(matches!(&error, BillingError::NoExecutor(reasons) if reasons.contains(&address)), "{error}");
+
+    let (mut elsewhere, empty) = (Fleet::default(), tempfile::tempdir().unwrap());
+    for _ in 0..2 {
+        elsewhere.add(&ArchiveStore::open(empty.path().to_str().unwrap()).unwrap(), u32::MAX).await;
+    }
+    let error = refusal(elsewhere).await.to_string();
+    assert!(error.contains("not found"), "they have another archive: {error}");
+    assert_eq!(dump(&world).await, Vec::<String>::new());
+}

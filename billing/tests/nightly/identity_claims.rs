@@ -1,0 +1,62 @@
+//! A click id is a hash of 63 bits. What makes two records one click is their source and their event id.
+
+use clicktally_billing::Day;
+use clicktally_billing::batch::BatchOptions;
+use clicktally_billing::reconcile::{conflicting_copies, differing_clicks};
+use clicktally_database::catalog::{NewAdvertiser, Precondition, set_advertiser};
+use clicktally_proto::click::record::Click;
+use clicktally_proto::identity::id_text::TextId;
+
+use crate::billing_claims::{finalize_by_override, finalize_day, reconcile_day, set_terms, valid_clicks};
+use crate::clicks::{HOUR_MS, NOON_MS, produce, record};
+use crate::environment::{Environment, partitioner};
+use crate::issue_claims::{berlin, issue_month};
+use crate::price_claims::proven;
+use crate::proof_claims::prove_all;
+use crate::verdict_claims::run_both_ways;
+
+const CENT: i64 = 10_000;
+
+pub(crate) async fn clicks_with_one_id_are_billed_explained_and_proven_each_for_itself(environment: &Environment) {
+    let world = environment.world().await;
+    let day = Day::of(NOON_MS).unwrap();
+    set_terms(&world, 1, 1, CENT, 100 * CENT, 0).await;
+    let acme = NewAdvertiser { name: "Acme", address: Some(&berlin()) };
+    set_advertiser(&world.database, None, &TextId::of("10").unwrap(), acme, Precondition::Any).await.unwrap();
+
+    // Nothing but their names tells these apart, not even the time.
+    let first = valid_clicks(1, NOON_MS).remove(0).clicks.remove(0);
+    let other_event = Click { event_id: "other".to_owned(), ..first.clone() };
+    let other_source = Click { source: "other".to_owned(), ..first.clone() };
+    let changed_copy = Click { event_time_ms: NOON_MS + 1, ..other_event.clone() };
+    let next_day = Click { event_id: "next day".to_owned(), event_time_ms: NOON_MS + 24 * HOUR_MS, ..first.clone() };
+    let shard = partitioner().shard(first.campaign_id, first.id());
+    let in_order = [&first, &other_event, &first, &other_source, &other_event, &changed_copy, &next_day];
+    produce(&world, &in_order.map(|click| record(shard, vec![click.clone()])));
+    world.archive_all().await;
+
+    let later = run_both_ways(&world, Day::of(next_day.event_time_ms).unwrap()).await;
+    assert_eq!((later.billed_clicks, later.collisions, later.duplicates), (1, 1, 0));
+    let run = run_both_ways(&world, day).await;
+    assert_eq!((run.billed_clicks, run.collisions, run.duplicates, run.conflicts), (3, 2, 3, 1));
+    let options = BatchOptions::default();
+    let conflicts = conflicting_copies(&world.database, &world.store, day, &options, 10).await.unwrap();
+    assert_eq!(conflicts.iter().map(|copy| copy.offset).collect::<Vec<_>>(), [5]);
+
+    // The stream knows only the id, so it has counted one of the three.
+    let one = "INSERT INTO reports.ad_minute SELECT minute, ad_id, campaign_id, 1, 0, 10000, 1, 'final'
+        FROM billing.batch_ad_minute_total";
+    sqlx::query(one).execute(&world.pool).await.unwrap();
+    let reconciled = reconcile_day(&world, day).await;
+    assert_eq!((reconciled.collision, reconciled.unexplained, reconciled.unexplained_amounts), (2, 0, 0));
+    let differing = differing_clicks(&world.database, &world.store, day, &options, 10).await.unwrap();
+    let mut differing: Vec<_> = differing.iter().map(|of| (of.cause, of.click.offset)).collect();
+    differing.sort_unstable();
+    assert_eq!(differing, [("collision", 1), ("collision", 3)]);
+
+    finalize_day(&world, day).await.unwrap();
+    finalize_by_override(&world, later.day).await;
+    prove_all(&world).await;
+    issue_month(&world, day).await.unwrap();
+    assert_eq!(proven(&world, "T-000001/1").await, ([first.click_id].into(), 4));
+}

@@ -1,0 +1,32 @@
+//! Two clicks whose event ids have one hash, from capture to the bill.
+
+use clicktally_chaos::budget_watch::{PRICE_MICROS, set_terms};
+use clicktally_chaos_tests::trial::Trial;
+use clicktally_proto::clock::{Clock, SystemClock};
+use serde_json::json;
+
+/// Under campaign 1 and without a source, these have one `click_id`. Three thousand million hashes were searched.
+const TWINS: [&str; 2] = ["ev-kjkifdgnkgpoohil", "ev-kcnhcneccjeljiem"];
+
+#[tokio::test]
+async fn two_clicks_with_one_id_are_one_to_the_stream_and_two_on_the_bill_and_the_difference_has_its_cause() {
+    let trial = Trial::start().await.unwrap();
+    let client = &trial.cluster.client;
+    set_terms(client, 1, 9 * PRICE_MICROS, 9 * PRICE_MICROS).await.unwrap();
+    // Their minute is over, so the stream reports it at once.
+    let time_s = SystemClock.now_ms() / 1_000 - 90;
+    let clicks =
+        json!(TWINS.map(|event| json!({ "event_id": event, "timestamp": time_s, "campaign_id": 1, "ad_id": 7 })));
+    let answer = trial.until("they are taken", async || client.post("/v1/clicks", &clicks).await).await.unwrap();
+    assert_eq!(answer["results"][0]["click_id"], answer["results"][1]["click_id"]);
+    let reported = async || {
+        anyhow::ensure!(!trial.database.ad_minutes().await?.is_empty(), "no minute has a row");
+        Ok(())
+    };
+    trial.until("the stream has reported their minute", reported).await.unwrap();
+
+    trial.cluster.bill("run", "all", &[]).await.unwrap();
+    assert_eq!(trial.database.billed_to(1).await.unwrap(), 2 * PRICE_MICROS);
+    trial.cluster.bill("reconcile", "all", &[]).await.unwrap();
+    assert_eq!(trial.database.reconciliation().await.unwrap(), [("collision".to_owned(), 1)].into());
+}

@@ -27,19 +27,24 @@ use crate::verdict_claims::Judges;
 #[derive(Default)]
 struct Fleet {
     addresses: Vec<String>,
-    /// The requests that each has carried out a part of a plan for.
+    /// How often each was asked to carry out a part of a plan.
     tasks: Vec<Arc<AtomicU32>>,
+    /// How often those that had failed were asked whether they can take part.
+    asked_in_vain: Arc<AtomicU32>,
     serving: JoinSet<()>,
 }
 
 impl Fleet {
-    /// Starts an executor. After `tasks_max` it refuses every request.
+    /// Starts an executor. It refuses the task after `tasks_max`, and every request from then on.
     async fn add(&mut self, store: &ArchiveStore, tasks_max: u32) {
         let tasks = Arc::new(AtomicU32::new(0));
         self.tasks.push(Arc::clone(&tasks));
+        let asked_in_vain = Arc::clone(&self.asked_in_vain);
         let count = from_fn(move |request: Request, next: Next| {
-            let is_task = request.uri().path().ends_with("/ExecuteTask");
-            let has_failed = tasks.fetch_add(is_task.into(), Ordering::Relaxed) >= tasks_max;
+            let is = |call: &str| request.uri().path().ends_with(call);
+            tasks.fetch_add(is("/ExecuteTask").into(), Ordering::Relaxed);
+            let has_failed = tasks.load(Ordering::Relaxed) > tasks_max;
+            asked_in_vain.fetch_add((has_failed && is("/GetWorkerInfo")).into(), Ordering::Relaxed);
             async move { if has_failed { StatusCode::SERVICE_UNAVAILABLE.into_response() } else { next.run(request).await } }
         });
         let service = executor_service(store, 64 << 20, None).unwrap().layer(count);
@@ -50,7 +55,7 @@ impl Fleet {
     }
 
     fn options(&self) -> BatchOptions {
-        let executors = Some(Executors { addresses: self.addresses.clone(), tls: None });
+        let executors = Some(Executors::new(self.addresses.clone(), None));
         BatchOptions { counting: Counting::Sql, executors, ..BatchOptions::default() }
     }
 
@@ -98,7 +103,7 @@ pub(crate) async fn executors_give_the_rows_and_proofs_of_one_machine_although_o
     fleet.add(&world.store, fails_at).await;
     assert_eq!(run(&world.database, &world.store, day, &fleet.options(), &SystemClock).await.unwrap(), scanned);
     assert!(dump(&world).await == rows);
-    assert!(fleet.tasks()[2] > fails_at, "it was asked once too often");
+    assert_eq!(fleet.asked_in_vain.load(Ordering::Relaxed), 1, "it has failed, and is left out from then on");
 
     // An audit on one machine finds the clicks that the executors have proven, in the same order.
     finalize_by_override(&world, day).await;
@@ -117,11 +122,9 @@ pub(crate) async fn a_run_without_executors_says_why_and_writes_nothing(environm
     let refusal =
         async |fleet: Fleet| run(&world.database, &world.store, day, &fleet.options(), &SystemClock).await.unwrap_err();
 
-    let mut failed = Fleet::default();
-    failed.add(&world.store, 0).await;
-    let address = failed.addresses[0].clone();
-    let error = refusal(failed).await;
-    assert!(matches!(&error, BillingError::NoExecutor(reasons) if reasons.contains(&address)), "{error}");
+    let absent = "127.0.0.1:1";
+    let error = refusal(Fleet { addresses: vec![absent.to_owned()], ..Fleet::default() }).await;
+    assert!(matches!(&error, BillingError::NoExecutor(reasons) if reasons.contains(absent)), "{error}");
 
     let (mut elsewhere, empty) = (Fleet::default(), tempfile::tempdir().unwrap());
     for _ in 0..2 {

@@ -37,7 +37,7 @@ impl BillingSection {
 
     pub(super) fn options(&self, tls: Option<ExecutorTls>) -> BatchOptions {
         let addresses = self.executors.split(',').map(|address| address.trim().to_owned()).collect();
-        let executors = (!self.executors.is_empty()).then_some(Executors { addresses, tls });
+        let executors = (!self.executors.is_empty()).then(|| Executors::new(addresses, tls));
         BatchOptions {
             counting: if executors.is_some() { Counting::Sql } else { Counting::Scan },
             executors,

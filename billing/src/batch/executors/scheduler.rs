@@ -1,5 +1,7 @@
 //! The side that asks.
 
+use std::sync::Arc;
+
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use datafusion::error::DataFusionError;
 use datafusion::execution::SessionStateBuilder;
@@ -8,18 +10,18 @@ use datafusion_distributed::{
     ChannelResolver, DistributedExt, GetWorkerInfoRequest, SessionStateBuilderExt, WorkerResolver,
 };
 use futures::future::join_all;
+use tokio::sync::Mutex;
 use url::Url;
 
 use super::links::{EDITION_HEADER, ExecutorTls, Links, edition};
 use crate::error::BillingError;
 
-/// The machines that carry out the SQL of the batch.
+/// The machines that carry out the SQL of one command or one night.
 #[derive(Debug, Clone)]
 pub struct Executors {
-    /// Each is `HOST:PORT`.
-    pub addresses: Vec<String>,
-    /// `None`: connections are not encrypted.
-    pub tls: Option<ExecutorTls>,
+    /// Those that were not left out. To ask a frozen machine takes half a minute, so it is not asked for each shard.
+    addresses: Arc<Mutex<Vec<String>>>,
+    tls: Option<ExecutorTls>,
 }
 
 struct Answering(Vec<Url>);
@@ -31,6 +33,11 @@ impl WorkerResolver for Answering {
 }
 
 impl Executors {
+    /// Each address is `HOST:PORT`. Without `tls`, connections are not encrypted.
+    pub fn new(addresses: Vec<String>, tls: Option<ExecutorTls>) -> Executors {
+        Executors { addresses: Arc::new(Mutex::new(addresses)), tls }
+    }
+
     /// The same session, with its queries divided among the executors that answer now.
     ///
     /// # Errors
@@ -52,18 +59,26 @@ impl Executors {
     }
 
     async fn answering(&self) -> Result<Answering, BillingError> {
-        let (mut urls, mut reasons) = (Vec::new(), Vec::new());
-        let answers = join_all(self.addresses.iter().map(|address| self.ask(address))).await;
-        for (address, answer) in self.addresses.iter().zip(answers) {
+        let mut addresses = self.addresses.lock().await;
+        let (mut kept, mut urls, mut reasons) = (Vec::new(), Vec::new(), Vec::new());
+        let answers = join_all(addresses.iter().map(|address| self.ask(address))).await;
+        for (address, answer) in addresses.iter().zip(answers) {
             match answer {
-                Ok(url) => urls.push(url),
+                Ok(url) => {
+                    kept.push(address.clone());
+                    urls.push(url);
+                }
                 Err(reason) => {
                     tracing::warn!(address, reason, "this executor is left out");
                     reasons.push(format!("{address}: {reason}"));
                 }
             }
         }
-        if urls.is_empty() { Err(BillingError::NoExecutor(reasons.join("; "))) } else { Ok(Answering(urls)) }
+        if kept.is_empty() {
+            return Err(BillingError::NoExecutor(reasons.join("; ")));
+        }
+        *addresses = kept;
+        Ok(Answering(urls))
     }
 
     /// Its URL if it can take part, or why it cannot.

@@ -13,10 +13,17 @@ async fn a_wiped_voter_is_refused_until_it_is_removed_and_added_back() {
     world.set_campaigns(1, 0, 0..10).await;
     let leader = world.leader(0).await;
     let wiped = world.running().into_iter().find(|node| *node != leader).unwrap();
-    world.status_when(leader, 0, |status| status.acknowledged[&wiped] == status.last_log).await;
+    // As every real node does. Otherwise only this leader would remember it, and a busy machine may elect another.
+    world.register(wiped).await;
+    world.assert_equal_states(0).await;
     world.stop(wiped).await;
     world.wipe(wiped);
-    assert!(matches!(world.open(wiped).await, Err(OpenError::Wiped { group: 0, .. })));
+    // During an election, the others cannot know whether it was removed since.
+    let refusal = world.open(wiped).await.err();
+    assert!(
+        matches!(refusal, Some(OpenError::Wiped { group: 0, .. } | OpenError::InDoubt { group: 0 })),
+        "{refusal:?}"
+    );
     world.wipe(wiped);
 
     world.group(leader, 0).remove_member(wiped).await.unwrap();

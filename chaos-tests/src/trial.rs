@@ -5,6 +5,7 @@ use std::num::NonZero;
 use std::path::Path;
 use std::sync::LazyLock;
 
+use anyhow::Context;
 use clicktally_chaos::click_audit::ClickAudit;
 use clicktally_chaos::trial_load::{LoadTarget, TrialLoad, load_options};
 use clicktally_node::tools::load::{LoadSummary, run};
@@ -86,6 +87,12 @@ impl Trial {
     /// The cluster as the first node sees it that answers. A request may time out on a busy machine, so it is repeated.
     pub async fn view(&self) -> anyhow::Result<ClusterView> {
         eventually("a node answers", HANG_MAX, async || self.cluster.client.cluster().await).await
+    }
+
+    /// The leader of the first group. A node names none during an election, which a busy machine causes at any time.
+    pub async fn leader(&self) -> anyhow::Result<u64> {
+        let leader = async || self.cluster.client.cluster().await?.leader().context("it names none");
+        self.until("a node names a leader", leader).await
     }
 
     /// Waits as [`eventually`] does, for at most [`HANG_MAX`]. The error has the ends of the nodes' logs.

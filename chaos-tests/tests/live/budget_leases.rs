@@ -171,7 +171,7 @@ async fn the_risk_follows_from_its_inputs(trial: &Trial, campaign: &str) {
 async fn disturb(trial: &mut Trial, links: &PeerLinks, round: u32, answered: &Semaphore) {
     let some = async |requests: u32| answered.acquire_many(requests).await.unwrap().forget();
     some(1 + round * 613 % (REQUESTS / 2)).await;
-    let leader = trial.view().await.unwrap().groups[0].leader.unwrap();
+    let leader = trial.leader().await.unwrap();
     let node = trial.cluster.node(leader).unwrap();
     match round % 3 {
         0 => node.kill().await,

@@ -1,17 +1,7 @@
 //! Nodes that die, freeze, and come back.
 
-use anyhow::Context;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
-
-async fn leader(trial: &Trial) -> u64 {
-    eventually("there is a leader", HANG_MAX, async || {
-        let view = trial.cluster.client.cluster().await?;
-        view.groups[0].leader.context("no leader")
-    })
-    .await
-    .unwrap()
-}
 
 async fn until_node_owns_nothing(trial: &Trial, node: u64) {
     eventually("its shards have moved", HANG_MAX, async || {
@@ -35,7 +25,7 @@ async fn an_undisturbed_cluster_counts_exactly() {
 async fn the_count_is_exact_when_the_raft_leader_is_killed() {
     let mut trial = Trial::start().await.unwrap();
     let load = trial.start_load(&[]).unwrap();
-    let victim = leader(&trial).await;
+    let victim = trial.leader().await.unwrap();
     trial.cluster.node(victim).unwrap().kill().await;
     until_node_owns_nothing(&trial, victim).await;
     let summary = load.end().await.unwrap();
@@ -46,7 +36,7 @@ async fn the_count_is_exact_when_the_raft_leader_is_killed() {
 async fn a_frozen_owner_that_wakes_up_changes_nothing() {
     let mut trial = Trial::start().await.unwrap();
     let load = trial.start_load(&[]).unwrap();
-    let leader = leader(&trial).await;
+    let leader = trial.leader().await.unwrap();
     let owners = trial.shards_by_owner().await.unwrap();
     let zombie = *owners.keys().find(|node| **node != leader).expect("shards are spread over nodes");
     trial.cluster.node(zombie).unwrap().pause();

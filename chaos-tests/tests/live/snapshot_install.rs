@@ -59,10 +59,7 @@ async fn an_empty_node_gets_a_snapshot_where_the_log_is_purged_and_the_count_is_
     trial.cluster.node(NEWCOMER).unwrap().until_logged("installing a snapshot").await.unwrap();
 
     // From here on a majority of the four needs the newcomer: its vote, and what it holds.
-    let leader = eventually("there is a leader", HANG_MAX, async || {
-        trial.cluster.client.cluster().await?.groups[0].leader.context("no leader")
-    });
-    let leader = leader.await.unwrap();
+    let leader = trial.leader().await.unwrap();
     trial.cluster.node(if leader == NEWCOMER { 1 } else { leader }).unwrap().kill().await;
     let counted = |view: &ClusterView| view.shards().values().map(|shard| shard.outcomes.read).sum::<u64>();
     let before = counted(&trial.view().await.unwrap());

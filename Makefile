@@ -27,7 +27,7 @@ FLAME_PACKAGES := linux-perf
 # Where `bench-batch` keeps the day that it makes, and the engines that it asks.
 BATCH_FOLDER := $(HOME)/.cache/clicktally/batch
 
-.PHONY: help deps build demo test trial lint verify fix bench bench-peers bench-flame bench-budget bench-capture bench-batch bench-budget-race bench-serve bench-sink bench-pacing bench-freshness bench-failover clients fuzz-api fuzz-logs chaos chaos-mutants sim sim-mutants
+.PHONY: help deps build verifier demo test trial lint verify fix bench bench-peers bench-flame bench-budget bench-capture bench-batch bench-budget-race bench-serve bench-sink bench-pacing bench-freshness bench-failover clients fuzz-api fuzz-logs chaos chaos-mutants sim sim-mutants
 
 help: ## Prints this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -38,6 +38,11 @@ deps: ## Installs missing packages with apt-get on Debian and Ubuntu; elsewhere 
 build: deps ## Builds the binary with the profile that tests and the demo share.
 	$(BUILD) --bin clicktally
 	@echo "$$CARGO_TARGET_DIR/debug/clicktally"
+
+verifier: ## Builds verify-invoice for advertisers: on Linux one static file, which needs no library.
+	host=$$(rustc --print host-tuple) && RUSTFLAGS='-C target-feature=+crt-static -C strip=symbols' \
+		$(CARGO) build --locked --release --target "$$host" -p clicktally-proof --bin verify-invoice && \
+		echo "$$CARGO_TARGET_DIR/$$host/release/verify-invoice"
 
 demo: deps ## Runs the main job on three nodes with a kill in mid-stream; KEEP=1 keeps it up, CLICKS=… is the size.
 	$(BUILD) --bin clicktally_under_test --bin demo

@@ -178,6 +178,7 @@ mutants! {
         CreditUnsent = "credit-unsent": "what an invoice billed too much is not given back",
         NumberReused = "number-reused": "two invoices get the same number",
         InvoiceBackdated = "invoice-backdated": "an issuer whose clock is behind dates an invoice before the last one",
+        CollisionUnexplained = "collision-unexplained": "a click that the stream took for a copy of another one looks lost",
         AmountsUncompared = "amounts-uncompared": "a reconciliation compares clicks only, so that a price that never arrived goes unnoticed (this happened once)",
         AmountsCancel = "amounts-cancel": "what the stream charged too much in one window hides what it charged too little in another",
         FinalityOfAllGroups = "finality-of-all-groups": "a final window of one group closes the windows of all groups (this happened once)",

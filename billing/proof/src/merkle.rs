@@ -138,9 +138,15 @@ mod tests {
 
     #[test]
     fn a_proof_about_a_thousand_million_records_has_thirty_hashes() {
-        // The depth grows by one with each doubling.
-        let lengths = [1, 2, 4, 1_024].map(|size| inclusion_proof(&leaves(size), 0).unwrap().len());
-        assert_eq!(lengths, [0, 1, 2, 10]);
-        assert!(1_000_000_000_u64.next_power_of_two().ilog2() as usize * size_of::<Hash>() <= 960);
+        // All records are equal, so the root of each whole subtree follows from that of its half.
+        let leaf = leaf_hash(b"record");
+        let whole: Vec<Hash> = std::iter::successors(Some(leaf), |half| Some(node_hash(half, half))).take(30).collect();
+        let size = 1_000_000_000_u64;
+        // A tree is made of one whole subtree for each bit of its size, with the smallest at the right.
+        let parts = (0..29).filter(|bit| size >> bit & 1 == 1).map(|bit| whole[bit]);
+        let right = parts.reduce(|right, left| node_hash(&left, &right)).unwrap();
+        let proof = [&whole[..29], &[right]].concat();
+        assert_eq!(verify_inclusion(&leaf, 0, size, &proof, &node_hash(&whole[29], &right)), Ok(()));
+        assert_eq!(size_of_val(proof.as_slice()), 960);
     }
 }

@@ -137,14 +137,29 @@ fn what_is_signed_and_wrong_is_named() {
 
 #[test]
 fn no_single_bit_can_be_flipped() {
-    let text = bundle(&[billed(0, 1, 9, 0), billed(1, 2, 3, 2)], |_| {}).written().into_bytes();
-    for bit in 0..text.len() * 8 {
-        let mut flipped = text.clone();
-        flipped[bit / 8] ^= 1 << (bit % 8);
-        let is_refused =
-            std::str::from_utf8(&flipped).is_err() || judged(std::str::from_utf8(&flipped).unwrap()).is_err();
-        assert!(is_refused, "bit {bit} of {}", text.len() * 8);
+    let mut flips = 0;
+    for clicks in 1.. {
+        let text = bundle(&[billed(0, 1, clicks, 0), billed(1, 2, 3, 2)], |_| {}).written().into_bytes();
+        for bit in 0..text.len() * 8 {
+            let mut flipped = text.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            let is_taken = std::str::from_utf8(&flipped).is_ok_and(|flipped| judged(flipped).is_ok());
+            assert!(!is_taken, "bit {bit} of the proof with {clicks} clicks");
+        }
+        flips += text.len() * 8;
+        if flips >= 100_000 {
+            break;
+        }
     }
+}
+
+#[test]
+#[allow(clippy::disallowed_methods)] // The time is printed, and not judged.
+fn a_line_of_ten_thousand_clicks_is_verified() {
+    let text = bundle(&[billed(0, 1, 10_000, 0)], |_| {}).written();
+    let began = std::time::Instant::now();
+    assert_eq!(judged(&text).unwrap().clicks, 10_000);
+    println!("{} bytes are read and verified in {:?}", text.len(), began.elapsed());
 }
 
 fn run(program: &mut Command, path: &Path) -> Option<bool> {

@@ -42,7 +42,7 @@ const PRICE: &str =
 
 /// What the copies of one click have in common. The click id alone is a hash, which two clicks may share.
 const IDENTITY: &str = "shard, click_id, source, event_id";
-const LOG_ORDER: &str = "log_generation, log_offset, position";
+pub(super) const LOG_ORDER: &str = "log_generation, log_offset, position";
 
 /// The condition for a copy that says something else than the first one.
 pub(super) const CONFLICTS: &str = "copy > 1 AND (campaign_id <> first_campaign OR ad_id <> first_ad

@@ -1,11 +1,29 @@
-//! A day's clicks, counted and staged in PostgreSQL.
+//! A day's clicks before they are counted, and when they are staged in PostgreSQL.
 
+use std::sync::Arc;
+
+use clicktally_archive_file::Verdicts;
 use clicktally_archive_file::scan::SetAside;
-use clicktally_database::Database;
-use clicktally_database::billing::{Stage, StagedCell};
+use clicktally_database::billing::{ManifestFile, Stage, StagedCell};
+use clicktally_database::{Database, Day};
 
+use super::options::BatchOptions;
 use super::totals::StagedTotals;
+use crate::archive::ArchiveStore;
+use crate::bill::TermsInterval;
 use crate::error::BillingError;
+
+/// What both ways of counting are given.
+#[derive(Clone, Copy)]
+pub(super) struct UncountedDay<'a> {
+    pub(super) database: &'a Database,
+    pub(super) store: &'a ArchiveStore,
+    pub(super) day: Day,
+    pub(super) files: &'a [ManifestFile],
+    pub(super) verdicts: &'a Arc<Verdicts>,
+    pub(super) terms: &'a [TermsInterval],
+    pub(super) options: &'a BatchOptions,
+}
 
 pub(super) struct CountedDay {
     pub(super) stage: Stage,

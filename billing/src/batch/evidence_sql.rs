@@ -10,7 +10,7 @@ use clicktally_database::reports::LateRecord;
 use clicktally_proto::event_time::UnixMillis;
 
 use super::cell_columns::{cells_of, numbers, texts};
-use super::clicks_sql::{CONFLICTS, ShardQuery, copies_sql, strayed_sql, unsigned_sql};
+use super::clicks_sql::{CONFLICTS, LOG_ORDER, ShardQuery, copies_sql, strayed_sql, unsigned_sql};
 use crate::error::BillingError;
 
 /// Why a side counts a click, or a copy of one, that the other does not.
@@ -23,7 +23,7 @@ pub(crate) enum Evidence<'a> {
     Skipped(&'a [LogGap]),
     /// The batch counts it from an import.
     Imported,
-    /// An earlier click has its id. The stream takes it for a copy, as long as it remembers that id.
+    /// An earlier click of its minute has its id, so the stream takes it for a copy.
     Collision,
     /// Only a verdict makes it valid.
     MadeValid,
@@ -46,7 +46,11 @@ pub(crate) struct EvidentClick {
 }
 
 /// Some records, as what follows `FROM` and what follows `WHERE`.
-type Selection = (&'static str, String);
+type Selection = (String, String);
+
+fn of_copies(condition: &str) -> Selection {
+    ("copies".to_owned(), condition.to_owned())
+}
 
 impl ShardQuery {
     /// The clicks that the evidence is about, by window.
@@ -76,7 +80,7 @@ impl ShardQuery {
 
     /// The copies that say something else than the first one, in the order of their times.
     pub(crate) async fn conflicts(&self, limit: usize) -> Result<Vec<EvidentClick>, BillingError> {
-        self.named_clicks(("copies", CONFLICTS.to_owned()), limit).await
+        self.named_clicks(of_copies(CONFLICTS), limit).await
     }
 
     async fn named_clicks(&self, selection: Selection, limit: usize) -> Result<Vec<EvidentClick>, BillingError> {
@@ -113,17 +117,20 @@ impl ShardQuery {
             Evidence::Late(late) => {
                 self.register("late", late_batch(late)?)?;
                 let clicks = "copies JOIN late ON click_id = late_click_id AND log_offset = late_offset";
-                (clicks, "copy = 1 AND is_valid".to_owned())
+                (clicks.to_owned(), "copy = 1 AND is_valid".to_owned())
             }
             Evidence::Skipped(gaps) => {
                 let ranges: Vec<String> = gaps.iter().map(within).collect();
-                ("copies", format!("copy = 1 AND is_valid AND ({})", ranges.join(" OR ")))
+                of_copies(&format!("copy = 1 AND is_valid AND ({})", ranges.join(" OR ")))
             }
-            Evidence::Imported => ("copies", format!("copy = 1 AND is_valid AND log_generation = {IMPORTS}")),
-            Evidence::Collision => ("copies", "collides AND is_valid".to_owned()),
-            Evidence::MadeValid => ("copies", "copy = 1 AND is_overruled AND is_valid".to_owned()),
-            Evidence::MadeInvalid => ("copies", "copy = 1 AND is_overruled AND NOT is_valid".to_owned()),
-            Evidence::Strayed => ("copies", strayed_sql()),
+            Evidence::Imported => of_copies(&format!("copy = 1 AND is_valid AND log_generation = {IMPORTS}")),
+            Evidence::Collision => {
+                let of_id = format!("row_number() OVER (PARTITION BY shard, click_id, minute ORDER BY {LOG_ORDER})");
+                (format!("(SELECT *, {of_id} AS of_id FROM copies)"), "copy = 1 AND of_id > 1 AND is_valid".to_owned())
+            }
+            Evidence::MadeValid => of_copies("copy = 1 AND is_overruled AND is_valid"),
+            Evidence::MadeInvalid => of_copies("copy = 1 AND is_overruled AND NOT is_valid"),
+            Evidence::Strayed => of_copies(&strayed_sql()),
         }))
     }
 

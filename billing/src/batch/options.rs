@@ -1,5 +1,6 @@
 //! What a batch run is told besides its day.
 
+use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +28,8 @@ pub struct BatchOptions {
     pub repeats_within: Duration,
     /// Memory for the clicks of one shard. A larger shard is counted in parts, and SQL sorts it on disk.
     pub memory_bytes_max: usize,
+    /// How many shards a scan counts at once. Each has a thread, and that memory.
+    pub shards_at_once: NonZero<usize>,
     pub counting: Counting,
     /// Where SQL is carried out. `None`: in this program.
     pub executors: Option<Executors>,
@@ -43,6 +46,7 @@ impl Default for BatchOptions {
             margin_ms: 60 * 60_000,
             repeats_within: Duration::from_secs(7 * 24 * 3_600),
             memory_bytes_max: 512 << 20,
+            shards_at_once: NonZero::<usize>::MIN,
             counting: Counting::default(),
             executors: None,
             max_ahead_ms: EventTimeRules::default().max_ahead_ms,

@@ -7,29 +7,22 @@ use futures::StreamExt;
 
 use super::cell_columns::cells_of;
 use super::clicks_sql::{ShardQuery, by_shard};
-use super::counted_day::CountedDay;
+use super::counted_day::{CountedDay, UncountedDay};
 use super::options::BatchOptions;
 use super::texts::ArrivedTexts;
 use super::totals::StagedTotals;
 use crate::archive::{ArchiveStore, require_hash};
-use crate::bill::TermsInterval;
 use crate::error::BillingError;
 
 /// How often a day is begun if executors fail. Each time, those that do not answer are left out.
 const ATTEMPTS: u32 = 3;
 
-pub(super) async fn query_day(
-    database: &Database,
-    store: &ArchiveStore,
-    (day, files): (Day, &[ManifestFile]),
-    verdicts: &Verdicts,
-    terms: &[TermsInterval],
-    options: &BatchOptions,
-) -> Result<CountedDay, BillingError> {
+pub(super) async fn query_day(uncounted: UncountedDay<'_>) -> Result<CountedDay, BillingError> {
+    let UncountedDay { store, day, files, options, .. } = uncounted;
     verify_files(store, files).await?;
     let mut attempt = 1;
     loop {
-        match count_day(database, store, (day, files), verdicts, terms, options).await {
+        match count_day(uncounted).await {
             Err(BillingError::Query(error)) if options.executors.is_some() && attempt < ATTEMPTS => {
                 tracing::warn!(%day, attempt, %error, "a query failed on the executors, so the day is counted again");
                 attempt += 1;
@@ -40,14 +33,8 @@ pub(super) async fn query_day(
 }
 
 /// Has a stage of its own, so nothing is left of an attempt that failed.
-async fn count_day(
-    database: &Database,
-    store: &ArchiveStore,
-    (day, files): (Day, &[ManifestFile]),
-    verdicts: &Verdicts,
-    terms: &[TermsInterval],
-    options: &BatchOptions,
-) -> Result<CountedDay, BillingError> {
+async fn count_day(uncounted: UncountedDay<'_>) -> Result<CountedDay, BillingError> {
+    let UncountedDay { database, store, day, files, verdicts, terms, options } = uncounted;
     let texts = ArrivedTexts::read(store, day, files, options).await?;
     texts.keep(database).await?;
     let without_id = texts.without_id(database).await?;

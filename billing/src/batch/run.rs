@@ -7,7 +7,7 @@ use clicktally_proto::clock::Clock;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-use super::counted_day::CountedDay;
+use super::counted_day::{CountedDay, UncountedDay};
 use super::options::{BatchOptions, Counting};
 use super::queried_day::query_day;
 use super::scanned_day::scan_day;
@@ -68,9 +68,11 @@ pub async fn run(
     let verdicts = files.read_verdicts(store, options).await?;
     let terms = TermsTimeline::new(all_terms(database).await?);
     let intervals = terms.intervals();
+    let uncounted =
+        UncountedDay { database, store, day, files: &files.clicks, verdicts: &verdicts, terms: &intervals, options };
     let counted = match options.counting {
-        Counting::Scan => scan_day(database, store, (day, &files.clicks), &verdicts, &intervals, options).await?,
-        Counting::Sql => query_day(database, store, (day, &files.clicks), &verdicts, &intervals, options).await?,
+        Counting::Scan => scan_day(uncounted).await?,
+        Counting::Sql => query_day(uncounted).await?,
     };
     let CountedDay { mut stage, totals, set_aside } = counted;
 

@@ -1,38 +1,45 @@
 //! Counts a day in one pass over the columns of each file (`clicktally_archive_file::scan`).
+//!
+//! Workers take shard after shard, and PostgreSQL takes their cells meanwhile. Nothing that is made of the cells
+//! depends on their order.
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-use clicktally_archive_file::scan::{Allowed, IdentityPart, ScanMemory, ScannedCell, ShardScan};
-use clicktally_archive_file::{FileError, Verdicts};
+use clicktally_archive_file::FileError;
+use clicktally_archive_file::scan::{
+    Allowed, ArchivedText, IdentityPart, ScanMemory, ScannedCell, SetAside, ShardScan,
+};
 use clicktally_database::billing::{ManifestFile, StagedCell};
-use clicktally_database::{Database, Day};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::CampaignId;
 use foldhash::fast::FixedState;
+use futures::future::try_join_all;
+use tokio::sync::mpsc;
 
 use super::clicks_sql::by_shard;
-use super::counted_day::CountedDay;
-use super::options::BatchOptions;
+use super::counted_day::{CountedDay, UncountedDay};
 use super::row_progress::RowProgress;
 use super::texts::ArrivedTexts;
 use crate::archive::{ArchiveStore, require_hash, sha256_of};
 use crate::bill::TermsInterval;
 use crate::error::{BillingError, bigint, unsigned};
 
-/// Cells sent to PostgreSQL in one statement, and those of one minute more.
+/// Cells sent to PostgreSQL in one statement.
 const CELLS_PER_COPY: usize = 65_536;
 
 type RevisionOf = Box<dyn Fn(CampaignId, UnixMillis, UnixMillis) -> i64 + Send>;
 
-pub(super) async fn scan_day(
-    database: &Database,
-    store: &ArchiveStore,
-    (day, files): (Day, &[ManifestFile]),
-    verdicts: &Arc<Verdicts>,
-    terms: &[TermsInterval],
-    options: &BatchOptions,
-) -> Result<CountedDay, BillingError> {
+/// What a worker hands over.
+enum Found {
+    Cells(Vec<StagedCell>),
+    /// What a part of a shard has besides its cells.
+    Rest(SetAside, Vec<ArchivedText>),
+}
+
+pub(super) async fn scan_day(uncounted: UncountedDay<'_>) -> Result<CountedDay, BillingError> {
+    let UncountedDay { database, store, day, files, verdicts, terms, options } = uncounted;
     let terms = Arc::new(TermsOfCampaigns::new(terms)?);
     let mut allowed = Allowed {
         span: day.start_ms()..day.end_ms(),
@@ -41,15 +48,23 @@ pub(super) async fn scan_day(
         verdicts: Arc::clone(verdicts),
         memory_bytes_max: options.memory_bytes_max,
     };
-    let mut memory = ScanMemory::default();
+    let shards: Vec<Vec<&ManifestFile>> = by_shard(files).map(|(_, files)| files).collect();
     loop {
         options.progress.begin(files.iter().map(|file| file.rows).sum());
         let mut counted = CountedDay::begin(database).await?;
-        let mut texts = ArrivedTexts::default();
-        let scanner = Scanner { store, allowed: &allowed, terms: &terms, progress: &options.progress };
-        for (_, files) in by_shard(files) {
-            scanner.count_shard(&files, &mut counted, &mut texts, &mut memory).await?;
-        }
+        let scanner = Scanner {
+            store,
+            allowed: &allowed,
+            terms: &terms,
+            progress: &options.progress,
+            shards: &shards,
+            taken: AtomicUsize::new(0),
+        };
+        let (to_stage, found) = mpsc::channel(1);
+        // The channel closes when the last worker has ended.
+        let workers = std::iter::repeat_n(to_stage, options.shards_at_once.get());
+        let workers = try_join_all(workers.map(|to_stage| scanner.work(to_stage)));
+        let (_, texts) = tokio::try_join!(workers, stage(found, &mut counted))?;
         texts.keep(database).await?;
         let without_id = texts.without_id(database).await?;
         let without_id = without_id.into_iter().map(|(id, text)| Ok((unsigned(id, "the id of a text")?, text)));
@@ -62,51 +77,52 @@ pub(super) async fn scan_day(
     }
 }
 
-/// What all shards of a day are counted with.
+/// Returns the texts of all shards.
+async fn stage(mut found: mpsc::Receiver<Found>, counted: &mut CountedDay) -> Result<ArrivedTexts, BillingError> {
+    let mut texts = ArrivedTexts::default();
+    while let Some(found) = found.recv().await {
+        match found {
+            Found::Cells(cells) => counted.add(&cells).await?,
+            Found::Rest(set_aside, named) => {
+                counted.set_aside += set_aside;
+                texts.add(named)?;
+            }
+        }
+    }
+    Ok(texts)
+}
+
+/// What the workers of a day share.
 struct Scanner<'a> {
     store: &'a ArchiveStore,
     allowed: &'a Allowed,
     terms: &'a Arc<TermsOfCampaigns>,
     progress: &'a RowProgress,
+    /// The files of each.
+    shards: &'a [Vec<&'a ManifestFile>],
+    /// How many of them a worker has begun.
+    taken: AtomicUsize,
 }
 
 impl Scanner<'_> {
-    async fn count_shard(
-        &self,
-        files: &[&ManifestFile],
-        counted: &mut CountedDay,
-        texts: &mut ArrivedTexts,
-        memory: &mut ScanMemory,
-    ) -> Result<(), BillingError> {
-        let progress = self.progress;
-        let mut parts = vec![IdentityPart::default()];
-        while let Some(part) = parts.pop() {
-            let read_before = progress.read();
-            let scan = match self.scan_files(files, part, std::mem::take(memory)).await {
-                Err(BillingError::ArchiveFile(full @ FileError::MemoryFull { .. })) => {
-                    parts.extend(part.halves().ok_or(full)?);
-                    let rows: u64 = files.iter().map(|file| file.rows).sum();
-                    progress.add_expected(rows + progress.read() - read_before);
-                    continue;
-                }
-                scan => scan?,
-            };
-            counted.set_aside += scan.aside();
-            let finished = tokio::task::spawn_blocking(|| scan.finish()).await;
-            let (cells, named) = finished.map_err(|error| BillingError::Worker(error.to_string()))?;
-            texts.add(named)?;
-            let mut pending: Vec<StagedCell> = Vec::new();
-            for minute in cells.by_minute() {
-                for cell in minute {
-                    pending.push(staged(cell)?);
-                }
-                if pending.len() >= CELLS_PER_COPY {
-                    counted.add(&pending).await?;
-                    pending.clear();
+    async fn work(&self, to_stage: mpsc::Sender<Found>) -> Result<(), BillingError> {
+        let mut memory = ScanMemory::default();
+        while let Some(files) = self.shards.get(self.taken.fetch_add(1, Ordering::Relaxed)) {
+            let mut parts = vec![IdentityPart::default()];
+            while let Some(part) = parts.pop() {
+                let mut rows_read = 0;
+                match self.scan_files(files, part, std::mem::take(&mut memory), &mut rows_read).await {
+                    Err(BillingError::ArchiveFile(full @ FileError::MemoryFull { .. })) => {
+                        parts.extend(part.halves().ok_or(full)?);
+                        self.progress.add_expected(files.iter().map(|file| file.rows).sum::<u64>() + rows_read);
+                    }
+                    scan => {
+                        let (scan, to_stage) = (scan?, to_stage.clone());
+                        let handed = tokio::task::spawn_blocking(move || hand_over(scan, &to_stage)).await;
+                        memory = handed.map_err(|error| BillingError::Worker(error.to_string()))??;
+                    }
                 }
             }
-            counted.add(&pending).await?;
-            *memory = cells.into_memory();
         }
         Ok(())
     }
@@ -117,8 +133,9 @@ impl Scanner<'_> {
         files: &[&ManifestFile],
         part: IdentityPart,
         memory: ScanMemory,
+        rows_read: &mut u64,
     ) -> Result<ShardScan<RevisionOf>, BillingError> {
-        let Scanner { store, allowed, terms, progress } = *self;
+        let Scanner { store, allowed, terms, progress, .. } = *self;
         let terms = Arc::clone(terms);
         let revision_of: RevisionOf =
             Box::new(move |campaign, time_ms, arrival_ms| terms.revision(campaign, time_ms, arrival_ms));
@@ -145,9 +162,27 @@ impl Scanner<'_> {
             scan = counted.map_err(|error| BillingError::Worker(error.to_string()))??;
             content = next?;
             progress.add_read(rows);
+            *rows_read += rows;
         }
         Ok(scan)
     }
+}
+
+/// Finds the cells, and waits until the stage has room for them. Returns the memory for the next scan.
+fn hand_over(scan: ShardScan<RevisionOf>, to_stage: &mpsc::Sender<Found>) -> Result<ScanMemory, BillingError> {
+    let send = |found| to_stage.blocking_send(found).map_err(|_| BillingError::Worker("the run has ended".to_owned()));
+    let set_aside = scan.aside();
+    let (cells, named) = scan.finish();
+    send(Found::Rest(set_aside, named))?;
+    let mut pending = Vec::with_capacity(CELLS_PER_COPY);
+    for cell in cells.by_minute().flatten() {
+        pending.push(staged(cell)?);
+        if pending.len() == CELLS_PER_COPY {
+            send(Found::Cells(std::mem::replace(&mut pending, Vec::with_capacity(CELLS_PER_COPY))))?;
+        }
+    }
+    send(Found::Cells(pending))?;
+    Ok(cells.into_memory())
 }
 
 fn staged(cell: ScannedCell) -> Result<StagedCell, BillingError> {

@@ -24,7 +24,7 @@ pub struct OneSided {
     pub skipped: BTreeMap<WindowKey, i64>,
     /// It was imported, and never in the log.
     pub imported: BTreeMap<WindowKey, i64>,
-    /// An earlier click has its click id.
+    /// An earlier click of its minute has its click id.
     pub collisions: BTreeMap<WindowKey, i64>,
     /// A verdict says so, and the rules at capture do not.
     pub made_valid: BTreeMap<WindowKey, i64>,

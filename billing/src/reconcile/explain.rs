@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use clicktally_proto::fault::{Mutant, is_broken};
+
 /// Why batch and stream differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cause {
@@ -91,7 +93,7 @@ pub struct ComparedWindow {
     pub skipped: i64,
     /// Valid clicks that the batch counts from an import.
     pub imported: i64,
-    /// Valid clicks that have the click id of an earlier one.
+    /// Valid clicks that have the click id of an earlier one of their minute.
     pub collisions: i64,
     /// Clicks that only a verdict makes valid, and those that only a verdict makes invalid.
     pub made_valid: i64,
@@ -119,7 +121,7 @@ pub fn explain(window: &ComparedWindow) -> BTreeMap<Cause, i64> {
         attribute(Cause::Late, window.late);
         attribute(Cause::Skipped, window.skipped);
         attribute(Cause::Imported, window.imported);
-        attribute(Cause::Collision, window.collisions);
+        attribute(Cause::Collision, if is_broken(Mutant::CollisionUnexplained) { 0 } else { window.collisions });
         attribute(Cause::Invalid, window.made_valid.max(window.stream_invalid - window.batch_invalid));
         attribute(Cause::StreamPending, if window.is_final { 0 } else { i64::MAX });
     } else {

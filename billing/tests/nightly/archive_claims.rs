@@ -17,7 +17,7 @@ use clicktally_proto::clock::SystemClock;
 use sqlx::Row;
 
 use crate::clicks::{HANG_MAX, generate, produce, produce_transaction};
-use crate::environment::{Environment, World, duty};
+use crate::environment::{Environment, World, duty, is_killed_at};
 use crate::recount::recount;
 
 /// Ranges of each shard follow each other from 0 to the end of the log, and hold as many rows as were produced.
@@ -46,7 +46,7 @@ pub(crate) async fn a_kill_between_upload_and_manifest_leaves_no_gap_and_no_copy
     assert!(expected.malformed > 0);
     produce(&world, &records);
     for point in ["archive.after_upload:3", "archive.after_manifest:4", "archive.after_upload:1"] {
-        assert!(world.archive_killed_at(point, 20), "{point} was never reached");
+        assert!(is_killed_at(point, world.archiving(&world.database_url, 20)), "{point} was never reached");
         let archived: u64 = archived_offsets(&world.database, ArchivedStream::Clicks).await.unwrap().values().sum();
         assert!(archived > 0 && archived < world.log_ends().await.values().sum());
     }

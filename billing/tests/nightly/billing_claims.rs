@@ -445,10 +445,11 @@ pub(crate) async fn every_way_of_counting_gives_the_same_rows(environment: &Envi
     let days = archived_days(&world.database).await.unwrap();
     let mut dumps = Vec::new();
     // With so little memory, each shard is counted in parts.
-    for (counting, memory_bytes_max) in
-        [(Counting::Sql, 64 << 20), (Counting::Scan, 64 << 20), (Counting::Scan, 32 << 10)]
+    for (counting, memory_bytes_max, shards_at_once) in
+        [(Counting::Sql, 64 << 20, 1), (Counting::Scan, 64 << 20, 1), (Counting::Scan, 32 << 10, 3)]
     {
-        let options = BatchOptions { counting, memory_bytes_max, ..BatchOptions::default() };
+        let shards_at_once = shards_at_once.try_into().unwrap();
+        let options = BatchOptions { counting, memory_bytes_max, shards_at_once, ..BatchOptions::default() };
         for day in &days {
             run(&world.database, &world.store, *day, &options, &SystemClock).await.unwrap();
             let (read, expected) = (options.progress.read(), options.progress.expected());

@@ -15,7 +15,7 @@ use clicktally_proto::clock::{Clock, SystemClock};
 use crate::archive_claims::assert_complete;
 use crate::billing_claims::{count, run_day, set_catalogue, windows_of_batch};
 use crate::clicks::{HOUR_MS, NOON_MS, generate, produce};
-use crate::environment::{Environment, World, hold, is_killed_at};
+use crate::environment::{Environment, World, child, hold, is_killed_at};
 use crate::recount::recount;
 
 /// Set for a child process that merges until it dies: `database-url folder`.
@@ -75,7 +75,7 @@ pub(crate) async fn merged_files_give_the_same_bill_whatever_dies(environment: &
     let small = all_files(&world.database).await.unwrap();
     let task = format!("{} {}", world.database_url, world.folder.path().display());
     for point in ["compaction.after_manifest:2", "compaction.after_upload:3"] {
-        assert!(is_killed_at(point, CHILD, &task), "{point} was never reached");
+        assert!(is_killed_at(point, child(CHILD, &task)), "{point} was never reached");
     }
     assert_eq!(verify_archive(&world.database, &world.store).await.unwrap().orphans.len(), 1);
     remove_orphans(&world.database, &world.store).await.unwrap();

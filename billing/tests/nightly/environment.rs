@@ -119,18 +119,23 @@ impl World {
         self.archiver(200).await.archive_until(&ends).await.unwrap();
     }
 
-    /// Archives in another process that is killed at a point; true if it was.
-    pub(crate) fn archive_killed_at(&self, point: &str, file_records_max: usize) -> bool {
+    /// Another process that archives everything in the log.
+    pub(crate) fn archiving(&self, database_url: &str, file_records_max: usize) -> Command {
         let folder = self.folder.path().to_str().unwrap();
-        let task = format!("{} {} {} {folder} {file_records_max}", self.brokers, self.topic, self.database_url);
-        is_killed_at(point, CHILD, &task)
+        child(CHILD, &format!("{} {} {database_url} {folder} {file_records_max}", self.brokers, self.topic))
     }
 }
 
-/// Starts this program again, with a task in the variable `child`. True if it was killed at the point.
-pub(crate) fn is_killed_at(point: &str, child: &str, task: &str) -> bool {
+/// This program again, with a task in a variable.
+pub(crate) fn child(variable: &str, task: &str) -> Command {
     let mut program = Command::new(std::env::current_exe().unwrap());
-    !program.env(child, task).env("CLICKTALLY_FAIL_AT", point).stderr(Stdio::null()).status().unwrap().success()
+    program.env(variable, task).stderr(Stdio::null());
+    program
+}
+
+/// Runs the child. True if it was killed at the point.
+pub(crate) fn is_killed_at(point: &str, mut child: Command) -> bool {
+    !child.env("CLICKTALLY_FAIL_AT", point).status().unwrap().success()
 }
 
 /// The duty of archiving clicks.

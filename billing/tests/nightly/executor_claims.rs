@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use axum::Router;
 use axum::extract::Request;
-use axum::http::StatusCode;
-use axum::middleware::{Next, from_fn};
+use axum::http::{HeaderValue, StatusCode};
+use axum::middleware::{Next, from_fn, map_request};
 use axum::response::IntoResponse;
 use axum::serve::ListenerExt;
 use clicktally_billing::archive::ArchiveStore;
@@ -15,6 +16,7 @@ use clicktally_billing::{BillingError, Day};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::SystemClock;
 use clicktally_proto::verdict::{TrafficClass, VerdictTier};
+use datafusion_distributed::Worker;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
@@ -47,7 +49,10 @@ impl Fleet {
             asked_in_vain.fetch_add((has_failed && is("/GetWorkerInfo")).into(), Ordering::Relaxed);
             async move { if has_failed { StatusCode::SERVICE_UNAVAILABLE.into_response() } else { next.run(request).await } }
         });
-        let service = executor_service(store, 64 << 20, None).unwrap().layer(count);
+        self.serve(executor_service(store, 64 << 20, None).unwrap().layer(count)).await;
+    }
+
+    async fn serve(&mut self, service: Router) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         self.addresses.push(listener.local_addr().unwrap().to_string());
         let listener = listener.tap_io(|stream| drop(stream.set_nodelay(true)));
@@ -132,5 +137,20 @@ pub(crate) async fn a_run_without_executors_says_why_and_writes_nothing(environm
     }
     let error = refusal(elsewhere).await.to_string();
     assert!(error.contains("not found"), "they have another archive: {error}");
+
+    let (mut older, mut replaced) = (Fleet::default(), Fleet::default());
+    older.serve(Router::new().fallback_service(Worker::default().with_version("older").into_worker_server())).await;
+    let error = refusal(older).await;
+    assert!(matches!(&error, BillingError::NoExecutor(reasons) if reasons.contains("it is older")), "{error}");
+    // As if they had been replaced by another build after the scheduler asked.
+    for _ in 0..2 {
+        let of_other_build = map_request(async |mut request: Request| {
+            request.headers_mut().insert("clicktally-edition", HeaderValue::from_static("older"));
+            request
+        });
+        replaced.serve(executor_service(&world.store, 64 << 20, None).unwrap().layer(of_other_build)).await;
+    }
+    let error = refusal(replaced).await.to_string();
+    assert!(error.contains("give both the same build"), "{error}");
     assert_eq!(dump(&world).await, Vec::<String>::new());
 }

@@ -54,6 +54,9 @@ pub(crate) async fn clicks_with_one_id_are_billed_explained_and_proven_each_for_
     differing.sort_unstable();
     assert_eq!(differing, [("collision", 1), ("collision", 3)]);
 
+    let of_later = differing_clicks(&world.database, &world.store, later.day, &options, 10).await.unwrap();
+    assert_eq!(of_later, [], "the stream looks for copies within a minute, so it counts this click");
+
     finalize_day(&world, day).await.unwrap();
     finalize_by_override(&world, later.day).await;
     prove_all(&world).await;

@@ -11,6 +11,7 @@ mod billing_claims;
 mod bounds_claims;
 mod clicks;
 mod compaction_claims;
+mod crash_claims;
 mod cube_claims;
 mod currency_claims;
 mod environment;
@@ -39,9 +40,11 @@ mod search_claims;
 mod terms_claims;
 mod tls_claims;
 mod top_ads_claims;
+mod tripwire;
 mod verdict_claims;
 
 use compaction_claims::compact_as_child;
+use crash_claims::bill_as_child;
 use environment::{Environment, archive_as_child};
 use report_claims::roll_up_as_child;
 use s3_claims::use_bucket_as_child;
@@ -61,7 +64,7 @@ macro_rules! claims {
 
 fn main() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    let children = [archive_as_child, roll_up_as_child, compact_as_child, use_bucket_as_child];
+    let children = [archive_as_child, roll_up_as_child, compact_as_child, use_bucket_as_child, bill_as_child];
     if children.iter().any(|child| child(&runtime)) {
         return;
     }
@@ -96,6 +99,8 @@ fn main() {
                 billing_claims::a_day_is_billed_as_a_naive_recount_says_and_never_changes_but_by_memo,
                 billing_claims::every_way_of_counting_gives_the_same_rows,
                 identity_claims::clicks_with_one_id_are_billed_explained_and_proven_each_for_itself,
+                crash_claims::the_books_are_right_at_whichever_request_the_program_or_postgresql_dies,
+                crash_claims::a_commit_that_arrives_when_its_work_is_begun_again_doubles_nothing,
                 executor_claims::executors_give_the_rows_and_proofs_of_one_machine_although_one_fails,
                 executor_claims::a_run_without_executors_says_why_and_writes_nothing,
                 billing_claims::a_file_that_changed_stops_the_batch,

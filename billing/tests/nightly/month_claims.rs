@@ -7,13 +7,15 @@ use clicktally_proto::click::record::Click;
 use clicktally_proto::delivery::{Delivery, LocalTime, Pacing};
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::money::Currency;
-use rand::seq::SliceRandom;
+use clicktally_proto::verdict::{TrafficClass, VerdictTier};
+use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::billing_claims::{finalize_by_override, run_day};
 use crate::clicks::{HOUR_MS, NOON_MS, produce, random_click, record};
 use crate::environment::{Environment, World, partitioner};
+use crate::verdict_claims::Judges;
 
 const DAYS: u64 = 30;
 const CLICKS: usize = 6_000;
@@ -36,7 +38,9 @@ const ORACLE: &str = "
         FROM first JOIN LATERAL (
             SELECT revision, cost_per_click_micros FROM catalog.campaign_terms
             WHERE campaign_id = first.campaign_id AND effective_from <= clicked_at ORDER BY revision DESC LIMIT 1) terms ON true
-        WHERE evidence = 0 AND user_agent !~* 'bot|crawler|spider'),
+        WHERE coalesce(
+            (SELECT is_valid FROM raw_verdict WHERE click_id = first.click_id ORDER BY is_review DESC, produced DESC LIMIT 1),
+            evidence = 0 AND user_agent !~* 'bot|crawler|spider')),
     counted AS (
         SELECT campaign_id, revision, day, count(*) AS clicks, price FROM priced
         WHERE campaign_id NOT IN ($1, $2) GROUP BY campaign_id, revision, day, price
@@ -139,6 +143,23 @@ async fn produce_and_tell(world: &World, clicks: &[Click]) {
     .unwrap();
 }
 
+/// Judges half of them. So later rounds reverse earlier ones.
+async fn judge_and_tell(world: &World, judges: &mut Judges, rng: &mut ChaCha8Rng, suspects: &[Click]) {
+    let mut verdicts = Vec::new();
+    for click in suspects.sample(rng, suspects.len() / 2) {
+        let (traffic, tier) = (*TrafficClass::ALL.choose(rng).unwrap(), *VerdictTier::ALL.choose(rng).unwrap());
+        verdicts.push((click.event_time_ms, (click.click_id, traffic, tier)));
+        sqlx::query("INSERT INTO raw_verdict (click_id, is_valid, is_review) VALUES ($1, $2, $3)")
+            .bind(click.click_id.cast_signed())
+            .bind(traffic == TrafficClass::Valid)
+            .bind(tier == VerdictTier::Review)
+            .execute(&world.pool)
+            .await
+            .unwrap();
+    }
+    judges.judge_dated(world, &verdicts).await;
+}
+
 async fn billed(world: &World, sql: &'static str) -> Vec<Billed> {
     let query = sqlx::query_as(sql).bind(CAPPED.cast_signed()).bind(CAPPED_DAILY.cast_signed());
     query.fetch_all(&world.pool).await.unwrap()
@@ -146,16 +167,24 @@ async fn billed(world: &World, sql: &'static str) -> Vec<Billed> {
 
 pub(crate) async fn a_month_is_billed_as_another_engine_says(environment: &Environment) {
     let world = environment.world().await;
-    let table = "CREATE TABLE raw_click (produced bigserial, click_id bigint, campaign_id bigint, evidence bigint,
-        clicked_at timestamptz, user_agent text)";
-    sqlx::query(table).execute(&world.pool).await.unwrap();
+    let tables = "CREATE TABLE raw_click (produced bigserial, click_id bigint, campaign_id bigint, evidence bigint,
+        clicked_at timestamptz, user_agent text);
+        CREATE TABLE raw_verdict (produced bigserial, click_id bigint, is_valid boolean, is_review boolean);
+        CREATE INDEX ON raw_verdict (click_id)";
+    sqlx::raw_sql(tables).execute(&world.pool).await.unwrap();
     set_terms(&world).await;
     let mut rng = ChaCha8Rng::seed_from_u64(30);
     let mut days: Vec<Day> = (0..DAYS).map(|day| Day::of(NOON_MS + day * 24 * HOUR_MS).unwrap()).collect();
     // After the first round all of it comes days late. With 34 late rounds, a thousand days are run again.
     let late_rounds = std::env::var("CLICKTALLY_LATE_ROUNDS").map_or(1, |rounds| rounds.parse().unwrap());
+    let (mut judges, mut suspects) = (Judges::of(&world).await, Vec::new());
     for count in std::iter::once(CLICKS).chain(std::iter::repeat_n(CLICKS / 10, late_rounds)) {
-        produce_and_tell(&world, &clicks(&mut rng, count)).await;
+        let clicks = clicks(&mut rng, count);
+        produce_and_tell(&world, &clicks).await;
+        // Money that a verdict frees goes to a day that is run after it. So the oracle could not tell a capped sum.
+        let is_uncapped = |click: &Click| ![CAPPED, CAPPED_DAILY].contains(&click.campaign_id);
+        suspects.extend(clicks.into_iter().step_by(20).filter(is_uncapped));
+        judge_and_tell(&world, &mut judges, &mut rng, &suspects).await;
         world.archive_all().await;
         days.shuffle(&mut rng);
         for day in &days {

@@ -102,7 +102,7 @@ pub(crate) async fn a_mistake_of_the_stream_is_counted_again(environment: &Envir
     assert!(after.0 > 50 && after.1 > 50, "{after:?}");
 
     let decision = Decision { by: "ann", reason: "ad 3 was counted twice" };
-    for (recorded, workers) in [(1, 1), (2, 3)] {
+    for (recorded, workers) in [(1, 1), (2, 3), (3, 7)] {
         sqlx::raw_sql(MISTAKES).execute(&world.pool).await.unwrap();
         let wrong = windows(&world).await;
         let found = reconcile_day(&world, days[0]).await;
@@ -133,7 +133,7 @@ pub(crate) async fn a_mistake_of_the_stream_is_counted_again(environment: &Envir
     }
     // A repeat finds nothing, and is not recorded.
     assert_eq!(count_again(&world, &days, 2, Purpose::Mend(decision)).await, Recalculated::default());
-    assert_eq!(count(&world, "SELECT count(*) FROM reports.recalculation WHERE decided_by = 'ann'").await, 2);
+    assert_eq!(count(&world, "SELECT count(*) FROM reports.recalculation WHERE decided_by = 'ann'").await, 3);
     refuses_what_it_cannot_count(&world, days).await;
 }
 

@@ -11,7 +11,7 @@ use clicktally_proto::counts::window_count::WindowCount;
 use clicktally_proto::event_time::Minute;
 
 use crate::billing_claims::count;
-use crate::environment::{Environment, World, eventually, hold, is_killed_at};
+use crate::environment::{Environment, World, child, eventually, hold, is_killed_at};
 
 /// Set for a child process that rolls up until it dies: the URL of its database.
 const CHILD: &str = "CLICKTALLY_TEST_ROLL_UP";
@@ -169,7 +169,7 @@ pub(crate) fn roll_up_as_child(runtime: &tokio::runtime::Runtime) -> bool {
 pub(crate) async fn a_kill_between_sums_and_mark_leaves_nothing_doubled(environment: &Environment) {
     let world = environment.world().await;
     fill(&world).await;
-    assert!(is_killed_at("roll_up.before_mark", CHILD, &world.database_url), "the point is reached");
+    assert!(is_killed_at("roll_up.before_mark", child(CHILD, &world.database_url)), "the point is reached");
     assert_eq!(count(&world, "SELECT count(*) FROM reports.ad_hour").await, 0, "all or nothing");
     roll_up_all(&world.database).await;
     for table in ["ad_minute", "ad_hour", "ad_day", "campaign_hour", "campaign_day", "cube_hour", "cube_day"] {

@@ -38,14 +38,19 @@ impl Judges {
         Judges { topic, ends: BTreeMap::new() }
     }
 
-    /// Sends verdicts, and archives them.
+    /// Sends verdicts on clicks of noon, and archives them.
     pub(crate) async fn judge(&mut self, world: &World, verdicts: &[(u64, TrafficClass, VerdictTier)]) {
+        self.judge_dated(world, &verdicts.iter().map(|verdict| (NOON_MS, *verdict)).collect::<Vec<_>>()).await;
+    }
+
+    /// The same, each with the time of its click.
+    pub(crate) async fn judge_dated(&mut self, world: &World, verdicts: &[(u64, (u64, TrafficClass, VerdictTier))]) {
         let mut records: Vec<(i32, Vec<u8>)> = Vec::new();
-        for (click_id, traffic, tier) in verdicts {
+        for (event_time_ms, (click_id, traffic, tier)) in verdicts {
             let partition = u16::try_from(click_id % PARTITIONS).unwrap();
             let verdict = Verdict {
                 click_id: *click_id,
-                event_time_ms: NOON_MS,
+                event_time_ms: *event_time_ms,
                 traffic: (*traffic).into(),
                 tier: (*tier).into(),
                 decided_at_ms: self.ends.values().sum::<u64>() + 1,

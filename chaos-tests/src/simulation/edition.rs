@@ -69,8 +69,10 @@ impl Edition {
     /// Tiers 0 and 2: clicks have signed prices. Tiers 0 and 1: there is a fourth command level.
     /// Tier 1: snapshots rot more often.
     pub const SIGNED_PRICES: Edition = Edition(22);
+    /// Tier 2: different clicks have one click id.
+    pub const COLLISIONS: Edition = Edition(23);
     /// What fresh seeds are run with.
-    pub const NEWEST: Edition = Edition::SIGNED_PRICES;
+    pub const NEWEST: Edition = Edition::COLLISIONS;
 
     /// `None` for an edition that this build does not know.
     pub fn of(number: u16) -> Option<Edition> {

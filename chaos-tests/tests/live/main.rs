@@ -46,6 +46,7 @@ mod older_copy;
 mod overtaken_shard;
 mod page_walk;
 mod peer_tls;
+mod planted_bug;
 mod playback;
 mod programs;
 mod real_log;

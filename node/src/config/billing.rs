@@ -1,5 +1,6 @@
 //! `[billing]`: how the batch counts a day.
 
+use std::num::NonZero;
 use std::time::Duration;
 
 use clicktally_billing::batch::{BatchOptions, Counting, ExecutorTls, Executors};
@@ -11,6 +12,7 @@ use super::section::section;
 /// The log keeps a record for a week, so a repeat rarely comes later.
 const REPEATS_DAYS_MAX: u64 = 90;
 const MEMORY_MIB_MAX: usize = 1 << 20;
+const SHARDS_AT_ONCE_MAX: usize = 256;
 
 section! {
     #[derive(Debug)]
@@ -21,6 +23,8 @@ section! {
         /// What a run may hold in memory of the clicks of one shard, and again of all verdicts of the day. A larger
         /// shard is counted in parts.
         pub memory_mib: usize = 512, in 16..=MEMORY_MIB_MAX;
+        /// How many shards a run counts at once. Each takes a core, and `memory_mib`.
+        pub shards_at_once: usize = 1, in 1..=SHARDS_AT_ONCE_MAX;
         /// Where `clicktally billing executor` runs. A run then counts by SQL, and they carry out all SQL of billing.
         /// They are called with the certificates of `[cluster]`. Empty: one machine does all the work.
         pub executors: String = String::new(), in OPTIONAL_ADDRESSES;
@@ -43,6 +47,7 @@ impl BillingSection {
             executors,
             repeats_within: Duration::from_secs(self.repeats_within_days * 24 * 3_600),
             memory_bytes_max: self.memory_mib << 20,
+            shards_at_once: NonZero::new(self.shards_at_once).unwrap_or(NonZero::<usize>::MIN),
             ..BatchOptions::default()
         }
     }

@@ -1,5 +1,6 @@
 //! Texts, numbers and times as people and programs write them. Pure.
 
 pub(crate) mod ascii;
+pub mod cause;
 pub mod decimal;
 pub mod time;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::GroupId;
+use clicktally_proto::text::cause::root_cause;
 use reqwest::StatusCode;
 use thiserror::Error;
 
@@ -187,14 +188,4 @@ impl PeerTransport for HttpTransport {
             Err(TransportError::Refused(address.clone(), reason))
         })
     }
-}
-
-/// The root cause of a reqwest error. reqwest's own message names only the URL; the operator needs the end of the
-/// chain.
-fn root_cause(error: &reqwest::Error) -> String {
-    let mut cause: &dyn std::error::Error = error;
-    while let Some(deeper) = cause.source() {
-        cause = deeper;
-    }
-    cause.to_string()
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use clicktally_proto::click::robots::ROBOT_LIST;
+use clicktally_proto::text::cause::root_cause;
 use datafusion::common::exec_datafusion_err;
 use datafusion::error::DataFusionError;
 use datafusion_distributed::grpc::{BoxCloneSyncChannel, create_worker_client};
@@ -64,11 +65,9 @@ impl Links {
 #[async_trait]
 impl ChannelResolver for Links {
     async fn get_worker_client_for_url(&self, url: &Url) -> Result<Box<dyn WorkerChannel>, DataFusionError> {
-        let channel = self.connect(url).await.map_err(|error| {
-            // The error itself says only "transport error".
-            let causes = std::iter::successors(Some(&*error as &dyn std::error::Error), |error| error.source());
-            exec_datafusion_err!("cannot connect to {url}: {}", causes.last().unwrap_or(&*error))
-        })?;
+        let channel = self.connect(url).await;
+        let channel =
+            channel.map_err(|error| exec_datafusion_err!("cannot connect to {url}: {}", root_cause(&*error)))?;
         Ok(create_worker_client(BoxCloneSyncChannel::new(channel)))
     }
 }

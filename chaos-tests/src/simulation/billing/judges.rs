@@ -14,25 +14,20 @@ use super::world::World;
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// Clicks of the simulation have no id besides their offset.
-pub(super) fn id_of(click: &Click) -> u64 {
-    click.offset + 1
-}
-
 pub(super) fn cell_of(click: &Click) -> CellKey {
     (click.campaign_id.cast_signed(), click.ad_id.cast_signed(), Minute::of(click.event_time_ms))
 }
 
 /// By the product's rule.
 pub(super) fn is_valid(click: &Click, verdicts: &Verdicts) -> bool {
-    verdicts.of(id_of(click)).map_or(click.is_valid, |class| class == TrafficClass::Valid)
+    verdicts.of(click.id).map_or(click.is_valid, |class| class == TrafficClass::Valid)
 }
 
 /// What is right: a review counts before any score, and the newest before older ones. `verdicts` are in the order of
 /// the log.
 pub(super) fn is_rightly_valid(click: &Click, verdicts: &[Verdict]) -> bool {
     let mut counts: Option<&Verdict> = None;
-    for verdict in verdicts.iter().filter(|verdict| verdict.click_id == id_of(click)) {
+    for verdict in verdicts.iter().filter(|verdict| verdict.click_id == click.id) {
         let is_review = |verdict: &Verdict| verdict.tier == i32::from(VerdictTier::Review);
         let is_overruled = counts.is_some_and(|before| {
             let is_older = verdict.decided_at_ms < before.decided_at_ms;
@@ -53,12 +48,12 @@ impl World {
         }
         let again = draws.permille(400).then(|| draws.pick(&self.verdicts).map(|verdict| verdict.click_id)).flatten();
         let click = match again {
-            Some(click_id) => self.stream.log.iter().find(|click| id_of(click) == click_id),
+            Some(click_id) => self.stream.log.iter().find(|click| click.id == click_id),
             None => draws.pick(&self.stream.log),
         };
         let Some(click) = click.copied() else { return };
         let verdict = Verdict {
-            click_id: id_of(&click),
+            click_id: click.id,
             event_time_ms: click.event_time_ms,
             traffic: draws.pick(&TrafficClass::ALL).copied().unwrap_or(TrafficClass::Valid).into(),
             tier: draws.pick(&VerdictTier::ALL).copied().unwrap_or(VerdictTier::Review).into(),

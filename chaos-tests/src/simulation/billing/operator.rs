@@ -16,9 +16,9 @@ use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::money::Micros;
 use clicktally_proto::signed_price::click_price;
 
-use super::judges::{cell_of, id_of, is_rightly_valid, is_valid};
+use super::judges::{cell_of, is_rightly_valid, is_valid};
 use super::recount::is_accepted;
-use super::stream::StreamRow;
+use super::stream::{Click, StreamRow};
 use super::tables::{BatchRow, CellKey, DayResults, Seen, StoredDocument, Transaction};
 use super::world::World;
 use crate::checks::{Invariant, Violation};
@@ -179,7 +179,7 @@ impl World {
             let usage = usages.entry((usage.line(), local_day)).or_insert(usage);
             let cell: CellKey = (campaign_id, click.ad_id.cast_signed(), Minute::of(click.event_time_ms));
             let row = results.cells.entry(cell).or_default();
-            let (is_valid, is_judged) = (is_valid(click, &verdicts), verdicts.of(id_of(click)).is_some());
+            let (is_valid, is_judged) = (is_valid(click, &verdicts), verdicts.of(click.id).is_some());
             let (clicks, disputed_clicks) = (i64::from(is_valid), i64::from(!is_valid && is_judged));
             results.by_price.entry(cell).or_default().push(ClicksAtPrice { signed_price, clicks, disputed_clicks });
             if is_valid {
@@ -297,11 +297,15 @@ impl World {
         for click in counted.into_iter().filter(|click| self.stream.late.contains(&click.offset)) {
             *late.entry(cell_of(click)).or_default() += 1;
         }
+        let mut collisions: BTreeMap<CellKey, i64> = BTreeMap::new();
+        for click in self.colliding_clicks(day, results.seen) {
+            *collisions.entry(cell_of(click)).or_default() += 1;
+        }
         let [made_valid, made_invalid] = self.overruled(day, results.seen);
         ComparedDay {
             day,
             windows,
-            one_sided: OneSided { late, made_valid, made_invalid, ..OneSided::default() },
+            one_sided: OneSided { late, collisions, made_valid, made_invalid, ..OneSided::default() },
             gaps: Vec::new(),
             final_windows: self.stream.newest_final_windows(day.start_ms(), self.now_ms),
             unbilled,
@@ -377,12 +381,20 @@ impl World {
     }
 
     /// Valid clicks of the day, by what was in the logs then.
-    pub(super) fn accepted_clicks(&self, day: Day, seen: Seen) -> Vec<&super::stream::Click> {
+    pub(super) fn accepted_clicks(&self, day: Day, seen: Seen) -> Vec<&Click> {
         let verdicts = &self.verdicts[..seen.verdicts];
         self.clicks_of(day, seen).filter(|click| is_rightly_valid(click, verdicts)).collect()
     }
 
-    pub(super) fn clicks_of(&self, day: Day, seen: Seen) -> impl Iterator<Item = &super::stream::Click> {
+    /// Those of them that have the id of an earlier click of their minute.
+    pub(super) fn colliding_clicks(&self, day: Day, seen: Seen) -> Vec<&Click> {
+        let mut ids = BTreeSet::new();
+        let repeated =
+            self.clicks_of(day, seen).filter(|click| !ids.insert((Minute::of(click.event_time_ms), click.id)));
+        repeated.filter(|click| is_rightly_valid(click, &self.verdicts[..seen.verdicts])).collect()
+    }
+
+    pub(super) fn clicks_of(&self, day: Day, seen: Seen) -> impl Iterator<Item = &Click> {
         let (of_day, max_ahead_ms) = (day.start_ms()..day.end_ms(), self.plan.rules.max_ahead_ms);
         let read = self.stream.log.iter().take(seen.records);
         read.filter(move |click| of_day.contains(&click.event_time_ms) && is_accepted(click, max_ahead_ms))

@@ -25,6 +25,8 @@ use clicktally_state::group_state::GroupState;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Click {
     pub(super) offset: u64,
+    /// No record is a copy of another one, but two clicks may have one id.
+    pub(super) id: u64,
     pub(super) campaign_id: CampaignId,
     pub(super) ad_id: AdId,
     pub(super) event_time_ms: UnixMillis,
@@ -108,6 +110,8 @@ pub(super) struct Stream {
     pub(super) accepted: Vec<AcceptedTerms>,
     /// Offsets of the clicks that it declared late.
     pub(super) late: BTreeSet<u64>,
+    /// The ids that it has counted, each with its minute.
+    seen: BTreeSet<(Minute, u64)>,
     /// What its rows say wrongly.
     pub(super) row_errors: BTreeMap<RowKey, StreamRow>,
 }
@@ -175,6 +179,7 @@ impl Stream {
             log: Vec::new(),
             accepted: Vec::new(),
             late: BTreeSet::new(),
+            seen: BTreeSet::new(),
             row_errors: BTreeMap::new(),
         }
     }
@@ -255,11 +260,13 @@ impl Stream {
         for group in self.groups.iter_mut().filter(|group| group.stalled_since_ms.is_none()) {
             let arrived = std::mem::take(&mut group.pending);
             let is_usable = |click: &Click| click.event_time_ms <= rules.newest_ms(click.arrival_ms);
-            let (late, on_time): (Vec<Click>, Vec<Click>) = arrived.into_iter().filter(is_usable).partition(|click| {
-                let watermark_ms = click.arrival_ms.saturating_sub(rules.out_of_orderness_ms);
-                rules.is_final(Minute::of(click.event_time_ms), watermark_ms)
-            });
+            let (late, mut on_time): (Vec<Click>, Vec<Click>) =
+                arrived.into_iter().filter(is_usable).partition(|click| {
+                    let watermark_ms = click.arrival_ms.saturating_sub(rules.out_of_orderness_ms);
+                    rules.is_final(Minute::of(click.event_time_ms), watermark_ms)
+                });
             self.late.extend(late.iter().map(|click| click.offset));
+            on_time.retain(|click| self.seen.insert((Minute::of(click.event_time_ms), click.id)));
             if !on_time.is_empty() {
                 group.count(&on_time);
             }

@@ -1,5 +1,6 @@
 //! What advertisers and browsers do: terms change, and clicks arrive.
 
+use clicktally_billing::Day;
 use clicktally_proto::command::CampaignTerms;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::money::Micros;
@@ -86,7 +87,7 @@ impl World {
             return;
         }
         let now_ms = self.now_ms;
-        let midnight_ms = clicktally_billing::Day::of(now_ms).map_or(now_ms, |day| day.end_ms());
+        let midnight_ms = Day::of(now_ms).map_or(now_ms, |day| day.end_ms());
         let begins = |draws: &mut random::Stream| {
             if draws.permille(500) { midnight_ms } else { now_ms + draws.between(1, 5 * HOUR_MS) }
         };
@@ -109,6 +110,7 @@ impl World {
         for _ in 0..clicks {
             let click = Click {
                 offset: self.stream.log.len() as u64,
+                id: self.click_id(campaign.campaign_id, event_time_ms),
                 campaign_id: campaign.campaign_id,
                 ad_id,
                 event_time_ms,
@@ -126,6 +128,22 @@ impl World {
         Ok(())
     }
 
+    /// Now and then that of a recent click. It is one of the same campaign and day, so that the same shard counts both,
+    /// and the same run reads their verdicts.
+    fn click_id(&mut self, campaign_id: u64, event_time_ms: UnixMillis) -> u64 {
+        let own = self.stream.log.len() as u64 + 1;
+        let Some(draws) = &mut self.draws.collisions else { return own };
+        if !draws.permille(30) {
+            return own;
+        }
+        let is_near =
+            |click: &&Click| (click.campaign_id, Day::of(click.event_time_ms)) == (campaign_id, Day::of(event_time_ms));
+        let recent: Vec<u64> = self.stream.log.iter().rev().filter(is_near).take(6).map(|click| click.id).collect();
+        let Some(id) = draws.pick(&recent) else { return own };
+        self.report.fault("Collision");
+        *id
+    }
+
     /// Mostly just now. Otherwise at an instant at which a rule changes its mind, long ago, or ahead.
     fn event_time(&mut self, campaign_id: u64) -> UnixMillis {
         let draws = &mut self.draws.traffic;
@@ -137,7 +155,7 @@ impl World {
             .filter(|accepted| accepted.terms.campaign_id == campaign_id)
             .map(|accepted| accepted.terms.effective_from_ms)
             .collect();
-        let midnight_ms = clicktally_billing::Day::of(self.now_ms).map_or(self.now_ms, |day| day.start_ms());
+        let midnight_ms = Day::of(self.now_ms).map_or(self.now_ms, |day| day.start_ms());
         let bound_ms = self.now_ms + self.plan.rules.max_ahead_ms;
         match draws.below(20) {
             0..10 => self.now_ms - draws.below(100_000),

@@ -8,6 +8,7 @@ use clicktally_database::billing::LocalDayAmount;
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::money::{Currency, Micros};
 
+use super::judges::{cell_of, is_rightly_valid};
 use super::recount::{self, Bill, LocalDays, terms_of};
 use super::stream::{AcceptedTerms, RowKey, StreamRow};
 use super::world::World;
@@ -28,12 +29,14 @@ const CLOCKS_DIFFER_MS: u64 = 60_000;
 struct RunInputs {
     manifest: String,
     bill: Bill,
+    /// The revision of the terms of each invalid click. They cost nothing, but the results show them by their terms.
+    terms_of_invalid: Vec<Option<u64>>,
     terms_in_database: usize,
 }
 
 impl RunInputs {
     fn is_same_bill(&self, other: &RunInputs) -> bool {
-        self.manifest == other.manifest && self.bill == other.bill
+        self.manifest == other.manifest && self.bill == other.bill && self.terms_of_invalid == other.terms_of_invalid
     }
 }
 
@@ -86,7 +89,9 @@ impl World {
             return Err(Violation { invariant: Invariant::BilledAsOfTheClick, detail });
         }
         let terms_in_database = self.tables.terms.len();
-        let inputs = RunInputs { manifest: manifest.to_owned(), bill, terms_in_database };
+        let invalid = self.clicks_of(day, self.seen()).filter(|click| !is_rightly_valid(click, &self.verdicts));
+        let terms_of_invalid = invalid.map(|click| Some(terms_of(click, &self.stream.accepted)?.revision)).collect();
+        let inputs = RunInputs { manifest: manifest.to_owned(), bill, terms_of_invalid, terms_in_database };
         let owed = inputs.bill.iter().filter(|((campaign_id, _), _)| !is_lost(*campaign_id));
         let owed: BTreeMap<(u64, u64), Billed> = owed
             .map(|(key, owed)| (*key, Billed { clicks: owed.billed_clicks, amount_micros: owed.amount_micros }))
@@ -228,12 +233,15 @@ impl World {
         let is_final = |key: &RowKey| self.plan.rules.is_final(key.2, self.stream.watermark_ms(key.0, self.now_ms));
         // A click that the stream forgot, and that a verdict made invalid, is no difference.
         let [made_valid, made_invalid] = self.overruled(day, self.seen());
-        let is_judged = |key: &RowKey| {
+        // A click that is late and collides is evidence twice.
+        let colliding = self.colliding_clicks(day, self.seen()).into_iter();
+        let twice: Vec<_> = colliding.filter(|click| self.stream.late.contains(&click.offset)).map(cell_of).collect();
+        let is_hidden = |key: &RowKey| {
             let cell = (key.0.cast_signed(), key.1.cast_signed(), key.2);
-            made_valid.contains_key(&cell) || made_invalid.contains_key(&cell)
+            made_valid.contains_key(&cell) || made_invalid.contains_key(&cell) || twice.contains(&cell)
         };
         let forgotten = self.stream.row_errors.iter();
-        let forgotten = forgotten.filter(|(key, _)| rows.contains_key(key) && is_final(key) && !is_judged(key));
+        let forgotten = forgotten.filter(|(key, _)| rows.contains_key(key) && is_final(key) && !is_hidden(key));
         let forgotten: u64 = forgotten.map(|(_, wrong)| wrong.clicks).sum();
         if forgotten * 1_000 > judgement.summary.batch_clicks {
             return true;

@@ -27,7 +27,7 @@ FLAME_PACKAGES := linux-perf
 # Where `bench-batch` keeps the day that it makes, and the engines that it asks.
 BATCH_FOLDER := $(HOME)/.cache/clicktally/batch
 
-.PHONY: help deps build verifier demo test trial lint verify fix bench bench-peers bench-flame bench-budget bench-capture bench-batch bench-budget-race bench-serve bench-sink bench-pacing bench-freshness bench-failover clients fuzz-api fuzz-logs chaos chaos-mutants sim sim-mutants
+.PHONY: help deps build verifier demo test trial lint verify fix bench bench-peers bench-flame bench-budget bench-capture bench-batch bench-run bench-budget-race bench-serve bench-sink bench-pacing bench-freshness bench-failover clients fuzz-api fuzz-logs chaos chaos-mutants sim sim-mutants
 
 help: ## Prints this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -134,6 +134,11 @@ bench-batch: deps ## Counts a day of 20 million clicks as the nightly run does, 
 		$(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS))
 	@python3 -m pip install --quiet --target "$(BATCH_FOLDER)/engines" duckdb polars datafusion chdb pyspark
 	PYTHONPATH="$(BATCH_FOLDER)/engines" bench/batch-peers "$(BATCH_FOLDER)/$(or $(BENCH_CLICKS),20000000)"
+
+bench-run: deps ## Bills the day that bench-batch has made, with PostgreSQL, and says what the whole run took.
+	$(CARGO) build --locked --release -p clicktally
+	PYTHONPATH="$(BATCH_FOLDER)/engines" bench/batch-run "$$CARGO_TARGET_DIR/release/clicktally" \
+		"$(BATCH_FOLDER)/$(or $(BENCH_CLICKS),20000000)"
 
 bench-serve: deps ## Measures reports over five million rows under load, beside DuckDB: target/bench/serve.json.
 	$(CARGO) build --locked --release --bin clicktally_under_test --bin request_cost

@@ -129,13 +129,16 @@ impl Stage {
         ] {
             sqlx::query(statement).bind(date).execute(&mut *t).await?;
         }
-        sqlx::query(
-            "INSERT INTO billing.batch_ad_minute
+        // Few cells share a row, and the rows are sorted anyway. To add them up in a hash table first takes longer.
+        sqlx::raw_sql(
+            "SET LOCAL enable_hashagg = off;
+             INSERT INTO billing.batch_ad_minute
                 (minute, ad_id, campaign_id, device_type, country, region, ad_format,
                 clicks, invalid_clicks, sophisticated_clicks, duplicates, strayed_copies)
              SELECT minute, ad_id, campaign_id, device_type, country, region, ad_format,
                 sum(clicks), sum(invalid_clicks), sum(sophisticated_clicks), sum(duplicates), sum(strayed_copies)
-             FROM pg_temp.batch_stage GROUP BY 1, 2, 3, 4, 5, 6, 7 ORDER BY 1, 2, 3, 4, 5, 6, 7",
+             FROM pg_temp.batch_stage GROUP BY 1, 2, 3, 4, 5, 6, 7 ORDER BY 1, 2, 3, 4, 5, 6, 7;
+             SET LOCAL enable_hashagg TO DEFAULT",
         )
         .execute(&mut *t)
         .await?;

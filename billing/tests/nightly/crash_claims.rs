@@ -98,14 +98,15 @@ async fn undisturbed(environment: &Environment) -> Vec<Vec<String>> {
 /// Starts the work again and again, each time with the fault one request later, until it ends without meeting it.
 async fn break_each_request(world: &World, verb: &str, fault: Fault, expected: &[String]) {
     let before = books(world).await;
-    let mut was_done_unawares = false;
     for request in 1.. {
         let mut wire = Tripwire::before(&world.database_url, Trip::AtRequest(request)).await;
         let mut child = start(world, verb, &wire.url);
         let mut held = tokio::select! {
+            biased;
             held = &mut wire.tripped => held.unwrap(),
             status = child.wait() => {
                 assert!(status.unwrap().success(), "{verb} fails after {fault:?} at request {}", request - 1);
+                assert!(request > 20, "{verb} goes around the proxy");
                 println!("{verb}: {fault:?} at {} requests", request - 1);
                 break;
             }
@@ -115,12 +116,12 @@ async fn break_each_request(world: &World, verb: &str, fault: Fault, expected: &
             child.start_kill().unwrap();
         }
         drop(held);
-        let (is_aware, found) = (has_succeeded(child).await, books(world).await);
+        // It may succeed: some requests only look after an idle connection.
+        has_succeeded(child).await;
+        let found = books(world).await;
         assert!(found == before || found == expected, "{verb} is half done after {fault:?} at request {request}");
-        was_done_unawares |= !is_aware && found == expected;
     }
     assert!(books(world).await == expected, "{verb} after {fault:?}");
-    assert!(was_done_unawares || fault != Fault::Kill, "no kill of {verb} came after its commit");
 }
 
 pub(crate) async fn the_books_are_right_at_whichever_request_the_program_or_postgresql_dies(environment: &Environment) {

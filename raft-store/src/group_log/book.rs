@@ -6,7 +6,7 @@ use clicktally_proto::identity::shard_key::GroupId;
 use openraft::EntryPayload;
 
 use super::GroupLogError;
-use super::frames::{KEY_COMMITTED, KEY_PURGED, KEY_TAIL, KEY_VOTE, decode_entry, decode_key};
+use super::frames::{KEY_COMMITTED, KEY_PURGED, KEY_TAIL, KEY_VOTE, NO_ENTRY, decode_entry, decode_key};
 use crate::storage::{LogStorage, StorageError};
 use crate::type_config::{Entry, LogId, Vote};
 
@@ -68,6 +68,7 @@ impl Book {
         book.truncated = tail.is_some();
         let first = book.first_index();
         let last = match (book.physical_last, tail) {
+            (_, Some(NO_ENTRY)) => None,
             (Some(physical), Some(tail)) => Some(physical.min(tail)),
             (physical, _) => physical,
         };

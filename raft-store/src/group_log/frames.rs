@@ -16,6 +16,9 @@ pub(super) const KEY_LOST: &str = "lost";
 pub(super) const KEY_NEWCOMER: &str = "newcomer";
 pub(super) const KEY_EMPTIED: &str = "emptied";
 
+/// The `tail` of a log that has no entry. To older builds it means that nothing is cut off.
+pub(super) const NO_ENTRY: u64 = u64::MAX;
+
 pub(super) fn encode<T: Serialize>(value: &T, group: GroupId) -> Result<Vec<u8>, GroupLogError> {
     codec::encode(value).map_err(|e| GroupLogError::Damaged { group: group.0, what: e.to_string() })
 }

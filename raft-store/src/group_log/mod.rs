@@ -7,7 +7,8 @@
 //! [`GroupLog::damage`] reports it.
 //!
 //! The storage replaces a tail only by overwriting it. So a truncation is recorded in the key `tail` until the next
-//! append: entries above that index count as deleted.
+//! append: entries above that index count as deleted. A log that is emptied gets this key too, because a recovery may
+//! bring forgotten entries back.
 
 mod book;
 mod frames;
@@ -30,7 +31,7 @@ use thiserror::Error;
 
 use self::book::{Book, entry_bytes};
 use self::frames::{
-    KEY_EMPTIED, KEY_LOST, KEY_NEWCOMER, KEY_PURGED, KEY_TAIL, KEY_VOTE, decode_entry, decode_key, encode,
+    KEY_EMPTIED, KEY_LOST, KEY_NEWCOMER, KEY_PURGED, KEY_TAIL, KEY_VOTE, NO_ENTRY, decode_entry, decode_key, encode,
 };
 use crate::blocking;
 use crate::group_log::promises::{LogDamage, PromiseRecord, falls_short};
@@ -160,10 +161,11 @@ impl GroupLog {
         let mut write = LogWrite::new(shared.group);
         write.put(KEY_VOTE, encode(&vote, shared.group)?);
         write.put(KEY_PURGED, encode(&last, shared.group)?);
-        write.delete(KEY_TAIL);
+        write.put(KEY_TAIL, encode(&NO_ENTRY, shared.group)?);
         write.forget_below(physical_last.unwrap_or(0).max(last.index) + 1);
         self.restart(write, last).await?;
-        *shared.book.lock() = Book { vote: Some(vote), purged: Some(last), last: Some(last), ..Book::default() };
+        *shared.book.lock() =
+            Book { vote: Some(vote), purged: Some(last), last: Some(last), truncated: true, ..Book::default() };
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use clicktally_proto::fault::{Mutant, is_broken};
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 
-use super::frames::{KEY_COMMITTED, KEY_EMPTIED, KEY_PURGED, KEY_TAIL, KEY_VOTE, encode};
+use super::frames::{KEY_COMMITTED, KEY_EMPTIED, KEY_PURGED, KEY_TAIL, KEY_VOTE, NO_ENTRY, encode};
 use super::{GroupLog, GroupLogError, REPLICATED_BYTES_MAX};
 use crate::fail_stop::fail_stop;
 use crate::storage::{Completion, LogEntry, LogWrite, StorageError};
@@ -187,14 +187,13 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
                 if let Some(physical_last) = book.physical_last.take() {
                     write.forget_below(physical_last + 1);
                 }
-                write.delete(KEY_TAIL);
+                write.put(KEY_TAIL, encode(&NO_ENTRY, shared.group)?);
                 write.put(KEY_EMPTIED, encode(&true, shared.group)?);
-                book.truncated = false;
             } else {
                 book.last = last_log_id;
                 write.put(KEY_TAIL, encode(&(end - 1), shared.group)?);
-                book.truncated = true;
             }
+            book.truncated = true;
             book.cache_retain(|index| index < end);
             Ok(Some(write))
         };
@@ -216,8 +215,8 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
                 // The log is empty now. Also delete the entries that a truncation left above its end.
                 book.last = Some(log_id);
                 below = below.max(book.physical_last.take().map_or(0, |physical| physical + 1));
-                write.delete(KEY_TAIL);
-                book.truncated = false;
+                write.put(KEY_TAIL, encode(&NO_ENTRY, shared.group)?);
+                book.truncated = true;
             }
             write.forget_below(below);
             book.cache_retain(|index| index > log_id.index);

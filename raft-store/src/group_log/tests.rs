@@ -12,7 +12,7 @@ use super::*;
 use crate::disk_storage::DiskStorage;
 use crate::group::state_machine::StateMachine;
 use crate::snapshots::group_snapshots::GroupSnapshots;
-use crate::storage::Storage;
+use crate::storage::{LogEntry, Storage};
 use crate::type_config::{CommandBytes, TypeConfig};
 
 const GROUP: GroupId = GroupId(3);
@@ -102,6 +102,37 @@ async fn votes_truncations_and_purges_survive_a_restart() {
     assert_eq!(indexes(&log.try_get_log_entries(..).await.unwrap()), [(3, 51)]);
     let mut neighbour = neighbour_of(&folder, &storage);
     assert_eq!(indexes(&neighbour.try_get_log_entries(..).await.unwrap()), [(5, 0)]);
+    storage.close();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_emptied_log_stays_empty_although_a_recovery_brings_its_last_entries_back() {
+    let folder = tempfile::tempdir().unwrap();
+    let storage = disk(&folder).open_log().unwrap();
+    let snapshot = log_id(2, 4);
+    for (group, last) in [(GroupId(0), None), (GroupId(1), Some(snapshot)), (GroupId(2), Some(snapshot))] {
+        let mut log = open(&folder, &storage, group);
+        log.blocking_append((0..10).map(|index| entry(1, index, 10))).await.unwrap();
+        match group.0 {
+            0 => log.truncate_after(None).await.unwrap(),
+            1 => {
+                log.truncate_after(Some(log_id(1, 2))).await.unwrap();
+                log.purge(snapshot).await.unwrap();
+            }
+            _ => log.restart_behind(snapshot).await.unwrap(),
+        }
+        let mut back = LogWrite::new(group);
+        back.entries(vec![LogEntry { index: 9, frame: encode(&entry(1, 9, 10), group).unwrap() }]);
+        write_durably(storage.as_ref(), back).await.unwrap();
+
+        let mut log = open(&folder, &storage, group);
+        assert!(log.damage().is_none(), "{group:?}");
+        assert_eq!(log.get_log_state().await.unwrap().last_log_id, last);
+        let next = last.map_or(0, |last| last.index + 1);
+        log.blocking_append([entry(2, next, 10)]).await.unwrap();
+        let found = open(&folder, &storage, group).try_get_log_entries(..).await.unwrap();
+        assert_eq!(indexes(&found), [(2, next)]);
+    }
     storage.close();
 }
 

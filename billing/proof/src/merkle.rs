@@ -138,6 +138,9 @@ mod tests {
 
     #[test]
     fn a_proof_about_a_thousand_million_records_has_thirty_hashes() {
+        // The depth grows by one with each doubling.
+        let lengths = [1, 2, 4, 1_024].map(|size| inclusion_proof(&leaves(size), 0).unwrap().len());
+        assert_eq!(lengths, [0, 1, 2, 10]);
         // All records are equal, so the root of each whole subtree follows from that of its half.
         let leaf = leaf_hash(b"record");
         let whole: Vec<Hash> = std::iter::successors(Some(leaf), |half| Some(node_hash(half, half))).take(30).collect();

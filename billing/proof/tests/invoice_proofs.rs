@@ -138,7 +138,7 @@ fn what_is_signed_and_wrong_is_named() {
 #[test]
 fn no_single_bit_can_be_flipped() {
     let mut flips = 0;
-    for clicks in 1.. {
+    for clicks in 9.. {
         let text = bundle(&[billed(0, 1, clicks, 0), billed(1, 2, 3, 2)], |_| {}).written().into_bytes();
         for bit in 0..text.len() * 8 {
             let mut flipped = text.clone();

@@ -14,8 +14,16 @@ use super::world::World;
 
 const HOUR_MS: u64 = 3_600_000;
 
-pub(super) fn cell_of(click: &Click) -> CellKey {
+fn cell_of(click: &Click) -> CellKey {
     (click.campaign_id.cast_signed(), click.ad_id.cast_signed(), Minute::of(click.event_time_ms))
+}
+
+pub(super) fn count_by_cell<'a>(clicks: impl IntoIterator<Item = &'a Click>) -> BTreeMap<CellKey, i64> {
+    let mut counts = BTreeMap::new();
+    for click in clicks {
+        *counts.entry(cell_of(click)).or_default() += 1;
+    }
+    counts
 }
 
 /// By the product's rule.

@@ -16,7 +16,7 @@ use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::money::Micros;
 use clicktally_proto::signed_price::click_price;
 
-use super::judges::{cell_of, is_rightly_valid, is_valid};
+use super::judges::{count_by_cell, is_rightly_valid, is_valid};
 use super::recount::is_accepted;
 use super::stream::{Click, StreamRow};
 use super::tables::{BatchRow, CellKey, DayResults, Seen, StoredDocument, Transaction};
@@ -292,15 +292,9 @@ impl World {
             (stream.sum::<u64>().cast_signed(), billed.map(|billed| billed.billed_clicks).sum::<u64>().cast_signed())
         };
         let campaigns = campaigns_that_differ(&windows, &unbilled);
-        let mut late: BTreeMap<CellKey, i64> = BTreeMap::new();
-        let counted = self.accepted_clicks(day, results.seen);
-        for click in counted.into_iter().filter(|click| self.stream.late.contains(&click.offset)) {
-            *late.entry(cell_of(click)).or_default() += 1;
-        }
-        let mut collisions: BTreeMap<CellKey, i64> = BTreeMap::new();
-        for click in self.colliding_clicks(day, results.seen) {
-            *collisions.entry(cell_of(click)).or_default() += 1;
-        }
+        let counted = self.accepted_clicks(day, results.seen).into_iter();
+        let late = count_by_cell(counted.filter(|click| self.stream.late.contains(&click.offset)));
+        let collisions = count_by_cell(self.colliding_clicks(day, results.seen));
         let [made_valid, made_invalid] = self.overruled(day, results.seen);
         ComparedDay {
             day,

@@ -26,6 +26,12 @@ pub fn zigzag(value: u64) -> i64 {
     (value >> 1).cast_signed() ^ -(value & 1).cast_signed()
 }
 
+/// The reverse of [`zigzag`].
+#[inline]
+pub(crate) fn to_zigzag(value: i64) -> u64 {
+    (value << 1 ^ value >> 63).cast_unsigned()
+}
+
 /// Reads eight bytes at once where so many are left. Ids and times take five to nine bytes, and a loop over them costs
 /// several times as much, because its length is never as predicted. Otherwise as [`read`], which is faster only
 /// where nearly all integers take one byte.

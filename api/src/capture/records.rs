@@ -1,31 +1,25 @@
 //! Packs the clicks of a request into records, one for each partition.
 
-use std::collections::BTreeMap;
-
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::{CLICKS_PER_RECORD_MAX, Click};
 use clicktally_proto::click_log::{OutRecord, RAW_CLICKS};
-use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
+use clicktally_proto::identity::shard_key::Partitioner;
 
 use super::body_items::ITEMS_MAX;
 
 const _: () = assert!(ITEMS_MAX <= CLICKS_PER_RECORD_MAX);
 
 /// Keeps the order of the clicks within a partition. The key of a record is the identity of its first click.
-pub fn pack(clicks: Vec<Click>, partitioner: Partitioner) -> Vec<OutRecord> {
-    let mut by_shard: BTreeMap<ShardId, Vec<Click>> = BTreeMap::new();
-    for click in clicks {
-        by_shard.entry(partitioner.shard(click.campaign_id, click.id())).or_default().push(click);
-    }
-    by_shard
-        .into_iter()
-        .map(|(shard, clicks)| OutRecord {
-            topic: RAW_CLICKS,
-            partition: Some(shard.partition()),
-            key: clicks[0].click_id.to_be_bytes().to_vec(),
-            value: encode_record(&clicks),
-        })
-        .collect()
+pub fn pack(mut clicks: Vec<Click>, partitioner: Partitioner) -> Vec<OutRecord> {
+    let shard_of = |click: &Click| partitioner.shard(click.campaign_id, click.id());
+    clicks.sort_by_cached_key(shard_of);
+    let record = |clicks: &[Click]| OutRecord {
+        topic: RAW_CLICKS,
+        partition: Some(shard_of(&clicks[0]).partition()),
+        key: clicks[0].click_id.to_be_bytes().to_vec(),
+        value: encode_record(clicks),
+    };
+    clicks.chunk_by(|one, next| shard_of(one) == shard_of(next)).map(record).collect()
 }
 
 #[cfg(test)]

@@ -50,7 +50,9 @@ pub fn cut_items(body: &[u8], declared_ndjson: bool, items_max: usize) -> Result
 }
 
 fn lines(body: &[u8], items_max: usize) -> Result<Vec<&[u8]>, BodyError> {
-    let lines = body.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).filter(|line| !line.is_empty());
+    let ends = memchr::memchr_iter(b'\n', body).chain([body.len()]);
+    let lines = ends.scan(0, |start, end| Some(body[std::mem::replace(start, end + 1)..end].trim_ascii()));
+    let lines = lines.filter(|line| !line.is_empty());
     let items: Vec<&[u8]> = lines.take(items_max + 1).collect();
     if items.len() > items_max { Err(BodyError::TooMany(items_max)) } else { Ok(items) }
 }

@@ -6,148 +6,155 @@
 //! of distinct texts. So a record is smaller before it is compressed, and the counting path reads numbers in a row
 //! instead of walking through each click's fields (`docs/decisions/015-columnar-batch.md`).
 
-use std::collections::HashMap;
+use foldhash::{HashMap, HashMapExt};
 
-use prost::Message;
-
+use crate::click::fields::{
+    AD_FORMAT, AD_ID, AD_TEXT, ATTRIBUTES, CAMPAIGN_ID, CAMPAIGN_TEXT, CLICK_ID, COST, COUNTRY, DEVICE_TYPE, EVENT_ID,
+    EVENT_TIME, EVIDENCE, IMPRESSION_TOKEN, INGEST_TIME, IP_ADDRESS, REGION, SOURCE, USER_AGENT, USER_ID,
+};
 use crate::click::record::Click;
+use crate::varint;
 
 /// The fields of a `ClickBatch`: rows, each a click as it was packed before there were columns, and the columns.
 pub(crate) const ROWS_FIELD: u32 = 100;
 pub(crate) const COLUMNS_FIELD: u32 = 101;
+/// The field with the number of clicks. The other fields of the columns have the numbers of a `Click`'s fields.
+pub(super) const CLICKS_FIELD: u64 = 100;
 
-/// The schema documents what each column holds.
-#[derive(Clone, PartialEq, Message)]
-pub(crate) struct ClickColumns {
-    #[prost(fixed64, repeated, tag = "1")]
-    click_id: Vec<u64>,
-    #[prost(uint64, repeated, tag = "2")]
-    campaign_id: Vec<u64>,
-    #[prost(uint64, repeated, tag = "3")]
-    ad_id: Vec<u64>,
-    #[prost(sint64, repeated, tag = "4")]
-    event_time_step_ms: Vec<i64>,
-    #[prost(sint64, repeated, tag = "5")]
-    ingest_delay_ms: Vec<i64>,
-    #[prost(message, optional, tag = "6")]
-    event_id: Option<ByteColumn>,
-    #[prost(message, optional, tag = "7")]
-    source: Option<ByteColumn>,
-    #[prost(message, optional, tag = "8")]
-    user_id: Option<ByteColumn>,
-    #[prost(message, optional, tag = "9")]
-    ip_address: Option<ByteColumn>,
-    #[prost(message, optional, tag = "10")]
-    user_agent: Option<ByteColumn>,
-    #[prost(message, optional, tag = "11")]
-    device_type: Option<ByteColumn>,
-    #[prost(message, optional, tag = "12")]
-    country: Option<ByteColumn>,
-    #[prost(message, optional, tag = "13")]
-    region: Option<ByteColumn>,
-    #[prost(message, optional, tag = "14")]
-    ad_format: Option<ByteColumn>,
-    #[prost(sint64, repeated, tag = "15")]
-    cost_per_click_micros: Vec<i64>,
-    #[prost(message, optional, tag = "16")]
-    impression_token: Option<ByteColumn>,
-    #[prost(uint32, repeated, tag = "17")]
-    evidence: Vec<u32>,
-    #[prost(message, optional, tag = "18")]
-    ad_text: Option<ByteColumn>,
-    #[prost(message, optional, tag = "19")]
-    campaign_text: Option<ByteColumn>,
-    #[prost(message, optional, tag = "20")]
-    attributes: Option<ByteColumn>,
-    #[prost(uint32, tag = "100")]
-    clicks: u32,
+/// Appends the clicks as the columns of a `ClickBatch`. The schema documents what each column holds.
+///
+/// A request brings each partition only a few clicks, so no column has a buffer of its own.
+pub(crate) fn write_columns(clicks: &[Click], into: &mut Vec<u8>) {
+    let mut distinct = Distinct::for_clicks(clicks.len());
+    let mut texts = |field, text: fn(&Click) -> &[u8], into: &mut Vec<u8>| {
+        byte_column(field, clicks.iter().map(text), &mut distinct, into);
+    };
+    let each = |number: fn(&Click) -> u64| clicks.iter().map(number);
+    let times_before = std::iter::once(0).chain(each(|click| click.event_time_ms));
+    let steps = clicks.iter().zip(times_before).map(|(click, before)| difference(click.event_time_ms, before));
+    delimited(COLUMNS_FIELD.into(), into, |into| {
+        column(CLICK_ID, each(|click| click.click_id), into, |id, into| into.extend_from_slice(&id.to_le_bytes()));
+        column(CAMPAIGN_ID, each(Click::recorded_campaign_id), into, varint::write);
+        column(AD_ID, each(Click::recorded_ad_id), into, varint::write);
+        column(EVENT_TIME, steps, into, varint::write);
+        column(INGEST_TIME, each(|click| difference(click.ingest_time_ms, click.event_time_ms)), into, varint::write);
+        texts(EVENT_ID, |click| click.event_id.as_bytes(), into);
+        texts(SOURCE, |click| click.source.as_bytes(), into);
+        texts(USER_ID, |click| click.user_id.as_bytes(), into);
+        texts(IP_ADDRESS, |click| click.ip_address.as_bytes(), into);
+        texts(USER_AGENT, |click| click.user_agent.as_bytes(), into);
+        texts(DEVICE_TYPE, |click| click.device_type.as_bytes(), into);
+        texts(COUNTRY, |click| click.country.as_bytes(), into);
+        texts(REGION, |click| click.region.as_bytes(), into);
+        texts(AD_FORMAT, |click| click.ad_format.as_bytes(), into);
+        column(COST, each(|click| varint::to_zigzag(click.cost_per_click_micros)), into, varint::write);
+        texts(IMPRESSION_TOKEN, |click| &click.impression_token, into);
+        column(EVIDENCE, each(|click| click.evidence.into()), into, varint::write);
+        texts(AD_TEXT, |click| click.ad_text.as_bytes(), into);
+        texts(CAMPAIGN_TEXT, |click| click.campaign_text.as_bytes(), into);
+        texts(ATTRIBUTES, |click| click.attributes.as_bytes(), into);
+        varint::write(CLICKS_FIELD << 3, into);
+        varint::write(clicks.len() as u64, into);
+    });
 }
 
-/// Texts or other bytes.
-#[derive(Clone, PartialEq, Message)]
-pub(crate) struct ByteColumn {
-    /// The values, one after the other.
-    #[prost(bytes = "vec", tag = "1")]
-    bytes: Vec<u8>,
-    #[prost(uint32, repeated, tag = "2")]
-    lengths: Vec<u32>,
-    /// For each click, the number of its value. Empty where all clicks share one value, or each has its own.
-    #[prost(uint32, repeated, tag = "3")]
-    numbers: Vec<u32>,
+fn difference(time_ms: u64, from_ms: u64) -> u64 {
+    varint::to_zigzag(time_ms.wrapping_sub(from_ms).cast_signed())
 }
 
-impl ClickColumns {
-    pub(crate) fn of(clicks: &[Click]) -> ClickColumns {
-        let texts = |text: fn(&Click) -> &String| byte_column(clicks.iter().map(|click| text(click).as_bytes()));
-        let mut event_time_ms = 0_u64;
-        let steps = clicks.iter().map(|click| {
-            let before = std::mem::replace(&mut event_time_ms, click.event_time_ms);
-            click.event_time_ms.wrapping_sub(before).cast_signed()
-        });
-        let delay_ms = |click: &Click| click.ingest_time_ms.wrapping_sub(click.event_time_ms).cast_signed();
-        ClickColumns {
-            click_id: column(clicks.iter().map(|click| click.click_id)),
-            campaign_id: column(clicks.iter().map(Click::recorded_campaign_id)),
-            ad_id: column(clicks.iter().map(Click::recorded_ad_id)),
-            event_time_step_ms: column(steps),
-            ingest_delay_ms: column(clicks.iter().map(delay_ms)),
-            event_id: texts(|click| &click.event_id),
-            source: texts(|click| &click.source),
-            user_id: texts(|click| &click.user_id),
-            ip_address: texts(|click| &click.ip_address),
-            user_agent: texts(|click| &click.user_agent),
-            device_type: texts(|click| &click.device_type),
-            country: texts(|click| &click.country),
-            region: texts(|click| &click.region),
-            ad_format: texts(|click| &click.ad_format),
-            cost_per_click_micros: column(clicks.iter().map(|click| click.cost_per_click_micros)),
-            impression_token: byte_column(clicks.iter().map(|click| click.impression_token.as_slice())),
-            evidence: column(clicks.iter().map(|click| click.evidence)),
-            ad_text: texts(|click| &click.ad_text),
-            campaign_text: texts(|click| &click.campaign_text),
-            attributes: texts(|click| &click.attributes),
-            clicks: clicks.len() as u32,
-        }
+/// A field of Protobuf whose length comes before it.
+fn delimited(field: u64, into: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
+    varint::write(field << 3 | 2, into);
+    let start = into.len();
+    write(into);
+    let length = into.len() - start;
+    varint::write(length as u64, into);
+    into[start..].rotate_left(length);
+}
+
+/// Nothing where all values are 0, one value where all are equal.
+fn column(
+    field: u64,
+    values: impl Iterator<Item = u64> + Clone,
+    into: &mut Vec<u8>,
+    write: impl Fn(u64, &mut Vec<u8>),
+) {
+    let Some(first) = values.clone().next() else { return };
+    if values.clone().any(|value| value != first) {
+        delimited(field, into, |into| values.for_each(|value| write(value, into)));
+    } else if first != 0 {
+        delimited(field, into, |into| write(first, into));
     }
 }
 
-/// Empty where all values are the default, one value where all are equal.
-fn column<T: Copy + Default + PartialEq>(values: impl Iterator<Item = T>) -> Vec<T> {
-    let mut values: Vec<T> = values.collect();
-    if values.iter().all(|value| *value == values[0]) {
-        values.truncate(if values[0] == T::default() { 0 } else { 1 });
-    }
-    values
+/// The distinct values of one column after the other.
+struct Distinct<'a> {
+    known: HashMap<&'a [u8], u64>,
+    /// In the order in which they first occur.
+    values: Vec<&'a [u8]>,
+    /// For each click, the number of its value.
+    numbers: Vec<u64>,
 }
 
-fn byte_column<'a>(values: impl ExactSizeIterator<Item = &'a [u8]> + Clone) -> Option<ByteColumn> {
-    let first = values.clone().next()?;
+impl<'a> Distinct<'a> {
+    fn for_clicks(clicks: usize) -> Distinct<'a> {
+        let known = HashMap::with_capacity(clicks);
+        Distinct { known, values: Vec::with_capacity(clicks), numbers: Vec::with_capacity(clicks) }
+    }
+
+    /// Returns whether numbers pay. They do only where many clicks share a value.
+    fn number(&mut self, mut values: impl ExactSizeIterator<Item = &'a [u8]>) -> bool {
+        self.known.clear();
+        self.values.clear();
+        self.numbers.clear();
+        let clicks = values.len();
+        values.all(|value| {
+            let next = self.values.len() as u64;
+            let number = *self.known.entry(value).or_insert(next);
+            if number == next {
+                self.values.push(value);
+            }
+            self.numbers.push(number);
+            self.values.len() * 4 < clicks * 3
+        })
+    }
+}
+
+fn byte_column<'a>(
+    field: u64,
+    values: impl ExactSizeIterator<Item = &'a [u8]> + Clone,
+    distinct: &mut Distinct<'a>,
+    into: &mut Vec<u8>,
+) {
+    let Some(first) = values.clone().next() else { return };
+    if values.clone().all(<[u8]>::is_empty) {
+        return;
+    }
     if values.clone().all(|value| value == first) {
-        let whole = ByteColumn { bytes: first.to_vec(), lengths: vec![first.len() as u32], numbers: Vec::new() };
-        return Some(whole).filter(|_| !first.is_empty());
+        write_bytes(field, std::iter::once(first), &[], into);
+    } else if distinct.number(values.clone()) {
+        write_bytes(field, distinct.values.iter().copied(), &distinct.numbers, into);
+    } else {
+        write_bytes(field, values, &[], into);
     }
-    let mut known: HashMap<&[u8], u32, foldhash::fast::RandomState> = HashMap::default();
-    let mut distinct = ByteColumn::default();
-    for value in values.clone() {
-        let next = distinct.lengths.len() as u32;
-        let number = *known.entry(value).or_insert(next);
-        if number == next {
-            distinct.bytes.extend_from_slice(value);
-            distinct.lengths.push(value.len() as u32);
+}
+
+/// A `ByteColumn`: the values one after the other, their lengths, and the number of each click's value. There are no
+/// numbers where all clicks share one value, or each has its own.
+fn write_bytes<'a>(field: u64, values: impl Iterator<Item = &'a [u8]> + Clone, numbers: &[u64], into: &mut Vec<u8>) {
+    delimited(field, into, |into| {
+        delimited(1, into, |into| values.clone().for_each(|value| into.extend_from_slice(value)));
+        delimited(2, into, |into| values.for_each(|value| varint::write(value.len() as u64, into)));
+        if !numbers.is_empty() {
+            delimited(3, into, |into| numbers.iter().for_each(|number| varint::write(*number, into)));
         }
-        distinct.numbers.push(number);
-    }
-    // Numbers pay only where many clicks share a value.
-    if distinct.lengths.len() * 4 < values.len() * 3 {
-        return Some(distinct);
-    }
-    let lengths = values.clone().map(|value| value.len() as u32).collect();
-    Some(ByteColumn { bytes: values.flatten().copied().collect(), lengths, numbers: Vec::new() })
+    });
 }
 
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use prost::Message;
 
     use super::*;
     use crate::click::encode::{encode_record, encode_rows};
@@ -157,6 +164,80 @@ mod tests {
     use crate::identity::id_key::IdKey;
     use crate::identity::id_text::TEXT_IDS_FROM;
     use crate::limits::PRICE_MICROS_MAX;
+
+    /// As code that is generated from the schema has it.
+    #[derive(Clone, PartialEq, Message)]
+    struct ClickColumns {
+        #[prost(fixed64, repeated, tag = "1")]
+        click_id: Vec<u64>,
+        #[prost(uint64, repeated, tag = "2")]
+        campaign_id: Vec<u64>,
+        #[prost(uint64, repeated, tag = "3")]
+        ad_id: Vec<u64>,
+        #[prost(sint64, repeated, tag = "4")]
+        event_time_step_ms: Vec<i64>,
+        #[prost(sint64, repeated, tag = "5")]
+        ingest_delay_ms: Vec<i64>,
+        #[prost(message, optional, tag = "6")]
+        event_id: Option<ByteColumn>,
+        #[prost(message, optional, tag = "7")]
+        source: Option<ByteColumn>,
+        #[prost(message, optional, tag = "8")]
+        user_id: Option<ByteColumn>,
+        #[prost(message, optional, tag = "9")]
+        ip_address: Option<ByteColumn>,
+        #[prost(message, optional, tag = "10")]
+        user_agent: Option<ByteColumn>,
+        #[prost(message, optional, tag = "11")]
+        device_type: Option<ByteColumn>,
+        #[prost(message, optional, tag = "12")]
+        country: Option<ByteColumn>,
+        #[prost(message, optional, tag = "13")]
+        region: Option<ByteColumn>,
+        #[prost(message, optional, tag = "14")]
+        ad_format: Option<ByteColumn>,
+        #[prost(sint64, repeated, tag = "15")]
+        cost_per_click_micros: Vec<i64>,
+        #[prost(message, optional, tag = "16")]
+        impression_token: Option<ByteColumn>,
+        #[prost(uint32, repeated, tag = "17")]
+        evidence: Vec<u32>,
+        #[prost(message, optional, tag = "18")]
+        ad_text: Option<ByteColumn>,
+        #[prost(message, optional, tag = "19")]
+        campaign_text: Option<ByteColumn>,
+        #[prost(message, optional, tag = "20")]
+        attributes: Option<ByteColumn>,
+        #[prost(uint32, tag = "100")]
+        clicks: u32,
+    }
+
+    /// Texts or other bytes.
+    #[derive(Clone, PartialEq, Message)]
+    struct ByteColumn {
+        /// The values, one after the other.
+        #[prost(bytes = "vec", tag = "1")]
+        bytes: Vec<u8>,
+        #[prost(uint32, repeated, tag = "2")]
+        lengths: Vec<u32>,
+        /// For each click, the number of its value. Empty where all clicks share one value, or each has its own.
+        #[prost(uint32, repeated, tag = "3")]
+        numbers: Vec<u32>,
+    }
+
+    #[derive(Clone, PartialEq, Message)]
+    struct ClickBatch {
+        #[prost(message, optional, tag = "101")]
+        columns: Option<ClickColumns>,
+    }
+
+    impl ClickColumns {
+        fn of(clicks: &[Click]) -> ClickColumns {
+            let mut record = Vec::new();
+            write_columns(clicks, &mut record);
+            ClickBatch::decode(&record[..]).unwrap().columns.unwrap()
+        }
+    }
 
     prop_compose! {
         fn text()(text in prop_oneof![4 => Just(String::new()), 4 => "[a-c]{0,3}", 1 => "[à-ü名]{1,3}", 1 => "x{100,200}"]) -> String { text }
@@ -211,6 +292,7 @@ mod tests {
         #[test]
         fn columns_hold_what_rows_hold(clicks in proptest::collection::vec(click(), 2..40)) {
             let columns = encode_record(&clicks);
+            prop_assert_eq!(&record_of(&ClickColumns::of(&clicks)), &columns, "generated code writes the same bytes");
             prop_assert_eq!(decode_record_owned(&columns).unwrap(), clicks.clone());
             prop_assert_eq!(decode_record_owned(&encode_rows(&clicks)).unwrap(), clicks.clone());
             prop_assert_eq!(views(&columns).unwrap(), views(&encode_rows(&clicks)).unwrap());

@@ -2,8 +2,11 @@
 
 use prost::Message;
 
-use crate::click::columns::{COLUMNS_FIELD, ClickColumns, ROWS_FIELD};
+use crate::click::columns::{ROWS_FIELD, write_columns};
 use crate::click::record::{CLICKS_PER_RECORD_MAX, COLUMN_BYTES_MAX, Click};
+
+/// What a click commonly takes in columns besides its texts.
+const OTHER_BYTES: usize = 32;
 
 /// Encodes clicks of one partition as the smallest suitable record: a bare `Click`, or a `ClickBatch` of columns. Where
 /// the texts are too long for columns, it is a `ClickBatch` of rows.
@@ -14,12 +17,12 @@ pub fn encode_record(clicks: &[Click]) -> Vec<u8> {
     if let [click] = clicks {
         return click.recorded().encode_to_vec();
     }
-    if clicks.iter().map(Click::text_bytes).sum::<usize>() > COLUMN_BYTES_MAX {
+    let text_bytes: usize = clicks.iter().map(Click::text_bytes).sum();
+    if text_bytes > COLUMN_BYTES_MAX {
         return encode_rows(clicks);
     }
-    let columns = ClickColumns::of(clicks);
-    let mut record = Vec::new();
-    prost::encoding::message::encode(COLUMNS_FIELD, &columns, &mut record);
+    let mut record = Vec::with_capacity(text_bytes + OTHER_BYTES * (clicks.len() + 2));
+    write_columns(clicks, &mut record);
     record
 }
 

@@ -4,6 +4,7 @@
 //! Both readers start here: `view` for counting, and owned [`Click`]s for all others. So both refuse the same records.
 
 use crate::click::column_values::{FoundBytes, FoundNumbers};
+use crate::click::columns::CLICKS_FIELD;
 use crate::click::fields::{
     AD_FORMAT, AD_ID, AD_TEXT, ATTRIBUTES, CAMPAIGN_ID, CAMPAIGN_TEXT, CLICK_ID, COST, COUNTRY, DEVICE_TYPE, EVENT_ID,
     EVENT_TIME, EVIDENCE, IMPRESSION_TOKEN, INGEST_TIME, IP_ADDRESS, REGION, SOURCE, USER_AGENT, USER_ID, Value,
@@ -12,9 +13,6 @@ use crate::click::fields::{
 use crate::click::malformed::Malformed;
 use crate::click::record::{CLICKS_PER_RECORD_MAX, COLUMN_BYTES_MAX, Click};
 use crate::varint::zigzag;
-
-/// The field with the number of clicks. The other fields have the numbers of a `Click`'s fields.
-const CLICKS_FIELD: u64 = 100;
 
 /// The columns of one record. Every column has no value, one, or as many as there are clicks. Every text is UTF-8, and
 /// every value that a click refers to exists.

@@ -9,8 +9,7 @@
 //! `docs/decisions/023-json-bodies.md` has the reasons.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
@@ -70,25 +69,29 @@ pub struct OtherFields {
 /// The fields of one object, which are taken one by one. A value is parsed when it is taken.
 #[derive(Debug, Default)]
 pub struct JsonObject<'a> {
-    /// `None` for `null`.
-    fields: BTreeMap<ByLength<'a>, Option<&'a str>>,
+    /// `None` for `null`, and once the value is taken.
+    fields: Vec<(Cow<'a, str>, Option<&'a str>)>,
 }
 
-/// A name behind its length, so that most comparisons of two names read no byte of them.
-type ByLength<'a> = (usize, Cow<'a, str>);
-
-fn by_length<'a>(name: impl Into<Cow<'a, str>>) -> ByLength<'a> {
-    let name = name.into();
-    (name.len(), name)
-}
+/// A click has fewer fields. So many are searched one by one for a name that occurs twice.
+const FIELDS_COMPARED_MAX: usize = 24;
 
 impl<'a> JsonObject<'a> {
     /// # Errors
     /// The text is not one object, a field occurs twice, or a value is not JSON.
     pub fn read(json: &'a [u8]) -> Result<JsonObject<'a>, JsonError> {
-        let mut object = JsonObject::default();
-        let mut reader = serde_json::Deserializer::from_slice(json);
-        let mut collect = Collect { into: &mut object, reading: None, is_twice: false };
+        // One check of the whole text is cheaper than one of each value. The second reader finds what is wrong.
+        match std::str::from_utf8(json) {
+            Ok(text) => JsonObject::read_by(serde_json::Deserializer::from_str(text)),
+            Err(_) => JsonObject::read_by(serde_json::Deserializer::from_slice(json)),
+        }
+    }
+
+    fn read_by(
+        mut reader: serde_json::Deserializer<impl serde_json::de::Read<'a>>,
+    ) -> Result<JsonObject<'a>, JsonError> {
+        let mut object = JsonObject { fields: Vec::with_capacity(FIELDS_COMPARED_MAX) };
+        let mut collect = Collect { into: &mut object, further_names: BTreeSet::new(), reading: None, is_twice: false };
         let read = (&mut collect).deserialize(&mut reader).and_then(|()| reader.end());
         let (reading, is_twice) = (collect.reading.take(), collect.is_twice);
         match (read, reading) {
@@ -117,6 +120,8 @@ impl<'a> JsonObject<'a> {
     pub fn measure(&mut self, field: &'static str) -> Result<Option<String>, JsonError> {
         self.taken(field, "a number or a string", |raw| match raw.as_bytes().first() {
             Some(b'"') => Some(unquoted(field, raw)),
+            // Such a number is its own shortest decimal.
+            Some(b'1'..=b'9') if raw.len() < 19 && is_whole(raw) => Some(Ok(raw.to_owned())),
             Some(b'-' | b'0'..=b'9') => Some(parsed(field, raw).map(|number: serde_json::Number| number.to_string())),
             _ => None,
         })
@@ -149,18 +154,18 @@ impl<'a> JsonObject<'a> {
     /// # Errors
     /// It came under both.
     pub fn rename(&mut self, other: &'static str, field: &'static str) -> Result<(), JsonError> {
-        let Some(value) = self.fields.remove(&by_length(other)).flatten() else { return Ok(()) };
-        match self.fields.insert(by_length(field), Some(value)).flatten() {
-            Some(_) => Err(JsonError::SentTwice { field, other }),
-            None => Ok(()),
+        let Some(value) = self.take(other) else { return Ok(()) };
+        if self.take(field).is_some() {
+            return Err(JsonError::SentTwice { field, other });
         }
+        self.fields.push((field.into(), Some(value)));
+        Ok(())
     }
 
     /// The fields with a value that nothing has taken, as far as a click may keep them.
     pub fn others(self) -> OtherFields {
         let mut others = OtherFields::default();
-        let mut left: Vec<_> =
-            self.fields.into_iter().filter_map(|((_, field), value)| Some((field, value?))).collect();
+        let mut left: Vec<_> = self.fields.into_iter().filter_map(|(field, value)| Some((field, value?))).collect();
         left.sort_unstable();
         for (field, value) in left {
             let written = format!("{}:{value}", serde_json::Value::from(field.as_ref()));
@@ -179,6 +184,10 @@ impl<'a> JsonObject<'a> {
         others
     }
 
+    fn take(&mut self, field: &str) -> Option<&'a str> {
+        self.fields.iter_mut().find(|(name, value)| value.is_some() && name == field)?.1.take()
+    }
+
     /// `read` gives `None` for a value of another type than expected.
     fn taken<T>(
         &mut self,
@@ -186,7 +195,7 @@ impl<'a> JsonObject<'a> {
         expected: &'static str,
         read: impl FnOnce(&str) -> Option<Result<T, JsonError>>,
     ) -> Result<Option<T>, JsonError> {
-        let Some(raw) = self.fields.remove(&by_length(field)).flatten() else { return Ok(None) };
+        let Some(raw) = self.take(field) else { return Ok(None) };
         read(raw).unwrap_or(Err(JsonError::Unexpected { field, expected })).map(Some)
     }
 }
@@ -223,6 +232,8 @@ struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
 /// Reads the fields of an object, and remembers which one it is reading.
 struct Collect<'b, 'a> {
     into: &'b mut JsonObject<'a>,
+    /// The names behind the first [`FIELDS_COMPARED_MAX`], so that a hostile object takes no quadratic time.
+    further_names: BTreeSet<Cow<'a, str>>,
     reading: Option<Cow<'a, str>>,
     is_twice: bool,
 }
@@ -245,12 +256,14 @@ impl<'a> Visitor<'a> for &mut Collect<'_, 'a> {
     fn visit_map<M: MapAccess<'a>>(self, mut map: M) -> Result<(), M::Error> {
         while let Some(Key(key)) = map.next_key()? {
             self.reading = Some(key.clone());
-            let Entry::Vacant(place) = self.into.fields.entry(by_length(key)) else {
-                self.is_twice = true;
+            let fields = &mut self.into.fields;
+            self.is_twice = fields.iter().take(FIELDS_COMPARED_MAX).any(|(name, _)| *name == key)
+                || (fields.len() >= FIELDS_COMPARED_MAX && !self.further_names.insert(key.clone()));
+            if self.is_twice {
                 return Err(M::Error::custom("a field occurs twice"));
-            };
+            }
             let value: &'a RawValue = map.next_value()?;
-            place.insert(Some(value.get()).filter(|raw| *raw != "null"));
+            fields.push((key, Some(value.get()).filter(|raw| *raw != "null")));
             self.reading = None;
         }
         Ok(())
@@ -265,6 +278,18 @@ mod tests {
 
     fn name_in(json: &str) -> Result<Option<String>, JsonError> {
         JsonObject::read(json.as_bytes())?.name("id")
+    }
+
+    #[test]
+    fn a_field_that_occurs_twice_is_found_among_any_number_of_others() {
+        let fields: Vec<String> = (0..2 * FIELDS_COMPARED_MAX).map(|number| format!(r#""f{number}":null"#)).collect();
+        assert!(JsonObject::read(format!("{{{}}}", fields.join(",")).as_bytes()).is_ok());
+        for count in 1..=fields.len() {
+            for repeated in 0..count {
+                let json = format!("{{{},{}}}", fields[..count].join(","), fields[repeated]);
+                assert_eq!(JsonObject::read(json.as_bytes()).err(), Some(JsonError::Twice(format!("f{repeated}"))));
+            }
+        }
     }
 
     #[test]

@@ -48,8 +48,16 @@ impl TextId {
     /// # Errors
     /// The text cannot name anything.
     pub fn of(text: &str) -> Result<TextId, IdTextError> {
-        let id = id_of(text)?;
-        Ok(TextId { id, text: if is_of_text(id) { text.to_owned() } else { String::new() } })
+        TextId::keeping(text)
+    }
+
+    /// Like [`TextId::of`], without a copy of a text that is owned.
+    ///
+    /// # Errors
+    /// The text cannot name anything.
+    pub fn keeping(text: impl AsRef<str> + Into<String>) -> Result<TextId, IdTextError> {
+        let id = id_of(text.as_ref())?;
+        Ok(TextId { id, text: if is_of_text(id) { text.into() } else { String::new() } })
     }
 
     /// As the user wrote it.

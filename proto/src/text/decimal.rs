@@ -36,20 +36,20 @@ pub fn parse_scaled(text: &str, places: usize, finer: Finer) -> Result<i64, Deci
         None => (unsigned, 0),
     };
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    let digits: Vec<u8> = whole.bytes().chain(fraction.bytes()).collect();
-    let is_plain = !digits.is_empty() && digits.len() <= DIGITS_MAX && digits.iter().all(u8::is_ascii_digit);
+    let digits = || whole.bytes().chain(fraction.bytes());
+    let is_plain =
+        (1..=DIGITS_MAX).contains(&(whole.len() + fraction.len())) && digits().all(|digit| digit.is_ascii_digit());
     if !is_plain || exponent.abs() > EXPONENT_MAX {
         return Err(not_decimal());
     }
     // How many digits come before the point once the number is scaled. The others are finer than the scale.
     let kept = i64::try_from(whole.len() + places).map_err(|_| not_decimal())? + i64::from(exponent);
     let kept = usize::try_from(kept.max(0)).map_err(|_| not_decimal())?;
-    if finer == Finer::Refuse && digits.iter().skip(kept).any(|digit| *digit != b'0') {
+    if finer == Finer::Refuse && digits().skip(kept).any(|digit| digit != b'0') {
         return Err(DecimalError::TooFine(text.to_owned(), places));
     }
     let mut value: i64 = 0;
-    for position in 0..kept {
-        let digit = digits.get(position).map_or(0, |digit| i64::from(digit - b'0'));
+    for digit in digits().map(|digit| i64::from(digit - b'0')).chain(std::iter::repeat(0)).take(kept) {
         value = value
             .checked_mul(10)
             .and_then(|value| value.checked_add(digit))

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_database::Database;
-use clicktally_proto::click_log::{ClickLog, OutRecord};
+use clicktally_proto::click_log::{ClickLog, LogError, OutRecord};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::command::Rejection;
 use clicktally_proto::identity::cluster_id::ClusterId;
@@ -104,10 +104,12 @@ impl ApiState {
     /// # Errors
     /// Why they may not be, for people.
     pub(crate) async fn publish(&self, records: Vec<OutRecord>) -> Result<(), String> {
-        match tokio::time::timeout(PUBLISH_DEADLINE, self.log.publish(records)).await {
-            Ok(published) => published.map_err(|error| error.to_string()),
-            Err(_) => Err(format!("the log did not answer within {} s", PUBLISH_DEADLINE.as_secs())),
-        }
+        published_in_time(self.log.publish(records)).await
+    }
+
+    /// The same for records of clicks.
+    pub(crate) async fn publish_clicks(&self, records: Vec<OutRecord>) -> Result<(), String> {
+        published_in_time(self.log.publish_clicks(records)).await
     }
 
     /// The id of the raw topic that the brokers have now; `None` if they give none.
@@ -169,5 +171,12 @@ impl ApiState {
     pub(crate) fn replica_of(&self, campaign: CampaignId) -> Result<&Arc<Group>, Problem> {
         let unready = || Problem::new(ProblemKind::NotReady, "this node has no replica of the campaign's group");
         self.group_of(campaign).ok_or_else(unready)
+    }
+}
+
+async fn published_in_time(publishing: impl Future<Output = Result<(), LogError>>) -> Result<(), String> {
+    match tokio::time::timeout(PUBLISH_DEADLINE, publishing).await {
+        Ok(published) => published.map_err(|error| error.to_string()),
+        Err(_) => Err(format!("the log did not answer within {} s", PUBLISH_DEADLINE.as_secs())),
     }
 }

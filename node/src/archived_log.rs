@@ -120,6 +120,10 @@ impl ClickLog for ArchivedLog {
     async fn publish(&self, records: Vec<OutRecord>) -> Result<(), LogError> {
         self.log.publish(records).await
     }
+
+    async fn publish_clicks(&self, records: Vec<OutRecord>) -> Result<(), LogError> {
+        self.log.publish_clicks(records).await
+    }
 }
 
 /// Notes a lost offset, and lets its shard start again.

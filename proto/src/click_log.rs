@@ -123,6 +123,12 @@ pub trait ClickLog: Send + Sync {
     /// Writes records, and returns once all of them are durable (acks=all). Repeating a failed call may duplicate
     /// records.
     async fn publish(&self, records: Vec<OutRecord>) -> Result<(), LogError>;
+
+    /// Like [`ClickLog::publish`] for records of [`RAW_CLICKS`], and cheaper. Even a call that succeeds may have
+    /// written a record twice. A click keeps its id, so it is counted once.
+    async fn publish_clicks(&self, records: Vec<OutRecord>) -> Result<(), LogError> {
+        self.publish(records).await
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -41,7 +41,7 @@ impl Ack {
                 Err(reason) => of_spool = format!("{reason}; "),
             }
         }
-        state.publish(records).await.map(|()| Ack::Durable).map_err(|of_log| {
+        state.publish_clicks(records).await.map(|()| Ack::Durable).map_err(|of_log| {
             let advice = "no click is acknowledged: repeat the request with the same event ids";
             Problem::new(ProblemKind::LogUnavailable, format!("{of_spool}{of_log}; {advice}"))
         })

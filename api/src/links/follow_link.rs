@@ -100,7 +100,7 @@ async fn write(state: &Arc<ApiState>, click: Click) {
     let shared = Arc::clone(state);
     let writing = tokio::spawn(async move {
         let records = pack(vec![click], shared.partitioner);
-        let written = match shared.publish(records.clone()).await {
+        let written = match shared.publish_clicks(records.clone()).await {
             Err(of_log) => shared.spool.keep(&records).await.map_err(|of_spool| format!("{of_log}; {of_spool}")),
             published => published,
         };

@@ -17,6 +17,8 @@ use crate::service_proxy::ServiceProxy;
 /// The first two bytes of a request say its kind.
 const PRODUCE: [u8; 2] = [0, 0];
 const METADATA: [u8; 2] = [0, 3];
+/// The next two are its version. Our direct clients begin with this question, and the library with a newer one.
+const OLDEST_API_VERSIONS: [u8; 4] = [0, 18, 0, 0];
 const OUT_OF_ORDER_SEQUENCE_NUMBER: [u8; 2] = [0, 45];
 /// Each connection has one write refused: its first one after this time. A node without clicks still writes every
 /// second, to learn the time of the log.
@@ -44,6 +46,7 @@ impl BrokerLink {
         format!("127.0.0.1:{}", self.proxy.port)
     }
 
+    /// Those of the client library. The direct producer is refused too, and then hands its records to the library.
     pub fn refusals(&self) -> u64 {
         self.refusals.load(Ordering::Relaxed)
     }
@@ -58,27 +61,29 @@ async fn relay(mut node: TcpStream, mut broker: TcpStream, refusals: Arc<AtomicU
     let requests = async {
         loop {
             let request = read_frame(&mut from_node).await?;
-            asked.send(request.get(4..6).map(<[u8]>::to_vec)).await.map_err(io::Error::other)?;
+            asked.send(request.get(4..8).map(<[u8]>::to_vec)).await.map_err(io::Error::other)?;
             to_broker.write_all(&request).await?;
         }
     };
     let answers = async {
         let mut refuses_from = SystemClock.monotonic() + REFUSED_AFTER;
+        let mut is_of_library = None;
         loop {
             let mut answer = read_frame(&mut from_broker).await?;
-            let kind = unanswered.recv().await.flatten().unwrap_or_default();
-            if kind == METADATA
+            let head = unanswered.recv().await.flatten().unwrap_or_default();
+            let is_of_library = *is_of_library.get_or_insert(head != OLDEST_API_VERSIONS);
+            if head.starts_with(&METADATA)
                 && let Some(at) = find(&answer, &of_broker)
             {
                 // Otherwise the client would go to the broker itself.
                 answer[at..at + of_proxy.len()].copy_from_slice(&of_proxy);
-            } else if kind == PRODUCE
+            } else if head.starts_with(&PRODUCE)
                 && SystemClock.monotonic() >= refuses_from
                 && let Some(error_code) = error_code_of_write(&mut answer).filter(|code| **code == [0, 0])
             {
                 *error_code = OUT_OF_ORDER_SEQUENCE_NUMBER;
                 refuses_from = Duration::MAX;
-                refusals.fetch_add(1, Ordering::Relaxed);
+                refusals.fetch_add(is_of_library.into(), Ordering::Relaxed);
             }
             to_node.write_all(&answer).await?;
         }

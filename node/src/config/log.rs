@@ -52,7 +52,7 @@ section! {
         pub brokers: String = "127.0.0.1:9092".into(), in BROKERS;
         /// Replication of the topics that this node creates.
         pub replication: i32 = 1, in 1..=REPLICATION_MAX;
-        /// The reader of the log: `direct`, or `librdkafka` if `raw_clicks` has batches older than Kafka 0.11.
+        /// What reads the log and writes captured clicks: `direct`, or `librdkafka` for batches older than Kafka 0.11.
         pub fetch: FetchBy = FetchBy::default(), in Fetch;
         /// Encrypts the connections to the brokers with TLS.
         pub tls: bool = false, in Switch;

@@ -18,7 +18,7 @@ use rdkafka::util::Timeout;
 
 use super::client_error::log_error;
 use super::connection::{Destination, DurableProducer, KafkaConnection, QueryClient};
-use super::direct::{self, SharedTopicId};
+use super::direct::{self, DirectProducer, SharedTopicId};
 use super::partition_readers::{FetchBy, PartitionReaders};
 use super::topic_readers::TopicReaders;
 use super::topics::{self, TopicSpec};
@@ -48,6 +48,8 @@ pub struct KafkaLog {
     /// connection a question would wait behind a fetch that waits for records.
     queries: Arc<QueryClient>,
     producer: DurableProducer,
+    /// `None` where the client library reads, too.
+    direct_producer: Option<DirectProducer>,
     topic_id: SharedTopicId,
     /// Reads the settings of topics. It is kept for as long as it gets answers.
     admin: Mutex<Option<AdminClient<DefaultClientContext>>>,
@@ -63,11 +65,14 @@ impl KafkaLog {
         let readers = PartitionReaders::start(connection, RAW_CLICKS, settings.fetch, NODE_HELD_BYTES_MAX)?;
         let queries = Arc::new(connection.query_client().map_err(log_error)?);
         let producer = connection.durable_producer().map_err(log_error)?;
+        let direct_producer =
+            (settings.fetch == FetchBy::Direct).then(|| DirectProducer::new(connection.clone(), RAW_CLICKS));
         Ok(KafkaLog {
             settings,
             readers,
             queries,
             producer,
+            direct_producer,
             topic_id: SharedTopicId::default(),
             admin: Mutex::default(),
         })
@@ -224,6 +229,14 @@ impl ClickLog for KafkaLog {
 
     async fn publish(&self, records: Vec<OutRecord>) -> Result<(), LogError> {
         self.producer.write(&records).await
+    }
+
+    async fn publish_clicks(&self, records: Vec<OutRecord>) -> Result<(), LogError> {
+        let left = match &self.direct_producer {
+            Some(producer) => producer.write(records).await?,
+            None => records,
+        };
+        if left.is_empty() { Ok(()) } else { self.producer.write(&left).await }
     }
 }
 

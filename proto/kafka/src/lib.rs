@@ -1,8 +1,8 @@
 //! Apache Kafka: the adapter of the seam [`ClickLog`], and every client that this system makes.
 //!
-//! Reads: topic partitions by offset, never by consumer group. Writes: topics, idempotently. Promises: an offset that
-//! the log does not hold is an error, never a skip. On restart: nothing to restore; offsets live in replicated state
-//! alone.
+//! Reads: topic partitions by offset, never by consumer group. Writes: topics, idempotently but for captured clicks.
+//! Promises: an offset that the log does not hold is an error, never a skip. On restart: nothing to restore; offsets
+//! live in replicated state alone.
 //!
 //! This crate is nested under `proto`, which declares the seam. The stream (`node`) and the archive (`billing`) both
 //! read the log through it, and neither of those may depend on the other.
@@ -32,7 +32,7 @@ mod topic_readers;
 
 pub use client_error::log_error;
 pub use connection::KafkaConnection;
-pub use direct::topic_id;
+pub use direct::{DirectProducer, topic_id};
 pub use kafka_log::{FoundSettings, KafkaLog, KafkaLogSettings};
 pub use partition_readers::{FetchBy, PartitionReaders};
 pub use topic_readers::TopicReaders;

@@ -18,7 +18,7 @@ use super::rereading::RereadingShardReader;
 
 const EVENTS_POLL: Duration = Duration::from_millis(500);
 
-/// What reads the raw log (`docs/decisions/007-direct-fetch.md`).
+/// What reads the raw log (`docs/decisions/007-direct-fetch.md`), and writes captured clicks to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FetchBy {

@@ -143,6 +143,6 @@ impl From<std::io::Error> for BrokerError {
     }
 }
 
-fn protocol(error: impl std::fmt::Display) -> BrokerError {
+pub(super) fn protocol(error: impl std::fmt::Display) -> BrokerError {
     BrokerError::Protocol(error.to_string())
 }

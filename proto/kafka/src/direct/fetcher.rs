@@ -218,10 +218,10 @@ impl Shared {
         }
     }
 
-    /// Asks the known brokers, then the configured ones, until one answers.
+    /// Asks the brokers until one answers.
     async fn learn_leaders(&self) {
-        let known: Vec<String> = self.leaders.lock().brokers.values().cloned().collect();
-        for address in known.iter().chain(&self.connection.bootstrap_addresses()) {
+        let addresses = self.leaders.lock().addresses(&self.connection);
+        for address in &addresses {
             match Leaders::ask(&self.connection, &self.topic, address).await {
                 Ok(Ok(learned)) => {
                     // Under one lock, so that no reader is opened between the two.

@@ -66,6 +66,11 @@ impl Leaders {
         Ok(Leaders { brokers, partitions, topic_id })
     }
 
+    /// The brokers to ask for the leaders: the known ones, then the configured ones.
+    pub(super) fn addresses(&self, log: &KafkaConnection) -> Vec<String> {
+        self.brokers.values().cloned().chain(log.bootstrap_addresses()).collect()
+    }
+
     pub(super) fn of_partition(&self, partition: i32) -> Option<Leader> {
         self.partitions.get(&partition).copied()
     }

@@ -2,7 +2,7 @@
 //! on the thread that counts them.
 //!
 //! Reads: Kafka's Fetch, Metadata and ApiVersions. One connection to each broker serves all of this node's partitions
-//! that the broker leads. Writes: nothing. Promises: every record of a partition from the offset asked for, once and in
+//! that the broker leads. Promises: every record of a partition from the offset asked for, once and in
 //! order, or an error; bounded memory. On restart: nothing to restore.
 //!
 //! The isolation level is `read_committed`. This system writes no transactions, but other producers may. A broker
@@ -12,9 +12,13 @@
 //! `leaders` knows which broker to ask, `fetch_plan` decides what to ask for, `fetcher` asks, `fetch_answer` judges the
 //! answer, `feed` queues it, and `shard_reader` takes it apart with `aborted_transactions`, `compression` and
 //! `record_batch`.
+//!
+//! Captured clicks are written over the same kind of connection: `producer` finds their broker, `broker_writer` gathers
+//! them, and `produce_request` packs them.
 
 mod aborted_transactions;
 mod broker_connection;
+mod broker_writer;
 mod compression;
 mod feed;
 mod fetch_answer;
@@ -22,11 +26,14 @@ mod fetch_plan;
 mod fetcher;
 mod leaders;
 mod login;
+mod produce_request;
+mod producer;
 mod record_batch;
 mod shard_reader;
 mod topic_id;
 
 pub(super) use fetcher::Fetcher;
+pub use producer::DirectProducer;
 pub(super) use shard_reader::DirectShardReader;
 pub(super) use topic_id::SharedTopicId;
 pub use topic_id::topic_id;

@@ -4,6 +4,7 @@
 
 mod identity_claims;
 mod log_claims;
+mod producer_claims;
 mod reader_claims;
 mod scripted_broker;
 mod secure_claims;

@@ -5,11 +5,12 @@ use std::process::Command;
 
 use clicktally_embedded::{Kafka, KafkaOptions, SecureListener, port};
 use clicktally_kafka::connection::{Login, Password, SaslMechanism, SecureConnection};
-use clicktally_kafka::{FetchBy, KafkaConnection, KafkaLog, KafkaLogSettings};
-use clicktally_proto::click_log::{ClickLog, LogError};
+use clicktally_kafka::{DirectProducer, FetchBy, KafkaConnection, KafkaLog, KafkaLogSettings};
+use clicktally_proto::click_log::{ClickLog, LogError, RAW_CLICKS};
 use clicktally_proto::identity::shard_key::Partitioner;
 
 use crate::log_claims::{SHARD, read, records};
+use crate::producer_claims::write_all;
 
 /// Writes a new certificate for this machine, and returns it with its key in one file.
 fn make_certificate(folder: &Path, name: &str) -> (PathBuf, PathBuf) {
@@ -56,11 +57,14 @@ async fn a_log_is_encrypted_its_brokers_are_checked_and_every_login_works_for_bo
     }
     let password_file = folder.path().join("password");
     let set_password = |password: &str| std::fs::write(&password_file, format!("{password}\n")).unwrap();
-    let connect = |ca_file: &Path, mechanism, user: &str, password: &str, fetch| {
+    let connection = |ca_file: &Path, mechanism, user: &str, password: &str| {
         set_password(password);
         let login = Login { mechanism, user: user.to_owned(), password: Password::InFile(password_file.clone()) };
         let secure = SecureConnection { ca_file: Some(ca_file.to_owned()), login: Some(login) };
-        let connection = KafkaConnection::secure(format!("127.0.0.1:{port}"), secure);
+        KafkaConnection::secure(format!("127.0.0.1:{port}"), secure)
+    };
+    let connect = |ca_file: &Path, mechanism, user: &str, password: &str, fetch| {
+        let connection = connection(ca_file, mechanism, user, password);
         let settings = KafkaLogSettings { connection, partitioner: Partitioner::new(1), replication: None, fetch };
         KafkaLog::connect(settings).unwrap()
     };
@@ -79,6 +83,9 @@ async fn a_log_is_encrypted_its_brokers_are_checked_and_every_login_works_for_bo
             assert_eq!(read(&mut *reader, 10).await.unwrap()[0].0, written, "{mechanism:?}, {fetch:?}");
             written += 10;
         }
+        let producer = DirectProducer::new(connection(&certificate, mechanism, user, password), RAW_CLICKS);
+        write_all(&producer, records(SHARD, 0..1)).await;
+        written += 1;
         let refused = connect(&certificate, mechanism, user, "wrong", FetchBy::Direct).ensure_topics().await;
         assert!(matches!(&refused, Err(LogError::Fatal(why)) if !why.contains("wrong")), "{refused:?}");
     }

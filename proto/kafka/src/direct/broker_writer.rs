@@ -1,0 +1,124 @@
+//! Writes to one broker, one request at a time. What arrives meanwhile goes into the next request together.
+
+use std::time::Duration;
+
+use clicktally_proto::click_log::OutRecord;
+use clicktally_proto::clock::{Clock, SystemClock};
+use kafka_protocol::messages::{ApiKey, ProduceResponse, TopicName};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+
+use super::broker_connection::{BrokerConnection, BrokerError};
+use super::produce_request::{Acknowledged, request};
+use crate::connection::KafkaConnection;
+
+/// From the first version that carries format 2 to the last that identifies topics by name.
+const PRODUCE_VERSIONS: std::ops::RangeInclusive<i16> = 3..=12;
+/// A request takes no further parcel once it has so many bytes.
+const REQUEST_BYTES: usize = 1024 * 1024;
+/// From one request that was not full to the next. A record after a longer pause is sent at once.
+const REQUEST_SPACING: Duration = Duration::from_millis(2);
+/// Callers that may wait for one broker.
+const PARCELS_MAX: usize = 1_024;
+/// A connection that was not used for so long is opened again. Brokers and firewalls close idle ones.
+const IDLE_MAX: Duration = Duration::from_secs(60);
+
+/// Writes until it is dropped, or until anything is not acknowledged.
+#[derive(Debug)]
+pub(super) struct BrokerWriter(mpsc::Sender<Parcel>);
+
+/// The records of one caller, and where those go that are not acknowledged.
+struct Parcel {
+    records: Vec<OutRecord>,
+    left: oneshot::Sender<Vec<OutRecord>>,
+}
+
+impl BrokerWriter {
+    /// Connects when the first record comes.
+    pub(super) fn start(log: KafkaConnection, topic: TopicName, address: String) -> BrokerWriter {
+        let (parcels, queue) = mpsc::channel(PARCELS_MAX);
+        tokio::spawn(Writing { log, topic, address, connection: None }.run(queue));
+        BrokerWriter(parcels)
+    }
+
+    /// The receiver gets the records that were not acknowledged.
+    ///
+    /// # Errors
+    /// All records, if the writer has ended or has no room.
+    pub(super) fn take(&self, records: Vec<OutRecord>) -> Result<oneshot::Receiver<Vec<OutRecord>>, Vec<OutRecord>> {
+        let (left, receiver) = oneshot::channel();
+        self.0.try_send(Parcel { records, left }).map(|()| receiver).map_err(|refused| refused.into_inner().records)
+    }
+}
+
+impl Parcel {
+    fn answer(mut self, acknowledged: &Acknowledged) {
+        self.records.retain(|record| !acknowledged.has(record));
+        // The caller may have given up.
+        let _ = self.left.send(self.records);
+    }
+}
+
+struct Writing {
+    log: KafkaConnection,
+    topic: TopicName,
+    address: String,
+    connection: Option<BrokerConnection>,
+}
+
+impl Writing {
+    async fn run(mut self, mut queue: mpsc::Receiver<Parcel>) {
+        let mut sent_at = Instant::now();
+        while let Some(first) = queue.recv().await {
+            let (parcels, is_full) = gather(first, &mut queue);
+            if std::mem::replace(&mut sent_at, Instant::now()).elapsed() > IDLE_MAX {
+                self.connection = None;
+            }
+            let records = || parcels.iter().flat_map(|parcel| &parcel.records);
+            let (acknowledged, error) = match self.send(&parcels).await {
+                Ok(acknowledged) => (acknowledged, None),
+                Err(error) => (Acknowledged::default(), Some(error.to_string())),
+            };
+            let is_whole = records().all(|record| acknowledged.has(record));
+            if !is_whole {
+                let (address, error) = (&self.address, error.or(acknowledged.refusal.map(|code| code.to_string())));
+                tracing::warn!(address, error, "a broker has not acknowledged clicks; the client library sends them");
+                queue.close();
+            }
+            parcels.into_iter().for_each(|parcel| parcel.answer(&acknowledged));
+            if !is_whole {
+                break;
+            }
+            if !is_full && sent_at.elapsed() < REQUEST_SPACING {
+                tokio::time::sleep_until(sent_at + REQUEST_SPACING).await;
+            }
+        }
+        while let Some(parcel) = queue.recv().await {
+            parcel.answer(&Acknowledged::default());
+        }
+    }
+
+    async fn send(&mut self, parcels: &[Parcel]) -> Result<Acknowledged, BrokerError> {
+        let connection = match &mut self.connection {
+            Some(connection) => connection,
+            none => none.insert(BrokerConnection::open(&self.log, &self.address).await?),
+        };
+        let version = connection.version(ApiKey::Produce, PRODUCE_VERSIONS)?;
+        let question = request(&self.topic, parcels.iter().flat_map(|parcel| &parcel.records), SystemClock.now_ms())?;
+        let answer = connection.ask::<_, ProduceResponse>(ApiKey::Produce, version, &question, Duration::ZERO).await?;
+        Ok(Acknowledged::by(&answer.message))
+    }
+}
+
+/// The parcels of one request, and whether it is full.
+fn gather(first: Parcel, queue: &mut mpsc::Receiver<Parcel>) -> (Vec<Parcel>, bool) {
+    let (mut parcels, mut bytes) = (Vec::new(), 0);
+    for parcel in std::iter::once(first).chain(std::iter::from_fn(|| queue.try_recv().ok())) {
+        bytes += parcel.records.iter().map(|record| record.value.len()).sum::<usize>();
+        parcels.push(parcel);
+        if bytes >= REQUEST_BYTES {
+            return (parcels, true);
+        }
+    }
+    (parcels, false)
+}

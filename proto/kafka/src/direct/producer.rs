@@ -1,0 +1,100 @@
+//! Writes the records of all callers and all partitions of a broker in one request. The client library sends a request
+//! for each partition (`docs/decisions/079-direct-produce.md`).
+//!
+//! It tries each record once. What is not acknowledged goes back to the caller, who has the client library write it. So
+//! only the library repeats a write and judges an error.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use clicktally_proto::click_log::{LogError, OutRecord};
+use kafka_protocol::messages::TopicName;
+use kafka_protocol::protocol::StrBytes;
+use parking_lot::Mutex;
+use tokio::task::JoinHandle;
+
+use super::broker_writer::BrokerWriter;
+use super::leaders::{BrokerId, Leaders};
+use crate::connection::KafkaConnection;
+
+/// The least time between two questions for the leaders.
+const LEADERS_PAUSE: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub struct DirectProducer {
+    connection: KafkaConnection,
+    topic: &'static str,
+    routes: Arc<Mutex<Routes>>,
+}
+
+#[derive(Debug, Default)]
+struct Routes {
+    leaders: Leaders,
+    writers: BTreeMap<BrokerId, BrokerWriter>,
+    learning: Option<JoinHandle<()>>,
+}
+
+impl DirectProducer {
+    /// Asks for the leaders when the first record comes, and hands records back until it knows them.
+    pub fn new(connection: KafkaConnection, topic: &'static str) -> DirectProducer {
+        DirectProducer { connection, topic, routes: Arc::default() }
+    }
+
+    /// Returns the records that are not acknowledged. Any of them may be in the log. All others are durable at every
+    /// replica in sync.
+    ///
+    /// # Errors
+    /// `Unavailable` if a task of this producer has panicked.
+    ///
+    /// # Panics
+    /// If a record is for another topic.
+    pub async fn write(&self, records: Vec<OutRecord>) -> Result<Vec<OutRecord>, LogError> {
+        assert!(records.iter().all(|record| record.topic == self.topic), "this producer writes one topic");
+        let (mut left, mut awaited) = (Vec::new(), Vec::new());
+        {
+            let mut routes = self.routes.lock();
+            let mut by_broker: BTreeMap<Option<BrokerId>, Vec<OutRecord>> = BTreeMap::new();
+            for record in records {
+                let leader = record.partition.and_then(|partition| routes.leaders.of_partition(partition));
+                by_broker.entry(leader.map(|leader| leader.broker)).or_default().push(record);
+            }
+            for (broker, records) in by_broker {
+                match broker.and_then(|broker| routes.writers.get(&broker)) {
+                    Some(writer) => match writer.take(records) {
+                        Ok(answer) => awaited.push(answer),
+                        Err(records) => left.extend(records),
+                    },
+                    None => left.extend(records),
+                }
+            }
+            if !left.is_empty() && routes.learning.as_ref().is_none_or(JoinHandle::is_finished) {
+                let addresses = routes.leaders.addresses(&self.connection);
+                let learning = learn(self.connection.clone(), self.topic, addresses, Arc::downgrade(&self.routes));
+                routes.learning = Some(tokio::spawn(learning));
+            }
+        }
+        for answer in awaited {
+            left.extend(answer.await.map_err(|_| LogError::Unavailable("the writing task has ended".into()))?);
+        }
+        Ok(left)
+    }
+}
+
+/// Asks the brokers until one answers. The former writers end once they have written what they hold.
+async fn learn(log: KafkaConnection, topic: &'static str, addresses: Vec<String>, routes: Weak<Mutex<Routes>>) {
+    let topic = TopicName(StrBytes::from_static_str(topic));
+    for address in addresses {
+        // The client library has the records meanwhile, and reports what is wrong.
+        let Ok(Ok(leaders)) = Leaders::ask(&log, &topic, &address).await else { continue };
+        let Some(routes) = routes.upgrade() else { return };
+        let start = |(broker, address): (&BrokerId, &String)| {
+            (*broker, BrokerWriter::start(log.clone(), topic.clone(), address.clone()))
+        };
+        let mut routes = routes.lock();
+        routes.writers = leaders.brokers.iter().map(start).collect();
+        routes.leaders = leaders;
+        break;
+    }
+    tokio::time::sleep(LEADERS_PAUSE).await;
+}

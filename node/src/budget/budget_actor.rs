@@ -82,7 +82,6 @@ impl Known {
 pub(super) struct BudgetActor {
     velocity: SpendVelocity,
     looked_back_at: Option<Duration>,
-    asked_at: Duration,
     last: Option<Answered>,
     decisions: LastDecisions,
 }
@@ -111,13 +110,11 @@ impl BudgetActor {
         self.velocity.look_back(recent.map(|window| window.spend_of_campaign(campaign_id)));
     }
 
-    /// The last answer, if it is as good as a new one.
-    pub(super) fn answer_again(&mut self, moment: &Moment) -> Option<BudgetAnswer> {
+    /// The last answer, if it is as good as a new one. It writes nothing, so all cores keep the actor in their caches.
+    pub(super) fn answer_again(&self, moment: &Moment) -> Option<BudgetAnswer> {
         let is_as_good =
             |last: &&Answered| last.applied == moment.applied && moment.now.saturating_sub(last.at) < ANSWERED_AGAIN;
-        let answer = self.last.as_ref().filter(is_as_good)?.answer.clone();
-        self.asked_at = moment.now;
-        Some(answer)
+        self.last.as_ref().filter(is_as_good).map(|last| last.answer.clone())
     }
 
     pub(super) fn answer(
@@ -127,7 +124,6 @@ impl BudgetActor {
         moment: &Moment,
         rules: &BudgetRules,
     ) -> BudgetAnswer {
-        self.asked_at = moment.now;
         let charged_micros = known.spend_micros.saturating_add(known.given_back_micros);
         self.velocity.observe(moment.complete_to_ms, charged_micros);
         let verdict = rules.decide(&BudgetFacts {
@@ -170,7 +166,7 @@ impl BudgetActor {
     }
 
     pub(super) fn is_idle(&self, now: Duration) -> bool {
-        now.saturating_sub(self.asked_at) > IDLE_MAX
+        self.last.as_ref().is_none_or(|last| now.saturating_sub(last.at) > IDLE_MAX)
     }
 
     pub(super) fn decisions(&self) -> impl Iterator<Item = LastDecision> + '_ {

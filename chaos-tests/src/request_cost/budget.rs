@@ -9,10 +9,10 @@ use prost::Message;
 use serde_json::json;
 
 use super::load::{Questions, ask, http_post, redis_len};
-use super::measure::CostOptions;
+use super::measure::{CostOptions, Pace, as_in_production};
 use super::report::Cost;
 use super::servers::{start_bare_server, start_redis};
-use crate::cluster::{Cluster, ClusterOptions, binary_beside_this_program};
+use crate::cluster::{Cluster, binary_beside_this_program};
 use crate::eventually::{HANG_MAX, eventually};
 use crate::services::Services;
 
@@ -21,6 +21,8 @@ const CAMPAIGNS: u64 = 2_000;
 const SET_AT_ONCE: usize = 32;
 /// Different questions of each form, so that all campaigns are asked about.
 const TEXTS: u64 = 500;
+/// At full speed, so many times the questions of the fixed rate are sent.
+const FULL_SPEED_TIMES: u32 = 2;
 /// A budget that is checked and charged in one step, as it is commonly kept in Redis.
 const CHECK_AND_DECREMENT: &str = "local left = tonumber(redis.call('GET', KEYS[1])) \
      if left >= tonumber(ARGV[1]) then redis.call('DECRBY', KEYS[1], ARGV[1]) return 1 end return 0";
@@ -29,41 +31,45 @@ pub async fn budget_costs(options: &CostOptions) -> anyhow::Result<Vec<Cost>> {
     let dir = tempfile::Builder::new().prefix("clicktally-budget-").tempdir()?;
     let (echo, redis) = (start_bare_server(dir.path()).await?, start_redis(dir.path()).await?);
     let mut services = Services::serving(dir.path()).await?;
-    let mut cluster =
-        Cluster::prepare(dir.path(), &binary_beside_this_program()?, &services, ClusterOptions::default())?;
+    let mut cluster = Cluster::prepare(dir.path(), &binary_beside_this_program()?, &services, as_in_production())?;
     cluster.start().await?;
     set_campaigns(&cluster, 1..CAMPAIGNS + 1).await?;
 
     let node = cluster.nodes.first().context("there is no node")?;
     let address = node.url.trim_start_matches("http://").parse()?;
-    let http = |campaigns, texts| Questions::by_http(address, campaigns, texts);
-    let cpu_of_node = || node.cpu_time();
+    let (cpu_of_node, cpu_of_echo) = (|| node.cpu_time(), || echo.cpu_time());
     // Kafka compiles its own code during its first seconds, on the same cores.
-    ask(&http(1, json_questions(1)), 40_000, Some(2_000))?;
-    let mut costs = vec![
-        options.measure("json_single", http(1, json_questions(1)), Some(options.rate), &cpu_of_node)?,
-        options.measure("json_batch64", http(64, json_questions(64)), Some(options.rate / 10), &cpu_of_node)?,
-        options.measure(
-            "binary_batch",
-            http(1_000, compact_questions(1_000)),
-            Some(options.rate / 20),
-            &cpu_of_node,
-        )?,
-    ];
+    ask(&Questions::by_http(address, 1, json_questions(1)), 40_000, Some(2_000))?;
+    let mut costs = Vec::new();
+    for (form, campaigns, texts, per_second) in [
+        ("json_single", 1, json_questions(1), options.rate),
+        ("json_batch64", 64, json_questions(64), options.rate / 10),
+        ("binary_batch", 1_000, compact_questions(1_000), options.rate / 20),
+    ] {
+        let to = |address| Questions::by_http(address, campaigns, texts.clone());
+        costs.push(options.measure(form, &to(address), Pace::PerSecond(per_second), &cpu_of_node)?);
+        // The same bytes, answered by nothing: what no server on this machine can go below.
+        let bare = format!("{form}_axum");
+        costs.push(options.measure(&bare, &to(echo.address), Pace::PerSecond(per_second), &cpu_of_echo)?);
+        let (closed, count) = (format!("{form}_full_speed"), FULL_SPEED_TIMES * per_second * options.seconds);
+        costs.push(options.measure(&closed, &to(address), Pace::FullSpeed(count), &cpu_of_node)?);
+    }
 
     let redis_questions = |texts| Questions { answer_len: redis_len, ..Questions::by_http(redis.address, 1, texts) };
-    let cpu_of_redis = || redis.cpu_time();
+    let (cpu_of_redis, steady) = (|| redis.cpu_time(), Pace::PerSecond(options.rate));
     let sets = (0..CAMPAIGNS).map(|campaign| command(&["SET", &campaign.to_string(), "1000000000"])).collect();
     ask(&redis_questions(sets), CAMPAIGNS as usize, None)?;
     let gets = (0..CAMPAIGNS).map(|campaign| command(&["GET", &campaign.to_string()])).collect();
-    costs.push(options.measure("redis_get", redis_questions(gets), Some(options.rate), &cpu_of_redis)?);
+    costs.push(options.measure("redis_get", &redis_questions(gets), steady, &cpu_of_redis)?);
     let charge = |campaign: u64| command(&["EVAL", CHECK_AND_DECREMENT, "1", &campaign.to_string(), "1"]);
-    let charges = (0..CAMPAIGNS).map(charge).collect();
-    costs.push(options.measure("redis_lua", redis_questions(charges), Some(options.rate), &cpu_of_redis)?);
+    let charges = redis_questions((0..CAMPAIGNS).map(charge).collect());
+    costs.push(options.measure("redis_lua", &charges, steady, &cpu_of_redis)?);
+    let full_speed = Pace::FullSpeed(FULL_SPEED_TIMES * options.rate * options.seconds);
+    costs.push(options.measure("redis_lua_full_speed", &charges, full_speed, &cpu_of_redis)?);
 
     let texts = vec![http_post("/", ("Content-Type", "application/json"), br#"{"campaign_id":"1"}"#)];
     let questions = Questions::by_http(echo.address, 1, texts);
-    costs.push(options.measure("http_echo", questions, Some(options.rate), &|| echo.cpu_time())?);
+    costs.push(options.measure("http_echo", &questions, steady, &cpu_of_echo)?);
 
     // The others were measured beside it, so that all had the same machine.
     cluster.stop().await?;

@@ -16,10 +16,10 @@ use rustls::{ClientConfig, RootCertStore};
 use serde_json::json;
 
 use super::load::{Questions, ask, http_post};
-use super::measure::{CostOptions, CpuTime};
+use super::measure::{CostOptions, CpuTime, Pace, as_in_production};
 use super::report::Cost;
 use super::servers::{start_bare_server, start_nginx};
-use crate::cluster::{Cluster, ClusterOptions, binary_beside_this_program};
+use crate::cluster::{Cluster, binary_beside_this_program};
 use crate::eventually::{HANG_MAX, eventually};
 use crate::services::Services;
 use crate::token_issuer::{ISSUER_ENTRY, IssuerKey};
@@ -41,8 +41,7 @@ pub async fn capture_costs(options: &CostOptions) -> anyhow::Result<Vec<Cost>> {
     let dir = tempfile::Builder::new().prefix("clicktally-capture-").tempdir()?;
     let (bare, nginx) = (start_bare_server(dir.path()).await?, start_nginx(dir.path()).await?);
     let mut services = Services::serving(dir.path()).await?;
-    let mut cluster =
-        Cluster::prepare(dir.path(), &binary_beside_this_program()?, &services, ClusterOptions::default())?;
+    let mut cluster = Cluster::prepare(dir.path(), &binary_beside_this_program()?, &services, as_in_production())?;
     let tls = start_nodes(&mut cluster, dir.path()).await?;
 
     let address = |node: usize| cluster.nodes[node].url.trim_start_matches("http://").parse::<SocketAddr>();
@@ -53,32 +52,28 @@ pub async fn capture_costs(options: &CostOptions) -> anyhow::Result<Vec<Cost>> {
     let bare = Receiver { address: bare.address, cpu: &|| bare.cpu_time(), ..plain };
     let nginx = Receiver { address: nginx.address, cpu: &|| nginx.cpu_time(), ..plain };
 
-    let (batches, singles, clicks_made) = (options.rate / 100, options.rate / 4, Cell::new(0));
+    let (batches, singles) = (Pace::PerSecond(options.rate / 100), Pace::PerSecond(options.rate / 4));
+    let (full_speed, clicks_made) = (Pace::FullSpeed(5 * batches.questions(options.seconds)), Cell::new(0));
     // Kafka compiles its own code during its first seconds of work.
     ask(&questions(plain, 1, 50_000, &clicks_made), 50_000, Some(5_000))?;
     let mut costs = Vec::new();
-    for (form, receiver, clicks, per_second) in [
-        ("ndjson100", plain, 100, Some(batches)),
-        ("ndjson100_tls_jwt", secure, 100, Some(batches)),
-        ("ndjson100_fast", fast, 100, Some(batches)),
-        ("ndjson100_all_nodes", all_nodes, 100, Some(batches)),
-        ("ndjson100_axum", bare, 100, Some(batches)),
-        ("ndjson100_nginx", nginx, 100, Some(batches)),
-        ("single", plain, 1, Some(singles)),
-        ("single_tls_jwt", secure, 1, Some(singles)),
-        ("single_fast", fast, 1, Some(singles)),
-        ("single_axum", bare, 1, Some(singles)),
-        ("single_nginx", nginx, 1, Some(singles)),
-        ("full_speed_axum", bare, 100, None),
-        ("full_speed", plain, 100, None),
+    for (form, receiver, clicks, pace) in [
+        ("ndjson100", plain, 100, batches),
+        ("ndjson100_tls_jwt", secure, 100, batches),
+        ("ndjson100_fast", fast, 100, batches),
+        ("ndjson100_all_nodes", all_nodes, 100, batches),
+        ("ndjson100_axum", bare, 100, batches),
+        ("ndjson100_nginx", nginx, 100, batches),
+        ("single", plain, 1, singles),
+        ("single_tls_jwt", secure, 1, singles),
+        ("single_fast", fast, 1, singles),
+        ("single_axum", bare, 1, singles),
+        ("single_nginx", nginx, 1, singles),
+        ("full_speed_axum", bare, 100, full_speed),
+        ("full_speed", plain, 100, full_speed),
     ] {
-        let requests = per_second.unwrap_or(5 * batches) * options.seconds;
-        costs.push(options.measure(
-            form,
-            questions(receiver, clicks, requests, &clicks_made),
-            per_second,
-            receiver.cpu,
-        )?);
+        let questions = questions(receiver, clicks, pace.questions(options.seconds), &clicks_made);
+        costs.push(options.measure(form, &questions, pace, receiver.cpu)?);
     }
     cluster.stop().await?;
     services.postgres.stop().await?;

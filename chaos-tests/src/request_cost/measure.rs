@@ -10,6 +10,7 @@ use clicktally_proto::clock::{Clock, SystemClock};
 
 use super::load::{Questions, ask};
 use super::report::Cost;
+use crate::cluster::ClusterOptions;
 use crate::report_file::write_json;
 
 #[derive(Debug, Clone, Args)]
@@ -25,17 +26,38 @@ pub struct CostOptions {
     pub report: PathBuf,
 }
 
+/// A cluster that checkpoints and archives as often as the product does. Trials do both far more often.
+pub(super) fn as_in_production() -> ClusterOptions {
+    ClusterOptions { checkpoint_interval_ms: None, archive_flush_ms: 60_000, ..ClusterOptions::default() }
+}
+
+/// When questions are due.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Pace {
+    PerSecond(u32),
+    /// So many in all, each as soon as the one before it on its connection is answered.
+    FullSpeed(u32),
+}
+
+impl Pace {
+    pub(super) fn questions(self, seconds: u32) -> u32 {
+        match self {
+            Pace::PerSecond(rate) => rate * seconds,
+            Pace::FullSpeed(count) => count,
+        }
+    }
+}
+
 /// The CPU time of a server so far.
 pub(super) type CpuTime<'a> = &'a dyn Fn() -> anyhow::Result<Duration>;
 
 impl CostOptions {
-    /// The CPU time is that of the server alone, less what it takes without questions. `per_second`: `None` sends each
-    /// text once, as fast as it is answered.
+    /// The CPU time is that of the server alone, less what it takes without questions.
     pub(super) fn measure(
         &self,
-        form: &'static str,
-        questions: Questions,
-        per_second: Option<u32>,
+        form: &str,
+        questions: &Questions,
+        pace: Pace,
         cpu: CpuTime<'_>,
     ) -> anyhow::Result<Cost> {
         let rest = Duration::from_secs(self.seconds.into()) / 2;
@@ -44,8 +66,9 @@ impl CostOptions {
         let idle_since = cpu()?;
         std::thread::sleep(rest);
         let (cpu_before, begun) = (cpu()?, SystemClock.monotonic());
-        let count = per_second.map_or(questions.texts.len(), |rate| (rate * self.seconds) as usize);
-        let times = ask(&questions, count, per_second).with_context(|| format!("asking {form}"))?;
+        let per_second = if let Pace::PerSecond(rate) = pace { Some(rate) } else { None };
+        let times = ask(questions, pace.questions(self.seconds) as usize, per_second)
+            .with_context(|| format!("asking {form}"))?;
         let length = SystemClock.monotonic() - begun;
         let idle = cpu_before.saturating_sub(idle_since).mul_f64(length.div_duration_f64(rest));
         let used = cpu()?.saturating_sub(cpu_before).saturating_sub(idle);
@@ -53,6 +76,6 @@ impl CostOptions {
     }
 
     pub(super) fn write(&self, file: &str, costs: &[Cost]) -> anyhow::Result<()> {
-        write_json(&self.report.join(file), &costs.iter().map(|cost| (cost.form, cost)).collect::<BTreeMap<_, _>>())
+        write_json(&self.report.join(file), &costs.iter().map(|cost| (&cost.form, cost)).collect::<BTreeMap<_, _>>())
     }
 }

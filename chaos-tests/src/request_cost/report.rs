@@ -8,7 +8,7 @@ use serde::Serialize;
 #[derive(Debug, Clone, Serialize)]
 pub struct Cost {
     #[serde(skip)]
-    pub form: &'static str,
+    pub form: String,
     /// Items: campaigns that are checked, or clicks.
     pub rate_per_s: f64,
     /// The time of a request, which may have many items.
@@ -21,7 +21,7 @@ pub struct Cost {
 
 impl Cost {
     pub(super) fn of(
-        form: &'static str,
+        form: &str,
         mut times: Vec<Duration>,
         items_of_each: u32,
         length: Duration,
@@ -35,7 +35,7 @@ impl Cost {
             u64::try_from(times[rank - 1].as_micros()).unwrap_or(u64::MAX)
         };
         Cost {
-            form,
+            form: form.to_owned(),
             rate_per_s: (items / length.as_secs_f64()).round(),
             p50_us: at(500),
             p99_us: at(990),
@@ -50,7 +50,7 @@ pub fn table(costs: &[Cost], items: &str) -> Table {
     table.set_header(["form", &format!("{items}/s"), "p50, µs", "p99", "p99.9", &format!("CPU-s/M {items}")]);
     for cost in costs {
         table.add_row([
-            cost.form.to_owned(),
+            cost.form.clone(),
             format!("{:.0}", cost.rate_per_s),
             cost.p50_us.to_string(),
             cost.p99_us.to_string(),

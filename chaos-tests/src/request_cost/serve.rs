@@ -19,10 +19,10 @@ use tokio::process::Command;
 
 use super::budget::set_campaigns;
 use super::load::{Questions, ask};
-use super::measure::CostOptions;
+use super::measure::{CostOptions, as_in_production};
 use super::month::{CAMPAIGNS, PRICE_MICROS, fill, month_before};
 use super::report::Cost;
-use crate::cluster::{Cluster, ClusterOptions, binary_beside_this_program};
+use crate::cluster::{Cluster, binary_beside_this_program};
 use crate::eventually::{HANG_MAX, eventually};
 use crate::report_file::write_json;
 use crate::services::Services;
@@ -77,9 +77,7 @@ pub async fn serve_costs(options: &CostOptions) -> anyhow::Result<BTreeMap<Strin
     add_terms(&database, None, &CAMPAIGNS.map(terms_of).collect::<Vec<_>>()).await?;
     fill(&database, &month, &file).await?;
     drop(database);
-    let defaults =
-        ClusterOptions { checkpoint_interval_ms: None, archive_flush_ms: 60_000, ..ClusterOptions::default() };
-    let mut cluster = Cluster::prepare(dir.path(), &binary_beside_this_program()?, &services, defaults)?;
+    let mut cluster = Cluster::prepare(dir.path(), &binary_beside_this_program()?, &services, as_in_production())?;
     cluster.start().await?;
     set_campaigns(&cluster, CAMPAIGNS).await?;
 

@@ -14,7 +14,8 @@ use crate::text_forms::query_parameters::Parameters;
 pub struct Finality {
     /// The state of the least final minute of the range: open, fired, corrected or final.
     pub state: &'static str,
-    /// Grows with every change of what the stream has counted.
+    /// Grows with every change of what the stream has counted in one Raft group, such as the counts of a campaign. An
+    /// answer about several groups has the highest of their revisions, which may stay while another group changes.
     pub revision: u64,
     /// Below this event time no more on-time clicks are expected.
     pub watermark: String,

@@ -72,7 +72,7 @@ pub struct ReportRow {
     pub average_cost_per_click: Option<MoneyBody>,
     /// The state of the least final minute of the period.
     pub state: &'static str,
-    /// Grows with every change of the row.
+    /// The highest revision of the row's parts. It grows as the `revision` of the whole answer does.
     pub revision: u64,
     pub source: Source,
 }

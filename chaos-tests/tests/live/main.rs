@@ -51,6 +51,7 @@ mod playback;
 mod programs;
 mod real_log;
 mod replay;
+mod replicas_alike;
 mod reports;
 mod service_faults;
 mod signed_links;

@@ -33,6 +33,37 @@ pub(crate) enum Evidence<'a> {
     Strayed,
 }
 
+impl Evidence<'_> {
+    /// The condition for its records. `None`: it is about no click.
+    fn condition(self) -> Option<String> {
+        let valid_click = |condition: &str| format!("copy = 1 AND is_valid AND ({condition})");
+        Some(match self {
+            Evidence::Late([]) | Evidence::Skipped([]) => return None,
+            Evidence::Late(_) => valid_click("late_offset IS NOT NULL"),
+            Evidence::Skipped(gaps) => valid_click(&gaps.iter().map(within).collect::<Vec<_>>().join(" OR ")),
+            Evidence::Imported => valid_click(&format!("log_generation = {IMPORTS}")),
+            Evidence::Collision => valid_click("of_id > 1"),
+            Evidence::MadeValid => valid_click("is_overruled"),
+            Evidence::MadeInvalid => "copy = 1 AND is_overruled AND NOT is_valid".to_owned(),
+            Evidence::Strayed => strayed_sql(),
+        })
+    }
+}
+
+/// Evidence, without the clicks that earlier evidence is about. A click differs only once. If it were evidence twice,
+/// it would explain another click that was lost.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FurtherEvidence<'a> {
+    pub(crate) evidence: Evidence<'a>,
+    earlier: &'a [Evidence<'a>],
+}
+
+impl<'a> FurtherEvidence<'a> {
+    pub(crate) fn in_turn(all: &'a [Evidence<'a>]) -> impl Iterator<Item = FurtherEvidence<'a>> {
+        all.iter().enumerate().map(|(place, &evidence)| FurtherEvidence { evidence, earlier: &all[..place] })
+    }
+}
+
 /// A click, and the record that it was taken from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct EvidentClick {
@@ -48,13 +79,9 @@ pub(crate) struct EvidentClick {
 /// Some records, as what follows `FROM` and what follows `WHERE`.
 type Selection = (String, String);
 
-fn of_copies(condition: &str) -> Selection {
-    ("copies".to_owned(), condition.to_owned())
-}
-
 impl ShardQuery {
     /// The clicks that the evidence is about, by window.
-    pub(crate) async fn evident_cells(&self, evidence: Evidence<'_>) -> Result<Vec<StagedCell>, BillingError> {
+    pub(crate) async fn evident_cells(&self, evidence: FurtherEvidence<'_>) -> Result<Vec<StagedCell>, BillingError> {
         let columns = "arrow_cast(campaign_id, 'Int64') AS campaign_id, arrow_cast(ad_id, 'Int64') AS ad_id,
             arrow_cast(minute, 'UInt32') AS minute, arrow_cast(0, 'UInt32') AS dimensions,
             0::bigint AS terms_revision, 0::bigint AS signed_micros, count(*) AS clicks,
@@ -71,7 +98,7 @@ impl ShardQuery {
     /// The clicks that the evidence is about, in the order of their times.
     pub(crate) async fn evident_clicks(
         &self,
-        evidence: Evidence<'_>,
+        evidence: FurtherEvidence<'_>,
         limit: usize,
     ) -> Result<Vec<EvidentClick>, BillingError> {
         let Some(selection) = self.selection(evidence)? else { return Ok(Vec::new()) };
@@ -80,7 +107,7 @@ impl ShardQuery {
 
     /// The copies that say something else than the first one, in the order of their times.
     pub(crate) async fn conflicts(&self, limit: usize) -> Result<Vec<EvidentClick>, BillingError> {
-        self.named_clicks(of_copies(CONFLICTS), limit).await
+        self.named_clicks(("copies".to_owned(), CONFLICTS.to_owned()), limit).await
     }
 
     async fn named_clicks(&self, selection: Selection, limit: usize) -> Result<Vec<EvidentClick>, BillingError> {
@@ -111,27 +138,29 @@ impl ShardQuery {
     }
 
     /// `None`: the evidence is about no click.
-    fn selection(&self, evidence: Evidence<'_>) -> Result<Option<Selection>, BillingError> {
-        Ok(Some(match evidence {
-            Evidence::Late([]) | Evidence::Skipped([]) => return Ok(None),
-            Evidence::Late(late) => {
-                self.register("late", late_batch(late)?)?;
-                let clicks = "copies JOIN late ON click_id = late_click_id AND log_offset = late_offset";
-                (clicks.to_owned(), "copy = 1 AND is_valid".to_owned())
+    fn selection(&self, further: FurtherEvidence<'_>) -> Result<Option<Selection>, BillingError> {
+        let FurtherEvidence { evidence, earlier } = further;
+        let Some(own) = evidence.condition() else { return Ok(None) };
+        // No earlier evidence is about an invalid click or a copy.
+        let earlier = if matches!(evidence, Evidence::MadeInvalid | Evidence::Strayed) { &[] } else { earlier };
+        let (mut clicks, mut join) = ("copies".to_owned(), "");
+        for needed in earlier.iter().chain([&evidence]) {
+            match needed {
+                Evidence::Late(late) => {
+                    self.register("late", late_batch(late)?)?;
+                    join = " LEFT JOIN late ON click_id = late_click_id AND log_offset = late_offset";
+                }
+                Evidence::Collision => {
+                    let of_id =
+                        format!("row_number() OVER (PARTITION BY shard, click_id, minute ORDER BY {LOG_ORDER})");
+                    clicks = format!("(SELECT *, {of_id} AS of_id FROM copies) numbered");
+                }
+                _ => {}
             }
-            Evidence::Skipped(gaps) => {
-                let ranges: Vec<String> = gaps.iter().map(within).collect();
-                of_copies(&format!("copy = 1 AND is_valid AND ({})", ranges.join(" OR ")))
-            }
-            Evidence::Imported => of_copies(&format!("copy = 1 AND is_valid AND log_generation = {IMPORTS}")),
-            Evidence::Collision => {
-                let of_id = format!("row_number() OVER (PARTITION BY shard, click_id, minute ORDER BY {LOG_ORDER})");
-                (format!("(SELECT *, {of_id} AS of_id FROM copies)"), "copy = 1 AND of_id > 1 AND is_valid".to_owned())
-            }
-            Evidence::MadeValid => of_copies("copy = 1 AND is_overruled AND is_valid"),
-            Evidence::MadeInvalid => of_copies("copy = 1 AND is_overruled AND NOT is_valid"),
-            Evidence::Strayed => of_copies(&strayed_sql()),
-        }))
+        }
+        let taken = earlier.iter().filter_map(|earlier| earlier.condition());
+        let conditions: Vec<String> = std::iter::once(own).chain(taken.map(|taken| format!("NOT ({taken})"))).collect();
+        Ok(Some((clicks + join, conditions.join(" AND "))))
     }
 
     async fn select(

@@ -28,7 +28,7 @@ mod write_results;
 pub(crate) use cell_columns::{column, mistyped, numbers, texts};
 pub(crate) use clicks_sql::{BilledCount, ShardQuery, by_shard};
 pub use day_bill::{DayBill, UnbilledDay};
-pub(crate) use evidence_sql::{Evidence, EvidentClick};
+pub(crate) use evidence_sql::{Evidence, EvidentClick, FurtherEvidence};
 pub use executors::{ExecutorTls, Executors, executor_service};
 pub use options::{BatchOptions, Counting};
 pub(crate) use queried_day::{query_as_billed, verify_files};

@@ -72,7 +72,8 @@ impl DayEvidence<'_> {
 }
 
 impl ShardEvidence {
-    /// What there is to ask for, except for copies: the rows of the batch count those.
+    /// What there is to ask for, except for copies: the rows of the batch count those. A click with several
+    /// causes gets the first one.
     pub(super) fn list(&self) -> Vec<Evidence<'_>> {
         let ShardEvidence { late, skipped, has_imports, has_verdicts, has_collisions } = self;
         let all = [

@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::day_evidence::DayEvidence;
 use super::explain::Cause;
 use crate::archive::ArchiveStore;
-use crate::batch::{BatchOptions, Evidence, EvidentClick, by_shard};
+use crate::batch::{BatchOptions, Evidence, EvidentClick, FurtherEvidence, by_shard};
 use crate::error::BillingError;
 
 /// A click, or a copy of one, that only one side counts.
@@ -70,9 +70,10 @@ pub async fn differing_clicks(
     for (shard, files) in by_shard(&evidence.files) {
         let known = evidence.of_shard(shard, &files).await?;
         let query = evidence.query(&files).await?;
-        for evidence in known.list().into_iter().chain([Evidence::Strayed]) {
-            let clicks = query.evident_clicks(evidence, limit - found.len()).await?;
-            found.extend(clicks.into_iter().map(|click| DifferingClick::new(evidence, click)));
+        let asked = [known.list(), vec![Evidence::Strayed]].concat();
+        for further in FurtherEvidence::in_turn(&asked) {
+            let clicks = query.evident_clicks(further, limit - found.len()).await?;
+            found.extend(clicks.into_iter().map(|click| DifferingClick::new(further.evidence, click)));
             if found.len() >= limit {
                 return Ok(found);
             }

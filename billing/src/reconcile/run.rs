@@ -11,7 +11,7 @@ use super::day_evidence::DayEvidence;
 use super::judgement::ComparedDay;
 use super::summary::{ReconciliationSummary, report};
 use crate::archive::ArchiveStore;
-use crate::batch::{BatchOptions, Evidence, by_shard};
+use crate::batch::{BatchOptions, Evidence, FurtherEvidence, by_shard};
 use crate::error::BillingError;
 
 /// Compares the newest batch run of a day with what the stream reported of it, and replaces the day's differences.
@@ -66,8 +66,8 @@ async fn one_sided(evidence: &DayEvidence<'_>) -> Result<OneSided, BillingError>
             continue;
         }
         let query = evidence.query(&files).await?;
-        for evidence in asked {
-            let clicks = match evidence {
+        for further in FurtherEvidence::in_turn(&asked) {
+            let clicks = match further.evidence {
                 Evidence::Late(_) => &mut found.late,
                 Evidence::Skipped(_) => &mut found.skipped,
                 Evidence::Imported => &mut found.imported,
@@ -76,7 +76,7 @@ async fn one_sided(evidence: &DayEvidence<'_>) -> Result<OneSided, BillingError>
                 Evidence::MadeInvalid => &mut found.made_invalid,
                 Evidence::Strayed => continue,
             };
-            for cell in query.evident_cells(evidence).await? {
+            for cell in query.evident_cells(further).await? {
                 *clicks.entry((cell.campaign_id, cell.ad_id, cell.minute)).or_insert(0) += cell.clicks;
             }
         }

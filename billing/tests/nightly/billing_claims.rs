@@ -362,7 +362,7 @@ fn price_of_stream(campaign: u64, at_ms: u64) -> i64 {
     }
 }
 
-async fn insert_late(world: &World, click_id: u64, shard: u16, offset: u64, event_time_ms: u64) {
+pub(crate) async fn insert_late(world: &World, click_id: u64, shard: u16, offset: u64, event_time_ms: u64) {
     let time = DateTime::from_timestamp_millis(i64::try_from(event_time_ms).unwrap()).unwrap();
     sqlx::query("INSERT INTO reports.late_click VALUES ($1, 0, 0, $2, $3, $4, $2, true) ON CONFLICT DO NOTHING")
         .bind(click_id.cast_signed())

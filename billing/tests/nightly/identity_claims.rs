@@ -4,16 +4,18 @@ use clicktally_billing::Day;
 use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::reconcile::{conflicting_copies, differing_clicks};
 use clicktally_database::catalog::{NewAdvertiser, Precondition, set_advertiser};
+use clicktally_proto::click::invalid_traffic::EVIDENCE_AUTOMATED;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::id_text::TextId;
+use clicktally_proto::verdict::{TrafficClass, VerdictTier};
 
-use crate::billing_claims::{finalize_by_override, finalize_day, reconcile_day, set_terms, valid_clicks};
+use crate::billing_claims::{finalize_by_override, finalize_day, insert_late, reconcile_day, set_terms, valid_clicks};
 use crate::clicks::{HOUR_MS, NOON_MS, produce, record};
 use crate::environment::{Environment, partitioner};
 use crate::issue_claims::{berlin, issue_month};
 use crate::price_claims::proven;
 use crate::proof_claims::prove_all;
-use crate::verdict_claims::run_both_ways;
+use crate::verdict_claims::{Judges, run_both_ways};
 
 const CENT: i64 = 10_000;
 
@@ -62,4 +64,31 @@ pub(crate) async fn clicks_with_one_id_are_billed_explained_and_proven_each_for_
     prove_all(&world).await;
     issue_month(&world, day).await.unwrap();
     assert_eq!(proven(&world, "T-000001/1").await, ([first.click_id].into(), 4));
+}
+
+pub(crate) async fn a_click_with_several_causes_hides_no_lost_one(environment: &Environment) {
+    let world = environment.world().await;
+    let day = Day::of(NOON_MS).unwrap();
+    set_terms(&world, 1, 1, CENT, 100 * CENT, 0).await;
+    let mut judges = Judges::of(&world).await;
+
+    // Both others collide with the first. One of them is late as well, and only a verdict makes the other one valid.
+    let lost = valid_clicks(1, NOON_MS).remove(0).clicks.remove(0);
+    let late = Click { event_id: "late".to_owned(), ..lost.clone() };
+    let overruled = Click { event_id: "overruled".to_owned(), evidence: EVIDENCE_AUTOMATED, ..lost.clone() };
+    let shard = partitioner().shard(lost.campaign_id, lost.id());
+    produce(&world, &[&lost, &late, &overruled].map(|click| record(shard, vec![click.clone()])));
+    world.archive_all().await;
+    judges.judge(&world, &[(lost.click_id, TrafficClass::Valid, VerdictTier::Review)]).await;
+    assert_eq!(run_both_ways(&world, day).await.billed_clicks, 3);
+
+    insert_late(&world, late.click_id, shard.0, 1, late.event_time_ms).await;
+    let none = "INSERT INTO reports.ad_minute SELECT minute, ad_id, campaign_id, 0, 0, 0, 1, 'final'
+        FROM billing.batch_ad_minute_total";
+    sqlx::query(none).execute(&world.pool).await.unwrap();
+    let reconciled = reconcile_day(&world, day).await;
+    assert_eq!((reconciled.late, reconciled.collision, reconciled.invalid, reconciled.unexplained), (1, 1, 0, 1));
+    let differing = differing_clicks(&world.database, &world.store, day, &BatchOptions::default(), 10).await.unwrap();
+    let differing: Vec<_> = differing.iter().map(|of| (of.cause, of.click.offset)).collect();
+    assert_eq!(differing, [("late", 1), ("collision", 2)]);
 }

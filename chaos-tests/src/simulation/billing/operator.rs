@@ -294,7 +294,8 @@ impl World {
         let campaigns = campaigns_that_differ(&windows, &unbilled);
         let counted = self.accepted_clicks(day, results.seen).into_iter();
         let late = count_by_cell(counted.filter(|click| self.stream.late.contains(&click.offset)));
-        let collisions = count_by_cell(self.colliding_clicks(day, results.seen));
+        let colliding = self.colliding_clicks(day, results.seen).into_iter();
+        let collisions = count_by_cell(colliding.filter(|click| !self.stream.late.contains(&click.offset)));
         let [made_valid, made_invalid] = self.overruled(day, results.seen);
         ComparedDay {
             day,

@@ -8,7 +8,7 @@ use clicktally_database::billing::LocalDayAmount;
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::money::{Currency, Micros};
 
-use super::judges::{count_by_cell, is_rightly_valid};
+use super::judges::is_rightly_valid;
 use super::recount::{self, Bill, LocalDays, terms_of};
 use super::stream::{AcceptedTerms, RowKey, StreamRow};
 use super::world::World;
@@ -233,12 +233,9 @@ impl World {
         let is_final = |key: &RowKey| self.plan.rules.is_final(key.2, self.stream.watermark_ms(key.0, self.now_ms));
         // A click that the stream forgot, and that a verdict made invalid, is no difference.
         let [made_valid, made_invalid] = self.overruled(day, self.seen());
-        // A click that is late and collides is evidence twice.
-        let colliding = self.colliding_clicks(day, self.seen()).into_iter();
-        let twice = count_by_cell(colliding.filter(|click| self.stream.late.contains(&click.offset)));
         let is_hidden = |key: &RowKey| {
             let cell = (key.0.cast_signed(), key.1.cast_signed(), key.2);
-            made_valid.contains_key(&cell) || made_invalid.contains_key(&cell) || twice.contains_key(&cell)
+            made_valid.contains_key(&cell) || made_invalid.contains_key(&cell)
         };
         let forgotten = self.stream.row_errors.iter();
         let forgotten = forgotten.filter(|(key, _)| rows.contains_key(key) && is_final(key) && !is_hidden(key));

@@ -48,7 +48,7 @@ pub async fn budget_costs(options: &CostOptions) -> anyhow::Result<Vec<Cost>> {
     ] {
         let to = |address| Questions::by_http(address, campaigns, texts.clone());
         costs.push(options.measure(form, &to(address), Pace::PerSecond(per_second), &cpu_of_node)?);
-        // The same bytes, answered by nothing: what no server on this machine can go below.
+        // The same requests to a server that does no work: what HTTP alone costs at this rate.
         let bare = format!("{form}_axum");
         costs.push(options.measure(&bare, &to(echo.address), Pace::PerSecond(per_second), &cpu_of_echo)?);
         let (closed, count) = (format!("{form}_full_speed"), FULL_SPEED_TIMES * per_second * options.seconds);

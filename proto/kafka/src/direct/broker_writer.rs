@@ -23,7 +23,7 @@ const PARCELS_MAX: usize = 1_024;
 /// A connection that was not used for so long is opened again. Brokers and firewalls close idle ones.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// Writes until it is dropped, or until anything is not acknowledged.
+/// Writes until it is dropped, or until anything is not acknowledged. Then it hands back all that waits.
 #[derive(Debug)]
 pub(super) struct BrokerWriter(mpsc::Sender<Parcel>);
 
@@ -39,6 +39,10 @@ impl BrokerWriter {
         let (parcels, queue) = mpsc::channel(PARCELS_MAX);
         tokio::spawn(Writing { log, topic, address, connection: None }.run(queue));
         BrokerWriter(parcels)
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.0.is_closed()
     }
 
     /// The receiver gets the records that were not acknowledged.
@@ -74,19 +78,18 @@ impl Writing {
             if std::mem::replace(&mut sent_at, Instant::now()).elapsed() > IDLE_MAX {
                 self.connection = None;
             }
-            let records = || parcels.iter().flat_map(|parcel| &parcel.records);
             let (acknowledged, error) = match self.send(&parcels).await {
                 Ok(acknowledged) => (acknowledged, None),
                 Err(error) => (Acknowledged::default(), Some(error.to_string())),
             };
-            let is_whole = records().all(|record| acknowledged.has(record));
-            if !is_whole {
+            if !parcels.iter().flat_map(|parcel| &parcel.records).all(|record| acknowledged.has(record)) {
                 let (address, error) = (&self.address, error.or(acknowledged.refusal.map(|code| code.to_string())));
                 tracing::warn!(address, error, "a broker has not acknowledged clicks; the client library sends them");
+                // Before any caller learns of it, so that its next records ask for the leaders.
                 queue.close();
             }
             parcels.into_iter().for_each(|parcel| parcel.answer(&acknowledged));
-            if !is_whole {
+            if queue.is_closed() {
                 break;
             }
             if !is_full && sent_at.elapsed() < REQUEST_SPACING {

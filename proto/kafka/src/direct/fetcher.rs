@@ -218,29 +218,19 @@ impl Shared {
         }
     }
 
-    /// Asks the brokers until one answers.
     async fn learn_leaders(&self) {
         let addresses = self.leaders.lock().addresses(&self.connection);
-        for address in &addresses {
-            match Leaders::ask(&self.connection, &self.topic, address).await {
-                Ok(Ok(learned)) => {
-                    // Under one lock, so that no reader is opened between the two.
-                    let mut leaders = self.leaders.lock();
-                    if let Some(found) = learned.topic_id {
-                        self.fail_readers_of_others(found);
-                    }
-                    *leaders = learned;
-                    return;
+        match Leaders::ask_any(&self.connection, &self.topic, &addresses).await {
+            Ok(Some(learned)) => {
+                // Under one lock, so that no reader is opened between the two.
+                let mut leaders = self.leaders.lock();
+                if let Some(found) = learned.topic_id {
+                    self.fail_readers_of_others(found);
                 }
-                Ok(Err(code @ ResponseError::TopicAuthorizationFailed)) => {
-                    self.fail_all(&LogError::Fatal(code.to_string()));
-                    return;
-                }
-                Ok(Err(code)) => {
-                    tracing::warn!(address, topic = %*self.topic, %code, "the log does not know the topic yet")
-                }
-                Err(error) => tracing::warn!(address, %error, "cannot ask which broker leads the log's partitions"),
+                *leaders = learned;
             }
+            Ok(None) => {}
+            Err(error) => self.fail_all(&error),
         }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use clicktally_proto::click_log::LogError;
 use clicktally_proto::identity::log_id::LogId;
 use kafka_protocol::error::{ParseResponseErrorCode, ResponseError};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -46,6 +47,30 @@ impl Leaders {
         let question = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
         let answer = connection.ask(ApiKey::Metadata, version, &question, Duration::ZERO).await?;
         Ok(Leaders::of(answer.message))
+    }
+
+    /// Asks the brokers until one answers, and logs why the others did not. `None`: none has answered.
+    ///
+    /// # Errors
+    /// `Fatal` without the right to ask.
+    pub(super) async fn ask_any(
+        log: &KafkaConnection,
+        topic: &TopicName,
+        addresses: &[String],
+    ) -> Result<Option<Leaders>, LogError> {
+        for address in addresses {
+            match Leaders::ask(log, topic, address).await {
+                Ok(Ok(leaders)) => return Ok(Some(leaders)),
+                Ok(Err(code @ ResponseError::TopicAuthorizationFailed)) => {
+                    return Err(LogError::Fatal(code.to_string()));
+                }
+                Ok(Err(code)) => {
+                    tracing::warn!(address, topic = %**topic, %code, "the log does not know the topic yet")
+                }
+                Err(error) => tracing::warn!(address, %error, "cannot ask which broker leads the log's partitions"),
+            }
+        }
+        Ok(None)
     }
 
     fn of(answer: MetadataResponse) -> Result<Leaders, ResponseError> {

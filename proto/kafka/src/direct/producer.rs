@@ -35,6 +35,18 @@ struct Routes {
     learning: Option<JoinHandle<()>>,
 }
 
+impl Routes {
+    /// A writer that works keeps its connection.
+    fn follow(&mut self, leaders: Leaders, mut start: impl FnMut(&str) -> BrokerWriter) {
+        let has_stayed = |broker: &BrokerId| self.leaders.brokers.get(broker) == leaders.brokers.get(broker);
+        self.writers.retain(|broker, writer| has_stayed(broker) && !writer.has_ended());
+        for (broker, address) in &leaders.brokers {
+            self.writers.entry(*broker).or_insert_with(|| start(address));
+        }
+        self.leaders = leaders;
+    }
+}
+
 impl DirectProducer {
     /// Asks for the leaders when the first record comes, and hands records back until it knows them.
     pub fn new(connection: KafkaConnection, topic: &'static str) -> DirectProducer {
@@ -81,20 +93,35 @@ impl DirectProducer {
     }
 }
 
-/// Asks the brokers until one answers. The former writers end once they have written what they hold.
 async fn learn(log: KafkaConnection, topic: &'static str, addresses: Vec<String>, routes: Weak<Mutex<Routes>>) {
     let topic = TopicName(StrBytes::from_static_str(topic));
-    for address in addresses {
-        // The client library has the records meanwhile, and reports what is wrong.
-        let Ok(Ok(leaders)) = Leaders::ask(&log, &topic, &address).await else { continue };
-        let Some(routes) = routes.upgrade() else { return };
-        let start = |(broker, address): (&BrokerId, &String)| {
-            (*broker, BrokerWriter::start(log.clone(), topic.clone(), address.clone()))
-        };
-        let mut routes = routes.lock();
-        routes.writers = leaders.brokers.iter().map(start).collect();
-        routes.leaders = leaders;
-        break;
+    // The client library has the records meanwhile, and reports what is wrong.
+    if let Ok(Some(leaders)) = Leaders::ask_any(&log, &topic, &addresses).await
+        && let Some(routes) = routes.upgrade()
+    {
+        routes.lock().follow(leaders, |address| BrokerWriter::start(log.clone(), topic.clone(), address.to_owned()));
     }
     tokio::time::sleep(LEADERS_PAUSE).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_broker_that_is_new_or_has_moved_gets_another_writer() {
+        let (mut routes, log) = (Routes::default(), KafkaConnection::plaintext("unused:1"));
+        let mut started_for = |brokers: &[(BrokerId, &str)]| {
+            let (mut leaders, mut started) = (Leaders::default(), Vec::new());
+            leaders.brokers = brokers.iter().map(|(broker, address)| (*broker, (*address).to_owned())).collect();
+            routes.follow(leaders, |address| {
+                started.push(address.to_owned());
+                BrokerWriter::start(log.clone(), TopicName::default(), address.to_owned())
+            });
+            assert_eq!(routes.writers.len(), brokers.len());
+            started
+        };
+        assert_eq!(started_for(&[(1, "a:1"), (2, "b:1"), (3, "c:1")]), ["a:1", "b:1", "c:1"]);
+        assert_eq!(started_for(&[(1, "a:1"), (2, "b:2"), (4, "d:1")]), ["b:2", "d:1"]);
+    }
 }

@@ -138,7 +138,7 @@ fn read_question(body: &[u8]) -> Result<Question, String> {
     };
     let named = asked.into_iter().enumerate();
     let read = |(index, id): (usize, Scalar)| {
-        TextId::keeping(id.into_text()).map_err(|error| format!("campaign id {index} (counted from 0) {error}"))
+        TextId::of(id.into_text()).map_err(|error| format!("campaign id {index} (counted from 0) {error}"))
     };
     Ok(Question { asked: named.map(read).collect::<Result<_, _>>()?, is_explained: check.explain })
 }

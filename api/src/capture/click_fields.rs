@@ -256,7 +256,7 @@ fn text(field: &'static str, value: Option<String>, limit: usize) -> Result<Opti
 
 fn id(field: &'static str, value: Option<String>) -> Result<TextId, ClickRefusal> {
     let text = value.ok_or(ClickRefusal::Missing(field))?;
-    TextId::keeping(text).map_err(|error| ClickRefusal::Id { field, error })
+    TextId::of(text).map_err(|error| ClickRefusal::Id { field, error })
 }
 
 fn event_time(value: Option<String>, campaign: CampaignId, arrival: &Arrival<'_>) -> Result<UnixMillis, ClickRefusal> {

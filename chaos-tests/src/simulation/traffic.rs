@@ -396,7 +396,7 @@ impl Traffic {
             event_id => self.shared.id(campaign_id, event_id),
         };
         let ad = if self.has_texts { format!("ad_{ad_id}") } else { ad_id.to_string() };
-        let ad = TextId::of(&self.senders.twin().unwrap_or(ad)).unwrap_or_default();
+        let ad = TextId::of(self.senders.twin().unwrap_or(ad)).unwrap_or_default();
         let user = random.below(40);
         let [device_type, country, region, ad_format] = self.labels.next();
         let mut impression_token = self.paid.token(campaign_id);

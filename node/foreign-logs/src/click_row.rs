@@ -102,7 +102,7 @@ impl ClickRules {
             return Ok(Some(ad));
         }
         let number = ad.written().parse::<u64>().ok().and_then(|number| number.checked_add(self.ad_id_offset));
-        let moved = number.filter(|number| *number <= ID_MAX).and_then(|number| TextId::of(&number.to_string()).ok());
+        let moved = number.filter(|number| *number <= ID_MAX).and_then(|number| TextId::of(number.to_string()).ok());
         let out = || named.refused("ad_id", FieldFault::OffsetOut(Shown::of(ad.written().as_bytes())));
         moved.map(Some).ok_or_else(out)
     }

@@ -178,8 +178,8 @@ fn click_rows() -> impl Strategy<Value = ClickRow> {
         |(time_ms, (ad, campaign), (event_id, user_agent, country, device_type, user_id), address)| ClickRow {
             line: 1,
             time_ms,
-            ad: TextId::of(&ad).unwrap(),
-            campaign: campaign.map(|campaign| TextId::of(&campaign).unwrap()),
+            ad: TextId::of(ad).unwrap(),
+            campaign: campaign.map(|campaign| TextId::of(campaign).unwrap()),
             event_id: format!("e{event_id}"),
             user_agent,
             ip_address: address.to_string(),

@@ -58,7 +58,7 @@ enum AccessAction {
         #[command(flatten)]
         reader: ReportReader,
         /// Whose campaigns it sees.
-        #[arg(long, value_name = "ID", value_parser = TextId::of)]
+        #[arg(long, value_name = "ID", value_parser = |text: &str| TextId::of(text))]
         advertiser: TextId,
     },
     /// Takes that back, from the role's next transaction on.

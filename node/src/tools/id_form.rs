@@ -22,7 +22,7 @@ impl IdForm {
 
     fn named(self, kind: &str, number: u64) -> TextId {
         match self {
-            IdForm::Text => TextId::of(&format!("{kind}_{number}")).expect("a short text without control characters"),
+            IdForm::Text => TextId::of(format!("{kind}_{number}")).expect("a short text without control characters"),
             IdForm::Number => TextId { id: number, text: String::new() },
         }
     }

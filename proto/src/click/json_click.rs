@@ -72,7 +72,7 @@ fn id(fields: &mut JsonObject<'_>, field: &'static str) -> Result<TextId, Malfor
     let text_field = if field == "ad_id" { "ad_text" } else { "campaign_text" };
     let (text, written) = (fields.text(text_field)?, fields.name(field)?);
     match text.filter(|text| !text.is_empty()).or(written) {
-        Some(text) => TextId::of(&text).map_err(|error| Malformed::IdText { field, error }),
+        Some(text) => TextId::of(text).map_err(|error| Malformed::IdText { field, error }),
         None => Ok(TextId::default()),
     }
 }

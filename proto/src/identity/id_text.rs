@@ -45,17 +45,11 @@ pub struct TextId {
 }
 
 impl TextId {
-    /// # Errors
-    /// The text cannot name anything.
-    pub fn of(text: &str) -> Result<TextId, IdTextError> {
-        TextId::keeping(text)
-    }
-
-    /// Like [`TextId::of`], without a copy of a text that is owned.
+    /// A text that is owned is not copied.
     ///
     /// # Errors
     /// The text cannot name anything.
-    pub fn keeping(text: impl AsRef<str> + Into<String>) -> Result<TextId, IdTextError> {
+    pub fn of(text: impl AsRef<str> + Into<String>) -> Result<TextId, IdTextError> {
         let id = id_of(text.as_ref())?;
         Ok(TextId { id, text: if is_of_text(id) { text.into() } else { String::new() } })
     }
@@ -166,7 +160,7 @@ mod tests {
     #[test]
     fn a_number_is_its_own_id_and_every_other_text_is_hashed() {
         for number in [1, 7, 4_611_686_018_427_387_903] {
-            assert_eq!(TextId::of(&number.to_string()), Ok(TextId { id: number, text: String::new() }));
+            assert_eq!(TextId::of(number.to_string()), Ok(TextId { id: number, text: String::new() }));
         }
         let others =
             ["0", "007", "+7", "7.0", " 7", "4611686018427387904", "18446744073709551616", "ad_456", "-1", "é"];

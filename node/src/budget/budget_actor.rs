@@ -110,7 +110,7 @@ impl BudgetActor {
         self.velocity.look_back(recent.map(|window| window.spend_of_campaign(campaign_id)));
     }
 
-    /// The last answer, if it is as good as a new one. It writes nothing, so all cores keep the actor in their caches.
+    /// The last answer, if it is as good as a new one.
     pub(super) fn answer_again(&self, moment: &Moment) -> Option<BudgetAnswer> {
         let is_as_good =
             |last: &&Answered| last.applied == moment.applied && moment.now.saturating_sub(last.at) < ANSWERED_AGAIN;

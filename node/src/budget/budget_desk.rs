@@ -98,7 +98,12 @@ impl BudgetDesk {
         }
     }
 
-    fn ask(&self, shelf: &mut Awake, campaign_id: CampaignId, state: &GroupState, moment: &Moment) -> BudgetAnswer {
+    fn shelf_of(&self, campaign_id: CampaignId) -> &Shelf {
+        &self.shelves[usize::try_from(campaign_id % SHELVES as u64).unwrap_or(0)]
+    }
+
+    fn ask(&self, campaign_id: CampaignId, state: &GroupState, moment: &Moment) -> BudgetAnswer {
+        let mut shelf = self.shelf_of(campaign_id).lock();
         if let Some(answer) = shelf.get(&campaign_id).and_then(|actor| actor.answer_again(moment)) {
             return answer;
         }
@@ -115,18 +120,6 @@ impl BudgetDesk {
         }
         actor.answer(campaign_id, &known, moment, &self.rules)
     }
-}
-
-fn shelf_of(campaign_id: CampaignId) -> usize {
-    usize::try_from(campaign_id % SHELVES as u64).unwrap_or(0)
-}
-
-/// One campaign of a request.
-#[derive(Clone, Copy)]
-struct Asked {
-    group: GroupId,
-    shelf: usize,
-    place: usize,
 }
 
 fn keep_most(campaigns: &mut Vec<AtRisk>, count: usize) {
@@ -150,20 +143,17 @@ impl BudgetLane for BudgetDesk {
     fn check(&self, campaigns: &[CampaignId]) -> Vec<BudgetAnswer> {
         let unasked = |&campaign: &CampaignId| close(campaign, LaneFailure::Timeout, 0);
         let mut answers: Vec<BudgetAnswer> = campaigns.iter().map(unasked).collect();
-        let of_place = |(place, &id)| Asked { group: self.partitioner.group(id), shelf: shelf_of(id), place };
-        let mut asked: Vec<Asked> = campaigns.iter().enumerate().map(of_place).collect();
-        asked.sort_unstable_by_key(|asked| usize::from(asked.group.0) * SHELVES + asked.shelf);
-        for of_group in asked.chunk_by(|one, next| one.group == next.group) {
-            let group = &self.groups[usize::from(of_group[0].group.0)];
+        let places = answers.iter().enumerate();
+        let mut asked: Vec<(GroupId, usize)> =
+            places.map(|(place, answer)| (self.partitioner.group(answer.campaign_id), place)).collect();
+        asked.sort_by_key(|(group, _)| *group);
+        for asked in asked.chunk_by(|one, next| one.0 == next.0) {
+            let group = &self.groups[usize::from(asked[0].0.0)];
             let before = self.moment(group);
             group.read_at(|state, applied| {
                 let moment = Moment { applied, complete_to_ms: state.complete_to_ms(), ..before };
-                // A lock waits for every read of memory before it. Under one lock, the reads of many actors overlap.
-                for of_shelf in of_group.chunk_by(|one, next| one.shelf == next.shelf) {
-                    let mut shelf = self.shelves[of_shelf[0].shelf].lock();
-                    for &Asked { place, .. } in of_shelf {
-                        answers[place] = self.ask(&mut shelf, campaigns[place], state, &moment);
-                    }
+                for &(_, place) in asked {
+                    answers[place] = self.ask(campaigns[place], state, &moment);
                 }
             });
         }
@@ -175,10 +165,7 @@ impl BudgetLane for BudgetDesk {
     }
 
     fn last_decisions(&self, campaign: CampaignId) -> Vec<LastDecision> {
-        self.shelves[shelf_of(campaign)]
-            .lock()
-            .get(&campaign)
-            .map_or_else(Vec::new, |actor| actor.decisions().collect())
+        self.shelf_of(campaign).lock().get(&campaign).map_or_else(Vec::new, |actor| actor.decisions().collect())
     }
 
     fn most_at_risk(&self, count: usize) -> Vec<AtRisk> {

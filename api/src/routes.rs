@@ -252,7 +252,16 @@ mod tests {
                 continue;
             }
             let answer = &operation["responses"]["200"]["content"]["application/json"]["schema"];
-            for field in ["state", "revision", "watermark", "staleness_ms", "final_at", "source", "statistics"] {
+            for field in [
+                "state",
+                "revision",
+                "group_revisions",
+                "watermark",
+                "staleness_ms",
+                "final_at",
+                "source",
+                "statistics",
+            ] {
                 assert!(properties_of(&document, answer).contains_key(field), "{}: no {field}", route.path);
             }
             checked += 1;

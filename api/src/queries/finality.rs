@@ -1,5 +1,7 @@
 //! What every answer about counts says of itself: how final it is, how fresh, and where it comes from. Pure.
 
+use std::collections::BTreeMap;
+
 use clicktally_proto::counts::window_count::WindowState;
 use clicktally_proto::text::time::format_time;
 use serde::Serialize;
@@ -17,6 +19,10 @@ pub struct Finality {
     /// Grows with every change of what the stream has counted in one Raft group, such as the counts of a campaign. An
     /// answer about several groups has the highest of their revisions, which may stay while another group changes.
     pub revision: u64,
+    /// How far each group of this answer has come, by the number of the group. Compare these if there are several: an
+    /// answer is not older than another one if none of them is lower. With equal numbers, any two nodes give the same
+    /// counts of the stream.
+    pub group_revisions: BTreeMap<String, u64>,
     /// Below this event time no more on-time clicks are expected.
     pub watermark: String,
     /// Age of the oldest proof that a replica read here is current; null if one was never proven current.
@@ -80,6 +86,7 @@ impl Finality {
         Finality {
             state: counted.state.as_str(),
             revision: counted.revision,
+            group_revisions: views.iter().map(|view| (view.group.0.to_string(), view.applied)).collect(),
             watermark: format_time(views.iter().map(|view| view.watermark_ms).min().unwrap_or(0)),
             staleness_ms: greatest_staleness_ms(views),
             final_at: final_at(views, range),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use clicktally_proto::counts::window_count::WindowState;
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_raft_store::group::Group;
 use clicktally_state::windows::Window;
 
@@ -15,6 +16,9 @@ use super::minute_range::MinuteRange;
 
 #[derive(Debug, Clone)]
 pub struct GroupView {
+    pub group: GroupId,
+    /// The index of the last entry of its log that the replica has applied.
+    pub applied: u64,
     pub rules: EventTimeRules,
     pub watermark_ms: UnixMillis,
     pub complete_to_ms: UnixMillis,
@@ -26,7 +30,9 @@ impl GroupView {
     pub fn of(group: &Group, range: MinuteRange) -> GroupView {
         // Read the staleness first: what is read after it is at least as fresh.
         let staleness = group.staleness();
-        group.read(|state| GroupView {
+        group.read_at(|state, applied| GroupView {
+            group: group.id(),
+            applied,
             rules: state.settings().map(|settings| settings.event_time).unwrap_or_default(),
             watermark_ms: state.watermark_ms(),
             complete_to_ms: state.complete_to_ms(),

@@ -88,6 +88,7 @@ pub(super) mod tests {
     use std::sync::Arc;
 
     use clicktally_proto::event_time::{EventTimeRules, WINDOW_MS};
+    use clicktally_proto::identity::shard_key::GroupId;
     use clicktally_state::windows::Window;
     use proptest::prelude::*;
 
@@ -96,6 +97,8 @@ pub(super) mod tests {
     /// A group whose watermark is at the start of this minute, and that holds these minutes, without clicks.
     pub(in crate::queries) fn view(watermark_minute: u32, held: &[u32]) -> GroupView {
         GroupView {
+            group: GroupId(0),
+            applied: 0,
             rules: EventTimeRules::default(),
             watermark_ms: u64::from(watermark_minute) * WINDOW_MS,
             complete_to_ms: 0,

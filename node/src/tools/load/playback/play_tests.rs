@@ -130,5 +130,16 @@ async fn many_long_agents_make_smaller_batches_not_a_body_that_is_too_large() {
     std::fs::write(&file, format!("timestamp,ad_id,user_agent\n{rows}")).unwrap();
     let summary = try_play(&url, &file, &["--format=csv", "--http-batch=1000"]).await.unwrap();
     assert_eq!(summary.playback.unwrap().shortfall(), None, "axum refuses a body above 2 MB");
-    assert_eq!(summary.counted, 600);
+    assert_eq!(capture.taken.lock().unwrap().len(), 600);
+}
+
+#[tokio::test]
+async fn the_tally_knows_robots_by_the_list_that_the_counts_go_by() {
+    let url = FakeCapture::default().start().await;
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("log.csv");
+    let phone = "Mozilla/5.0 (Linux; Android 9; Cubot P30) AppleWebKit/537.36 Chrome/87.0 Mobile Safari/537.36";
+    let rows = [phone, phone, "curl/8.5"].map(|agent| format!("{TIME},1,{agent}\n")).concat();
+    std::fs::write(&file, format!("timestamp,ad_id,user_agent\n{rows}")).unwrap();
+    assert_eq!(try_play(&url, &file, &["--format=csv"]).await.unwrap().counted, 2);
 }

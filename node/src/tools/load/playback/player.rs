@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clicktally_foreign_logs::click_row::ClickRow;
 use clicktally_foreign_logs::log_reader::LogRow;
+use clicktally_proto::click::robots::declares_a_robot;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::TextId;
 
@@ -123,9 +124,8 @@ impl Player<'_> {
 }
 
 fn planned(row: ClickRow, campaign_if_none: &TextId, door: DoorKind, event_time_ms: u64) -> PlannedRow {
-    // By our own knowledge of robots: the tally shares no rule with the product.
-    let agent = row.user_agent.to_ascii_lowercase();
-    let is_robot = ["bot", "crawler", "spider"].iter().any(|name| agent.contains(name));
+    // The list is a definition. Any other rule would differ from the counts on the agents of a real log.
+    let is_robot = declares_a_robot(row.user_agent.as_bytes());
     let names_campaign = row.campaign.is_some();
     let campaign = row.campaign.unwrap_or_else(|| campaign_if_none.clone());
     PlannedRow {

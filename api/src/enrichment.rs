@@ -32,7 +32,7 @@ impl Enrichment {
         Ok(Enrichment { places: Some(Reader::open_readfile(file)?) })
     }
 
-    pub(crate) fn complete(&self, click: &mut Click) {
+    pub fn complete(&self, click: &mut Click) {
         if click.device_type.is_empty() && !click.user_agent.is_empty() {
             remembered_device_type(&click.user_agent).clone_into(&mut click.device_type);
         }

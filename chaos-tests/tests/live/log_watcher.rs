@@ -106,13 +106,18 @@ impl AdServer {
     }
 }
 
-fn start_watcher(trial: &Trial, log: &Path, more: &[&str]) -> Child {
+/// Every second watcher writes straight into Kafka, so each repeats lines that came by the other way.
+fn start_watcher(trial: &Trial, log: &Path, number: u64, more: &[&str]) -> Child {
     let said = File::options().create(true).append(true).open(trial.folder().join("watcher.log")).unwrap();
-    let urls = trial.cluster.client.urls.iter().map(|url| format!("--url={url}"));
+    let door: Vec<String> = if number.is_multiple_of(2) {
+        trial.cluster.client.urls.iter().map(|url| format!("--url={url}")).collect()
+    } else {
+        vec![format!("--into-log={}", trial.cluster.nodes[0].config().display())]
+    };
     Command::new(binary_beside_this_program().unwrap())
         .args(["watch", "--output=json", "--format=combined"])
         .arg(log)
-        .args(urls)
+        .args(door)
         .args(more)
         .stdout(Stdio::piped())
         .stderr(said)
@@ -163,7 +168,7 @@ async fn every_line_of_a_rotated_log_is_counted_once_while_the_watcher_is_killed
     std::fs::create_dir(&folder).unwrap();
     let log = folder.join("access.log");
     let mut server = AdServer { log: log.clone(), expected: Counts::new(), lines: 0, hostile: BTreeSet::new() };
-    let mut watcher = start_watcher(&trial, &log, &[]);
+    let mut watcher = start_watcher(&trial, &log, 0, &[]);
     for turn in 0..KILLS {
         let read = clicks_read(&trial).await;
         server.write(LINES_PER_STEP);
@@ -175,13 +180,13 @@ async fn every_line_of_a_rotated_log_is_counted_once_while_the_watcher_is_killed
         server.rotate(turn + 1).await;
         server.write(LINES_PER_STEP);
         server.rotate(turn + 2).await;
-        watcher = start_watcher(&trial, &log, &[]);
+        watcher = start_watcher(&trial, &log, turn + 1, &[]);
     }
     server.write(LINES_PER_STEP);
     terminate(&watcher).await;
     assert_eq!(ended(watcher).await.0, Some(0), "a watcher that was told to stop has succeeded");
     // One that ends by itself sends what is left.
-    let (code, totals) = ended(start_watcher(&trial, &log, &["--once"])).await;
+    let (code, totals) = ended(start_watcher(&trial, &log, KILLS + 1, &["--once"])).await;
     let said = child::tail(&trial.folder().join("watcher.log"));
     assert!(matches!(code, Some(0 | 2)), "{code:?}: {said}");
     assert_eq!((&totals["lost_parts"], &totals["out_of_time"]), (&0.into(), &0.into()), "{totals}\n{said}");

@@ -1,7 +1,6 @@
 //! A node as a process: the cluster member over a real clock, disk, network and log. It adds what only a process has:
 //! HTTP and PostgreSQL.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +10,6 @@ use clicktally_api::access::capture_slots::CaptureSlots;
 use clicktally_api::access::heavy_reads::HeavyReads;
 use clicktally_api::access::request_log::RequestLog;
 use clicktally_api::access::source::Sources;
-use clicktally_api::enrichment::Enrichment;
 use clicktally_api::ports::group_rules::GroupRules;
 use clicktally_api::ports::id_minter::IdMinter;
 use clicktally_api::{ApiState, Roles};
@@ -139,7 +137,7 @@ impl ClusterNode {
         let raw_clicks = ArchivedClicks::new(raw_log, partitioner, database.clone(), config.archive_location());
         let minter = IdMinter::default();
         minter.arm(worker);
-        let enrichment = enrichment(&config)?;
+        let enrichment = config.enrichment()?;
         let gate = open_gate(member, &config, &clock, &request_log).await?;
         let (links, link_keys) = LinkKeysWatch::open(&config.capture.link_keys, config.capture.trusted_proxies.into())?;
         if let Some(link_keys) = link_keys {
@@ -187,16 +185,6 @@ impl ClusterNode {
     pub async fn stop(self) {
         self.member.stop().await;
     }
-}
-
-fn enrichment(config: &Config) -> anyhow::Result<Enrichment> {
-    let file = &config.capture.places_file;
-    if file.is_empty() {
-        return Ok(Enrichment::default());
-    }
-    Enrichment::with_places(Path::new(file)).with_context(|| {
-        format!("capture.places_file: '{file}' cannot be read as an MMDB file; correct the setting or remove it")
-    })
 }
 
 /// Ends when the deadline has passed. While a new node receives its first snapshot, that time does not count.

@@ -30,6 +30,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use anyhow::Context;
+use clicktally_api::enrichment::Enrichment;
 use clicktally_billing::batch::{BatchOptions, ExecutorTls};
 use clicktally_proto::command::GroupSettings;
 use clicktally_proto::identity::ids::NodeId;
@@ -163,6 +165,18 @@ impl Config {
         let ClusterSection { tls_ca, tls_certificate, tls_key, .. } = &self.cluster;
         let files = ExecutorTls { ca: tls_ca.into(), certificate: tls_certificate.into(), key: tls_key.into() };
         (!tls_ca.is_empty()).then_some(files)
+    }
+
+    /// # Errors
+    /// The file of places cannot be read.
+    pub fn enrichment(&self) -> anyhow::Result<Enrichment> {
+        let file = &self.capture.places_file;
+        if file.is_empty() {
+            return Ok(Enrichment::default());
+        }
+        Enrichment::with_places(Path::new(file)).with_context(|| {
+            format!("capture.places_file: '{file}' cannot be read as an MMDB file; correct the setting or remove it")
+        })
     }
 
     pub fn has(&self, role: Role) -> bool {

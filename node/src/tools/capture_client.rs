@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use clicktally_api::capture::click_fields::ClickRefusal;
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, RETRY_AFTER};
 use serde::Deserialize;
@@ -38,6 +39,11 @@ pub(super) struct RefusedItem {
 }
 
 impl RefusedItem {
+    /// As a node would answer.
+    pub(super) fn of(index: usize, refusal: &ClickRefusal) -> RefusedItem {
+        RefusedItem { index, problem: refusal.problem_kind().uri().to_owned(), detail: refusal.to_string() }
+    }
+
     /// The last part of the problem's address, such as `click-field-invalid`.
     pub(super) fn kind(&self) -> &str {
         self.problem.rsplit('/').next().unwrap_or_default()

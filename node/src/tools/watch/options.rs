@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use clap::Args;
+use clicktally_api::access::source::ANONYMOUS;
 
 use super::listing::has_wildcard;
 use crate::tools::foreign_log::LogOptions;
@@ -24,8 +25,16 @@ pub struct WatchOptions {
     #[arg(value_name = "FILE", required = true)]
     pub from: Vec<String>,
     /// Base URL of a node; repeat it for failover.
-    #[arg(long = "url", value_name = "URL", required = true)]
+    #[arg(long = "url", value_name = "URL", required_unless_present = "into_log", conflicts_with = "into_log")]
     pub urls: Vec<String>,
+    /// Writes straight into Kafka instead, by [log] and [cluster] groups of this file, as a node has them. Each click
+    /// must name its campaign then.
+    #[arg(long, value_name = "CONFIG")]
+    pub into_log: Option<PathBuf>,
+    /// With --into-log: the source of the clicks. Give the name that the token has in [[sources]], and a line is the
+    /// same click by either way.
+    #[arg(long, default_value = ANONYMOUS, conflicts_with = "urls")]
+    pub source: String,
     /// Where the watcher keeps how far it has read. Default: .clicktally-watch.json in the folder of the first log.
     #[arg(long, value_name = "FILE")]
     pub positions: Option<PathBuf>,

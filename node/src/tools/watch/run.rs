@@ -54,7 +54,7 @@ pub async fn run_until(options: WatchOptions, mut stop: watch::Receiver<bool>) -
     // Options that fit no log are refused before anything is sent.
     LogReader::new(watched.rules.clone())?;
     let mut watcher = Watcher {
-        sender: Sender::new(&options.urls, &options.token)?,
+        sender: Sender::new(&options)?,
         aside: AsideFiles::new(options.set_aside.clone()),
         logs: WatchedLogs::new(watched, Positions::open(&options.positions_path()?)?),
         totals: WatchTotals::default(),

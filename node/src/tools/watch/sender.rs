@@ -1,4 +1,4 @@
-//! Sends a batch until a node has answered for each of its clicks, for as long as that takes.
+//! Sends a batch until each of its clicks is durable or refused, for as long as that takes.
 
 use std::time::Duration;
 
@@ -6,6 +6,9 @@ use clicktally_proto::next_move::NextMove;
 use tokio::sync::watch;
 
 use super::batch::Batch;
+use super::log_door::LogDoor;
+use super::options::WatchOptions;
+use crate::config::Config;
 use crate::retry::{Backoff, pause};
 use crate::tools::capture_client::{Attempt, CaptureClient, RefusedItem};
 use crate::tools::token::TokenOptions;
@@ -14,20 +17,24 @@ const REPEAT_PAUSE_MIN: Duration = Duration::from_millis(100);
 const REPEAT_PAUSE_MAX: Duration = Duration::from_secs(10);
 
 pub(super) struct Sender {
-    urls: Vec<String>,
-    token: TokenOptions,
-    capture: CaptureClient,
-    /// The node that answered last.
-    node: usize,
+    door: Door,
     pub(super) repeats: u64,
+}
+
+enum Door {
+    Nodes(Nodes),
+    Log(Box<LogDoor>),
 }
 
 impl Sender {
     /// # Errors
-    /// The token cannot be read.
-    pub(super) fn new(urls: &[String], token: &TokenOptions) -> anyhow::Result<Sender> {
-        let capture = CaptureClient::new(urls, token)?;
-        Ok(Sender { urls: urls.to_owned(), token: token.clone(), capture, node: 0, repeats: 0 })
+    /// The token or the configuration cannot be read.
+    pub(super) fn new(options: &WatchOptions) -> anyhow::Result<Sender> {
+        let door = match &options.into_log {
+            Some(path) => Door::Log(Box::new(LogDoor::open(&Config::load(Some(path))?, &options.source)?)),
+            None => Door::Nodes(Nodes::new(&options.urls, &options.token)?),
+        };
+        Ok(Sender { door, repeats: 0 })
     }
 
     /// Returns the clicks that the cluster refuses, in the order of the batch. All others are durable then. `None` if
@@ -42,26 +49,52 @@ impl Sender {
         }
         let mut backoff = Backoff::growing(REPEAT_PAUSE_MIN, REPEAT_PAUSE_MAX);
         loop {
-            // A request has a deadline, so a stop can wait for its answer.
-            let wait = match self.capture.attempt(self.node, batch.body(), batch.clicks()).await {
+            // An attempt has a deadline, so a stop can wait for its answer.
+            let attempt = match &mut self.door {
+                Door::Nodes(nodes) => nodes.attempt(batch).await,
+                Door::Log(log) => log.attempt(batch.body()).await,
+            };
+            let wait = match attempt {
                 Ok(Attempt::Answered(refused)) => return Some(refused),
                 Ok(Attempt::Busy(wait)) => wait.min(REPEAT_PAUSE_MAX),
                 Ok(Attempt::Unclear(reason)) => {
                     let wait = backoff.after(NextMove::Retry);
-                    tracing::warn!(reason, ?wait, "a batch is not acknowledged; sending it again to the next node");
-                    self.node = (self.node + 1) % self.urls.len();
+                    tracing::warn!(reason, ?wait, "a batch is not acknowledged; sending it again");
                     wait
                 }
                 Err(error) => {
-                    let wait = backoff.after(NextMove::Halt);
                     tracing::error!("the cluster takes no clicks until this is corrected: {error:#}");
-                    self.read_token_again();
-                    wait
+                    backoff.after(NextMove::Halt)
                 }
             };
             self.repeats += 1;
             pause(wait, stop).await?;
         }
+    }
+}
+
+struct Nodes {
+    urls: Vec<String>,
+    token: TokenOptions,
+    capture: CaptureClient,
+    /// The node that answered last.
+    node: usize,
+}
+
+impl Nodes {
+    fn new(urls: &[String], token: &TokenOptions) -> anyhow::Result<Nodes> {
+        Ok(Nodes { urls: urls.to_owned(), token: token.clone(), capture: CaptureClient::new(urls, token)?, node: 0 })
+    }
+
+    /// After an unclear answer, the next attempt goes to the next node.
+    async fn attempt(&mut self, batch: &Batch) -> anyhow::Result<Attempt> {
+        let attempt = self.capture.attempt(self.node, batch.body(), batch.clicks()).await;
+        match attempt {
+            Ok(Attempt::Answered(_) | Attempt::Busy(_)) => {}
+            Ok(Attempt::Unclear(_)) => self.node = (self.node + 1) % self.urls.len(),
+            Err(_) => self.read_token_again(),
+        }
+        attempt
     }
 
     /// An operator may have replaced the token in its file.

@@ -1,5 +1,6 @@
 //! Rows of logs on their way to the cluster: clicks as NDJSON, and the rows that are none.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use clicktally_api::capture::body_items::ITEMS_MAX;
@@ -56,12 +57,20 @@ pub(super) struct Batch {
     pub(super) rows: u64,
     /// Rows that are like no click, or that `--where` does not ask for.
     pub(super) left_out: u64,
+    /// Clicks that are not sent, because the batch has the same one.
+    pub(super) merged: u64,
+    /// The clicks of the body, if exact repeats are merged.
+    distinct: Option<BTreeSet<String>>,
     body: String,
     clicks: Vec<Origin>,
     faulty: Vec<AsideRow>,
 }
 
 impl Batch {
+    pub(super) fn new(merges_repeats: bool) -> Batch {
+        Batch { distinct: merges_repeats.then(BTreeSet::new), ..Batch::default() }
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.clicks.len() >= ITEMS_MAX
             || self.body.len() + CLICK_BYTES_MAX > BODY_BYTES_MAX
@@ -93,9 +102,14 @@ impl Batch {
             device_type: &click.device_type,
             user_id: &click.user_id,
         };
-        let start = self.body.len();
         // A struct of texts always has a JSON form.
-        self.body.push_str(&serde_json::to_string(&sent).unwrap_or_default());
+        let json = serde_json::to_string(&sent).unwrap_or_default();
+        if self.distinct.as_mut().is_some_and(|distinct| !distinct.insert(json.clone())) {
+            self.merged += 1;
+            return;
+        }
+        let start = self.body.len();
+        self.body.push_str(&json);
         self.clicks.push(Origin { log: log.to_owned(), line: click.line, bytes: start..self.body.len() });
         self.body.push('\n');
     }
@@ -175,6 +189,17 @@ mod tests {
             batch.push("access.log", LogRow::Click(click("")), b"");
         }
         assert_eq!(batch.clicks(), ITEMS_MAX);
+    }
+
+    #[test]
+    fn only_a_click_that_is_the_same_in_every_field_is_merged_and_only_on_demand() {
+        let of_other_id = ClickRow { event_id: "row-2".into(), ..click("a") };
+        let rows = [click("a"), click("b"), of_other_id, ClickRow { line: 9, ..click("a") }];
+        for (merges_repeats, expected) in [(true, (4, 3, 1)), (false, (4, 4, 0))] {
+            let mut batch = Batch::new(merges_repeats);
+            rows.iter().for_each(|row| batch.push("access.log", LogRow::Click(row.clone()), b""));
+            assert_eq!((batch.rows, batch.body().lines().count(), batch.merged), expected);
+        }
     }
 
     #[test]

@@ -46,6 +46,10 @@ pub struct WatchOptions {
     /// event_id. Default: the name of the machine.
     #[arg(long)]
     pub name: Option<String>,
+    /// Sends a click once if a batch has it several times, with the same event_id and the same fields. The counts stay
+    /// the same, and the raw log lacks these duplicates.
+    #[arg(long)]
+    pub merge_repeats: bool,
     /// Ends once everything that the logs hold is sent, instead of waiting for more.
     #[arg(long)]
     pub once: bool,

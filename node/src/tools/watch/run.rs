@@ -59,7 +59,7 @@ pub async fn run_until(options: WatchOptions, mut stop: watch::Receiver<bool>) -
         logs: WatchedLogs::new(watched, Positions::open(&options.positions_path()?)?),
         totals: WatchTotals::default(),
     };
-    let watched = watcher.watch(options.once, &mut stop).await;
+    let watched = watcher.watch(&options, &mut stop).await;
     // Also after an error: what was acknowledged before it is done.
     let saved = watcher.logs.save();
     watched.and(saved)?;
@@ -75,14 +75,14 @@ struct Watcher {
 }
 
 impl Watcher {
-    async fn watch(&mut self, is_once: bool, stop: &mut watch::Receiver<bool>) -> anyhow::Result<()> {
+    async fn watch(&mut self, options: &WatchOptions, stop: &mut watch::Receiver<bool>) -> anyhow::Result<()> {
         let clock = SystemClock;
         let (mut saved_at, mut reported_at) = (clock.monotonic(), clock.monotonic());
         let mut is_saved = true;
         while !*stop.borrow() {
             let now = clock.monotonic();
             self.logs.look(now, clock.now_ms(), &mut self.totals)?;
-            let mut batch = Batch::default();
+            let mut batch = Batch::new(options.merge_repeats);
             self.logs.fill(&mut batch, now);
             let (rows, is_full) = (batch.rows, batch.is_full());
             if !self.send(batch, now, stop).await? {
@@ -97,7 +97,7 @@ impl Watcher {
                 self.report();
                 reported_at = now;
             }
-            if is_once && rows == 0 && self.logs.is_complete() {
+            if options.once && rows == 0 && self.logs.is_complete() {
                 return Ok(());
             }
             if !is_full && pause(LOOK_EVERY, stop).await.is_none() {
@@ -112,12 +112,13 @@ impl Watcher {
         let refused = self.sender.deliver(&batch, stop).await;
         self.totals.repeats = self.sender.repeats;
         let Some(refused) = refused else { return Ok(false) };
-        let (rows, left_out, clicks) = (batch.rows, batch.left_out, batch.clicks());
+        let (rows, left_out, merged, clicks) = (batch.rows, batch.left_out, batch.merged, batch.clicks());
         let aside = batch.into_aside(&refused);
         self.aside.write(&aside)?;
         self.logs.acknowledge(now, &mut self.totals);
         self.totals.rows += rows;
         self.totals.no_clicks += left_out;
+        self.totals.merged += merged;
         self.totals.sent += (clicks - refused.len()) as u64;
         self.totals.set_aside += aside.len() as u64;
         self.totals.out_of_time += aside.iter().filter(|row| row.is_out_of_time).count() as u64;
@@ -125,8 +126,8 @@ impl Watcher {
     }
 
     fn report(&self) {
-        let WatchTotals { rows, sent, no_clicks, set_aside, repeats, .. } = self.totals;
-        tracing::info!(rows, sent, no_clicks, set_aside, repeats, "since the start");
+        let WatchTotals { rows, sent, merged, no_clicks, set_aside, repeats, .. } = self.totals;
+        tracing::info!(rows, sent, merged, no_clicks, set_aside, repeats, "since the start");
         for advice in self.totals.advice() {
             tracing::warn!("{advice}");
         }

@@ -2,12 +2,14 @@
 
 use serde::Serialize;
 
-/// Since the watcher has started. Every row is in exactly one of `sent`, `no_clicks` and `set_aside`.
+/// Since the watcher has started. Every row is in exactly one of `sent`, `merged`, `no_clicks` and `set_aside`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct WatchTotals {
     pub rows: u64,
     /// Acknowledged as durable. Some may be repeats, which are counted once.
     pub sent: u64,
+    /// Exact repeats that `--merge-repeats` has left out.
+    pub merged: u64,
     /// Rows that are like no click, such as requests without an ad, or that `--where` does not ask for.
     pub no_clicks: u64,
     /// Written into the files of set-aside rows.

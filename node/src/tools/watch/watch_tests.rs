@@ -107,6 +107,18 @@ async fn a_csv_log_goes_on_with_the_columns_of_its_header_and_patterns_find_new_
 }
 
 #[tokio::test]
+async fn exact_repeats_are_merged_and_counted() {
+    let capture = FakeCapture::default();
+    let url = capture.start().await;
+    let folder = tempfile::tempdir().unwrap();
+    let log = folder.path().join("clicks.csv");
+    std::fs::write(&log, "event_id,timestamp,ad_id\na,1790000000,1\nb,1790000000,1\na,1790000000,1\n").unwrap();
+    let totals = watch_once(&url, &log, &["--format=csv", "--merge-repeats"]).await.unwrap();
+    assert_eq!((totals.sent, totals.merged), (2, 1));
+    assert_eq!(event_ids(&capture.taken.lock().unwrap()), ["a", "b"]);
+}
+
+#[tokio::test]
 async fn a_dead_node_is_passed_over_and_a_stop_ends_a_watcher_that_no_node_answers() {
     let capture = FakeCapture::default();
     let url = capture.start().await;

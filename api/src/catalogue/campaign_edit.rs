@@ -5,7 +5,9 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use clicktally_proto::command::{CampaignTerms, Command, DeliveredTerms, KeepTexts, Outcome, Rejection};
 use clicktally_proto::delivery::Delivery;
+use clicktally_raft_store::group::Group;
 use clicktally_state::catalogue::Campaign;
+use clicktally_state::group_state::GroupState;
 
 use super::campaign_body::{CampaignOutput, NamedTerms};
 use super::campaign_view::{CampaignView, unknown};
@@ -51,6 +53,9 @@ pub(super) async fn set(
         }
         let agreed = current.as_ref().map(|current| &*current.campaign);
         let terms = guarded(agreed, wanted.clone(), |id| state.written(id))?;
+        if current.is_some() {
+            keep_replaced_terms(group).await?;
+        }
         let command = command(terms.clone(), delivery.clone(), are_planned);
         match group.propose(&command).await? {
             Outcome::Done => {
@@ -81,6 +86,16 @@ pub(super) async fn set(
     let detail =
         format!("campaign {} changes faster than this edit can be checked: send it again", state.written(campaign_id));
     Err(Problem::new(ProblemKind::Undecided, detail))
+}
+
+/// A group keeps replaced terms for PostgreSQL from its first report on (CT-22). The catalogue writer makes none before
+/// it has reached PostgreSQL, so an edit cannot wait for it. A report of revision 1 lets no terms go.
+async fn keep_replaced_terms(group: &Group) -> Result<(), Problem> {
+    if group.read(GroupState::exported_terms) == 0 {
+        // It is rejected while a member runs a build that keeps none. The edit must work with that build, too.
+        group.propose(&Command::TermsExported { through_revision: 1 }).await?;
+    }
+    Ok(())
 }
 
 fn command(terms: CampaignTerms, delivery: Option<Delivery>, are_planned: bool) -> Command {

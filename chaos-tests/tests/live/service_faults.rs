@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_proto::clock::{Clock, SystemClock};
@@ -105,7 +106,9 @@ async fn counting_goes_on_without_postgresql_which_catches_up() {
 
 #[tokio::test]
 async fn every_price_that_was_in_force_while_postgresql_was_away_reaches_the_batch() {
-    let mut trial = Trial::start().await.unwrap();
+    let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
+    trial.services.postgres.stop().await.unwrap();
+    trial.cluster.start().await.unwrap();
     let client = reqwest::Client::new();
     let url = format!("{}/v1/campaigns/9001", trial.cluster.nodes[0].url);
     let change = async |micros: i64, effective_from: Option<String>| {
@@ -119,7 +122,10 @@ async fn every_price_that_was_in_force_while_postgresql_was_away_reaches_the_bat
     let set_price = async |micros: i64| {
         eventually("the price is set", HANG_MAX, async || change(micros, None).await).await.unwrap();
     };
-    // Replaced terms are kept from the writer's first report on.
+    // The cluster has never reached PostgreSQL.
+    set_price(6).await;
+    set_price(4).await;
+    trial.services.postgres.restart().await.unwrap();
     eventually("the writer reports", HANG_MAX, async || {
         anyhow::ensure!(trial.database.groups_exported().await? == 1, "nothing is reported");
         Ok(())
@@ -142,7 +148,7 @@ async fn every_price_that_was_in_force_while_postgresql_was_away_reaches_the_bat
     eventually("the price is planned", HANG_MAX, async || change(9, soon()).await).await.unwrap();
     eventually("all prices are in PostgreSQL", HANG_MAX, async || {
         let prices = trial.database.prices(9_001).await?;
-        let is_whole = prices.starts_with(&[5, 3, 2, 7, 1, 9]) && prices[5..].iter().all(|micros| *micros == 9);
+        let is_whole = prices.starts_with(&[6, 4, 5, 3, 2, 7, 1, 9]) && prices[7..].iter().all(|micros| *micros == 9);
         anyhow::ensure!(is_whole, "PostgreSQL has {prices:?}");
         Ok(())
     })

@@ -63,7 +63,9 @@ async fn an_unknown_key_names_the_nearest_known_one() {
 
 #[tokio::test]
 async fn a_configuration_that_is_not_there_is_named() {
-    assert_says(&complaint(&["node", "--config", "nowhere.toml"]).await, &["nowhere.toml"]);
+    let said = complaint(&["node", "--config", "nowhere.toml"]).await;
+    assert_says(&said, &["nowhere.toml"]);
+    assert_eq!(said.matches("No such file").count(), 1, "{said}");
 }
 
 #[tokio::test]

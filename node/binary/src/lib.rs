@@ -71,5 +71,11 @@ fn start_tracing(verb: &AnyVerb) {
 
 #[allow(clippy::print_stderr)] // The command line talks to a person.
 fn complain(error: &anyhow::Error) {
-    eprintln!("clicktally: {error:#}");
+    eprintln!("clicktally: {}", with_causes(error));
+}
+
+/// Many errors quote their cause, so that a log line is complete. Such a cause is not said again.
+fn with_causes(error: &anyhow::Error) -> String {
+    let add = |said: String, cause: String| if said.contains(&cause) { said } else { format!("{said}: {cause}") };
+    error.chain().map(ToString::to_string).reduce(add).unwrap_or_default()
 }

@@ -3,7 +3,10 @@
 //! host that has joined. The driver does what concerns hosts and disks.
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use clicktally_proto::command::{Command, Outcome, Rejection};
@@ -127,12 +130,12 @@ pub(super) async fn run(world: Arc<World>, host: NodeId, groups: Arc<[Group]>) {
                 let is_away = chores.iter().any(|(away, chore)| away == *other && chore.is_away());
                 **other != node && !is_away && world.host(**other, |host| host.has_joined)
             };
-            // One host does the chore at a time.
+            // One host begins the chore at a time.
             if world.nodes.iter().find(is_hand) != Some(&host) {
                 continue;
             }
-            let carried_out =
-                tokio::time::timeout(PATIENCE, carry_out(&groups, node, chore, world.shape.voters())).await;
+            let work = while_due(&world, node, chore, carry_out(&groups, node, chore, world.shape.voters()));
+            let carried_out = tokio::time::timeout(PATIENCE, work).await;
             if carried_out.unwrap_or(false) {
                 world.chore_done(node, chore);
             } else if chore == Chore::Return {
@@ -140,6 +143,17 @@ pub(super) async fn run(world: Arc<World>, host: NodeId, groups: Arc<[Group]>) {
             }
         }
     }
+}
+
+/// Gives the work up once another host has done the chore. A removal that still waits would remove the node again
+/// after its return.
+async fn while_due(world: &World, node: NodeId, chore: Chore, work: impl Future<Output = bool>) -> bool {
+    let mut work = pin!(work);
+    poll_fn(|context| {
+        let is_due = world.chores.lock().of(node) == Some(chore);
+        if is_due { work.as_mut().poll(context) } else { Poll::Ready(false) }
+    })
+    .await
 }
 
 /// A drain whose outcome was unknown may take effect after it was taken back. Its node then gets no vote, and the

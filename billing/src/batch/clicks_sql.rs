@@ -41,7 +41,7 @@ const PRICE: &str =
     "CASE WHEN signed_micros > 0 AND signed_micros < terms_micros THEN signed_micros ELSE terms_micros END";
 
 /// What the copies of one click have in common. The click id alone is a hash, which two clicks may share.
-const IDENTITY: &str = "shard, click_id, source, event_id";
+pub(super) const IDENTITY: &str = "shard, click_id, source, event_id";
 pub(super) const LOG_ORDER: &str = "log_generation, log_offset, position";
 
 /// The condition for a copy that says something else than the first one.

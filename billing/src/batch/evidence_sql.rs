@@ -10,7 +10,7 @@ use clicktally_database::reports::LateRecord;
 use clicktally_proto::event_time::UnixMillis;
 
 use super::cell_columns::{cells_of, numbers, texts};
-use super::clicks_sql::{CONFLICTS, LOG_ORDER, ShardQuery, copies_sql, strayed_sql, unsigned_sql};
+use super::clicks_sql::{CONFLICTS, IDENTITY, LOG_ORDER, ShardQuery, copies_sql, strayed_sql, unsigned_sql};
 use crate::error::BillingError;
 
 /// Why a side counts a click, or a copy of one, that the other does not.
@@ -19,11 +19,11 @@ pub(crate) enum Evidence<'a> {
     /// The batch counts it from one of these very records, which the stream declared late. A late *copy* of a click
     /// counted in time explains nothing and is left out.
     Late(&'a [LateRecord]),
-    /// The batch counts it from a record in one of these gaps of the shard.
+    /// The batch counts it from a record in one of these gaps of the shard, and the stream has counted no copy of it.
     Skipped(&'a [LogGap]),
     /// The batch counts it from an import.
     Imported,
-    /// An earlier click of its minute has its id, so the stream takes it for a copy.
+    /// The stream has read another click with its id and minute before, and so takes it for a copy.
     Collision,
     /// Only a verdict makes it valid.
     MadeValid,
@@ -40,7 +40,7 @@ impl Evidence<'_> {
         Some(match self {
             Evidence::Late([]) | Evidence::Skipped([]) => return None,
             Evidence::Late(_) => valid_click("late_offset IS NOT NULL"),
-            Evidence::Skipped(gaps) => valid_click(&gaps.iter().map(within).collect::<Vec<_>>().join(" OR ")),
+            Evidence::Skipped(gaps) => valid_click(&format!("({}) AND NOT is_counted", within(gaps))),
             Evidence::Imported => valid_click(&format!("log_generation = {IMPORTS}")),
             Evidence::Collision => valid_click("of_id > 1"),
             Evidence::MadeValid => valid_click("is_overruled"),
@@ -143,24 +143,47 @@ impl ShardQuery {
         let Some(own) = evidence.condition() else { return Ok(None) };
         // No earlier evidence is about an invalid click or a copy.
         let earlier = if matches!(evidence, Evidence::MadeInvalid | Evidence::Strayed) { &[] } else { earlier };
-        let (mut clicks, mut join) = ("copies".to_owned(), "");
-        for needed in earlier.iter().chain([&evidence]) {
-            match needed {
-                Evidence::Late(late) => {
-                    self.register("late", late_batch(late)?)?;
-                    join = " LEFT JOIN late ON click_id = late_click_id AND log_offset = late_offset";
-                }
-                Evidence::Collision => {
-                    let of_id =
-                        format!("row_number() OVER (PARTITION BY shard, click_id, minute ORDER BY {LOG_ORDER})");
-                    clicks = format!("(SELECT *, {of_id} AS of_id FROM copies) numbered");
-                }
+        let clicks = self.with_columns(earlier.iter().chain([&evidence]))?;
+        let taken = earlier.iter().filter_map(|earlier| earlier.condition());
+        let conditions: Vec<String> = std::iter::once(own).chain(taken.map(|taken| format!("NOT ({taken})"))).collect();
+        Ok(Some((clicks, conditions.join(" AND "))))
+    }
+
+    /// The copies, with the columns that the conditions of this evidence need:
+    ///
+    /// * `late_offset`: not null if the stream declared the record late.
+    /// * `of_id`: how many records with this id and minute the stream has read up to here. It counts only the first.
+    /// * `is_counted`: the stream has counted some copy of this click in this window.
+    fn with_columns<'a>(&self, needed: impl Iterator<Item = &'a Evidence<'a>>) -> Result<String, BillingError> {
+        let (mut late, mut gaps, mut has_collisions): (&[LateRecord], &[LogGap], bool) = (&[], &[], false);
+        for evidence in needed {
+            match evidence {
+                Evidence::Late(records) => late = records,
+                Evidence::Skipped(skipped) => gaps = skipped,
+                Evidence::Collision => has_collisions = true,
                 _ => {}
             }
         }
-        let taken = earlier.iter().filter_map(|earlier| earlier.condition());
-        let conditions: Vec<String> = std::iter::once(own).chain(taken.map(|taken| format!("NOT ({taken})"))).collect();
-        Ok(Some((clicks + join, conditions.join(" AND "))))
+        let (mut clicks, mut is_in_time) = ("copies".to_owned(), "true");
+        if !late.is_empty() {
+            self.register("late", late_batch(late)?)?;
+            clicks += " LEFT JOIN late ON click_id = late_click_id AND log_offset = late_offset";
+            is_in_time = "late_offset IS NULL";
+        }
+        let is_read = format!("log_generation <> {IMPORTS} AND NOT ({})", within(gaps));
+        if has_collisions || !gaps.is_empty() {
+            clicks = format!(
+                "(SELECT *, sum(CASE WHEN {is_read} THEN 1 ELSE 0 END)
+                    OVER (PARTITION BY shard, click_id, minute ORDER BY {LOG_ORDER}) AS of_id FROM {clicks}) numbered"
+            );
+        }
+        if !gaps.is_empty() {
+            clicks = format!(
+                "(SELECT *, bool_or({is_read} AND of_id = 1 AND {is_in_time})
+                    OVER (PARTITION BY {IDENTITY}, campaign_id, ad_id, minute) AS is_counted FROM {clicks}) counted"
+            );
+        }
+        Ok(clicks)
     }
 
     async fn select(
@@ -192,7 +215,11 @@ fn late_batch(late: &[LateRecord]) -> Result<RecordBatch, BillingError> {
     )?)
 }
 
-fn within(gap: &LogGap) -> String {
-    let (from, to) = (unsigned_sql(gap.offset_from), unsigned_sql(gap.offset_to));
-    format!("log_generation = {} AND log_offset >= {from} AND log_offset < {to}", gap.log_generation)
+/// The condition for the records in any of these gaps.
+fn within(gaps: &[LogGap]) -> String {
+    let each = gaps.iter().map(|gap| {
+        let (from, to) = (unsigned_sql(gap.offset_from), unsigned_sql(gap.offset_to));
+        format!("log_generation = {} AND log_offset >= {from} AND log_offset < {to}", gap.log_generation)
+    });
+    each.reduce(|all, one| format!("{all} OR {one}")).unwrap_or_else(|| "false".to_owned())
 }

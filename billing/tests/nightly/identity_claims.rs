@@ -3,6 +3,7 @@
 use clicktally_billing::Day;
 use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::reconcile::{conflicting_copies, differing_clicks};
+use clicktally_database::billing::add_gaps;
 use clicktally_database::catalog::{NewAdvertiser, Precondition, set_advertiser};
 use clicktally_proto::click::invalid_traffic::EVIDENCE_AUTOMATED;
 use clicktally_proto::click::record::Click;
@@ -11,7 +12,8 @@ use clicktally_proto::verdict::{TrafficClass, VerdictTier};
 
 use crate::billing_claims::{finalize_by_override, finalize_day, insert_late, reconcile_day, set_terms, valid_clicks};
 use crate::clicks::{HOUR_MS, NOON_MS, produce, record};
-use crate::environment::{Environment, partitioner};
+use crate::environment::{Environment, World, partitioner};
+use crate::gap_claims::gap;
 use crate::issue_claims::{berlin, issue_month};
 use crate::price_claims::proven;
 use crate::proof_claims::prove_all;
@@ -83,12 +85,47 @@ pub(crate) async fn a_click_with_several_causes_hides_no_lost_one(environment: &
     assert_eq!(run_both_ways(&world, day).await.billed_clicks, 3);
 
     insert_late(&world, late.click_id, shard.0, 1, late.event_time_ms).await;
-    let none = "INSERT INTO reports.ad_minute SELECT minute, ad_id, campaign_id, 0, 0, 0, 1, 'final'
-        FROM billing.batch_ad_minute_total";
-    sqlx::query(none).execute(&world.pool).await.unwrap();
+    let_stream_count(&world, 0).await;
     let reconciled = reconcile_day(&world, day).await;
     assert_eq!((reconciled.late, reconciled.collision, reconciled.invalid, reconciled.unexplained), (1, 1, 0, 1));
+    assert_eq!(causes_by_offset(&world, day).await, [("late", 1), ("collision", 2)]);
+}
+
+pub(crate) async fn a_skipped_record_explains_only_a_click_that_the_stream_lacks(environment: &Environment) {
+    let world = environment.world().await;
+    let day = Day::of(NOON_MS).unwrap();
+    set_terms(&world, 1, 1, CENT, 100 * CENT, 0).await;
+
+    let lost = valid_clicks(1, NOON_MS).remove(0).clicks.remove(0);
+    let shard_of = |click: &Click| partitioner().shard(click.campaign_id, click.id());
+    let shard = shard_of(&lost);
+    let others = (1..).map(|click_id| Click { click_id, event_id: format!("other-{click_id}"), ..lost.clone() });
+    let mut others = others.filter(|click| shard_of(click) == shard);
+    let [repeated, repeated_late, alone] = [(); 3].map(|()| others.next().unwrap());
+    let colliding = Click { event_id: "colliding".to_owned(), ..alone.clone() };
+    let (skipped, read) = ([&repeated, &repeated_late, &alone], [&repeated, &repeated_late, &colliding, &lost]);
+    let records: Vec<_> = skipped.into_iter().chain(read).map(|click| record(shard, vec![click.clone()])).collect();
+    produce(&world, &records);
+    world.archive_all().await;
+    add_gaps(&world.database, &[gap(shard, 0, 3)]).await.unwrap();
+    assert_eq!(run_both_ways(&world, day).await.billed_clicks, 5);
+
+    insert_late(&world, repeated_late.click_id, shard.0, 4, NOON_MS).await;
+    // The copy of `repeated`, and `colliding`, whose id was new to the stream.
+    let_stream_count(&world, 2).await;
+    let reconciled = reconcile_day(&world, day).await;
+    assert_eq!((reconciled.skipped, reconciled.late, reconciled.collision, reconciled.unexplained), (2, 0, 0, 1));
+    assert_eq!(causes_by_offset(&world, day).await, [("skipped", 1), ("skipped", 2)]);
+}
+
+/// Gives each window of the batch a final row of the stream with so many clicks.
+async fn let_stream_count(world: &World, clicks: i64) {
+    let rows = "INSERT INTO reports.ad_minute SELECT minute, ad_id, campaign_id, $1, 0, 0, 1, 'final'
+        FROM billing.batch_ad_minute_total";
+    sqlx::query(rows).bind(clicks).execute(&world.pool).await.unwrap();
+}
+
+async fn causes_by_offset(world: &World, day: Day) -> Vec<(&'static str, u64)> {
     let differing = differing_clicks(&world.database, &world.store, day, &BatchOptions::default(), 10).await.unwrap();
-    let differing: Vec<_> = differing.iter().map(|of| (of.cause, of.click.offset)).collect();
-    assert_eq!(differing, [("late", 1), ("collision", 2)]);
+    differing.iter().map(|of| (of.cause, of.click.offset)).collect()
 }

@@ -10,6 +10,7 @@ use axum::body::Bytes;
 use axum::routing::post;
 use clicktally_budget::compact::{CompactAnswer, CompactQuestion};
 use clicktally_client::{BudgetClient, BudgetDecision, ClientError};
+use clicktally_embedded::port;
 use futures::future::join_all;
 use prost::Message;
 use tokio::net::TcpListener;
@@ -49,7 +50,8 @@ impl Node {
     }
 
     async fn serve(router: Router, asked: Arc<AtomicUsize>) -> Node {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        // The kernel could give the port of a stopped node to the node of another test.
+        let listener = TcpListener::bind(("127.0.0.1", port::choose_free().unwrap())).await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let serving = tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
         Node { url, asked, serving }

@@ -16,7 +16,7 @@ fn voters(status: &GroupStatus) -> Vec<NodeId> {
 async fn a_learner_proposes_and_reads_and_takes_over_the_vote_of_a_removed_node() {
     let mut world = World::start(1, SnapshotRules::default()).await;
     world.configure(1).await;
-    let address = world.reserve_address(4).await;
+    let address = world.reserve_address(4);
     world.run(4).await;
     world.group(1, 0).add_member(4, &address).await.unwrap();
     world.register(4).await;
@@ -39,7 +39,7 @@ async fn a_learner_proposes_and_reads_and_takes_over_the_vote_of_a_removed_node(
 async fn a_voter_is_replaced_only_if_the_members_are_those_seen() {
     let mut world = World::start(1, SnapshotRules::default()).await;
     world.configure(1).await;
-    let address = world.reserve_address(4).await;
+    let address = world.reserve_address(4);
     world.run(4).await;
     let leader = world.leader(0).await;
     let group = world.group(leader, 0);
@@ -91,7 +91,7 @@ async fn a_learner_whose_disk_was_emptied_is_refused_with_and_without_a_leader()
 async fn newer_commands_do_not_wait_until_a_member_that_applies_them_has_announced_it() {
     let mut world = World::start(1, SnapshotRules::default()).await;
     world.configure(1).await;
-    let address = world.reserve_address(4).await;
+    let address = world.reserve_address(4);
     world.run(4).await;
     let leader = world.leader(0).await;
     world.group(leader, 0).add_member(4, &address).await.unwrap();

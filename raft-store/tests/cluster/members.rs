@@ -27,7 +27,7 @@ async fn a_wiped_voter_is_refused_until_it_is_removed_and_added_back() {
     world.wipe(wiped);
 
     world.group(leader, 0).remove_member(wiped).await.unwrap();
-    let address = world.reserve_address(wiped).await;
+    let address = world.reserve_address(wiped);
     world.run(wiped).await;
     world.group(leader, 0).add_member(wiped, &address).await.unwrap();
     world.assert_equal_states(0).await;
@@ -49,7 +49,7 @@ async fn a_registration_from_before_its_return_does_not_keep_a_node_out() {
     world.stop(returning).await;
     let group = world.group(leader, 0).clone();
     group.remove_member(returning).await.unwrap();
-    let address = world.reserve_address(returning).await;
+    let address = world.reserve_address(returning);
     world.register(returning).await;
     world.wipe(returning);
     let adding = tokio::spawn(async move { group.add_member(returning, &address).await });
@@ -83,7 +83,7 @@ async fn a_wiped_voter_is_refused_also_while_there_is_no_leader() {
 async fn a_node_that_comes_back_empty_does_not_elect_who_lacks_committed_entries() {
     let mut world = World::start(1, SnapshotRules::default()).await;
     world.configure(1).await;
-    let address = world.reserve_address(4).await;
+    let address = world.reserve_address(4);
     world.run(4).await;
     world.group(1, 0).add_member(4, &address).await.unwrap();
     for node in [1, 2, 3, 4] {
@@ -190,7 +190,7 @@ async fn leadership_goes_to_voters_only_and_a_folder_to_its_own_node() {
 
     world.stop(3).await;
     std::fs::rename(world.node_folder(3), world.node_folder(4)).unwrap();
-    world.reserve_address(4).await;
+    world.reserve_address(4);
     assert!(matches!(world.open(4).await, Err(OpenError::ForeignFolder { found_node: 3, .. })));
     world.stop_all().await;
 }

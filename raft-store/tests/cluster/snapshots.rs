@@ -37,7 +37,7 @@ async fn a_new_member_behind_the_purged_log_gets_a_snapshot_and_equals() {
     let leader = world.leader(0).await;
     until_purged(&world, leader, Some(5)).await;
 
-    let address = world.reserve_address(4).await;
+    let address = world.reserve_address(4);
     world.run(4).await;
     world.group(2, 0).add_member(4, &address).await.unwrap();
     world.assert_equal_states(0).await;
@@ -150,7 +150,7 @@ async fn a_leader_whose_snapshots_rot_sends_a_whole_one_and_nothing_damaged_is_a
     for node in 1..=3 {
         ruin_snapshots(&world, node);
     }
-    let address = world.reserve_address(4).await;
+    let address = world.reserve_address(4);
     world.run(4).await;
     world.group(2, 0).add_member(4, &address).await.unwrap();
     world.assert_equal_states(0).await;
@@ -174,7 +174,7 @@ async fn a_piece_that_changes_on_its_way_is_refused_and_the_transfer_begins_agai
         until_purged(&world, node, Some(5)).await;
     }
     world.links.damage_next(PeerCall::Snapshot);
-    let address = world.reserve_address(4).await;
+    let address = world.reserve_address(4);
     world.run(4).await;
     world.group(2, 0).add_member(4, &address).await.unwrap();
     world.assert_equal_states(0).await;

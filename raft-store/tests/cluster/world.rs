@@ -1,11 +1,12 @@
 //! A cluster of nodes that a test can start, stop, wipe and compare.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use clicktally_embedded::port;
 use clicktally_proto::clock::SystemClock;
 use clicktally_proto::command::{COMMAND_LEVEL, CampaignTerms, Command, GroupSettings, NodeRecord, Outcome};
 use clicktally_proto::event_time::EventTimeRules;
@@ -52,7 +53,7 @@ impl World {
             stores: BTreeMap::new(),
         };
         for node in world.founders.clone() {
-            world.reserve_address(node).await;
+            world.reserve_address(node);
         }
         for node in world.founders.clone() {
             world.run(node).await;
@@ -60,9 +61,9 @@ impl World {
         world
     }
 
-    pub async fn reserve_address(&mut self, node: NodeId) -> String {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
+    /// The port is unbound until the node runs, and during each restart. So the kernel must not give it to others.
+    pub fn reserve_address(&mut self, node: NodeId) -> String {
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port::choose_free().unwrap()));
         self.addresses.insert(node, address);
         address.to_string()
     }

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::path::Path;
 
 use clap::Parser;
+use clicktally_embedded::port;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
@@ -125,7 +126,8 @@ async fn a_dead_node_is_passed_over_and_a_stop_ends_a_watcher_that_no_node_answe
     let folder = tempfile::tempdir().unwrap();
     let log = folder.path().join("access.log");
     std::fs::write(&log, format!("{LINE}\n")).unwrap();
-    let node = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    // The kernel could give the port of the dead node to the door of another test.
+    let node = tokio::net::TcpListener::bind(("127.0.0.1", port::choose_free().unwrap())).await.unwrap();
     let dead = format!("http://{}", node.local_addr().unwrap());
     let arguments = ["watch", &log.display().to_string(), "--format=combined", "--url", &dead].map(str::to_owned);
     let (told, stop) = watch::channel(false);

@@ -7,7 +7,7 @@ use clicktally_proto::click::json_object::{JsonError, JsonObject, OTHER_BYTES_MA
 use clicktally_proto::click::record::Click;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::{IdTextError, TextId};
-use clicktally_proto::identity::ids::{AdId, CampaignId};
+use clicktally_proto::identity::ids::{AdId, CampaignId, ClickId};
 use clicktally_proto::limits::{
     EVENT_ID_BYTES_MAX, LABEL_BYTES_MAX, PRICE_MICROS_MAX, USER_AGENT_BYTES_MAX, USER_ID_BYTES_MAX,
 };
@@ -199,7 +199,7 @@ impl ClickRefusal {
 /// The campaign of an ad, as the catalogue has it.
 pub type CampaignOf<'a> = dyn Fn(AdId) -> Option<TextId> + 'a;
 
-/// The click without its id, which the caller sets. A click without an `event_id` gets no source: its id is minted.
+/// A click with an `event_id` gets its id here. Any other gets no source and the id 0, and the caller mints its id.
 pub fn check(
     incoming: IncomingClick,
     source: &str,
@@ -222,7 +222,7 @@ pub fn check(
         return Err(ClickRefusal::TooManyFields(field));
     }
     Ok(Click {
-        click_id: 0,
+        click_id: event_id.as_ref().map_or(0, |event_id| ClickId::foreign(&source, campaign.id, event_id).0),
         campaign_id: campaign.id,
         ad_id: ad.id,
         event_time_ms: event_time(incoming.timestamp, campaign.id, arrival)?,

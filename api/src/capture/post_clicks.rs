@@ -184,19 +184,12 @@ fn sort_items(
                 continue;
             }
         };
-        let id = if click.event_id.is_empty() {
-            minter.mint(arrival.now_ms).ok_or_else(|| {
-                Problem::new(
-                    ProblemKind::NotReady,
-                    "this node has not leased a worker id yet: send event ids, or retry",
-                )
-            })?
-        } else {
-            ClickId::foreign(source, click.campaign_id, &click.event_id)
-        };
-        click.click_id = id.0;
+        if click.event_id.is_empty() {
+            let detail = "this node has not leased a worker id yet: send event ids, or retry";
+            click.click_id = minter.mint(arrival.now_ms).ok_or_else(|| Problem::new(ProblemKind::NotReady, detail))?.0;
+        }
         sorted.ignored_fields.extend(ignored);
-        sorted.ids.push((index, id));
+        sorted.ids.push((index, click.id()));
         sorted.clicks.push(click);
     }
     Ok(sorted)

@@ -13,7 +13,6 @@ use axum::extract::{ConnectInfo, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use clicktally_proto::click::record::Click;
-use clicktally_proto::identity::ids::ClickId;
 
 use crate::access::client_address::client_address;
 use crate::access::signed_link::SignedLink;
@@ -81,7 +80,9 @@ fn click_of(
     address: Option<String>,
 ) -> Result<Click, ClickRefusal> {
     let mut incoming = IncomingClick::read(link.click.get().as_bytes())?;
-    let event_id = incoming.event_id.clone().ok_or(ClickRefusal::Missing("event_id"))?;
+    if incoming.event_id.is_none() {
+        return Err(ClickRefusal::Missing("event_id"));
+    }
     let now_ms = state.clock.now_ms();
     incoming.timestamp = Some((now_ms / 1_000).to_string());
     let agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok());
@@ -91,7 +92,6 @@ fn click_of(
     let arrival = Arrival { now_ms, partitioner: state.partitioner, rules };
     let click = check(incoming, SIGNED_LINK, 0, &arrival, &|ad| state.campaign_of_ad(ad))?;
     let mut click = with_checked_price(click, &state.links.keys())?;
-    click.click_id = ClickId::foreign(SIGNED_LINK, click.campaign_id, &event_id).0;
     state.enrichment.complete(&mut click);
     Ok(click)
 }

@@ -11,7 +11,6 @@ use clicktally_kafka::connection::DurableProducer;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::event_time::{EventTimeRules, UnixMillis};
-use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::shard_key::Partitioner;
 use clicktally_proto::next_move::NextMove;
 
@@ -76,7 +75,6 @@ impl LogDoor {
         }
         let mut click = check(incoming, &self.source, 0, arrival, &|_| None)?;
         assert!(!click.event_id.is_empty(), "the reader gives each row an event id, so none is minted here");
-        click.click_id = ClickId::foreign(&self.source, click.campaign_id, &click.event_id).0;
         self.enrichment.complete(&mut click);
         Ok(click)
     }
@@ -84,6 +82,7 @@ impl LogDoor {
 
 #[cfg(test)]
 mod tests {
+    use clicktally_proto::identity::ids::ClickId;
     use serde_json::json;
 
     use super::*;

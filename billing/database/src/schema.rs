@@ -82,6 +82,7 @@ mod tests {
             (36, "7709d993b20c5d44"),
             (37, "c3beef18bf2ed55a"),
             (38, "17700900b2761923"),
+            (39, "c6e199279f70f13a"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -150,7 +150,7 @@ impl ShardQuery {
                 count(*) FILTER (WHERE collides) AS collisions,
                 count(*) FILTER (WHERE copy > 1) AS duplicates,
                 count(*) FILTER (WHERE {CONFLICTS}) AS conflicts,
-                count(*) FILTER (WHERE {strayed}) AS strayed_copies
+                count(*) FILTER (WHERE is_valid AND {strayed}) AS strayed_copies
              FROM copies
              LEFT JOIN terms ON {HAS_TERMS}
              WHERE event_time_ms >= {from} AND event_time_ms < {to}
@@ -355,13 +355,11 @@ pub(super) fn copies_sql(usable: &str, Judging { from, traffic, is_judged, is_ov
     )
 }
 
-/// The condition for a valid copy that lies in another window than the click. The stream, looking for copies window by
-/// window, counts it.
+/// The condition for a copy that lies in another window than the click.
 pub(super) fn strayed_sql() -> String {
     let minute_ms = unsigned_sql(WINDOW_MS);
     format!(
-        "copy > 1 AND is_valid AND (campaign_id <> first_campaign OR ad_id <> first_ad
-            OR minute <> first_event_time / {minute_ms})"
+        "copy > 1 AND (campaign_id <> first_campaign OR ad_id <> first_ad OR minute <> first_event_time / {minute_ms})"
     )
 }
 

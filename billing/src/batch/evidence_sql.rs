@@ -7,7 +7,7 @@ use arrow::datatypes::{DataType, Field, Schema, UInt16Type, UInt64Type};
 use arrow::record_batch::RecordBatch;
 use clicktally_database::billing::{IMPORTS, LogGap, StagedCell};
 use clicktally_database::reports::LateRecord;
-use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::event_time::{UnixMillis, WINDOW_MS};
 
 use super::cell_columns::{cells_of, numbers, texts};
 use super::clicks_sql::{CONFLICTS, IDENTITY, LOG_ORDER, ShardQuery, copies_sql, strayed_sql, unsigned_sql};
@@ -23,13 +23,13 @@ pub(crate) enum Evidence<'a> {
     Skipped(&'a [LogGap]),
     /// The batch counts it from an import.
     Imported,
-    /// The stream has read another click with its id and minute before, and so takes it for a copy.
+    /// The stream still knew another click with its id, and so took it for a copy.
     Collision,
     /// Only a verdict makes it valid.
     MadeValid,
     /// Only a verdict makes it invalid.
     MadeInvalid,
-    /// The stream counts a copy in another window.
+    /// The stream no longer knew the click, or never did, and so counts a copy in another window.
     Strayed,
 }
 
@@ -42,10 +42,11 @@ impl Evidence<'_> {
             Evidence::Late(_) => valid_click("late_offset IS NOT NULL"),
             Evidence::Skipped(gaps) => valid_click(&format!("({}) AND NOT is_counted", within(gaps))),
             Evidence::Imported => valid_click(&format!("log_generation = {IMPORTS}")),
-            Evidence::Collision => valid_click("of_id > 1"),
+            Evidence::Collision => valid_click("is_known"),
             Evidence::MadeValid => valid_click("is_overruled"),
             Evidence::MadeInvalid => "copy = 1 AND is_overruled AND NOT is_valid".to_owned(),
-            Evidence::Strayed => strayed_sql(),
+            // The stream goes by the rules, whatever a verdict says.
+            Evidence::Strayed => format!("{} AND is_valid <> is_overruled AND is_taken", strayed_sql()),
         })
     }
 }
@@ -56,11 +57,14 @@ impl Evidence<'_> {
 pub(crate) struct FurtherEvidence<'a> {
     pub(crate) evidence: Evidence<'a>,
     earlier: &'a [Evidence<'a>],
+    /// The stream knows an id until so long after the end of its minute.
+    allowed_lateness_ms: u64,
 }
 
 impl<'a> FurtherEvidence<'a> {
-    pub(crate) fn in_turn(all: &'a [Evidence<'a>]) -> impl Iterator<Item = FurtherEvidence<'a>> {
-        all.iter().enumerate().map(|(place, &evidence)| FurtherEvidence { evidence, earlier: &all[..place] })
+    pub(crate) fn in_turn(all: &'a [Evidence<'a>], allowed_lateness_ms: u64) -> impl Iterator<Item = Self> {
+        let further = move |(place, &evidence)| Self { evidence, earlier: &all[..place], allowed_lateness_ms };
+        all.iter().enumerate().map(further)
     }
 }
 
@@ -139,11 +143,11 @@ impl ShardQuery {
 
     /// `None`: the evidence is about no click.
     fn selection(&self, further: FurtherEvidence<'_>) -> Result<Option<Selection>, BillingError> {
-        let FurtherEvidence { evidence, earlier } = further;
+        let FurtherEvidence { evidence, earlier, allowed_lateness_ms } = further;
         let Some(own) = evidence.condition() else { return Ok(None) };
-        // No earlier evidence is about an invalid click or a copy.
-        let earlier = if matches!(evidence, Evidence::MadeInvalid | Evidence::Strayed) { &[] } else { earlier };
-        let clicks = self.with_columns(earlier.iter().chain([&evidence]))?;
+        // No earlier evidence is about an invalid click.
+        let earlier = if matches!(evidence, Evidence::MadeInvalid) { &[] } else { earlier };
+        let clicks = self.with_columns(earlier.iter().chain([&evidence]), allowed_lateness_ms)?;
         let taken = earlier.iter().filter_map(|earlier| earlier.condition());
         let conditions: Vec<String> = std::iter::once(own).chain(taken.map(|taken| format!("NOT ({taken})"))).collect();
         Ok(Some((clicks, conditions.join(" AND "))))
@@ -152,16 +156,21 @@ impl ShardQuery {
     /// The copies, with the columns that the conditions of this evidence need:
     ///
     /// * `late_offset`: not null if the stream declared the record late.
-    /// * `of_id`: how many records with this id and minute the stream has read up to here. It counts only the first.
+    /// * `is_known`: the stream has read the record while it knew its id, and has dropped it.
+    /// * `is_taken`: the stream has counted this very record.
     /// * `is_counted`: the stream has counted some copy of this click in this window.
-    fn with_columns<'a>(&self, needed: impl Iterator<Item = &'a Evidence<'a>>) -> Result<String, BillingError> {
-        let (mut late, mut gaps, mut has_collisions): (&[LateRecord], &[LogGap], bool) = (&[], &[], false);
+    fn with_columns<'a>(
+        &self,
+        needed: impl Iterator<Item = &'a Evidence<'a>>,
+        allowed_lateness_ms: u64,
+    ) -> Result<String, BillingError> {
+        let (mut late, mut gaps, mut asks_for_ids): (&[LateRecord], &[LogGap], bool) = (&[], &[], false);
         for evidence in needed {
             match evidence {
                 Evidence::Late(records) => late = records,
                 Evidence::Skipped(skipped) => gaps = skipped,
-                Evidence::Collision => has_collisions = true,
-                _ => {}
+                Evidence::Collision | Evidence::Strayed => asks_for_ids = true,
+                Evidence::Imported | Evidence::MadeValid | Evidence::MadeInvalid => {}
             }
         }
         let (mut clicks, mut is_in_time) = ("copies".to_owned(), "true");
@@ -170,17 +179,15 @@ impl ShardQuery {
             clicks += " LEFT JOIN late ON click_id = late_click_id AND log_offset = late_offset";
             is_in_time = "late_offset IS NULL";
         }
-        let is_read = format!("log_generation <> {IMPORTS} AND NOT ({})", within(gaps));
-        if has_collisions || !gaps.is_empty() {
-            clicks = format!(
-                "(SELECT *, sum(CASE WHEN {is_read} THEN 1 ELSE 0 END)
-                    OVER (PARTITION BY shard, click_id, minute ORDER BY {LOG_ORDER}) AS of_id FROM {clicks}) numbered"
-            );
+        if asks_for_ids || !gaps.is_empty() {
+            let is_read = format!("log_generation <> {IMPORTS} AND NOT ({})", within(gaps));
+            let known = with_known_ids(&clicks, &is_read, allowed_lateness_ms);
+            clicks = format!("(SELECT *, is_read AND NOT is_known AND {is_in_time} AS is_taken FROM {known}) taken");
         }
         if !gaps.is_empty() {
             clicks = format!(
-                "(SELECT *, bool_or({is_read} AND of_id = 1 AND {is_in_time})
-                    OVER (PARTITION BY {IDENTITY}, campaign_id, ad_id, minute) AS is_counted FROM {clicks}) counted"
+                "(SELECT *, bool_or(is_taken) OVER (PARTITION BY {IDENTITY}, campaign_id, ad_id, minute) AS is_counted
+                  FROM {clicks}) counted"
             );
         }
         Ok(clicks)
@@ -200,6 +207,23 @@ impl ShardQuery {
         );
         Ok(self.session.sql(&sql).await?.collect().await?)
     }
+}
+
+/// Adds `is_read` and `is_known`. The stream knows an id, under every minute, until the minute of the first record is
+/// final. The archive has no watermarks, so `is_known` holds only where that is certain:
+///
+/// * Minutes become final in order. A record that is not late finds the id of its own minute, and of a later one.
+/// * A watermark never passes the time of the log. So no minute is final before its lateness has passed there.
+fn with_known_ids(clicks: &str, is_read: &str, allowed_lateness_ms: u64) -> String {
+    let (minute_ms, final_after_ms) = (unsigned_sql(WINDOW_MS), unsigned_sql(WINDOW_MS + allowed_lateness_ms));
+    format!(
+        "(SELECT *, is_read AND (of_minute > 1 OR of_id > 1
+                AND (minute <= minute_of_id OR arrival_ms < minute_of_id * {minute_ms} + {final_after_ms})) AS is_known
+          FROM (SELECT *, row_number() OVER read_id AS of_id, first_value(minute) OVER read_id AS minute_of_id,
+                    row_number() OVER (PARTITION BY shard, click_id, is_read, minute ORDER BY {LOG_ORDER}) AS of_minute
+                FROM (SELECT *, {is_read} AS is_read FROM {clicks}) marked
+                WINDOW read_id AS (PARTITION BY shard, click_id, is_read ORDER BY {LOG_ORDER})) numbered) known"
+    )
 }
 
 fn late_batch(late: &[LateRecord]) -> Result<RecordBatch, BillingError> {

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     fn export(group: u16, complete_to_ms: u64, max_ahead_ms: u64) -> TermsExport {
-        TermsExport { group: GroupId(group), complete_to_ms, max_ahead_ms }
+        TermsExport { group: GroupId(group), complete_to_ms, max_ahead_ms, allowed_lateness_ms: 0 }
     }
 
     #[test]

@@ -24,12 +24,14 @@ pub struct OneSided {
     pub skipped: BTreeMap<WindowKey, i64>,
     /// It was imported, and never in the log.
     pub imported: BTreeMap<WindowKey, i64>,
-    /// An earlier click of its minute has its click id.
+    /// The stream still knew an earlier click with its click id.
     pub collisions: BTreeMap<WindowKey, i64>,
     /// A verdict says so, and the rules at capture do not.
     pub made_valid: BTreeMap<WindowKey, i64>,
     /// The other way round.
     pub made_invalid: BTreeMap<WindowKey, i64>,
+    /// The stream has counted a copy here, and the batch counts the click in another window.
+    pub strayed_copies: BTreeMap<WindowKey, i64>,
 }
 
 pub(super) fn window_differences(
@@ -54,7 +56,7 @@ pub(super) fn window_differences(
             collisions: clicks_of(&one_sided.collisions),
             made_valid: clicks_of(&one_sided.made_valid),
             made_invalid: clicks_of(&one_sided.made_invalid),
-            strayed_copies: window.strayed_copies,
+            strayed_copies: clicks_of(&one_sided.strayed_copies),
             is_final: window.is_marked_final || is_passed,
         };
         differences.extend(explain(&compared).into_iter().map(|(cause, clicks)| NewDifference {

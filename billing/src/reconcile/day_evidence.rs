@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use clicktally_archive_file::Verdicts;
 use clicktally_database::billing::{IMPORTS, LogGap, ManifestFile, files_of_newest_run, has_collisions, log_gaps};
+use clicktally_database::catalog::exports;
 use clicktally_database::reports::{LateRecord, late_records};
 use clicktally_database::{Database, Day};
 use clicktally_proto::identity::shard_key::ShardId;
@@ -21,6 +22,8 @@ pub(super) struct DayEvidence<'a> {
     pub(super) files: Vec<ManifestFile>,
     /// Offsets that were given up, in these files.
     pub(super) gaps: Vec<LogGap>,
+    /// That of the stream. 0 if no group has reported it.
+    pub(super) allowed_lateness_ms: u64,
     verdicts: Arc<Verdicts>,
     has_collisions: bool,
 }
@@ -47,7 +50,18 @@ impl DayEvidence<'_> {
         let gaps = gaps_in(&run.clicks, log_gaps(database).await?);
         let verdicts = run.read_verdicts(store, options).await?;
         let has_collisions = has_collisions(database, day).await?;
-        Ok(DayEvidence { database, store, options, day, files: run.clicks, gaps, verdicts, has_collisions })
+        let allowed_lateness_ms = exports(database).await?.iter().map(|of| of.allowed_lateness_ms).min().unwrap_or(0);
+        Ok(DayEvidence {
+            database,
+            store,
+            options,
+            day,
+            files: run.clicks,
+            gaps,
+            allowed_lateness_ms,
+            verdicts,
+            has_collisions,
+        })
     }
 
     /// `files`: all of the shard.
@@ -72,9 +86,8 @@ impl DayEvidence<'_> {
 }
 
 impl ShardEvidence {
-    /// What there is to ask for, except for copies: the rows of the batch count those. A click with several
-    /// causes gets the first one.
-    pub(super) fn list(&self) -> Vec<Evidence<'_>> {
+    /// What there is to ask for. A click with several causes gets the first one.
+    pub(super) fn list(&self, asks_for_copies: bool) -> Vec<Evidence<'_>> {
         let ShardEvidence { late, skipped, has_imports, has_verdicts, has_collisions } = self;
         let all = [
             (!late.is_empty(), Evidence::Late(late)),
@@ -83,6 +96,7 @@ impl ShardEvidence {
             (*has_collisions, Evidence::Collision),
             (*has_verdicts, Evidence::MadeValid),
             (*has_verdicts, Evidence::MadeInvalid),
+            (asks_for_copies, Evidence::Strayed),
         ];
         all.into_iter().filter_map(|(is_there, evidence)| is_there.then_some(evidence)).collect()
     }

@@ -15,8 +15,8 @@ pub enum Cause {
     Imported,
     /// Has the click id of another click, so the stream took it for a copy: billed, not counted.
     Collision,
-    /// A copy dated into another window or named for another ad, which the stream, looking for copies window by
-    /// window, counts.
+    /// A copy dated into another window or named for another ad, which the stream did not know as one: counted, not
+    /// billed.
     Duplicate,
     /// Valid to one, invalid to the other.
     Invalid,
@@ -93,12 +93,12 @@ pub struct ComparedWindow {
     pub skipped: i64,
     /// Valid clicks that the batch counts from an import.
     pub imported: i64,
-    /// Valid clicks that have the click id of an earlier one of their minute.
+    /// Valid clicks that have the click id of an earlier one which the stream still knew.
     pub collisions: i64,
     /// Clicks that only a verdict makes valid, and those that only a verdict makes invalid.
     pub made_valid: i64,
     pub made_invalid: i64,
-    /// Valid copies in this window of clicks whose first copy is elsewhere.
+    /// Valid copies that the stream has counted in this window, of clicks whose first copy is elsewhere.
     pub strayed_copies: i64,
     /// The stream will not touch this window again.
     pub is_final: bool,

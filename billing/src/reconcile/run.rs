@@ -1,6 +1,6 @@
 //! One reconciliation of one day.
 
-use clicktally_database::billing::Reconciliation;
+use clicktally_database::billing::{Reconciliation, may_have_counted_copies};
 use clicktally_database::catalog::all_terms;
 use clicktally_database::reports::kept;
 use clicktally_database::{Database, Day};
@@ -27,7 +27,7 @@ pub async fn reconcile(
     partitioner: Partitioner,
 ) -> Result<ReconciliationSummary, BillingError> {
     let evidence = DayEvidence::open(database, store, day, options).await?;
-    let one_sided = one_sided(&evidence).await?;
+    let one_sided = one_sided(&evidence, may_have_counted_copies(database, day).await?).await?;
     let mut reconciliation = Reconciliation::begin(database, day).await?;
     let windows = reconciliation.differing_windows().await?;
     let unbilled = reconciliation.unbilled_clicks().await?;
@@ -57,16 +57,16 @@ pub async fn reconcile(
 }
 
 /// The clicks that only one side counts, as far as it is known why.
-async fn one_sided(evidence: &DayEvidence<'_>) -> Result<OneSided, BillingError> {
+async fn one_sided(evidence: &DayEvidence<'_>, asks_for_copies: bool) -> Result<OneSided, BillingError> {
     let mut found = OneSided::default();
     for (shard, files) in by_shard(&evidence.files) {
         let known = evidence.of_shard(shard, &files).await?;
-        let asked = known.list();
+        let asked = known.list(asks_for_copies);
         if asked.is_empty() {
             continue;
         }
         let query = evidence.query(&files).await?;
-        for further in FurtherEvidence::in_turn(&asked) {
+        for further in FurtherEvidence::in_turn(&asked, evidence.allowed_lateness_ms) {
             let clicks = match further.evidence {
                 Evidence::Late(_) => &mut found.late,
                 Evidence::Skipped(_) => &mut found.skipped,
@@ -74,7 +74,7 @@ async fn one_sided(evidence: &DayEvidence<'_>) -> Result<OneSided, BillingError>
                 Evidence::Collision => &mut found.collisions,
                 Evidence::MadeValid => &mut found.made_valid,
                 Evidence::MadeInvalid => &mut found.made_invalid,
-                Evidence::Strayed => continue,
+                Evidence::Strayed => &mut found.strayed_copies,
             };
             for cell in query.evident_cells(further).await? {
                 *clicks.entry((cell.campaign_id, cell.ad_id, cell.minute)).or_insert(0) += cell.clicks;

@@ -48,18 +48,11 @@ pub(crate) async fn clicks_with_one_id_are_billed_explained_and_proven_each_for_
     assert_eq!(conflicts.iter().map(|copy| copy.offset).collect::<Vec<_>>(), [5]);
 
     // The stream knows only the id, so it has counted one of the three.
-    let one = "INSERT INTO reports.ad_minute SELECT minute, ad_id, campaign_id, 1, 0, 10000, 1, 'final'
-        FROM billing.batch_ad_minute_total";
-    sqlx::query(one).execute(&world.pool).await.unwrap();
+    let_stream_count(&world, 1).await;
     let reconciled = reconcile_day(&world, day).await;
     assert_eq!((reconciled.collision, reconciled.unexplained, reconciled.unexplained_amounts), (2, 0, 0));
-    let differing = differing_clicks(&world.database, &world.store, day, &options, 10).await.unwrap();
-    let mut differing: Vec<_> = differing.iter().map(|of| (of.cause, of.click.offset)).collect();
-    differing.sort_unstable();
-    assert_eq!(differing, [("collision", 1), ("collision", 3)]);
-
-    let of_later = differing_clicks(&world.database, &world.store, later.day, &options, 10).await.unwrap();
-    assert_eq!(of_later, [], "the stream looks for copies within a minute, so it counts this click");
+    assert_eq!(causes_by_offset(&world, day).await, [("collision", 1), ("collision", 3)]);
+    assert_eq!(causes_by_offset(&world, later.day).await, [], "the stream has forgotten the id, and counts this click");
 
     finalize_day(&world, day).await.unwrap();
     finalize_by_override(&world, later.day).await;
@@ -118,14 +111,47 @@ pub(crate) async fn a_skipped_record_explains_only_a_click_that_the_stream_lacks
     assert_eq!(causes_by_offset(&world, day).await, [("skipped", 1), ("skipped", 2)]);
 }
 
-/// Gives each window of the batch a final row of the stream with so many clicks.
+pub(crate) async fn a_copy_explains_a_click_too_many_only_if_the_stream_has_counted_it(environment: &Environment) {
+    let world = environment.world().await;
+    let day = Day::of(NOON_MS).unwrap();
+    set_terms(&world, 1, 1, CENT, 100 * CENT, 0).await;
+    let mut judges = Judges::of(&world).await;
+
+    let click = valid_clicks(1, NOON_MS + HOUR_MS).remove(0).clicks.remove(0);
+    let at = |hours: u64| Click { event_time_ms: NOON_MS + hours * HOUR_MS, ..click.clone() };
+    let other_ad = Click { ad_id: click.ad_id + 1, ..click.clone() };
+    // The stream knows the first two copies. It counts the third, and so knows the fourth. One is late, one skipped.
+    let in_order = [at(1), at(0), other_ad, at(2), at(2), at(3), at(4)];
+    let shard = partitioner().shard(click.campaign_id, click.id());
+    produce(&world, &in_order.map(|click| record(shard, vec![click])));
+    world.archive_all().await;
+    insert_late(&world, click.click_id, shard.0, 5, at(3).event_time_ms).await;
+    add_gaps(&world.database, &[gap(shard, 6, 7)]).await.unwrap();
+    assert_eq!(run_both_ways(&world, day).await.billed_clicks, 1);
+
+    // Each of the six windows has two clicks. Only two of these twelve are right.
+    let_stream_count(&world, 2).await;
+    let reconciled = reconcile_day(&world, day).await;
+    assert_eq!((reconciled.duplicate, reconciled.unexplained), (1, 10));
+    assert_eq!(causes_by_offset(&world, day).await, [("duplicate", 3)]);
+
+    // A verdict changes nothing about what the stream has counted.
+    judges.judge(&world, &[(click.click_id, TrafficClass::SophisticatedInvalid, VerdictTier::Review)]).await;
+    run_both_ways(&world, day).await;
+    assert_eq!(reconcile_day(&world, day).await.unexplained, 10);
+    assert_eq!(causes_by_offset(&world, day).await, [("invalid", 0), ("duplicate", 3)]);
+}
+
+/// Gives each window of the batch a final row of the stream with so many clicks, of a cent each.
 async fn let_stream_count(world: &World, clicks: i64) {
-    let rows = "INSERT INTO reports.ad_minute SELECT minute, ad_id, campaign_id, $1, 0, 0, 1, 'final'
+    let rows = "INSERT INTO reports.ad_minute SELECT minute, ad_id, campaign_id, $1, 0, $2, 1, 'final'
         FROM billing.batch_ad_minute_total";
-    sqlx::query(rows).bind(clicks).execute(&world.pool).await.unwrap();
+    sqlx::query(rows).bind(clicks).bind(clicks * CENT).execute(&world.pool).await.unwrap();
 }
 
 async fn causes_by_offset(world: &World, day: Day) -> Vec<(&'static str, u64)> {
     let differing = differing_clicks(&world.database, &world.store, day, &BatchOptions::default(), 10).await.unwrap();
-    differing.iter().map(|of| (of.cause, of.click.offset)).collect()
+    let mut causes: Vec<_> = differing.iter().map(|of| (of.cause, of.click.offset)).collect();
+    causes.sort_unstable_by_key(|(_, offset)| *offset);
+    causes
 }

@@ -101,6 +101,7 @@ fn main() {
                 identity_claims::clicks_with_one_id_are_billed_explained_and_proven_each_for_itself,
                 identity_claims::a_click_with_several_causes_hides_no_lost_one,
                 identity_claims::a_skipped_record_explains_only_a_click_that_the_stream_lacks,
+                identity_claims::a_copy_explains_a_click_too_many_only_if_the_stream_has_counted_it,
                 crash_claims::the_books_are_right_at_whichever_request_the_program_or_postgresql_dies,
                 crash_claims::a_commit_that_arrives_when_its_work_is_begun_again_doubles_nothing,
                 executor_claims::executors_give_the_rows_and_proofs_of_one_machine_although_one_fails,

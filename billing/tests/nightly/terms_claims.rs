@@ -77,8 +77,12 @@ pub(crate) async fn the_parts_of_a_local_day_share_its_budget(environment: &Envi
 
 pub(crate) async fn the_batch_waits_until_the_slowest_group_has_exported_its_terms(environment: &Environment) {
     let world = environment.world().await;
-    let export =
-        |group: u16, complete_to_ms: u64| TermsExport { group: GroupId(group), complete_to_ms, max_ahead_ms: 7 };
+    let export = |group: u16, complete_to_ms: u64| TermsExport {
+        group: GroupId(group),
+        complete_to_ms,
+        max_ahead_ms: 7,
+        allowed_lateness_ms: 0,
+    };
     let wait = |until_ms: u64| wait_until_terms_exported(&world.database, 2, until_ms, NO_TIME);
     note_exports(&world.database, None, &[export(0, 5_000)]).await.unwrap();
     let silent = wait(1).await.unwrap_err();

@@ -13,20 +13,26 @@ async fn two_clicks_with_one_id_are_one_to_the_stream_and_two_on_the_bill_and_th
     let trial = Trial::start().await.unwrap();
     let client = &trial.cluster.client;
     set_terms(client, 1, 9 * PRICE_MICROS, 9 * PRICE_MICROS).await.unwrap();
-    // Their minute is over, so the stream reports it at once.
-    let time_s = SystemClock.now_ms() / 1_000 - 90;
+    // The stream knows an id in later minutes too. So it drops the second twin, and the repeat with a new time.
+    let now_s = SystemClock.now_ms() / 1_000;
+    let sent = [(TWINS[0], 150), (TWINS[1], 90), ("repeated", 150), ("repeated", 90)];
     let clicks =
-        json!(TWINS.map(|event| json!({ "event_id": event, "timestamp": time_s, "campaign_id": 1, "ad_id": 7 })));
+        json!(sent.map(
+            |(event, ago_s)| json!({ "event_id": event, "timestamp": now_s - ago_s, "campaign_id": 1, "ad_id": 7 })
+        ));
     let answer = trial.until("they are taken", async || client.post("/v1/clicks", &clicks).await).await.unwrap();
     assert_eq!(answer["results"][0]["click_id"], answer["results"][1]["click_id"]);
     let reported = async || {
-        anyhow::ensure!(!trial.database.ad_minutes().await?.is_empty(), "no minute has a row");
+        let rows = trial.database.ad_minutes().await?;
+        anyhow::ensure!(rows.iter().map(|row| row.clicks).sum::<i64>() == 2, "{rows:?}");
         Ok(())
     };
     trial.until("the stream has reported their minute", reported).await.unwrap();
 
     trial.cluster.bill("run", "all", &[]).await.unwrap();
-    assert_eq!(trial.database.billed_to(1).await.unwrap(), 2 * PRICE_MICROS);
+    assert_eq!(trial.database.billed_to(1).await.unwrap(), 3 * PRICE_MICROS);
     trial.cluster.bill("reconcile", "all", &[]).await.unwrap();
     assert_eq!(trial.database.reconciliation().await.unwrap(), [("collision".to_owned(), 1)].into());
+    let named = trial.cluster.bill("differences", "all", &[]).await.unwrap();
+    assert!(named.contains("collision") && !named.contains("duplicate"), "{named}");
 }

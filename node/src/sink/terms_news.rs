@@ -42,6 +42,7 @@ pub struct Reading {
     /// The revision to report as exported once the news are written; `None` if the state knows it.
     pub to_report: Option<u64>,
     pub max_ahead_ms: u64,
+    pub allowed_lateness_ms: u64,
     /// The earliest time of terms that are planned and not in force yet.
     pub planned_from_ms: Option<UnixMillis>,
 }
@@ -78,7 +79,8 @@ impl Reading {
     /// that are due by then get their revision later, and invoices must wait for it.
     pub fn export(&self, asked_at_ms: UnixMillis) -> TermsExport {
         let complete_to_ms = self.planned_from_ms.map_or(asked_at_ms, |from_ms| from_ms.min(asked_at_ms));
-        TermsExport { group: self.group, complete_to_ms, max_ahead_ms: self.max_ahead_ms }
+        let Reading { group, max_ahead_ms, allowed_lateness_ms, .. } = *self;
+        TermsExport { group, complete_to_ms, max_ahead_ms, allowed_lateness_ms }
     }
 }
 
@@ -141,6 +143,7 @@ impl Offered {
             through_revision,
             to_report: (unneeded > state.exported_terms()).then_some(unneeded),
             max_ahead_ms: state.settings().map_or(0, |settings| settings.event_time.max_ahead_ms),
+            allowed_lateness_ms: state.settings().map_or(0, |settings| settings.event_time.allowed_lateness_ms),
             planned_from_ms: state.first_planned_ms(),
         }
     }

@@ -63,6 +63,7 @@ pub use reconciled_amounts::{BatchAmounts, ClicksAtPrice, PricedClicks, amounts_
 pub use reconciled_days::{ReconciledDay, days_to_alert, differing_clicks, newest_reconciled_days, note_alerted};
 pub use reconciliation::{
     CauseTotals, DayTotals, DayVerdict, DifferingWindow, NewDifference, Reconciliation, differences_by_cause,
+    may_have_counted_copies,
 };
 pub use stage::{Stage, StagedCell};
 pub use statement::{

@@ -28,8 +28,6 @@ pub struct DifferingWindow {
     pub batch_invalid: i64,
     pub stream_clicks: i64,
     pub stream_invalid: i64,
-    /// Valid copies in this window of clicks whose first copy is elsewhere.
-    pub strayed_copies: i64,
     /// The stream's row says that it will not change again. A window without a row of the stream never does.
     pub is_marked_final: bool,
 }
@@ -106,8 +104,7 @@ impl Reconciliation<'_> {
         let mut rows = sqlx::query(
             "SELECT minute, ad_id, campaign_id, stream.is_final,
                 coalesce(batch.clicks, 0) AS batch_clicks, coalesce(batch.invalid_clicks, 0) AS batch_invalid,
-                coalesce(stream.clicks, 0) AS stream_clicks, coalesce(stream.invalid_clicks, 0) AS stream_invalid,
-                coalesce(batch.strayed_copies, 0) AS strayed_copies
+                coalesce(stream.clicks, 0) AS stream_clicks, coalesce(stream.invalid_clicks, 0) AS stream_invalid
              FROM (SELECT * FROM billing.batch_ad_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') batch
              FULL JOIN (SELECT * FROM reports.stream_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') stream
                 USING (minute, ad_id, campaign_id)
@@ -128,7 +125,6 @@ impl Reconciliation<'_> {
                 batch_invalid: not_negative(row.try_get("batch_invalid")?, "clicks")?,
                 stream_clicks: not_negative(row.try_get("stream_clicks")?, "clicks")?,
                 stream_invalid: not_negative(row.try_get("stream_invalid")?, "clicks")?,
-                strayed_copies: not_negative(row.try_get("strayed_copies")?, "clicks")?,
                 is_marked_final,
             });
         }
@@ -312,4 +308,20 @@ pub async fn differences_by_cause(database: &Database, day: Day) -> Result<Optio
     .fetch_all(database.pool())
     .await?;
     Ok(Some(totals))
+}
+
+/// Whether the stream has more clicks than the batch in some window with copies. Only then can a copy explain a
+/// difference, and to find it the archive must be read again.
+///
+/// # Errors
+/// `Sql`.
+pub async fn may_have_counted_copies(database: &Database, day: Day) -> Result<bool, DatabaseError> {
+    let found = sqlx::query_scalar(
+        "SELECT EXISTS (
+            SELECT FROM (SELECT * FROM billing.batch_ad_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') batch
+            JOIN (SELECT * FROM reports.stream_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') stream
+                USING (minute, ad_id, campaign_id)
+            WHERE batch.duplicates > 0 AND stream.clicks > batch.clicks)",
+    );
+    Ok(found.bind(day.start()).fetch_one(database.pool()).await?)
 }

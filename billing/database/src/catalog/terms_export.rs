@@ -19,6 +19,8 @@ pub struct TermsExport {
     pub complete_to_ms: UnixMillis,
     /// [`clicktally_proto::event_time::EventTimeRules::max_ahead_ms`] of the group.
     pub max_ahead_ms: u64,
+    /// [`clicktally_proto::event_time::EventTimeRules::allowed_lateness_ms`] of the group.
+    pub allowed_lateness_ms: u64,
 }
 
 /// Records how far the terms are complete, and announces it. Time never goes back: two writers may overlap for a
@@ -33,16 +35,18 @@ pub async fn note_exports(
 ) -> Result<(), DatabaseError> {
     let mut transaction = database.pool().begin().await?;
     claim(&mut transaction, cluster).await?;
-    for TermsExport { group, complete_to_ms, max_ahead_ms } in exports {
+    for TermsExport { group, complete_to_ms, max_ahead_ms, allowed_lateness_ms } in exports {
         sqlx::query(
-            "INSERT INTO catalog.terms_export AS known (group_id, complete_to, max_ahead_ms)
-             VALUES ($1, to_timestamp($2::bigint / 1000.0), $3)
+            "INSERT INTO catalog.terms_export AS known (group_id, complete_to, max_ahead_ms, allowed_lateness_ms)
+             VALUES ($1, to_timestamp($2::bigint / 1000.0), $3, $4)
              ON CONFLICT (group_id) DO UPDATE SET
-                complete_to = greatest(known.complete_to, excluded.complete_to), max_ahead_ms = excluded.max_ahead_ms",
+                complete_to = greatest(known.complete_to, excluded.complete_to), max_ahead_ms = excluded.max_ahead_ms,
+                allowed_lateness_ms = excluded.allowed_lateness_ms",
         )
         .bind(i32::from(group.0))
         .bind(complete_to_ms.cast_signed())
         .bind(max_ahead_ms.cast_signed())
+        .bind(allowed_lateness_ms.cast_signed())
         .execute(&mut *transaction)
         .await?;
     }
@@ -56,9 +60,11 @@ pub async fn note_exports(
 /// # Errors
 /// `Sql`; `OutOfRange` for a group that cannot exist.
 pub async fn exports(database: &Database) -> Result<Vec<TermsExport>, DatabaseError> {
-    let rows = sqlx::query("SELECT group_id, complete_to, max_ahead_ms FROM catalog.terms_export ORDER BY group_id")
-        .fetch_all(database.pool())
-        .await?;
+    let rows = sqlx::query(
+        "SELECT group_id, complete_to, max_ahead_ms, allowed_lateness_ms FROM catalog.terms_export ORDER BY group_id",
+    )
+    .fetch_all(database.pool())
+    .await?;
     rows.iter()
         .map(|row| {
             let group: i32 = row.try_get("group_id")?;
@@ -66,6 +72,7 @@ pub async fn exports(database: &Database) -> Result<Vec<TermsExport>, DatabaseEr
                 group: GroupId(u16::try_from(group).map_err(|_| DatabaseError::OutOfRange("group_id"))?),
                 complete_to_ms: from_timestamp(row.try_get("complete_to")?)?,
                 max_ahead_ms: from_bigint(row.try_get("max_ahead_ms")?, "max_ahead_ms")?,
+                allowed_lateness_ms: from_bigint(row.try_get("allowed_lateness_ms")?, "allowed_lateness_ms")?,
             })
         })
         .collect()

@@ -261,7 +261,6 @@ impl World {
                     batch_invalid: invalid_clicks,
                     stream_clicks,
                     stream_invalid: stream.invalid_clicks.cast_signed(),
-                    strayed_copies: 0,
                     is_marked_final: row.is_some() && self.plan.rules.is_final(minute, watermark_ms),
                 });
             }

@@ -7,7 +7,7 @@ use chrono::{DateTime, Utc};
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::ids::CampaignId;
 use futures::TryStreamExt;
-use sqlx::{FromRow, Postgres, Row, Transaction};
+use sqlx::{AssertSqlSafe, FromRow, Postgres, Row, Transaction};
 
 use super::amounts::CampaignAmounts;
 use crate::column::{from_bigint, not_negative, to_bigint, to_minute, to_timestamp};
@@ -17,6 +17,13 @@ use crate::error::{DatabaseError, require_count};
 
 /// Rows written in one statement.
 const ROWS_PER_INSERT: usize = 10_000;
+
+/// Both sides of each window of the day that begins at `$1`. Conditions on it use `coalesce`, so that it stays a full
+/// join. PostgreSQL never plans that as a nested loop, whatever it believes of rows that were just written.
+const BOTH_SIDES: &str = "
+    (SELECT * FROM billing.batch_ad_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') batch
+    FULL JOIN (SELECT * FROM reports.stream_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') stream
+        USING (minute, ad_id, campaign_id)";
 
 /// A window of one ad and campaign in which stream and batch count differently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,16 +108,14 @@ impl Reconciliation<'_> {
     /// # Errors
     /// `Sql`; `OutOfRange`.
     pub async fn differing_windows(&mut self) -> Result<Vec<DifferingWindow>, DatabaseError> {
-        let mut rows = sqlx::query(
+        let mut rows = sqlx::query(AssertSqlSafe(format!(
             "SELECT minute, ad_id, campaign_id, stream.is_final,
                 coalesce(batch.clicks, 0) AS batch_clicks, coalesce(batch.invalid_clicks, 0) AS batch_invalid,
                 coalesce(stream.clicks, 0) AS stream_clicks, coalesce(stream.invalid_clicks, 0) AS stream_invalid
-             FROM (SELECT * FROM billing.batch_ad_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') batch
-             FULL JOIN (SELECT * FROM reports.stream_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') stream
-                USING (minute, ad_id, campaign_id)
+             FROM {BOTH_SIDES}
              WHERE coalesce(batch.clicks, 0) <> coalesce(stream.clicks, 0)
-             ORDER BY minute, ad_id, campaign_id",
-        )
+             ORDER BY minute, ad_id, campaign_id"
+        )))
         .bind(self.day.start())
         .fetch(&mut *self.t);
         let mut windows = Vec::new();
@@ -316,12 +321,9 @@ pub async fn differences_by_cause(database: &Database, day: Day) -> Result<Optio
 /// # Errors
 /// `Sql`.
 pub async fn may_have_counted_copies(database: &Database, day: Day) -> Result<bool, DatabaseError> {
-    let found = sqlx::query_scalar(
-        "SELECT EXISTS (
-            SELECT FROM (SELECT * FROM billing.batch_ad_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') batch
-            JOIN (SELECT * FROM reports.stream_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') stream
-                USING (minute, ad_id, campaign_id)
-            WHERE batch.duplicates > 0 AND stream.clicks > batch.clicks)",
-    );
+    let found = sqlx::query_scalar(AssertSqlSafe(format!(
+        "SELECT EXISTS (SELECT FROM {BOTH_SIDES}
+            WHERE coalesce(batch.duplicates, 0) > 0 AND coalesce(stream.clicks, 0) > coalesce(batch.clicks, 0))"
+    )));
     Ok(found.bind(day.start()).fetch_one(database.pool()).await?)
 }

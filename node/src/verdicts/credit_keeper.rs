@@ -121,11 +121,10 @@ impl Carrier {
         let mut verdicts = group.read(|state| GroupVerdicts::of(state, topic, batches));
         let raw_topic = verdicts.raw_topic();
         try_join_all(verdicts.searches_mut().map(|search| self.search(search, raw_topic))).await?;
-        let judged = |batch: &VerdictBatch| {
-            let from = group.read(|state| state.verdicts_read_to(topic, batch.partition));
-            (from < batch.to).then(|| verdicts.judged(batch, from))
-        };
-        let commands: Vec<Command> = batches.iter().filter_map(judged).collect();
+        let commands: Vec<Command> = group.read(|state| {
+            let unread = batches.iter().filter(|batch| state.verdicts_read_to(topic, batch.partition) < batch.to);
+            unread.map(|batch| verdicts.judged(batch, state)).collect()
+        });
         join_all(commands.into_iter().map(|command| self.propose(group, command))).await;
         Ok(())
     }

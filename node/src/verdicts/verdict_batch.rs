@@ -68,10 +68,18 @@ impl GroupVerdicts {
         self.searches.values_mut()
     }
 
-    /// What to propose once the searches are over. `from`: how far the group has read the partition.
-    pub fn judged(&self, batch: &VerdictBatch, from: u64) -> Command {
+    /// What to propose once the searches are over.
+    ///
+    /// Verdicts may name different copies of a click. All get the minute of the first verdict, so that a price is
+    /// charged again to the day that got it back. Apply does not see to that, because all builds must apply alike.
+    pub fn judged(&self, batch: &VerdictBatch, state: &GroupState) -> Command {
+        let from = state.verdicts_read_to(self.topic, batch.partition);
         let unread = batch.verdicts.iter().filter(|(offset, _)| *offset >= from);
-        let (clicks, prices) = unread.filter_map(|(_, verdict)| self.judged_click(verdict)).unzip();
+        let (mut clicks, prices): (Vec<_>, _) = unread.filter_map(|(_, verdict)| self.judged_click(verdict)).unzip();
+        let mut minutes = BTreeMap::new();
+        for JudgedClick { click_id, minute, .. } in &mut clicks {
+            *minute = *minutes.entry(*click_id).or_insert_with(|| state.judged_minute(*click_id).unwrap_or(*minute));
+        }
         let (topic, raw_topic) = (self.topic, self.raw_topic);
         Command::judge(
             JudgedClicks { topic, partition: batch.partition, from, to: batch.to, raw_topic, clicks },

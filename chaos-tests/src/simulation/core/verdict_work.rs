@@ -49,7 +49,7 @@ pub(super) fn judge_clicks(world: &mut World, random: &mut Stream) {
             }
         }
     }
-    let commands: Vec<Command> = batches.iter().map(|batch| taken.judged(batch, batch.from)).collect();
+    let commands: Vec<Command> = batches.iter().map(|batch| taken.judged(batch, state)).collect();
     for command in commands {
         for _ in 0..if is_repeated { 2 } else { 1 } {
             world.commit_unannounced(command.clone());

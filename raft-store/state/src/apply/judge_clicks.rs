@@ -7,6 +7,7 @@ use clicktally_proto::click_log::VERDICT_PARTITIONS;
 use clicktally_proto::command::{Outcome, Rejection};
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::judged_clicks::{JUDGED_PER_COMMAND_MAX, JudgedClick, JudgedClicks};
 use clicktally_proto::signed_price::{SignedPrice, click_price};
 
@@ -63,6 +64,11 @@ impl GroupState {
         self.shard(click.shard).is_some_and(|entry| click.offset < entry.committed_offset)
     }
 
+    /// The minute under which an earlier verdict on this click was taken.
+    pub fn judged_minute(&self, click: ClickId) -> Option<Minute> {
+        self.credits.judged(click).map(|judged| judged.minute)
+    }
+
     /// Verdicts on clicks of earlier minutes change no budget.
     pub fn credits_from(&self) -> Minute {
         Minute::of(self.complete_to_ms().saturating_sub(CREDIT_MS_MAX))
@@ -111,7 +117,6 @@ impl GroupState {
 mod tests {
     use clicktally_proto::command::{CampaignTerms, Decision, SkipOffsets};
     use clicktally_proto::delivery::{Delivery, LocalTime};
-    use clicktally_proto::identity::ids::ClickId;
     use clicktally_proto::identity::log_id::LogId;
     use clicktally_proto::identity::shard_key::{GroupId, ShardId};
     use clicktally_proto::verdict::VerdictTier;

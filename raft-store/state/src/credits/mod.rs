@@ -132,10 +132,13 @@ impl Credits {
         self.given_back.get(&campaign).copied().unwrap_or_default()
     }
 
+    pub(crate) fn judged(&self, click: ClickId) -> Option<Judged> {
+        self.judged.get(&shelf_of(click))?.get(&click).copied()
+    }
+
     /// Takes the next verdict, and decides what it changes. `charge`: what the stream took for the click.
     pub(crate) fn judge(&mut self, click: &JudgedClick, charge: Charge) -> Option<Change> {
-        let shelf = shelf_of(click.click_id);
-        let known = self.judged.get(&shelf).and_then(|shelf| shelf.get(&click.click_id)).copied();
+        let known = self.judged(click.click_id);
         let rank = Verdict::rank(click.tier, click.decided_at_ms);
         let is_outranked = known.is_some_and(|known| Verdict::rank(known.tier, known.decided_at_ms) > rank);
         if is_outranked && !is_broken(Mutant::CreditOutranked) {
@@ -160,7 +163,7 @@ impl Credits {
             decided_at_ms: click.decided_at_ms,
             is_given_back: !click.is_valid,
         };
-        Arc::make_mut(self.judged.entry(shelf).or_default()).insert(click.click_id, now);
+        Arc::make_mut(self.judged.entry(shelf_of(click.click_id)).or_default()).insert(click.click_id, now);
         if was_given_back == now.is_given_back {
             return None;
         }

@@ -51,8 +51,15 @@ pub(crate) async fn clicks_with_one_id_are_billed_explained_and_proven_each_for_
     let_stream_count(&world, 1).await;
     let reconciled = reconcile_day(&world, day).await;
     assert_eq!((reconciled.collision, reconciled.unexplained, reconciled.unexplained_amounts), (2, 0, 0));
-    assert_eq!(causes_by_offset(&world, day).await, [("collision", 1), ("collision", 3)]);
-    assert_eq!(causes_by_offset(&world, later.day).await, [], "the stream has forgotten the id, and counts this click");
+    // Clicks of one time and id come in any order.
+    let mut causes = causes_and_offsets(&world, day).await;
+    causes.sort_unstable();
+    assert_eq!(causes, [("collision", 1), ("collision", 3)]);
+    assert_eq!(
+        causes_and_offsets(&world, later.day).await,
+        [],
+        "the stream has forgotten the id, and counts this click"
+    );
 
     finalize_day(&world, day).await.unwrap();
     finalize_by_override(&world, later.day).await;
@@ -81,7 +88,7 @@ pub(crate) async fn a_click_with_several_causes_hides_no_lost_one(environment: &
     let_stream_count(&world, 0).await;
     let reconciled = reconcile_day(&world, day).await;
     assert_eq!((reconciled.late, reconciled.collision, reconciled.invalid, reconciled.unexplained), (1, 1, 0, 1));
-    assert_eq!(causes_by_offset(&world, day).await, [("late", 1), ("collision", 2)]);
+    assert_eq!(causes_and_offsets(&world, day).await, [("late", 1), ("collision", 2)]);
 }
 
 pub(crate) async fn a_skipped_record_explains_only_a_click_that_the_stream_lacks(environment: &Environment) {
@@ -108,7 +115,7 @@ pub(crate) async fn a_skipped_record_explains_only_a_click_that_the_stream_lacks
     let_stream_count(&world, 2).await;
     let reconciled = reconcile_day(&world, day).await;
     assert_eq!((reconciled.skipped, reconciled.late, reconciled.collision, reconciled.unexplained), (2, 0, 0, 1));
-    assert_eq!(causes_by_offset(&world, day).await, [("skipped", 1), ("skipped", 2)]);
+    assert_eq!(causes_and_offsets(&world, day).await, [("skipped", 1), ("skipped", 2)]);
 }
 
 pub(crate) async fn a_copy_explains_a_click_too_many_only_if_the_stream_has_counted_it(environment: &Environment) {
@@ -133,13 +140,13 @@ pub(crate) async fn a_copy_explains_a_click_too_many_only_if_the_stream_has_coun
     let_stream_count(&world, 2).await;
     let reconciled = reconcile_day(&world, day).await;
     assert_eq!((reconciled.duplicate, reconciled.unexplained), (1, 10));
-    assert_eq!(causes_by_offset(&world, day).await, [("duplicate", 3)]);
+    assert_eq!(causes_and_offsets(&world, day).await, [("duplicate", 3)]);
 
     // A verdict changes nothing about what the stream has counted.
     judges.judge(&world, &[(click.click_id, TrafficClass::SophisticatedInvalid, VerdictTier::Review)]).await;
     run_both_ways(&world, day).await;
     assert_eq!(reconcile_day(&world, day).await.unexplained, 10);
-    assert_eq!(causes_by_offset(&world, day).await, [("invalid", 0), ("duplicate", 3)]);
+    assert_eq!(causes_and_offsets(&world, day).await, [("invalid", 0), ("duplicate", 3)]);
 }
 
 /// Gives each window of the batch a final row of the stream with so many clicks, of a cent each.
@@ -149,9 +156,7 @@ async fn let_stream_count(world: &World, clicks: i64) {
     sqlx::query(rows).bind(clicks).bind(clicks * CENT).execute(&world.pool).await.unwrap();
 }
 
-async fn causes_by_offset(world: &World, day: Day) -> Vec<(&'static str, u64)> {
+async fn causes_and_offsets(world: &World, day: Day) -> Vec<(&'static str, u64)> {
     let differing = differing_clicks(&world.database, &world.store, day, &BatchOptions::default(), 10).await.unwrap();
-    let mut causes: Vec<_> = differing.iter().map(|of| (of.cause, of.click.offset)).collect();
-    causes.sort_unstable_by_key(|(_, offset)| *offset);
-    causes
+    differing.iter().map(|of| (of.cause, of.click.offset)).collect()
 }

@@ -10,12 +10,21 @@ const TWINS: [&str; 2] = ["ev-kjkifdgnkgpoohil", "ev-kcnhcneccjeljiem"];
 
 #[tokio::test]
 async fn two_clicks_with_one_id_are_one_to_the_stream_and_two_on_the_bill_and_the_difference_has_its_cause() {
+    bill_twins(150).await;
+}
+
+#[tokio::test]
+async fn the_stream_takes_a_click_for_a_copy_also_in_the_next_minute_and_the_difference_has_its_cause() {
+    bill_twins(90).await;
+}
+
+/// The first twin, and a click that is repeated, are 150 s old. The second twin and the repeat have this age.
+async fn bill_twins(second_ago_s: u64) {
     let trial = Trial::start().await.unwrap();
     let client = &trial.cluster.client;
     set_terms(client, 1, 9 * PRICE_MICROS, 9 * PRICE_MICROS).await.unwrap();
-    // The stream knows an id in later minutes too. So it drops the second twin, and the repeat with a new time.
     let now_s = SystemClock.now_ms() / 1_000;
-    let sent = [(TWINS[0], 150), (TWINS[1], 90), ("repeated", 150), ("repeated", 90)];
+    let sent = [(TWINS[0], 150), (TWINS[1], second_ago_s), ("repeated", 150), ("repeated", second_ago_s)];
     let clicks =
         json!(sent.map(
             |(event, ago_s)| json!({ "event_id": event, "timestamp": now_s - ago_s, "campaign_id": 1, "ad_id": 7 })

@@ -1,5 +1,5 @@
 //! CT-31: each verdict is read once; a click that was charged is given back, once, while its verdict in force calls it
-//! invalid.
+//! invalid. All verdicts on it name one minute, so that its price returns to the day that got it back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,7 +68,13 @@ impl CreditedOnce {
         };
         let judged = clicks.iter().enumerate();
         let credited = judged.filter_map(|(place, click)| self.judge(state, click, signed_micros(place))).collect();
-        (credited, self.compare(state))
+        (credited, self.compare(state).or_else(|| clicks.iter().find_map(|click| self.check_minute(state, click))))
+    }
+
+    fn check_minute(&self, state: &GroupState, click: &JudgedClick) -> Option<Violation> {
+        let first = self.in_force.get(&click.click_id.0)?.click.minute;
+        let kept = state.judged_minute(click.click_id).filter(|kept| *kept != first)?;
+        Some(violation(format!("click {} was judged in minute {}, and now in {}", click.click_id.0, first.0, kept.0)))
     }
 
     fn judge(&mut self, state: &GroupState, click: &JudgedClick, signed_micros: Option<i64>) -> Option<Credited> {

@@ -1,7 +1,6 @@
 //! What a report answers.
 
 use clicktally_database::reports::{Breakdown, ReportCounts, ReportKey};
-use clicktally_proto::counts::user_sketch::UserSketch;
 use clicktally_proto::counts::window_count::WindowState;
 use clicktally_proto::money::{Currency, Money};
 use clicktally_proto::text::time::format_time;
@@ -110,7 +109,7 @@ impl ReportRow {
             gross_clicks: counts.clicks.saturating_add(counts.invalid_clicks),
             net_clicks: counts.clicks.saturating_add(counts.sophisticated_clicks),
             total_net_clicks: counts.clicks,
-            unique_users: counts.users.as_ref().map(UserSketch::estimate),
+            unique_users: counts.users.estimate(),
             spend: money(counts.spend_micros),
             average_cost_per_click: counts.costs.average_micros().and_then(money),
             state: state.as_str(),

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use clicktally_database::reports::{Breakdown, ReportCounts, ReportKey, ReportSubject, WrittenMinutes};
+use clicktally_database::reports::{Breakdown, ReportCounts, ReportKey, ReportSubject, Users, WrittenMinutes};
 use clicktally_proto::counts::cell_counts::CellId;
 use clicktally_proto::counts::dimensions::{Dimension, DimensionFilter};
 use clicktally_proto::counts::window_count::WindowState;
@@ -134,7 +134,7 @@ fn counts_of(id: CellId, cell: &Cell) -> ReportCounts {
         invalid_clicks: counts.invalid_clicks,
         spend_micros: cell.spend_micros(),
         costs: counts.costs,
-        users: Some(counts.users.clone()),
+        users: Users::Sketch(counts.users.clone()),
         revision: cell.changed_at(),
         ..ReportCounts::default()
     }

@@ -83,6 +83,7 @@ mod tests {
             (37, "c3beef18bf2ed55a"),
             (38, "17700900b2761923"),
             (39, "c6e199279f70f13a"),
+            (40, "55dd615fd32d8521"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

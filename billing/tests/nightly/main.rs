@@ -135,6 +135,7 @@ fn main() {
                 import_claims::imported_history_is_billed_once_at_the_terms_of_its_time,
                 recalculation_claims::a_mistake_of_the_stream_is_counted_again,
                 report_claims::a_month_of_a_campaign_by_hour_reads_720_rows,
+                report_claims::a_stored_number_of_users_answers_only_for_a_row_without_other_parts,
                 report_claims::a_recalculated_day_is_right_at_every_level_at_once,
                 report_claims::a_kill_between_sums_and_mark_leaves_nothing_doubled,
                 verdict_claims::a_verdict_changes_the_bill_and_is_taken_back,

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use clicktally_database::reports::{
-    Breakdown, Decision, Purpose, Recalculation, RecountedWindow, ReportPage, ReportQuestion, ReportSubject,
-    WrittenMinutes, report_page, roll_up_next,
+    Breakdown, Decision, Purpose, Recalculation, RecountedWindow, ReportCounts, ReportKey, ReportPage, ReportQuestion,
+    ReportSubject, Users, WrittenMinutes, report_page, roll_up_next,
 };
 use clicktally_database::{AdvisoryLock, Database, DatabaseError};
 use clicktally_proto::counts::window_count::WindowCount;
@@ -89,6 +89,15 @@ pub(crate) fn clicks(page: &ReportPage) -> u64 {
     page.rows.iter().map(|(_, counts)| counts.clicks).sum()
 }
 
+/// The rows as an answer shows them: with the number of their users instead of a sketch.
+fn shown(page: &ReportPage) -> Vec<(ReportKey, ReportCounts)> {
+    let users = |counts: &ReportCounts| counts.users.estimate().map_or(Users::Unknown, Users::Estimate);
+    page.rows
+        .iter()
+        .map(|(key, counts)| (key.clone(), ReportCounts { users: users(counts), ..counts.clone() }))
+        .collect()
+}
+
 /// How many rows of `reports.campaign_hour` PostgreSQL has read, once one of its figures has reached a number. Sessions
 /// report their figures some seconds late.
 async fn rows_taken(world: &World, figure: &str, reached: i64) -> i64 {
@@ -111,9 +120,58 @@ pub(crate) async fn a_month_of_a_campaign_by_hour_reads_720_rows(environment: &E
     let after = rows_taken(&world, "seq_tup_read + idx_tup_fetch", before + 1).await;
     assert_eq!(after - before, 720, "the plan reads no row of the other campaign");
     assert_eq!((by_hour.rows_read, by_hour.rows.len()), (720, 720));
-    assert_eq!(by_hour.rows, by_minute.rows);
+    assert_eq!(shown(&by_hour), shown(&by_minute));
     let by_day = ask(&world, DAY as usize, FIRST, END).await;
     assert_eq!((by_day.rows_read, clicks(&by_day)), (30, clicks(&by_minute)));
+}
+
+pub(crate) async fn a_stored_number_of_users_answers_only_for_a_row_without_other_parts(environment: &Environment) {
+    let world = environment.world().await;
+    fill(&world).await;
+    let run = async |sql: &'static str| sqlx::raw_sql(sql).execute(&world.pool).await.unwrap();
+    // Each minute has one user, who comes back after 97 minutes. The campaigns share most of them.
+    run("UPDATE reports.ad_minute
+         SET user_sketch = int2send((17 * 256 + extract(epoch FROM minute)::bigint / 60 % 97 + 10 * campaign_id)::smallint)
+         WHERE minute < '2026-11-04Z'")
+    .await;
+    let (one, both) = (ReportSubject::Campaigns(vec![1]), ReportSubject::Campaigns(vec![1, 2]));
+    // (Subject, by campaign, the first minute, the minutes of a period, how many rows have a single part.)
+    let questions = [
+        (&one, false, 0, HOUR, 48),
+        (&one, false, 0, DAY, 2),
+        (&one, false, 0, 2 * HOUR, 0),
+        (&one, false, 30, 90, 0),
+        (&one, false, HOUR, DAY, 0),
+        (&both, false, 0, HOUR, 0),
+        (&both, true, 0, HOUR, 96),
+        (&ReportSubject::AllCampaigns, true, 0, DAY, 4),
+    ];
+    let ask_all = async || {
+        let (mut answers, mut stored) = (Vec::new(), Vec::new());
+        for (subject, by_campaign, first, step, _) in questions {
+            let question = ReportQuestion {
+                subject: subject.clone(),
+                filter: Default::default(),
+                breakdown: Breakdown { by_campaign, ..Breakdown::default() },
+                bounds: (FIRST + first..=FIRST + first + 2 * DAY).step_by(step as usize).map(Minute).collect(),
+                after: None,
+                rows_max: 1_000,
+            };
+            let page = report_page(&world.database, &question, &All).await.unwrap();
+            stored.push(page.rows.iter().filter(|(_, counts)| matches!(counts.users, Users::Estimate(_))).count());
+            answers.push(shown(&page));
+        }
+        (answers, stored)
+    };
+    let (by_minute, _) = ask_all().await;
+    assert!(by_minute.iter().flatten().all(|(_, counts)| counts.users.estimate() > Some(50)));
+    roll_up_all(&world.database).await;
+    assert_eq!(ask_all().await, (by_minute.clone(), questions.map(|question| question.4).to_vec()));
+
+    // A former build stores no number.
+    run("UPDATE reports.campaign_hour SET unique_users = NULL; UPDATE reports.campaign_day SET unique_users = NULL")
+        .await;
+    assert_eq!(ask_all().await, (by_minute, vec![0; questions.len()]));
 }
 
 /// One question that reads a day, hours and minutes of the same change.

@@ -28,7 +28,7 @@ pub use recalculation::{
     ChangedAd, Decision, Purpose, Recalculated, Recalculation, RecountedWindow, newest_recalculation,
 };
 pub use report::{Breakdown, ReportPage, ReportQuestion, ReportSubject, WrittenMinutes, report_page};
-pub use report_counts::{ReportCounts, ReportKey};
+pub use report_counts::{ReportCounts, ReportKey, Users};
 pub use restatement::{DayMovement, Restatement, RestatementCause, movements, restatements_of_window};
 pub use retention::{RetentionDays, delete_expired, expire};
 pub use roll_up::roll_up_next;

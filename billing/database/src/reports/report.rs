@@ -3,11 +3,11 @@
 //! Promises: a page is made of one state of the database. A row counts each of its minutes once, whatever level has it.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use chrono::{DateTime, Utc};
 use clicktally_proto::counts::cell_counts::CostSum;
 use clicktally_proto::counts::dimensions::DimensionFilter;
-use clicktally_proto::counts::user_sketch::UserSketch;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 use futures::TryStreamExt;
@@ -16,8 +16,8 @@ use sqlx::{PgConnection, Row};
 
 use super::batch_day::batch_days;
 use super::kept::kept_in;
-use super::report_counts::{ReportCounts, ReportKey};
-use super::report_parts::{Part, Parts, parts};
+use super::report_counts::{ReportCounts, ReportKey, Users};
+use super::report_parts::{Parts, parts};
 use super::report_sql::{OF_AD, OF_CAMPAIGNS, OF_CUBE, OF_EACH_CAMPAIGN, OF_EACH_WHOLE_CAMPAIGN, OF_WHOLE_CAMPAIGNS};
 use super::roll_up::rolled_up;
 use crate::column::{from_bigint, to_bigint, to_minute, to_timestamp};
@@ -98,14 +98,15 @@ pub async fn report_page(
     let first = question.bounds.first().copied().unwrap_or_default();
     let kept = kept_in(&mut transaction).await?;
     kept.require_sums(first)?;
-    parts_of(&question.bounds).minutes.first().map_or(Ok(()), |part| kept.require_minute(part.at))?;
+    parts_of(&question.bounds).minutes.first().map_or(Ok(()), |range| kept.require_minute(range.start))?;
     let batch_days = batch_days(&mut *transaction, first..written.shared_before()).await?;
     let mut page = PageBuilder { question, page: ReportPage { batch_days, ..ReportPage::default() }, open: None };
     // A page may be full after few periods, and PostgreSQL sorts and sends all that it was asked for.
     let (mut left, mut periods) = (question.bounds.as_slice(), question.first_periods());
     while left.len() > 1 && !page.page.has_more {
         let last = periods.min(left.len() - 1);
-        page.read(&mut transaction, &parts_of(&left[..=last]), written).await?;
+        let bounds = &left[..=last];
+        page.read(&mut transaction, bounds, &parts_of(bounds), written).await?;
         (left, periods) = (&left[last..], periods.saturating_mul(PERIODS_GROWTH));
     }
     Ok(page.finish())
@@ -148,10 +149,11 @@ struct PageBuilder<'a> {
 }
 
 impl PageBuilder<'_> {
-    /// Adds the rows of these parts, until the page is full.
+    /// Adds the rows of the periods between these bounds, until the page is full.
     async fn read(
         &mut self,
         t: &mut PgConnection,
+        bounds: &[Minute],
         parts: &Parts,
         written: &(dyn WrittenMinutes + Sync),
     ) -> Result<(), DatabaseError> {
@@ -160,11 +162,10 @@ impl PageBuilder<'_> {
         let ids = ids.iter().map(|id| to_bigint(*id, "id")).collect::<Result<Vec<i64>, _>>()?;
         let filter = RowFilter { dimensions: question.filter, advertiser: None };
         let mut query = sqlx::query(sql).bind(wanted_rows(filter)).bind(ids).bind(question.breakdown.flags().to_vec());
+        query = query.bind(timestamps(bounds.iter().copied())?);
         for level in [&parts.minutes, &parts.hours, &parts.days] {
-            let times = |of: fn(&Part) -> Minute| {
-                level.iter().map(|part| to_timestamp(of(part).start_ms())).collect::<Result<Vec<DateTime<Utc>>, _>>()
-            };
-            query = query.bind(times(|part| part.at)?).bind(times(|part| part.period)?);
+            let times = |of: fn(&Range<Minute>) -> Minute| timestamps(level.iter().map(of));
+            query = query.bind(times(|range| range.start)?).bind(times(|range| range.end)?);
         }
         let mut rows = query.fetch(t);
         while let Some(row) = rows.try_next().await? {
@@ -210,6 +211,10 @@ impl PageBuilder<'_> {
     }
 }
 
+fn timestamps(minutes: impl Iterator<Item = Minute>) -> Result<Vec<DateTime<Utc>>, DatabaseError> {
+    minutes.map(|minute| to_timestamp(minute.start_ms())).collect()
+}
+
 fn key_of(row: &PgRow) -> Result<ReportKey, DatabaseError> {
     Ok(ReportKey {
         begins: to_minute(row.try_get(0)?)?,
@@ -224,14 +229,17 @@ fn counts_of(row: &PgRow, breakdown: Breakdown) -> Result<ReportCounts, Database
     let text = |column: usize, is_asked: bool| -> Result<String, DatabaseError> {
         if is_asked { Ok(row.try_get(column)?) } else { Ok(String::new()) }
     };
-    let users: Option<&[u8]> = row.try_get(17)?;
+    let users = match row.try_get(19)? {
+        Some(estimate) => Users::Estimate(from_bigint(estimate, "users")?),
+        None => Users::of_stored(row.try_get(17)?)?,
+    };
     Ok(ReportCounts {
         clicks: number(11)?,
         invalid_clicks: number(12)?,
         sophisticated_clicks: number(18)?,
         spend_micros: row.try_get(13)?,
         costs: CostSum { sum_micros: row.try_get(14)?, count: number(15)? },
-        users: users.map(UserSketch::from_bytes).transpose().map_err(|_| DatabaseError::OutOfRange("user sketch"))?,
+        users,
         revision: number(16)?,
         paying: BTreeSet::new(),
         campaign_text: text(9, breakdown.by_campaign)?,

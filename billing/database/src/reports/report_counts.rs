@@ -8,6 +8,8 @@ use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 use clicktally_proto::money::Micros;
 
+use crate::error::DatabaseError;
+
 /// What tells the rows of a report apart. What a report does not ask for is 0 or empty in all of its rows.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReportKey {
@@ -18,7 +20,59 @@ pub struct ReportKey {
     pub dimensions: [String; 4],
 }
 
+/// The distinct users of a row.
 #[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Users {
+    /// A part was written before users were kept.
+    Unknown,
+    Sketch(UserSketch),
+    /// As it was stored with a sum that is the whole row. It cannot be merged.
+    Estimate(u64),
+}
+
+/// No users.
+impl Default for Users {
+    fn default() -> Users {
+        Users::Sketch(UserSketch::EMPTY)
+    }
+}
+
+impl Users {
+    /// From a column `user_sketch`.
+    pub(super) fn of_stored(sketch: Option<&[u8]>) -> Result<Users, DatabaseError> {
+        let Some(bytes) = sketch else { return Ok(Users::Unknown) };
+        UserSketch::from_bytes(bytes).map(Users::Sketch).map_err(|_| DatabaseError::OutOfRange("user sketch"))
+    }
+
+    /// For a column `user_sketch`.
+    pub(super) fn stored(&self) -> Option<Vec<u8>> {
+        match self {
+            Users::Sketch(sketch) => Some(sketch.to_bytes()),
+            Users::Unknown | Users::Estimate(_) => None,
+        }
+    }
+
+    /// `None` if they are not known.
+    pub fn estimate(&self) -> Option<u64> {
+        match self {
+            Users::Unknown => None,
+            Users::Sketch(sketch) => Some(sketch.estimate()),
+            Users::Estimate(estimate) => Some(*estimate),
+        }
+    }
+
+    pub(super) fn merge(&mut self, other: &Users) {
+        let is_sole = |users: &Users| matches!(users, Users::Estimate(_));
+        assert!(!is_sole(self) && !is_sole(other), "a stored estimate is read only for a row that has no other part");
+        match (&mut *self, other) {
+            (Users::Sketch(ours), Users::Sketch(theirs)) => ours.merge(theirs),
+            _ => *self = Users::Unknown,
+        }
+    }
+}
+
+/// The default has no clicks.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReportCounts {
     pub clicks: u64,
     pub invalid_clicks: u64,
@@ -27,8 +81,7 @@ pub struct ReportCounts {
     /// In the currency of `paying`, if they share one.
     pub spend_micros: Micros,
     pub costs: CostSum,
-    /// `None` if a part was written before users were kept.
-    pub users: Option<UserSketch>,
+    pub users: Users,
     /// The highest of any part.
     pub revision: u64,
     /// The campaigns with any spend or cost.
@@ -36,24 +89,6 @@ pub struct ReportCounts {
     /// As their users write them. Empty for a number, and where the report does not ask for it.
     pub campaign_text: String,
     pub ad_text: String,
-}
-
-/// No clicks.
-impl Default for ReportCounts {
-    fn default() -> ReportCounts {
-        ReportCounts {
-            clicks: 0,
-            invalid_clicks: 0,
-            sophisticated_clicks: 0,
-            spend_micros: 0,
-            costs: CostSum::default(),
-            users: Some(UserSketch::default()),
-            revision: 0,
-            paying: BTreeSet::new(),
-            campaign_text: String::new(),
-            ad_text: String::new(),
-        }
-    }
 }
 
 impl ReportCounts {
@@ -64,10 +99,7 @@ impl ReportCounts {
         self.sophisticated_clicks = self.sophisticated_clicks.saturating_add(other.sophisticated_clicks);
         self.spend_micros = self.spend_micros.saturating_add(other.spend_micros);
         self.costs.merge(other.costs);
-        self.users = self.users.take().zip(other.users).map(|(mut ours, theirs)| {
-            ours.merge(&theirs);
-            ours
-        });
+        self.users.merge(&other.users);
         self.revision = self.revision.max(other.revision);
         self.paying.extend(other.paying);
         for (ours, theirs) in [(&mut self.campaign_text, other.campaign_text), (&mut self.ad_text, other.ad_text)] {

@@ -1,6 +1,8 @@
 //! Which rows of PostgreSQL answer for which time of a report: a day where it fits whole, then an hour, then minutes.
 //! Pure, so that a test can show that no minute is read twice or left out.
 
+use std::ops::Range;
+
 use clicktally_proto::event_time::Minute;
 
 pub(super) const HOUR_MINUTES: u32 = 60;
@@ -13,27 +15,19 @@ pub(super) struct RolledUp {
     pub(super) days_before: Minute,
 }
 
-/// A row's time, and the begin of the report's period that it belongs to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Part {
-    pub(super) at: Minute,
-    pub(super) period: Minute,
-}
-
-/// The rows to read of each level.
+/// The times to read of each level, in order. No two ranges of a level touch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Parts {
-    pub(super) days: Vec<Part>,
-    pub(super) hours: Vec<Part>,
-    pub(super) minutes: Vec<Part>,
+    pub(super) days: Vec<Range<Minute>>,
+    pub(super) hours: Vec<Range<Minute>>,
+    pub(super) minutes: Vec<Range<Minute>>,
 }
 
 /// `bounds`: the begin of each period, and the end of the last one, in order. Nothing from `end` on is read.
 pub(super) fn parts(bounds: &[Minute], end: Minute, rolled_up: RolledUp) -> Parts {
     let mut parts = Parts::default();
     for period in bounds.windows(2) {
-        let (period, period_end) = (period[0], period[1].min(end));
-        let mut at = period;
+        let (mut at, period_end) = (period[0], period[1].min(end));
         while at < period_end {
             let fits = |length: u32, before: Minute| {
                 let after = at.0.saturating_add(length);
@@ -46,8 +40,12 @@ pub(super) fn parts(bounds: &[Minute], end: Minute, rolled_up: RolledUp) -> Part
             } else {
                 (&mut parts.minutes, 1)
             };
-            level.push(Part { at, period });
-            at = Minute(at.0 + length);
+            let next = Minute(at.0 + length);
+            match level.last_mut() {
+                Some(last) if last.end == at => last.end = next,
+                _ => level.push(at..next),
+            }
+            at = next;
         }
     }
     parts
@@ -63,16 +61,21 @@ mod tests {
         let bounds: Vec<Minute> = bounds.iter().copied().map(Minute).collect();
         let rolled_up = RolledUp { hours_before: Minute(hours_before), days_before: Minute(days_before) };
         let parts = parts(&bounds, Minute(end), rolled_up);
-        // Each minute of the periods has one part, and that part knows its period.
-        let mut covered: Vec<(u32, u32)> = Vec::new();
-        for (level, length) in [(&parts.days, DAY_MINUTES), (&parts.hours, HOUR_MINUTES), (&parts.minutes, 1)] {
-            covered.extend(level.iter().flat_map(|part| (part.at.0..part.at.0 + length).map(|at| (at, part.period.0))));
-        }
+        // Each minute of the periods is in one row, and no row is in two periods.
+        let mut covered: Vec<u32> = Vec::new();
+        let rows =
+            [(parts.days, DAY_MINUTES), (parts.hours, HOUR_MINUTES), (parts.minutes, 1)].map(|(level, length)| {
+                assert!(level.windows(2).all(|pair| pair[0].end < pair[1].start));
+                let rows = level.iter().flat_map(|range| (range.start.0..range.end.0).step_by(length as usize));
+                for at in rows.clone() {
+                    assert!(at % length == 0 && !bounds.iter().any(|bound| at < bound.0 && bound.0 < at + length));
+                    covered.extend(at..at + length);
+                }
+                rows.count()
+            });
         covered.sort_unstable();
-        let expected =
-            bounds.windows(2).flat_map(|period| (period[0].0..period[1].0.min(end)).map(|at| (at, period[0].0)));
-        assert!(covered.into_iter().eq(expected));
-        [parts.days.len(), parts.hours.len(), parts.minutes.len()]
+        assert!(covered.into_iter().eq(bounds[0].0..bounds[bounds.len() - 1].0.min(end)));
+        rows
     }
 
     #[test]

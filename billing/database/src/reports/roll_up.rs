@@ -10,7 +10,6 @@ use std::ops::Range;
 
 use chrono::{DateTime, Utc};
 use clicktally_proto::counts::cell_counts::CostSum;
-use clicktally_proto::counts::user_sketch::UserSketch;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::fault;
 use clicktally_proto::identity::cluster_id::ClusterId;
@@ -19,7 +18,7 @@ use sqlx::postgres::PgRow;
 use sqlx::{Connection, PgConnection, Row};
 
 use super::cube::Cube;
-use super::report_counts::{ReportCounts, ReportKey};
+use super::report_counts::{ReportCounts, ReportKey, Users};
 use super::report_parts::{DAY_MINUTES, HOUR_MINUTES, RolledUp};
 use super::top_ads::keep_lists;
 use crate::audit::cluster::claim;
@@ -71,7 +70,8 @@ macro_rules! add_campaigns {
         add!(
             $table,
             "$2::bigint[], $3::text[], ",
-            "$4::bigint[], $5::bigint[], $6::bigint[], $7::bigint[], $8::bigint[], $9::bytea[], $10::bigint[], $11::bigint[]"
+            "$4::bigint[], $5::bigint[], $6::bigint[], $7::bigint[], $8::bigint[], $9::bytea[], $10::bigint[], $11::bigint[], \
+             $12::bigint[]"
         )
     };
 }
@@ -279,7 +279,10 @@ async fn roll_up(t: &mut PgConnection, level: Level, begin: Minute) -> Result<()
         let texts: Vec<&str> = whole.iter().map(|(_, counts)| counts.campaign_text.as_str()).collect();
         let counts = whole.iter().map(|(_, counts)| counts);
         let query = sqlx::query(tables.add_campaigns).bind(to_timestamp(begin_ms)?).bind(ids).bind(texts);
-        bind_counts(query, counts)?.execute(&mut *t).await?;
+        // A sketch with all registers at their highest rank has no finite estimate.
+        let users = |counts: &ReportCounts| counts.users.estimate().and_then(|users| i64::try_from(users).ok());
+        let users: Vec<Option<i64>> = counts.clone().map(users).collect();
+        bind_counts(query, counts)?.bind(users).execute(&mut *t).await?;
     }
     sqlx::query("CLOSE sums").execute(t).await?;
     Ok(())
@@ -318,7 +321,7 @@ async fn add_ads(t: &mut PgConnection, add: &'static str, begin: Minute, sums: &
 
 type Insert<'q> = sqlx::query::Query<'q, sqlx::Postgres, sqlx::postgres::PgArguments>;
 
-/// The last columns of all these tables.
+/// The counts, which all these tables have in this order.
 fn bind_counts<'q, 'c>(
     query: Insert<'q>,
     counts: impl Iterator<Item = &'c ReportCounts> + Clone,
@@ -332,7 +335,7 @@ fn bind_counts<'q, 'c>(
         .bind(counts.clone().map(|counts| counts.spend_micros).collect::<Vec<i64>>())
         .bind(counts.clone().map(|counts| counts.costs.sum_micros).collect::<Vec<i64>>())
         .bind(numbers(|counts| counts.costs.count)?)
-        .bind(counts.clone().map(|counts| counts.users.as_ref().map(UserSketch::to_bytes)).collect::<Vec<_>>())
+        .bind(counts.clone().map(|counts| counts.users.stored()).collect::<Vec<_>>())
         .bind(numbers(|counts| counts.revision)?)
         .bind(numbers(|counts| counts.sophisticated_clicks)?))
 }
@@ -340,14 +343,9 @@ fn bind_counts<'q, 'c>(
 fn sum_of(row: &PgRow) -> Result<AdSum, DatabaseError> {
     let number = |column: usize| -> Result<u64, DatabaseError> { from_bigint(row.try_get(column)?, "clicks") };
     let sketches: Vec<Option<Vec<u8>>> = row.try_get(14)?;
-    let mut users = Some(UserSketch::default());
+    let mut users = Users::default();
     for sketch in sketches {
-        let sketch = sketch.map(|bytes| UserSketch::from_bytes(&bytes)).transpose();
-        let sketch = sketch.map_err(|_| DatabaseError::OutOfRange("user sketch"))?;
-        users = users.zip(sketch).map(|(mut all, sketch)| {
-            all.merge(&sketch);
-            all
-        });
+        users.merge(&Users::of_stored(sketch.as_deref())?);
     }
     Ok((
         ReportKey {

@@ -21,12 +21,12 @@ use crate::oracle::DeletedRecords;
 use crate::sent::Sent;
 use crate::services::Services;
 
-/// A trial gets two cores for itself, because its timeouts are those of production. So a machine with two has one trial
-/// at a time, unless `CLICKTALLY_TRIALS_AT_ONCE` says another number.
+/// How many trials run at once: one for every two cores, and at least two, because a trial waits for half of its time.
+/// `CLICKTALLY_TRIALS_AT_ONCE` says another number.
 static TRIALS: LazyLock<Semaphore> = LazyLock::new(|| {
     let asked = std::env::var("CLICKTALLY_TRIALS_AT_ONCE").ok().and_then(|number| number.parse().ok());
     let cores = || std::thread::available_parallelism().map_or(1, NonZero::get);
-    Semaphore::new(asked.unwrap_or_else(|| cores() / 2).max(1))
+    Semaphore::new(asked.unwrap_or_else(|| (cores() / 2).max(2)).max(1))
 });
 
 pub struct Trial {

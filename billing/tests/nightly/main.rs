@@ -1,4 +1,4 @@
-//! Archive, batch and reconciliation on a real Kafka and a real PostgreSQL, both started once for all claims.
+//! Archive, batch and reconciliation on a real Kafka and a real PostgreSQL, which many claims share in turn.
 //!
 //! Run one claim by naming a part of it: `cargo test -p clicktally-billing --test nightly finalised`.
 #![allow(clippy::print_stdout, clippy::unwrap_used)]
@@ -35,6 +35,7 @@ mod recount;
 mod report_claims;
 mod restatement_claims;
 mod retention_claims;
+mod runner;
 mod s3_claims;
 mod search_claims;
 mod terms_claims;
@@ -43,122 +44,107 @@ mod top_ads_claims;
 mod tripwire;
 mod verdict_claims;
 
+use std::process::ExitCode;
+
 use compaction_claims::compact_as_child;
 use crash_claims::bill_as_child;
-use environment::{Environment, archive_as_child};
+use environment::archive_as_child;
 use report_claims::roll_up_as_child;
+use runner::{Claim, runtime};
 use s3_claims::use_bucket_as_child;
 
-/// Runs a claim in a task of its own, so that its panic is its failure.
 macro_rules! claims {
-    ($environment:expr, $filter:expr, $failed:expr, [$($claim:path),* $(,)?]) => {$(
-        let name = stringify!($claim);
-        if $filter.as_deref().is_none_or(|filter| name.contains(filter)) {
-            let environment = $environment.clone();
-            let outcome = tokio::spawn(async move { $claim(&environment).await }).await;
-            println!("claim {name} ... {}", if outcome.is_ok() { "ok" } else { "FAILED" });
-            $failed += u32::from(outcome.is_err());
-        }
-    )*};
+    ($($claim:path),* $(,)?) => {
+        &[$(Claim { name: stringify!($claim), check: |environment| Box::pin($claim(environment)) }),*]
+    };
 }
 
-fn main() {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+const CLAIMS: &[Claim] = claims![
+    archive_claims::a_kill_between_upload_and_manifest_leaves_no_gap_and_no_copy,
+    archive_claims::a_second_archiver_stands_by_and_the_manifest_takes_nothing_out_of_order,
+    archive_claims::transactions_of_other_producers_leave_no_gap_and_aborted_clicks_are_not_archived,
+    archive_claims::waiting_for_the_archive_does_not_wait_for_its_age,
+    gap_claims::offsets_that_an_operator_gave_up_are_passed_and_named,
+    generation_claims::a_topic_that_was_made_again_is_archived_beside_the_former_one,
+    archive_claims::a_file_that_is_not_as_it_was_written_is_named,
+    archive_claims::what_is_read_back_is_what_the_log_delivered,
+    amounts_claims::a_price_that_never_arrived_pages_until_it_does,
+    figures_claims::the_last_reconciliation_of_each_day_is_shown_and_an_absent_server_makes_it_old,
+    reader_claims::an_advertiser_reads_its_own_reports_and_nothing_else,
+    reader_claims::no_role_comes_to_see_more_by_its_other_rights,
+    audit_claims::old_requests_expire_by_kind_and_any_other_deletion_shows,
+    tls_claims::a_password_in_a_file_may_change_while_the_pool_lives,
+    tls_claims::a_server_is_believed_only_with_its_certificate,
+    lock_claims::a_standby_does_not_log_in_again_for_each_try,
+    lock_claims::a_standby_keeps_no_snapshot_so_an_index_can_be_built,
+    lock_claims::a_node_that_waits_for_migrations_keeps_no_snapshot,
+    lock_claims::an_idle_archiver_whose_session_ends_loses_its_duty,
+    billing_claims::a_day_is_billed_as_a_naive_recount_says_and_never_changes_but_by_memo,
+    billing_claims::every_way_of_counting_gives_the_same_rows,
+    identity_claims::clicks_with_one_id_are_billed_explained_and_proven_each_for_itself,
+    identity_claims::a_click_with_several_causes_hides_no_lost_one,
+    identity_claims::a_skipped_record_explains_only_a_click_that_the_stream_lacks,
+    identity_claims::a_copy_explains_a_click_too_many_only_if_the_stream_has_counted_it,
+    crash_claims::the_books_are_right_at_whichever_request_the_program_or_postgresql_dies,
+    crash_claims::a_commit_that_arrives_when_its_work_is_begun_again_doubles_nothing,
+    executor_claims::executors_give_the_rows_and_proofs_of_one_machine_although_one_fails,
+    executor_claims::a_run_without_executors_says_why_and_writes_nothing,
+    billing_claims::a_file_that_changed_stops_the_batch,
+    billing_claims::a_table_changed_by_hand_is_an_error_that_names_it,
+    currency_claims::a_currency_that_changes_refunds_nothing_and_mixes_nothing,
+    finality_claims::a_day_is_not_finalised_before_it_is_over_and_reconciled,
+    bounds_claims::terms_that_postgresql_refuses_are_named_and_the_others_arrive,
+    bounds_claims::a_price_beyond_all_bounds_does_not_stop_the_bills_of_others,
+    bounds_claims::a_nul_in_a_name_holds_up_neither_the_audit_nor_the_gaps,
+    bounds_claims::costs_without_a_sum_do_not_hide_the_history_of_their_ad,
+    advertiser_claims::an_advertiser_is_created_once_and_loses_no_change,
+    query_claims::a_question_in_sql_reads_clicks_and_windows_and_changes_nothing,
+    advertiser_claims::history_has_the_campaigns_of_one_advertiser_alone,
+    issue_claims::a_month_is_invoiced_once_and_late_clicks_follow,
+    issue_claims::numbers_have_no_gap_whatever_dies,
+    price_claims::clicks_are_billed_proven_and_reconciled_at_their_signed_prices,
+    month_claims::a_month_is_billed_as_another_engine_says,
+    night_claims::a_night_closes_what_is_over_and_names_what_stays_open,
+    night_claims::a_night_that_broke_off_is_begun_again,
+    proof_claims::what_is_billed_is_proven_click_by_click,
+    search_claims::the_rows_of_the_batch_can_be_read_in_the_words_of_users,
+    search_claims::two_texts_with_one_id_are_not_billed_together,
+    search_claims::chosen_clicks_are_those_of_a_naive_recount,
+    terms_claims::terms_of_another_cluster_are_refused_and_our_own_may_come_twice,
+    terms_claims::the_parts_of_a_local_day_share_its_budget,
+    terms_claims::the_batch_waits_until_the_slowest_group_has_exported_its_terms,
+    terms_claims::a_click_that_arrives_before_the_first_terms_is_not_billed_and_shown_so,
+    terms_claims::a_click_further_ahead_than_the_stream_counts_is_not_billed,
+    import_claims::imported_history_is_billed_once_at_the_terms_of_its_time,
+    recalculation_claims::a_mistake_of_the_stream_is_counted_again,
+    report_claims::a_month_of_a_campaign_by_hour_reads_720_rows,
+    report_claims::a_stored_number_of_users_answers_only_for_a_row_without_other_parts,
+    report_claims::a_recalculated_day_is_right_at_every_level_at_once,
+    report_claims::a_kill_between_sums_and_mark_leaves_nothing_doubled,
+    verdict_claims::a_verdict_changes_the_bill_and_is_taken_back,
+    verdict_claims::a_click_that_comes_again_as_one_of_another_day_is_billed_once,
+    compaction_claims::merged_files_give_the_same_bill_whatever_dies,
+    compaction_claims::a_run_keeps_the_files_that_it_has_read,
+    compaction_claims::the_manifest_takes_no_successor_that_loses_a_record,
+    compaction_claims::a_run_whose_files_are_gone_commits_nothing,
+    s3_claims::a_day_is_archived_merged_and_billed_in_a_bucket,
+    restatement_claims::reports_follow_the_books_and_reconciliation_still_sees_the_stream,
+    restatement_claims::each_correction_is_recorded_once_and_no_read_is_torn,
+    retention_claims::what_has_expired_is_refused_first_and_deleted_later,
+    retention_claims::a_week_of_minutes_is_dropped_whole,
+    retention_claims::an_expired_day_gets_its_sums_from_the_batch,
+    top_ads_claims::the_lists_of_a_day_are_within_their_bound,
+    proof_claims::lost_leaves_are_signed_again_and_no_others_in_their_place,
+    cube_claims::the_cube_has_one_row_for_all_campaigns_and_is_never_out_of_date,
+    restatement_claims::fired_rows_are_written_once_whatever_comes_with_them,
+    billing_claims::the_schema_comes_up_twice_and_an_absent_server_is_named,
+];
+
+fn main() -> ExitCode {
+    let runtime = runtime();
     let children = [archive_as_child, roll_up_as_child, compact_as_child, use_bucket_as_child, bill_as_child];
     if children.iter().any(|child| child(&runtime)) {
-        return;
+        return ExitCode::SUCCESS;
     }
-    let filter = std::env::args().skip(1).find(|argument| !argument.starts_with('-'));
-    let failed = runtime.block_on(async {
-        let (services, environment) = Environment::start().await;
-        let mut failed = 0;
-        claims!(
-            environment,
-            filter,
-            failed,
-            [
-                archive_claims::a_kill_between_upload_and_manifest_leaves_no_gap_and_no_copy,
-                archive_claims::a_second_archiver_stands_by_and_the_manifest_takes_nothing_out_of_order,
-                archive_claims::transactions_of_other_producers_leave_no_gap_and_aborted_clicks_are_not_archived,
-                archive_claims::waiting_for_the_archive_does_not_wait_for_its_age,
-                gap_claims::offsets_that_an_operator_gave_up_are_passed_and_named,
-                generation_claims::a_topic_that_was_made_again_is_archived_beside_the_former_one,
-                archive_claims::a_file_that_is_not_as_it_was_written_is_named,
-                archive_claims::what_is_read_back_is_what_the_log_delivered,
-                amounts_claims::a_price_that_never_arrived_pages_until_it_does,
-                figures_claims::the_last_reconciliation_of_each_day_is_shown_and_an_absent_server_makes_it_old,
-                reader_claims::an_advertiser_reads_its_own_reports_and_nothing_else,
-                reader_claims::no_role_comes_to_see_more_by_its_other_rights,
-                audit_claims::old_requests_expire_by_kind_and_any_other_deletion_shows,
-                tls_claims::a_password_in_a_file_may_change_while_the_pool_lives,
-                tls_claims::a_server_is_believed_only_with_its_certificate,
-                lock_claims::a_standby_does_not_log_in_again_for_each_try,
-                lock_claims::a_standby_keeps_no_snapshot_so_an_index_can_be_built,
-                lock_claims::a_node_that_waits_for_migrations_keeps_no_snapshot,
-                lock_claims::an_idle_archiver_whose_session_ends_loses_its_duty,
-                billing_claims::a_day_is_billed_as_a_naive_recount_says_and_never_changes_but_by_memo,
-                billing_claims::every_way_of_counting_gives_the_same_rows,
-                identity_claims::clicks_with_one_id_are_billed_explained_and_proven_each_for_itself,
-                identity_claims::a_click_with_several_causes_hides_no_lost_one,
-                identity_claims::a_skipped_record_explains_only_a_click_that_the_stream_lacks,
-                identity_claims::a_copy_explains_a_click_too_many_only_if_the_stream_has_counted_it,
-                crash_claims::the_books_are_right_at_whichever_request_the_program_or_postgresql_dies,
-                crash_claims::a_commit_that_arrives_when_its_work_is_begun_again_doubles_nothing,
-                executor_claims::executors_give_the_rows_and_proofs_of_one_machine_although_one_fails,
-                executor_claims::a_run_without_executors_says_why_and_writes_nothing,
-                billing_claims::a_file_that_changed_stops_the_batch,
-                billing_claims::a_table_changed_by_hand_is_an_error_that_names_it,
-                currency_claims::a_currency_that_changes_refunds_nothing_and_mixes_nothing,
-                finality_claims::a_day_is_not_finalised_before_it_is_over_and_reconciled,
-                bounds_claims::terms_that_postgresql_refuses_are_named_and_the_others_arrive,
-                bounds_claims::a_price_beyond_all_bounds_does_not_stop_the_bills_of_others,
-                bounds_claims::a_nul_in_a_name_holds_up_neither_the_audit_nor_the_gaps,
-                bounds_claims::costs_without_a_sum_do_not_hide_the_history_of_their_ad,
-                advertiser_claims::an_advertiser_is_created_once_and_loses_no_change,
-                query_claims::a_question_in_sql_reads_clicks_and_windows_and_changes_nothing,
-                advertiser_claims::history_has_the_campaigns_of_one_advertiser_alone,
-                issue_claims::a_month_is_invoiced_once_and_late_clicks_follow,
-                issue_claims::numbers_have_no_gap_whatever_dies,
-                price_claims::clicks_are_billed_proven_and_reconciled_at_their_signed_prices,
-                month_claims::a_month_is_billed_as_another_engine_says,
-                night_claims::a_night_closes_what_is_over_and_names_what_stays_open,
-                night_claims::a_night_that_broke_off_is_begun_again,
-                proof_claims::what_is_billed_is_proven_click_by_click,
-                search_claims::the_rows_of_the_batch_can_be_read_in_the_words_of_users,
-                search_claims::two_texts_with_one_id_are_not_billed_together,
-                search_claims::chosen_clicks_are_those_of_a_naive_recount,
-                terms_claims::terms_of_another_cluster_are_refused_and_our_own_may_come_twice,
-                terms_claims::the_parts_of_a_local_day_share_its_budget,
-                terms_claims::the_batch_waits_until_the_slowest_group_has_exported_its_terms,
-                terms_claims::a_click_that_arrives_before_the_first_terms_is_not_billed_and_shown_so,
-                terms_claims::a_click_further_ahead_than_the_stream_counts_is_not_billed,
-                import_claims::imported_history_is_billed_once_at_the_terms_of_its_time,
-                recalculation_claims::a_mistake_of_the_stream_is_counted_again,
-                report_claims::a_month_of_a_campaign_by_hour_reads_720_rows,
-                report_claims::a_stored_number_of_users_answers_only_for_a_row_without_other_parts,
-                report_claims::a_recalculated_day_is_right_at_every_level_at_once,
-                report_claims::a_kill_between_sums_and_mark_leaves_nothing_doubled,
-                verdict_claims::a_verdict_changes_the_bill_and_is_taken_back,
-                verdict_claims::a_click_that_comes_again_as_one_of_another_day_is_billed_once,
-                compaction_claims::merged_files_give_the_same_bill_whatever_dies,
-                compaction_claims::a_run_keeps_the_files_that_it_has_read,
-                compaction_claims::the_manifest_takes_no_successor_that_loses_a_record,
-                compaction_claims::a_run_whose_files_are_gone_commits_nothing,
-                s3_claims::a_day_is_archived_merged_and_billed_in_a_bucket,
-                restatement_claims::reports_follow_the_books_and_reconciliation_still_sees_the_stream,
-                restatement_claims::each_correction_is_recorded_once_and_no_read_is_torn,
-                retention_claims::what_has_expired_is_refused_first_and_deleted_later,
-                retention_claims::a_week_of_minutes_is_dropped_whole,
-                retention_claims::an_expired_day_gets_its_sums_from_the_batch,
-                top_ads_claims::the_lists_of_a_day_are_within_their_bound,
-                proof_claims::lost_leaves_are_signed_again_and_no_others_in_their_place,
-                cube_claims::the_cube_has_one_row_for_all_campaigns_and_is_never_out_of_date,
-                restatement_claims::fired_rows_are_written_once_whatever_comes_with_them,
-                billing_claims::the_schema_comes_up_twice_and_an_absent_server_is_named,
-            ]
-        );
-        services.stop().await;
-        failed
-    });
-    assert_eq!(failed, 0, "claims failed");
+    runner::run(CLAIMS)
 }

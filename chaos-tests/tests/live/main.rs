@@ -1,5 +1,5 @@
 //! Whole clusters of real processes on real Kafka and real PostgreSQL. One program, so that it links once. On two
-//! cores there is one trial at a time.
+//! cores two trials run at once.
 //!
 //! A trial's verdict must not depend on the speed of the machine. So a trial makes its condition happen:
 //!

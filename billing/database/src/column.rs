@@ -1,6 +1,7 @@
 //! How values cross between Rust and PostgreSQL, whose integers are all signed, and whose texts have no NUL.
 
 use chrono::{DateTime, Utc};
+use clicktally_proto::counts::user_sketch::UserSketch;
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::money::Currency;
@@ -37,6 +38,11 @@ pub(crate) fn from_timestamp(time: DateTime<Utc>) -> Result<UnixMillis, Database
 
 pub(crate) fn to_minute(time: DateTime<Utc>) -> Result<Minute, DatabaseError> {
     u32::try_from(time.timestamp() / 60).map(Minute).map_err(|_| DatabaseError::OutOfRange("minute"))
+}
+
+/// A row that was written before users were kept has no sketch.
+pub(crate) fn to_sketch(column: Option<&[u8]>) -> Result<Option<UserSketch>, DatabaseError> {
+    column.map(UserSketch::from_bytes).transpose().map_err(|_| DatabaseError::OutOfRange("user sketch"))
 }
 
 pub(crate) fn to_shard(column: i32) -> Result<ShardId, DatabaseError> {

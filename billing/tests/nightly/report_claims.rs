@@ -123,6 +123,9 @@ pub(crate) async fn a_month_of_a_campaign_by_hour_reads_720_rows(environment: &E
     assert_eq!(shown(&by_hour), shown(&by_minute));
     let by_day = ask(&world, DAY as usize, FIRST, END).await;
     assert_eq!((by_day.rows_read, clicks(&by_day)), (30, clicks(&by_minute)));
+    // A sum without a stored number of users answers with its sketch.
+    sqlx::query("UPDATE reports.campaign_hour SET unique_users = NULL").execute(&world.pool).await.unwrap();
+    assert_eq!(ask(&world, HOUR as usize, FIRST, END).await.rows, by_minute.rows);
 }
 
 pub(crate) async fn a_stored_number_of_users_answers_only_for_a_row_without_other_parts(environment: &Environment) {

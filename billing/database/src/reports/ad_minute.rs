@@ -11,7 +11,7 @@ use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 use sqlx::Row;
 
-use crate::column::{from_bigint, to_bigint, to_minute, to_timestamp};
+use crate::column::{from_bigint, to_bigint, to_minute, to_sketch, to_timestamp};
 use crate::connection::Database;
 use crate::error::DatabaseError;
 use crate::row_filter::{RowFilter, has_wanted_dimensions, is_of_wanted_advertiser, wanted_rows};
@@ -106,7 +106,7 @@ pub async fn users_of_ad(
     .bind(to_bigint(ad_id, "ad id")?)
     .fetch_all(database.pool())
     .await?;
-    rows.iter().map(|row| sketch_of(row.try_get(0)?)).collect()
+    rows.iter().map(|row| to_sketch(row.try_get(0)?)).collect()
 }
 
 /// The rows of the named minutes.
@@ -140,7 +140,7 @@ pub async fn rows_of_ad(
                 clicks: from_bigint(row.try_get(2)?, "clicks")?,
                 revision: from_bigint(row.try_get(3)?, "revision")?,
                 state: state_at(row.try_get(4)?)?,
-                users: sketch_of(row.try_get(5)?)?,
+                users: to_sketch(row.try_get(5)?)?,
                 costs: CostSum { sum_micros: row.try_get(6)?, count: from_bigint(row.try_get(7)?, "costs")? },
             })
         })
@@ -193,8 +193,4 @@ pub(super) fn starts(minutes: &[Minute]) -> Result<Vec<DateTime<Utc>>, DatabaseE
 /// PostgreSQL counts positions from 1, in the order of finality.
 fn state_at(position: i32) -> Result<WindowState, DatabaseError> {
     WindowState::try_from(position - 1).map_err(|_| DatabaseError::OutOfRange("window state"))
-}
-
-fn sketch_of(bytes: Option<&[u8]>) -> Result<Option<UserSketch>, DatabaseError> {
-    bytes.map(UserSketch::from_bytes).transpose().map_err(|_| DatabaseError::OutOfRange("user sketch"))
 }

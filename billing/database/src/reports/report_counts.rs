@@ -8,6 +8,7 @@ use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 use clicktally_proto::money::Micros;
 
+use crate::column::to_sketch;
 use crate::error::DatabaseError;
 
 /// What tells the rows of a report apart. What a report does not ask for is 0 or empty in all of its rows.
@@ -40,8 +41,7 @@ impl Default for Users {
 impl Users {
     /// From a column `user_sketch`.
     pub(super) fn of_stored(sketch: Option<&[u8]>) -> Result<Users, DatabaseError> {
-        let Some(bytes) = sketch else { return Ok(Users::Unknown) };
-        UserSketch::from_bytes(bytes).map(Users::Sketch).map_err(|_| DatabaseError::OutOfRange("user sketch"))
+        Ok(to_sketch(sketch)?.map_or(Users::Unknown, Users::Sketch))
     }
 
     /// For a column `user_sketch`.

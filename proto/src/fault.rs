@@ -130,6 +130,7 @@ mutants! {
         SignedPriceUncapped = "signed-price-uncapped": "a signed price above that of the campaign is charged",
         LeaseAtFullPrice = "lease-at-full-price": "a lease pays the campaign's price for a click with a signed one",
         CreditAtFullPrice = "credit-at-full-price": "a verdict gives back the campaign's price for a click with a signed one",
+        CopyMovesCredit = "copy-moves-credit": "a verdict on a copy takes a judged click to the copy's minute (this happened once)",
     }
     Nodes {
         AckBeforeFsync = "ack-before-fsync": "an entry is acknowledged to the leader before it is on disk",

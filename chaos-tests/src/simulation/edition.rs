@@ -71,8 +71,10 @@ impl Edition {
     pub const SIGNED_PRICES: Edition = Edition(22);
     /// Tier 2: different clicks have one click id.
     pub const COLLISIONS: Edition = Edition(23);
+    /// Tier 0: two verdicts on a click name copies with different minutes.
+    pub const JUDGED_COPIES: Edition = Edition(24);
     /// What fresh seeds are run with.
-    pub const NEWEST: Edition = Edition::COLLISIONS;
+    pub const NEWEST: Edition = Edition::JUDGED_COPIES;
 
     /// `None` for an edition that this build does not know.
     pub fn of(number: u16) -> Option<Edition> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use clicktally_proto::command::Command;
 use clicktally_proto::event_time::Minute;
+use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner, ShardId, salt};
@@ -77,7 +78,7 @@ impl GroupVerdicts {
         let unread = batch.verdicts.iter().filter(|(offset, _)| *offset >= from);
         let (mut clicks, prices): (Vec<_>, _) = unread.filter_map(|(_, verdict)| self.judged_click(verdict)).unzip();
         let mut minutes = BTreeMap::new();
-        for JudgedClick { click_id, minute, .. } in &mut clicks {
+        for JudgedClick { click_id, minute, .. } in clicks.iter_mut().filter(|_| !is_broken(Mutant::CopyMovesCredit)) {
             *minute = *minutes.entry(*click_id).or_insert_with(|| state.judged_minute(*click_id).unwrap_or(*minute));
         }
         let (topic, raw_topic) = (self.topic, self.raw_topic);

@@ -152,6 +152,13 @@ pub(super) const KINDS: &[Kind] = &[
         every_ms: (100, 1_500),
         happen: ad_server::show_an_ad,
     },
+    Kind {
+        name: "JudgeCopies",
+        since: Edition::JUDGED_COPIES,
+        seeds_permille: 400,
+        every_ms: (1_000, 10_000),
+        happen: verdict_work::judge_copies,
+    },
 ];
 
 /// A kind in a seed in which it occurs.

@@ -85,6 +85,7 @@ async fn until_every_node_works(trial: &Trial, deadline: Duration) {
             Ok(())
         })
         .await
+        .map_err(|error| trial.cluster.with_log_tails(error))
         .unwrap();
     }
 }

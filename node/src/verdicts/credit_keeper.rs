@@ -131,7 +131,7 @@ impl Carrier {
 
     async fn search(&self, search: &mut ClickSearch, raw_topic: Option<LogId>) -> Result<(), LogError> {
         let shard = search.shard();
-        let (_, end) = self.clicks.bounds(shard).await?;
+        let end = self.clicks.end_offset(shard).await?;
         while let Some(from_ms) = search.next_ms() {
             let from = self.clicks.offset_at(shard, from_ms).await?;
             if from >= end {

@@ -26,7 +26,7 @@ impl OpenPartition {
         from: u64,
     ) -> Result<OpenPartition, LogError> {
         let number = ShardId(partition);
-        let (start, _) = verdicts.bounds(number).await?;
+        let start = verdicts.start_offset(number).await?;
         if start > from {
             // They change the bill all the same, because the archive has them.
             tracing::warn!(partition, from, start, "the log has lost verdicts that gave nothing back yet");

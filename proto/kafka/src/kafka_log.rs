@@ -9,6 +9,7 @@ use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use parking_lot::Mutex;
+use rdkafka::Offset;
 use rdkafka::admin::{AdminClient, AdminOptions, ResourceSpecifier};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::Consumer;
@@ -19,12 +20,11 @@ use rdkafka::util::Timeout;
 use super::client_error::log_error;
 use super::connection::{Destination, DurableProducer, KafkaConnection, QueryClient};
 use super::direct::{self, DirectProducer, SharedTopicId};
+use super::offsets::{Offsets, list_offsets};
 use super::partition_readers::{FetchBy, PartitionReaders};
 use super::topic_readers::TopicReaders;
 use super::topics::{self, TopicSpec};
 
-/// How long one question to the log may take before the caller is told to ask again.
-pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often, at most, and how far apart new topics are looked for.
 const VISIBLE_ATTEMPTS_MAX: u32 = 300;
@@ -47,6 +47,7 @@ pub struct KafkaLog {
     /// Asks the log questions over connections of its own. A broker answers one connection in order, so on the readers'
     /// connection a question would wait behind a fetch that waits for records.
     queries: Arc<QueryClient>,
+    offsets: Offsets,
     producer: DurableProducer,
     /// `None` where the client library reads, too.
     direct_producer: Option<DirectProducer>,
@@ -70,6 +71,7 @@ impl KafkaLog {
         Ok(KafkaLog {
             settings,
             readers,
+            offsets: Offsets::new(&queries),
             queries,
             producer,
             direct_producer,
@@ -139,25 +141,25 @@ impl KafkaLog {
 
     /// The first offset that the shard's partition still has.
     pub async fn start_offset(&self, shard: ShardId) -> Result<u64, LogError> {
-        Ok(ask_bounds(&self.queries, RAW_CLICKS, shard).await?.0)
+        self.offsets.start((RAW_CLICKS, shard.partition())).await
     }
 
     /// Readers of a topic that do not get in the way of the shards' own.
     pub fn topic_readers(&self, topic: &'static str) -> Result<TopicReaders, LogError> {
         let KafkaLogSettings { connection, fetch, .. } = &self.settings;
-        TopicReaders::start(connection, topic, *fetch, Arc::clone(&self.queries))
+        TopicReaders::start(connection, topic, *fetch, self.offsets.clone())
     }
 
     /// The number of copies of each partition, by topic.
     async fn copies(&self) -> Result<BTreeMap<String, Vec<usize>>, LogError> {
-        let queries = Arc::clone(&self.queries);
-        off_thread(move || {
-            let metadata =
-                queries.ask(Destination::Cluster, |log| log.fetch_metadata(None, Timeout::After(ADMIN_TIMEOUT)))?;
-            let copies = |topic: &MetadataTopic| topic.partitions().iter().map(|p| p.replicas().len()).collect();
-            Ok(metadata.topics().iter().map(|topic| (topic.name().to_owned(), copies(topic))).collect())
-        })
-        .await
+        self.queries
+            .off_thread(move |queries| {
+                let metadata =
+                    queries.ask(Destination::Cluster, |log| log.fetch_metadata(None, Timeout::After(ADMIN_TIMEOUT)))?;
+                let copies = |topic: &MetadataTopic| topic.partitions().iter().map(|p| p.replicas().len()).collect();
+                Ok(metadata.topics().iter().map(|topic| (topic.name().to_owned(), copies(topic))).collect())
+            })
+            .await
     }
 
     async fn make_topics(&self) -> Result<(), LogError> {
@@ -188,23 +190,22 @@ impl KafkaLog {
     /// Asks new partitions for their ends too: a partition that is known may not have a leader yet.
     async fn are_ready(&self, are_new: bool) -> Result<bool, LogError> {
         let specs = topics::all(self.settings.partitioner, self.settings.replication);
-        let queries = Arc::clone(&self.queries);
-        off_thread(move || {
-            let metadata =
-                queries.ask(Destination::Cluster, |log| log.fetch_metadata(None, Timeout::After(ADMIN_TIMEOUT)))?;
-            for spec in &specs {
-                let topic = metadata.topics().iter().find(|topic| topic.name() == spec.name);
-                match topic.map_or(0, |topic| topic.partitions().len()) {
-                    0 => return Ok(false),
-                    found => spec.check(found)?,
+        self.queries
+            .off_thread(move |queries| {
+                let metadata =
+                    queries.ask(Destination::Cluster, |log| log.fetch_metadata(None, Timeout::After(ADMIN_TIMEOUT)))?;
+                for spec in &specs {
+                    let topic = metadata.topics().iter().find(|topic| topic.name() == spec.name);
+                    match topic.map_or(0, |topic| topic.partitions().len()) {
+                        0 => return Ok(false),
+                        found => spec.check(found)?,
+                    }
                 }
-            }
-            let asked = if are_new { &specs[..] } else { &[] };
-            let mut partitions =
-                asked.iter().flat_map(|spec| (0..spec.partitions).map(move |partition| (spec.name, partition)));
-            Ok(partitions.all(|(topic, partition)| ask_watermarks(&queries, topic, partition).is_ok()))
-        })
-        .await
+                let partitions =
+                    specs.iter().flat_map(|spec| (0..spec.partitions).map(move |number| (spec.name, number)));
+                Ok(!are_new || list_offsets(queries, &partitions.collect::<Vec<_>>(), Offset::End).is_ok())
+            })
+            .await
     }
 }
 
@@ -219,7 +220,7 @@ impl ClickLog for KafkaLog {
     }
 
     async fn end_offset(&self, shard: ShardId) -> Result<u64, LogError> {
-        Ok(ask_bounds(&self.queries, RAW_CLICKS, shard).await?.1)
+        self.offsets.end((RAW_CLICKS, shard.partition())).await
     }
 
     async fn time_ms(&self) -> Result<UnixMillis, LogError> {
@@ -238,34 +239,4 @@ impl ClickLog for KafkaLog {
         };
         if left.is_empty() { Ok(()) } else { self.producer.write(&left).await }
     }
-}
-
-/// The first offset of a partition, and the end of what is readable.
-pub(crate) async fn ask_bounds(
-    queries: &Arc<QueryClient>,
-    topic: &'static str,
-    partition: ShardId,
-) -> Result<(u64, u64), LogError> {
-    let queries = Arc::clone(queries);
-    off_thread(move || {
-        let (start, end) = ask_watermarks(&queries, topic, partition.partition())?;
-        let offset = |offset| {
-            u64::try_from(offset).map_err(|_| LogError::Unavailable(format!("the log answered offset {offset}")))
-        };
-        Ok((offset(start)?, offset(end)?))
-    })
-    .await
-}
-
-/// The first offset that the partition holds, and its end.
-fn ask_watermarks(queries: &QueryClient, topic: &'static str, partition: i32) -> Result<(i64, i64), LogError> {
-    queries.ask(Destination::Partition(topic, partition), |log| {
-        log.fetch_watermarks(topic, partition, Timeout::After(QUERY_TIMEOUT))
-    })
-}
-
-pub(crate) async fn off_thread<T: Send + 'static>(
-    question: impl FnOnce() -> Result<T, LogError> + Send + 'static,
-) -> Result<T, LogError> {
-    tokio::task::spawn_blocking(question).await.map_err(|error| LogError::Unavailable(error.to_string()))?
 }

@@ -10,7 +10,7 @@
 //! `connection` makes the clients and is the only module that knows their settings. `kafka_log` is the adapter.
 //! `partition_readers` reads, for it and for the archive: with `direct`, a fetcher of our own, or with
 //! `librdkafka_reader`. `rereading` reads damaged batches again, for both. `topic_readers` reads any topic from a time
-//! on.
+//! on. `offsets` asks where partitions start and end.
 //!
 //! [`ClickLog`]: clicktally_proto::click_log::ClickLog
 
@@ -25,6 +25,7 @@ mod direct;
 mod librdkafka_reader;
 #[cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
 mod monotonic_wait;
+mod offsets;
 mod partition_queue;
 mod partition_readers;
 mod rereading;

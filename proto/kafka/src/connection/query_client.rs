@@ -1,5 +1,7 @@
 //! Asks the log questions: metadata, and the ends of partitions. Reads no records.
 
+use std::sync::Arc;
+
 use clicktally_proto::click_log::LogError;
 use rdkafka::consumer::BaseConsumer;
 use rdkafka::error::KafkaError;
@@ -26,5 +28,15 @@ impl QueryClient {
         let asked = self.client.ask(destination);
         let said = question(&asked.client);
         asked.settle(said)
+    }
+
+    /// Runs `questions` on a thread that may block.
+    pub(crate) async fn off_thread<A: Send + 'static>(
+        self: &Arc<Self>,
+        questions: impl FnOnce(&QueryClient) -> Result<A, LogError> + Send + 'static,
+    ) -> Result<A, LogError> {
+        let queries = Arc::clone(self);
+        let answer = tokio::task::spawn_blocking(move || questions(&queries)).await;
+        answer.map_err(|error| LogError::Unavailable(error.to_string()))?
     }
 }

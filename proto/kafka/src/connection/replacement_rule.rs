@@ -22,7 +22,7 @@ const _: () = assert!(SILENCE_MIN.as_secs() < SILENCE_MAX.as_secs() && SILENCE_M
 /// What a question is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Destination {
-    /// Any broker, for metadata.
+    /// Any broker, for metadata. Also the leaders of several partitions.
     Cluster,
     /// A negative number: the client has not decided on the partition yet.
     Partition(&'static str, i32),

@@ -14,7 +14,8 @@ mod wire_faults;
 use clicktally_embedded::{Kafka, KafkaOptions};
 use clicktally_kafka::{FetchBy, KafkaConnection, KafkaLog, KafkaLogSettings};
 use clicktally_proto::click_log::{ClickLog, LogError, RAW_CLICKS};
-use clicktally_proto::identity::shard_key::Partitioner;
+use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
+use futures::future::join_all;
 use rdkafka::admin::{AdminOptions, AlterConfig, ResourceSpecifier};
 use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
@@ -109,4 +110,29 @@ async fn a_producer_that_failed_for_good_is_replaced() {
     assert!(matches!(published, Err(LogError::Unavailable(_))), "{published:?}");
     log.publish(records(SHARD, 0..1)).await.expect("another producer has taken its place");
     assert_eq!(log.end_offset(SHARD).await.unwrap(), 1);
+}
+
+/// Callers share their requests, and the client library fails a whole request for one partition.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_shard_gets_its_own_end_also_while_the_leader_of_another_one_is_down() {
+    const SHARDS: u16 = 4;
+    let brokers = MockCluster::new(2).unwrap();
+    brokers.create_topic(RAW_CLICKS, SHARDS.into(), 2).unwrap();
+    for shard in 0..SHARDS {
+        brokers.partition_leader(RAW_CLICKS, shard.into(), Some(if shard == 1 { 2 } else { 1 })).unwrap();
+    }
+    let log = KafkaLog::connect(settings(brokers.bootstrap_servers(), 1, FetchBy::Direct)).unwrap();
+    for shard in 0..SHARDS {
+        log.publish(records(ShardId(shard), 0..u64::from(shard) + 1)).await.unwrap();
+    }
+    let ends = async || {
+        let ends = join_all((0..SHARDS).map(|shard| log.end_offset(ShardId(shard)))).await;
+        ends.into_iter().map(Result::ok).collect::<Vec<_>>()
+    };
+    // The first questions are asked alone.
+    for _ in 0..2 {
+        assert_eq!(ends().await, [Some(1), Some(2), Some(3), Some(4)]);
+    }
+    brokers.broker_down(2).unwrap();
+    assert_eq!(ends().await, [Some(1), None, Some(3), Some(4)]);
 }

@@ -1,0 +1,88 @@
+//! Asks the log for offsets: where a partition starts, where it ends, and where a time begins in it.
+//!
+//! Every checkpoint and several routes ask for an end, so callers share their requests. `question_queue` is the rule
+//! for that, and `shared_requests` sends them.
+
+mod question_queue;
+mod shared_requests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use clicktally_proto::click_log::LogError;
+use clicktally_proto::event_time::UnixMillis;
+use rdkafka::consumer::Consumer;
+use rdkafka::util::Timeout;
+use rdkafka::{Offset, TopicPartitionList};
+
+use crate::connection::{Destination, QueryClient};
+use question_queue::Partition;
+use shared_requests::SharedRequests;
+
+/// How long one request may take. A caller may wait for three: the one on its way, a shared one, and one alone.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Clone)]
+pub(crate) struct Offsets {
+    queries: Arc<QueryClient>,
+    starts: Arc<SharedRequests>,
+    ends: Arc<SharedRequests>,
+}
+
+impl Offsets {
+    pub(crate) fn new(queries: &Arc<QueryClient>) -> Offsets {
+        let requests_for = |bound| {
+            let queries = Arc::clone(queries);
+            SharedRequests::new(move |partitions| {
+                list_offsets(&queries, partitions, bound)?.into_iter().map(number_of).collect()
+            })
+        };
+        let (starts, ends) = (requests_for(Offset::Beginning), requests_for(Offset::End));
+        Offsets { queries: Arc::clone(queries), starts, ends }
+    }
+
+    /// The first offset that the partition still has.
+    pub(crate) async fn start(&self, partition: Partition) -> Result<u64, LogError> {
+        self.starts.ask(partition).await
+    }
+
+    /// The end of what is readable, at some moment during the call.
+    pub(crate) async fn end(&self, partition: Partition) -> Result<u64, LogError> {
+        self.ends.ask(partition).await
+    }
+
+    /// The first offset that arrived at this time or later; the end of the partition if there is none.
+    pub(crate) async fn at(&self, partition: Partition, arrival_ms: UnixMillis) -> Result<u64, LogError> {
+        let time = Offset::Offset(i64::try_from(arrival_ms).unwrap_or(i64::MAX));
+        match self.queries.off_thread(move |queries| list_offsets(queries, &[partition], time)).await?[..] {
+            [found @ Offset::Offset(_)] => number_of(found),
+            _ => self.end(partition).await,
+        }
+    }
+}
+
+/// Sends one request to each leader, and blocks. Returns one offset for each partition, in their order.
+pub(crate) fn list_offsets(
+    queries: &QueryClient,
+    partitions: &[Partition],
+    wanted: Offset,
+) -> Result<Vec<Offset>, LogError> {
+    let destination = match *partitions {
+        [(topic, number)] => Destination::Partition(topic, number),
+        _ => Destination::Cluster,
+    };
+    queries.ask(destination, |log| {
+        let mut asked = TopicPartitionList::new();
+        for &(topic, number) in partitions {
+            asked.add_partition_offset(topic, number, wanted)?;
+        }
+        // The client library writes the answers into the list, and keeps its order.
+        let answers = log.offsets_for_times(asked, Timeout::After(REQUEST_TIMEOUT))?;
+        answers.elements().iter().map(|answer| answer.error().map(|()| answer.offset())).collect()
+    })
+}
+
+fn number_of(offset: Offset) -> Result<u64, LogError> {
+    let number = offset.to_raw().and_then(|raw| u64::try_from(raw).ok());
+    number.ok_or_else(|| LogError::Unavailable(format!("the log answered {offset:?} instead of an offset")))
+}

@@ -11,8 +11,6 @@ pub use clicktally_chaos::{
 pub mod token_issuer;
 pub mod trial;
 
-pub mod simulation;
-
 mod report_file;
 mod steady_load;
 mod window_rows;

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clicktally_chaos_tests::checks::Invariant;
-use clicktally_chaos_tests::simulation::mutants::{row_head, seeds_max};
 use clicktally_proto::fault::Mutant;
+use clicktally_simulation::mutants::{row_head, seeds_max};
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
@@ -148,7 +148,7 @@ fn every_mutant_is_planted_where_a_mistake_can_be_made() {
     sources(&root(), &mut files);
     let is_plantable = |path: &PathBuf| {
         let path = path.strip_prefix(root()).unwrap();
-        path != Path::new("proto/src/fault.rs") && path != Path::new("chaos-tests/src/simulation/mutants.rs")
+        path != Path::new("proto/src/fault.rs") && path != Path::new("chaos-tests/simulation/src/mutants.rs")
     };
     let text: String = files.iter().filter(|path| is_plantable(path)).map(|path| read(path)).collect();
     let planted: Vec<&str> = text.lines().filter(|line| line.contains("is_broken(")).collect();

@@ -6,10 +6,10 @@
 #[path = "../../proto/kafka/tests/kafka_log/log_claims.rs"]
 mod log_claims;
 
-use clicktally_chaos_tests::simulation::nodes::LoneLog;
-use clicktally_chaos_tests::simulation::random::Seed;
-use clicktally_chaos_tests::simulation::sim_log::Fate;
 use clicktally_proto::click_log::LogError;
+use clicktally_simulation::nodes::LoneLog;
+use clicktally_simulation::random::Seed;
+use clicktally_simulation::sim_log::Fate;
 
 use log_claims::{
     SHARD, a_write_without_an_answer_may_be_repeated, an_offset_that_the_log_never_held_is_an_error,

@@ -6,8 +6,8 @@
 #[path = "../../node/tests/postgres_tables/table_claims.rs"]
 mod table_claims;
 
-use clicktally_chaos_tests::simulation::nodes::LoneTables;
-use clicktally_chaos_tests::simulation::random::Seed;
+use clicktally_simulation::nodes::LoneTables;
+use clicktally_simulation::random::Seed;
 
 use table_claims::{
     Rows, one_writes_as_long_as_its_session_lasts, rows_and_offsets_come_together_once_and_never_go_back,

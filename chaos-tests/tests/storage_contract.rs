@@ -6,13 +6,13 @@
 use std::io::{Read, Write};
 use std::sync::Arc;
 
-use clicktally_chaos_tests::simulation::nodes::{SimDisk, SimEnd};
-use clicktally_chaos_tests::simulation::random::Seed;
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_raft_store::disk_storage::DiskStorage;
 use clicktally_raft_store::storage::{
     Completion, LogEntry, LogOperation, LogStorage, LogWrite, SnapshotName, SnapshotStorage, Storage,
 };
+use clicktally_simulation::nodes::{SimDisk, SimEnd};
+use clicktally_simulation::random::Seed;
 use tokio::sync::oneshot;
 
 const GROUP: GroupId = GroupId(2);

@@ -1,0 +1,491 @@
+//! What happens now and then besides the faults of the first edition: each kind in a stream and a timetable of its own.
+//!
+//! The table of `faults.rs` is closed, because another row would shift every draw behind it. A new kind of fault or
+//! command is a row here: the stories of earlier editions do not contain it, and a seed in which it does not occur
+//! stays the same ([`crate::edition`]).
+
+use clicktally_proto::command::{
+    AdEntry, COMMAND_LEVEL_MIN, CampaignTerms, Command, Decision, DeliveredTerms, Outcome, PlannedTerms, SkipOffsets,
+};
+use clicktally_proto::delivery::{Delivery, LocalTime, Pacing, WeekHours};
+use clicktally_proto::event_time::{Minute, UnixMillis};
+use clicktally_proto::identity::cluster_id::ClusterId;
+use clicktally_proto::identity::shard_key::ShardId;
+use clicktally_proto::lease::{DrawLease, LeaseId, LeaseToken, SettleLease};
+use clicktally_state::escrow::Lease;
+use clicktally_state::group_state::GroupState;
+
+use super::event::Event;
+use super::world::World;
+use super::{ad_server, verdict_work};
+use crate::edition::{Edition, Story};
+use crate::random::Stream;
+
+/// One kind of happening.
+#[derive(Debug)]
+pub(super) struct Kind {
+    /// The name of its stream.
+    pub(super) name: &'static str,
+    pub(super) since: Edition,
+    /// It occurs in this many of a thousand seeds.
+    pub(super) seeds_permille: u64,
+    /// The time between two of them is drawn from this range.
+    pub(super) every_ms: (u64, u64),
+    /// Draws from its own stream alone, and commits by [`World::commit_unannounced`].
+    pub(super) happen: fn(&mut World, &mut Stream),
+}
+
+/// Rows are appended.
+pub(super) const KINDS: &[Kind] = &[
+    Kind {
+        name: "LeaseWorker",
+        since: Edition::LEVELS,
+        seeds_permille: 500,
+        every_ms: (5_000, 60_000),
+        happen: lease_worker,
+    },
+    Kind {
+        name: "AnnounceLevel",
+        since: Edition::LEVELS,
+        seeds_permille: 500,
+        every_ms: (5_000, 60_000),
+        happen: announce_level,
+    },
+    Kind { name: "EditTerms", since: Edition::TERMS, seeds_permille: 500, every_ms: (500, 20_000), happen: edit_terms },
+    Kind {
+        name: "TermsExported",
+        since: Edition::TERMS,
+        seeds_permille: 500,
+        every_ms: (1_000, 40_000),
+        happen: export_terms,
+    },
+    Kind {
+        name: "MakeLogAgain",
+        since: Edition::LOG_IDENTITY,
+        seeds_permille: 100,
+        every_ms: (5_000, 60_000),
+        happen: make_log_again,
+    },
+    Kind {
+        name: "DamageLog",
+        since: Edition::OPERATOR,
+        seeds_permille: 400,
+        every_ms: (3_000, 40_000),
+        happen: damage_log,
+    },
+    Kind {
+        name: "SkipOffsets",
+        since: Edition::OPERATOR,
+        seeds_permille: 900,
+        every_ms: (1_000, 15_000),
+        happen: skip_damage,
+    },
+    Kind {
+        name: "AdoptLog",
+        since: Edition::OPERATOR,
+        seeds_permille: 900,
+        every_ms: (1_000, 20_000),
+        happen: adopt_log,
+    },
+    Kind {
+        name: "FoundCluster",
+        since: Edition::OPERATOR,
+        seeds_permille: 500,
+        every_ms: (100, 20_000),
+        happen: found_cluster,
+    },
+    Kind {
+        name: "LowerBudget",
+        since: Edition::OPERATOR,
+        seeds_permille: 300,
+        every_ms: (1_000, 20_000),
+        happen: lower_budget,
+    },
+    Kind {
+        name: "SetAds",
+        since: Edition::CLICK_FIELDS,
+        seeds_permille: 500,
+        every_ms: (1_000, 20_000),
+        happen: set_ads,
+    },
+    Kind {
+        name: "PlanTerms",
+        since: Edition::PLANNED_TERMS,
+        seeds_permille: 500,
+        every_ms: (1_000, 20_000),
+        happen: plan_terms,
+    },
+    Kind {
+        name: "EnactTerms",
+        since: Edition::PLANNED_TERMS,
+        seeds_permille: 900,
+        every_ms: (500, 5_000),
+        happen: enact_terms,
+    },
+    Kind { name: "DrawLease", since: Edition::LEASES, seeds_permille: 500, every_ms: (50, 3_000), happen: draw_lease },
+    Kind {
+        name: "SettleLease",
+        since: Edition::LEASES,
+        seeds_permille: 700,
+        every_ms: (200, 8_000),
+        happen: settle_lease,
+    },
+    Kind {
+        name: "SetDelivery",
+        since: Edition::DELIVERY,
+        seeds_permille: 500,
+        every_ms: (500, 20_000),
+        happen: set_delivery,
+    },
+    Kind {
+        name: "JudgeClicks",
+        since: Edition::CREDITS,
+        seeds_permille: 600,
+        every_ms: (200, 6_000),
+        happen: verdict_work::judge_clicks,
+    },
+    // Longer than an answer is on its way.
+    Kind {
+        name: "ShowAd",
+        since: Edition::AD_SERVERS,
+        seeds_permille: 500,
+        every_ms: (100, 1_500),
+        happen: ad_server::show_an_ad,
+    },
+    Kind {
+        name: "JudgeCopies",
+        since: Edition::JUDGED_COPIES,
+        seeds_permille: 400,
+        every_ms: (1_000, 10_000),
+        happen: verdict_work::judge_copies,
+    },
+];
+
+/// A kind in a seed in which it occurs.
+#[derive(Debug)]
+pub(super) struct Happening {
+    kind: &'static Kind,
+    random: Stream,
+}
+
+impl Happening {
+    /// The happenings of a story, among `kinds`.
+    pub(super) fn draw(story: Story, kinds: &'static [Kind]) -> Vec<Happening> {
+        let of_edition = kinds.iter().filter(|kind| kind.since <= story.edition);
+        let drawn =
+            of_edition.map(|kind| Happening { kind, random: story.seed.stream(&format!("happening {}", kind.name)) });
+        drawn.filter_map(|mut drawn| drawn.random.permille(drawn.kind.seeds_permille).then_some(drawn)).collect()
+    }
+}
+
+impl World {
+    /// Schedules the first of each kind.
+    pub(super) fn await_happenings(&mut self) {
+        (0..self.happenings.len()).for_each(|at| self.await_happening(at));
+    }
+
+    fn await_happening(&mut self, at: usize) {
+        let Happening { kind, random } = &mut self.happenings[at];
+        let pause_ms = random.between(kind.every_ms.0, kind.every_ms.1);
+        self.agenda.after(pause_ms, Event::Happening(at));
+    }
+
+    /// Ends with the faults.
+    pub(super) fn happening(&mut self, at: usize) {
+        if self.is_calm {
+            return;
+        }
+        let kind = self.happenings[at].kind;
+        let mut random = self.happenings[at].random.clone();
+        (kind.happen)(self, &mut random);
+        self.happenings[at].random = random;
+        self.await_happening(at);
+    }
+}
+
+/// A node that has just started takes a worker id for this life.
+fn lease_worker(world: &mut World, random: &mut Stream) {
+    let running = world.running();
+    let Some(&node) = random.pick(&running).filter(|_| world.consensus.leader.is_some()) else { return };
+    let incarnation = world.nodes[&node].incarnation;
+    world.commit_unannounced(Command::LeaseWorker { node, incarnation });
+}
+
+/// A node says which commands its build applies: any supported level, as it may have been upgraded or set back.
+fn announce_level(world: &mut World, random: &mut Stream) {
+    let running = world.running();
+    let newest = world.report.edition.command_level();
+    let level = u16::try_from(random.between(COMMAND_LEVEL_MIN.into(), newest.into())).unwrap_or(newest);
+    let Some(&node) = random.pick(&running).filter(|_| world.consensus.leader.is_some()) else { return };
+    world.commit_unannounced(Command::AnnounceLevel { node, level });
+}
+
+/// An advertiser renames a campaign. Its price stays, because the checks of budgets expect it.
+fn edit_terms(world: &mut World, random: &mut Stream) {
+    let name = format!("edit {}", random.between(1, 1_000_000));
+    let Some(state) = a_replica(world, random) else { return };
+    let campaigns: Vec<CampaignTerms> = state.campaigns().values().map(|campaign| campaign.terms.clone()).collect();
+    let Some(terms) = random.pick(&campaigns) else { return };
+    let terms = CampaignTerms { name, expected_revision: None, ..terms.clone() };
+    world.commit_unannounced(Command::SetCampaign(terms));
+}
+
+/// A writer has carried all terms of its replica, which may lag, into PostgreSQL.
+fn export_terms(world: &mut World, random: &mut Stream) {
+    let Some(state) = a_replica(world, random) else { return };
+    let in_force = state.campaigns().values().map(|campaign| campaign.revision);
+    let through_revision = in_force.max().unwrap_or(0).max(1);
+    world.commit_unannounced(Command::TermsExported { through_revision });
+}
+
+/// The raw topic is deleted and made again while a node restarts, once in a run.
+fn make_log_again(world: &mut World, random: &mut Stream) {
+    let running = world.running();
+    let Some(&node) = random.pick(&running) else { return };
+    if world.consensus.state.log_id() != Some(world.log.id()) || world.log.was_made_again() {
+        return;
+    }
+    world.report.fault("log made again");
+    world.log.make_again();
+    world.crash(node);
+}
+
+/// Offsets of a partition that are written soon will be damaged.
+fn damage_log(world: &mut World, random: &mut Stream) {
+    let shards: Vec<ShardId> = world.log.shards().collect();
+    let (ahead, length) = (random.below(20), random.between(1, 12));
+    let is_whole = |shard: &&ShardId| !world.log.is_lost(**shard) && world.log.open_damage(**shard).is_none();
+    let Some(&shard) = random.pick(&shards).filter(is_whole) else { return };
+    let Ok(end) = world.log.end_offset(shard) else { return };
+    world.report.fault("log damaged");
+    world.log.damage(shard, end + ahead..end + ahead + length);
+}
+
+/// Two operators let a halted shard go on, at different offsets. Only the first request may count.
+fn skip_damage(world: &mut World, random: &mut Stream) {
+    let state = &world.consensus.state;
+    let behind = |shard: &ShardId| {
+        let (damaged, end) = (world.log.open_damage(*shard)?, world.log.end_offset(*shard).ok()?);
+        let is_halted =
+            world.watch.halted.contains_key(shard) && state.shard(*shard)?.committed_offset == damaged.start;
+        (is_halted && damaged.end <= end).then_some((*shard, damaged.end, end))
+    };
+    let halted: Vec<(ShardId, u64, u64)> = world.log.shards().filter_map(|shard| behind(&shard)).collect();
+    let Some(&(shard, least, end)) = random.pick(&halted).filter(|_| world.consensus.leader.is_some()) else { return };
+    let Some((expected_epoch, expected_offset)) = state.shard(shard).map(|entry| (entry.epoch, entry.committed_offset))
+    else {
+        return;
+    };
+    let decision = Decision { by: "an operator".to_owned(), reason: "damaged".to_owned(), at_ms: world.log_ms() };
+    let skip = |to| {
+        let decision = decision.clone();
+        Command::SkipOffsets(SkipOffsets { shard, to, expected_epoch, expected_offset, decision })
+    };
+    if world.commit_unannounced(skip(least)) == Outcome::Done {
+        world.log.give_up_damage(shard);
+    }
+    world.commit_unannounced(skip(end));
+}
+
+/// An operator says that the topic that was made again is the log now. The same request comes again later.
+fn adopt_log(world: &mut World, _: &mut Stream) {
+    if !world.log.was_made_again() || world.consensus.leader.is_none() {
+        return;
+    }
+    // The oracle cannot tell what an unclean election had replaced in the former topic.
+    if world.log.shards().any(|shard| world.log.truncated_from(shard).is_some()) {
+        return;
+    }
+    // A halted shard may have declared clicks late that the oracle has not looked at yet.
+    world.log.shards().for_each(|shard| world.watch.read_on(&world.log, shard));
+    if world.commit_unannounced(world.log.adoption(world.log_ms())) == Outcome::Done {
+        world.log.adopt();
+    }
+}
+
+/// A leader draws an id for the cluster, which may have one already.
+fn found_cluster(world: &mut World, random: &mut Stream) {
+    let drawn = u128::from(random.between(1, u64::MAX));
+    if world.consensus.leader.is_some() {
+        world.commit_unannounced(Command::FoundCluster { cluster: ClusterId(drawn.to_be_bytes()) });
+    }
+}
+
+/// An advertiser leaves a campaign a few clicks, or less than one, and tolerates nothing beyond.
+fn lower_budget(world: &mut World, random: &mut Stream) {
+    let left_permille = i64::try_from(random.between(1, 3_000)).unwrap_or(1);
+    let Some(state) = a_replica(world, random) else { return };
+    let campaigns: Vec<_> = state.campaigns().values().cloned().collect();
+    let Some(campaign) = random.pick(&campaigns) else { return };
+    let left_micros = campaign.terms.cost_per_click_micros * left_permille / 1_000 + 1;
+    let budget_micros = campaign.spend_micros + left_micros;
+    let terms = CampaignTerms { budget_micros, tolerance_micros: 0, expected_revision: None, ..campaign.terms.clone() };
+    world.commit_unannounced(Command::SetCampaign(terms));
+}
+
+/// An operator moves some ads to a campaign. Clicks name theirs, so no count changes.
+fn set_ads(world: &mut World, random: &mut Stream) {
+    let campaign_id = random.between(1, 4);
+    let ad = |_| AdEntry { ad_id: random.between(100, 400), campaign_id, expected_revision: None };
+    let ads = (0..3).map(ad).collect();
+    if world.consensus.leader.is_some() {
+        world.commit_unannounced(Command::SetAds(ads));
+    }
+}
+
+/// An advertiser plans another name for a campaign, or gives up a plan.
+fn plan_terms(world: &mut World, random: &mut Stream) {
+    let ahead_ms = random.between(1, 30_000);
+    let gives_up = random.permille(200);
+    let now_ms = world.log_ms();
+    let Some(state) = a_replica(world, random) else { return };
+    let campaigns: Vec<CampaignTerms> = state.campaigns().values().map(|campaign| campaign.terms.clone()).collect();
+    let Some(terms) = random.pick(&campaigns) else { return };
+    let planned = state.planned_terms(terms.campaign_id).first().map(|first| first.effective_from_ms);
+    let command = match planned.filter(|_| gives_up) {
+        Some(effective_from_ms) => {
+            Command::CancelTerms(PlannedTerms { campaign_id: terms.campaign_id, effective_from_ms })
+        }
+        None => Command::PlanTerms(CampaignTerms {
+            name: format!("planned for {ahead_ms} ms later"),
+            effective_from_ms: now_ms + ahead_ms,
+            expected_revision: None,
+            ..terms.clone()
+        }),
+    };
+    world.commit_unannounced(command);
+}
+
+/// The leader puts into force what is due, by a replica that may lag.
+fn enact_terms(world: &mut World, random: &mut Stream) {
+    let now_ms = world.log_ms();
+    let due = a_replica(world, random).map(|state| state.due_terms(now_ms)).unwrap_or_default();
+    for plan in due {
+        world.commit_unannounced(Command::EnactTerms(plan));
+    }
+}
+
+/// An ad server asks for a part of a budget, up to all that is left. Now and then it asks for the same again.
+fn draw_lease(world: &mut World, random: &mut Stream) {
+    let (campaign_id, key) = (random.between(1, 4), u128::from(random.between(1, 12)));
+    let (share_permille, life_ms) = (random.between(1, 1_100), random.between(1_000, 20_000));
+    let log_now_ms = world.log_ms() - random.below(1_000);
+    // The random streams of earlier stories must not move.
+    let secret = log_now_ms;
+    let Some(state) = a_replica(world, random) else { return };
+    let Some(campaign) = state.campaign(campaign_id) else { return };
+    let left_micros = campaign.terms.budget_micros - campaign.spend_micros - state.leased_micros(campaign_id);
+    let asked_micros = i128::from(left_micros) * i128::from(share_permille) / 1_000;
+    let amount_micros = i64::try_from(asked_micros).unwrap_or(i64::MAX).max(1);
+    let draw = DrawLease { campaign_id, amount_micros, life_ms, key, secret, log_now_ms };
+    world.commit_unannounced(Command::DrawLease(draw));
+}
+
+/// An ad server settles a lease, sometimes twice. Those that are never settled are of ad servers that have died.
+fn settle_lease(world: &mut World, random: &mut Stream) {
+    let (used_permille, log_now_ms) = (random.below(1_001), world.log_ms() - random.below(1_000));
+    let is_repeated = random.permille(300);
+    let Some(state) = a_replica(world, random) else { return };
+    let leases: Vec<(LeaseId, Lease)> = state.leases().filter(|(_, lease)| lease.asked_micros > 0).collect();
+    let Some(&(id, Lease { campaign_id, asked_micros, secret, .. })) = random.pick(&leases) else { return };
+    let used_micros = i128::from(asked_micros) * i128::from(used_permille) / 1_000;
+    let used_micros = i64::try_from(used_micros).unwrap_or(asked_micros);
+    let lease = LeaseToken { campaign_id, id, secret };
+    let settlement = SettleLease { lease, used_micros, log_now_ms };
+    for _ in 0..if is_repeated { 2 } else { 1 } {
+        world.commit_unannounced(Command::SettleLease(settlement));
+    }
+}
+
+/// An advertiser sets when a campaign is shown, now or later. Often a local day ends in the next minutes.
+fn set_delivery(world: &mut World, random: &mut Stream) {
+    let now_ms = world.log_ms();
+    let delivery = draw_delivery(random, now_ms);
+    let (is_planned, ahead_ms) = (random.permille(300), random.between(1, 30_000));
+    let daily_clicks = i64::try_from(random.between(0, 3_000)).unwrap_or(0);
+    let has_daily_budget = random.permille(700);
+    let Some(state) = a_replica(world, random) else { return };
+    let campaigns: Vec<CampaignTerms> = state.campaigns().values().map(|campaign| campaign.terms.clone()).collect();
+    let Some(terms) = random.pick(&campaigns) else { return };
+    let daily_budget_micros = has_daily_budget.then_some(terms.cost_per_click_micros * daily_clicks);
+    let delivery = Delivery { daily_budget_micros, ..delivery };
+    let terms = CampaignTerms { expected_revision: None, ..terms.clone() };
+    let command = if is_planned {
+        let terms = CampaignTerms { effective_from_ms: now_ms + ahead_ms, ..terms };
+        Command::PlanDelivery(Box::new(DeliveredTerms { terms, delivery }))
+    } else {
+        Command::SetDelivery(Box::new(DeliveredTerms { terms, delivery }))
+    };
+    world.commit_unannounced(command);
+}
+
+fn draw_delivery(random: &mut Stream, now_ms: UnixMillis) -> Delivery {
+    // Ahead of UTC by so much that midnight comes soon.
+    let midnight = Minute::of(now_ms).0 + u32::try_from(random.below(10)).unwrap_or(0);
+    let offset = i16::try_from(1_440 - midnight % 1_440).unwrap_or(0);
+    let changes = Minute(midnight + 1 + u32::try_from(random.below(5)).unwrap_or(0));
+    let offsets = if random.permille(500) {
+        vec![(Minute(0), offset)]
+    } else {
+        vec![(Minute(0), offset), (changes, offset - 60)]
+    };
+    let pacings = [Pacing::AsSoonAsPossible, Pacing::AsSoonAsPossible, Pacing::Even, Pacing::Curve([3; 24])];
+    let is_short = random.permille(200);
+    Delivery {
+        local_time: LocalTime::new("simulated".to_owned(), offsets).expect("offsets in order"),
+        begins_ms: if is_short { now_ms } else { 0 },
+        ends_ms: if is_short { now_ms + 1 + random.below(120_000) } else { UnixMillis::MAX },
+        hours: WeekHours::ALL,
+        daily_budget_micros: None,
+        pacing: random.pick(&pacings).copied().unwrap_or(Pacing::Even),
+    }
+}
+
+pub(super) fn a_replica<'a>(world: &'a World, random: &mut Stream) -> Option<&'a GroupState> {
+    let running = world.running();
+    let node = random.pick(&running).filter(|_| world.consensus.leader.is_some())?;
+    Some(&world.nodes[node].memory.replica.state)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::run_with;
+    use crate::report::SeedReport;
+
+    /// A fault that does not exist yet.
+    const PLANTED: &[Kind] = &[Kind {
+        name: "Planted",
+        since: Edition::NEWEST,
+        seeds_permille: 500,
+        every_ms: (1_000, 10_000),
+        happen: |world, random| {
+            let running = world.running();
+            let Some(&node) = random.pick(&running) else { return };
+            world.report.fault("Planted");
+            world.crash(node);
+        },
+    }];
+
+    #[test]
+    fn a_new_kind_of_fault_leaves_the_story_of_a_seed_in_which_it_does_not_occur() {
+        let (mut same, mut other) = (0, 0);
+        for seed in 1..=12 {
+            let story = Story::newest(seed);
+            let (before, after) = (run_with(story, &[]), run_with(story, PLANTED));
+            let occurred = after.faults.contains_key("Planted");
+            assert_eq!(before.trace_hash == after.trace_hash, !occurred, "seed {seed}");
+            *(if occurred { &mut other } else { &mut same }) += 1;
+        }
+        assert!(same > 0 && other > 0, "{same} seeds without it, {other} with it");
+    }
+
+    #[test]
+    fn a_story_of_an_earlier_edition_does_not_contain_it() {
+        let run = |kinds: &'static [Kind]| -> Vec<SeedReport> {
+            let story = |seed| Story { edition: Edition::FIRST, ..Story::newest(seed) };
+            (1..=4).map(|seed| run_with(story(seed), kinds)).collect()
+        };
+        assert_eq!(run(KINDS), run(&[]));
+    }
+}

@@ -27,7 +27,7 @@ FLAME_PACKAGES := linux-perf
 # Where `bench-batch` keeps the day that it makes, and the engines that it asks.
 BATCH_FOLDER := $(HOME)/.cache/clicktally/batch
 
-.PHONY: help deps build verifier demo test trial lint verify fix bench bench-peers bench-flame bench-budget bench-capture bench-batch bench-run bench-budget-race bench-serve bench-sink bench-pacing bench-freshness bench-failover clients fuzz-api fuzz-logs chaos chaos-mutants sim sim-mutants
+.PHONY: help deps build release verifier demo test trial lint verify fix bench bench-peers bench-flame bench-budget bench-capture bench-batch bench-run bench-budget-race bench-serve bench-sink bench-pacing bench-freshness bench-failover clients fuzz-api fuzz-logs chaos chaos-mutants sim sim-mutants
 
 help: ## Prints this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -38,6 +38,13 @@ deps: ## Installs missing packages with apt-get on Debian and Ubuntu; elsewhere 
 build: deps ## Builds the binary with the profile that tests and the demo share.
 	$(BUILD) --bin clicktally
 	@echo "$$CARGO_TARGET_DIR/debug/clicktally"
+
+release: deps ## Builds the optimised binary into target/dist, with its line tables in a file beside it.
+	$(CARGO) build --locked --release -p clicktally
+	mkdir -p target/dist
+	objcopy --only-keep-debug --compress-debug-sections "$$CARGO_TARGET_DIR/release/clicktally" target/dist/clicktally.debug
+	objcopy --strip-debug --add-gnu-debuglink=target/dist/clicktally.debug "$$CARGO_TARGET_DIR/release/clicktally" target/dist/clicktally
+	@ls -lh target/dist
 
 verifier: ## Builds verify-invoice for advertisers: on Linux one static file, which needs no library.
 	host=$$(rustc --print host-tuple) && RUSTFLAGS='-C target-feature=+crt-static -C strip=symbols' \

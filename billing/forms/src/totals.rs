@@ -76,6 +76,7 @@ impl Totals {
 
 /// Prices may have more decimals than amounts.
 pub(crate) fn price(micros: Micros) -> String {
+    assert!(micros >= 0, "no form is written with a price below zero, because `Totals::of` refuses it");
     format!("{}.{:06}", micros / 1_000_000, micros % 1_000_000)
 }
 
@@ -96,6 +97,10 @@ fn share_out(whole: i128, parts: &[i128], unit: i128) -> Vec<i128> {
     let mut by_remainder: Vec<usize> = (0..parts.len()).collect();
     by_remainder.sort_by_key(|&line| std::cmp::Reverse(parts[line] % unit));
     by_remainder.into_iter().take(missing).for_each(|line| shares[line] += 1);
+    assert!(
+        shares.iter().zip(parts).all(|(share, part)| (share * unit - part).abs() < unit),
+        "rounding moves a line by less than one unit"
+    );
     shares
 }
 

@@ -9,6 +9,7 @@ use crate::merkle::{Hash, consistency_proof, consistency_proof_below, inclusion_
 
 /// Leaves of a block.
 pub const BLOCK: usize = 1_024;
+const _: () = assert!(BLOCK.is_power_of_two(), "a whole block is a subtree");
 
 #[derive(Debug, Clone, Default)]
 pub struct BlockTree {
@@ -31,6 +32,7 @@ impl BlockTree {
     /// Returns the root of the block that this leaf completes.
     pub fn add(&mut self, leaf: Hash) -> Option<Hash> {
         self.last.push(leaf);
+        assert!(self.last.len() <= BLOCK, "a block is closed by the leaf that fills it");
         if self.last.len() < BLOCK {
             return None;
         }

@@ -21,6 +21,7 @@ use crate::error::{BillingError, bigint};
 
 /// An hour is merged so long after its begin. The archiver has written its last file by then.
 const HOUR_CLOSED: TimeDelta = TimeDelta::minutes(70);
+const _: () = assert!(HOUR_CLOSED.num_minutes() > 60, "only hours that are over are merged");
 /// Older files are those of runs, or were left while compaction was off.
 const HOURS_SEARCHED: TimeDelta = TimeDelta::days(7);
 
@@ -90,6 +91,7 @@ pub async fn compact_next(
     for (sha256, MergedFile { parts, content }) in merged {
         let parts = &files[parts];
         let (file, bytes) = (name_of(parts), content.len() as u64);
+        assert!(parts.iter().all(|part| part.file != file), "a merged file never overwrites one of its parts");
         // A dead session has lost the lock: another one may be writing a file of this name already.
         session.require_held().await?;
         store.put(&file, content.into()).await?;
@@ -109,6 +111,7 @@ pub async fn compact_next(
 /// As if the archiver had written the records at once.
 fn name_of(parts: &[ManifestFile]) -> String {
     let [first, .., last] = parts else { unreachable!("a merged file has at least two parts") };
+    assert!(parts.windows(2).all(|pair| pair[0].offset_to == pair[1].offset_from), "the name claims every offset");
     let (offset_from, offset_to) = (first.offset_from, last.offset_to);
     let segment = Segment { shard: first.shard, hour: first.hour, offset_from, offset_to, records: Vec::new() };
     segment.file_name(first.stream, first.log_generation)

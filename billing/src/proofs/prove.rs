@@ -76,6 +76,7 @@ async fn prove_run(
         billed.for_each(&lines, |line, click| roots.add(line, &click)).await?;
     }
     let (roots, clicks) = roots.finish();
+    assert_eq!(roots.len(), lines.len(), "each line has a root, also one without clicks");
     let leaf = |(line, root): (&FinalLine, Hash)| {
         let record = record_of(line, root)?.to_string();
         Ok(Leaf { invoice_id: line.invoice_id.clone(), line: line.line, record })
@@ -146,6 +147,11 @@ impl LineRoots {
     fn close(&mut self) {
         let tree = std::mem::take(&mut self.tree);
         if tree.leaves() > 0 {
+            debug_assert_eq!(
+                self.roots[self.open],
+                self.tree.root(),
+                "a line's clicks come together, so it gets one root"
+            );
             self.roots[self.open] = tree.root();
         }
     }

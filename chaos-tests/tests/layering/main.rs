@@ -1,5 +1,5 @@
 //! What `ARCHITECTURE.md` says must be absent is absent: crates depend in one direction, libraries stay in their room,
-//! and no two folders of a crate import each other.
+//! and no two folders of a crate import each other. Code that holds state or money states its invariants.
 
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
@@ -35,6 +35,10 @@ const IO_CRATES: &[&str] = &[
     "tempfile",
     "socket2",
 ];
+
+/// The crates in these folders hold the replicated state, or decide about money.
+const ASSERTING: [&str; 3] = ["raft-store/state", "proto/budget", "billing"];
+const ASSERTS_PER_1000_LINES_MIN: usize = 5;
 
 /// Libraries that only one crate may name among its dependencies.
 const ONLY_IN: [(&str, &[&str]); 9] = [
@@ -202,4 +206,21 @@ fn what_has_one_home_is_written_nowhere_else() {
 fn no_two_files_or_folders_of_a_crate_import_each_other() {
     let circles = import_circles::all(&production_sources(&workspace().folders()));
     assert!(circles.is_empty(), "import circles:\n{}", circles.join("\n"));
+}
+
+/// Comments and tests do not count. This only notices that a crate has grown without asserts: a reviewer judges them.
+#[test]
+fn code_that_holds_state_or_money_states_its_invariants() {
+    let mut counts: BTreeMap<String, (usize, usize)> = BTreeMap::new();
+    for source in production_sources(&workspace().folders()) {
+        if ASSERTING.iter().any(|folder| source.crate_folder.starts_with(folder)) {
+            let (asserts, lines) = counts.entry(source.crate_folder).or_default();
+            let forms = ["assert!(", "assert_eq!(", "assert_ne!("];
+            *asserts += forms.iter().map(|form| source.code.matches(form).count()).sum::<usize>();
+            *lines += source.code.lines().count();
+        }
+    }
+    assert!(ASSERTING.iter().all(|folder| counts.contains_key(*folder)), "a folder is missing in {counts:?}");
+    counts.retain(|_, (asserts, lines)| *asserts * 1_000 < *lines * ASSERTS_PER_1000_LINES_MIN);
+    assert!(counts.is_empty(), "fewer than {ASSERTS_PER_1000_LINES_MIN} asserts in 1,000 lines: {counts:?}");
 }

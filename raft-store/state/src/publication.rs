@@ -25,6 +25,7 @@ impl Publication {
 
     /// The entry at `index` changed a fired window.
     pub(crate) fn revised(&mut self, index: u64) {
+        debug_assert!(index >= self.newest_revision, "revisions only grow, because readers keep the highest");
         self.newest_revision = index;
     }
 

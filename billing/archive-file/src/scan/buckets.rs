@@ -4,6 +4,7 @@
 const ITEMS_PER_BUCKET: usize = 4_096;
 /// Each bucket that is written to holds a line of the cache.
 const BUCKETS_MAX: usize = 2_048;
+const _: () = assert!(BUCKETS_MAX.is_power_of_two(), "the first bits of a hash name its bucket");
 
 #[derive(Debug, Default)]
 pub(super) struct Buckets<T> {

@@ -121,6 +121,7 @@ impl ScanMemory {
     /// Gives its finding to each record that is not the first with its click id.
     pub(super) fn find_copies(&mut self) {
         let ScanMemory { copies, events, event_ends, ids } = self;
+        assert_eq!(copies.len(), event_ends.len(), "each record has a source and an event id");
         let event = |place: u32| {
             let start = place.checked_sub(1).map_or(0, |before| event_ends[before as usize]);
             &events[start..event_ends[place as usize]]
@@ -143,6 +144,7 @@ impl ScanMemory {
                     *colliding.entry((click_id, event(place))).or_insert(place)
                 };
                 let (first, place) = (first as usize, place as usize);
+                debug_assert!(first <= place, "a bucket keeps the order of the log, so the earliest copy counts");
                 copies[place].finding =
                     if first == place { Finding::Collision } else { copies[place].compared_with(&copies[first]) };
             }

@@ -9,6 +9,7 @@ pub struct IdentityPart {
 
 /// Odd, and without a pattern in its bits: 2^64 divided by the golden ratio.
 const MIXER: u64 = 0x9E37_79B9_7F4A_7C15;
+const _: () = assert!(MIXER % 2 == 1, "a product with an odd number loses no bit of the id");
 
 /// Each half reads the files again.
 const BITS_MAX: u32 = 12;

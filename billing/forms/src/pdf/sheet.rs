@@ -17,6 +17,7 @@ pub(crate) const RIGHT: f32 = WIDTH - LEFT;
 const TOP: f32 = 60.0;
 const BOTTOM: f32 = HEIGHT - 70.0;
 const FOOTER: f32 = HEIGHT - 40.0;
+const _: () = assert!(BOTTOM < FOOTER && FOOTER < HEIGHT, "the footer lies below the text and on the page");
 
 const BLACK: u8 = 20;
 const GREY: u8 = 110;

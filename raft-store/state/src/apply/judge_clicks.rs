@@ -51,6 +51,7 @@ impl GroupState {
             let signed = prices.get(place).copied().flatten().filter(|_| !is_broken(Mutant::CreditAtFullPrice));
             let charge = charge.map(|charge| Charge { micros: click_price(signed, charge.micros), ..charge });
             if let Some(change) = charge.and_then(|charge| self.credits.judge(click, charge)) {
+                debug_assert!(self.catalogue.get(click.campaign_id).is_some(), "a click with a price has a campaign");
                 self.catalogue.credit(click.campaign_id, click.minute, change);
             }
         }

@@ -72,6 +72,7 @@ impl GroupState {
         let Some(lease) = self.escrow.of_token(&token).filter(|lease| lease.held_micros > 0) else {
             return Ok(Outcome::AlreadyApplied);
         };
+        debug_assert!(lease.rest.is_none(), "a settled lease holds nothing, so it is settled only once");
         let held_micros = self.escrow.reduce(token.id, Micros::MAX);
         // Some of its clicks may be counted already.
         let expected_micros = used_micros.saturating_sub(lease.charged_micros).clamp(0, held_micros);

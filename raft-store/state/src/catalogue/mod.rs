@@ -131,6 +131,7 @@ impl Catalogue {
     /// former terms stay until PostgreSQL has them.
     pub(crate) fn set_terms(&mut self, terms: CampaignTerms, delivery: Option<Arc<Delivery>>, revision: u64) {
         let counted = self.campaigns.get(&terms.campaign_id);
+        debug_assert!(counted.is_none_or(|former| former.revision < revision), "new terms have a higher revision");
         if let Some(former) = counted
             && self.is_to_be_kept(former.revision)
             && !is_broken(Mutant::ReplacedTermsLost)
@@ -200,6 +201,7 @@ impl Catalogue {
             campaign.clicks = campaign.clicks.saturating_add(clicks);
         }
         let spent_micros = campaign.spend_micros.saturating_sub(before_micros);
+        debug_assert!(spent_micros >= 0, "counted clicks never lower the spend: only verdicts do");
         self.deliveries.spend(campaign, minute, spent_micros, complete_to_ms);
     }
 

@@ -47,6 +47,7 @@ impl ChargedPrices {
 
     /// Forgets the oldest change if there are too many, and with it the prices of all clicks before it.
     pub(crate) fn note(&mut self, index: u64, change: PriceChange) {
+        debug_assert!(self.changes.range(index..).next().is_none(), "an entry changes one price at most");
         self.changes.insert(index, Arc::new(change));
         if self.changes.len() > PRICE_CHANGES_MAX
             && let Some((_, oldest)) = self.changes.pop_first()

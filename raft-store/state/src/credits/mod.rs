@@ -101,6 +101,7 @@ impl Credits {
     }
 
     pub(crate) fn set_read(&mut self, topic: Option<LogId>, partition: u16, to: u64) {
+        debug_assert!(to >= self.read_to(topic, partition), "no verdict of a topic is read twice");
         if self.book.topic != topic {
             self.book.topic = topic;
             self.book.read.clear();

@@ -107,9 +107,9 @@ impl Escrow {
     }
 
     pub(crate) fn grant(&mut self, id: LeaseId, lease: Lease) {
-        if self.restore(id, lease) {
-            self.count += 1;
-        }
+        let is_new = self.restore(id, lease);
+        debug_assert!(is_new, "an entry grants one lease at most, so its index names the lease");
+        self.count += u64::from(is_new);
     }
 
     /// For the reader of a snapshot, whose head has counted the lease. Returns whether it is new.
@@ -132,6 +132,7 @@ impl Escrow {
         let Some(ending) = self.living.get_mut(&id.ends_s).map(Arc::make_mut) else { return 0 };
         let Some(lease) = ending.leases.get_mut(&id.granted_at) else { return 0 };
         let taken_micros = lease.held_micros.min(at_most_micros);
+        debug_assert!(taken_micros >= 0, "a lease never grows after it is granted");
         lease.held_micros -= taken_micros;
         for sums in [&mut ending.held, &mut self.held] {
             *sums.entry(lease.campaign_id).or_default() -= taken_micros;
@@ -177,6 +178,7 @@ impl Escrow {
                 Some((campaign, ended_micros)) => {
                     let held_micros = self.held.entry(campaign).or_default();
                     *held_micros -= ended_micros;
+                    debug_assert!(*held_micros >= 0, "leases that end free no more than their campaign has leased");
                     if *held_micros == 0 {
                         self.held.remove(&campaign);
                     }

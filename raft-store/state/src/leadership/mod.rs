@@ -106,6 +106,7 @@ fn hand_over(reign: &GroupReign, leads: &BTreeMap<NodeId, usize>, below: usize) 
     };
     let heirs = leads.iter().filter(|(node, count)| is_able(node) && **count < below);
     let (&to, _) = heirs.min_by_key(|(node, count)| (**count, **node))?;
+    debug_assert_ne!(Some(to), reign.leader, "a leader hands its group to another node");
     Some(HandOver { group: reign.group, to })
 }
 

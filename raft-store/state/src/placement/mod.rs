@@ -157,6 +157,7 @@ impl<'a> Round<'a> {
             if heir.is_none() {
                 self.takers.add(node, weight(self.load(shard)));
             }
+            debug_assert!(self.present.contains(&node), "only a living member gets a shard");
             self.seats.insert(shard, Seat { owner: Some(node), heir: None });
             let expected_epoch = self.facts.shards[&shard].epoch;
             self.decisions.push(Decision::Assign(AssignShard { shard, owner: Some(node), expected_epoch }));
@@ -218,6 +219,8 @@ impl<'a> Round<'a> {
 
     fn plan(&mut self, shard: ShardId, heir: Option<NodeId>) {
         if let Some(seat) = self.seats.get_mut(&shard) {
+            debug_assert!(seat.owner.is_some(), "only an owner can hand a shard over");
+            debug_assert_ne!(heir, seat.owner, "a shard moves to another node");
             seat.heir = heir;
         }
         let expected_epoch = self.facts.shards[&shard].epoch;

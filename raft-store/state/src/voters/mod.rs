@@ -155,6 +155,8 @@ impl<'a> Round<'a> {
         if !self.has_majority(&reign.voters) || !self.has_majority(&change.of(&reign.voters)) {
             return None;
         }
+        debug_assert!(change.demoted() != Some(self.facts.node), "the leader keeps its vote: leadership moves first");
+        debug_assert!(change.promoted().is_none_or(|node| self.is_live(node)), "only a living node gets a vote");
         change.promoted().into_iter().for_each(|node| *self.votes.entry(node).or_default() += 1);
         change.demoted().into_iter().for_each(|node| *self.votes.entry(node).or_default() -= 1);
         Some(change)

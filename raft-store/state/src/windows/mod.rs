@@ -80,6 +80,7 @@ impl Windows {
             if !fires && !finalises {
                 continue;
             }
+            debug_assert!(rules.has_fired(minute, watermark_ms), "a minute fires no later than it becomes final");
             let window = Arc::make_mut(window);
             window.fired_at.get_or_insert(index);
             if finalises {
@@ -97,6 +98,7 @@ impl Windows {
         self.minutes.retain(|minute, window| {
             let leaves = leaves(*minute, window, *charge);
             if leaves {
+                debug_assert!(window.final_at.is_some(), "only final windows leave, because others may get clicks");
                 charge.remove(&window.cells);
             }
             !leaves
@@ -110,9 +112,11 @@ impl Windows {
             if is_enough(self.charge) {
                 return;
             }
+            let cells_before = self.charge.cells;
             self.charge.remove(&window.cells);
             Arc::make_mut(window).cells.compact(allowance);
             self.charge.add(&window.cells);
+            debug_assert!(self.charge.cells <= cells_before, "merging runs never adds cells");
         }
     }
 

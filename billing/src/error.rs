@@ -107,6 +107,11 @@ pub enum BillingError {
          restore its files and the catalogue's terms as they were when the day was billed"
     )]
     ClicksMissing { day: Day, campaign: String, terms_revision: i64, billed: u64, found: u64 },
+    #[error(
+        "campaign {campaign} has billed clicks of {day} in two Raft groups, so they cannot be proven; the bill stays as it is. \
+         Let a cluster with another [cluster] groups begin only between two days"
+    )]
+    Regrouped { day: Day, campaign: String },
     #[error("the proof of {0} is over other clicks than the archive has: one of them was changed")]
     ProofDiffers(Day),
     #[error(
@@ -154,6 +159,7 @@ impl BillingError {
             | E::Columns(_)
             | E::Query(_)
             | E::ClicksMissing { .. }
+            | E::Regrouped { .. }
             | E::ProofDiffers(_)
             | E::InvoicesLost { .. }
             | E::ProofsLost { .. }

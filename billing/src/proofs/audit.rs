@@ -92,7 +92,8 @@ struct LeafClicks {
 /// Counts the clicks of a line again.
 ///
 /// # Errors
-/// `NoInvoiceLine`; `ClicksMissing`, `FileChanged` and `ProofDiffers` for an archive that is not as it was.
+/// `NoInvoiceLine`; `ClicksMissing`, `FileChanged` and `ProofDiffers` for an archive that is not as it was;
+/// `Regrouped`.
 pub async fn audit(
     database: &Database,
     store: &ArchiveStore,
@@ -135,9 +136,16 @@ pub async fn audit(
     };
     for (run, issued) in runs {
         let lines: Vec<FinalLine> = issued.iter().map(|issued| issued.line.clone()).collect();
-        let mut clicks: Vec<Vec<ClickRecord>> = vec![Vec::new(); lines.len()];
-        let billed = BilledRun::open(database, store, run, Some(group), options).await?;
-        billed.for_each(&lines, |line, click| clicks[line].push(click)).await?;
+        let clicks_in = async |group| {
+            let mut clicks: Vec<Vec<ClickRecord>> = vec![Vec::new(); lines.len()];
+            let billed = BilledRun::open(database, store, run, group, options).await?;
+            billed.for_each(&lines, |line, click| clicks[line].push(click)).await.map(|()| clicks)
+        };
+        let clicks = match clicks_in(Some(group)).await {
+            // A former cluster may have had another number of groups.
+            Err(BillingError::ClicksMissing { .. }) => clicks_in(None).await?,
+            clicks => clicks?,
+        };
         for (issued, clicks) in issued.into_iter().zip(clicks) {
             audited.add(issued, clicks)?;
         }

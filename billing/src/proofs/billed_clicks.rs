@@ -81,7 +81,7 @@ impl BilledRun<'_> {
     /// Hands over the clicks of each line, one line after the other, with the line's place in `lines`.
     ///
     /// # Errors
-    /// `ClicksMissing`.
+    /// `ClicksMissing`; `Regrouped`.
     pub(super) async fn for_each(
         &self,
         lines: &[FinalLine],
@@ -98,7 +98,9 @@ impl BilledRun<'_> {
             .map(|(place, count)| ((count.campaign_id, count.terms_revision, count.price_micros), place))
             .collect();
         let mut found = vec![0_u64; lines.len()];
+        let (mut groups, mut open) = (vec![None; lines.len()], None);
         for files in self.files.chunk_by(|a, b| a.shard.group() == b.shard.group()) {
+            let group = files[0].shard.group();
             let files: Vec<&ManifestFile> = files.iter().collect();
             let span = self.day.start_ms()..self.day.end_ms();
             let mut query = ShardQuery::open(self.store, &files, span, self.options).await?;
@@ -108,6 +110,12 @@ impl BilledRun<'_> {
             while let Some(piece) = pieces.next().await {
                 for (key, mut click) in clicks_of(&piece?)? {
                     let place = *places.get(&key).ok_or_else(|| mistyped("campaign_id"))?;
+                    // Each group is sorted by itself, so clicks of two would not be in the order that a proof needs.
+                    if *groups[place].get_or_insert(group) != group {
+                        return Err(BillingError::Regrouped { day: self.day, campaign: lines[place].campaign.clone() });
+                    }
+                    let is_continued = open.replace(place) == Some(place);
+                    assert!(is_continued || found[place] == 0, "a line's clicks come together, so it gets one root");
                     click.campaign.clone_from(&lines[place].campaign);
                     found[place] += 1;
                     take(place, click);

@@ -40,7 +40,7 @@ pub struct UnprovenRun {
 /// Proves every final run that is not proven yet, the oldest first. So a repeat proves nothing.
 ///
 /// # Errors
-/// `ProofsLost`. A run whose clicks are not in the archive as they were billed is no error: it is named and left out.
+/// `ProofsLost`. A run whose clicks cannot be read back as they were billed is no error: it is named and left out.
 pub async fn prove(
     database: &Database,
     store: &ArchiveStore,
@@ -51,7 +51,11 @@ pub async fn prove(
     for (day, revision) in unproven_runs(database).await? {
         match prove_run(database, store, (day, revision), options, key).await {
             Ok(proven) => run.proven.extend(proven),
-            Err(error @ (BillingError::ClicksMissing { .. } | BillingError::FileChanged { .. })) => {
+            Err(
+                error @ (BillingError::ClicksMissing { .. }
+                | BillingError::FileChanged { .. }
+                | BillingError::Regrouped { .. }),
+            ) => {
                 tracing::error!(%day, revision, %error, "the documents of this run cannot be proven");
                 run.left_out.push(UnprovenRun { day, revision, reason: error.to_string() });
             }
@@ -76,7 +80,6 @@ async fn prove_run(
         billed.for_each(&lines, |line, click| roots.add(line, &click)).await?;
     }
     let (roots, clicks) = roots.finish();
-    assert_eq!(roots.len(), lines.len(), "each line has a root, also one without clicks");
     let leaf = |(line, root): (&FinalLine, Hash)| {
         let record = record_of(line, root)?.to_string();
         Ok(Leaf { invoice_id: line.invoice_id.clone(), line: line.line, record })
@@ -147,11 +150,6 @@ impl LineRoots {
     fn close(&mut self) {
         let tree = std::mem::take(&mut self.tree);
         if tree.leaves() > 0 {
-            debug_assert_eq!(
-                self.roots[self.open],
-                self.tree.root(),
-                "a line's clicks come together, so it gets one root"
-            );
             self.roots[self.open] = tree.root();
         }
     }

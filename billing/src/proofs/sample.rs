@@ -65,7 +65,7 @@ fn draw(seed: &str, size: u64, all: u64) -> BTreeSet<u64> {
 /// Draws clicks, and finds them in the archive. The whole line of each is counted again, and compared with its proof.
 ///
 /// # Errors
-/// `ClicksMissing`, `FileChanged` and `ProofDiffers` for an archive that is not as it was.
+/// `ClicksMissing`, `FileChanged` and `ProofDiffers` for an archive that is not as it was; `Regrouped`.
 pub async fn sample(
     database: &Database,
     store: &ArchiveStore,

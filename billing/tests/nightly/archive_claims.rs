@@ -1,11 +1,10 @@
 //! Every record of the log is in the archive exactly once by manifest, whichever process dies at any moment.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_billing::BillingError;
 use clicktally_billing::archive::{
-    ArchiveOptions, ArchivedRecords, Archiver, remove_orphans, verify_archive, wait_until_archived,
+    ArchiveOptions, ArchivedRecords, remove_orphans, verify_archive, wait_until_archived,
 };
 use clicktally_database::AdvisoryLock;
 use clicktally_database::billing::{ArchivedStream, all_files, archived_offsets};
@@ -13,11 +12,10 @@ use clicktally_kafka::{FetchBy, KafkaConnection, PartitionReaders};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click::view::decode_record_owned;
 use clicktally_proto::click_log::ShardReader;
-use clicktally_proto::clock::SystemClock;
 use sqlx::Row;
 
 use crate::clicks::{HANG_MAX, generate, produce, produce_transaction};
-use crate::environment::{Environment, World, duty, is_killed_at};
+use crate::environment::{Environment, World, is_killed_at};
 use crate::recount::recount;
 
 /// Ranges of each shard follow each other from 0 to the end of the log, and hold as many rows as were produced.
@@ -133,9 +131,7 @@ pub(crate) async fn waiting_for_the_archive_does_not_wait_for_its_age(environmen
     let world = environment.world().await;
     let records = generate(3, 500);
     let options = ArchiveOptions { file_age_max: Duration::from_secs(86_400), ..world.archive_options(1_000_000) };
-    let (store, metrics) = (world.store.clone(), world.metrics.clone());
-    let (session, clock) = (duty(&world.database).await, Arc::new(SystemClock));
-    let mut archiver = Archiver::start(options, session, &world.database, store, clock, metrics).await.unwrap();
+    let mut archiver = world.archiver_with(options).await.unwrap();
     let (stop, stopped) = tokio::sync::watch::channel(false);
     let running = tokio::spawn(async move { archiver.run(stopped).await });
 

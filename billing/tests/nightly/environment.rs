@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use clicktally_billing::BillingError;
 use clicktally_billing::archive::{ArchiveOptions, ArchiveStore, Archiver, log_end_offsets};
 use clicktally_billing::metrics::BillingMetrics;
 use clicktally_database::{AdvisoryLock, Database, LockSession};
@@ -101,12 +102,12 @@ impl World {
     }
 
     pub(crate) async fn archiver(&self, file_records_max: usize) -> Archiver {
-        let options = self.archive_options(file_records_max);
-        let clock = Arc::new(SystemClock);
-        let session = duty(&self.database).await;
-        Archiver::start(options, session, &self.database, self.store.clone(), clock, self.metrics.clone())
-            .await
-            .unwrap()
+        self.archiver_with(self.archive_options(file_records_max)).await.unwrap()
+    }
+
+    pub(crate) async fn archiver_with(&self, options: ArchiveOptions) -> Result<Archiver, BillingError> {
+        let (session, clock) = (duty(&self.database).await, Arc::new(SystemClock));
+        Archiver::start(options, session, &self.database, self.store.clone(), clock, self.metrics.clone()).await
     }
 
     pub(crate) async fn log_ends(&self) -> BTreeMap<ShardId, u64> {

@@ -2,20 +2,18 @@
 //! click of both once.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use clicktally_billing::BillingError;
-use clicktally_billing::archive::{ArchiveOptions, Archiver};
+use clicktally_billing::archive::ArchiveOptions;
 use clicktally_database::billing::{ArchivedStream, CountedTopic, archived_days, archived_offsets};
 use clicktally_kafka::{KafkaConnection, topic_id};
 use clicktally_proto::click_log::LogError;
-use clicktally_proto::clock::SystemClock;
 use clicktally_proto::identity::log_id::LogId;
 use rdkafka::admin::AdminOptions;
 
 use crate::billing_claims::{run_day, windows_of_batch};
 use crate::clicks::{Logged, generate, produce};
-use crate::environment::{Environment, World, create_topic, duty};
+use crate::environment::{Environment, World, create_topic};
 use crate::recount::recount;
 
 async fn id_of_topic(world: &World) -> LogId {
@@ -25,10 +23,7 @@ async fn id_of_topic(world: &World) -> LogId {
 /// Archives everything that is in the log now, as a node does whose groups count this topic.
 async fn archive_counted(world: &World, counted: CountedTopic) -> Result<(), BillingError> {
     let options = ArchiveOptions { counted: Some(counted), ..world.archive_options(200) };
-    let (session, clock) = (duty(&world.database).await, Arc::new(SystemClock));
-    let (store, metrics) = (world.store.clone(), world.metrics.clone());
-    let mut archiver = Archiver::start(options, session, &world.database, store, clock, metrics).await?;
-    archiver.archive_until(&world.log_ends().await).await
+    world.archiver_with(options).await?.archive_until(&world.log_ends().await).await
 }
 
 pub(crate) async fn a_topic_that_was_made_again_is_archived_beside_the_former_one(environment: &Environment) {

@@ -135,6 +135,7 @@ const CLAIMS: &[Claim] = claims![
     retention_claims::an_expired_day_gets_its_sums_from_the_batch,
     top_ads_claims::the_lists_of_a_day_are_within_their_bound,
     proof_claims::lost_leaves_are_signed_again_and_no_others_in_their_place,
+    proof_claims::more_groups_leave_old_proofs_and_sign_no_wrong_one,
     cube_claims::the_cube_has_one_row_for_all_campaigns_and_is_never_out_of_date,
     restatement_claims::fired_rows_are_written_once_whatever_comes_with_them,
     billing_claims::the_schema_comes_up_twice_and_an_absent_server_is_named,

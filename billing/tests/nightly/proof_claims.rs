@@ -2,19 +2,23 @@
 
 use std::collections::BTreeSet;
 
+use clicktally_billing::archive::{ArchiveOptions, log_end_offsets};
 use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::proofs::{
     AuditedLine, InvoiceLine, ProofRun, audit, checkpoint_in, consistency, prove, sample,
 };
 use clicktally_billing::{BillingError, Day};
 use clicktally_database::catalog::{NewAdvertiser, Precondition, set_advertiser};
+use clicktally_kafka::KafkaConnection;
 use clicktally_proof::{Checkpoint, ProofBundle, SigningKey};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::id_text::TextId;
+use clicktally_proto::identity::shard_key::{GroupId, Partitioner};
+use rdkafka::admin::{AdminOptions, NewPartitions};
 
 use crate::billing_claims::{count, finalize_by_override, run_day, set_terms, valid_clicks, valid_clicks_of};
-use crate::clicks::{HOUR_MS, Logged, NOON_MS, produce};
-use crate::environment::{Environment, World, partitioner};
+use crate::clicks::{HANG_MAX, HOUR_MS, Logged, NOON_MS, produce};
+use crate::environment::{Environment, World, eventually, partitioner};
 use crate::issue_claims::{berlin, issue_month};
 
 const PRICE_MICROS: i64 = 250_000;
@@ -138,4 +142,50 @@ pub(crate) async fn lost_leaves_are_signed_again_and_no_others_in_their_place(en
     assert!(matches!(refused, Err(BillingError::ProofsLost { stored: 0, signed: 1 })), "{refused:?}");
     assert_eq!(count(&world, "SELECT count(*) FROM billing.proven_run").await, 0);
     assert_eq!(sizes(with(SigningKey::of_seed("clicktally.example/2", &[8; 32]).unwrap()).await.unwrap()), [1, 2]);
+}
+
+/// Archives these clicks as a later cluster does, which spreads its campaigns over more groups.
+async fn archive_regrouped(world: &World, partitioner: Partitioner, mut records: Vec<Logged>) {
+    let kafka = KafkaConnection::plaintext(&world.brokers);
+    let more = NewPartitions::new(&world.topic, partitioner.partitions().try_into().unwrap());
+    for outcome in kafka.admin().unwrap().create_partitions([&more], &AdminOptions::new()).await.unwrap() {
+        outcome.unwrap();
+    }
+    let ends = || log_end_offsets(&kafka, &world.topic, partitioner);
+    eventually("the new partitions answer", HANG_MAX, || async { ends().await.ok() }).await;
+    for record in &mut records {
+        record.shard = partitioner.shard(record.clicks[0].campaign_id, record.clicks[0].id());
+    }
+    produce(world, &records);
+    let options = ArchiveOptions { topic: world.topic.clone(), ..ArchiveOptions::new(kafka.clone(), partitioner) };
+    let mut archiver = world.archiver_with(options).await.unwrap();
+    archiver.archive_until(&ends().await.unwrap()).await.unwrap();
+}
+
+pub(crate) async fn more_groups_leave_old_proofs_and_sign_no_wrong_one(environment: &Environment) {
+    let world = environment.world().await;
+    let regrouped = Partitioner::new(2);
+    let moved = (1..=3).find(|campaign| regrouped.group(*campaign) == GroupId(1)).unwrap();
+    set_terms(&world, moved.cast_signed(), 1, PRICE_MICROS, i64::MAX / 2, 0).await;
+    let acme = NewAdvertiser { name: "Acme", address: Some(&berlin()) };
+    set_advertiser(&world.database, None, &TextId::of("10").unwrap(), acme, Precondition::Any).await.unwrap();
+    let before = Day::of(NOON_MS).unwrap();
+    bill(&world, before, &valid_clicks_of(moved, 4, NOON_MS)).await;
+    issue_month(&world, before).await.unwrap();
+    prove_all(&world).await;
+
+    // The campaign moves to the new group in the middle of the next day.
+    let noon_ms = NOON_MS + 24 * HOUR_MS;
+    produce(&world, &valid_clicks_of(moved, 3, noon_ms));
+    world.archive_all().await;
+    archive_regrouped(&world, regrouped, valid_clicks_of(moved, 2, noon_ms + HOUR_MS)).await;
+    let day = Day::of(noon_ms).unwrap();
+    run_day(&world, day).await;
+    finalize_by_override(&world, day).await;
+
+    let line = "T-000001/1".parse().unwrap();
+    let audited = audit(&world.database, &world.store, &line, &BatchOptions::default(), regrouped).await;
+    let run = prove_all(&world).await;
+    assert!(run.proven.is_empty() && run.left_out[0].reason.contains("in two Raft groups"), "{run:?}");
+    assert_eq!(audited.unwrap().clicks.len(), 4);
 }

@@ -50,6 +50,10 @@ pub fn encode(shard: ShardId, records: &[RawRecord], partitioner: Partitioner) -
         }
     }
     writer.write(&columns.take_batch()?)?;
+    assert!(
+        columns.event_times_ms.is_none_or(|(_, latest)| columns.days.last() == Some(&(latest - latest % DAY_MS))),
+        "a run finds its files by their days, so these reach to the latest click"
+    );
     assert!(columns.malformed_rows <= columns.rows, "malformed rows are some of the file's rows");
     assert_eq!(
         columns.event_times_ms.is_none(),

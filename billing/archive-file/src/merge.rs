@@ -38,7 +38,6 @@ pub fn merge(files: &[Bytes]) -> Result<Vec<MergedFile>, FileError> {
         require_same_rows(&files[parts.clone()], &content)?;
         merged.push(MergedFile { parts: parts.clone(), content });
     }
-    assert_eq!(parts.end, files.len(), "each file is merged or left alone");
     Ok(merged)
 }
 

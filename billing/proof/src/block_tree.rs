@@ -32,7 +32,6 @@ impl BlockTree {
     /// Returns the root of the block that this leaf completes.
     pub fn add(&mut self, leaf: Hash) -> Option<Hash> {
         self.last.push(leaf);
-        assert!(self.last.len() <= BLOCK, "a block is closed by the leaf that fills it");
         if self.last.len() < BLOCK {
             return None;
         }

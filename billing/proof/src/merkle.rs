@@ -48,6 +48,7 @@ pub fn inclusion_proof(leaves: &[Hash], index: usize) -> Option<Vec<Hash>> {
             below = right;
         }
     }
+    assert!(proof.len() <= leaves.len().next_power_of_two().ilog2() as usize, "a proof has at most one hash a level");
     proof.reverse();
     Some(proof)
 }

@@ -9,6 +9,10 @@ CARGO ?= cargo
 # Every debug build names the whole workspace. The features of a dependency then do not vary with the binary asked for,
 # and `make demo`, `make build`, `make sim` and `make test` share one build of each crate.
 BUILD := $(CARGO) build --locked --workspace
+# Optimised builds name one package instead: the workspace would add the simulation's features of tokio to the product.
+# The two packages below have the same features, so `make release` and the benches share one build too.
+RELEASE := $(CARGO) build --locked --release -p clicktally
+RELEASE_REQUEST_COST := $(CARGO) build --locked --release -p clicktally-chaos-tests --bin clicktally_under_test --bin request_cost
 # The C parts (librdkafka) and the embedded services need these packages. `deps` installs only those that are absent.
 DEBIAN_PACKAGES := build-essential cmake pkg-config libcurl4-openssl-dev libssl-dev zlib1g-dev libzstd-dev libsasl2-dev \
 	openjdk-17-jre-headless maven postgresql python3-pip
@@ -40,7 +44,7 @@ build: deps ## Builds the binary with the profile that tests and the demo share.
 	@echo "$$CARGO_TARGET_DIR/debug/clicktally"
 
 release: deps ## Builds the optimised binary into target/dist, with its line tables in a file beside it.
-	$(CARGO) build --locked --release -p clicktally
+	$(RELEASE)
 	mkdir -p target/dist
 	objcopy --only-keep-debug --compress-debug-sections "$$CARGO_TARGET_DIR/release/clicktally" target/dist/clicktally.debug
 	objcopy --strip-debug --add-gnu-debuglink=target/dist/clicktally.debug "$$CARGO_TARGET_DIR/release/clicktally" target/dist/clicktally
@@ -106,30 +110,30 @@ sim-mutants: deps ## Plants every known mistake, fails if one is not found, writ
 	"$$CARGO_TARGET_DIR/debug/sim" mutants --document docs/simulation.md
 
 bench: deps ## Measures the shard path and bare reading; BENCH_CLICKS=…, IDS=number, DIMENSIONS=1.
-	$(CARGO) build --locked --release -p clicktally
+	$(RELEASE)
 	"$$CARGO_TARGET_DIR/release/clicktally" bench $(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS)) $(if $(IDS),--ids $(IDS)) \
 		$(if $(DIMENSIONS),--dimensions)
 
 bench-peers: deps ## Measures the same for Apache Flink and Kafka Streams, in one run; DIMENSIONS=1 keys Flink by them.
 	@deploy/install-deps $(PEER_PACKAGES)
-	$(CARGO) build --locked --release -p clicktally
+	$(RELEASE)
 	$(if $(DIMENSIONS),BENCH_PEERS='flink-heap-dedup-cells flink-rocksdb-dedup-cells') "$$CARGO_TARGET_DIR/release/clicktally" bench \
 		--topic single --clicks $(or $(BENCH_CLICKS),5000000) --peers bench/run-peers $(if $(DIMENSIONS),--dimensions)
 
 bench-flame: deps ## Draws where the CPU time of the shard path goes: docs/flamegraph-shard-path.svg, and a table.
 	@deploy/install-deps $(FLAME_PACKAGES)
 	command -v inferno-flamegraph >/dev/null || $(CARGO) install --locked inferno
-	$(CARGO) build --locked --release -p clicktally
+	$(RELEASE)
 	bench/flame "$$CARGO_TARGET_DIR/release/clicktally" docs/flamegraph-shard-path.svg
 
 bench-budget: deps ## Measures the cost and the time of budget checks, beside Redis and bare HTTP.
 	@deploy/install-deps redis-server
-	$(CARGO) build --locked --release --bin clicktally_under_test --bin request_cost
+	$(RELEASE_REQUEST_COST)
 	"$$CARGO_TARGET_DIR/release/request_cost" budget
 
 bench-capture: deps ## Measures the cost and the time of taking clicks, beside nginx and bare HTTP.
 	@deploy/install-deps nginx
-	$(CARGO) build --locked --release --bin clicktally_under_test --bin request_cost
+	$(RELEASE_REQUEST_COST)
 	"$$CARGO_TARGET_DIR/release/request_cost" capture
 
 bench-budget-race: deps ## A viral campaign races its budget, without and with leases: target/bench/budget-race.json.
@@ -143,12 +147,12 @@ bench-batch: deps ## Counts a day of 20 million clicks as the nightly run does, 
 	PYTHONPATH="$(BATCH_FOLDER)/engines" bench/batch-peers "$(BATCH_FOLDER)/$(or $(BENCH_CLICKS),20000000)"
 
 bench-run: deps ## Bills the day that bench-batch has made, with PostgreSQL, and says what the whole run took.
-	$(CARGO) build --locked --release -p clicktally
+	$(RELEASE)
 	PYTHONPATH="$(BATCH_FOLDER)/engines" bench/batch-run "$$CARGO_TARGET_DIR/release/clicktally" \
 		"$(BATCH_FOLDER)/$(or $(BENCH_CLICKS),20000000)"
 
 bench-serve: deps ## Measures reports over five million rows under load, beside DuckDB: target/bench/serve.json.
-	$(CARGO) build --locked --release --bin clicktally_under_test --bin request_cost
+	$(RELEASE_REQUEST_COST)
 	PYTHONPATH="$$(deploy/python-packages "$$CARGO_TARGET_DIR" duckdb==2.0.1)" "$$CARGO_TARGET_DIR/release/request_cost" serve
 
 bench-sink: deps ## Measures what the rows of windows cost PostgreSQL: target/bench/sink.json.

@@ -17,6 +17,9 @@ use clicktally_proto::identity::shard_key::ShardId;
 
 use super::random::{FNV_OFFSET, fnv1a};
 
+/// An unclean election only cuts the partition of a shard that has committed this much.
+pub(crate) const TRUNCATE_FROM_MIN: u64 = 20;
+
 /// The outcome of one write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fate {

@@ -314,5 +314,5 @@ pub fn binary_beside_this_program() -> anyhow::Result<PathBuf> {
     let mut candidates = folders.map(|folder| folder.join("clicktally_under_test"));
     candidates
         .find(|candidate| candidate.is_file())
-        .context("clicktally_under_test is not built; run `cargo build -p clicktally-chaos-tests --bins` first")
+        .context("clicktally_under_test is not built; run `cargo build --workspace --bins` first")
 }

@@ -12,14 +12,12 @@ use super::node::SimNode;
 use super::node_clock::NodeClock;
 use super::world::{World, register};
 use crate::edition::Edition;
-use crate::sim_log::Fate;
+use crate::sim_log::{Fate, TRUNCATE_FROM_MIN};
 use crate::traffic::{Produced, Storm};
 
 /// A wall clock that jumps by more than this is a fault of its own, and rare.
 const JUMP_MS_MAX: u64 = 3_000;
 const BIG_JUMP_MS: u64 = 3_600_000;
-/// An unclean election only cuts a partition of which this much is committed.
-const TRUNCATE_FROM_MIN: u64 = 20;
 
 #[derive(Debug, Clone, Copy)]
 enum FaultKind {

@@ -19,6 +19,7 @@ use super::world::{LOG_ANSWER_MS, World, millis};
 use crate::edition::{Edition, Story};
 use crate::random::Stream;
 use crate::report::SeedReport;
+use crate::sim_log::TRUNCATE_FROM_MIN;
 use crate::traffic::{Storm, Traffic};
 
 /// The time between two faults is drawn below this.
@@ -33,8 +34,6 @@ const KILLED_AT_INSTALL: u64 = 300;
 /// moment. It is back before the election is over.
 const KILLED_AT_ELECTION: u64 = 50;
 const BACK_FOR_ELECTION_MS_MAX: u64 = 250;
-/// An unclean election only cuts the partition of a shard that has committed this much.
-const TRUNCATE_FROM_MIN: u64 = 20;
 /// One in this many unclean elections that are drawn takes place.
 const TRUNCATE_ONE_IN: u64 = 4;
 

@@ -1,6 +1,7 @@
 //! Decompresses the records of a batch, in each way that Kafka's producers compress them.
 
 use std::io::{BufRead, BufReader, Cursor, Read};
+use std::ops::Range;
 
 use bytes::Bytes;
 
@@ -16,6 +17,12 @@ const SNAPPY_RATIO_MAX: usize = 22;
 const SNAPPY_FRAME_MAGIC: &[u8] = &[0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 /// The magic bytes and two version numbers.
 const SNAPPY_FRAME_HEADER_BYTES: usize = 16;
+
+/// How Kafka's producers begin a frame of LZ4: independent blocks of at most 64 KiB, and no checksums of their own.
+const LZ4_USUAL_HEADER: &[u8] = &[0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];
+const LZ4_BLOCK_BYTES_MAX: usize = 64 << 10;
+/// Set in the length of a block that is not compressed.
+const LZ4_STORED: u32 = 1 << 31;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Codec {
@@ -43,6 +50,7 @@ impl Codec {
         let input = Cursor::new(compressed);
         let output: Box<dyn BufRead + Send> = match self {
             Codec::Gzip => Box::new(BufReader::new(flate2::bufread::MultiGzDecoder::new(input))),
+            Codec::Lz4 if input.get_ref().starts_with(LZ4_USUAL_HEADER) => Box::new(Lz4Blocks::new(input.into_inner())),
             Codec::Lz4 => Box::new(lz4_flex::frame::FrameDecoder::new(input)),
             Codec::Zstd => Box::new(BufReader::new(zstd::stream::read::Decoder::with_buffer(input).map_err(damaged)?)),
             Codec::Snappy => Box::new(BufReader::new(SnappyBlocks::new(input.into_inner()).map_err(damaged)?)),
@@ -88,6 +96,55 @@ impl Decompressor {
         self.bytes += bytes;
         let limit = BATCH_DECOMPRESSED_BYTES_MAX;
         if self.bytes > limit { Err(BatchError::Blown { limit }) } else { Ok(()) }
+    }
+}
+
+/// Decompresses a frame with [`LZ4_USUAL_HEADER`], one block at a time.
+struct Lz4Blocks {
+    /// `None` behind the mark of the frame's end.
+    rest: Option<Bytes>,
+    block: Vec<u8>,
+    unread: Range<usize>,
+}
+
+impl Lz4Blocks {
+    fn new(frame: Bytes) -> Lz4Blocks {
+        let rest = Some(frame.slice(LZ4_USUAL_HEADER.len()..));
+        Lz4Blocks { rest, block: vec![0; LZ4_BLOCK_BYTES_MAX], unread: 0..0 }
+    }
+}
+
+impl BufRead for Lz4Blocks {
+    fn fill_buf(&mut self) -> std::io::Result<&[u8]> {
+        while self.unread.is_empty()
+            && let Some(framed) = &self.rest
+        {
+            let (length, rest) = framed.split_first_chunk().ok_or_else(torn)?;
+            let length = u32::from_le_bytes(*length);
+            let (mut block, rest) = rest.split_at_checked((length & !LZ4_STORED) as usize).ok_or_else(torn)?;
+            self.unread = 0..match length {
+                0 => 0,
+                LZ4_STORED.. if block.len() > LZ4_BLOCK_BYTES_MAX => {
+                    return Err(std::io::Error::other("a block is too long"));
+                }
+                LZ4_STORED.. => block.read(&mut self.block)?,
+                _ => lz4::block::decompress_to_buffer(block, Some(LZ4_BLOCK_BYTES_MAX as i32), &mut self.block)?,
+            };
+            self.rest = (length > 0).then(|| framed.slice_ref(rest));
+        }
+        Ok(&self.block[self.unread.clone()])
+    }
+
+    fn consume(&mut self, bytes: usize) {
+        self.unread.start += bytes;
+    }
+}
+
+impl Read for Lz4Blocks {
+    fn read(&mut self, into: &mut [u8]) -> std::io::Result<usize> {
+        let read = self.fill_buf()?.read(into)?;
+        self.consume(read);
+        Ok(read)
     }
 }
 
@@ -142,7 +199,7 @@ fn damaged(error: impl std::fmt::Display) -> BatchError {
 }
 
 fn torn() -> std::io::Error {
-    std::io::Error::other("a snappy frame is cut off")
+    std::io::Error::other("a frame is cut off")
 }
 
 #[cfg(test)]
@@ -170,6 +227,26 @@ mod tests {
             [(Codec::Gzip, gzip.finish().unwrap()), (Codec::Lz4, lz4.finish().unwrap()), (Codec::Zstd, zstd)]
         {
             assert!(decompress(codec, &compressed).unwrap() == text, "{codec:?}");
+        }
+    }
+
+    #[test]
+    fn the_usual_frame_of_lz4_is_read_whole_or_refused() {
+        use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
+        // The blocks of noise are stored as they are.
+        let noise =
+            (0..40_000_u32).flat_map(|n| crc32c::crc32c(&n.wrapping_mul(0x9e37_79b9).to_le_bytes()).to_le_bytes());
+        let text: Vec<u8> = "again and again, ".repeat(10_000).bytes().chain(noise).collect();
+        let mut frame = FrameEncoder::with_frame_info(FrameInfo::new().block_size(BlockSize::Max64KB), Vec::new());
+        frame.write_all(&text).unwrap();
+        let frame = frame.finish().unwrap();
+        assert!(frame.starts_with(LZ4_USUAL_HEADER));
+        assert!(decompress(Codec::Lz4, &frame).unwrap() == text);
+
+        let with = |length: u32, block: &[u8]| [LZ4_USUAL_HEADER, &length.to_le_bytes(), block, &[0; 4]].concat();
+        let (too_long, garbage) = (with(LZ4_STORED | 70_000, &text[..70_000]), with(3, &[0xff; 3]));
+        for damaged in [LZ4_USUAL_HEADER, &frame[..100], &frame[..frame.len() - 4], &too_long, &garbage] {
+            assert!(matches!(decompress(Codec::Lz4, damaged), Err(BatchError::Undecodable(_))), "{}", damaged.len());
         }
     }
 

@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::checkpoint::{Checkpoint, Epoch};
+use crate::counts::cell_block::CellBlock;
 use crate::delivery::{Closed, Delivery};
 use crate::event_time::{EventTimeRules, UnixMillis};
 use crate::identity::cluster_id::ClusterId;
@@ -21,7 +22,7 @@ use crate::signed_price::{SignedClicks, SignedPrice};
 
 /// This build applies the commands of this level and below. Increment it when adding commands, and give each new
 /// command its level in [`Command::level`].
-pub const COMMAND_LEVEL: u16 = 4;
+pub const COMMAND_LEVEL: u16 = 5;
 /// The level that every build applies, and that is assumed of a node which has announced none.
 pub const COMMAND_LEVEL_MIN: u16 = 1;
 
@@ -120,6 +121,12 @@ pub enum Command {
         judged: JudgedClicks,
         prices: Vec<Option<SignedPrice>>,
     },
+    /// As `PricedCheckpoint`, with cells in the compact form.
+    CompactCheckpoint {
+        checkpoint: Checkpoint,
+        charges: Vec<LeaseCharge>,
+        signed: SignedClicks,
+    },
 }
 
 impl Command {
@@ -130,6 +137,9 @@ impl Command {
         charges: Vec<LeaseCharge>,
         signed: SignedClicks,
     ) -> Command {
+        if checkpoint.cells.is_compact() {
+            return Command::CompactCheckpoint { checkpoint, charges, signed };
+        }
         if !signed.cells.is_empty() {
             return Command::PricedCheckpoint { checkpoint, charges, signed };
         }
@@ -152,7 +162,8 @@ impl Command {
             Command::Checkpoint(checkpoint)
             | Command::DetailedCheckpoint(checkpoint)
             | Command::ChargedCheckpoint { checkpoint, .. }
-            | Command::PricedCheckpoint { checkpoint, .. } => Some(checkpoint),
+            | Command::PricedCheckpoint { checkpoint, .. }
+            | Command::CompactCheckpoint { checkpoint, .. } => Some(checkpoint),
             _ => None,
         }
     }
@@ -175,6 +186,12 @@ impl Command {
             Command::PricedCheckpoint { checkpoint, charges, signed } => {
                 let charges = charges.iter().chain(signed.charges.iter().map(|(charge, _)| charge)).copied().collect();
                 Some(Command::ChargedCheckpoint { checkpoint: checkpoint.clone(), charges })
+            }
+            Command::CompactCheckpoint { checkpoint, charges, signed } => {
+                let windows = checkpoint.cells.unpack_windows().ok()?;
+                let has_dimensions = windows.iter().any(|window| !window.dimensions.is_empty());
+                let plain = Checkpoint { cells: CellBlock::pack_windows(&windows), ..checkpoint.clone() };
+                Some(Command::count(plain, has_dimensions, charges.clone(), signed.clone()))
             }
             Command::JudgePricedClicks { judged, prices } => {
                 let unsigned = judged.clicks.iter().zip(prices).filter(|(_, price)| price.is_none());
@@ -216,6 +233,7 @@ impl Command {
             | Command::ChargedCheckpoint { .. }
             | Command::JudgeClicks(_) => 3,
             Command::PricedCheckpoint { .. } | Command::JudgePricedClicks { .. } => 4,
+            Command::CompactCheckpoint { .. } => 5,
         }
     }
 }

@@ -130,6 +130,8 @@ mutants! {
         SignedPriceUncapped = "signed-price-uncapped": "a signed price above that of the campaign is charged",
         LeaseAtFullPrice = "lease-at-full-price": "a lease pays the campaign's price for a click with a signed one",
         CreditAtFullPrice = "credit-at-full-price": "a verdict gives back the campaign's price for a click with a signed one",
+        NoAdSkipped = "no-ad-skipped": "a compact window is read as if it had every ad of its dictionary",
+        DimensionsShared = "dimensions-shared": "all cells of a compact window get the dimensions of the first",
         CopyMovesCredit = "copy-moves-credit": "a verdict on a copy takes a judged click to the copy's minute (this happened once)",
     }
     Nodes {

@@ -14,6 +14,7 @@ use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::cell_counts::{CellDelta, CellId, CellKey, Counts};
 use clicktally_proto::counts::dimensions::Dimensions;
 use clicktally_proto::counts::user_sketch::UserSketch;
+use clicktally_proto::counts::window_cells::WindowCells;
 use clicktally_proto::delivery::{Delivery, LocalTime, Pacing, WeekHours};
 use clicktally_proto::event_time::{EventTimeRules, Minute};
 use clicktally_proto::identity::cluster_id::ClusterId;
@@ -110,6 +111,7 @@ fn commands() -> Vec<(Command, &'static str)> {
         raw_topic: None,
         clicks: vec![judged],
     };
+    let compact = Checkpoint { cells: CellBlock::pack_compactly(&windows_of_texts()), ..empty.clone() };
     let texts = KeepTexts { span: Some(TextSpan(300)), texts: vec![TextId::of("ad_456").unwrap()] };
     vec![
         (
@@ -165,7 +167,7 @@ fn commands() -> Vec<(Command, &'static str)> {
             "1b01303132333435363738396162636465660204090001fb2c0107fca66dc101032a0002fb2c01",
         ),
         (
-            Command::PricedCheckpoint { checkpoint: empty, charges: Vec::new(), signed },
+            Command::PricedCheckpoint { checkpoint: empty, charges: Vec::new(), signed: signed.clone() },
             "1c03056468fd40dac2769b010000fd28dec2769b010000040200010100000000\
              0001fca66dc101012afb2c010107052a09fb2c012a",
         ),
@@ -173,7 +175,26 @@ fn commands() -> Vec<(Command, &'static str)> {
             Command::JudgePricedClicks { judged, prices: vec![Some(price)] },
             "1d01303132333435363738396162636465660204090001fb2c0107fca66dc101032a0002fb2c0101012a",
         ),
+        (
+            Command::CompactCheckpoint { checkpoint: compact, charges: vec![charge], signed },
+            "1e03056468fd40dac2769b010000fd28dec2769b0100000402000101000040\
+             0000010ed6afd390abf7debd46a6db850e010003c2b8e527010001000100010001\
+             010003c2b8e527010001000100010001010003c2b8e5270100010001000100\
+             000107052a09fb2c0101fca66dc101012afb2c010107052a09fb2c012a",
+        ),
     ]
+}
+
+/// Three minutes with the same ad, so that a compact block has a dictionary.
+fn windows_of_texts() -> Vec<WindowCells> {
+    let dimensions = Dimensions::of([b"mobile", b"US", b"CA", b"banner"]);
+    let id = CellId { campaign_id: 7, ad_id: TextId::of("ad_456").unwrap().id, dimensions };
+    let window = |minute| {
+        let mut window = WindowCells::new(Minute(minute));
+        window.push(id, Counts { clicks: 1, ..Counts::default() });
+        window
+    };
+    (29_453_734..29_453_737).map(window).collect()
 }
 
 #[test]
@@ -208,4 +229,13 @@ fn older_builds_get_the_charges_of_signed_clicks_and_no_verdicts_on_them() {
         panic!("{older:?}")
     };
     assert_eq!((charges.len(), judged.clicks.len(), judged.to), (1, 0, 9));
+}
+
+#[test]
+fn older_builds_get_all_of_a_compact_checkpoint() {
+    let (compact, _) = commands().into_iter().find(|(command, _)| command.level() == 5).unwrap();
+    let older = compact.for_older_builds().unwrap();
+    let Command::CompactCheckpoint { checkpoint, charges, signed } = compact else { panic!("{compact:?}") };
+    let checkpoint = Checkpoint { cells: CellBlock::pack_windows(&windows_of_texts()), ..checkpoint };
+    assert_eq!(older, Command::PricedCheckpoint { checkpoint, charges, signed });
 }

@@ -47,4 +47,5 @@ commands! {
     JudgeClicks
     PricedCheckpoint
     JudgePricedClicks
+    CompactCheckpoint
 }

@@ -73,8 +73,10 @@ impl Edition {
     pub const COLLISIONS: Edition = Edition(23);
     /// Tier 0: two verdicts on a click name copies with different minutes.
     pub const JUDGED_COPIES: Edition = Edition(24);
+    /// Tier 0: checkpoints are compact. Tiers 0 and 1: there is a fifth command level.
+    pub const COMPACT_CELLS: Edition = Edition(25);
     /// What fresh seeds are run with.
-    pub const NEWEST: Edition = Edition::JUDGED_COPIES;
+    pub const NEWEST: Edition = Edition::COMPACT_CELLS;
 
     /// `None` for an edition that this build does not know.
     pub fn of(number: u16) -> Option<Edition> {
@@ -83,7 +85,10 @@ impl Edition {
 
     /// The newest command level that its stories draw from, so that a level which is added later shifts no draw.
     pub fn command_level(self) -> u16 {
-        if self >= Edition::SIGNED_PRICES { COMMAND_LEVEL } else { 3 }
+        if self >= Edition::COMPACT_CELLS {
+            return COMMAND_LEVEL;
+        }
+        if self >= Edition::SIGNED_PRICES { 4 } else { 3 }
     }
 
     pub fn number(self) -> u16 {

@@ -29,9 +29,9 @@ use super::cell_order::sorted_numbers;
 use super::group_texts::{Acquaintance, GroupTexts};
 use super::shard_state::PENDING_CLICKS_MAX;
 
-/// The number of emptied tables kept for later minutes, and the largest one kept. They bound what an idle shard holds.
-const SPARE_TABLES_MAX: usize = 8;
-const SPARE_TABLE_CELLS_MAX: usize = 8_192;
+/// An emptied table is kept until the next checkpoint if it was in good use, or has no more room than this. So a shard
+/// holds little more than its last checkpoint needed.
+const SPARE_TABLE_CELLS_MAX: usize = 1_024;
 
 /// One salt's share of one cell: the valid clicks since the last checkpoint.
 #[derive(Debug, Clone, Copy)]
@@ -295,11 +295,14 @@ impl Aggregators {
     /// Takes the counts, in order of time, and passivates all aggregators.
     pub fn take_cells(&mut self) -> Vec<WindowCells> {
         self.open.sort_unstable_by_key(|open| open.minute);
-        // A click that was set aside has opened its minute, and may have been the only one.
-        let cells = self.open.iter_mut().map(OpenMinute::take).filter(|window| !window.is_empty()).collect();
-        let kept = self.open.drain(..).filter(|empty| empty.hosted.capacity() <= SPARE_TABLE_CELLS_MAX);
-        self.spare.extend(kept);
-        self.spare.truncate(SPARE_TABLES_MAX);
+        let mut cells = Vec::with_capacity(self.open.len());
+        self.spare.clear();
+        for mut open in self.open.drain(..) {
+            let is_kept = open.hosted.capacity() <= SPARE_TABLE_CELLS_MAX.max(4 * open.hosted.len());
+            // A click that was set aside has opened its minute, and may have been the only one.
+            cells.extend(Some(open.take()).filter(|window| !window.is_empty()));
+            self.spare.extend(is_kept.then_some(open));
+        }
         self.now = 0;
         cells
     }
@@ -367,17 +370,21 @@ mod tests {
     #[test]
     fn a_checkpoint_passivates_everybody_and_little_memory_is_kept() {
         let mut aggregators = Aggregators::default();
-        for minute in 0..3 * SPARE_TABLES_MAX as u32 {
-            let ads = if minute == 1 { 2 * SPARE_TABLE_CELLS_MAX as u64 } else { 10 };
-            (1..=ads).for_each(|ad_id| {
-                assert_eq!(aggregators.count(Minute(minute), &click(ad_id, false)), Counting::Counted);
-            });
-        }
-        assert_eq!(aggregators.hosted(), 2 * SPARE_TABLE_CELLS_MAX + 10 * (3 * SPARE_TABLES_MAX - 1));
-        let minutes: Vec<u32> = aggregators.take_cells().iter().map(|cells| cells.minute.0).collect();
-        assert!(minutes.into_iter().eq(0..3 * SPARE_TABLES_MAX as u32));
-        assert_eq!((aggregators.hosted(), aggregators.spare.len()), (0, SPARE_TABLES_MAX));
-        assert!(aggregators.spare.iter().all(|spare| spare.hosted.capacity() <= SPARE_TABLE_CELLS_MAX));
+        let mut cut_after = |ads_by_minute: &[u64]| {
+            for (minute, ads) in (0..).zip(ads_by_minute) {
+                let is_counted = |ad_id| aggregators.count(Minute(minute), &click(ad_id, false)) == Counting::Counted;
+                assert!((1..=*ads).all(is_counted));
+            }
+            assert_eq!(aggregators.hosted() as u64, ads_by_minute.iter().sum::<u64>());
+            let minutes = aggregators.take_cells().into_iter().map(|cells| cells.minute.0);
+            assert!(minutes.eq(0..ads_by_minute.len() as u32));
+            assert_eq!(aggregators.hosted(), 0);
+            aggregators.spare.len()
+        };
+        let many = 5 * SPARE_TABLE_CELLS_MAX as u64;
+        assert_eq!(cut_after(&[many; 20]), 20, "a shard that catches up needs them again");
+        assert_eq!(cut_after(&[many, 10]), 1, "a large table that is hardly used");
+        assert_eq!(cut_after(&[]), 0);
     }
 
     #[test]

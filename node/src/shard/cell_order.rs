@@ -5,6 +5,11 @@
 //! whole. The ids of texts are hashes, whose leading bits rarely agree; where they do, the whole ids decide afterwards.
 
 use clicktally_proto::counts::cell_counts::CellId;
+use clicktally_proto::radix_sort::{self, DIGIT_BITS};
+
+/// A part of more bits is a hash, and so many of its leading bits tell nearly all values apart.
+const NUMBER_BITS_MAX: u32 = 48;
+const HASH_BITS_KEPT: u32 = 2 * DIGIT_BITS;
 
 /// The bits in which one part of the ids differs, as far as they have room in the integer.
 #[derive(Debug, Clone, Copy)]
@@ -30,7 +35,7 @@ pub(super) fn sorted_numbers(cells: u32, id_of: impl Fn(u32) -> CellId) -> Vec<u
     };
     let number_of = |key: u64| (key & ((1 << number_bits) - 1)) as u32;
     let mut keys: Vec<u64> = (0..cells).map(key_of).collect();
-    keys.sort_unstable();
+    radix_sort::sort_by_key(&mut keys, |key| key >> number_bits);
 
     if let Some(shortened) = parts.iter().position(|part| part.dropped_bits > 0) {
         // The order is certain only between keys that differ up to the first part that lost bits.
@@ -58,10 +63,10 @@ fn parts_within(room_bits: u32, ids: impl Iterator<Item = [u64; 3]>) -> [Part; 3
             (*smallest, *largest) = (value.min(*smallest), value.max(*largest));
         }
     }
-    let mut parts = ranges.map(|(smallest, largest)| Part {
-        smallest,
-        kept_bits: bits_of(largest.saturating_sub(smallest)),
-        dropped_bits: 0,
+    let mut parts = ranges.map(|(smallest, largest)| {
+        let bits = bits_of(largest.saturating_sub(smallest));
+        let kept_bits = if bits > NUMBER_BITS_MAX { HASH_BITS_KEPT } else { bits };
+        Part { smallest, kept_bits, dropped_bits: bits - kept_bits }
     });
     for _ in room_bits..parts.iter().map(|part| part.kept_bits).sum() {
         if let Some(widest) = parts.iter_mut().max_by_key(|part| part.kept_bits) {
@@ -91,7 +96,7 @@ mod tests {
     proptest! {
         #[test]
         fn the_order_is_that_of_the_whole_ids(
-            ids in proptest::collection::vec((id(), id(), prop_oneof![0_u32..3, 0_u32..3_000_000_000]), 0..200),
+            ids in proptest::collection::vec((id(), id(), prop_oneof![0_u32..3, 0_u32..3_000_000_000]), 0..1_500),
             masks in proptest::array::uniform2(prop_oneof![Just(0), Just(7), Just(u64::MAX)]),
         ) {
             let of = |&(campaign, ad, dimensions): &(u64, u64, u32)| CellId {

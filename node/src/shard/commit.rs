@@ -90,6 +90,13 @@ pub(super) async fn commit(
                 tracing::debug!(shard, reason, "checkpoint undecided");
                 backoff.wait().await;
             }
+            // The plain form of the cells loses nothing, so it is worth neither a wait nor a warning.
+            NextStep::ForOlderBuilds(_)
+                if matches!(command, Command::CompactCheckpoint { .. })
+                    && let Some(plain) = command.for_older_builds() =>
+            {
+                command = plain;
+            }
             NextStep::ForOlderBuilds(rejection) if may_pass(&group, &memory, &rejection) => backoff.wait().await,
             NextStep::ForOlderBuilds(rejection) => match command.for_older_builds() {
                 Some(older) => {

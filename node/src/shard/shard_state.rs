@@ -22,13 +22,14 @@ use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click::record_texts::LazyTexts;
-use clicktally_proto::click::view::{ClickView, decode_record, decode_record_owned};
+use clicktally_proto::click::view::{ClickView, decode_record_owned};
 use clicktally_proto::click_log::{LogRecord, OutRecord};
 use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::cell_counts::{CellId, CellKey};
 use clicktally_proto::counts::window_cells::WindowCells;
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::identity::id_key::IdKey;
 use clicktally_proto::identity::seen_ids::{DamagedBlock, SeenBlock};
 use clicktally_proto::identity::shard_key::{Partitioner, Place, ShardId};
 use clicktally_proto::lease::LeaseCharge;
@@ -51,6 +52,11 @@ pub const PENDING_CLICKS_MAX: u64 = 200_000;
 pub const FIRST_CLICKS_MAX: u64 = 4_000;
 /// The same limit for records that wait to be sent elsewhere.
 pub const PENDING_OUT_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// A smaller checkpoint gains little from the compact form, which older builds cannot read.
+const COMPACT_CELLS_MIN: u64 = 1_000;
+/// The ids of a click are fetched from memory while so many clicks before it are counted. If a whole record asks at
+/// once, the processor waits.
+const PREFETCHED_CLICKS: usize = 6;
 
 /// The identity of a shard and the rules it follows. They are fixed for the life of one ownership.
 #[derive(Debug, Clone, Copy)]
@@ -213,8 +219,8 @@ impl ShardState {
         self.oldest_arrival_ms.get_or_insert(record.arrival_ms);
         let mut views = std::mem::take(&mut self.views);
         views.clear();
-        match decode_record(record.value, &mut views) {
-            Ok(()) => self.take_clicks(record, &views),
+        match LazyTexts::decode(record.value, &mut views) {
+            Ok(mut texts) => self.take_clicks(record, &views, &mut texts),
             Err(malformed) => {
                 // It counts as one click read: the number of clicks in an unreadable record is unknown.
                 self.outcomes.read += 1;
@@ -238,19 +244,22 @@ impl ShardState {
         }
     }
 
-    fn take_clicks(&mut self, record: LogRecord<'_>, clicks: &[ClickView]) {
+    fn take_clicks(&mut self, record: LogRecord<'_>, clicks: &[ClickView], texts: &mut LazyTexts<'_>) {
         let newest_ms = self.terms.event_time.newest_ms(record.arrival_ms);
         let mut detours: Vec<(usize, Detour)> = Vec::new();
-        let mut texts = LazyTexts::new(record.value);
         self.outcomes.read += clicks.len() as u64;
+        let prefetch = |click: &ClickView| [click.ad, click.campaign].into_iter().for_each(IdKey::prefetch);
+        // The click of a single record has asked already.
+        clicks.iter().take(PREFETCHED_CLICKS).skip(1).for_each(prefetch);
         for (index, click) in clicks.iter().enumerate() {
-            let own = self.shard_of(index, click, &mut texts);
+            clicks.get(index + PREFETCHED_CLICKS).into_iter().for_each(prefetch);
+            let own = self.shard_of(index, click, texts);
             if own != self.terms.shard && !is_broken(Mutant::MisroutedCounted) {
                 detours.push((index, Detour::Misrouted(own)));
             } else if click.event_time_ms > newest_ms && !is_broken(Mutant::FarAheadCounted) {
                 detours.push((index, Detour::Quarantined("dated too far ahead of its arrival")));
             } else {
-                self.decide(&record, index, click, &mut texts);
+                self.decide(&record, index, click, texts);
             }
         }
         if !detours.is_empty() {
@@ -423,6 +432,7 @@ impl ShardState {
         self.seen.sweep(&horizon);
         let has_dimensions = cells.iter().any(|window| !window.dimensions.is_empty());
         let partials = cells.iter().map(|window| window.len() as u64).sum();
+        let pack = if partials < COMPACT_CELLS_MIN { CellBlock::pack_windows } else { CellBlock::pack_compactly };
         let checkpoint = Checkpoint {
             shard: self.terms.shard,
             epoch: self.terms.epoch,
@@ -431,7 +441,7 @@ impl ShardState {
             watermark_ms: horizon.watermark_ms,
             complete_to_ms: self.complete_to_ms,
             outcomes,
-            cells: CellBlock::pack_windows(&cells),
+            cells: pack(&cells),
             seen,
         };
         self.from = self.position;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use clicktally_proto::click::record_texts::{ClickTexts, LazyTexts};
-use clicktally_proto::click::view::{ClickView, decode_record};
+use clicktally_proto::click::view::ClickView;
 use clicktally_proto::click_log::LogRecord;
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::fault::{Mutant, is_broken};
@@ -113,8 +113,7 @@ impl ClickSearch {
         let mut views = std::mem::take(&mut self.views);
         views.clear();
         // A record that cannot be read was quarantined, and charged to no budget.
-        if decode_record(record.value, &mut views).is_ok() {
-            let mut texts = LazyTexts::new(record.value);
+        if let Ok(mut texts) = LazyTexts::decode(record.value, &mut views) {
             views.iter().enumerate().for_each(|(index, click)| self.look_at(index, click, &record, &mut texts));
         }
         self.views = views;

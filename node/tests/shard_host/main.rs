@@ -4,6 +4,7 @@
 
 mod clicks;
 mod damaged_log;
+mod large_checkpoints;
 mod stage;
 
 use std::path::Path;

@@ -30,6 +30,14 @@ impl<'a> FoundNumbers<'a> {
         (self.packed.len() == self.values).then_some(self.packed)
     }
 
+    fn nth(self, index: usize) -> Option<u64> {
+        if let Some(bytes) = self.as_bytes() {
+            return bytes.get(index).copied().map(u64::from);
+        }
+        let mut at = 0;
+        std::iter::from_fn(|| self.read(&mut at).ok()).nth(index)
+    }
+
     /// Gives each item its number: the column's only one, or the item's own. An empty column gives nothing.
     ///
     /// # Errors
@@ -120,6 +128,17 @@ impl<'a> FoundBytes<'a> {
     /// The value of all clicks, if the column has no second one.
     pub(super) fn shared(&self) -> Option<&'a [u8]> {
         (self.lengths.values <= 1).then_some(self.bytes)
+    }
+
+    /// The value of the click at this index, which must be one of the record's. Reads the column up to there.
+    pub(super) fn of_click(&self, index: usize) -> Option<&'a [u8]> {
+        if let Some(shared) = self.shared() {
+            return Some(shared);
+        }
+        let number = if self.numbers.values > 0 { self.numbers.nth(index)? as usize } else { index };
+        let Some(lengths) = self.lengths.as_bytes() else { return self.values().nth(number) };
+        let begin: u32 = lengths.get(..number)?.iter().copied().map(u32::from).sum();
+        self.bytes.get(begin as usize..)?.get(..usize::from(*lengths.get(number)?))
     }
 
     /// The values, each once.

@@ -33,13 +33,6 @@ const FIELDS: usize = ATTRIBUTES as usize + 1;
 
 impl<'a> FoundColumns<'a> {
     pub(crate) fn find(message: &'a [u8]) -> Result<FoundColumns<'a>, Malformed> {
-        let found = FoundColumns::some(message, &[])?;
-        found.check()?;
-        Ok(found)
-    }
-
-    /// These columns of a message that was found good before; all if none is named.
-    pub(crate) fn some(message: &'a [u8], fields: &[u64]) -> Result<FoundColumns<'a>, Malformed> {
         let mut found = FoundColumns::default();
         let mut is_found = 0_u32;
         let mut at = 0;
@@ -49,7 +42,6 @@ impl<'a> FoundColumns<'a> {
                 (CLICKS_FIELD, Value::Integer(clicks)) => {
                     found.clicks = usize::try_from(clicks).map_err(|_| Malformed::TooMany)?;
                 }
-                (field, Value::Bytes(_)) if !fields.is_empty() && !fields.contains(&field) => {}
                 (CLICK_ID..=ATTRIBUTES, Value::Bytes(column)) => {
                     if is_found & 1 << field != 0 {
                         return Err(Malformed::ColumnTwice(field));
@@ -69,6 +61,7 @@ impl<'a> FoundColumns<'a> {
                 _ => {}
             }
         }
+        found.check()?;
         Ok(found)
     }
 

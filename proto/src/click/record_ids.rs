@@ -5,6 +5,22 @@ use crate::click::malformed::Malformed;
 use crate::identity::id_key::IdKey;
 use crate::identity::id_text::is_of_text;
 
+/// Which of the two ids of a click.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum IdField {
+    Ad,
+    Campaign,
+}
+
+impl IdField {
+    fn name(self) -> &'static str {
+        match self {
+            IdField::Ad => "ad_id",
+            IdField::Campaign => "campaign_id",
+        }
+    }
+}
+
 /// What a record says of one click. A missing number is 0, and a missing text is empty.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct RecordIds<'a> {
@@ -25,21 +41,25 @@ impl<'a> RecordIds<'a> {
     /// The keys of the ad and of the campaign; [`IdKey::NONE`] for one that is not named.
     #[inline(always)]
     pub(super) fn keys(&self) -> Result<(IdKey, IdKey), Malformed> {
-        Ok((key_of("ad_id", self.ad, self.ad_text)?, key_of("campaign_id", self.campaign, self.campaign_text)?))
+        Ok((key_of(IdField::Ad, self.ad, self.ad_text)?, key_of(IdField::Campaign, self.campaign, self.campaign_text)?))
     }
 }
 
 #[inline(always)]
-fn key_of(field: &'static str, id: u64, text: &[u8]) -> Result<IdKey, Malformed> {
+fn key_of(field: IdField, id: u64, text: &[u8]) -> Result<IdKey, Malformed> {
     if text.is_empty() { key_of_number(field, id) } else { key_of_text(field, text) }
 }
 
 #[inline(always)]
-pub(super) fn key_of_text(field: &'static str, text: &[u8]) -> Result<IdKey, Malformed> {
-    IdKey::of(text).map_err(|error| Malformed::IdText { field, error })
+pub(super) fn key_of_text(field: IdField, text: &[u8]) -> Result<IdKey, Malformed> {
+    let key = match field {
+        IdField::Ad => IdKey::of(text),
+        IdField::Campaign => IdKey::of_campaign(text),
+    };
+    key.map_err(|error| Malformed::IdText { field: field.name(), error })
 }
 
 #[inline]
-pub(super) fn key_of_number(field: &'static str, id: u64) -> Result<IdKey, Malformed> {
-    if is_of_text(id) { Err(Malformed::Textless(field)) } else { Ok(IdKey::of_number(id)) }
+pub(super) fn key_of_number(field: IdField, id: u64) -> Result<IdKey, Malformed> {
+    if is_of_text(id) { Err(Malformed::Textless(field.name())) } else { Ok(IdKey::of_number(id)) }
 }

@@ -1,17 +1,14 @@
 //! The texts of ads and campaigns in a record, and the tokens of its clicks. Counting needs them rarely, so they are
 //! not in a [`ClickView`].
 
-use crate::click::columns::{COLUMNS_FIELD, ROWS_FIELD};
-use crate::click::fields::{AD_TEXT, CAMPAIGN_TEXT, IMPRESSION_TOKEN, Value, read_field};
+use crate::click::column_values::FoundBytes;
+use crate::click::fields::{AD_TEXT, CAMPAIGN_TEXT, IMPRESSION_TOKEN};
 use crate::click::found_columns::FoundColumns;
 use crate::click::malformed::Malformed;
 use crate::click::record::Click;
 use crate::click::row::Row;
-use crate::click::view::{ClickView, decode_record_owned};
+use crate::click::view::{ClickView, decode_record_owned, decode_record_with, is_batch};
 use crate::identity::ids::CampaignId;
-
-const ROWS: u64 = ROWS_FIELD as u64;
-const COLUMNS: u64 = COLUMNS_FIELD as u64;
 
 /// The texts of one click in UTF-8. Empty if the id is a number, or if there is no token.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -22,7 +19,7 @@ pub struct ClickTexts<'a> {
     pub token: &'a [u8],
 }
 
-/// A record whose texts are read when one is first needed. `decode_record` must have taken it.
+/// A record whose texts are read when one is first needed.
 #[derive(Debug)]
 pub struct LazyTexts<'a> {
     record: &'a [u8],
@@ -33,14 +30,52 @@ pub struct LazyTexts<'a> {
 #[derive(Debug)]
 enum RecordTexts<'a> {
     Single(ClickTexts<'a>),
-    Columns(Vec<ClickTexts<'a>>),
+    Columns(Box<TextColumns<'a>>),
+    Listed(Vec<ClickTexts<'a>>),
     /// Rows and JSON, which are rare.
     Decoded(Vec<Click>),
 }
 
+/// The texts of a packed record, as it has them.
+#[derive(Debug)]
+struct TextColumns<'a> {
+    clicks: usize,
+    ads: FoundBytes<'a>,
+    campaigns: FoundBytes<'a>,
+    tokens: FoundBytes<'a>,
+    lookups: usize,
+}
+
+/// Finding the texts of one click walks through the columns. After so many walks, all texts are listed once.
+const LOOKUPS_MAX: usize = 16;
+
+impl<'a> TextColumns<'a> {
+    fn of(columns: &FoundColumns<'a>) -> Box<TextColumns<'a>> {
+        let [ads, campaigns, tokens] = [AD_TEXT, CAMPAIGN_TEXT, IMPRESSION_TOKEN].map(|field| *columns.bytes(field));
+        Box::new(TextColumns { clicks: columns.clicks(), ads, campaigns, tokens, lookups: 0 })
+    }
+
+    fn look_up(&mut self, index: usize) -> Option<ClickTexts<'a>> {
+        self.lookups += 1;
+        let of = |column: &FoundBytes<'a>| column.of_click(index).filter(|_| index < self.clicks);
+        Some(ClickTexts { ad: of(&self.ads)?, campaign: of(&self.campaigns)?, token: of(&self.tokens)? })
+    }
+
+    fn list(&self) -> Result<Vec<ClickTexts<'a>>, Malformed> {
+        let mut texts = vec![ClickTexts::default(); self.clicks];
+        self.ads.deal(&mut texts, Ok, |texts, ad| texts.ad = ad)?;
+        self.campaigns.deal(&mut texts, Ok, |texts, campaign| texts.campaign = campaign)?;
+        self.tokens.deal(&mut texts, Ok, |texts, token| texts.token = token)?;
+        Ok(texts)
+    }
+}
+
 impl<'a> LazyTexts<'a> {
-    pub fn new(record: &'a [u8]) -> LazyTexts<'a> {
-        LazyTexts { record, texts: None }
+    /// As [`super::view::decode_record`], and keeps what it has found out about the record's texts.
+    pub fn decode(record: &'a [u8], into: &mut Vec<ClickView>) -> Result<LazyTexts<'a>, Malformed> {
+        let mut texts = None;
+        decode_record_with(record, into, |columns| texts = Some(RecordTexts::Columns(TextColumns::of(columns))))?;
+        Ok(LazyTexts { record, texts })
     }
 
     /// Those of the click at this index.
@@ -48,9 +83,16 @@ impl<'a> LazyTexts<'a> {
         if self.texts.is_none() {
             self.texts = record_texts(self.record).ok();
         }
-        match self.texts.as_ref()? {
+        let texts = self.texts.as_mut()?;
+        if let RecordTexts::Columns(columns) = texts
+            && columns.lookups == LOOKUPS_MAX
+        {
+            *texts = RecordTexts::Listed(columns.list().ok()?);
+        }
+        match texts {
             RecordTexts::Single(texts) => (index == 0).then_some(*texts),
-            RecordTexts::Columns(texts) => texts.get(index).copied(),
+            RecordTexts::Columns(columns) => columns.look_up(index),
+            RecordTexts::Listed(texts) => texts.get(index).copied(),
             RecordTexts::Decoded(clicks) => clicks.get(index).map(|click| texts_of_row(&Row::of(click))),
         }
     }
@@ -64,34 +106,16 @@ impl<'a> LazyTexts<'a> {
 }
 
 fn record_texts(record: &[u8]) -> Result<RecordTexts<'_>, Malformed> {
-    if record.first() != Some(&b'{') {
-        let mut at = 0;
-        match read_field(record, &mut at)? {
-            (COLUMNS, Value::Bytes(message)) if at == record.len() => {
-                return texts_of_columns(message).map(RecordTexts::Columns);
-            }
-            (field, _) if field < ROWS => {
-                let mut row = Row::default();
-                row.read(record)?;
-                return Ok(RecordTexts::Single(texts_of_row(&row)));
-            }
-            _ => {}
-        }
+    if record.first() == Some(&b'{') || is_batch(record) {
+        return decode_record_owned(record).map(RecordTexts::Decoded);
     }
-    decode_record_owned(record).map(RecordTexts::Decoded)
+    let mut row = Row::default();
+    row.read(record)?;
+    Ok(RecordTexts::Single(texts_of_row(&row)))
 }
 
 fn texts_of_row<'a>(row: &Row<'a>) -> ClickTexts<'a> {
     ClickTexts { ad: row.ids.ad_text, campaign: row.ids.campaign_text, token: row.token }
-}
-
-fn texts_of_columns(message: &[u8]) -> Result<Vec<ClickTexts<'_>>, Malformed> {
-    let columns = FoundColumns::some(message, &[AD_TEXT, CAMPAIGN_TEXT, IMPRESSION_TOKEN])?;
-    let mut texts = vec![ClickTexts::default(); columns.clicks()];
-    columns.bytes(AD_TEXT).deal(&mut texts, Ok, |texts, ad| texts.ad = ad)?;
-    columns.bytes(CAMPAIGN_TEXT).deal(&mut texts, Ok, |texts, campaign| texts.campaign = campaign)?;
-    columns.bytes(IMPRESSION_TOKEN).deal(&mut texts, Ok, |texts, token| texts.token = token)?;
-    Ok(texts)
 }
 
 #[cfg(test)]
@@ -104,30 +128,30 @@ mod tests {
         let click = |n: u64| Click {
             click_id: n + 1,
             campaign_id: 7,
-            ad_text: if n.is_multiple_of(3) { String::new() } else { format!("ad_{}", n % 5) },
+            ad_text: if n.is_multiple_of(3) { String::new() } else { format!("ad_{}", n % 150) },
             campaign_text: "spring".to_owned(),
             ad_id: 1,
             event_time_ms: 1,
-            impression_token: vec![7; n as usize % 3],
+            impression_token: vec![7; n as usize % 3 * 100],
             ..Click::default()
         };
-        let clicks: Vec<Click> = (0..20).map(click).map(|click| click.identified().unwrap()).collect();
+        let clicks: Vec<Click> = (0..400).map(click).map(|click| click.identified().unwrap()).collect();
         for record in [
             encode_record(&clicks),
             encode_rows(&clicks),
             [encode_rows(&clicks[..3]), encode_record(&clicks[3..])].concat(),
         ] {
-            let mut all = LazyTexts::new(&record);
-            assert_eq!(all.of(clicks.len()), None);
+            let decoded = || LazyTexts::decode(&record, &mut Vec::new()).unwrap();
+            let mut all = decoded();
             for (index, click) in clicks.iter().enumerate() {
-                let texts = all.of(index).unwrap();
-                assert_eq!((texts.ad, texts.campaign), (click.ad_text.as_bytes(), click.campaign_text.as_bytes()));
-                assert_eq!(*texts.token, click.impression_token);
+                let expected = Some(texts_of_row(&Row::of(click)));
+                assert_eq!((all.of(index), decoded().of(index)), (expected, expected), "click {index}");
             }
+            assert_eq!((all.of(clicks.len()), decoded().of(clicks.len())), (None, None));
         }
         let json = serde_json::to_vec(&clicks[1]).unwrap();
         for record in [json, encode_record(&clicks[1..2])] {
-            assert_eq!(LazyTexts::new(&record).of(0).unwrap().ad, b"ad_1");
+            assert_eq!(LazyTexts::decode(&record, &mut Vec::new()).unwrap().of(0).unwrap().ad, b"ad_1");
         }
     }
 }

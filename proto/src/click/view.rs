@@ -17,7 +17,7 @@ use crate::click::invalid_traffic;
 use crate::click::json_click::read_json_click;
 use crate::click::malformed::Malformed;
 use crate::click::record::{CLICKS_PER_RECORD_MAX, Click, RECORD_BYTES_MAX};
-use crate::click::record_ids::{key_of_number, key_of_text};
+use crate::click::record_ids::{IdField, key_of_number, key_of_text};
 use crate::click::row::Row;
 use crate::counts::dimensions::{Dimension, Dimensions};
 use crate::counts::user_mark::UserMark;
@@ -53,8 +53,17 @@ const COLUMNS: u64 = COLUMNS_FIELD as u64;
 /// Appends the clicks of one raw record (a `Click`, a `ClickBatch` or a JSON click) to `into`. On error `into` is
 /// unchanged.
 pub fn decode_record(record: &[u8], into: &mut Vec<ClickView>) -> Result<(), Malformed> {
+    decode_record_with(record, into, |_| ())
+}
+
+/// `keep` gets the columns of a record that has nothing else.
+pub(super) fn decode_record_with<'a>(
+    record: &'a [u8],
+    into: &mut Vec<ClickView>,
+    keep: impl FnMut(&FoundColumns<'a>),
+) -> Result<(), Malformed> {
     let before = into.len();
-    let outcome = decode_into(record, into);
+    let outcome = decode_into(record, into, keep);
     if outcome.is_err() {
         into.truncate(before);
     }
@@ -62,7 +71,11 @@ pub fn decode_record(record: &[u8], into: &mut Vec<ClickView>) -> Result<(), Mal
 }
 
 #[inline(always)]
-fn decode_into(record: &[u8], into: &mut Vec<ClickView>) -> Result<(), Malformed> {
+fn decode_into<'a>(
+    record: &'a [u8],
+    into: &mut Vec<ClickView>,
+    mut keep: impl FnMut(&FoundColumns<'a>),
+) -> Result<(), Malformed> {
     if record.len() > RECORD_BYTES_MAX {
         return Err(Malformed::TooLong);
     }
@@ -92,6 +105,9 @@ fn decode_into(record: &[u8], into: &mut Vec<ClickView>) -> Result<(), Malformed
             (COLUMNS, Value::Bytes(columns)) => {
                 has_columns = true;
                 let columns = FoundColumns::find(columns)?;
+                if clicks == 0 {
+                    keep(&columns);
+                }
                 clicks += columns.clicks();
                 decode_columns(&columns, into)?;
             }
@@ -114,10 +130,9 @@ fn decode_columns(columns: &FoundColumns<'_>, into: &mut Vec<ClickView>) -> Resu
     let first = into.len();
     into.extend((0..columns.clicks()).map(|index| ClickView::begun(ClickId(columns.click_id(index)), shared)));
     let views = &mut into[first..];
-    // The keys come first, because they begin to fetch memory that counting needs.
-    deal_keys(columns.bytes(AD_TEXT), columns.numbers(AD_ID), "ad_id", views, |view| &mut view.ad)?;
+    deal_keys(columns.bytes(AD_TEXT), columns.numbers(AD_ID), IdField::Ad, views, |view| &mut view.ad)?;
     let (texts, numbers) = (columns.bytes(CAMPAIGN_TEXT), columns.numbers(CAMPAIGN_ID));
-    deal_keys(texts, numbers, "campaign_id", views, |view| &mut view.campaign)?;
+    deal_keys(texts, numbers, IdField::Campaign, views, |view| &mut view.campaign)?;
     columns.deal_event_times(views, |view, time_ms| view.event_time_ms = time_ms)?;
     columns.numbers(COST).deal(views, |view, cost| view.cost_per_click_micros = zigzag(cost))?;
     columns.numbers(EVIDENCE).deal(views, |view, evidence| view.is_invalid = evidence != 0)?;
@@ -138,12 +153,16 @@ fn decode_columns(columns: &FoundColumns<'_>, into: &mut Vec<ClickView>) -> Resu
 fn deal_keys(
     texts: &FoundBytes<'_>,
     numbers: FoundNumbers<'_>,
-    field: &'static str,
+    field: IdField,
     views: &mut [ClickView],
     key_of: impl Fn(&mut ClickView) -> &mut IdKey,
 ) -> Result<(), Malformed> {
-    let read = |text: &[u8]| if text.is_empty() { Ok(IdKey::NONE) } else { key_of_text(field, text) };
-    texts.deal(views, read, |view, key| *key_of(view) = key)?;
+    texts.deal(
+        views,
+        #[inline(always)]
+        |text| if text.is_empty() { Ok(IdKey::NONE) } else { key_of_text(field, text) },
+        |view, key| *key_of(view) = key,
+    )?;
     let mut refusal = Ok(());
     numbers.deal(views, |view, number| {
         if *key_of(view) == IdKey::NONE {
@@ -182,7 +201,7 @@ pub fn decode_record_owned(record: &[u8]) -> Result<Vec<Click>, Malformed> {
 }
 
 /// A `Click` never has field 100, and a `ClickBatch` has no field below it, so the first tag decides.
-fn is_batch(record: &[u8]) -> bool {
+pub(super) fn is_batch(record: &[u8]) -> bool {
     let mut at = 0;
     matches!(varint::read(record, &mut at), Some(tag) if tag >> 3 >= 100)
 }
@@ -217,8 +236,10 @@ impl ClickView {
 
     #[inline(always)]
     fn of(row: &Row<'_>) -> Result<ClickView, Malformed> {
-        // The keys come first, because they begin to fetch memory that counting needs.
         let (ad, campaign) = row.ids.keys()?;
+        // The memory arrives while the rest of the click is read and judged.
+        ad.prefetch();
+        campaign.prefetch();
         let is_invalid = invalid_traffic::is_invalid(row.evidence, row.user_agent);
         let view = ClickView {
             click_id: ClickId(row.click_id),

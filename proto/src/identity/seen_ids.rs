@@ -12,7 +12,7 @@ use thiserror::Error;
 
 use crate::event_time::Minute;
 use crate::identity::shard_key::{CODE_BITS, Place, PlaceParts};
-use crate::varint;
+use crate::{radix_sort, varint};
 
 /// Identifies the layout of `packed`, so that a later layout can differ.
 const FORM: u64 = 1;
@@ -34,7 +34,7 @@ pub struct DamagedBlock {
 impl SeenBlock {
     /// Sorts `places`. Each may occur at most once.
     pub fn pack(minute: Minute, places: &mut [Place]) -> SeenBlock {
-        places.sort_unstable();
+        radix_sort::sort_by_key(places, Place::bits);
         let split = places.partition_point(|place| matches!(place.parts(), PlaceParts::Minted { .. }));
         let (minted, foreign) = places.split_at(split);
         let mut packed = Vec::with_capacity(minted.len() + minted.len() / 4 + foreign.len() * 8 + 16);

@@ -33,7 +33,7 @@ pub(super) enum Event {
     Sink(WriterId),
     BackUp,
     /// An entry that was proposed in this term, and may or may not have reached a majority.
-    Commit(Proposal),
+    Commit(Box<Proposal>),
 }
 
 /// What ends a fault.

@@ -8,6 +8,7 @@ use clicktally_node::shard::log_identity::{Recognised, recognise};
 use clicktally_node::shard::shard_state::{ShardState, ShardTerms};
 use clicktally_proto::click_log::{LogError, LogRecord};
 use clicktally_proto::command::{AssignShard, Command, Outcome, Rejection};
+use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use clicktally_proto::log_time::LogMillis;
@@ -306,14 +307,20 @@ impl World {
     }
 
     fn cut(&mut self, life: Life, shard: ShardId, attempt: AttemptId) {
+        let may_be_compact = self.report.edition >= Edition::COMPACT_CELLS;
         let Some(counting) = self.counting(life, shard, attempt) else { return };
-        let Some(cut) = counting.state.cut() else {
+        let Some(mut cut) = counting.state.cut() else {
             counting.checkpoint = CheckpointStep::None;
             if counting.is_finishing {
                 self.hand_over(life, shard, attempt);
             }
             return;
         };
+        // No checkpoint of a story is so large that its shard would choose the compact form.
+        if may_be_compact && cut.checkpoint.to % 2 == 1 {
+            let windows = cut.checkpoint.cells.unpack_windows().expect("the shard has just packed them");
+            cut.checkpoint.cells = CellBlock::pack_compactly(&windows);
+        }
         let texts = Arc::clone(counting.state.texts());
         counting.checkpoint = CheckpointStep::Publishing(Box::new(Cutting {
             command: Command::count(cut.checkpoint, cut.has_dimensions, cut.charges, cut.signed),

@@ -196,7 +196,7 @@ impl World {
             Event::Heal(healing) => self.heal(healing),
             Event::Sink(writer) => self.work_sink(writer),
             Event::BackUp => self.back_up(),
-            Event::Commit(proposal) => self.decide(proposal),
+            Event::Commit(proposal) => self.decide(*proposal),
         }
     }
 
@@ -292,7 +292,7 @@ impl World {
         }
         proposal.term = self.consensus.term;
         let delay_ms = self.latency_ms();
-        self.agenda.after(delay_ms, Event::Commit(proposal));
+        self.agenda.after(delay_ms, Event::Commit(Box::new(proposal)));
     }
 
     fn decide(&mut self, proposal: Proposal) {

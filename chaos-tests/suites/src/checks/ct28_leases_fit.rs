@@ -65,7 +65,10 @@ impl LeasesFit {
                 charges.iter().for_each(|charge| self.charged(state, charge, None));
                 None
             }
-            (Command::PricedCheckpoint { charges, signed, .. }, Outcome::Done) => {
+            (
+                Command::PricedCheckpoint { charges, signed, .. } | Command::CompactCheckpoint { charges, signed, .. },
+                Outcome::Done,
+            ) => {
                 charges.iter().for_each(|charge| self.charged(state, charge, None));
                 signed.charges.iter().for_each(|(charge, price)| self.charged(state, charge, Some(price.micros())));
                 None

@@ -44,9 +44,11 @@ impl DaysCharged {
         credited.iter().for_each(|credited| self.credited(state, credited));
         match (command, outcome) {
             (Command::DrawLease(draw), Outcome::LeaseDrawn { lease, .. }) => self.drawn(state, draw, *lease),
-            (Command::PricedCheckpoint { checkpoint, signed, .. }, Outcome::Done) => {
-                self.counted(state, checkpoint, &signed.cells)
-            }
+            (
+                Command::PricedCheckpoint { checkpoint, signed, .. }
+                | Command::CompactCheckpoint { checkpoint, signed, .. },
+                Outcome::Done,
+            ) => self.counted(state, checkpoint, &signed.cells),
             (_, Outcome::Done) => self.counted(state, command.checkpoint()?, &[]),
             _ => None,
         }

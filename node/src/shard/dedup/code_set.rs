@@ -1,69 +1,110 @@
-//! The codes of minted ids: a compressed bitmap, and a small plain one for the highest codes.
+//! The codes of minted ids: plain bitmaps where codes are dense, and a compressed one for the others.
 //!
-//! Ids arrive nearly in the order of their minting. So most of them set a bit of the plain bitmap, and need no search.
+//! Ids arrive nearly in the order of their minting. So most of them set a bit of the highest block, and need no search.
 
 use roaring::RoaringBitmap;
 
-/// The plain bitmap has room for the codes of about a second.
+/// A block has room for the codes of about a second.
 const WORDS: usize = 16;
 const BLOCK_CODES: u32 = WORDS as u32 * u64::BITS;
+/// From so many codes on, a block takes no more than the two bytes a code of the compressed bitmap.
+const DENSE_CODES_MIN: u32 = size_of::<Block>() as u32 / 2;
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Block {
+    /// Its codes begin at this multiple of [`BLOCK_CODES`].
+    number: u32,
+    words: [u64; WORDS],
+}
+
+impl Block {
+    #[inline]
+    fn insert(&mut self, code: u32) -> bool {
+        let (word, bit) = place_of(code);
+        let is_new = self.words[word] & bit == 0;
+        self.words[word] |= bit;
+        is_new
+    }
+
+    fn contains(&self, code: u32) -> bool {
+        let (word, bit) = place_of(code);
+        self.words[word] & bit != 0
+    }
+
+    fn len(&self) -> u32 {
+        self.words.iter().map(|word| word.count_ones()).sum()
+    }
+
+    fn codes(&self) -> Vec<u32> {
+        let mut codes = Vec::with_capacity(self.len() as usize);
+        for (number, mut word) in (0..).zip(self.words) {
+            while word != 0 {
+                codes.push(self.number * BLOCK_CODES + number * u64::BITS + word.trailing_zeros());
+                word &= word - 1;
+            }
+        }
+        codes
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct CodeSet {
-    /// The codes below `block_from`.
-    lower: RoaringBitmap,
-    /// A multiple of [`BLOCK_CODES`]. No code lies beyond the block that begins here.
-    block_from: u32,
-    block: [u64; WORDS],
+    /// No code lies beyond it.
+    highest: Block,
+    /// In order.
+    dense: Vec<Block>,
+    /// The codes of all other blocks.
+    sparse: RoaringBitmap,
 }
 
 impl CodeSet {
     /// Returns whether the code is new.
     #[inline]
     pub(super) fn insert(&mut self, code: u32) -> bool {
-        match code.checked_sub(self.block_from) {
-            None => return self.lower.insert(code),
-            Some(BLOCK_CODES..) => self.move_block_to(code),
-            Some(_) => {}
-        }
-        let (word, bit) = place_of(code);
-        let is_new = self.block[word] & bit == 0;
-        self.block[word] |= bit;
-        is_new
+        if code / BLOCK_CODES == self.highest.number { self.highest.insert(code) } else { self.insert_elsewhere(code) }
     }
 
     #[inline(never)]
-    fn move_block_to(&mut self, code: u32) {
-        let mut codes = Vec::with_capacity(self.in_block() as usize);
-        for (number, mut word) in (0..).zip(std::mem::take(&mut self.block)) {
-            while word != 0 {
-                codes.push(self.block_from + number * u64::BITS + word.trailing_zeros());
-                word &= word - 1;
-            }
+    fn insert_elsewhere(&mut self, code: u32) -> bool {
+        let number = code / BLOCK_CODES;
+        if number < self.highest.number {
+            return match self.dense_block(number) {
+                Some(at) => self.dense[at].insert(code),
+                None => self.sparse.insert(code),
+            };
         }
-        let moved = self.lower.append(codes);
-        assert!(moved.is_ok(), "the codes of the block are above all others");
-        self.block_from = code - code % BLOCK_CODES;
+        let passed = std::mem::replace(&mut self.highest, Block { number, ..Block::default() });
+        if passed.len() >= DENSE_CODES_MIN {
+            // Room for twice as many blocks would break the bound of the memory that an id takes.
+            if self.dense.len() == self.dense.capacity() {
+                self.dense.reserve_exact(self.dense.len() / 4 + 1);
+            }
+            self.dense.push(passed);
+        } else {
+            let moved = self.sparse.append(passed.codes());
+            assert!(moved.is_ok(), "the codes of the highest block are above all others");
+        }
+        self.highest.insert(code)
+    }
+
+    fn dense_block(&self, number: u32) -> Option<usize> {
+        self.dense.binary_search_by_key(&number, |block| block.number).ok()
     }
 
     pub(super) fn contains(&self, code: u32) -> bool {
-        let (word, bit) = place_of(code);
-        match code.checked_sub(self.block_from) {
-            None => self.lower.contains(code),
-            Some(above) => above < BLOCK_CODES && self.block[word] & bit != 0,
+        let number = code / BLOCK_CODES;
+        if number >= self.highest.number {
+            return number == self.highest.number && self.highest.contains(code);
         }
-    }
-
-    fn in_block(&self) -> u32 {
-        self.block.iter().map(|word| word.count_ones()).sum()
+        self.dense_block(number).map_or_else(|| self.sparse.contains(code), |at| self.dense[at].contains(code))
     }
 
     pub(super) fn len(&self) -> u64 {
-        self.lower.len() + u64::from(self.in_block())
+        self.sparse.len() + self.dense.iter().chain([&self.highest]).map(|block| u64::from(block.len())).sum::<u64>()
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.lower.serialized_size() + size_of_val(&self.block)
+        self.sparse.serialized_size() + (self.dense.capacity() + 1) * size_of::<Block>()
     }
 }
 
@@ -83,10 +124,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_answers_as_a_plain_set_does(delays in prop::collection::vec(prop_oneof![0..4_u32, 0..300_u32], 0..500)) {
-            // The codes cross several blocks, and the end of a container of the compressed bitmap.
+        fn it_answers_as_a_plain_set_does(
+            delays in prop::collection::vec(prop_oneof![0..4_u32, 0..300_u32], 0..900), step in 1..12_u32,
+        ) {
+            // The codes cross dense and sparse blocks, and the end of a container of the compressed bitmap.
             let (mut codes, mut plain) = (CodeSet::default(), BTreeSet::new());
-            for code in (7_200..).zip(delays).map(|(newest, delay)| (newest - delay) * 9) {
+            for code in (64_800 / step..).zip(delays).map(|(newest, delay)| (newest - delay) * step) {
                 prop_assert_eq!(codes.contains(code), plain.contains(&code));
                 prop_assert_eq!(codes.insert(code), plain.insert(code));
             }

@@ -14,7 +14,7 @@ use super::code_set::CodeSet;
 /// What a run costs besides its bitmaps: its slot in the table, and its list.
 const RUN_BYTES: usize = 56;
 /// What a bitmap costs besides its containers' data.
-const BITMAP_BYTES: usize = 72;
+const BITMAP_BYTES: usize = 96;
 
 #[derive(Debug, Default)]
 struct Run {
@@ -29,8 +29,22 @@ pub(super) struct MintedIds {
 }
 
 impl MintedIds {
-    #[inline]
+    #[inline(always)]
     pub(super) fn insert(&mut self, run: MintedRun, code: u32, minute: Minute, horizon: &Horizon) -> bool {
+        // As a rule the run is that of the last id, and has ids of this minute only.
+        if let Some((last, Run { by_minute })) = self.runs.get_index_mut(self.last)
+            && *last == run
+            && let [(held, codes)] = by_minute.as_mut_slice()
+            && *held == minute
+            && !horizon.is_forgotten(minute)
+        {
+            return codes.insert(code);
+        }
+        self.insert_anywhere(run, code, minute, horizon)
+    }
+
+    #[inline(never)]
+    fn insert_anywhere(&mut self, run: MintedRun, code: u32, minute: Minute, horizon: &Horizon) -> bool {
         if self.runs.get_index(self.last).is_none_or(|(last, _)| *last != run) {
             let entry = self.runs.entry(run);
             self.last = entry.index();

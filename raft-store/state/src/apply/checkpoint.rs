@@ -49,7 +49,9 @@ impl GroupState {
         check_signed(&windows, &signed.cells)?;
         let runs: Vec<(Minute, CellRun)> =
             windows.into_iter().map(|cells| (cells.minute, self.priced(index, cells, &signed.cells))).collect();
-        let mut allowance = MergeAllowance::of_an_apply();
+        let is_compact = checkpoint.cells.is_compact();
+        let mut allowance =
+            if is_compact { MergeAllowance::of_a_compact_checkpoint() } else { MergeAllowance::of_an_apply() };
         let cell_bytes = runs.iter().map(|(_, run)| run.bytes()).sum();
         self.make_room(shard, cell_bytes, &checkpoint.seen, &mut allowance)?;
 

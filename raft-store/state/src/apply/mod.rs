@@ -90,7 +90,8 @@ impl GroupState {
             Command::ChargedCheckpoint { checkpoint, charges } => {
                 self.apply_checkpoint(index, checkpoint, &charges, &SignedClicks::default())
             }
-            Command::PricedCheckpoint { checkpoint, charges, signed } => {
+            Command::PricedCheckpoint { checkpoint, charges, signed }
+            | Command::CompactCheckpoint { checkpoint, charges, signed } => {
                 self.apply_checkpoint(index, checkpoint, &charges, &signed)
             }
             Command::SetCampaign(terms) => self.set_campaign(index, terms),

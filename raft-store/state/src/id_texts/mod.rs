@@ -13,6 +13,7 @@ use clicktally_proto::event_time::Minute;
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::identity::id_text::{TextId, TextSpan, id_of, is_of_text};
 use foldhash::fast::FixedState;
+use prefetch_index::prefetch_index;
 
 use crate::check::{BrokenInvariant, require};
 use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
@@ -73,10 +74,9 @@ impl Table {
         self.parts[usize::from(id as u8)].get(&id)
     }
 
-    fn insert(&mut self, id: u64, text: &str) -> bool {
+    fn insert(&mut self, id: u64, text: Arc<str>) -> bool {
         let Entry::Vacant(free) = Arc::make_mut(&mut self.parts[usize::from(id as u8)]).entry(id) else { return false };
-        free.insert(text.into());
-        self.charge.add(text);
+        self.charge.add(free.insert(text));
         true
     }
 }
@@ -98,28 +98,51 @@ impl IdTexts {
 
     /// Keeps all of the texts, or none. Returns whether any of them is new.
     pub(crate) fn keep(&mut self, span: Option<TextSpan>, texts: &[TextId]) -> Result<bool, Rejection> {
-        let mut new: HashMap<u64, &str, _> = HashMap::with_capacity_and_hasher(texts.len(), FixedState::default());
-        let table = self.tables.get(&span);
-        for TextId { id, text } in texts {
-            // The shards of other nodes send the same texts.
-            if table.and_then(|table| table.get(*id)).is_some_and(|held| **held == **text) {
-                continue;
-            }
-            match self.get(*id).or_else(|| new.get(id).copied()) {
+        let mut new: Vec<(u64, Arc<str>)> = Vec::with_capacity(texts.len());
+        let mut met: HashMap<u64, &str, _> = HashMap::with_capacity_and_hasher(texts.len(), FixedState::default());
+        for (TextId { id, text }, held) in texts.iter().zip(self.held(span, texts)) {
+            let before = met.insert(*id, text);
+            match held.map(|(held, _)| &**held).or(before) {
                 Some(held) if held == text => {}
                 Some(held) => return Err(Rejection::TextTaken(TextId { id: *id, text: held.to_owned() })),
                 None if is_of_text(*id) && id_of(text) == Ok(*id) => {}
                 None => return Err(Rejection::WrongText(*id)),
             }
-            new.insert(*id, text);
+            match (held, before) {
+                // The shards of other nodes send the same texts, and a command may have one twice.
+                (Some((_, true)), _) | (_, Some(_)) => {}
+                (Some((of_other_span, false)), None) => new.push((*id, Arc::clone(of_other_span))),
+                (None, None) => new.push((*id, text.as_str().into())),
+            }
         }
         if self.count + new.len() as u64 > TEXTS_MAX {
             return Err(Rejection::Limit(format!("{TEXTS_MAX} texts of ids in one group; configure more groups")));
         }
         let table = self.tables.entry(span).or_default();
-        let added = texts.iter().filter(|TextId { id, text }| new.contains_key(id) && table.insert(*id, text)).count();
+        let added = new.len();
+        // Part by part, so that each is fetched from memory once.
+        new.sort_unstable_by_key(|(id, _)| *id as u8);
+        for (id, text) in new {
+            assert!(table.insert(id, text), "the text of {id} is new in its span");
+        }
         self.count += added as u64;
         Ok(added > 0)
+    }
+
+    /// The text that each id has so far, and whether `span` has it.
+    fn held(&self, span: Option<TextSpan>, texts: &[TextId]) -> Vec<Option<(&Arc<str>, bool)>> {
+        // The tables are larger than a core's cache. In a loop that does nothing else, the lookups overlap.
+        let mut held = vec![None; texts.len()];
+        for (of_span, table) in self.tables.iter().rev() {
+            let is_of_span = *of_span == span;
+            for (held, TextId { id, .. }) in held.iter_mut().zip(texts) {
+                if is_of_span || held.is_none() {
+                    *held = table.get(*id).map(|text| (text, is_of_span)).or(*held);
+                }
+            }
+        }
+        held.iter().flatten().for_each(|(text, _)| prefetch_index(text.as_bytes(), 0));
+        held
     }
 
     /// Forgets the texts of spans that ended a whole span before this minute. Questions reach back a little further
@@ -151,7 +174,7 @@ impl IdTexts {
 
     /// Adds a text of a snapshot, whose head has counted it.
     pub(crate) fn restore(&mut self, span: Option<TextSpan>, text: &TextId) -> bool {
-        self.tables.entry(span).or_default().insert(text.id, &text.text)
+        self.tables.entry(span).or_default().insert(text.id, text.text.as_str().into())
     }
 
     pub(crate) fn check(&self) -> Result<(), BrokenInvariant> {
@@ -178,6 +201,8 @@ impl IdTexts {
 
 #[cfg(test)]
 mod tests {
+    use clicktally_proto::identity::id_text::TWINS;
+
     use super::*;
     use crate::check::assert_breaks;
 
@@ -215,6 +240,19 @@ mod tests {
         let number = TextId { id: 7, text: "7".to_owned() };
         assert_eq!(texts.keep(None, &[number]), Err(Rejection::WrongText(7)));
         assert_eq!(texts, IdTexts::default());
+    }
+
+    #[test]
+    fn the_first_text_of_an_id_keeps_it_in_its_command_its_span_and_any_other() {
+        let [first, second] = TWINS.map(text);
+        let taken = Err(Rejection::TextTaken(first.clone()));
+        let mut texts = IdTexts::default();
+        assert_eq!(texts.keep(span(60), &[first.clone(), second.clone()]), taken);
+        assert_eq!(texts.keep(span(60), &[first]), Ok(true));
+        for span in [None, span(0), span(60), span(120)] {
+            assert_eq!(texts.keep(span, &[text("ad_1"), second.clone()]), taken);
+        }
+        assert_eq!(texts.charge().texts, 1);
     }
 
     #[test]

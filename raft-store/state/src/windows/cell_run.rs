@@ -1,7 +1,7 @@
 //! A run has sorted cells of one minute in columns: the cells of one checkpoint, or the sum of several. A run is
 //! immutable, so readers and snapshots of a window share it.
 //!
-//! Merging walks through two runs in order. That is several times faster than looking each cell up in a table larger
+//! Merging walks through the runs in order. That is several times faster than looking each cell up in a table larger
 //! than the processor's cache (`docs/decisions/016-runs-of-cells.md`).
 
 use std::borrow::Cow;
@@ -183,24 +183,24 @@ impl CellRun {
         self
     }
 
-    /// The sum of two runs, by the merge law of [`Counts::merge`]. Their order does not matter.
-    pub(crate) fn merge(one: &CellRun, other: &CellRun) -> CellRun {
-        let (ours, theirs) = (&one.cells, &other.cells);
-        let plan = MergePlan::of(ours, theirs);
-        let replaces = is_broken(Mutant::MergeReplaces);
+    /// The sum of the runs, by the merge law of [`Counts::merge`]. Their order does not matter.
+    pub(crate) fn merge(runs: &[&CellRun]) -> CellRun {
+        let all_cells: Vec<&WindowCells> = runs.iter().map(|run| &run.cells).collect();
+        let plan = MergePlan::of(&all_cells);
+        let has_dimensions = runs.iter().any(|run| run.has_dimensions());
+        let add_clicks = |a: u64, b| if is_broken(Mutant::MergeReplaces) { b } else { a.saturating_add(b) };
         let cells = WindowCells {
             minute: Minute::default(),
-            ids: plan.dense([&ours.ids, &theirs.ids], |_, same| same),
-            dimensions: plan.dense([&ours.dimensions, &theirs.dimensions], |_, same| same),
-            clicks: plan.dense([&ours.clicks, &theirs.clicks], |a, b| if replaces { b } else { a.saturating_add(b) }),
-            invalid_clicks: plan
-                .sparse([&ours.invalid_clicks, &theirs.invalid_clicks], |a, b| *a = a.saturating_add(*b)),
-            costs: plan.sparse([&ours.costs, &theirs.costs], |a, b| a.merge(*b)),
-            users: plan.sparse([&ours.users, &theirs.users], |a, b| a.merge(b)),
+            ids: plan.ids().iter().map(|id| (id.campaign_id, id.ad_id)).collect(),
+            dimensions: if has_dimensions { plan.ids().iter().map(|id| id.dimensions).collect() } else { Vec::new() },
+            clicks: plan.dense(all_cells.iter().map(|cells| &cells.clicks), add_clicks),
+            invalid_clicks: plan.sparse(|cells| &cells.invalid_clicks, |a, b| *a = a.saturating_add(*b)),
+            costs: plan.sparse(|cells| &cells.costs, |a, b| a.merge(*b)),
+            users: plan.sparse(|cells| &cells.users, |a, b| a.merge(b)),
         };
-        let spend_micros = plan.dense([&one.spend_micros, &other.spend_micros], Micros::saturating_add);
-        let changed_at = plan.dense([&one.changes(), &other.changes()], u64::max);
-        let newest = one.newest.max(other.newest);
+        let spend_micros = plan.dense(runs.iter().map(|run| &run.spend_micros), Micros::saturating_add);
+        let changed_at = plan.dense(runs.iter().map(|run| run.changes()), u64::max);
+        let newest = runs.iter().map(|run| run.newest).max().unwrap_or_default();
         CellRun { cells, spend_micros, newest, changed_at, bytes: 0 }.sealed()
     }
 
@@ -338,8 +338,8 @@ pub(crate) mod tests {
             add(&mut model, 3, &one);
             add(&mut model, 5, &other);
             let (one, other) = (run_of(3, &one), run_of(5, &other));
-            let merged = CellRun::merge(&one, &other);
-            prop_assert_eq!(&CellRun::merge(&other, &one), &merged);
+            let merged = CellRun::merge(&[&one, &other]);
+            prop_assert_eq!(&CellRun::merge(&[&other, &one]), &merged);
             prop_assert_eq!(merged.rows().collect::<Model>(), model.clone());
             for ids in model.keys().map(|id| (id.campaign_id, id.ad_id)) {
                 let own = model.clone().into_iter().filter(|(id, _)| (id.campaign_id, id.ad_id) == ids);
@@ -355,7 +355,7 @@ pub(crate) mod tests {
 
         #[test]
         fn a_run_comes_back_as_it_was_and_out_of_order_not_at_all(one in brought(), other in brought()) {
-            let run = CellRun::merge(&run_of(3, &one), &run_of(5, &other));
+            let run = CellRun::merge(&[&run_of(3, &one), &run_of(5, &other)]);
             let mut restored = CellRun::begun(5);
             for (id, cell) in run.rows() {
                 prop_assert!(restored.restore(id, cell));

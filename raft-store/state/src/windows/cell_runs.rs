@@ -6,16 +6,16 @@
 //!
 //! 1. If all runs together have [`NEWER_MAX`] + 1 times the cells of the oldest run, they are merged into one. This
 //!    bounds the memory of a minute, and each cell is merged a logarithmic number of times. The bound is exceeded for
-//!    a moment if many windows are due with one checkpoint ([`MergeAllowance`]).
+//!    a moment if many windows are due with one checkpoint ([`MergeAllowance`]). A compact checkpoint is large, and
+//!    shares few cells with those of other shards. It merges only once there are more runs than shards.
 //! 2. A minute has at most [`RUNS_MAX`] runs. At one more, the newer half is merged, with each older run that is at
 //!    most twice as large as all newer ones together.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use clicktally_proto::counts::cell_counts::CellId;
 use clicktally_proto::identity::ids::{AdId, CampaignId};
+use clicktally_proto::identity::shard_key::SALTS;
 use clicktally_proto::money::Micros;
 
 use crate::windows::cell::Cell;
@@ -33,15 +33,21 @@ pub(crate) const MERGED_PER_APPLY_MAX: usize = 250_000;
 pub(crate) struct MergeAllowance {
     left: usize,
     is_untouched: bool,
+    /// The first rule leaves so many runs alone.
+    runs_left_alone: usize,
 }
 
 impl MergeAllowance {
     pub(crate) fn of_an_apply() -> MergeAllowance {
-        MergeAllowance { left: MERGED_PER_APPLY_MAX, is_untouched: true }
+        MergeAllowance { left: MERGED_PER_APPLY_MAX, is_untouched: true, runs_left_alone: 1 }
+    }
+
+    pub(crate) fn of_a_compact_checkpoint() -> MergeAllowance {
+        MergeAllowance { runs_left_alone: SALTS.into(), ..MergeAllowance::of_an_apply() }
     }
 
     pub(crate) fn unlimited() -> MergeAllowance {
-        MergeAllowance { left: usize::MAX, is_untouched: true }
+        MergeAllowance { left: usize::MAX, ..MergeAllowance::of_an_apply() }
     }
 
     fn take(&mut self, cells: usize) -> bool {
@@ -74,7 +80,7 @@ impl CellRuns {
         assert!(run.len() > 0, "a run without cells");
         self.runs.push(Arc::new(run));
         let newer: usize = self.runs[1..].iter().map(|run| run.len()).sum();
-        if newer >= NEWER_MAX * self.runs[0].len() {
+        if self.runs.len() > allowance.runs_left_alone && newer >= NEWER_MAX * self.runs[0].len() {
             self.merge_from(0, allowance);
         } else if self.runs.len() > RUNS_MAX {
             let mut first = self.runs.len() - RUNS_MAX / 2;
@@ -152,20 +158,11 @@ fn rows_of(run: Option<Arc<CellRun>>) -> impl Iterator<Item = (CellId, Cell)> {
     std::iter::from_fn(move || run.as_ref()?.next_row(&mut cursor))
 }
 
-/// Always merges the two smallest runs first, which takes the fewest steps (Huffman, 1952).
-fn merge_all(runs: Vec<Arc<CellRun>>) -> Option<Arc<CellRun>> {
-    let mut waiting: BinaryHeap<Reverse<(usize, usize)>> =
-        runs.iter().enumerate().map(|(at, run)| Reverse((run.len(), at))).collect();
-    let mut runs: Vec<Option<Arc<CellRun>>> = runs.into_iter().map(Some).collect();
-    loop {
-        let Reverse((_, one)) = waiting.pop()?;
-        let one = runs[one].take()?;
-        let Some(Reverse((_, other))) = waiting.pop() else { return Some(one) };
-        let other = runs[other].take()?;
-        let merged = CellRun::merge(&one, &other);
-        waiting.push(Reverse((merged.len(), runs.len())));
-        runs.push(Some(Arc::new(merged)));
+fn merge_all(mut runs: Vec<Arc<CellRun>>) -> Option<Arc<CellRun>> {
+    if runs.len() <= 1 {
+        return runs.pop();
     }
+    Some(Arc::new(CellRun::merge(&runs.iter().map(Arc::as_ref).collect::<Vec<_>>())))
 }
 
 #[cfg(test)]
@@ -225,6 +222,16 @@ pub(crate) mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn compact_checkpoints_are_merged_once_there_are_more_runs_than_shards() {
+        let mut runs = CellRuns::default();
+        for index in 1..=u64::from(SALTS) + 1 {
+            assert_eq!(runs.runs().len() as u64, index - 1);
+            runs.push(run_of_ads(index, 0..10), &mut MergeAllowance::of_a_compact_checkpoint());
+        }
+        assert_eq!((runs.runs().len(), runs.held()), (1, 10));
     }
 
     #[test]

@@ -1,64 +1,66 @@
-//! Where the cells of two runs go in their sum. With this plan each column is merged in a short loop of its own.
+//! Where the cells of several runs go in their sum. With this plan each column is added up once, in a short loop of its
+//! own.
 
+use clicktally_proto::counts::cell_counts::CellId;
+use clicktally_proto::counts::key_union::KeyUnion;
 use clicktally_proto::counts::window_cells::{Sparse, WindowCells};
+use clicktally_proto::radix_sort;
 
-pub(super) struct MergePlan {
-    /// For each of the two runs, the number that each of its cells has in the sum.
-    places: [Vec<u32>; 2],
-    cells: usize,
+pub(super) struct MergePlan<'a> {
+    runs: &'a [&'a WindowCells],
+    union: KeyUnion<CellId>,
 }
 
-impl MergePlan {
-    pub(super) fn of(one: &WindowCells, other: &WindowCells) -> MergePlan {
-        let (mut ours, mut theirs) = (vec![0; one.len()], vec![0; other.len()]);
-        let (mut left, mut right, mut next) = (0, 0, 0);
-        while left < one.len() && right < other.len() {
-            // Which cell comes first is unpredictable, so there is no branch. The later one gets a new place next time.
-            let (our_id, their_id) = (one.id(left), other.id(right));
-            (ours[left], theirs[right]) = (next, next);
-            left += usize::from(!their_id.is_before(our_id));
-            right += usize::from(!our_id.is_before(their_id));
-            next += 1;
-        }
-        for place in ours[left..].iter_mut().chain(&mut theirs[right..]) {
-            *place = next;
-            next += 1;
-        }
-        MergePlan { places: [ours, theirs], cells: next as usize }
+impl<'a> MergePlan<'a> {
+    pub(super) fn of(runs: &'a [&'a WindowCells]) -> MergePlan<'a> {
+        MergePlan { runs, union: KeyUnion::of(runs) }
     }
 
-    /// Merges columns with a value for each cell. An empty column has only default values, and so has the sum of two.
-    /// `add` gets the default as its first value where only the second run has the cell.
-    pub(super) fn dense<T: Copy + Default>(&self, [one, other]: [&[T]; 2], add: impl Fn(T, T) -> T) -> Vec<T> {
-        if one.is_empty() && other.is_empty() {
-            return Vec::new();
-        }
-        let mut merged = vec![T::default(); self.cells];
-        self.places[0].iter().zip(one).for_each(|(place, value)| merged[*place as usize] = *value);
-        for (place, value) in self.places[1].iter().zip(other) {
-            let held = &mut merged[*place as usize];
-            *held = add(*held, *value);
+    /// The ids of the cells of the sum, in order.
+    pub(super) fn ids(&self) -> &[CellId] {
+        &self.union.keys
+    }
+
+    /// For each run, the number that each of its cells has in the sum.
+    fn places(&self) -> impl Iterator<Item = &[u32]> {
+        let mut rest = self.union.places.as_slice();
+        self.runs.iter().map_while(move |run| rest.split_off(..run.len()))
+    }
+
+    /// Adds up columns with a value for each cell, one for each run. An empty column has only default values. `add`
+    /// gets the default as its first value where no earlier run has the cell.
+    pub(super) fn dense<T: Copy + Default>(
+        &self,
+        columns: impl Iterator<Item = impl AsRef<[T]>>,
+        add: impl Fn(T, T) -> T,
+    ) -> Vec<T> {
+        let mut merged = Vec::new();
+        for (places, column) in self.places().zip(columns).filter(|(_, column)| !column.as_ref().is_empty()) {
+            merged.resize(self.ids().len(), T::default());
+            for (place, value) in places.iter().zip(column.as_ref()) {
+                let held = &mut merged[*place as usize];
+                *held = add(*held, *value);
+            }
         }
         merged
     }
 
-    /// Merges columns in which few cells have a value.
-    pub(super) fn sparse<T: Clone>(&self, sides: [&Sparse<T>; 2], add: impl Fn(&mut T, &T)) -> Sparse<T> {
-        let placed =
-            |side: usize| sides[side].iter().map(move |(number, value)| (self.places[side][*number as usize], value));
-        let owned = |(place, value): (u32, &T)| (place, value.clone());
-        let mut merged = Vec::with_capacity(sides[0].len() + sides[1].len());
-        let mut other = placed(1).peekable();
-        for (place, mut value) in placed(0).map(owned) {
-            while let Some(before) = other.next_if(|(held, _)| *held < place) {
-                merged.push(owned(before));
-            }
-            if let Some((_, more)) = other.next_if(|(held, _)| *held == place) {
-                add(&mut value, more);
-            }
-            merged.push((place, value));
+    /// Adds up a column in which few cells have a value.
+    pub(super) fn sparse<T: Clone>(
+        &self,
+        column_of: fn(&WindowCells) -> &Sparse<T>,
+        add: impl Fn(&mut T, &T),
+    ) -> Sparse<T> {
+        let mut placed: Vec<(u32, &T)> = Vec::new();
+        for (places, run) in self.places().zip(self.runs) {
+            placed.extend(column_of(run).iter().map(|(number, value)| (places[*number as usize], value)));
         }
-        merged.extend(other.map(owned));
-        merged
+        radix_sort::sort_by_key(&mut placed, |(place, _)| place.into());
+        let sum = |of_cell: &[(u32, &T)]| {
+            let (place, mut sum) = (of_cell[0].0, of_cell[0].1.clone());
+            of_cell[1..].iter().for_each(|(_, more)| add(&mut sum, more));
+            (place, sum)
+        };
+        placed.chunk_by(|a, b| a.0 == b.0).map(sum).collect()
     }
 }

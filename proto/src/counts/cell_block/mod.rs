@@ -11,24 +11,34 @@
 //!          | guess ‖ exceptions ‖ { cells since the last one ‖ value }         the values that differ from the guess
 //! ```
 //!
-//! [`UserSketch::write_to`] writes the sketches. A column may follow a guess: one click; no invalid click; a cost for
+//! `UserSketch::write_to` writes the sketches. A column may follow a guess: one click; no invalid click; a cost for
 //! no click or for every click; a user for no click or for every click. Only cells that have cost sums and sketches
 //! list them.
 //!
 //! If any cell has dimensions, those of each cell come before the clicks. A 2 announces them, because no column of
 //! clicks begins with it.
+//!
+//! That is the plain form, which every build reads. The compact form saves bytes and time
+//! (`docs/decisions/083-compact-checkpoints.md`):
+//!
+//! ```text
+//! block  = 0 ‖ 0 ‖ ads ‖ { campaign } ‖ { window }        a dictionary of ads, which may be empty
+//! window = … ‖ cells ‖ { place − place before } ‖ …       instead of { campaign }, if the dictionary has ads
+//!        | … ‖ 3 ‖ dimensions ‖ clicks ‖ …                if all cells have the same dimensions
+//!        | … ‖ 4 ‖ { dimensions } ‖ clicks ‖ …            three bytes each, lowest first, if that is enough
+//! ```
+
+mod reader;
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::counts::cell_counts::{CellDelta, CostSum};
-use crate::counts::dimensions::Dimensions;
-use crate::counts::user_mark::REGISTERS;
-use crate::counts::user_sketch::UserSketch;
+use crate::counts::cell_counts::CellDelta;
+use crate::counts::key_union::KeyUnion;
 use crate::counts::window_cells::{Sparse, WindowCells};
-use crate::event_time::Minute;
+use crate::fault::{Mutant, is_broken};
+use crate::identity::id_text::is_of_text;
 use crate::identity::ids::{AdId, CampaignId};
-use crate::money::Micros;
 use crate::varint;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +59,15 @@ const CELL_BYTES_USUAL: usize = 20;
 /// Says that the dimensions of the cells follow.
 const HAS_DIMENSIONS: u64 = 2;
 
+/// Says that all cells have the dimensions that follow. Only in a compact block.
+const SHARES_DIMENSIONS: u64 = 3;
+/// Says that the dimensions of the cells follow in [`NARROW_BYTES`] each, which is enough for all that name no region.
+/// Only in a compact block.
+const NARROW_DIMENSIONS: u64 = 4;
+const NARROW_BYTES: usize = 3;
+/// How a compact block begins. A plain one never does, because no window is empty.
+const COMPACT: [u8; 2] = [0, 0];
+
 /// The most probable value of a column, given the clicks of its cell.
 type Guess = fn(u64) -> u64;
 
@@ -61,8 +80,27 @@ const MARKS: [Guess; 2] = [|_| 0, |clicks| clicks];
 impl CellBlock {
     /// Takes windows in order of time, none empty. Ids are below 2^63, and cost sums are not negative.
     pub fn pack_windows(windows: &[WindowCells]) -> CellBlock {
+        CellBlock::pack_as(windows, false)
+    }
+
+    /// As [`CellBlock::pack_windows`], in the form that older builds cannot read.
+    pub fn pack_compactly(windows: &[WindowCells]) -> CellBlock {
+        CellBlock::pack_as(windows, true)
+    }
+
+    pub fn is_compact(&self) -> bool {
+        self.packed.starts_with(&COMPACT)
+    }
+
+    fn pack_as(windows: &[WindowCells], is_compact: bool) -> CellBlock {
         let cells: usize = windows.iter().map(WindowCells::len).sum();
         let mut packed = Vec::with_capacity(cells * CELL_BYTES_USUAL + 64);
+        let dictionary = (is_compact && needs_dictionary(windows)).then(|| KeyUnion::of(windows));
+        if is_compact {
+            packed.extend(COMPACT);
+            write_ids(dictionary.as_ref().map_or(&[], |dictionary| &dictionary.keys), &mut packed);
+        }
+        let mut places = dictionary.as_ref().map(|dictionary| dictionary.places.as_slice());
         let mut minute_before = None;
         for window in windows {
             let minute = u64::from(window.minute.0);
@@ -70,7 +108,12 @@ impl CellBlock {
             assert!(!window.is_empty(), "an empty window would not unpack");
             varint::write(minute - minute_before.unwrap_or(0), &mut packed);
             minute_before = Some(minute);
-            write_window(window, &mut packed);
+            match places.as_mut().and_then(|places| places.split_off(..window.len())) {
+                Some(places) => write_places(places, &mut packed),
+                None => write_ids(&window.ids, &mut packed),
+            }
+            write_dimensions(window, is_compact, &mut packed);
+            write_counts(window, &mut packed);
         }
         CellBlock { packed }
     }
@@ -90,19 +133,7 @@ impl CellBlock {
 
     /// Returns the windows in order of time. None is empty.
     pub fn unpack_windows(&self) -> Result<Vec<WindowCells>, DamagedCells> {
-        let mut reader = Reader { packed: &self.packed, at: 0 };
-        let mut windows: Vec<WindowCells> = Vec::new();
-        while reader.at < self.packed.len() {
-            let step = reader.next()?;
-            let before = windows.last().map(|window| u64::from(window.minute.0));
-            // A repeated minute would repeat cells.
-            if before.is_some() && step == 0 {
-                return Err(reader.damaged());
-            }
-            let minute = before.unwrap_or(0).checked_add(step).and_then(|minute| u32::try_from(minute).ok());
-            windows.push(reader.read_window(Minute(minute.ok_or(reader.damaged())?))?);
-        }
-        Ok(windows)
+        reader::read_windows(&self.packed)
     }
 
     /// Returns the cells in the order of their keys.
@@ -115,13 +146,16 @@ impl CellBlock {
     }
 }
 
-fn write_window(window: &WindowCells, packed: &mut Vec<u8>) {
-    write_ids(&window.ids, packed);
-    if !window.dimensions.is_empty() {
-        assert_eq!(window.dimensions.len(), window.ids.len(), "every cell has dimensions, or none has");
-        varint::write(HAS_DIMENSIONS, packed);
-        write_dimensions(&window.dimensions, packed);
-    }
+/// A shard that catches up meets the same ads minute after minute, and the id of a text takes nine bytes. Numbers are
+/// short as they are, and a shard that keeps up has most cells in one minute.
+fn needs_dictionary(windows: &[WindowCells]) -> bool {
+    // The ids of texts are the largest ones.
+    let has_texts = |window: &WindowCells| window.ids.last().is_some_and(|ids| is_of_text(ids.0.max(ids.1)));
+    let cells: usize = windows.iter().map(WindowCells::len).sum();
+    windows.iter().any(has_texts) && windows.iter().all(|window| 2 * window.len() < cells)
+}
+
+fn write_counts(window: &WindowCells, packed: &mut Vec<u8>) {
     let clicks = &window.clicks;
     assert_eq!(clicks.len(), window.ids.len(), "every cell has clicks");
     write_column(clicks, clicks.iter().copied(), &CLICKS, packed);
@@ -155,13 +189,28 @@ fn write_ids(ids: &[(CampaignId, AdId)], packed: &mut Vec<u8>) {
     }
 }
 
-fn write_dimensions(dimensions: &[Dimensions], packed: &mut Vec<u8>) {
-    if dimensions.iter().all(|of_cell| *of_cell == dimensions[0]) {
-        let mut each = Vec::new();
-        varint::write(dimensions[0].number().into(), &mut each);
-        packed.extend(each.repeat(dimensions.len()));
+fn write_places(places: &[u32], packed: &mut Vec<u8>) {
+    varint::write(places.len() as u64, packed);
+    let mut before = 0;
+    for place in places {
+        varint::write(u64::from(place - before), packed);
+        before = *place;
+    }
+}
+
+fn write_dimensions(window: &WindowCells, is_compact: bool, packed: &mut Vec<u8>) {
+    let Some(first) = window.dimensions.first() else { return };
+    assert_eq!(window.dimensions.len(), window.ids.len(), "every cell has dimensions, or none has");
+    let numbers = window.dimensions.iter().map(|of_cell| of_cell.number());
+    if is_compact && (numbers.clone().all(|number| number == first.number()) || is_broken(Mutant::DimensionsShared)) {
+        varint::write(SHARES_DIMENSIONS, packed);
+        varint::write(first.number().into(), packed);
+    } else if is_compact && numbers.clone().fold(0, u32::max) < 1 << (8 * NARROW_BYTES) {
+        varint::write(NARROW_DIMENSIONS, packed);
+        packed.extend(numbers.map(u32::to_le_bytes).flat_map(|[low, middle, high, _]| [low, middle, high]));
     } else {
-        dimensions.iter().for_each(|of_cell| varint::write(of_cell.number().into(), packed));
+        varint::write(HAS_DIMENSIONS, packed);
+        numbers.for_each(|number| varint::write(number.into(), packed));
     }
 }
 
@@ -199,180 +248,6 @@ fn write_column(clicks: &[u64], values: impl Iterator<Item = u64> + Clone, guess
     }
 }
 
-struct Reader<'a> {
-    packed: &'a [u8],
-    at: usize,
-}
-
-impl Reader<'_> {
-    fn damaged(&self) -> DamagedCells {
-        DamagedCells { at: self.at }
-    }
-
-    #[inline(always)]
-    fn next(&mut self) -> Result<u64, DamagedCells> {
-        let damaged = self.damaged();
-        varint::read(self.packed, &mut self.at).ok_or(damaged)
-    }
-
-    /// A number of items that take at least a byte each. The check keeps damaged bytes from reserving gigabytes.
-    fn next_length(&mut self) -> Result<usize, DamagedCells> {
-        let damaged = self.damaged();
-        let length = usize::try_from(self.next()?).ok();
-        length.filter(|length| *length <= self.packed.len() - self.at).ok_or(damaged)
-    }
-
-    fn read_window(&mut self, minute: Minute) -> Result<WindowCells, DamagedCells> {
-        let (ids, repeats_an_ad) = self.read_ids()?;
-        let dimensions = self.read_dimensions(ids.len())?;
-        // Cells of one ad differ in their dimensions, and are in the order of those.
-        let is_ordered = |at: usize| (ids[at - 1] != ids[at]) | (dimensions.get(at - 1) < dimensions.get(at));
-        if repeats_an_ad && !(1..ids.len()).all(is_ordered) {
-            return Err(self.damaged());
-        }
-        let clicks = self.read_clicks(ids.len())?;
-        let invalid_clicks = self.read_sparse(&clicks, &INVALID)?;
-        let mut costs = Vec::new();
-        for (number, count) in self.read_sparse(&clicks, &COSTS)? {
-            costs.push((number, CostSum { sum_micros: self.read_micros()?, count }));
-        }
-        let mut users = Vec::new();
-        for (number, marks) in self.read_sparse(&clicks, &MARKS)? {
-            users.push((number, self.read_sketch(marks)?));
-        }
-        Ok(WindowCells { minute, ids, dimensions, clicks, invalid_clicks, costs, users })
-    }
-
-    /// Empty if no cell has any.
-    #[inline(never)]
-    fn read_dimensions(&mut self, cells: usize) -> Result<Vec<Dimensions>, DamagedCells> {
-        let before = self.at;
-        if self.next()? != HAS_DIMENSIONS {
-            self.at = before;
-            return Ok(Vec::new());
-        }
-        let start = self.at;
-        let mut dimensions = vec![self.next_dimensions()?; cells];
-        let width = self.at - start;
-        match self.packed.get(start..start + cells * width) {
-            // All cells are alike, as where senders name only their one country.
-            Some(column) if column.starts_with(&column[width..]) => self.at = start + column.len(),
-            _ => {
-                for of_cell in &mut dimensions[1..] {
-                    *of_cell = self.next_dimensions()?;
-                }
-            }
-        }
-        if dimensions.iter().all(|of_cell| *of_cell == Dimensions::NONE) { Err(self.damaged()) } else { Ok(dimensions) }
-    }
-
-    #[inline(always)]
-    fn next_dimensions(&mut self) -> Result<Dimensions, DamagedCells> {
-        u32::try_from(self.next()?).ok().and_then(Dimensions::from_number).ok_or(self.damaged())
-    }
-
-    /// Also returns whether some ad may have several cells.
-    #[inline(never)]
-    fn read_ids(&mut self) -> Result<(Vec<(CampaignId, AdId)>, bool), DamagedCells> {
-        let mut left = self.next_length()?;
-        if left == 0 || u32::try_from(left).is_err() {
-            return Err(self.damaged());
-        }
-        let mut ids = Vec::with_capacity(left);
-        let (mut campaign_id, mut repeats_an_ad) = (0_u64, false);
-        while left > 0 {
-            let step = self.next()?;
-            if step >> 1 == 0 && !ids.is_empty() {
-                return Err(self.damaged());
-            }
-            campaign_id = campaign_id.checked_add(step >> 1).ok_or(self.damaged())?;
-            let ads = if step & 1 == 0 { 1 } else { self.next_length()?.saturating_add(2) };
-            left = left.checked_sub(ads).ok_or(self.damaged())?;
-            let mut ad_id = 0_u64;
-            let (packed, mut at) = (self.packed, self.at);
-            for _ in 0..ads {
-                let step = varint::read_of_any_length(packed, &mut at).ok_or(DamagedCells { at })?;
-                repeats_an_ad |= step == 0;
-                ad_id = ad_id.checked_add(step).ok_or(DamagedCells { at })?;
-                ids.push((campaign_id, ad_id));
-            }
-            self.at = at;
-        }
-        Ok((ids, repeats_an_ad))
-    }
-
-    fn read_form(&mut self, guesses: &[Guess]) -> Result<Option<Guess>, DamagedCells> {
-        match usize::try_from(self.next()?).map_err(|_| self.damaged())? {
-            0 => Ok(None),
-            form => guesses.get(form - 1).copied().map(Some).ok_or(self.damaged()),
-        }
-    }
-
-    /// Hands over the number and value of each cell that differs from the guess.
-    fn read_exceptions(&mut self, cells: usize, mut take: impl FnMut(usize, u64)) -> Result<(), DamagedCells> {
-        let mut next = 0_usize;
-        for _ in 0..self.next_length()? {
-            let skipped = usize::try_from(self.next()?).map_err(|_| self.damaged())?;
-            let at = next.checked_add(skipped).filter(|at| *at < cells).ok_or(self.damaged())?;
-            take(at, self.next()?);
-            next = at + 1;
-        }
-        Ok(())
-    }
-
-    fn read_clicks(&mut self, cells: usize) -> Result<Vec<u64>, DamagedCells> {
-        let Some(guess) = self.read_form(&CLICKS)? else {
-            return (0..cells).map(|_| self.next()).collect();
-        };
-        let mut clicks = vec![guess(0); cells];
-        self.read_exceptions(cells, |at, value| clicks[at] = value)?;
-        Ok(clicks)
-    }
-
-    /// The values of one column, without zeros.
-    fn read_sparse(&mut self, clicks: &[u64], guesses: &[Guess]) -> Result<Sparse<u64>, DamagedCells> {
-        let mut column = Vec::new();
-        let mut put = |number: usize, value: u64| {
-            if value > 0 {
-                column.push((number as u32, value));
-            }
-        };
-        match self.read_form(guesses)? {
-            None => {
-                for number in 0..clicks.len() {
-                    put(number, self.next()?);
-                }
-            }
-            Some(guess) => {
-                // Where the guess is that no cell has a value, read only the exceptions.
-                let mut guessed = if guess(1) == 0 { &[][..] } else { clicks }.iter().enumerate().peekable();
-                self.read_exceptions(clicks.len(), |at, value| {
-                    while let Some((number, clicks)) = guessed.next_if(|(number, _)| *number < at) {
-                        put(number, guess(*clicks));
-                    }
-                    guessed.next_if(|(number, _)| *number == at);
-                    put(at, value);
-                })?;
-                guessed.for_each(|(number, clicks)| put(number, guess(*clicks)));
-            }
-        }
-        Ok(column)
-    }
-
-    fn read_micros(&mut self) -> Result<Micros, DamagedCells> {
-        Micros::try_from(self.next()?).map_err(|_| self.damaged())
-    }
-
-    fn read_sketch(&mut self, marks: u64) -> Result<UserSketch, DamagedCells> {
-        let damaged = self.damaged();
-        let marks = usize::try_from(marks).ok().filter(|marks| *marks <= REGISTERS).ok_or(damaged)?;
-        let end = self.at + UserSketch::bytes_of(marks);
-        let sketch = self.packed.get(self.at..end).and_then(|bytes| UserSketch::from_bytes(bytes).ok());
-        self.at = end;
-        sketch.filter(|sketch| sketch.marks() == marks).ok_or(damaged)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
@@ -380,8 +255,12 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::counts::cell_counts::{CellId, CellKey, Counts};
+    use crate::counts::cell_counts::{CellId, CellKey, CostSum, Counts};
+    use crate::counts::dimensions::Dimensions;
     use crate::counts::user_mark::UserMark;
+    use crate::counts::user_sketch::UserSketch;
+    use crate::event_time::Minute;
+    use crate::identity::id_text::{TEXT_IDS_FROM, id_of};
 
     /// By minute, campaign, ad and dimensions.
     type Raw = BTreeMap<(u32, u64, u64, u32), Counts>;
@@ -400,9 +279,18 @@ mod tests {
         sketch
     }
 
+    fn compact(plain: &CellBlock) -> CellBlock {
+        CellBlock::pack_compactly(&plain.unpack_windows().unwrap())
+    }
+
+    /// A number, or the id of a text.
+    fn id(count: u64) -> impl Strategy<Value = u64> {
+        prop_oneof![0..count, TEXT_IDS_FROM..TEXT_IDS_FROM + count]
+    }
+
     /// In many blocks no cell has any.
     fn dimensions() -> impl Strategy<Value = u32> {
-        prop_oneof![8 => Just(0_u32), 1 => 0_u32..3, 1 => Just(3_907_015_679)]
+        prop_oneof![8 => Just(0_u32), 2 => 0_u32..3, 1 => (1_u32 << 24) - 2..1 << 24, 1 => prop_oneof![Just(1 << 24), Just(3_907_015_679)]]
     }
 
     prop_compose! {
@@ -421,12 +309,15 @@ mod tests {
     proptest! {
         #[test]
         fn unpacking_returns_the_sorted_cells(
-            raw in proptest::collection::btree_map((0_u32..5, 0_u64..4, 0_u64..1_000, dimensions()), counts(), 0..60)
+            raw in proptest::collection::btree_map((0_u32..5, id(2), prop_oneof![id(3), id(1_000)], dimensions()), counts(), 0..60)
         ) {
             let sorted = cells_of(raw);
             let mut shuffled = sorted.clone();
             shuffled.reverse();
-            prop_assert_eq!(CellBlock::pack(&mut shuffled).unpack().unwrap(), sorted);
+            let plain = CellBlock::pack(&mut shuffled);
+            prop_assert_eq!(&plain.unpack().unwrap(), &sorted);
+            prop_assert_eq!(compact(&plain).unpack().unwrap(), sorted);
+            prop_assert!(compact(&plain).is_compact() && !plain.is_compact());
         }
 
         #[test]
@@ -440,13 +331,14 @@ mod tests {
 
         #[test]
         fn a_flipped_byte_never_panics(
-            raw in proptest::collection::btree_map((0_u32..3, 0_u64..4, 0_u64..99, dimensions()), counts(), 1..20),
-            at in any::<prop::sample::Index>(), value in any::<u8>(),
+            raw in proptest::collection::btree_map((0_u32..4, id(2), id(9), dimensions()), counts(), 1..20),
+            at in any::<prop::sample::Index>(), value in prop_oneof![0_u8..4, any::<u8>()], is_compact in any::<bool>(),
         ) {
-            let mut block = CellBlock::pack(&mut cells_of(raw));
+            let plain = CellBlock::pack(&mut cells_of(raw));
+            let mut block = if is_compact { compact(&plain) } else { plain };
             let at = at.index(block.packed.len());
             block.packed[at] = value;
-            let _ = block.unpack();
+            prop_assert!(block.unpack().unwrap_or_default().is_sorted_by(|a, b| a.key < b.key), "the same cell twice");
         }
     }
 
@@ -481,6 +373,24 @@ mod tests {
             }
         }
         cells_of(cells)
+    }
+
+    #[test]
+    fn the_same_texts_in_twenty_minutes_take_a_fifth_of_the_bytes_in_the_compact_form() {
+        let dimensions = Dimensions::of([b"desktop", b"PT", b"11", b"banner"]);
+        let of_texts = |cell: &CellDelta, minute| {
+            let [campaign_id, ad_id] =
+                [cell.key.id.campaign_id, cell.key.id.ad_id].map(|id| id_of(&format!("a{id}")).unwrap());
+            CellDelta {
+                key: CellKey { minute: Minute(minute), id: CellId { campaign_id, ad_id, dimensions } },
+                counts: cell.counts.clone(),
+            }
+        };
+        let share = share_of_a_shard(10_000, false);
+        let mut cells: Vec<CellDelta> =
+            share.iter().flat_map(|cell| (0..20).map(move |minute| of_texts(cell, minute))).collect();
+        let plain = CellBlock::pack(&mut cells);
+        assert!(compact(&plain).packed_bytes() * 5 < plain.packed_bytes());
     }
 
     #[test]

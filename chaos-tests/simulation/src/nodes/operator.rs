@@ -187,8 +187,9 @@ async fn carry_out(groups: &[Group], node: NodeId, chore: Chore, voters: usize) 
         }
     }
     // Until no vote is missing, a group may not survive the loss of another disk. A node gets no vote before it is a
-    // member of every group.
-    chore != Chore::Return || groups.iter().all(|group| group.status().voters.len() >= voters)
+    // member of every group. During a change, the voters that go are listed together with those that come.
+    let has_all_votes = |group: &Group| !group.reign().is_changing && group.status().voters.len() >= voters;
+    chore != Chore::Return || groups.iter().all(has_all_votes)
 }
 
 async fn add(group: &Group, node: NodeId) -> bool {

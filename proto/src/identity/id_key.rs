@@ -168,7 +168,7 @@ const SHELVES_MAX: usize = 1 << 16;
 struct Memory(Vec<Shelf>);
 
 thread_local! {
-    /// Of ads, and of campaigns, which are fewer.
+    /// The first has the ads, and the second the campaigns, which are fewer.
     static MEMORIES: RefCell<[Memory; 2]> = const { RefCell::new([Memory(Vec::new()), Memory(Vec::new())]) };
 }
 

@@ -6,8 +6,8 @@
 //!
 //! 1. If all runs together have [`NEWER_MAX`] + 1 times the cells of the oldest run, they are merged into one. This
 //!    bounds the memory of a minute, and each cell is merged a logarithmic number of times. The bound is exceeded for
-//!    a moment if many windows are due with one checkpoint ([`MergeAllowance`]). A compact checkpoint is large, and
-//!    shares few cells with those of other shards. It merges only once there are more runs than shards.
+//!    a moment if many windows are due with one checkpoint ([`MergeAllowance`]). A compact checkpoint merges only once
+//!    there are more runs than shards, because shards that catch up bring one run each.
 //! 2. A minute has at most [`RUNS_MAX`] runs. At one more, the newer half is merged, with each older run that is at
 //!    most twice as large as all newer ones together.
 

@@ -40,6 +40,9 @@ const LEADERS_BACKOFF_MIN: Duration = Duration::from_millis(50);
 const LEADERS_BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// After this long without a question for leaders, the next one is asked at once.
 const LEADERS_QUIET: Duration = Duration::from_secs(5);
+/// Known leaders are asked for again after this long. A broker may not know that it has lost a partition, and then
+/// gives neither an error nor records.
+const LEADERS_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// Fetches until dropped.
 #[derive(Debug)]
@@ -146,14 +149,18 @@ async fn supervise(shared: Arc<Shared>) {
     }
 }
 
-/// Learns the leaders when some are wanted, and keeps one task for each broker. Returns if one of those panics.
+/// Learns the leaders when some are wanted or they are old, and keeps one task for each broker. Returns if one of those
+/// panics.
 async fn keep_leaders(shared: Arc<Shared>) -> JoinError {
     let mut brokers: BTreeSet<BrokerId> = BTreeSet::new();
     let mut asking: JoinSet<BrokerId> = JoinSet::new();
     let (mut backoff, mut asked_last) = (LEADERS_BACKOFF_MIN, None);
+    let mut ages = tokio::time::interval_at(Instant::now() + LEADERS_AGE_MAX, LEADERS_AGE_MAX);
     loop {
+        let mut are_old = false;
         tokio::select! {
             () = shared.leaders_wanted.notified() => {}
+            _ = ages.tick() => are_old = !shared.feeds.lock().is_empty(),
             Some(ended) = asking.join_next() => match ended {
                 Ok(broker) => {
                     brokers.remove(&broker);
@@ -161,7 +168,7 @@ async fn keep_leaders(shared: Arc<Shared>) -> JoinError {
                 Err(error) => return error,
             },
         }
-        if shared.is_any_leader_unknown() {
+        if are_old || shared.is_any_leader_unknown() {
             match asked_last {
                 Some(last) if Instant::now() - last < LEADERS_QUIET => {
                     tokio::time::sleep_until(last + backoff).await;
@@ -171,6 +178,7 @@ async fn keep_leaders(shared: Arc<Shared>) -> JoinError {
             }
             shared.learn_leaders().await;
             asked_last = Some(Instant::now());
+            ages.reset();
             if shared.is_any_leader_unknown() {
                 shared.leaders_wanted.notify_one();
             }

@@ -1,4 +1,4 @@
-//! A broker that answers each Fetch as a test tells it to, for answers that a real broker does not give on demand.
+//! A broker that answers as a test tells it to, for answers that a real broker does not give on demand.
 
 use std::sync::{Arc, Mutex};
 
@@ -11,7 +11,8 @@ use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use kafka_protocol::messages::{
-    ApiKey, ApiVersionsResponse, BrokerId, FetchRequest, FetchResponse, MetadataResponse, ResponseHeader, TopicName,
+    ApiKey, ApiVersionsResponse, BrokerId, FetchRequest, FetchResponse, MetadataRequest, MetadataResponse,
+    ResponseHeader, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes, decode_request_header_from_buffer};
 use kafka_protocol::records::{Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType};
@@ -20,8 +21,12 @@ use tokio::net::{TcpListener, TcpStream};
 
 const PARTITIONS: i32 = 16;
 
-/// The answer for one partition of a Fetch.
-type Script = dyn FnMut(&FetchPartition) -> PartitionData + Send;
+struct Script {
+    /// The answer for one partition of a Fetch.
+    fetch: Box<dyn FnMut(&FetchPartition) -> PartitionData + Send>,
+    /// Changes the usual answer to a question for the leaders.
+    leaders: Box<dyn FnMut(&mut MetadataResponse) + Send>,
+}
 
 /// Serves until the runtime of the test ends.
 pub(crate) struct ScriptedBroker {
@@ -29,10 +34,13 @@ pub(crate) struct ScriptedBroker {
 }
 
 impl ScriptedBroker {
-    pub(crate) async fn start(script: impl FnMut(&FetchPartition) -> PartitionData + Send + 'static) -> ScriptedBroker {
+    pub(crate) async fn start(
+        leaders: impl FnMut(&mut MetadataResponse) + Send + 'static,
+        fetch: impl FnMut(&FetchPartition) -> PartitionData + Send + 'static,
+    ) -> ScriptedBroker {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let script: Arc<Mutex<Script>> = Arc::new(Mutex::new(script));
+        let script = Arc::new(Mutex::new(Script { fetch: Box::new(fetch), leaders: Box::new(leaders) }));
         tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
@@ -55,13 +63,21 @@ async fn serve(mut stream: TcpStream, port: u16, script: Arc<Mutex<Script>>) -> 
         let mut answer = BytesMut::new();
         match ApiKey::try_from(header.request_api_key).unwrap() {
             ApiKey::ApiVersions => write(&mut answer, header.correlation_id, version, &versions()),
-            ApiKey::Metadata => write(&mut answer, header.correlation_id, version, &metadata(port)),
+            ApiKey::Metadata => {
+                let mut leaders = metadata(port);
+                // The client library asks in the background, too, and names no topic.
+                let topics = MetadataRequest::decode(&mut question, version).ok().and_then(|asked| asked.topics);
+                if topics.is_some_and(|topics| !topics.is_empty()) {
+                    (script.lock().unwrap().leaders)(&mut leaders);
+                }
+                write(&mut answer, header.correlation_id, version, &leaders);
+            }
             ApiKey::Fetch => {
                 let question = FetchRequest::decode(&mut question, version).unwrap();
                 let asked = question.topics.iter().flat_map(|topic| &topic.partitions);
                 let partitions = {
-                    let mut script = script.lock().unwrap();
-                    asked.map(|partition| script(partition).with_partition_index(partition.partition)).collect()
+                    let fetch = &mut script.lock().unwrap().fetch;
+                    asked.map(|partition| fetch(partition).with_partition_index(partition.partition)).collect()
                 };
                 let topic = FetchableTopicResponse::default().with_topic(topic()).with_partitions(partitions);
                 write(

@@ -9,6 +9,7 @@ use clicktally_proto::click_log::{ClickLog, LogError, ShardReader};
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::next_move::NextMove;
 use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::MetadataResponse;
 use kafka_protocol::messages::fetch_request::FetchPartition;
 use kafka_protocol::messages::fetch_response::{EpochEndOffset, PartitionData};
 
@@ -17,7 +18,14 @@ use crate::scripted_broker::{ScriptedBroker, answer, batch};
 use crate::settings;
 
 async fn log_of(script: impl FnMut(&FetchPartition) -> PartitionData + Send + 'static) -> KafkaLog {
-    let broker = ScriptedBroker::start(script).await;
+    log_with_leaders(|_| {}, script).await
+}
+
+async fn log_with_leaders(
+    leaders: impl FnMut(&mut MetadataResponse) + Send + 'static,
+    fetch: impl FnMut(&FetchPartition) -> PartitionData + Send + 'static,
+) -> KafkaLog {
+    let broker = ScriptedBroker::start(leaders, fetch).await;
     KafkaLog::connect(settings(broker.address, 1, FetchBy::Direct)).unwrap()
 }
 
@@ -178,6 +186,39 @@ async fn a_leader_that_moved_is_looked_for_and_nothing_is_missed() {
     let mut reader = log.open(SHARD, 40, None).unwrap();
     let seen = read(&mut *reader, 6).await.unwrap();
     assert!(seen.iter().map(|(offset, _)| *offset).eq(40..46));
+}
+
+/// Kafka looks up the leaders first and the living brokers afterwards. A broker may be fenced in between.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_without_an_address_is_looked_for_again() {
+    let mut is_first = true;
+    let leaders = move |leaders: &mut MetadataResponse| {
+        if std::mem::take(&mut is_first) {
+            leaders.brokers.clear();
+        }
+    };
+    let log = log_with_leaders(leaders, |asked| answer(&[small(&[asked.fetch_offset])])).await;
+    let mut reader = log.open(SHARD, 0, None).unwrap();
+    assert_eq!(read(&mut *reader, 1).await.unwrap().len(), 1);
+}
+
+/// A broker that is cut off from its controller believes that it still leads. It gives no error, and no records.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_does_not_know_of_its_successor_is_left() {
+    const NEXT_EPOCH: i32 = 4;
+    let mut is_first = true;
+    let leaders = move |leaders: &mut MetadataResponse| {
+        if !std::mem::take(&mut is_first) {
+            leaders.topics[0].partitions.iter_mut().for_each(|partition| partition.leader_epoch = NEXT_EPOCH);
+        }
+    };
+    let fetch = |asked: &FetchPartition| match asked.current_leader_epoch {
+        NEXT_EPOCH => answer(&[small(&[asked.fetch_offset])]),
+        _ => answer(&[]),
+    };
+    let log = log_with_leaders(leaders, fetch).await;
+    let mut reader = log.open(SHARD, 0, None).unwrap();
+    assert_eq!(read(&mut *reader, 1).await.unwrap().len(), 1);
 }
 
 /// Counts answers: the fetcher stops asking for a partition whose reader does not read, and still serves the others.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::checkpoint::{Checkpoint, Epoch};
 use crate::counts::cell_block::CellBlock;
+use crate::counts::window_cells::WindowCells;
 use crate::delivery::{Closed, Delivery};
 use crate::event_time::{EventTimeRules, UnixMillis};
 use crate::identity::cluster_id::ClusterId;
@@ -189,7 +190,7 @@ impl Command {
             }
             Command::CompactCheckpoint { checkpoint, charges, signed } => {
                 let windows = checkpoint.cells.unpack_windows().ok()?;
-                let has_dimensions = windows.iter().any(|window| !window.dimensions.is_empty());
+                let has_dimensions = windows.iter().any(WindowCells::has_dimensions);
                 let plain = Checkpoint { cells: CellBlock::pack_windows(&windows), ..checkpoint.clone() };
                 Some(Command::count(plain, has_dimensions, charges.clone(), signed.clone()))
             }

@@ -430,7 +430,7 @@ impl ShardState {
             .map(|(minute, mut places)| SeenBlock::pack(minute, &mut places))
             .collect();
         self.seen.sweep(&horizon);
-        let has_dimensions = cells.iter().any(|window| !window.dimensions.is_empty());
+        let has_dimensions = cells.iter().any(WindowCells::has_dimensions);
         let partials = cells.iter().map(|window| window.len() as u64).sum();
         let pack = if partials < COMPACT_CELLS_MIN { CellBlock::pack_windows } else { CellBlock::pack_compactly };
         let checkpoint = Checkpoint {

@@ -144,7 +144,8 @@ mod tests {
             let decoded = || LazyTexts::decode(&record, &mut Vec::new()).unwrap();
             let mut all = decoded();
             for (index, click) in clicks.iter().enumerate() {
-                let expected = Some(texts_of_row(&Row::of(click)));
+                let (ad, campaign) = (click.ad_text.as_bytes(), click.campaign_text.as_bytes());
+                let expected = Some(ClickTexts { ad, campaign, token: &click.impression_token });
                 assert_eq!((all.of(index), decoded().of(index)), (expected, expected), "click {index}");
             }
             assert_eq!((all.of(clicks.len()), decoded().of(clicks.len())), (None, None));

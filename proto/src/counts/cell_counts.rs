@@ -72,8 +72,7 @@ impl CellId {
     /// As `self < other`, without branches: it is unpredictable in which part two ids differ.
     #[inline(always)]
     pub fn is_before(self, other: CellId) -> bool {
-        let joined = |id: CellId| u128::from(id.campaign_id) << u64::BITS | u128::from(id.ad_id);
-        let (ours, theirs) = (joined(self), joined(other));
+        let (ours, theirs) = (joined((self.campaign_id, self.ad_id)), joined((other.campaign_id, other.ad_id)));
         (ours < theirs) | (ours == theirs) & (self.dimensions.number() < other.dimensions.number())
     }
 
@@ -81,6 +80,12 @@ impl CellId {
     pub fn plain(campaign_id: CampaignId, ad_id: AdId) -> CellId {
         CellId { campaign_id, ad_id, dimensions: Dimensions::NONE }
     }
+}
+
+/// One number that is ordered as the two ids are.
+#[inline(always)]
+pub(crate) fn joined((campaign_id, ad_id): (CampaignId, AdId)) -> u128 {
+    u128::from(campaign_id) << u64::BITS | u128::from(ad_id)
 }
 
 /// Ordered by minute first, so that a window's cells are adjacent.

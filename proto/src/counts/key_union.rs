@@ -5,7 +5,7 @@
 use std::borrow::Borrow;
 use std::hint::select_unpredictable;
 
-use crate::counts::cell_counts::CellId;
+use crate::counts::cell_counts::{CellId, joined};
 use crate::counts::window_cells::WindowCells;
 use crate::identity::ids::{AdId, CampaignId};
 
@@ -36,7 +36,6 @@ impl CellsKey for (CampaignId, AdId) {
 
     #[inline(always)]
     fn precedes(self, other: Self) -> bool {
-        let joined = |(campaign_id, ad_id): Self| u128::from(campaign_id) << u64::BITS | u128::from(ad_id);
         joined(self) < joined(other)
     }
 }

@@ -41,6 +41,11 @@ impl WindowCells {
         self.ids.is_empty()
     }
 
+    /// Whether any cell has.
+    pub fn has_dimensions(&self) -> bool {
+        !self.dimensions.is_empty()
+    }
+
     /// The number must be below [`WindowCells::len`].
     #[inline]
     pub fn id(&self, number: usize) -> CellId {
@@ -62,7 +67,7 @@ impl WindowCells {
         assert!(self.last_id().is_none_or(|last| last < id), "cell {id:?} is out of order");
         let Counts { clicks, invalid_clicks, costs, users } = counts;
         let number = self.ids.len() as u32;
-        if id.dimensions != Dimensions::NONE || !self.dimensions.is_empty() {
+        if id.dimensions != Dimensions::NONE || self.has_dimensions() {
             self.dimensions.resize(self.ids.len(), Dimensions::NONE);
             self.dimensions.push(id.dimensions);
         }

@@ -30,6 +30,10 @@ const TEXT_BYTES: u64 = 64;
 type Part = HashMap<u64, Arc<str>, FixedState>;
 const PARTS: usize = 256;
 
+fn part_of(id: u64) -> usize {
+    id as usize % PARTS
+}
+
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct IdTexts {
     /// Those of the catalogue are under `None`.
@@ -71,11 +75,11 @@ impl TextCharge {
 
 impl Table {
     fn get(&self, id: u64) -> Option<&Arc<str>> {
-        self.parts[usize::from(id as u8)].get(&id)
+        self.parts[part_of(id)].get(&id)
     }
 
     fn insert(&mut self, id: u64, text: Arc<str>) -> bool {
-        let Entry::Vacant(free) = Arc::make_mut(&mut self.parts[usize::from(id as u8)]).entry(id) else { return false };
+        let Entry::Vacant(free) = Arc::make_mut(&mut self.parts[part_of(id)]).entry(id) else { return false };
         self.charge.add(free.insert(text));
         true
     }
@@ -121,7 +125,7 @@ impl IdTexts {
         let table = self.tables.entry(span).or_default();
         let added = new.len();
         // Part by part, so that each is fetched from memory once.
-        new.sort_unstable_by_key(|(id, _)| *id as u8);
+        new.sort_unstable_by_key(|(id, _)| part_of(*id));
         for (id, text) in new {
             assert!(table.insert(id, text), "the text of {id} is new in its span");
         }

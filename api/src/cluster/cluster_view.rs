@@ -71,6 +71,9 @@ pub struct GroupStatus {
     pub leader: Option<NodeId>,
     /// The nodes that vote. The others keep a replica as well, and one of them replaces a voter that is lost.
     pub voters: Vec<NodeId>,
+    /// True while votes move. `voters` then has the old and the new ones, and the group needs a majority of each.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub voters_are_changing: bool,
     /// This replica's: leader, follower, candidate, learner or shutdown.
     pub role: String,
     pub term: u64,
@@ -280,13 +283,14 @@ fn status_of(
     heard: &HeartbeatView,
     ends: &BTreeMap<ShardId, u64>,
 ) -> GroupStatus {
-    let raft = group.status();
+    let (raft, reign) = (group.status(), group.reign());
     let staleness = group.staleness();
     let (leader, applied_index) = (group.leader(), *group.applied().borrow());
     group.read(|state| GroupStatus {
         group: state.group().0,
         leader,
-        voters: raft.voters.into_keys().collect(),
+        voters: reign.voters.into_iter().collect(),
+        voters_are_changing: reign.is_changing,
         role: raft.role,
         term: raft.term,
         applied_index,

@@ -331,10 +331,11 @@ fn show(cluster: &Value, output: Output) -> anyhow::Result<()> {
     show_halted(cluster);
     for group in each(cluster, "groups") {
         say(&format!(
-            "group {}: leader {}, voters {}, term {}, watermark {}; node {} is {} and has applied up to {}",
+            "group {}: leader {}, voters {}{}, term {}, watermark {}; node {} is {} and has applied up to {}",
             group["group"],
             known(&group["leader"]),
             each(group, "voters").map(known).collect::<Vec<_>>().join(" "),
+            if group["voters_are_changing"] == true { " (changing: stop no node now)" } else { "" },
             group["term"],
             known(&group["watermark"]),
             cluster["node"],

@@ -25,8 +25,16 @@ const CHARGED_BYTES_MAX: u64 = 44;
 const SNAPSHOT_BYTES_MAX: u64 = 4;
 const CELLS_PER_DELTA: u64 = 37_000;
 
+/// The two forms of a checkpoint. Replicas merge at other moments after each.
+#[derive(Debug, Clone, Copy)]
+enum Form {
+    Plain,
+    Compact,
+}
+
 struct Applier {
     state: GroupState,
+    form: Form,
     index: u64,
     offset: u64,
     longest: Duration,
@@ -61,7 +69,12 @@ impl Applier {
         let clicks = cells.len() as u64;
         let from = self.offset;
         self.offset += clicks;
-        self.apply(&Command::DetailedCheckpoint(Checkpoint {
+        let plain = CellBlock::pack(&mut cells);
+        let cells = match self.form {
+            Form::Plain => plain,
+            Form::Compact => CellBlock::pack_compactly(&plain.unpack_windows().unwrap()),
+        };
+        let checkpoint = Checkpoint {
             shard: ShardId(0),
             epoch: Epoch(1),
             from,
@@ -69,15 +82,17 @@ impl Applier {
             watermark_ms: 0,
             complete_to_ms: 0,
             outcomes: OutcomeCounts { read: clicks, counted: clicks, ..OutcomeCounts::default() },
-            cells: CellBlock::pack(&mut cells),
+            cells,
             seen: Vec::new(),
-        }));
+        };
+        self.apply(&Command::count(checkpoint, true, Vec::new(), Default::default()));
     }
 }
 
 /// Cells over all minutes, each brought as often as `times` says: by as many shards.
-fn filled(cells: u64, times: u64) -> Applier {
-    let mut applier = Applier { state: GroupState::new(GroupId(0)), index: 0, offset: 0, longest: Duration::ZERO };
+fn filled(cells: u64, times: u64, form: Form) -> Applier {
+    let mut applier =
+        Applier { state: GroupState::new(GroupId(0)), form, index: 0, offset: 0, longest: Duration::ZERO };
     applier.apply(&Command::Configure(GroupSettings::new(1, EventTimeRules::default())));
     let (http_address, peer_address) = (String::new(), String::new());
     applier.apply(&Command::RegisterNode(NodeRecord { node: 1, http_address, peer_address, can_aggregate: true }));
@@ -115,22 +130,24 @@ fn assert_small(state: &GroupState) {
 
 #[test]
 fn a_cell_with_dimensions_is_small() {
-    let Applier { mut state, .. } = filled(500_000, 2);
-    state.windows.compact(&mut MergeAllowance::unlimited(), |_| false);
-    assert_small(&state);
+    for form in [Form::Plain, Form::Compact] {
+        let Applier { mut state, .. } = filled(500_000, 2, form);
+        state.windows.compact(&mut MergeAllowance::unlimited(), |_| false);
+        assert_small(&state);
+    }
 }
 
 #[test]
-#[ignore = "a measurement; takes a minute and a gigabyte"]
+#[ignore = "a measurement; takes a minute and two gigabytes"]
 fn ten_million_cells() {
-    for times in [1, 4] {
-        let before = resident_mib();
-        let Applier { mut state, longest, .. } = filled(10_000_000, times);
+    for (times, form) in [(1, Form::Plain), (4, Form::Plain), (1, Form::Compact), (4, Form::Compact)] {
+        let Applier { mut state, longest, .. } = filled(10_000_000, times, form);
         let held = state.held();
         let cells = cells_in(&state);
-        let resident_bytes = (resident_mib() - before) * 1024 * 1024;
+        // A round uses again what the one before has freed, so only the whole process can be measured.
+        let resident_bytes = resident_mib() * 1024 * 1024;
         println!(
-            "{cells} cells, each brought {times} times: {:.2} times held, charged {} bytes each, {} resident",
+            "{cells} cells, each brought {times} times ({form:?}): {:.2} times held, charged {} bytes each, at most {} resident",
             held.cells.cells as f64 / cells as f64,
             held.bytes() / cells,
             resident_bytes / cells

@@ -210,7 +210,7 @@ async fn written_rows(
 /// same length leaves none out.
 fn merged(written: ReportPage, asked: &ReportQuestion, held: &HeldMinutes) -> ReportPage {
     let mut rows: BTreeMap<ReportKey, ReportCounts> = written.rows.into_iter().collect();
-    for (key, counts) in held.rows(&asked.subject, asked.filter, asked.breakdown, &asked.bounds) {
+    for (key, counts) in held.rows(asked) {
         if asked.after.as_ref().is_none_or(|after| key > *after) {
             rows.entry(key).or_default().merge(counts);
         }

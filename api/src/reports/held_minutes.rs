@@ -5,9 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use clicktally_database::reports::{Breakdown, ReportCounts, ReportKey, ReportSubject, Users, WrittenMinutes};
+use clicktally_database::reports::{
+    Breakdown, ReportCounts, ReportKey, ReportQuestion, ReportSubject, Users, WrittenMinutes,
+};
 use clicktally_proto::counts::cell_counts::CellId;
-use clicktally_proto::counts::dimensions::{Dimension, DimensionFilter};
+use clicktally_proto::counts::dimensions::Dimension;
 use clicktally_proto::counts::window_count::WindowState;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::ids::CampaignId;
@@ -59,21 +61,16 @@ impl HeldMinutes {
         last
     }
 
-    /// `bounds`: the periods that are wanted. Merges the cells of the subject, so it takes time.
-    pub fn rows(
-        &self,
-        subject: &ReportSubject,
-        filter: DimensionFilter,
-        breakdown: Breakdown,
-        bounds: &[Minute],
-    ) -> BTreeMap<ReportKey, ReportCounts> {
+    /// All rows of the question's periods. It may merge the cells of the subject, so it takes time.
+    pub fn rows(&self, asked: &ReportQuestion) -> BTreeMap<ReportKey, ReportCounts> {
+        let ReportQuestion { filter, breakdown, bounds, .. } = asked;
         let mut rows: BTreeMap<ReportKey, ReportCounts> = BTreeMap::new();
         for (view, begin) in self.views.iter().zip(&self.begins) {
             for (minute, window) in view.windows.range(*begin..self.range.to) {
                 let later = bounds.partition_point(|bound| bound <= minute);
                 let Some(period) = later.checked_sub(1).and_then(|place| bounds.get(place)) else { continue };
-                for (id, cell) in cells_of(window, subject).filter(|(id, _)| filter.matches(id.dimensions)) {
-                    rows.entry(key_of(*period, id, breakdown)).or_default().merge(counts_of(id, &cell));
+                for (id, cell) in cells_of(window, asked).filter(|(id, _)| filter.matches(id.dimensions)) {
+                    rows.entry(key_of(*period, id, *breakdown)).or_default().merge(counts_of(id, &cell));
                 }
             }
         }
@@ -103,14 +100,15 @@ fn first_held(view: &GroupView, range: MinuteRange) -> Minute {
     first
 }
 
-fn cells_of(window: &Window, subject: &ReportSubject) -> Box<dyn Iterator<Item = (CellId, Cell)>> {
-    match subject {
+/// Where the question is about whole campaigns, their sums stand for their cells.
+fn cells_of<'a>(window: &'a Window, asked: &'a ReportQuestion) -> Box<dyn Iterator<Item = (CellId, Cell)> + 'a> {
+    let sums_of = |wanted| window.partial_sums(wanted).map(|(campaign_id, sum)| (CellId::plain(campaign_id, 0), sum));
+    match &asked.subject {
+        ReportSubject::AllCampaigns if asked.is_whole() => Box::new(sums_of(None)),
+        ReportSubject::Campaigns(ids) if asked.is_whole() => Box::new(ids.iter().copied().map(Some).flat_map(sums_of)),
         ReportSubject::AllCampaigns => Box::new(window.cells()),
         ReportSubject::Ad(ad_id) => Box::new(window.cells_of_ad(*ad_id)),
-        ReportSubject::Campaigns(ids) => {
-            let of_each: Vec<_> = ids.iter().map(|id| window.cells_of_campaign(*id)).collect();
-            Box::new(of_each.into_iter().flatten())
-        }
+        ReportSubject::Campaigns(ids) => Box::new(ids.iter().flat_map(|id| window.cells_of_campaign(*id))),
     }
 }
 

@@ -60,6 +60,7 @@ mod small_disk;
 mod snapshot_install;
 mod spool;
 mod text_ids;
+mod torn_reads;
 mod unwritten_windows;
 mod up;
 mod users_and_costs;

@@ -113,10 +113,15 @@ pub async fn report_page(
 }
 
 impl ReportQuestion {
+    /// Whether it neither filters clicks nor splits them by ad or dimension. The sums of its subject then answer it.
+    pub fn is_whole(&self) -> bool {
+        self.filter.is_empty() && !self.breakdown.by_ad && self.breakdown.by_dimension == [false; 4]
+    }
+
     /// The query that reads the fewest rows, and its ids.
     fn query(&self) -> (&'static str, &[u64]) {
-        let Breakdown { by_campaign, by_ad, by_dimension } = self.breakdown;
-        let is_whole = self.filter.is_empty() && !by_ad && by_dimension == [false; 4];
+        let Breakdown { by_campaign, by_ad, .. } = self.breakdown;
+        let is_whole = self.is_whole();
         match &self.subject {
             ReportSubject::Ad(id) => (OF_AD, std::slice::from_ref(id)),
             ReportSubject::Campaigns(ids) if is_whole => (OF_WHOLE_CAMPAIGNS, ids),

@@ -6,6 +6,7 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::ops::Range;
 
 use clicktally_proto::counts::cell_counts::{CellId, Counts};
 use clicktally_proto::counts::dimensions::Dimensions;
@@ -15,6 +16,7 @@ use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 use clicktally_proto::money::Micros;
 
+use crate::windows::campaign_sums::CampaignSums;
 use crate::windows::cell::Cell;
 use crate::windows::merge_plan::MergePlan;
 
@@ -38,6 +40,7 @@ pub(crate) struct CellRun {
     changed_at: Vec<u64>,
     /// The charge of the run. Merged runs are never charged more than they were before.
     bytes: u64,
+    sums: CampaignSums,
 }
 
 impl fmt::Debug for CellRun {
@@ -59,7 +62,7 @@ impl CellRun {
     }
 
     pub(crate) fn has_dimensions(&self) -> bool {
-        !self.cells.dimensions.is_empty()
+        self.cells.has_dimensions()
     }
 
     pub(crate) fn newest(&self) -> u64 {
@@ -91,11 +94,24 @@ impl CellRun {
         })
     }
 
+    /// What the cells of each campaign add up to. `wanted`: `None` for all campaigns.
+    pub(crate) fn sums(&self, wanted: Option<CampaignId>) -> impl Iterator<Item = (CampaignId, Cell)> {
+        self.sums.of(&self.cells.ids, wanted, |numbers| self.sum(numbers))
+    }
+
+    fn sum(&self, numbers: Range<usize>) -> Cell {
+        let (mut sum, mut cursor) = (Cell::default(), Cursor::at(&self.cells, numbers.start));
+        for number in numbers {
+            sum.counts.merge(&cursor.step(&self.cells));
+            sum.spend_micros = sum.spend_micros.saturating_add(self.spend_of(number));
+            sum.changed_at = sum.changed_at.max(self.changed_at(number));
+        }
+        sum
+    }
+
     /// A run with the cells of one ad of one campaign, if the run has any.
     pub(crate) fn only(&self, ids: AdIds) -> Option<CellRun> {
-        let first = self.cells.ids.partition_point(|held| *held < ids);
-        let own = self.cells.ids[first..].iter().take_while(|held| **held == ids).count();
-        self.picked(first..first + own)
+        self.picked(self.numbers_of(ids))
     }
 
     /// A run with the cells of one campaign, which the order of a run keeps together.
@@ -109,6 +125,29 @@ impl CellRun {
     pub(crate) fn only_ad(&self, ad_id: AdId) -> Option<CellRun> {
         let is_of_it = |(number, ids): (usize, &AdIds)| (ids.1 == ad_id).then_some(number);
         self.picked(self.cells.ids.iter().enumerate().filter_map(is_of_it))
+    }
+
+    /// A run with those of these cells that it has. `ids` must rise.
+    pub(crate) fn only_cells(&self, ids: &[CellId]) -> Option<CellRun> {
+        self.picked(ids.iter().filter_map(|id| self.number_of(*id)))
+    }
+
+    fn number_of(&self, id: CellId) -> Option<usize> {
+        let own = self.numbers_of((id.campaign_id, id.ad_id));
+        if !self.has_dimensions() {
+            return (!own.is_empty() && id.dimensions == Dimensions::NONE).then_some(own.start);
+        }
+        self.cells.dimensions[own.clone()].binary_search(&id.dimensions).ok().map(|place| own.start + place)
+    }
+
+    fn numbers_of(&self, ids: AdIds) -> Range<usize> {
+        self.cells.ids.partition_point(|held| *held < ids)..self.cells.ids.partition_point(|held| *held <= ids)
+    }
+
+    /// The cells that an entry behind this log index has changed.
+    pub(crate) fn ids_changed_after(&self, index: u64) -> impl Iterator<Item = CellId> {
+        let looked_at = if self.newest > index { self.len() } else { 0 };
+        (0..looked_at).filter(move |number| self.changed_at(*number) > index).map(|number| self.cells.id(number))
     }
 
     /// A run with the cells at these positions, which must rise. `None` if there are no positions.
@@ -201,7 +240,7 @@ impl CellRun {
         let spend_micros = plan.dense(runs.iter().map(|run| &run.spend_micros), Micros::saturating_add);
         let changed_at = plan.dense(runs.iter().map(|run| run.changes()), u64::max);
         let newest = runs.iter().map(|run| run.newest).max().unwrap_or_default();
-        CellRun { cells, spend_micros, newest, changed_at, bytes: 0 }.sealed()
+        CellRun { cells, spend_micros, newest, changed_at, ..CellRun::default() }.sealed()
     }
 
     /// The index of the newest log entry of each cell.
@@ -311,11 +350,15 @@ pub(crate) mod tests {
 
     pub(crate) fn add(model: &mut Model, index: u64, brought: &Brought) {
         for (id, (counts, spend_micros)) in brought {
-            let cell = model.entry(*id).or_default();
-            cell.counts.merge(counts);
-            cell.spend_micros += spend_micros;
-            cell.changed_at = cell.changed_at.max(index);
+            let brought = Cell { counts: counts.clone(), spend_micros: *spend_micros, changed_at: index };
+            add_cell(model.entry(*id).or_default(), &brought);
         }
+    }
+
+    pub(crate) fn add_cell(sum: &mut Cell, cell: &Cell) {
+        sum.counts.merge(&cell.counts);
+        sum.spend_micros += cell.spend_micros;
+        sum.changed_at = sum.changed_at.max(cell.changed_at);
     }
 
     /// What its columns have been given room for, and sketches hold.

@@ -144,6 +144,27 @@ impl CellRuns {
         rows_of(self.merged())
     }
 
+    /// At least the cells that an entry behind this log index has changed, in the order of their ids. `None`: all cells.
+    /// Where few have changed, it merges only them.
+    pub(crate) fn changed_after(&self, index: Option<u64>) -> impl Iterator<Item = (CellId, Cell)> + use<> {
+        let Some(index) = index else { return rows_of(self.merged()) };
+        // Beyond this, a search for each of them in each run takes longer than a merge of all.
+        let few = self.held() / self.runs.len().max(1);
+        let mut ids: Vec<CellId> =
+            self.runs.iter().flat_map(|run| run.ids_changed_after(index)).take(few + 1).collect();
+        if ids.len() > few {
+            return rows_of(self.merged());
+        }
+        ids.sort_unstable();
+        ids.dedup();
+        rows_of(merge_all(self.runs.iter().filter_map(|run| run.only_cells(&ids)).map(Arc::new).collect()))
+    }
+
+    /// The sum of each campaign in each run.
+    pub(crate) fn partial_sums(&self, wanted: Option<CampaignId>) -> impl Iterator<Item = (CampaignId, Cell)> {
+        self.runs.iter().flat_map(move |run| run.sums(wanted))
+    }
+
     pub(crate) fn spend_of_campaign(&self, campaign_id: CampaignId) -> Micros {
         self.runs.iter().fold(0, |sum, run| sum.saturating_add(run.spend_of_campaign(campaign_id)))
     }
@@ -167,16 +188,34 @@ fn merge_all(mut runs: Vec<Arc<CellRun>>) -> Option<Arc<CellRun>> {
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use std::collections::BTreeMap;
+
     use clicktally_proto::counts::cell_counts::Counts;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::windows::cell_run::tests::{Model, add, brought, run_of};
+    use crate::windows::cell_run::tests::{Model, add, add_cell, brought, run_of};
 
     /// A click of each of these ads.
     pub(crate) fn run_of_ads(index: u64, ads: impl IntoIterator<Item = u64>) -> CellRun {
         let click = (Counts { clicks: 1, ..Counts::default() }, 0);
         run_of(index, &ads.into_iter().map(|ad_id| (CellId::plain(1, ad_id), click.clone())).collect())
+    }
+
+    fn added_up(parts: impl Iterator<Item = (CampaignId, Cell)>) -> BTreeMap<CampaignId, Cell> {
+        let mut sums = BTreeMap::new();
+        parts.for_each(|(campaign_id, part)| add_cell(sums.entry(campaign_id).or_default(), &part));
+        sums
+    }
+
+    #[test]
+    fn a_correction_of_a_large_minute_merges_only_its_own_cells() {
+        let mut runs = CellRuns::default();
+        for (index, ads) in [(1, 0..1_000), (2, 5..8), (3, 7..9), (4, 999..1_001)] {
+            runs.push(run_of_ads(index, ads), &mut MergeAllowance::of_an_apply());
+        }
+        let changed = runs.changed_after(Some(2)).map(|(id, cell)| (id.ad_id, cell.clicks(), cell.changed_at));
+        assert_eq!(changed.collect::<Vec<_>>(), [(7, 3, 3), (8, 2, 3), (999, 2, 4), (1_000, 1, 4)]);
     }
 
     proptest! {
@@ -207,6 +246,17 @@ pub(crate) mod tests {
                 for ad_id in 0..9 {
                     let expected = model.clone().into_iter().filter(|(id, _)| id.ad_id == ad_id);
                     prop_assert!(runs.of_ad(ad_id).eq(expected), "cells of ad {}", ad_id);
+                }
+                for wanted in [None, Some(0), Some(2), Some(9)] {
+                    let cells = model.iter().map(|(id, cell)| (id.campaign_id, cell.clone()));
+                    let expected = added_up(cells.filter(|(id, _)| wanted.is_none_or(|wanted| wanted == *id)));
+                    prop_assert_eq!(added_up(runs.partial_sums(wanted)), expected);
+                }
+                let newest = runs.runs().iter().map(|run| run.newest()).max().unwrap();
+                for index in newest.saturating_sub(3)..=newest {
+                    let changed: Model = runs.changed_after(Some(index)).collect();
+                    let expected = model.iter().filter(|(id, cell)| cell.changed_at > index || changed.contains_key(id));
+                    prop_assert!(changed.iter().eq(expected), "the cells changed after {}", index);
                 }
                 let mut compact = runs.clone();
                 compact.compact(&mut MergeAllowance::unlimited());

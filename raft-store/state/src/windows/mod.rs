@@ -1,5 +1,6 @@
 //! The minutes that are held in memory: their cells as sorted runs, and whether each has fired or is final.
 
+mod campaign_sums;
 pub(crate) mod cell;
 pub(crate) mod cell_run;
 pub(crate) mod cell_runs;

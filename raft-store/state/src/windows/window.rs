@@ -61,6 +61,12 @@ impl Window {
         self.cells.of_campaign(campaign_id)
     }
 
+    /// Some parts for each campaign, which add up to the sum of its cells. `wanted`: `None` for all campaigns. The first
+    /// call may walk through all cells, so call it outside the lock. Later ones take little time for a large campaign.
+    pub fn partial_sums(&self, wanted: Option<CampaignId>) -> impl Iterator<Item = (CampaignId, Cell)> {
+        self.cells.partial_sums(wanted)
+    }
+
     /// What the clicks of a campaign cost in this minute. Looks at no other campaign's cells, so it takes microseconds
     /// however large the window is.
     pub fn spend_of_campaign(&self, campaign_id: CampaignId) -> Micros {
@@ -77,7 +83,12 @@ impl Window {
     pub fn rows_after(&self, minute: Minute, published: u64) -> impl Iterator<Item = WindowCount> + use<> {
         let (fired_at, final_at) = (self.fired_at, self.final_at);
         // An open window has no rows, so its runs are not merged.
-        let cells = fired_at.map(|_| self.cells()).into_iter().flatten();
+        let cells = fired_at.map(|fired_at| {
+            // A window that has fired or become final since then has news for every cell.
+            let is_all_new = fired_at.max(final_at.unwrap_or(0)) > published;
+            self.cells.changed_after((!is_all_new).then_some(published))
+        });
+        let cells = cells.into_iter().flatten();
         cells.filter_map(move |(id, cell)| {
             let fired_at = fired_at?;
             let state = match final_at {

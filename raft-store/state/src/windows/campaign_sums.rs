@@ -6,10 +6,9 @@
 use std::ops::Range;
 use std::sync::OnceLock;
 
-use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::identity::ids::{AdId, CampaignId};
 
 use crate::windows::cell::Cell;
-use crate::windows::cell_run::AdIds;
 
 /// A campaign with so many cells in a run is large. Fewer are added up in some microseconds.
 const LARGE_CELLS_MIN: usize = 1_024;
@@ -33,7 +32,7 @@ impl CampaignSums {
     /// `ids`: those of the run. `sum` adds up the cells with these numbers. `wanted`: `None` for all campaigns.
     pub(super) fn of<'a>(
         &'a self,
-        ids: &'a [AdIds],
+        ids: &'a [(CampaignId, AdId)],
         wanted: Option<CampaignId>,
         sum: impl Fn(Range<usize>) -> Cell + 'a,
     ) -> impl Iterator<Item = (CampaignId, Cell)> + 'a {
@@ -53,11 +52,11 @@ impl CampaignSums {
 }
 
 /// Each campaign from the cell `first` on, with the numbers of its cells.
-fn campaigns(ids: &[AdIds], mut first: usize) -> impl Iterator<Item = (CampaignId, Range<usize>)> {
+fn campaigns(ids: &[(CampaignId, AdId)], mut first: usize) -> impl Iterator<Item = (CampaignId, Range<usize>)> {
     std::iter::from_fn(move || {
         let rest = &ids[first..];
         let campaign_id = rest.first()?.0;
-        let is_own = |id: &AdIds| id.0 == campaign_id;
+        let is_own = |id: &(CampaignId, AdId)| id.0 == campaign_id;
         let walked = rest.iter().take(LARGE_CELLS_MIN).take_while(|id| is_own(id)).count();
         let own = if walked < LARGE_CELLS_MIN { walked } else { rest.partition_point(is_own) };
         first += own;
@@ -74,7 +73,8 @@ mod tests {
     #[test]
     fn large_campaigns_are_added_up_once_and_small_ones_each_time() {
         let sizes = [(2, LARGE_CELLS_MIN), (3, LARGE_CELLS_MIN - 1), (5, 3 * LARGE_CELLS_MIN), (8, 1)];
-        let ids: Vec<AdIds> = sizes.iter().flat_map(|&(id, cells)| (0..cells as u64).map(move |ad| (id, ad))).collect();
+        let ids: Vec<(CampaignId, AdId)> =
+            sizes.iter().flat_map(|&(id, cells)| (0..cells as u64).map(move |ad| (id, ad))).collect();
         let (sums, added) = (CampaignSums::default(), Counter::new(0));
         // The campaigns with the number of their cells, and how many cells were added up for that.
         let read = |wanted| {

@@ -30,7 +30,7 @@ const MINUTES: u64 = 4;
 /// The ads of a record. Each has one click in each minute.
 const ADS: u64 = 250;
 const RECORD_PAUSE: Duration = Duration::from_millis(120);
-/// Of the reader of each node. All three come to a hundred reads a second.
+/// Each node has a reader that pauses so long. All three come to a hundred reads a second.
 const READ_PAUSE: Duration = Duration::from_millis(30);
 const CAMPAIGN: u64 = 1;
 const USERS: u64 = 100_000;

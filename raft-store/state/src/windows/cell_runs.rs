@@ -144,8 +144,8 @@ impl CellRuns {
         rows_of(self.merged())
     }
 
-    /// At least the cells that an entry behind this log index has changed, in the order of their ids. `None`: all cells.
-    /// Where few have changed, it merges only them.
+    /// At least the cells that an entry behind this log index has changed, in the order of their ids. Where few
+    /// have changed, it merges only them. `None`: all cells.
     pub(crate) fn changed_after(&self, index: Option<u64>) -> impl Iterator<Item = (CellId, Cell)> + use<> {
         let Some(index) = index else { return rows_of(self.merged()) };
         // Beyond this, a search for each of them in each run takes longer than a merge of all.

@@ -61,8 +61,8 @@ impl Window {
         self.cells.of_campaign(campaign_id)
     }
 
-    /// Some parts for each campaign, which add up to the sum of its cells. `wanted`: `None` for all campaigns. The first
-    /// call may walk through all cells, so call it outside the lock. Later ones take little time for a large campaign.
+    /// Some parts for each campaign, which add up to the sum of its cells. `wanted`: `None` for all campaigns. The
+    /// first call may walk through all cells, so call it outside the lock. Later ones are quick for a large campaign.
     pub fn partial_sums(&self, wanted: Option<CampaignId>) -> impl Iterator<Item = (CampaignId, Cell)> {
         self.cells.partial_sums(wanted)
     }

@@ -2,8 +2,9 @@
 
 use std::hint::black_box;
 
-use clicktally_node::shard::aggregator::Aggregators;
+use clicktally_node::shard::aggregator::{Aggregators, FreshClick};
 use clicktally_node::shard::dedup::{Horizon, SeenIds};
+use clicktally_proto::click::record_texts::ClickTexts;
 use clicktally_proto::click::view::ClickView;
 use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::dimensions::Dimensions;
@@ -20,6 +21,7 @@ const SALT: u16 = 5;
 const CLICKS: usize = 100_000;
 /// The clicks that one shard reads in a minute; there are ten minutes of them.
 const CLICKS_PER_MINUTE: usize = 10_000;
+const CLICKS_PER_RECORD: usize = 100;
 const HORIZON: Horizon = Horizon {
     rules: EventTimeRules {
         out_of_orderness_ms: 5_000,
@@ -56,6 +58,15 @@ fn dedup(criterion: &mut Criterion) {
     group.finish();
 }
 
+fn count(aggregators: &mut Aggregators, minute: Minute, clicks: &[ClickView]) {
+    let fresh = |index| FreshClick { index, minute, is_counted: false };
+    let mut fresh: Vec<FreshClick> = (0..clicks.len() as u32).map(fresh).collect();
+    aggregators.count_known(clicks, &mut fresh);
+    for (_, click) in fresh.iter().zip(clicks).filter(|(fresh, _)| !fresh.is_counted) {
+        black_box(aggregators.count_named(minute, click, &ClickTexts::default()));
+    }
+}
+
 fn aggregate(criterion: &mut Criterion) {
     let mut random = ChaCha8Rng::seed_from_u64(1);
     let mut group = criterion.benchmark_group("aggregate and pack");
@@ -82,10 +93,10 @@ fn aggregate(criterion: &mut Criterion) {
         let mut aggregators = Aggregators::default();
         group.bench_function(format!("{ads} ads"), |bencher| {
             bencher.iter(|| {
-                for (number, click) in clicks.iter().enumerate() {
-                    let _ = black_box(aggregators.count(minute_of(number), click));
+                for (record, clicks) in clicks.chunks(CLICKS_PER_RECORD).enumerate() {
+                    count(&mut aggregators, minute_of(record * CLICKS_PER_RECORD), clicks);
                 }
-                CellBlock::pack_windows(&aggregators.take_cells())
+                CellBlock::pack_windows(&aggregators.take_cells().0)
             });
         });
     }

@@ -23,6 +23,7 @@ pub mod signed_price;
 
 pub mod codec;
 pub mod money;
+pub mod number_set;
 pub mod radix_sort;
 pub mod text;
 pub mod varint;

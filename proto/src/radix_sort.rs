@@ -1,7 +1,7 @@
 //! Sorts by an integer without comparisons, whose outcome the processor cannot predict. A checkpoint sorts the cells
 //! and the seen ids of every minute, and their keys differ in few of their bits.
 
-/// One pass sorts by so many bits.
+/// One pass sorts by at most so many bits.
 pub const DIGIT_BITS: u32 = 10;
 const DIGITS: usize = 1 << DIGIT_BITS;
 /// Fewer items are sorted faster by comparing them.
@@ -18,11 +18,15 @@ pub fn sort_by_key<T: Copy>(items: &mut [T], key_of: impl Fn(T) -> u64) {
     let (mut from, mut to, mut is_in_spare) = (items, spare.as_mut_slice(), false);
     while unsorted_bits != 0 {
         let shift = unsorted_bits.trailing_zeros();
-        unsorted_bits &= !((DIGITS as u64 - 1) << shift);
-        let digit_of = |item: T| (key_of(item) >> shift) as usize % DIGITS;
+        // The passes that are needed share the bits evenly, because few digits stay in a core's cache.
+        let bits = u64::BITS - (unsorted_bits >> shift).leading_zeros();
+        let digits =
+            1_usize << if bits > 2 * DIGIT_BITS { DIGIT_BITS } else { bits.div_ceil(bits.div_ceil(DIGIT_BITS)) };
+        unsorted_bits &= !((digits as u64 - 1) << shift);
+        let digit_of = |item: T| ((key_of(item) >> shift) as usize & (digits - 1)) % DIGITS;
         let mut next = [0_u32; DIGITS];
         from.iter().for_each(|item| next[digit_of(*item)] += 1);
-        next.iter_mut().fold(0, |begin, size| begin + std::mem::replace(size, begin));
+        next[..digits].iter_mut().fold(0, |begin, size| begin + std::mem::replace(size, begin));
         for item in from.iter() {
             let place = &mut next[digit_of(*item)];
             to[*place as usize] = *item;

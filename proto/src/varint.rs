@@ -59,6 +59,39 @@ pub(crate) fn read_of_any_length(bytes: &[u8], at: &mut usize) -> Option<u64> {
     Some(seven_bits_of_each(chunk & u64::MAX >> (u64::BITS - bits)))
 }
 
+/// As [`read_of_any_length`], where integers of eight and of nine bytes follow each other at random, as the differences
+/// of hashes do.
+#[inline(always)]
+pub(crate) fn read_of_unforeseen_length(bytes: &[u8], at: &mut usize) -> Option<u64> {
+    let Some(&[chunk @ .., ninth]) = bytes.get(*at..).and_then(<[u8]>::first_chunk::<9>) else {
+        return read_rest(bytes, at, 0, 0);
+    };
+    let chunk = u64::from_le_bytes(chunk);
+    let ends = !chunk & 0x8080_8080_8080_8080;
+    let ninth = u64::from(ninth) * u64::from(ends == 0);
+    if ninth >= 0x80 {
+        return read_rest(bytes, at, 0, 0);
+    }
+    *at += ends.trailing_zeros() as usize / 8 + 1;
+    Some(seven_bits_of_each(chunk & (ends ^ ends.wrapping_sub(1))) | ninth << 56)
+}
+
+/// As [`write`], for the integers of [`read_of_unforeseen_length`].
+#[inline(always)]
+pub(crate) fn write_of_unforeseen_length(value: u64, into: &mut Vec<u8>) {
+    if value >= 1 << 63 {
+        return write(value, into);
+    }
+    let continued_bytes = (value | 1).ilog2() / 7;
+    let chunk = value & 0x0fff_ffff | (value << 4) & 0x0fff_ffff_0000_0000;
+    let chunk = chunk & 0x0000_3fff_0000_3fff | (chunk << 2) & 0x3fff_0000_3fff_0000;
+    let chunk = chunk & 0x007f_007f_007f_007f | (chunk << 1) & 0x7f00_7f00_7f00_7f00;
+    let marks = 0x8080_8080_8080_8080_u64.unbounded_shr(u64::BITS - 8 * continued_bytes);
+    let end = into.len() + continued_bytes as usize + 1;
+    into.extend_from_slice(&(u128::from(value >> 56) << u64::BITS | u128::from(chunk | marks)).to_le_bytes());
+    into.truncate(end);
+}
+
 /// Joins the low seven bits of eight bytes: in pairs first, then in fours, then all eight.
 #[inline]
 fn seven_bits_of_each(chunk: u64) -> u64 {
@@ -148,7 +181,13 @@ mod tests {
                 let expected = read_bytewise(bytes, &mut expected_at, 0, 0);
                 prop_assert_eq!(read(bytes, &mut at), expected);
                 prop_assert!(expected.is_none() || at == expected_at);
+                at = 0;
+                prop_assert_eq!(read_of_unforeseen_length(bytes, &mut at), expected);
+                prop_assert!(expected.is_none() || at == expected_at);
             }
+            let mut at_once = Vec::new();
+            write_of_unforeseen_length(value >> bits, &mut at_once);
+            prop_assert_eq!([at_once, noise].concat(), written);
         }
     }
 }

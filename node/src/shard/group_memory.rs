@@ -8,6 +8,7 @@ use clicktally_proto::identity::ids::NodeId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::ad_table::AdTables;
 use super::group_texts::GroupTexts;
 
 /// Counting waits for at most this long until a new member answers which commands it applies.
@@ -16,6 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub struct GroupMemory {
     pub texts: Arc<GroupTexts>,
+    pub ads: Arc<AdTables>,
     /// Held by the shard that sends texts to the group. The others wait for it, because their counts may need the same.
     pub sending_texts: tokio::sync::Mutex<()>,
     newcomers: Mutex<Newcomers>,

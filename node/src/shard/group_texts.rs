@@ -3,17 +3,17 @@
 //!
 //! The shards share one book, so that a text is noted and sent once, and not once for each shard:
 //!
-//! 1. A shard that opens a cell looks whether the texts of its ids are known, and notes those that are not.
+//! 1. A thread that meets an ad for the first time in a span notes its texts, unless they are known.
 //! 2. Before a cut is proposed, all texts that were noted up to then are sent to the group ([`TextsUsed`]).
 //! 3. If the group answers that another text had an id first, every shard that may have counted under that id starts
 //!    again from replicated state. It finds the right text here then, and sets the clicks of the other one aside.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use clicktally_proto::command::{KeepTexts, TEXTS_PER_COMMAND_MAX};
 use clicktally_proto::fault::{Mutant, is_broken};
-use clicktally_proto::identity::id_key::TextBook;
 use clicktally_proto::identity::id_text::{MarkedId, TextId, TextSpan};
 use foldhash::fast::RandomState;
 use parking_lot::RwLock;
@@ -21,13 +21,24 @@ use parking_lot::RwLock;
 /// Spans whose texts are remembered. A text of an earlier one is sent again, which changes nothing.
 const SPANS_MAX: usize = 4;
 
-/// What is known of the texts of a click. Of two ids, the later value counts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Acquaintance {
+/// What is known of a text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Acquaintance {
     Known,
     Unknown,
     /// An id belongs to another text.
     Clash,
+}
+
+/// The texts of one span, by a number that no other collection of this process ever has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TextBook(u64);
+
+impl TextBook {
+    fn next() -> TextBook {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        TextBook(NEXT.fetch_add(1, Ordering::Relaxed))
+    }
 }
 
 #[derive(Debug, Default)]
@@ -92,22 +103,10 @@ impl GroupTexts {
         book
     }
 
-    /// `named`: the ids of a click.
-    #[inline]
-    pub fn look(&self, span: TextSpan, named: [MarkedId; 2]) -> Acquaintance {
-        if named.iter().all(|named| named.mark == 0) {
-            return Acquaintance::Known;
-        }
-        let book = self.0.read();
-        let [one, other] = named.map(|named| book.look(span, named));
-        one.max(other)
-    }
-
     /// Notes those texts that are unknown. Returns false if an id belongs to another text.
     pub fn learn(&self, span: TextSpan, named: [(MarkedId, &[u8]); 2]) -> bool {
         let mut book = self.0.write();
         for (MarkedId { id, mark }, text) in named {
-            // Another shard may have noted it meanwhile.
             match book.look(span, MarkedId { id, mark }) {
                 Acquaintance::Known => continue,
                 Acquaintance::Clash => return false,
@@ -200,7 +199,7 @@ mod tests {
     }
 
     fn look(texts: &GroupTexts, span: u32, text: &str) -> Acquaintance {
-        texts.look(TextSpan(span), [marked(text), marked("7")])
+        texts.0.read().look(TextSpan(span), marked(text))
     }
 
     fn learn(texts: &GroupTexts, span: u32, text: &str) -> bool {

@@ -7,17 +7,20 @@
 //!
 //! The rules come first (no I/O), then the shells.
 
+mod ad_order;
+pub mod ad_table;
 pub mod aggregator;
-mod cell_order;
 pub mod commit_answer;
 pub mod dedup;
 pub mod group_memory;
 pub mod group_texts;
 pub mod log_identity;
+mod mailbox;
 pub mod meters;
 pub mod out_records;
 pub mod shard_state;
 mod token_book;
+mod waiting_clicks;
 pub mod watermark;
 
 #[cfg(test)]

@@ -237,7 +237,7 @@ impl ShardLife {
         self.report_skip(committed_offset);
         let state = off_thread(move || ShardState::restore(terms, &entry, &seen)).await?;
         let state = state.map_err(|damage| ShardEnd::Halted(damage.to_string()))?;
-        let mut state = state.with_texts(Arc::clone(&self.memory.texts));
+        let mut state = state.sharing(Arc::clone(&self.memory.texts), Arc::clone(&self.memory.ads));
         state.cut_first_at(self.first_clicks_max);
         // 4. The topic may have lost what was counted, and hold something else there.
         if let Some(counted) = counted {

@@ -7,6 +7,7 @@ use clicktally_proto::click::view::decode_record_owned;
 use clicktally_proto::click_log::LogRecord;
 use clicktally_proto::counts::window_count::LateClick;
 use clicktally_proto::event_time::{EventTimeRules, WINDOW_MS};
+use clicktally_proto::identity::id_text::{TWINS, id_of};
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use clicktally_proto::log_time::LogMillis;
@@ -144,4 +145,33 @@ fn a_late_click_is_reported_in_the_words_of_its_sender() {
     let out = state.cut().unwrap().out_records;
     let late = LateClick::decode(&*out[0].value).unwrap();
     assert_eq!((late.ad_text.as_str(), late.campaign_text.as_str(), late.campaign_id), ("ad_456", "", 7));
+}
+
+/// Clicks wait to be counted, so the one to set aside may be in a record that the reader has let go.
+#[test]
+fn the_first_text_of_an_id_is_counted_however_its_clicks_are_packed() {
+    let terms = terms();
+    let ids = (1..).filter(|id| terms.partitioner.shard(7, ClickId(*id)) == terms.shard);
+    let click = |(n, click_id): (usize, u64)| {
+        let ad_text = ["", "ad_1", TWINS[0], TWINS[1]][n % 4].to_owned();
+        Click { click_id, campaign_id: 7, ad_id: 1, ad_text, event_time_ms: 1, ..Click::default() }
+    };
+    let clicks: Vec<Click> = ids.take(200).enumerate().map(click).collect();
+    for sizes in [[1, 1], [3, 1], [1, 2], [1, 99]] {
+        let mut state = ShardState::restore(terms, &ShardEntry::default(), &[]).unwrap();
+        let (mut rest, mut sizes) = (clicks.as_slice(), sizes.into_iter().cycle());
+        while let Some(packed) =
+            sizes.next().filter(|_| !rest.is_empty()).and_then(|size| rest.split_off(..size.min(rest.len())))
+        {
+            state.take(LogRecord { offset: state.position(), arrival_ms: 1, value: &encode_record(packed) });
+        }
+        let cut = state.cut().unwrap();
+        let outcomes = cut.checkpoint.outcomes;
+        assert_eq!((outcomes.counted, outcomes.quarantined, cut.out_records.len()), (150, 50, 50));
+        let names_the_second = |value: &[u8]| value.windows(TWINS[1].len()).any(|text| text == TWINS[1].as_bytes());
+        assert!(cut.out_records.iter().all(|record| names_the_second(&record.value)));
+        let cells = cut.checkpoint.cells.unpack().unwrap();
+        assert!(cells.len() == 3 && cells.iter().all(|cell| cell.counts.clicks == 50));
+        assert!(cells.iter().any(|cell| Ok(cell.key.id.ad_id) == id_of(TWINS[0])));
+    }
 }

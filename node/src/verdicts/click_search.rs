@@ -113,7 +113,8 @@ impl ClickSearch {
         let mut views = std::mem::take(&mut self.views);
         views.clear();
         // A record that cannot be read was quarantined, and charged to no budget.
-        if let Ok(mut texts) = LazyTexts::decode(record.value, &mut views) {
+        let mut texts = LazyTexts::of_record(record.value);
+        if texts.decode(&mut views).is_ok() {
             views.iter().enumerate().for_each(|(index, click)| self.look_at(index, click, &record, &mut texts));
         }
         self.views = views;

@@ -147,8 +147,8 @@ impl<'a> FoundBytes<'a> {
         Values { rest: self.bytes, lengths: self.lengths.packed, at: 0 }
     }
 
-    /// Gives each item what `read` makes of its value. A value that several items share is read once. A column
-    /// without bytes gives nothing.
+    /// Gives each item what `read` makes of its value. Each value is read once, in the order of the column. A
+    /// column without bytes gives nothing.
     #[inline(always)]
     pub(super) fn deal<T, V: Copy>(
         &self,

@@ -13,6 +13,15 @@ pub(super) enum IdField {
 }
 
 impl IdField {
+    /// The key of a text in this field.
+    #[inline(always)]
+    pub(super) fn own(self, key: IdKey) -> IdKey {
+        match self {
+            IdField::Ad => key,
+            IdField::Campaign => key.as_campaign(),
+        }
+    }
+
     fn name(self) -> &'static str {
         match self {
             IdField::Ad => "ad_id",
@@ -52,11 +61,7 @@ fn key_of(field: IdField, id: u64, text: &[u8]) -> Result<IdKey, Malformed> {
 
 #[inline(always)]
 pub(super) fn key_of_text(field: IdField, text: &[u8]) -> Result<IdKey, Malformed> {
-    let key = match field {
-        IdField::Ad => IdKey::of(text),
-        IdField::Campaign => IdKey::of_campaign(text),
-    };
-    key.map_err(|error| Malformed::IdText { field: field.name(), error })
+    IdKey::of(text).map(|key| field.own(key)).map_err(|error| Malformed::IdText { field: field.name(), error })
 }
 
 #[inline]

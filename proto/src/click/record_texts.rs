@@ -23,14 +23,16 @@ pub struct ClickTexts<'a> {
 #[derive(Debug)]
 pub struct LazyTexts<'a> {
     record: &'a [u8],
-    texts: Option<RecordTexts<'a>>,
+    /// Those of a record that is one click.
+    single: Option<ClickTexts<'a>>,
+    texts: Option<Box<RecordTexts<'a>>>,
 }
 
-/// The texts of every click, by the form of their record.
+/// The texts of every click, by the form of a record that is not one click in Protobuf.
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant)] // It is in a box as a whole.
 enum RecordTexts<'a> {
-    Single(ClickTexts<'a>),
-    Columns(Box<TextColumns<'a>>),
+    Columns(TextColumns<'a>),
     Listed(Vec<ClickTexts<'a>>),
     /// Rows and JSON, which are rare.
     Decoded(Vec<Click>),
@@ -50,9 +52,9 @@ struct TextColumns<'a> {
 const LOOKUPS_MAX: usize = 16;
 
 impl<'a> TextColumns<'a> {
-    fn of(columns: &FoundColumns<'a>) -> Box<TextColumns<'a>> {
+    fn of(columns: &FoundColumns<'a>) -> RecordTexts<'a> {
         let [ads, campaigns, tokens] = [AD_TEXT, CAMPAIGN_TEXT, IMPRESSION_TOKEN].map(|field| *columns.bytes(field));
-        Box::new(TextColumns { clicks: columns.clicks(), ads, campaigns, tokens, lookups: 0 })
+        RecordTexts::Columns(TextColumns { clicks: columns.clicks(), ads, campaigns, tokens, lookups: 0 })
     }
 
     fn look_up(&mut self, index: usize) -> Option<ClickTexts<'a>> {
@@ -71,26 +73,33 @@ impl<'a> TextColumns<'a> {
 }
 
 impl<'a> LazyTexts<'a> {
+    #[inline]
+    pub fn of_record(record: &'a [u8]) -> LazyTexts<'a> {
+        LazyTexts { record, single: None, texts: None }
+    }
+
     /// As [`super::view::decode_record`], and keeps what it has found out about the record's texts.
-    pub fn decode(record: &'a [u8], into: &mut Vec<ClickView>) -> Result<LazyTexts<'a>, Malformed> {
-        let mut texts = None;
-        decode_record_with(record, into, |columns| texts = Some(RecordTexts::Columns(TextColumns::of(columns))))?;
-        Ok(LazyTexts { record, texts })
+    pub fn decode(&mut self, into: &mut Vec<ClickView>) -> Result<(), Malformed> {
+        let texts = &mut self.texts;
+        decode_record_with(self.record, into, |columns| *texts = Some(Box::new(TextColumns::of(columns))))
     }
 
     /// Those of the click at this index.
     pub fn of(&mut self, index: usize) -> Option<ClickTexts<'_>> {
         if self.texts.is_none() {
-            self.texts = record_texts(self.record).ok();
+            if self.record.first() != Some(&b'{') && !is_batch(self.record) {
+                self.single = self.single.or_else(|| texts_of_single(self.record));
+                return self.single.filter(|_| index == 0);
+            }
+            self.texts = decode_record_owned(self.record).ok().map(RecordTexts::Decoded).map(Box::new);
         }
-        let texts = self.texts.as_mut()?;
+        let texts = self.texts.as_deref_mut()?;
         if let RecordTexts::Columns(columns) = texts
             && columns.lookups == LOOKUPS_MAX
         {
             *texts = RecordTexts::Listed(columns.list().ok()?);
         }
         match texts {
-            RecordTexts::Single(texts) => (index == 0).then_some(*texts),
             RecordTexts::Columns(columns) => columns.look_up(index),
             RecordTexts::Listed(texts) => texts.get(index).copied(),
             RecordTexts::Decoded(clicks) => clicks.get(index).map(|click| texts_of_row(&Row::of(click))),
@@ -105,13 +114,10 @@ impl<'a> LazyTexts<'a> {
     }
 }
 
-fn record_texts(record: &[u8]) -> Result<RecordTexts<'_>, Malformed> {
-    if record.first() == Some(&b'{') || is_batch(record) {
-        return decode_record_owned(record).map(RecordTexts::Decoded);
-    }
+fn texts_of_single(record: &[u8]) -> Option<ClickTexts<'_>> {
     let mut row = Row::default();
-    row.read(record)?;
-    Ok(RecordTexts::Single(texts_of_row(&row)))
+    row.read(record).ok()?;
+    Some(texts_of_row(&row))
 }
 
 fn texts_of_row<'a>(row: &Row<'a>) -> ClickTexts<'a> {
@@ -122,6 +128,12 @@ fn texts_of_row<'a>(row: &Row<'a>) -> ClickTexts<'a> {
 mod tests {
     use super::*;
     use crate::click::encode::{encode_record, encode_rows};
+
+    fn decoded(record: &[u8]) -> LazyTexts<'_> {
+        let mut texts = LazyTexts::of_record(record);
+        texts.decode(&mut Vec::new()).unwrap();
+        texts
+    }
 
     #[test]
     fn every_form_of_a_record_gives_the_texts_of_its_clicks() {
@@ -141,18 +153,19 @@ mod tests {
             encode_rows(&clicks),
             [encode_rows(&clicks[..3]), encode_record(&clicks[3..])].concat(),
         ] {
-            let decoded = || LazyTexts::decode(&record, &mut Vec::new()).unwrap();
-            let mut all = decoded();
+            let decoded = || decoded(&record);
+            let (mut all, mut undecoded) = (decoded(), LazyTexts::of_record(&record));
             for (index, click) in clicks.iter().enumerate() {
                 let (ad, campaign) = (click.ad_text.as_bytes(), click.campaign_text.as_bytes());
                 let expected = Some(ClickTexts { ad, campaign, token: &click.impression_token });
                 assert_eq!((all.of(index), decoded().of(index)), (expected, expected), "click {index}");
+                assert_eq!(undecoded.of(index), expected);
             }
             assert_eq!((all.of(clicks.len()), decoded().of(clicks.len())), (None, None));
         }
         let json = serde_json::to_vec(&clicks[1]).unwrap();
         for record in [json, encode_record(&clicks[1..2])] {
-            assert_eq!(LazyTexts::decode(&record, &mut Vec::new()).unwrap().of(0).unwrap().ad, b"ad_1");
+            assert_eq!(decoded(&record).of(0).unwrap().ad, b"ad_1");
         }
     }
 }

@@ -133,7 +133,7 @@ impl<'a> Expected<'a> {
     fn integer<const FIELD: u64>(&mut self) -> u64 {
         let Some(rest) = self.behind_tag(FIELD << 3) else { return 0 };
         let mut at = 0;
-        let Some(value) = varint::read(rest, &mut at) else { return 0 };
+        let Some(value) = varint::read_of_any_length(rest, &mut at) else { return 0 };
         self.rest = &rest[at..];
         value
     }

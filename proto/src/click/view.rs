@@ -26,6 +26,7 @@ use crate::identity::id_key::IdKey;
 use crate::identity::ids::ClickId;
 use crate::limits::PRICE_MICROS_MAX;
 use crate::money::Micros;
+use crate::text::ascii;
 use crate::varint::{self, zigzag};
 
 /// The fields that counting needs, in the order of `schema/click.proto`.
@@ -157,10 +158,21 @@ fn deal_keys(
     views: &mut [ClickView],
     key_of: impl Fn(&mut ClickView) -> &mut IdKey,
 ) -> Result<(), Malformed> {
+    let is_printable = ascii::is_all_printable(texts.bytes);
+    // The values are read in their order, so this begins with the next one.
+    let mut rest = texts.bytes;
     texts.deal(
         views,
         #[inline(always)]
-        |text| if text.is_empty() { Ok(IdKey::NONE) } else { key_of_text(field, text) },
+        |text| {
+            let key = IdKey::of_printable(rest, text.len()).filter(|_| is_printable);
+            rest = &rest[text.len()..];
+            match key {
+                Some(key) => Ok(field.own(key)),
+                None if text.is_empty() => Ok(IdKey::NONE),
+                None => key_of_text(field, text),
+            }
+        },
         |view, key| *key_of(view) = key,
     )?;
     let mut refusal = Ok(());
@@ -218,6 +230,12 @@ fn decode_click(message: &[u8], into: &mut Vec<ClickView>) -> Result<(), Malform
 }
 
 impl ClickView {
+    /// Whether its ad or its campaign is named by a text.
+    #[inline]
+    pub fn has_texts(&self) -> bool {
+        self.ad.is_of_text() || self.campaign.is_of_text()
+    }
+
     /// A click whose other fields are still to be read.
     #[inline]
     fn begun(click_id: ClickId, dimensions: Dimensions) -> ClickView {
@@ -237,9 +255,6 @@ impl ClickView {
     #[inline(always)]
     fn of(row: &Row<'_>) -> Result<ClickView, Malformed> {
         let (ad, campaign) = row.ids.keys()?;
-        // The memory arrives while the rest of the click is read and judged.
-        ad.prefetch();
-        campaign.prefetch();
         let is_invalid = invalid_traffic::is_invalid(row.evidence, row.user_agent);
         let view = ClickView {
             click_id: ClickId(row.click_id),

@@ -84,7 +84,7 @@ impl CellId {
 
 /// One number that is ordered as the two ids are.
 #[inline(always)]
-pub(crate) fn joined((campaign_id, ad_id): (CampaignId, AdId)) -> u128 {
+pub fn joined((campaign_id, ad_id): (CampaignId, AdId)) -> u128 {
     u128::from(campaign_id) << u64::BITS | u128::from(ad_id)
 }
 

@@ -11,7 +11,6 @@ pub mod user_mark;
 pub mod user_sketch;
 
 pub mod cell_block;
-pub mod key_union;
 pub mod window_cells;
 
 pub mod window_count;

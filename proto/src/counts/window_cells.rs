@@ -33,6 +33,7 @@ impl WindowCells {
         WindowCells { minute, ..WindowCells::default() }
     }
 
+    #[inline]
     pub fn len(&self) -> usize {
         self.ids.len()
     }
@@ -58,13 +59,16 @@ impl WindowCells {
         if self.dimensions.is_empty() { Dimensions::NONE } else { self.dimensions[number] }
     }
 
-    pub fn last_id(&self) -> Option<CellId> {
-        self.ids.len().checked_sub(1).map(|last| self.id(last))
+    /// Whether all cells are before this one.
+    #[inline]
+    pub fn ends_before(&self, id: CellId) -> bool {
+        self.ids.len().checked_sub(1).is_none_or(|last| self.id(last).is_before(id))
     }
 
     /// Appends a cell. Its id must be larger than all before.
+    #[inline(always)]
     pub fn push(&mut self, id: CellId, counts: Counts) {
-        assert!(self.last_id().is_none_or(|last| last < id), "cell {id:?} is out of order");
+        assert!(self.ends_before(id), "cell {id:?} is out of order");
         let Counts { clicks, invalid_clicks, costs, users } = counts;
         let number = self.ids.len() as u32;
         if id.dimensions != Dimensions::NONE || self.has_dimensions() {

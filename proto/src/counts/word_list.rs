@@ -36,8 +36,11 @@ impl WordList {
 /// As `word == text`, without a call for words of the usual lengths.
 #[inline(always)]
 fn is_equal(word: &[u8], text: &[u8]) -> bool {
-    if word.len() == text.len() && (4..=8).contains(&text.len()) {
-        return word.first_chunk::<4>() == text.first_chunk() && word.last_chunk::<4>() == text.last_chunk();
+    if word.len() == text.len() && (2..=8).contains(&text.len()) {
+        // The pairs overlap in a shorter word, so that no branch depends on its length.
+        let pairs =
+            |bytes: &[u8]| [0, 2, 4, 6].map(|at: usize| bytes[at.min(text.len() - 2)..].first_chunk::<2>().copied());
+        return pairs(word).into_iter().zip(pairs(text)).fold(true, |so_far, (ours, theirs)| so_far & (ours == theirs));
     }
     word == text
 }

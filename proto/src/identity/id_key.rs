@@ -1,15 +1,14 @@
-//! How this process tells the ads and campaigns of clicks apart. A click needs the id of its text only when it opens a
-//! cell, because an id takes a SHA-256 or a look at memory that is not in a core's cache.
+//! How this process tells the ads and campaigns of clicks apart. Most clicks never need the id of their text,
+//! because an id takes a SHA-256 or a look at memory that is not in a core's cache.
 
 use std::cell::RefCell;
 use std::hash::BuildHasher;
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use foldhash::quality::RandomState;
-use prefetch_index::prefetch_index;
 
 use super::id_text::{IdTextError, TEXT_IDS_FROM, checked_text, id_of_text, number_of};
+use crate::text::ascii;
 
 /// An ad or a campaign. A number is its own key, and a text has a hash of 62 bits. The hash is random in each process,
 /// so no client can choose two texts that are taken for one.
@@ -20,6 +19,16 @@ pub struct IdKey(u64);
 const TEXT_KEYS_FROM: u64 = 1 << 63;
 /// Set in the key of a text if it names a campaign.
 const OF_CAMPAIGN: u64 = 1 << 62;
+
+/// By length, the bits of a short text among sixteen bytes.
+const FIRST_BYTES: [u128; 17] = {
+    let (mut masks, mut length) = ([0; 17], 1);
+    while length < masks.len() {
+        masks[length] = masks[length - 1] << 8 | 0xff;
+        length += 1;
+    }
+    masks
+};
 
 static HASHES: LazyLock<RandomState> = LazyLock::new(RandomState::default);
 
@@ -41,21 +50,29 @@ impl IdKey {
             return Ok(IdKey(number));
         }
         checked_text(text)?;
-        Ok(IdKey(HASHES.hash_one(text) & !OF_CAMPAIGN | TEXT_KEYS_FROM))
+        let hash = ascii::padded(text).map_or_else(|| HASHES.hash_one(text), |short| HASHES.hash_one(short));
+        Ok(IdKey::of_hash(hash))
     }
 
-    /// As [`IdKey::of`]. The key differs from that of an ad with the same text, but its id and its mark do not.
+    /// As [`IdKey::of`] for the first `length` bytes of `column`, whose bytes are all printable ASCII. `None`: ask that
+    /// function. Texts differ in length at random, so no branch here depends on the length of a short one.
     #[inline(always)]
-    pub fn of_campaign(text: &[u8]) -> Result<IdKey, IdTextError> {
-        IdKey::of(text).map(|key| if key.is_of_text() { IdKey(key.0 | OF_CAMPAIGN) } else { key })
+    pub(crate) fn of_printable(column: &[u8], length: usize) -> Option<IdKey> {
+        let bytes = column.first_chunk().filter(|bytes| (1..=bytes.len()).contains(&length) && bytes[0] > b'9')?;
+        let short = u128::from_le_bytes(*bytes) & FIRST_BYTES[length];
+        Some(IdKey::of_hash(HASHES.hash_one(short)))
     }
 
-    /// Begins to fetch what this thread remembers of the text. Its click may open a cell soon.
     #[inline(always)]
-    pub fn prefetch(self) {
-        if self.is_of_text() {
-            self.with_memory(|memory| prefetch_index(&memory.0, memory.shelves_of(self)[0]));
-        }
+    fn of_hash(hash: u64) -> IdKey {
+        IdKey(hash & !OF_CAMPAIGN | TEXT_KEYS_FROM)
+    }
+
+    /// The key of a campaign with the same text. It differs from that of an ad, but its id and its mark do not.
+    #[inline(always)]
+    #[must_use]
+    pub fn as_campaign(self) -> IdKey {
+        if self.is_of_text() { IdKey(self.0 | OF_CAMPAIGN) } else { self }
     }
 
     #[inline(always)]
@@ -82,55 +99,22 @@ impl IdKey {
     /// `None`: this thread does not remember the text.
     #[inline]
     pub fn id(self) -> Option<u64> {
-        self.remembered(TextBook::default()).map(|(id, _)| id)
+        self.number().or_else(|| self.with_memory(|memory| memory.find(self)))
     }
 
     /// `text`: the one that the key was made of.
     #[inline]
     pub fn id_of(self, text: &[u8]) -> u64 {
-        if let Some(number) = self.number() {
-            return number;
-        }
-        self.with_memory(|memory| match memory.find(self) {
-            Some((shelf, place)) => shelf.ids[place],
-            None => {
-                let id = id_of_text(text);
-                memory.keep(self, id, TextBook::default());
-                id
-            }
+        self.id().unwrap_or_else(|| {
+            let id = id_of_text(text);
+            self.with_memory(|memory| memory.keep(self, id));
+            id
         })
     }
 
-    /// The id, and whether its text is noted in the book. `None`: this thread does not remember the text.
-    #[inline]
-    pub fn remembered(self, book: TextBook) -> Option<(u64, bool)> {
-        if let Some(number) = self.number() {
-            return Some((number, true));
-        }
-        self.with_memory(|memory| {
-            let (shelf, place) = memory.find(self)?;
-            Some((shelf.ids[place], shelf.books[place] == book))
-        })
-    }
-
-    /// Remembers that the book has the text.
-    pub fn note_in(self, book: TextBook) {
-        self.with_memory(|memory| {
-            if let Some((shelf, place)) = memory.find(self) {
-                shelf.books[place] = book;
-            }
-        });
-    }
-}
-
-/// A collection of texts, by a number that no other one of this process ever has.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct TextBook(u32);
-
-impl TextBook {
-    pub fn next() -> TextBook {
-        static NEXT: AtomicU32 = AtomicU32::new(1);
-        TextBook(NEXT.fetch_add(1, Ordering::Relaxed))
+    /// As [`IdKey::id_of`], for a caller that remembers the id itself.
+    pub fn id_once(self, text: &[u8]) -> u64 {
+        self.number().unwrap_or_else(|| id_of_text(text))
     }
 }
 
@@ -138,28 +122,26 @@ impl TextBook {
 #[derive(Debug, Clone, Default)]
 #[repr(align(64))]
 struct Shelf {
-    keys: [IdKey; 3],
-    ids: [u64; 3],
-    /// In which book each text was noted last; the default for none.
-    books: [TextBook; 3],
+    keys: [IdKey; 4],
+    ids: [u64; 4],
 }
 
 impl Shelf {
     #[inline]
-    fn place_of(&self, key: IdKey) -> Option<usize> {
+    fn id_of(&self, key: IdKey) -> Option<u64> {
         // The place is unpredictable, so it is computed without a branch.
-        let place = (usize::from(self.keys[1] == key) + 2 * usize::from(self.keys[2] == key)).min(2);
-        (self.keys[place] == key).then_some(place)
+        let place = (1..4).map(|place| place * usize::from(self.keys[place] == key)).sum::<usize>() % 4;
+        (self.keys[place] == key).then_some(self.ids[place])
     }
 
     fn has_room(&self) -> bool {
-        self.keys[2] == IdKey::NONE
+        self.keys[3] == IdKey::NONE
     }
 }
 
 const _: () = assert!(size_of::<Shelf>() == 64);
 const SHELVES_MIN: usize = 1 << 6;
-/// A thread remembers three times as many ads, in 4 MiB, and as many campaigns.
+/// A thread remembers four times as many ads, in 4 MiB, and as many campaigns.
 const SHELVES_MAX: usize = 1 << 16;
 
 /// No shelves, or a power of two. It is no larger than its texts need, because the processor waits for each page that
@@ -181,30 +163,27 @@ impl Memory {
     }
 
     #[inline]
-    fn find(&mut self, key: IdKey) -> Option<(&mut Shelf, usize)> {
-        let [own, spare] = self.shelves_of(key);
-        let on = |number: usize| Some((number, self.0.get(number)?.place_of(key)?));
-        let (number, place) = on(own).or_else(|| on(spare))?;
-        Some((&mut self.0[number], place))
+    fn find(&self, key: IdKey) -> Option<u64> {
+        self.shelves_of(key).into_iter().find_map(|number| self.0.get(number)?.id_of(key))
     }
 
     /// Where there is no room and no more can be made, the key's own shelf forgets its oldest text.
     #[cold]
-    fn keep(&mut self, key: IdKey, id: u64, book: TextBook) {
+    fn keep(&mut self, key: IdKey, id: u64) {
         let shelves = self.shelves_of(key);
         let with_room = shelves.into_iter().find(|number| self.0.get(*number).is_some_and(Shelf::has_room));
         if with_room.is_none() && self.0.len() < SHELVES_MAX {
             self.grow();
-            return self.keep(key, id, book);
+            return self.keep(key, id);
         }
-        let Shelf { keys, ids, books } = &mut self.0[with_room.unwrap_or(shelves[0])];
-        (*keys, *ids, *books) = ([key, keys[0], keys[1]], [id, ids[0], ids[1]], [book, books[0], books[1]]);
+        let Shelf { keys, ids } = &mut self.0[with_room.unwrap_or(shelves[0])];
+        (*keys, *ids) = ([key, keys[0], keys[1], keys[2]], [id, ids[0], ids[1], ids[2]]);
     }
 
     fn grow(&mut self) {
         let larger = vec![Shelf::default(); (2 * self.0.len()).max(SHELVES_MIN)];
-        for Shelf { keys, ids, books } in std::mem::replace(&mut self.0, larger) {
-            (0..3).filter(|at| keys[*at] != IdKey::NONE).for_each(|at| self.keep(keys[at], ids[at], books[at]));
+        for Shelf { keys, ids } in std::mem::replace(&mut self.0, larger) {
+            keys.into_iter().zip(ids).filter(|(key, _)| *key != IdKey::NONE).for_each(|(key, id)| self.keep(key, id));
         }
     }
 }
@@ -218,44 +197,45 @@ mod tests {
 
     #[test]
     fn texts_of_one_shelf_push_each_other_out_and_come_back_with_their_ids() {
-        let texts: Vec<String> = (0..4 * SHELVES_MAX).map(|n| format!("ad_{n}")).collect();
-        let book = TextBook::next();
+        let texts: Vec<String> = (0..5 * SHELVES_MAX).map(|n| format!("ad_{n}")).collect();
         for text in &texts {
             let key = IdKey::of(text.as_bytes()).unwrap();
             assert_eq!(Ok(key.id_of(text.as_bytes())), id_of(text));
-            key.note_in(book);
-            assert_eq!(key.remembered(book), Some((key.id_of(text.as_bytes()), true)));
-            assert_eq!(key.remembered(TextBook::next()), Some((key.id_of(text.as_bytes()), false)), "another book");
         }
-        let known = |text: &&String| IdKey::of(text.as_bytes()).unwrap().remembered(book).is_some();
+        let known = |text: &&String| IdKey::of(text.as_bytes()).unwrap().id().is_some();
         let (remembered, forgotten): (Vec<&String>, Vec<&String>) = texts.iter().partition(known);
-        assert!(remembered.len() <= 3 * SHELVES_MAX && remembered.len() > 2 * SHELVES_MAX, "{}", remembered.len());
+        assert!(remembered.len() <= 4 * SHELVES_MAX && remembered.len() > 3 * SHELVES_MAX, "{}", remembered.len());
         let key = IdKey::of(forgotten[0].as_bytes()).unwrap();
         assert_eq!((key.id(), Ok(key.id_of(forgotten[0].as_bytes()))), (None, id_of(forgotten[0])));
-        assert_eq!(key.remembered(book).map(|(_, is_known)| is_known), Some(false), "it has to be noted again");
     }
 
     #[test]
     fn a_memory_grows_with_its_texts_and_forgets_none_meanwhile() {
-        let book = TextBook::next();
         let texts: Vec<String> = (0..1_000).map(|n| format!("campaign_{n}")).collect();
-        let key_of = |text: &String| IdKey::of_campaign(text.as_bytes()).unwrap();
+        let key_of = |text: &String| IdKey::of(text.as_bytes()).unwrap().as_campaign();
         for text in &texts {
             key_of(text).id_of(text.as_bytes());
-            key_of(text).note_in(book);
             assert_eq!(key_of(text).mark(), IdKey::of(text.as_bytes()).unwrap().mark(), "a text has one mark");
         }
-        assert!(texts.iter().all(|text| key_of(text).remembered(book) == Some((id_of(text).unwrap(), true))));
+        assert!(texts.iter().all(|text| key_of(text).id() == id_of(text).ok()));
         assert!(key_of(&texts[0]).with_memory(|memory| memory.0.len()) < SHELVES_MAX);
     }
 
     proptest! {
+        #[test]
+        fn a_text_has_the_same_key_in_a_column(column in "[ -~]{0,40}", length in 0_usize..20) {
+            let key = IdKey::of_printable(column.as_bytes(), length);
+            let is_short = column.len() >= 16 && (1..=16).contains(&length) && column.as_bytes()[0] > b'9';
+            prop_assert_eq!(key, is_short.then(|| IdKey::of(&column.as_bytes()[..length]).unwrap()));
+        }
+
         #[test]
         fn the_counting_path_finds_the_same_ids(texts in proptest::collection::vec("[0-9a-c_é\u{7f}\u{1f} ]{0,20}", 1..50)) {
             for text in texts.iter().chain(&texts) {
                 let key = IdKey::of(text.as_bytes());
                 prop_assert_eq!(key.map(|key| key.id_of(text.as_bytes())), id_of(text));
                 if let Ok(key) = key {
+                    prop_assert_eq!(Ok(key.id_once(text.as_bytes())), id_of(text));
                     prop_assert_eq!(key.id(), id_of(text).ok());
                     prop_assert_eq!(key.is_of_text(), is_of_text(key.id_of(text.as_bytes())));
                     prop_assert_eq!((key.mark() != 0, key.number().is_none()), (key.is_of_text(), key.is_of_text()));

@@ -12,10 +12,13 @@ use thiserror::Error;
 
 use crate::event_time::Minute;
 use crate::identity::shard_key::{CODE_BITS, Place, PlaceParts};
+use crate::number_set::NumberSet;
 use crate::{radix_sort, varint};
 
 /// Identifies the layout of `packed`, so that a later layout can differ.
 const FORM: u64 = 1;
+/// Places are dense if there is one among so many numbers.
+const DENSE_STEP_MAX: u64 = 32;
 
 /// Ids of one minute and one checkpoint. Blocks have no order among themselves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +37,7 @@ pub struct DamagedBlock {
 impl SeenBlock {
     /// Sorts `places`. Each may occur at most once.
     pub fn pack(minute: Minute, places: &mut [Place]) -> SeenBlock {
-        radix_sort::sort_by_key(places, Place::bits);
+        sort(places);
         let split = places.partition_point(|place| matches!(place.parts(), PlaceParts::Minted { .. }));
         let (minted, foreign) = places.split_at(split);
         let mut packed = Vec::with_capacity(minted.len() + minted.len() / 4 + foreign.len() * 8 + 16);
@@ -102,6 +105,26 @@ impl SeenBlock {
     }
 }
 
+/// The ids that one worker mints in one minute are dense.
+fn sort(places: &mut [Place]) {
+    let (lowest, highest) =
+        places.iter().fold((u64::MAX, 0), |(low, high), place| (place.bits().min(low), place.bits().max(high)));
+    let span = highest.checked_sub(lowest).filter(|span| *span < DENSE_STEP_MAX * places.len() as u64);
+    if let Some(span) = span.and_then(|span| u32::try_from(span).ok()) {
+        let mut steps = NumberSet::with_room(span as usize + 1);
+        places.iter().for_each(|place| steps.insert((place.bits() - lowest) as u32));
+        let steps = steps.numbers();
+        // Otherwise a place occurs twice. That is a fault of the caller, and must not be hidden here.
+        if steps.len() == places.len() {
+            return places
+                .iter_mut()
+                .zip(steps)
+                .for_each(|(place, step)| *place = Place::from_bits(lowest + u64::from(step)));
+        }
+    }
+    radix_sort::sort_by_key(places, Place::bits);
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -124,6 +147,15 @@ mod tests {
             sorted.sort();
             places.reverse();
             prop_assert_eq!(SeenBlock::pack(Minute(3), &mut places).unpack().unwrap(), sorted);
+        }
+
+        #[test]
+        fn dense_places_are_sorted_as_others_are(lowest in 0_u64..1 << 63, steps in proptest::collection::vec(0_u64..3_000, 0..200)) {
+            let mut places: Vec<Place> = steps.iter().map(|step| Place::from_bits(lowest + step)).collect();
+            let mut expected = places.clone();
+            expected.sort();
+            sort(&mut places);
+            prop_assert_eq!(places, expected);
         }
 
         #[test]

@@ -69,6 +69,10 @@ impl Partitioner {
 
     #[inline]
     pub fn group(self, campaign: CampaignId) -> GroupId {
+        // A division takes as long as the rest of a click's way to its shard.
+        if self.groups == 1 {
+            return GroupId(0);
+        }
         let groups = u64::from(self.groups);
         GroupId(u16::try_from(mix(campaign) % groups).unwrap_or(0))
     }

@@ -56,9 +56,10 @@ impl MessageExt for StoredEntry {
 }
 
 fn stored_entry(LogEntry { index, frame }: LogEntry) -> BytesValue {
-    let mut value = Vec::with_capacity(INDEX_BYTES + frame.len());
-    value.extend_from_slice(&index.to_be_bytes());
-    value.extend_from_slice(&frame);
+    // Moving the frame within its own memory is cheaper than a copy to fresh pages.
+    let mut value = frame;
+    value.reserve_exact(INDEX_BYTES);
+    value.splice(..0, index.to_be_bytes());
     let mut entry = BytesValue::new();
     entry.set_value(value);
     entry

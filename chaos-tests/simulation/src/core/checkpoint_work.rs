@@ -74,11 +74,8 @@ impl World {
             return;
         };
         // No checkpoint of a story is so large that its shard would choose the compact form.
-        // A cut with two texts of one id has a cell twice. It does not unpack, and is given up below.
-        if may_be_compact
-            && cut.checkpoint.to % 2 == 1
-            && let Ok(windows) = cut.checkpoint.cells.unpack_windows()
-        {
+        if may_be_compact && cut.checkpoint.to % 2 == 1 {
+            let windows = cut.checkpoint.cells.unpack_windows().expect("a shard packs each cell once");
             cut.checkpoint.cells = CellBlock::pack_compactly(&windows);
         }
         let texts = Arc::clone(counting.state.texts());

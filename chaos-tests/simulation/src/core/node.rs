@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_budget::SpendVelocity;
+use clicktally_node::shard::ad_table::AdTables;
 use clicktally_node::shard::group_texts::GroupTexts;
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::identity::ids::{CampaignId, NodeId};
@@ -43,6 +44,7 @@ pub(super) struct Memory {
     pub(super) heard_at_ms: BTreeMap<NodeId, u64>,
     pub(super) owners: BTreeMap<ShardId, Owner>,
     pub(super) texts: Arc<GroupTexts>,
+    pub(super) ads: Arc<AdTables>,
     pub(super) pending: BTreeMap<u64, Proposer>,
     pub(super) placements_in_flight: u32,
     pub(super) publication: Option<Publication>,
@@ -65,6 +67,7 @@ impl Memory {
             heard_at_ms: BTreeMap::new(),
             owners: BTreeMap::new(),
             texts: Arc::default(),
+            ads: Arc::default(),
             pending: BTreeMap::new(),
             placements_in_flight: 0,
             publication: None,

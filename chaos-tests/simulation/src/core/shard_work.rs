@@ -142,7 +142,7 @@ impl World {
         let texts =
             if self.report.edition < Edition::SENDERS { Arc::default() } else { Arc::clone(&node.memory.texts) };
         owner.phase = Phase::Counting(Box::new(Counting {
-            state: restored.with_texts(texts),
+            state: restored.sharing(texts, Arc::clone(&node.memory.ads)),
             log_id,
             checkpoint: CheckpointStep::None,
             is_due: false,

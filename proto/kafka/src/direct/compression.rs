@@ -1,5 +1,6 @@
 //! Decompresses the records of a batch, in each way that Kafka's producers compress them.
 
+use std::cell::Cell;
 use std::io::{BufRead, BufReader, Cursor, Read};
 use std::ops::Range;
 
@@ -107,10 +108,22 @@ struct Lz4Blocks {
     unread: Range<usize>,
 }
 
+thread_local! {
+    /// The block of the last frame. To clear a new one would take a tenth of the time that a small batch takes.
+    static SPARE_BLOCK: Cell<Option<Vec<u8>>> = const { Cell::new(None) };
+}
+
+impl Drop for Lz4Blocks {
+    fn drop(&mut self) {
+        // A thread that ends needs no spare block.
+        let _ = SPARE_BLOCK.try_with(|spare| spare.set(Some(std::mem::take(&mut self.block))));
+    }
+}
+
 impl Lz4Blocks {
     fn new(frame: Bytes) -> Lz4Blocks {
         let rest = Some(frame.slice(LZ4_USUAL_HEADER.len()..));
-        Lz4Blocks { rest, block: vec![0; LZ4_BLOCK_BYTES_MAX], unread: 0..0 }
+        Lz4Blocks { rest, block: SPARE_BLOCK.take().unwrap_or_else(|| vec![0; LZ4_BLOCK_BYTES_MAX]), unread: 0..0 }
     }
 }
 

@@ -28,16 +28,18 @@
 //!        | … ‖ 4 ‖ { dimensions } ‖ clicks ‖ …            three bytes each, lowest first, if that is enough
 //! ```
 
+mod dictionary;
+mod packed_window;
 mod reader;
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+pub use self::dictionary::AdDictionary;
+pub use self::packed_window::{BlockWindows, PackedWindow};
 use crate::counts::cell_counts::CellDelta;
-use crate::counts::key_union::KeyUnion;
 use crate::counts::window_cells::{Sparse, WindowCells};
 use crate::fault::{Mutant, is_broken};
-use crate::identity::id_text::is_of_text;
 use crate::identity::ids::{AdId, CampaignId};
 use crate::varint;
 
@@ -80,27 +82,36 @@ const MARKS: [Guess; 2] = [|_| 0, |clicks| clicks];
 impl CellBlock {
     /// Takes windows in order of time, none empty. Ids are below 2^63, and cost sums are not negative.
     pub fn pack_windows(windows: &[WindowCells]) -> CellBlock {
-        CellBlock::pack_as(windows, false)
+        CellBlock::pack_as(windows, None)
     }
 
     /// As [`CellBlock::pack_windows`], in the form that older builds cannot read.
     pub fn pack_compactly(windows: &[WindowCells]) -> CellBlock {
-        CellBlock::pack_as(windows, true)
+        CellBlock::pack_with(windows, &AdDictionary::of(windows))
+    }
+
+    /// As [`CellBlock::pack_compactly`], for a caller that has the dictionary of these windows.
+    pub fn pack_with(windows: &[WindowCells], dictionary: &AdDictionary) -> CellBlock {
+        CellBlock::pack_as(windows, Some(dictionary))
     }
 
     pub fn is_compact(&self) -> bool {
         self.packed.starts_with(&COMPACT)
     }
 
-    fn pack_as(windows: &[WindowCells], is_compact: bool) -> CellBlock {
+    /// The form is compact if there is a dictionary, also where it does not pay and is left out.
+    fn pack_as(windows: &[WindowCells], dictionary: Option<&AdDictionary>) -> CellBlock {
         let cells: usize = windows.iter().map(WindowCells::len).sum();
         let mut packed = Vec::with_capacity(cells * CELL_BYTES_USUAL + 64);
-        let dictionary = (is_compact && needs_dictionary(windows)).then(|| KeyUnion::of(windows));
+        assert!(dictionary.is_none_or(|it| it.places.len() == cells), "the dictionary has a place for each cell");
+        let is_compact = dictionary.is_some();
+        // A shard that catches up meets the same ads minute after minute. Others have most cells in one minute.
+        let dictionary = dictionary.filter(|_| windows.iter().all(|window| 2 * window.len() < cells));
         if is_compact {
             packed.extend(COMPACT);
-            write_ids(dictionary.as_ref().map_or(&[], |dictionary| &dictionary.keys), &mut packed);
+            write_ids(dictionary.map_or(&[], |dictionary| &dictionary.ads), &mut packed);
         }
-        let mut places = dictionary.as_ref().map(|dictionary| dictionary.places.as_slice());
+        let mut places = dictionary.map(|dictionary| dictionary.places.as_slice());
         let mut minute_before = None;
         for window in windows {
             let minute = u64::from(window.minute.0);
@@ -136,6 +147,12 @@ impl CellBlock {
         reader::read_windows(&self.packed)
     }
 
+    /// As [`CellBlock::unpack_windows`], one window at a time, so that all use the same memory. A large window of a
+    /// block with a dictionary comes with its packed form, which is worth keeping. Nothing follows an error.
+    pub fn into_windows(self) -> Result<BlockWindows, DamagedCells> {
+        BlockWindows::of(self.packed)
+    }
+
     /// Returns the cells in the order of their keys.
     pub fn unpack(&self) -> Result<Vec<CellDelta>, DamagedCells> {
         Ok(self.unpack_windows()?.iter().flat_map(WindowCells::deltas).collect())
@@ -144,15 +161,6 @@ impl CellBlock {
     pub fn packed_bytes(&self) -> usize {
         self.packed.len()
     }
-}
-
-/// A shard that catches up meets the same ads minute after minute, and the id of a text takes nine bytes. Numbers are
-/// short as they are, and a shard that keeps up has most cells in one minute.
-fn needs_dictionary(windows: &[WindowCells]) -> bool {
-    // The ids of texts are the largest ones.
-    let has_texts = |window: &WindowCells| window.ids.last().is_some_and(|ids| is_of_text(ids.0.max(ids.1)));
-    let cells: usize = windows.iter().map(WindowCells::len).sum();
-    windows.iter().any(has_texts) && windows.iter().all(|window| 2 * window.len() < cells)
 }
 
 fn write_counts(window: &WindowCells, packed: &mut Vec<u8>) {
@@ -183,7 +191,7 @@ fn write_ids(ids: &[(CampaignId, AdId)], packed: &mut Vec<u8>) {
         }
         let mut ad_before = 0;
         for (_, ad_id) in ads {
-            varint::write(ad_id - ad_before, packed);
+            varint::write_of_unforeseen_length(ad_id - ad_before, packed);
             ad_before = *ad_id;
         }
     }
@@ -317,6 +325,10 @@ mod tests {
             let plain = CellBlock::pack(&mut shuffled);
             prop_assert_eq!(&plain.unpack().unwrap(), &sorted);
             prop_assert_eq!(compact(&plain).unpack().unwrap(), sorted);
+            let windows: Vec<_> = compact(&plain).into_windows().unwrap().map(Result::unwrap).collect();
+            // Each one unpacks by itself, so the last is asked first.
+            prop_assert!(windows.iter().rev().all(|(cells, packed)| packed.iter().all(|packed| packed.unpack() == *cells)));
+            prop_assert!(windows.into_iter().map(|(cells, _)| cells).eq(plain.unpack_windows().unwrap()));
             prop_assert!(compact(&plain).is_compact() && !plain.is_compact());
         }
 
@@ -339,7 +351,20 @@ mod tests {
             let at = at.index(block.packed.len());
             block.packed[at] = value;
             prop_assert!(block.unpack().unwrap_or_default().is_sorted_by(|a, b| a.key < b.key), "the same cell twice");
+            let one_by_one: Result<Vec<_>, _> = block.clone().into_windows().and_then(|all| all.map(|window| Ok(window?.0)).collect());
+            prop_assert_eq!(one_by_one, block.unpack_windows());
         }
+    }
+
+    #[test]
+    fn only_large_windows_of_a_block_with_a_dictionary_stay_packed() {
+        let are_packed = |ads_by_minute: &[u64]| {
+            let keys = (0..).zip(ads_by_minute).flat_map(|(minute, ads)| (0..*ads).map(move |ad| (minute, 1, ad, 0)));
+            let block = compact(&CellBlock::pack(&mut cells_of(keys.map(|key| (key, Counts::default())).collect())));
+            block.into_windows().unwrap().map(|window| window.unwrap().1.is_some()).collect::<Vec<_>>()
+        };
+        assert_eq!(are_packed(&[160, 9, 10, 160]), [true, false, true, true]);
+        assert_eq!(are_packed(&[160, 10, 150]), [false; 3], "one minute has half of the cells");
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Unpacks a block, and refuses one that is damaged. What it returns is in order, and has no cell twice.
 
+use std::cell::Cell;
+
 use super::{
     CLICKS, COMPACT, COSTS, DamagedCells, Guess, HAS_DIMENSIONS, INVALID, MARKS, NARROW_BYTES, NARROW_DIMENSIONS,
     SHARES_DIMENSIONS,
@@ -15,23 +17,71 @@ use crate::identity::ids::{AdId, CampaignId};
 use crate::money::Micros;
 use crate::varint;
 
+/// What a block has before its windows.
+#[derive(Debug, Default)]
+pub(super) struct Dictionary {
+    is_compact: bool,
+    /// Empty if the windows have their ids themselves.
+    ads: Vec<(CampaignId, AdId)>,
+    bytes: usize,
+}
+
+thread_local! {
+    /// The memory of the last dictionary. Fresh pages for each one would cost as much as reading it does.
+    static SPARE_ADS: Cell<Vec<(CampaignId, AdId)>> = const { Cell::new(Vec::new()) };
+}
+
+impl Dictionary {
+    /// Leaves its memory to the next one that this thread [reads briefly](read_brief_dictionary).
+    pub(super) fn give_up(self) {
+        SPARE_ADS.set(self.ads);
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.ads.len()
+    }
+
+    /// Where the first window begins.
+    pub(super) fn end(&self) -> Position {
+        Position { at: self.bytes, minute_before: None }
+    }
+}
+
+/// Where a window begins.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Position {
+    at: usize,
+    minute_before: Option<Minute>,
+}
+
+pub(super) fn read_dictionary(packed: &[u8]) -> Result<Dictionary, DamagedCells> {
+    read_dictionary_into(packed, Vec::new())
+}
+
+/// For a dictionary that is soon [given up](Dictionary::give_up).
+pub(super) fn read_brief_dictionary(packed: &[u8]) -> Result<Dictionary, DamagedCells> {
+    read_dictionary_into(packed, SPARE_ADS.take())
+}
+
+fn read_dictionary_into(packed: &[u8], mut ads: Vec<(CampaignId, AdId)>) -> Result<Dictionary, DamagedCells> {
+    let none = Dictionary::default();
+    ads.clear();
+    if !packed.starts_with(&COMPACT) {
+        return Ok(Dictionary { ads, ..none });
+    }
+    let mut reader = Reader::new(packed, &none, Position { at: COMPACT.len(), minute_before: None });
+    let length = reader.next_length()?;
+    let (ads, repeats_an_ad) = reader.read_ids(length, ads)?;
+    if repeats_an_ad && !ads.is_sorted_by(|a, b| a < b) {
+        return Err(reader.damaged());
+    }
+    Ok(Dictionary { is_compact: true, ads, bytes: reader.at })
+}
+
 pub(super) fn read_windows(packed: &[u8]) -> Result<Vec<WindowCells>, DamagedCells> {
-    let mut reader = Reader { packed, at: 0, dictionary: None };
-    if packed.starts_with(&COMPACT) {
-        reader.read_dictionary()?;
-    }
-    let mut windows: Vec<WindowCells> = Vec::new();
-    while reader.at < packed.len() {
-        let step = reader.next()?;
-        let before = windows.last().map(|window| u64::from(window.minute.0));
-        // A repeated minute would repeat cells.
-        if before.is_some() && step == 0 {
-            return Err(reader.damaged());
-        }
-        let minute = before.unwrap_or(0).checked_add(step).and_then(|minute| u32::try_from(minute).ok());
-        windows.push(reader.read_window(Minute(minute.ok_or(reader.damaged())?))?);
-    }
-    Ok(windows)
+    let dictionary = read_dictionary(packed)?;
+    let mut reader = Reader::new(packed, &dictionary, dictionary.end());
+    std::iter::from_fn(|| reader.has_more().then(|| reader.read_window())).collect()
 }
 
 /// Cells of one ad differ in their dimensions, and are in the order of those. No branch depends on a cell.
@@ -43,14 +93,26 @@ fn are_ordered(ids: &[(CampaignId, AdId)], dimensions: &[Dimensions]) -> bool {
     differ.zip(dimensions.array_windows()).fold(true, |so_far, (differ, [a, b])| so_far & (differ | (a < b)))
 }
 
-struct Reader<'a> {
+pub(super) struct Reader<'a> {
     packed: &'a [u8],
+    dictionary: &'a Dictionary,
     at: usize,
-    /// `None` in a plain block. Empty if the windows have their ids themselves.
-    dictionary: Option<Vec<(CampaignId, AdId)>>,
+    minute_before: Option<Minute>,
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    pub(super) fn new(packed: &'a [u8], dictionary: &'a Dictionary, position: Position) -> Reader<'a> {
+        Reader { packed, dictionary, at: position.at, minute_before: position.minute_before }
+    }
+
+    pub(super) fn position(&self) -> Position {
+        Position { at: self.at, minute_before: self.minute_before }
+    }
+
+    pub(super) fn has_more(&self) -> bool {
+        self.at < self.packed.len()
+    }
+
     fn damaged(&self) -> DamagedCells {
         DamagedCells { at: self.at }
     }
@@ -68,44 +130,45 @@ impl Reader<'_> {
         length.filter(|length| *length <= self.packed.len() - self.at).ok_or(damaged)
     }
 
-    fn read_dictionary(&mut self) -> Result<(), DamagedCells> {
-        self.at = COMPACT.len();
-        let ads = self.next_length()?;
-        let (ids, repeats_an_ad) = self.read_ids(ads)?;
-        if repeats_an_ad && !ids.is_sorted_by(|a, b| a < b) {
-            return Err(self.damaged());
-        }
-        self.dictionary = Some(ids);
-        Ok(())
+    fn read_minute(&mut self) -> Result<Minute, DamagedCells> {
+        let step = u32::try_from(self.next()?).ok();
+        // A repeated minute would repeat cells.
+        let step = step.filter(|step| *step > 0 || self.minute_before.is_none());
+        let minute = step.and_then(|step| self.minute_before.unwrap_or_default().0.checked_add(step));
+        self.minute_before = minute.map(Minute);
+        self.minute_before.ok_or(self.damaged())
     }
 
     /// As [`Reader::read_ids`].
     #[inline(never)]
     fn read_places(&mut self, cells: usize) -> Result<(Vec<(CampaignId, AdId)>, bool), DamagedCells> {
         let (packed, mut at) = (self.packed, self.at);
-        let mut rest = self.dictionary.as_deref().unwrap_or_default();
-        let (mut ids, mut repeats) = (Vec::with_capacity(cells), 0);
-        for cell in 0..cells {
-            let step = varint::read(packed, &mut at).and_then(|step| usize::try_from(step).ok());
-            let step = if is_broken(Mutant::NoAdSkipped) { step.min(Some(1)) } else { step };
-            let Some(later @ [own, ..]) = step.and_then(|step| rest.get(step..)) else {
-                return Err(DamagedCells { at });
-            };
-            repeats += usize::from((step == Some(0)) & (cell > 0));
-            ids.push(*own);
-            rest = later;
+        let ads = self.dictionary.ads.as_slice();
+        let (mut places, mut place, mut repeats) = (vec![0_u32; cells], 0_u64, 0);
+        for own in &mut places {
+            let step = varint::read(packed, &mut at).ok_or(DamagedCells { at })?;
+            place = place.saturating_add(if is_broken(Mutant::NoAdSkipped) { step.min(1) } else { step });
+            repeats += usize::from(step == 0);
+            *own = place as u32;
         }
         self.at = at;
-        Ok((ids, repeats > 0))
+        if !u32::try_from(place).is_ok_and(|last| (last as usize) < ads.len()) {
+            return Err(self.damaged());
+        }
+        // The dictionary is larger than a core's cache. In a loop that does nothing else, the lookups overlap.
+        let ids = places.iter().map(|place| ads[*place as usize]).collect();
+        Ok((ids, repeats > usize::from(places.first() == Some(&0))))
     }
 
-    fn read_window(&mut self, minute: Minute) -> Result<WindowCells, DamagedCells> {
+    pub(super) fn read_window(&mut self) -> Result<WindowCells, DamagedCells> {
+        let minute = self.read_minute()?;
         let cells = self.next_length()?;
         if cells == 0 || u32::try_from(cells).is_err() {
             return Err(self.damaged());
         }
-        let has_places = self.dictionary.as_ref().is_some_and(|dictionary| !dictionary.is_empty());
-        let (ids, repeats_an_ad) = if has_places { self.read_places(cells)? } else { self.read_ids(cells)? };
+        let has_places = !self.dictionary.ads.is_empty();
+        let (ids, repeats_an_ad) =
+            if has_places { self.read_places(cells)? } else { self.read_ids(cells, Vec::new())? };
         let dimensions = self.read_dimensions(ids.len())?;
         if repeats_an_ad && !are_ordered(&ids, &dimensions) {
             return Err(self.damaged());
@@ -127,7 +190,7 @@ impl Reader<'_> {
     #[inline(never)]
     fn read_dimensions(&mut self, cells: usize) -> Result<Vec<Dimensions>, DamagedCells> {
         let before = self.at;
-        let is_compact = self.dictionary.is_some();
+        let is_compact = self.dictionary.is_compact;
         let dimensions = match self.next()? {
             HAS_DIMENSIONS => {
                 let mut dimensions = vec![Dimensions::NONE; cells];
@@ -159,10 +222,14 @@ impl Reader<'_> {
         u32::try_from(self.next()?).ok().and_then(Dimensions::from_number).ok_or(self.damaged())
     }
 
-    /// Also returns whether some ad may have several cells.
+    /// Fills `ids`, which is empty. Also returns whether some ad may have several cells.
     #[inline(never)]
-    fn read_ids(&mut self, mut left: usize) -> Result<(Vec<(CampaignId, AdId)>, bool), DamagedCells> {
-        let mut ids = Vec::with_capacity(left);
+    fn read_ids(
+        &mut self,
+        mut left: usize,
+        mut ids: Vec<(CampaignId, AdId)>,
+    ) -> Result<(Vec<(CampaignId, AdId)>, bool), DamagedCells> {
+        ids.reserve_exact(left);
         let (mut campaign_id, mut repeats_an_ad) = (0_u64, false);
         while left > 0 {
             let step = self.next()?;
@@ -175,7 +242,7 @@ impl Reader<'_> {
             let mut ad_id = 0_u64;
             let (packed, mut at) = (self.packed, self.at);
             for _ in 0..ads {
-                let step = varint::read_of_any_length(packed, &mut at).ok_or(DamagedCells { at })?;
+                let step = varint::read_of_unforeseen_length(packed, &mut at).ok_or(DamagedCells { at })?;
                 repeats_an_ad |= step == 0;
                 ad_id = ad_id.checked_add(step).ok_or(DamagedCells { at })?;
                 ids.push((campaign_id, ad_id));

@@ -12,27 +12,23 @@ use std::sync::Arc;
 
 use clicktally_proto::checkpoint::Checkpoint;
 use clicktally_proto::command::{Outcome, Rejection};
-use clicktally_proto::counts::dimensions::{Dimension, OTHER};
-use clicktally_proto::counts::window_cells::WindowCells;
-use clicktally_proto::event_time::Minute;
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::identity::seen_ids::SeenBlock;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::lease::LeaseCharge;
 use clicktally_proto::money::price_of;
-use clicktally_proto::signed_price::{SignedCell, SignedClicks, click_price};
+use clicktally_proto::signed_price::{SignedClicks, click_price};
 
-use super::signed_prices::check_signed;
+use super::priced_runs::{CampaignSpend, PricedRun};
 use crate::group_state::GroupState;
 use crate::shards::ShardEntry;
-use crate::windows::cell_run::{AdIds, CellRun};
 use crate::windows::cell_runs::MergeAllowance;
 
 impl GroupState {
     pub(super) fn apply_checkpoint(
         &mut self,
         index: u64,
-        checkpoint: Checkpoint,
+        mut checkpoint: Checkpoint,
         charges: &[LeaseCharge],
         signed: &SignedClicks,
     ) -> Result<Outcome, Rejection> {
@@ -41,25 +37,19 @@ impl GroupState {
         if let Some(answer) = answer_without_applying(entry, &checkpoint)? {
             return Ok(answer);
         }
-        let windows = checkpoint.cells.unpack_windows().map_err(|damage| Rejection::Undecodable(damage.to_string()))?;
-        let rules = self.event_time();
-        if windows.iter().any(|cells| rules.is_final(cells.minute, self.watermark_ms())) {
-            return Err(Rejection::FinalWindow);
-        }
-        check_signed(&windows, &signed.cells)?;
-        let runs: Vec<(Minute, CellRun)> =
-            windows.into_iter().map(|cells| (cells.minute, self.priced(index, cells, &signed.cells))).collect();
         let is_compact = checkpoint.cells.is_compact();
+        let runs = self.priced_runs(index, std::mem::take(&mut checkpoint.cells), &signed.cells)?;
         let mut allowance =
             if is_compact { MergeAllowance::of_a_compact_checkpoint() } else { MergeAllowance::of_an_apply() };
-        let cell_bytes = runs.iter().map(|(_, run)| run.bytes()).sum();
+        let cell_bytes = runs.iter().map(|priced| priced.run.bytes()).sum();
         self.make_room(shard, cell_bytes, &checkpoint.seen, &mut allowance)?;
 
         // Nothing below may refuse.
         let complete_to_ms = self.complete_to_ms();
-        for (minute, run) in runs {
-            let spend = |(campaign_id, cells)| self.catalogue.spend(campaign_id, minute, cells, complete_to_ms);
-            run.by_campaign().for_each(spend);
+        for PricedRun { minute, run, campaigns } in runs {
+            for CampaignSpend { campaign_id, clicks, spend_micros } in campaigns {
+                self.catalogue.spend(campaign_id, minute, clicks, spend_micros, complete_to_ms);
+            }
             if self.windows.add(minute, run, &mut allowance) {
                 self.publication.revised(index);
             }
@@ -77,27 +67,6 @@ impl GroupState {
         self.advance_watermark(index);
         self.escrow.end_leases(self.complete_to_ms());
         Ok(Outcome::Done)
-    }
-
-    /// What the entry at `index` adds to one minute, at the prices in force.
-    fn priced(&self, index: u64, mut cells: WindowCells, signed: &[SignedCell]) -> CellRun {
-        // The signed prices were checked against the clicks as they are.
-        if is_broken(Mutant::OverflowLost) && signed.is_empty() {
-            let all = cells.clicks.iter_mut().zip(&cells.dimensions);
-            all.filter(|(_, of)| of.text(Dimension::Country) == OTHER).for_each(|(clicks, _)| *clicks = 0);
-        }
-        let mut last = None;
-        let spend = |(&(campaign_id, _), clicks): (&AdIds, &u64)| {
-            let price = match last {
-                Some((id, price)) if id == campaign_id => price,
-                _ => last.insert((campaign_id, self.catalogue.price_micros(campaign_id))).1,
-            };
-            // A price that overflows saturates: the budget lane pauses, which is the safe side.
-            price_of(*clicks, price).unwrap_or(i64::MAX)
-        };
-        let mut spend_micros: Vec<i64> = cells.ids.iter().zip(&cells.clicks).map(spend).collect();
-        self.apply_signed_prices(&cells, signed, &mut spend_micros);
-        CellRun::of_checkpoint(index, cells, spend_micros)
     }
 
     /// Adds the ids that a checkpoint counted. Forgets those of minutes that are final for this shard: it counts no
@@ -159,11 +128,11 @@ mod tests {
     use clicktally_proto::counts::cell_counts::{CellDelta, CellKey, Counts};
     use clicktally_proto::counts::user_mark::UserMark;
     use clicktally_proto::counts::window_count::WindowState;
-    use clicktally_proto::event_time::{EventTimeRules, WINDOW_MS};
+    use clicktally_proto::event_time::{EventTimeRules, Minute, WINDOW_MS};
     use clicktally_proto::identity::ids::ClickId;
     use clicktally_proto::identity::seen_ids::SeenBlock;
     use clicktally_proto::identity::shard_key::{GroupId, Place, ShardId};
-    use clicktally_proto::signed_price::SignedPrice;
+    use clicktally_proto::signed_price::{SignedCell, SignedPrice};
     use proptest::prelude::*;
 
     use super::*;

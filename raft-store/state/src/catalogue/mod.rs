@@ -87,7 +87,13 @@ impl Catalogue {
 
     /// The price of a click now. Clicks of an unknown campaign cost nothing.
     pub(crate) fn price_micros(&self, campaign: CampaignId) -> Micros {
-        self.campaigns.get(&campaign).map_or(0, |campaign| campaign.terms.cost_per_click_micros)
+        self.known_price_micros(campaign).unwrap_or(0)
+    }
+
+    /// `None` for an unknown campaign.
+    #[inline]
+    pub(crate) fn known_price_micros(&self, campaign: CampaignId) -> Option<Micros> {
+        self.campaigns.get(&campaign).map(|campaign| campaign.terms.cost_per_click_micros)
     }
 
     pub(crate) fn is_full(&self) -> bool {
@@ -188,18 +194,17 @@ impl Catalogue {
         &mut self,
         campaign_id: CampaignId,
         minute: Minute,
-        cells: impl Iterator<Item = (u64, Micros)>,
+        clicks: u64,
+        spend_micros: Micros,
         complete_to_ms: UnixMillis,
     ) {
         let Some(campaign) = self.campaigns.get_mut(&campaign_id).map(Arc::make_mut) else { return };
         let before_micros = campaign.spend_micros;
-        for (clicks, spend_micros) in cells {
+        campaign.spend_micros = campaign.spend_micros.saturating_add(spend_micros);
+        if is_broken(Mutant::SpendTwice) {
             campaign.spend_micros = campaign.spend_micros.saturating_add(spend_micros);
-            if is_broken(Mutant::SpendTwice) {
-                campaign.spend_micros = campaign.spend_micros.saturating_add(spend_micros);
-            }
-            campaign.clicks = campaign.clicks.saturating_add(clicks);
         }
+        campaign.clicks = campaign.clicks.saturating_add(clicks);
         let spent_micros = campaign.spend_micros.saturating_sub(before_micros);
         debug_assert!(spent_micros >= 0, "counted clicks never lower the spend: only verdicts do");
         self.deliveries.spend(campaign, minute, spent_micros, complete_to_ms);
@@ -331,7 +336,7 @@ mod tests {
     #[test]
     fn new_terms_keep_what_was_counted() {
         let mut catalogue = catalogue();
-        catalogue.spend(3, Minute(1), [(2, 20), (1, 10)].into_iter(), 0);
+        catalogue.spend(3, Minute(1), 3, 30, 0);
         catalogue.set_terms(terms(3), None, 11);
         let campaign = catalogue.get(3).unwrap();
         assert_eq!((campaign.revision, campaign.clicks, campaign.spend_micros), (11, 3, 30));

@@ -21,11 +21,11 @@ use crate::credits::{GivenBack, Judged};
 use crate::escrow::Lease;
 use crate::group_state::GroupState;
 use crate::head::HeadReader;
-use crate::windows::cell_run::CellRun;
+use crate::windows::cell_run::RunBuilder;
 use crate::windows::window::Window;
 
 /// A window, and its runs as far as they have been read.
-type OpenWindow = (Minute, Window, Vec<CellRun>);
+type OpenWindow = (Minute, Window, Vec<RunBuilder>);
 
 /// Reads a whole snapshot of a group, as a build of this command `level`: the frame that says what it stands for, and
 /// the state.
@@ -191,11 +191,11 @@ fn take_cells(
     let RunPart { opens, newest, cells } = part;
     counts.cells += cells.len() as u64;
     if opens {
-        runs.push(CellRun::begun(newest));
+        runs.push(RunBuilder::new(newest));
     }
     let run = runs.last_mut().ok_or_else(|| damaged("a window's cells begin in the middle of a run"))?;
     for (id, cell) in cells {
-        if !run.restore(id, cell) {
+        if !run.push(id, cell) {
             return Err(damaged("the cells of a run are not in order"));
         }
     }

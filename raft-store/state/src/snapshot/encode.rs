@@ -27,6 +27,7 @@ use crate::group_state::{FrozenState, GroupState};
 use crate::head::HeadWriter;
 use crate::windows::cell::Cell;
 use crate::windows::cell_runs::MergeAllowance;
+use crate::windows::summed_rows::SummedRows;
 
 /// Writes a whole snapshot and returns its bytes. `meta` says what the snapshot stands for: one frame of the codec,
 /// opaque here.
@@ -164,7 +165,7 @@ fn put_windows(state: &GroupState, chunks: &mut ChunkWriter<'_>) -> Result<(), S
         chunks.counts.windows += 1;
         for run in window.cells.runs() {
             chunks.counts.cells += run.len() as u64;
-            let mut rows = run.rows().peekable();
+            let mut rows = SummedRows::of([Arc::clone(run)]).peekable();
             let mut opens = true;
             while rows.peek().is_some() {
                 let cells: Vec<(CellId, Cell)> = rows.by_ref().take(CELLS_PER_CHUNK).collect();

@@ -13,7 +13,7 @@ use crate::windows::cell::Cell;
 /// A campaign with so many cells in a run is large. Fewer are added up in some microseconds.
 const LARGE_CELLS_MIN: usize = 1_024;
 
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(super) struct CampaignSums {
     /// In the order of the campaigns.
     of_large: OnceLock<Vec<(CampaignId, Cell)>>,
@@ -36,9 +36,8 @@ impl CampaignSums {
         wanted: Option<CampaignId>,
         sum: impl Fn(Range<usize>) -> Cell + 'a,
     ) -> impl Iterator<Item = (CampaignId, Cell)> + 'a {
-        let first = wanted.map_or(0, |wanted| ids.partition_point(|id| id.0 < wanted));
-        let found = campaigns(ids, first).take_while(move |(id, _)| wanted.is_none_or(|wanted| wanted == *id));
-        found.map(move |(campaign_id, numbers)| {
+        let numbers = wanted.map_or(0..ids.len(), |wanted| cells_of_campaign(ids, wanted));
+        campaigns(&ids[..numbers.end], numbers.start).map(move |(campaign_id, numbers)| {
             if numbers.len() < LARGE_CELLS_MIN {
                 return (campaign_id, sum(numbers));
             }
@@ -49,6 +48,11 @@ impl CampaignSums {
             kept[kept.partition_point(|(id, _)| *id < campaign_id)].clone()
         })
     }
+}
+
+/// The numbers of the cells of one campaign, which the order of a run keeps together.
+pub(super) fn cells_of_campaign(ids: &[(CampaignId, AdId)], campaign_id: CampaignId) -> Range<usize> {
+    ids.partition_point(|id| id.0 < campaign_id)..ids.partition_point(|id| id.0 <= campaign_id)
 }
 
 /// Each campaign from the cell `first` on, with the numbers of its cells.

@@ -19,7 +19,8 @@ use clicktally_proto::identity::shard_key::SALTS;
 use clicktally_proto::money::Micros;
 
 use crate::windows::cell::Cell;
-use crate::windows::cell_run::{AdIds, CellRun, Cursor};
+use crate::windows::cell_run::{AdIds, CellRun};
+use crate::windows::summed_rows::SummedRows;
 
 /// A higher value saves CPU time and takes more memory.
 const NEWER_MAX: usize = 4;
@@ -68,7 +69,7 @@ pub(crate) struct CellRuns {
 /// Compares the cells, and not how they are spread over runs.
 impl PartialEq for CellRuns {
     fn eq(&self, other: &CellRuns) -> bool {
-        self.merged() == other.merged()
+        self.cells().eq(other.cells())
     }
 }
 
@@ -125,39 +126,42 @@ impl CellRuns {
     }
 
     /// The cells of one ad of one campaign. Merges only them.
-    pub(crate) fn of(&self, ids: AdIds) -> impl Iterator<Item = (CellId, Cell)> + use<> {
-        rows_of(merge_all(self.runs.iter().filter_map(|run| run.only(ids)).map(Arc::new).collect()))
+    pub(crate) fn of(&self, ids: AdIds) -> SummedRows {
+        self.summed(|run| run.only(ids))
     }
 
     /// The cells of an ad in all its campaigns. Compares every id, and merges only the cells of this ad.
-    pub(crate) fn of_ad(&self, ad_id: AdId) -> impl Iterator<Item = (CellId, Cell)> + use<> {
-        rows_of(merge_all(self.runs.iter().filter_map(|run| run.only_ad(ad_id)).map(Arc::new).collect()))
+    pub(crate) fn of_ad(&self, ad_id: AdId) -> SummedRows {
+        self.summed(|run| run.only_ad(ad_id))
     }
 
     /// The cells of one campaign. Merges only them.
-    pub(crate) fn of_campaign(&self, campaign_id: CampaignId) -> impl Iterator<Item = (CellId, Cell)> + use<> {
-        rows_of(merge_all(self.runs.iter().filter_map(|run| run.only_campaign(campaign_id)).map(Arc::new).collect()))
+    pub(crate) fn of_campaign(&self, campaign_id: CampaignId) -> SummedRows {
+        self.summed(|run| run.only_campaign(campaign_id))
     }
 
-    /// The cells in the order of their ids. Merges a copy of the runs, and leaves the runs as they are.
-    pub(crate) fn cells(&self) -> impl Iterator<Item = (CellId, Cell)> + use<> {
-        rows_of(self.merged())
+    /// The cells in the order of their ids. Leaves the runs as they are.
+    pub(crate) fn cells(&self) -> SummedRows {
+        SummedRows::of(self.runs.iter().cloned())
     }
 
     /// At least the cells that an entry behind this log index has changed, in the order of their ids. Where few
-    /// have changed, it merges only them. `None`: all cells.
-    pub(crate) fn changed_after(&self, index: Option<u64>) -> impl Iterator<Item = (CellId, Cell)> + use<> {
-        let Some(index) = index else { return rows_of(self.merged()) };
+    /// have changed, it merges only them.
+    pub(crate) fn changed_after(&self, index: u64) -> SummedRows {
         // Beyond this, a search for each of them in each run takes longer than a merge of all.
         let few = self.held() / self.runs.len().max(1);
         let mut ids: Vec<CellId> =
             self.runs.iter().flat_map(|run| run.ids_changed_after(index)).take(few + 1).collect();
         if ids.len() > few {
-            return rows_of(self.merged());
+            return self.cells();
         }
         ids.sort_unstable();
         ids.dedup();
-        rows_of(merge_all(self.runs.iter().filter_map(|run| run.only_cells(&ids)).map(Arc::new).collect()))
+        self.summed(|run| run.only_cells(&ids))
+    }
+
+    fn summed(&self, part_of: impl Fn(&CellRun) -> Option<CellRun>) -> SummedRows {
+        SummedRows::of(self.runs.iter().filter_map(|run| part_of(run)).map(Arc::new))
     }
 
     /// The sum of each campaign in each run.
@@ -168,22 +172,14 @@ impl CellRuns {
     pub(crate) fn spend_of_campaign(&self, campaign_id: CampaignId) -> Micros {
         self.runs.iter().fold(0, |sum, run| sum.saturating_add(run.spend_of_campaign(campaign_id)))
     }
-
-    fn merged(&self) -> Option<Arc<CellRun>> {
-        merge_all(self.runs.clone())
-    }
-}
-
-fn rows_of(run: Option<Arc<CellRun>>) -> impl Iterator<Item = (CellId, Cell)> {
-    let mut cursor = Cursor::default();
-    std::iter::from_fn(move || run.as_ref()?.next_row(&mut cursor))
 }
 
 fn merge_all(mut runs: Vec<Arc<CellRun>>) -> Option<Arc<CellRun>> {
     if runs.len() <= 1 {
         return runs.pop();
     }
-    Some(Arc::new(CellRun::merge(&runs.iter().map(Arc::as_ref).collect::<Vec<_>>())))
+    let newest = runs.iter().map(|run| run.newest()).max()?;
+    Some(Arc::new(CellRun::of_rows(newest, runs.iter().map(|run| run.len()).sum(), SummedRows::of(runs))))
 }
 
 #[cfg(test)]
@@ -194,7 +190,7 @@ pub(crate) mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::windows::cell_run::tests::{Model, add, add_cell, brought, run_of};
+    use crate::windows::run_tests::{Model, add, add_cell, brought, run_of};
 
     /// A click of each of these ads.
     pub(crate) fn run_of_ads(index: u64, ads: impl IntoIterator<Item = u64>) -> CellRun {
@@ -214,7 +210,7 @@ pub(crate) mod tests {
         for (index, ads) in [(1, 0..1_000), (2, 5..8), (3, 7..9), (4, 999..1_001)] {
             runs.push(run_of_ads(index, ads), &mut MergeAllowance::of_an_apply());
         }
-        let changed = runs.changed_after(Some(2)).map(|(id, cell)| (id.ad_id, cell.clicks(), cell.changed_at));
+        let changed = runs.changed_after(2).map(|(id, cell)| (id.ad_id, cell.clicks(), cell.changed_at));
         assert_eq!(changed.collect::<Vec<_>>(), [(7, 3, 3), (8, 2, 3), (999, 2, 4), (1_000, 1, 4)]);
     }
 
@@ -254,7 +250,7 @@ pub(crate) mod tests {
                 }
                 let newest = runs.runs().iter().map(|run| run.newest()).max().unwrap();
                 for index in newest.saturating_sub(3)..=newest {
-                    let changed: Model = runs.changed_after(Some(index)).collect();
+                    let changed: Model = runs.changed_after(index).collect();
                     let expected = model.iter().filter(|(id, cell)| cell.changed_at > index || changed.contains_key(id));
                     prop_assert!(changed.iter().eq(expected), "the cells changed after {}", index);
                 }

@@ -4,7 +4,10 @@ mod campaign_sums;
 pub(crate) mod cell;
 pub(crate) mod cell_run;
 pub(crate) mod cell_runs;
-mod merge_plan;
+mod run_cells;
+#[cfg(test)]
+pub(crate) mod run_tests;
+pub(crate) mod summed_rows;
 pub(crate) mod window;
 
 use std::collections::BTreeMap;

@@ -40,8 +40,8 @@ impl Window {
         Some(fired_at.max(self.changed_at).max(self.final_at.unwrap_or(0)))
     }
 
-    /// The cells in the order of their ids. Merges the runs first, which takes time in proportion to their size.
-    /// Call it outside the lock.
+    /// The cells in the order of their ids. Merges the runs, which takes time in proportion to their size. Call it
+    /// outside the lock.
     pub fn cells(&self) -> impl Iterator<Item = (CellId, Cell)> + use<> {
         self.cells.cells()
     }
@@ -86,7 +86,7 @@ impl Window {
         let cells = fired_at.map(|fired_at| {
             // A window that has fired or become final since then has news for every cell.
             let is_all_new = fired_at.max(final_at.unwrap_or(0)) > published;
-            self.cells.changed_after((!is_all_new).then_some(published))
+            if is_all_new { self.cells.cells() } else { self.cells.changed_after(published) }
         });
         let cells = cells.into_iter().flatten();
         cells.filter_map(move |(id, cell)| {

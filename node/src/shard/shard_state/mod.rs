@@ -15,6 +15,8 @@
 //! published only with a later cut than the one that carries the proof. A cut is published only after the previous one
 //! is committed.
 
+mod counting;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -25,11 +27,9 @@ use clicktally_proto::click::record_texts::LazyTexts;
 use clicktally_proto::click::view::{ClickView, decode_record_owned};
 use clicktally_proto::click_log::{LogRecord, OutRecord};
 use clicktally_proto::counts::cell_block::CellBlock;
-use clicktally_proto::counts::cell_counts::{CellId, CellKey};
 use clicktally_proto::counts::window_cells::WindowCells;
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::fault::{Mutant, is_broken};
-use clicktally_proto::identity::id_key::IdKey;
 use clicktally_proto::identity::seen_ids::{DamagedBlock, SeenBlock};
 use clicktally_proto::identity::shard_key::{Partitioner, Place, ShardId};
 use clicktally_proto::lease::LeaseCharge;
@@ -37,11 +37,13 @@ use clicktally_proto::log_time::LogMillis;
 use clicktally_proto::signed_price::SignedClicks;
 use clicktally_state::shards::ShardEntry;
 
-use super::aggregator::{Aggregators, Counting};
+use super::ad_table::AdTables;
+use super::aggregator::{Aggregators, FreshClick};
 use super::dedup::{Horizon, SeenIds};
 use super::group_texts::{GroupTexts, TextsUsed};
 use super::out_records;
 use super::token_book::TokenBook;
+use super::waiting_clicks::{Source, WaitingClicks};
 use super::watermark::WatermarkTracker;
 
 /// A shard that has counted this many clicks since the last cut stops reading until its checkpoint is committed. This
@@ -54,9 +56,6 @@ pub const FIRST_CLICKS_MAX: u64 = 4_000;
 pub const PENDING_OUT_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// A smaller checkpoint gains little from the compact form, which older builds cannot read.
 const COMPACT_CELLS_MIN: u64 = 1_000;
-/// The ids of a click are fetched from memory while so many clicks before it are counted. If a whole record asks at
-/// once, the processor waits.
-const PREFETCHED_CLICKS: usize = 6;
 
 /// The identity of a shard and the rules it follows. They are fixed for the life of one ownership.
 #[derive(Debug, Clone, Copy)]
@@ -118,7 +117,8 @@ pub struct ShardState {
     first_clicks_max: Option<u64>,
     /// Watermark and completeness at the last cut. The next cut compares them to find out whether there is news.
     last_cut: (UnixMillis, UnixMillis),
-    views: Vec<ClickView>,
+    /// Their outcomes are noted already. Taken out while it is in use.
+    waiting: Option<Box<WaitingClicks>>,
 }
 
 impl ShardState {
@@ -151,7 +151,7 @@ impl ShardState {
             out_bytes: 0,
             first_clicks_max: Some(FIRST_CLICKS_MAX),
             last_cut: (entry.watermark_ms, entry.complete_to_ms),
-            views: Vec::new(),
+            waiting: None,
         })
     }
 
@@ -159,11 +159,11 @@ impl ShardState {
         self.terms.shard
     }
 
-    /// Shares the texts with the other shards of the group on this node. Call it before the first record.
+    /// Shares texts and ads with the other shards of the group on this node. Call it before the first record.
     #[must_use]
-    pub fn with_texts(self, texts: Arc<GroupTexts>) -> ShardState {
-        assert_eq!(self.aggregators.hosted(), 0, "texts are shared before the first click");
-        ShardState { first_texts: texts.used_so_far(), aggregators: Aggregators::with_texts(texts), ..self }
+    pub fn sharing(self, texts: Arc<GroupTexts>, ads: Arc<AdTables>) -> ShardState {
+        assert!(self.waiting.is_none(), "texts are shared before the first click");
+        ShardState { first_texts: texts.used_so_far(), aggregators: Aggregators::sharing(texts, ads), ..self }
     }
 
     pub fn texts(&self) -> &Arc<GroupTexts> {
@@ -189,7 +189,7 @@ impl ShardState {
         self.watermark.get()
     }
 
-    /// Outcomes since the last cut.
+    /// Outcomes since the last cut. One of the newest clicks may still turn from counted to quarantined.
     pub fn outcomes(&self) -> &OutcomeCounts {
         &self.outcomes
     }
@@ -217,10 +217,17 @@ impl ShardState {
         self.complete_to_ms = self.complete_to_ms.max(record.arrival_ms);
         // Records are in the log in the order of their arrival, so the first one is the oldest.
         self.oldest_arrival_ms.get_or_insert(record.arrival_ms);
-        let mut views = std::mem::take(&mut self.views);
-        views.clear();
-        match LazyTexts::decode(record.value, &mut views) {
-            Ok(mut texts) => self.take_clicks(record, &views, &mut texts),
+        let mut waiting = self.waiting.take().unwrap_or_else(|| Box::new(WaitingClicks::new(self.aggregators.ads())));
+        let first = waiting.clicks.len();
+        let mut texts = LazyTexts::of_record(record.value);
+        match texts.decode(&mut waiting.clicks) {
+            Ok(()) => {
+                self.take_clicks(record, first, &mut waiting, &mut texts);
+                let source = Source { offset: record.offset, value: record.value, clicks: first..waiting.clicks.len() };
+                if !waiting.keep(&source) {
+                    self.count(&mut waiting, Some((&source, &mut texts)));
+                }
+            }
             Err(malformed) => {
                 // It counts as one click read: the number of clicks in an unreadable record is unknown.
                 self.outcomes.read += 1;
@@ -232,7 +239,7 @@ impl ShardState {
                 self.quarantine(record.offset, malformed.to_string(), record.value);
             }
         }
-        self.views = views;
+        self.waiting = Some(waiting);
     }
 
     /// Notes how far the reader has come. It may have passed offsets that hold no readable record: the markers of
@@ -244,22 +251,29 @@ impl ShardState {
         }
     }
 
-    fn take_clicks(&mut self, record: LogRecord<'_>, clicks: &[ClickView], texts: &mut LazyTexts<'_>) {
+    /// Decides the clicks from `first` on, which are those of `record`.
+    #[inline(always)]
+    fn take_clicks(
+        &mut self,
+        record: LogRecord<'_>,
+        first: usize,
+        waiting: &mut WaitingClicks,
+        texts: &mut LazyTexts<'_>,
+    ) {
         let newest_ms = self.terms.event_time.newest_ms(record.arrival_ms);
         let mut detours: Vec<(usize, Detour)> = Vec::new();
+        let clicks = &waiting.clicks[first..];
         self.outcomes.read += clicks.len() as u64;
-        let prefetch = |click: &ClickView| [click.ad, click.campaign].into_iter().for_each(IdKey::prefetch);
-        // The click of a single record has asked already.
-        clicks.iter().take(PREFETCHED_CLICKS).skip(1).for_each(prefetch);
+        let ads = waiting.ads.lock();
         for (index, click) in clicks.iter().enumerate() {
-            clicks.get(index + PREFETCHED_CLICKS).into_iter().for_each(prefetch);
+            ads.prefetch(click);
             let own = self.shard_of(index, click, texts);
             if own != self.terms.shard && !is_broken(Mutant::MisroutedCounted) {
                 detours.push((index, Detour::Misrouted(own)));
             } else if click.event_time_ms > newest_ms && !is_broken(Mutant::FarAheadCounted) {
                 detours.push((index, Detour::Quarantined("dated too far ahead of its arrival")));
-            } else {
-                self.decide(&record, index, click, texts);
+            } else if let Some(minute) = self.decide(&record, index, click, texts) {
+                waiting.fresh.push(FreshClick { index: (first + index) as u32, minute, is_counted: false });
             }
         }
         if !detours.is_empty() {
@@ -275,70 +289,65 @@ impl ShardState {
         partitioner.shard(campaign_id, click.click_id)
     }
 
-    #[inline]
-    fn decide(&mut self, record: &LogRecord<'_>, index: usize, click: &ClickView, texts: &mut LazyTexts<'_>) {
+    /// Returns the minute of a click that is to be counted.
+    #[inline(always)]
+    fn decide(
+        &mut self,
+        record: &LogRecord<'_>,
+        index: usize,
+        click: &ClickView,
+        texts: &mut LazyTexts<'_>,
+    ) -> Option<Minute> {
         self.watermark.observe(click.event_time_ms, record.arrival_ms);
         let horizon = self.horizon();
         let minute = Minute::of(click.event_time_ms);
         let place = Place::of(click.click_id);
         if horizon.rules.is_final(minute, horizon.watermark_ms) {
-            if self.seen.contains(place, &horizon) {
-                self.outcomes.duplicate += 1;
-            } else {
-                self.outcomes.late += 1;
-                if !is_broken(Mutant::LateDropped) {
-                    let has_texts = click.ad.is_of_text() || click.campaign.is_of_text();
-                    let named = if has_texts { texts.of(index) } else { None };
-                    let (shard, watermark_ms) = (self.terms.shard, horizon.watermark_ms);
-                    self.send(out_records::late(shard, record.offset, watermark_ms, click, named));
-                }
-            }
-            return;
+            self.decide_of_final_minute(record.offset, index, click, texts);
+            return None;
         }
         let is_new = self.seen.insert(place, minute, &horizon) || is_broken(Mutant::Identity);
         if !is_new {
             self.outcomes.duplicate += 1;
+            return None;
+        }
+        *self.outcome_of(click) += 1;
+        match self.fresh_ids.last_mut().filter(|(held, _)| *held == minute) {
+            Some((_, places)) => places.push(place),
+            None => self.note_id_of_another_minute(minute, place),
+        }
+        Some(minute)
+    }
+
+    #[inline(always)]
+    fn outcome_of(&mut self, fresh: &ClickView) -> &mut u64 {
+        if fresh.is_invalid { &mut self.outcomes.invalid } else { &mut self.outcomes.counted }
+    }
+
+    #[cold]
+    fn decide_of_final_minute(&mut self, offset: u64, index: usize, click: &ClickView, texts: &mut LazyTexts<'_>) {
+        let horizon = self.horizon();
+        if self.seen.contains(Place::of(click.click_id), &horizon) {
+            self.outcomes.duplicate += 1;
             return;
         }
-        let mut counting = self.aggregators.count(minute, click);
-        if counting == Counting::Unknown
-            && let Some(named) = texts.of(index)
-        {
-            counting = self.aggregators.count_named(minute, click, &named);
-        }
-        match counting {
-            Counting::Counted if click.is_invalid => self.outcomes.invalid += 1,
-            Counting::Counted => {
-                self.outcomes.counted += 1;
-                if click.has_token
-                    && let Some(named) = texts.of(index)
-                {
-                    let (campaign_id, dimensions) = (click.campaign.id_of(named.campaign), click.dimensions);
-                    let id = || CellId { campaign_id, ad_id: click.ad.id_of(named.ad), dimensions };
-                    self.tokens.note(campaign_id, named.token, || CellKey { minute, id: id() });
-                }
-            }
-            Counting::Unknown | Counting::Clash => self.set_aside(record, index),
-        }
-        match self.fresh_ids.iter_mut().rev().find(|(held, _)| *held == minute) {
-            Some((_, places)) => places.push(place),
-            None => {
-                // The next minute of a replay is about as busy as the one before, and a list that grows is copied.
-                let before = self.fresh_ids.last().filter(|(last, _)| *last < minute);
-                let mut places = Vec::with_capacity(before.map_or(0, |(_, places)| places.len()).next_power_of_two());
-                places.push(place);
-                self.fresh_ids.push((minute, places));
-            }
+        self.outcomes.late += 1;
+        if !is_broken(Mutant::LateDropped) {
+            let named = if click.has_texts() { texts.of(index) } else { None };
+            self.send(out_records::late(self.terms.shard, offset, horizon.watermark_ms, click, named));
         }
     }
 
-    /// Quarantines a click whose ad or campaign has the id of another text.
-    #[cold]
-    fn set_aside(&mut self, record: &LogRecord<'_>, index: usize) {
-        self.outcomes.quarantined += 1;
-        let owned = decode_record_owned(record.value).ok().and_then(|clicks| clicks.into_iter().nth(index));
-        let reason = "its ad_id or campaign_id has the 64-bit id of another text: choose another id".to_owned();
-        self.quarantine(record.offset, reason, &owned.map(|click| encode_record(&[click])).unwrap_or_default());
+    #[inline(never)]
+    fn note_id_of_another_minute(&mut self, minute: Minute, place: Place) {
+        if let Some((_, places)) = self.fresh_ids.iter_mut().rev().find(|(held, _)| *held == minute) {
+            return places.push(place);
+        }
+        // The next minute of a replay is about as busy as the one before, and a list that grows is copied.
+        let before = self.fresh_ids.last().filter(|(last, _)| *last < minute);
+        let mut places = Vec::with_capacity(before.map_or(0, |(_, places)| places.len()).next_power_of_two());
+        places.push(place);
+        self.fresh_ids.push((minute, places));
     }
 
     #[inline]
@@ -415,12 +424,15 @@ impl ShardState {
         if self.position == self.from && news == self.last_cut {
             return None;
         }
+        if let Some(mut waiting) = self.waiting.take() {
+            self.count(&mut waiting, None);
+        }
         let (outcomes, records) = (std::mem::take(&mut self.outcomes), std::mem::take(&mut self.records));
         if records > 0 {
             self.first_clicks_max = None;
         }
         assert!(outcomes.is_conserved(), "outcomes must add up to the clicks read: {outcomes:?}");
-        let cells = self.aggregators.take_cells();
+        let (cells, dictionary) = self.aggregators.take_cells();
         assert_eq!(cells.iter().map(WindowCells::all_clicks).sum::<u64>(), outcomes.counted + outcomes.invalid);
         let horizon = self.horizon();
         let seen = std::mem::take(&mut self.fresh_ids)
@@ -432,7 +444,7 @@ impl ShardState {
         self.seen.sweep(&horizon);
         let has_dimensions = cells.iter().any(WindowCells::has_dimensions);
         let partials = cells.iter().map(|window| window.len() as u64).sum();
-        let pack = if partials < COMPACT_CELLS_MIN { CellBlock::pack_windows } else { CellBlock::pack_compactly };
+        let is_compact = partials >= COMPACT_CELLS_MIN;
         let checkpoint = Checkpoint {
             shard: self.terms.shard,
             epoch: self.terms.epoch,
@@ -441,7 +453,7 @@ impl ShardState {
             watermark_ms: horizon.watermark_ms,
             complete_to_ms: self.complete_to_ms,
             outcomes,
-            cells: pack(&cells),
+            cells: if is_compact { CellBlock::pack_with(&cells, &dictionary) } else { CellBlock::pack_windows(&cells) },
             seen,
         };
         self.from = self.position;

@@ -64,7 +64,8 @@ fn walk(folder: &Path, sources: &mut Vec<Source>) {
 
 /// Test modules with a body stand at the end of a file; what follows the first one is not production code.
 fn without_tests_and_comments(text: &str) -> String {
-    let production = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or(text);
+    let begins = ["#[cfg(test)]\nmod tests {", "#[cfg(test)]\npub(crate) mod tests {"].map(|head| text.find(head));
+    let production = &text[..begins.into_iter().flatten().min().unwrap_or(text.len())];
     let lines = production.lines().filter(|line| !line.trim_start().starts_with("//"));
     lines.collect::<Vec<_>>().join("\n")
 }

@@ -24,7 +24,7 @@ const FRESH_SEEDS_OF_NODES: u64 = 20;
 const FRESH_SEEDS_OF_BILLING: u64 = 1_000;
 /// Each broke an invariant once, by a mistake of the product or of a check; docs/simulation.md has the stories. A new
 /// one is recorded with the edition it failed in, so that later kinds of faults, commands and draws do not shift it.
-const FAILED_ONCE: [FailedOnce; 24] = [
+const FAILED_ONCE: [FailedOnce; 25] = [
     rules(88, Edition::FIRST, 12_692_660_458_504_949_564),
     rules(7_304, Edition::FIRST, 9_368_384_509_770_512_237),
     rules(22_454, Edition::FIRST, 10_112_965_640_423_804_758),
@@ -48,11 +48,8 @@ const FAILED_ONCE: [FailedOnce; 24] = [
     nodes(1_798_311_239_008, Edition::COLLISIONS),
     nodes(1_798_352_014_013, Edition::COLLISIONS),
     nodes(1_798_545_658_001, Edition::COMPACT_CELLS),
-    FailedOnce {
-        tier: Tier::Billing,
-        story: Story { seed: Seed(23_646), edition: Edition::COLLISIONS },
-        trace_hash: None,
-    },
+    billing(23_646, Edition::COLLISIONS),
+    billing(1_798_570_490_676, Edition::COMPACT_CELLS),
 ];
 struct FailedOnce {
     tier: Tier,
@@ -68,6 +65,10 @@ const fn rules(seed: u64, edition: Edition, trace_hash: u64) -> FailedOnce {
 
 const fn nodes(seed: u64, edition: Edition) -> FailedOnce {
     FailedOnce { tier: Tier::Nodes, story: Story { seed: Seed(seed), edition }, trace_hash: None }
+}
+
+const fn billing(seed: u64, edition: Edition) -> FailedOnce {
+    FailedOnce { tier: Tier::Billing, story: Story { seed: Seed(seed), edition }, trace_hash: None }
 }
 
 const SEEDS_TIME: Duration = Duration::from_secs(60);

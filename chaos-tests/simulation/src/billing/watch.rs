@@ -80,7 +80,8 @@ impl World {
         let clicks = self.accepted_clicks(day, self.seen());
         let is_lost = |campaign_id: u64| self.watch.lost_terms.iter().any(|lost| lost.0 == campaign_id.cast_signed());
         let elsewhere = local_days_of(self.tables.local_days_elsewhere(day));
-        let (bill, local_days) = recount::bill(day, &clicks, &self.stream.accepted, &self.tables.documents, &elsewhere);
+        let (mut bill, local_days) =
+            recount::bill(day, &clicks, &self.stream.accepted, &self.tables.documents, &elsewhere);
         let billed_days = local_days_of(self.tables.results.get(&day).into_iter().flat_map(|day| &day.local_days));
         let of_known = |days: LocalDays| days.into_iter().filter(|((campaign, _), _)| !is_lost(*campaign)).collect();
         let (owed_days, billed_days): (LocalDays, LocalDays) = (of_known(local_days), of_known(billed_days));
@@ -91,6 +92,9 @@ impl World {
         let terms_in_database = self.tables.terms.len();
         let invalid = self.clicks_of(day, self.seen()).filter(|click| !is_rightly_valid(click, &self.verdicts));
         let terms_of_invalid = invalid.map(|click| Some(terms_of(click, &self.stream.accepted)?.revision)).collect();
+        // A run cannot bill what is owed by terms that are lost. The next run repeats it if it bills the same.
+        bill.retain(|(campaign_id, _), _| !is_lost(*campaign_id));
+        bill.extend(self.bill_as_run(day).into_iter().filter(|((campaign_id, _), _)| is_lost(*campaign_id)));
         let inputs = RunInputs { manifest: manifest.to_owned(), bill, terms_of_invalid, terms_in_database };
         let owed = inputs.bill.iter().filter(|((campaign_id, _), _)| !is_lost(*campaign_id));
         let owed: BTreeMap<(u64, u64), Billed> = owed
@@ -119,6 +123,20 @@ impl World {
         }
         self.watch.newest.insert(day, inputs);
         Ok(())
+    }
+
+    /// What the day's newest run has billed, in the form of the recount.
+    fn bill_as_run(&self, day: Day) -> Bill {
+        let mut bill = Bill::new();
+        let billed = self.tables.results.get(&day).into_iter().flat_map(|results| &results.billed);
+        for billed in billed.filter(|billed| billed.usage.clicks > 0) {
+            let key = (billed.usage.campaign_id.cast_unsigned(), billed.usage.terms_revision.cast_unsigned());
+            let sum = bill.entry(key).or_default();
+            sum.clicks += billed.usage.clicks.cast_signed();
+            sum.billed_clicks += billed.billed_clicks.cast_signed();
+            sum.amount_micros += billed.amount_micros;
+        }
+        bill
     }
 
     /// The day has become final.

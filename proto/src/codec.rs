@@ -79,8 +79,9 @@ pub fn decode<T: DeserializeOwned>(frame: &[u8]) -> Result<T, CodecError> {
     if ![VERSION_UNCHECKED, CODEC_VERSION].contains(&version) {
         return Err(CodecError::Version(version));
     }
-    let (value, used) =
-        bincode::serde::decode_from_slice(payload, configuration()).map_err(|e| CodecError::Payload(e.to_string()))?;
+    // A part that keeps its texts in a form of its own need not get a `String` for each.
+    let (value, used) = bincode::serde::borrow_decode_from_slice(payload, configuration())
+        .map_err(|e| CodecError::Payload(e.to_string()))?;
     if used != payload.len() {
         return Err(CodecError::Payload(format!("{} bytes left over", payload.len() - used)));
     }

@@ -15,6 +15,7 @@ use crate::identity::id_text::{TextId, TextSpan};
 use crate::identity::ids::{AdId, AdvertiserId, CampaignId, NodeId};
 use crate::identity::log_id::LogId;
 use crate::identity::shard_key::ShardId;
+use crate::identity::text_list::TextList;
 use crate::judged_clicks::JudgedClicks;
 use crate::lease::{DrawLease, LeaseCharge, LeaseId, SettleLease};
 use crate::limits::{REASON_BYTES_MAX, WHO_BYTES_MAX};
@@ -334,7 +335,7 @@ pub struct KeepTexts {
     /// The clicks that name the texts are of these minutes. `None`: the catalogue names them, and they stay.
     pub span: Option<TextSpan>,
     /// At most [`TEXTS_PER_COMMAND_MAX`].
-    pub texts: Vec<TextId>,
+    pub texts: TextList,
 }
 
 /// Apply compares every text with its id, which takes a tenth of a microsecond each.

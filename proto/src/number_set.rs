@@ -1,4 +1,4 @@
-//! A set of small numbers, one bit for each. It also sorts numbers that lie close together, faster than any sort.
+//! A set of small numbers, one bit for each. It also sorts numbers that lie close together, without comparing them.
 
 const BITS_AT_ONCE: usize = 8;
 

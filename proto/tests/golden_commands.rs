@@ -112,7 +112,7 @@ fn commands() -> Vec<(Command, &'static str)> {
         clicks: vec![judged],
     };
     let compact = Checkpoint { cells: CellBlock::pack_compactly(&windows_of_texts()), ..empty.clone() };
-    let texts = KeepTexts { span: Some(TextSpan(300)), texts: vec![TextId::of("ad_456").unwrap()] };
+    let texts = KeepTexts { span: Some(TextSpan(300)), texts: [TextId::of("ad_456").unwrap()][..].into() };
     vec![
         (
             Command::Configure(GroupSettings::new(1, EventTimeRules::default())),

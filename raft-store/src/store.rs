@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::serve::Listener;
 use clicktally_proto::clock::Clock;
 use clicktally_proto::codec;
@@ -41,7 +40,7 @@ use crate::peers::network::{PeerNetwork, ask};
 use crate::peers::transport::{PeerCall, PeerTarget, PeerTransport};
 use crate::raft_metrics::METRICS;
 use crate::serving::announcer::Announcer;
-use crate::serving::peer_server::router;
+use crate::serving::peer_server;
 use crate::serving::peer_service::PeerService;
 use crate::snapshots::group_snapshots::GroupSnapshots;
 use crate::storage::{LogStorage, Storage};
@@ -70,7 +69,7 @@ pub struct RaftStore {
 }
 
 impl RaftStore {
-    /// Opens every group on the current tokio runtime, which must outlive the store. Serve [`RaftStore::router`]
+    /// Opens every group on the current tokio runtime, which must outlive the store. Serve [`RaftStore::peer_service`]
     /// right after this returns.
     pub async fn open(
         config: StoreConfig,
@@ -139,29 +138,12 @@ impl RaftStore {
         self.peer_service.clone()
     }
 
-    /// [`RaftStore::peer_service`] over HTTP.
-    pub fn router(&self) -> Router {
-        router(self.peer_service())
-    }
-
-    /// Serves [`RaftStore::router`] until the store shuts down.
-    pub fn serve<L>(&self, listener: L)
-    where
-        L: Listener,
-        L::Addr: std::fmt::Debug,
-    {
-        let router = self.router();
-        let mut stop = self.stop.subscribe();
-        let stopped = async move {
-            let _ = stop.wait_for(|stop| *stop).await;
-        };
+    /// Serves [`RaftStore::peer_service`] over HTTP until the store shuts down.
+    pub fn serve(&self, listener: impl Listener) {
+        let (service, stop) = (self.peer_service(), self.stop.subscribe());
         let served = tokio::spawn(async move {
             let _guard = FailStopOnPanic("accepting the connections of peers");
-            // The shutdown is graceful, so that it also closes the peers' connections. An open connection would keep
-            // answering for a stopped node.
-            if let Err(error) = axum::serve(listener, router).with_graceful_shutdown(stopped).await {
-                tracing::error!(%error, "the peer interface has stopped");
-            }
+            peer_server::serve(listener, service, stop).await;
         });
         self.listeners.lock().push(served);
     }

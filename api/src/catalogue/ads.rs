@@ -228,7 +228,7 @@ async fn set(state: &ApiState, group: GroupId, ads: &[NewAd], expected_revision:
     let texts: BTreeMap<u64, TextId> = texts.map(|id| (id.id, id.clone())).collect();
     let texts: Vec<TextId> = texts.into_values().collect();
     for texts in texts.chunks(ITEMS_MAX) {
-        match group.propose(&Command::KeepTexts(KeepTexts { span: None, texts: texts.to_vec() })).await? {
+        match group.propose(&Command::KeepTexts(KeepTexts { span: None, texts: texts.into() })).await? {
             Outcome::Done | Outcome::AlreadyApplied => {}
             other => return Err(refused(other)),
         }

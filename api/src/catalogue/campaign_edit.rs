@@ -31,7 +31,7 @@ pub(super) async fn set(
     let campaign_id = wanted.campaign_id;
     let group = state.replica_of(campaign_id)?;
     if !texts.is_empty() {
-        match group.propose(&Command::KeepTexts(KeepTexts { span: None, texts })).await? {
+        match group.propose(&Command::KeepTexts(KeepTexts { span: None, texts: texts[..].into() })).await? {
             Outcome::Done | Outcome::AlreadyApplied => {}
             Outcome::Rejected(rejection) => return Err(refused(&rejection, moved)),
             other => return Err(Problem::new(ProblemKind::Undecided, format!("unexpected outcome {other:?}"))),

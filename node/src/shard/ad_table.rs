@@ -3,7 +3,7 @@
 //! The shards of a group that run on one thread share a table. A table for each shard would not fit a core's cache,
 //! and one for all threads would need a lock that they contend for. The numbers never leave this process.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::thread::{self, ThreadId};
@@ -67,8 +67,16 @@ pub(super) struct AdTable {
     ids: Vec<AdIds>,
     /// The place of each ad in the last dictionary.
     places: Vec<u32>,
-    /// The ads whose texts each book has, oldest book first.
-    books: Vec<(TextBook, NumberSet)>,
+    /// Oldest book first.
+    books: Vec<(TextBook, Noted)>,
+}
+
+/// Those whose texts a book has.
+#[derive(Debug, Default)]
+struct Noted {
+    ads: NumberSet,
+    /// A new ad is mostly of one of these, and the book of all threads is slow to ask.
+    campaigns: HashSet<IdKey, RandomState>,
 }
 
 impl Default for AdTable {
@@ -118,7 +126,7 @@ impl AdTable {
     #[inline(always)]
     pub(super) fn is_known(&self, number: u32, click: &ClickView, book: OpenBook) -> bool {
         let is_known = self.keys.get(number as usize) == Some(&(click.campaign, click.ad))
-            && self.books[book.0].1.contains(number);
+            && self.books[book.0].1.ads.contains(number);
         if !is_known {
             prefetch_index(&self.ids, number as usize);
         }
@@ -130,7 +138,7 @@ impl AdTable {
     pub(super) fn open(&mut self, book: TextBook) -> OpenBook {
         OpenBook(self.books.iter().rposition(|(held, _)| *held == book).unwrap_or_else(|| {
             self.books.drain(..self.books.len().saturating_sub(BOOKS_MAX - 1));
-            self.books.push((book, NumberSet::default()));
+            self.books.push((book, Noted::default()));
             self.books.len() - 1
         }))
     }
@@ -148,14 +156,20 @@ impl AdTable {
         let (_, found, _) = self.search((campaign, ad), |number| self.keys[number as usize] == (campaign, ad));
         let number =
             found.unwrap_or_else(|| self.add((campaign, ad), (campaign.id_of(named.campaign), ad.id_once(named.ad))));
+        let noted = &mut self.books[book.0].1;
         if click.has_texts() {
             let (campaign_id, ad_id) = self.ids[number as usize];
             let marked = |id, key: IdKey| MarkedId { id, mark: key.mark() };
-            if !texts.learn(span, [(marked(ad_id, ad), named.ad), (marked(campaign_id, campaign), named.campaign)]) {
+            let both = [(marked(ad_id, ad), named.ad), (marked(campaign_id, campaign), named.campaign)];
+            let is_campaign_noted = noted.campaigns.contains(&campaign);
+            if !texts.learn(span, if is_campaign_noted { &both[..1] } else { &both }) {
                 return None;
             }
+            if !is_campaign_noted {
+                noted.campaigns.insert(campaign);
+            }
         }
-        self.books[book.0].1.insert(number);
+        noted.ads.insert(number);
         Some(number)
     }
 

@@ -9,12 +9,13 @@
 //!    again from replicated state. It finds the right text here then, and sets the clicks of the other one aside.
 
 use std::collections::hash_map::Entry;
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use clicktally_proto::command::{KeepTexts, TEXTS_PER_COMMAND_MAX};
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::identity::id_text::{MarkedId, TextId, TextSpan};
+use clicktally_proto::identity::text_list::TextList;
 use foldhash::fast::RandomState;
 use parking_lot::RwLock;
 
@@ -53,7 +54,9 @@ struct Book {
     /// Texts that had an id before another one, as the group has answered.
     holders: Vec<MarkedId>,
     /// What the group does not have yet, oldest first.
-    new: VecDeque<(TextSpan, TextId)>,
+    new: TextList,
+    /// The span of each of them.
+    new_spans: Vec<TextSpan>,
     /// How many texts the group has, of all that were ever noted.
     kept: u64,
 }
@@ -104,9 +107,9 @@ impl GroupTexts {
     }
 
     /// Notes those texts that are unknown. Returns false if an id belongs to another text.
-    pub fn learn(&self, span: TextSpan, named: [(MarkedId, &[u8]); 2]) -> bool {
+    pub fn learn(&self, span: TextSpan, named: &[(MarkedId, &[u8])]) -> bool {
         let mut book = self.0.write();
-        for (MarkedId { id, mark }, text) in named {
+        for &(MarkedId { id, mark }, text) in named {
             match book.look(span, MarkedId { id, mark }) {
                 Acquaintance::Known => continue,
                 Acquaintance::Clash => return false,
@@ -114,7 +117,8 @@ impl GroupTexts {
             }
             if let Entry::Vacant(unknown) = book.marks.entry(span).or_default().entry(id) {
                 unknown.insert(mark);
-                book.new.push_back((span, TextId { id, text: String::from_utf8_lossy(text).into_owned() }));
+                book.new.push(id, &String::from_utf8_lossy(text));
+                book.new_spans.push(span);
             }
         }
         true
@@ -144,23 +148,22 @@ impl GroupTexts {
     /// What the group does not have yet, and how many texts were noted up to now. Nothing changes until
     /// [`GroupTexts::note_kept`], so an attempt to send them may be given up at any moment.
     pub fn unsent(&self) -> (u64, Vec<KeepTexts>) {
-        let mut by_span: BTreeMap<TextSpan, Vec<TextId>> = BTreeMap::new();
-        let noted = {
-            let book = self.0.read();
-            for (span, text) in &book.new {
-                by_span.entry(*span).or_default().push(text.clone());
+        let book = self.0.read();
+        let mut by_span: BTreeMap<TextSpan, Vec<TextList>> = BTreeMap::new();
+        for (span, (id, text)) in book.new_spans.iter().zip(book.new.iter()) {
+            let parts = by_span.entry(*span).or_default();
+            match parts.last_mut().filter(|last| last.len() < TEXTS_PER_COMMAND_MAX) {
+                Some(last) => last.push(id, text),
+                None => parts.push(TextList::from_iter([(id, text)])),
             }
-            book.noted()
-        };
+        }
         if is_broken(Mutant::TextsUnsent) {
             by_span.clear();
         }
-        let of_span = |(span, texts): (TextSpan, Vec<TextId>)| {
-            let mut texts = texts.into_iter();
-            let parts = std::iter::repeat_with(move || texts.by_ref().take(TEXTS_PER_COMMAND_MAX).collect::<Vec<_>>());
-            parts.take_while(|texts| !texts.is_empty()).map(move |texts| KeepTexts { span: Some(span), texts })
+        let of_span = |(span, parts): (TextSpan, Vec<TextList>)| {
+            parts.into_iter().map(move |texts| KeepTexts { span: Some(span), texts })
         };
-        (noted, by_span.into_iter().flat_map(of_span).collect())
+        (book.noted(), by_span.into_iter().flat_map(of_span).collect())
     }
 
     /// The group has the first `noted` texts.
@@ -168,7 +171,8 @@ impl GroupTexts {
         let mut book = self.0.write();
         let more = usize::try_from(noted.saturating_sub(book.kept)).unwrap_or(usize::MAX);
         assert!(more <= book.new.len(), "the group has only texts that were noted");
-        book.new.drain(..more);
+        book.new = book.new.iter().skip(more).collect();
+        book.new_spans.drain(..more);
         book.kept = book.kept.max(noted);
         while book.marks.len() > SPANS_MAX {
             book.marks.pop_first();
@@ -184,7 +188,7 @@ impl GroupTexts {
         book.books.clear();
         book.marks.values_mut().filter_map(|marks| marks.get_mut(&marked.id)).for_each(|mark| *mark = marked.mark);
         // The group has this one. To send it again changes nothing.
-        book.new.iter_mut().filter(|(_, text)| text.id == marked.id).for_each(|(_, text)| text.clone_from(holder));
+        book.new = book.new.iter().map(|(id, text)| (id, if id == marked.id { &holder.text } else { text })).collect();
     }
 }
 
@@ -203,11 +207,12 @@ mod tests {
     }
 
     fn learn(texts: &GroupTexts, span: u32, text: &str) -> bool {
-        texts.learn(TextSpan(span), [(marked(text), text.as_bytes()), (marked("7"), b"7")])
+        texts.learn(TextSpan(span), &[(marked(text), text.as_bytes()), (marked("7"), b"7")])
     }
 
     fn unsent(texts: &GroupTexts) -> Vec<(u32, Vec<String>)> {
-        let written = |keep: KeepTexts| (keep.span.unwrap().0, keep.texts.iter().map(TextId::written).collect());
+        let written =
+            |keep: KeepTexts| (keep.span.unwrap().0, keep.texts.iter().map(|(_, text)| text.to_owned()).collect());
         texts.unsent().1.into_iter().map(written).collect()
     }
 

@@ -111,48 +111,63 @@ impl WindowCells {
 
     /// The cells one by one, in order.
     pub fn deltas(&self) -> impl Iterator<Item = CellDelta> {
-        let mut rows = Rows::of(self);
-        self.clicks.iter().enumerate().map(move |(number, &clicks)| {
-            let (invalid_clicks, costs, users) = rows.next();
-            let counts = Counts { clicks, invalid_clicks, costs, users: users.cloned().unwrap_or_default() };
+        let mut cursor = Cursor::default();
+        (0..self.len()).map(move |number| {
+            let mut counts = Counts::default();
+            cursor.add_next_to(&mut counts, self);
             CellDelta { key: CellKey { minute: self.minute, id: self.id(number) }, counts }
         })
     }
 }
 
-/// Walks the sparse columns of a window in step with its cells.
-#[derive(Debug)]
-pub struct Rows<'a> {
-    number: u32,
-    invalid_clicks: &'a [(u32, u64)],
-    costs: &'a [(u32, CostSum)],
-    users: &'a [(u32, UserSketch)],
+/// A position among the cells of a window, and the matching position in each sparse column.
+#[derive(Debug, Default)]
+pub struct Cursor {
+    number: usize,
+    invalid_clicks: usize,
+    costs: usize,
+    users: usize,
 }
 
-impl<'a> Rows<'a> {
-    pub fn of(window: &'a WindowCells) -> Rows<'a> {
-        Rows { number: 0, invalid_clicks: &window.invalid_clicks, costs: &window.costs, users: &window.users }
+impl Cursor {
+    pub fn at(cells: &WindowCells, number: usize) -> Cursor {
+        let is_before = |held: u32| (held as usize) < number;
+        Cursor {
+            number,
+            invalid_clicks: cells.invalid_clicks.partition_point(|(held, _)| is_before(*held)),
+            costs: cells.costs.partition_point(|(held, _)| is_before(*held)),
+            users: cells.users.partition_point(|(held, _)| is_before(*held)),
+        }
     }
 
-    /// Invalid clicks, costs and users of the next cell. Empty values after the last cell.
-    #[inline]
-    #[allow(clippy::should_implement_trait)] // It has no end of its own.
-    pub fn next(&mut self) -> (u64, CostSum, Option<&'a UserSketch>) {
-        let number = self.number;
+    /// That of the next cell.
+    #[inline(always)]
+    pub fn number(&self) -> usize {
+        self.number
+    }
+
+    /// As [`Counts::merge`] with the next cell, whose counts are not built for that. There must be a next cell.
+    #[inline(always)]
+    pub fn add_next_to(&mut self, sum: &mut Counts, cells: &WindowCells) {
+        let (Counts { clicks, invalid_clicks, costs, users }, number) = (sum, self.number);
         self.number += 1;
-        let invalid_clicks = take(&mut self.invalid_clicks, number).copied().unwrap_or(0);
-        let costs = take(&mut self.costs, number).copied().unwrap_or_default();
-        (invalid_clicks, costs, take(&mut self.users, number))
+        *clicks = clicks.saturating_add(cells.clicks[number]);
+        if let Some(own) = take(&cells.invalid_clicks, &mut self.invalid_clicks, number) {
+            *invalid_clicks = invalid_clicks.saturating_add(*own);
+        }
+        if let Some(own) = take(&cells.costs, &mut self.costs, number) {
+            costs.merge(*own);
+        }
+        if let Some(own) = take(&cells.users, &mut self.users, number) {
+            users.merge(own);
+        }
     }
 }
 
-#[inline]
-fn take<'a, T>(column: &mut &'a [(u32, T)], number: u32) -> Option<&'a T> {
-    let ((held, value), rest) = column.split_first()?;
-    if *held != number {
-        return None;
-    }
-    *column = rest;
+#[inline(always)]
+fn take<'a, T>(column: &'a Sparse<T>, at: &mut usize, number: usize) -> Option<&'a T> {
+    let (_, value) = column.get(*at).filter(|(held, _)| *held as usize == number)?;
+    *at += 1;
     Some(value)
 }
 

@@ -8,3 +8,4 @@ pub mod ids;
 pub mod log_id;
 pub mod seen_ids;
 pub mod shard_key;
+pub mod text_list;

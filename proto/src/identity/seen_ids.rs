@@ -20,7 +20,7 @@ const FORM: u64 = 1;
 /// Places are dense if there is one among so many numbers.
 const DENSE_STEP_MAX: u64 = 32;
 
-/// Ids of one minute and one checkpoint. Blocks have no order among themselves.
+/// Ids of one minute and one checkpoint, which may have several such blocks. Blocks have no order among themselves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SeenBlock {
     pub minute: Minute,

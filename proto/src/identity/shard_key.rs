@@ -20,6 +20,7 @@ pub struct GroupId(pub u16);
 pub struct ShardId(pub u16);
 
 impl ShardId {
+    #[inline]
     pub fn new(group: GroupId, salt: u16) -> ShardId {
         assert!(salt < SALTS, "a larger salt would be a shard of another group");
         ShardId(group.0 * SALTS + salt)

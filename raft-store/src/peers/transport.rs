@@ -18,8 +18,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 pub const PING_INTERVAL: Duration = Duration::from_secs(1);
 pub const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bytes in flight per stream and per connection before the sender waits.
-const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
-const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
+pub(crate) const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
+pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
 /// The calls between nodes. Their names are part of the protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -117,7 +117,7 @@ impl World {
         let settings = GroupSettings::new(1, self.plan.rules);
         self.commit_directly(Command::Configure(settings));
         if self.report.edition >= Edition::SENDERS {
-            let texts = vec![TextId::of(TWINS[0]).expect("a short text")];
+            let texts = [TextId::of(TWINS[0]).expect("a short text")][..].into();
             self.commit_directly(Command::KeepTexts(KeepTexts { span: None, texts }));
         }
         for node in self.nodes.keys().copied().collect::<Vec<_>>() {

@@ -53,7 +53,7 @@ mod tests {
             state.apply(index, &codec::encode(&command).unwrap(), COMMAND_LEVEL).unwrap();
         }
         assert!(check(&state).is_some());
-        let texts = Command::KeepTexts(KeepTexts { span: Some(TextSpan::of(minute)), texts: vec![ad] });
+        let texts = Command::KeepTexts(KeepTexts { span: Some(TextSpan::of(minute)), texts: [ad][..].into() });
         state.apply(9, &codec::encode(&texts).unwrap(), COMMAND_LEVEL).unwrap();
         assert_eq!(check(&state), None);
     }

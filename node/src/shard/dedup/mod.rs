@@ -6,6 +6,7 @@
 
 mod code_set;
 mod foreign_ids;
+mod fresh_ids;
 mod minted_ids;
 
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis, WINDOW_MS};
@@ -13,6 +14,7 @@ use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::identity::shard_key::{Place, PlaceParts};
 
 use foreign_ids::ForeignIds;
+pub use fresh_ids::FreshIds;
 use minted_ids::MintedIds;
 
 /// The largest allowed distance between the newest click seen and the oldest one remembered: lateness, disorder, and

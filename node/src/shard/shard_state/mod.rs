@@ -39,7 +39,7 @@ use clicktally_state::shards::ShardEntry;
 
 use super::ad_table::AdTables;
 use super::aggregator::{Aggregators, FreshClick};
-use super::dedup::{Horizon, SeenIds};
+use super::dedup::{FreshIds, Horizon, SeenIds};
 use super::group_texts::{GroupTexts, TextsUsed};
 use super::out_records;
 use super::token_book::TokenBook;
@@ -105,8 +105,7 @@ pub struct ShardState {
     aggregators: Aggregators,
     /// Those that were known when the shard began.
     first_texts: TextsUsed,
-    /// Covers a few minutes. The newest is nearly always the last.
-    fresh_ids: Vec<(Minute, Vec<Place>)>,
+    fresh_ids: FreshIds,
     outcomes: OutcomeCounts,
     records: u64,
     oldest_arrival_ms: Option<UnixMillis>,
@@ -142,7 +141,7 @@ impl ShardState {
             position: entry.committed_offset,
             aggregators: Aggregators::default(),
             first_texts: TextsUsed::default(),
-            fresh_ids: Vec::new(),
+            fresh_ids: FreshIds::default(),
             outcomes: OutcomeCounts::default(),
             records: 0,
             oldest_arrival_ms: None,
@@ -312,10 +311,7 @@ impl ShardState {
             return None;
         }
         *self.outcome_of(click) += 1;
-        match self.fresh_ids.last_mut().filter(|(held, _)| *held == minute) {
-            Some((_, places)) => places.push(place),
-            None => self.note_id_of_another_minute(minute, place),
-        }
+        self.fresh_ids.push(minute, place);
         Some(minute)
     }
 
@@ -336,18 +332,6 @@ impl ShardState {
             let named = if click.has_texts() { texts.of(index) } else { None };
             self.send(out_records::late(self.terms.shard, offset, horizon.watermark_ms, click, named));
         }
-    }
-
-    #[inline(never)]
-    fn note_id_of_another_minute(&mut self, minute: Minute, place: Place) {
-        if let Some((_, places)) = self.fresh_ids.iter_mut().rev().find(|(held, _)| *held == minute) {
-            return places.push(place);
-        }
-        // The next minute of a replay is about as busy as the one before, and a list that grows is copied.
-        let before = self.fresh_ids.last().filter(|(last, _)| *last < minute);
-        let mut places = Vec::with_capacity(before.map_or(0, |(_, places)| places.len()).next_power_of_two());
-        places.push(place);
-        self.fresh_ids.push((minute, places));
     }
 
     #[inline]
@@ -435,12 +419,7 @@ impl ShardState {
         let (cells, dictionary) = self.aggregators.take_cells();
         assert_eq!(cells.iter().map(WindowCells::all_clicks).sum::<u64>(), outcomes.counted + outcomes.invalid);
         let horizon = self.horizon();
-        let seen = std::mem::take(&mut self.fresh_ids)
-            .into_iter()
-            // Replicas would drop these ids with this very entry.
-            .filter(|(minute, _)| !horizon.rules.is_final(*minute, horizon.watermark_ms))
-            .map(|(minute, mut places)| SeenBlock::pack(minute, &mut places))
-            .collect();
+        let seen = std::mem::take(&mut self.fresh_ids).into_blocks(&horizon);
         self.seen.sweep(&horizon);
         let has_dimensions = cells.iter().any(WindowCells::has_dimensions);
         let partials = cells.iter().map(|window| window.len() as u64).sum();

@@ -109,7 +109,7 @@ struct Lz4Blocks {
 }
 
 thread_local! {
-    /// The block of the last frame. To clear a new one would take a tenth of the time that a small batch takes.
+    /// The block of the last frame. A new one would have to be cleared first, however small the batch is.
     static SPARE_BLOCK: Cell<Option<Vec<u8>>> = const { Cell::new(None) };
 }
 

@@ -1,6 +1,6 @@
 //! Unpacks a block, and refuses one that is damaged. What it returns is in order, and has no cell twice.
 
-use std::cell::Cell;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::{
     CLICKS, COMPACT, COSTS, DamagedCells, Guess, HAS_DIMENSIONS, INVALID, MARKS, NARROW_BYTES, NARROW_DIMENSIONS,
@@ -26,15 +26,23 @@ pub(super) struct Dictionary {
     bytes: usize,
 }
 
-thread_local! {
-    /// The memory of the last dictionary. Fresh pages for each one would cost as much as reading it does.
-    static SPARE_ADS: Cell<Vec<(CampaignId, AdId)>> = const { Cell::new(Vec::new()) };
+/// So many dictionaries are read at once at most, as a rule. Each takes about a megabyte.
+const SPARES_MAX: usize = 4;
+
+/// The memory of dictionaries that were given up. Fresh pages for each one would cost as much as reading it does.
+/// Applies run on many threads, so it belongs to none of them.
+fn spares() -> MutexGuard<'static, Vec<Vec<(CampaignId, AdId)>>> {
+    static SPARES: Mutex<Vec<Vec<(CampaignId, AdId)>>> = Mutex::new(Vec::new());
+    SPARES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Dictionary {
-    /// Leaves its memory to the next one that this thread [reads briefly](read_brief_dictionary).
+    /// Leaves its memory to the next one that is [read briefly](read_brief_dictionary).
     pub(super) fn give_up(self) {
-        SPARE_ADS.set(self.ads);
+        let mut spares = spares();
+        if self.ads.capacity() > 0 && spares.len() < SPARES_MAX {
+            spares.push(self.ads);
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -60,7 +68,8 @@ pub(super) fn read_dictionary(packed: &[u8]) -> Result<Dictionary, DamagedCells>
 
 /// For a dictionary that is soon [given up](Dictionary::give_up).
 pub(super) fn read_brief_dictionary(packed: &[u8]) -> Result<Dictionary, DamagedCells> {
-    read_dictionary_into(packed, SPARE_ADS.take())
+    let spare = spares().pop();
+    read_dictionary_into(packed, spare.unwrap_or_default())
 }
 
 fn read_dictionary_into(packed: &[u8], mut ads: Vec<(CampaignId, AdId)>) -> Result<Dictionary, DamagedCells> {
@@ -229,7 +238,7 @@ impl<'a> Reader<'a> {
         mut left: usize,
         mut ids: Vec<(CampaignId, AdId)>,
     ) -> Result<(Vec<(CampaignId, AdId)>, bool), DamagedCells> {
-        ids.reserve_exact(left);
+        ids.reserve(left);
         let (mut campaign_id, mut repeats_an_ad) = (0_u64, false);
         while left > 0 {
             let step = self.next()?;

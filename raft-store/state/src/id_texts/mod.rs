@@ -4,7 +4,8 @@
 //! The texts of the catalogue stay. Those of clicks stay as long as minutes of their span are in memory. Their shards
 //! send them again with the next span.
 
-use std::collections::hash_map::Entry;
+mod part;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -12,9 +13,10 @@ use clicktally_proto::command::Rejection;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::identity::id_text::{TextId, TextSpan, id_of, is_of_text};
+use clicktally_proto::identity::text_list::TextList;
 use foldhash::fast::FixedState;
-use prefetch_index::prefetch_index;
 
+use self::part::{PARTS, Part, part_of};
 use crate::check::{BrokenInvariant, require};
 use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
 
@@ -26,13 +28,8 @@ pub const TEXTS_MAX: u64 = 4_000_000;
 /// What a text is charged in addition to its bytes.
 const TEXT_BYTES: u64 = 64;
 
-/// The texts whose ids have the same last byte. A change after a snapshot copies one part, not the whole table.
-type Part = HashMap<u64, Arc<str>, FixedState>;
-const PARTS: usize = 256;
-
-fn part_of(id: u64) -> usize {
-    id as usize % PARTS
-}
+/// An id and its text.
+type Named<'a> = (u64, &'a str);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct IdTexts {
@@ -74,13 +71,20 @@ impl TextCharge {
 }
 
 impl Table {
-    fn get(&self, id: u64) -> Option<&Arc<str>> {
-        self.parts[part_of(id)].get(&id)
+    #[inline]
+    fn get(&self, id: u64) -> Option<&str> {
+        self.parts[part_of(id)].get(id)
     }
 
-    fn insert(&mut self, id: u64, text: Arc<str>) -> bool {
-        let Entry::Vacant(free) = Arc::make_mut(&mut self.parts[part_of(id)]).entry(id) else { return false };
-        self.charge.add(free.insert(text));
+    /// The texts are all of this part. Returns false at an id that has a text.
+    fn insert(&mut self, part: usize, texts: &[Named<'_>]) -> bool {
+        let part = Arc::make_mut(&mut self.parts[part]);
+        for (id, text) in texts {
+            if !part.insert(*id, text) {
+                return false;
+            }
+            self.charge.add(text);
+        }
         true
     }
 }
@@ -88,7 +92,7 @@ impl Table {
 impl IdTexts {
     /// Finds a text whatever it is kept for. The newest are looked at first.
     pub fn get(&self, id: u64) -> Option<&str> {
-        self.tables.values().rev().find_map(|table| table.get(id)).map(|text| &**text)
+        self.tables.values().rev().find_map(|table| table.get(id))
     }
 
     pub(crate) fn charge(&self) -> TextCharge {
@@ -101,51 +105,60 @@ impl IdTexts {
     }
 
     /// Keeps all of the texts, or none. Returns whether any of them is new.
-    pub(crate) fn keep(&mut self, span: Option<TextSpan>, texts: &[TextId]) -> Result<bool, Rejection> {
-        let mut new: Vec<(u64, Arc<str>)> = Vec::with_capacity(texts.len());
-        let mut met: HashMap<u64, &str, _> = HashMap::with_capacity_and_hasher(texts.len(), FixedState::default());
-        for (TextId { id, text }, held) in texts.iter().zip(self.held(span, texts)) {
-            let before = met.insert(*id, text);
-            match held.map(|(held, _)| &**held).or(before) {
-                Some(held) if held == text => {}
-                Some(held) => return Err(Rejection::TextTaken(TextId { id: *id, text: held.to_owned() })),
-                None if is_of_text(*id) && id_of(text) == Ok(*id) => {}
-                None => return Err(Rejection::WrongText(*id)),
-            }
-            match (held, before) {
-                // The shards of other nodes send the same texts, and a command may have one twice.
-                (Some((_, true)), _) | (_, Some(_)) => {}
-                (Some((of_other_span, false)), None) => new.push((*id, Arc::clone(of_other_span))),
-                (None, None) => new.push((*id, text.as_str().into())),
-            }
+    pub(crate) fn keep(&mut self, span: Option<TextSpan>, texts: &TextList) -> Result<bool, Rejection> {
+        // Part by part, because the processor waits for each page of memory that it has not used lately.
+        let mut by_part = vec![Vec::new(); PARTS];
+        texts.iter().for_each(|(id, text)| by_part[part_of(id)].push((id, text)));
+        let mut new = Vec::new();
+        for (part, texts) in by_part.iter().enumerate() {
+            new.push((part, self.new_among(span, texts)?));
         }
-        if self.count + new.len() as u64 > TEXTS_MAX {
+        // A part that a snapshot shares is copied only for a new text.
+        new.retain(|(_, texts)| !texts.is_empty());
+        let added: u64 = new.iter().map(|(_, texts)| texts.len() as u64).sum();
+        if self.count + added > TEXTS_MAX {
             return Err(Rejection::Limit(format!("{TEXTS_MAX} texts of ids in one group; configure more groups")));
         }
         let table = self.tables.entry(span).or_default();
-        let added = new.len();
-        // Part by part, so that each is fetched from memory once.
-        new.sort_unstable_by_key(|(id, _)| part_of(*id));
-        for (id, text) in new {
-            assert!(table.insert(id, text), "the text of {id} is new in its span");
+        for (part, texts) in new {
+            assert!(table.insert(part, &texts), "these texts are new in their span");
         }
-        self.count += added as u64;
+        self.count += added;
         Ok(added > 0)
     }
 
+    /// Those that the span does not have yet, each once. Refuses a text that must not have its id.
+    fn new_among<'a>(&self, span: Option<TextSpan>, texts: &[Named<'a>]) -> Result<Vec<Named<'a>>, Rejection> {
+        let mut new = Vec::with_capacity(texts.len());
+        let mut met: HashMap<u64, &str, _> = HashMap::with_capacity_and_hasher(texts.len(), FixedState::default());
+        for (&(id, text), held) in texts.iter().zip(self.held(span, texts)) {
+            let before = met.insert(id, text);
+            match held.map(|(held, _)| held).or(before) {
+                Some(held) if held == text => {}
+                Some(held) => return Err(Rejection::TextTaken(TextId { id, text: held.to_owned() })),
+                None if is_of_text(id) && id_of(text) == Ok(id) => {}
+                None => return Err(Rejection::WrongText(id)),
+            }
+            // The shards of other nodes send the same texts, and a command may have one twice.
+            if before.is_none() && held.is_none_or(|(_, is_of_span)| !is_of_span) {
+                new.push((id, text));
+            }
+        }
+        Ok(new)
+    }
+
     /// The text that each id has so far, and whether `span` has it.
-    fn held(&self, span: Option<TextSpan>, texts: &[TextId]) -> Vec<Option<(&Arc<str>, bool)>> {
+    fn held(&self, span: Option<TextSpan>, texts: &[Named<'_>]) -> Vec<Option<(&str, bool)>> {
         // The tables are larger than a core's cache. In a loop that does nothing else, the lookups overlap.
         let mut held = vec![None; texts.len()];
         for (of_span, table) in self.tables.iter().rev() {
             let is_of_span = *of_span == span;
-            for (held, TextId { id, .. }) in held.iter_mut().zip(texts) {
+            for (held, (id, _)) in held.iter_mut().zip(texts) {
                 if is_of_span || held.is_none() {
                     *held = table.get(*id).map(|text| (text, is_of_span)).or(*held);
                 }
             }
         }
-        held.iter().flatten().for_each(|(text, _)| prefetch_index(text.as_bytes(), 0));
         held
     }
 
@@ -166,19 +179,14 @@ impl IdTexts {
     /// All texts, in the order in which a snapshot has them.
     pub(crate) fn texts(&self) -> impl Iterator<Item = (Option<TextSpan>, TextId)> {
         self.tables.iter().flat_map(|(span, table)| {
-            let span = *span;
-            table.parts.iter().flat_map(move |part| {
-                let texts = part.iter().map(|(id, text)| (span, TextId { id: *id, text: text.to_string() }));
-                let mut texts: Vec<_> = texts.collect();
-                texts.sort_unstable_by_key(|(_, text)| text.id);
-                texts
-            })
+            let texts = table.parts.iter().flat_map(|part| part.sorted());
+            texts.map(|(id, text)| (*span, TextId { id, text: text.to_owned() }))
         })
     }
 
     /// Adds a text of a snapshot, whose head has counted it.
     pub(crate) fn restore(&mut self, span: Option<TextSpan>, text: &TextId) -> bool {
-        self.tables.entry(span).or_default().insert(text.id, text.text.as_str().into())
+        self.tables.entry(span).or_default().insert(part_of(text.id), &[(text.id, &text.text)])
     }
 
     pub(crate) fn check(&self) -> Result<(), BrokenInvariant> {
@@ -214,6 +222,10 @@ mod tests {
         TextId::of(text).unwrap()
     }
 
+    fn list(texts: &[TextId]) -> TextList {
+        texts.into()
+    }
+
     fn span(minute: u32) -> Option<TextSpan> {
         Some(TextSpan::of(Minute(minute)))
     }
@@ -221,10 +233,10 @@ mod tests {
     #[test]
     fn a_text_is_found_as_long_as_minutes_of_its_span_may_be_asked_for() {
         let mut texts = IdTexts::default();
-        assert_eq!(texts.keep(None, &[text("campaign_1")]), Ok(true));
-        assert_eq!(texts.keep(span(0), &[text("ad_1"), text("ad_2"), text("ad_1")]), Ok(true));
-        assert_eq!(texts.keep(span(0), &[text("ad_1")]), Ok(false), "another shard has sent it");
-        assert_eq!(texts.keep(span(60), &[text("ad_1")]), Ok(true));
+        assert_eq!(texts.keep(None, &list(&[text("campaign_1")])), Ok(true));
+        assert_eq!(texts.keep(span(0), &list(&[text("ad_1"), text("ad_2"), text("ad_1")])), Ok(true));
+        assert_eq!(texts.keep(span(0), &list(&[text("ad_1")])), Ok(false), "another shard has sent it");
+        assert_eq!(texts.keep(span(60), &list(&[text("ad_1")])), Ok(true));
         texts.check().unwrap();
         assert_eq!(texts.charge().texts, 4);
         texts.forget(Minute(119));
@@ -240,9 +252,9 @@ mod tests {
     fn a_text_that_does_not_have_its_id_changes_nothing() {
         let mut texts = IdTexts::default();
         let wrong = TextId { id: text("ad_1").id, text: "ad_2".to_owned() };
-        assert_eq!(texts.keep(None, &[text("ad_3"), wrong.clone()]), Err(Rejection::WrongText(wrong.id)));
+        assert_eq!(texts.keep(None, &list(&[text("ad_3"), wrong.clone()])), Err(Rejection::WrongText(wrong.id)));
         let number = TextId { id: 7, text: "7".to_owned() };
-        assert_eq!(texts.keep(None, &[number]), Err(Rejection::WrongText(7)));
+        assert_eq!(texts.keep(None, &list(&[number])), Err(Rejection::WrongText(7)));
         assert_eq!(texts, IdTexts::default());
     }
 
@@ -251,19 +263,31 @@ mod tests {
         let [first, second] = TWINS.map(text);
         let taken = Err(Rejection::TextTaken(first.clone()));
         let mut texts = IdTexts::default();
-        assert_eq!(texts.keep(span(60), &[first.clone(), second.clone()]), taken);
-        assert_eq!(texts.keep(span(60), &[first]), Ok(true));
+        assert_eq!(texts.keep(span(60), &list(&[first.clone(), second.clone()])), taken);
+        assert_eq!(texts.keep(span(60), &list(&[first])), Ok(true));
         for span in [None, span(0), span(60), span(120)] {
-            assert_eq!(texts.keep(span, &[text("ad_1"), second.clone()]), taken);
+            assert_eq!(texts.keep(span, &list(&[text("ad_1"), second.clone()])), taken);
         }
         assert_eq!(texts.charge().texts, 1);
+    }
+
+    #[test]
+    fn the_order_in_which_texts_came_makes_no_difference() {
+        let mut all: Vec<TextId> = (0..4 * PARTS).map(|number| text(&format!("ad_{number}"))).collect();
+        let (mut at_once, mut backwards) = (IdTexts::default(), IdTexts::default());
+        at_once.keep(None, &list(&all)).unwrap();
+        all.reverse();
+        all.chunks(1).for_each(|one| assert_eq!(backwards.keep(None, &list(one)), Ok(true)));
+        assert_eq!(at_once, backwards);
+        assert!(at_once.texts().eq(backwards.texts()));
+        assert!(all.iter().all(|TextId { id, text }| at_once.get(*id) == Some(text)));
     }
 
     #[test]
     fn each_rule_is_broken_once() {
         let held = || {
             let mut texts = IdTexts::default();
-            texts.keep(None, &[text("ad_1")]).unwrap();
+            texts.keep(None, &list(&[text("ad_1")])).unwrap();
             texts
         };
         let mut misplaced = held();

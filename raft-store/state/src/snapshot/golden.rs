@@ -216,7 +216,7 @@ fn fixture(format: u16) -> GroupState {
         let ad = |ad_id| AdEntry { ad_id, campaign_id: 3, expected_revision: Some(0) };
         fixture.apply(&Command::SetAds(vec![ad(1), ad(700)]));
         for span in [None, Some(TextSpan::of(Minute(FIRST_MINUTE + 20)))] {
-            let texts = vec![TextId::of("ad_456").unwrap(), TextId::of("é").unwrap()];
+            let texts = [TextId::of("ad_456").unwrap(), TextId::of("é").unwrap()][..].into();
             fixture.apply(&Command::KeepTexts(KeepTexts { span, texts }));
         }
     }

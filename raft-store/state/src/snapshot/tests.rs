@@ -46,7 +46,7 @@ fn state() -> GroupState {
     let delivery =
         Delivery { daily_budget_micros: Some(1_000_000), pacing: Pacing::Even, ..Delivery::always(LocalTime::utc()) };
     apply(Command::SetDelivery(Box::new(DeliveredTerms { terms, delivery })));
-    apply(Command::KeepTexts(KeepTexts { span: None, texts: vec![TextId::of("spring").unwrap()] }));
+    apply(Command::KeepTexts(KeepTexts { span: None, texts: [TextId::of("spring").unwrap()][..].into() }));
     apply(Command::SetAds(vec![AdEntry { ad_id: 7, campaign_id: 3, expected_revision: None }]));
     let draw = DrawLease { campaign_id: 3, amount_micros: 50, life_ms: 5_000, key: 1, secret: 9, log_now_ms: 0 };
     assert!(matches!(apply(Command::DrawLease(draw)), Outcome::LeaseDrawn { .. }));

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use clicktally_proto::counts::cell_block::PackedWindow;
 use clicktally_proto::counts::cell_counts::CellId;
 use clicktally_proto::counts::dimensions::Dimensions;
-use clicktally_proto::counts::window_cells::{Sparse, WindowCells};
+use clicktally_proto::counts::window_cells::{Cursor, WindowCells};
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 use clicktally_proto::money::Micros;
 use prefetch_index::prefetch_index;
@@ -98,8 +98,17 @@ impl CellRun {
     fn sum(&self, numbers: Range<usize>) -> Cell {
         let cells = self.cells.get();
         let (mut sum, mut cursor) = (Cell::default(), Cursor::at(cells, numbers.start));
-        numbers.for_each(|_| cursor.add_to(&mut sum, cells, self));
+        numbers.for_each(|_| self.add_next_to(&mut sum, &mut cursor, cells));
         sum
+    }
+
+    /// Adds the cell at the cursor to `sum`, and moves on. `cells`: those of this run.
+    #[inline(always)]
+    fn add_next_to(&self, sum: &mut Cell, cursor: &mut Cursor, cells: &WindowCells) {
+        let (Cell { counts, spend_micros, changed_at }, number) = (sum, cursor.number());
+        cursor.add_next_to(counts, cells);
+        *spend_micros = spend_micros.saturating_add(self.spend_micros.get(number).copied().unwrap_or(0));
+        *changed_at = self.changed_at(number).max(*changed_at);
     }
 
     /// A run with the cells of one ad of one campaign, if the run has any.
@@ -262,7 +271,7 @@ impl RunReader {
     #[inline(always)]
     pub(crate) fn next_id(&self) -> Option<CellId> {
         let cells = self.unpacked.as_ref().unwrap_or_else(|| self.run.cells.get());
-        (self.cursor.number < cells.len()).then(|| cells.id(self.cursor.number))
+        (self.cursor.number() < cells.len()).then(|| cells.id(self.cursor.number()))
     }
 
     /// There must be a next cell.
@@ -270,57 +279,10 @@ impl RunReader {
     pub(crate) fn add_next_to(&mut self, sum: &mut Cell) {
         let cells = self.unpacked.as_ref().unwrap_or_else(|| self.run.cells.get());
         // The processor does not follow so many columns of so many runs by itself.
-        let ahead = self.cursor.number + PREFETCHED_CELLS;
+        let ahead = self.cursor.number() + PREFETCHED_CELLS;
         prefetch_index(&cells.ids, ahead);
         prefetch_index(&cells.dimensions, ahead);
         prefetch_index(&cells.clicks, ahead);
-        self.cursor.add_to(sum, cells, &self.run);
+        self.run.add_next_to(sum, &mut self.cursor, cells);
     }
-}
-
-/// A position in a run, and the matching position in each sparse column.
-#[derive(Debug, Default)]
-struct Cursor {
-    number: usize,
-    invalid_clicks: usize,
-    costs: usize,
-    users: usize,
-}
-
-impl Cursor {
-    fn at(cells: &WindowCells, number: usize) -> Cursor {
-        let is_before = |held: u32| (held as usize) < number;
-        Cursor {
-            number,
-            invalid_clicks: cells.invalid_clicks.partition_point(|(held, _)| is_before(*held)),
-            costs: cells.costs.partition_point(|(held, _)| is_before(*held)),
-            users: cells.users.partition_point(|(held, _)| is_before(*held)),
-        }
-    }
-
-    /// Adds the cell at the cursor to `sum`, and moves on. `cells`: those of `run`.
-    #[inline(always)]
-    fn add_to(&mut self, sum: &mut Cell, cells: &WindowCells, run: &CellRun) {
-        let (number, counts) = (self.number, &mut sum.counts);
-        self.number += 1;
-        counts.clicks = counts.clicks.saturating_add(cells.clicks[number]);
-        if let Some(invalid_clicks) = take(&cells.invalid_clicks, &mut self.invalid_clicks, number) {
-            counts.invalid_clicks = counts.invalid_clicks.saturating_add(*invalid_clicks);
-        }
-        if let Some(costs) = take(&cells.costs, &mut self.costs, number) {
-            counts.costs.merge(*costs);
-        }
-        if let Some(users) = take(&cells.users, &mut self.users, number) {
-            counts.users.merge(users);
-        }
-        sum.spend_micros = sum.spend_micros.saturating_add(run.spend_micros.get(number).copied().unwrap_or(0));
-        sum.changed_at = sum.changed_at.max(run.changed_at(number));
-    }
-}
-
-#[inline(always)]
-fn take<'a, T>(column: &'a Sparse<T>, at: &mut usize, number: usize) -> Option<&'a T> {
-    let (_, value) = column.get(*at).filter(|(held, _)| *held as usize == number)?;
-    *at += 1;
-    Some(value)
 }

@@ -1,7 +1,7 @@
 //! The cells of a run, which may still be packed as their checkpoint had them.
 //!
-//! A replica that catches up gets many large runs, and may never be asked for one. Fresh memory for them would cost
-//! more than all else that it does with them. Which form a run has is no part of replicated state.
+//! A replica that catches up gets many large runs, and may never be asked for one. So it takes no fresh memory for
+//! them until then. Which form a run has is no part of replicated state.
 
 use std::borrow::Cow;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};

@@ -31,13 +31,17 @@ FLAME_PACKAGES := linux-perf
 # Where `bench-batch` keeps the day that it makes, and the engines that it asks.
 BATCH_FOLDER := $(HOME)/.cache/clicktally/batch
 
-.PHONY: help deps build release verifier demo test trial lint verify fix bench bench-peers bench-flame bench-budget bench-capture bench-batch bench-run bench-budget-race bench-serve bench-sink bench-pacing bench-freshness bench-failover clients fuzz-api fuzz-logs chaos chaos-mutants sim sim-mutants
+.PHONY: help deps clean build release verifier demo test trial lint verify fix bench bench-peers bench-flame bench-budget bench-capture bench-batch bench-run bench-budget-race bench-serve bench-sink bench-pacing bench-freshness bench-failover clients fuzz-api fuzz-logs chaos chaos-mutants sim sim-mutants
 
 help: ## Prints this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 deps: ## Installs missing packages with apt-get on Debian and Ubuntu; elsewhere names what it needs.
 	@deploy/install-deps $(DEBIAN_PACKAGES)
+
+# Cargo never removes a build. Each change of our dependencies leaves some 15 GB of programs that nothing uses again.
+clean: ## Removes the debug builds of our own crates from the cache. The libraries stay built.
+	$(CARGO) clean --locked --workspace
 
 build: deps ## Builds the binary with the profile that tests and the demo share.
 	$(BUILD) --bin clicktally

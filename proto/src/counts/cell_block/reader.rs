@@ -39,8 +39,11 @@ fn spares() -> MutexGuard<'static, Vec<Vec<(CampaignId, AdId)>>> {
 impl Dictionary {
     /// Leaves its memory to the next one that is [read briefly](read_brief_dictionary).
     pub(super) fn give_up(self) {
+        if self.ads.capacity() == 0 {
+            return;
+        }
         let mut spares = spares();
-        if self.ads.capacity() > 0 && spares.len() < SPARES_MAX {
+        if spares.len() < SPARES_MAX {
             spares.push(self.ads);
         }
     }
@@ -63,23 +66,24 @@ pub(super) struct Position {
 }
 
 pub(super) fn read_dictionary(packed: &[u8]) -> Result<Dictionary, DamagedCells> {
-    read_dictionary_into(packed, Vec::new())
+    read_dictionary_into(packed, Vec::new)
 }
 
 /// For a dictionary that is soon [given up](Dictionary::give_up).
 pub(super) fn read_brief_dictionary(packed: &[u8]) -> Result<Dictionary, DamagedCells> {
-    let spare = spares().pop();
-    read_dictionary_into(packed, spare.unwrap_or_default())
+    read_dictionary_into(packed, || spares().pop().unwrap_or_default())
 }
 
-fn read_dictionary_into(packed: &[u8], mut ads: Vec<(CampaignId, AdId)>) -> Result<Dictionary, DamagedCells> {
+/// `memory` is asked only if the block has ads in its dictionary.
+fn read_dictionary_into(packed: &[u8], memory: fn() -> Vec<(CampaignId, AdId)>) -> Result<Dictionary, DamagedCells> {
     let none = Dictionary::default();
-    ads.clear();
     if !packed.starts_with(&COMPACT) {
-        return Ok(Dictionary { ads, ..none });
+        return Ok(none);
     }
     let mut reader = Reader::new(packed, &none, Position { at: COMPACT.len(), minute_before: None });
     let length = reader.next_length()?;
+    let mut ads = if length > 0 { memory() } else { Vec::new() };
+    ads.clear();
     let (ads, repeats_an_ad) = reader.read_ids(length, ads)?;
     if repeats_an_ad && !ads.is_sorted_by(|a, b| a < b) {
         return Err(reader.damaged());

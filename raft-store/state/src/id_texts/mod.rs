@@ -14,6 +14,7 @@ use clicktally_proto::event_time::Minute;
 use clicktally_proto::fault::{Mutant, is_broken};
 use clicktally_proto::identity::id_text::{TextId, TextSpan, id_of, is_of_text};
 use clicktally_proto::identity::text_list::TextList;
+use clicktally_proto::radix_sort;
 use foldhash::fast::FixedState;
 
 use self::part::{PARTS, Part, part_of};
@@ -76,9 +77,9 @@ impl Table {
         self.parts[part_of(id)].get(id)
     }
 
-    /// The texts are all of this part. Returns false at an id that has a text.
-    fn insert(&mut self, part: usize, texts: &[Named<'_>]) -> bool {
-        let part = Arc::make_mut(&mut self.parts[part]);
+    /// The texts are all of one part, and there is at least one. Returns false at an id that has a text.
+    fn insert(&mut self, texts: &[Named<'_>]) -> bool {
+        let part = Arc::make_mut(&mut self.parts[part_of(texts[0].0)]);
         for (id, text) in texts {
             if !part.insert(*id, text) {
                 return false;
@@ -87,6 +88,19 @@ impl Table {
         }
         true
     }
+}
+
+/// Ordered by part, because the processor waits for each page of memory that it has not used lately. The texts of one
+/// part keep their order.
+fn by_part(texts: &TextList) -> Vec<Named<'_>> {
+    let texts: Vec<Named<'_>> = texts.iter().collect();
+    let mut order: Vec<u64> = (0_u64..).zip(&texts).map(|(at, (id, _))| (part_of(*id) as u64) << 32 | at).collect();
+    radix_sort::sort_by_key(&mut order, |key| key);
+    order.into_iter().map(|key| texts[key as u32 as usize]).collect()
+}
+
+fn is_same_part(one: &Named<'_>, other: &Named<'_>) -> bool {
+    part_of(one.0) == part_of(other.0)
 }
 
 impl IdTexts {
@@ -106,22 +120,15 @@ impl IdTexts {
 
     /// Keeps all of the texts, or none. Returns whether any of them is new.
     pub(crate) fn keep(&mut self, span: Option<TextSpan>, texts: &TextList) -> Result<bool, Rejection> {
-        // Part by part, because the processor waits for each page of memory that it has not used lately.
-        let mut by_part = vec![Vec::new(); PARTS];
-        texts.iter().for_each(|(id, text)| by_part[part_of(id)].push((id, text)));
-        let mut new = Vec::new();
-        for (part, texts) in by_part.iter().enumerate() {
-            new.push((part, self.new_among(span, texts)?));
-        }
         // A part that a snapshot shares is copied only for a new text.
-        new.retain(|(_, texts)| !texts.is_empty());
-        let added: u64 = new.iter().map(|(_, texts)| texts.len() as u64).sum();
+        let new = self.new_among(span, &by_part(texts))?;
+        let added = new.len() as u64;
         if self.count + added > TEXTS_MAX {
             return Err(Rejection::Limit(format!("{TEXTS_MAX} texts of ids in one group; configure more groups")));
         }
         let table = self.tables.entry(span).or_default();
-        for (part, texts) in new {
-            assert!(table.insert(part, &texts), "these texts are new in their span");
+        for of_part in new.chunk_by(is_same_part) {
+            assert!(table.insert(of_part), "these texts are new in their span");
         }
         self.count += added;
         Ok(added > 0)
@@ -129,19 +136,23 @@ impl IdTexts {
 
     /// Those that the span does not have yet, each once. Refuses a text that must not have its id.
     fn new_among<'a>(&self, span: Option<TextSpan>, texts: &[Named<'a>]) -> Result<Vec<Named<'a>>, Rejection> {
+        debug_assert!(texts.is_sorted_by_key(|(id, _)| part_of(*id)), "two texts of one id would not meet");
         let mut new = Vec::with_capacity(texts.len());
-        let mut met: HashMap<u64, &str, _> = HashMap::with_capacity_and_hasher(texts.len(), FixedState::default());
-        for (&(id, text), held) in texts.iter().zip(self.held(span, texts)) {
-            let before = met.insert(id, text);
-            match held.map(|(held, _)| held).or(before) {
-                Some(held) if held == text => {}
-                Some(held) => return Err(Rejection::TextTaken(TextId { id, text: held.to_owned() })),
-                None if is_of_text(id) && id_of(text) == Ok(id) => {}
-                None => return Err(Rejection::WrongText(id)),
-            }
-            // The shards of other nodes send the same texts, and a command may have one twice.
-            if before.is_none() && held.is_none_or(|(_, is_of_span)| !is_of_span) {
-                new.push((id, text));
+        let mut met: HashMap<u64, &str, FixedState> = HashMap::default();
+        for of_part in texts.chunk_by(is_same_part) {
+            met.clear();
+            for (&(id, text), held) in of_part.iter().zip(self.held(span, of_part)) {
+                let before = met.insert(id, text);
+                match held.map(|(held, _)| held).or(before) {
+                    Some(held) if held == text => {}
+                    Some(held) => return Err(Rejection::TextTaken(TextId { id, text: held.to_owned() })),
+                    None if is_of_text(id) && id_of(text) == Ok(id) => {}
+                    None => return Err(Rejection::WrongText(id)),
+                }
+                // The shards of other nodes send the same texts, and a command may have one twice.
+                if before.is_none() && held.is_none_or(|(_, is_of_span)| !is_of_span) {
+                    new.push((id, text));
+                }
             }
         }
         Ok(new)
@@ -186,7 +197,7 @@ impl IdTexts {
 
     /// Adds a text of a snapshot, whose head has counted it.
     pub(crate) fn restore(&mut self, span: Option<TextSpan>, text: &TextId) -> bool {
-        self.tables.entry(span).or_default().insert(part_of(text.id), &[(text.id, &text.text)])
+        self.tables.entry(span).or_default().insert(&[(text.id, &text.text)])
     }
 
     pub(crate) fn check(&self) -> Result<(), BrokenInvariant> {
@@ -269,6 +280,16 @@ mod tests {
             assert_eq!(texts.keep(span, &list(&[text("ad_1"), second.clone()])), taken);
         }
         assert_eq!(texts.charge().texts, 1);
+    }
+
+    #[test]
+    fn twins_are_told_apart_however_many_texts_lie_between_them() {
+        let [first, second] = TWINS.map(text);
+        for between in [1, 8 * PARTS] {
+            let others = (0..between).map(|number| text(&format!("ad_{number}")));
+            let all: Vec<TextId> = [first.clone()].into_iter().chain(others).chain([second.clone()]).collect();
+            assert_eq!(IdTexts::default().keep(None, &list(&all)), Err(Rejection::TextTaken(first.clone())));
+        }
     }
 
     #[test]

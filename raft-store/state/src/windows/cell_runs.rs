@@ -7,7 +7,7 @@
 //! 1. If all runs together have [`NEWER_MAX`] + 1 times the cells of the oldest run, they are merged into one. This
 //!    bounds the memory of a minute, and each cell is merged a logarithmic number of times. The bound is exceeded for
 //!    a moment if many windows are due with one checkpoint ([`MergeAllowance`]). A compact checkpoint merges only once
-//!    there are more runs than shards, because shards that catch up bring one run each.
+//!    there are more than [`RUNS_MAX`] runs, because shards that catch up bring one or two runs each.
 //! 2. A minute has at most [`RUNS_MAX`] runs. At one more, the newer half is merged, with each older run that is at
 //!    most twice as large as all newer ones together.
 
@@ -25,6 +25,7 @@ use crate::windows::summed_rows::SummedRows;
 /// A higher value saves CPU time and takes more memory.
 const NEWER_MAX: usize = 4;
 const RUNS_MAX: usize = 32;
+const _: () = assert!(RUNS_MAX >= 2 * SALTS as usize, "each shard may be cut in the middle of a minute");
 
 /// Bounds the time of one apply to some milliseconds, however many windows are due together.
 pub(crate) const MERGED_PER_APPLY_MAX: usize = 250_000;
@@ -44,7 +45,7 @@ impl MergeAllowance {
     }
 
     pub(crate) fn of_a_compact_checkpoint() -> MergeAllowance {
-        MergeAllowance { runs_left_alone: SALTS.into(), ..MergeAllowance::of_an_apply() }
+        MergeAllowance { runs_left_alone: RUNS_MAX, ..MergeAllowance::of_an_apply() }
     }
 
     pub(crate) fn unlimited() -> MergeAllowance {
@@ -271,9 +272,9 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn compact_checkpoints_are_merged_once_there_are_more_runs_than_shards() {
+    fn compact_checkpoints_are_merged_once_there_are_more_than_two_runs_for_each_shard() {
         let mut runs = CellRuns::default();
-        for index in 1..=u64::from(SALTS) + 1 {
+        for index in 1..=2 * u64::from(SALTS) + 1 {
             assert_eq!(runs.runs().len() as u64, index - 1);
             runs.push(run_of_ads(index, 0..10), &mut MergeAllowance::of_a_compact_checkpoint());
         }

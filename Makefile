@@ -100,7 +100,7 @@ chaos: deps ## Breaks a cluster of its own on purpose: SUITE=smoke, SEED=… to 
 	"$$CARGO_TARGET_DIR/debug/clicktally" chaos run $(or $(SUITE),smoke) $(if $(SEED),--seed $(SEED)) $(if $(FROM),--from "$(FROM)") \
 		--report target/chaos
 
-chaos-mutants: deps ## Plants the mistakes of docs/chaos.md, and fails if a suite misses one; MUTANTS=… names some.
+chaos-mutants: deps ## Plants the mistakes of docs/operating/chaos.md, and fails if a suite misses one; MUTANTS=… names some.
 	@deploy/install-deps $(CHAOS_PACKAGES)
 	$(BUILD) --bin clicktally
 	chaos-tests/hunt-mutants "$$CARGO_TARGET_DIR/debug/clicktally" $(MUTANTS)
@@ -109,9 +109,9 @@ sim: deps ## Simulates the cluster: SEEDS=1000 schedules from SEED=1 on, TIER=1 
 	$(BUILD) --bin sim
 	"$$CARGO_TARGET_DIR/debug/sim" run --tier $(or $(TIER),0) --seeds $(or $(SEEDS),1000) --seed $(or $(SEED),1) $(if $(EDITION),--edition $(EDITION))
 
-sim-mutants: deps ## Plants every known mistake, fails if one is not found, writes the table of docs/simulation.md.
+sim-mutants: deps ## Plants every known mistake, fails if one is not found, writes the table of docs/internals/simulation.md.
 	$(BUILD) --bin sim
-	"$$CARGO_TARGET_DIR/debug/sim" mutants --document docs/simulation.md
+	"$$CARGO_TARGET_DIR/debug/sim" mutants --document docs/internals/simulation.md
 
 bench: deps ## Measures the shard path and bare reading; BENCH_CLICKS=…, IDS=number, DIMENSIONS=1.
 	$(RELEASE)

@@ -142,7 +142,8 @@ mod tests {
         if std::env::var_os("CLICKTALLY_WRITE_OPENAPI").is_some() {
             std::fs::write(&path, &document).unwrap();
         }
-        let advice = "the interface has changed: run this test with CLICKTALLY_WRITE_OPENAPI=1, and see docs/api.md";
+        let advice =
+            "the interface has changed: run this test with CLICKTALLY_WRITE_OPENAPI=1, and see docs/reference/http.md";
         assert!(std::fs::read_to_string(path).unwrap() == document, "{advice}");
     }
 }

@@ -20,9 +20,9 @@ fn documents() -> Vec<(PathBuf, String)> {
         root().join("ARCHITECTURE.md"),
         root().join("CHANGELOG.md"),
         root().join("docs/configuration.md"),
-        root().join("docs/new-command.md"),
-        root().join("docs/simulation.md"),
-        root().join("docs/chaos.md"),
+        root().join("docs/internals/new-command.md"),
+        root().join("docs/internals/simulation.md"),
+        root().join("docs/operating/chaos.md"),
     ];
     for folder in ["docs/decisions", "docs/runbooks"] {
         files.extend(std::fs::read_dir(root().join(folder)).unwrap().map(|entry| entry.unwrap().path()));
@@ -118,7 +118,7 @@ fn every_invariant_has_a_file_of_its_number() {
 
 #[test]
 fn the_mutants_of_the_document_are_those_of_the_table() {
-    let text = std::fs::read_to_string(root().join("docs/simulation.md")).unwrap();
+    let text = std::fs::read_to_string(root().join("docs/internals/simulation.md")).unwrap();
     let (_, table) = text.split_once("<!-- mutants: ").expect("the document has a table of mutants");
     let (table, _) = table.split_once("<!-- end of mutants -->").expect("the table has an end");
     let rows: Vec<&str> = table.lines().skip(3).collect();

@@ -1,4 +1,4 @@
-//! The policy of `docs/billing.md` on changed terms: the budget lane and the batch treat a campaign's clicks alike.
+//! The policy of `docs/guides/billing.md` on changed terms: the budget lane and the batch treat a campaign's clicks alike.
 //!
 //! The stream is the real replicated state and the real rules of budgets. The batch is its real timeline of terms and
 //! its real bill. Each story is told to both.

@@ -12,7 +12,7 @@ macro_rules! mutants {
         /// One promise broken on purpose, as a plausible mistake would break it.
         ///
         /// This table is the only place where a mutant is written. The simulation hunts every one of them, and `make
-        /// sim-mutants` writes them into `docs/simulation.md`.
+        /// sim-mutants` writes them into `docs/internals/simulation.md`.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum Mutant {
             $($(#[doc = $mistake] $name,)+)+

@@ -1,4 +1,4 @@
-//! The price that an ad server has agreed for one click, for example at an auction (`docs/prices.md`).
+//! The price that an ad server has agreed for one click, for example at an auction (`docs/guides/prices.md`).
 //!
 //! It stands in the click's impression token: `price1.MICROS.KEY.SIGNATURE`, and `.LEASE` if a lease pays. Capture
 //! checks the signature. Readers of the raw log do not, because what can write to the log can add clicks anyway.

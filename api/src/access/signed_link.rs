@@ -1,5 +1,5 @@
 //! A link's token: `KEY.CONTENT.SIGNATURE`. The content is JSON, and the signature is HMAC-SHA256 over the first two
-//! parts; both are in base64url without padding (`docs/links.md`). The same keys sign prices (`docs/prices.md`).
+//! parts; both are in base64url without padding (`docs/guides/links.md`). The same keys sign prices (`docs/guides/prices.md`).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -35,7 +35,7 @@ pub struct SignedLink {
 /// Why a token is refused. Where its link was to lead is unknown then.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum LinkError {
-    #[error("t must be a token as docs/links.md describes it: KEY.CONTENT.SIGNATURE")]
+    #[error("t must be a token as docs/guides/links.md describes it: KEY.CONTENT.SIGNATURE")]
     Malformed,
     #[error("the token was not signed with a key of this cluster, or has changed since")]
     Forged,

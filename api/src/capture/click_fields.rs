@@ -54,7 +54,7 @@ pub struct IncomingClick {
     /// In the campaign's currency, informative: the campaign's terms and a signed price decide what is owed.
     #[schema(value_type = Option<Scalar>)]
     pub cost_per_click: Option<String>,
-    /// The id of the lease that pays for the click, a signed price (docs/prices.md), or a token of your own.
+    /// The id of the lease that pays for the click, a signed price (docs/guides/prices.md), or a token of your own.
     pub impression_token: Option<String>,
     /// At most 16 fields, of 1,024 bytes together.
     #[schema(ignore)]
@@ -148,7 +148,7 @@ pub enum ClickRefusal {
     PriceTooHigh,
     #[error(
         "impression_token must be price1.MICROS.KEY.SIGNATURE, with MICROS a positive multiple of {PRICE_STEP_MICROS}: \
-        see docs/prices.md"
+        see docs/guides/prices.md"
     )]
     PriceTokenMalformed,
     #[error(

@@ -28,7 +28,7 @@ mod tests {
     use super::*;
     use crate::access::signed_link::secret_text;
 
-    /// The program in docs/prices.md makes it, with 32 bytes of 7 as the secret.
+    /// The program in docs/guides/prices.md makes it, with 32 bytes of 7 as the secret.
     const TOKEN: &str = "price1.420000.k.en7M5xBHS3h2ysqu1i5qg0bg6-f5I5NlTRBw1CPJkl0";
 
     fn keys(secret: u8) -> LinkKeys {

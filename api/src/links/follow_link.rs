@@ -32,7 +32,7 @@ const PATIENCE: Duration = Duration::from_millis(500);
 /// A person follows a link: the click is counted once, and the browser is sent to the destination that is signed in the
 /// token. `HEAD` and browsers that fetch ahead count nothing.
 #[utoipa::path(
-    get, path = "/v1/click", tag = "capture", params(("t" = String, Query, description = "The token of `clicktally link make`, or your own: docs/links.md")),
+    get, path = "/v1/click", tag = "capture", params(("t" = String, Query, description = "The token of `clicktally link make`, or your own: docs/guides/links.md")),
     responses(
         (status = 302, description = "To the signed destination"),
         (status = 400, description = "The token is not signed with a key of this cluster", body = Problem),

@@ -8,5 +8,5 @@ pub use clicktally_database::catalog::Terms;
 pub use rules::{Bill, BilledUsage, UnbilledCause, bill};
 pub use terms::{TermsInterval, TermsTimeline};
 
-/// The edition of `docs/billing.md`. Raise it when the same clicks and terms would be billed differently.
+/// The edition of `docs/guides/billing.md`. Raise it when the same clicks and terms would be billed differently.
 pub(crate) const METHODOLOGY: &str = "3";

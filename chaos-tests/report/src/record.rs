@@ -1,4 +1,4 @@
-//! What a run writes down, as it is in `record.json`. `docs/chaos.md` has the table of its fields.
+//! What a run writes down, as it is in `record.json`. `docs/operating/chaos.md` has the table of its fields.
 //!
 //! The record holds facts only. Percentiles, rates and sentences are computed by the forms.
 //! Fields may be added with a default. None is renamed or dropped, because old records must stay readable.

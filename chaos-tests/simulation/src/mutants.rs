@@ -91,7 +91,7 @@ impl Hunt {
     }
 }
 
-/// The table for `docs/simulation.md`.
+/// The table for `docs/internals/simulation.md`.
 pub fn table(hunts: &[Hunt]) -> String {
     let mut lines = vec!["| mutant | the mistake | tier | killed by | seeds to kill | budget |".to_owned()];
     lines.push("|---|---|---|---|---|---|".to_owned());

@@ -22,7 +22,7 @@ const FRESH_SEEDS: u64 = 200;
 const FRESH_SEEDS_OF_NODES: u64 = 20;
 /// More seeds of billing, which take some milliseconds each.
 const FRESH_SEEDS_OF_BILLING: u64 = 1_000;
-/// Each broke an invariant once, by a mistake of the product or of a check; docs/simulation.md has the stories. A new
+/// Each broke an invariant once, by a mistake of the product or of a check; docs/internals/simulation.md has the stories. A new
 /// one is recorded with the edition it failed in, so that later kinds of faults, commands and draws do not shift it.
 const FAILED_ONCE: [FailedOnce; 25] = [
     rules(88, Edition::FIRST, 12_692_660_458_504_949_564),
@@ -141,7 +141,7 @@ fn seeds_that_failed_once_still_tell_the_same_story() {
         changed.is_empty(),
         "stories have changed: {changed:?}. If a new draw, fault or command of the simulation shifted them, move that into a stream \
          and an edition of its own (chaos-tests/simulation/src/edition.rs). If the product changed, or the words of the trace, make \
-         sure that the bugs would still be found (docs/simulation.md names them), and write the new hashes here"
+         sure that the bugs would still be found (docs/internals/simulation.md names them), and write the new hashes here"
     );
 }
 

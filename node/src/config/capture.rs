@@ -10,9 +10,9 @@ section! {
         /// A file in the MMDB format, such as GeoLite2 or DB-IP. Clicks that name no country and no region get those of
         /// their address. Read at the start.
         pub places_file: String = String::new(), in OPTIONAL_FILE;
-        /// The keys of signed links (`GET /v1/click`, docs/links.md), the same on every node. `clicktally link add-key`
+        /// The keys of signed links (`GET /v1/click`, docs/guides/links.md), the same on every node. `clicktally link add-key`
         /// makes it, and a change counts within seconds. Empty: no link is followed, and no signed price is taken
-        /// (docs/prices.md).
+        /// (docs/guides/prices.md).
         pub link_keys: String = String::new(), in OPTIONAL_FILE;
         /// How many proxies of yours stand before this node. The address of a client is the one that the first of them
         /// added to `X-Forwarded-For`.

@@ -168,7 +168,7 @@ fn fields(value: &serde_json::Value, names: &mut std::collections::BTreeSet<Stri
 
 #[test]
 fn the_document_has_every_field_of_the_record_and_every_fault() {
-    let document = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/chaos.md");
+    let document = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operating/chaos.md");
     let document = std::fs::read_to_string(document).unwrap();
     let mut names = std::collections::BTreeSet::new();
     for record in [good(), broken()] {
@@ -176,13 +176,13 @@ fn the_document_has_every_field_of_the_record_and_every_fault() {
     }
     assert!(names.len() > 40, "{names:?}");
     for name in names {
-        assert!(document.contains(&format!("`{name}`")), "docs/chaos.md does not name the field {name}");
+        assert!(document.contains(&format!("`{name}`")), "docs/operating/chaos.md does not name the field {name}");
     }
     for kind in FaultKind::ALL {
         let row = format!("| `{}` | {} | ", kind.name(), kind.does());
         assert!(
             document.contains(&row) && document.contains(&format!("](runbooks/{})", kind.runbook())),
-            "docs/chaos.md: {row}"
+            "docs/operating/chaos.md: {row}"
         );
     }
 }

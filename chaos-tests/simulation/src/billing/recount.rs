@@ -1,4 +1,4 @@
-//! What is right: a recount over all clicks and all terms, written from `docs/billing.md`. It shares no code with
+//! What is right: a recount over all clicks and all terms, written from `docs/guides/billing.md`. It shares no code with
 //! `billing`, takes clicks one by one, and is slow.
 
 use std::cmp::Reverse;

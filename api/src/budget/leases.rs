@@ -57,6 +57,11 @@ pub struct LeaseSettlement {
     pub used: MoneyBody,
 }
 
+/// Lease part of a campaign's budget
+///
+/// Reserves an amount for one ad server for `life_s` seconds. Send the `lease_id` as the `impression_token` of each
+/// click that the lease pays for, then settle the lease. An unsettled lease returns to the budget when it expires. Send
+/// an `Idempotency-Key` to make retries safe.
 #[utoipa::path(
     post, path = "/v1/budget/leases", tag = "budget", request_body = LeaseRequest,
     params(("Idempotency-Key" = Option<String>, Header, description = "a repeat with the same key gets the same lease, while it lives")),
@@ -109,6 +114,10 @@ pub async fn draw_lease(
     Ok((StatusCode::CREATED, Json(output)))
 }
 
+/// Settle a lease
+///
+/// Reports how much of the lease was used, and returns the rest to the budget immediately. The request is safe to
+/// retry.
 #[utoipa::path(
     post, path = "/v1/budget/leases/{lease_id}/settle", tag = "budget", request_body = LeaseSettlement,
     params(("lease_id" = String, Path)),

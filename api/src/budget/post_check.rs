@@ -72,7 +72,11 @@ pub struct BudgetAnswers {
     pub results: Vec<BudgetAnswerBody>,
 }
 
-/// May these campaigns be shown? Ad servers that ask about many at once may send Protobuf: `proto/schema/budget.proto`.
+/// Check whether campaigns may be served
+///
+/// Returns `serve`, `throttle` or `pause` for each of up to 1,000 campaigns. Cache a decision for at most
+/// `valid_for_ms`. The check fails closed: an unknown campaign or stale counts give `pause`. For large batches, ad
+/// servers can send Protobuf: see `proto/schema/budget.proto`.
 #[utoipa::path(
     post, path = "/v1/budget/check", tag = "budget", request_body = BudgetCheck,
     responses(

@@ -78,6 +78,10 @@ impl DayStatus {
     }
 }
 
+/// Get the budget status of a campaign
+///
+/// Returns the budget, the spent, leased and credited amounts, the current decision, and this node's recent decisions.
+/// The amounts come from the stream; invoices come from the nightly run.
 #[utoipa::path(
     get, path = "/v1/campaigns/{campaign_id}/budget", tag = "budget", params(("campaign_id" = String, Path)),
     responses(

@@ -33,7 +33,10 @@ pub struct CampaignAtRisk {
     pub reason: &'static str,
 }
 
-/// The campaigns that ad servers asked this node about in the last minute, and that risk the most.
+/// List the campaigns with the most spend at risk
+///
+/// Covers the campaigns that ad servers checked on this node in the last minute. Spend at risk is spend that may not be
+/// counted yet, plus leased amounts.
 #[utoipa::path(
     get, path = "/v1/budget/top_risk", tag = "budget",
     params(("limit" = Option<u32>, Query, description = "how many campaigns of each currency: 1 to 1,000, default 20")),

@@ -61,6 +61,11 @@ pub struct CapturedClick {
     pub duplicate: bool,
 }
 
+/// Send clicks
+///
+/// Accepts one click, an array of up to 1,000, or one click per line. Give each click an `event_id`: a retry with the
+/// same `event_id` and campaign is counted once. An invalid click is listed under `errors` and does not affect the
+/// others. `timestamp` must be close to the time of arrival, so replace the one in the example.
 #[utoipa::path(
     post, path = "/v1/clicks", tag = "capture",
     params(("ack" = Option<Ack>, Query, description = "where the clicks are when the answer comes; default durable")),

@@ -70,6 +70,10 @@ struct NewAd {
     campaign: TextId,
 }
 
+/// Assign an ad to a campaign
+///
+/// Later clicks on this ad that have no `campaign_id` are attributed to this campaign, which must exist. Clicks that
+/// were already accepted keep their campaign.
 #[utoipa::path(
     put, path = "/v1/ads/{ad_id}", tag = "ads", request_body = AdInput,
     params(
@@ -108,6 +112,10 @@ pub async fn put_ad(
     Ok(tagged(StatusCode::OK, revision, AdOutput { ad_id: written, campaign_id, revision }))
 }
 
+/// Get an ad
+///
+/// Returns the campaign of the ad. The `ETag` header is the revision. Clicks that have a `campaign_id` can name ads
+/// that are not in the catalogue.
 #[utoipa::path(
     get, path = "/v1/ads/{ad_id}", tag = "ads", params(("ad_id" = String, Path)),
     responses((status = 200, description = "With its ETag", body = AdOutput), (status = 404, body = Problem))
@@ -124,6 +132,10 @@ pub async fn get_ad(
     Ok(tagged(StatusCode::OK, ad.revision, output(&state, id, ad)))
 }
 
+/// List ads
+///
+/// Returns one page of the ads in the catalogue, each with its campaign. Send `next_cursor` as `cursor` to get the next
+/// page.
 #[utoipa::path(
     get, path = "/v1/ads", tag = "ads",
     params(
@@ -161,6 +173,10 @@ fn some_ads(state: &ApiState, group: &Group, tenant: Tenant, page: PageRequest) 
     found
 }
 
+/// Import ads
+///
+/// Assigns up to 10,000 ads to existing campaigns. An invalid item is listed under `errors` and does not affect the
+/// others.
 #[utoipa::path(
     post, path = "/v1/ads", tag = "ads",
     request_body(content = Vec<AdInput>, description = "One ad, an array of up to 10,000, or one per line (application/x-ndjson)"),

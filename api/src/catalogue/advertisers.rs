@@ -99,6 +99,10 @@ impl AddressBody {
     }
 }
 
+/// Create an advertiser
+///
+/// An advertiser pays for campaigns, and needs an address to receive invoices. Send an `Idempotency-Key` to make
+/// retries safe.
 #[utoipa::path(
     post, path = "/v1/advertisers", tag = "advertisers", request_body = AdvertiserInput,
     params(("Idempotency-Key" = Option<String>, Header, description = "a repeat of a request that succeeded gets the same answer")),
@@ -129,6 +133,10 @@ pub async fn create_advertiser(
     }
 }
 
+/// Create or update an advertiser
+///
+/// Sets the name and billing address. Without `address`, the stored address is kept. An advertiser needs an address to
+/// receive invoices. Send `If-Match` to avoid overwriting a concurrent change.
 #[utoipa::path(
     put, path = "/v1/advertisers/{advertiser_id}", tag = "advertisers", request_body = AdvertiserInput,
     params(
@@ -161,6 +169,9 @@ pub async fn put_advertiser(
     })
 }
 
+/// Get an advertiser
+///
+/// Returns the name and billing address. The `ETag` header is the revision.
 #[utoipa::path(
     get, path = "/v1/advertisers/{advertiser_id}", tag = "advertisers", params(("advertiser_id" = String, Path)),
     responses(
@@ -183,6 +194,9 @@ pub async fn get_advertiser(
     Ok(answer(StatusCode::OK, found))
 }
 
+/// List advertisers
+///
+/// Returns one page of advertisers. Send `next_cursor` as `cursor` to get the next page.
 #[utoipa::path(
     get, path = "/v1/advertisers", tag = "advertisers",
     params(

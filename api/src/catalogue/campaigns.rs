@@ -37,6 +37,10 @@ pub struct CampaignPage {
     pub next_cursor: Option<String>,
 }
 
+/// Create a campaign
+///
+/// Sets the advertiser, budget, cost per click and delivery of a new campaign. Its currency cannot change later. Send
+/// an `Idempotency-Key` to make retries safe.
 #[utoipa::path(
     post, path = "/v1/campaigns", tag = "campaigns", request_body = CampaignInput,
     params(("Idempotency-Key" = Option<String>, Header, description = "a repeat of a request that succeeded gets the same answer")),
@@ -81,6 +85,10 @@ fn has_created(state: &ApiState, wanted: &NamedTerms, there: &CampaignView) -> b
         && wanted.texts.iter().all(|id| state.written(id.id) == id.text)
 }
 
+/// Create or update a campaign
+///
+/// Replaces the campaign's terms now, or plans them for a later `effective_from`. The currency cannot change. Send
+/// `If-Match` to avoid overwriting a concurrent change.
 #[utoipa::path(
     put, path = "/v1/campaigns/{campaign_id}", tag = "campaigns", request_body = CampaignInput,
     params(
@@ -114,6 +122,10 @@ pub async fn put_campaign(
     set(&state, terms, must_exist, ProblemKind::RevisionMoved, StatusCode::OK).await
 }
 
+/// Get a campaign
+///
+/// Returns the current and planned terms, and the clicks and spend that the stream has counted. The `ETag` header is
+/// the revision.
 #[utoipa::path(
     get, path = "/v1/campaigns/{campaign_id}", tag = "campaigns", params(("campaign_id" = String, Path)),
     responses((status = 200, description = "With its ETag", body = CampaignOutput), (status = 404, body = Problem))
@@ -128,6 +140,9 @@ pub async fn get_campaign(
     Ok(found.ok_or_else(|| unknown(&campaign_id))?.answer(&state, StatusCode::OK))
 }
 
+/// List campaigns
+///
+/// Returns one page of campaigns with their terms. Send `next_cursor` as `cursor` to get the next page.
 #[utoipa::path(
     get, path = "/v1/campaigns", tag = "campaigns",
     params(

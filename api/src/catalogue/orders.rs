@@ -33,6 +33,9 @@ pub struct OrderBody {
     pub line_item: Option<String>,
 }
 
+/// Get the insertion order of a campaign
+///
+/// Returns the insertion order and line item that invoices show for this campaign. The `ETag` header is the revision.
 #[utoipa::path(
     get, path = "/v1/campaigns/{campaign_id}/order", tag = "campaigns", params(("campaign_id" = String, Path)),
     responses(
@@ -50,7 +53,9 @@ pub async fn get_order(
     in_time(campaign_order(database(&state)?, campaign_id)).await.map(answer).map_err(unavailable)
 }
 
-/// Invoices that are issued from now on show it, also those over earlier clicks.
+/// Set the insertion order of a campaign
+///
+/// Invoices issued from now on show this insertion order and line item, even if they bill earlier clicks.
 #[utoipa::path(
     put, path = "/v1/campaigns/{campaign_id}/order", tag = "campaigns", request_body = OrderBody,
     params(

@@ -14,6 +14,9 @@ use crate::problem::{Problem, ProblemKind};
 use crate::request::path_text::PathText;
 use crate::state::ApiState;
 
+/// Cancel planned terms
+///
+/// Removes the terms that are planned for `effective_from`. Terms that are already in force cannot be cancelled.
 #[utoipa::path(
     delete, path = "/v1/campaigns/{campaign_id}/planned/{effective_from}", tag = "campaigns",
     params(

@@ -194,6 +194,9 @@ impl From<OutcomeCounts> for Outcomes {
     }
 }
 
+/// Get the cluster status
+///
+/// Returns the nodes, Raft groups and shards as this node's replicas see them, and the halted components of this node.
 #[utoipa::path(get, path = "/v1/cluster", tag = "operations", responses((status = 200, body = ClusterView)))]
 pub async fn show_cluster(State(state): State<Arc<ApiState>>) -> Json<ClusterView> {
     let (own, heard, ends) = (state.shards.shards(), heard(&state), log_ends(&state).await);

@@ -13,6 +13,10 @@ use crate::problem::{Problem, ProblemKind};
 use crate::request::path_text::PathText;
 use crate::state::ApiState;
 
+/// Drain a node
+///
+/// Starts to move the node's shards and Raft leaderships to other nodes. Stop the node when `GET /v1/cluster` shows
+/// `safe_to_stop`.
 #[utoipa::path(
     post, path = "/v1/cluster/nodes/{node}/drain", tag = "cluster", params(("node" = u64, Path)),
     responses(
@@ -27,6 +31,9 @@ pub async fn drain_node(State(state): State<Arc<ApiState>>, PathText(node): Path
     set_draining(&state, node_id(&node)?, true).await
 }
 
+/// Cancel the drain of a node
+///
+/// Makes the node eligible for shards and Raft leaderships again.
 #[utoipa::path(
     delete, path = "/v1/cluster/nodes/{node}/drain", tag = "cluster", params(("node" = u64, Path)),
     responses(
@@ -40,6 +47,10 @@ pub async fn undo_drain(State(state): State<Arc<ApiState>>, PathText(node): Path
     set_draining(&state, node_id(&node)?, false).await
 }
 
+/// Rebalance the shards
+///
+/// Asks every Raft group to plan moves that even out the load once, even if the gain is small. `GET /v1/cluster` shows
+/// the moves.
 #[utoipa::path(
     post, path = "/v1/cluster/rebalance", tag = "cluster",
     responses(

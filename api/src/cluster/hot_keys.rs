@@ -40,6 +40,9 @@ pub struct HotKey {
     pub share: f64,
 }
 
+/// List the hottest ads
+///
+/// Returns up to 20 ads with the largest shares of the clicks in the latest minutes. The counts are exact.
 #[utoipa::path(
     get, path = "/v1/cluster/hot_keys", tag = "operations",
     responses(

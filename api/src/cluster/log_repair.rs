@@ -32,6 +32,10 @@ pub struct NewSkip {
     pub reason: String,
 }
 
+/// Skip offsets of a shard
+///
+/// Resumes a shard at a later offset after Kafka has lost or corrupted records. The stream never counts the skipped
+/// clicks. The cluster records who decided and why.
 #[utoipa::path(
     post, path = "/v1/cluster/shards/{shard}/skip", tag = "cluster", params(("shard" = u16, Path)), request_body = NewSkip,
     responses(
@@ -99,6 +103,10 @@ pub struct AdoptedLog {
     pub others: Vec<u16>,
 }
 
+/// Adopt a recreated Kafka topic
+///
+/// Use this after the raw topic was deleted and recreated. Groups that counted `expected_log` count the new topic from
+/// its beginning. The cluster records who decided and why.
 #[utoipa::path(
     post, path = "/v1/cluster/log", tag = "cluster", request_body = NewLog,
     responses(

@@ -25,6 +25,9 @@ pub struct NewMember {
     pub peer_address: String,
 }
 
+/// Add a node to the cluster
+///
+/// Gives the node a replica of every Raft group. Use a node id that no other machine has ever used.
 #[utoipa::path(
     post, path = "/v1/cluster/members", tag = "cluster", request_body = NewMember,
     responses(
@@ -45,6 +48,10 @@ pub async fn add_member(State(state): State<Arc<ApiState>>, body: BodyBytes) -> 
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// Remove a node from the cluster
+///
+/// Releases the node's shards to other owners and removes the node from every Raft group. Drain a running node first to
+/// avoid a pause in counting.
 #[utoipa::path(
     delete, path = "/v1/cluster/members/{node}", tag = "cluster", params(("node" = u64, Path)),
     responses(

@@ -28,6 +28,10 @@ const FOR_EVER: &str = "public, max-age=31536000, immutable";
 /// If the log or PostgreSQL makes them late, the page has older ones. Its scripts go on asking.
 const FIGURES_WITHIN: Duration = Duration::from_secs(1);
 
+/// Open the dashboard
+///
+/// An HTML page with live counts, budgets, cluster status, reconciliation and invoices. It loads nothing from other
+/// hosts.
 #[utoipa::path(get, path = "/", tag = "operations", responses((status = 200, description = "The dashboard", body = String, content_type = "text/html")))]
 pub async fn show_dashboard(
     State(state): State<Arc<ApiState>>,
@@ -47,7 +51,10 @@ pub async fn show_dashboard(
     (headers, Html(first_paint::page(look.as_ref().map(|look| &look.figures)))).into_response()
 }
 
-/// A file of the dashboard. Its version is a hash of all of them.
+/// Get a static file of the dashboard
+///
+/// Returns a script, style sheet or icon. `version` is a hash of all these files, so browsers can cache them
+/// indefinitely.
 #[utoipa::path(
     get, path = "/page/{version}/{file}", tag = "operations",
     params(("version" = String, Path), ("file" = String, Path)),

@@ -150,6 +150,10 @@ impl InvoiceLine {
     }
 }
 
+/// List invoices
+///
+/// Returns one page of issued invoices and credit notes, ordered by number. Send `next_cursor` as `cursor` to get the
+/// next page.
 #[utoipa::path(
     get, path = "/v1/invoices", tag = "invoices",
     params(
@@ -189,8 +193,10 @@ pub async fn list_invoices(
     Ok(Json(InvoicePage { items: found.into_iter().map(InvoiceSummary::from).collect(), next_cursor }))
 }
 
-/// One invoice. Its number alone gives JSON; with an ending it gives the form of that name: `.pdf` for people, `.xml`
-/// for the buyer's bookkeeping (EN 16931 in UBL), `.csv` for its lines, `.focus.csv` for cost reports.
+/// Get an invoice
+///
+/// The number alone returns JSON. A file extension selects another format: `.pdf` for people, `.xml` for the buyer's
+/// accounting system (EN 16931 in UBL), `.csv` for the lines, `.focus.csv` for cost reports.
 #[utoipa::path(
     get, path = "/v1/invoices/{invoice}", tag = "invoices",
     params(("invoice" = String, Path, description = "a number, as CT-000001, or a number with the ending of a form")),
@@ -226,6 +232,10 @@ pub async fn get_invoice(
         .into_response())
 }
 
+/// List the lines of an invoice
+///
+/// Each line covers the clicks of one campaign at one price: gross, duplicate, invalid and billable clicks, and the
+/// amount.
 #[utoipa::path(
     get, path = "/v1/invoices/{number}/lines", tag = "invoices", params(("number" = String, Path)),
     responses(

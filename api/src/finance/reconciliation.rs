@@ -75,6 +75,10 @@ impl From<CurrencyAmounts> for Amounts {
     }
 }
 
+/// Get the reconciliation of a day
+///
+/// Compares the stream with the batch for one UTC day. Returns the differences in clicks by cause, and the amounts by
+/// currency.
 #[utoipa::path(
     get, path = "/v1/reconciliation", tag = "operations",
     params(("day" = String, Query, description = "of event time, UTC, as 2026-01-31")),

@@ -70,6 +70,9 @@ impl From<Night> for BillingRun {
     }
 }
 
+/// List nightly billing runs
+///
+/// Returns the scheduled runs, newest first, with their state and the result for each day that they billed.
 #[utoipa::path(
     get, path = "/v1/billing/runs", tag = "operations",
     params(("limit" = Option<u32>, Query, description = "1 to 1,000, default 30")),

@@ -29,8 +29,10 @@ use crate::state::ApiState;
 /// How long a browser waits for the log.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// A person follows a link: the click is counted once, and the browser is sent to the destination that is signed in the
-/// token. `HEAD` and browsers that fetch ahead count nothing.
+/// Follow a signed click link
+///
+/// Counts the click once and redirects the browser to the destination that is signed in the token. `HEAD` requests and
+/// browser prefetches are not counted.
 #[utoipa::path(
     get, path = "/v1/click", tag = "capture", params(("t" = String, Query, description = "The token of `clicktally link make`, or your own: docs/guides/links.md")),
     responses(

@@ -21,8 +21,10 @@ use crate::state::ApiState;
 /// Proxies such as nginx hold events back unless they are told not to.
 const UNBUFFERED: [(&str, &str); 1] = [("x-accel-buffering", "no")];
 
-/// Each event has all figures as of one moment, and says how fresh they are. A client that connects again sends the id
-/// of its last event as `Last-Event-ID`, as browsers do, and gets the next look.
+/// Stream live figures
+///
+/// Sends one server-sent event a second. Each event has all figures as of one moment and reports their staleness. A
+/// slow client skips events. A client that reconnects sends `Last-Event-ID`, as browsers do, and gets the next event.
 #[utoipa::path(
     get, path = "/v1/stream", tag = "queries",
     params(("Last-Event-ID" = Option<String>, Header, description = "the id of the last event that was seen")),

@@ -31,11 +31,18 @@ pub struct Health {
     pub insecure: Vec<&'static str>,
 }
 
+/// Check liveness
+///
+/// Returns 200 while the process is running. It checks no dependency: use `/readyz` for load balancers.
 #[utoipa::path(get, path = "/healthz", tag = "operations", responses((status = 200, body = Health)))]
 pub async fn show_health() -> Json<Health> {
     Json(Health { status: "alive", halted: Vec::new(), insecure: Vec::new() })
 }
 
+/// Check readiness
+///
+/// Returns 200 if the node's replicas are current, it has a worker id, and Kafka responds. A ready node with a halted
+/// component reports `degraded`.
 #[utoipa::path(
     get, path = "/readyz", tag = "operations",
     responses((status = 200, body = Health), (status = 503, description = "Names what is missing", body = Problem))

@@ -14,6 +14,9 @@ use crate::state::ApiState;
 /// One scrape at a time: a scrape empties some gauges before it fills them, and a second one must not see them empty.
 static SCRAPE: Mutex<()> = Mutex::const_new(());
 
+/// Get Prometheus metrics
+///
+/// Returns the metrics of this node in the Prometheus text format.
 #[utoipa::path(
     get, path = "/metrics", tag = "operations",
     responses((status = 200, description = "Prometheus text format", body = String))

@@ -69,6 +69,10 @@ pub struct Cost {
     pub average_cost_per_click: MoneyBody,
 }
 
+/// Count the clicks of an ad
+///
+/// Returns the number of clicks whose event time is in `[from, to)`, or in the last `last_minutes` full minutes.
+/// `state` reports whether the count can still change. With `complete=only`, a range that is not final returns 409.
 #[utoipa::path(
     get, path = "/v1/ads/{ad_id}/aggregated_count", tag = "queries",
     params(

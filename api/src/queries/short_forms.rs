@@ -23,6 +23,10 @@ pub struct AdClicks {
     pub filter_id: Option<String>,
 }
 
+/// Count the clicks of an ad (short form)
+///
+/// Returns only the ad id and its count. `GET /v1/ads/{ad_id}/aggregated_count` also reports whether the count is
+/// final.
 #[utoipa::path(
     get, path = "/ads/{ad_id}/aggregated_count", tag = "queries",
     params(
@@ -51,6 +55,10 @@ pub async fn short_aggregated_count(
     Ok(Json(AdClicks { ad_id: answer.ad_id, count: answer.click_count, filter_id }))
 }
 
+/// List the most clicked ads (short form)
+///
+/// Returns a plain array of ad ids and counts, most clicks first. `GET /v1/ads/top_k` also reports the window and
+/// whether the counts are final.
 #[utoipa::path(
     get, path = "/ads/popular_ads", tag = "queries",
     params(

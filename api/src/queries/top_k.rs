@@ -66,6 +66,10 @@ pub struct RankedAd {
     pub click_count: u64,
 }
 
+/// List the most clicked ads
+///
+/// Ranks ads by their clicks in the latest complete minutes. Windows of up to 15 minutes are exact. With
+/// `approximate=true` the window can be up to 1,440 minutes, and `error_bound` gives the maximum error.
 #[utoipa::path(
     get, path = "/v1/ads/top_k", tag = "queries",
     params(
@@ -88,6 +92,9 @@ pub async fn top_k(
     answer(state, tenant, &parameters, ["window_minutes", "k"]).await
 }
 
+/// List the most clicked ads (alias)
+///
+/// The same as `GET /v1/ads/top_k`, with `window_size` for `window_minutes` and `top_n` for `k`.
 #[utoipa::path(
     get, path = "/v1/ads/popular_ads", tag = "queries",
     params(

@@ -38,8 +38,10 @@ use crate::state::ApiState;
 /// A report may read years. One that takes longer is given up.
 pub(super) const DEADLINE: Duration = Duration::from_secs(30);
 
-/// Clicks, invalid clicks, users and spend over time, by the dimensions that are asked for. The answer is JSON, or a
-/// table with `Accept: text/csv` or `Accept: application/vnd.apache.parquet`.
+/// Get a report
+///
+/// Returns clicks, invalid clicks, unique users and spend by minute, hour or day, grouped by the requested dimensions.
+/// The response is JSON, or a table with `Accept: text/csv` or `Accept: application/vnd.apache.parquet`.
 #[utoipa::path(
     get, path = "/v1/reports", tag = "reports",
     params(

@@ -104,7 +104,9 @@ pub struct RowCounts {
     pub spend: Option<MoneyBody>,
 }
 
-/// How much each day has moved after its minutes fired and after they were final, and why.
+/// List restatements by day
+///
+/// Shows how much the counts of each day changed after their windows fired and after they became final, by cause.
 #[utoipa::path(
     get, path = "/v1/restatements", tag = "restatements",
     params(
@@ -149,7 +151,9 @@ pub async fn list_restatements(
     Ok(Json(Restatements { rows: moved.map_err(counts_unavailable)?.into_iter().map(row).collect() }))
 }
 
-/// Every change of one minute of an ad since its window fired.
+/// List the revisions of an ad's minute
+///
+/// Returns every change to one minute of an ad since its window fired, oldest first, with the counts before and after.
 #[utoipa::path(
     get, path = "/v1/ads/{ad_id}/revisions", tag = "restatements",
     params(

@@ -47,6 +47,11 @@ pub struct AcceptedVerdicts {
     pub errors: Vec<ItemError>,
 }
 
+/// Send verdicts on invalid traffic
+///
+/// Marks clicks as general invalid traffic (`givt`), sophisticated invalid traffic (`sivt`) or `valid`. The next
+/// billing run of the click's day applies the verdict; a finalised day gets a credit or debit memo. The request is safe
+/// to retry.
 #[utoipa::path(
     post, path = "/v1/verdicts", tag = "verdicts",
     request_body(content = Vec<VerdictInput>, description = "One verdict, an array of up to 10,000, or one per line (application/x-ndjson)"),

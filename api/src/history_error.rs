@@ -21,7 +21,7 @@ pub enum HistoryError {
     #[error("PostgreSQL did not answer within {} s", .0.as_secs())]
     Timeout(Duration),
     #[error(
-        "the windows from {} to {} have left memory, and the window writer has not brought them into PostgreSQL yet",
+        "the windows from {} to {} have left memory, and the window writer has not written them to PostgreSQL yet",
         format_time(.from.start_ms()),
         format_time(.to.start_ms())
     )]
@@ -43,7 +43,7 @@ pub fn counts_unavailable(error: HistoryError) -> Problem {
         return Problem::new(ProblemKind::Expired, format!("{error}: {advice}"));
     }
     tracing::warn!(%error, "older minutes cannot be read");
-    let rest = "minutes that may still get clicks are available all the same";
+    let rest = "minutes that may still get clicks remain available";
     Problem::new(ProblemKind::HistoryUnavailable, format!("{error}; {rest}"))
 }
 

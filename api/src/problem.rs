@@ -62,7 +62,7 @@ problem_kinds! {
         "click-timestamp-out-of-range", BAD_REQUEST, "The click's time is too far from its arrival";
     Unauthorized = "unauthorized", UNAUTHORIZED, "A known bearer token is required";
     Forbidden = "forbidden", FORBIDDEN, "The caller's role does not allow this";
-    NotFound = "not-found", NOT_FOUND, "There is nothing here";
+    NotFound = "not-found", NOT_FOUND, "The resource does not exist";
     MethodNotAllowed = "method-not-allowed", METHOD_NOT_ALLOWED, "This path does not support the method";
     RoleAbsent = "role-absent", MISDIRECTED_REQUEST, "This node does not have the required role";
     UnsupportedEncoding = "unsupported-encoding", UNSUPPORTED_MEDIA_TYPE, "The content encoding is not supported";
@@ -72,7 +72,7 @@ problem_kinds! {
     CurrencyFixed = "currency-fixed", CONFLICT, "The currency of a campaign cannot change";
     RevisionMoved = "revision-moved", PRECONDITION_FAILED, "It has changed in the meantime";
     NotShown = "not-shown", CONFLICT, "The campaign is not shown at this time";
-    BudgetShort = "budget-short", CONFLICT, "The budget has less left than was asked for";
+    BudgetShort = "budget-short", CONFLICT, "The remaining budget is less than the requested amount";
     InvoiceVoid = "invoice-void", GONE, "The invoice is void";
     Expired = "expired", GONE, "The counts are no longer kept";
     NotFinal = "not-final", CONFLICT, "The counts are not final yet";
@@ -82,7 +82,7 @@ problem_kinds! {
     LogUnavailable = "log-unavailable", SERVICE_UNAVAILABLE, "The click log cannot be written";
     HistoryUnavailable = "history-unavailable", SERVICE_UNAVAILABLE, "Older counts cannot be read";
     DatabaseUnavailable = "database-unavailable", SERVICE_UNAVAILABLE, "PostgreSQL did not answer";
-    Undecided = "undecided", SERVICE_UNAVAILABLE, "The cluster did not decide in time";
+    Undecided = "undecided", SERVICE_UNAVAILABLE, "The cluster did not commit the request in time";
     NotReady = "not-ready", SERVICE_UNAVAILABLE, "This node is not ready";
 }
 

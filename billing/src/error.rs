@@ -20,8 +20,8 @@ pub enum BillingError {
     #[error("object store: {0}")]
     Store(#[from] object_store::Error),
     #[error(
-        "the archive cannot write in {folder}: {source}; make room on that disk, or mend it. Nothing is lost meanwhile: what is not \
-         archived is read again from the log, for as long as the log keeps it"
+        "the archive cannot write in {folder}: {source}; free space on that disk, or fix it. Nothing is lost \
+         meanwhile: what is not archived is read again from the log, for as long as the log keeps it"
     )]
     Folder { folder: String, source: std::io::Error },
     #[error(
@@ -53,11 +53,11 @@ pub enum BillingError {
     RulesDiffer(Vec<u64>),
     #[error("day {0} has no batch run; run `clicktally billing run --day {0}` first")]
     NotRun(Day),
-    #[error("day {day} is not finalised: {reasons}; to finalise it all the same: --override --by WHO --reason TEXT")]
+    #[error("day {day} is not finalised: {reasons}; to finalise it anyway: --override --by WHO --reason TEXT")]
     NotReady { day: Day, reasons: String },
     #[error(
         "day {0} cannot be reconciled: the minutes of the stream are no longer kept ([reports] minutes_kept_days); to \
-         finalise it all the same: --override --by WHO --reason TEXT"
+         finalise it anyway: --override --by WHO --reason TEXT"
     )]
     StreamExpired(Day),
     #[error("day {day} cannot be counted again: {reason}")]
@@ -66,11 +66,11 @@ pub enum BillingError {
     NotAPeriod(#[from] NotAPeriod),
     #[error("no invoices are issued for days up to {last}: {reason}")]
     PeriodOpen { last: Day, reason: String },
-    #[error("invoice {number} stays as it is: {reason}")]
+    #[error("invoice {number} is unchanged: {reason}")]
     NotClosed { number: String, reason: String },
     #[error("no invoices are issued: [invoices] {0} is missing in the configuration")]
     NoSeller(&'static str),
-    #[error("'{0}' is no line of an issued invoice: write NUMBER/LINE, such as CT-000001/1")]
+    #[error("'{0}' is not a line of an issued invoice: write NUMBER/LINE, such as CT-000001/1")]
     NoInvoiceLine(String),
     #[error("the other terms of campaign '{0}' cannot be used: {1}")]
     OtherTerms(String, String),
@@ -112,7 +112,7 @@ pub enum BillingError {
          Let a cluster with another [cluster] groups begin only between two days"
     )]
     Regrouped { day: Day, campaign: String },
-    #[error("the proof of {0} is over other clicks than the archive has: one of them was changed")]
+    #[error("the proof of {0} covers clicks that differ from the archive: one of them was changed")]
     ProofDiffers(Day),
     #[error(
         "no invoices are issued: series {series} has reached number {issued}, and PostgreSQL has only {committed} of them. It \
@@ -129,7 +129,8 @@ pub enum BillingError {
     #[error("limit reached: {0}")]
     Limit(String),
     #[error(
-        "the row of catalog.campaign_terms with campaign_id {campaign_id} and revision {revision} does not say what it said when it was billed; restore it, and add a new revision for new terms"
+        "the row of catalog.campaign_terms with campaign_id {campaign_id} and revision {revision} has changed since \
+         it was billed; restore it, and add a new revision for new terms"
     )]
     TermsRewritten { campaign_id: i64, revision: i64 },
     #[error("a worker thread ended early: {0}")]

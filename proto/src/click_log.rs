@@ -37,25 +37,27 @@ pub enum LogError {
     Unavailable(String),
     /// The log no longer holds the offset asked for, or never did. Skipping it would lose clicks.
     #[error(
-        "shard {number} needs offset {offset}, which the log does not hold: {detail}; a node goes on by itself if the archive has every \
-         record up to the log's beginning; bring the brokers' disks with it back, or give up what is lost: `clicktally cluster skip {number} OFFSET --by WHO --reason TEXT`",
+        "shard {number} needs offset {offset}, which the log does not hold: {detail}; a node resumes automatically if \
+         the archive has every record up to the log's beginning; restore the brokers' disks, or skip the lost \
+         offsets: `clicktally cluster skip {number} OFFSET --by WHO --reason TEXT`",
         number = .shard.0
     )]
     OffsetLost { shard: ShardId, offset: u64, detail: String },
     /// The broker sends the same damaged records each time. Skipping them would lose clicks.
     #[error(
-        "{RAW_CLICKS}, partition {number}: what the broker sends from offset {offset} on is damaged, also when it is read again: \
-         {detail}; let a broker with an undamaged copy lead the partition, then restart this node; if there is no such copy, give up \
-         what is damaged: `clicktally cluster skip {number} OFFSET --by WHO --reason TEXT`",
+        "{RAW_CLICKS}, partition {number}: what the broker sends from offset {offset} on is damaged, also when it is \
+         read again: {detail}; let a broker with an undamaged copy lead the partition, then restart this node; if \
+         there is no such copy, skip the damaged offsets: `clicktally cluster skip {number} OFFSET --by WHO --reason \
+         TEXT`",
         number = .shard.0
     )]
     Damaged { shard: ShardId, offset: u64, detail: String },
     /// The topic was deleted and made again, or the brokers lost it. Its offsets name other records.
     #[error(
-        "topic {RAW_CLICKS} now has the id {found}, and what is counted so far comes from the topic with the id {counted}: it was \
-         deleted and made again, so the same offsets hold other clicks; bring the brokers' disks with the former topic back, then \
-         restart this node; if they are lost, count the new topic from its beginning: `clicktally cluster adopt-log --by WHO \
-         --reason TEXT`"
+        "topic {RAW_CLICKS} now has the id {found}, and what is counted so far comes from the topic with the id \
+         {counted}: it was deleted and recreated, so the same offsets hold other clicks; restore the brokers' disks \
+         with the previous topic, then restart this node; if they are lost, count the new topic from its beginning: \
+         `clicktally cluster adopt-log --by WHO --reason TEXT`"
     )]
     OtherLog { counted: LogId, found: LogId },
     /// The same call fails again until an operator acts.

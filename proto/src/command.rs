@@ -475,11 +475,11 @@ pub enum Rejection {
     NeedsUpgrade { node: NodeId },
     #[error("the group counts the raw topic with the id {0}")]
     OtherLog(LogId),
-    #[error("the shard's committed offset is {0} by now")]
+    #[error("the shard's committed offset is now {0}")]
     OffsetMoved(u64),
     #[error("say who decides (at most {WHO_BYTES_MAX} bytes), and why (at most {REASON_BYTES_MAX} bytes)")]
     Unsigned,
-    #[error("the group has not named its log yet: the owner of its first shard does that")]
+    #[error("the group has not recorded its topic id yet: the owner of its first shard does that")]
     UnnamedLog,
     #[error("the group belongs to the cluster with the id {0}")]
     OtherCluster(ClusterId),
@@ -504,7 +504,7 @@ pub enum Rejection {
     KeyReused { asked_micros: Micros },
     #[error("a lease must be of more than 0 micros, for 1 to 120 s")]
     BadLease,
-    #[error("the flight, the hours, the offsets of local time or the daily budget make no sense")]
+    #[error("the flight, the hours, the offsets of local time or the daily budget are not valid")]
     BadDelivery,
     #[error("the campaign is not shown at this time: {0}")]
     NotShown(Closed),

@@ -84,7 +84,7 @@ pub struct Verdict {
 /// Why a record is no verdict.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum MalformedVerdict {
-    #[error("the record is no Protobuf message of the type Verdict")]
+    #[error("the record is not a Protobuf message of the type Verdict")]
     Undecodable,
     #[error("the verdict lacks {0}, or has a value that this version does not know")]
     Missing(&'static str),

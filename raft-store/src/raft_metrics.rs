@@ -51,7 +51,7 @@ impl RaftMetrics {
                 IntCounterVec::new(
                     Opts::new(
                         "clicktally_state_broken_invariants_total",
-                        "how often the audit found a group's state to break a rule; anything above 0 is a defect",
+                        "number of invariant violations found in a group's state; anything above 0 is a defect",
                     ),
                     &["group", "rule"],
                 )

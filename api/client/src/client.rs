@@ -24,7 +24,7 @@ const REQUESTS_MAX: usize = 4;
 pub enum ClientError {
     #[error("give the URL of at least one node")]
     NoNode,
-    #[error("the key has characters that no key has: give it as `clicktally access create` shows it")]
+    #[error("the key contains invalid characters: give it as `clicktally access create` shows it")]
     Key,
     #[error("the HTTP client cannot start: {0}")]
     Http(#[from] reqwest::Error),

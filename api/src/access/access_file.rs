@@ -113,7 +113,7 @@ impl AccessRules {
             let grant = Grant::of(&record.role, record.advertiser_id.as_deref()).map_err(wrong)?;
             let principal = Principal { name: record.name.clone(), grant };
             if keys.insert(record.id.clone(), KnownKey { secret_sha256, principal }).is_some() {
-                return Err(wrong("it is there twice: remove one of them".to_owned()));
+                return Err(wrong("it is listed twice: remove one entry".to_owned()));
             }
         }
         let issuer = |record: &IssuerRecord| {
@@ -135,7 +135,7 @@ impl AccessRules {
     /// # Errors
     /// Why it is refused, for its owner.
     pub(super) fn of_token(&self, token: &str, now_s: u64) -> Result<(Principal, u64), String> {
-        let unknown = || Err("no issuer that this cluster knows has signed it".to_owned());
+        let unknown = || Err("it is not signed by a known issuer".to_owned());
         self.issuers.iter().find_map(|issuer| issuer.read(token, now_s)).unwrap_or_else(unknown)
     }
 }
@@ -176,7 +176,7 @@ pub(crate) mod tests {
         };
         assert!(refused(Vec::new()).contains("clicktally access create"));
         let good = record(1, "finance").0;
-        assert!(refused(vec![good.clone(), good.clone()]).contains("it is there twice"));
+        assert!(refused(vec![good.clone(), good.clone()]).contains("it is listed twice"));
         assert!(refused(vec![KeyRecord { role: "root".to_owned(), ..good.clone() }]).contains("no such role"));
         assert!(refused(vec![KeyRecord { secret_sha256: "12".to_owned(), ..good }]).contains("64 hexadecimal digits"));
     }

@@ -75,7 +75,7 @@ impl Gate {
         }
         // A browser sends it also with a request that another site has made up.
         if !only_reads {
-            return Err(format!("a request that changes something needs the other form: {HOW}"));
+            return Err(format!("a request that changes data needs a bearer token: {HOW}"));
         }
         let decoded = STANDARD.decode(rest).ok().and_then(|bytes| String::from_utf8(bytes).ok());
         let password = decoded.as_deref().and_then(|text| text.split_once(':')).map(|(_, password)| password);

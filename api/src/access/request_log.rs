@@ -23,7 +23,7 @@ const ROOM_OF_CHANGES: usize = WAITING_MAX / 2;
 const PATH_CHARS_MAX: usize = 300;
 
 static UNRECORDED: LazyLock<IntCounter> = LazyLock::new(|| {
-    let help = "Reads and changes of files that audit.request lacks, because PostgreSQL did not keep up";
+    let help = "Audit records of reads and file changes missing from audit.request because PostgreSQL did not keep up";
     registered(IntCounter::new("clicktally_audit_unrecorded_total", help).expect(FIXED))
 });
 
@@ -71,7 +71,7 @@ pub(crate) async fn record(State(log): State<RequestLog>, request: Request, next
     }
     let Ok(room) = log.waiting.try_reserve_owned() else {
         let detail =
-            "the record of requests is full, because PostgreSQL does not take it: nothing was changed, retry later";
+            "the audit queue is full because PostgreSQL is not accepting writes: nothing was changed, retry later";
         return Problem::new(ProblemKind::DatabaseUnavailable, detail).into_response();
     };
     let mut pending = Pending {

@@ -64,13 +64,13 @@ pub struct LeaseSettlement {
 /// an `Idempotency-Key` to make retries safe.
 #[utoipa::path(
     post, path = "/v1/budget/leases", tag = "budget", request_body = LeaseRequest,
-    params(("Idempotency-Key" = Option<String>, Header, description = "a repeat with the same key gets the same lease, while it lives")),
+    params(("Idempotency-Key" = Option<String>, Header, description = "a repeat with the same key gets the same lease until it expires")),
     responses(
         (status = 201, body = LeaseOutput),
         (status = 400, body = Problem),
         (status = 404, description = "The campaign does not exist", body = Problem),
-        (status = 409, description = "The budget has less left, the campaign is not shown now, or the key belongs to another lease", body = Problem),
-        (status = 503, description = "The counts are too old, or nothing was decided in time", body = Problem),
+        (status = 409, description = "The remaining budget is too small, the campaign is not serving now, or the key belongs to another lease", body = Problem),
+        (status = 503, description = "The counts are stale, or the commit timed out", body = Problem),
     )
 )]
 pub async fn draw_lease(
@@ -122,9 +122,9 @@ pub async fn draw_lease(
     post, path = "/v1/budget/leases/{lease_id}/settle", tag = "budget", request_body = LeaseSettlement,
     params(("lease_id" = String, Path)),
     responses(
-        (status = 204, description = "Also if the lease is settled or over already: a request may be repeated"),
+        (status = 204, description = "Settled, or already settled or expired: the request is safe to retry"),
         (status = 400, body = Problem),
-        (status = 503, description = "Not decided in time; send it again", body = Problem),
+        (status = 503, description = "The commit timed out; retry the request", body = Problem),
     )
 )]
 pub async fn settle_lease(
@@ -132,8 +132,9 @@ pub async fn settle_lease(
     PathText(lease_id): PathText,
     body: BodyBytes,
 ) -> Result<StatusCode, Problem> {
-    let lease = LeaseToken::read(lease_id.as_bytes())
-        .ok_or_else(|| Problem::invalid(format!("'{lease_id}' is not a lease_id: send it as it was answered")))?;
+    let lease = LeaseToken::read(lease_id.as_bytes()).ok_or_else(|| {
+        Problem::invalid(format!("'{lease_id}' is not a lease_id: send the lease_id of the response unchanged"))
+    })?;
     let campaign_id = lease.campaign_id;
     let group = state.replica_of(campaign_id)?;
     let LeaseSettlement { used } = body.json()?;
@@ -181,7 +182,7 @@ fn micros_of(
         return Err(Problem::invalid(format!("{field} is in {}, the campaign in {currency}", money.currency)));
     }
     let micros = money.amount_micros.to_i64().filter(|micros| *micros >= 0);
-    micros.ok_or_else(|| Problem::invalid(format!("{field} must be an amount from 0 on")))
+    micros.ok_or_else(|| Problem::invalid(format!("{field} must not be negative")))
 }
 
 fn refused(rejection: &Rejection) -> Problem {

@@ -80,7 +80,7 @@ pub struct BudgetAnswers {
 #[utoipa::path(
     post, path = "/v1/budget/check", tag = "budget", request_body = BudgetCheck,
     responses(
-        (status = 200, description = "Also if nothing is known: the answer is then pause", body = BudgetAnswers),
+        (status = 200, description = "One decision per campaign; pause if its state is unknown", body = BudgetAnswers),
         (status = 400, body = Problem),
     )
 )]

@@ -7,12 +7,11 @@ use prometheus::{IntCounter, IntCounterVec, Opts};
 
 /// `outcome`: accepted, invalid, unavailable, expired (of a signed link).
 pub static CAPTURE_CLICKS: LazyLock<IntCounterVec> = LazyLock::new(|| {
-    let options =
-        Opts::new("clicktally_capture_clicks_total", "Clicks offered to this node's capture, by what became of them");
+    let options = Opts::new("clicktally_capture_clicks_total", "Clicks offered to this node's capture, by outcome");
     registered(IntCounterVec::new(options, &["outcome"]).expect(FIXED))
 });
 
 pub static CAPTURE_DUPLICATES: LazyLock<IntCounter> = LazyLock::new(|| {
-    let help = "Accepted clicks that this node had accepted shortly before";
+    let help = "Accepted clicks that duplicate a click which this node accepted recently";
     registered(IntCounter::new("clicktally_capture_duplicates_total", help).expect(FIXED))
 });

@@ -68,15 +68,15 @@ pub struct CapturedClick {
 /// others. `timestamp` must be close to the time of arrival, so replace the one in the example.
 #[utoipa::path(
     post, path = "/v1/clicks", tag = "capture",
-    params(("ack" = Option<Ack>, Query, description = "where the clicks are when the answer comes; default durable")),
+    params(("ack" = Option<Ack>, Query, description = "where the clicks are stored before the response is sent; default durable")),
     request_body(content = Vec<IncomingClick>, description = "One click, an array of up to 1,000, or one per line (application/x-ndjson)"),
     responses(
         (status = 202, description = "Stored, except those listed under `errors`", body = Captured),
         (status = 400, description = "No click of the request is valid", body = Problem),
         (status = 401, description = "No known bearer token", body = Problem),
-        (status = 403, description = "The access file covers capture, and the caller is no ad server with a name", body = Problem),
+        (status = 403, description = "The access file covers capture, and the caller is not a named ad server", body = Problem),
         (status = 413, description = "More than 1 MiB (also decompressed) or more than 1,000 clicks", body = Problem),
-        (status = 429, description = "The client's address sends more clicks a second than this node takes from one. Retry-After, RateLimit and RateLimit-Policy say when to go on", body = Problem),
+        (status = 429, description = "The client's address exceeded its rate limit. Retry-After, RateLimit and RateLimit-Policy say when to retry", body = Problem),
         (status = 503, description = "Not acknowledged; repeat the request with the same event ids", body = Problem),
     )
 )]

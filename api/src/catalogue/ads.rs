@@ -81,11 +81,11 @@ struct NewAd {
         ("If-Match" = Option<String>, Header, description = "the ETag of the revision to replace; *: the ad must exist, at any revision"),
     ),
     responses(
-        (status = 200, description = "Clicks from now on get this campaign if they name none; clicks already taken keep theirs", body = AdOutput),
+        (status = 200, description = "Clicks from now on get this campaign if they name none; clicks already accepted keep theirs", body = AdOutput),
         (status = 400, body = Problem),
         (status = 409, description = "The group is full", body = Problem),
         (status = 412, description = "The ad has changed in the meantime", body = Problem),
-        (status = 503, description = "Not decided in time; the change may have been applied", body = Problem),
+        (status = 503, description = "The commit timed out; the change may have been applied", body = Problem),
     )
 )]
 pub async fn put_ad(
@@ -127,7 +127,7 @@ pub async fn get_ad(
 ) -> Result<Tagged<AdOutput>, Problem> {
     let id = text_id("ad_id", &ad_id).map_err(Problem::invalid)?.id;
     let ad = look_up(&state, id).filter(|ad| state.shows(tenant, ad.campaign_id)).ok_or_else(|| {
-        Problem::new(ProblemKind::NotFound, format!("the catalogue has no ad {ad_id}; clicks may name it all the same"))
+        Problem::new(ProblemKind::NotFound, format!("the catalogue has no ad {ad_id}; clicks may still name it"))
     })?;
     Ok(tagged(StatusCode::OK, ad.revision, output(&state, id, ad)))
 }
@@ -185,7 +185,7 @@ fn some_ads(state: &ApiState, group: &Group, tenant: Tenant, page: PageRequest) 
         (status = 400, description = "No ad of the request is valid", body = Problem),
         (status = 409, description = "The group is full", body = Problem),
         (status = 413, description = "More than 1 MiB (also decompressed) or more than 10,000 ads", body = Problem),
-        (status = 503, description = "Not decided in time; repeat the request", body = Problem),
+        (status = 503, description = "The commit timed out; retry the request", body = Problem),
     )
 )]
 pub async fn import_ads(

@@ -188,7 +188,7 @@ pub async fn get_advertiser(
     let id = id_of(&advertiser_id)?;
     let found = in_time(advertiser(database(&state)?, id.id)).await.map_err(unavailable)?;
     let found = found.filter(|_| tenant.sees(id.id)).ok_or_else(|| {
-        let detail = format!("there is no advertiser {advertiser_id}; campaigns may name it all the same");
+        let detail = format!("there is no advertiser {advertiser_id}; campaigns may still name it");
         Problem::new(ProblemKind::NotFound, detail)
     })?;
     Ok(answer(StatusCode::OK, found))

@@ -174,7 +174,7 @@ impl CampaignInput {
 
 fn later_time(text: &str, now_ms: UnixMillis) -> Result<UnixMillis, String> {
     let time_ms = parse_time(text)
-        .ok_or_else(|| format!("effective_from '{text}' is no time: write it as 2027-01-01T00:00:00Z"))?;
+        .ok_or_else(|| format!("effective_from '{text}' is not a valid time: write it as 2027-01-01T00:00:00Z"))?;
     if time_ms <= now_ms {
         return Err(format!(
             "effective_from '{text}' is not in the future: leave it out for terms that hold from now on"

@@ -48,7 +48,7 @@ pub struct CampaignPage {
         (status = 201, body = CampaignOutput),
         (status = 400, body = Problem),
         (status = 409, description = "The campaign already exists, or the group is full", body = Problem),
-        (status = 503, description = "Not decided in time; the change may have been applied", body = Problem),
+        (status = 503, description = "The commit timed out; the change may have been applied", body = Problem),
     )
 )]
 pub async fn create_campaign(
@@ -100,7 +100,7 @@ fn has_created(state: &ApiState, wanted: &NamedTerms, there: &CampaignView) -> b
         (status = 400, body = Problem),
         (status = 409, description = "The group is full, or the currency would change", body = Problem),
         (status = 412, description = "The campaign has changed in the meantime", body = Problem),
-        (status = 503, description = "Not decided in time; the change may have been applied", body = Problem),
+        (status = 503, description = "The commit timed out; the change may have been applied", body = Problem),
     )
 )]
 pub async fn put_campaign(

@@ -58,7 +58,7 @@ struct DayPart {
 impl DayPart {
     fn hours(&self) -> Result<u32, String> {
         if self.from >= self.to || self.to > 24 {
-            return Err(format!("hours from {} to {} make no part of a day: 'to' is exclusive", self.from, self.to));
+            return Err(format!("hours from {} to {} are not a valid range: 'to' is exclusive", self.from, self.to));
         }
         Ok((self.from..self.to).map(|hour| 1 << hour).sum())
     }

@@ -24,7 +24,7 @@ use crate::state::ApiState;
             GET /v1/cluster says when it is safe to stop"),
         (status = 400, body = Problem),
         (status = 404, description = "The node does not exist", body = Problem),
-        (status = 503, description = "Not decided in time; repeat it", body = Problem),
+        (status = 503, description = "The commit timed out; retry the request", body = Problem),
     )
 )]
 pub async fn drain_node(State(state): State<Arc<ApiState>>, PathText(node): PathText) -> Result<StatusCode, Problem> {
@@ -40,7 +40,7 @@ pub async fn drain_node(State(state): State<Arc<ApiState>>, PathText(node): Path
         (status = 204, description = "It gets its share of the work again"),
         (status = 400, body = Problem),
         (status = 404, description = "The node does not exist", body = Problem),
-        (status = 503, description = "Not decided in time; repeat it", body = Problem),
+        (status = 503, description = "The commit timed out; retry the request", body = Problem),
     )
 )]
 pub async fn undo_drain(State(state): State<Arc<ApiState>>, PathText(node): PathText) -> Result<StatusCode, Problem> {
@@ -54,8 +54,8 @@ pub async fn undo_drain(State(state): State<Arc<ApiState>>, PathText(node): Path
 #[utoipa::path(
     post, path = "/v1/cluster/rebalance", tag = "cluster",
     responses(
-        (status = 204, description = "Every group looks once for moves that even out the load, even if the gain is small"),
-        (status = 503, description = "Not decided in time; repeat it", body = Problem),
+        (status = 204, description = "Every group plans one round of moves that even out the load, even if the gain is small"),
+        (status = 503, description = "The commit timed out; retry the request", body = Problem),
     )
 )]
 pub async fn rebalance(State(state): State<Arc<ApiState>>) -> Result<StatusCode, Problem> {

@@ -39,11 +39,11 @@ pub struct NewSkip {
 #[utoipa::path(
     post, path = "/v1/cluster/shards/{shard}/skip", tag = "cluster", params(("shard" = u16, Path)), request_body = NewSkip,
     responses(
-        (status = 204, description = "The shard goes on at the offset, and a halted owner begins anew"),
+        (status = 204, description = "The shard resumes at the offset, and a halted owner restarts"),
         (status = 400, description = "Nothing is skipped", body = Problem),
         (status = 404, description = "The shard does not exist", body = Problem),
-        (status = 412, description = "The shard has another epoch or committed offset by now", body = Problem),
-        (status = 503, description = "Not decided in time; look where the shard is, and repeat it", body = Problem),
+        (status = 412, description = "The shard's epoch or committed offset has changed", body = Problem),
+        (status = 503, description = "The commit timed out; check the shard's offset, then retry", body = Problem),
     )
 )]
 pub async fn skip_offsets(
@@ -113,8 +113,8 @@ pub struct AdoptedLog {
         (status = 200, description = "Groups that counted the expected topic count the one that the brokers have",
             body = AdoptedLog),
         (status = 400, description = "No group has changed its topic", body = Problem),
-        (status = 412, description = "No group counts the expected topic by now", body = Problem),
-        (status = 503, description = "Not decided in time; repeat it", body = Problem),
+        (status = 412, description = "No group counts the expected topic any more", body = Problem),
+        (status = 503, description = "The commit timed out; retry the request", body = Problem),
     )
 )]
 pub async fn adopt_log(State(state): State<Arc<ApiState>>, body: BodyBytes) -> Result<Json<AdoptedLog>, Problem> {
@@ -122,8 +122,8 @@ pub async fn adopt_log(State(state): State<Arc<ApiState>>, body: BodyBytes) -> R
     let expected = expected_log.parse::<LogId>().map_err(|error| Problem::invalid(error.to_string()))?;
     let found = state.log_id().await.map_err(|error| Problem::new(ProblemKind::LogUnavailable, error))?;
     let log =
-        found.ok_or_else(|| Problem::invalid("the brokers give topics no ids, so no group has a name for its log"))?;
-    tracing::warn!(%expected, %log, by, reason, "an operator asks to count another raw topic");
+        found.ok_or_else(|| Problem::invalid("the brokers do not support topic ids, so no group has recorded one"))?;
+    tracing::warn!(%expected, %log, by, reason, "an operator asks to adopt another raw topic");
     let decision = Decision { by, reason, at_ms: state.clock.now_ms() };
     let (mut groups, mut others) = (Vec::new(), Vec::new());
     for group in &state.groups {
@@ -137,7 +137,7 @@ pub async fn adopt_log(State(state): State<Arc<ApiState>>, body: BodyBytes) -> R
         }
     }
     if others.len() == state.groups.len() {
-        return Err(Problem::new(ProblemKind::RevisionMoved, format!("no group counts the topic {expected} by now")));
+        return Err(Problem::new(ProblemKind::RevisionMoved, format!("no group counts the topic {expected} any more")));
     }
     Ok(Json(AdoptedLog { log: log.to_string(), groups, others }))
 }

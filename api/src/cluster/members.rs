@@ -33,7 +33,7 @@ pub struct NewMember {
     responses(
         (status = 204, description = "The node has a replica of every group"),
         (status = 400, body = Problem),
-        (status = 503, description = "Not decided in time; repeat it", body = Problem),
+        (status = 503, description = "The commit timed out; retry the request", body = Problem),
     )
 )]
 pub async fn add_member(State(state): State<Arc<ApiState>>, body: BodyBytes) -> Result<StatusCode, Problem> {
@@ -57,7 +57,7 @@ pub async fn add_member(State(state): State<Arc<ApiState>>, body: BodyBytes) -> 
     responses(
         (status = 204, description = "The node is in no group, and its shards have other owners"),
         (status = 400, body = Problem),
-        (status = 503, description = "Not decided in time; repeat it", body = Problem),
+        (status = 503, description = "The commit timed out; retry the request", body = Problem),
     )
 )]
 pub async fn remove_member(

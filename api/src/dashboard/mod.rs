@@ -65,7 +65,7 @@ pub async fn show_dashboard(
 )]
 pub async fn show_page_file(PathText((version, file)): PathText<(String, String)>) -> Result<Response, Problem> {
     let found = page_file(&file);
-    let found = found.ok_or_else(|| Problem::new(ProblemKind::NotFound, "the page has no such file: load / again"))?;
+    let found = found.ok_or_else(|| Problem::new(ProblemKind::NotFound, "the dashboard has no such file: reload /"))?;
     // During an upgrade a load balancer may ask this node for the file of another build. No cache may keep that.
     let keep = if version == *VERSION { FOR_EVER } else { "no-store" };
     let headers = [

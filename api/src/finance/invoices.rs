@@ -199,13 +199,13 @@ pub async fn list_invoices(
 /// accounting system (EN 16931 in UBL), `.csv` for the lines, `.focus.csv` for cost reports.
 #[utoipa::path(
     get, path = "/v1/invoices/{invoice}", tag = "invoices",
-    params(("invoice" = String, Path, description = "a number, as CT-000001, or a number with the ending of a form")),
+    params(("invoice" = String, Path, description = "a number, as CT-000001, optionally with a file extension")),
     responses(
         (status = 200, content(
             (InvoiceOutput = "application/json"), (Vec<u8> = "application/pdf"), (String = "application/xml"), (String = "text/csv"),
         )),
         (status = 404, body = Problem),
-        (status = 410, description = "the invoice is void, and has no form but JSON", body = Problem),
+        (status = 410, description = "the invoice is void, and is available only as JSON", body = Problem),
         (status = 503, description = "PostgreSQL did not answer", body = Problem),
     )
 )]

@@ -65,7 +65,7 @@ impl SharedLook {
     /// # Errors
     /// All places are taken.
     pub fn listen(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        let full = format!("{LISTENERS_MAX} listeners follow this node already: ask another node");
+        let full = format!("{LISTENERS_MAX} clients already stream from this node: try another node");
         Arc::clone(&self.listeners).try_acquire_owned().map_err(|_| Problem::new(ProblemKind::Overloaded, full))
     }
 

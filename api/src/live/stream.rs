@@ -30,7 +30,7 @@ const UNBUFFERED: [(&str, &str); 1] = [("x-accel-buffering", "no")];
     params(("Last-Event-ID" = Option<String>, Header, description = "the id of the last event that was seen")),
     responses(
         (status = 200, description = "Server-sent events. The data of each is one object", body = LiveFigures, content_type = "text/event-stream"),
-        (status = 503, description = "Too many listeners follow this node", body = Problem),
+        (status = 503, description = "Too many clients stream from this node", body = Problem),
     )
 )]
 pub async fn follow(

@@ -15,17 +15,15 @@ use crate::state::ApiState;
 
 /// The conservation equation in public: all other outcomes always add up to `read`.
 static SHARD_CLICKS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-    let options = Opts::new(
-        "clicktally_shard_clicks",
-        "Clicks of a shard since its beginning, as committed, by what became of them",
-    );
+    let options =
+        Opts::new("clicktally_shard_clicks", "Clicks of a shard since its beginning, as committed, by outcome");
     registered(IntGaugeVec::new(options, &["shard", "outcome"]).expect(FIXED))
 });
 
 static SKIPPED_OFFSETS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     let options = Opts::new(
         "clicktally_shard_skipped_offsets",
-        "Offsets of the log that operators let a shard pass unread since its beginning; no click of theirs was read",
+        "Kafka offsets that operators have skipped on a shard, in total; their clicks were not read",
     );
     registered(IntGaugeVec::new(options, &["shard"]).expect(FIXED))
 });

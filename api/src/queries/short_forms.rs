@@ -37,7 +37,7 @@ pub struct AdClicks {
         ("filter_id" = Option<String>, Query, description = "such as country:US"),
     ),
     responses(
-        (status = 200, description = "The answer of /v1 says more", body = AdClicks),
+        (status = 200, description = "The count; the /v1 route returns more fields", body = AdClicks),
         (status = 400, body = Problem),
         (status = 409, description = "As for /v1/ads/{ad_id}/aggregated_count", body = Problem),
         (status = 410, description = "As for /v1/ads/{ad_id}/aggregated_count", body = Problem),
@@ -66,7 +66,7 @@ pub async fn short_aggregated_count(
         ("top_n" = Option<u32>, Query, description = "1 to 1,000, default 100"),
     ),
     responses(
-        (status = 200, description = "Most clicks first; the answer of /v1 says more", body = Vec<AdClicks>),
+        (status = 200, description = "Most clicks first; the /v1 route returns more fields", body = Vec<AdClicks>),
         (status = 400, body = Problem),
         (status = 503, description = "As for /v1/ads/popular_ads", body = Problem),
     )

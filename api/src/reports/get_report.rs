@@ -47,7 +47,7 @@ pub(super) const DEADLINE: Duration = Duration::from_secs(30);
     params(
         ("campaign_id" = Option<String>, Query, description = "whose clicks; give this, ad_id, advertiser_id or all_campaigns"),
         ("ad_id" = Option<String>, Query),
-        ("advertiser_id" = Option<String>, Query, description = "all its campaigns of today"),
+        ("advertiser_id" = Option<String>, Query, description = "all its current campaigns"),
         ("all_campaigns" = Option<bool>, Query, description = "true: those of every advertiser; not for the role advertiser"),
         ("from" = String, Query, description = "a day such as 2026-12-01, which begins in time_zone, or a time at a full minute; inclusive"),
         ("to" = String, Query, description = "exclusive"),
@@ -61,7 +61,7 @@ pub(super) const DEADLINE: Duration = Duration::from_secs(30);
         ("filter_id" = Option<String>, Query, description = "the same in one parameter: country:US,device:mobile"),
         ("complete" = Option<String>, Query, description = "only: refuse instead of answering before the range is final"),
         ("limit" = Option<u32>, Query, description = "1 to 10,000 rows, default 1,000; a table is never cut, so its default is 10,000"),
-        ("cursor" = Option<String>, Query, description = "next of the answer before"),
+        ("cursor" = Option<String>, Query, description = "next of the previous page"),
     ),
     responses(
         (status = 200, content((Report = "application/json"), (String = "text/csv"), (String = "application/vnd.apache.parquet"))),
@@ -85,8 +85,8 @@ pub async fn get_report(
     let report = report(&state, question).await?;
     let Some(form) = form else { return Ok(Json(report).into_response()) };
     if report.next.is_some() {
-        let detail = "a table has no place for a cursor, and the report has more rows than limit: ask for a shorter range or \
-                      a coarser granularity, or for JSON";
+        let detail = "CSV and Parquet have no cursor, and the report has more rows than limit: ask for a shorter \
+            range or a coarser granularity, or for JSON";
         return Err(Problem::new(ProblemKind::LimitReached, detail));
     }
     let table = form.write(&report).map_err(|error| Problem::new(ProblemKind::NotReady, error.to_string()))?;

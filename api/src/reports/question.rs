@@ -74,7 +74,7 @@ impl Question {
         let filter = filter_of(parameters).map_err(|error| text(&error))?;
         if filter.rule().is_some() {
             return Err(
-                "reports do not know addresses and user agents: ask /v1/ads/{ad_id}/aggregated_count".to_owned()
+                "reports cannot filter by IP address or user agent: use /v1/ads/{ad_id}/aggregated_count".to_owned()
             );
         }
         let only_complete = only_complete(parameters)?;
@@ -87,7 +87,7 @@ impl Question {
         let mut after = None;
         if let Some(cursor) = parameters.get("cursor") {
             let found = parse_cursor(cursor).and_then(|key| Some((bounds.binary_search(&key.begins).ok()?, key)));
-            let (place, key) = found.ok_or("cursor must be the 'next' of an answer to the same question")?;
+            let (place, key) = found.ok_or("cursor must be the 'next' of a response to the same query")?;
             bounds.drain(..place);
             after = Some(key);
         }

@@ -65,9 +65,9 @@ impl From<RestatementCause> for Why {
         let (after, reason) = match cause {
             RestatementCause::Correction => ("fired", "Clicks arrived after their minute, within the allowed lateness"),
             RestatementCause::Batch => {
-                ("final", "The nightly batch found late clicks, verdicts, copies or other prices")
+                ("final", "The nightly batch found late clicks, verdicts, duplicates or changed prices")
             }
-            RestatementCause::Recalculation => ("final", "An operator had the day counted again"),
+            RestatementCause::Recalculation => ("final", "An operator recalculated the day"),
         };
         Why { after, cause: cause.as_str(), reason }
     }
@@ -193,7 +193,7 @@ fn rows_of(parameters: &Parameters, others: &[&str], tenant: Tenant) -> Result<R
     refuse_unknown(parameters, &[others, &FILTERS].concat()).map_err(|error| error.to_string())?;
     let filter = filter_of(parameters).map_err(|error| error.to_string())?;
     if filter.rule().is_some() {
-        return Err("rows do not know addresses and user agents: leave that filter out".to_owned());
+        return Err("rows cannot be filtered by IP address or user agent: remove that filter".to_owned());
     }
     Ok(RowFilter { dimensions: filter.dimensions, advertiser: tenant.0 })
 }

@@ -160,7 +160,7 @@ fn coding_of(headers: &HeaderMap) -> Result<Option<Coding>, Problem> {
 fn decompressed(coding: Coding, compressed: &[u8]) -> Result<Vec<u8>, Problem> {
     let mut bytes = Vec::new();
     let read = coding.decoder(compressed).and_then(|all| all.take(BODY_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
-    read.map_err(|error| Problem::invalid(format!("the body is not what its Content-Encoding says: {error}")))?;
+    read.map_err(|error| Problem::invalid(format!("the body does not match its Content-Encoding: {error}")))?;
     if bytes.len() > BODY_BYTES_MAX { Err(too_large("the decompressed body")) } else { Ok(bytes) }
 }
 

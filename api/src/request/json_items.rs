@@ -14,7 +14,7 @@ pub enum BodyError {
     Empty,
     #[error("the array does not end: item {0} (counted from 0) has a string or a bracket that is not closed")]
     Unclosed(usize),
-    #[error("the body goes on behind the array: send one array, or one object per line")]
+    #[error("the body has data after the array: send one array, or one object per line")]
     BehindArray,
     #[error("more than {0} items: split the request")]
     TooMany(usize),

@@ -56,7 +56,7 @@ pub struct AcceptedVerdicts {
     post, path = "/v1/verdicts", tag = "verdicts",
     request_body(content = Vec<VerdictInput>, description = "One verdict, an array of up to 10,000, or one per line (application/x-ndjson)"),
     responses(
-        (status = 202, description = "Durable in the log, except those listed under `errors`. The next run of their days bills by them; a day that is final gets a memo", body = AcceptedVerdicts),
+        (status = 202, description = "Durable in the log, except those listed under `errors`. The next billing run applies them; a finalised day gets a memo", body = AcceptedVerdicts),
         (status = 400, description = "No verdict of the request is valid", body = Problem),
         (status = 413, description = "More than 1 MiB (also decompressed) or more than 10,000 verdicts", body = Problem),
         (status = 503, description = "Not acknowledged; repeat the request", body = Problem),
@@ -82,7 +82,7 @@ pub async fn post_verdicts(
         return Err(Problem::new(ProblemKind::InvalidRequest, detail).with_errors(errors));
     }
     state.publish(records).await.map_err(|detail| {
-        let detail = format!("{detail}; no verdict is acknowledged: repeat the request, which changes nothing else");
+        let detail = format!("{detail}; no verdict is acknowledged: the request is safe to retry");
         Problem::new(ProblemKind::LogUnavailable, detail)
     })?;
     Ok((StatusCode::ACCEPTED, Json(AcceptedVerdicts { accepted, errors })))
@@ -104,11 +104,12 @@ impl VerdictInput {
         let tier = self.tier.as_deref().unwrap_or(VerdictTier::Review.as_str());
         let tier = VerdictTier::ALL.into_iter().find(|known| known.as_str() == tier);
         let verdict = Verdict {
-            click_id: click_id
-                .ok_or_else(|| wrong("click_id", "is no click_id: send the one in the answer to the click"))?,
+            click_id: click_id.ok_or_else(|| {
+                wrong("click_id", "is not a valid click_id: send the one that POST /v1/clicks returned")
+            })?,
             event_time_ms: parse_time(&self.timestamp.into_text())
                 .filter(|time_ms| *time_ms > 0)
-                .ok_or_else(|| wrong("timestamp", "is no time: send the timestamp of the click"))?,
+                .ok_or_else(|| wrong("timestamp", "is not a valid time: send the timestamp of the click"))?,
             traffic: traffic.ok_or_else(|| wrong("verdict", "must be valid, givt or sivt"))?.into(),
             tier: tier.ok_or_else(|| wrong("tier", "must be scoring or review"))?.into(),
             decided_at_ms: now_ms,

@@ -12,13 +12,13 @@ pub enum FileError {
     Columns(#[from] ArrowError),
     #[error("an archive file has no column {0} of the known type")]
     Mistyped(&'static str),
-    #[error("a merged file has other rows than its parts, so they stay as they are: report this defect")]
+    #[error("a merged file's rows differ from its input files, so the inputs are kept: report this defect")]
     MergeDiffers,
     /// Count a smaller [`crate::scan::IdentityPart`].
     #[error("the clicks need {needed_bytes} bytes of memory, and {allowed_bytes} are allowed")]
     MemoryFull { needed_bytes: usize, allowed_bytes: usize },
     #[error(
-        "the verdicts on {verdicts} clicks take more than {memory_bytes_max} bytes of memory: allow runs more with [billing] \
+        "the verdicts on {verdicts} clicks take more than {memory_bytes_max} bytes of memory: raise [billing] \
          memory_mib"
     )]
     TooManyVerdicts { verdicts: usize, memory_bytes_max: usize },

@@ -41,22 +41,20 @@ pub enum DatabaseError {
         "the schema could not be brought up to date: {0}; restore the migration table, or run the build that wrote it"
     )]
     Migration(String),
-    #[error("the manifest did not take {file}: {detail}; two archivers wrote at once, or rows were removed")]
+    #[error("the manifest rejected {file}: {detail}; two archivers wrote at once, or rows were removed")]
     ManifestRefused { file: String, detail: String },
     #[error(
         "a value is out of range between clicktally and PostgreSQL: {0}; if a table was changed by hand, undo the change"
     )]
     OutOfRange(&'static str),
-    #[error(
-        "{table} holds what clicktally never writes: {detail}; undo the change made by hand, or restore the table from a backup"
-    )]
+    #[error("{table} holds invalid data: {detail}; undo the change made by hand, or restore the table from a backup")]
     Damaged { table: &'static str, detail: String },
     #[error(
         "PostgreSQL reports {found} {what} instead of {expected}, so nothing was committed; check the server and any pooler \
          in front of it, then run the command again"
     )]
     Miscounted { what: &'static str, expected: u64, found: u64 },
-    #[error("the catalogue holds a currency that is not one: {0}")]
+    #[error("the catalogue holds an invalid currency: {0}")]
     Currency(String),
     #[error(
         "PostgreSQL holds the revisions of the cluster {owner}, and this is the cluster {cluster}, whose revisions begin at 1 again. \

@@ -23,7 +23,7 @@ pub enum NoteError {
     Form,
     #[error("it has no valid signature of {0}")]
     Unsigned(String),
-    #[error("it is signed, and is no checkpoint: it needs an origin, a size and a root")]
+    #[error("it is signed, but is not a checkpoint: it needs an origin, a size and a root")]
     Checkpoint,
 }
 

@@ -16,7 +16,7 @@ pub enum ProofError {
     OutOfRange,
     #[error("the proof has too many or too few hashes")]
     Length,
-    #[error("the proof leads to another root")]
+    #[error("the proof leads to a different root")]
     Root,
 }
 

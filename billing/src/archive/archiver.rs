@@ -71,7 +71,12 @@ impl Archiver {
         let buffers = from.iter().map(|(&shard, &next)| (shard, ShardBuffer::new(shard, next))).collect();
         let fetcher = Fetcher::start(&options, from)?;
         let stream = options.stream.as_str();
-        tracing::info!(stream, partitions, log_generation, "the archiver has the lock and reads on from the manifest");
+        tracing::info!(
+            stream,
+            partitions,
+            log_generation,
+            "the archiver acquired the lock and resumes from the manifest"
+        );
         Ok(Archiver {
             options,
             store,
@@ -150,7 +155,7 @@ impl Archiver {
         let from = self.buffers.iter().map(|(&shard, buffer)| (shard, buffer.next())).collect();
         self.fetcher = Fetcher::start(&self.options, from)?;
         let LogGap { offset_from, offset_to, decided_by, reason, .. } = gap;
-        tracing::warn!(shard = shard.0, offset_from, offset_to, decided_by, reason, "the archive goes on behind a gap");
+        tracing::warn!(shard = shard.0, offset_from, offset_to, decided_by, reason, "the archive resumes after a gap");
         Ok(true)
     }
 

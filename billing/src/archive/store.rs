@@ -174,7 +174,7 @@ mod tests {
         std::fs::create_dir_all(folder.path().join("raw/a.parquet/in the way")).unwrap();
         let error = store.put("raw/a.parquet", "content".into()).await.unwrap_err();
         assert_eq!(error.next_move(), NextMove::Retry);
-        assert!(error.to_string().contains("make room"), "{error}");
+        assert!(error.to_string().contains("free space"), "{error}");
         assert!(error.to_string().contains(store.folder.as_ref().unwrap().to_str().unwrap()), "{error}");
         let left: Vec<_> =
             std::fs::read_dir(folder.path().join("raw")).unwrap().map(|e| e.unwrap().file_name()).collect();

@@ -89,7 +89,7 @@ async fn orphans(database: &Database, store: &ArchiveStore) -> Result<Vec<String
 fn gap_between(before: Option<&ManifestFile>, file: &ManifestFile) -> Option<String> {
     let of_log = |file: &ManifestFile| (file.stream, file.shard, file.log_generation);
     let due = before.filter(|before| of_log(before) == of_log(file)).map_or(0, |before| before.offset_to);
-    (file.offset_from != due).then(|| format!("it begins at offset {}, and {due} is due", file.offset_from))
+    (file.offset_from != due).then(|| format!("it begins at offset {}, expected {due}", file.offset_from))
 }
 
 async fn fault_of(store: &ArchiveStore, file: &ManifestFile) -> Result<Option<String>, BillingError> {
@@ -136,8 +136,8 @@ mod tests {
         assert_eq!(gap_between(None, &file(0, 0, 5)), None);
         assert_eq!(gap_between(Some(&file(0, 0, 5)), &file(0, 5, 9)), None);
         assert_eq!(gap_between(Some(&file(0, 0, 5)), &file(1, 0, 9)), None);
-        assert!(gap_between(Some(&file(0, 0, 5)), &file(0, 6, 9)).unwrap().contains("5 is due"));
-        assert!(gap_between(None, &file(0, 1, 5)).unwrap().contains("0 is due"));
+        assert!(gap_between(Some(&file(0, 0, 5)), &file(0, 6, 9)).unwrap().contains("expected 5"));
+        assert!(gap_between(None, &file(0, 1, 5)).unwrap().contains("expected 0"));
     }
 
     #[test]

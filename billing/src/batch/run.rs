@@ -94,13 +94,13 @@ pub async fn run(
     };
     let committed = write_results(&mut stage, &record, &terms).await?;
     if totals.conflicts > 0 {
-        tracing::warn!(%day, conflicts = totals.conflicts, "copies of one click disagree; the first log offset was billed, \
-            and `clicktally billing conflicts` names the others");
+        tracing::warn!(%day, conflicts = totals.conflicts, "duplicates of one click disagree; the first log offset \
+            was billed, and `clicktally billing conflicts` names the others");
     }
     // A verdict near midnight may be on a click of the next day.
     let stray_verdicts = verdicts.within(&span).saturating_sub(totals.judged_clicks);
     if stray_verdicts > 0 {
-        tracing::warn!(%day, stray_verdicts, "verdicts name a time of this day and no click of it: send them with the \
+        tracing::warn!(%day, stray_verdicts, "verdicts dated on this day match none of its clicks: send them with the \
             click_id and the timestamp of their clicks");
     }
     assert!(committed.revision >= 1, "revisions count from 1");

@@ -57,7 +57,11 @@ impl ArrivedTexts {
     pub(crate) async fn without_id(&self, database: &Database) -> Result<Vec<(i64, String)>, BillingError> {
         let without_id = texts_without_id(database, &self.by_arrival()).await?;
         for (id, text) in &without_id {
-            tracing::warn!(id, text, "the id of this text belongs to another one, so its clicks are left out");
+            tracing::warn!(
+                id,
+                text,
+                "this string id has a hash collision with another one, so its clicks are excluded"
+            );
         }
         Ok(without_id)
     }

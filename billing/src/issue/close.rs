@@ -65,7 +65,7 @@ pub async fn close(
             let later = issuing.issued_later(&numbers).await?;
             if !later.is_empty() {
                 let later = later.join(", ");
-                return Err(refused(format!("{later} bills late clicks of its days, so it must be void before")));
+                return Err(refused(format!("{later} bills late clicks of its days, so it must be voided first")));
             }
             for number in &numbers {
                 issuing.make_void(number, &decision).await?;

@@ -8,9 +8,9 @@ use thiserror::Error;
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum NotASchedule {
-    #[error("'{0}' is no cron expression: write minute, hour, day, month and weekday, such as '0 3 * * *'")]
+    #[error("'{0}' is not a valid cron expression: write minute, hour, day, month and weekday, such as '0 3 * * *'")]
     Cron(String),
-    #[error("'{0}' is no time zone: write a name of the IANA list, such as Europe/Lisbon")]
+    #[error("'{0}' is not a valid time zone: write an IANA name, such as Europe/Lisbon")]
     TimeZone(String),
 }
 

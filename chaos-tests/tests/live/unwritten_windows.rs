@@ -55,7 +55,7 @@ async fn a_count_of_windows_that_postgresql_does_not_have_yet_is_refused_and_not
     let refused = refused.await.unwrap();
     assert!(refused.headers().contains_key(RETRY_AFTER));
     let problem: Value = refused.json().await.unwrap();
-    assert!(problem["detail"].as_str().unwrap().contains("the window writer has not brought them"), "{problem}");
+    assert!(problem["detail"].as_str().unwrap().contains("the window writer has not written them"), "{problem}");
 
     lock.rollback().await.unwrap();
     let count = eventually("PostgreSQL has the window", HANG_MAX, async || {

@@ -174,7 +174,7 @@ impl KafkaLog {
             match made {
                 Ok(_) => are_new = true,
                 Err((_, RDKafkaErrorCode::TopicAlreadyExists)) => {}
-                Err((topic, code)) => return Err(LogError::Fatal(format!("cannot make topic {topic}: {code}"))),
+                Err((topic, code)) => return Err(LogError::Fatal(format!("cannot create topic {topic}: {code}"))),
             }
         }
         // A broker may not know yet what its controller has just made.
@@ -184,7 +184,7 @@ impl KafkaLog {
             }
             tokio::time::sleep(VISIBLE_BACKOFF).await;
         }
-        Err(LogError::Unavailable("the topics just made are not visible yet".into()))
+        Err(LogError::Unavailable("the new topics are not visible yet".into()))
     }
 
     /// Asks new partitions for their ends too: a partition that is known may not have a leader yet.

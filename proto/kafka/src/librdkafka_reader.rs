@@ -109,7 +109,7 @@ impl Drop for LibrdkafkaShardReader {
         let mut assignment = TopicPartitionList::new();
         assignment.add_partition(&self.topic, self.shard.partition());
         if let Err(error) = self.consumer.incremental_unassign(&assignment) {
-            tracing::warn!(shard = self.shard.0, %error, "cannot give up a partition");
+            tracing::warn!(shard = self.shard.0, %error, "cannot unassign a partition");
         }
     }
 }

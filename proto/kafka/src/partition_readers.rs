@@ -95,7 +95,7 @@ fn serve_events(consumer: Arc<BaseConsumer>, is_stopping: Arc<AtomicBool>) -> st
     let serve = move || {
         while !is_stopping.load(Ordering::Relaxed) {
             if let Some(Err(error)) = consumer.poll(EVENTS_POLL) {
-                tracing::warn!(%error, "the log's client reports an error");
+                tracing::warn!(%error, "the Kafka client reports an error");
             }
         }
     };

@@ -70,7 +70,7 @@ impl RereadingShardReader {
         self.position = inner.position();
         match drained {
             Err(error @ LogError::Damaged { .. }) if self.damage.is_read_again(self.position) => {
-                tracing::warn!(%error, reads = self.damage.reads, "reading a damaged batch of the log again");
+                tracing::warn!(%error, reads = self.damage.reads, "refetching a damaged Kafka batch");
                 // Closed first, because a partition has one reader at a time.
                 self.inner = None;
                 Ok(0)

@@ -61,14 +61,14 @@ pub(crate) fn check_copies(topic: &str, found: usize, wanted: i32, min_in_sync: 
     let wanted = usize::try_from(wanted).unwrap_or(0);
     if found < wanted {
         return Err(format!(
-            "topic {topic} has {found} copies of each partition, and [log] replication is {wanted}: add copies with \
-             kafka-reassign-partitions.sh, or lower [log] replication"
+            "topic {topic} has {found} replicas of each partition, and [log] replication is {wanted}: add replicas \
+             with kafka-reassign-partitions.sh, or lower [log] replication"
         ));
     }
     match min_in_sync.and_then(|least| least.parse::<usize>().ok()) {
         Some(least) if least > found => Err(format!(
-            "topic {topic} has min.insync.replicas={least} and only {found} copies of each partition, so no write to it is \
-             ever acknowledged: add copies with kafka-reassign-partitions.sh"
+            "topic {topic} has min.insync.replicas={least} and only {found} replicas of each partition, so no write \
+             to it is ever acknowledged: add replicas with kafka-reassign-partitions.sh"
         )),
         _ => Ok(()),
     }

@@ -110,8 +110,8 @@ impl TopicSpec {
                  cluster.groups to the number that the topic was made for, or give the new cluster a topic of its own"
             ))),
             VERDICTS if !is_as_made => Err(LogError::Fatal(format!(
-                "topic {name} has {found} partitions, and the archive reads {partitions}: copy its records, delete it, and a node \
-                 makes it again"
+                "topic {name} has {found} partitions, and the archive reads {partitions}: copy its records, delete \
+                 it, and a node recreates it"
             ))),
             _ => Ok(()),
         }

@@ -106,7 +106,7 @@ impl LogEngine {
                     path,
                     what,
                     aside = %aside.display(),
-                    "the Raft log is damaged and was set aside; this node starts with an empty log"
+                    "the Raft log is damaged and was quarantined; this node starts with an empty log"
                 );
                 set_aside(folder, &aside).map_err(|error| failed(error.into()))?;
                 recover(config)

@@ -144,7 +144,7 @@ impl GroupSnapshots {
     }
 
     fn set_aside(&self, name: SnapshotName, reason: &str) -> Result<(), SnapshotError> {
-        tracing::warn!(group = self.group.0, ?name, reason, "a snapshot is damaged and was set aside");
+        tracing::warn!(group = self.group.0, ?name, reason, "a snapshot is damaged and was quarantined");
         self.found_damage.store(true, Ordering::Relaxed);
         Ok(self.storage.set_aside(name)?)
     }

@@ -25,7 +25,10 @@ impl ClosedState {
 
     pub(super) fn from_column(state: &str) -> Result<ClosedState, DatabaseError> {
         [ClosedState::Paid, ClosedState::Void].into_iter().find(|known| known.as_str() == state).ok_or_else(|| {
-            DatabaseError::Damaged { table: "billing.closed_invoice", detail: format!("'{state}' is no state") }
+            DatabaseError::Damaged {
+                table: "billing.closed_invoice",
+                detail: format!("'{state}' is not a valid state"),
+            }
         })
     }
 }

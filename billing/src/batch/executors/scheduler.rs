@@ -69,7 +69,7 @@ impl Executors {
                     urls.push(url);
                 }
                 Err(reason) => {
-                    tracing::warn!(address, reason, "this executor is left out");
+                    tracing::warn!(address, reason, "this executor is excluded");
                     reasons.push(format!("{address}: {reason}"));
                 }
             }

@@ -12,7 +12,7 @@ pub(super) async fn inject(own: &mut OwnCluster, node: u64) -> anyhow::Result<()
         own.start_again(node, &[("CLICKTALLY_LOG__BROKERS", &link.address())]).await?;
         let has_gone_on = async || (link.refusals() >= 2).then_some(()).ok_or("it writes nothing");
         eventually("the node writes on after a refusal", NODE_DEADLINE, has_gone_on).await?;
-        own.cluster.node(node)?.until_logged("the producer failed for good").await
+        own.cluster.node(node)?.until_logged("the Kafka producer failed permanently").await
     };
     let failed = failed.await;
     own.broker_link = Some(link);

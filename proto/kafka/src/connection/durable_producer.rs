@@ -90,7 +90,7 @@ impl DurableProducer {
         if sent.is_err()
             && let Some((code, reason)) = question.client.client().fatal_error()
         {
-            tracing::warn!(%code, reason, "the producer failed for good; making another one");
+            tracing::warn!(%code, reason, "the Kafka producer failed permanently; creating a new one");
             self.client.replace(&question.client);
         }
         question.settle(sent.map_err(|(error, _)| error).and_then(|delivery| {

@@ -90,7 +90,7 @@ impl<C: Send + Sync + 'static> LastingClient<C> {
             return current.rule.answered(question.destination);
         }
         if current.rule.unanswered(question.destination, question.asked_at, self.clock.monotonic()) {
-            tracing::warn!(silent = ?question.destination, "a client of the log gets no answer; making another one");
+            tracing::warn!(silent = ?question.destination, "a Kafka client gets no response; creating a new one");
             self.put_another(&mut current);
         }
     }
@@ -99,7 +99,7 @@ impl<C: Send + Sync + 'static> LastingClient<C> {
         match (self.make)(&self.connection) {
             Ok(client) => retire(std::mem::replace(&mut current.client, Arc::new(client))),
             // The rule asks again after the next silence.
-            Err(error) => tracing::error!(%error, "cannot make another client of the log; keeping the former one"),
+            Err(error) => tracing::error!(%error, "cannot create a new Kafka client; keeping the previous one"),
         }
     }
 }
@@ -130,7 +130,7 @@ fn retire<C: Send + Sync + 'static>(client: Arc<C>) {
         }
     };
     if let Err(error) = std::thread::Builder::new().name("log-client-end".into()).spawn(wait) {
-        tracing::warn!(%error, "the last caller of a replaced client has to end it");
+        tracing::warn!(%error, "a replaced Kafka client will be closed by its last caller");
     }
 }
 

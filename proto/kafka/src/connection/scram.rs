@@ -14,11 +14,11 @@ pub(crate) enum ScramHash {
 /// Why a login cannot go on.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub(crate) enum ScramError {
-    #[error("the broker's part of the login is not SCRAM")]
+    #[error("the broker's login response is not valid SCRAM")]
     Malformed,
     #[error("the broker refuses the login: {0}")]
     Refused(String),
-    #[error("the broker does not know the password either, so it is not the one that was meant")]
+    #[error("the broker's SCRAM signature is invalid, so it may not be the intended broker")]
     Impostor,
 }
 

@@ -119,7 +119,7 @@ impl Security {
             settings.push(("sasl.username", user.clone()));
             // Without a password the library makes no client, so the caller gets an error as well.
             let password =
-                password.current().inspect_err(|reason| tracing::error!(reason, "no client of the log can log in"));
+                password.current().inspect_err(|reason| tracing::error!(reason, "no Kafka client can log in"));
             settings.extend(password.map(|password| ("sasl.password", password)));
         }
         settings

@@ -108,7 +108,7 @@ impl BrokerConnection {
         let bytes = answer.len();
         let header = ResponseHeader::decode(&mut answer, A::header_version(version)).map_err(protocol)?;
         if header.correlation_id != self.questions {
-            return Err(BrokerError::Protocol("it answered a different question".into()));
+            return Err(BrokerError::Protocol("its response belongs to a different request".into()));
         }
         let message = A::decode(&mut answer, version).map_err(protocol)?;
         Ok(Answer { message, bytes })

@@ -33,7 +33,8 @@ impl FetchAnswer {
         // The broker compares the epoch of the last batch we have with its own history.
         if part.diverging_epoch.end_offset >= 0 {
             let detail = format!(
-                "its leader's history ends at offset {}, and records read before lie behind that: a change of leaders lost them",
+                "its leader's history ends at offset {}, before records that were already read: a leader change lost \
+                 them",
                 part.diverging_epoch.end_offset
             );
             return FetchAnswer::Failed(LogError::OffsetLost { shard, offset: asked, detail });
@@ -89,7 +90,7 @@ fn whole_batches(shard: ShardId, asked: u64, records: Bytes, aborted: AbortedTra
         };
         if goes_back {
             let (base, due) = (header.base_offset, next_offset.unwrap_or(asked));
-            let detail = format!("a batch begins at offset {base} where {due} was due");
+            let detail = format!("a batch begins at offset {base} instead of {due}");
             return FetchAnswer::Failed(LogError::Damaged { shard, offset: due, detail });
         }
         next_offset = Some(header.last_offset + 1);

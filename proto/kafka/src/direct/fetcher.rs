@@ -120,7 +120,7 @@ impl Drop for Fetcher {
     fn drop(&mut self) {
         self.stop.cancel();
         if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
-            tracing::error!("the log's fetcher panicked");
+            tracing::error!("the Kafka fetcher panicked");
         }
     }
 }
@@ -143,7 +143,7 @@ impl Drop for OpenFeed {
 async fn supervise(shared: Arc<Shared>) {
     loop {
         let (Ok(error) | Err(error)) = tokio::spawn(keep_leaders(Arc::clone(&shared))).await;
-        tracing::error!(%error, "a task that fetches from the log panicked");
+        tracing::error!(%error, "a Kafka fetch task panicked");
         *shared.leaders.lock() = Leaders::default();
         shared.fail_all(&LogError::Unavailable("the fetching task panicked".into()));
     }
@@ -196,7 +196,7 @@ async fn keep_leaders(shared: Arc<Shared>) -> JoinError {
 /// Asks one broker until it is unreachable, or gone from the cluster.
 async fn ask_broker(shared: Arc<Shared>, broker: BrokerId, address: String) -> BrokerId {
     if let Err(error) = shared.ask_until_lost(broker, &address).await {
-        tracing::warn!(broker, address, %error, "lost a broker of the log; asking which broker leads its partitions now");
+        tracing::warn!(broker, address, %error, "lost a Kafka broker; refreshing the leaders of its partitions");
     }
     shared.leaders.lock().forget_broker(broker);
     shared.leaders_wanted.notify_one();
@@ -326,7 +326,7 @@ impl Shared {
                 }
                 FetchAnswer::Nothing => {}
                 FetchAnswer::LeaderMoved(code) => {
-                    tracing::info!(shard = feed.shard.0, %code, "asking which broker leads a partition of the log now");
+                    tracing::info!(shard = feed.shard.0, %code, "refreshing the leader of a Kafka partition");
                     self.leaders.lock().forget(feed.shard.partition(), leader);
                     self.leaders_wanted.notify_one();
                 }

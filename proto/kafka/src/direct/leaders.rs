@@ -67,9 +67,9 @@ impl Leaders {
                     return Err(LogError::Fatal(code.to_string()));
                 }
                 Ok(Err(code)) => {
-                    tracing::warn!(address, topic = %**topic, %code, "the log does not know the topic yet")
+                    tracing::warn!(address, topic = %**topic, %code, "Kafka does not know the topic yet")
                 }
-                Err(error) => tracing::warn!(address, %error, "cannot ask which broker leads the log's partitions"),
+                Err(error) => tracing::warn!(address, %error, "cannot fetch the partition leaders from Kafka"),
             }
         }
         Ok(None)

@@ -53,14 +53,14 @@ impl BrokerConnection {
             return Err(BrokerError::Refused(reason));
         }
         String::from_utf8(answer.auth_bytes.to_vec())
-            .map_err(|_| BrokerError::Protocol("the broker's part of the login is no text".to_owned()))
+            .map_err(|_| BrokerError::Protocol("the broker's login response is not valid UTF-8".to_owned()))
     }
 }
 
 fn nonce() -> Result<String, BrokerError> {
     let mut random = [0_u8; 18];
     let drawn = SystemRandom::new().fill(&mut random);
-    drawn.map_err(|_| BrokerError::Protocol("this machine gives no random numbers".to_owned()))?;
+    drawn.map_err(|_| BrokerError::Protocol("the system's random number generator failed".to_owned()))?;
     Ok(hex::encode(random))
 }
 

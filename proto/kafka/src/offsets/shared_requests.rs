@@ -88,7 +88,7 @@ impl Drop for SentRequest {
 }
 
 fn not_asked() -> LogError {
-    LogError::Unavailable("the question ended before it reached a broker".into())
+    LogError::Unavailable("the request was cancelled before it reached a broker".into())
 }
 
 #[cfg(test)]

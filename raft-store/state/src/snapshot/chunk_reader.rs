@@ -38,7 +38,7 @@ impl ChunkReader<'_> {
         let opening: [u8; OPENING_BYTES] = reader.take()?;
         let (named, checksum) = opening.split_at(OPENING_BYTES - 4);
         if &named[..MAGIC.len()] != MAGIC || checksum != crc32fast::hash(named).to_le_bytes() {
-            return Err(damaged("it does not open like a snapshot"));
+            return Err(damaged("it has no snapshot header"));
         }
         let (found, newest) =
             (u16::from_le_bytes([named[MAGIC.len()], named[MAGIC.len() + 1]]), format::newest_of_level(level));
@@ -96,7 +96,7 @@ impl ChunkReader<'_> {
         let End { counts, digest } = self.contents(chunk)?;
         let is_whole = digest == <[u8; 32]>::from(self.digest.clone().finalize());
         if !is_whole && !is_broken(Mutant::ChecksumUnchecked) {
-            return Err(damaged("the digest at its end is not that of what comes before"));
+            return Err(damaged("its final digest does not match its contents"));
         }
         if counts.chunks != self.counts.chunks {
             return Err(damaged(format!("{} chunks of {}", self.counts.chunks, counts.chunks)));
@@ -104,7 +104,7 @@ impl ChunkReader<'_> {
         self.counts = counts;
         match self.source.read(&mut [0])? {
             0 => Ok(()),
-            _ => Err(damaged("something follows its end")),
+            _ => Err(damaged("it has trailing data")),
         }
     }
 

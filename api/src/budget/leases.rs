@@ -33,7 +33,7 @@ pub struct LeaseRequest {
     pub campaign_id: Scalar,
     /// In the currency of the campaign.
     pub amount: MoneyBody,
-    /// 1 to 120, default 30. Then the budget has the money back, also if the ad server has died.
+    /// 1 to 120, default 30. The amount then returns to the budget, even if the ad server has crashed.
     pub life_s: Option<u64>,
 }
 
@@ -46,14 +46,14 @@ pub struct LeaseOutput {
     pub amount: MoneyBody,
     /// In the time of the click log.
     pub expires_at: String,
-    /// The same for a client whose clock may differ. Count it from the moment at which the question was sent.
+    /// How long the lease is valid, measured from when the request was sent. Use this if clocks may differ.
     pub valid_for_ms: u64,
 }
 
 #[derive(Debug, Clone, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LeaseSettlement {
-    /// What the clicks cost that were sent for this lease, and those still expected. The rest is free at once.
+    /// The cost of the clicks sent or still expected for this lease. The rest is released immediately.
     pub used: MoneyBody,
 }
 

@@ -47,7 +47,7 @@ pub struct BudgetAnswerBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub serve_permille: Option<u16>,
     pub remaining: Option<MoneyBody>,
-    /// What may be spent unseen until the answer expires, and what ad servers have leased.
+    /// Spend that may go uncounted until this decision expires, plus leased amounts.
     pub at_risk: Option<MoneyBody>,
     /// What `at_risk` is made of. A check has it with `explain`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -58,8 +58,7 @@ pub struct BudgetAnswerBody {
     /// From this time on, by this node's clock, the answer means pause.
     #[schema(value_type = String)]
     pub expires_at: Arc<str>,
-    /// The same for a client whose clock may differ: how long the answer holds. Count it from the moment at which the
-    /// question was sent.
+    /// How long the decision is valid, measured from when the request was sent. Use this if clocks may differ.
     pub valid_for_ms: u64,
     /// If no node can be reached then, serve at most half of the impressions for so much longer, and then none.
     pub grace_ms: u64,

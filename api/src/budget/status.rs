@@ -26,7 +26,7 @@ use crate::text_forms::money_body::MoneyBody;
 #[derive(Debug, Serialize, ToSchema)]
 pub struct BudgetStatus {
     pub budget: MoneyBody,
-    /// Without what verdicts have given back.
+    /// Net of the credits from verdicts.
     pub spent: MoneyBody,
     /// The price of clicks that verdicts call invalid, as it was charged.
     pub given_back: MoneyBody,

@@ -26,7 +26,7 @@ pub struct TopRisk {
 #[derive(Debug, Serialize, ToSchema)]
 pub struct CampaignAtRisk {
     pub campaign_id: String,
-    /// What may be spent unseen, and what ad servers have leased.
+    /// Spend that may not be counted yet, plus leased amounts.
     pub at_risk: MoneyBody,
     /// As last answered: serve, throttle or pause.
     pub decision: &'static str,

@@ -36,10 +36,11 @@ pub struct IncomingClick {
     /// `event_time.max_ahead_ms` (by default 5 minutes) after it. Required.
     #[schema(value_type = Option<Scalar>)]
     pub timestamp: Option<String>,
-    /// Text of 1 to 64 bytes. A number means its decimal text. If it is missing, it is that of the ad in the catalogue.
+    /// A string of 1 to 64 bytes. A number is read as its decimal string. If it is missing, it is that of the ad in the
+    /// catalogue.
     #[schema(value_type = Option<Scalar>)]
     pub campaign_id: Option<String>,
-    /// Text of 1 to 64 bytes. A number means its decimal text. Required.
+    /// A string of 1 to 64 bytes. A number is read as its decimal string. Required.
     #[schema(value_type = Option<Scalar>)]
     pub ad_id: Option<String>,
     /// A whole number means its digits.

@@ -53,7 +53,7 @@ pub struct Captured {
 pub struct CapturedClick {
     /// Position in the request, from 0.
     pub index: usize,
-    /// Decimal, as text: it may exceed what JavaScript holds exactly.
+    /// A decimal string: it may exceed what JavaScript holds exactly.
     pub click_id: String,
     /// True if the same click came earlier in this request, or to this node in the last five minutes. A node that is
     /// busy or was restarted forgets sooner. Every click is counted once, whatever this says.

@@ -50,7 +50,7 @@ pub struct AdOutput {
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct AdPage {
-    /// In an order that stays the same.
+    /// In a stable order.
     pub items: Vec<AdOutput>,
     /// Send it as `cursor` to get the next page; null on the last page.
     pub next_cursor: Option<String>,

@@ -32,7 +32,7 @@ use crate::text_forms::json_scalar::{Scalar, text_id};
 pub struct AdvertiserInput {
     /// Required with POST; with PUT it may be left out, or must equal the path.
     pub advertiser_id: Option<Scalar>,
-    /// As people read it.
+    /// The display name.
     pub name: String,
     /// Without it the address stays as it is.
     pub address: Option<AddressBody>,
@@ -63,7 +63,7 @@ pub struct AdvertiserOutput {
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct AdvertiserPage {
-    /// In an order that stays the same.
+    /// In a stable order.
     pub items: Vec<AdvertiserOutput>,
     /// Send it as `cursor` to get the next page; null on the last page.
     pub next_cursor: Option<String>,

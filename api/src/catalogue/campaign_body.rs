@@ -19,8 +19,7 @@ use crate::text_forms::json_scalar::{Scalar, text_id};
 use crate::text_forms::money_body::MoneyBody;
 use clicktally_proto::text::time::{format_time, parse_time};
 
-/// Every text and number is bounded by what the stores behind this interface take, and by what sums over campaigns and
-/// clicks can hold.
+/// The terms of a campaign. Strings and amounts have upper limits, so that they can be stored and summed.
 #[derive(Debug, Clone, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CampaignInput {
@@ -32,8 +31,8 @@ pub struct CampaignInput {
     pub budget: MoneyBody,
     /// The most that may be at risk beyond the budget before the budget lane pauses; default 0.
     pub tolerance: Option<MoneyBody>,
-    /// With PUT: the time from which on the terms hold, if that is later. Until then the campaign keeps its terms, and
-    /// may be edited. Terms that are planned for the same time are replaced.
+    /// With PUT: a future time at which the terms take effect. Until then the campaign keeps its terms, and may be
+    /// edited. Terms that are planned for the same time are replaced.
     pub effective_from: Option<String>,
     /// When and how fast the campaign is shown. Without it, a campaign keeps what it has, and a new one is always
     /// shown.

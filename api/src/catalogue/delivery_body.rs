@@ -31,7 +31,7 @@ pub struct DeliveryBody {
     pub time_zone: String,
     /// A local time such as `2027-01-01T00:00`, a time with an offset, or `at_once`.
     pub begins_at: String,
-    /// The same; or `never`.
+    /// The same formats as `begins_at`, or `never`.
     pub ends_at: String,
     /// `always`, or parts of the week: `[{"days": ["mon", "tue"], "from": 9, "to": 17}]`.
     #[schema(value_type = Object)]

@@ -25,7 +25,7 @@ use crate::state::ApiState;
     ),
     responses(
         (status = 204, description = "The campaign keeps its terms"),
-        (status = 404, description = "Nothing is planned for this time, or it is in force by now", body = Problem),
+        (status = 404, description = "Nothing is planned for this time, or it is already in force", body = Problem),
         (status = 503, description = "The commit timed out; the plan may have been cancelled", body = Problem),
     )
 )]

@@ -31,7 +31,7 @@ pub struct ClusterView {
     /// Every node of the cluster, over all groups.
     pub nodes: Vec<MemberStatus>,
     pub groups: Vec<GroupStatus>,
-    /// What stands still on the answering node until an operator acts.
+    /// Components of this node that are halted until an operator acts.
     pub halted: Vec<HaltedPart>,
 }
 
@@ -39,12 +39,12 @@ pub struct ClusterView {
 #[derive(Debug, Serialize, ToSchema)]
 pub struct MemberStatus {
     pub node: NodeId,
-    /// How long ago it was last heard; null if not since the answering node started.
+    /// Time since its last heartbeat; null if this node has received none since it started.
     pub silent_ms: Option<u64>,
     /// The newest level of commands that its build applies, as announced in every group. While one node has a lower
     /// level than the others, the cluster does not use commands above it.
     pub command_level: u16,
-    /// It is being emptied and gets no new work.
+    /// It is being drained and gets no new work.
     pub draining: bool,
     /// It is stopping in an orderly way.
     pub leaving: bool,
@@ -106,7 +106,7 @@ pub struct GroupStatus {
     pub shards: Vec<ShardStatus>,
 }
 
-/// The raw topic `to` took the place of `from`, and who decided so.
+/// A record that the raw topic `to` replaced `from`, and of who decided it.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct AdoptionStatus {
     pub from: String,
@@ -152,7 +152,7 @@ pub struct ShardStatus {
     pub watermark: String,
     pub complete_to: String,
     pub outcomes: Outcomes,
-    /// Offsets that operators let the shard pass unread since its beginning. No outcome has them.
+    /// Total offsets that operators have skipped on this shard. They are not part of `outcomes`.
     pub skipped_offsets: u64,
     /// The newest of these skips, oldest first.
     pub skips: Vec<SkipStatus>,

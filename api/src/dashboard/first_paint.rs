@@ -14,7 +14,7 @@ static TEMPLATE: &str = include_str!("page/index.html");
 type TableCell<'a> = (&'a str, String);
 
 /// Columns of numbers, which end at the same place.
-const NUMBERS: [&str; 6] = ["Clicks", "At risk", "Leads", "Shards", "Clicks a second", "Waiting"];
+const NUMBERS: [&str; 6] = ["Clicks", "At risk", "Groups led", "Shards", "Clicks per second", "Lag"];
 
 /// Fills the places of the template, which are names in double braces. A value is never searched for further places.
 /// Without figures, the places of figures stay empty.
@@ -57,11 +57,11 @@ fn value(place: &str, figures: &LiveFigures) -> String {
         "nodes" => rows(figures.cluster.nodes.iter().map(|node| {
             vec![
                 ("Node", node.node.to_string()),
-                ("State", if node.silent_ms.is_some() { "heard" } else { "not heard yet" }.to_owned()),
-                ("Leads", node.groups_led.to_string()),
+                ("State", if node.silent_ms.is_some() { "seen" } else { "no heartbeat yet" }.to_owned()),
+                ("Groups led", node.groups_led.to_string()),
                 ("Shards", node.shards.to_string()),
-                ("Clicks a second", grouped(node.clicks_per_s)),
-                ("Waiting", grouped(node.lag_clicks)),
+                ("Clicks per second", grouped(node.clicks_per_s)),
+                ("Lag", grouped(node.lag_clicks)),
             ]
         })),
         _ => String::new(),
@@ -76,7 +76,7 @@ fn budget(LiveBudget { name, status }: &LiveBudget) -> Vec<TableCell<'_>> {
         ("Spent of budget", format!("{} of {}", amount(&status.spent), amount(&status.budget))),
         ("At risk", at_risk),
         ("Today", String::new()),
-        ("Ad servers are told", status.answer.decision.to_owned()),
+        ("Decision", status.answer.decision.to_owned()),
     ]
 }
 

@@ -10,8 +10,8 @@ use crate::text_forms::exact_number::ExactNumber;
 pub struct InvoiceEvidence {
     /// The edition of the rules by which clicks were billed.
     pub methodology: String,
-    /// The root of the signed tree of all books, in hexadecimal digits. Null if a day was not proven when the invoice
-    /// was issued.
+    /// The root of the signed Merkle tree of all billing records, in hexadecimal. Null if a day was not proven when the
+    /// invoice was issued.
     pub merkle_root: Option<String>,
     /// The signed note that has this root (C2SP tlog-checkpoint).
     pub checkpoint: Option<String>,
@@ -23,7 +23,7 @@ pub struct InvoiceEvidence {
 pub struct InvoiceOffsets {
     /// `raw_clicks`, `verdicts`, or `imports` for clicks that were never in the log.
     pub topic: String,
-    /// How often the topic had been made again before.
+    /// How many times the topic had been recreated.
     pub generation: u32,
     pub partition: u32,
     pub first_offset: ExactNumber,

@@ -108,7 +108,7 @@ impl From<Party> for InvoiceParty {
 pub struct InvoiceLine {
     pub campaign_id: String,
     pub campaign: String,
-    /// This and the next: as /v1/campaigns/{campaign_id}/order had it when the invoice was issued.
+    /// `insertion_order` and `line_item` are those of /v1/campaigns/{campaign_id}/order when the invoice was issued.
     pub insertion_order: Option<String>,
     pub line_item: Option<String>,
     /// When the clicks happened. Late clicks are of an earlier month than their invoice.

@@ -20,7 +20,7 @@ pub struct ClusterHealth {
     /// In the order of their numbers. If there are more than 256, these are the ones that are furthest behind.
     pub shards: Vec<ShardHealth>,
     pub shards_in_all: usize,
-    /// What stands still on the answering node until an operator acts.
+    /// Components of this node that are halted until an operator acts.
     pub halted: Vec<HaltedPart>,
 }
 

@@ -50,7 +50,7 @@ pub struct LiveFigures {
     pub outcomes: Outcomes,
     /// The latest minutes, oldest first; the last one is not over.
     pub minutes: Vec<MinuteTotal>,
-    /// As `GET /v1/ads/top_k` says it, for 5 minutes. Null if it is in `missing`.
+    /// As `GET /v1/ads/top_k` returns it, for 5 minutes. Null if it is in `missing`.
     pub top_ads: Option<TopAds>,
     /// Up to 8 campaigns: those with the most at risk, then those that have spent the most of their budgets.
     pub budgets: Vec<LiveBudget>,
@@ -59,7 +59,7 @@ pub struct LiveFigures {
     pub missing: Vec<String>,
 }
 
-/// As `GET /v1/campaigns/{campaign_id}/budget` says it.
+/// As `GET /v1/campaigns/{campaign_id}/budget` returns it.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct LiveBudget {
     pub name: String,

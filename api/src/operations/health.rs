@@ -21,9 +21,9 @@ pub const READY_STALENESS_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Health {
-    /// "alive", "ready", or "degraded": ready, but parts of the node stand still until an operator acts.
+    /// "alive", "ready", or "degraded": ready, but components of the node are halted until an operator acts.
     pub status: &'static str,
-    /// These parts. Absent if there are none.
+    /// The halted components. Absent if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub halted: Vec<HaltedPart>,
     /// The keys of the interfaces that other hosts can reach without TLS. Absent if there are none.

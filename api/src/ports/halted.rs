@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A part of the answering node that stands still until an operator acts.
+/// A component of this node that is halted until an operator acts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HaltedPart {
     /// For example "shard" or "archive".

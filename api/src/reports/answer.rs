@@ -39,7 +39,8 @@ pub struct ReportRow {
     pub campaign: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ad: Option<String>,
-    /// This and the next three: `none` for clicks that do not name it, `other` for values that are not counted apart.
+    /// For `device_type`, `country`, `region` and `ad_format`: `none` for clicks that do not name it, `other` for
+    /// values that are not counted apart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub device_type: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,11 +52,11 @@ pub struct ReportRow {
     /// Valid clicks, each once.
     pub clicks: u64,
     pub invalid_clicks: u64,
-    /// This and the next: the invalid clicks by class. Rules and lists find these (GIVT).
+    /// General invalid traffic (GIVT), identified by rules and lists.
     pub general_invalid_clicks: u64,
-    /// An analysis found these (SIVT). Only the batch knows them.
+    /// Sophisticated invalid traffic (SIVT), identified by analysis. Only the batch reports it.
     pub sophisticated_invalid_clicks: u64,
-    /// This and the next two are words of the Media Rating Council. All clicks, each once; invoices add their copies.
+    /// Gross clicks (Media Rating Council): all clicks, deduplicated. Invoices also include the duplicates.
     pub gross_clicks: u64,
     /// Without general invalid traffic.
     pub net_clicks: u64,

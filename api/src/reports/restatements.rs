@@ -30,11 +30,11 @@ use crate::text_forms::query_parameters::{Parameters, refuse_unknown};
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Restatements {
-    /// By day, then in the order in which the causes came. A day that has not moved has no row.
+    /// By day, then in the order in which the causes came. A day without changes has no row.
     pub rows: Vec<RestatedDay>,
 }
 
-/// How the counts of one day have moved by one cause.
+/// How the counts of one day changed for one cause.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct RestatedDay {
     /// The day of the clicks, in UTC.
@@ -56,7 +56,7 @@ pub struct Why {
     pub after: &'static str,
     /// `correction`, `batch` or `recalculation`.
     pub cause: &'static str,
-    /// The same for people.
+    /// A human-readable description of the cause.
     pub reason: &'static str,
 }
 
@@ -83,7 +83,7 @@ pub struct Revisions {
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Change {
     pub campaign_id: String,
-    /// This and the next three as in reports.
+    /// `device_type`, `country`, `region` and `ad_format` have the same values as in reports.
     pub device_type: String,
     pub country: String,
     pub region: String,

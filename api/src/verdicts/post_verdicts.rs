@@ -25,15 +25,15 @@ const ITEMS_MAX: usize = 10_000;
 #[derive(Debug, Clone, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct VerdictInput {
-    /// As the answer to the click had it.
+    /// As returned by `POST /v1/clicks`.
     pub click_id: Scalar,
-    /// When the click happened, as the click says it. It names the day whose bill changes.
+    /// The event time of the click. It selects the day whose bill changes.
     pub timestamp: Scalar,
     /// `valid`, `givt` (general invalid traffic) or `sivt` (sophisticated invalid traffic).
     pub verdict: String,
     /// `scoring`, seconds after the click, or `review`, which overrules it. Default: `review`.
     pub tier: Option<String>,
-    /// For people, at most 1,024 bytes.
+    /// Free text, at most 1,024 bytes.
     pub reason: Option<String>,
     /// Who decided, such as a model with its version. At most 256 bytes.
     pub judge: Option<String>,

@@ -26,7 +26,7 @@ export function showCluster({nodes, groups, shards, shards_in_all, halted}) {
 }
 
 function state({silent_ms, leaving, draining}) {
-  if (silent_ms == null) return {text: "not heard yet", kind: "warn"};
+  if (silent_ms == null) return {text: "no heartbeat yet", kind: "warn"};
   if (silent_ms > SILENT_MS) return {text: `silent for ${Math.round(silent_ms / 1_000)} s`, kind: "bad"};
   if (leaving) return {text: "stopping", kind: "warn"};
   return draining ? {text: "draining", kind: "warn"} : "running";
@@ -52,7 +52,7 @@ function showMap(shards) {
 function showHalted(halted) {
   at("halted").replaceChildren(...halted.map(({part, number, consequence, reason}) => {
     const notice = element("p", null, {class: "halt"});
-    notice.append(element("strong", `${part} ${number ?? ""} stands still. `), `${consequence}. ${reason}`);
+    notice.append(element("strong", `${part} ${number ?? ""} is halted. `), `${consequence}. ${reason}`);
     return notice;
   }));
 }

@@ -16,7 +16,7 @@ export function showLive({outcomes, minutes, top_ads, cluster}) {
     [{text: name, share: share(outcomes[name], outcomes.read)}, count(outcomes[name])]));
 
   drawMinutes ??= barChart(at("minutes"), ["Minute", "Clicks", "State"]);
-  drawMinutes("Clicks a minute, by the time of the click", minutes.map(({start, clicks, state}) =>
+  drawMinutes("Clicks per minute, by event time", minutes.map(({start, clicks, state}) =>
     ({label: hour(start), clicks, state, row: [hour(start), count(clicks), state]})));
 
   if (top_ads) showTopAds(top_ads);

@@ -33,7 +33,7 @@ async function compare(day) {
 function show(day, differences, amounts) {
   const unexplained = differences.filter(({cause}) => cause === "unexplained").length;
   const verdict = !differences.length ? "Stream and batch agree on every click"
-    : unexplained ? "Some differences have no cause: a person must look at them" : "Each difference has a cause";
+    : unexplained ? "Some differences are unexplained and need investigation" : "Each difference has a cause";
   say(at("reconciliation-says"), `${day}: ${verdict}.`);
   at("amounts").hidden = !amounts.length;
   fill(at("amounts").tBodies[0], amounts.map((row) => {

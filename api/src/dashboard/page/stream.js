@@ -79,7 +79,7 @@ function text(newest, silentMs, isPaused, isOld, problem) {
   if (isPaused) return newest ? `Paused at ${clock(newest.at)}.` : "Paused.";
   if (isOld) return `These figures are ${seconds(silentMs)} old: ${problem || "the node does not answer"}. Trying again.`;
   if (!newest) return "Connecting.";
-  if (!Date.parse(newest.complete_to)) return "The cluster has just begun, and has counted nothing yet.";
+  if (!Date.parse(newest.complete_to)) return "The cluster has just started and has counted nothing yet.";
   const behindMs = Date.parse(newest.at) - Date.parse(newest.complete_to) + silentMs;
   const counted = `Every click that arrived before ${clock(newest.complete_to)} is counted`;
   const lacks = newest.missing.length ? ` Not available now: ${newest.missing.join("; ")}.` : "";

@@ -4,6 +4,7 @@
 //! once, for every route that can give them.
 
 use axum::http::{Method, StatusCode};
+use serde_json::Value;
 use utoipa::OpenApi;
 use utoipa::openapi::path::Operation;
 use utoipa::openapi::response::{Response, ResponseBuilder};
@@ -18,18 +19,22 @@ const JSON: &str = "application/json";
 /// The name of the one way to say who calls.
 const BEARER: &str = "bearer";
 const PROBLEM: &str = "#/components/schemas/Problem";
+/// Example bodies by operation id. Each is under `request`, or under the status of its response.
+const EXAMPLES: &str = include_str!("examples.json");
 
 /// The document that `/openapi.json` answers.
 pub fn document() -> utoipa::openapi::OpenApi {
     let mut document = Document::openapi();
     let bearer = HttpBuilder::new().scheme(HttpAuthScheme::Bearer).description(Some("An API key or a JWT")).build();
     document.components.get_or_insert_default().add_security_scheme(BEARER, SecurityScheme::Http(bearer));
+    let examples = examples();
     for route in ROUTES {
         let path = document.paths.paths.get_mut(route.path);
         if let Some(operation) = path.and_then(|path| operation_of(path, &route.method)) {
             add_common_errors(operation, route);
             name_problems(operation);
             describe_answers(operation);
+            add_examples(operation, &examples[route.operation]);
             if route.caller != Caller::Anyone {
                 // A cluster without an access file asks for none.
                 operation.security =
@@ -105,10 +110,31 @@ fn name_problems(operation: &mut Operation) {
     }
 }
 
+/// Null if the file is not valid JSON, which a test rules out.
+fn examples() -> Value {
+    let mut examples: Value = serde_json::from_str(EXAMPLES).unwrap_or_default();
+    // The document must be the same with and without serde_json's `preserve_order` feature.
+    examples.sort_all_objects();
+    examples
+}
+
+fn add_examples(operation: &mut Operation, examples: &Value) {
+    if let Some(RefOr::T(body)) = &mut operation.request_body
+        && let Some(RefOr::T(content)) = body.content.get_mut(JSON)
+    {
+        content.example = examples.get("request").cloned();
+    }
+    for (status, response) in &mut operation.responses.responses {
+        if let RefOr::T(response) = response
+            && let Some(RefOr::T(content)) = response.content.get_mut(JSON)
+        {
+            content.example = examples.get(status.as_str()).cloned();
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use serde_json::Value;
-
     use super::*;
 
     #[test]
@@ -125,6 +151,39 @@ mod tests {
             }
         }
         assert!(checked > ROUTES.len(), "{checked}");
+    }
+
+    fn documented_operation<'a>(document: &'a Value, route: &Route) -> &'a Value {
+        &document["paths"][route.path][route.method.as_str().to_lowercase()]
+    }
+
+    #[test]
+    fn every_operation_has_a_short_summary_and_a_description() {
+        let document = serde_json::to_value(document()).unwrap();
+        for route in ROUTES {
+            let operation = documented_operation(&document, route);
+            let summary = operation["summary"].as_str().unwrap_or_default();
+            let description = operation["description"].as_str().unwrap_or_default();
+            assert!((1..=60).contains(&summary.len()), "{}: the summary is {summary:?}", route.operation);
+            assert!(!description.is_empty(), "{} has no description", route.operation);
+        }
+    }
+
+    #[test]
+    fn every_example_is_shown_with_its_request_or_response() {
+        let document = serde_json::to_value(document()).unwrap();
+        let examples = examples();
+        for (name, bodies) in examples.as_object().unwrap() {
+            let route = ROUTES.iter().find(|route| route.operation == name.as_str()).unwrap();
+            let operation = documented_operation(&document, route);
+            for (place, example) in bodies.as_object().unwrap() {
+                let body = match place.as_str() {
+                    "request" => &operation["requestBody"],
+                    status => &operation["responses"][status],
+                };
+                assert_eq!(&body["content"][JSON]["example"], example, "{name} {place}");
+            }
+        }
     }
 
     #[test]

@@ -99,7 +99,11 @@ macro_rules! routes {
         #[openapi(
             info(
                 title = "clicktally",
-                description = "Counts ad clicks exactly once, in real time and again for the invoice.\n\nErrors are RFC 9457 problems with a stable `type`. Times are RFC 3339 UTC or epoch seconds. Ads, campaigns and advertisers have string ids; a number is read as its decimal string. Money is integer millionths with a currency. Amounts above 2^53 - 1 are strings of digits, so that no client rounds them; requests may send either form. Bodies may be compressed with gzip or zstd.",
+                description = "Counts ad clicks exactly once, in real time and again for the invoice.\n\nErrors are \
+                    RFC 9457 problems with a stable `type`. Times are RFC 3339 UTC or epoch seconds. Ads, campaigns \
+                    and advertisers have string ids; a number is read as its decimal string. Money is integer \
+                    millionths with a currency. Amounts above 2^53 - 1 are strings of digits, so that no client \
+                    rounds them; requests may send either form. Bodies may be compressed with gzip or zstd.",
                 license(name = "Apache-2.0", identifier = "Apache-2.0")
             ),
             paths($($module::$handler,)+)

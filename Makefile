@@ -13,12 +13,22 @@ BUILD := $(CARGO) build --locked --workspace
 # The two packages below have the same features, so `make release` and the benches share one build too.
 RELEASE := $(CARGO) build --locked --release -p clicktally
 RELEASE_REQUEST_COST := $(CARGO) build --locked --release -p clicktally-chaos-tests --bin clicktally_under_test --bin request_cost
+# Keeps the line tables of our crates in the optimised binary. Only its last crate is built again.
+WITH_LINES := --config 'profile.release.package.clicktally.strip="none"'
+# Property tests draw the same cases in every run, except in `make test-long`.
+RUN_TESTS := PROPTEST_RNG_SEED=1 $(CARGO) test --locked --no-fail-fast
+PACKAGE = $(or $(shell grep -m1 '^name = ' $(CRATE)/Cargo.toml | cut -d'"' -f2),$(error CRATE must be the folder of a crate, such as api))
+PREFIX ?= $(HOME)/.local
+BIN = $(abspath $(patsubst ~/%,$(HOME)/%,$(PREFIX)))/bin
 # The C parts (librdkafka) and the embedded services need these packages. `deps` installs only those that are absent.
 DEBIAN_PACKAGES := build-essential cmake pkg-config libcurl4-openssl-dev libssl-dev zlib1g-dev libzstd-dev libsasl2-dev \
 	openjdk-17-jre-headless maven postgresql python3-pip
 
-# The browser in which a test uses the page, and clients of TLS that share no code with our servers.
-TEST_PACKAGES := chromium curl openssl
+# The browser in which a test uses the page, npm for its check of accessibility, and
+# clients of TLS that share no code with our servers.
+TEST_PACKAGES := chromium curl openssl npm
+
+LINT_PACKAGES := shellcheck npm
 
 # Building the peers needs this in addition to the runtime that Kafka needs.
 PEER_PACKAGES := openjdk-17-jdk-headless
@@ -31,7 +41,7 @@ FLAME_PACKAGES := linux-perf
 # Where `bench-batch` keeps the day that it makes, and the engines that it asks.
 BATCH_FOLDER := $(HOME)/.cache/clicktally/batch
 
-.PHONY: help deps clean build release verifier demo test trial lint verify fix bench bench-peers bench-flame bench-budget bench-capture bench-batch bench-run bench-budget-race bench-serve bench-sink bench-pacing bench-freshness bench-failover clients fuzz-api fuzz-logs chaos chaos-mutants sim sim-mutants
+.PHONY: $(shell sed -nE 's/^([a-z-]+):.*## .*/\1/p' Makefile)
 
 help: ## Prints this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -43,12 +53,17 @@ deps: ## Installs missing packages with apt-get on Debian and Ubuntu; elsewhere 
 clean: ## Removes the debug builds of our own crates from the cache. The libraries stay built.
 	$(CARGO) clean --locked --workspace
 
-build: deps ## Builds the binary with the profile that tests and the demo share.
+install: deps ## Installs the optimised binary into PREFIX/bin; PREFIX=~/.local.
+	$(RELEASE)
+	install -D "$$CARGO_TARGET_DIR/release/clicktally" "$(DESTDIR)$(BIN)/clicktally"
+	@case ":$$PATH:" in *":$(BIN):"*) ;; *) echo "Add $(BIN) to your PATH." ;; esac
+
+build: deps ## Builds the debug binary that tests and the demo share. It has planted faults: do not deploy it.
 	$(BUILD) --bin clicktally
 	@echo "$$CARGO_TARGET_DIR/debug/clicktally"
 
 release: deps ## Builds the optimised binary into target/dist, with its line tables in a file beside it.
-	$(RELEASE)
+	$(RELEASE) $(WITH_LINES)
 	mkdir -p target/dist
 	objcopy --only-keep-debug --compress-debug-sections "$$CARGO_TARGET_DIR/release/clicktally" target/dist/clicktally.debug
 	objcopy --strip-debug --add-gnu-debuglink=target/dist/clicktally.debug "$$CARGO_TARGET_DIR/release/clicktally" target/dist/clicktally
@@ -64,9 +79,18 @@ demo: deps ## Runs the main job on three nodes with a kill in mid-stream; KEEP=1
 	"$$CARGO_TARGET_DIR/debug/demo" --report target/demo/report.json $(if $(KEEP),--keep) $(if $(CLICKS),--clicks $(CLICKS)) \
 		$(if $(SEED),--seed $(SEED))
 
-test: deps ## Runs every test, on real Kafka and real PostgreSQL, and in a real browser.
+# chaos-tests/features explains the second package.
+test-unit: deps ## Runs the tests that need no service; CRATE=api runs the unit tests of one folder, NAME=… filters.
+	$(RUN_TESTS) $(if $(CRATE),-p "$(PACKAGE)" -p clicktally-features --lib,--workspace --lib --test standalone) -- $(NAME)
+
+test: deps ## Runs the tests that gate a change, on real Kafka and PostgreSQL and in a real browser; NAME=… filters.
 	@deploy/install-deps $(TEST_PACKAGES)
-	$(CARGO) test --locked --workspace --no-fail-fast
+	$(RUN_TESTS) --workspace --tests -- $(NAME)
+	$(RUN_TESTS) -p clicktally-client -p clicktally-features --doc
+
+test-long: deps ## Runs the rest, for hours: long tests, upgrades, fresh seeds, mutants, chaos suites; NAME=… filters.
+	@deploy/install-deps $(TEST_PACKAGES) $(CHAOS_PACKAGES)
+	chaos-tests/test-long "$(NAME)"
 
 trial: deps ## Repeats the tests named like NAME, TIMES=20, BESIDE=1 with busy loops beside; TEST=live is their program.
 	@deploy/install-deps $(TEST_PACKAGES)
@@ -74,11 +98,15 @@ trial: deps ## Repeats the tests named like NAME, TIMES=20, BESIDE=1 with busy l
 
 lint: verify ## Does the same as verify.
 
-verify: ## Checks formatting, lints, licences and advisories; writes nothing into the clone.
+verify: ## Checks formatting, lints, types, licences, bans and sources; writes nothing into the clone.
+	@deploy/install-deps $(LINT_PACKAGES)
 	$(CARGO) fmt --all --check
+	.ci/lint-scripts
+	.ci/cargo-deny licenses bans sources
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
-	@if command -v cargo-deny >/dev/null; then $(CARGO) deny --all-features check; \
-	else echo "cargo-deny is not installed: licences and advisories were NOT checked (cargo install --locked cargo-deny)"; fi
+
+audit: ## Checks the dependencies against security advisories, which needs the internet.
+	.ci/cargo-deny advisories
 
 fix: ## Formats the code and applies the fixes that the lints suggest.
 	$(CARGO) fmt --all
@@ -127,7 +155,7 @@ bench-peers: deps ## Measures the same for Apache Flink and Kafka Streams, in on
 bench-flame: deps ## Draws where the CPU time of the shard path goes: docs/flamegraph-shard-path.svg, and a table.
 	@deploy/install-deps $(FLAME_PACKAGES)
 	command -v inferno-flamegraph >/dev/null || $(CARGO) install --locked inferno
-	$(RELEASE)
+	$(RELEASE) $(WITH_LINES)
 	bench/flame "$$CARGO_TARGET_DIR/release/clicktally" docs/flamegraph-shard-path.svg
 
 bench-budget: deps ## Measures the cost and the time of budget checks, beside Redis and bare HTTP.

@@ -3,17 +3,17 @@
 //! Handlers are thin shells around pure rules: each reads facts, asks a rule, and carries the answer out. Errors are
 //! RFC 9457 problems with a stable `type`.
 //!
-//! No import goes round in a circle: rooms know [`state`], `state` knows [`ports`], [`access`] and [`enrichment`], and
+//! No import goes round in a circle: rooms know [`state`], `state` knows the ports and [`access`], and
 //! only [`routes`] knows all rooms. Modules are listed in data-path order.
 
 pub mod document;
-pub mod ports;
 pub mod router;
 pub mod routes;
 pub mod state;
 
 pub mod access;
-pub mod enrichment;
+pub mod group_rules;
+pub mod id_minter;
 pub mod recent_clicks;
 
 pub mod capture;

@@ -24,12 +24,12 @@ use crate::access::principal::Tenant;
 use crate::access::request_log::RequestLog;
 use crate::access::signed_link::Links;
 use crate::access::source::Sources;
-use crate::enrichment::Enrichment;
-use crate::ports::group_rules::GroupRules;
-use crate::ports::id_minter::IdMinter;
-use crate::ports::{BudgetLane, ClickSpool, HaltedParts, OwnShards, RawClicks};
+use crate::group_rules::GroupRules;
+use crate::id_minter::IdMinter;
 use crate::problem::{Problem, ProblemKind};
 use crate::recent_clicks::RecentClicks;
+use clicktally_capture::enrichment::Enrichment;
+use clicktally_ports::{BudgetLane, ClickSpool, HaltedParts, OwnShards, RawClicks};
 
 /// Those roles of this node that have routes of their own. Every node answers the other routes: health, metrics,
 /// members, campaigns.

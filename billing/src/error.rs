@@ -3,7 +3,7 @@
 use clicktally_archive_file::FileError;
 use clicktally_database::{DatabaseError, Day, NotADay};
 use clicktally_proto::click_log::LogError;
-use clicktally_proto::next_move::NextMove;
+use clicktally_proto::next_move::{Failure, NextMove};
 use thiserror::Error;
 
 use crate::period::NotAPeriod;
@@ -135,6 +135,12 @@ pub enum BillingError {
     TermsRewritten { campaign_id: i64, revision: i64 },
     #[error("a worker thread ended early: {0}")]
     Worker(String),
+}
+
+impl Failure for BillingError {
+    fn next_move(&self) -> NextMove {
+        BillingError::next_move(self)
+    }
 }
 
 impl BillingError {

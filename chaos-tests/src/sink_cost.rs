@@ -11,12 +11,12 @@ use anyhow::Context;
 use clap::Parser;
 use clicktally_database::{AdvisoryLock, Database};
 use clicktally_embedded::{Postgres, PostgresOptions};
-use clicktally_node::tools::bench::cpu_time;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::counts::cell_counts::{CellId, CellKey};
 use clicktally_proto::counts::dimensions::{Dimension, Dimensions};
 use clicktally_proto::counts::window_count::{WindowCount, WindowState};
 use clicktally_proto::event_time::Minute;
+use clicktally_runtime::cpu_time;
 use comfy_table::Table;
 use serde::Serialize;
 

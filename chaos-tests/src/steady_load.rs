@@ -1,7 +1,7 @@
 //! The clicks that arrive while something else is measured.
 
+use clicktally_agent::load::LoadOptions;
 use clicktally_chaos::trial_load::load_options;
-use clicktally_node::tools::load::LoadOptions;
 
 use crate::services::Services;
 

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use anyhow::Context;
+use clicktally_agent::load::{LoadSummary, run};
 use clicktally_chaos::click_audit::ClickAudit;
 use clicktally_chaos::trial_load::{LoadTarget, TrialLoad, load_options};
-use clicktally_node::tools::load::{LoadSummary, run};
 use tempfile::TempDir;
 use tokio::sync::{Semaphore, SemaphorePermit};
 

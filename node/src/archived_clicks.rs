@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clicktally_api::ports::{RawClicks, RawCounts};
 use clicktally_billing::archive::{ArchiveStore, wait_until_archived};
 use clicktally_billing::search::count_chosen;
 use clicktally_database::Database;
 use clicktally_database::billing::ArchivedStream;
+use clicktally_ports::{RawClicks, RawCounts};
 use clicktally_proto::click::click_rule::RawQuestion;
 use clicktally_proto::click_log::ClickLog;
 use clicktally_proto::event_time::UnixMillis;

@@ -1,33 +1,13 @@
-//! One member of a clicktally cluster: the actors, their shells to Kafka, Raft and PostgreSQL, and the command line.
-//!
-//! The modules are in data-path order.
+//! The server: it gives the stream a configuration, listeners, a spool, and the jobs that need PostgreSQL.
 
 pub mod config;
 
-pub mod actor_threads;
-pub mod archived_clicks;
-pub mod archived_log;
-pub mod halts;
-pub mod log_clock;
-pub mod retry;
-pub mod whole_file;
-
+pub mod interface;
 pub mod spool;
 
-pub mod shard;
+pub mod archived_clicks;
+pub mod archived_log;
 
-pub mod sink;
+pub mod jobs;
 
-pub mod budget;
-
-pub mod verdicts;
-
-pub mod duties;
-
-pub mod interface;
-
-pub mod cluster;
-
-pub mod tools;
-
-pub mod cli;
+pub mod server;

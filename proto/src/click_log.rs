@@ -8,7 +8,7 @@ use thiserror::Error;
 use crate::event_time::UnixMillis;
 use crate::identity::log_id::LogId;
 use crate::identity::shard_key::ShardId;
-use crate::next_move::NextMove;
+use crate::next_move::{Failure, NextMove};
 
 pub const RAW_CLICKS: &str = "raw_clicks";
 pub const WINDOW_COUNTS: &str = "window_counts";
@@ -63,6 +63,12 @@ pub enum LogError {
     /// The same call fails again until an operator acts.
     #[error("the log refused: {0}")]
     Fatal(String),
+}
+
+impl Failure for LogError {
+    fn next_move(&self) -> NextMove {
+        LogError::next_move(self)
+    }
 }
 
 impl LogError {

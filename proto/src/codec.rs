@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 
-use crate::fault::{Mutant, is_broken};
+use crate::fault::is_broken;
 
 pub const CODEC_VERSION: u8 = 2;
 /// Read, and no longer written. Its checksum does not cover the version.
@@ -73,7 +73,7 @@ pub fn decode<T: DeserializeOwned>(frame: &[u8]) -> Result<T, CodecError> {
         return Err(CodecError::Short(frame.len()));
     };
     let version = header[0];
-    if header[1..] != checksum(version, payload).to_le_bytes() && !is_broken(Mutant::ChecksumUnchecked) {
+    if header[1..] != checksum(version, payload).to_le_bytes() && !is_broken("checksum-unchecked") {
         return Err(CodecError::Checksum);
     }
     if ![VERSION_UNCHECKED, CODEC_VERSION].contains(&version) {

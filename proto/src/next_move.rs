@@ -14,3 +14,8 @@ pub enum NextMove {
     /// Continuing would harm data or money. Stop this component, report it loudly, and wait for an operator.
     Halt,
 }
+
+/// Gives the `next_move()` of an error type to code that handles several types alike.
+pub trait Failure: std::fmt::Display {
+    fn next_move(&self) -> NextMove;
+}

@@ -8,7 +8,7 @@ use std::num::NonZeroU32;
 use serde::{Deserialize, Serialize};
 
 use crate::event_time::Minute;
-use crate::fault::{Mutant, is_broken};
+use crate::fault::is_broken;
 use crate::lease::LeaseCharge;
 use crate::limits::PRICE_MICROS_MAX;
 use crate::money::Micros;
@@ -43,7 +43,7 @@ impl SignedPrice {
 /// What a click costs. The campaign's price is the most that its advertiser has agreed to pay.
 pub fn click_price(signed: Option<SignedPrice>, campaign_micros: Micros) -> Micros {
     match signed {
-        Some(signed) if is_broken(Mutant::SignedPriceUncapped) => signed.micros(),
+        Some(signed) if is_broken("signed-price-uncapped") => signed.micros(),
         Some(signed) => signed.micros().min(campaign_micros),
         None => campaign_micros,
     }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::event_time::UnixMillis;
-use crate::fault::{Mutant, is_broken};
+use crate::fault::is_broken;
 use crate::limits::{REASON_BYTES_MAX, WHO_BYTES_MAX};
 
 /// The classes of the Media Rating Council.
@@ -126,7 +126,7 @@ impl Verdict {
 
     /// The verdict on a click that ranks highest counts. If two rank alike, the later one in the log does.
     pub fn rank(tier: VerdictTier, decided_at_ms: UnixMillis) -> (VerdictTier, UnixMillis) {
-        let tier = if is_broken(Mutant::VerdictTierIgnored) { VerdictTier::Unspecified } else { tier };
+        let tier = if is_broken("verdict-tier-ignored") { VerdictTier::Unspecified } else { tier };
         (tier, decided_at_ms)
     }
 }

@@ -6,8 +6,6 @@
 //!
 //! From the disk upwards; each room uses only those above it.
 
-pub mod metrics_registry;
-
 pub mod blocking;
 mod fail_stop;
 mod raft_metrics;

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use clicktally_proto::identity::shard_key::GroupId;
 use prometheus::{Histogram, HistogramOpts, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 
-use crate::metrics_registry::{FIXED, clamped, registered};
+use clicktally_metrics::{FIXED, clamped, registered};
 use clicktally_state::limits::HeldState;
 
 pub(crate) static METRICS: LazyLock<RaftMetrics> = LazyLock::new(RaftMetrics::register);

@@ -12,7 +12,7 @@ use std::time::Duration;
 use axum::serve::Listener;
 use clicktally_proto::clock::Clock;
 use clicktally_proto::codec;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::GroupId;
 use futures::future::join_all;
@@ -305,7 +305,7 @@ fn must_found(
                 return Err(OpenError::Wiped { group: group.0, acknowledged });
             }
             (Some(acknowledged), Some(last))
-                if acknowledged > last && !is_outdated && !is_broken(Mutant::LogLostIgnored) =>
+                if acknowledged > last && !is_outdated && !is_broken("log-lost-ignored") =>
             {
                 return Err(OpenError::LogLost { group: group.0, acknowledged, last });
             }
@@ -441,7 +441,7 @@ async fn tend(
         upkeep.bytes_then = appended;
         core.raft.trigger().snapshot().await.map_err(|e| e.to_string())?;
     }
-    if is_broken(Mutant::PurgeBeyondSnapshot)
+    if is_broken("purge-beyond-snapshot")
         && let Some(upto) = applied
     {
         core.raft.trigger().purge_log(upto).await.map_err(|e| e.to_string())?;

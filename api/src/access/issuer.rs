@@ -12,7 +12,7 @@ use super::access_file::IssuerRecord;
 use super::principal::{Principal, UNNAMED};
 use super::ring_verifier::{ALGORITHMS, install};
 use super::role::Grant;
-use crate::text_forms::json_scalar::Scalar;
+use clicktally_capture::json_scalar::Scalar;
 
 /// How far the clocks of an issuer and of this node may differ.
 const LEEWAY_S: u64 = 60;

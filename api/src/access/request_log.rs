@@ -6,8 +6,8 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use clicktally_database::audit::AuditedRequest;
+use clicktally_metrics::{FIXED, registered};
 use clicktally_proto::clock::Clock;
-use clicktally_raft_store::metrics_registry::{FIXED, registered};
 use prometheus::IntCounter;
 use tokio::sync::mpsc;
 

@@ -2,7 +2,7 @@
 
 use clicktally_proto::identity::ids::AdvertiserId;
 
-use crate::text_forms::json_scalar::text_id;
+use clicktally_capture::json_scalar::text_id;
 
 /// What a caller may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,21 +5,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use axum::http::{HeaderMap, header};
+use clicktally_capture::source_name::{ANONYMOUS, is_source_name};
 use subtle::ConstantTimeEq;
 
 use super::principal::{Principal, UNNAMED};
 use crate::problem::{Problem, ProblemKind};
 
-/// The source of every caller when no tokens are configured.
-pub const ANONYMOUS: &str = "anonymous";
-
 /// The source of all clicks by links. So a link that was signed again with a new key is still the same click.
 pub(crate) const SIGNED_LINK: &str = "signed link";
-
-/// Whether a source may be called so.
-pub fn is_source_name(text: &str) -> bool {
-    (1..=64).contains(&text.len()) && !text.chars().any(char::is_control)
-}
 
 /// The source of a caller that has passed the gate. It must not share its event ids with others.
 pub(crate) fn source_of(Principal { name, .. }: &Principal) -> Result<&str, Problem> {

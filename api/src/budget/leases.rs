@@ -22,8 +22,8 @@ use crate::request::body_bytes::BodyBytes;
 use crate::request::idempotency::idempotency_key;
 use crate::request::path_text::PathText;
 use crate::state::ApiState;
-use crate::text_forms::json_scalar::{Scalar, text_id};
 use crate::text_forms::money_body::MoneyBody;
+use clicktally_capture::json_scalar::{Scalar, text_id};
 
 const LIFE_S_DEFAULT: u64 = 30;
 

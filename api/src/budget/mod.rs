@@ -1,7 +1,7 @@
 //! Budget checks by HTTP: "may I show this campaign?", asked before every impression. And leases: parts of a budget
 //! that one ad server may spend.
 //!
-//! *Reads* the answers of a [`crate::ports::BudgetLane`]. *Promises*: an answer that is late, missing or expired is
+//! *Reads* the answers of a [`clicktally_ports::BudgetLane`]. *Promises*: an answer that is late, missing or expired is
 //! sent as *pause*, by the one function [`clicktally_budget::close`].
 
 pub mod check_metrics;

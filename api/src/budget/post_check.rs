@@ -22,8 +22,8 @@ use super::risk_body::RiskBody;
 use crate::problem::Problem;
 use crate::request::body_bytes::BodyBytes;
 use crate::state::ApiState;
-use crate::text_forms::json_scalar::Scalar;
 use crate::text_forms::money_body::MoneyBody;
+use clicktally_capture::json_scalar::Scalar;
 use clicktally_proto::text::time::format_time;
 
 #[derive(Debug, Default, Deserialize, ToSchema)]

@@ -19,8 +19,8 @@ use crate::catalogue::campaign_view::unknown;
 use crate::problem::Problem;
 use crate::request::path_text::PathText;
 use crate::state::ApiState;
-use crate::text_forms::json_scalar::text_id;
 use crate::text_forms::money_body::MoneyBody;
+use clicktally_capture::json_scalar::text_id;
 
 /// Amounts are those of the stream. Invoices come from the nightly batch.
 #[derive(Debug, Serialize, ToSchema)]

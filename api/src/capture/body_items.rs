@@ -2,13 +2,11 @@
 //!
 //! [`IncomingClick::read`] reads every item, so a click is taken or refused alike in every form.
 
+use clicktally_capture::limits::ITEMS_MAX;
 use clicktally_proto::click::json_object::JsonError;
 
-use super::click_fields::IncomingClick;
 use crate::request::json_items::{BodyError, cut_items};
-
-/// The most clicks one request may carry.
-pub const ITEMS_MAX: usize = 1_000;
+use clicktally_capture::click_fields::IncomingClick;
 
 /// One click as sent, or why the item is not a click.
 pub type Item = Result<IncomingClick, JsonError>;

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use clicktally_raft_store::metrics_registry::{FIXED, registered};
+use clicktally_metrics::{FIXED, registered};
 use prometheus::{IntCounter, IntCounterVec, Opts};
 
 /// `outcome`: accepted, invalid, unavailable, expired (of a signed link).

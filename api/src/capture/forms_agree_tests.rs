@@ -4,9 +4,9 @@ use clicktally_proto::click::view::decode_record;
 use clicktally_proto::identity::shard_key::Partitioner;
 use proptest::prelude::*;
 
-use super::arrival::Arrival;
 use super::body_items::read_items;
-use super::click_fields::{ClickRefusal, check};
+use clicktally_capture::arrival::Arrival;
+use clicktally_capture::click_fields::{ClickRefusal, check};
 
 const NOW_S: u64 = 1_700_000_000;
 

@@ -5,12 +5,9 @@
 //! written. *On restart* nothing is lost, because no click is held in memory alone.
 
 pub mod ack;
-pub mod arrival;
 pub mod body_items;
 pub mod capture_metrics;
-pub mod click_fields;
 pub mod price_token;
-pub mod records;
 
 pub mod post_clicks;
 

@@ -15,22 +15,23 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::ack::Ack;
-use super::arrival::Arrival;
 use super::body_items::{Item, read_items};
 use super::capture_metrics::{CAPTURE_CLICKS, CAPTURE_DUPLICATES};
-use super::click_fields::{CampaignOf, ClickRefusal, IncomingClick, check};
 use super::price_token::with_checked_price;
-use super::records::pack;
 use crate::access::client_address::client_address;
 use crate::access::principal::Principal;
 use crate::access::signed_link::LinkKeys;
-use crate::access::source::{ANONYMOUS, source_of};
-use crate::ports::id_minter::IdMinter;
+use crate::access::source::source_of;
+use crate::id_minter::IdMinter;
 use crate::problem::{ItemError, Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::json_items::is_ndjson;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
+use clicktally_capture::arrival::Arrival;
+use clicktally_capture::click_fields::{CampaignOf, ClickRefusal, IncomingClick, check};
+use clicktally_capture::records::pack;
+use clicktally_capture::source_name::ANONYMOUS;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Captured {

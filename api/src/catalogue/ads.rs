@@ -25,7 +25,7 @@ use crate::request::json_items::{cut_items, is_ndjson};
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
-use crate::text_forms::json_scalar::{Scalar, text_id};
+use clicktally_capture::json_scalar::{Scalar, text_id};
 
 /// The most ads of one request.
 pub const ITEMS_MAX: usize = 10_000;

@@ -25,7 +25,7 @@ use crate::request::idempotency::idempotency_key;
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
-use crate::text_forms::json_scalar::{Scalar, text_id};
+use clicktally_capture::json_scalar::{Scalar, text_id};
 
 #[derive(Debug, Clone, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

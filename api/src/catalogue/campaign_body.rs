@@ -15,8 +15,8 @@ use utoipa::ToSchema;
 
 use super::delivery_body::DeliveryBody;
 use super::fields::{own_id, own_name};
-use crate::text_forms::json_scalar::{Scalar, text_id};
 use crate::text_forms::money_body::MoneyBody;
+use clicktally_capture::json_scalar::{Scalar, text_id};
 use clicktally_proto::text::time::{format_time, parse_time};
 
 /// The terms of a campaign. Strings and amounts have upper limits, so that they can be stored and summed.

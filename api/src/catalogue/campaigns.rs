@@ -27,7 +27,7 @@ use crate::request::idempotency::idempotency_key;
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
-use crate::text_forms::json_scalar::text_id;
+use clicktally_capture::json_scalar::text_id;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct CampaignPage {

@@ -21,7 +21,7 @@ use crate::problem::{Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::path_text::PathText;
 use crate::state::ApiState;
-use crate::text_forms::json_scalar::text_id;
+use clicktally_capture::json_scalar::text_id;
 
 /// Invoices show both on each line of the campaign. One that is null, empty or left out is not shown.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]

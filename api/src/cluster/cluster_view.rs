@@ -20,8 +20,8 @@ use clicktally_state::voters::{every_build_replaces_voters, owes_vote};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::ports::{HaltedPart, OwnShard};
 use crate::state::ApiState;
+use clicktally_ports::{HaltedPart, OwnShard};
 use clicktally_proto::text::time::format_time;
 
 #[derive(Debug, Serialize, ToSchema)]

@@ -23,9 +23,9 @@ use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
 use crate::text_forms::exact_number::ExactNumber;
-use crate::text_forms::json_scalar::text_id;
 use crate::text_forms::money_body::MoneyBody;
 use crate::text_forms::query_parameters::{refuse_unknown, whole_number};
+use clicktally_capture::json_scalar::text_id;
 
 const PAGE_ITEMS_MAX: u32 = 1_000;
 

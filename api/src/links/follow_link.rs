@@ -17,14 +17,14 @@ use clicktally_proto::click::record::Click;
 use crate::access::client_address::client_address;
 use crate::access::signed_link::SignedLink;
 use crate::access::source::SIGNED_LINK;
-use crate::capture::arrival::Arrival;
-use crate::capture::click_fields::{ClickRefusal, IncomingClick, check};
 use crate::capture::post_clicks::{count, is_prefetch};
 use crate::capture::price_token::with_checked_price;
-use crate::capture::records::pack;
 use crate::problem::{Problem, ProblemKind};
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
+use clicktally_capture::arrival::Arrival;
+use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check};
+use clicktally_capture::records::pack;
 
 /// How long a browser waits for the log.
 const PATIENCE: Duration = Duration::from_millis(500);

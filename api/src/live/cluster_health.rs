@@ -7,7 +7,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::cluster::cluster_view::{ClusterView, GroupStatus, MemberStatus, ShardStatus};
-use crate::ports::HaltedPart;
+use clicktally_ports::HaltedPart;
 
 /// A larger cluster shows the shards that are furthest behind.
 pub const SHARDS_SHOWN_MAX: usize = 256;

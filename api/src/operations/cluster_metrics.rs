@@ -5,9 +5,9 @@
 
 use std::sync::LazyLock;
 
+use clicktally_metrics::{FIXED, clamped, registered};
 use clicktally_proto::checkpoint::OutcomeCounts;
 use clicktally_proto::identity::shard_key::{GroupId, ShardId};
-use clicktally_raft_store::metrics_registry::{FIXED, clamped, registered};
 use prometheus::{GaugeVec, IntGaugeVec, Opts};
 
 use crate::cluster::hot_keys::HotKeys;

@@ -30,8 +30,8 @@ use crate::problem::Problem;
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
-use crate::text_forms::json_scalar::text_id;
 use crate::text_forms::money_body::MoneyBody;
+use clicktally_capture::json_scalar::text_id;
 use clicktally_proto::text::time::format_time;
 
 #[derive(Debug, Serialize, ToSchema)]

@@ -7,9 +7,9 @@ use clicktally_proto::identity::ids::AdId;
 
 use super::minute_range::MinuteRange;
 use crate::access::principal::Tenant;
-use crate::ports::RawCounts;
 use crate::problem::{Problem, ProblemKind};
 use crate::state::ApiState;
+use clicktally_ports::RawCounts;
 
 /// A question that takes longer is given up.
 const DEADLINE: Duration = Duration::from_secs(60);

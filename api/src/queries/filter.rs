@@ -7,8 +7,8 @@ use clicktally_proto::counts::dimensions::{Dimension, DimensionFilter, FilterErr
 use ipnet::IpNet;
 use thiserror::Error;
 
-use crate::enrichment::{BROWSERS, OPERATING_SYSTEMS, is_browser, runs_on};
 use crate::text_forms::query_parameters::Parameters;
+use clicktally_capture::enrichment::{BROWSERS, OPERATING_SYSTEMS, is_browser, runs_on};
 
 /// The parameters that choose clicks.
 pub const FILTERS: [&str; 7] = [

@@ -14,8 +14,8 @@ use crate::catalogue::time_zone::{local_time_over, zone_of};
 use crate::queries::filter::{ClickFilter, FILTERS, filter_of};
 use crate::queries::finality::only_complete;
 use crate::queries::minute_range::{MinuteRange, RangeError, aligned};
-use crate::text_forms::json_scalar::text_id;
 use crate::text_forms::query_parameters::{Parameters, refuse_unknown, whole_number};
+use clicktally_capture::json_scalar::text_id;
 
 pub const ROWS_DEFAULT: u32 = 1_000;
 pub const ROWS_MAX: u32 = 10_000;

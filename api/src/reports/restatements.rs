@@ -24,9 +24,9 @@ use crate::queries::minute_range::{RANGE_MINUTES_MAX, RangeError, aligned};
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
-use crate::text_forms::json_scalar::text_id;
 use crate::text_forms::money_body::MoneyBody;
 use crate::text_forms::query_parameters::{Parameters, refuse_unknown};
+use clicktally_capture::json_scalar::text_id;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Restatements {

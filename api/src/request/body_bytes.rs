@@ -7,15 +7,13 @@ use std::time::Duration;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{FromRequest, Request};
 use axum::http::{HeaderMap, header};
+use clicktally_capture::limits::BODY_BYTES_MAX;
 use flate2::read::MultiGzDecoder;
 use futures::StreamExt;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout_at;
 
 use crate::problem::{Problem, ProblemKind};
-
-/// The most bytes of a body, as sent and decompressed: a small body must not become a very large one.
-pub const BODY_BYTES_MAX: usize = 1024 * 1024;
 
 /// How long a body may take at most.
 pub const BODY_DEADLINE: Duration = Duration::from_secs(10);

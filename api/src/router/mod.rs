@@ -17,10 +17,10 @@ use crate::access::role::Caller;
 use crate::document::document;
 use crate::live::shared_look::SharedLook;
 use crate::problem::{Problem, ProblemKind};
-use crate::request::body_bytes::BODY_BYTES_MAX;
 use crate::request::trace_context::follow_trace;
 use crate::routes::{Audit, NodeRole, ROUTES, Route};
 use crate::state::ApiState;
+use clicktally_capture::limits::BODY_BYTES_MAX;
 
 /// The most of a path that an error repeats.
 const PATH_CHARS_SHOWN: usize = 200;

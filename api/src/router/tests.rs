@@ -33,13 +33,13 @@ use crate::access::heavy_reads::HeavyReads;
 use crate::access::request_log::RequestLog;
 use crate::access::role::Grant;
 use crate::access::source::Sources;
-use crate::enrichment::Enrichment;
-use crate::ports::group_rules::GroupRules;
-use crate::ports::id_minter::IdMinter;
-use crate::ports::{
+use crate::group_rules::GroupRules;
+use crate::id_minter::IdMinter;
+use crate::state::Roles;
+use clicktally_capture::enrichment::Enrichment;
+use clicktally_ports::{
     AtRisk, BudgetLane, ClickSpool, HaltedPart, HaltedParts, OwnShard, OwnShards, RawClicks, RawCounts,
 };
-use crate::state::Roles;
 
 /// A node that owns nothing, with a log that is not there.
 struct Nothing;

@@ -9,7 +9,7 @@ use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::{KnownFormat, ObjectBuilder, OneOfBuilder, Schema, SchemaFormat, Type};
 use utoipa::{PartialSchema, ToSchema};
 
-use super::json_scalar::Scalar;
+use clicktally_capture::json_scalar::Scalar;
 
 /// 2^53 − 1. Every whole number up to this is exact in a 64-bit float.
 pub const EXACT_IN_A_FLOAT_MAX: u64 = (1 << 53) - 1;

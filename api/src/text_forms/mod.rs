@@ -1,6 +1,5 @@
 //! How ids, numbers, money and query parameters look in requests and answers. Pure.
 
 pub mod exact_number;
-pub mod json_scalar;
 pub mod money_body;
 pub mod query_parameters;

@@ -17,7 +17,7 @@ use crate::problem::{ItemError, Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::json_items::{cut_items, is_ndjson};
 use crate::state::ApiState;
-use crate::text_forms::json_scalar::Scalar;
+use clicktally_capture::json_scalar::Scalar;
 
 /// The most verdicts of one request.
 const ITEMS_MAX: usize = 10_000;

@@ -2,7 +2,7 @@
 
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::cluster_id::ClusterId;
-use clicktally_proto::next_move::NextMove;
+use clicktally_proto::next_move::{Failure, NextMove};
 use clicktally_proto::text::time::format_time;
 use thiserror::Error;
 
@@ -81,6 +81,12 @@ impl From<sqlx::Error> for DatabaseError {
 /// The server's own words. The driver would add a line number of the server's source code.
 fn reason_of(error: &sqlx::Error) -> String {
     error.as_database_error().map_or_else(|| error.to_string(), |refusal| refusal.message().to_owned())
+}
+
+impl Failure for DatabaseError {
+    fn next_move(&self) -> NextMove {
+        DatabaseError::next_move(self)
+    }
 }
 
 impl DatabaseError {

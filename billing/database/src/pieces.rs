@@ -3,7 +3,7 @@
 //! All rows are offered at once. If PostgreSQL refuses a row, both halves are offered, and so on, until each refused
 //! row is alone. One refused row among 50,000 costs 17 more offers.
 
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 
 use crate::error::DatabaseError;
 
@@ -30,7 +30,7 @@ impl<'r, R> Pieces<'r, R> {
     /// # Errors
     /// The same error, unless it is about a row.
     pub fn refuse(&mut self, piece: &'r [R], error: DatabaseError) -> Result<(), DatabaseError> {
-        if !error.refuses_a_row() || is_broken(Mutant::RefusedRowStopsAll) {
+        if !error.refuses_a_row() || is_broken("refused-row-stops-all") {
             return Err(error);
         }
         if let [row] = piece {

@@ -3,7 +3,7 @@
 
 use clicktally_database::billing::{BilledByCampaign, LocalDayAmount, SettledLine, Usage};
 use clicktally_database::{DatabaseError, Day};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 
 use super::bill_hash::bill_hash;
 use crate::bill::{Bill, BilledUsage, TermsTimeline, bill};
@@ -48,7 +48,7 @@ impl UnbilledDay<'_> {
         let documents =
             InvoiceBuilder::new(self.day, self.revision, terms).billed(&billed).settled(&self.settled).build()?;
         let sha256 = bill_hash(self.manifest_sha256, &billed, terms);
-        let is_unchanged = self.settled_bill == Some(sha256.as_str()) && !is_broken(Mutant::RerunRepeats);
+        let is_unchanged = self.settled_bill == Some(sha256.as_str()) && !is_broken("rerun-repeats");
         if let Some(document) = documents.first().filter(|_| is_unchanged) {
             let detail = format!(
                 "final documents that differ from the bill they were made of: they need {}",

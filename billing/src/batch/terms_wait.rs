@@ -6,7 +6,7 @@ use clicktally_database::Database;
 use clicktally_database::catalog::{TermsExport, exports};
 use clicktally_database::notifications::Channel;
 use clicktally_proto::event_time::{EventTimeRules, UnixMillis};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 
 use crate::error::BillingError;
 
@@ -39,13 +39,13 @@ impl ExportedTerms {
         }
         let is_whole = exports.len() == usize::from(groups);
         let max_ahead_ms =
-            if is_broken(Mutant::AheadBoundOfBatch) { EventTimeRules::default().max_ahead_ms } else { max_ahead_ms };
+            if is_broken("ahead-bound-of-batch") { EventTimeRules::default().max_ahead_ms } else { max_ahead_ms };
         Ok(complete_to_ms.filter(|_| is_whole).map(|complete_to_ms| ExportedTerms { complete_to_ms, max_ahead_ms }))
     }
 
     /// PostgreSQL has every price that was in force before `until_ms`.
     pub fn cover(&self, until_ms: UnixMillis) -> bool {
-        self.complete_to_ms >= until_ms || is_broken(Mutant::TermsNotAwaited)
+        self.complete_to_ms >= until_ms || is_broken("terms-not-awaited")
     }
 }
 

@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use clicktally_database::billing::{BilledByCampaign, BilledElsewhere, LocalDayAmount, Usage};
 use clicktally_database::catalog::Terms;
 use clicktally_proto::delivery::LocalDay;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::limits::BUDGET_MICROS_MAX;
 use clicktally_proto::money::{Currency, Micros, price_of};
 use clicktally_proto::signed_price::{SignedPrice, click_price};
@@ -97,7 +97,7 @@ pub fn bill(
         let budget = (usage.campaign_id, agreed.currency);
         let here = billed_here.entry(budget).or_default();
         let elsewhere = billed_elsewhere.get(&budget);
-        let elsewhere = elsewhere.filter(|_| !is_broken(Mutant::BudgetPerDay));
+        let elsewhere = elsewhere.filter(|_| !is_broken("budget-per-day"));
         let left_micros = budget_left(agreed, terms, elsewhere, here.amount_micros).min(day_left(
             agreed,
             usage.local_day,
@@ -128,7 +128,7 @@ pub fn bill(
 
 /// A signed price that is not below that of the terms changes nothing, so its clicks join those without one.
 fn capped(usage: Usage, terms: &TermsTimeline) -> Usage {
-    let agreed = terms.get(usage.campaign_id, usage.terms_revision).filter(|_| !is_broken(Mutant::SignedPriceUnbilled));
+    let agreed = terms.get(usage.campaign_id, usage.terms_revision).filter(|_| !is_broken("signed-price-unbilled"));
     let is_lower = |signed: &SignedPrice| agreed.is_some_and(|agreed| signed.micros() < agreed.cost_per_click_micros);
     Usage { signed_price: usage.signed_price.filter(is_lower), ..usage }
 }
@@ -163,7 +163,7 @@ fn budget_left(
     let (earlier_micros, later) = elsewhere.map_or((0, &[][..]), |billed| (billed.earlier_micros, &billed.later));
     assert!(earlier_micros >= 0, "documents of other days bill nothing or something, or the budget would grow");
     let mut billed_micros = earlier_micros.saturating_add(here_micros);
-    let in_force = if is_broken(Mutant::RerunRefunds) { terms.newest(agreed.campaign_id) } else { Some(agreed) };
+    let in_force = if is_broken("rerun-refunds") { terms.newest(agreed.campaign_id) } else { Some(agreed) };
     let mut left_micros = in_force.map_or(0, budget_of).saturating_sub(billed_micros);
     for (revision, amount_micros) in later.iter().filter(|(_, amount_micros)| *amount_micros > 0) {
         billed_micros = billed_micros.saturating_add(*amount_micros);
@@ -183,10 +183,10 @@ fn day_left(
     here: &BilledHere,
 ) -> Micros {
     let daily_budget = agreed.delivery.as_ref().and_then(|delivery| delivery.daily_budget_micros);
-    let daily_budget = daily_budget.filter(|_| !is_broken(Mutant::DailyBudgetUnbilled));
+    let daily_budget = daily_budget.filter(|_| !is_broken("daily-budget-unbilled"));
     let Some(daily_budget) = daily_budget else { return Micros::MAX };
     let local_day = local_day.expect("usage under terms with a delivery is that of a local day");
-    let elsewhere = elsewhere.filter(|_| !is_broken(Mutant::LocalDayBilledTwice));
+    let elsewhere = elsewhere.filter(|_| !is_broken("local-day-billed-twice"));
     let of_neighbours = elsewhere.and_then(|billed| billed.local_days.get(&local_day)).copied().unwrap_or(0);
     let of_this_day = here.local_days.get(&local_day).copied().unwrap_or(0);
     daily_budget.saturating_sub(of_neighbours).saturating_sub(of_this_day).max(0)

@@ -6,7 +6,7 @@ use clicktally_database::Day;
 use clicktally_database::billing::LocalDaySpan;
 use clicktally_database::catalog::Terms;
 use clicktally_proto::event_time::Minute;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::money::Micros;
 
 /// Clicks of the campaign with event times in `[from_ms, to_ms)` fall under `revision`.
@@ -27,7 +27,7 @@ impl TermsInterval {
     /// The rule that the batch's SQL restates.
     pub fn holds(&self, event_time_ms: u64, arrival_ms: u64) -> bool {
         let is_agreed =
-            event_time_ms >= self.agreed_ms || arrival_ms >= self.agreed_ms || is_broken(Mutant::FirstTermsCoverAll);
+            event_time_ms >= self.agreed_ms || arrival_ms >= self.agreed_ms || is_broken("first-terms-cover-all");
         (self.from_ms..self.to_ms).contains(&event_time_ms) && is_agreed
     }
 }
@@ -90,7 +90,7 @@ impl TermsTimeline {
 }
 
 fn intervals_of(campaign_id: i64, revisions: &BTreeMap<i64, Terms>) -> Vec<TermsInterval> {
-    let shift_ms = u64::from(is_broken(Mutant::PriceIntervalShifted));
+    let shift_ms = u64::from(is_broken("price-interval-shifted"));
     let mut starts: Vec<(u64, i64)> =
         revisions.values().map(|term| (term.effective_from_ms + shift_ms, term.revision)).collect();
     starts.sort_unstable();

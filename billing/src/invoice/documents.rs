@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clicktally_database::Day;
 use clicktally_database::billing::{LineKey, SettledLine};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::money::{Currency, Micros};
 use clicktally_proto::signed_price::{SignedPrice, click_price};
 
@@ -102,7 +102,7 @@ impl<'a> InvoiceBuilder<'a> {
             };
             if let Some(line) = self.line(key, terms)? {
                 let mut owed = (terms.advertiser_id, terms.currency);
-                if is_broken(Mutant::CurrenciesMixed) {
+                if is_broken("currencies-mixed") {
                     owed.1 =
                         by_advertiser.keys().find(|(advertiser, _)| *advertiser == owed.0).map_or(owed.1, |key| key.1);
                 }
@@ -131,7 +131,7 @@ impl<'a> InvoiceBuilder<'a> {
         );
         let wanted_clicks = wanted.map_or(Ok(0), |w| bigint(w.billed_clicks, "clicks"))?;
         let unbilled_clicks = wanted.map_or(Ok(0), |w| bigint(w.usage.clicks - w.billed_clicks, "clicks"))?;
-        let settled_clicks = if is_broken(Mutant::SettledForgotten) { 0 } else { settled.map_or(0, |s| s.clicks) };
+        let settled_clicks = if is_broken("settled-forgotten") { 0 } else { settled.map_or(0, |s| s.clicks) };
         let clicks = wanted_clicks.checked_sub(settled_clicks).ok_or(BillingError::Overflow("an invoice line"))?;
         if clicks == 0 && (settled.is_some() || unbilled_clicks == 0) {
             return Ok(None);

@@ -5,7 +5,7 @@ use std::fmt;
 use clicktally_database::Day;
 use clicktally_database::billing::{NewestRun, ReconciledRun};
 use clicktally_proto::event_time::UnixMillis;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 
 /// What is known of a day that is to become final.
 #[derive(Debug, Clone, Copy)]
@@ -76,7 +76,7 @@ impl fmt::Display for NotReady {
 
 /// Everything that the day lacks; empty for a day that is ready.
 pub fn missing(facts: &DayFacts<'_>) -> Vec<NotReady> {
-    let lateness_ms = if is_broken(Mutant::FinalTooEarly) { 0 } else { facts.lateness_ms };
+    let lateness_ms = if is_broken("final-too-early") { 0 } else { facts.lateness_ms };
     let complete_at_ms = facts.day.end_ms().saturating_add(lateness_ms);
     let mut missing = Vec::new();
     if facts.now_ms < complete_at_ms {
@@ -87,11 +87,11 @@ pub fn missing(facts: &DayFacts<'_>) -> Vec<NotReady> {
     // A reconciliation of an earlier run, or of another bill, says nothing about this one.
     let compares_this_run = |reconciled: &&ReconciledRun| {
         let is_same = reconciled.revision == facts.run.revision && reconciled.bill_sha256 == facts.run.bill_sha256;
-        is_same || is_broken(Mutant::ReconciledUnchecked)
+        is_same || is_broken("reconciled-unchecked")
     };
     match facts.reconciled.filter(compares_this_run) {
         None => missing.push(NotReady::NotReconciled),
-        Some(reconciled) if reconciled.pages && !is_broken(Mutant::PageIgnored) => {
+        Some(reconciled) if reconciled.pages && !is_broken("page-ignored") => {
             missing.push(NotReady::Unexplained {
                 clicks: reconciled.unexplained,
                 of: reconciled.batch_clicks,
@@ -100,7 +100,7 @@ pub fn missing(facts: &DayFacts<'_>) -> Vec<NotReady> {
         }
         Some(reconciled) => {
             let is_early = reconciled.reconciled_at_ms < complete_at_ms && facts.now_ms >= complete_at_ms;
-            if is_early && !is_broken(Mutant::ReconciledEarly) {
+            if is_early && !is_broken("reconciled-early") {
                 missing.push(NotReady::ReconciledTooEarly);
             }
         }

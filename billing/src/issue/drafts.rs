@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use clicktally_database::DatabaseError;
 use clicktally_database::billing::{CampaignActivity, OpenLine};
 use clicktally_forms::{Clicks, Line};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::money::Micros;
 
 use crate::error::{BillingError, unsigned};
@@ -71,8 +71,8 @@ pub fn drafts(period: Period, open: &[OpenLine], activity: &[CampaignActivity]) 
         };
         match (clicks.cmp(&0), key.corrects) {
             (Ordering::Equal, _) => {}
-            (Ordering::Greater, Some(_)) if is_broken(Mutant::LateClicksUnbilled) => {}
-            (Ordering::Less, Some(_)) if is_broken(Mutant::CreditUnsent) => {}
+            (Ordering::Greater, Some(_)) if is_broken("late-clicks-unbilled") => {}
+            (Ordering::Less, Some(_)) if is_broken("credit-unsent") => {}
             (Ordering::Greater, corrects) => {
                 invoice.push(line(corrects.map(late_cause)));
             }

@@ -7,7 +7,7 @@ use chrono_tz::Tz;
 use clicktally_database::billing::{BooksEvidence, CampaignActivity, Debtor, NewEntry, NewInvoice, OpenLine};
 use clicktally_database::catalog::Advertiser;
 use clicktally_forms::{Evidence, Invoice, InvoiceKind, Line, Party, Totals};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::money::Micros;
 
 use super::drafts::{Draft, drafts};
@@ -55,8 +55,8 @@ impl Numbering {
     /// `last`: the newest number, and its date. A clock that went back does not make a later number older.
     pub fn after(last: Option<(u64, NaiveDate)>, today: NaiveDate) -> Numbering {
         last.map_or(Numbering { next: 1, issued_on: today }, |(number, issued_on)| Numbering {
-            next: if is_broken(Mutant::NumberReused) { number } else { number + 1 },
-            issued_on: if is_broken(Mutant::InvoiceBackdated) { today } else { today.max(issued_on) },
+            next: if is_broken("number-reused") { number } else { number + 1 },
+            issued_on: if is_broken("invoice-backdated") { today } else { today.max(issued_on) },
         })
     }
 }

@@ -15,7 +15,7 @@ use clicktally_database::audit::Generation;
 use clicktally_database::billing::{Amounts, BatchAmounts, CampaignAmounts, ClicksAtPrice, PricedClicks};
 use clicktally_database::catalog::Terms;
 use clicktally_proto::event_time::{Minute, UnixMillis};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::money::Micros;
 use clicktally_proto::signed_price::SignedPrice;
 
@@ -98,7 +98,7 @@ pub(super) fn compare(
         stream += spend;
         counted += of_batch.low - (spend - of_stream.excess(spend));
         excess -= charged_too_much;
-        unexplained += if is_broken(Mutant::AmountsCancel) { charged_too_much } else { charged_too_much.abs() };
+        unexplained += if is_broken("amounts-cancel") { charged_too_much } else { charged_too_much.abs() };
     }
     let billed_too_much = possible.excess(i128::from(batch_micros));
     let difference = i128::from(batch_micros) - stream;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 
 /// Why batch and stream differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -121,7 +121,7 @@ pub fn explain(window: &ComparedWindow) -> BTreeMap<Cause, i64> {
         attribute(Cause::Late, window.late);
         attribute(Cause::Skipped, window.skipped);
         attribute(Cause::Imported, window.imported);
-        attribute(Cause::Collision, if is_broken(Mutant::CollisionUnexplained) { 0 } else { window.collisions });
+        attribute(Cause::Collision, if is_broken("collision-unexplained") { 0 } else { window.collisions });
         attribute(Cause::Invalid, window.made_valid.max(window.stream_invalid - window.batch_invalid));
         attribute(Cause::StreamPending, if window.is_final { 0 } else { i64::MAX });
     } else {

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use clicktally_proto::event_time::Minute;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner};
 
@@ -33,7 +33,7 @@ impl FinalBefore {
     }
 
     fn group(&self, campaign: CampaignId) -> GroupId {
-        if is_broken(Mutant::FinalityOfAllGroups) { GroupId(0) } else { self.partitioner.group(campaign) }
+        if is_broken("finality-of-all-groups") { GroupId(0) } else { self.partitioner.group(campaign) }
     }
 }
 

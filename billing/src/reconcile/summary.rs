@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use clicktally_database::Day;
 use clicktally_database::billing::{Amounts, CampaignAmounts, CurrencyAmounts, DayTotals, LogGap, NewDifference};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::money::Currency;
 use serde::Serialize;
 
@@ -46,7 +46,7 @@ pub struct ReconciliationSummary {
 
 /// The amounts of all campaigns in one currency.
 fn totals_in(currency: Option<Currency>, campaigns: &[CampaignAmounts]) -> Result<CurrencyAmounts, BillingError> {
-    let of_currency = campaigns.iter().filter(|row| row.currency == currency || is_broken(Mutant::CurrenciesAdded));
+    let of_currency = campaigns.iter().filter(|row| row.currency == currency || is_broken("currencies-added"));
     let total = of_currency.map(|row| row.amounts).try_fold(Amounts::default(), Amounts::checked_add);
     let amounts = total.ok_or(BillingError::Overflow("the amounts of a day"))?;
     Ok(CurrencyAmounts { currency, amounts })
@@ -62,7 +62,7 @@ impl ReconciliationSummary {
     /// Unexplained beyond 0.1 % of the batch's clicks, or of its amounts in some currency.
     pub fn pages(&self) -> bool {
         let is_miscounted = self.unexplained.saturating_mul(UNEXPLAINED_ONE_IN) > self.batch_clicks;
-        is_miscounted || (self.amounts.iter().any(amounts_page) && !is_broken(Mutant::AmountsUncompared))
+        is_miscounted || (self.amounts.iter().any(amounts_page) && !is_broken("amounts-uncompared"))
     }
 
     /// False while the stream has not reported more than 0.1 % of the clicks. Its silence explains any difference.

@@ -1,6 +1,6 @@
 //! Archive, batch and reconciliation on a real Kafka and a real PostgreSQL, which many claims share in turn.
 //!
-//! Run one claim by naming a part of it: `cargo test -p clicktally-billing --test nightly finalised`.
+//! Run one claim by naming a part of it: `make test NAME=finalised`. `make test-long` has those marked `#[long]`.
 #![allow(clippy::print_stdout, clippy::unwrap_used)]
 
 mod advertiser_claims;
@@ -54,8 +54,12 @@ use runner::{Claim, runtime};
 use s3_claims::use_bucket_as_child;
 
 macro_rules! claims {
-    ($($claim:path),* $(,)?) => {
-        &[$(Claim { name: stringify!($claim), check: |environment| Box::pin($claim(environment)) }),*]
+    ($($(#[$long:ident])? $claim:path),* $(,)?) => {
+        &[$(Claim {
+            name: stringify!($claim),
+            is_long: !stringify!($($long)?).is_empty(),
+            check: |environment| Box::pin($claim(environment)),
+        }),*]
     };
 }
 

@@ -16,6 +16,8 @@ const THREADS_MAX: usize = 4;
 
 pub(crate) struct Claim {
     pub(crate) name: &'static str,
+    /// Only `make test-long` checks it.
+    pub(crate) is_long: bool,
     /// It fails by panicking.
     pub(crate) check: for<'a> fn(&'a Environment) -> BoxFuture<'a, ()>,
 }
@@ -24,14 +26,16 @@ pub(crate) fn runtime() -> Runtime {
     tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap()
 }
 
-/// Runs the claims whose names contain an argument of this program, or all. `--list` only prints their names, in the
-/// form of other test programs.
+/// Runs the claims whose names contain an argument of this program, or all. `--ignored`, `--include-ignored` and
+/// `--list` work as in other test programs; the ignored claims are the long ones.
 pub(crate) fn run(claims: &'static [Claim]) -> ExitCode {
     let (options, filters): (Vec<String>, Vec<String>) =
         std::env::args().skip(1).partition(|word| word.starts_with('-'));
-    let is_wanted = |claim: &&Claim| filters.is_empty() || filters.iter().any(|filter| claim.name.contains(filter));
-    let wanted: Vec<&Claim> = claims.iter().filter(is_wanted).collect();
-    if options.iter().any(|option| option == "--list") {
+    let has = |wanted: &str| options.iter().any(|option| option == wanted);
+    let is_named = |claim: &&Claim| filters.is_empty() || filters.iter().any(|filter| claim.name.contains(filter));
+    let is_in_tier = |claim: &&Claim| has("--include-ignored") || claim.is_long == has("--ignored");
+    let wanted: Vec<&Claim> = claims.iter().filter(is_named).filter(is_in_tier).collect();
+    if has("--list") {
         wanted.iter().for_each(|claim| println!("{}: test", claim.name));
         return ExitCode::SUCCESS;
     }
@@ -51,7 +55,7 @@ pub(crate) fn run(claims: &'static [Claim]) -> ExitCode {
 async fn check_in_turn(next: impl Fn() -> Option<&'static Claim>) -> Vec<&'static str> {
     let (services, environment) = Environment::start().await;
     let mut failed = Vec::new();
-    while let Some(Claim { name, check }) = next() {
+    while let Some(Claim { name, check, .. }) = next() {
         let (environment, began) = (environment.clone(), Instant::now());
         // In a task of its own, so that its panic ends nothing else.
         let holds = tokio::spawn(async move { check(&environment).await }).await.is_ok();

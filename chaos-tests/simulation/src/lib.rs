@@ -28,4 +28,5 @@ pub mod nodes;
 pub mod tier;
 
 pub mod campaign;
+pub mod mutant_table;
 pub mod mutants;

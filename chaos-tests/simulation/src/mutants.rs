@@ -1,13 +1,13 @@
 //! The hunt for planted mistakes: how many seeds it takes until a check finds each.
 //!
-//! The table of mutants is in [`clicktally_proto::fault`]. A mutant that survives its budget of seeds means that a
+//! The table of mutants is in [`super::mutant_table`]. A mutant that survives its budget of seeds means that a
 //! check or a schedule is missing.
 
 use std::path::Path;
 use std::process::Command;
 
+use super::mutant_table::{Layer, Mutant};
 use anyhow::{Context, bail, ensure};
-use clicktally_proto::fault::{Layer, Mutant};
 
 use super::campaign::CampaignReport;
 use super::edition::Edition;

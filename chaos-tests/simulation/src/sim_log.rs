@@ -11,7 +11,7 @@ use std::sync::Arc;
 use clicktally_proto::click_log::{LATE_CLICKS, LogError, OutRecord, QUARANTINE, RAW_CLICKS, WINDOW_COUNTS};
 use clicktally_proto::command::{AdoptLog, Command, Decision};
 use clicktally_proto::event_time::UnixMillis;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::ShardId;
 
@@ -54,7 +54,7 @@ pub struct StoredRecord {
 impl StoredRecord {
     /// Whether a reader hands it over.
     pub fn is_handed_over(&self) -> bool {
-        self.content == Content::Record || self.content == Content::Aborted && is_broken(Mutant::AbortedCounted)
+        self.content == Content::Record || self.content == Content::Aborted && is_broken("aborted-counted")
     }
 }
 

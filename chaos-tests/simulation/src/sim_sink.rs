@@ -9,11 +9,11 @@ use std::collections::BTreeMap;
 
 use clicktally_database::error::DatabaseError;
 use clicktally_database::pieces::Pieces;
-use clicktally_node::sink::window_rows::{OutProgress, WindowRows};
 use clicktally_proto::counts::window_count::{LateClick, WindowCount};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_state::group_state::GroupState;
+use clicktally_stream::sink::window_rows::{OutProgress, WindowRows};
 
 use super::edition::{Edition, Story};
 use super::sim_log::SimLog;
@@ -145,7 +145,7 @@ impl SimSink {
         if batch.progress.iter().any(|(at, (first, _))| found(at) > *first) {
             return Err(WriteError::Overtaken);
         }
-        if is_broken(Mutant::SinkOffsetsFirst) {
+        if is_broken("sink-offsets-first") {
             self.move_on(batch);
         }
         if fate == TransactionFate::RolledBack {
@@ -169,9 +169,9 @@ impl SimSink {
                 );
             }
             let mut row = plain(row);
-            if is_broken(Mutant::Sink) {
+            if is_broken("sink") {
                 row.clicks += before.map_or(0, |before| before.clicks);
-            } else if !is_newer && !is_broken(Mutant::UpsertUnversioned) {
+            } else if !is_newer && !is_broken("upsert-unversioned") {
                 continue;
             }
             self.tables.rows.insert(key, row);

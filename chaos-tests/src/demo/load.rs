@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use clicktally_agent::load::{LoadOptions, LoadSummary, LoadWatch, run_watched};
 use clicktally_chaos::trial_load::load_options;
-use clicktally_node::tools::load::{LoadOptions, LoadSummary, LoadWatch, run_watched};
 use tokio::task::JoinHandle;
 
 use super::kill;
@@ -74,7 +74,7 @@ fn options_of(stage: &Stage, options: &DemoOptions) -> anyhow::Result<LoadOption
         "--beyond-horizon-percent=0.2",
         // Not further, because the demo waits until every window is final.
         "--ahead-percent=1",
-        "--ahead-max-s=20",
+        "--ahead-max-s=10",
         "--shared-event-percent=1",
         "--invalid-percent=2",
         "--malformed-percent=0.01",

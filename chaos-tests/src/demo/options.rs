@@ -9,7 +9,7 @@ use clap::Parser;
 #[command(name = "demo")]
 pub struct DemoOptions {
     /// Clicks to send, at least.
-    #[arg(long, default_value_t = 2_000_000)]
+    #[arg(long, default_value_t = 200_000)]
     pub clicks: u64,
     /// Clicks per second; 0: as fast as they are acknowledged.
     #[arg(long, default_value_t = 15_000)]
@@ -21,7 +21,7 @@ pub struct DemoOptions {
     pub steady_ads: u64,
     /// How long a window takes corrections; the product's default is 15 minutes, the demo's lets a window's whole life
     /// be seen.
-    #[arg(long, default_value_t = 60, value_name = "SECONDS")]
+    #[arg(long, default_value_t = 15, value_name = "SECONDS")]
     pub allowed_lateness_s: u64,
     /// Where the numbers go, as JSON.
     #[arg(long, default_value = "target/demo/report.json", value_name = "FILE")]

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use clicktally_node::tools::load::LoadSummary;
+use clicktally_agent::load::LoadSummary;
 use serde::Serialize;
 
 use super::verdict::Verdict;

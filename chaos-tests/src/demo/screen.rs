@@ -2,8 +2,8 @@
 
 use std::io::{IsTerminal, Write};
 
+use clicktally_agent::load::LoadSummary;
 use clicktally_chaos_report::grouped;
-use clicktally_node::tools::load::LoadSummary;
 use comfy_table::{CellAlignment, Table};
 
 use super::options::DemoOptions;

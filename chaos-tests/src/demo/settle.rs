@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use clicktally_agent::load::LoadSummary;
 use clicktally_chaos::books;
-use clicktally_node::tools::load::LoadSummary;
 use clicktally_proto::click_log::RAW_CLICKS;
 
 use super::screen::Screen;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use clicktally_agent::load::LoadSummary;
 use clicktally_chaos::books;
-use clicktally_node::tools::load::LoadSummary;
 use clicktally_proto::identity::id_text::id_of;
 
 use super::DemoOptions;

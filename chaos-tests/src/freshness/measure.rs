@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::Parser;
-use clicktally_node::tools::load::run as run_load;
+use clicktally_agent::load::run as run_load;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 

@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use clicktally_node::tools::local_certificates::LocalCertificates;
-use clicktally_node::tools::up::READY_LINE;
+use clicktally_node::server::READY_LINE;
+use clicktally_program::tools::local_certificates::LocalCertificates;
 use clicktally_proto::clock::{Clock, SystemClock};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;

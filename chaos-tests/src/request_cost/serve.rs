@@ -6,9 +6,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use clicktally_agent::load::run as run_load;
 use clicktally_database::Database;
 use clicktally_database::catalog::{NewTerms, add_terms};
-use clicktally_node::tools::load::run as run_load;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::money::Currency;

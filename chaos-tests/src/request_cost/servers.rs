@@ -10,7 +10,7 @@ use axum::body::Bytes;
 use axum::http::StatusCode;
 use axum::routing::post;
 use clicktally_embedded::{Child, ChildSpec, port};
-use clicktally_node::tools::bench::cpu_time;
+use clicktally_runtime::cpu_time;
 use nix::sys::signal::Signal;
 use tokio::net::TcpListener;
 

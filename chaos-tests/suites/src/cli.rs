@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
+use clicktally_agent::terminal::{Output, say};
 use clicktally_chaos_report::{FaultKind, Ownership, RunRecord, Tally, read_record, summary, write_report};
-use clicktally_node::cli::{Output, say};
 use clicktally_proto::clock::{Clock, SystemClock};
 use comfy_table::{ContentArrangement, Table};
 use serde_json::json;

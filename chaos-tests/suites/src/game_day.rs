@@ -5,9 +5,9 @@
 use std::path::Path;
 
 use anyhow::Context;
+use clicktally_agent::terminal::say;
 use clicktally_chaos_report::game_day::{Fact, GameDay, PlannedFault as NamedFault, Task};
 use clicktally_chaos_report::{FaultKind, FaultOutcome};
-use clicktally_node::cli::say;
 use tokio::sync::mpsc::{Receiver, channel};
 
 use crate::faults::Stage;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clicktally_embedded::{Child, ChildSpec, child};
-use clicktally_node::tools::bench::cpu_time;
+use clicktally_runtime::cpu_time;
 use nix::sys::signal::Signal;
 
 use crate::eventually::{HANG_MAX, eventually};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use clicktally_node::tools::load::LoadSummary;
+use clicktally_agent::load::LoadSummary;
 
 use crate::oracle::Counts;
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use clicktally_agent::load::LoadWatch;
 use clicktally_kafka::KafkaConnection;
-use clicktally_node::tools::load::LoadWatch;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
 

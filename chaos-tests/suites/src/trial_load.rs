@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use clap::Parser;
-use clicktally_node::tools::load::{LoadOptions, LoadSummary, LoadWatch, run_watched};
+use clicktally_agent::load::{LoadOptions, LoadSummary, LoadWatch, run_watched};
 use tokio::task::JoinHandle;
 
 use crate::eventually::HANG_MAX;

@@ -4,11 +4,11 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
-use clicktally_api::capture::records::pack;
+use clicktally_agent::load::LoadSummary;
+use clicktally_capture::records::pack;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::oracle::{self, Recount, SeenClick};
 use clicktally_chaos_tests::trial::Trial;
-use clicktally_node::tools::load::LoadSummary;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::counts::window_count::LateClick;

@@ -5,11 +5,11 @@
 use std::path::Path;
 use std::process::Stdio;
 
+use clicktally_agent::load::LoadSummary;
+use clicktally_agent::load::plan::Fate;
 use clicktally_chaos_tests::eventually::HANG_MAX;
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_embedded::Kafka;
-use clicktally_node::tools::load::LoadSummary;
-use clicktally_node::tools::load::plan::Fate;
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click_log::RAW_CLICKS;

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use clicktally_agent::load::LoadSummary;
 use clicktally_chaos_tests::checks::{self, ct1_conservation};
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::cluster::binary_beside_this_program;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually, eventually_by_progress};
 use clicktally_chaos_tests::oracle::{self, Counts, Recount};
 use clicktally_chaos_tests::trial::Trial;
-use clicktally_node::tools::load::LoadSummary;
 use clicktally_proto::click_log::RAW_CLICKS;
 use rdkafka::admin::AdminOptions;
 use rdkafka::{Offset, TopicPartitionList};

@@ -8,10 +8,10 @@
 use std::future::Future;
 use std::time::Duration;
 
+use clicktally_agent::load::plan::{DoorKind, Fate, PlannedClick};
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually, eventually_by_progress};
 use clicktally_chaos_tests::trial::Trial;
-use clicktally_node::tools::load::plan::{DoorKind, Fate, PlannedClick};
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click_log::RAW_CLICKS;

@@ -1,10 +1,10 @@
 //! A sender of `ad_456` reads `ad_456`: in every answer, in the topics and in the tables.
 
-use clicktally_chaos_tests::cluster::{ClusterOptions, binary_beside_this_program};
+use clicktally_chaos_tests::cluster::binary_beside_this_program;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_node::config::Config;
-use clicktally_node::tools::quarantine;
+use clicktally_program::tools::quarantine;
 use clicktally_proto::click_log::RAW_CLICKS;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::{TWINS, id_of};
@@ -109,9 +109,7 @@ async fn a_text_comes_back_from_every_endpoint_and_table() {
 }
 
 /// The clicks and the questions of three descriptions of this problem, each in its own spelling.
-#[tokio::test]
-async fn clicks_and_questions_are_understood_in_the_spellings_of_their_senders() {
-    let trial = Trial::start().await.unwrap();
+pub(crate) async fn clicks_and_questions_are_understood_in_the_spellings_of_their_senders(trial: &Trial) {
     let client = &trial.cluster.client;
     let campaign = |budget: u64| {
         let columns = "cost_per_click.amount_micros,cost_per_click.currency,budget.amount_micros,budget.currency";
@@ -124,12 +122,12 @@ async fn clicks_and_questions_are_understood_in_the_spellings_of_their_senders()
     ];
     // Each twice: a repeat is no error.
     for (kind, table) in tables.iter().chain(&tables) {
-        eventually("the file is imported", HANG_MAX, async || import(&trial, kind, table).await).await.unwrap();
+        eventually("the file is imported", HANG_MAX, async || import(trial, kind, table).await).await.unwrap();
     }
-    let raised = import(&trial, "campaigns", &campaign(900_000)).await.unwrap_err().to_string();
+    let raised = import(trial, "campaigns", &campaign(900_000)).await.unwrap_err().to_string();
     assert!(raised.contains("line 2: "), "{raised}");
-    an_old_etag_replaces_nothing(&trial, "/v1/ads/ad_001", &json!({"campaign_id": "campaign_123"})).await;
-    an_old_etag_replaces_nothing(&trial, "/v1/advertisers/acme", &json!({"name": "Acme Inc"})).await;
+    an_old_etag_replaces_nothing(trial, "/v1/ads/ad_001", &json!({"campaign_id": "campaign_123"})).await;
+    an_old_etag_replaces_nothing(trial, "/v1/advertisers/acme", &json!({"name": "Acme Inc"})).await;
 
     let at_s = SystemClock.now_ms() / 60_000 * 60 - 60;
     let [at, later] = [at_s, at_s + 300].map(|time_s| format_time(time_s * 1_000));
@@ -252,12 +250,7 @@ async fn a_click_whose_ad_nobody_knew_is_counted_from_quarantine() {
     .unwrap();
 }
 
-#[tokio::test]
-async fn a_node_shows_each_change_of_the_catalogue_that_it_has_acknowledged() {
-    // No leader is lost meanwhile, however busy the machine is.
-    let options = ClusterOptions { node_lease_ms: Some(10_000), ..ClusterOptions::default() };
-    let mut trial = Trial::prepare(options).await.unwrap();
-    trial.cluster.start().await.unwrap();
+pub(crate) async fn a_node_shows_each_change_of_the_catalogue_that_it_has_acknowledged(trial: &Trial) {
     let client = &trial.cluster.client;
     let money = json!({"amount_micros": 1, "currency": "USD"});
     for round in 0..150 {
@@ -271,10 +264,8 @@ async fn a_node_shows_each_change_of_the_catalogue_that_it_has_acknowledged() {
     }
 }
 
-#[tokio::test]
-async fn two_texts_with_one_id_are_never_added_together() {
+pub(crate) async fn two_texts_with_one_id_are_never_added_together(trial: &Trial) {
     assert_eq!(id_of(TWINS[0]), id_of(TWINS[1]));
-    let trial = Trial::start().await.unwrap();
     let client = &trial.cluster.client;
     let minute_s = SystemClock.now_ms() / 60_000 * 60;
     let clicks = |ad: &str| {

@@ -20,15 +20,29 @@ use crate::invoice_forms::issue_and_read;
 
 const NAMES: [&str; 3] = ["CLICKTALLY_URL", "CLICKTALLY_KAFKA", "DATABASE_URL"];
 
-/// Starts it and waits until it has printed every line that scripts wait for.
+pub(crate) fn folder() -> tempfile::TempDir {
+    tempfile::Builder::new().prefix("clicktally-up-").tempdir().unwrap()
+}
+
+/// This build, with a night of billing each minute.
 pub(crate) async fn start(data: &Path, log_path: &Path, more: &[&str]) -> (Child, BTreeMap<String, String>) {
+    let mut program = tokio::process::Command::new(binary_beside_this_program().unwrap());
+    program.env("CLICKTALLY_NIGHTLY__SCHEDULE", "* * * * *").env("CLICKTALLY_LOG", "warn");
+    start_program(program, data, log_path, more).await
+}
+
+/// Starts it and waits until it has printed every line that scripts wait for.
+pub(crate) async fn start_program(
+    mut program: tokio::process::Command,
+    data: &Path,
+    log_path: &Path,
+    more: &[&str],
+) -> (Child, BTreeMap<String, String>) {
     let log = std::fs::File::options().create(true).append(true).open(log_path).unwrap();
-    let mut up = tokio::process::Command::new(binary_beside_this_program().unwrap())
+    let mut up = program
         .args(["up", "--print-env", "--http-port=0", "--data-dir"])
         .arg(data)
         .args(more)
-        .env("CLICKTALLY_NIGHTLY__SCHEDULE", "* * * * *")
-        .env("CLICKTALLY_LOG", "warn")
         .stdout(Stdio::piped())
         .stderr(log)
         .kill_on_drop(true)
@@ -152,7 +166,7 @@ async fn until_status_knows_every_lag(url: &str) {
 
 #[tokio::test]
 async fn a_local_system_prints_its_addresses_takes_a_click_and_goes_on_where_it_stopped() {
-    let folder = tempfile::Builder::new().prefix("clicktally-up-").tempdir().unwrap();
+    let folder = folder();
     let (data, log) = (folder.path().join("data"), folder.path().join("up.log"));
     let (up, first) = start(&data, &log, &[]).await;
     require_all_tables(&first["DATABASE_URL"]).await;

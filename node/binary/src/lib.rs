@@ -1,32 +1,27 @@
-//! The command line of the `clicktally` binary: the verbs of the node, and those of the crates above it.
+//! The command line of the `clicktally` binary.
+
+pub mod cli;
+pub mod tools;
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use anyhow::Context;
-use clap::{Parser, Subcommand};
-use clicktally_chaos::cli::ChaosCommand;
-use clicktally_node::cli::{Output, Verb};
+use clap::Parser;
+use clicktally_agent::terminal::Output;
 use tracing_subscriber::EnvFilter;
+
+use crate::cli::Verb;
 
 /// Ad clicks, counted twice: exactly once for dashboards and budgets, and again from the raw log for invoices.
 #[derive(Debug, Parser)]
 #[command(name = "clicktally", version, propagate_version = true)]
-struct Cli {
+pub struct Cli {
     /// How results are printed.
     #[arg(long, global = true, value_enum, default_value_t = Output::Table)]
     output: Output,
     #[command(subcommand)]
-    verb: AnyVerb,
-}
-
-#[derive(Debug, Subcommand)]
-#[allow(clippy::large_enum_variant)] // Made once, from the command line.
-enum AnyVerb {
-    #[command(flatten)]
-    OfNode(Verb),
-    /// Breaks a cluster on purpose, and checks that no click and no money is lost.
-    Chaos(ChaosCommand),
+    verb: Verb,
 }
 
 /// Runs the program: this is a binary's whole `main`.
@@ -44,23 +39,22 @@ pub fn main() -> ExitCode {
 
 fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("starting the runtime")?;
-    let done = runtime.block_on(async {
-        match cli.verb {
-            AnyVerb::OfNode(verb) => clicktally_node::cli::run(verb, cli.output).await,
-            AnyVerb::Chaos(command) => Ok(clicktally_chaos::cli::run(command, cli.output).await),
-        }
-    });
+    let done = runtime.block_on(cli::run(cli.verb, cli.output));
     // A blocked thread (a dead broker, a dead disk) must not delay the exit.
     runtime.shutdown_background();
     done
 }
 
-fn start_tracing(verb: &AnyVerb) {
+fn start_tracing(verb: &Verb) {
     // A chaos run reports what it breaks. What its clients log of that would hide the report.
-    let default = if matches!(verb, AnyVerb::Chaos(_)) { "off" } else { "info,openraft=warn,sqlx=warn" };
+    let default = match verb {
+        #[cfg(feature = "chaos")]
+        Verb::Chaos(_) => "off",
+        _ => "info,openraft=warn,sqlx=warn",
+    };
     let filter = EnvFilter::try_from_env("CLICKTALLY_LOG").unwrap_or_else(|_| EnvFilter::new(default));
     // `up` waits for the line that says that a node is ready, whatever else is logged.
-    let filter = match "clicktally_node::cli=info".parse() {
+    let filter = match "clicktally_program::cli=info".parse() {
         Ok(always) => filter.add_directive(always),
         Err(_) => filter,
     };

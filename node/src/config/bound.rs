@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
-use clicktally_api::access::source::is_source_name;
 use clicktally_billing::nights::Schedule;
+use clicktally_capture::source_name::is_source_name;
 use url::Url;
 
 use super::error::{ConfigError, invalid};

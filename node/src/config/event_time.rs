@@ -4,7 +4,7 @@ use clicktally_proto::event_time::EventTimeRules;
 
 use super::error::{ConfigError, invalid};
 use super::section::section;
-use crate::shard::LIVE_SPAN_MAX_MS;
+use clicktally_stream::shard::LIVE_SPAN_MAX_MS;
 
 /// A day: windows stay in memory for as long.
 const RETAIN_FINAL_MS_MAX: u64 = 24 * 60 * 60 * 1_000;

@@ -31,8 +31,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
-use clicktally_api::enrichment::Enrichment;
 use clicktally_billing::batch::{BatchOptions, ExecutorTls};
+use clicktally_capture::enrichment::Enrichment;
 use clicktally_proto::command::GroupSettings;
 use clicktally_proto::identity::ids::NodeId;
 use figment::Figment;

@@ -1,15 +1,14 @@
 //! Looks at files for as long as the node runs. What cannot be used leaves what was read before in force.
 
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use async_trait::async_trait;
 use clicktally_api::access::request_log::RequestLog;
-use tokio::sync::watch;
 
-use crate::halts::{Halts, Part};
-use crate::retry;
+use clicktally_runtime::halts::Part;
+use clicktally_runtime::job::{Job, JobError, Plan, Progress};
 
 pub(super) const LOOK: Duration = Duration::from_secs(1);
 
@@ -19,25 +18,25 @@ pub trait FollowedFiles: Send {
     fn look(&mut self) -> anyhow::Result<bool>;
 }
 
-/// Records each change. Ends when `stop` turns true.
-pub async fn follow(
-    part: Part,
-    mut files: Box<dyn FollowedFiles>,
-    record: RequestLog,
-    halts: Arc<Halts>,
-    mut stop: watch::Receiver<bool>,
-) {
-    while retry::pause(LOOK, &mut stop).await.is_some() {
-        match files.look() {
-            Ok(has_changed) => {
-                halts.works(part);
-                if has_changed {
-                    tracing::info!(part = part.name(), "its files have changed, and count from now on");
-                    record.loaded(part.name());
-                }
-            }
-            Err(error) => halts.halted(part, &format!("{error:#}")),
+/// The job that puts changed files in force, and records each change.
+pub struct FileFollower {
+    pub part: Part,
+    pub files: Box<dyn FollowedFiles>,
+    pub record: RequestLog,
+}
+
+#[async_trait]
+impl Job for FileFollower {
+    fn plan(&self) -> Plan {
+        Plan::every(LOOK, self.part).delayed()
+    }
+
+    async fn run(&mut self) -> Result<Progress, JobError> {
+        if self.files.look().map_err(|error| JobError::halt(format!("{error:#}")))? {
+            tracing::info!(part = self.part.name(), "its files have changed, and count from now on");
+            self.record.loaded(self.part.name());
         }
+        Ok(Progress::Done)
     }
 }
 

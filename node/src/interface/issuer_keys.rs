@@ -9,15 +9,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use async_trait::async_trait;
 use clicktally_api::access::access_file::{AccessFile, AccessRules, IssuerRecord};
 use clicktally_proto::clock::Clock;
+use clicktally_runtime::job::{Job, JobError, Plan, Progress};
 use sha2::{Digest, Sha256};
-use tokio::sync::watch;
 use url::{Host, Url};
 
 use super::followed_files::{LOOK, text_of};
-use crate::halts::{Halts, Part};
-use crate::{retry, whole_file};
+use clicktally_runtime::halts::{Halts, Part};
+use clicktally_runtime::whole_file;
 
 const FETCH_DEADLINE: Duration = Duration::from_secs(4);
 const KEY_SET_BYTES_MAX: usize = 1024 * 1024;
@@ -74,18 +75,13 @@ impl IssuerKeys {
     pub async fn open(paths: AccessPaths, clock: Arc<dyn Clock>, halts: &Halts) -> anyhow::Result<IssuerKeys> {
         let client = reqwest::Client::builder().timeout(FETCH_DEADLINE).redirect(reqwest::redirect::Policy::none());
         let mut keys = IssuerKeys { paths, client: client.build()?, clock, fetched: BTreeMap::new() };
-        keys.fetch_due(halts).await;
+        if let Err(error) = keys.run().await {
+            halts.halted(Part::IssuerKeys, &error.reason);
+        }
         Ok(keys)
     }
 
-    /// Ends when `stop` turns true.
-    pub async fn follow(mut self, halts: Arc<Halts>, mut stop: watch::Receiver<bool>) {
-        while retry::pause(LOOK, &mut stop).await.is_some() {
-            self.fetch_due(&halts).await;
-        }
-    }
-
-    async fn fetch_due(&mut self, halts: &Halts) {
+    async fn fetch_due(&mut self) {
         // The watch of the access file tells what is wrong with it.
         let Ok(AccessFile { mut issuers, .. }) = self.paths.read() else { return };
         issuers.retain(|issuer| !issuer.keys_url.is_empty());
@@ -96,10 +92,6 @@ impl IssuerKeys {
                 let failure = self.fetch(&issuer).await.err().map(|error| format!("{}: {error:#}", issuer.keys_url));
                 self.fetched.insert(issuer.keys_url, (now, failure));
             }
-        }
-        match self.fetched.values().find_map(|(_, failure)| failure.as_ref()) {
-            Some(failure) => halts.halted(Part::IssuerKeys, &failure),
-            None => halts.works(Part::IssuerKeys),
         }
     }
 
@@ -113,6 +105,19 @@ impl IssuerKeys {
             ensure!(key_set.len() <= KEY_SET_BYTES_MAX, "its answer is too long for a key set: check keys_url");
         }
         keep_if_usable(issuer, &String::from_utf8(key_set)?, &copy)
+    }
+}
+
+#[async_trait]
+impl Job for IssuerKeys {
+    fn plan(&self) -> Plan {
+        Plan::every(LOOK, Part::IssuerKeys).delayed()
+    }
+
+    async fn run(&mut self) -> Result<Progress, JobError> {
+        self.fetch_due().await;
+        let failure = self.fetched.values().find_map(|(_, failure)| failure.as_ref());
+        failure.map_or(Ok(Progress::Done), |failure| Err(JobError::halt(failure)))
     }
 }
 

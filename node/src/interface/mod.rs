@@ -21,7 +21,7 @@ mod tests;
 pub use access_watch::AccessWatch;
 pub use certificate::{Certificate, CertificateWatch};
 pub use executor_interface::ExecutorInterface;
-pub use followed_files::{FollowedFiles, follow};
+pub use followed_files::{FileFollower, FollowedFiles};
 pub use issuer_keys::{AccessPaths, IssuerKeys};
 pub use link_keys_watch::{LinkKeysWatch, read_link_keys};
 pub use peer_interface::PeerInterface;

@@ -14,8 +14,8 @@ use tokio::time::{sleep, timeout};
 use super::frames::{self, Decoded};
 use super::group_commit::Spool;
 use super::segments::Segments;
-use crate::halts::{Halts, Part};
-use crate::retry::{self, Backoff, HALT_PAUSE};
+use clicktally_runtime::halts::{Halts, Part};
+use clicktally_runtime::retry::{self, Backoff, HALT_PAUSE};
 
 /// How long clicks gather in one file while the log keeps up.
 const GATHER: Duration = Duration::from_millis(100);

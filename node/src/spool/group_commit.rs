@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use clicktally_api::ports::ClickSpool;
+use clicktally_ports::ClickSpool;
 use clicktally_proto::click_log::OutRecord;
 use clicktally_raft_store::blocking;
 use parking_lot::Mutex;

@@ -7,10 +7,10 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use clicktally_raft_store::metrics_registry::{FIXED, clamped, registered};
+use clicktally_metrics::{FIXED, clamped, registered};
 use prometheus::IntGauge;
 
-use crate::whole_file::folder_of;
+use clicktally_runtime::whole_file::folder_of;
 
 /// No write begins beyond this size. A file is read as a whole, and written again as a whole after a crash.
 const SEGMENT_BYTES: u64 = 1024 * 1024;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use clicktally_api::ports::{ClickSpool, HaltedParts};
+use clicktally_ports::{ClickSpool, HaltedParts};
 use clicktally_proto::click_log::{ClickLog, LogError, OutRecord, RAW_CLICKS, ShardReader};
 use clicktally_proto::clock::SystemClock;
 use clicktally_proto::identity::log_id::LogId;
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{Spool, drain};
-use crate::halts::Halts;
+use clicktally_runtime::halts::Halts;
 
 /// Odd numbers are in partition 1.
 pub(super) fn record(number: u8) -> OutRecord {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 
 use crate::answer::BudgetDecision;
 
@@ -24,7 +24,7 @@ impl KeptAnswer {
     /// What an ad server does that had to ask. `fresh`: the answer, if a node gave one in time. `last`: the one before
     /// it.
     pub fn decide(last: Option<KeptAnswer>, fresh: Option<KeptAnswer>, now: Duration) -> BudgetDecision {
-        let unasked = if is_broken(Mutant::UnaskedIsServed) { BudgetDecision::Serve } else { BudgetDecision::Pause };
+        let unasked = if is_broken("unasked-is-served") { BudgetDecision::Serve } else { BudgetDecision::Pause };
         match fresh {
             // It may have ended on its way.
             Some(fresh) => fresh.holds_at(now).unwrap_or(BudgetDecision::Pause),
@@ -42,11 +42,11 @@ impl KeptAnswer {
         if let Some(decision) = self.holds_at(now) {
             return decision;
         }
-        if is_broken(Mutant::AdServerOpensAlone) {
+        if is_broken("ad-server-opens-alone") {
             return self.decision;
         }
         let is_over = self.age(now) >= self.valid_for.saturating_add(self.grace);
-        let is_over = is_over && !is_broken(Mutant::ToleranceNeverEnds);
+        let is_over = is_over && !is_broken("tolerance-never-ends");
         let serve_permille = self.decision.serve_permille().min(UNREACHED_SERVE_PERMILLE);
         BudgetDecision::of_permille(if is_over { 0 } else { serve_permille.into() })
     }

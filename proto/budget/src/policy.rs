@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use clicktally_proto::delivery::Closed;
 use clicktally_proto::event_time::UnixMillis;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::log_time::LogMillis;
 use clicktally_proto::money::Micros;
 
@@ -137,7 +137,7 @@ impl BudgetRules {
             None => Duration::MAX,
         };
         let staleness = facts.staleness.unwrap_or(Duration::MAX);
-        let staleness = if is_broken(Mutant::StalenessIgnored) { Duration::ZERO } else { staleness };
+        let staleness = if is_broken("staleness-ignored") { Duration::ZERO } else { staleness };
         let blind = lag.max(staleness).saturating_add(self.answer_life);
         let at_risk_micros = at_risk(facts, blind);
         let (decision, reason) = paced(self.judge(facts, lag, remaining_micros, at_risk_micros), facts);
@@ -146,7 +146,7 @@ impl BudgetRules {
             assert!(remaining_micros > 0, "a campaign with nothing left gets no positive answer");
             assert!(at_risk_micros <= bound, "a positive answer risks at most what remains and is tolerated");
         }
-        let life = if is_broken(Mutant::AnswerOutlives) { self.answer_life * 10 } else { self.answer_life };
+        let life = if is_broken("answer-outlives") { self.answer_life * 10 } else { self.answer_life };
         let life_ms = u64::try_from(life.as_millis()).unwrap_or(0);
         BudgetVerdict {
             decision,
@@ -168,16 +168,16 @@ impl BudgetRules {
         at_risk: Micros,
     ) -> (BudgetDecision, &'static str) {
         let pause = |reason| (BudgetDecision::Pause, reason);
-        let is_cut_off = !facts.hears_majority && !is_broken(Mutant::CutOffIgnored);
+        let is_cut_off = !facts.hears_majority && !is_broken("cut-off-ignored");
         let allowed = if is_cut_off { self.cut_off_max } else { self.staleness_max };
         let is_stale = facts.staleness.is_none_or(|staleness| staleness > allowed);
-        if is_stale && !is_broken(Mutant::StalenessIgnored) {
+        if is_stale && !is_broken("staleness-ignored") {
             return pause("replica_stale");
         }
         let Some(LogMillis(log_now_ms)) = facts.log_now_ms else { return pause("log_time_unknown") };
         // Counts that are complete to a time which the log has not reached: two brokers' clocks differ.
         let ahead_ms = facts.complete_to_ms.saturating_sub(log_now_ms).max(facts.clock_difference_ms);
-        if Duration::from_millis(ahead_ms) > CLOCK_DIFFERENCE_MAX && !is_broken(Mutant::ClockDifferenceIgnored) {
+        if Duration::from_millis(ahead_ms) > CLOCK_DIFFERENCE_MAX && !is_broken("clock-difference-ignored") {
             return pause("clocks_differ");
         }
         if lag > self.counting_lag_max {
@@ -223,12 +223,12 @@ fn paced_permille(serve_ppm: u32, now_ms: UnixMillis) -> u32 {
 
 fn at_risk(facts: &BudgetFacts, blind: Duration) -> Micros {
     let spent = spent_in(fastest_micros(facts), blind);
-    if is_broken(Mutant::QuietCampaignRisksNothing) { spent } else { spent.max(facts.cost_per_click_micros) }
+    if is_broken("quiet-campaign-risks-nothing") { spent } else { spent.max(facts.cost_per_click_micros) }
 }
 
 /// What the campaign spends in a second, or may begin to spend at any moment.
 fn fastest_micros(facts: &BudgetFacts) -> Micros {
-    if is_broken(Mutant::QuietCampaignRisksNothing) {
+    if is_broken("quiet-campaign-risks-nothing") {
         return facts.velocity_micros;
     }
     facts.velocity_micros.max(facts.budget_micros.max(0) / FASTEST_FLIGHT_S + 1)

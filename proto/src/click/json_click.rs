@@ -8,7 +8,7 @@
 use crate::click::json_object::{JsonError, JsonObject};
 use crate::click::malformed::Malformed;
 use crate::click::record::Click;
-use crate::fault::{Mutant, is_broken};
+use crate::fault::is_broken;
 use crate::identity::id_text::TextId;
 use crate::identity::ids::ClickId;
 use crate::text::decimal::{Finer, parse_scaled};
@@ -23,7 +23,7 @@ const UNSIGNED: &str = "a whole number from 0 to 18446744073709551615";
 
 pub(crate) fn read_json_click(record: &[u8]) -> Result<Click, Malformed> {
     let mut fields = JsonObject::read(record)?;
-    if is_broken(Mutant::AliasesSwapped) {
+    if is_broken("aliases-swapped") {
         fields.rename("device", "ad_format")?;
         fields.rename("format", "device_type")?;
     }

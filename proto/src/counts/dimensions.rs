@@ -13,7 +13,7 @@ use thiserror::Error;
 
 use crate::counts::country_codes::alpha_2_of;
 use crate::counts::word_list::{WordList, is_word};
-use crate::fault::{Mutant, is_broken};
+use crate::fault::is_broken;
 
 /// In the order of the fields of a click.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -137,7 +137,7 @@ impl Dimension {
             Dimension::Country => country_number(text),
             Dimension::Region => region_number(text),
         };
-        number.unwrap_or(if is_broken(Mutant::OtherTakenForNone) { NONE_NUMBER } else { OTHER_NUMBER })
+        number.unwrap_or(if is_broken("other-taken-for-none") { NONE_NUMBER } else { OTHER_NUMBER })
     }
 
     fn text_of(self, number: u32) -> Cow<'static, str> {

@@ -5,7 +5,7 @@ use sha2::{Digest, Sha256};
 
 use crate::counts::cell_counts::{CellKey, Counts};
 use crate::counts::dimensions::{Dimension, Dimensions};
-use crate::fault::{Mutant, is_broken};
+use crate::fault::is_broken;
 use crate::identity::shard_key::ShardId;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
@@ -102,7 +102,7 @@ impl WindowCount {
         }
         let [device_type, mut country, mut region, ad_format] =
             Dimension::ALL.map(|dimension| dimensions.text(dimension).into_owned());
-        if is_broken(Mutant::LabelsSwapped) {
+        if is_broken("labels-swapped") {
             std::mem::swap(&mut country, &mut region);
         }
         WindowCount { device_type, country, region, ad_format, ..self }

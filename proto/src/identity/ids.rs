@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::event_time::UnixMillis;
-use crate::fault::{Mutant, is_broken};
+use crate::fault::is_broken;
 
 /// 2024-01-01T00:00:00Z. From here, 41 bits of milliseconds last until 2093.
 pub const SNOWFLAKE_EPOCH_MS: UnixMillis = 1_704_067_200_000;
@@ -42,7 +42,7 @@ impl ClickId {
         let length = u32::try_from(source.len()).unwrap_or(u32::MAX);
         hasher.update(length.to_le_bytes());
         hasher.update(source.as_bytes());
-        if !is_broken(Mutant::CampaignNotInIdentity) {
+        if !is_broken("campaign-not-in-identity") {
             hasher.update(campaign.to_le_bytes());
         }
         hasher.update(event_id.as_bytes());

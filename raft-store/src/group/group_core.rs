@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clicktally_proto::clock::Clock;
 use clicktally_proto::command::{COMMAND_LEVEL_MIN, Outcome, Rejection};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_state::apply::read_command;
@@ -234,7 +234,7 @@ impl GroupCore {
             let rejection = Rejection::NeedsUpgrade { node };
             return LeaderReply::Done(LeaderAnswer::Outcome(Outcome::Rejected(rejection)));
         }
-        if is_broken(Mutant::AnsweredUncommitted) && self.is_leader() {
+        if is_broken("answered-uncommitted") && self.is_leader() {
             let raft = self.raft.clone();
             tokio::spawn(async move { drop(raft.client_write(CommandBytes(command)).await) });
             return LeaderReply::Done(LeaderAnswer::Outcome(Outcome::Done));
@@ -248,7 +248,7 @@ impl GroupCore {
 
     /// A member that would stop at a command of this level.
     async fn below_level(&self, level: u16) -> Option<NodeId> {
-        if is_broken(Mutant::LevelUnchecked) {
+        if is_broken("level-unchecked") {
             return None;
         }
         let members = self.metrics().membership_config;
@@ -274,7 +274,7 @@ impl GroupCore {
     }
 
     async fn read_index(&self) -> LeaderReply {
-        if is_broken(Mutant::LeaderReadsAlone) && self.is_leader() {
+        if is_broken("leader-reads-alone") && self.is_leader() {
             return LeaderReply::Done(LeaderAnswer::ReadIndex(*self.replica.applied().borrow()));
         }
         match timeout(LEADER_DEADLINE, self.raft.get_read_linearizer(ReadPolicy::ReadIndex)).await {
@@ -289,7 +289,7 @@ impl GroupCore {
     }
 
     pub(crate) fn is_newcomer(&self) -> bool {
-        self.is_newcomer.load(Ordering::Acquire) && !is_broken(Mutant::NewcomerVotes)
+        self.is_newcomer.load(Ordering::Acquire) && !is_broken("newcomer-votes")
     }
 
     /// Proves that this replica holds every entry committed before the call, and records the time of the call.
@@ -298,7 +298,7 @@ impl GroupCore {
     /// then.
     pub(crate) async fn confirm_fresh(&self) -> Result<(), ProposeError> {
         let asked_at = self.clock.monotonic();
-        let asked = if is_broken(Mutant::StaleRead) {
+        let asked = if is_broken("stale-read") {
             Ok(LeaderAnswer::ReadIndex(*self.replica.applied().borrow()))
         } else {
             self.ask_leader(LeaderRequest::ReadIndex).await

@@ -5,7 +5,7 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::atomic::Ordering;
 
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 
@@ -65,7 +65,7 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        if is_broken(Mutant::VoteNotDurable) {
+        if is_broken("vote-not-durable") {
             self.shared.book.lock().vote = Some(*vote);
             return or_fail_stop(self.put_soon(KEY_VOTE, vote).await, "saving a Raft vote");
         }
@@ -117,7 +117,7 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
                 if book.is_empty() {
                     book.started_at = first.index;
                     if let Some(physical_last) = book.physical_last
-                        && !is_broken(Mutant::RecoveredNotForgotten)
+                        && !is_broken("recovered-not-forgotten")
                     {
                         // Recovery may bring back entries from below a purge. The storage would reject an append that
                         // leaves a gap after them.
@@ -146,13 +146,13 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
             book.physical_last = Some(last.index);
             append
         };
-        if is_broken(Mutant::AckBeforeFsync) {
+        if is_broken("ack-before-fsync") {
             callback.io_completed(Ok(()));
             let submitted = self.shared.storage.submit(write, true, None).await.map_err(GroupLogError::from);
             return or_fail_stop(submitted, "appending to the Raft log");
         }
         let completion: Completion = Box::new(move |written| {
-            let written = if is_broken(Mutant::FsyncErrorIgnored) { Ok(()) } else { written };
+            let written = if is_broken("fsync-error-ignored") { Ok(()) } else { written };
             let written = written.and_then(|()| shared.promises.keep_last(Some(last)));
             let written = or_fail_stop(written.map_err(GroupLogError::from), "appending to the Raft log");
             if written.is_ok() {
@@ -169,7 +169,7 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
-        if is_broken(Mutant::TruncationIgnored) {
+        if is_broken("truncation-ignored") {
             return Ok(());
         }
         let shared = &self.shared;

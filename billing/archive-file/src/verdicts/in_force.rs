@@ -7,7 +7,7 @@ use arrow::datatypes::UInt64Type;
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use clicktally_proto::event_time::UnixMillis;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -39,7 +39,7 @@ impl Verdicts {
             event_time_ms: verdict.event_time_ms,
         };
         match self.of_clicks.entry(verdict.click_id) {
-            Entry::Occupied(known) if known.get().rank > noted.rank || is_broken(Mutant::FirstVerdictStands) => {}
+            Entry::Occupied(known) if known.get().rank > noted.rank || is_broken("first-verdict-stands") => {}
             entry => {
                 entry.insert(noted);
             }

@@ -3,7 +3,7 @@
 use clicktally_proto::click_log::{LATE_CLICKS, WINDOW_COUNTS};
 use clicktally_proto::counts::window_count::{LateClick, QUARANTINED_BYTES_MAX, WindowCount, WindowState};
 use clicktally_proto::event_time::Minute;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::cluster_id::ClusterId;
 use prost::Message;
 use sqlx::{Connection, PgConnection};
@@ -132,7 +132,7 @@ impl StreamRow for StoredWindow<'_> {
         }
         sqlx::raw_sql("CREATE TEMP TABLE new_minute (LIKE reports.ad_minute)").execute(&mut *t).await?;
         copy_windows(t, NEW_MINUTE, &others).await?;
-        sqlx::raw_sql(if is_broken(Mutant::Sink) { ADD_UP } else { UPSERT }).execute(&mut *t).await?;
+        sqlx::raw_sql(if is_broken("sink") { ADD_UP } else { UPSERT }).execute(&mut *t).await?;
         sqlx::raw_sql("DROP TABLE new_minute").execute(&mut *t).await?;
         Ok(())
     }
@@ -245,7 +245,7 @@ pub(super) const UPSERT: &str = "INSERT INTO reports.ad_minute SELECT * FROM new
     cost_sum_micros = excluded.cost_sum_micros, cost_count = excluded.cost_count, ad_text = excluded.ad_text, campaign_text = excluded.campaign_text \
     WHERE excluded.revision > reports.ad_minute.revision";
 
-/// The mistake that `Mutant::Sink` plants: it adds up deliveries that come at least once.
+/// The mistake that the mutant `sink` plants: it adds up deliveries that come at least once.
 const ADD_UP: &str = "INSERT INTO reports.ad_minute SELECT * FROM new_minute \
     ON CONFLICT (minute, ad_id, campaign_id, device_type, country, region, ad_format) DO UPDATE SET clicks = reports.ad_minute.clicks + excluded.clicks, \
     revision = excluded.revision, state = excluded.state";

@@ -54,8 +54,8 @@ fn inspect(file: &Path, profile: &Path, (width, theme): Screen) -> String {
 fn every_reader_can_use_the_page() {
     let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("chaos-report");
     std::fs::create_dir_all(&folder).unwrap();
-    let axe = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/live/page_walk/axe.min.js");
-    let axe = std::fs::read_to_string(axe).unwrap();
+    let mut install = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../axe-core"));
+    let axe = std::fs::read_to_string(run(install.arg(env!("CARGO_TARGET_TMPDIR")))).unwrap();
     let profile = tempfile::tempdir().unwrap();
     let both = [DESK, PHONE_AT_NIGHT].as_slice();
     let pages = [

@@ -6,9 +6,9 @@
 
 use clicktally_billing::bill::Terms;
 use clicktally_database::catalog::TermsExport;
-use clicktally_node::sink::terms_news::{Offered, Revision};
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_proto::money::Micros;
+use clicktally_stream::sink::terms_news::{Offered, Revision};
 
 use super::stream::{RowKey, StreamRow};
 use super::world::World;

@@ -12,7 +12,7 @@ use clicktally_billing::{BillingError, Day};
 use clicktally_database::billing::{ClicksAtPrice, DayTotals, DifferingWindow, LineKey, LocalDaySpan, PricedClicks};
 use clicktally_proto::delivery::LocalDay;
 use clicktally_proto::event_time::Minute;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::money::Micros;
 use clicktally_proto::signed_price::click_price;
 
@@ -131,7 +131,7 @@ impl World {
         self.tables.results.insert(day, results);
         if !bill.is_unchanged {
             self.tables.record_run(day, revision, self.now_ms, &bill);
-            if is_broken(Mutant::DraftPosted) {
+            if is_broken("draft-posted") {
                 for document in &bill.documents {
                     let entries = entries_of(document.advertiser_id, document.currency, document.amount_micros);
                     let (invoice_id, entries) = (document.invoice_id.clone(), entries.unwrap_or_default());

@@ -1,9 +1,9 @@
 //! A story: what happens in which order, and how it is brought to its end.
 
 use clicktally_billing::Day;
-use clicktally_node::sink::terms_news::Offered;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::verdict::Verdict;
+use clicktally_stream::sink::terms_news::Offered;
 
 use super::plan::Plan;
 use super::stream::Stream;

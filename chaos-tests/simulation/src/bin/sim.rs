@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::{Args, Parser, Subcommand};
-use clicktally_proto::fault::Mutant;
 use clicktally_simulation::campaign::{Campaign, CampaignReport, explain};
 use clicktally_simulation::edition::{Edition, Story};
+use clicktally_simulation::mutant_table::Mutant;
 use clicktally_simulation::mutants::{Hunt, seeds_max, table, with_table};
 use clicktally_simulation::nodes::{ONE_SEED, run_story};
 use clicktally_simulation::random::Seed;
@@ -92,6 +92,9 @@ fn main() -> ExitCode {
         // A panic is a finding with a seed, and the report contains it.
         std::panic::set_hook(Box::new(|_| {}));
     }
+    if let Err(error) = require_known(std::env::var("CLICKTALLY_BREAK").ok().as_slice()) {
+        return complain(&error);
+    }
     let done = match what {
         What::Run(run) => simulate(&run),
         What::Hunt(run) => hunt(&run),
@@ -104,6 +107,14 @@ fn main() -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => complain(&error),
+    }
+}
+
+/// A misspelt mutant would plant nothing.
+fn require_known(names: &[String]) -> anyhow::Result<()> {
+    match names.iter().find(|name| Mutant::ALL.iter().all(|mutant| mutant.name() != *name)) {
+        Some(name) => bail!("there is no mutant {name}: docs/internals/simulation.md lists them"),
+        None => Ok(()),
     }
 }
 
@@ -146,6 +157,7 @@ fn print_json(report: &impl Serialize) -> anyhow::Result<()> {
 #[allow(clippy::print_stdout)] // It talks to a person.
 fn hunt_all(names: &[String], document: Option<PathBuf>) -> anyhow::Result<()> {
     let program = std::env::current_exe().context("where this program is")?;
+    require_known(names)?;
     let mut hunts = Vec::new();
     let is_wanted = |mutant: &Mutant| names.is_empty() || names.iter().any(|name| name == mutant.name());
     for mutant in Mutant::ALL.iter().copied().filter(is_wanted) {

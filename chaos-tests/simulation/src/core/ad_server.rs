@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clicktally_budget::compact::CompactAnswer;
 use clicktally_budget::{BudgetAnswer, BudgetDecision, KeptAnswer, RiskInputs};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::{CampaignId, NodeId};
 
 use super::budget_work::Answered;
@@ -52,7 +52,7 @@ pub(super) fn show_an_ad(world: &mut World, random: &mut Stream) {
     let (decision, shown_ms) = match last.and_then(|last| last.holds_at(clock.monotonic(asked_ms))) {
         Some(decision) => (decision, asked_ms),
         None => {
-            let is_late = is_broken(Mutant::AnswerAgesFromArrival);
+            let is_late = is_broken("answer-ages-from-arrival");
             let asked_at = clock.monotonic(if is_late { answered_ms } else { asked_ms });
             let fresh = node.filter(|_| !is_cut_off).and_then(|node| world.ask_node(node, campaign_id));
             let fresh = fresh.and_then(|answer| answer.kept(1, asked_at)?.pop());

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use clicktally_node::shard::commit_answer::{BACKOFF_MAX, BACKOFF_MIN, CommitAttempts, CommitEnd, NextStep};
 use clicktally_proto::click_log::{LogError, OutRecord};
 use clicktally_proto::command::{Command, Outcome, Rejection};
 use clicktally_proto::counts::cell_block::CellBlock;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::log_time::LogMillis;
 use clicktally_raft_store::group::ProposeError;
+use clicktally_stream::shard::commit_answer::{BACKOFF_MAX, BACKOFF_MIN, CommitAttempts, CommitEnd, NextStep};
 
 use super::event::{Life, Proposer, ShardEvent};
 use super::owner::{AttemptId, CheckpointStep, Cutting};
@@ -40,7 +40,7 @@ impl World {
         let end =
             if is_reachable && counted_id == self.log.id() { self.log.end_offset(shard) } else { Err(unavailable()) };
         let delay_ms = self.latency_ms();
-        let is_stamped_late = is_broken(Mutant::ProofAfterAnswer);
+        let is_stamped_late = is_broken("proof-after-answer");
         let proven_at_ms = asked_at_ms.map(|asked_at| asked_at.0 + if is_stamped_late { delay_ms } else { 0 });
         self.soon(life, shard, attempt, delay_ms, ShardEvent::End { proven_at_ms, end });
     }
@@ -129,7 +129,7 @@ impl World {
         let Some(counting) = self.counting(life, shard, attempt) else { return };
         let CheckpointStep::Publishing(cutting) = &mut counting.checkpoint else { return };
         let out_records = std::mem::take(&mut cutting.out_records);
-        let comes_later = is_broken(Mutant::LateAfterCommit);
+        let comes_later = is_broken("late-after-commit");
         if !out_records.is_empty() && !comes_later && self.write_log(life, &out_records).is_err() {
             let delay_ms = u64::try_from(BACKOFF_MAX.as_millis()).unwrap_or(1_000) / 2;
             if let Some(counting) = self.counting(life, shard, attempt)
@@ -158,7 +158,7 @@ impl World {
         let Some(counting) = self.counting(life, shard, attempt) else { return };
         let CheckpointStep::Proposing(cutting) = &counting.checkpoint else { return };
         let command = cutting.command.clone();
-        if is_broken(Mutant::CutUncommitted) {
+        if is_broken("cut-uncommitted") {
             counting.checkpoint = CheckpointStep::None;
         }
         self.propose(life, Proposer::Checkpoint(shard, attempt), command);
@@ -175,7 +175,7 @@ impl World {
         let is_answer_lost = answer.is_ok() && self.is_lost();
         let Some(counting) = self.counting(life, shard, attempt) else { return };
         let CheckpointStep::Proposing(cutting) = &mut counting.checkpoint else {
-            if is_broken(Mutant::CutUncommitted) && matches!(answer, Ok(Outcome::OffsetGap { .. })) {
+            if is_broken("cut-uncommitted") && matches!(answer, Ok(Outcome::OffsetGap { .. })) {
                 self.rest(life, shard, attempt, "a gap");
             }
             return;

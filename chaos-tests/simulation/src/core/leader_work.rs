@@ -1,11 +1,11 @@
 //! Heartbeats of every node, and the work of the node that believes it leads: placement, and publishing fired windows.
 
-use clicktally_node::sink::window_news::WindowNews;
 use clicktally_proto::command::Command;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_state::liveness::Heartbeat;
 use clicktally_state::placement::{Decision, PlacementFacts, PlacementRules};
+use clicktally_stream::sink::window_news::WindowNews;
 
 use super::event::{Event, Life, NodeEvent, Proposer, Publication};
 use super::plan::LEASE;
@@ -103,7 +103,7 @@ impl World {
         }
         let publication = Publication { newest_revision: news.newest_revision(), records: news.records().collect() };
         node.memory.is_publishing = true;
-        if is_broken(Mutant::ReportedUnpublished) {
+        if is_broken("reported-unpublished") {
             return self.report_published(life, publication);
         }
         // A record in flight while its leader is deposed or frozen arrives late, behind newer values.
@@ -120,7 +120,7 @@ impl World {
 
     pub(super) fn publish(&mut self, life: Life, publication: Publication) {
         let is_written = self.write_log(life, &publication.records).is_ok();
-        if is_written && !is_broken(Mutant::ReportedUnpublished) {
+        if is_written && !is_broken("reported-unpublished") {
             return self.report_published(life, publication);
         }
         let node = self.nodes.get_mut(&life.node).expect("a living node");
@@ -131,7 +131,7 @@ impl World {
         let node = self.nodes.get_mut(&life.node).expect("a living node");
         node.memory.is_publishing = false;
         let publication = node.memory.publication.take();
-        if is_broken(Mutant::ReportedUnpublished)
+        if is_broken("reported-unpublished")
             && is_decided
             && let Some(publication) = publication
         {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_budget::SpendVelocity;
-use clicktally_node::shard::ad_table::AdTables;
-use clicktally_node::shard::group_texts::GroupTexts;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::{CampaignId, NodeId};
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::log_time::{LogMillis, LogTime};
 use clicktally_raft_store::peers::heartbeats::HeartbeatTable;
+use clicktally_stream::shard::ad_table::AdTables;
+use clicktally_stream::shard::group_texts::GroupTexts;
 
 use super::event::{IndexFor, Life, Proposer, Publication};
 use super::node_clock::NodeClock;
@@ -136,7 +136,7 @@ impl SimNode {
 
     /// A time of the log that a proof may carry.
     pub(super) fn log_reached(&mut self, now_ms: u64) -> Option<LogMillis> {
-        if is_broken(Mutant::ProofByOwnClock) {
+        if is_broken("proof-by-own-clock") {
             return Some(LogMillis(self.clock.wall_ms(now_ms)));
         }
         let now = self.clock.monotonic(now_ms);
@@ -145,7 +145,7 @@ impl SimNode {
 
     /// The clock that leases go by.
     pub(super) fn lease_clock(&mut self, now_ms: u64) -> Duration {
-        if is_broken(Mutant::LeaseByWallClock) {
+        if is_broken("lease-by-wall-clock") {
             return Duration::from_millis(self.clock.wall_ms(now_ms));
         }
         self.clock.monotonic(now_ms)

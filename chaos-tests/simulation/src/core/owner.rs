@@ -1,13 +1,13 @@
 //! One ownership of one shard on one node: what the real shell (`node/src/shard/{shard_life,shard_actor}.rs`) keeps
 //! between two steps. The rules are the real ones; only the steps belong to the simulation.
 
-use clicktally_node::shard::commit_answer::CommitAttempts;
-use clicktally_node::shard::shard_state::ShardState;
 use clicktally_proto::checkpoint::Epoch;
 use clicktally_proto::click_log::OutRecord;
 use clicktally_proto::command::Command;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::log_id::LogId;
+use clicktally_stream::shard::commit_answer::CommitAttempts;
+use clicktally_stream::shard::shard_state::ShardState;
 
 /// Names one attempt to count a shard. Every restore begins a new attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
-use clicktally_node::shard::commit_answer::{BACKOFF_MAX, BACKOFF_MIN};
-use clicktally_node::shard::log_identity::{Recognised, recognise};
-use clicktally_node::shard::shard_state::{ShardState, ShardTerms};
 use clicktally_proto::click_log::{LogError, LogRecord};
 use clicktally_proto::command::{AssignShard, Command, Outcome, Rejection};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use clicktally_raft_store::group::ProposeError;
+use clicktally_stream::shard::commit_answer::{BACKOFF_MAX, BACKOFF_MIN};
+use clicktally_stream::shard::log_identity::{Recognised, recognise};
+use clicktally_stream::shard::shard_state::{ShardState, ShardTerms};
 
 use super::event::{Event, IndexFor, Life, NodeEvent, Proposal, Proposer, ShardEvent};
 use super::owner::{AttemptId, CheckpointStep, Counting, Owner, Phase};
@@ -221,7 +221,7 @@ impl World {
             let error = LogError::OtherLog { counted, found };
             return self.halt(life, shard, attempt, &error.to_string());
         }
-        if !std::mem::replace(&mut counting.is_opened, true) && is_broken(Mutant::ResetToLatest) {
+        if !std::mem::replace(&mut counting.is_opened, true) && is_broken("reset-to-latest") {
             let end = self.log.end_offset(shard).unwrap_or(0);
             if end > counting.state.position() {
                 let last = self.log.held(shard).last().map(|record| Arc::clone(&record.value)).unwrap_or_default();

@@ -1,6 +1,6 @@
 //! The writer of PostgreSQL, and sometimes a second one that has not noticed the first.
 
-use clicktally_node::sink::window_rows::OutProgress;
+use clicktally_stream::sink::window_rows::OutProgress;
 
 use super::event::Event;
 use super::world::World;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use clicktally_node::verdicts::verdict_batch::{GroupVerdicts, VerdictBatch};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click::view::decode_record_owned;
 use clicktally_proto::click_log::LogRecord;
@@ -10,6 +9,7 @@ use clicktally_proto::command::Command;
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
+use clicktally_stream::verdicts::verdict_batch::{GroupVerdicts, VerdictBatch};
 
 use super::happenings::a_replica;
 use super::world::World;

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use clicktally_database::reports::CompleteBefore;
-use clicktally_node::sink::window_rows::{OutProgress, WindowRows};
-use clicktally_node::sink::window_writer::{OutReader, OutTopics, SinkError, WindowTables, WriterSession};
 use clicktally_proto::click_log::WINDOW_COUNTS;
 use clicktally_proto::counts::window_count::WindowCount;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::next_move::NextMove;
+use clicktally_stream::sink::window_rows::{OutProgress, WindowRows};
+use clicktally_stream::sink::window_writer::{OutReader, OutTopics, SinkError, WindowTables, WriterSession};
 use tokio::sync::watch;
 
 use super::world::World;

@@ -6,14 +6,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use clicktally_api::ports::BudgetLane;
 use clicktally_budget::BudgetDecision;
-use clicktally_node::budget::BudgetDesk;
+use clicktally_ports::BudgetLane;
 use clicktally_proto::command::{CampaignTerms, Command, Outcome};
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::lease::{DrawLease, LeaseToken, SettleLease};
 use clicktally_proto::money::Micros;
 use clicktally_raft_store::group::Group;
+use clicktally_stream::budget::BudgetDesk;
 use parking_lot::Mutex;
 
 use super::lease_book::{LeaseBook, lives};

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use clicktally_api::ports::BudgetLane;
 use clicktally_budget::{BudgetDecision, BudgetRules, CLOCK_DIFFERENCE_MAX};
-use clicktally_node::budget::BudgetDesk;
+use clicktally_ports::BudgetLane;
 use clicktally_proto::clock::Clock;
 use clicktally_proto::command::{CampaignTerms, Command, Outcome};
 use clicktally_proto::identity::ids::{CampaignId, NodeId};
 use clicktally_raft_store::group::Group;
+use clicktally_stream::budget::BudgetDesk;
 
 use super::watch::breach;
 use super::world::{World, millis};

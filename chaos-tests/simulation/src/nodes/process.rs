@@ -6,11 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_budget::BudgetRules;
-use clicktally_node::actor_threads::ActorThreads;
-use clicktally_node::cluster::member::{Member, MemberConfig, Seams};
-use clicktally_node::halts::Part;
-use clicktally_node::shard::ShardHostConfig;
-use clicktally_node::sink::window_writer;
 use clicktally_proto::clock::Clock;
 use clicktally_proto::command::{GroupSettings, NodeRecord};
 use clicktally_proto::event_time::EventTimeRules;
@@ -19,6 +14,11 @@ use clicktally_proto::identity::ids::NodeId;
 use clicktally_raft_store::OpenError;
 use clicktally_raft_store::group::Group;
 use clicktally_raft_store::store_config::{RaftTiming, SnapshotRules, StoreConfig};
+use clicktally_runtime::actor_threads::ActorThreads;
+use clicktally_runtime::halts::Part;
+use clicktally_stream::cluster::member::{Member, MemberConfig, Seams};
+use clicktally_stream::shard::ShardHostConfig;
+use clicktally_stream::sink::window_writer;
 use tokio::sync::watch;
 
 use super::click_log::NodeLog;

@@ -1,43 +1,27 @@
 //! The dashboard in a real browser, on a cluster that counts meanwhile.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
 use serde_json::json;
+use tokio::process::Command;
 
 use crate::invoice_forms::issue_and_read;
+use crate::programs::{PROJECT, printed, python_packages};
 
 /// Drives the browser. It comes with a program of its own, and never fetches a browser here.
 const PACKAGE: &str = "playwright==1.66.1";
 
-fn run(command: &mut Command) {
-    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    let text = [output.stdout, output.stderr].concat();
-    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&text));
-}
-
-/// Fetched once. The folder gets its name when it is complete.
-fn packages() -> PathBuf {
-    let place = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let complete = place.join(PACKAGE);
-    if !complete.exists() {
-        let partial = tempfile::tempdir_in(place).unwrap();
-        let install = ["-m", "pip", "install", "--quiet", PACKAGE, "--target"];
-        run(Command::new("python3").args(install).arg(partial.path()));
-        std::fs::rename(partial.keep(), &complete).unwrap();
-    }
-    complete
-}
-
-fn walk(url: &str, pid: &str) {
-    let screenshots = Path::new(env!("CARGO_TARGET_TMPDIR")).join("page");
+async fn walk(url: &str, pid: &str) {
+    let place = env!("CARGO_TARGET_TMPDIR");
+    let screenshots = Path::new(place).join("page");
     std::fs::create_dir_all(&screenshots).unwrap();
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/live/page_walk/walk.py");
+    let axe = printed(Command::new(format!("{PROJECT}/chaos-tests/axe-core")).arg(place)).await;
     let mut command = Command::new("python3");
-    command.env("PYTHONPATH", packages()).env("PYTHONDONTWRITEBYTECODE", "1").arg(script);
-    run(command.arg(url).arg(pid).arg(screenshots).arg(HANG_MAX.as_millis().to_string()));
+    command.env("PYTHONPATH", python_packages(&[PACKAGE]).await).env("PYTHONDONTWRITEBYTECODE", "1").env("AXE", axe);
+    command.arg(format!("{PROJECT}/chaos-tests/tests/live/page_walk/walk.py"));
+    printed(command.arg(url).arg(pid).arg(screenshots).arg(HANG_MAX.as_millis().to_string())).await;
 }
 
 #[tokio::test]
@@ -53,6 +37,6 @@ async fn the_page_moves_with_the_clicks_and_serves_every_reader() {
     issue_and_read(trial.folder(), client, &trial.services.postgres.url()).await;
     let load = trial.start_load(&["--rate=300", "--campaigns=10"]).unwrap();
     let (url, pid) = (client.urls[0].clone(), trial.cluster.nodes[0].pid().unwrap().to_string());
-    tokio::task::spawn_blocking(move || walk(&url, &pid)).await.unwrap();
+    walk(&url, &pid).await;
     load.end().await.unwrap();
 }

@@ -15,7 +15,7 @@ from playwright.sync_api import sync_playwright
 
 URL, NODE, FOLDER, PATIENCE_MS = sys.argv[1], int(sys.argv[2]), pathlib.Path(sys.argv[3]), int(sys.argv[4])
 REPORTS = "/v1/reports"
-AXE = pathlib.Path(__file__).with_name("axe.min.js")
+AXE = os.environ["AXE"]
 BROWSERS = ["chromium", "chromium-browser", "google-chrome"]
 ARGUMENTS = ["--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
              "--disable-component-update", "--disable-sync"]

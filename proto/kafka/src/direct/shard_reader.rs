@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use clicktally_proto::click::record::RECORD_BYTES_MAX;
 use clicktally_proto::click_log::{LogError, LogRecord, ShardReader};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::ShardId;
 
@@ -148,7 +148,7 @@ impl DirectShardReader {
                 chunk.aborted.end(&header, marker);
             }
             let is_aborted = marker.is_none() && chunk.aborted.contain(&header);
-            if marker.is_some() || is_aborted && !is_broken(Mutant::AbortedCounted) {
+            if marker.is_some() || is_aborted && !is_broken("aborted-counted") {
                 self.position = self.position.max(next_offset);
                 continue;
             }

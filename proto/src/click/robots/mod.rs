@@ -98,14 +98,15 @@ mod tests {
 
     /// The agents that the list's own tests go by, if they are there (`../shared/data/agents`).
     #[test]
-    #[allow(clippy::print_stderr)] // A comparison that is left out must be seen.
     fn the_published_browsers_are_people_and_the_published_robots_are_not() {
         let published = |name: &str| {
             let path = format!("{}/../../shared/data/agents/{name}.txt", env!("CARGO_MANIFEST_DIR"));
             std::fs::read_to_string(path).ok()
         };
         let (Some(browsers), Some(crawlers)) = (published("browsers"), published("crawlers")) else {
-            eprintln!("SKIPPED: ../shared/data/agents is absent, so the published agents were NOT compared");
+            // `eprintln!` of a passing test is not shown.
+            let notice = b"SKIPPED: ../shared/data/agents is absent, so the published agents were NOT compared\n";
+            std::io::Write::write_all(&mut std::io::stderr(), notice).unwrap();
             return;
         };
         let robots = |text: &str| text.lines().filter(|line| declares_a_robot(line.as_bytes())).count();

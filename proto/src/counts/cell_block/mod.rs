@@ -39,7 +39,7 @@ pub use self::dictionary::AdDictionary;
 pub use self::packed_window::{BlockWindows, PackedWindow};
 use crate::counts::cell_counts::CellDelta;
 use crate::counts::window_cells::{Sparse, WindowCells};
-use crate::fault::{Mutant, is_broken};
+use crate::fault::is_broken;
 use crate::identity::ids::{AdId, CampaignId};
 use crate::varint;
 
@@ -210,7 +210,7 @@ fn write_dimensions(window: &WindowCells, is_compact: bool, packed: &mut Vec<u8>
     let Some(first) = window.dimensions.first() else { return };
     assert_eq!(window.dimensions.len(), window.ids.len(), "every cell has dimensions, or none has");
     let numbers = window.dimensions.iter().map(|of_cell| of_cell.number());
-    if is_compact && (numbers.clone().all(|number| number == first.number()) || is_broken(Mutant::DimensionsShared)) {
+    if is_compact && (numbers.clone().all(|number| number == first.number()) || is_broken("dimensions-shared")) {
         varint::write(SHARES_DIMENSIONS, packed);
         varint::write(first.number().into(), packed);
     } else if is_compact && numbers.clone().fold(0, u32::max) < 1 << (8 * NARROW_BYTES) {

@@ -12,7 +12,7 @@ use crate::counts::user_mark::REGISTERS;
 use crate::counts::user_sketch::UserSketch;
 use crate::counts::window_cells::{Sparse, WindowCells};
 use crate::event_time::Minute;
-use crate::fault::{Mutant, is_broken};
+use crate::fault::is_broken;
 use crate::identity::ids::{AdId, CampaignId};
 use crate::money::Micros;
 use crate::varint;
@@ -160,7 +160,7 @@ impl<'a> Reader<'a> {
         let (mut places, mut place, mut repeats) = (vec![0_u32; cells], 0_u64, 0);
         for own in &mut places {
             let step = varint::read(packed, &mut at).ok_or(DamagedCells { at })?;
-            place = place.saturating_add(if is_broken(Mutant::NoAdSkipped) { step.min(1) } else { step });
+            place = place.saturating_add(if is_broken("no-ad-skipped") { step.min(1) } else { step });
             repeats += usize::from(step == 0);
             *own = place as u32;
         }

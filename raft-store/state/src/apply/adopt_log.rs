@@ -4,7 +4,7 @@
 //! again in the new one is a duplicate for as long as its minute is not final, and late after that.
 
 use clicktally_proto::command::{AdoptLog, Outcome, Rejection};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 
 use crate::adoption::Adoption;
 use crate::group_state::GroupState;
@@ -17,7 +17,7 @@ impl GroupState {
             return Err(Rejection::Unsigned);
         }
         let from = self.log_id.ok_or(Rejection::UnnamedLog)?;
-        if from == log && !is_broken(Mutant::AdoptRepeats) {
+        if from == log && !is_broken("adopt-repeats") {
             return Ok(Outcome::AlreadyApplied);
         }
         if from != expected && from != log {

@@ -2,7 +2,7 @@
 
 use clicktally_proto::checkpoint::Epoch;
 use clicktally_proto::command::{AssignShard, Outcome, Rejection};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 
 use crate::group_state::GroupState;
 
@@ -15,7 +15,7 @@ impl GroupState {
             return Err(Rejection::UnknownNode(node));
         }
         let entry = self.shards.get_mut(shard).ok_or(Rejection::ForeignShard(shard))?;
-        if entry.epoch != expected_epoch && !is_broken(Mutant::MoveEpochUnchecked) {
+        if entry.epoch != expected_epoch && !is_broken("move-epoch-unchecked") {
             return Err(Rejection::EpochMoved(entry.epoch));
         }
         entry.owner = owner;

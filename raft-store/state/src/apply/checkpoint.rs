@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use clicktally_proto::checkpoint::Checkpoint;
 use clicktally_proto::command::{Outcome, Rejection};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::seen_ids::SeenBlock;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::lease::LeaseCharge;
@@ -56,7 +56,7 @@ impl GroupState {
         }
         let signed_charges = signed.charges.iter().map(|(charge, price)| (charge, Some(*price)));
         for (charge, signed) in charges.iter().map(|charge| (charge, None)).chain(signed_charges) {
-            let signed = signed.filter(|_| !is_broken(Mutant::LeaseAtFullPrice));
+            let signed = signed.filter(|_| !is_broken("lease-at-full-price"));
             let price = click_price(signed, self.catalogue.price_micros(charge.lease.campaign_id));
             self.escrow.charge(&charge.lease, price_of(charge.clicks, price).unwrap_or(i64::MAX));
         }
@@ -82,14 +82,14 @@ impl GroupState {
 /// The answer to a checkpoint that must not change the state; `None` if it may be applied.
 fn answer_without_applying(entry: &ShardEntry, checkpoint: &Checkpoint) -> Result<Option<Outcome>, Rejection> {
     let is_fenced = checkpoint.epoch != entry.epoch || entry.owner.is_none();
-    if is_fenced && !is_broken(Mutant::EpochUnchecked) {
+    if is_fenced && !is_broken("epoch-unchecked") {
         return Ok(Some(Outcome::Fenced { current: entry.epoch }));
     }
     let (from, to) = (checkpoint.from, checkpoint.to);
     if to < from {
         return Err(Rejection::OffsetsBackwards);
     }
-    if !is_broken(Mutant::Offset) {
+    if !is_broken("offset") {
         let proofs = (checkpoint.watermark_ms, checkpoint.complete_to_ms);
         let is_as_proposed = proofs == (entry.watermark_ms, entry.complete_to_ms);
         if to > from && entry.last_range == Some((from, to)) && is_as_proposed {
@@ -110,7 +110,7 @@ fn advance(entry: &mut ShardEntry, checkpoint: &Checkpoint) {
     }
     entry.committed_offset = to;
     entry.watermark_ms = entry.watermark_ms.max(checkpoint.watermark_ms);
-    if is_broken(Mutant::WatermarkGoesBack) {
+    if is_broken("watermark-goes-back") {
         entry.watermark_ms = checkpoint.watermark_ms;
     }
     entry.complete_to_ms = entry.complete_to_ms.max(checkpoint.complete_to_ms);

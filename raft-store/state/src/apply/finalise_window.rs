@@ -1,6 +1,6 @@
 //! The life of windows, driven by the group's watermark: fire, finalise, evict.
 
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 
 use crate::group_state::GroupState;
 use crate::limits::HeldState;
@@ -23,7 +23,7 @@ impl GroupState {
         let (grace_bytes_max, seen, texts) = (self.grace_bytes_max(), self.seen.charge(), self.id_texts.charge());
         self.windows.evict(|minute, window, cells| {
             let is_published = window.final_at.is_some_and(|revision| revision <= published);
-            let is_published = is_published || (is_broken(Mutant::EvictedUnpublished) && window.final_at.is_some());
+            let is_published = is_published || (is_broken("evicted-unpublished") && window.final_at.is_some());
             let is_short_of_room = || HeldState { cells, seen, texts }.bytes() > grace_bytes_max;
             is_published && (rules.is_evictable(minute, watermark_ms) || is_short_of_room())
         });

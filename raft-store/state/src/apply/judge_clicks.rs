@@ -6,7 +6,7 @@
 use clicktally_proto::click_log::VERDICT_PARTITIONS;
 use clicktally_proto::command::{Outcome, Rejection};
 use clicktally_proto::event_time::Minute;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::judged_clicks::{JUDGED_PER_COMMAND_MAX, JudgedClick, JudgedClicks};
 use clicktally_proto::signed_price::{SignedPrice, click_price};
@@ -38,7 +38,7 @@ impl GroupState {
             return Err(self.log_id.map_or(Rejection::UnnamedLog, Rejection::OtherLog));
         }
         let uncounted = clicks.iter().find(|click| !self.has_counted(click));
-        if let Some(uncounted) = uncounted.filter(|_| !is_broken(Mutant::CreditBeforeCharge)) {
+        if let Some(uncounted) = uncounted.filter(|_| !is_broken("credit-before-charge")) {
             return Err(Rejection::UncountedClick(uncounted.shard));
         }
 
@@ -48,7 +48,7 @@ impl GroupState {
         let oldest = self.credits_from();
         let charges = self.charges(&clicks, oldest);
         for (place, (click, charge)) in clicks.iter().zip(charges).enumerate() {
-            let signed = prices.get(place).copied().flatten().filter(|_| !is_broken(Mutant::CreditAtFullPrice));
+            let signed = prices.get(place).copied().flatten().filter(|_| !is_broken("credit-at-full-price"));
             let charge = charge.map(|charge| Charge { micros: click_price(signed, charge.micros), ..charge });
             if let Some(change) = charge.and_then(|charge| self.credits.judge(click, charge)) {
                 debug_assert!(self.catalogue.get(click.campaign_id).is_some(), "a click with a price has a campaign");

@@ -6,7 +6,7 @@
 
 use clicktally_proto::command::{Outcome, Rejection};
 use clicktally_proto::event_time::UnixMillis;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::lease::{DrawLease, LEASE_LIFE_MS, LeaseId, SettleLease};
 use clicktally_proto::money::Micros;
 
@@ -26,7 +26,7 @@ impl GroupState {
         if amount_micros <= 0 || !LEASE_LIFE_MS.contains(&life_ms) {
             return Err(Rejection::BadLease);
         }
-        let repeated = self.escrow.of_key(campaign_id, key).filter(|_| !is_broken(Mutant::LeaseKeyIgnored));
+        let repeated = self.escrow.of_key(campaign_id, key).filter(|_| !is_broken("lease-key-ignored"));
         if let Some((lease, Lease { asked_micros, secret, .. })) = repeated {
             let is_same = asked_micros == amount_micros;
             return if is_same {
@@ -43,7 +43,7 @@ impl GroupState {
         if let Some(closed) = delivered.and_then(|delivered| delivered.delivery.closed_at(log_now_ms)) {
             return Err(Rejection::NotShown(closed));
         }
-        let leased_micros = if is_broken(Mutant::LeasesUnsummed) { 0 } else { self.escrow.held_micros(campaign_id) };
+        let leased_micros = if is_broken("leases-unsummed") { 0 } else { self.escrow.held_micros(campaign_id) };
         let free_micros = campaign.terms.budget_micros.saturating_sub(campaign.spend_micros);
         let available_micros = free_micros.saturating_sub(leased_micros).max(0);
         if amount_micros > available_micros {
@@ -51,7 +51,7 @@ impl GroupState {
         }
         // A lease that outlives the day counts against the next one as well, until its clicks are counted.
         let left_today = delivered.and_then(|delivered| delivered.left_on_day_of(log_now_ms));
-        let left_today = left_today.filter(|_| !is_broken(Mutant::DayOverleased));
+        let left_today = left_today.filter(|_| !is_broken("day-overleased"));
         let available_micros = left_today.map_or(Micros::MAX, |left| left.saturating_sub(leased_micros).max(0));
         if amount_micros > available_micros {
             return Err(Rejection::DailyBudgetShort { available_micros });
@@ -76,7 +76,7 @@ impl GroupState {
         let held_micros = self.escrow.reduce(token.id, Micros::MAX);
         // Some of its clicks may be counted already.
         let expected_micros = used_micros.saturating_sub(lease.charged_micros).clamp(0, held_micros);
-        if expected_micros > 0 && !is_broken(Mutant::UsedPartFree) {
+        if expected_micros > 0 && !is_broken("used-part-free") {
             let ends_s = self.second_after(log_now_ms, SETTLED_LATER_MS).min(token.id.ends_s);
             let rest = LeaseId { ends_s, granted_at: index };
             let expected = Lease { campaign_id: token.campaign_id, held_micros: expected_micros, ..Lease::default() };

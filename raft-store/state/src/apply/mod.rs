@@ -29,7 +29,7 @@ mod terms_exported;
 
 use clicktally_proto::codec::{self, CodecError};
 use clicktally_proto::command::{Command, Outcome, Rejection};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::signed_price::SignedClicks;
 use thiserror::Error;
 
@@ -70,7 +70,7 @@ impl GroupState {
     pub fn apply(&mut self, index: u64, command: &[u8], level: u16) -> Result<Outcome, NewerCommand> {
         match read_command(command, level) {
             Ok(command) => Ok(self.apply_command(index, command)),
-            Err(Unreadable::Newer(_)) if is_broken(Mutant::NewerRejected) => {
+            Err(Unreadable::Newer(_)) if is_broken("newer-rejected") => {
                 Ok(Outcome::Rejected(Rejection::Undecodable("a command of a newer build".to_owned())))
             }
             Err(Unreadable::Newer(what)) => Err(NewerCommand { index, level, what }),

@@ -5,7 +5,7 @@ use clicktally_proto::counts::cell_block::{CellBlock, DamagedCells};
 use clicktally_proto::counts::dimensions::{Dimension, OTHER};
 use clicktally_proto::counts::window_cells::WindowCells;
 use clicktally_proto::event_time::Minute;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::money::{Micros, price_of};
 use clicktally_proto::signed_price::{SignedCell, click_price};
@@ -44,7 +44,7 @@ impl GroupState {
             if self.event_time().is_final(minute, self.watermark_ms()) {
                 return Err(Rejection::FinalWindow);
             }
-            if is_broken(Mutant::OverflowLost) && signed.is_empty() {
+            if is_broken("overflow-lost") && signed.is_empty() {
                 let all = cells.clicks.iter_mut().zip(&cells.dimensions);
                 all.filter(|(_, of)| of.text(Dimension::Country) == OTHER).for_each(|(clicks, _)| *clicks = 0);
                 packed = None;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use clicktally_proto::command::{CampaignTerms, Outcome, PlannedTerms, Rejection};
 use clicktally_proto::delivery::Delivery;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::shard_key::Partitioner;
 use clicktally_proto::limits::NAME_BYTES_MAX;
 
@@ -119,7 +119,7 @@ impl GroupState {
             return Err(Rejection::TermsDue(due));
         }
         let mut terms = Arc::unwrap_or_clone(terms);
-        if is_broken(Mutant::PlannedPriceForgotten)
+        if is_broken("planned-price-forgotten")
             && let Some(former) = self.catalogue.get(campaign_id)
         {
             terms.cost_per_click_micros = former.terms.cost_per_click_micros;

@@ -4,7 +4,7 @@
 //! of the shard still holds, and the skipped offsets are counted beside it.
 
 use clicktally_proto::command::{Outcome, Rejection, SkipOffsets};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 
 use crate::group_state::GroupState;
 use crate::shards::skips::Skip;
@@ -18,7 +18,7 @@ impl GroupState {
         let log = self.log_id;
         let entry = self.shards.get_mut(shard).ok_or(Rejection::ForeignShard(shard))?;
         let from = entry.committed_offset;
-        if !is_broken(Mutant::SkipUnfenced) {
+        if !is_broken("skip-unfenced") {
             if entry.epoch != expected_epoch {
                 return Err(Rejection::EpochMoved(entry.epoch));
             }

@@ -10,7 +10,7 @@ use clicktally_budget::{CampaignMoney, DeliveryFacts, PacePlan, Pacer};
 use clicktally_proto::command::PlannedTerms;
 use clicktally_proto::delivery::{Delivery, LocalDay};
 use clicktally_proto::event_time::{Minute, UnixMillis};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::money::Micros;
 use serde::{Deserialize, Serialize};
@@ -192,7 +192,7 @@ impl Deliveries {
     ) {
         let Some(delivered) = self.by_campaign.get_mut(&campaign.terms.campaign_id) else { return };
         let delivered = Arc::make_mut(delivered);
-        if !is_broken(Mutant::DayNotCharged) {
+        if !is_broken("day-not-charged") {
             delivered.spend(minute, spend_micros);
         }
         if let Some(pacer) = delivered.pacer_at(campaign, complete_to_ms) {
@@ -202,7 +202,7 @@ impl Deliveries {
 
     /// A click of this minute, whose day is charged already, costs so much more, or less if negative.
     pub(super) fn correct(&mut self, campaign: CampaignId, minute: Minute, spent_micros: Micros) {
-        if let Some(delivered) = self.by_campaign.get_mut(&campaign).filter(|_| !is_broken(Mutant::DayNotCredited)) {
+        if let Some(delivered) = self.by_campaign.get_mut(&campaign).filter(|_| !is_broken("day-not-credited")) {
             Arc::make_mut(delivered).correct(minute, spent_micros);
         }
     }

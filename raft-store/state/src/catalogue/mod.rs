@@ -9,7 +9,7 @@ use std::sync::Arc;
 use clicktally_proto::command::{CampaignTerms, PlannedTerms};
 use clicktally_proto::delivery::Delivery;
 use clicktally_proto::event_time::{Minute, UnixMillis};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::money::Micros;
 use serde::{Deserialize, Serialize};
@@ -140,7 +140,7 @@ impl Catalogue {
         debug_assert!(counted.is_none_or(|former| former.revision < revision), "new terms have a higher revision");
         if let Some(former) = counted
             && self.is_to_be_kept(former.revision)
-            && !is_broken(Mutant::ReplacedTermsLost)
+            && !is_broken("replaced-terms-lost")
         {
             self.replaced.insert(former.revision, Arc::new(former.terms.clone()));
             self.deliveries.keep_replaced(terms.campaign_id, former.revision);
@@ -201,7 +201,7 @@ impl Catalogue {
         let Some(campaign) = self.campaigns.get_mut(&campaign_id).map(Arc::make_mut) else { return };
         let before_micros = campaign.spend_micros;
         campaign.spend_micros = campaign.spend_micros.saturating_add(spend_micros);
-        if is_broken(Mutant::SpendTwice) {
+        if is_broken("spend-twice") {
             campaign.spend_micros = campaign.spend_micros.saturating_add(spend_micros);
         }
         campaign.clicks = campaign.clicks.saturating_add(clicks);

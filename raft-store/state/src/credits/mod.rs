@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use clicktally_proto::event_time::{Minute, UnixMillis};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::{CampaignId, ClickId};
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::judged_clicks::JudgedClick;
@@ -106,7 +106,7 @@ impl Credits {
             self.book.topic = topic;
             self.book.read.clear();
         }
-        if !is_broken(Mutant::VerdictsRepeated) {
+        if !is_broken("verdicts-repeated") {
             self.book.read.insert(partition, to);
         }
     }
@@ -142,7 +142,7 @@ impl Credits {
         let known = self.judged(click.click_id);
         let rank = Verdict::rank(click.tier, click.decided_at_ms);
         let is_outranked = known.is_some_and(|known| Verdict::rank(known.tier, known.decided_at_ms) > rank);
-        if is_outranked && !is_broken(Mutant::CreditOutranked) {
+        if is_outranked && !is_broken("credit-outranked") {
             return None;
         }
         if known.is_none() {
@@ -156,7 +156,7 @@ impl Credits {
             }
             self.book.judged += 1;
         }
-        let was_given_back = known.is_some_and(|known| known.is_given_back) && !is_broken(Mutant::CreditedTwice);
+        let was_given_back = known.is_some_and(|known| known.is_given_back) && !is_broken("credited-twice");
         let now = Judged {
             minute: click.minute,
             charge: known.map_or(charge, |known| known.charge),

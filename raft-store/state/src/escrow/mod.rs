@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use clicktally_proto::event_time::UnixMillis;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::lease::{LeaseId, LeaseToken};
 use clicktally_proto::money::Micros;
@@ -121,7 +121,7 @@ impl Escrow {
     /// The lease of an ad server that knows its secret.
     pub(crate) fn of_token(&self, token: &LeaseToken) -> Option<Lease> {
         let is_its = |lease: &&Lease| {
-            let knows = lease.secret == token.secret || is_broken(Mutant::LeaseSecretUnchecked);
+            let knows = lease.secret == token.secret || is_broken("lease-secret-unchecked");
             lease.campaign_id == token.campaign_id && knows && lease.asked_micros > 0
         };
         self.get(token.id).filter(is_its).copied()
@@ -142,7 +142,7 @@ impl Escrow {
 
     /// Clicks that the lease pays for are in the campaign's spend now.
     pub(crate) fn charge(&mut self, token: &LeaseToken, cost_micros: Micros) {
-        let Some(lease) = self.of_token(token).filter(|_| !is_broken(Mutant::LeaseNotCharged)) else { return };
+        let Some(lease) = self.of_token(token).filter(|_| !is_broken("lease-not-charged")) else { return };
         let taken_micros = self.reduce(lease.rest.unwrap_or(token.id), cost_micros);
         self.change(token.id, |lease| lease.charged_micros += taken_micros);
     }
@@ -161,7 +161,7 @@ impl Escrow {
 
     /// Everything that arrived before this time is counted.
     pub(crate) fn end_leases(&mut self, complete_to_ms: UnixMillis) {
-        let ends = |second: u64| second.saturating_mul(1_000) <= complete_to_ms && !is_broken(Mutant::LeasesNeverEnd);
+        let ends = |second: u64| second.saturating_mul(1_000) <= complete_to_ms && !is_broken("leases-never-end");
         while let Some(first) = self.living.first_entry().filter(|first| ends(*first.key())) {
             let ending = first.remove();
             self.count -= ending.leases.len() as u64;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use clicktally_proto::command::Rejection;
 use clicktally_proto::event_time::Minute;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::id_text::{TextId, TextSpan, id_of, is_of_text};
 use clicktally_proto::identity::text_list::TextList;
 use clicktally_proto::radix_sort;
@@ -176,7 +176,7 @@ impl IdTexts {
     /// Forgets the texts of spans that ended a whole span before this minute. Questions reach back a little further
     /// than windows do.
     pub(crate) fn forget(&mut self, before: Minute) {
-        let is_early = is_broken(Mutant::TextsForgottenEarly);
+        let is_early = is_broken("texts-forgotten-early");
         let is_due = |span: &TextSpan| span.next().end() <= before || is_early;
         while let Some((&span, table)) = self.tables.range(Some(TextSpan(0))..).next() {
             if !span.is_some_and(|span| is_due(&span)) {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_proto::checkpoint::{Epoch, OutcomeCounts};
 use clicktally_proto::event_time::UnixMillis;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::{GroupId, SALTS, ShardId};
 use serde::{Deserialize, Serialize};
@@ -44,7 +44,7 @@ impl ShardEntry {
     pub(crate) fn begin_anew(&mut self, offset: u64) {
         self.committed_offset = offset;
         self.last_range = None;
-        if !is_broken(Mutant::SkipKeepsEpoch) {
+        if !is_broken("skip-keeps-epoch") {
             self.epoch = Epoch(self.epoch.0 + 1);
         }
     }
@@ -102,7 +102,7 @@ impl Shards {
     /// Every shard begins at the first offset of a new log.
     pub(crate) fn begin_log(&mut self) {
         for entry in self.entries.values_mut() {
-            let offset = if is_broken(Mutant::AdoptKeepsOffsets) { entry.committed_offset } else { 0 };
+            let offset = if is_broken("adopt-keeps-offsets") { entry.committed_offset } else { 0 };
             entry.begin_anew(offset);
         }
     }
@@ -130,7 +130,7 @@ impl Shards {
     pub(crate) fn advance_watermark(&mut self) {
         let lowest = self.lowest_watermark_ms();
         self.watermark_ms = self.watermark_ms.max(lowest);
-        if is_broken(Mutant::WatermarkGoesBack) {
+        if is_broken("watermark-goes-back") {
             self.watermark_ms = lowest;
         }
     }

@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 
 use clicktally_proto::codec;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 use zstd::bulk::Decompressor;
@@ -65,7 +65,7 @@ impl ChunkReader<'_> {
         let mut checksum = crc32fast::Hasher::new();
         checksum.update(&head[..CHUNK_HEAD_BYTES - 4]);
         checksum.update(&stored);
-        if checksum.finalize() != number(9) && !is_broken(Mutant::ChecksumUnchecked) {
+        if checksum.finalize() != number(9) && !is_broken("checksum-unchecked") {
             return Err(damaged(format!("chunk {} has a wrong checksum", self.counts.chunks)));
         }
         let kind = ChunkKind::of(head[0]).ok_or_else(|| damaged(format!("there are no chunks of kind {}", head[0])))?;
@@ -95,7 +95,7 @@ impl ChunkReader<'_> {
     fn finish(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
         let End { counts, digest } = self.contents(chunk)?;
         let is_whole = digest == <[u8; 32]>::from(self.digest.clone().finalize());
-        if !is_whole && !is_broken(Mutant::ChecksumUnchecked) {
+        if !is_whole && !is_broken("checksum-unchecked") {
             return Err(damaged("its final digest does not match its contents"));
         }
         if counts.chunks != self.counts.chunks {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use clicktally_proto::codec;
 use clicktally_proto::counts::cell_counts::CellId;
 use clicktally_proto::counts::dimensions::Dimensions;
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::id_text::{TextId, TextSpan};
 use clicktally_proto::identity::ids::{AdId, CampaignId, ClickId};
 use clicktally_proto::identity::seen_ids::SeenBlock;
@@ -32,7 +32,7 @@ use crate::windows::summed_rows::SummedRows;
 /// Writes a whole snapshot and returns its bytes. `meta` says what the snapshot stands for: one frame of the codec,
 /// opaque here.
 pub fn encode(meta: &[u8], state: &GroupState, sink: &mut dyn Write) -> Result<u64, SnapshotError> {
-    if is_broken(Mutant::SnapshotMergesRuns) {
+    if is_broken("snapshot-merges-runs") {
         let mut merged = state.clone();
         merged.windows.compact(&mut MergeAllowance::unlimited(), |_| false);
         return put_state(&merged, writable_format(state), Some(meta), sink);
@@ -142,7 +142,7 @@ fn put_campaigns(state: &GroupState, chunks: &mut ChunkWriter<'_>) -> Result<(),
 }
 
 fn put_seen(state: &GroupState, chunks: &mut ChunkWriter<'_>) -> Result<(), SnapshotError> {
-    if is_broken(Mutant::SnapshotWithoutSeenIds) {
+    if is_broken("snapshot-without-seen-ids") {
         return Ok(());
     }
     let mut waiting: Vec<(ShardId, &Arc<SeenBlock>)> = Vec::new();

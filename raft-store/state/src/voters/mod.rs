@@ -19,7 +19,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::GroupId;
 
@@ -221,7 +221,7 @@ impl<'a> Round<'a> {
     fn standing(&self, node: NodeId) -> Standing {
         let HeartbeatView { nodes, listening_for, .. } = self.facts.heartbeats;
         let silent_for = nodes.get(&node).map_or(*listening_for, |heard| heard.silent_for.min(*listening_for));
-        let is_dead = silent_for >= self.rules.lease * DEAD_AFTER_LEASES && !is_broken(Mutant::DeadVotersStay);
+        let is_dead = silent_for >= self.rules.lease * DEAD_AFTER_LEASES && !is_broken("dead-voters-stay");
         match is_dead {
             true => Standing::Dead,
             false if self.is_leaving(node) || self.facts.draining.contains(&node) => Standing::Going,

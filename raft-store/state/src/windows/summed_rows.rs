@@ -6,7 +6,7 @@ use std::hint::select_unpredictable;
 use std::sync::Arc;
 
 use clicktally_proto::counts::cell_counts::{CellId, joined};
-use clicktally_proto::fault::{Mutant, is_broken};
+use clicktally_proto::fault::is_broken;
 
 use crate::windows::cell::Cell;
 use crate::windows::cell_run::{CellRun, RunReader};
@@ -80,7 +80,7 @@ impl SummedRows {
     fn take_first(&mut self, sum: &mut Cell) {
         let run = self.first.run();
         let reader = &mut self.readers[run];
-        if is_broken(Mutant::MergeReplaces) {
+        if is_broken("merge-replaces") {
             sum.counts.clicks = 0;
         }
         reader.add_next_to(sum);

@@ -1,0 +1,13 @@
+//! What the node provides to the HTTP interface. Handlers know these traits, not the node's actors.
+
+pub mod budget_lane;
+pub mod halted;
+pub mod own_shards;
+pub mod raw_clicks;
+pub mod spool;
+
+pub use budget_lane::{AtRisk, BudgetLane};
+pub use halted::{HaltedPart, HaltedParts};
+pub use own_shards::{OwnShard, OwnShards};
+pub use raw_clicks::{RawClicks, RawCounts};
+pub use spool::ClickSpool;

@@ -1,0 +1,3 @@
+//! Never run: see `Cargo.toml`.
+
+fn main() {}

@@ -1,0 +1,19 @@
+//! What a subcommand prints.
+
+use std::io::{ErrorKind, Write};
+
+use clap::ValueEnum;
+
+/// How results are printed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Output {
+    Table,
+    Json,
+}
+
+/// Prints a line. A reader that has seen enough, as `head` does, stops no work half way.
+pub fn say(text: &str) {
+    if let Err(error) = writeln!(std::io::stdout(), "{text}") {
+        assert!(error.kind() == ErrorKind::BrokenPipe, "cannot write the output: {error}");
+    }
+}

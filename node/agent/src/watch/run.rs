@@ -1,0 +1,140 @@
+//! Looks, sends and records, until it is told to stop.
+
+use std::time::Duration;
+
+use anyhow::Context;
+use clicktally_foreign_logs::log_reader::LogReader;
+use clicktally_proto::clock::{Clock, SystemClock};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+
+use super::batch::Batch;
+use super::listing::whole_pattern;
+use super::log_door::LogTarget;
+use super::options::WatchOptions;
+use super::positions::Positions;
+use super::sender::Sender;
+use super::set_aside::AsideFiles;
+use super::totals::WatchTotals;
+use super::watched_logs::{Watched, WatchedLogs};
+use clicktally_runtime::retry::pause;
+
+/// Between two looks at logs that have nothing new.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// How often positions are written while lines arrive. What a crash loses of them is sent again.
+const SAVE_EVERY: Duration = Duration::from_secs(1);
+const REPORT_EVERY: Duration = Duration::from_secs(60);
+
+/// Watches until SIGTERM or Ctrl-C. `log`: the settings in the file of `--into-log`.
+///
+/// # Errors
+/// The options do not fit, or a file of the watcher cannot be written. Everything acknowledged is recorded.
+pub async fn run(options: WatchOptions, log: Option<LogTarget>) -> anyhow::Result<WatchTotals> {
+    let (told, stop) = watch::channel(false);
+    let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
+    tokio::spawn(async move {
+        tokio::select! {
+            _ = tokio::signal::ctrl_c() => {}
+            _ = terminate.recv() => {}
+        }
+        told.send_replace(true);
+    });
+    run_until(options, log, stop).await
+}
+
+/// Watches until `stop` is true.
+///
+/// # Errors
+/// As for [`run`].
+pub async fn run_until(
+    options: WatchOptions,
+    log: Option<LogTarget>,
+    mut stop: watch::Receiver<bool>,
+) -> anyhow::Result<WatchTotals> {
+    let watched = Watched {
+        patterns: options.from.iter().map(|pattern| whole_pattern(pattern)).collect::<Result<_, _>>()?,
+        watcher: options.watcher_name()?,
+        rules: options.log.rules(None)?,
+    };
+    // Options that fit no log are refused before anything is sent.
+    LogReader::new(watched.rules.clone())?;
+    let mut watcher = Watcher {
+        sender: Sender::new(&options, log)?,
+        aside: AsideFiles::new(options.set_aside.clone()),
+        logs: WatchedLogs::new(watched, Positions::open(&options.positions_path()?)?),
+        totals: WatchTotals::default(),
+    };
+    let watched = watcher.watch(&options, &mut stop).await;
+    // Also after an error: what was acknowledged before it is done.
+    let saved = watcher.logs.save();
+    watched.and(saved)?;
+    watcher.report();
+    Ok(watcher.totals)
+}
+
+struct Watcher {
+    sender: Sender,
+    aside: AsideFiles,
+    logs: WatchedLogs,
+    totals: WatchTotals,
+}
+
+impl Watcher {
+    async fn watch(&mut self, options: &WatchOptions, stop: &mut watch::Receiver<bool>) -> anyhow::Result<()> {
+        let clock = SystemClock;
+        let (mut saved_at, mut reported_at) = (clock.monotonic(), clock.monotonic());
+        let mut is_saved = true;
+        while !*stop.borrow() {
+            let now = clock.monotonic();
+            self.logs.look(now, clock.now_ms(), &mut self.totals)?;
+            let mut batch = Batch::new(options.merge_repeats);
+            self.logs.fill(&mut batch, now);
+            let (rows, is_full) = (batch.rows, batch.is_full());
+            if !self.send(batch, now, stop).await? {
+                return Ok(());
+            }
+            is_saved &= rows == 0;
+            if !is_saved && now - saved_at >= SAVE_EVERY {
+                self.logs.save()?;
+                (is_saved, saved_at) = (true, now);
+            }
+            if now - reported_at >= REPORT_EVERY {
+                self.report();
+                reported_at = now;
+            }
+            if options.once && rows == 0 && self.logs.is_complete() {
+                return Ok(());
+            }
+            if !is_full && pause(LOOK_EVERY, stop).await.is_none() {
+                return Ok(());
+            }
+        }
+        Ok(())
+    }
+
+    /// False if stopped before the batch was acknowledged.
+    async fn send(&mut self, batch: Batch, now: Duration, stop: &mut watch::Receiver<bool>) -> anyhow::Result<bool> {
+        let refused = self.sender.deliver(&batch, stop).await;
+        self.totals.repeats = self.sender.repeats;
+        let Some(refused) = refused else { return Ok(false) };
+        let (rows, left_out, merged, clicks) = (batch.rows, batch.left_out, batch.merged, batch.clicks());
+        let aside = batch.into_aside(&refused);
+        self.aside.write(&aside)?;
+        self.logs.acknowledge(now, &mut self.totals);
+        self.totals.rows += rows;
+        self.totals.no_clicks += left_out;
+        self.totals.merged += merged;
+        self.totals.sent += (clicks - refused.len()) as u64;
+        self.totals.set_aside += aside.len() as u64;
+        self.totals.out_of_time += aside.iter().filter(|row| row.is_out_of_time).count() as u64;
+        Ok(true)
+    }
+
+    fn report(&self) {
+        let WatchTotals { rows, sent, merged, no_clicks, set_aside, repeats, .. } = self.totals;
+        tracing::info!(rows, sent, merged, no_clicks, set_aside, repeats, "since the start");
+        for advice in self.totals.advice() {
+            tracing::warn!("{advice}");
+        }
+    }
+}

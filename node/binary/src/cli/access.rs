@@ -1,0 +1,218 @@
+//! `clicktally access`: the keys of the access file, and who reads reports in PostgreSQL.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail, ensure};
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, Subcommand};
+use clicktally_api::access::access_file::{AccessFile, KeyRecord};
+use clicktally_api::access::api_key::NewKey;
+use clicktally_api::access::role::Grant;
+use clicktally_database::Database;
+use clicktally_database::catalog::{grant_reports, revoke_reports};
+use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::identity::id_text::TextId;
+use clicktally_proto::text::time::format_time;
+use serde::Serialize;
+use toml_edit::{ArrayOfTables, DocumentMut, Item, Table, value};
+
+use super::result::show;
+use super::{Output, say};
+use clicktally_node::config::Config;
+use clicktally_runtime::whole_file;
+
+#[derive(Debug, Args)]
+pub struct AccessCommand {
+    /// The access file, as `[access] file` of the nodes names it.
+    #[arg(long, global = true, env = "CLICKTALLY_ACCESS__FILE", value_name = "FILE", default_value = "access.toml")]
+    file: PathBuf,
+    #[command(subcommand)]
+    action: AccessAction,
+}
+
+#[derive(Debug, Subcommand)]
+enum AccessAction {
+    /// Makes a key, and shows it once: the file has only a hash of it.
+    Create {
+        /// Who gets the key, for people.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        name: String,
+        /// advertiser reads its own campaigns, counts and invoices; ad_server asks about budgets; finance reads
+        /// everything and reports invalid clicks; operator may do everything.
+        #[arg(long, value_parser = Grant::ROLES)]
+        role: String,
+        /// The advertiser of the role advertiser.
+        #[arg(long, value_name = "ID")]
+        advertiser: Option<String>,
+    },
+    /// Who has keys.
+    List,
+    /// Removes a key. Nodes refuse it within seconds.
+    Revoke {
+        /// As `access list` shows it.
+        id: String,
+    },
+    /// Lets a role of PostgreSQL read the reports of one advertiser, and nothing else.
+    GrantReports {
+        #[command(flatten)]
+        reader: ReportReader,
+        /// Whose campaigns it sees.
+        #[arg(long, value_name = "ID", value_parser = |text: &str| TextId::of(text))]
+        advertiser: TextId,
+    },
+    /// Takes that back, from the role's next transaction on.
+    RevokeReports(ReportReader),
+}
+
+#[derive(Debug, Args)]
+struct ReportReader {
+    /// A role of PostgreSQL without other rights.
+    role: String,
+    /// The configuration of a node, which names the database.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+}
+
+impl ReportReader {
+    async fn database(&self) -> anyhow::Result<Database> {
+        Ok(Database::connect_and_migrate(&Config::load(self.config.as_deref())?.postgres.url).await?)
+    }
+}
+
+#[derive(Serialize)]
+struct CreatedKey {
+    id: String,
+    key: String,
+}
+
+#[derive(Serialize)]
+struct KeyList {
+    keys: Vec<ListedKey>,
+}
+
+#[derive(Serialize)]
+struct ListedKey {
+    id: String,
+    name: String,
+    role: String,
+    advertiser_id: Option<String>,
+    created_at: String,
+}
+
+pub(super) async fn run(command: AccessCommand, output: Output) -> anyhow::Result<()> {
+    let path = &command.file;
+    match command.action {
+        AccessAction::Create { name, role, advertiser } => {
+            Grant::of(&role, advertiser.as_deref()).map_err(anyhow::Error::msg)?;
+            let new = draw_key();
+            let created_at = format_time(SystemClock.now_ms());
+            let (id, secret_sha256) = (new.id(), new.secret_sha256());
+            let record = KeyRecord { id: id.clone(), name, role, advertiser_id: advertiser, created_at, secret_sha256 };
+            edit(path, |document| add(document, &record))?;
+            show(&CreatedKey { id, key: new.reveal() }, output)
+        }
+        AccessAction::List => {
+            let file: AccessFile = toml::from_str(&text_of(path)?).with_context(|| path.display().to_string())?;
+            let listed = |key: KeyRecord| {
+                let KeyRecord { id, name, role, advertiser_id, created_at, secret_sha256: _ } = key;
+                ListedKey { id, name, role, advertiser_id, created_at }
+            };
+            show(&KeyList { keys: file.keys.into_iter().map(listed).collect() }, output)
+        }
+        AccessAction::Revoke { id } => {
+            edit(path, |document| remove(document, &id))?;
+            say(&format!("key {id} is revoked"));
+            Ok(())
+        }
+        AccessAction::GrantReports { reader, advertiser } => {
+            grant_reports(&reader.database().await?, &reader.role, advertiser.id).await?;
+            say(&format!("the role {} reads the reports of advertiser {}", reader.role, advertiser.written()));
+            Ok(())
+        }
+        AccessAction::RevokeReports(reader) => {
+            let was_granted = revoke_reports(&reader.database().await?, &reader.role).await?;
+            ensure!(was_granted, "the role {} is no advertiser's: the view pg_policies lists those", reader.role);
+            say(&format!("the role {} reads no reports any more", reader.role));
+            Ok(())
+        }
+    }
+}
+
+#[allow(clippy::disallowed_methods)] // No one may guess a key.
+fn draw_key() -> NewKey {
+    NewKey::new(rand::random(), rand::random())
+}
+
+fn text_of(path: &Path) -> anyhow::Result<String> {
+    match std::fs::read_to_string(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
+        read => read.with_context(|| format!("cannot read {}", path.display())),
+    }
+}
+
+/// Issuers and comments stay as they are, but for a comment above a revoked key. A node never reads a part of the new
+/// file.
+fn edit(path: &Path, change: impl FnOnce(&mut DocumentMut) -> anyhow::Result<()>) -> anyhow::Result<()> {
+    let mut document: DocumentMut = text_of(path)?.parse().with_context(|| path.display().to_string())?;
+    change(&mut document)?;
+    whole_file::replace(path, document.to_string().as_bytes(), whole_file::PRIVATE)
+        .with_context(|| format!("cannot write {}", path.display()))
+}
+
+fn add(document: &mut DocumentMut, record: &KeyRecord) -> anyhow::Result<()> {
+    let mut table = Table::new();
+    let KeyRecord { id, name, role, advertiser_id, created_at, secret_sha256 } = record;
+    let texts =
+        [("id", id), ("name", name), ("role", role), ("created_at", created_at), ("secret_sha256", secret_sha256)];
+    let texts = texts.into_iter().chain(advertiser_id.as_ref().map(|id| ("advertiser_id", id)));
+    texts.for_each(|(field, text)| table[field] = value(text));
+    let keys = document.entry("keys").or_insert(Item::ArrayOfTables(ArrayOfTables::new()));
+    keys.as_array_of_tables_mut().context("'keys' must be a list of tables, [[keys]]")?.push(table);
+    Ok(())
+}
+
+fn remove(document: &mut DocumentMut, id: &str) -> anyhow::Result<()> {
+    let keys = document.get_mut("keys").and_then(Item::as_array_of_tables_mut);
+    let place = |keys: &ArrayOfTables| keys.iter().position(|key| key.get("id").and_then(Item::as_str) == Some(id));
+    let Some((keys, place)) = keys.and_then(|keys| place(keys).map(|place| (keys, place))) else {
+        bail!("there is no key {id}: `clicktally access list` shows all");
+    };
+    keys.remove(place);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    fn run_on(file: &Path, action: AccessAction) -> anyhow::Result<()> {
+        futures::executor::block_on(run(AccessCommand { file: file.to_owned(), action }, Output::Json))
+    }
+
+    fn create(role: &str, advertiser: Option<&str>) -> AccessAction {
+        AccessAction::Create { name: "x".to_owned(), role: role.to_owned(), advertiser: advertiser.map(str::to_owned) }
+    }
+
+    #[test]
+    fn keys_come_and_go_and_the_rest_of_the_file_stays() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("access.toml");
+        run_on(&file, create("operator", None)).unwrap();
+        assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
+        std::fs::write(&file, format!("# Ours.\n{}", text_of(&file).unwrap())).unwrap();
+        run_on(&file, create("advertiser", Some("acme"))).unwrap();
+        let keys = || toml::from_str::<AccessFile>(&text_of(&file).unwrap()).unwrap().keys;
+        let found = keys();
+        assert_eq!(found.iter().map(|key| key.role.as_str()).collect::<Vec<_>>(), ["operator", "advertiser"]);
+        run_on(&file, AccessAction::List).unwrap();
+        run_on(&file, AccessAction::Revoke { id: found[1].id.clone() }).unwrap();
+        assert_eq!((keys().len(), keys()[0].id.as_str()), (1, found[0].id.as_str()));
+        assert!(text_of(&file).unwrap().starts_with("# Ours."));
+        for refused in [create("advertiser", None), AccessAction::Revoke { id: "7".to_owned() }] {
+            assert!(run_on(&file, refused).is_err());
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! `clicktally archive`: the files of the raw log.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use clicktally_billing::archive::{self, ArchiveStore, lost_offsets, verify_archive};
+use clicktally_database::Database;
+use clicktally_database::billing::{ArchivedStream, LogGap, add_gaps, log_generations};
+use clicktally_proto::click_log::RAW_CLICKS;
+use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::identity::shard_key::Partitioner;
+
+use super::Output;
+use super::billing::NEEDS_OPERATOR;
+use super::result::show;
+use super::signature::Signature;
+use clicktally_node::config::Config;
+
+#[derive(Debug, Args)]
+pub struct ArchiveCommand {
+    /// A node's configuration file, which names PostgreSQL and the archive.
+    #[arg(long, global = true, value_name = "FILE")]
+    config: Option<PathBuf>,
+    #[command(subcommand)]
+    action: ArchiveAction,
+}
+
+#[derive(Debug, Subcommand)]
+enum ArchiveAction {
+    /// Reads every file again, and compares it with the manifest: its hash, its rows, and its offsets. Exits with 2 if
+    /// one is not as it was written.
+    Verify {
+        /// Deletes the files that archivers left when they died before the manifest had them. No query reads them.
+        #[arg(long)]
+        remove_orphans: bool,
+    },
+    /// Lets the archive go on where the log begins, if the log has deleted clicks before they were archived. They are
+    /// missing from every invoice, and each reconciliation names them.
+    Skip {
+        #[command(flatten)]
+        signature: Signature,
+    },
+}
+
+pub(super) async fn run(command: ArchiveCommand, output: Output) -> anyhow::Result<ExitCode> {
+    let config = Config::load(command.config.as_deref())?;
+    let database = Database::connect_and_migrate(&config.postgres.url).await?;
+    let remove_orphans = match command.action {
+        ArchiveAction::Verify { remove_orphans } => remove_orphans,
+        ArchiveAction::Skip { signature } => return skip(&config, &database, signature, output).await,
+    };
+    let store = ArchiveStore::open(&config.archive_location())?;
+    let verified = verify_archive(&database, &store).await?;
+    if remove_orphans {
+        archive::remove_orphans(&database, &store).await?;
+    }
+    show(&verified, output)?;
+    Ok(if verified.faults.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_OPERATOR) })
+}
+
+async fn skip(
+    config: &Config,
+    database: &Database,
+    Signature { by, reason }: Signature,
+    output: Output,
+) -> anyhow::Result<ExitCode> {
+    let partitioner = Partitioner::new(config.cluster.groups);
+    let lost = lost_offsets(&config.log.connection(), RAW_CLICKS, partitioner, database).await?;
+    anyhow::ensure!(
+        !lost.is_empty(),
+        "the log has every click that is not archived yet, so nothing is skipped; `clicktally cluster status` names what stands still"
+    );
+    let log_generation = log_generations(database, ArchivedStream::Clicks).await?.newest();
+    let decided_at_ms = SystemClock.now_ms();
+    let gap = |(shard, offsets): (_, std::ops::Range<u64>)| LogGap {
+        log_generation,
+        shard,
+        offset_from: offsets.start,
+        offset_to: offsets.end,
+        decided_by: by.clone(),
+        reason: reason.clone(),
+        decided_at_ms,
+    };
+    let gaps: Vec<LogGap> = lost.into_iter().map(gap).collect();
+    add_gaps(database, &gaps).await?;
+    gaps.iter().try_for_each(|gap| show(gap, output))?;
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,426 @@
+//! `clicktally billing`: the nightly batch and its results, for a day or for all days of the archive.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, Subcommand};
+use clicktally_billing::archive::ArchiveStore;
+use clicktally_billing::batch::{self, BatchOptions, Counting};
+use clicktally_billing::invoice::{FinalizedDay, Override};
+use clicktally_billing::nights::wait_for_inputs;
+use clicktally_billing::repricing::{OtherTerms, reprice};
+use clicktally_billing::{BillingError, Day, invoice, issue, proofs, reconcile};
+use clicktally_database::Database;
+use clicktally_database::audit::{Adoption, adopt_database};
+use clicktally_database::billing::{Night, archived_days, newest_nights, statement};
+use clicktally_proof::SigningKey;
+use clicktally_proto::clock::SystemClock;
+use clicktally_proto::identity::cluster_id::ClusterId;
+use clicktally_proto::identity::shard_key::Partitioner;
+use clicktally_proto::text::time::format_time;
+use serde::Serialize;
+
+use super::result::show;
+use super::row_bar::with_row_bar;
+use super::{Output, say, until_stopped};
+use clicktally_node::config::Config;
+use clicktally_node::interface::ExecutorInterface;
+use clicktally_node::jobs::cluster_file;
+
+#[derive(Debug, Args)]
+pub struct BillingCommand {
+    /// A node's configuration file, which names the log, PostgreSQL and the archive.
+    #[arg(long, global = true, value_name = "FILE")]
+    config: Option<PathBuf>,
+    #[command(subcommand)]
+    action: BillingAction,
+}
+
+#[derive(Debug, Subcommand)]
+enum BillingAction {
+    /// Makes the key that signs proofs, and prints the public one. Set the file in [invoices] key_file, keep a copy of
+    /// it in a safe place, and publish the printed key.
+    MakeKey {
+        /// A new file. Only its owner can read it.
+        file: PathBuf,
+        /// Names the signer, such as clicktally.example/invoices.
+        #[arg(long)]
+        name: String,
+    },
+    /// Carries out the SQL of billing for other machines, until it is stopped. Name its address in [billing] executors.
+    /// It needs the archive, and neither Kafka nor PostgreSQL.
+    Executor {
+        /// Other hosts may reach it only if [cluster] has certificates.
+        #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7090")]
+        listen: SocketAddr,
+    },
+    #[command(flatten)]
+    Books(BooksAction),
+}
+
+/// What is done with the database and the archive.
+#[derive(Debug, Subcommand)]
+enum BooksAction {
+    /// Computes draft invoices from the archive; a repeat replaces them. On a finalised day it writes memos.
+    Run {
+        #[command(flatten)]
+        days: Days,
+        /// How long to wait for the archive to reach the log's present end, and for the terms of all campaigns.
+        #[arg(long, default_value_t = 300)]
+        wait_seconds: u64,
+        /// Counts the clicks by SQL. This takes many times as long, and gives the same result by other code.
+        #[arg(long)]
+        by_sql: bool,
+    },
+    /// The scheduled nights of [nightly], and the days that they left open.
+    Runs {
+        /// How many, the newest first.
+        #[arg(long, value_name = "COUNT", default_value_t = 30)]
+        limit: u32,
+    },
+    /// Runs, documents and lines of a day.
+    Show {
+        #[command(flatten)]
+        days: Days,
+    },
+    /// Finalises a day's documents and posts them to the ledger: they never change again. The day and its allowed
+    /// lateness must be over, and its newest run reconciled. With 'all', days that are not ready are named and skipped.
+    Finalize {
+        #[command(flatten)]
+        days: Days,
+        #[command(flatten)]
+        overriding: OverrideArguments,
+    },
+    /// Issues numbered invoices and credit notes over final documents. Each document gets onto one of them, so a repeat
+    /// issues nothing. Late clicks are lines of their own month. The configuration's [invoices] names the seller.
+    /// Exits with 2 if an advertiser has no address yet.
+    Issue {
+        /// A month as YYYY-MM, or two days as YYYY-MM-DD..YYYY-MM-DD. It must be over, and each of its days final.
+        #[arg(long)]
+        period: String,
+    },
+    /// Notes that an invoice was paid, or that a credit note was paid back.
+    Pay {
+        number: String,
+        /// The day on which the money arrived, as YYYY-MM-DD.
+        #[arg(long)]
+        on: Day,
+        /// How the bank names the payment.
+        #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+        reference: String,
+        /// Who noted it.
+        #[arg(long, value_name = "WHO", value_parser = NonEmptyStringValueParser::new())]
+        by: String,
+    },
+    /// Declares an invoice void, such as one with a wrong address. Its number stays, and the next `issue` puts its
+    /// clicks on another invoice. Credit notes that were issued with it become void, too.
+    Void {
+        number: String,
+        /// Why it is void. It is recorded.
+        #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+        reason: String,
+        /// Who decides this. It is recorded.
+        #[arg(long, value_name = "WHO", value_parser = NonEmptyStringValueParser::new())]
+        by: String,
+    },
+    /// Shows what campaigns would have cost in a past period at other terms. Changes nothing. Budgets for each day are
+    /// left out.
+    Simulate {
+        /// A month as YYYY-MM, or two days as YYYY-MM-DD..YYYY-MM-DD.
+        #[arg(long)]
+        period: String,
+        /// CSV with the columns campaign_id, cost_per_click_micros and budget_micros. An empty amount stays as it was.
+        #[arg(long, value_name = "FILE")]
+        terms: PathBuf,
+    },
+    /// Proves the lines of final documents, so that advertisers can check their invoices: signs the root of a tree over
+    /// all of them. A repeat proves only what is new. Exits with 2 if a day cannot be proven.
+    Prove,
+    /// Compares stream and batch, and names the cause of every difference. Exits with 2 if too much is unexplained.
+    Reconcile {
+        #[command(flatten)]
+        days: Days,
+    },
+    /// Names the clicks that only the stream or only the batch counts, with the cause and the place in the log.
+    Differences(Listing),
+    /// Names the copies that say something else than the first one of their click, with their places in the log. The
+    /// first one is billed.
+    Conflicts(Listing),
+    /// Makes PostgreSQL the database of this cluster, which was founded anew and takes the place of the cluster whose
+    /// revisions are there. Its terms and counts then win over the former ones. Invoices, ledger and history stay.
+    AdoptDatabase {
+        /// The cluster's id; without it the one in the data folder of the configured node.
+        #[arg(long, value_name = "ID")]
+        cluster: Option<ClusterId>,
+        /// Who decides this. It is recorded.
+        #[arg(long, value_name = "WHO", value_parser = NonEmptyStringValueParser::new())]
+        by: String,
+        /// Why the former cluster is gone. It is recorded.
+        #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+        reason: String,
+    },
+}
+
+#[derive(Debug, Args)]
+struct Days {
+    /// YYYY-MM-DD in UTC, or 'all' for every day with clicks in the archive.
+    #[arg(long)]
+    day: String,
+}
+
+#[derive(Debug, Args)]
+struct Listing {
+    #[command(flatten)]
+    days: Days,
+    /// The most clicks of a day.
+    #[arg(long, value_name = "COUNT", default_value_t = 100)]
+    limit: u16,
+}
+
+#[derive(Debug, Args)]
+struct OverrideArguments {
+    /// Finalises one day although it is not ready. Who did so, and why, is recorded.
+    #[arg(long = "override", requires = "by", requires = "reason")]
+    is_given: bool,
+    /// Who overrides the checks.
+    #[arg(long, value_name = "WHO", requires = "is_given", value_parser = NonEmptyStringValueParser::new())]
+    by: Option<String>,
+    /// Why the checks are overridden.
+    #[arg(long, value_name = "TEXT", requires = "is_given", value_parser = NonEmptyStringValueParser::new())]
+    reason: Option<String>,
+}
+
+impl OverrideArguments {
+    fn into_override(self) -> Option<Override> {
+        self.by.zip(self.reason).filter(|_| self.is_given).map(|(by, reason)| Override { by, reason })
+    }
+}
+
+impl Days {
+    fn are_all(&self) -> bool {
+        self.day == "all"
+    }
+
+    async fn resolve(&self, database: &Database) -> Result<Vec<Day>, BillingError> {
+        if self.are_all() { Ok(archived_days(database).await?) } else { Ok(vec![self.day.parse()?]) }
+    }
+}
+
+/// Exit code of what was done and needs an operator: a reconciliation that should page one, an advertiser who got no
+/// invoice, or a day without proof.
+pub(super) const NEEDS_OPERATOR: u8 = 2;
+
+pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Result<ExitCode> {
+    let action = match command.action {
+        BillingAction::MakeKey { file, name } => {
+            say(&proofs::make_key(&file, &name)?.to_string());
+            return Ok(ExitCode::SUCCESS);
+        }
+        BillingAction::Executor { listen } => {
+            run_executor(listen, &Config::load(command.config.as_deref())?).await?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        BillingAction::Books(action) => action,
+    };
+    let config = Config::load(command.config.as_deref())?;
+    let database = Database::connect_and_migrate(&config.postgres.url).await?;
+    let data_dir = &config.node.data_dir;
+    // On a machine without a node, the cluster is not known. Its halted writers keep `run` from billing then.
+    let is_writing = !matches!(
+        action,
+        BooksAction::Show { .. }
+            | BooksAction::Runs { .. }
+            | BooksAction::Differences(_)
+            | BooksAction::Conflicts(_)
+            | BooksAction::Simulate { .. }
+            | BooksAction::AdoptDatabase { .. }
+    );
+    if is_writing {
+        cluster_file::require_own_database(data_dir, &database).await?;
+    }
+    let store = ArchiveStore::open(&config.archive_location())?;
+    let mut options = config.batch_options();
+    let clock = SystemClock;
+    let mut code = ExitCode::SUCCESS;
+    match action {
+        BooksAction::Run { days, wait_seconds, by_sql } => {
+            let (log, groups) = (config.log.connection(), config.cluster.groups);
+            let deadline = Duration::from_secs(wait_seconds);
+            let mut options = wait_for_inputs(&database, &log, groups, deadline, options, &clock).await?;
+            if by_sql {
+                options.counting = Counting::Sql;
+            }
+            for day in days.resolve(&database).await? {
+                let run = batch::run(&database, &store, day, &options, &clock);
+                show(&with_row_bar(&options.progress, run).await?, output)?;
+            }
+        }
+        BooksAction::Runs { limit } => {
+            let nights: Vec<ShownNight> =
+                newest_nights(&database, limit).await?.into_iter().map(ShownNight::from).collect();
+            show(&serde_json::json!({ "runs": nights }), output)?;
+        }
+        BooksAction::Show { days } => {
+            for day in days.resolve(&database).await? {
+                show(&statement(&database, day).await?, output)?;
+            }
+        }
+        BooksAction::Finalize { days, overriding } => {
+            let overriding = overriding.into_override();
+            anyhow::ensure!(
+                overriding.is_none() || !days.are_all(),
+                "--override is for one day, and 'all' includes days that still run: name the day"
+            );
+            let lateness_ms = config.event_time.lateness_ms();
+            for day in days.resolve(&database).await? {
+                let finalized = match invoice::finalize(&database, day, lateness_ms, overriding.as_ref(), &clock).await
+                {
+                    Err(reason @ (BillingError::NotReady { .. } | BillingError::NotRun(_))) if days.are_all() => {
+                        FinalizedDay::skipped(day, &reason)
+                    }
+                    outcome => outcome?,
+                };
+                show(&finalized, output)?;
+            }
+        }
+        BooksAction::Issue { period } => {
+            let period = period.parse().map_err(BillingError::NotAPeriod)?;
+            let run = issue::issue(&database, &store, period, &config.invoices.rules(), &clock).await?;
+            show(&run, output)?;
+            if !run.left_out.is_empty() {
+                code = ExitCode::from(NEEDS_OPERATOR);
+            }
+        }
+        BooksAction::Pay { number, on, reference, by } => {
+            let closing = issue::Closing::Paid(on.date());
+            show(&issue::close(&database, &number, closing, (&by, &reference), &clock).await?[0], output)?;
+        }
+        BooksAction::Void { number, reason, by } => {
+            for closed in issue::close(&database, &number, issue::Closing::Void, (&by, &reason), &clock).await? {
+                show(&closed, output)?;
+            }
+        }
+        BooksAction::Simulate { period, terms } => {
+            let period = period.parse().map_err(BillingError::NotAPeriod)?;
+            let cannot = || format!("cannot read {}", terms.display());
+            let mut rows = csv::Reader::from_path(&terms).with_context(cannot)?;
+            let terms: Vec<OtherTerms> = rows.deserialize().collect::<Result<_, _>>().with_context(cannot)?;
+            show(&serde_json::json!({ "campaigns": reprice(&database, period, &terms).await? }), output)?;
+        }
+        BooksAction::Prove => {
+            use_exported_rules(&mut options, &database, &config).await?;
+            let run = proofs::prove(&database, &store, &options, &signing_key(&config)?).await?;
+            show(&run, output)?;
+            if !run.left_out.is_empty() {
+                code = ExitCode::from(NEEDS_OPERATOR);
+            }
+        }
+        BooksAction::Reconcile { days } => {
+            use_exported_rules(&mut options, &database, &config).await?;
+            let partitioner = Partitioner::new(config.cluster.groups);
+            for day in days.resolve(&database).await? {
+                let summary = reconcile::reconcile(&database, &store, day, &options, partitioner).await?;
+                show(&summary, output)?;
+                if summary.pages() {
+                    code = ExitCode::from(NEEDS_OPERATOR);
+                }
+            }
+        }
+        BooksAction::Differences(Listing { days, limit }) => {
+            use_exported_rules(&mut options, &database, &config).await?;
+            for day in days.resolve(&database).await? {
+                let clicks = reconcile::differing_clicks(&database, &store, day, &options, limit.into()).await?;
+                show(&serde_json::json!({ "day": day, "clicks": clicks }), output)?;
+            }
+        }
+        BooksAction::Conflicts(Listing { days, limit }) => {
+            use_exported_rules(&mut options, &database, &config).await?;
+            for day in days.resolve(&database).await? {
+                let copies = reconcile::conflicting_copies(&database, &store, day, &options, limit.into()).await?;
+                show(&serde_json::json!({ "day": day, "copies": copies }), output)?;
+            }
+        }
+        BooksAction::AdoptDatabase { cluster, by, reason } => {
+            let cluster = match cluster {
+                Some(named) => Some(named),
+                None => cluster_file::read(data_dir)?,
+            };
+            let cluster = cluster.with_context(|| {
+                format!("no cluster's id is in {}: name the cluster with --cluster", data_dir.display())
+            })?;
+            let former = adopt_database(&database, Adoption { cluster, by: &by, reason: &reason }).await?;
+            let former =
+                former.map_or_else(|| "a cluster without an id".to_owned(), |former| format!("cluster {former}"));
+            say(&format!("the database of {former} is now that of cluster {cluster}"));
+        }
+    }
+    Ok(code)
+}
+
+async fn run_executor(listen: SocketAddr, config: &Config) -> anyhow::Result<()> {
+    let interface = ExecutorInterface::open(listen, config).await?;
+    let store = ArchiveStore::open(&config.archive_location())?;
+    let service = batch::executor_service(&store, config.batch_options().memory_bytes_max, config.executor_tls())?;
+    say(&format!("the executor listens on {}", interface.address()?));
+    tokio::select! {
+        ended = interface.serve(service) => Ok(ended?),
+        stopped = until_stopped() => Ok(stopped?),
+    }
+}
+
+/// A night in one row.
+#[derive(Debug, Serialize)]
+struct ShownNight {
+    due_at: String,
+    state: &'static str,
+    attempts: i32,
+    node: u64,
+    clicks: u64,
+    final_days: usize,
+    /// Each with its reason.
+    open_days: String,
+    error: String,
+}
+
+impl From<Night> for ShownNight {
+    fn from(night: Night) -> ShownNight {
+        let open = night.days.iter().filter_map(|day| Some(format!("{}: {}", day.day, day.reason.as_ref()?)));
+        ShownNight {
+            due_at: format_time(night.due_at_ms),
+            state: night.state().as_str(),
+            attempts: night.attempts,
+            node: night.node,
+            clicks: night.days.iter().map(|day| day.clicks).sum(),
+            final_days: night.days.iter().filter(|day| day.is_final).count(),
+            open_days: open.collect::<Vec<_>>().join("\n"),
+            error: night.error.unwrap_or_default(),
+        }
+    }
+}
+
+/// Clicks are counted by the rules that the cluster has, if it has exported them.
+pub(super) async fn use_exported_rules(
+    options: &mut BatchOptions,
+    database: &Database,
+    config: &Config,
+) -> Result<(), BillingError> {
+    if let Some(terms) = batch::exported_terms(database, config.cluster.groups).await? {
+        options.max_ahead_ms = terms.max_ahead_ms;
+    }
+    Ok(())
+}
+
+/// The key that signs proofs.
+pub(super) fn signing_key(config: &Config) -> anyhow::Result<SigningKey> {
+    let file = &config.invoices.key_file;
+    anyhow::ensure!(
+        !file.is_empty(),
+        "nothing is proven without a key: make one with `clicktally billing make-key FILE --name NAME`, and set \
+         [invoices] key_file"
+    );
+    Ok(proofs::read_key(file.as_ref())?)
+}

@@ -1,0 +1,100 @@
+//! `clicktally budget`: where the money of a campaign is.
+
+use anyhow::Context;
+use clap::{Args, Subcommand};
+use reqwest::Url;
+use serde_json::{Map, Value};
+
+use super::Output;
+use super::answer::{address, ask, micros, readable};
+use super::result::show;
+use clicktally_agent::token::TokenOptions;
+
+#[derive(Debug, Args)]
+pub struct BudgetCommand {
+    /// Base URL of a node with the role 'serve'.
+    #[arg(long, global = true, env = "CLICKTALLY_URL", value_name = "URL", default_value = "http://127.0.0.1:8080")]
+    url: String,
+    #[command(flatten)]
+    token: TokenOptions,
+    #[command(subcommand)]
+    action: BudgetAction,
+}
+
+#[derive(Debug, Subcommand)]
+enum BudgetAction {
+    /// What a campaign has spent, what ad servers hold of its budget, and whether it is served.
+    Status { campaign: String },
+    /// The campaigns with the most money at risk, among those that this node was asked about in the last minute.
+    TopRisk {
+        /// How many of each currency.
+        #[arg(long, value_name = "COUNT", default_value_t = 20)]
+        limit: u32,
+    },
+}
+
+pub(super) async fn run(command: BudgetCommand, output: Output) -> anyhow::Result<()> {
+    let base = Url::parse(&command.url).with_context(|| format!("'{}' is no URL", command.url))?;
+    let mut url = match &command.action {
+        BudgetAction::Status { campaign } => address(&base, &["v1", "campaigns", campaign, "budget"])?,
+        BudgetAction::TopRisk { .. } => address(&base, &["v1", "budget", "top_risk"])?,
+    };
+    if let BudgetAction::TopRisk { limit } = command.action {
+        url.query_pairs_mut().append_pair("limit", &limit.to_string());
+    }
+    let found = ask(&command.token.client()?, url).await?;
+    match output {
+        Output::Json => show(&found, output),
+        Output::Table => show(&rows(found), output),
+    }
+}
+
+/// The day and the inputs of the risk have rows of their own, and the day's pace is a picture.
+fn rows(mut found: Map<String, Value>) -> Map<String, Value> {
+    if let Some(Value::Object(today)) = found.remove("today") {
+        let chart = pace(&today);
+        found.extend(today.into_iter().map(|(name, value)| (format!("today_{name}"), value)));
+        found.extend(chart.map(|chart| ("today_pace".to_owned(), chart.into())));
+    }
+    if let Some(Value::Object(risk)) = found.remove("risk") {
+        found.extend(risk);
+    }
+    found.into_iter().map(|(name, value)| (name, readable(value))).collect()
+}
+
+/// What is spent of a day's money, and a bar where the plan is by now.
+fn pace(today: &Map<String, Value>) -> Option<String> {
+    const WIDTH: i128 = 40;
+    let of_day = micros(today.get("planned").filter(|planned| !planned.is_null()).or(today.get("budget"))?)?;
+    let place = |name: &str| {
+        let part = i128::from(micros(today.get(name)?)?) * WIDTH / i128::from(of_day.max(1));
+        Some(part.clamp(0, WIDTH))
+    };
+    let (spent, planned) = (place("spent")?, place("planned_by_now"));
+    let letter = |at: i128| match planned {
+        Some(planned) if planned == at => '|',
+        _ if at < spent => '#',
+        _ => '.',
+    };
+    Some((0..=WIDTH).map(letter).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_pace_of_a_day_is_drawn_against_its_plan() {
+        let money = |amount: i64| json!({ "amount_micros": amount, "currency": "USD" });
+        let today =
+            json!({ "spent": money(25), "budget": money(200), "planned": money(100), "planned_by_now": money(50) });
+        let shown = rows(Map::from_iter([("today".to_owned(), today)]));
+        assert_eq!(shown["today_pace"], json!("##########..........|...................."));
+        assert_eq!(shown["today_budget"], json!("0.0002 USD"));
+        let unpaced = json!({ "spent": money(300), "budget": money(200), "planned": null, "planned_by_now": null });
+        let shown = rows(Map::from_iter([("today".to_owned(), unpaced)]));
+        assert_eq!(shown["today_pace"], json!("#".repeat(40) + "."));
+    }
+}

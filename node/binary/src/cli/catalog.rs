@@ -1,0 +1,157 @@
+//! `clicktally catalog import`: many ads, campaigns or advertisers from a file.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, bail};
+use clap::{Args, Subcommand, ValueEnum};
+use indicatif::{ProgressBar, ProgressStyle};
+use reqwest::StatusCode;
+use reqwest::header::CONTENT_TYPE;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use super::catalog_file::{Item, items};
+use super::result::show;
+use super::{Output, say};
+use clicktally_agent::token::TokenOptions;
+
+/// A request has at most 10,000 ads and 1 MiB.
+const LINES_PER_REQUEST: usize = 5_000;
+const BYTES_PER_REQUEST: usize = 900_000;
+/// How many refused lines are printed.
+const REFUSED_SHOWN_MAX: usize = 20;
+
+#[derive(Debug, Args)]
+pub struct CatalogCommand {
+    /// Base URL of a node.
+    #[arg(long, global = true, env = "CLICKTALLY_URL", value_name = "URL", default_value = "http://127.0.0.1:8080")]
+    url: String,
+    #[command(flatten)]
+    token: TokenOptions,
+    #[command(subcommand)]
+    action: CatalogAction,
+}
+
+#[derive(Debug, Subcommand)]
+enum CatalogAction {
+    /// Imports a file of JSON lines with the fields of the HTTP interface, or a CSV file whose first line names them.
+    /// A column names a part of a field with a dot, as budget.amount_micros. A file may be imported again.
+    Import {
+        file: PathBuf,
+        /// What the file holds.
+        #[arg(long, value_enum, default_value_t = Kind::Ads)]
+        of: Kind,
+    },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Kind {
+    /// Sets the campaign of each ad (ad_id, campaign_id). Clicks that name only their ad get it.
+    Ads,
+    /// Creates campaigns. One that exists with other terms is refused, so that no file changes a budget.
+    Campaigns,
+    /// Creates advertisers. One that exists with another name or address is refused.
+    Advertisers,
+}
+
+#[derive(Debug, Default, Serialize)]
+struct ImportSummary {
+    imported: usize,
+    refused: usize,
+}
+
+#[derive(Debug, Deserialize)]
+struct Answer {
+    #[serde(default)]
+    detail: String,
+    #[serde(default)]
+    errors: Vec<RefusedItem>,
+}
+
+#[derive(Debug, Deserialize)]
+struct RefusedItem {
+    index: usize,
+    detail: String,
+}
+
+pub(super) async fn run(command: CatalogCommand, output: Output) -> anyhow::Result<bool> {
+    let CatalogAction::Import { file, of } = command.action;
+    let (collection, columns) = match of {
+        Kind::Ads => ("ads", Some(&["ad_id", "campaign_id"][..])),
+        Kind::Campaigns => ("campaigns", None),
+        Kind::Advertisers => ("advertisers", None),
+    };
+    let bar = ProgressBar::new_spinner().with_message(collection);
+    bar.set_style(ProgressStyle::with_template("{elapsed_precise} {human_pos} {msg} {per_sec}")?);
+    let url = format!("{}/v1/{collection}", command.url.trim_end_matches('/'));
+    let mut import = Import { client: command.token.client()?, url, summary: ImportSummary::default() };
+    let cannot = || format!("cannot read {}", file.display());
+    let (mut ads, mut bytes) = (Vec::new(), 0);
+    for item in items(&file, columns).with_context(cannot)? {
+        let Item { line, json } = item.with_context(cannot)?;
+        match json {
+            Err(reason) => import.refuse(line, &reason),
+            Ok(json) if of == Kind::Ads => {
+                bytes += json.len() + 1;
+                ads.push((line, json));
+            }
+            Ok(json) => import.create(line, json).await?,
+        }
+        if ads.len() == LINES_PER_REQUEST || bytes >= BYTES_PER_REQUEST {
+            import.set_ads(&std::mem::take(&mut ads)).await?;
+            bytes = 0;
+        }
+        bar.set_position(import.summary.imported as u64);
+    }
+    if !ads.is_empty() {
+        import.set_ads(&ads).await?;
+    }
+    bar.finish_and_clear();
+    show(&import.summary, output)?;
+    Ok(import.summary.refused == 0)
+}
+
+struct Import {
+    client: reqwest::Client,
+    url: String,
+    summary: ImportSummary,
+}
+
+impl Import {
+    async fn set_ads(&mut self, ads: &[(u64, String)]) -> anyhow::Result<()> {
+        let body = ads.iter().map(|(_, json)| json.as_str()).collect::<Vec<_>>().join("\n");
+        let (status, answer) = self.post((CONTENT_TYPE.as_str(), "application/x-ndjson"), body).await?;
+        // A request in which every item is refused names them, too.
+        if !status.is_success() && answer.errors.len() != ads.len() {
+            bail!("{} answers {status}: {}", self.url, answer.detail);
+        }
+        for RefusedItem { index, detail } in &answer.errors {
+            self.refuse(ads.get(*index).map_or(0, |(line, _)| *line), detail);
+        }
+        self.summary.imported += ads.len() - answer.errors.len();
+        Ok(())
+    }
+
+    async fn create(&mut self, line: u64, json: String) -> anyhow::Result<()> {
+        let key = hex::encode(Sha256::digest(&json));
+        match self.post(("idempotency-key", &key), json).await? {
+            (StatusCode::CREATED, _) => self.summary.imported += 1,
+            (StatusCode::BAD_REQUEST | StatusCode::CONFLICT, answer) => self.refuse(line, &answer.detail),
+            (status, answer) => bail!("line {line}: {} answers {status}: {}", self.url, answer.detail),
+        }
+        Ok(())
+    }
+
+    async fn post(&self, (header, value): (&str, &str), body: String) -> anyhow::Result<(StatusCode, Answer)> {
+        let response = self.client.post(&self.url).header(header, value).body(body).send().await?;
+        let (status, text) = (response.status(), response.text().await?);
+        Ok((status, serde_json::from_str(&text).with_context(|| format!("{} answers {status}: {text}", self.url))?))
+    }
+
+    fn refuse(&mut self, line: u64, reason: &str) {
+        if self.summary.refused < REFUSED_SHOWN_MAX {
+            say(&format!("line {line}: {reason}"));
+        }
+        self.summary.refused += 1;
+    }
+}

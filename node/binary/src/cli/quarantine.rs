@@ -1,0 +1,45 @@
+//! `clicktally quarantine`: what was set aside, and counting it again.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::Output;
+use super::result::show;
+use crate::tools::quarantine;
+use clicktally_agent::token::TokenOptions;
+use clicktally_node::config::Config;
+
+#[derive(Debug, Args)]
+pub struct QuarantineCommand {
+    /// Configuration file (TOML) of a node: it names the brokers and PostgreSQL.
+    #[arg(long, global = true, value_name = "FILE")]
+    config: Option<PathBuf>,
+    #[command(subcommand)]
+    action: QuarantineAction,
+}
+
+#[derive(Debug, Subcommand)]
+enum QuarantineAction {
+    /// Why records were set aside, and how many for each reason.
+    List,
+    /// Writes the clicks that can be counted by now to the log once more, such as those whose ad is in the catalogue
+    /// since. A click that was counted already counts once. Clicks of minutes that are final go on invoices only.
+    Replay {
+        /// URL of a node, for the campaigns of ads.
+        #[arg(long, env = "CLICKTALLY_URL", default_value = "http://127.0.0.1:8080")]
+        url: String,
+        #[command(flatten)]
+        token: TokenOptions,
+    },
+}
+
+pub(super) async fn run(command: QuarantineCommand, output: Output) -> anyhow::Result<()> {
+    let config = Config::load(command.config.as_deref())?;
+    match command.action {
+        QuarantineAction::List => show(&quarantine::list(&config).await?, output),
+        QuarantineAction::Replay { url, token } => {
+            show(&quarantine::replay(&config, &url, token.client()?).await?, output)
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! `clicktally report`: clicks, users and spend over time.
+
+use anyhow::Context;
+use clap::{ArgGroup, Args};
+use comfy_table::Table;
+use reqwest::Url;
+use serde_json::{Map, Value};
+
+use super::answer::{address, ask, readable};
+use super::result::{plain, show};
+use super::{Output, say};
+use clicktally_agent::token::TokenOptions;
+
+/// The longest bar of the chart.
+const BAR_WIDTH: u128 = 40;
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("subject").required(true)))]
+pub struct ReportCommand {
+    /// Base URL of a node with the role 'serve'.
+    #[arg(long, env = "CLICKTALLY_URL", value_name = "URL", default_value = "http://127.0.0.1:8080")]
+    url: Url,
+    #[command(flatten)]
+    token: TokenOptions,
+    #[arg(long, value_name = "ID", group = "subject")]
+    campaign: Option<String>,
+    #[arg(long, value_name = "ID", group = "subject")]
+    ad: Option<String>,
+    /// All its campaigns.
+    #[arg(long, value_name = "ID", group = "subject")]
+    advertiser: Option<String>,
+    /// Those of every advertiser.
+    #[arg(long, group = "subject")]
+    all_campaigns: bool,
+    /// A day such as 2026-12-01, or a time.
+    #[arg(long, value_name = "TIME")]
+    from: String,
+    /// The end. It is not a part of the report.
+    #[arg(long, value_name = "TIME")]
+    to: String,
+    /// minute, hour or day.
+    #[arg(long, default_value = "day")]
+    granularity: String,
+    /// Rows for each value of campaign, ad, device_type, country, region or ad_format; several are joined by commas.
+    #[arg(long, value_name = "DIMENSIONS", default_value = "")]
+    by: String,
+    /// Only some clicks, such as country:US,device:mobile.
+    #[arg(long, value_name = "FILTER")]
+    filter: Option<String>,
+    /// Where hours and days begin.
+    #[arg(long, value_name = "ZONE", default_value = "UTC")]
+    time_zone: String,
+    /// Fail instead of showing counts that are not final.
+    #[arg(long)]
+    complete: bool,
+}
+
+impl ReportCommand {
+    fn question(&self) -> Vec<(&'static str, &str)> {
+        let optional = [
+            ("campaign_id", self.campaign.as_deref()),
+            ("ad_id", self.ad.as_deref()),
+            ("advertiser_id", self.advertiser.as_deref()),
+            ("all_campaigns", self.all_campaigns.then_some("true")),
+            ("filter_id", self.filter.as_deref()),
+            ("complete", self.complete.then_some("only")),
+        ];
+        let mut question = vec![
+            ("from", self.from.as_str()),
+            ("to", &self.to),
+            ("granularity", &self.granularity),
+            ("dimensions", &self.by),
+            ("time_zone", &self.time_zone),
+            ("limit", "10000"),
+        ];
+        question.extend(optional.into_iter().filter_map(|(name, value)| Some((name, value?))));
+        question
+    }
+}
+
+/// Asks until it has all rows.
+pub(super) async fn run(command: ReportCommand, output: Output) -> anyhow::Result<()> {
+    let mut url = address(&command.url, &["v1", "reports"])?;
+    url.query_pairs_mut().extend_pairs(command.question());
+    let client = command.token.client()?;
+    let mut report = ask(&client, url.clone()).await?;
+    while let Some(next) = report.get("next").and_then(Value::as_str) {
+        let mut following = url.clone();
+        following.query_pairs_mut().append_pair("cursor", next);
+        let mut page = ask(&client, following).await?;
+        let former = report.remove("rows").context("the answer has no rows")?;
+        let (Value::Array(mut rows), Some(Value::Array(more))) = (former, page.remove("rows")) else {
+            anyhow::bail!("{url} answers without rows");
+        };
+        rows.extend(more);
+        page.insert("rows".to_owned(), rows.into());
+        report = page;
+    }
+    if output == Output::Json {
+        return show(&report, output);
+    }
+    say(&table(&report).to_string());
+    let field = |name: &str| report.get(name).and_then(Value::as_str).unwrap_or("unknown").to_owned();
+    say(&format!("{}; final at {}; counted up to {}", field("state"), field("final_at"), field("watermark")));
+    Ok(())
+}
+
+/// The columns that people look at. A report has those of its dimensions.
+const COLUMNS: [&str; 13] = [
+    "start",
+    "campaign",
+    "ad",
+    "device_type",
+    "country",
+    "region",
+    "ad_format",
+    "clicks",
+    "invalid_clicks",
+    "unique_users",
+    "spend",
+    "average_cost_per_click",
+    "state",
+];
+
+/// A single series gets bars.
+fn table(report: &Map<String, Value>) -> Table {
+    let list = |name: &str| report.get(name).and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+    let (rows, is_one_series) = (list("rows"), list("dimensions").is_empty());
+    let columns: Vec<&str> =
+        COLUMNS.into_iter().filter(|name| rows.iter().any(|row| row.get(name).is_some())).collect();
+    let clicks = |row: &Value| row["clicks"].as_u64().unwrap_or(0);
+    let most = rows.iter().map(clicks).max().unwrap_or(0).max(1);
+    let mut table = Table::new();
+    table.set_header(columns.iter().copied().chain(is_one_series.then_some("")));
+    for row in rows {
+        let bar = u128::from(clicks(row)) * BAR_WIDTH / u128::from(most);
+        let bar = is_one_series.then(|| "#".repeat(usize::try_from(bar).unwrap_or(0)));
+        table.add_row(columns.iter().map(|name| plain(&readable(row[name].clone()))).chain(bar));
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn one_series_is_drawn_and_several_are_not() {
+        let lines = |dimensions: Value| {
+            let row = |clicks: u64| json!({ "start": "x", "clicks": clicks, "spend": null, "revision": 9 });
+            let report = json!({ "dimensions": dimensions, "rows": [row(10), row(5), row(0)] });
+            let table = table(report.as_object().unwrap());
+            let cells = |row: &comfy_table::Row| row.cell_iter().map(comfy_table::Cell::content).collect::<Vec<_>>();
+            table.row_iter().map(cells).collect::<Vec<_>>()
+        };
+        let (whole, half) = ("#".repeat(40), "#".repeat(20));
+        assert_eq!(lines(json!([])), [["x", "10", "", &whole], ["x", "5", "", &half], ["x", "0", "", ""]]);
+        assert_eq!(lines(json!(["country"]))[0], ["x", "10", ""]);
+    }
+}

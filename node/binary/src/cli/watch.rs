@@ -1,0 +1,29 @@
+//! `clicktally watch`: what became of the lines, once it has ended.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use super::result::show;
+use super::{Output, billing::NEEDS_OPERATOR};
+use clicktally_agent::watch::{self, LogTarget, WatchOptions};
+use clicktally_node::config::Config;
+
+/// Exits with 2 after `--once` if lines are missing or cannot be read. A watcher that was told to stop has succeeded.
+pub(super) async fn run(options: WatchOptions, output: Output) -> anyhow::Result<ExitCode> {
+    let is_once = options.once;
+    let log = options.into_log.as_deref().map(log_target).transpose()?;
+    let totals = watch::run(options, log).await?;
+    show(&totals, output)?;
+    let is_whole = totals.set_aside + totals.lost_parts + totals.unreadable_parts == 0;
+    Ok(if is_whole || !is_once { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_OPERATOR) })
+}
+
+fn log_target(file: &Path) -> anyhow::Result<LogTarget> {
+    let config = Config::load(Some(file))?;
+    Ok(LogTarget {
+        connection: config.log.connection(),
+        groups: config.cluster.groups,
+        rules: config.group_settings().event_time,
+        enrichment: config.enrichment()?,
+    })
+}

@@ -1,0 +1,11 @@
+//! The work behind subcommands that need more than a node's HTTP interface.
+
+pub mod import;
+pub mod quarantine;
+
+#[cfg(feature = "up")]
+pub mod bench;
+#[cfg(feature = "up")]
+pub mod local_certificates;
+#[cfg(feature = "up")]
+pub mod up;

@@ -1,0 +1,185 @@
+//! The manual is true: every link, path, make target, subcommand, configuration key and metric that a page names exists.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use clap::CommandFactory;
+use clicktally_node::config::Config;
+use clicktally_program::Cli;
+use regex::Regex;
+
+use crate::project::{files, root};
+
+/// The first group of each match in any page, with its page.
+fn found_in_pages(pattern: &str) -> Vec<(PathBuf, String)> {
+    let pattern = Regex::new(pattern).unwrap();
+    let mut found = Vec::new();
+    for (page, text) in files("md") {
+        let text = text.replace("\\\n", " ");
+        found.extend(pattern.captures_iter(&text).map(|groups| (page.clone(), groups[1].to_owned())));
+    }
+    assert!(!found.is_empty(), "no page has {pattern}");
+    found
+}
+
+/// Fails with every match that `fault_of` objects to.
+fn check_pages(pattern: &str, fault_of: impl Fn(&PathBuf, &str) -> Option<String>) {
+    let faults = found_in_pages(pattern).into_iter().filter_map(|(page, text)| {
+        Some(format!("\n{}: {text}: {}", page.strip_prefix(root()).unwrap().display(), fault_of(&page, &text)?))
+    });
+    let faults: String = faults.collect();
+    assert!(faults.is_empty(), "{faults}");
+}
+
+fn absent_unless(exists: bool) -> Option<String> {
+    (!exists).then(|| "it does not exist".to_owned())
+}
+
+/// The sources of the product, without its tests.
+fn code() -> String {
+    let is_product = |path: &PathBuf| !path.strip_prefix(root()).unwrap().to_string_lossy().contains("tests");
+    files("rs").into_iter().filter(|(path, _)| is_product(path)).map(|(_, text)| text).collect()
+}
+
+/// As GitHub makes it of a heading.
+fn anchor(heading: &str) -> String {
+    let letters = heading.trim_start_matches('#').trim().chars();
+    letters.filter(|letter| letter.is_alphanumeric() || " -_".contains(*letter)).collect::<String>().replace(' ', "-")
+}
+
+#[test]
+fn links_lead_to_files_and_headings() {
+    check_pages(r"\]\(([^):]+)\)", |page, link| {
+        let (file, heading) = link.split_once('#').unwrap_or((link, ""));
+        let file = if file.is_empty() { page.clone() } else { page.parent().unwrap().join(file) };
+        let has_heading =
+            |text: String| text.lines().any(|line| line.starts_with('#') && anchor(line).eq_ignore_ascii_case(heading));
+        absent_unless(file.exists() && (heading.is_empty() || std::fs::read_to_string(file).is_ok_and(has_heading)))
+    });
+}
+
+#[test]
+fn paths_in_pages_exist() {
+    let path = r"`((?:proto|raft-store|billing|api|node|deploy|chaos-tests|docs|bench|\.ci)/[^` ]*)[` ]";
+    check_pages(path, |_, path| absent_unless(root().join(path).exists()));
+}
+
+#[test]
+fn pages_that_the_code_names_exist() {
+    let page = Regex::new(r"\bdocs/[\w/-]+\.md\b").unwrap();
+    for (file, text) in [files("rs"), files("toml")].concat() {
+        for named in page.find_iter(&text) {
+            assert!(root().join(named.as_str()).exists(), "{}: no {}", file.display(), named.as_str());
+        }
+    }
+}
+
+#[test]
+fn make_targets_exist() {
+    let makefile = std::fs::read_to_string(root().join("Makefile")).unwrap();
+    check_pages(r"(?m)(?:^|^\$ |`)make ([a-z-]+)", |_, name| absent_unless(makefile.contains(&format!("\n{name}:"))));
+}
+
+/// What is wrong with the subcommands and options of a command line. Values are not looked at.
+fn fault_of_command(mut command: &clap::Command, line: &str) -> Option<String> {
+    let words = line.split_whitespace().take_while(|word| !["|", ">", "#", "&&", "&", ";"].contains(word));
+    for word in words {
+        if let Some(option) = word.strip_prefix("--") {
+            let option = option.split('=').next().unwrap();
+            if !command.get_arguments().any(|known| known.get_long() == Some(option)) {
+                return Some(format!("{} has no --{option}", command.get_name()));
+            }
+        } else if let Some(subcommand) = command.find_subcommand(word) {
+            command = subcommand;
+        } else if command.is_subcommand_required_set() && word.starts_with(char::is_lowercase) && word != "json" {
+            return Some(format!("{} has no subcommand {word}", command.get_name()));
+        }
+    }
+    None
+}
+
+#[test]
+fn subcommands_and_options_in_pages_and_in_help_exist() {
+    let mut program = Cli::command();
+    program.build();
+    assert!(fault_of_command(&program, "billing rnu").is_some() && fault_of_command(&program, "up --nods").is_some());
+    check_pages(r"(?m)(?:^ *\$ |`)clicktally ([^`\n]+)", |_, line| fault_of_command(&program, line));
+    check_pages(r"(?s)```sh\n(.*?)```", |_, block| {
+        block.lines().find_map(|line| fault_of_command(&program, line.trim().strip_prefix("clicktally ")?))
+    });
+    let mut commands = vec![&program];
+    while let Some(command) = commands.pop() {
+        commands.extend(command.get_subcommands());
+        let examples = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+        for line in examples.lines().filter_map(|line| line.trim().strip_prefix("clicktally ")) {
+            assert_eq!(fault_of_command(&program, line), None, "the help of {}: {line}", command.get_name());
+        }
+    }
+}
+
+#[test]
+fn configuration_keys_exist() {
+    let mut known = serde_json::to_value(Config::default()).unwrap();
+    known["sources"] = serde_json::json!({ "name": "", "token": "" });
+    let has = |section: &str, key: &str| known[section].get(key).is_some();
+    check_pages(r"`\[(\w+\] \w+)[` ]", |_, name| {
+        absent_unless(name.split_once("] ").is_some_and(|(section, key)| has(section, key)))
+    });
+    check_pages(r"\bCLICKTALLY_([A-Z_]+__[A-Z_]+)", |_, name| {
+        let name = name.to_lowercase();
+        absent_unless(name == "section__key" || name.split_once("__").is_some_and(|(section, key)| has(section, key)))
+    });
+    // Other files in TOML, such as the access file, have no section of a node's configuration.
+    check_pages(r"(?s)```toml\n(.*?)```", |_, block| match block.parse::<toml::Table>() {
+        Ok(table) if table.keys().all(|section| known.get(section).is_none()) => None,
+        _ => toml::from_str::<Config>(block).err().map(|error| error.to_string()),
+    });
+}
+
+#[test]
+fn the_reference_lists_every_metric_and_no_page_names_another() {
+    let name = Regex::new(r#""(clicktally_[a-z0-9_]+)""#).unwrap();
+    let metrics: BTreeSet<String> = name.captures_iter(&code()).map(|found| found[1].to_owned()).collect();
+    let reference = std::fs::read_to_string(root().join("docs/reference/metrics.md")).unwrap();
+    let unlisted: Vec<&String> = metrics.iter().filter(|metric| !reference.contains(*metric)).collect();
+    assert!(unlisted.is_empty(), "docs/reference/metrics.md lacks {unlisted:?}");
+    check_pages(r"\b(clicktally_[a-z0-9]+_[a-z0-9_]*[a-z0-9]|clicktally_halted)[`{\[ )]", |_, name| {
+        let series = ["", "_bucket", "_sum", "_count"].iter().filter_map(|ending| name.strip_suffix(ending));
+        absent_unless(series.into_iter().any(|metric| metrics.contains(metric)))
+    });
+}
+
+#[test]
+fn the_reference_lists_every_problem_type() {
+    let reference = std::fs::read_to_string(root().join("docs/reference/http.md")).unwrap();
+    for kind in clicktally_capture::problem_kind::ProblemKind::ALL {
+        let name = kind.uri().rsplit('/').next().unwrap();
+        assert!(reference.contains(&format!("{name}`")), "docs/reference/http.md lacks {name}");
+    }
+}
+
+/// A message is in double quotes within its backticks, and may end early.
+#[test]
+fn messages_that_runbooks_quote_are_in_the_code() {
+    let code = code();
+    check_pages(r#"`"([^`]+?)"?`"#, |page, message| {
+        absent_unless(!page.starts_with(root().join("docs/runbooks")) || code.contains(message))
+    });
+}
+
+/// clippy reads the nearest `clippy.toml` alone.
+#[test]
+fn a_crates_own_lints_repeat_the_bans_of_all() {
+    let bans = |file: &str| -> toml::Table { std::fs::read_to_string(root().join(file)).unwrap().parse().unwrap() };
+    let pairs = [("clippy.toml", "raft-store/clippy.toml"), ("raft-store/clippy.toml", "raft-store/state/clippy.toml")];
+    for (outer, inner) in pairs {
+        let (all, own) = (bans(outer), bans(inner));
+        for (key, value) in &all {
+            let Some(banned) = value.as_array() else {
+                assert_eq!(own[key], *value, "{inner}: {key}");
+                continue;
+            };
+            banned.iter().for_each(|ban| assert!(own[key].as_array().unwrap().contains(ban), "{inner}: {ban}"));
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! The project as a whole: its layers, its manual, and what its releases offer.
+
+#![allow(clippy::unwrap_used)] // A test fails by panicking.
+
+mod compatibility;
+mod documents;
+mod layering;
+mod project;

@@ -1,0 +1,50 @@
+//! Jobs that run on one node of the cluster at a time, under an advisory lock of PostgreSQL.
+
+use async_trait::async_trait;
+use clicktally_database::{AdvisoryLock, Database, LockSession};
+
+use super::plan::Plan;
+use super::work::{Job, JobError, Progress};
+
+/// Work that one node does for the whole cluster. Every node may start it: each run takes the lock anew.
+#[async_trait]
+pub trait ClusterJob: Send + 'static {
+    const LOCK: AdvisoryLock;
+    /// A run waits for the lock. Otherwise it leaves the work to the holder.
+    const WAITS_FOR_LOCK: bool = false;
+
+    fn plan(&self) -> Plan;
+
+    /// Runs on every node before it asks for the lock.
+    async fn is_due(&mut self, _database: &Database) -> Result<bool, JobError> {
+        Ok(true)
+    }
+
+    /// As [`Job::run`]. The lock ends with the run.
+    async fn run(&mut self, database: &Database, session: &mut LockSession) -> Result<Progress, JobError>;
+}
+
+pub(super) struct Locked<J> {
+    pub(super) database: Database,
+    pub(super) job: J,
+}
+
+#[async_trait]
+impl<J: ClusterJob> Job for Locked<J> {
+    fn plan(&self) -> Plan {
+        self.job.plan()
+    }
+
+    async fn run(&mut self) -> Result<Progress, JobError> {
+        let Locked { database, job } = self;
+        if !job.is_due(database).await? {
+            return Ok(Progress::Done);
+        }
+        let session =
+            if J::WAITS_FOR_LOCK { Some(database.lock(J::LOCK).await?) } else { database.try_lock(J::LOCK).await? };
+        match session {
+            Some(mut session) => job.run(database, &mut session).await,
+            None => Ok(Progress::Done),
+        }
+    }
+}

@@ -1,0 +1,9 @@
+//! What every background task of a node needs: the job actor, halts, retries, and the threads of actors.
+
+pub mod actor_threads;
+pub mod halts;
+pub mod job;
+pub mod retry;
+
+pub mod cpu_time;
+pub mod whole_file;

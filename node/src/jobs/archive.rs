@@ -1,0 +1,189 @@
+//! The archivers: one in the whole cluster for clicks, and one for verdicts.
+//!
+//! *Reads* the topics, and what operators let the shards skip. *Writes* what [`Archiver`] writes. *Promises*: a stream
+//! has one archiver at a time. *On restart* it reads on from the manifest.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use clicktally_billing::archive::{ArchiveOptions, ArchiveStore, Archiver};
+use clicktally_billing::error::BillingError;
+use clicktally_billing::metrics::BillingMetrics;
+use clicktally_database::audit::require_owner;
+use clicktally_database::billing::{
+    ArchivedStream, CountedTopic, LogGap, LogGenerations, add_gaps, log_gaps, log_generations,
+};
+use clicktally_database::{Database, DatabaseError, LockSession};
+use clicktally_kafka::topic_id;
+use clicktally_proto::click_log::{ClickLog, LogError, VERDICTS};
+use clicktally_proto::clock::Clock;
+use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
+use clicktally_proto::next_move::NextMove;
+use clicktally_raft_store::group::Group;
+use clicktally_state::group_state::GroupState;
+use clicktally_state::shards::skips::Skip;
+use tokio::sync::watch;
+
+use crate::config::Config;
+use clicktally_runtime::halts::{Halts, Part};
+use clicktally_runtime::retry::{self, Backoff, HALT_PAUSE};
+use clicktally_stream::shard::log_identity::{Recognised, recognise};
+use clicktally_stream::sink::postgres_tables::OwnCluster;
+use clicktally_stream::sink::singleton;
+
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// What one node needs to archive.
+#[derive(Clone)]
+pub struct Archiving {
+    pub config: Config,
+    pub groups: Arc<[Group]>,
+    pub click_log: Arc<dyn ClickLog>,
+    pub database: Database,
+    pub own: OwnCluster,
+    pub clock: Arc<dyn Clock>,
+}
+
+pub fn part_of(stream: ArchivedStream) -> Part {
+    match stream {
+        ArchivedStream::Clicks => Part::Archive,
+        ArchivedStream::Verdicts => Part::VerdictArchive,
+    }
+}
+
+impl Archiving {
+    /// Archives the stream whenever this node has its lock, until stopped.
+    pub async fn run(
+        self,
+        stream: ArchivedStream,
+        metrics: BillingMetrics,
+        halts: Arc<Halts>,
+        mut stop: watch::Receiver<bool>,
+    ) {
+        let part = part_of(stream);
+        let metrics = if stream == ArchivedStream::Clicks { metrics } else { metrics.without_backlog() };
+        let mut backoff = Backoff::steady(RETRY_PAUSE);
+        while let Some(session) = singleton::obtain(&self.database, stream.lock(), part, &halts, &mut stop).await {
+            let mut attempt = Box::pin(self.archive(stream, session, metrics.clone(), stop.clone()));
+            let ended = tokio::select! {
+                ended = &mut attempt => ended,
+                () = tokio::time::sleep(HALT_PAUSE) => {
+                    halts.works(part);
+                    attempt.await
+                }
+            };
+            let Err(error) = ended else { return };
+            if error.next_move() == NextMove::Retry {
+                tracing::warn!(part = part.name(), %error, "the archive was interrupted; it reads on from its manifest");
+            } else {
+                halts.halted(part, &error);
+            }
+            if retry::pause(backoff.after(error.next_move()), &mut stop).await.is_none() {
+                return;
+            }
+        }
+    }
+
+    /// Until stopped, or until an error that it cannot pass.
+    async fn archive(
+        &self,
+        stream: ArchivedStream,
+        session: LockSession,
+        metrics: BillingMetrics,
+        mut stop: watch::Receiver<bool>,
+    ) -> Result<(), BillingError> {
+        // The manifest has no revisions. Two clusters over one log would write the same into it.
+        require_owner(&self.database, (self.own)()).await?;
+        let options = self.options(stream).await?;
+        let store = ArchiveStore::open(&self.config.archive_location())?;
+        let mut archiver = tokio::select! {
+            started = Archiver::start(options, session, &self.database, store, Arc::clone(&self.clock), metrics) => started?,
+            _ = stop.wait_for(|stop| *stop) => return Ok(()),
+        };
+        loop {
+            let ended = archiver.run(stop.clone()).await;
+            let Err(BillingError::Log(error)) = &ended else { return ended };
+            let is_passed = match (stream, error) {
+                // Where an operator has let the stream, or the archive alone, skip what the log does not give.
+                (ArchivedStream::Clicks, _) => {
+                    self.export_skips().await?;
+                    archiver.pass_gap(error, &log_gaps(&self.database).await?).await?
+                }
+                (ArchivedStream::Verdicts, LogError::OffsetLost { shard, .. }) => {
+                    archiver.pass_lost_verdicts(*shard).await?;
+                    true
+                }
+                (ArchivedStream::Verdicts, _) => false,
+            };
+            if !is_passed {
+                return ended;
+            }
+        }
+    }
+
+    async fn options(&self, stream: ArchivedStream) -> Result<ArchiveOptions, BillingError> {
+        let (config, log) = (&self.config, self.config.log.connection());
+        let partitioner = Partitioner::new(config.cluster.groups);
+        let (counted, options) = match stream {
+            ArchivedStream::Clicks => {
+                (recognise_log(&self.groups, self.click_log.as_ref()).await?, ArchiveOptions::new(log, partitioner))
+            }
+            ArchivedStream::Verdicts => {
+                // Verdicts name their clicks, so a topic that was made again just goes on.
+                let topic = topic_id(&log, VERDICTS).await?.map(|id| CountedTopic { id, first: id });
+                (topic, ArchiveOptions::of_verdicts(log, partitioner))
+            }
+        };
+        Ok(ArchiveOptions {
+            fetch: config.log.fetch,
+            counted,
+            file_records_max: config.archive.flush_rows,
+            file_age_max: Duration::from_millis(config.archive.flush_ms),
+            ..options
+        })
+    }
+
+    pub(super) async fn export_skips(&self) -> Result<(), DatabaseError> {
+        add_gaps(&self.database, &self.skips().await?).await
+    }
+
+    /// What operators let the stream skip, over all groups, in topics that the archive has begun with.
+    async fn skips(&self) -> Result<Vec<LogGap>, DatabaseError> {
+        let generations = log_generations(&self.database, ArchivedStream::Clicks).await?;
+        Ok(self.groups.iter().flat_map(|group| group.read(|state| skips_of(state, &generations))).collect())
+    }
+}
+
+/// The manifest goes by offsets, too, so the archive reads the topic that the shards count, and no other. A group that
+/// has not named its log yet does not hold the archive back. Until all groups count one topic, no generation begins.
+async fn recognise_log(groups: &[Group], click_log: &dyn ClickLog) -> Result<Option<CountedTopic>, BillingError> {
+    let found = click_log.log_id().await?;
+    let (mut is_named, mut first) = (true, found);
+    for group in groups {
+        let (counted, adopted) =
+            group.read(|state| (state.log_id(), state.adoptions().first().map(|first| first.from)));
+        if let Recognised::Other(error) = recognise(counted, found) {
+            return Err(error.into());
+        }
+        is_named &= counted.is_some();
+        first = adopted.or(first);
+    }
+    Ok(found.zip(first).filter(|_| is_named).map(|(id, first)| CountedTopic { id, first }))
+}
+
+fn skips_of(state: &GroupState, generations: &LogGenerations) -> Vec<LogGap> {
+    let shards = state.shards().keys().filter_map(|&shard| Some((shard, state.skips(shard)?)));
+    let skips = shards.flat_map(|(shard, skips)| skips.newest.iter().map(move |skip| (shard, skip)));
+    let gap = |(shard, skip): (ShardId, &Skip)| {
+        Some(LogGap {
+            log_generation: generations.of(skip.log)?,
+            shard,
+            offset_from: skip.from,
+            offset_to: skip.to,
+            decided_by: skip.decision.by.clone(),
+            reason: skip.decision.reason.clone(),
+            decided_at_ms: skip.decision.at_ms,
+        })
+    };
+    skips.filter(|(_, skip)| skip.from < skip.to).filter_map(gap).collect()
+}

@@ -1,0 +1,143 @@
+//! Connects to PostgreSQL, and then starts everything that needs it. Counting never waits for any of it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use clicktally_billing::metrics::BillingMetrics;
+use clicktally_database::Database;
+use clicktally_database::audit::AuditedRequest;
+use clicktally_database::billing::ArchivedStream;
+use clicktally_proto::click_log::ClickLog;
+use clicktally_proto::next_move::NextMove;
+use clicktally_raft_store::group::Group;
+use clicktally_state::group_state::GroupState;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+
+use super::alerts::Alerts;
+use super::archive::{self, Archiving};
+use super::archive_lag::ArchiveLag;
+use super::compaction::Compactor;
+use super::heartbeat::PostgresHeartbeat;
+use super::nights::Nights;
+use super::reconciliation::{self, ReconciliationMetrics};
+use super::request_expiry::RequestExpiry;
+use super::retention::Retention;
+use super::roll_ups::RollUps;
+use super::{cluster_file, requests};
+use crate::config::{Config, Role};
+use clicktally_billing::reconcile::ReconciliationFigures;
+use clicktally_runtime::halts::{Halts, Part};
+use clicktally_runtime::job::Jobs;
+use clicktally_runtime::retry::{self, Backoff};
+use clicktally_stream::sink::kafka_out_topics::KafkaOutTopics;
+use clicktally_stream::sink::postgres_tables::{OwnCluster, PostgresTables};
+use clicktally_stream::sink::{catalog_writer, window_writer};
+
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Runs until stopped. `changes`: the requests that this node records.
+pub async fn run(
+    config: Config,
+    groups: Arc<[Group]>,
+    click_log: Arc<dyn ClickLog>,
+    changes: mpsc::Receiver<AuditedRequest>,
+    jobs: Jobs,
+) {
+    let Jobs { halts, clock, mut stop, .. } = jobs.clone();
+    let mut tasks = JoinSet::new();
+    let (folder, first, stopped) = (config.node.data_dir.clone(), groups.first().cloned(), stop.clone());
+    let named = async move {
+        if let Some(first) = first {
+            cluster_file::keep(&folder, &first, stopped).await;
+        }
+    };
+    tasks.spawn(supervised(Part::Founding, &halts, named));
+    let Some(database) = connect(&config.postgres.url, &halts, &mut stop).await else { return };
+    let own = own_cluster(&groups);
+    start_jobs(&jobs, &config, &database, &own);
+    let recorded = requests::run(database.clone(), config.node.id, changes, Arc::clone(&halts), stop.clone());
+    tasks.spawn(supervised(Part::RequestLog, &halts, recorded));
+    if config.has(Role::Serve) {
+        let tables = Arc::new(PostgresTables::new(database.clone(), Arc::clone(&own), Arc::clone(&halts)));
+        let topics = Arc::new(KafkaOutTopics::new(config.log.connection(), Arc::clone(&clock)));
+        let windows = window_writer::run(tables, topics, Arc::clone(&groups), Arc::clone(&halts), stop.clone());
+        tasks.spawn(supervised(Part::WindowWriter, &halts, windows));
+        let (groups, clock) = (Arc::clone(&groups), Arc::clone(&clock));
+        let terms = catalog_writer::run(groups, database.clone(), clock, Arc::clone(&halts), stop.clone());
+        tasks.spawn(supervised(Part::CatalogueWriter, &halts, terms));
+    }
+    if config.has(Role::Archive) {
+        let archiving = Archiving { config, groups, click_log, database, own, clock };
+        jobs.start_locked(&archiving.database, Compactor(archiving.clone()));
+        match BillingMetrics::register(prometheus::default_registry()) {
+            Ok(metrics) => {
+                jobs.start(ArchiveLag { archiving: archiving.clone(), metrics: metrics.clone() });
+                for stream in [ArchivedStream::Clicks, ArchivedStream::Verdicts] {
+                    let archive = archiving.clone().run(stream, metrics.clone(), Arc::clone(&halts), stop.clone());
+                    tasks.spawn(supervised(archive::part_of(stream), &halts, archive));
+                }
+            }
+            Err(error) => halts.halted(Part::Archive, &error),
+        }
+    }
+    while tasks.join_next().await.is_some() {}
+}
+
+fn start_jobs(jobs: &Jobs, config: &Config, database: &Database, own: &OwnCluster) {
+    let clock = &jobs.clock;
+    jobs.start(PostgresHeartbeat::new(database.clone(), config.node.id));
+    jobs.start(RequestExpiry { database: database.clone(), access: config.access.clone() });
+    match ReconciliationFigures::register(prometheus::default_registry()) {
+        Ok(figures) => {
+            jobs.start(ReconciliationMetrics { database: database.clone(), clock: Arc::clone(clock), figures })
+        }
+        Err(error) => jobs.halts.halted(reconciliation::PART, &error),
+    }
+    if !config.billing.alert_url_file.is_empty() {
+        jobs.start_locked(database, Alerts { url_file: config.billing.alert_url_file.clone() });
+    }
+    if config.has(Role::Serve) {
+        jobs.start_locked(database, RollUps { own: Arc::clone(own), groups: config.cluster.groups });
+        jobs.start_locked(database, Retention { own: Arc::clone(own), days: config.reports.retention() });
+    }
+    if let Some(schedule) = config.nightly.schedule().filter(|_| config.has(Role::Archive)) {
+        let (config, own, clock) = (config.clone(), Arc::clone(own), Arc::clone(clock));
+        jobs.start_locked(database, Nights { config, schedule, own, clock });
+    }
+}
+
+/// The id is in replicated state from some moment on.
+fn own_cluster(groups: &Arc<[Group]>) -> OwnCluster {
+    let groups = Arc::clone(groups);
+    Arc::new(move || groups.first().and_then(|group| group.read(GroupState::cluster_id)))
+}
+
+fn supervised(
+    part: Part,
+    halts: &Arc<Halts>,
+    task: impl Future<Output = ()> + Send + 'static,
+) -> impl Future<Output = ()> + Send + 'static {
+    let halts = Arc::clone(halts);
+    async move { halts.supervise(part, task).await }
+}
+
+async fn connect(url: &str, halts: &Halts, stop: &mut watch::Receiver<bool>) -> Option<Database> {
+    let mut backoff = Backoff::steady(RETRY_PAUSE);
+    let mut is_told = false;
+    loop {
+        let error = match Database::connect_and_migrate(url).await {
+            Ok(database) => {
+                halts.works(Part::PostgreSql);
+                return Some(database);
+            }
+            Err(error) => error,
+        };
+        if error.next_move() != NextMove::Retry {
+            halts.halted(Part::PostgreSql, &error);
+        } else if !std::mem::replace(&mut is_told, true) {
+            tracing::warn!(%error, "no PostgreSQL yet: counting goes on, reports and invoices are delayed");
+        }
+        retry::pause(backoff.after(error.next_move()), stop).await?;
+    }
+}

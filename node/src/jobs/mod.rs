@@ -1,0 +1,20 @@
+//! The background jobs of a node. A new one is a file here, and a line in [`database::run`] or in the server.
+//!
+//! The archivers, the request log and the file of the cluster's id follow a stream of events instead of an interval.
+
+pub mod database;
+
+pub mod alerts;
+pub mod archive_lag;
+pub mod compaction;
+pub mod heartbeat;
+pub mod log_topics;
+pub mod nights;
+pub mod reconciliation;
+pub mod request_expiry;
+pub mod retention;
+pub mod roll_ups;
+
+pub mod archive;
+pub mod cluster_file;
+pub mod requests;

@@ -1,0 +1,110 @@
+//! Bills every night by the schedule of `[nightly]`, on one node of the cluster.
+//!
+//! *Reads* the schedule and `billing.night`. *Writes* what [`run_night`] writes. *Promises*: one night at a time; one
+//! that was missed or broke off is made up for. *On restart* it begins the newest unfinished night again.
+
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use clicktally_billing::archive::ArchiveStore;
+use clicktally_billing::nights::{Nightly, Schedule, run_night, wait_for_inputs};
+use clicktally_billing::{BillingError, proofs};
+use clicktally_database::audit::require_owner;
+use clicktally_database::billing::{NightlyDay, begin_night, end_night, newest_done_night};
+use clicktally_database::{AdvisoryLock, Database, LockSession};
+use clicktally_metrics::{FIXED, registered};
+use clicktally_proto::clock::Clock;
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_runtime::job::{ClusterJob, JobError, Plan, Progress};
+use prometheus::Gauge;
+
+use crate::config::Config;
+use clicktally_runtime::halts::Part;
+use clicktally_runtime::retry::Backoff;
+use clicktally_stream::sink::postgres_tables::OwnCluster;
+
+const PART: Part = Part::Job { name: "nightly billing", consequence: "the books of past days stay open" };
+/// How often it looks whether a night is due.
+const LOOK_INTERVAL: Duration = Duration::from_secs(15);
+/// After that the night counts as failed, and is tried again.
+const INPUTS_DEADLINE: Duration = Duration::from_secs(30 * 60);
+/// A night is much work, so it is not repeated at once.
+const RETRY_MIN: Duration = Duration::from_secs(60);
+const RETRY_MAX: Duration = Duration::from_secs(30 * 60);
+
+static DUE: LazyLock<Gauge> = LazyLock::new(|| {
+    let help = "When the newest night of billing was due by the schedule, in Unix time";
+    registered(Gauge::new("clicktally_billing_night_due_timestamp_seconds", help).expect(FIXED))
+});
+
+static DONE: LazyLock<Gauge> = LazyLock::new(|| {
+    let help = "When the newest finished night of billing was due, in Unix time; 0 before the first";
+    registered(Gauge::new("clicktally_billing_night_done_timestamp_seconds", help).expect(FIXED))
+});
+
+pub struct Nights {
+    pub config: Config,
+    pub schedule: Schedule,
+    pub own: OwnCluster,
+    pub clock: Arc<dyn Clock>,
+}
+
+#[async_trait]
+impl ClusterJob for Nights {
+    const LOCK: AdvisoryLock = AdvisoryLock::Nights;
+
+    fn plan(&self) -> Plan {
+        Plan::every(LOOK_INTERVAL, PART).with_backoff(Backoff::growing(RETRY_MIN, RETRY_MAX))
+    }
+
+    async fn is_due(&mut self, database: &Database) -> Result<bool, JobError> {
+        Ok(self.due(database).await?.is_some())
+    }
+
+    async fn run(&mut self, database: &Database, _: &mut LockSession) -> Result<Progress, JobError> {
+        // Another node may have done it since.
+        let Some(due) = self.due(database).await? else { return Ok(Progress::Done) };
+        require_owner(database, (self.own)()).await?;
+        begin_night(database, due, self.config.node.id, self.clock.now_ms()).await?;
+        let ended = self.bill(database).await;
+        let outcome = ended.as_ref().map(Vec::as_slice).map_err(ToString::to_string);
+        end_night(database, due, outcome.as_ref().map(|days| *days).map_err(String::as_str), self.clock.now_ms())
+            .await?;
+        Ok(ended.map(|_| Progress::Done)?)
+    }
+}
+
+impl Nights {
+    /// The newest night, unless it is done. `/metrics` of every node shows how late it is.
+    async fn due(&self, database: &Database) -> Result<Option<UnixMillis>, BillingError> {
+        let due = self.schedule.due(self.clock.now_ms());
+        let done = newest_done_night(database).await?;
+        DUE.set(seconds(due));
+        DONE.set(seconds(done));
+        Ok(due.filter(|due| done < Some(*due)))
+    }
+
+    async fn bill(&self, database: &Database) -> Result<Vec<NightlyDay>, BillingError> {
+        let config = &self.config;
+        let key_file = &config.invoices.key_file;
+        let nightly = Nightly {
+            groups: config.cluster.groups,
+            lateness_ms: config.event_time.lateness_ms(),
+            key: if key_file.is_empty() { None } else { Some(proofs::read_key(key_file.as_ref())?) },
+            retain_final_ms: config.event_time.retain_final_ms,
+            restates_reports: config.reports.follows_batch,
+        };
+        let store = ArchiveStore::open(&config.archive_location())?;
+        let (log, clock) = (config.log.connection(), self.clock.as_ref());
+        let options =
+            wait_for_inputs(database, &log, nightly.groups, INPUTS_DEADLINE, config.batch_options(), clock).await?;
+        run_night(database, &store, &nightly, &options, clock).await
+    }
+}
+
+/// 0 for none.
+#[allow(clippy::cast_precision_loss)]
+fn seconds(at_ms: Option<UnixMillis>) -> f64 {
+    at_ms.unwrap_or(0) as f64 / 1_000.0
+}

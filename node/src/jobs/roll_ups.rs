@@ -1,0 +1,42 @@
+//! Sums final minutes up by hour and by day, on one node of the cluster.
+//!
+//! *Reads* `reports.ad_minute`, and how far all groups are complete. *Writes* `reports.ad_hour`, `reports.ad_day` and
+//! the same by campaign. *Promises*: each hour is rolled up once, whole or not at all. Reports never wait for it: they
+//! read the minutes instead. *On restart* it goes on behind the last hour.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use clicktally_database::reports::roll_up_next;
+use clicktally_database::{AdvisoryLock, Database, LockSession};
+use clicktally_runtime::halts::Part;
+use clicktally_runtime::job::{ClusterJob, JobError, Plan, Progress};
+use clicktally_stream::sink::postgres_tables::OwnCluster;
+
+const PART: Part = Part::Job { name: "roll-ups", consequence: "reports over long ranges get slower" };
+/// Hours or days that one run sums up. After a run, a recalculation that waits for the lock gets it.
+const STEPS_PER_RUN: usize = 24;
+
+pub struct RollUps {
+    pub own: OwnCluster,
+    /// How many groups the cluster has.
+    pub groups: u16,
+}
+
+#[async_trait]
+impl ClusterJob for RollUps {
+    const LOCK: AdvisoryLock = AdvisoryLock::RollUps;
+
+    fn plan(&self) -> Plan {
+        Plan::every(Duration::from_secs(10), PART)
+    }
+
+    async fn run(&mut self, _: &Database, session: &mut LockSession) -> Result<Progress, JobError> {
+        for _ in 0..STEPS_PER_RUN {
+            if !roll_up_next(session, (self.own)(), self.groups).await? {
+                return Ok(Progress::Done);
+            }
+        }
+        Ok(Progress::Behind)
+    }
+}

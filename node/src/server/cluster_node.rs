@@ -1,0 +1,288 @@
+//! A node as a process: the cluster member over a real clock, disk, network and log. It adds what only a process has:
+//! HTTP and PostgreSQL.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use clicktally_api::access::address_rates::AddressRates;
+use clicktally_api::access::capture_slots::CaptureSlots;
+use clicktally_api::access::heavy_reads::HeavyReads;
+use clicktally_api::access::request_log::RequestLog;
+use clicktally_api::access::source::Sources;
+use clicktally_api::group_rules::GroupRules;
+use clicktally_api::id_minter::IdMinter;
+use clicktally_api::{ApiState, Roles};
+use clicktally_budget::BudgetRules;
+use clicktally_database::{Database, PoolLimits};
+use clicktally_kafka::{KafkaLog, KafkaLogSettings};
+use clicktally_proto::click_log::{ClickLog, LogError};
+use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::command::{COMMAND_LEVEL, NodeRecord};
+use clicktally_proto::identity::cluster_id::ClusterId;
+use clicktally_proto::identity::shard_key::Partitioner;
+use clicktally_proto::next_move::NextMove;
+use clicktally_raft_store::disk_storage::DiskStorage;
+use clicktally_raft_store::group::Group;
+use clicktally_raft_store::store_config::{RaftTiming, SnapshotRules, StoreConfig};
+use sha2::{Digest, Sha256};
+
+use crate::archived_clicks::ArchivedClicks;
+use crate::archived_log::ArchivedLog;
+use crate::config::{Config, Role};
+use crate::interface::{LinkKeysWatch, PeerInterface};
+use crate::jobs::{database, log_topics::LogTopics};
+use crate::server::http_ports::{HttpPorts, bind, follow_files, open_gate};
+use crate::spool::{Spool, drain};
+use clicktally_runtime::actor_threads::ActorThreads;
+use clicktally_runtime::halts::Part;
+use clicktally_stream::cluster::member::{Member, MemberConfig, Seams};
+use clicktally_stream::cluster::membership;
+use clicktally_stream::cluster::presence::heartbeat_interval;
+use clicktally_stream::shard::ShardHostConfig;
+use clicktally_stream::verdicts::credit_keeper::CreditKeeper;
+
+/// The line that a node logs once it serves. Programs that start a node wait for it.
+pub const READY_LINE: &str = "clicktally node is ready";
+
+/// How long the first election may take. The other founders may still be starting.
+const JOIN_DEADLINE: Duration = Duration::from_secs(60);
+const JOIN_LOOK: Duration = Duration::from_secs(1);
+const LOG_DEADLINE: Duration = Duration::from_secs(30);
+const LOG_RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Database connections for the queries of one node.
+const QUERY_CONNECTIONS_MAX: u32 = 4;
+/// How long a query may wait for a connection before it reports that the database is unavailable.
+const QUERY_CONNECT_DEADLINE: Duration = Duration::from_secs(2);
+
+/// A running node. End it with [`ClusterNode::stop`]; dropping it is a crash.
+pub struct ClusterNode {
+    member: Member,
+}
+
+impl ClusterNode {
+    /// Starts the node and joins the cluster.
+    ///
+    /// # Errors
+    /// Fails if something essential is missing, and names the remedy: ports, the data folder, the log and its topics.
+    pub async fn start(config: Config) -> anyhow::Result<ClusterNode> {
+        let clock: Arc<dyn Clock> = Arc::new(SystemClock);
+        let http = HttpPorts::open(&config).await?;
+        let peers = bind("node.peer_listen", &config.node.peer_listen).await?;
+        for key in config.insecure_listeners() {
+            tracing::warn!("other hosts can reach {key} without TLS, because node.insecure is true");
+        }
+
+        // Open the log first: without its topics there is nothing to count, and wrong partitions or settings must stop
+        // the node here.
+        let (log, is_log_checked) = open_log(&config, Partitioner::new(config.cluster.groups)).await?;
+
+        let between_nodes = PeerInterface::open(&config.cluster)?;
+        let limits = PoolLimits { connections_max: QUERY_CONNECTIONS_MAX, acquire_timeout: QUERY_CONNECT_DEADLINE };
+        let database = Database::connect_lazy(&config.postgres.url, limits).context("[postgres] url")?;
+        let threads = |name| ActorThreads::start(name, config.node.actor_threads).context("starting actor threads");
+        let seams = Seams {
+            clock: Arc::clone(&clock),
+            // Shards go on in the archive where the log has lost records that they have not counted.
+            log: Arc::new(ArchivedLog::new(Arc::clone(&log), database.clone(), config.archive_location())),
+            storage: Arc::new(DiskStorage::new(config.node.data_dir.join("raft"))),
+            transport: between_nodes.transport(),
+            shard_threads: threads("shards")?,
+            actor_threads: threads("actors")?,
+        };
+        let member = Member::open(member_config(&config, clock.as_ref())?, seams).await?;
+        between_nodes.serve(member.store(), peers)?;
+        member.jobs().start(LogTopics::new(Arc::clone(&log), is_log_checked));
+        let mut node = ClusterNode { member };
+        if let Err(error) = node.run(config, http, between_nodes, log, clock, database).await {
+            node.stop().await;
+            return Err(error);
+        }
+        Ok(node)
+    }
+
+    async fn run(
+        &mut self,
+        config: Config,
+        http: HttpPorts,
+        between_nodes: PeerInterface,
+        log: Arc<KafkaLog>,
+        clock: Arc<dyn Clock>,
+        database: Database,
+    ) -> anyhow::Result<()> {
+        let member = &mut self.member;
+        let groups = Arc::clone(member.groups());
+        let cure = if config.cluster.joins {
+            "start it again, and let it in with `clicktally cluster add`, asked of a member"
+        } else {
+            "start the other members, and check that every node has the same [cluster.peers]"
+        };
+        let worker = tokio::select! {
+            joined = member.join() => joined?,
+            () = join_deadline(&groups) => anyhow::bail!("no leader after {} s: {cure}", JOIN_DEADLINE.as_secs()),
+        };
+        let shared_log = Arc::<KafkaLog>::clone(&log);
+        let (request_log, changes) = RequestLog::open(Arc::clone(&clock));
+        let settings = Sha256::digest(toml::to_string(&config.masked())?);
+        request_log.loaded(&format!("configuration {}", hex::encode(&settings[..8])));
+        follow_files(member, Part::PeerCertificate, between_nodes, &request_log);
+        member.spawn(Part::PostgreSql, database::run(config.clone(), groups, shared_log, changes, member.jobs()));
+        let folder = config.spool_folder();
+        let spool = Spool::open(&folder, config.capture.spool_bytes_max);
+        let spool = Arc::new(spool.with_context(|| format!("cannot read the spool {}", folder.display()))?);
+        let credits = CreditKeeper::new(Arc::clone(member.groups()), &log, Arc::clone(&clock))?;
+        member.spawn(Part::Credits, credits.run(member.halts(), member.stopped()));
+        let partitioner = Partitioner::new(config.cluster.groups);
+        let raw_log = Arc::<KafkaLog>::clone(&log);
+        let raw_clicks = ArchivedClicks::new(raw_log, partitioner, database.clone(), config.archive_location());
+        let minter = IdMinter::default();
+        minter.arm(worker);
+        let enrichment = config.enrichment()?;
+        let gate = open_gate(member, &config, &clock, &request_log).await?;
+        let (links, link_keys) = LinkKeysWatch::open(&config.capture.link_keys, config.capture.trusted_proxies.into())?;
+        if let Some(link_keys) = link_keys {
+            follow_files(member, Part::LinkKeys, link_keys, &request_log);
+        }
+        let sources = config.sources.iter().map(|source| (source.token.clone(), source.name.clone())).collect();
+        let state = ApiState {
+            node: config.node.id,
+            roles: Roles { capture: config.has(Role::Capture), serve: config.has(Role::Serve) },
+            groups: member.shared_groups(),
+            node_lease: Duration::from_millis(config.cluster.node_lease_ms),
+            partitioner,
+            group_rules: GroupRules::default(),
+            clock,
+            log: Arc::clone(&log) as _,
+            spool: Arc::clone(&spool) as _,
+            recent_clicks: Default::default(),
+            minter,
+            budget: Arc::new(member.budget_desk()),
+            shards: member.meters().unwrap_or_default(),
+            halted: member.halts(),
+            raw_clicks: Arc::new(raw_clicks),
+            postgres: Some(database),
+            sources: Sources::new(sources),
+            gate,
+            gate_covers_capture: config.access.covers_capture,
+            insecure_listeners: config.insecure_listeners(),
+            request_log,
+            enrichment,
+            links,
+            address_rates: AddressRates::new(config.capture.clicks_per_s_max),
+            capture_slots: CaptureSlots::default(),
+            fast_capture_slots: CaptureSlots::default(),
+            heavy_reads: HeavyReads::default(),
+            stopping: member.stopped(),
+        };
+        // The requests that are answered while the node stops may still add to the spool.
+        let after_last_answer = http.serve(member, state);
+        member.spawn(Part::Spool, drain(spool, log, member.halts(), after_last_answer));
+        Ok(())
+    }
+
+    /// Hands its shards and leadership to other nodes, then ends everything in order. Acknowledged clicks are safe
+    /// before and after.
+    pub async fn stop(self) {
+        self.member.stop().await;
+    }
+}
+
+/// Ends when the deadline has passed. While a new node receives its first snapshot, that time does not count.
+async fn join_deadline(groups: &[Group]) {
+    let is_receiving = |group: &Group| group.leader().is_some() && group.status().last_log.is_none();
+    let mut waited = Duration::ZERO;
+    while waited < JOIN_DEADLINE {
+        tokio::time::sleep(JOIN_LOOK).await;
+        waited = if groups.iter().any(is_receiving) { Duration::ZERO } else { waited + JOIN_LOOK };
+    }
+}
+
+/// Returns the log, and whether its topics are checked. A node that has used its spool starts without the log, because
+/// its senders count on it just then.
+///
+/// # Errors
+/// Fails if the log is unreachable for the whole deadline, or if its topics do not fit this cluster.
+async fn open_log(config: &Config, partitioner: Partitioner) -> anyhow::Result<(Arc<KafkaLog>, bool)> {
+    let settings = KafkaLogSettings {
+        connection: config.log.connection(),
+        partitioner,
+        replication: Some(config.log.replication),
+        fetch: config.log.fetch,
+    };
+    let log = KafkaLog::connect(settings)?;
+    if config.spool_folder().exists()
+        && let Err(error @ LogError::Unavailable(_)) = log.log_id().await
+    {
+        tracing::warn!(%error, brokers = config.log.brokers, "starting without the log, to take clicks into the spool");
+        return Ok((Arc::new(log), false));
+    }
+    let ready = async {
+        loop {
+            match log.ensure_topics().await {
+                Err(error) if error.next_move() == NextMove::Retry => {
+                    tracing::warn!(%error, brokers = config.log.brokers, "the log does not answer yet");
+                    tokio::time::sleep(LOG_RETRY_PAUSE).await;
+                }
+                decided => return decided,
+            }
+        }
+    };
+    match tokio::time::timeout(LOG_DEADLINE, ready).await {
+        Ok(Ok(())) => Ok((Arc::new(log), true)),
+        Ok(Err(error)) => Err(error.into()),
+        Err(_) => anyhow::bail!(
+            "Kafka does not answer at {}: start it, or correct [log] brokers in the configuration",
+            config.log.brokers
+        ),
+    }
+}
+
+fn member_config(config: &Config, clock: &dyn Clock) -> anyhow::Result<MemberConfig> {
+    Ok(MemberConfig {
+        store: store_config(config)?,
+        settings: config.group_settings(),
+        record: NodeRecord {
+            node: config.node.id,
+            http_address: config.http_advertised().to_owned(),
+            peer_address: config.node.peer_listen.clone(),
+            can_aggregate: config.has(Role::Aggregate),
+        },
+        incarnation: membership::new_incarnation(clock),
+        cluster: draw_cluster_id(),
+        lease: Duration::from_millis(config.cluster.node_lease_ms),
+        voters: config.cluster.voters.into(),
+        shard_host: ShardHostConfig { checkpoint_interval: config.checkpoint_interval() },
+        budget_rules: BudgetRules {
+            counting_lag_max: Duration::from_millis(config.budget.counting_lag_max_ms),
+            ..BudgetRules::default()
+        },
+    })
+}
+
+/// Replicated state keeps the id that is committed, so a replay does not draw again.
+#[allow(clippy::disallowed_methods)] // Two clusters that have never met must not draw the same id.
+fn draw_cluster_id() -> ClusterId {
+    ClusterId(rand::random::<u128>().to_be_bytes())
+}
+
+fn store_config(config: &Config) -> anyhow::Result<StoreConfig> {
+    Ok(StoreConfig {
+        cluster: config.cluster.name.clone(),
+        node: config.node.id,
+        groups: config.cluster.groups,
+        founders: config.founders()?,
+        timing: RaftTiming {
+            heartbeat_ms: config.cluster.heartbeat_ms,
+            election_min_ms: config.cluster.election_min_ms,
+            election_max_ms: config.cluster.election_max_ms,
+        },
+        snapshots: SnapshotRules {
+            every_entries: config.cluster.snapshot_every_entries,
+            every_bytes: config.cluster.snapshot_every_bytes,
+            ..SnapshotRules::default()
+        },
+        // The node was frozen if it missed two of its own beats.
+        heartbeat_gap_max: heartbeat_interval(Duration::from_millis(config.cluster.node_lease_ms)) * 2,
+        command_level: COMMAND_LEVEL,
+    })
+}

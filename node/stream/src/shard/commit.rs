@@ -1,0 +1,167 @@
+//! Commits one cut: publishes its out-records first, then proposes the checkpoint until there is an answer.
+
+use std::sync::Arc;
+
+use clicktally_proto::checkpoint::OutcomeCounts;
+use clicktally_proto::click_log::ClickLog;
+use clicktally_proto::command::{Command, Outcome, Rejection};
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::fault;
+use clicktally_proto::identity::seen_ids::SeenBlock;
+use clicktally_proto::next_move::NextMove;
+use clicktally_raft_store::group::Group;
+use tokio::time::Instant;
+
+use super::commit_answer::{BACKOFF_MAX, BACKOFF_MIN, CommitAttempts, CommitEnd, NextStep, TextsStep};
+use super::group_memory::GroupMemory;
+use super::metrics::METRICS;
+use super::shard_state::Cut;
+use clicktally_runtime::retry::Backoff;
+
+/// What a cut adds to replicated state.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Committed {
+    pub(super) outcomes: OutcomeCounts,
+    /// Partial counts, one for each cell of the checkpoint.
+    pub(super) partials: u64,
+    /// Packed bytes of the partial counts, and of the seen ids.
+    pub(super) cell_bytes: usize,
+    pub(super) seen_bytes: usize,
+    pub(super) oldest_arrival_ms: Option<UnixMillis>,
+}
+
+/// Tries for as long as the outcome is unknown. Dropping the future abandons the attempt. The offsets of the next
+/// proposal then settle what this one left undecided.
+pub(super) async fn commit(
+    group: Arc<Group>,
+    log: Arc<dyn ClickLog>,
+    memory: Arc<GroupMemory>,
+    cut: Cut,
+) -> (CommitEnd, Committed) {
+    let Cut { checkpoint, records, has_dimensions, partials, oldest_arrival_ms, out_records, texts, charges, signed } =
+        cut;
+    let shard_id = checkpoint.shard;
+    let shard = shard_id.0;
+    let committed = Committed {
+        outcomes: checkpoint.outcomes,
+        partials,
+        cell_bytes: checkpoint.cells.packed_bytes(),
+        seen_bytes: checkpoint.seen.iter().map(SeenBlock::packed_bytes).sum(),
+        oldest_arrival_ms,
+    };
+    let mut backoff = Backoff::growing(BACKOFF_MIN, BACKOFF_MAX);
+    // 1. Publish the records that the checkpoint reports as sent elsewhere, so that they are durable before it is. A
+    //    crash in between repeats them.
+    while !out_records.is_empty() {
+        match log.publish(out_records.clone()).await {
+            Ok(()) => break,
+            Err(error) if error.next_move() == NextMove::Retry => {
+                METRICS.checkpoint_failures.inc();
+                tracing::warn!(shard, %error, "cannot send late or quarantined clicks yet");
+                backoff.wait().await;
+            }
+            Err(error) => return (CommitEnd::Halted(error.to_string()), committed),
+        }
+    }
+    drop(out_records);
+    // 2. Give the group the texts under whose ids it is about to count.
+    if !memory.texts.are_kept(texts) {
+        let _sending = memory.sending_texts.lock().await;
+        if let Some(end) = keep_texts(&group, &memory, shard, &mut backoff).await {
+            return (end, committed);
+        }
+    }
+    if memory.texts.are_disputed(texts) {
+        return (CommitEnd::Restart("a text that was counted has the id of another one".to_owned()), committed);
+    }
+    fault::point("checkpoint.before_propose");
+    // 3. Propose offsets and counts in one entry.
+    let mut command = Command::count(checkpoint, has_dimensions, charges, signed);
+    let mut attempts = CommitAttempts::default();
+    let mut is_waiting_for_room = false;
+    loop {
+        let answer = group.propose(&command).await;
+        let is_applied = matches!(answer, Ok(Outcome::Done | Outcome::AlreadyApplied));
+        match attempts.judge(answer, is_applied && fault::loses("checkpoint.ack")) {
+            NextStep::End(end) => return (end, committed),
+            NextStep::Again => {}
+            NextStep::AgainLater(reason) => {
+                METRICS.checkpoint_failures.inc();
+                tracing::debug!(shard, reason, "checkpoint undecided");
+                backoff.wait().await;
+            }
+            // The plain form of the cells loses nothing, so it is worth neither a wait nor a warning.
+            NextStep::ForOlderBuilds(_)
+                if matches!(command, Command::CompactCheckpoint { .. })
+                    && let Some(plain) = command.for_older_builds() =>
+            {
+                command = plain;
+            }
+            NextStep::ForOlderBuilds(rejection) if may_pass(&group, &memory, &rejection) => backoff.wait().await,
+            NextStep::ForOlderBuilds(rejection) => match command.for_older_builds() {
+                Some(older) => {
+                    if let Rejection::NeedsUpgrade { node } = rejection
+                        && memory.is_first_because_of(node)
+                    {
+                        tracing::warn!(
+                            shard,
+                            node,
+                            "clicks may be counted without their dimensions or signed prices until this node runs, and \
+                             has this build: start or upgrade it, or remove it from the cluster"
+                        );
+                    }
+                    METRICS.plain_checkpoints.inc();
+                    command = older;
+                }
+                None => return (CommitEnd::Halted(rejection.to_string()), committed),
+            },
+            NextStep::AwaitRoom(_) if records > 1 && group.read(|state| state.waits_for_itself(shard_id)) => {
+                return (CommitEnd::TooLarge, committed);
+            }
+            NextStep::AwaitRoom(rejection) => {
+                METRICS.checkpoint_failures.inc();
+                if !is_waiting_for_room {
+                    is_waiting_for_room = true;
+                    tracing::warn!(shard, %rejection, "the shard waits until windows become final and leave");
+                }
+                backoff.wait().await;
+            }
+        }
+    }
+}
+
+/// A new member that does not answer yet holds up what it may not apply.
+fn may_pass(group: &Group, memory: &GroupMemory, rejection: &Rejection) -> bool {
+    let Rejection::NeedsUpgrade { node } = rejection else { return false };
+    !group.read(|state| state.has_announced_level(*node)) && memory.awaits(*node, Instant::now())
+}
+
+/// Sends what the shards of this node have noted. Returns an end only if the checkpoint must not follow.
+async fn keep_texts(group: &Group, memory: &GroupMemory, shard: u16, backoff: &mut Backoff) -> Option<CommitEnd> {
+    let (noted, unsent) = memory.texts.unsent();
+    for command in unsent.into_iter().map(Command::KeepTexts) {
+        loop {
+            match TextsStep::after(group.propose(&command).await) {
+                TextsStep::GoOn(None) => break,
+                TextsStep::GoOn(Some(rejection)) if may_pass(group, memory, &rejection) => backoff.wait().await,
+                TextsStep::GoOn(Some(rejection)) => {
+                    tracing::debug!(shard, %rejection, "answers show some ids as digits");
+                    break;
+                }
+                TextsStep::AgainLater(reason) => {
+                    METRICS.checkpoint_failures.inc();
+                    tracing::debug!(shard, reason, "texts of ids undecided");
+                    backoff.wait().await;
+                }
+                TextsStep::End(end) => {
+                    if let CommitEnd::TextTaken(holder) = &end {
+                        memory.texts.note_holder(holder);
+                    }
+                    return Some(end);
+                }
+            }
+        }
+    }
+    memory.texts.note_kept(noted);
+    None
+}

@@ -1,0 +1,62 @@
+//! What the impression tokens of counted clicks say, from one cut to the next: their prices, and which leases pay.
+
+use std::collections::BTreeMap;
+
+use clicktally_proto::counts::cell_counts::CellKey;
+use clicktally_proto::counts::window_cells::WindowCells;
+use clicktally_proto::fault::is_broken;
+use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::lease::{CHARGES_MAX, LeaseCharge, LeaseToken};
+use clicktally_proto::signed_price::{PriceToken, SignedCell, SignedClicks, SignedPrice};
+
+#[derive(Debug, Default)]
+pub(super) struct TokenBook {
+    /// One entry for each click. They are sorted once, at the cut.
+    prices: Vec<(CellKey, SignedPrice)>,
+    /// The number of clicks that each lease pays for at each price.
+    charges: BTreeMap<(LeaseToken, Option<SignedPrice>), u64>,
+}
+
+impl TokenBook {
+    /// Takes the token of a valid click. `cell` is asked only for one with a price.
+    pub(super) fn note(&mut self, campaign_id: CampaignId, token: &[u8], cell: impl FnOnce() -> CellKey) {
+        let Some(token) = PriceToken::read(token).filter(|_| !is_broken("signed-price-ignored")) else {
+            return self.charge(campaign_id, token, None);
+        };
+        self.prices.push((cell(), token.price));
+        self.charge(campaign_id, token.lease.as_bytes(), Some(token.price));
+    }
+
+    /// Whether the lease exists is decided when the checkpoint is applied.
+    fn charge(&mut self, campaign_id: CampaignId, lease: &[u8], price: Option<SignedPrice>) {
+        let Some(lease) = LeaseToken::read(lease).filter(|lease| lease.campaign_id == campaign_id) else { return };
+        if self.charges.len() < CHARGES_MAX || self.charges.contains_key(&(lease, price)) {
+            *self.charges.entry((lease, price)).or_default() += 1;
+        }
+    }
+
+    /// The charges at the prices of their campaigns, and all that has a signed price. `windows`: the cells of the cut.
+    pub(super) fn cut(&mut self, windows: &[WindowCells]) -> (Vec<LeaseCharge>, SignedClicks) {
+        let TokenBook { mut prices, charges: noted } = std::mem::take(self);
+        let (mut charges, mut signed) = (Vec::new(), SignedClicks::default());
+        for ((lease, price), clicks) in noted {
+            match price {
+                None => charges.push(LeaseCharge { lease, clicks }),
+                Some(price) => signed.charges.push((LeaseCharge { lease, clicks }, price)),
+            }
+        }
+        prices.sort_unstable_by_key(|(key, price)| (key.minute, key.id, *price));
+        for of_minute in prices.chunk_by(|a, b| a.0.minute == b.0.minute) {
+            let minute = of_minute[0].0.minute;
+            let window = windows.iter().find(|window| window.minute == minute).expect("a counted click has a window");
+            let mut cell = 0;
+            for alike in of_minute.chunk_by(|a, b| a == b) {
+                let (key, price) = alike[0];
+                cell =
+                    (cell..window.len()).find(|cell| window.id(*cell) == key.id).expect("a counted click has a cell");
+                signed.cells.push(SignedCell { minute, cell, price, clicks: alike.len() as u64 });
+            }
+        }
+        (charges, signed)
+    }
+}

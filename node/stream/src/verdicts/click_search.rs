@@ -1,0 +1,238 @@
+//! Finds the clicks that verdicts are about among the records of one shard. Pure.
+//!
+//! A verdict names the id and the time of its click, and not its campaign. The click's record arrived when its id was
+//! minted, or soon after the click if its producer chose the id. So a search begins there, and ends when a click that
+//! arrives would be too late to be charged.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use clicktally_proto::click::record_texts::{ClickTexts, LazyTexts};
+use clicktally_proto::click::view::ClickView;
+use clicktally_proto::click_log::LogRecord;
+use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
+use clicktally_proto::fault::is_broken;
+use clicktally_proto::identity::ids::{CampaignId, ClickId, SNOWFLAKE_EPOCH_MS};
+use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
+use clicktally_proto::signed_price::SignedPrice;
+use clicktally_proto::verdict::Verdict;
+use clicktally_state::id_texts::IdTexts;
+
+/// The clocks of producers may be ahead of the log's by this much. A click from a clock that is further ahead is not
+/// found, and gives nothing back before the bill.
+const CLOCK_AHEAD_MS_MAX: u64 = 2_000;
+
+/// A click may come again with another time, and is then counted in another minute.
+type Wanted = (ClickId, Minute);
+
+/// A click that the stream charges.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FoundClick {
+    pub campaign_id: CampaignId,
+    pub offset: u64,
+    pub signed_price: Option<SignedPrice>,
+}
+
+#[derive(Debug)]
+pub struct ClickSearch {
+    shard: ShardId,
+    partitioner: Partitioner,
+    rules: EventTimeRules,
+    /// As the group had them when the search began.
+    texts: Arc<IdTexts>,
+    /// Clicks that are still to be found, and the earliest time at which each may have arrived.
+    wanted: BTreeMap<Wanted, UnixMillis>,
+    /// The same, the earliest first.
+    due: BTreeSet<(UnixMillis, Wanted)>,
+    found: BTreeMap<Wanted, FoundClick>,
+    /// When the last record arrived that was taken.
+    reached_ms: UnixMillis,
+    views: Vec<ClickView>,
+}
+
+fn wanted_by(verdict: &Verdict) -> Wanted {
+    (ClickId(verdict.click_id), Minute::of(verdict.event_time_ms))
+}
+
+impl ClickSearch {
+    pub fn new(shard: ShardId, partitioner: Partitioner, rules: EventTimeRules, texts: Arc<IdTexts>) -> ClickSearch {
+        ClickSearch {
+            shard,
+            partitioner,
+            rules,
+            texts,
+            wanted: BTreeMap::new(),
+            due: BTreeSet::new(),
+            found: BTreeMap::new(),
+            reached_ms: 0,
+            views: Vec::new(),
+        }
+    }
+
+    pub fn shard(&self) -> ShardId {
+        self.shard
+    }
+
+    fn earliest_arrival_ms(&self, verdict: &Verdict) -> UnixMillis {
+        let (click, event_time_ms) = (ClickId(verdict.click_id), verdict.event_time_ms);
+        if click.is_foreign() {
+            return event_time_ms.saturating_sub(CLOCK_AHEAD_MS_MAX);
+        }
+        let minted_ms = SNOWFLAKE_EPOCH_MS.saturating_add(click.minted_millis());
+        // A click that arrived earlier than that was dated too far ahead, whatever its id says.
+        minted_ms.saturating_sub(CLOCK_AHEAD_MS_MAX).max(event_time_ms.saturating_sub(self.rules.max_ahead_ms))
+    }
+
+    /// Looks for the click of this verdict as well. Call it before the first record.
+    pub fn want(&mut self, verdict: &Verdict) {
+        let (wanted, arrival_ms) = (wanted_by(verdict), self.earliest_arrival_ms(verdict));
+        match self.wanted.get(&wanted) {
+            Some(known_ms) if *known_ms <= arrival_ms => return,
+            Some(known_ms) => drop(self.due.remove(&(*known_ms, wanted))),
+            None => {}
+        }
+        self.wanted.insert(wanted, arrival_ms);
+        self.due.insert((arrival_ms, wanted));
+    }
+
+    /// The next click to be found has not arrived before this. `None`: the search is over.
+    pub fn next_ms(&self) -> Option<UnixMillis> {
+        self.due.first().map(|(arrival_ms, _)| *arrival_ms)
+    }
+
+    /// When the last record arrived that was taken.
+    pub fn reached_ms(&self) -> UnixMillis {
+        self.reached_ms
+    }
+
+    /// Takes the next record. Records come in the order of the log, and some may be left out before
+    /// [`ClickSearch::next_ms`].
+    pub fn take(&mut self, record: LogRecord<'_>) {
+        self.reached_ms = record.arrival_ms;
+        self.give_up_late();
+        let mut views = std::mem::take(&mut self.views);
+        views.clear();
+        // A record that cannot be read was quarantined, and charged to no budget.
+        let mut texts = LazyTexts::of_record(record.value);
+        if texts.decode(&mut views).is_ok() {
+            views.iter().enumerate().for_each(|(index, click)| self.look_at(index, click, &record, &mut texts));
+        }
+        self.views = views;
+    }
+
+    /// The watermark of a shard is behind the arrival of what it reads. So a click is counted for certain if its window
+    /// is not final at its arrival. One that arrives later may have been counted or not, and is given up.
+    fn give_up_late(&mut self) {
+        while let Some(&(arrival_ms, wanted)) = self.due.first() {
+            if !self.rules.is_final(wanted.1, self.reached_ms) {
+                return;
+            }
+            self.due.remove(&(arrival_ms, wanted));
+            self.wanted.remove(&wanted);
+        }
+    }
+
+    fn look_at(&mut self, index: usize, click: &ClickView, record: &LogRecord<'_>, texts: &mut LazyTexts<'_>) {
+        let wanted = (click.click_id, Minute::of(click.event_time_ms));
+        let Some(arrival_ms) = self.wanted.get(&wanted).copied() else { return };
+        let campaign_id = texts.campaign_id(index, click);
+        let is_own = self.partitioner.shard(campaign_id, click.click_id) == self.shard;
+        let is_late = self.rules.is_final(wanted.1, record.arrival_ms);
+        // As the stream decides it: such copies are sent on, quarantined or late.
+        if !is_own || is_late || click.event_time_ms > self.rules.newest_ms(record.arrival_ms) {
+            return;
+        }
+        self.wanted.remove(&wanted);
+        self.due.remove(&(arrival_ms, wanted));
+        if texts.of(index).is_some_and(|named| self.has_taken_id(click, named)) && !is_broken("collision-credited") {
+            return;
+        }
+        if !click.is_invalid || is_broken("uncharged-credited") {
+            let signed_price = texts.of(index).and_then(|named| SignedPrice::of_token(named.token));
+            self.found.insert(wanted, FoundClick { campaign_id, offset: record.offset, signed_price });
+        }
+    }
+
+    /// Whether the id of its ad or campaign belongs to another text, so that the stream has quarantined the click.
+    fn has_taken_id(&self, click: &ClickView, named: ClickTexts<'_>) -> bool {
+        let mut ids = [(click.ad, named.ad), (click.campaign, named.campaign)].into_iter();
+        ids.any(|(key, text)| self.texts.get(key.id_of(text)).is_some_and(|holder| holder.as_bytes() != text))
+    }
+
+    /// The click of a verdict. `None`: it was not found, or no budget is charged for it.
+    pub fn found(&self, verdict: &Verdict) -> Option<FoundClick> {
+        self.found.get(&wanted_by(verdict)).copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_proto::click::encode::encode_record;
+    use clicktally_proto::click::record::Click;
+    use clicktally_proto::identity::shard_key::salt;
+
+    use super::*;
+
+    const NOW_MS: UnixMillis = SNOWFLAKE_EPOCH_MS + 60_000_000;
+
+    fn click(sequence: u16, event_time_ms: UnixMillis) -> Click {
+        let click_id = ClickId::minted(NOW_MS, 1, sequence).0;
+        Click { click_id, campaign_id: 7, ad_id: 9, event_time_ms, ..Click::default() }
+    }
+
+    fn verdict(click: &Click) -> Verdict {
+        Verdict { click_id: click.click_id, event_time_ms: click.event_time_ms, ..Verdict::default() }
+    }
+
+    fn search(clicks: &[&Click]) -> ClickSearch {
+        let shard = ShardId(salt(clicks[0].id()));
+        let mut search = ClickSearch::new(shard, Partitioner::new(1), EventTimeRules::default(), Arc::default());
+        clicks.iter().for_each(|click| search.want(&verdict(click)));
+        search
+    }
+
+    fn take(search: &mut ClickSearch, offset: u64, arrival_ms: UnixMillis, click: &Click) {
+        search.take(LogRecord { offset, arrival_ms, value: &encode_record(std::slice::from_ref(click)) });
+    }
+
+    #[test]
+    fn the_first_copy_that_is_charged_is_found_and_ends_the_search() {
+        let wanted = click(0, NOW_MS);
+        let mut search = search(&[&wanted]);
+        assert_eq!(search.next_ms(), Some(NOW_MS - CLOCK_AHEAD_MS_MAX));
+        take(&mut search, 5, NOW_MS, &click(16, NOW_MS));
+        assert_eq!(search.found(&verdict(&wanted)), None);
+        take(&mut search, 6, NOW_MS + 10, &wanted);
+        take(&mut search, 7, NOW_MS + 20, &wanted);
+        assert_eq!(search.found(&verdict(&wanted)), Some(FoundClick { campaign_id: 7, offset: 6, signed_price: None }));
+        assert_eq!(search.next_ms(), None);
+    }
+
+    #[test]
+    fn clicks_that_no_budget_has_paid_for_are_not_found() {
+        let rules = EventTimeRules::default();
+        let robot = Click { user_agent: "Googlebot/2.1".to_owned(), ..click(0, NOW_MS) };
+        let ahead = click(0, NOW_MS + rules.max_ahead_ms + 10);
+        let late = click(0, NOW_MS - rules.allowed_lateness_ms - 120_000);
+        for unpaid in [robot, ahead, late] {
+            let mut search = search(&[&unpaid]);
+            take(&mut search, 1, NOW_MS, &unpaid);
+            assert_eq!(search.found(&verdict(&unpaid)), None);
+        }
+        let mut elsewhere = search(&[&click(0, NOW_MS)]);
+        elsewhere.shard = ShardId((elsewhere.shard.0 + 1) % 16);
+        take(&mut elsewhere, 1, NOW_MS, &click(0, NOW_MS));
+        assert_eq!(elsewhere.found(&verdict(&click(0, NOW_MS))), None);
+    }
+
+    #[test]
+    fn a_click_that_never_came_is_given_up_once_it_would_be_late() {
+        let mut search = search(&[&click(0, NOW_MS)]);
+        let rules = EventTimeRules::default();
+        let final_ms = Minute::of(NOW_MS).end_ms() + rules.allowed_lateness_ms;
+        take(&mut search, 1, final_ms - 1, &click(16, NOW_MS));
+        assert!(search.next_ms().is_some());
+        take(&mut search, 2, final_ms, &click(32, NOW_MS));
+        assert_eq!((search.next_ms(), search.reached_ms()), (None, final_ms));
+    }
+}

@@ -1,0 +1,198 @@
+//! Carries verdicts into the groups that this node leads.
+
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use clicktally_kafka::{KafkaLog, TopicReaders};
+use clicktally_metrics::{FIXED, registered};
+use clicktally_proto::click_log::{LogError, RAW_CLICKS, VERDICTS};
+use clicktally_proto::clock::Clock;
+use clicktally_proto::command::{Command, Outcome, Rejection};
+use clicktally_proto::fault;
+use clicktally_proto::identity::log_id::LogId;
+use clicktally_proto::judged_clicks::{JudgedClick, JudgedClicks};
+use clicktally_proto::next_move::NextMove;
+use clicktally_raft_store::group::Group;
+use clicktally_state::group_state::GroupState;
+use futures::future::{join_all, try_join_all};
+use prometheus::{Histogram, HistogramOpts, IntGauge};
+use tokio::sync::watch;
+
+use super::click_search::ClickSearch;
+use super::verdict_batch::{GroupVerdicts, VerdictBatch};
+use super::verdict_reader::VerdictReader;
+use clicktally_runtime::halts::{Halts, Part};
+use clicktally_runtime::retry::{self, Backoff};
+
+/// How often it looks for verdicts.
+const ROUND: Duration = Duration::from_millis(50);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How often a search looks for records that are on their way.
+const READ_PAUSE: Duration = Duration::from_millis(5);
+/// What a search takes of the log before other tasks get their turn.
+const RECORDS_PER_LOOK: usize = 200;
+/// A search reads on over a shorter stretch of the log, and asks for the offset behind a longer one.
+const JUMP_MS: u64 = 10_000;
+/// A judged click that its shard has not counted by then holds up the verdicts of other groups no longer.
+const COUNTED_DEADLINE: Duration = Duration::from_secs(3);
+
+static DELAY: LazyLock<Histogram> = LazyLock::new(|| {
+    let help = "Time from a verdict on a click to the change of its budget, in groups that this node leads";
+    let options = HistogramOpts::new("clicktally_budget_credit_delay_seconds", help);
+    registered(Histogram::with_opts(options.buckets(vec![0.25, 0.5, 1.0, 2.0, 5.0, 15.0, 60.0])).expect(FIXED))
+});
+
+static REFUSED: LazyLock<IntGauge> = LazyLock::new(|| {
+    let help = "Verdicts that changed no budget, because a group that this node leads remembers too many judged clicks";
+    registered(IntGauge::new("clicktally_budget_credits_refused", help).expect(FIXED))
+});
+
+/// What takes verdicts into one group after the other.
+struct Carrier {
+    clock: Arc<dyn Clock>,
+    clicks: TopicReaders,
+}
+
+pub struct CreditKeeper {
+    groups: Arc<[Group]>,
+    reader: VerdictReader,
+    carrier: Carrier,
+}
+
+impl CreditKeeper {
+    pub fn new(groups: Arc<[Group]>, log: &KafkaLog, clock: Arc<dyn Clock>) -> Result<CreditKeeper, LogError> {
+        let (reader, clicks) = (VerdictReader::new(log.topic_readers(VERDICTS)?), log.topic_readers(RAW_CLICKS)?);
+        Ok(CreditKeeper { groups, reader, carrier: Carrier { clock, clicks } })
+    }
+
+    /// Runs on every node until it stops.
+    pub async fn run(mut self, halts: Arc<Halts>, mut stop: watch::Receiver<bool>) {
+        let mut backoff = Backoff::steady(RETRY_PAUSE);
+        loop {
+            let turn = tokio::select! {
+                turn = self.take_turn() => turn,
+                _ = stop.wait_for(|stop| *stop) => return,
+            };
+            let pause = match turn {
+                Ok(()) => {
+                    halts.works(Part::Credits);
+                    ROUND
+                }
+                Err(error) => {
+                    self.reader.close();
+                    if error.next_move() == NextMove::Retry {
+                        tracing::warn!(%error, "verdicts give nothing back for the moment");
+                    } else {
+                        halts.halted(Part::Credits, &error);
+                    }
+                    backoff.after(error.next_move())
+                }
+            };
+            if retry::pause(pause, &mut stop).await.is_none() {
+                return;
+            }
+        }
+    }
+
+    async fn take_turn(&mut self) -> Result<(), LogError> {
+        let led: Vec<Group> = self.groups.iter().filter(|group| group.is_leader()).cloned().collect();
+        REFUSED.set(led.iter().map(|group| group.read(GroupState::refused_credits)).sum::<u64>().cast_signed());
+        if led.is_empty() {
+            self.reader.close();
+            return Ok(());
+        }
+        let batches = self.reader.read(&led).await?;
+        let (carrier, topic) = (&self.carrier, self.reader.topic());
+        try_join_all(led.iter().map(|group| carrier.carry(group, topic, &batches))).await.map(drop)
+    }
+}
+
+impl Carrier {
+    /// Finds the clicks of the verdicts, and proposes what they change.
+    async fn carry(&self, group: &Group, topic: Option<LogId>, batches: &[VerdictBatch]) -> Result<(), LogError> {
+        if !group.read(GroupState::notes_prices) {
+            let from = group.read(|state| state.verdicts_read_to(topic, 0));
+            let nothing = JudgedClicks { topic, partition: 0, from, to: from, raw_topic: None, clicks: Vec::new() };
+            self.propose(group, Command::JudgeClicks(nothing)).await;
+        }
+        if batches.is_empty() {
+            return Ok(());
+        }
+        let mut verdicts = group.read(|state| GroupVerdicts::of(state, topic, batches));
+        let raw_topic = verdicts.raw_topic();
+        try_join_all(verdicts.searches_mut().map(|search| self.search(search, raw_topic))).await?;
+        let commands: Vec<Command> = group.read(|state| {
+            let unread = batches.iter().filter(|batch| state.verdicts_read_to(topic, batch.partition) < batch.to);
+            unread.map(|batch| verdicts.judged(batch, state)).collect()
+        });
+        join_all(commands.into_iter().map(|command| self.propose(group, command))).await;
+        Ok(())
+    }
+
+    async fn search(&self, search: &mut ClickSearch, raw_topic: Option<LogId>) -> Result<(), LogError> {
+        let shard = search.shard();
+        let end = self.clicks.end_offset(shard).await?;
+        while let Some(from_ms) = search.next_ms() {
+            let from = self.clicks.offset_at(shard, from_ms).await?;
+            if from >= end {
+                return Ok(());
+            }
+            let mut reader = self.clicks.open(shard, from, raw_topic)?;
+            while search.next_ms().is_some_and(|next_ms| next_ms <= search.reached_ms().max(from_ms) + JUMP_MS) {
+                let read = reader.drain(RECORDS_PER_LOOK, &mut |record| search.take(record))?;
+                if reader.position() >= end {
+                    return Ok(());
+                }
+                if read == 0 {
+                    tokio::time::sleep(READ_PAUSE).await;
+                } else {
+                    tokio::task::yield_now().await;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// What fails is read again in the next turn.
+    async fn propose(&self, group: &Group, command: Command) {
+        let judged = command.judged().expect("only verdicts are carried");
+        if tokio::time::timeout(COUNTED_DEADLINE, until_counted(group, &judged.clicks)).await.is_err() {
+            let group = group.id().0;
+            tracing::warn!(group, "a shard does not count, so verdicts on its clicks give nothing back for the moment");
+            return;
+        }
+        let decided: Vec<u64> = judged.clicks.iter().map(|click| click.decided_at_ms).collect();
+        let mut answer = group.propose(&command).await;
+        if let Ok(Outcome::Rejected(Rejection::NeedsUpgrade { node })) = answer
+            && let Some(older) = command.for_older_builds()
+        {
+            tracing::warn!(
+                node,
+                "verdicts on clicks with signed prices give nothing back until this node has this build"
+            );
+            answer = group.propose(&older).await;
+        }
+        match answer {
+            Ok(Outcome::Done) => {
+                if !decided.is_empty() {
+                    fault::point("credit.after_commit");
+                }
+                let now_ms = self.clock.now_ms();
+                let seconds = |at_ms: u64| Duration::from_millis(now_ms.saturating_sub(at_ms)).as_secs_f64();
+                decided.into_iter().for_each(|at_ms| DELAY.observe(seconds(at_ms)));
+            }
+            Ok(outcome) => tracing::debug!(group = group.id().0, ?outcome, "verdicts are read again"),
+            Err(error) => tracing::debug!(group = group.id().0, %error, "verdicts are read again"),
+        }
+    }
+}
+
+/// Waits until the price of each click is in the spend.
+async fn until_counted(group: &Group, clicks: &[JudgedClick]) {
+    let mut applied = group.applied();
+    while !group.read(|state| clicks.iter().all(|click| state.has_counted(click))) {
+        if applied.changed().await.is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Verdicts that were read from the topic, and what they are for one group. Pure.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use clicktally_proto::command::Command;
+use clicktally_proto::event_time::Minute;
+use clicktally_proto::fault::is_broken;
+use clicktally_proto::identity::ids::ClickId;
+use clicktally_proto::identity::log_id::LogId;
+use clicktally_proto::identity::shard_key::{GroupId, Partitioner, ShardId, salt};
+use clicktally_proto::judged_clicks::{JudgedClick, JudgedClicks};
+use clicktally_proto::signed_price::SignedPrice;
+use clicktally_proto::verdict::{TrafficClass, Verdict};
+use clicktally_state::group_state::GroupState;
+
+use super::click_search::ClickSearch;
+
+/// The verdicts `[from, to)` of one partition, without the records that are none.
+#[derive(Debug, Clone, Default)]
+pub struct VerdictBatch {
+    pub partition: u16,
+    pub from: u64,
+    pub to: u64,
+    /// With their offsets.
+    pub verdicts: Vec<(u64, Verdict)>,
+}
+
+/// How one group takes verdicts.
+#[derive(Debug)]
+pub struct GroupVerdicts {
+    group: GroupId,
+    /// The topic `verdicts`.
+    topic: Option<LogId>,
+    /// The topic that the group counts.
+    raw_topic: Option<LogId>,
+    searches: BTreeMap<ShardId, ClickSearch>,
+}
+
+impl GroupVerdicts {
+    /// Prepares the search for the clicks of all verdicts that the group has not taken yet. Any of its shards may have
+    /// such a click, because a verdict does not name the campaign.
+    pub fn of(state: &GroupState, topic: Option<LogId>, batches: &[VerdictBatch]) -> GroupVerdicts {
+        let (group, rules) = (state.group(), state.settings().map(|settings| settings.event_time).unwrap_or_default());
+        let partitioner = Partitioner::new(state.settings().map_or(1, |settings| settings.groups));
+        let oldest = state.credits_from();
+        let texts = Arc::new(state.id_texts().clone());
+        let mut searches = BTreeMap::new();
+        for batch in batches {
+            let read_to = state.verdicts_read_to(topic, batch.partition);
+            let is_due =
+                |(offset, verdict): &&(u64, Verdict)| *offset >= read_to && Minute::of(verdict.event_time_ms) >= oldest;
+            for (_, verdict) in batch.verdicts.iter().filter(is_due) {
+                let shard = ShardId::new(group, salt(ClickId(verdict.click_id)));
+                let search = searches
+                    .entry(shard)
+                    .or_insert_with(|| ClickSearch::new(shard, partitioner, rules, Arc::clone(&texts)));
+                search.want(verdict);
+            }
+        }
+        GroupVerdicts { group, topic, raw_topic: state.log_id(), searches }
+    }
+
+    pub fn raw_topic(&self) -> Option<LogId> {
+        self.raw_topic
+    }
+
+    pub fn searches_mut(&mut self) -> impl Iterator<Item = &mut ClickSearch> {
+        self.searches.values_mut()
+    }
+
+    /// What to propose once the searches are over.
+    ///
+    /// Verdicts may name different copies of a click. All get the minute of the first verdict, so that a price is
+    /// charged again to the day that got it back. Apply does not see to that, because all builds must apply alike.
+    pub fn judged(&self, batch: &VerdictBatch, state: &GroupState) -> Command {
+        let from = state.verdicts_read_to(self.topic, batch.partition);
+        let unread = batch.verdicts.iter().filter(|(offset, _)| *offset >= from);
+        let (mut clicks, prices): (Vec<_>, _) = unread.filter_map(|(_, verdict)| self.judged_click(verdict)).unzip();
+        let mut minutes = BTreeMap::new();
+        for JudgedClick { click_id, minute, .. } in clicks.iter_mut().filter(|_| !is_broken("copy-moves-credit")) {
+            *minute = *minutes.entry(*click_id).or_insert_with(|| state.judged_minute(*click_id).unwrap_or(*minute));
+        }
+        let (topic, raw_topic) = (self.topic, self.raw_topic);
+        Command::judge(
+            JudgedClicks { topic, partition: batch.partition, from, to: batch.to, raw_topic, clicks },
+            prices,
+        )
+    }
+
+    fn judged_click(&self, verdict: &Verdict) -> Option<(JudgedClick, Option<SignedPrice>)> {
+        let click_id = ClickId(verdict.click_id);
+        let shard = ShardId::new(self.group, salt(click_id));
+        let found = self.searches.get(&shard)?.found(verdict)?;
+        let click = JudgedClick {
+            click_id,
+            campaign_id: found.campaign_id,
+            minute: Minute::of(verdict.event_time_ms),
+            shard,
+            offset: found.offset,
+            is_valid: verdict.traffic() == TrafficClass::Valid,
+            tier: verdict.tier(),
+            decided_at_ms: verdict.decided_at_ms,
+        };
+        Some((click, found.signed_price))
+    }
+}

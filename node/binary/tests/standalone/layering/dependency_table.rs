@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::project::root;
 
-const HEADER: &str = "| crate | may depend on |";
+const HEADER: &str = "| crate | may depend on | holds |";
 /// In place of a list: every crate of the rows above.
 const ALL_ABOVE: &str = "all above";
 
@@ -18,8 +18,8 @@ fn parse(page: &str) -> BTreeMap<String, BTreeSet<String>> {
     let rows = table.trim_start().lines().skip(1).take_while(|line| line.starts_with('|'));
     let mut allowed: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for row in rows {
-        let [crates, below] = row.trim_matches('|').split('|').collect::<Vec<_>>()[..] else {
-            panic!("the row has two columns: {row}")
+        let [crates, below, _] = row.trim_matches('|').split('|').collect::<Vec<_>>()[..] else {
+            panic!("the row has three columns: {row}")
         };
         let below = if below.trim() == ALL_ABOVE { allowed.keys().cloned().collect() } else { folders(below) };
         for folder in folders(crates) {
@@ -38,7 +38,7 @@ fn folders(column: &str) -> BTreeSet<String> {
 #[test]
 fn a_row_allows_what_it_lists_or_all_rows_above_it() {
     let page = format!(
-        "{HEADER}\n|---|---|\n| `a`, `a/b` | \u{2014} |\n| `c` | `a` |\n| `d` | all above |\n\n| `e` | `d` |\n"
+        "{HEADER}\n|---|---|---|\n| `a`, `a/b` | | x |\n| `c` | `a` | x |\n| `d` | all above | x |\n\n| `e` | `d` | x |\n"
     );
     let allowed = parse(&page);
     let set = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<BTreeSet<_>>();

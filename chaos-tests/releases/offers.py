@@ -110,7 +110,7 @@ def command_facts(program: str, words: list[str]) -> Facts:
     for short, option, value, meaning in options:
         if option not in ("--help", "--version") and not (words and option == "--output"):
             yield from (f"{subject} {name}: {'value' if value else 'flag'}" for name in (short, option) if name)
-            for choices in re.findall(r"\[possible\s+values:\s+(.*?)\]", meaning, re.S):
+            for choices in re.findall(r"\[possible\s+values:\s+(.*?)\]", meaning, re.DOTALL):
                 yield from (f"{subject} {option} may be {choice.strip()}" for choice in choices.split(","))
             yield from (f"{subject} {option} reads {name}" for name in re.findall(r"\[env:\s+(\w+)", meaning))
     listed = text.partition("\nCommands:\n")[2].partition("\n\n")[0]

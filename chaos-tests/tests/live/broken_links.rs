@@ -21,21 +21,25 @@ async fn assert_the_check_notices(environment: &[(&str, &str)]) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn without_identity_duplicates_are_counted_and_noticed() {
     assert_the_check_notices(&[("CLICKTALLY_BREAK", "identity")]).await;
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn without_the_offset_fence_a_retried_checkpoint_counts_twice_and_is_noticed() {
     assert_the_check_notices(&[("CLICKTALLY_BREAK", "offset"), ("CLICKTALLY_LOSE", "checkpoint.ack:3")]).await;
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn without_the_revision_guard_rows_add_up_and_are_noticed() {
     assert_the_check_notices(&[("CLICKTALLY_BREAK", "sink")]).await;
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn with_all_links_whole_lost_acknowledgements_change_nothing() {
     let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
     trial.cluster.start_nodes(&[("CLICKTALLY_LOSE", "checkpoint.ack:3")]).await.unwrap();

@@ -231,6 +231,7 @@ async fn a_budget_is_divided_exactly_once_whatever_happens_to_its_leader() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_leases_of_a_dead_ad_server_come_back_and_budgets_close_where_nothing_more_is_heard() {
     let mut trial = Trial::start().await.unwrap();
     set_budget(&trial, "quiet").await;

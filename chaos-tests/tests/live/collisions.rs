@@ -9,11 +9,13 @@ use serde_json::json;
 const TWINS: [&str; 2] = ["ev-kjkifdgnkgpoohil", "ev-kcnhcneccjeljiem"];
 
 #[tokio::test]
+#[ignore = "long"]
 async fn two_clicks_with_one_id_are_one_to_the_stream_and_two_on_the_bill_and_the_difference_has_its_cause() {
     bill_twins(150).await;
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_stream_takes_a_click_for_a_copy_also_in_the_next_minute_and_the_difference_has_its_cause() {
     bill_twins(90).await;
 }

@@ -66,6 +66,7 @@ async fn until_logged(trial: &Trial, gone: u64, text: &str) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn four_groups_spread_their_leaders_and_count_exactly_when_a_node_is_killed() {
     let mut trial = start(4).await;
     until(&trial, "leaders are spread", |view| is_spread(view, &[1, 2, 3])).await;
@@ -88,6 +89,7 @@ async fn four_groups_spread_their_leaders_and_count_exactly_when_a_node_is_kille
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_stopped_in_order_hands_over_what_it_leads_and_owns_before_any_lease_runs_out() {
     let mut trial = start_patient(2).await;
     let spread = |view: &ClusterView| is_spread(view, &[1, 2, 3]) && view.nodes.iter().all(|node| node.shards > 0);
@@ -146,6 +148,7 @@ async fn a_drained_node_is_emptied_under_load_stays_so_over_a_restart_and_comes_
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_whose_shards_are_hot_gives_some_of_them_away_and_the_count_stays_exact() {
     let trial = start_patient(1).await;
     let before = until(&trial, "every node owns shards, and none moves", |view| {

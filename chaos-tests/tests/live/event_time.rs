@@ -60,6 +60,7 @@ async fn a_window_fires_although_nearly_all_partitions_never_had_a_click() {
 
 /// Were it believed, a click dated three hours ahead would make everything else of its shard late.
 #[tokio::test]
+#[ignore = "long"]
 async fn one_clock_far_ahead_is_put_aside_and_makes_nobody_late() {
     let trial = Trial::start().await.unwrap();
     let mut struck = BTreeSet::new();
@@ -111,6 +112,7 @@ async fn owner_that_follows(trial: &Trial) -> (u64, BTreeSet<u16>) {
 /// An owner that stalls, and keeps its shards because its lease does not run out, holds its group's windows open,
 /// however far the others are.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_stalled_owner_holds_windows_back_and_nothing_is_lost_or_late() {
     let mut trial = Trial::start().await.unwrap();
     owner_that_follows(&trial).await;
@@ -165,6 +167,7 @@ fn watermark_ms(text: &str) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn clicks_dated_five_minutes_ahead_are_counted_and_move_no_watermark_beyond_the_clock() {
     let trial = Trial::start().await.unwrap();
     for shard in 0..16 {

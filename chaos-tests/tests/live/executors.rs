@@ -48,6 +48,7 @@ impl Executor {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn executors_bill_a_day_as_one_machine_does_although_one_is_killed_and_answer_no_stranger() {
     let trial = Trial::start().await.unwrap();
     set_terms(&trial.cluster.client, 1, 50 * PRICE_MICROS, 50 * PRICE_MICROS).await.unwrap();

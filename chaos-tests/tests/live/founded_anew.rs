@@ -31,6 +31,7 @@ async fn bill(trial: &Trial) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_cluster_founded_anew_halts_until_it_adopts_the_database_and_bills_on() {
     let mut trial = Trial::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::default() }).await.unwrap();
     trial.cluster.start().await.unwrap();

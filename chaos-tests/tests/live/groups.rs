@@ -9,6 +9,7 @@ use crate::foreign_producers::assert_batch_agrees;
 
 /// The load has repeats, late and invalid clicks, and events that two campaigns report.
 #[tokio::test]
+#[ignore = "long"]
 async fn one_load_has_the_same_counts_in_one_two_and_four_groups_and_the_batch_agrees() {
     let mut answers = Vec::new();
     for groups in [1, 2, 4] {

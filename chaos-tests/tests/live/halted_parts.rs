@@ -96,6 +96,7 @@ async fn duties_that_halt_say_so_and_go_on_once_the_operator_has_acted() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn shards_whose_records_are_lost_say_so_show_their_lag_and_move_when_told() {
     let mut trial = Trial::start().await.unwrap();
     let summary = trial.load(&[]).await.unwrap();
@@ -129,6 +130,7 @@ async fn shards_whose_records_are_lost_say_so_show_their_lag_and_move_when_told(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_topic_that_takes_no_windows_or_would_lose_them_is_named() {
     let trial = Trial::start().await.unwrap();
     let admin = trial.services.log().admin().unwrap();

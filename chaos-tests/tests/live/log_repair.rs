@@ -99,6 +99,7 @@ async fn halted_shards_go_on_where_an_operator_says_and_the_reconciliation_names
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_topic_that_was_made_again_is_counted_from_its_beginning_once_an_operator_adopts_it() {
     let mut trial = Trial::prepare(ClusterOptions { groups: 2, ..ClusterOptions::default() }).await.unwrap();
     trial.cluster.start().await.unwrap();

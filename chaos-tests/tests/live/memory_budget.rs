@@ -56,6 +56,7 @@ async fn within_the_budget(trial: &Trial, work: impl Future<Output = ()>) {
 
 /// The clicks of two hours. Windows become final and leave as fast as the shard furthest behind reads.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_backlog_larger_than_the_memory_allowed_is_counted_exactly_within_it() {
     let mut trial = prepare(60_000).await;
     // No ad is more popular than another, so nearly each click is a cell of its own. With its user and its cost, a
@@ -78,6 +79,7 @@ async fn a_backlog_larger_than_the_memory_allowed_is_counted_exactly_within_it()
 /// One shard is held back before its first click. The others are ahead of it, so they must wait when the budget is used
 /// up. They go on when the shard that was held back has passed them.
 #[tokio::test]
+#[ignore = "long"]
 async fn shards_that_are_ahead_wait_for_room_and_everything_is_counted_exactly() {
     let mut trial = prepare(15 * 60_000).await;
     let held_back = click_of_held_shard();

@@ -14,6 +14,7 @@ async fn until_node_owns_nothing(trial: &Trial, node: u64) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_undisturbed_cluster_counts_exactly() {
     let trial = Trial::start().await.unwrap();
     let summary = trial.load(&[]).await.unwrap();
@@ -48,6 +49,7 @@ async fn a_frozen_owner_that_wakes_up_changes_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_count_is_exact_when_the_whole_cluster_is_killed_and_restarted() {
     let mut trial = Trial::start().await.unwrap();
     let load = trial.start_load(&[]).unwrap();

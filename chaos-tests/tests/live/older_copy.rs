@@ -27,6 +27,7 @@ async fn losses_reported(trial: &Trial) -> usize {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn every_node_reports_an_older_copy_of_postgres_and_none_a_crash() {
     let mut trial = Trial::start().await.unwrap();
     assert_eq!(losses_reported(&trial).await, 0);

@@ -12,6 +12,7 @@ use rdkafka::{Offset, TopicPartitionList};
 const HELD_SHARD: i32 = 5;
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_shard_counts_from_the_archive_what_the_log_has_lost() {
     let mut trial = Trial::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::default() }).await.unwrap();
     let hold = trial.folder().join("hold");

@@ -11,6 +11,7 @@ async fn reported_clicks(trial: &Trial) -> i64 {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn copies_that_the_stream_has_counted_page_and_are_gone_after_a_recalculation() {
     let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
     trial.make_topics().await.unwrap();

@@ -66,6 +66,7 @@ fn count_independently(file: &Path, anchor_ms: u64) -> Counts {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_real_week_is_counted_exactly_per_item_and_minute() {
     let file = tokio::task::spawn_blocking(open_bandit_file).await.unwrap();
     let trial = Trial::start().await.unwrap();

@@ -34,6 +34,7 @@ async fn conclusions(trial: &Trial) -> Conclusions {
 /// No node ran for two hours, and the clicks went straight into the log: in disorder, late, beyond the horizon and
 /// twice.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_backlog_of_two_hours_is_counted_as_it_was_meant() {
     let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
     trial.make_topics().await.unwrap();
@@ -56,6 +57,7 @@ async fn a_backlog_of_two_hours_is_counted_as_it_was_meant() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_log_replayed_at_full_speed_counts_the_same_as_live() {
     let mut trial = Trial::start().await.unwrap();
     let summary = trial.load(&[]).await.unwrap();

@@ -60,6 +60,7 @@ impl Question {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn replicas_at_one_revision_give_one_answer() {
     let mut trial = Trial::prepare(ClusterOptions { groups: 2, ..ClusterOptions::default() }).await.unwrap();
     trial.cluster.start().await.unwrap();

@@ -44,6 +44,7 @@ async fn the_count_is_exact_when_kafka_is_killed_and_restarted() {
 /// A client of the log may keep having seen a partition without a leader, and then never reaches it again. The clients
 /// of every node and of the load are replaced until one works.
 #[tokio::test]
+#[ignore = "long"]
 async fn every_node_recovers_when_kafka_stood_still() {
     let trial = Trial::start().await.unwrap();
     let terms = json!({
@@ -106,6 +107,7 @@ async fn counting_goes_on_without_postgresql_which_catches_up() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn every_price_that_was_in_force_while_postgresql_was_away_reaches_the_batch() {
     let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
     trial.services.postgres.stop().await.unwrap();

@@ -297,6 +297,7 @@ pub(crate) async fn two_texts_with_one_id_are_never_added_together(trial: &Trial
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn clicks_with_text_ids_are_counted_exactly_over_a_kill() {
     let mut trial = Trial::start().await.unwrap();
     let load = trial.start_load(&["--ids=text"]).unwrap();

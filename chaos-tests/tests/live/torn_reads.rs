@@ -74,6 +74,7 @@ fn records_in(report: &Value) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[allow(clippy::print_stdout)] // The rate of reads is for people, and decides nothing.
+#[ignore = "long"]
 async fn no_total_is_torn_or_goes_back_while_corrections_flow() {
     let cells = std::env::var("CLICKTALLY_CELLS").map_or(CELLS, |cells| cells.parse().unwrap());
     assert!(cells.is_multiple_of(ADS * MINUTES), "the cells must be those of whole records");

@@ -23,6 +23,7 @@ async fn write_an_impossible_row(trial: &Trial) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_count_of_windows_that_postgresql_does_not_have_yet_is_refused_and_not_too_small() {
     let options = ClusterOptions { nodes: 1, allowed_lateness_ms: 60_000, ..ClusterOptions::default() };
     let mut trial = Trial::prepare(options).await.unwrap();

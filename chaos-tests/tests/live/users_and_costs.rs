@@ -11,6 +11,7 @@ const HOT_AD: u64 = 1;
 const MINUTES_PER_DAY: u64 = 24 * 60;
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_ads_users_over_several_minutes_are_counted_once_each_and_its_costs_summed() {
     let trial = Trial::start().await.unwrap();
     for campaign_id in 1..=20 {

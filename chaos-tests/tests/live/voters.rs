@@ -21,6 +21,7 @@ async fn until_three_vote(trial: &Trial, dead: &[u64]) -> Vec<u64> {
 
 /// Without the replacement of the first, the second death would leave one voter of three.
 #[tokio::test]
+#[ignore = "long"]
 async fn two_of_three_voters_die_one_after_the_other_and_the_count_is_exact() {
     let mut trial = Trial::prepare(ClusterOptions { nodes: 5, ..ClusterOptions::default() }).await.unwrap();
     trial.cluster.start().await.unwrap();

@@ -181,7 +181,7 @@ fn the_document_has_every_field_of_the_record_and_every_fault() {
     for kind in FaultKind::ALL {
         let row = format!("| `{}` | {} | ", kind.name(), kind.does());
         assert!(
-            document.contains(&row) && document.contains(&format!("](runbooks/{})", kind.runbook())),
+            document.contains(&row) && document.contains(&format!("](../runbooks/{})", kind.runbook())),
             "docs/operating/chaos.md: {row}"
         );
     }

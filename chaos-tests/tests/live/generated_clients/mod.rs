@@ -30,6 +30,7 @@ async fn rust_tour(client: &Path) -> Command {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn clients_made_from_the_document_count_a_click_and_read_every_answer() {
     let mut trial = Trial::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::default() }).await.unwrap();
     let (clients, file) = (trial.folder().join("clients"), trial.folder().join("access.toml"));

@@ -26,7 +26,7 @@ use prometheus::IntCounter;
 use tokio::runtime::Handle;
 
 static RESTORED: LazyLock<IntCounter> = LazyLock::new(|| {
-    let help = "Offsets of the raw log that shards of this node read from the archive, because the log had lost them";
+    let help = "Offsets of the raw log that shards of this node read from the archive, because Kafka had lost them";
     registered(IntCounter::new("clicktally_archive_restored_offsets_total", help).expect(FIXED))
 });
 

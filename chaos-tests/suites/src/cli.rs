@@ -34,14 +34,15 @@ pub struct ChaosCommand {
 #[derive(Debug, Subcommand)]
 #[allow(clippy::large_enum_variant)] // Made once, from the command line.
 enum ChaosAction {
-    /// The suites and their faults.
+    /// Lists the suites and their faults.
     List,
-    /// Runs a suite, on a cluster of its own or on one that is running. Exits with 0 if every promise held, with 1 if
-    /// one was broken, and with 2 if the run could not be judged.
+    /// Runs a suite on a new cluster or on a running one. Exits with 0 if every check passed, with 1 if one failed, and
+    /// with 2 if the run was inconclusive.
+    #[command(after_help = "Example:\n  clicktally chaos run smoke --seed 1")]
     Run(RunOptions),
-    /// Walks an operator through the faults of a suite: says what each does, asks what you see, and compares.
+    /// Guides an operator through the faults of a suite: explains each, asks what you see, and compares.
     GameDay {
-        /// `clicktally chaos list` names them.
+        /// The suite, as `clicktally chaos list` shows it.
         #[arg(default_value = "smoke")]
         suite: String,
         /// Decides the order of the faults. Default: the start time.
@@ -51,7 +52,7 @@ enum ChaosAction {
         #[arg(long, value_name = "FILE", default_value = "game-day.md")]
         notes: PathBuf,
     },
-    /// Writes the page and the JUnit file of an earlier run again, from its record.
+    /// Regenerates the HTML report and the JUnit file of an earlier run from its record.
     Report {
         /// The folder that the run wrote its report to.
         folder: PathBuf,
@@ -65,9 +66,9 @@ enum ChaosAction {
 
 #[derive(Debug, Clone, Args)]
 struct RunOptions {
-    /// `clicktally chaos list` names them.
+    /// The suite, as `clicktally chaos list` shows it.
     suite: String,
-    /// Together with the suite and the length it decides which fault comes when. Default: the start time.
+    /// Seed of the fault schedule, which also depends on the suite and the duration. Default: the start time.
     #[arg(long)]
     seed: Option<u64>,
     /// How long faults are injected. Default: as long as the suite needs to have each of its faults once.
@@ -76,11 +77,11 @@ struct RunOptions {
     /// Clicks per second, without the storms.
     #[arg(long, default_value_t = RATE, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     rate: u64,
-    /// Repeats the suite with the next seeds until so many clicks have held. Each piece has a folder in --report. The
-    /// same command goes on after the last piece that held.
+    /// Repeats the suite with successive seeds until this many clicks have passed the checks. Each run has a folder in
+    /// --report. The same command resumes after the last run that passed.
     #[arg(long, value_name = "CLICKS")]
     total_clicks: Option<u64>,
-    /// For the suite upgrade: the binary of the former build, with which the nodes begin.
+    /// For the upgrade suite: the binary of the previous build, which the nodes start with.
     #[arg(long, value_name = "FILE", conflicts_with = "nodes")]
     from: Option<PathBuf>,
     /// The folder for report.html, record.json and junit.xml.
@@ -205,12 +206,12 @@ async fn run_and_report(options: RunOptions, output: Output) -> anyhow::Result<E
 
 fn former_build(suite: &Suite, from: Option<PathBuf>) -> anyhow::Result<Option<PathBuf>> {
     let Some(from) = from else {
-        anyhow::ensure!(!suite.needs_former_build, "name the binary of the former build with --from");
+        anyhow::ensure!(!suite.needs_former_build, "name the binary of the previous build with --from");
         return Ok(None);
     };
     anyhow::ensure!(suite.needs_former_build, "the suite {} has no use for --from: leave it out", suite.name);
     let former = from.canonicalize().with_context(|| format!("cannot find {}", from.display()))?;
-    anyhow::ensure!(former != this_program()?, "--from names this program: name the binary of a former build");
+    anyhow::ensure!(former != this_program()?, "--from names this program: name the binary of a previous build");
     Ok(Some(former))
 }
 

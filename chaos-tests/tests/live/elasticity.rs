@@ -83,7 +83,7 @@ async fn four_groups_spread_their_leaders_and_count_exactly_when_a_node_is_kille
     .await;
     // The trial of a planned stop requires that this line is absent. Here it must be present, or the other trial proves
     // nothing.
-    until_logged(&trial, victim, "counting on after a failover move").await;
+    until_logged(&trial, victim, "counting resumed after a failover move").await;
     let summary = load.end().await.unwrap();
     trial.settle_and_check(&summary).await.unwrap();
 }
@@ -111,11 +111,11 @@ async fn a_node_stopped_in_order_hands_over_what_it_leads_and_owns_before_any_le
         // hand-over.
         assert_eq!(after.term, before.term + u64::from(before.leader == Some(leaver)), "group {group}");
     }
-    until_logged(&trial, leaver, "counting on after a planned move").await;
+    until_logged(&trial, leaver, "counting resumed after a planned move").await;
     let summary = load.end().await.unwrap();
     trial.settle_and_check(&summary).await.unwrap();
     // Once all is settled: every new owner has said by then how its shard came to it.
-    let failover = has_logged(&trial, leaver, "counting on after a failover move");
+    let failover = has_logged(&trial, leaver, "counting resumed after a failover move");
     assert!(!failover, "a shard was taken as from a dead node");
 }
 
@@ -172,6 +172,6 @@ async fn a_node_whose_shards_are_hot_gives_some_of_them_away_and_the_count_stays
     assert!((2..hot.len()).contains(&moved), "{moved} of {hot:?} have moved");
     let summary = load.end().await.unwrap();
     trial.settle_and_check(&summary).await.unwrap();
-    until_logged(&trial, 0, "counting on after a planned move").await;
-    assert!(!has_logged(&trial, 0, "counting on after a failover move"), "nobody was taken for dead");
+    until_logged(&trial, 0, "counting resumed after a planned move").await;
+    assert!(!has_logged(&trial, 0, "counting resumed after a failover move"), "nobody was taken for dead");
 }

@@ -32,7 +32,7 @@ async fn nodes_whose_certificates_change_count_exactly_and_take_no_call_from_a_s
     // A node that starts after the change knows the new certificate alone, so the others must have taken it up.
     make_certificate(&certificate, &key);
     for node in &trial.cluster.nodes {
-        node.until_logged("its files have changed").await.unwrap();
+        node.until_logged("reloaded its changed files").await.unwrap();
     }
     trial.cluster.nodes[2].kill().await;
     trial.cluster.nodes[2].start(&secure).await.unwrap();

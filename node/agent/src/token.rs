@@ -14,8 +14,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(150);
 
 #[derive(Debug, Clone, Default, Args)]
 pub struct TokenOptions {
-    /// Key or token for the nodes, if they ask for one. Other users of the machine can read command lines: rather set
-    /// CLICKTALLY_TOKEN, or give --token-file.
+    /// Key or token for the nodes, if they require one. Other users of the machine can read command lines, so prefer
+    /// CLICKTALLY_TOKEN or --token-file.
     #[arg(long, global = true, env = "CLICKTALLY_TOKEN", hide_env_values = true, value_parser = parse_token)]
     pub token: Option<Token>,
     /// A file with the token; it takes precedence.
@@ -74,9 +74,11 @@ impl TokenOptions {
         };
         let token = token.trim();
         if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-            bail!("the token is empty, or has characters that no token has");
+            bail!("the token is empty, or has invalid characters");
         }
-        let mut header = HeaderValue::from_str(&format!("Bearer {token}")).ok().context("the token fits no header")?;
+        let mut header = HeaderValue::from_str(&format!("Bearer {token}"))
+            .ok()
+            .context("the token is not a valid HTTP header value")?;
         header.set_sensitive(true);
         Ok(Some(header))
     }

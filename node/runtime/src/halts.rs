@@ -20,7 +20,7 @@ use prometheus::{IntGaugeVec, Opts};
 static HALTED: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     let options = Opts::new(
         "clicktally_halted",
-        "1 for each part of this node that stands still until an operator acts; /readyz says why",
+        "1 for each part of this node that is halted and needs an operator; /readyz gives the reason",
     );
     registered(IntGaugeVec::new(options, &["part", "number"]).expect(FIXED))
 });
@@ -106,32 +106,32 @@ impl Part {
 
     fn consequence(self) -> &'static str {
         match self {
-            Part::Shard(_) => "its clicks wait in the log, uncounted, and every budget of its group fails closed",
+            Part::Shard(_) => "its clicks wait in Kafka, uncounted, and every budget of its group fails closed",
             Part::ShardWatch(_) => "shards that move to this node are not counted",
             Part::WindowPublisher(_) => "no window of the group reaches the topic or PostgreSQL while this node leads",
             Part::Placement => "no shard moves while this node leads the group",
-            Part::Presence => "the other nodes take this node for dead",
-            Part::Leadership => "leadership does not move to the node where it belongs",
+            Part::Presence => "the other nodes consider this node dead",
+            Part::Leadership => "leadership does not move to the preferred node",
             Part::Founding => "a new cluster has no id, so its windows are published late",
             Part::Voters => "no dead voter is replaced in the groups that this node leads",
-            Part::PlannedTerms => "budgets go by the terms before, and invoices wait, while this node leads",
-            Part::Budgets => "campaigns that are no longer asked about stay in memory",
-            Part::Credits => "invalid clicks give nothing back to budgets of groups that this node leads",
+            Part::PlannedTerms => "budgets use the previous terms, and invoices wait, while this node leads",
+            Part::Budgets => "campaigns that are no longer checked stay in memory",
+            Part::Credits => "invalid clicks are not credited to budgets of groups that this node leads",
             Part::PostgreSql => "reports, invoices and the archive are delayed",
-            Part::WindowWriter => "reports do not get newer",
+            Part::WindowWriter => "reports are not updated",
             Part::CatalogueWriter => "new campaign terms are not billable",
-            Part::Archive => "invoices wait, and the log loses old clicks when its retention ends",
-            Part::VerdictArchive => "invoices wait, and the log loses old verdicts when its retention ends",
-            Part::RequestLog => "it is not recorded who changed what, and after some time nothing can be changed",
+            Part::Archive => "invoices wait, and Kafka deletes old clicks when its retention ends",
+            Part::VerdictArchive => "invoices wait, and Kafka deletes old verdicts when its retention ends",
+            Part::RequestLog => "changes are not written to the audit log, and are eventually rejected",
             Part::LogClock => "this node pauses every campaign, because it cannot tell how fresh the counts are",
-            Part::AccessFile => "callers are let in by the file as it was before",
-            Part::LinkKeys => "links are followed by the keys as they were before",
-            Part::Certificate => "clients get the certificate as it was before, until it expires",
+            Part::AccessFile => "callers are authorised with the previous access file",
+            Part::LinkKeys => "links are verified with the previous keys",
+            Part::Certificate => "clients get the previous certificate, until it expires",
             Part::Spool => "clicks that were acknowledged with ack=fast are not counted",
-            Part::IssuerKeys => "tokens are checked with the keys that their issuer had before",
-            Part::PeerCertificate => "other nodes get the certificate as it was before, until it expires",
-            Part::AdminCertificate => "the admin interface goes by the certificates as they were before",
-            Part::HttpInterface => "this node answers nothing",
+            Part::IssuerKeys => "tokens are checked with their issuer's previous keys",
+            Part::PeerCertificate => "other nodes get the previous certificate, until it expires",
+            Part::AdminCertificate => "the admin interface uses the previous certificates",
+            Part::HttpInterface => "this node serves no HTTP requests",
             Part::Job { consequence, .. } => consequence,
         }
     }

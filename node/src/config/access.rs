@@ -7,12 +7,13 @@ use super::section::section;
 section! {
     #[derive(Debug)]
     ["access"] pub struct AccessSection {
-        /// The file with the keys of callers and the issuers of their tokens; the same on every node. `clicktally
-        /// access` makes it, and a change counts within seconds. Empty: every caller may do everything.
+        /// The file with the keys of callers and the issuers of their tokens; the same on every node.
+        /// `clicktally access` creates it, and a change takes effect within seconds. Empty: every caller may do
+        /// everything.
         pub file: String = String::new(), in OPTIONAL_FILE;
-        /// How long the record of who changed what is kept: seven years. The lowest value of any node counts.
+        /// Retention of the audit log of changes: seven years by default. The lowest value of any node applies.
         pub changes_kept_days: u32 = 2_557, in 1..=36_525;
-        /// The same for the record of who read what.
+        /// Retention of the audit log of reads. The lowest value of any node applies.
         pub reads_kept_days: u32 = 366, in 1..=36_525;
         /// Senders of clicks need a key or a token of the role `ad_server`, instead of one of `[[sources]]`. Its name
         /// is their source.

@@ -7,13 +7,13 @@ use super::section::section;
 section! {
     #[derive(Debug)]
     ["admin"] pub struct AdminSection {
-        /// A second HTTP interface, for clients with a certificate. The routes of operators, `/metrics` among them, are
-        /// then answered there alone.
+        /// A second HTTP interface, for clients with a certificate. Operator routes, including `/metrics`, are then
+        /// served only there.
         pub listen: String = String::new(), in OPTIONAL_LISTEN_ADDRESS;
-        /// The certificates that may sign those of operators, as PEM. Use others than in `cluster.tls_ca`, or an
-        /// operator could act as a node.
+        /// The CA certificates for operators' client certificates, as PEM. Use a different CA from `cluster.tls_ca`, or
+        /// an operator could act as a node.
         pub tls_ca: String = String::new(), in OPTIONAL_FILE;
-        /// The chain that this interface shows, as PEM. A change of the three files counts within seconds.
+        /// The certificate chain of this interface, as PEM. A change to the three files takes effect within seconds.
         pub tls_certificate: String = String::new(), in OPTIONAL_FILE;
         /// Its private key, as PEM.
         pub tls_key: String = String::new(), in OPTIONAL_FILE;

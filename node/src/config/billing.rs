@@ -17,16 +17,16 @@ const SHARDS_AT_ONCE_MAX: usize = 256;
 section! {
     #[derive(Debug)]
     ["billing"] pub struct BillingSection {
-        /// A click is billed once, also if copies of it claim other times and come up to this many days later. Each day
-        /// more makes a run compare the ids of one more day.
+        /// A click is billed once, even if its duplicates have other event times and arrive up to this many days later.
+        /// Each extra day makes a run compare the ids of one more day.
         pub repeats_within_days: u64 = 7, in 0..=REPEATS_DAYS_MAX;
-        /// What a run may hold in memory of the clicks of one shard, and again of all verdicts of the day. A larger
-        /// shard is counted in parts.
+        /// A run's memory limit for the clicks of one shard, and separately for all verdicts of the day. A larger shard
+        /// is counted in parts.
         pub memory_mib: usize = 512, in 16..=MEMORY_MIB_MAX;
         /// How many shards a run counts at once. Each takes a core, and `memory_mib`.
         pub shards_at_once: usize = 1, in 1..=SHARDS_AT_ONCE_MAX;
-        /// Where `clicktally billing executor` runs. A run then counts by SQL, and they carry out all SQL of billing.
-        /// They are called with the certificates of `[cluster]`. Empty: one machine does all the work.
+        /// The addresses of `clicktally billing executor` processes. If set, a run counts with SQL, and they execute
+        /// all billing SQL. They are called with the certificates of `[cluster]`. Empty: one machine does all the work.
         pub executors: String = String::new(), in OPTIONAL_ADDRESSES;
         /// A file with the URL of a webhook, which gets a POST for each reconciliation that pages. It may change while
         /// the node runs.

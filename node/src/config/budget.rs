@@ -6,7 +6,7 @@ use super::section::section;
 section! {
     #[derive(Debug)]
     ["budget"] pub struct BudgetSection {
-        /// How far the counting may be behind the log's clock before the budget lane pauses.
+        /// How far counting may lag behind Kafka's clock before budget checks answer `pause`.
         pub counting_lag_max_ms: u64 = 10_000, in 1_000..=600_000;
     }
 }

@@ -58,24 +58,24 @@ section! {
         pub peers: BTreeMap<String, String> = BTreeMap::new(), in Peers;
         /// This node joins a running cluster by `clicktally cluster add`, and is not among its founding members.
         pub joins: bool = false, in Switch;
-        /// The certificates that may sign those of nodes, as PEM. Nodes then talk by TLS 1.3 alone, and refuse a peer
-        /// without such a certificate. All nodes must start with it at the same time. Empty: nodes talk without
-        /// encryption.
+        /// The CA certificates for node certificates, as PEM. Nodes then use only TLS 1.3, and reject a peer without
+        /// such a certificate. All nodes must start with it at the same time. Empty: traffic between nodes is not
+        /// encrypted.
         pub tls_ca: String = String::new(), in OPTIONAL_FILE;
         /// The certificate of this node, as PEM. It names the host of its address in `peers`.
         pub tls_certificate: String = String::new(), in OPTIONAL_FILE;
         /// The private key of the certificate, as PEM.
         pub tls_key: String = String::new(), in OPTIONAL_FILE;
-        /// How often a leader announces itself. At most half of `election_min_ms`.
+        /// How often a leader sends a heartbeat. At most half of `election_min_ms`.
         pub heartbeat_ms: u64 = 50, in 1..=ELECTION_MS_MAX;
-        /// A follower that hears no leader for this long, or up to `election_max_ms`, stands for election.
+        /// A follower that hears no leader for this long, or up to `election_max_ms`, starts an election.
         pub election_min_ms: u64 = 150, in 2..=ELECTION_MS_MAX;
         /// See `election_min_ms`, which is below it.
         pub election_max_ms: u64 = 300, in 3..=ELECTION_MS_MAX;
         /// A node silent for this long loses its shards. At least `election_max_ms`.
         pub node_lease_ms: u64 = 1_000, in 3..=ELECTION_MS_MAX;
-        /// A group snapshots its state after this many log entries, or after `snapshot_every_bytes`, whichever comes
-        /// first. Its log holds at most two such stretches.
+        /// A group snapshots its state after this many Raft log entries, or after `snapshot_every_bytes`, whichever
+        /// comes first. Its Raft log holds at most two such intervals.
         pub snapshot_every_entries: u64 = SnapshotRules::default().every_entries, in SNAPSHOT_EVERY_ENTRIES;
         /// See `snapshot_every_entries`.
         pub snapshot_every_bytes: u64 = SnapshotRules::default().every_bytes, in SNAPSHOT_EVERY_BYTES;

@@ -50,19 +50,19 @@ section! {
     ["log"] pub struct LogSection {
         /// Kafka bootstrap servers, `host:port,host:port`.
         pub brokers: String = "127.0.0.1:9092".into(), in BROKERS;
-        /// Replication of the topics that this node creates.
+        /// The replication factor of the topics that this node creates.
         pub replication: i32 = 1, in 1..=REPLICATION_MAX;
-        /// What reads the log and writes captured clicks: `direct`, or `librdkafka` for batches older than Kafka 0.11.
+        /// The Kafka client that reads and writes clicks: `direct`, or `librdkafka` for batches older than Kafka 0.11.
         pub fetch: FetchBy = FetchBy::default(), in Fetch;
         /// Encrypts the connections to the brokers with TLS.
         pub tls: bool = false, in Switch;
-        /// The certificates that may sign those of the brokers, as PEM. Empty: those that this machine trusts.
+        /// The CA certificates for the brokers' certificates, as PEM. Empty: the system's trust store.
         pub ca_file: String = String::new(), in OPTIONAL_FILE;
-        /// The user of the brokers. Empty: they ask for no login. A login needs `tls`.
+        /// The SASL user name. Empty: no authentication. Authentication needs `tls`.
         pub user: String = String::new(), in USER;
-        /// Its password.
+        /// The SASL password.
         pub password: String = String::new(), in PASSWORD;
-        /// How the user proves who it is.
+        /// The SASL mechanism.
         pub sasl_mechanism: SaslMechanism = SaslMechanism::default(), in Mechanism;
         /// A file with the password, instead of `password`. It may change while the node runs, unless `fetch` is
         /// `librdkafka`.

@@ -9,8 +9,8 @@ use super::section::section;
 section! {
     #[derive(Debug)]
     ["nightly"] pub struct NightlySection {
-        /// When a night of billing begins: it runs, reconciles, finalises and proves all days that are over. One node
-        /// with the role `archive` does it. Empty: an operator does it with `clicktally billing`.
+        /// When the nightly run starts: it bills, reconciles, finalises and proves all days that are over. One node
+        /// with the role `archive` runs it. Empty: an operator runs these steps with `clicktally billing`.
         pub schedule: String = String::new(), in SCHEDULE;
         /// The time zone of `schedule`.
         pub time_zone: String = "UTC".to_owned(), in TIME_ZONE;

@@ -51,15 +51,15 @@ section! {
         pub http_listen: String = "127.0.0.1:8080".into(), in LISTEN_ADDRESS;
         /// Where `cluster status` asks this node; empty: `admin.listen`, or else `http_listen`.
         pub http_advertise: String = String::new(), in ADVERTISED_ADDRESS;
-        /// A chain of certificates as PEM, with that of this node first. The HTTP interface then takes TLS 1.3 alone. A
-        /// new certificate counts within seconds. Empty: connections are not encrypted.
+        /// The certificate chain as PEM, with this node's certificate first. The HTTP interface then accepts only TLS
+        /// 1.3. A new certificate takes effect within seconds. Empty: connections are not encrypted.
         pub tls_certificate: String = String::new(), in OPTIONAL_FILE;
         /// The private key of the certificate, as PEM.
         pub tls_key: String = String::new(), in OPTIONAL_FILE;
         /// The address of the interface for other nodes, `IP:PORT`.
         pub peer_listen: String = "127.0.0.1:7080".into(), in LISTEN_ADDRESS;
-        /// Allows interfaces without TLS at other addresses than loopback, as behind a proxy that encrypts. The log
-        /// and `/readyz` name them.
+        /// Allows interfaces without TLS on non-loopback addresses, for example behind a TLS proxy. The node's log
+        /// output and `/readyz` list them.
         pub insecure: bool = false, in Switch;
         /// The folder of everything that this node stores.
         pub data_dir: PathBuf = PathBuf::from("clicktally-data"), in Folder;

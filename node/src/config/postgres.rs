@@ -13,8 +13,8 @@ pub(super) const MASK: &str = "********";
 
 section! {
     ["postgres"] pub struct PostgresSection {
-        /// The address of the database, `postgres://user:password@host:port/database`. With `?sslmode=verify-full` it
-        /// is encrypted and its certificate checked; `&sslrootcert=FILE` names those that may sign it.
+        /// The address of the database, `postgres://user:password@host:port/database`. With `?sslmode=verify-full` the
+        /// connection is encrypted and the certificate checked; `&sslrootcert=FILE` names the CA certificates.
         /// `&password_file=FILE` names a file with the password, which may change while the node runs.
         pub url: String = "postgres://clicktally@127.0.0.1:5432/clicktally".into(), in POSTGRES_URL;
     }

@@ -14,13 +14,13 @@ const KEPT_DAYS_MAX: u16 = 36_500;
 section! {
     #[derive(Debug)]
     ["reports"] pub struct ReportsSection {
-        /// Each night of billing counts its days once more, so that reports show late clicks and verdicts as invoices
-        /// do. That takes many times as long as the run itself.
+        /// Each nightly run recounts its days, so that reports show late clicks and verdicts as invoices do. That takes
+        /// many times as long as the billing itself.
         pub follows_batch: bool = true, in Switch;
-        /// Counts by minute are deleted, a week at a time, once they are older. Give every node the same value: the
-        /// shortest one counts.
+        /// Retention of counts by minute, which are deleted a week at a time. Give every node the same value: the
+        /// lowest applies.
         pub minutes_kept_days: u16 = 90, in KEPT_DAYS_MIN..=KEPT_DAYS_MAX;
-        /// The same for sums by hour and by day.
+        /// Retention of sums by hour and by day.
         pub sums_kept_days: u16 = 1_098, in KEPT_DAYS_MIN..=KEPT_DAYS_MAX;
     }
 }

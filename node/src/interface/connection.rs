@@ -68,7 +68,7 @@ pub(super) async fn answer_client<S>(
                 return;
             }
             () = &mut silence => {
-                tracing::debug!(%address, "a client was silent");
+                tracing::debug!(%address, "a client timed out");
                 return;
             }
             // An error means that the node is gone, so stop as well.

@@ -50,7 +50,7 @@ impl ExecutorInterface {
             tokio::select! {
                 ended = &mut serving => return ended,
                 _ = looks.tick() => if let Err(error) = files.look() {
-                    tracing::warn!("the former certificate stays in force: {error:#}");
+                    tracing::warn!("the previous certificate remains in use: {error:#}");
                 },
             }
         }

@@ -33,7 +33,7 @@ impl Job for FileFollower {
 
     async fn run(&mut self) -> Result<Progress, JobError> {
         if self.files.look().map_err(|error| JobError::halt(format!("{error:#}")))? {
-            tracing::info!(part = self.part.name(), "its files have changed, and count from now on");
+            tracing::info!(part = self.part.name(), "reloaded its changed files");
             self.record.loaded(self.part.name());
         }
         Ok(Progress::Done)

@@ -51,8 +51,8 @@ async fn accept_all(mut listener: TcpListener, certificate: Certificate, ready: 
             match timeout(HANDSHAKE_DEADLINE, acceptor.accept(stream)).await {
                 // The node is stopping if nothing takes the connection.
                 Ok(Ok(stream)) => drop(ready.send((stream, address)).await),
-                Ok(Err(error)) => tracing::debug!(%address, %error, "a client did not agree on TLS"),
-                Err(_) => tracing::debug!(%address, "a client was silent instead of shaking hands"),
+                Ok(Err(error)) => tracing::debug!(%address, %error, "a TLS handshake failed"),
+                Err(_) => tracing::debug!(%address, "a TLS handshake timed out"),
             }
         });
     }

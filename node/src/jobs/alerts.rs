@@ -14,8 +14,7 @@ use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{ClusterJob, JobError, Plan, Progress};
 use serde_json::{Value, json};
 
-const PART: Part =
-    Part::Job { name: "alerts", consequence: "the webhook is not told of days whose reconciliation pages" };
+const PART: Part = Part::Job { name: "alerts", consequence: "reconciliation alerts are not sent to the webhook" };
 const POST_DEADLINE: Duration = Duration::from_secs(10);
 
 pub struct Alerts {

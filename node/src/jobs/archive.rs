@@ -74,7 +74,7 @@ impl Archiving {
             };
             let Err(error) = ended else { return };
             if error.next_move() == NextMove::Retry {
-                tracing::warn!(part = part.name(), %error, "the archive was interrupted; it reads on from its manifest");
+                tracing::warn!(part = part.name(), %error, "the archive was interrupted; it resumes from its manifest");
             } else {
                 halts.halted(part, &error);
             }

@@ -136,7 +136,7 @@ async fn connect(url: &str, halts: &Halts, stop: &mut watch::Receiver<bool>) -> 
         if error.next_move() != NextMove::Retry {
             halts.halted(Part::PostgreSql, &error);
         } else if !std::mem::replace(&mut is_told, true) {
-            tracing::warn!(%error, "no PostgreSQL yet: counting goes on, reports and invoices are delayed");
+            tracing::warn!(%error, "no PostgreSQL yet: counting continues, reports and invoices are delayed");
         }
         retry::pause(backoff.after(error.next_move()), stop).await?;
     }

@@ -24,7 +24,7 @@ use clicktally_runtime::halts::Part;
 use clicktally_runtime::retry::Backoff;
 use clicktally_stream::sink::postgres_tables::OwnCluster;
 
-const PART: Part = Part::Job { name: "nightly billing", consequence: "the books of past days stay open" };
+const PART: Part = Part::Job { name: "nightly billing", consequence: "past days are not billed or finalised" };
 /// How often it looks whether a night is due.
 const LOOK_INTERVAL: Duration = Duration::from_secs(15);
 /// After that the night counts as failed, and is tried again.
@@ -34,12 +34,12 @@ const RETRY_MIN: Duration = Duration::from_secs(60);
 const RETRY_MAX: Duration = Duration::from_secs(30 * 60);
 
 static DUE: LazyLock<Gauge> = LazyLock::new(|| {
-    let help = "When the newest night of billing was due by the schedule, in Unix time";
+    let help = "When the newest nightly run was due by the schedule, in Unix time";
     registered(Gauge::new("clicktally_billing_night_due_timestamp_seconds", help).expect(FIXED))
 });
 
 static DONE: LazyLock<Gauge> = LazyLock::new(|| {
-    let help = "When the newest finished night of billing was due, in Unix time; 0 before the first";
+    let help = "When the newest finished nightly run was due, in Unix time; 0 before the first";
     registered(Gauge::new("clicktally_billing_night_done_timestamp_seconds", help).expect(FIXED))
 });
 

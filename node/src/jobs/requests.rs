@@ -38,7 +38,7 @@ pub async fn run(
         }
         while let Err(error) = add_requests(&database, node, &batch).await {
             if error.next_move() == NextMove::Retry {
-                tracing::warn!(%error, "cannot record yet who changed what");
+                tracing::warn!(%error, "cannot write the audit log yet");
             } else {
                 halts.halted(Part::RequestLog, &error);
             }

@@ -113,7 +113,7 @@ impl ClusterNode {
         let member = &mut self.member;
         let groups = Arc::clone(member.groups());
         let cure = if config.cluster.joins {
-            "start it again, and let it in with `clicktally cluster add`, asked of a member"
+            "start it again, and run `clicktally cluster add` against a member"
         } else {
             "start the other members, and check that every node has the same [cluster.peers]"
         };
@@ -213,14 +213,14 @@ async fn open_log(config: &Config, partitioner: Partitioner) -> anyhow::Result<(
     if config.spool_folder().exists()
         && let Err(error @ LogError::Unavailable(_)) = log.log_id().await
     {
-        tracing::warn!(%error, brokers = config.log.brokers, "starting without the log, to take clicks into the spool");
+        tracing::warn!(%error, brokers = config.log.brokers, "starting without Kafka, to accept clicks into the spool");
         return Ok((Arc::new(log), false));
     }
     let ready = async {
         loop {
             match log.ensure_topics().await {
                 Err(error) if error.next_move() == NextMove::Retry => {
-                    tracing::warn!(%error, brokers = config.log.brokers, "the log does not answer yet");
+                    tracing::warn!(%error, brokers = config.log.brokers, "Kafka does not answer yet");
                     tokio::time::sleep(LOG_RETRY_PAUSE).await;
                 }
                 decided => return decided,

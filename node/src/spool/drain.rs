@@ -50,7 +50,7 @@ impl Drain {
             let is_last = retry::pause(pause, &mut stop).await.is_none();
             pause = GATHER;
             if let Err(error) = self.round().await {
-                self.halts.halted(Part::Spool, &format!("{error}: mend the disk of the spool"));
+                self.halts.halted(Part::Spool, &format!("{error}: fix the disk of the spool"));
                 pause = HALT_PAUSE;
             }
             if is_last {
@@ -77,7 +77,7 @@ impl Drain {
         match self.spool.files(|files| Ok(files.damaged())).await? {
             None => self.halts.works(Part::Spool),
             Some(file) => {
-                let advice = "the log has what could be read of it; check the disk, and move the file away";
+                let advice = "its readable clicks are in Kafka; check the disk, and move the file away";
                 self.halts.halted(Part::Spool, &format!("{} is damaged: {advice}", file.display()));
             }
         }

@@ -55,7 +55,7 @@ fn write_groups(mut waiting: mpsc::Receiver<Append>, segments: &Mutex<Segments>)
         let outcome = segments.lock().append(&bytes.concat());
         let outcome = outcome.map_err(|error| format!("the spool takes no clicks: {error}"));
         if let (Err(reason), true) = (&outcome, was_written) {
-            tracing::warn!(reason, "captures with ack=fast wait for the log");
+            tracing::warn!(reason, "captures with ack=fast wait for Kafka");
         }
         was_written = outcome.is_ok();
         for request in requests {

@@ -28,7 +28,7 @@ static DIFFERENCE: LazyLock<Gauge> = LazyLock::new(|| {
     registered(
         Gauge::new(
             "clicktally_clock_difference_seconds",
-            "how far this node's wall clock is certainly ahead of the log's; negative if it is behind",
+            "how far this node's wall clock is certainly ahead of Kafka's; negative if it is behind",
         )
         .expect(FIXED),
     )
@@ -79,7 +79,7 @@ impl LogClock {
             match asked {
                 Ok(()) => self.compare(&halts),
                 Err(error) if error.next_move() == NextMove::Retry => {
-                    tracing::warn!(%error, "cannot ask the log for its time");
+                    tracing::warn!(%error, "cannot read the broker's clock");
                 }
                 Err(error) => halts.halted(Part::LogClock, &error),
             }
@@ -100,7 +100,7 @@ impl LogClock {
         let seconds = difference_ms.unsigned_abs() / 1_000;
         let reason = format!(
             "this node's clock is {seconds} s {direction} the broker's; synchronise both with NTP (timedatectl, chronyc tracking). \
-             Counting goes on, by the broker's clock"
+             Counting continues, by the broker's clock"
         );
         halts.halted(Part::LogClock, &reason);
     }

@@ -20,9 +20,9 @@ pub enum InputFormat {
     /// One JSON object per line; --columns maps names.
     Jsonl,
     /// The Combined log of Apache and nginx, also with the virtual host in front. ad_id, campaign_id, event_id and
-    /// further fields come from the query string of the request. Requests without an ad_id are no clicks.
+    /// further fields come from the query string of the request. Requests without an ad_id are not clicks.
     Combined,
-    /// Lines by a log_format of nginx, which --log-format gives. Clicks are as in the Combined log.
+    /// Lines in the nginx log_format that --log-format gives. Clicks are as in the Combined log.
     Nginx,
 }
 
@@ -39,8 +39,8 @@ pub enum CsvQuotes {
 pub struct LogOptions {
     #[arg(long, value_enum, requires = "from")]
     pub format: Option<InputFormat>,
-    /// What stands in quotes after `log_format NAME` in the configuration of nginx, as one text:
-    /// '$remote_addr [$time_iso8601] "$request" $status'. Variables without a field of ours keep their names, for
+    /// The quoted string after `log_format NAME` in the nginx configuration, as one argument:
+    /// '$remote_addr [$time_iso8601] "$request" $status'. Variables that match no click field keep their names, for
     /// --columns and --where.
     #[arg(long, value_name = "TEXT", requires = "from", required_if_eq("format", "nginx"))]
     pub log_format: Option<String>,
@@ -75,7 +75,7 @@ pub struct LogOptions {
 /// For readers that have no catalogue to ask.
 #[derive(Debug, Clone, Args)]
 pub struct CampaignIfNone {
-    /// The campaign of rows that name none. A campaign that cannot be read is a fault of its row.
+    /// The campaign of rows that name none. A row with an unreadable campaign is invalid.
     #[arg(long, default_value = "1", requires = "from")]
     pub campaign_id: String,
 }

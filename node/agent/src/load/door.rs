@@ -49,11 +49,11 @@ impl Door {
     pub(super) async fn finish(mut self) -> anyhow::Result<()> {
         self.flush(true).await?;
         drop(self.queue);
-        self.sender.await.with_context(|| format!("the {} door panicked", self.name))?
+        self.sender.await.with_context(|| format!("the {} sender panicked", self.name))?
     }
 
     async fn failure(&mut self) -> anyhow::Result<()> {
-        (&mut self.sender).await.with_context(|| format!("the {} door panicked", self.name))??;
-        anyhow::bail!("the {} door closed early", self.name)
+        (&mut self.sender).await.with_context(|| format!("the {} sender panicked", self.name))??;
+        anyhow::bail!("the {} sender closed early", self.name)
     }
 }

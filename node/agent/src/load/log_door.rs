@@ -123,8 +123,7 @@ impl Packer {
             return Err(error.into());
         }
         if SystemClock.monotonic().saturating_sub(failing_since) > self.give_up {
-            return Err(error)
-                .with_context(|| format!("the log did not acknowledge a batch within {:?}", self.give_up));
+            return Err(error).with_context(|| format!("Kafka did not acknowledge a batch within {:?}", self.give_up));
         }
         Ok(())
     }

@@ -22,11 +22,11 @@ pub struct LoadOptions {
     /// Raft groups of the cluster; the raw topic has 16 partitions for each.
     #[arg(long, default_value_t = 1)]
     pub groups: u16,
-    /// Share of the clicks that go through HTTP if both doors are given.
+    /// Share of the clicks that go through HTTP if both --url and --kafka are given.
     #[arg(long, default_value_t = 50.0, value_name = "PERCENT")]
     pub http_percent: f64,
 
-    /// Clicks per second, over all doors. 0: as fast as they are acknowledged.
+    /// Clicks per second, over HTTP and Kafka together. 0: as fast as they are acknowledged.
     #[arg(long, default_value_t = 1_000)]
     pub rate: u64,
     /// How many clicks to send; each duplicate counts as one.
@@ -43,8 +43,8 @@ pub struct LoadOptions {
     /// Without it event times keep pace with the wall clock.
     #[arg(long, default_value_t = 0, value_name = "SECONDS")]
     pub span_s: u64,
-    /// Names this load in its click identities, so that a second load does not repeat the first. Default: the start
-    /// time; for --from none, so that a second play of a file repeats the first.
+    /// Names this load in its click ids, so that a second load does not duplicate the first. Default: the start time;
+    /// none with --from, so that a second playback of a file duplicates the first.
     #[arg(long)]
     pub run_id: Option<String>,
 
@@ -67,7 +67,7 @@ pub struct LoadOptions {
     /// Share of the clicks that go to the first ad.
     #[arg(long, default_value_t = 0.0, value_name = "PERCENT")]
     pub hot_percent: f64,
-    /// Sends only clicks of these salts (0 to 15), as 0,3,7, for an uneven load over the shards. Log door only.
+    /// Sends only clicks of these salts (0 to 15), as 0,3,7, for an uneven load over the shards. Kafka only.
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub salts: Vec<u16>,
     /// Distinct users, who click repeatedly; some clicks name no user. 0: no click names a user.
@@ -79,16 +79,16 @@ pub struct LoadOptions {
     #[arg(long, default_value_t = 900_001)]
     pub first_steady_ad: u64,
 
-    /// Repeats of an earlier click, through the same door.
+    /// Duplicates of an earlier click, sent the same way (HTTP or Kafka).
     #[arg(long, default_value_t = 2.0, value_name = "PERCENT")]
     pub duplicate_percent: f64,
     /// Event times up to the out-of-orderness bound in the past.
     #[arg(long, default_value_t = 3.0, value_name = "PERCENT")]
     pub out_of_order_percent: f64,
-    /// Event times further back, well inside the allowed lateness: counted, as corrections. Log door only.
+    /// Event times further back, well inside the allowed lateness: counted, as corrections. Kafka only.
     #[arg(long, default_value_t = 0.0, value_name = "PERCENT")]
     pub late_percent: f64,
-    /// Event times so far back that their window is final: not counted by the stream. Log door only.
+    /// Event times so far back that their window is final: not counted by the stream. Kafka only.
     #[arg(long, default_value_t = 0.0, value_name = "PERCENT")]
     pub beyond_horizon_percent: f64,
     /// Event times ahead of the clock, by up to --ahead-max-s.
@@ -97,7 +97,7 @@ pub struct LoadOptions {
     /// At most what the cluster allows ([event_time] max_ahead_ms, by default five minutes).
     #[arg(long, default_value_t = 240, value_name = "SECONDS")]
     pub ahead_max_s: u64,
-    /// Clicks that bear the event id of an earlier click of another campaign: clicks of their own. Not with --salts.
+    /// Clicks that reuse the event id of a click of another campaign; they count separately. Not with --salts.
     #[arg(long, default_value_t = 0.0, value_name = "PERCENT")]
     pub shared_event_percent: f64,
     /// Clicks of declared robots.
@@ -120,7 +120,7 @@ pub struct LoadOptions {
     /// Clicks of one packed log record, at most.
     #[arg(long, default_value_t = 100)]
     pub record_clicks: usize,
-    /// How long a batch may stay unacknowledged, over all its repeats, before the load fails.
+    /// How long a batch may stay unacknowledged, over all its retries, before the load fails.
     #[arg(long, default_value_t = 120, value_name = "SECONDS")]
     pub give_up_s: u64,
 

@@ -40,7 +40,7 @@ impl LogDoor {
     /// # Errors
     /// The source has no valid name, or the settings of Kafka cannot be used.
     pub(super) fn open(target: LogTarget, source: &str) -> anyhow::Result<LogDoor> {
-        ensure!(is_source_name(source), "--source must be a name as [[sources]] has them, and '{source}' is none");
+        ensure!(is_source_name(source), "--source '{source}' is not a valid name for [[sources]]");
         Ok(LogDoor {
             producer: target.connection.durable_producer().context("cannot make a Kafka producer")?,
             source: source.to_owned(),

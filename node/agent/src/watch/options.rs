@@ -19,7 +19,7 @@ const HOSTNAME: &str = "/proc/sys/kernel/hostname";
 
 #[derive(Debug, Clone, Args)]
 pub struct WatchOptions {
-    /// Logs that other programs write. Their rotated parts belong to them: FILE.1, FILE-20261222.gz and the like.
+    /// The log files to follow. Their rotated files are included, such as FILE.1 and FILE-20261222.gz.
     ///
     /// A pattern in quotes, such as '/var/log/nginx/*.log', also takes logs that appear later.
     #[arg(value_name = "FILE", required = true)]
@@ -27,30 +27,30 @@ pub struct WatchOptions {
     /// Base URL of a node; repeat it for failover.
     #[arg(long = "url", value_name = "URL", required_unless_present = "into_log", conflicts_with = "into_log")]
     pub urls: Vec<String>,
-    /// Writes straight into Kafka instead, by [log] and [cluster] groups of this file, as a node has them. Each click
-    /// must name its campaign then.
+    /// Writes directly to Kafka instead, using [log] and [cluster] groups of this node configuration file. Each click
+    /// must then name its campaign.
     #[arg(long, value_name = "CONFIG")]
     pub into_log: Option<PathBuf>,
-    /// With --into-log: the source of the clicks. Give the name that the token has in [[sources]], and a line is the
-    /// same click by either way.
+    /// With --into-log: the source of the clicks. Use the token's name in [[sources]], so that a line gets the same
+    /// click id over HTTP and over Kafka.
     #[arg(long, default_value = ANONYMOUS, conflicts_with = "urls")]
     pub source: String,
-    /// Where the watcher keeps how far it has read. Default: .clicktally-watch.json in the folder of the first log.
+    /// The file that stores the read positions. Default: .clicktally-watch.json in the folder of the first log.
     #[arg(long, value_name = "FILE")]
     pub positions: Option<PathBuf>,
     /// The folder for rows that are not counted. Default: that of their log. Each log has a file LOG.set-aside.jsonl
     /// there, with a JSON line for each row: {"log", "line", "reason", "detail", …}.
     #[arg(long, value_name = "FOLDER")]
     pub set_aside: Option<PathBuf>,
-    /// Tells this ad server from others that send with the same token. It is part of the identity of lines without an
-    /// event_id. Default: the name of the machine.
+    /// Distinguishes this ad server from others that use the same token. It is part of the click id of lines without an
+    /// event_id. Default: the host name.
     #[arg(long)]
     pub name: Option<String>,
     /// Sends a click once if a batch has it several times, with the same event_id and the same fields. The counts stay
     /// the same, and the raw log lacks these duplicates.
     #[arg(long)]
     pub merge_repeats: bool,
-    /// Ends once everything that the logs hold is sent, instead of waiting for more.
+    /// Exits at the end of the logs, instead of waiting for more lines.
     #[arg(long)]
     pub once: bool,
     #[command(flatten)]

@@ -33,41 +33,42 @@ pub struct AccessCommand {
 
 #[derive(Debug, Subcommand)]
 enum AccessAction {
-    /// Makes a key, and shows it once: the file has only a hash of it.
+    /// Creates a key and prints it once. The access file stores only its hash.
+    #[command(after_help = "Example:\n  clicktally access create ad-servers --role ad_server --file access.toml")]
     Create {
-        /// Who gets the key, for people.
+        /// The name of the key's holder.
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
         /// advertiser reads its own campaigns, counts and invoices; ad_server asks about budgets; finance reads
         /// everything and reports invalid clicks; operator may do everything.
         #[arg(long, value_parser = Grant::ROLES)]
         role: String,
-        /// The advertiser of the role advertiser.
+        /// The advertiser that the key belongs to, with --role advertiser.
         #[arg(long, value_name = "ID")]
         advertiser: Option<String>,
     },
-    /// Who has keys.
+    /// Lists the keys, with their names and roles.
     List,
     /// Removes a key. Nodes refuse it within seconds.
     Revoke {
-        /// As `access list` shows it.
+        /// The key's id, as `access list` shows it.
         id: String,
     },
-    /// Lets a role of PostgreSQL read the reports of one advertiser, and nothing else.
+    /// Lets a PostgreSQL role read the reports of one advertiser, and nothing else.
     GrantReports {
         #[command(flatten)]
         reader: ReportReader,
-        /// Whose campaigns it sees.
+        /// The advertiser whose campaigns the role may read.
         #[arg(long, value_name = "ID", value_parser = |text: &str| TextId::of(text))]
         advertiser: TextId,
     },
-    /// Takes that back, from the role's next transaction on.
+    /// Revokes a PostgreSQL role's access to reports, from its next transaction on.
     RevokeReports(ReportReader),
 }
 
 #[derive(Debug, Args)]
 struct ReportReader {
-    /// A role of PostgreSQL without other rights.
+    /// A PostgreSQL role without other privileges.
     role: String,
     /// The configuration of a node, which names the database.
     #[arg(long, value_name = "FILE")]
@@ -132,7 +133,11 @@ pub(super) async fn run(command: AccessCommand, output: Output) -> anyhow::Resul
         }
         AccessAction::RevokeReports(reader) => {
             let was_granted = revoke_reports(&reader.database().await?, &reader.role).await?;
-            ensure!(was_granted, "the role {} is no advertiser's: the view pg_policies lists those", reader.role);
+            ensure!(
+                was_granted,
+                "the role {} has no advertiser's reports to revoke: see the view pg_policies",
+                reader.role
+            );
             say(&format!("the role {} reads no reports any more", reader.role));
             Ok(())
         }

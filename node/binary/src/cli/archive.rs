@@ -28,15 +28,14 @@ pub struct ArchiveCommand {
 
 #[derive(Debug, Subcommand)]
 enum ArchiveAction {
-    /// Reads every file again, and compares it with the manifest: its hash, its rows, and its offsets. Exits with 2 if
-    /// one is not as it was written.
+    /// Verifies the hash, rows and offsets of every file against the manifest. Exits with 2 if a file differs.
     Verify {
-        /// Deletes the files that archivers left when they died before the manifest had them. No query reads them.
+        /// Deletes files that a crashed archiver wrote but did not add to the manifest. No query reads them.
         #[arg(long)]
         remove_orphans: bool,
     },
-    /// Lets the archive go on where the log begins, if the log has deleted clicks before they were archived. They are
-    /// missing from every invoice, and each reconciliation names them.
+    /// Resumes archiving at the oldest offset in Kafka, after Kafka deleted clicks that were not archived. Those clicks
+    /// are missing from every invoice, and each reconciliation reports them.
     Skip {
         #[command(flatten)]
         signature: Signature,
@@ -69,7 +68,8 @@ async fn skip(
     let lost = lost_offsets(&config.log.connection(), RAW_CLICKS, partitioner, database).await?;
     anyhow::ensure!(
         !lost.is_empty(),
-        "the log has every click that is not archived yet, so nothing is skipped; `clicktally cluster status` names what stands still"
+        "the log has every click that is not archived yet, so nothing is skipped; \
+         `clicktally cluster status` shows what is halted"
     );
     let log_generation = log_generations(database, ArchivedStream::Clicks).await?.newest();
     let decided_at_ms = SystemClock.now_ms();

@@ -43,11 +43,11 @@ pub struct AuditOptions {
 
 #[derive(Debug, Subcommand)]
 enum AuditAction {
-    /// Draws billed clicks for an auditor. If none of them is wrong, so few of all are wrong as was asked for.
+    /// Draws a sample of billed clicks. If none is wrong, the error rate is within --tolerable at --confidence.
     Sample(SampleOptions),
     /// Proves that nothing was changed since an earlier checkpoint. `verify-invoice` checks the file.
     Consistency(ConsistencyOptions),
-    /// Who changed what: the newest requests to all nodes that change something.
+    /// Lists who changed what: the newest modifying requests to all nodes.
     Log(LogOptions),
 }
 
@@ -56,14 +56,14 @@ struct LogOptions {
     /// A node's configuration file, which names PostgreSQL.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// How many are shown.
+    /// How many requests to show.
     #[arg(long, default_value_t = 50)]
     limit: u32,
     /// Shows who read what instead.
     #[arg(long)]
     reads: bool,
-    /// Reads all of them again, and fails if one was changed or removed. Keep what it prints: it shows later whether
-    /// the newest ones were removed.
+    /// Verifies all records, and fails if one was changed or removed. Keep the output: it shows later whether the
+    /// newest records were removed.
     #[arg(long)]
     verify: bool,
 }
@@ -100,7 +100,7 @@ struct SampleOptions {
     /// A month as YYYY-MM, or two days as YYYY-MM-DD..YYYY-MM-DD.
     #[arg(long)]
     period: Period,
-    /// How sure the auditor wants to be.
+    /// The confidence level.
     #[arg(long, value_name = "PERCENT", default_value = "95", value_parser = share)]
     confidence: f64,
     /// The share of wrong clicks that the auditor would accept.

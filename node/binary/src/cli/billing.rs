@@ -33,7 +33,7 @@ use clicktally_node::jobs::cluster_file;
 
 #[derive(Debug, Args)]
 pub struct BillingCommand {
-    /// A node's configuration file, which names the log, PostgreSQL and the archive.
+    /// A node's configuration file, which names Kafka, PostgreSQL and the archive.
     #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(subcommand)]
@@ -42,8 +42,8 @@ pub struct BillingCommand {
 
 #[derive(Debug, Subcommand)]
 enum BillingAction {
-    /// Makes the key that signs proofs, and prints the public one. Set the file in [invoices] key_file, keep a copy of
-    /// it in a safe place, and publish the printed key.
+    /// Creates the key that signs proofs, and prints its public key. Set the file in [invoices] key_file, back it up,
+    /// and publish the public key.
     MakeKey {
         /// A new file. Only its owner can read it.
         file: PathBuf,
@@ -51,8 +51,8 @@ enum BillingAction {
         #[arg(long)]
         name: String,
     },
-    /// Carries out the SQL of billing for other machines, until it is stopped. Name its address in [billing] executors.
-    /// It needs the archive, and neither Kafka nor PostgreSQL.
+    /// Runs billing SQL for other machines until it is stopped. Add its address to [billing] executors. It needs the
+    /// archive, but neither Kafka nor PostgreSQL.
     Executor {
         /// Other hosts may reach it only if [cluster] has certificates.
         #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7090")]
@@ -65,54 +65,60 @@ enum BillingAction {
 /// What is done with the database and the archive.
 #[derive(Debug, Subcommand)]
 enum BooksAction {
-    /// Computes draft invoices from the archive; a repeat replaces them. On a finalised day it writes memos.
+    /// Computes draft invoices from the archive; a rerun replaces them. On a finalised day it writes memos.
+    #[command(after_help = "Example:\n  clicktally billing run --day 2026-11-30 --config node.toml")]
     Run {
         #[command(flatten)]
         days: Days,
-        /// How long to wait for the archive to reach the log's present end, and for the terms of all campaigns.
+        /// How long to wait for the archive to catch up with Kafka, and for the terms of all campaigns.
         #[arg(long, default_value_t = 300)]
         wait_seconds: u64,
-        /// Counts the clicks by SQL. This takes many times as long, and gives the same result by other code.
+        /// Counts the clicks with SQL: an independent implementation with the same result, but many times slower.
         #[arg(long)]
         by_sql: bool,
     },
-    /// The scheduled nights of [nightly], and the days that they left open.
+    /// Lists the nightly runs that [nightly] schedules, and the days that they left open.
     Runs {
         /// How many, the newest first.
         #[arg(long, value_name = "COUNT", default_value_t = 30)]
         limit: u32,
     },
-    /// Runs, documents and lines of a day.
+    /// Shows the runs, documents and lines of a day.
     Show {
         #[command(flatten)]
         days: Days,
     },
     /// Finalises a day's documents and posts them to the ledger: they never change again. The day and its allowed
-    /// lateness must be over, and its newest run reconciled. With 'all', days that are not ready are named and skipped.
+    /// lateness must be over, and its newest run reconciled. With 'all', days that are not ready are listed and
+    /// skipped.
+    #[command(after_help = "Example:\n  clicktally billing finalize --day 2026-11-30 --config node.toml")]
     Finalize {
         #[command(flatten)]
         days: Days,
         #[command(flatten)]
         overriding: OverrideArguments,
     },
-    /// Issues numbered invoices and credit notes over final documents. Each document gets onto one of them, so a repeat
-    /// issues nothing. Late clicks are lines of their own month. The configuration's [invoices] names the seller.
-    /// Exits with 2 if an advertiser has no address yet.
+    /// Issues numbered invoices and credit notes for final documents. Each document is invoiced once, so a rerun issues
+    /// nothing. Late clicks are lines of their own month. The configuration's [invoices] names the seller. Exits with 2
+    /// if an advertiser has no address yet.
+    #[command(after_help = "Example:\n  clicktally billing issue --period 2026-11 --config node.toml")]
     Issue {
         /// A month as YYYY-MM, or two days as YYYY-MM-DD..YYYY-MM-DD. It must be over, and each of its days final.
         #[arg(long)]
         period: String,
     },
-    /// Notes that an invoice was paid, or that a credit note was paid back.
+    /// Records the payment of an invoice, or the refund of a credit note.
+    #[command(after_help = "Example:\n  \
+        clicktally billing pay CT-000001 --on 2026-12-15 --reference TR-77 --by ann --config node.toml")]
     Pay {
         number: String,
         /// The day on which the money arrived, as YYYY-MM-DD.
         #[arg(long)]
         on: Day,
-        /// How the bank names the payment.
+        /// The bank's payment reference.
         #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
         reference: String,
-        /// Who noted it.
+        /// Who records the payment.
         #[arg(long, value_name = "WHO", value_parser = NonEmptyStringValueParser::new())]
         by: String,
     },
@@ -140,18 +146,19 @@ enum BooksAction {
     /// Proves the lines of final documents, so that advertisers can check their invoices: signs the root of a tree over
     /// all of them. A repeat proves only what is new. Exits with 2 if a day cannot be proven.
     Prove,
-    /// Compares stream and batch, and names the cause of every difference. Exits with 2 if too much is unexplained.
+    /// Compares stream and batch, and reports the cause of every difference. Exits with 2 if too much is unexplained.
+    #[command(after_help = "Example:\n  clicktally billing reconcile --day 2026-11-30 --config node.toml")]
     Reconcile {
         #[command(flatten)]
         days: Days,
     },
-    /// Names the clicks that only the stream or only the batch counts, with the cause and the place in the log.
+    /// Lists the clicks that only the stream or only the batch counts, with the cause and the Kafka offset.
     Differences(Listing),
-    /// Names the copies that say something else than the first one of their click, with their places in the log. The
-    /// first one is billed.
+    /// Lists duplicates whose fields differ from the first copy of their click, with their Kafka offsets. The first
+    /// copy is billed.
     Conflicts(Listing),
-    /// Makes PostgreSQL the database of this cluster, which was founded anew and takes the place of the cluster whose
-    /// revisions are there. Its terms and counts then win over the former ones. Invoices, ledger and history stay.
+    /// Assigns the PostgreSQL database to a newly bootstrapped cluster that replaces its previous owner. The new
+    /// cluster's terms and counts then take precedence. Invoices, ledger and history are kept.
     AdoptDatabase {
         /// The cluster's id; without it the one in the data folder of the configured node.
         #[arg(long, value_name = "ID")]
@@ -159,7 +166,7 @@ enum BooksAction {
         /// Who decides this. It is recorded.
         #[arg(long, value_name = "WHO", value_parser = NonEmptyStringValueParser::new())]
         by: String,
-        /// Why the former cluster is gone. It is recorded.
+        /// Why the previous cluster is gone. It is recorded.
         #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
         reason: String,
     },
@@ -176,7 +183,7 @@ struct Days {
 struct Listing {
     #[command(flatten)]
     days: Days,
-    /// The most clicks of a day.
+    /// The maximum number of clicks to list per day.
     #[arg(long, value_name = "COUNT", default_value_t = 100)]
     limit: u16,
 }

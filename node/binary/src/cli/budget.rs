@@ -23,9 +23,10 @@ pub struct BudgetCommand {
 
 #[derive(Debug, Subcommand)]
 enum BudgetAction {
-    /// What a campaign has spent, what ad servers hold of its budget, and whether it is served.
+    /// Shows what a campaign has spent, what ad servers have leased, and whether it is served.
+    #[command(after_help = "Example:\n  clicktally budget status spring --url http://127.0.0.1:8080")]
     Status { campaign: String },
-    /// The campaigns with the most money at risk, among those that this node was asked about in the last minute.
+    /// Lists the campaigns with the most money at risk, among those checked on this node in the last minute.
     TopRisk {
         /// How many of each currency.
         #[arg(long, value_name = "COUNT", default_value_t = 20)]
@@ -34,7 +35,7 @@ enum BudgetAction {
 }
 
 pub(super) async fn run(command: BudgetCommand, output: Output) -> anyhow::Result<()> {
-    let base = Url::parse(&command.url).with_context(|| format!("'{}' is no URL", command.url))?;
+    let base = Url::parse(&command.url).with_context(|| format!("'{}' is not a valid URL", command.url))?;
     let mut url = match &command.action {
         BudgetAction::Status { campaign } => address(&base, &["v1", "campaigns", campaign, "budget"])?,
         BudgetAction::TopRisk { .. } => address(&base, &["v1", "budget", "top_risk"])?,

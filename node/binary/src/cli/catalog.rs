@@ -34,8 +34,9 @@ pub struct CatalogCommand {
 
 #[derive(Debug, Subcommand)]
 enum CatalogAction {
-    /// Imports a file of JSON lines with the fields of the HTTP interface, or a CSV file whose first line names them.
-    /// A column names a part of a field with a dot, as budget.amount_micros. A file may be imported again.
+    /// Imports a file of JSON lines with the fields of the HTTP interface, or a CSV file whose first line names them. A
+    /// column names a nested field with a dot, as budget.amount_micros. A file may be imported again.
+    #[command(after_help = "Example:\n  clicktally catalog import campaigns.csv --of campaigns")]
     Import {
         file: PathBuf,
         /// What the file holds.

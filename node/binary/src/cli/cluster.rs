@@ -35,12 +35,13 @@ pub struct ClusterCommand {
 
 #[derive(Debug, Subcommand)]
 enum ClusterAction {
-    /// Leaders, placement, epochs, offsets, lag, watermarks, and the outcomes of the clicks read.
+    /// Shows leaders, placement, epochs, offsets, lag, watermarks, and the outcomes of the clicks read.
+    #[command(after_help = "Example:\n  clicktally cluster status --url http://127.0.0.1:8080")]
     Status,
-    /// The ads that take the largest shares of the newest minutes' clicks.
+    /// Lists the ads with the largest shares of recent clicks.
     HotKeys,
-    /// Lets a running node join: it gets a replica of every group, its share of the shards, and a vote where one is
-    /// missing. Its configuration has `joins = true` under `[cluster]`.
+    /// Adds a running node: it gets a replica of every group, its share of the shards, and a vote where one is missing.
+    /// Its configuration needs `joins = true` under `[cluster]`.
     Add {
         /// The node's id, never used before by another machine.
         #[arg(long)]
@@ -54,7 +55,8 @@ enum ClusterAction {
         #[arg(long)]
         node: u64,
     },
-    /// Empties a node: it gets no new shards or groups, and hands over those it has.
+    /// Drains a node: it gets no new shards or groups, and hands over those it has.
+    #[command(after_help = "Example:\n  clicktally cluster drain 3 --wait\n  clicktally cluster drain 3 --undo")]
     Drain {
         node: u64,
         /// Waits until the node is safe to stop, and reports meanwhile what it still has.
@@ -64,10 +66,10 @@ enum ClusterAction {
         #[arg(long, conflicts_with = "wait")]
         undo: bool,
     },
-    /// Evens out the load now, in one round of a few moves, even if the gain is too small for an automatic move.
+    /// Rebalances shards now, in one round of a few moves, even if the gain is too small for an automatic move.
     Rebalance,
-    /// Lets a halted shard go on at a later offset of the log, because the log does not give what lies before it. Those
-    /// offsets are never counted. Who decided so, and why, is recorded.
+    /// Resumes a halted shard at a later offset, when Kafka cannot deliver the records before it. The skipped offsets
+    /// are never counted. The operator and the reason are recorded.
     Skip {
         shard: u16,
         /// The next offset to read. `cluster status` names the halted one.
@@ -75,8 +77,8 @@ enum ClusterAction {
         #[command(flatten)]
         signature: Signature,
     },
-    /// Counts the raw topic that the brokers have now, from its beginning, after it was deleted and made again. What
-    /// was counted stays. Clicks of the former topic that no shard had counted are lost. Safe to repeat.
+    /// Counts the raw topic from its beginning, after it was deleted and recreated. Existing counts are kept. Uncounted
+    /// clicks of the previous topic are lost. Safe to repeat.
     AdoptLog {
         #[command(flatten)]
         signature: Signature,
@@ -145,7 +147,7 @@ async fn skip(
     });
     send(client.post(format!("{base}/shards/{shard}/skip")).json(&body)).await?;
     say(&format!(
-        "shard {shard} goes on at offset {offset}; it never counts what lies between {expected_offset} and there"
+        "shard {shard} resumes at offset {offset}; it never counts the offsets from {expected_offset} up to that one"
     ));
     Ok(())
 }
@@ -155,7 +157,7 @@ async fn adopt_log(client: &reqwest::Client, base: &str, signature: Signature) -
     let cluster: Value = send(client.get(base)).await?.json().await?;
     let counted: BTreeSet<&str> = each(&cluster, "groups").filter_map(|group| group["log"].as_str()).collect();
     if counted.is_empty() {
-        bail!("no group has a name for its log: there is nothing to replace");
+        bail!("no group has recorded a topic id: there is nothing to replace");
     }
     let Signature { by, reason } = signature;
     let (mut adopted, mut newest) = (Vec::new(), Value::Null);

@@ -37,11 +37,13 @@ pub struct LinkCommand {
 
 #[derive(Debug, Subcommand)]
 enum LinkAction {
-    /// Adds a key, with which links are signed from now on. Links of the older keys are still followed.
+    /// Adds a key that signs links from now on. Links signed with older keys remain valid.
     AddKey,
-    /// Prints a link that counts one click of an ad, and leads to its destination.
+    /// Prints a signed link that counts one click of an ad and redirects to its destination.
+    #[command(after_help = "Example:\n  \
+        clicktally link make --campaign spring --ad ad_1 --to https://shop.example/shoes")]
     Make {
-        /// Where it leads.
+        /// The destination of the redirect.
         #[arg(long, value_name = "URL")]
         to: String,
         #[arg(long, value_name = "ID")]
@@ -55,7 +57,7 @@ enum LinkAction {
         /// What the click costs, such as 0.42, if that is less than the campaign's price.
         #[arg(long, value_name = "AMOUNT", value_parser = parse_price, requires = "campaign")]
         price: Option<SignedPrice>,
-        /// For how many days it counts. It leads to its destination for as long as its key is there.
+        /// For how many days the link counts clicks. It redirects for as long as its key exists.
         #[arg(long, default_value_t = 30)]
         days: u64,
         /// URL of the nodes, as browsers reach them.

@@ -40,7 +40,7 @@ fn playback_table(summary: &LoadSummary, totals: &PlaybackTotals, campaign_id: &
         (summary.duplicates, "  repeats of an earlier event_id"),
         (summary.invalid, "  robots by their user agent"),
         (totals.played_without_campaign, &format!("  without a campaign: played as campaign {campaign_id}")),
-        (totals.played_without_address, "  without their ip_address, which is no address"),
+        (totals.played_without_address, "  without their ip_address, which is not valid"),
     ];
     for (rows, what) in parts.into_iter().filter(|(rows, _)| *rows > 0) {
         add(rows, what, None);

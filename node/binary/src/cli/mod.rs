@@ -35,67 +35,79 @@ use clicktally_node::server::{ClusterNode, READY_LINE};
 #[derive(Debug, Subcommand)]
 #[allow(clippy::large_enum_variant)] // Made once, from the command line.
 pub enum Verb {
-    /// A whole local system with the embedded defaults, until Ctrl-C.
+    /// Starts a local cluster with embedded Kafka and PostgreSQL, and runs until Ctrl-C.
+    #[command(after_help = "Example:\n  clicktally up --data-dir ./data")]
     #[cfg(feature = "up")]
     Up(up::UpOptions),
-    /// One cluster member.
+    /// Runs one node of a cluster.
+    #[command(after_help = "Example:\n  clicktally node --config /etc/clicktally/node.toml")]
     Node {
         /// Configuration file (TOML). The environment can set every key, as CLICKTALLY_SECTION__KEY.
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
     },
     /// Generates clicks, or plays a real log, with an exact tally of what must be counted.
+    #[command(after_help = "Example:\n  \
+        clicktally load --url http://127.0.0.1:8080 --clicks 10000 --rate 1000\n  \
+        clicktally load --url http://127.0.0.1:8080 --from old.log --format combined --speed 60")]
     Load(clicktally_agent::load::LoadOptions),
     /// Follows the logs of an ad server, and sends the click of every line exactly once: through rotation, truncation,
     /// compression and restarts.
+    #[command(after_help = "Example:\n  \
+        clicktally watch /var/log/nginx/access.log --format combined --url http://127.0.0.1:8080")]
     Watch(clicktally_agent::watch::WatchOptions),
     /// Measures clicks per second and CPU per million clicks, against the raw reading ceiling of the same run.
     #[cfg(feature = "up")]
     Bench(crate::tools::bench::BenchOptions),
-    /// The state of the cluster, and its members.
+    /// Shows the state of the cluster, and manages its nodes and shards.
     Cluster(cluster::ClusterCommand),
-    /// Where the money of campaigns is.
+    /// Shows the spend and budgets of campaigns.
     Budget(budget::BudgetCommand),
-    /// Clicks, users and spend over time, by country, device and more.
+    /// Reports clicks, users and spend over time, by country, device and more.
+    #[command(after_help = "Example:\n  \
+        clicktally report --campaign spring --from 2026-11-01 --to 2026-12-01 --by country")]
     Report(report::ReportCommand),
     /// Imports ads, campaigns and advertisers from files.
     Catalog(catalog::CatalogCommand),
-    /// Who may call the nodes: keys, and their roles. Who may read reports in PostgreSQL.
+    /// Manages API keys and their roles, and access to reports in PostgreSQL.
     Access(access::AccessCommand),
-    /// Signed links, which count the clicks of those who follow them, and signed prices of clicks.
+    /// Creates signed click links and signed prices.
     Link(link::LinkCommand),
-    /// The records that could not be counted.
+    /// Lists and replays the records that could not be counted.
     Quarantine(quarantine::QuarantineCommand),
-    /// Answers a question in SQL about the raw clicks, the verdicts on them, and what the stream counted. It only
-    /// reads.
+    /// Runs a read-only SQL query on raw clicks, verdicts and the stream's counts.
+    #[command(after_help = "Example:\n  \
+        clicktally query 'SELECT country, count(*) FROM clicks GROUP BY 1' --config node.toml")]
     Query(query::QueryCommand),
-    /// The files of the raw log.
+    /// Verifies the archive of raw clicks, or resumes it after a gap.
     Archive(archive::ArchiveCommand),
-    /// The nightly batch and its results.
+    /// Runs the billing batch, and manages invoices and payments.
     Billing(billing::BillingCommand),
-    /// Brings history into the archive, with its own times: clicks from logs that other programs wrote. The batch
-    /// counts them, and the stream does not.
+    /// Imports historical clicks from log files into the archive, with their original event times. The batch counts
+    /// them, and the stream does not.
+    #[command(after_help = "Example:\n  clicktally import old.log --format combined --config node.toml")]
     Import(import::ImportCommand),
-    /// Counts final days again from the archive, and replaces what the stream said of them: after a mistake, or so that
-    /// reports have late and imported clicks as well. Shows the difference by ad.
+    /// Recounts final days from the archive, and replaces the stream's counts. Use it after a mistake, or to add late
+    /// and imported clicks to reports. Shows the difference by ad.
     Recalc(recalc::RecalcCommand),
-    /// The clicks behind a line of an invoice, counted again from the archive, and samples for auditors.
+    /// Recounts the clicks of an invoice line from the archive, or gives auditors samples, proofs and the audit log.
     Audit(audit::AuditOptions),
     /// Checks or shows a configuration.
     Config {
         #[command(subcommand)]
         action: ConfigAction,
     },
-    /// Breaks a cluster on purpose, and checks that no click and no money is lost.
+    /// Injects faults into a cluster, and checks that no click and no money is lost.
     #[cfg(feature = "chaos")]
     Chaos(clicktally_chaos::cli::ChaosCommand),
 }
 
 #[derive(Debug, Subcommand)]
 pub enum ConfigAction {
-    /// Checks a file, and reports what is wrong with it.
+    /// Checks a configuration file, and reports its errors.
+    #[command(after_help = "Example:\n  clicktally config check /etc/clicktally/node.toml")]
     Check { file: PathBuf },
-    /// Prints the settings in force: defaults, file, environment; secrets are masked.
+    /// Prints the effective settings from defaults, file and environment. Secrets are masked.
     Show { file: Option<PathBuf> },
 }
 

@@ -21,10 +21,10 @@ pub struct QuarantineCommand {
 
 #[derive(Debug, Subcommand)]
 enum QuarantineAction {
-    /// Why records were set aside, and how many for each reason.
+    /// Lists why records were quarantined, with a count for each reason.
     List,
-    /// Writes the clicks that can be counted by now to the log once more, such as those whose ad is in the catalogue
-    /// since. A click that was counted already counts once. Clicks of minutes that are final go on invoices only.
+    /// Resends quarantined clicks that are now valid, such as those of a newly imported ad. A click that was already
+    /// counted counts once. Clicks of final minutes appear on invoices only.
     Replay {
         /// URL of a node, for the campaigns of ads.
         #[arg(long, env = "CLICKTALLY_URL", default_value = "http://127.0.0.1:8080")]

@@ -33,19 +33,19 @@ pub struct QueryCommand {
     /// The last day; the first one if it is left out.
     #[arg(long, value_name = "DAY")]
     to: Option<Day>,
-    /// Writes the answer into a new file: its ending says whether as .csv, .json (an object on each line) or .parquet.
+    /// Writes the result to a new file. Its extension sets the format: .csv, .json (one object per line) or .parquet.
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
     /// Memory for sorting and grouping; what needs more uses the disk.
     #[arg(long, value_name = "MIB", default_value_t = 512, value_parser = clap::value_parser!(u32).range(16..))]
     memory_mib: u32,
-    /// Gives up after so long.
+    /// The timeout of the query.
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     seconds_max: u64,
 }
 
 pub(super) async fn run(command: QueryCommand, output: Output) -> anyhow::Result<()> {
-    let today = Day::of(SystemClock.now_ms()).context("the clock is beyond the calendar")?;
+    let today = Day::of(SystemClock.now_ms()).context("the system clock is out of range")?;
     let from = command.from.or(command.to).unwrap_or(today);
     let to = command.to.unwrap_or(from);
     ensure!(from <= to, "--from {from} is after --to {to}");
@@ -76,7 +76,7 @@ fn form_of(path: &Path) -> anyhow::Result<AnswerForm> {
         Some("csv") => Ok(AnswerForm::Csv),
         Some("json" | "jsonl" | "ndjson") => Ok(AnswerForm::Json),
         Some("parquet") => Ok(AnswerForm::Parquet),
-        _ => bail!("--save {}: the ending must be .csv, .json or .parquet", path.display()),
+        _ => bail!("--save {}: the extension must be .csv, .json or .parquet", path.display()),
     }
 }
 

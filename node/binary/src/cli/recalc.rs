@@ -21,7 +21,7 @@ use clicktally_node::jobs::cluster_file::require_own_database;
 
 #[derive(Debug, Args)]
 pub struct RecalcCommand {
-    /// A node's configuration file, which names the log, PostgreSQL and the archive.
+    /// A node's configuration file, which names Kafka, PostgreSQL and the archive.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// The first day, as YYYY-MM-DD in UTC.
@@ -42,7 +42,7 @@ pub struct RecalcCommand {
     /// Days that are counted at once.
     #[arg(long, value_name = "COUNT", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=64))]
     workers: u8,
-    /// How long to wait for the archive to reach the log's present end, and for the terms of all campaigns.
+    /// How long to wait for the archive to catch up with Kafka, and for the terms of all campaigns.
     #[arg(long, default_value_t = 300)]
     wait_seconds: u64,
 }

@@ -26,16 +26,16 @@ pub struct ReportCommand {
     campaign: Option<String>,
     #[arg(long, value_name = "ID", group = "subject")]
     ad: Option<String>,
-    /// All its campaigns.
+    /// Reports on all campaigns of this advertiser.
     #[arg(long, value_name = "ID", group = "subject")]
     advertiser: Option<String>,
-    /// Those of every advertiser.
+    /// Reports on the campaigns of every advertiser.
     #[arg(long, group = "subject")]
     all_campaigns: bool,
     /// A day such as 2026-12-01, or a time.
     #[arg(long, value_name = "TIME")]
     from: String,
-    /// The end. It is not a part of the report.
+    /// The end, exclusive.
     #[arg(long, value_name = "TIME")]
     to: String,
     /// minute, hour or day.
@@ -47,7 +47,7 @@ pub struct ReportCommand {
     /// Only some clicks, such as country:US,device:mobile.
     #[arg(long, value_name = "FILTER")]
     filter: Option<String>,
-    /// Where hours and days begin.
+    /// The time zone in which hours and days begin.
     #[arg(long, value_name = "ZONE", default_value = "UTC")]
     time_zone: String,
     /// Fail instead of showing counts that are not final.

@@ -30,7 +30,7 @@ use clicktally_node::jobs::cluster_file::require_own_database;
 
 #[derive(Debug, Clone, Args)]
 pub struct ImportOptions {
-    /// Logs of other programs, however old.
+    /// The log files to import, of any age.
     #[arg(value_name = "FILE", required = true)]
     pub from: Vec<PathBuf>,
     /// The source of the clicks, as [[sources]] names it. A click that the source has sent with the same event_id, too,

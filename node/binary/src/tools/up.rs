@@ -176,7 +176,7 @@ impl LocalSystem {
             });
             let ((number, status), _, _) = futures::future::select_all(exits).await;
             let node = &mut self.nodes[number];
-            tracing::warn!(node = node.id, ?status, "a node ended; starting it again");
+            tracing::warn!(node = node.id, ?status, "a node exited; restarting it");
             node.spawn().await?;
             node.wait_ready().await?;
         }

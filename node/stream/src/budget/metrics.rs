@@ -17,7 +17,7 @@ pub(super) static STALENESS: LazyLock<Histogram> = LazyLock::new(|| {
 });
 
 static AT_RISK: LazyLock<GaugeVec> = LazyLock::new(|| {
-    let help = "What may be spent unseen, over all campaigns of a currency that were asked about lately, in its units";
+    let help = "Possible uncounted spend of all recently checked campaigns of a currency, in its units";
     registered(GaugeVec::new(Opts::new("clicktally_budget_dollars_at_risk", help), &["currency"]).expect(FIXED))
 });
 

@@ -18,11 +18,11 @@ impl ClusterMetrics {
     fn register() -> ClusterMetrics {
         let gauge = |name, help| registered(IntGauge::new(name, help).expect(FIXED));
         let changes =
-            Opts::new("clicktally_raft_leader_changes_total", "leaders of each group that this node has seen begin");
+            Opts::new("clicktally_raft_leader_changes_total", "leader changes of each group that this node has seen");
         ClusterMetrics {
             leader_changes: registered(IntCounterVec::new(changes, &["group"]).expect(FIXED)),
             groups_led: gauge("clicktally_raft_groups_led", "groups that this node leads"),
-            is_draining: gauge("clicktally_node_draining", "1 while this node is to be emptied"),
+            is_draining: gauge("clicktally_node_draining", "1 while this node is draining"),
             load_clicks_per_second: gauge(
                 "clicktally_node_load_clicks_per_second",
                 "clicks read a second by this node's shards, smoothed",

@@ -113,7 +113,7 @@ async fn carry_out(group: &Group, decision: Decision) {
             tracing::debug!(shard, %reason, "a planned move is not possible yet");
         }
         // The next round sees the change.
-        (_, other) => tracing::info!(shard, node, ?other, "decision not carried out"),
+        (_, other) => tracing::info!(shard, node, ?other, "placement decision not applied"),
     }
 }
 

@@ -72,7 +72,7 @@ pub(super) async fn commit(
         }
     }
     if memory.texts.are_disputed(texts) {
-        return (CommitEnd::Restart("a text that was counted has the id of another one".to_owned()), committed);
+        return (CommitEnd::Restart("a counted string id has the same 64-bit id as another".to_owned()), committed);
     }
     fault::point("checkpoint.before_propose");
     // 3. Propose offsets and counts in one entry.
@@ -150,7 +150,7 @@ async fn keep_texts(group: &Group, memory: &GroupMemory, shard: u16, backoff: &m
                 }
                 TextsStep::AgainLater(reason) => {
                     METRICS.checkpoint_failures.inc();
-                    tracing::debug!(shard, reason, "texts of ids undecided");
+                    tracing::debug!(shard, reason, "string ids are not committed yet");
                     backoff.wait().await;
                 }
                 TextsStep::End(end) => {

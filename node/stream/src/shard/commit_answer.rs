@@ -46,7 +46,7 @@ impl TextsStep {
             Ok(Outcome::Rejected(reason @ (Rejection::NeedsUpgrade { .. } | Rejection::Limit(_)))) => {
                 TextsStep::GoOn(Some(reason))
             }
-            Ok(other) => TextsStep::End(CommitEnd::Halted(format!("the group refused the texts of ids: {other:?}"))),
+            Ok(other) => TextsStep::End(CommitEnd::Halted(format!("the group refused the string ids: {other:?}"))),
             Err(ProposeError::Retry(reason)) => TextsStep::AgainLater(reason),
             Err(ProposeError::Halt(reason)) => TextsStep::End(CommitEnd::Halted(reason)),
         }

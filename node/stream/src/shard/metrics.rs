@@ -58,14 +58,14 @@ impl ShardMetrics {
                 .buckets(buckets.clone());
         let pause = HistogramOpts::new(
             "clicktally_shard_move_pause_seconds",
-            "from the last commit of a shard's former owner, as seen here, to the first one of this node",
+            "from the last commit of a shard's previous owner, as seen here, to the first one of this node",
         );
         let freshness = HistogramOpts::new(
             "clicktally_freshness_seconds",
-            "from the arrival in the log of a checkpoint's oldest record to its commit, when its counts can be asked for",
+            "from the ingest time of a checkpoint's oldest record to its commit, when its counts can be queried",
         );
         let moves = Opts::new("clicktally_shard_moves_total", "shards that came here from another owner, by cause");
-        let events = Opts::new("clicktally_shard_events_total", "clicks read, by what became of them");
+        let events = Opts::new("clicktally_shard_events_total", "clicks read, by outcome");
         ShardMetrics {
             events: registered(IntCounterVec::new(events, &["outcome"]).expect(FIXED)),
             partials: registered(
@@ -87,12 +87,15 @@ impl ShardMetrics {
             ),
             freshness_seconds: registered(Histogram::with_opts(freshness.buckets(buckets.clone())).expect(FIXED)),
             seen_ids: by_shard("clicktally_seen_ids", "ids a shard remembers, so that none is counted twice"),
-            seen_id_bytes: by_shard("clicktally_seen_id_bytes", "memory those take, without the allocator's share"),
-            lag_records: by_shard(
-                "clicktally_shard_lag_records",
-                "records of the log not read yet, at the last checkpoint",
+            seen_id_bytes: by_shard(
+                "clicktally_seen_id_bytes",
+                "memory of the remembered ids, without allocator overhead",
             ),
-            watermark_lag_seconds: by_shard("clicktally_watermark_lag_seconds", "wall time less the shard's watermark"),
+            lag_records: by_shard("clicktally_shard_lag_records", "Kafka records not read yet, at the last checkpoint"),
+            watermark_lag_seconds: by_shard(
+                "clicktally_watermark_lag_seconds",
+                "wall time minus the shard's watermark",
+            ),
             checkpoint_seconds: registered(Histogram::with_opts(checkpoint).expect(FIXED)),
             move_pause_seconds: registered(Histogram::with_opts(pause.buckets(buckets)).expect(FIXED)),
             moves: registered(IntCounterVec::new(moves, &["cause"]).expect(FIXED)),

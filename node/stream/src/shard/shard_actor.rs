@@ -210,7 +210,7 @@ impl ShardActor {
                 }
             }
             // Without a proof the watermark does not move.
-            Err(error) => tracing::warn!(shard = shard.0, %error, "cannot ask the log for its end"),
+            Err(error) => tracing::warn!(shard = shard.0, %error, "cannot read the partition's end offset"),
         }
     }
 
@@ -277,7 +277,7 @@ impl ShardActor {
             METRICS.moved(cause, pause);
             meters.moved(state.shard(), pause);
             let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
-            tracing::info!(shard = state.shard().0, pause_ms, "counting on after a {} move", cause.label());
+            tracing::info!(shard = state.shard().0, pause_ms, "counting resumed after a {} move", cause.label());
         }
     }
 

@@ -101,7 +101,12 @@ impl ShardLife {
                 // The orders decide what to do next.
                 ShardEnd::Finished => {}
                 ShardEnd::TextTaken(holder) => {
-                    tracing::warn!(shard, id = holder.id, text = holder.text, "another text has the id of this one");
+                    tracing::warn!(
+                        shard,
+                        id = holder.id,
+                        text = holder.text,
+                        "this string id has the same 64-bit id as another"
+                    );
                 }
                 ShardEnd::TooLarge { clicks } => {
                     tracing::info!(
@@ -186,7 +191,7 @@ impl ShardLife {
                     end = &mut ended => return end.unwrap_or_else(|_| panicked()),
                     () = self.stop.cancelled() => {}
                     () = tokio::time::sleep(LAST_COMMIT_DEADLINE) => {
-                        tracing::warn!(shard = self.shard.0, "the last commit is slow; the heir reads its clicks again");
+                        tracing::warn!(shard = self.shard.0, "slow last commit; the next owner rereads its clicks");
                         let _ = address.send(Stop).await;
                         return match ended.await.unwrap_or_else(|_| panicked()) {
                             ShardEnd::Stopped => ShardEnd::Finished,
@@ -265,7 +270,7 @@ impl ShardLife {
             match self.log.log_id().await {
                 Ok(found) => break found,
                 Err(error) if error.next_move() == NextMove::Retry => {
-                    tracing::debug!(shard = self.shard.0, %error, "cannot tell yet which topic the log has");
+                    tracing::debug!(shard = self.shard.0, %error, "cannot read the raw topic's id yet");
                     backoff.wait().await;
                 }
                 Err(error) => return Err(ShardEnd::Halted(error.to_string())),
@@ -280,7 +285,7 @@ impl ShardLife {
             Ok(Outcome::Done | Outcome::AlreadyApplied) => Ok(found),
             // The group counts without a name, as its older builds do, until all of them are upgraded.
             Ok(Outcome::Rejected(Rejection::NeedsUpgrade { .. })) => Ok(None),
-            other => Err(ShardEnd::Restart(format!("the log has no name in the group yet: {other:?}"))),
+            other => Err(ShardEnd::Restart(format!("the group has not recorded the topic id yet: {other:?}"))),
         }
     }
 
@@ -306,7 +311,14 @@ impl ShardLife {
         let newest = self.group.read(|state| state.skips(self.shard)?.newest.last().cloned());
         let Some(Skip { from, to, decision, .. }) = newest.filter(|skip| skip.to == committed_offset) else { return };
         let (shard, by, reason) = (self.shard.0, decision.by, decision.reason);
-        tracing::warn!(shard, from, to, by, reason, "an operator lets the shard go on; what it skips is never counted");
+        tracing::warn!(
+            shard,
+            from,
+            to,
+            by,
+            reason,
+            "an operator resumed the shard; the skipped offsets are never counted"
+        );
     }
 
     /// The former owner of a planned move read the log a moment ago, and would have noticed another one itself.

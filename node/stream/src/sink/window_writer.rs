@@ -170,6 +170,6 @@ async fn look_ahead(coverage: &mut WindowCoverage, topics: &dyn OutTopics, group
     match tokio::time::timeout(ENDS_DEADLINE, topics.ends()).await {
         Ok(Ok(ends)) => coverage.expect(published, ends),
         Ok(Err(error)) => tracing::debug!(%error, "the ends of the outbound topics are not known"),
-        Err(_) => tracing::debug!("the outbound topics do not say in time where they end"),
+        Err(_) => tracing::debug!("timed out reading the end offsets of the outbound topics"),
     }
 }

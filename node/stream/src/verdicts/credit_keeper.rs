@@ -81,7 +81,7 @@ impl CreditKeeper {
                 Err(error) => {
                     self.reader.close();
                     if error.next_move() == NextMove::Retry {
-                        tracing::warn!(%error, "verdicts give nothing back for the moment");
+                        tracing::warn!(%error, "budget credits are delayed; retrying");
                     } else {
                         halts.halted(Part::Credits, &error);
                     }
@@ -158,7 +158,7 @@ impl Carrier {
         let judged = command.judged().expect("only verdicts are carried");
         if tokio::time::timeout(COUNTED_DEADLINE, until_counted(group, &judged.clicks)).await.is_err() {
             let group = group.id().0;
-            tracing::warn!(group, "a shard does not count, so verdicts on its clicks give nothing back for the moment");
+            tracing::warn!(group, "a shard is not counting, so budget credits for its clicks are delayed");
             return;
         }
         let decided: Vec<u64> = judged.clicks.iter().map(|click| click.decided_at_ms).collect();
@@ -166,10 +166,7 @@ impl Carrier {
         if let Ok(Outcome::Rejected(Rejection::NeedsUpgrade { node })) = answer
             && let Some(older) = command.for_older_builds()
         {
-            tracing::warn!(
-                node,
-                "verdicts on clicks with signed prices give nothing back until this node has this build"
-            );
+            tracing::warn!(node, "budget credits for signed prices are delayed until the named node is upgraded");
             answer = group.propose(&older).await;
         }
         match answer {

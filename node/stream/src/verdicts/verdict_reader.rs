@@ -29,7 +29,7 @@ impl OpenPartition {
         let start = verdicts.start_offset(number).await?;
         if start > from {
             // They change the bill all the same, because the archive has them.
-            tracing::warn!(partition, from, start, "the log has lost verdicts that gave nothing back yet");
+            tracing::warn!(partition, from, start, "Kafka has lost verdicts that were not yet credited to budgets");
         }
         Ok(OpenPartition { reader: verdicts.open(number, from.max(start), topic)?, read_to: from })
     }

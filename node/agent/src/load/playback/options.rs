@@ -12,13 +12,13 @@ use crate::foreign_log::{CampaignIfNone, LogOptions};
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Playback of a real log")]
 pub struct PlaybackOptions {
-    /// Plays a real log instead of generated clicks. Every row is played, or named with its line and its reason. The
-    /// exit code is 0 only if no row was faulty or refused and at least one was played. Rows left out by --where, or
-    /// because no click is like them, are not faulty.
+    /// Plays a real log instead of generated clicks. Every row is played, or reported with its line and a reason. The
+    /// exit code is 0 only if no row was faulty or refused and at least one was played. Rows that --where excludes, or
+    /// that are not clicks, are not faulty.
     ///
-    /// A row without an event_id gets one of its line and its bytes, so a rerun repeats clicks instead of adding some.
-    /// The product knows a repeat for as long as the allowed lateness. To finish a play that broke off longer ago,
-    /// repeat it with its --anchor-ms: rows that were played are then too late to be counted again.
+    /// A row without an event_id gets one derived from its line and its bytes, so a rerun sends duplicates. Duplicates
+    /// are detected within the allowed lateness. To finish a playback that was interrupted longer ago, repeat it with
+    /// its --anchor-ms: rows that were played are then too late to be counted again.
     #[arg(long, value_name = "FILE", requires = "format")]
     pub from: Option<PathBuf>,
     /// How many times faster than real time to play it.

@@ -51,7 +51,7 @@ impl PlaybackTotals {
         let refused: u64 = self.refused.iter().map(|group| group.rows).sum();
         if let Some(failure) = &self.failure {
             let finish = format!("to finish it, repeat the command with --anchor-ms {}", self.anchor_ms);
-            return Some(format!("the play broke off after {} rows: {failure}; {finish}", self.rows));
+            return Some(format!("playback was interrupted after {} rows: {failure}; {finish}", self.rows));
         }
         if faulty + refused > 0 {
             let named = "--skipped FILE lists each of them";

@@ -57,7 +57,7 @@ impl ShardState {
         *self.outcome_of(click) -= 1;
         self.outcomes.quarantined += 1;
         let owned = decode_record_owned(source.value).ok().and_then(|clicks| clicks.into_iter().nth(index));
-        let reason = "its ad_id or campaign_id has the 64-bit id of another text: choose another id".to_owned();
+        let reason = "its ad_id or campaign_id has the 64-bit id of another string id: choose another id".to_owned();
         self.quarantine(source.offset, reason, &owned.map(|click| encode_record(&[click])).unwrap_or_default());
     }
 }

@@ -1,7 +1,6 @@
 //! Whole numbers in answers, so that no client loses digits: a JSON number up to 2^53 − 1, a decimal string beyond.
 //!
-//! JavaScript, jq and spreadsheets round larger numbers without a word. `docs/decisions/023-json-bodies.md` compares
-//! the alternatives.
+//! JavaScript, jq and spreadsheets round larger numbers without a word.
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

@@ -1,8 +1,7 @@
 //! The archive's own readers of the raw topic: one thread, explicit offsets, nothing committed to the broker.
 //!
 //! The archive reads with the same code as the stream (`clicktally_kafka::PartitionReaders`), so that both read the
-//! same records: the same codecs, and the same committed transactions
-//! (`docs/decisions/025-transactions-in-the-raw-log.md`).
+//! same records: the same codecs, and the same committed transactions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -11,7 +11,7 @@ pub fn check(view: &ClusterView, ends: &[u64], halted: &BTreeSet<String>) -> Vec
     let behind = (0_u16..).zip(ends).filter_map(|(shard, end)| {
         let committed = shards.get(&shard).map_or(0, |seen| seen.committed_offset);
         (committed < *end && !halted.contains(&format!("shard {shard}"))).then(|| {
-            format!("shard {shard} stands still at offset {committed} of {end}, and no node reports that it has halted")
+            format!("shard {shard} is stalled at offset {committed} of {end}, and no node reports that it has halted")
         })
     });
     behind.collect()

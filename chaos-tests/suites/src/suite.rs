@@ -132,7 +132,7 @@ impl Suite {
         },
         Suite {
             name: "upgrade",
-            does: "Nodes of a former build (--from) get this one in turn, beside other faults. Then the nightly batch.",
+            does: "Upgrades the nodes of a previous build (--from) one by one, beside other faults. Then the nightly batch.",
             length_s: 100,
             faults: &[Upgrade, Partition, DuplicateStorm],
             is_billed: true,

@@ -1,4 +1,4 @@
-//! Clicks that are acknowledged and wait on this node's disk for the log (docs/decisions/067-spool.md).
+//! Clicks that are acknowledged and wait on this node's disk for the log.
 //!
 //! *Writes* files, and from them the topic `raw_clicks`. *Promises*: a record is synced before it is acknowledged, and
 //! its file is deleted only after the log has it. Files go to the log oldest first. *On restart* the oldest file may

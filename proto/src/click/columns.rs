@@ -4,7 +4,7 @@
 //! Clicks of one partition and moment are alike: one device, a few countries and agents, times a few milliseconds
 //! apart. A column holds nothing where all clicks have nothing, one value where all have the same, and texts as numbers
 //! of distinct texts. So a record is smaller before it is compressed, and the counting path reads numbers in a row
-//! instead of walking through each click's fields (`docs/decisions/015-columnar-batch.md`).
+//! instead of walking through each click's fields.
 
 use foldhash::{HashMap, HashMapExt};
 

@@ -5,8 +5,6 @@
 //! 2. `null` means that the field is absent.
 //! 3. A field that occurs twice is refused: producers and readers differ in which of the two counts.
 //! 4. An error names its field. What is wrong in one object never concerns another one.
-//!
-//! `docs/decisions/023-json-bodies.md` has the reasons.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

@@ -20,7 +20,7 @@ use crate::group_state::GroupState;
 use crate::windows::cell_runs::MergeAllowance;
 
 const MINUTES: u64 = 26;
-/// What a cell with dimensions takes once its runs are put together (docs/decisions/038-dimensions.md).
+/// What a cell with dimensions takes once its runs are put together.
 const CHARGED_BYTES_MAX: u64 = 44;
 const SNAPSHOT_BYTES_MAX: u64 = 4;
 const CELLS_PER_DELTA: u64 = 37_000;

@@ -1,7 +1,6 @@
 //! `catalog.advertiser_revision`: who pays for campaigns. Insert-only.
 //!
-//! PostgreSQL itself counts the revisions of each advertiser, from 1 on. The stream never reads them
-//! (docs/decisions/039-advertisers.md).
+//! PostgreSQL itself counts the revisions of each advertiser, from 1 on. The stream never reads them.
 
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::id_text::TextId;

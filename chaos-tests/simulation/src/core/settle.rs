@@ -168,7 +168,7 @@ impl World {
             invariant: Invariant::Liveness,
             detail: format!("shard {} was halted: {reason}", shard.0),
         }));
-        // A verdict on such a copy gives its price back, whatever the first click was (docs/decisions/061-credits.md).
+        // A verdict on such a copy gives its price back, whatever the first click was.
         found.extend(self.watch.credits.check_charged(&(&expected.charged | &expected.valid_copies)));
         let held = rows_held(&self.consensus.state);
         found.extend(ct4_published_is_held::check(

@@ -35,10 +35,11 @@ fn absent_unless(exists: bool) -> Option<String> {
     (!exists).then(|| "it does not exist".to_owned())
 }
 
-/// The sources of the product, without its tests.
-fn code() -> String {
-    let is_product = |path: &PathBuf| !path.strip_prefix(root()).unwrap().to_string_lossy().contains("tests");
-    files("rs").into_iter().filter(|(path, _)| is_product(path)).map(|(_, text)| text).collect()
+/// The sources, except those whose paths contain one of these words.
+fn code_without(words: &[&str]) -> String {
+    let is_left_out = |path: &str| words.iter().any(|word| path.contains(word));
+    let is_wanted = |path: &PathBuf| !is_left_out(&path.strip_prefix(root()).unwrap().to_string_lossy());
+    files("rs").into_iter().filter(|(path, _)| is_wanted(path)).map(|(_, text)| text).collect()
 }
 
 /// As GitHub makes it of a heading.
@@ -139,7 +140,9 @@ fn configuration_keys_exist() {
 #[test]
 fn the_reference_lists_every_metric_and_no_page_names_another() {
     let name = Regex::new(r#""(clicktally_[a-z0-9_]+)""#).unwrap();
-    let metrics: BTreeSet<String> = name.captures_iter(&code()).map(|found| found[1].to_owned()).collect();
+    // The names in the second are those of PostgreSQL's channels.
+    let code = code_without(&["tests", "billing/database"]);
+    let metrics: BTreeSet<String> = name.captures_iter(&code).map(|found| found[1].to_owned()).collect();
     let reference = std::fs::read_to_string(root().join("docs/reference/metrics.md")).unwrap();
     let unlisted: Vec<&String> = metrics.iter().filter(|metric| !reference.contains(*metric)).collect();
     assert!(unlisted.is_empty(), "docs/reference/metrics.md lacks {unlisted:?}");
@@ -161,7 +164,7 @@ fn the_reference_lists_every_problem_type() {
 /// A message is in double quotes within its backticks, and may end early.
 #[test]
 fn messages_that_runbooks_quote_are_in_the_code() {
-    let code = code();
+    let code = code_without(&["tests"]);
     check_pages(r#"`"([^`]+?)"?`"#, |page, message| {
         absent_unless(!page.starts_with(root().join("docs/runbooks")) || code.contains(message))
     });

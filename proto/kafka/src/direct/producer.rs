@@ -1,5 +1,5 @@
 //! Writes the records of all callers and all partitions of a broker in one request. The client library sends a request
-//! for each partition (`docs/decisions/079-direct-produce.md`).
+//! for each partition.
 //!
 //! It tries each record once. What is not acknowledged goes back to the caller, who has the client library write it. So
 //! only the library repeats a write and judges an error.

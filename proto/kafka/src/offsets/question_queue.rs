@@ -2,7 +2,7 @@
 //!
 //! A broker works through every request, also one whose caller has given up. If each caller sent its own, a slow broker
 //! would get them faster than it answers, and every answer would come too late. So a partition is in one request at a
-//! time, and partitions share one (docs/decisions/081-shared-offset-requests.md).
+//! time, and partitions share one.
 //!
 //! A caller never joins a request that is on its way. That answer may be older than the call, and would prove nothing.
 

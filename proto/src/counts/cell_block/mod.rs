@@ -18,8 +18,7 @@
 //! If any cell has dimensions, those of each cell come before the clicks. A 2 announces them, because no column of
 //! clicks begins with it.
 //!
-//! That is the plain form, which every build reads. The compact form saves bytes and time
-//! (`docs/decisions/083-compact-checkpoints.md`):
+//! That is the plain form, which every build reads. The compact form saves bytes and time:
 //!
 //! ```text
 //! block  = 0 ‖ 0 ‖ ads ‖ { campaign } ‖ { window }        a dictionary of ads, which may be empty

@@ -42,7 +42,7 @@ use crate::head::HeadError;
 const MAGIC: &[u8; 6] = b"ctsnap";
 const OPENING_BYTES: usize = MAGIC.len() + 2 + 4;
 const CHUNK_HEAD_BYTES: usize = 1 + 4 + 4 + 4;
-/// Fast, and what is left to gain above it is a tenth (docs/decisions/009-snapshots.md).
+/// Fast, and what is left to gain above it is a tenth.
 const ZSTD_LEVEL: i32 = 1;
 
 /// Cells in a chunk: some 100 KiB before they are compressed.

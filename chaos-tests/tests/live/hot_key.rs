@@ -63,7 +63,7 @@ async fn a_viral_ad_is_shared_evenly_counted_exactly_and_named() {
 
     // What an operator can see of it: memory of ids, bytes on the way, freshness.
     // Foreign ids, and so few to a shard that their tables have room to spare: where there are many, nine
-    // (`node/src/shard/dedup`).
+    // (`node/stream/src/shard/dedup`).
     let id_bytes = metric("clicktally_seen_id_bytes", "").await;
     assert!(id_bytes > ids && id_bytes <= 16.0 * ids, "{id_bytes} bytes for {ids} ids");
     let bytes = metric("clicktally_checkpoint_bytes_total", "part=\"seen\"").await;

@@ -1,4 +1,4 @@
-//! One ownership of one shard on one node: what the real shell (`node/src/shard/{shard_life,shard_actor}.rs`) keeps
+//! One ownership of one shard on one node: what the real shell (`node/stream/src/shard/{shard_life,shard_actor}.rs`) keeps
 //! between two steps. The rules are the real ones; only the steps belong to the simulation.
 
 use clicktally_proto::checkpoint::Epoch;

@@ -1,4 +1,4 @@
-//! Counting: the steps of the owners of shards, as the shells in `node/src/shard` take them, with a chance to die
+//! Counting: the steps of the owners of shards, as the shells in `node/stream/src/shard` take them, with a chance to die
 //! between any two steps. The steps of a checkpoint are in `checkpoint_work`.
 
 use std::sync::Arc;

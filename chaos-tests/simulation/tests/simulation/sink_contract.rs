@@ -1,5 +1,5 @@
 //! The contract of the Sink seam, tested on the simulated tables. The adapter to real PostgreSQL has to meet the same
-//! claims (`node/tests/postgres_tables/`): the simulation is worth only as much as the two agree.
+//! claims (`node/stream/tests/services/postgres_tables/`): the simulation is worth only as much as the two agree.
 
 #[path = "../../../../node/stream/tests/services/postgres_tables/table_claims.rs"]
 mod table_claims;

@@ -15,6 +15,7 @@ use clicktally_proto::codec;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::GroupId;
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use openraft::BasicNode;
 use parking_lot::Mutex;
@@ -71,7 +72,19 @@ pub struct RaftStore {
 impl RaftStore {
     /// Opens every group on the current tokio runtime, which must outlive the store. Serve [`RaftStore::peer_service`]
     /// right after this returns.
-    pub async fn open(
+    ///
+    /// The future is boxed, so that openraft is compiled here and once. An `async fn` is compiled in each crate that
+    /// awaits it, with that crate's level of optimisation.
+    pub fn open(
+        config: StoreConfig,
+        storage: Arc<dyn Storage>,
+        transport: Arc<dyn PeerTransport>,
+        clock: Arc<dyn Clock>,
+    ) -> BoxFuture<'static, Result<RaftStore, OpenError>> {
+        Box::pin(RaftStore::open_groups(config, storage, transport, clock))
+    }
+
+    async fn open_groups(
         config: StoreConfig,
         storage: Arc<dyn Storage>,
         transport: Arc<dyn PeerTransport>,

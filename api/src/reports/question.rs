@@ -172,7 +172,7 @@ mod tests {
             ("ad_id=1&from=2026-01-01&to=2026-03-01&granularity=minute".to_owned(), "more than 50000 periods"),
             (format!("{range}&ad_id=1&granularity=week"), "granularity must be"),
             (format!("{range}&ad_id=1&time_zone=Europe/Berln"), "'Europe/Berlin'"),
-            (format!("{range}&ad_id=1&filter_ip=10.0.0.1"), "addresses"),
+            (format!("{range}&ad_id=1&filter_ip=10.0.0.1"), "IP address"),
             (format!("{range}&ad_id=1&filter_colour=red"), "'filter_colour'"),
             (format!("{range}&ad_id=1&complete=yes"), "complete must be"),
             (format!("{range}&ad_id=1&cursor=7.0.0...."), "cursor must be"),

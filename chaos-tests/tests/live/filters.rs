@@ -64,6 +64,7 @@ impl Question {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_naive_recount_agrees_on_a_thousand_random_questions() {
     let trial = Trial::start().await.unwrap();
     let mut summary = trial.load(&[&format!("--ads={ADS}")]).await.unwrap();

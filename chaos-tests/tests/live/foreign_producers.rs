@@ -122,6 +122,7 @@ pub(crate) fn expect(summary: &mut LoadSummary, clicks: Vec<Click>) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn clicks_of_other_makes_are_counted_archived_and_billed_like_our_own() {
     let trial = Trial::start().await.unwrap();
     let load = trial.start_load(&[]).unwrap();

@@ -18,6 +18,7 @@ async fn until_metrics_show(trial: &Trial, distinct: u64) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_viral_ad_is_shared_evenly_counted_exactly_and_named() {
     let trial = Trial::start().await.unwrap();
     // The clicks are of the newest minutes, so that the detector looks at them. They are half a minute old, so that

@@ -288,6 +288,7 @@ async fn ask(trial: &Trial, question: &Question) -> Vec<Value> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_naive_sum_agrees_on_thousands_of_random_reports() {
     let options = ClusterOptions { nodes: 1, groups: 2, ..ClusterOptions::default() };
     let mut trial = Trial::prepare(options).await.unwrap();

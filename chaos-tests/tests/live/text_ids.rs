@@ -255,7 +255,7 @@ pub(crate) async fn a_node_shows_each_change_of_the_catalogue_that_it_has_acknow
     let money = json!({"amount_micros": 1, "currency": "USD"});
     for round in 0..150 {
         let [one, other] = [round, round + 1].map(|node| client.through(vec![client.urls[node % 3].clone()]));
-        let campaign = format!("campaign_{round}");
+        let campaign = format!("round_{round}");
         let terms = json!({"campaign_id": campaign, "advertiser_id": 1, "cost_per_click": money, "budget": money});
         one.post("/v1/campaigns", &terms).await.unwrap();
         one.get(&format!("/v1/campaigns/{campaign}")).await.unwrap();

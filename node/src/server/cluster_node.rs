@@ -25,6 +25,7 @@ use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::disk_storage::DiskStorage;
 use clicktally_raft_store::group::Group;
 use clicktally_raft_store::store_config::{RaftTiming, SnapshotRules, StoreConfig};
+use futures::future::LocalBoxFuture;
 use sha2::{Digest, Sha256};
 
 use crate::archived_clicks::ArchivedClicks;
@@ -61,11 +62,16 @@ pub struct ClusterNode {
 }
 
 impl ClusterNode {
-    /// Starts the node and joins the cluster.
+    /// Starts the node and joins the cluster. The future is boxed, so that the command line does not compile the server
+    /// again.
     ///
     /// # Errors
     /// Fails if something essential is missing, and names the remedy: ports, the data folder, the log and its topics.
-    pub async fn start(config: Config) -> anyhow::Result<ClusterNode> {
+    pub fn start(config: Config) -> LocalBoxFuture<'static, anyhow::Result<ClusterNode>> {
+        Box::pin(ClusterNode::open_and_join(config))
+    }
+
+    async fn open_and_join(config: Config) -> anyhow::Result<ClusterNode> {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
         let http = HttpPorts::open(&config).await?;
         let peers = bind("node.peer_listen", &config.node.peer_listen).await?;

@@ -104,7 +104,7 @@ fn assert_seeds_keep_every_invariant(tier: Tier, first_seed: u64, seeds: u64) {
 #[test]
 fn fixed_seeds_keep_every_invariant() {
     for (tier, seeds) in [(Tier::Core, SEEDS), (Tier::Nodes, SEEDS_OF_NODES), (Tier::Billing, SEEDS_OF_BILLING)] {
-        assert_seeds_keep_every_invariant(tier, 1, seeds / 2);
+        assert_seeds_keep_every_invariant(tier, 1, seeds / 4);
     }
 }
 

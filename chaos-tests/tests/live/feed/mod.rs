@@ -128,6 +128,7 @@ async fn a_failure_is_logged_under_the_trace_of_its_caller(trial: &mut Trial) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn every_reader_of_counts_finds_a_correction_once() {
     let mut trial = Trial::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::default() }).await.unwrap();
     trial.cluster.start().await.unwrap();

@@ -83,16 +83,19 @@ fn make_targets_exist() {
 
 /// What is wrong with the subcommands and options of a command line. Values are not looked at.
 fn fault_of_command(mut command: &clap::Command, line: &str) -> Option<String> {
-    let words = line.split_whitespace().take_while(|word| !["|", ">", "#", "&&", "&", ";"].contains(word));
-    for word in words {
+    let mut words = line.split_whitespace().take_while(|word| !["|", ">", "#", "&&", "&", ";"].contains(word));
+    while let Some(word) = words.next() {
         if let Some(option) = word.strip_prefix("--") {
-            let option = option.split('=').next().unwrap();
-            if !command.get_arguments().any(|known| known.get_long() == Some(option)) {
-                return Some(format!("{} has no --{option}", command.get_name()));
+            let name = option.split('=').next().unwrap();
+            let Some(known) = command.get_arguments().find(|known| known.get_long() == Some(name)) else {
+                return Some(format!("{} has no --{name}", command.get_name()));
+            };
+            if known.get_action().takes_values() && name == option {
+                words.next();
             }
         } else if let Some(subcommand) = command.find_subcommand(word) {
             command = subcommand;
-        } else if command.is_subcommand_required_set() && word.starts_with(char::is_lowercase) && word != "json" {
+        } else if command.is_subcommand_required_set() && word.starts_with(char::is_lowercase) {
             return Some(format!("{} has no subcommand {word}", command.get_name()));
         }
     }

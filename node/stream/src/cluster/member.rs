@@ -23,6 +23,7 @@ use clicktally_raft_store::storage::Storage;
 use clicktally_raft_store::store::RaftStore;
 use clicktally_raft_store::store_config::StoreConfig;
 use clicktally_state::liveness::Heartbeat;
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -156,8 +157,12 @@ impl Member {
     }
 
     /// Makes this node known, starts its work, and returns its Snowflake worker id. Waits for a leader as long as it
-    /// takes.
-    pub async fn join(&mut self) -> Result<u16, JoinError> {
+    /// takes. The future is boxed for the reason that [`RaftStore::open`] gives.
+    pub fn join(&mut self) -> BoxFuture<'_, Result<u16, JoinError>> {
+        Box::pin(self.register_and_start())
+    }
+
+    async fn register_and_start(&mut self) -> Result<u16, JoinError> {
         let MemberConfig { settings, record, incarnation, lease, voters, .. } = self.config.clone();
         let node = record.node;
         let myself = Heartbeat {

@@ -17,6 +17,8 @@ RELEASE_REQUEST_COST := $(CARGO) build --locked --release -p clicktally-chaos-te
 WITH_LINES := --config 'profile.release.package.clicktally.strip="none"'
 # Property tests draw the same cases in every run, except in `make test-long`.
 RUN_TESTS := PROPTEST_RNG_SEED=1 $(CARGO) test --locked --no-fail-fast
+# Some shells export NAME, which must not filter the tests.
+FILTER = $(if $(findstring command,$(origin NAME)),$(NAME))
 PACKAGE = $(or $(shell grep -m1 '^name = ' $(CRATE)/Cargo.toml | cut -d'"' -f2),$(error CRATE must be the folder of a crate, such as api))
 PREFIX ?= $(HOME)/.local
 BIN = $(abspath $(patsubst ~/%,$(HOME)/%,$(PREFIX)))/bin
@@ -24,8 +26,7 @@ BIN = $(abspath $(patsubst ~/%,$(HOME)/%,$(PREFIX)))/bin
 DEBIAN_PACKAGES := build-essential cmake pkg-config libcurl4-openssl-dev libssl-dev zlib1g-dev libzstd-dev libsasl2-dev \
 	openjdk-17-jre-headless maven postgresql python3-pip
 
-# The browser in which a test uses the page, npm for its check of accessibility, and
-# clients of TLS that share no code with our servers.
+# The browser in which a test uses the page, clients of TLS that share no code with our servers, and npm for axe-core.
 TEST_PACKAGES := chromium curl openssl npm
 
 LINT_PACKAGES := shellcheck npm
@@ -81,16 +82,16 @@ demo: deps ## Runs the main job on three nodes with a kill in mid-stream; KEEP=1
 
 # chaos-tests/features explains the second package.
 test-unit: deps ## Runs the tests that need no service; CRATE=api runs the unit tests of one folder, NAME=… filters.
-	$(RUN_TESTS) $(if $(CRATE),-p "$(PACKAGE)" -p clicktally-features --lib,--workspace --lib --test standalone) -- $(NAME)
+	$(RUN_TESTS) $(if $(CRATE),-p "$(PACKAGE)" -p clicktally-features --lib,--workspace --lib --test standalone) -- $(FILTER)
 
 test: deps ## Runs the tests that gate a change, on real Kafka and PostgreSQL and in a real browser; NAME=… filters.
 	@deploy/install-deps $(TEST_PACKAGES)
-	$(RUN_TESTS) --workspace --tests -- $(NAME)
+	$(RUN_TESTS) --workspace --tests -- $(FILTER)
 	$(RUN_TESTS) -p clicktally-client -p clicktally-features --doc
 
 test-long: deps ## Runs the rest, for hours: long tests, upgrades, fresh seeds, mutants, chaos suites; NAME=… filters.
 	@deploy/install-deps $(TEST_PACKAGES) $(CHAOS_PACKAGES)
-	chaos-tests/test-long "$(NAME)"
+	chaos-tests/test-long "$(FILTER)"
 
 trial: deps ## Repeats the tests named like NAME, TIMES=20, BESIDE=1 with busy loops beside; TEST=live is their program.
 	@deploy/install-deps $(TEST_PACKAGES)

@@ -84,11 +84,13 @@ const CLAIMS: &[Claim] = claims![
     lock_claims::a_node_that_waits_for_migrations_keeps_no_snapshot,
     lock_claims::an_idle_archiver_whose_session_ends_loses_its_duty,
     billing_claims::a_day_is_billed_as_a_naive_recount_says_and_never_changes_but_by_memo,
+    #[long]
     billing_claims::every_way_of_counting_gives_the_same_rows,
     identity_claims::clicks_with_one_id_are_billed_explained_and_proven_each_for_itself,
     identity_claims::a_click_with_several_causes_hides_no_lost_one,
     identity_claims::a_skipped_record_explains_only_a_click_that_the_stream_lacks,
     identity_claims::a_copy_explains_a_click_too_many_only_if_the_stream_has_counted_it,
+    #[long]
     crash_claims::the_books_are_right_at_whichever_request_the_program_or_postgresql_dies,
     crash_claims::a_commit_that_arrives_when_its_work_is_begun_again_doubles_nothing,
     executor_claims::executors_give_the_rows_and_proofs_of_one_machine_although_one_fails,
@@ -120,7 +122,9 @@ const CLAIMS: &[Claim] = claims![
     terms_claims::a_click_that_arrives_before_the_first_terms_is_not_billed_and_shown_so,
     terms_claims::a_click_further_ahead_than_the_stream_counts_is_not_billed,
     import_claims::imported_history_is_billed_once_at_the_terms_of_its_time,
+    #[long]
     recalculation_claims::a_mistake_of_the_stream_is_counted_again,
+    #[long]
     report_claims::a_month_of_a_campaign_by_hour_reads_720_rows,
     report_claims::a_stored_number_of_users_answers_only_for_a_row_without_other_parts,
     report_claims::a_recalculated_day_is_right_at_every_level_at_once,
@@ -134,6 +138,7 @@ const CLAIMS: &[Claim] = claims![
     s3_claims::a_day_is_archived_merged_and_billed_in_a_bucket,
     restatement_claims::reports_follow_the_books_and_reconciliation_still_sees_the_stream,
     restatement_claims::each_correction_is_recorded_once_and_no_read_is_torn,
+    #[long]
     retention_claims::what_has_expired_is_refused_first_and_deleted_later,
     retention_claims::a_week_of_minutes_is_dropped_whole,
     retention_claims::an_expired_day_gets_its_sums_from_the_batch,

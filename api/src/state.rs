@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use clicktally_capture::enrichment::Enrichment;
 use clicktally_database::Database;
+use clicktally_ports::{BudgetLane, ClickSpool, HaltedParts, OwnShards, RawClicks};
 use clicktally_proto::click_log::{ClickLog, LogError, OutRecord};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::command::Rejection;
@@ -28,8 +30,6 @@ use crate::group_rules::GroupRules;
 use crate::id_minter::IdMinter;
 use crate::problem::{Problem, ProblemKind};
 use crate::recent_clicks::RecentClicks;
-use clicktally_capture::enrichment::Enrichment;
-use clicktally_ports::{BudgetLane, ClickSpool, HaltedParts, OwnShards, RawClicks};
 
 /// Those roles of this node that have routes of their own. Every node answers the other routes: health, metrics,
 /// members, campaigns.

@@ -2,11 +2,10 @@
 
 use std::sync::LazyLock;
 
-use clicktally_proto::identity::shard_key::GroupId;
-use prometheus::{Histogram, HistogramOpts, IntCounterVec, IntGauge, IntGaugeVec, Opts};
-
 use clicktally_metrics::{FIXED, clamped, registered};
+use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_state::limits::HeldState;
+use prometheus::{Histogram, HistogramOpts, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 
 pub(crate) static METRICS: LazyLock<RaftMetrics> = LazyLock::new(RaftMetrics::register);
 

@@ -12,14 +12,14 @@ use clicktally_proto::limits::{
     EVENT_ID_BYTES_MAX, LABEL_BYTES_MAX, PRICE_MICROS_MAX, USER_AGENT_BYTES_MAX, USER_ID_BYTES_MAX,
 };
 use clicktally_proto::signed_price::PRICE_STEP_MICROS;
+use clicktally_proto::text::decimal::{DecimalError, Finer, parse_scaled};
+use clicktally_proto::text::time::parse_time;
 use thiserror::Error;
 use utoipa::ToSchema;
 
 use crate::arrival::Arrival;
 use crate::json_scalar::Scalar;
 use crate::problem_kind::ProblemKind;
-use clicktally_proto::text::decimal::{DecimalError, Finer, parse_scaled};
-use clicktally_proto::text::time::parse_time;
 
 pub const IMPRESSION_TOKEN_BYTES_MAX: usize = 2_048;
 

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use clicktally_capture::json_scalar::Scalar;
 use jsonwebtoken::jwk::JwkSet;
 use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
 use serde_json::{Map, Value};
@@ -12,7 +13,6 @@ use super::access_file::IssuerRecord;
 use super::principal::{Principal, UNNAMED};
 use super::ring_verifier::{ALGORITHMS, install};
 use super::role::Grant;
-use clicktally_capture::json_scalar::Scalar;
 
 /// How far the clocks of an issuer and of this node may differ.
 const LEEWAY_S: u64 = 60;

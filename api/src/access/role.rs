@@ -1,8 +1,7 @@
 //! What callers may do, and what each route asks for.
 
-use clicktally_proto::identity::ids::AdvertiserId;
-
 use clicktally_capture::json_scalar::text_id;
+use clicktally_proto::identity::ids::AdvertiserId;
 
 /// What a caller may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
+use clicktally_capture::json_scalar::{Scalar, text_id};
 use clicktally_proto::command::{Command, Outcome, Rejection};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::CampaignId;
@@ -23,7 +24,6 @@ use crate::request::idempotency::idempotency_key;
 use crate::request::path_text::PathText;
 use crate::state::ApiState;
 use crate::text_forms::money_body::MoneyBody;
-use clicktally_capture::json_scalar::{Scalar, text_id};
 
 const LIFE_S_DEFAULT: u64 = 30;
 

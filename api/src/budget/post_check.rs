@@ -10,9 +10,11 @@ use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use clicktally_budget::compact::{CAMPAIGNS_MAX, COMPACT_TYPE, CompactAnswer, CompactQuestion};
 use clicktally_budget::{BudgetAnswer, BudgetDecision, close_missing};
+use clicktally_capture::json_scalar::Scalar;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::text::time::format_time;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -23,8 +25,6 @@ use crate::problem::Problem;
 use crate::request::body_bytes::BodyBytes;
 use crate::state::ApiState;
 use crate::text_forms::money_body::MoneyBody;
-use clicktally_capture::json_scalar::Scalar;
-use clicktally_proto::text::time::format_time;
 
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use chrono::{DateTime, Days};
+use clicktally_capture::json_scalar::text_id;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::money::{Micros, Money};
 use clicktally_proto::text::time::format_time;
@@ -20,7 +21,6 @@ use crate::problem::Problem;
 use crate::request::path_text::PathText;
 use crate::state::ApiState;
 use crate::text_forms::money_body::MoneyBody;
-use clicktally_capture::json_scalar::text_id;
 
 /// Amounts are those of the stream. Invoices come from the nightly batch.
 #[derive(Debug, Serialize, ToSchema)]

@@ -2,11 +2,11 @@
 //!
 //! [`IncomingClick::read`] reads every item, so a click is taken or refused alike in every form.
 
+use clicktally_capture::click_fields::IncomingClick;
 use clicktally_capture::limits::ITEMS_MAX;
 use clicktally_proto::click::json_object::JsonError;
 
 use crate::request::json_items::{BodyError, cut_items};
-use clicktally_capture::click_fields::IncomingClick;
 
 /// One click as sent, or why the item is not a click.
 pub type Item = Result<IncomingClick, JsonError>;

@@ -1,12 +1,12 @@
 //! A click is taken or refused alike in every JSON form: alone, in an array, in a line, and as a record of the raw log.
 
+use clicktally_capture::arrival::Arrival;
+use clicktally_capture::click_fields::{ClickRefusal, check};
 use clicktally_proto::click::view::decode_record;
 use clicktally_proto::identity::shard_key::Partitioner;
 use proptest::prelude::*;
 
 use super::body_items::read_items;
-use clicktally_capture::arrival::Arrival;
-use clicktally_capture::click_fields::{ClickRefusal, check};
 
 const NOW_S: u64 = 1_700_000_000;
 

@@ -8,6 +8,10 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{ConnectInfo, FromRequest, Request, State};
 use axum::http::{HeaderMap, StatusCode};
+use clicktally_capture::arrival::Arrival;
+use clicktally_capture::click_fields::{CampaignOf, ClickRefusal, IncomingClick, check};
+use clicktally_capture::records::pack;
+use clicktally_capture::source_name::ANONYMOUS;
 use clicktally_proto::click::invalid_traffic::EVIDENCE_AUTOMATED;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::ids::ClickId;
@@ -28,10 +32,6 @@ use crate::request::body_bytes::BodyBytes;
 use crate::request::json_items::is_ndjson;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
-use clicktally_capture::arrival::Arrival;
-use clicktally_capture::click_fields::{CampaignOf, ClickRefusal, IncomingClick, check};
-use clicktally_capture::records::pack;
-use clicktally_capture::source_name::ANONYMOUS;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Captured {

@@ -1,11 +1,11 @@
 //! No click with a price enters the log unless the price was signed for it.
 
+use clicktally_capture::click_fields::ClickRefusal;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::signed_price::{PRICE_TOKEN_PREFIX, PriceToken};
 
 use crate::access::signed_link::{LinkKeys, PricedEvent};
-use clicktally_capture::click_fields::ClickRefusal;
 
 /// Returns the click if its token claims no price, or has a signed one.
 pub fn with_checked_price(click: Click, keys: &LinkKeys) -> Result<Click, ClickRefusal> {

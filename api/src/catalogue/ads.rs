@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
+use clicktally_capture::json_scalar::{Scalar, text_id};
 use clicktally_proto::command::{ADS_PER_COMMAND_MAX, AdEntry, Command, KeepTexts, Outcome, Rejection};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::AdId;
@@ -25,7 +26,6 @@ use crate::request::json_items::{cut_items, is_ndjson};
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
-use clicktally_capture::json_scalar::{Scalar, text_id};
 
 /// The most ads of one request.
 pub const ITEMS_MAX: usize = 10_000;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
+use clicktally_capture::json_scalar::{Scalar, text_id};
 use clicktally_database::Database;
 use clicktally_database::catalog::{
     Address, Advertiser, AdvertiserChange, NewAdvertiser, Precondition, advertiser, set_advertiser, some_advertisers,
@@ -25,7 +26,6 @@ use crate::request::idempotency::idempotency_key;
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
-use clicktally_capture::json_scalar::{Scalar, text_id};
 
 #[derive(Debug, Clone, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

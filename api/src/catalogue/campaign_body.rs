@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use clicktally_capture::json_scalar::{Scalar, text_id};
 use clicktally_proto::command::{CampaignTerms, PlannedTerms};
 use clicktally_proto::delivery::Delivery;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::limits::{BUDGET_MICROS_MAX, PRICE_MICROS_MAX};
 use clicktally_proto::money::{Micros, Money};
+use clicktally_proto::text::time::{format_time, parse_time};
 use clicktally_state::catalogue::Campaign;
 use clicktally_state::group_state::GroupState;
 use serde::{Deserialize, Serialize};
@@ -16,8 +18,6 @@ use utoipa::ToSchema;
 use super::delivery_body::DeliveryBody;
 use super::fields::{own_id, own_name};
 use crate::text_forms::money_body::MoneyBody;
-use clicktally_capture::json_scalar::{Scalar, text_id};
-use clicktally_proto::text::time::{format_time, parse_time};
 
 /// The terms of a campaign. Strings and amounts have upper limits, so that they can be stored and summed.
 #[derive(Debug, Clone, Deserialize, ToSchema)]

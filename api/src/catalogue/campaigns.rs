@@ -7,6 +7,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
+use clicktally_capture::json_scalar::text_id;
 use clicktally_proto::command::CampaignTerms;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::CampaignId;
@@ -27,7 +28,6 @@ use crate::request::idempotency::idempotency_key;
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
-use clicktally_capture::json_scalar::text_id;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct CampaignPage {

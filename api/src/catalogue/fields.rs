@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use clicktally_capture::json_scalar::{Scalar, text_id};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::limits::NAME_BYTES_MAX;
 
 use crate::problem::Problem;
 use crate::text_forms::query_parameters::{ParameterError, refuse_unknown, whole_number};
-use clicktally_capture::json_scalar::{Scalar, text_id};
 
 /// The most items of one page.
 pub(super) const PAGE_ITEMS_MAX: u32 = 1_000;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
+use clicktally_capture::json_scalar::text_id;
 use clicktally_database::catalog::{CampaignOrder, Order, campaign_order, set_order};
 use clicktally_proto::identity::ids::CampaignId;
 use serde::{Deserialize, Serialize};
@@ -21,7 +22,6 @@ use crate::problem::{Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::path_text::PathText;
 use crate::state::ApiState;
-use clicktally_capture::json_scalar::text_id;
 
 /// Invoices show both on each line of the campaign. One that is null, empty or left out is not shown.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
+use clicktally_ports::{HaltedPart, OwnShard};
 use clicktally_proto::checkpoint::OutcomeCounts;
 use clicktally_proto::command::Decision;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::ShardId;
+use clicktally_proto::text::time::format_time;
 use clicktally_raft_store::group::Group;
 use clicktally_state::adoption::Adoption;
 use clicktally_state::group_state::GroupState;
@@ -21,8 +23,6 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::state::ApiState;
-use clicktally_ports::{HaltedPart, OwnShard};
-use clicktally_proto::text::time::format_time;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ClusterView {

@@ -7,6 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
+use clicktally_capture::json_scalar::text_id;
 use clicktally_database::billing::{ClosedState, IssuedInvoice, issued_invoice, issued_invoices};
 use clicktally_forms::pdf::{self, Fonts};
 use clicktally_forms::{Invoice, Line, Party, Totals, focus, lines_csv, ubl};
@@ -25,7 +26,6 @@ use crate::state::ApiState;
 use crate::text_forms::exact_number::ExactNumber;
 use crate::text_forms::money_body::MoneyBody;
 use crate::text_forms::query_parameters::{refuse_unknown, whole_number};
-use clicktally_capture::json_scalar::text_id;
 
 const PAGE_ITEMS_MAX: u32 = 1_000;
 

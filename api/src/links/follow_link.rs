@@ -12,6 +12,9 @@ use axum::Extension;
 use axum::extract::{ConnectInfo, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use clicktally_capture::arrival::Arrival;
+use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check};
+use clicktally_capture::records::pack;
 use clicktally_proto::click::record::Click;
 
 use crate::access::client_address::client_address;
@@ -22,9 +25,6 @@ use crate::capture::price_token::with_checked_price;
 use crate::problem::{Problem, ProblemKind};
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
-use clicktally_capture::arrival::Arrival;
-use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check};
-use clicktally_capture::records::pack;
 
 /// How long a browser waits for the log.
 const PATIENCE: Duration = Duration::from_millis(500);

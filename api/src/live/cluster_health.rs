@@ -2,12 +2,12 @@
 
 use std::cmp::Reverse;
 
+use clicktally_ports::HaltedPart;
 use clicktally_proto::identity::ids::NodeId;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::cluster::cluster_view::{ClusterView, GroupStatus, MemberStatus, ShardStatus};
-use clicktally_ports::HaltedPart;
 
 /// A larger cluster shows the shards that are furthest behind.
 pub const SHARDS_SHOWN_MAX: usize = 256;

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
+use clicktally_ports::HaltedPart;
 use clicktally_proto::identity::shard_key::ShardId;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::problem::{Problem, ProblemKind};
 use crate::state::ApiState;
-use clicktally_ports::HaltedPart;
 
 /// A node is not ready while a replica was last proven current longer ago than this.
 pub const READY_STALENESS_MAX: Duration = Duration::from_secs(5);

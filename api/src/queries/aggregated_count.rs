@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
+use clicktally_capture::json_scalar::text_id;
 use clicktally_database::Database;
 use clicktally_database::reports::newest_recalculation;
 use clicktally_proto::counts::user_sketch::UserSketch;
@@ -12,6 +13,7 @@ use clicktally_proto::counts::window_count::WindowState;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::money::{Currency, Money};
+use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -31,8 +33,6 @@ use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
 use crate::text_forms::money_body::MoneyBody;
-use clicktally_capture::json_scalar::text_id;
-use clicktally_proto::text::time::format_time;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct AggregatedCount {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use clicktally_ports::RawCounts;
 use clicktally_proto::click::click_rule::{ClickRule, RawQuestion};
 use clicktally_proto::identity::ids::AdId;
 
@@ -9,7 +10,6 @@ use super::minute_range::MinuteRange;
 use crate::access::principal::Tenant;
 use crate::problem::{Problem, ProblemKind};
 use crate::state::ApiState;
-use clicktally_ports::RawCounts;
 
 /// A question that takes longer is given up.
 const DEADLINE: Duration = Duration::from_secs(60);

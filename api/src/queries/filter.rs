@@ -2,13 +2,13 @@
 
 use std::net::IpAddr;
 
+use clicktally_capture::enrichment::{BROWSERS, OPERATING_SYSTEMS, is_browser, runs_on};
 use clicktally_proto::click::click_rule::{ClickRule, ClickTraits};
 use clicktally_proto::counts::dimensions::{Dimension, DimensionFilter, FilterError};
 use ipnet::IpNet;
 use thiserror::Error;
 
 use crate::text_forms::query_parameters::Parameters;
-use clicktally_capture::enrichment::{BROWSERS, OPERATING_SYSTEMS, is_browser, runs_on};
 
 /// The parameters that choose clicks.
 pub const FILTERS: [&str; 7] = [

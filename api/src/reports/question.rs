@@ -2,6 +2,7 @@
 
 use chrono::NaiveDate;
 use chrono_tz::Tz;
+use clicktally_capture::json_scalar::text_id;
 use clicktally_database::reports::{Breakdown, ReportKey};
 use clicktally_proto::delivery::LocalDay;
 use clicktally_proto::event_time::Minute;
@@ -15,7 +16,6 @@ use crate::queries::filter::{ClickFilter, FILTERS, filter_of};
 use crate::queries::finality::only_complete;
 use crate::queries::minute_range::{MinuteRange, RangeError, aligned};
 use crate::text_forms::query_parameters::{Parameters, refuse_unknown, whole_number};
-use clicktally_capture::json_scalar::text_id;
 
 pub const ROWS_DEFAULT: u32 = 1_000;
 pub const ROWS_MAX: u32 = 10_000;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use chrono_tz::Tz;
+use clicktally_capture::json_scalar::text_id;
 use clicktally_database::RowFilter;
 use clicktally_database::reports::{DayMovement, Restatement, RestatementCause, movements, restatements_of_window};
 use clicktally_proto::money::Money;
@@ -26,7 +27,6 @@ use crate::request::query::QueryParameters;
 use crate::state::ApiState;
 use crate::text_forms::money_body::MoneyBody;
 use crate::text_forms::query_parameters::{Parameters, refuse_unknown};
-use clicktally_capture::json_scalar::text_id;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Restatements {

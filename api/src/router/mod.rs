@@ -7,6 +7,7 @@ use axum::http::{Method, Uri};
 use axum::middleware::{self, Next};
 use axum::routing::MethodRouter;
 use axum::{Extension, Json, Router};
+use clicktally_capture::limits::BODY_BYTES_MAX;
 use tower_http::compression::predicate::{DefaultPredicate, Predicate, SizeAbove};
 use tower_http::compression::{CompressionLayer, CompressionLevel};
 use utoipa_swagger_ui::{Config, SwaggerUi};
@@ -20,7 +21,6 @@ use crate::problem::{Problem, ProblemKind};
 use crate::request::trace_context::follow_trace;
 use crate::routes::{Audit, NodeRole, ROUTES, Route};
 use crate::state::ApiState;
-use clicktally_capture::limits::BODY_BYTES_MAX;
 
 /// The most of a path that an error repeats.
 const PATH_CHARS_SHOWN: usize = 200;

@@ -11,6 +11,10 @@ use axum::http::{StatusCode, header};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clicktally_budget::{BudgetAnswer, LastDecision};
+use clicktally_capture::enrichment::Enrichment;
+use clicktally_ports::{
+    AtRisk, BudgetLane, ClickSpool, HaltedPart, HaltedParts, OwnShard, OwnShards, RawClicks, RawCounts,
+};
 use clicktally_proto::click::click_rule::RawQuestion;
 use clicktally_proto::click_log::{ClickLog, LogError, OutRecord, ShardReader};
 use clicktally_proto::clock::SystemClock;
@@ -36,10 +40,6 @@ use crate::access::source::Sources;
 use crate::group_rules::GroupRules;
 use crate::id_minter::IdMinter;
 use crate::state::Roles;
-use clicktally_capture::enrichment::Enrichment;
-use clicktally_ports::{
-    AtRisk, BudgetLane, ClickSpool, HaltedPart, HaltedParts, OwnShard, OwnShards, RawClicks, RawCounts,
-};
 
 /// A node that owns nothing, with a log that is not there.
 struct Nothing;

@@ -2,13 +2,12 @@
 //!
 //! JavaScript, jq and spreadsheets round larger numbers without a word.
 
+use clicktally_capture::json_scalar::Scalar;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::{KnownFormat, ObjectBuilder, OneOfBuilder, Schema, SchemaFormat, Type};
 use utoipa::{PartialSchema, ToSchema};
-
-use clicktally_capture::json_scalar::Scalar;
 
 /// 2^53 − 1. Every whole number up to this is exact in a 64-bit float.
 pub const EXACT_IN_A_FLOAT_MAX: u64 = (1 << 53) - 1;

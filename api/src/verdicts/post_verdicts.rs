@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
+use clicktally_capture::json_scalar::Scalar;
 use clicktally_proto::click_log::{OutRecord, VERDICTS};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::text::time::parse_time;
@@ -17,7 +18,6 @@ use crate::problem::{ItemError, Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::json_items::{cut_items, is_ndjson};
 use crate::state::ApiState;
-use clicktally_capture::json_scalar::Scalar;
 
 /// The most verdicts of one request.
 const ITEMS_MAX: usize = 10_000;

@@ -1,10 +1,10 @@
 //! `[event_time]`: when a window fires, and how long it takes corrections.
 
 use clicktally_proto::event_time::EventTimeRules;
+use clicktally_stream::shard::LIVE_SPAN_MAX_MS;
 
 use super::error::{ConfigError, invalid};
 use super::section::section;
-use clicktally_stream::shard::LIVE_SPAN_MAX_MS;
 
 /// A day: windows stay in memory for as long.
 const RETAIN_FINAL_MS_MAX: u64 = 24 * 60 * 60 * 1_000;

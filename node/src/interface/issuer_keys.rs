@@ -12,13 +12,13 @@ use anyhow::{Context, bail, ensure};
 use async_trait::async_trait;
 use clicktally_api::access::access_file::{AccessFile, AccessRules, IssuerRecord};
 use clicktally_proto::clock::Clock;
+use clicktally_runtime::halts::{Halts, Part};
 use clicktally_runtime::job::{Job, JobError, Plan, Progress};
+use clicktally_runtime::whole_file;
 use sha2::{Digest, Sha256};
 use url::{Host, Url};
 
 use super::followed_files::{LOOK, text_of};
-use clicktally_runtime::halts::{Halts, Part};
-use clicktally_runtime::whole_file;
 
 const FETCH_DEADLINE: Duration = Duration::from_secs(4);
 const KEY_SET_BYTES_MAX: usize = 1024 * 1024;

@@ -20,16 +20,16 @@ use clicktally_proto::clock::Clock;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::group::Group;
-use clicktally_state::group_state::GroupState;
-use clicktally_state::shards::skips::Skip;
-use tokio::sync::watch;
-
-use crate::config::Config;
 use clicktally_runtime::halts::{Halts, Part};
 use clicktally_runtime::retry::{self, Backoff, HALT_PAUSE};
+use clicktally_state::group_state::GroupState;
+use clicktally_state::shards::skips::Skip;
 use clicktally_stream::shard::log_identity::{Recognised, recognise};
 use clicktally_stream::sink::postgres_tables::OwnCluster;
 use clicktally_stream::sink::singleton;
+use tokio::sync::watch;
+
+use crate::config::Config;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 

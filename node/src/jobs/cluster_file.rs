@@ -11,11 +11,10 @@ use clicktally_database::Database;
 use clicktally_database::audit::require_owner;
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_raft_store::group::Group;
-use clicktally_state::group_state::GroupState;
-use tokio::sync::watch;
-
 use clicktally_runtime::retry::{self, HALT_PAUSE};
 use clicktally_runtime::whole_file;
+use clicktally_state::group_state::GroupState;
+use tokio::sync::watch;
 
 const FILE: &str = "cluster-id";
 

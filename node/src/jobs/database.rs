@@ -4,13 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_billing::metrics::BillingMetrics;
+use clicktally_billing::reconcile::ReconciliationFigures;
 use clicktally_database::Database;
 use clicktally_database::audit::AuditedRequest;
 use clicktally_database::billing::ArchivedStream;
 use clicktally_proto::click_log::ClickLog;
 use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::group::Group;
+use clicktally_runtime::halts::{Halts, Part};
+use clicktally_runtime::job::Jobs;
+use clicktally_runtime::retry::{self, Backoff};
 use clicktally_state::group_state::GroupState;
+use clicktally_stream::sink::kafka_out_topics::KafkaOutTopics;
+use clicktally_stream::sink::postgres_tables::{OwnCluster, PostgresTables};
+use clicktally_stream::sink::{catalog_writer, window_writer};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -26,13 +33,6 @@ use super::retention::Retention;
 use super::roll_ups::RollUps;
 use super::{cluster_file, requests};
 use crate::config::{Config, Role};
-use clicktally_billing::reconcile::ReconciliationFigures;
-use clicktally_runtime::halts::{Halts, Part};
-use clicktally_runtime::job::Jobs;
-use clicktally_runtime::retry::{self, Backoff};
-use clicktally_stream::sink::kafka_out_topics::KafkaOutTopics;
-use clicktally_stream::sink::postgres_tables::{OwnCluster, PostgresTables};
-use clicktally_stream::sink::{catalog_writer, window_writer};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 

@@ -16,13 +16,13 @@ use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_metrics::{FIXED, registered};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::event_time::UnixMillis;
+use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{ClusterJob, JobError, Plan, Progress};
+use clicktally_runtime::retry::Backoff;
+use clicktally_stream::sink::postgres_tables::OwnCluster;
 use prometheus::Gauge;
 
 use crate::config::Config;
-use clicktally_runtime::halts::Part;
-use clicktally_runtime::retry::Backoff;
-use clicktally_stream::sink::postgres_tables::OwnCluster;
 
 const PART: Part = Part::Job { name: "nightly billing", consequence: "past days are not billed or finalised" };
 /// How often it looks whether a night is due.

@@ -10,10 +10,9 @@ use clicktally_database::Database;
 use clicktally_database::audit::{AuditedRequest, add_requests};
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::next_move::NextMove;
-use tokio::sync::{mpsc, watch};
-
 use clicktally_runtime::halts::{Halts, Part};
 use clicktally_runtime::retry::{self, Backoff};
+use tokio::sync::{mpsc, watch};
 
 const BATCH_MAX: usize = 500;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

@@ -25,6 +25,13 @@ use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::disk_storage::DiskStorage;
 use clicktally_raft_store::group::Group;
 use clicktally_raft_store::store_config::{RaftTiming, SnapshotRules, StoreConfig};
+use clicktally_runtime::actor_threads::ActorThreads;
+use clicktally_runtime::halts::Part;
+use clicktally_stream::cluster::member::{Member, MemberConfig, Seams};
+use clicktally_stream::cluster::membership;
+use clicktally_stream::cluster::presence::heartbeat_interval;
+use clicktally_stream::shard::ShardHostConfig;
+use clicktally_stream::verdicts::credit_keeper::CreditKeeper;
 use futures::future::LocalBoxFuture;
 use sha2::{Digest, Sha256};
 
@@ -35,13 +42,6 @@ use crate::interface::{LinkKeysWatch, PeerInterface};
 use crate::jobs::{database, log_topics::LogTopics};
 use crate::server::http_ports::{HttpPorts, bind, follow_files, open_gate};
 use crate::spool::{Spool, drain};
-use clicktally_runtime::actor_threads::ActorThreads;
-use clicktally_runtime::halts::Part;
-use clicktally_stream::cluster::member::{Member, MemberConfig, Seams};
-use clicktally_stream::cluster::membership;
-use clicktally_stream::cluster::presence::heartbeat_interval;
-use clicktally_stream::shard::ShardHostConfig;
-use clicktally_stream::verdicts::credit_keeper::CreditKeeper;
 
 /// The line that a node logs once it serves. Programs that start a node wait for it.
 pub const READY_LINE: &str = "clicktally node is ready";

@@ -8,6 +8,8 @@ use clicktally_api::access::gate::Gate;
 use clicktally_api::access::request_log::RequestLog;
 use clicktally_api::{ApiState, public_and_admin_routers, router};
 use clicktally_proto::clock::Clock;
+use clicktally_runtime::halts::Part;
+use clicktally_stream::cluster::member::Member;
 use futures::future::try_join_all;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -16,8 +18,6 @@ use crate::config::{AdminSection, Config, NodeSection};
 use crate::interface::{
     AccessPaths, AccessWatch, CertificateWatch, ClientLimits, FileFollower, FollowedFiles, IssuerKeys, serve,
 };
-use clicktally_runtime::halts::Part;
-use clicktally_stream::cluster::member::Member;
 
 pub(super) struct HttpPorts {
     public: Port,

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use clicktally_proto::click_log::{ClickLog, OutRecord};
 use clicktally_proto::next_move::NextMove;
+use clicktally_runtime::halts::{Halts, Part};
+use clicktally_runtime::retry::{self, Backoff, HALT_PAUSE};
 use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -14,8 +16,6 @@ use tokio::time::{sleep, timeout};
 use super::frames::{self, Decoded};
 use super::group_commit::Spool;
 use super::segments::Segments;
-use clicktally_runtime::halts::{Halts, Part};
-use clicktally_runtime::retry::{self, Backoff, HALT_PAUSE};
 
 /// How long clicks gather in one file while the log keeps up.
 const GATHER: Duration = Duration::from_millis(100);

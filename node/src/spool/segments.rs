@@ -8,9 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use clicktally_metrics::{FIXED, clamped, registered};
-use prometheus::IntGauge;
-
 use clicktally_runtime::whole_file::folder_of;
+use prometheus::IntGauge;
 
 /// No write begins beyond this size. A file is read as a whole, and written again as a whole after a crash.
 const SEGMENT_BYTES: u64 = 1024 * 1024;

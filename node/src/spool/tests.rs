@@ -8,11 +8,11 @@ use clicktally_proto::click_log::{ClickLog, LogError, OutRecord, RAW_CLICKS, Sha
 use clicktally_proto::clock::SystemClock;
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::ShardId;
+use clicktally_runtime::halts::Halts;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{Spool, drain};
-use clicktally_runtime::halts::Halts;
 
 /// Odd numbers are in partition 1.
 pub(super) fn record(number: u8) -> OutRecord {

@@ -14,12 +14,11 @@ use clicktally_proto::clock::Clock;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::log_time::{LogMillis, LogTime};
 use clicktally_proto::next_move::NextMove;
+use clicktally_runtime::halts::{Halts, Part};
+use clicktally_runtime::retry;
 use parking_lot::Mutex;
 use prometheus::Gauge;
 use tokio::sync::watch;
-
-use clicktally_runtime::halts::{Halts, Part};
-use clicktally_runtime::retry;
 
 /// How often the log is asked. Between two answers this node's monotonic clock may drift by some microseconds.
 const ASK_EVERY: Duration = Duration::from_secs(1);

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use clap::Args;
 use clicktally_capture::source_name::ANONYMOUS;
+use clicktally_runtime::whole_file::folder_of;
 
 use super::listing::has_wildcard;
 use crate::foreign_log::LogOptions;
 use crate::token::TokenOptions;
-use clicktally_runtime::whole_file::folder_of;
 
 /// The name of the file of positions, in the folder of the first log.
 const POSITIONS: &str = ".clicktally-watch.json";

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use clicktally_foreign_logs::log_place::LogPlace;
 use clicktally_proto::event_time::UnixMillis;
+use clicktally_runtime::whole_file::{self, folder_of};
 use serde::{Deserialize, Serialize};
 
 use super::head::Head;
-use clicktally_runtime::whole_file::{self, folder_of};
 
 /// The format of the file. A watcher refuses a file of another one.
 const FORMAT: u32 = 1;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clicktally_foreign_logs::log_reader::LogReader;
 use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_runtime::retry::pause;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
@@ -17,7 +18,6 @@ use super::sender::Sender;
 use super::set_aside::AsideFiles;
 use super::totals::WatchTotals;
 use super::watched_logs::{Watched, WatchedLogs};
-use clicktally_runtime::retry::pause;
 
 /// Between two looks at logs that have nothing new.
 const LOOK_EVERY: Duration = Duration::from_millis(200);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clicktally_proto::next_move::NextMove;
+use clicktally_runtime::retry::{Backoff, pause};
 use tokio::sync::watch;
 
 use super::batch::Batch;
@@ -10,7 +11,6 @@ use super::log_door::{LogDoor, LogTarget};
 use super::options::WatchOptions;
 use crate::capture_client::{Attempt, CaptureClient, RefusedItem};
 use crate::token::TokenOptions;
-use clicktally_runtime::retry::{Backoff, pause};
 
 const REPEAT_PAUSE_MIN: Duration = Duration::from_millis(100);
 const REPEAT_PAUSE_MAX: Duration = Duration::from_secs(10);

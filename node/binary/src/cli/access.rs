@@ -11,16 +11,16 @@ use clicktally_api::access::api_key::NewKey;
 use clicktally_api::access::role::Grant;
 use clicktally_database::Database;
 use clicktally_database::catalog::{grant_reports, revoke_reports};
+use clicktally_node::config::Config;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::text::time::format_time;
+use clicktally_runtime::whole_file;
 use serde::Serialize;
 use toml_edit::{ArrayOfTables, DocumentMut, Item, Table, value};
 
 use super::result::show;
 use super::{Output, say};
-use clicktally_node::config::Config;
-use clicktally_runtime::whole_file;
 
 #[derive(Debug, Args)]
 pub struct AccessCommand {

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use clicktally_billing::archive::{self, ArchiveStore, lost_offsets, verify_archive};
 use clicktally_database::Database;
 use clicktally_database::billing::{ArchivedStream, LogGap, add_gaps, log_generations};
+use clicktally_node::config::Config;
 use clicktally_proto::click_log::RAW_CLICKS;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::shard_key::Partitioner;
@@ -15,7 +16,6 @@ use super::Output;
 use super::billing::NEEDS_OPERATOR;
 use super::result::show;
 use super::signature::Signature;
-use clicktally_node::config::Config;
 
 #[derive(Debug, Args)]
 pub struct ArchiveCommand {

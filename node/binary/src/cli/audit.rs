@@ -13,6 +13,7 @@ use clicktally_database::Database;
 use clicktally_database::audit::{
     BrokenChain, ChainEnd, RecordedRequest, RequestKind, newest_requests, verify_requests,
 };
+use clicktally_node::config::Config;
 use clicktally_proof::Checkpoint;
 use clicktally_proto::identity::shard_key::Partitioner;
 use serde::Serialize;
@@ -20,7 +21,6 @@ use serde::Serialize;
 use super::billing::{signing_key, use_exported_rules};
 use super::result::show;
 use super::{Output, say};
-use clicktally_node::config::Config;
 
 /// More clicks fill a terminal. JSON has all.
 const CLICKS_SHOWN_MAX: usize = 100;

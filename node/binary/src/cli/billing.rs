@@ -17,6 +17,9 @@ use clicktally_billing::{BillingError, Day, invoice, issue, proofs, reconcile};
 use clicktally_database::Database;
 use clicktally_database::audit::{Adoption, adopt_database};
 use clicktally_database::billing::{Night, archived_days, newest_nights, statement};
+use clicktally_node::config::Config;
+use clicktally_node::interface::ExecutorInterface;
+use clicktally_node::jobs::cluster_file;
 use clicktally_proof::SigningKey;
 use clicktally_proto::clock::SystemClock;
 use clicktally_proto::identity::cluster_id::ClusterId;
@@ -27,9 +30,6 @@ use serde::Serialize;
 use super::result::show;
 use super::row_bar::with_row_bar;
 use super::{Output, say, until_stopped};
-use clicktally_node::config::Config;
-use clicktally_node::interface::ExecutorInterface;
-use clicktally_node::jobs::cluster_file;
 
 #[derive(Debug, Args)]
 pub struct BillingCommand {

@@ -2,13 +2,13 @@
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
+use clicktally_agent::token::TokenOptions;
 use reqwest::Url;
 use serde_json::{Map, Value};
 
 use super::Output;
 use super::answer::{address, ask, micros, readable};
 use super::result::show;
-use clicktally_agent::token::TokenOptions;
 
 #[derive(Debug, Args)]
 pub struct BudgetCommand {

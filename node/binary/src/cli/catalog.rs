@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand, ValueEnum};
+use clicktally_agent::token::TokenOptions;
 use indicatif::{ProgressBar, ProgressStyle};
 use reqwest::StatusCode;
 use reqwest::header::CONTENT_TYPE;
@@ -13,7 +14,6 @@ use sha2::{Digest, Sha256};
 use super::catalog_file::{Item, items};
 use super::result::show;
 use super::{Output, say};
-use clicktally_agent::token::TokenOptions;
 
 /// A request has at most 10,000 ads and 1 MiB.
 const LINES_PER_REQUEST: usize = 5_000;

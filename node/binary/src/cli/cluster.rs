@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
+use clicktally_agent::token::TokenOptions;
 use clicktally_proto::checkpoint::OutcomeCounts;
 use comfy_table::Table;
 use serde_json::{Value, json};
 
 use super::signature::Signature;
 use super::{Output, say};
-use clicktally_agent::token::TokenOptions;
 
 /// How long the status waits for a node that does not answer.
 const NODE_DEADLINE: Duration = Duration::from_secs(2);

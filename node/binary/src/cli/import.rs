@@ -4,12 +4,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
+use clicktally_node::config::Config;
 
 use super::Output;
 use super::billing::NEEDS_OPERATOR;
 use super::result::show;
 use crate::tools::import::{self, ImportOptions, ImportedLog};
-use clicktally_node::config::Config;
 
 #[derive(Debug, Args)]
 pub struct ImportCommand {

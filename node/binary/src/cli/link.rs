@@ -5,17 +5,17 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use clicktally_api::access::signed_link::{LinkKeys, PricedEvent, SignedLink, secret_text};
+use clicktally_node::interface::read_link_keys;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::signed_price::SignedPrice;
 use clicktally_proto::text::decimal::{Finer, parse_scaled};
 use clicktally_proto::text::time::format_time;
+use clicktally_runtime::whole_file;
 use serde_json::json;
 use serde_json::value::to_raw_value;
 use toml_edit::{DocumentMut, value};
 
 use super::say;
-use clicktally_node::interface::read_link_keys;
-use clicktally_runtime::whole_file;
 
 const DAY_S: u64 = 86_400;
 const NO_KEY: &str = "the file has no key: add one with `clicktally link add-key`";

@@ -3,13 +3,13 @@
 use std::process::ExitCode;
 
 use anyhow::bail;
+use clicktally_agent::load::playback::totals::{PlaybackTotals, RowGroup};
+use clicktally_agent::load::{self, LoadOptions, LoadSummary};
 use comfy_table::presets::ASCII_FULL_CONDENSED;
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 use indicatif::HumanCount;
 
 use super::{Output, result, say};
-use clicktally_agent::load::playback::totals::{PlaybackTotals, RowGroup};
-use clicktally_agent::load::{self, LoadOptions, LoadSummary};
 
 /// Fails, after it has printed the summary, if not all of a playback happened.
 pub(super) async fn run(options: LoadOptions, output: Output) -> anyhow::Result<ExitCode> {

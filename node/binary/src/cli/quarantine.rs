@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use clicktally_agent::token::TokenOptions;
+use clicktally_node::config::Config;
 
 use super::Output;
 use super::result::show;
 use crate::tools::quarantine;
-use clicktally_agent::token::TokenOptions;
-use clicktally_node::config::Config;
 
 #[derive(Debug, Args)]
 pub struct QuarantineCommand {

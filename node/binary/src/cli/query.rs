@@ -13,11 +13,11 @@ use clicktally_billing::ad_hoc::{AnswerForm, QueryOptions, answer};
 use clicktally_billing::archive::ArchiveStore;
 use clicktally_billing::batch::RowProgress;
 use clicktally_database::Database;
+use clicktally_node::config::Config;
 use clicktally_proto::clock::{Clock, SystemClock};
 
 use super::row_bar::with_row_bar;
 use super::{Output, say};
-use clicktally_node::config::Config;
 
 #[derive(Debug, Args)]
 pub struct QueryCommand {

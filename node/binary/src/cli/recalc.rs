@@ -12,12 +12,12 @@ use clicktally_billing::nights::wait_for_inputs;
 use clicktally_billing::recalculation::{RecalculationOptions, recalculate, require_released};
 use clicktally_database::Database;
 use clicktally_database::reports::{Decision, Purpose};
+use clicktally_node::config::Config;
+use clicktally_node::jobs::cluster_file::require_own_database;
 use clicktally_proto::clock::SystemClock;
 
 use super::Output;
 use super::result::show;
-use clicktally_node::config::Config;
-use clicktally_node::jobs::cluster_file::require_own_database;
 
 #[derive(Debug, Args)]
 pub struct RecalcCommand {

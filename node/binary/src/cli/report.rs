@@ -2,6 +2,7 @@
 
 use anyhow::Context;
 use clap::{ArgGroup, Args};
+use clicktally_agent::token::TokenOptions;
 use comfy_table::Table;
 use reqwest::Url;
 use serde_json::{Map, Value};
@@ -9,7 +10,6 @@ use serde_json::{Map, Value};
 use super::answer::{address, ask, readable};
 use super::result::{plain, show};
 use super::{Output, say};
-use clicktally_agent::token::TokenOptions;
 
 /// The longest bar of the chart.
 const BAR_WIDTH: u128 = 40;

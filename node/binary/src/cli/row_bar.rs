@@ -3,10 +3,9 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use clicktally_agent::bar_style::styled;
 use clicktally_billing::batch::RowProgress;
 use indicatif::ProgressBar;
-
-use clicktally_agent::bar_style::styled;
 
 const TICK: Duration = Duration::from_millis(200);
 

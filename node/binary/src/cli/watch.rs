@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use super::result::show;
-use super::{Output, billing::NEEDS_OPERATOR};
 use clicktally_agent::watch::{self, LogTarget, WatchOptions};
 use clicktally_node::config::Config;
+
+use super::result::show;
+use super::{Output, billing::NEEDS_OPERATOR};
 
 /// Exits with 2 after `--once` if lines are missing or cannot be read. A watcher that was told to stop has succeeded.
 pub(super) async fn run(options: WatchOptions, output: Output) -> anyhow::Result<ExitCode> {

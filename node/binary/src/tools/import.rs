@@ -10,11 +10,15 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::Args;
+use clicktally_agent::foreign_log::{CampaignIfNone, LogFile, LogOptions};
+use clicktally_agent::load::playback::totals::{Ledger, RowGroup};
 use clicktally_billing::archive::{ArchiveStore, Importer};
 use clicktally_database::billing::{imported_at, note_import};
 use clicktally_database::{AdvisoryLock, Database};
 use clicktally_foreign_logs::click_row::ClickRow;
 use clicktally_foreign_logs::log_reader::LogRow;
+use clicktally_node::config::Config;
+use clicktally_node::jobs::cluster_file::require_own_database;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::ClickId;
@@ -22,11 +26,6 @@ use clicktally_proto::identity::shard_key::Partitioner;
 use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
-
-use clicktally_agent::foreign_log::{CampaignIfNone, LogFile, LogOptions};
-use clicktally_agent::load::playback::totals::{Ledger, RowGroup};
-use clicktally_node::config::Config;
-use clicktally_node::jobs::cluster_file::require_own_database;
 
 #[derive(Debug, Clone, Args)]
 pub struct ImportOptions {

@@ -4,10 +4,9 @@
 use std::path::Path;
 
 use anyhow::Context;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, KeyUsagePurpose};
-
 use clicktally_node::config::Config;
 use clicktally_runtime::whole_file::{self, PRIVATE, PUBLIC};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, KeyUsagePurpose};
 
 /// The names of PEM files.
 #[derive(Debug, Clone)]

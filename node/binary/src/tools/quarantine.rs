@@ -9,6 +9,7 @@ use clicktally_capture::records::pack;
 use clicktally_database::Database;
 use clicktally_database::catalog::{Attributions, attribute_clicks};
 use clicktally_kafka::{KafkaConnection, KafkaLog, KafkaLogSettings};
+use clicktally_node::config::Config;
 use clicktally_proto::click::record::{CLICKS_PER_RECORD_MAX, Click};
 use clicktally_proto::click::set_aside::read_again;
 use clicktally_proto::click_log::{ClickLog, QUARANTINE};
@@ -20,8 +21,6 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::{Message, Offset, TopicPartitionList};
 use serde::Serialize;
-
-use clicktally_node::config::Config;
 
 const RECORDS_PER_READ: usize = 1_000;
 const BROKER_DEADLINE: Duration = Duration::from_secs(10);

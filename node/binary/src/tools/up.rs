@@ -12,13 +12,13 @@ use anyhow::{Context, bail};
 use clap::Args;
 use clicktally_database::Database;
 use clicktally_embedded::{Child, ChildSpec, Kafka, KafkaOptions, Postgres, PostgresOptions, port};
+use clicktally_node::config::Config;
+use clicktally_node::server::READY_LINE;
+use clicktally_runtime::whole_file;
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 
 use crate::tools::local_certificates::LocalCertificates;
-use clicktally_node::config::Config;
-use clicktally_node::server::READY_LINE;
-use clicktally_runtime::whole_file;
 
 const NODE_READY_DEADLINE: Duration = Duration::from_secs(60);
 /// Longer than a node may take to hand over its shards and end its tasks.

@@ -17,6 +17,7 @@ use clicktally_proto::identity::shard_key::{GroupId, Partitioner};
 use clicktally_proto::log_time::LogMillis;
 use clicktally_proto::money::{Currency, Micros};
 use clicktally_raft_store::group::Group;
+use clicktally_runtime::retry;
 use clicktally_state::group_state::GroupState;
 use foldhash::fast::RandomState;
 use parking_lot::Mutex;
@@ -25,7 +26,6 @@ use tokio::sync::watch;
 use super::budget_actor::{BudgetActor, Known, Moment};
 use super::metrics;
 use crate::log_clock::LogClock;
-use clicktally_runtime::retry;
 
 /// Campaigns that are awake at once on one node. They take less than a gigabyte.
 pub const AWAKE_MAX: usize = 1_000_000;

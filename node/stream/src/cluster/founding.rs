@@ -8,10 +8,9 @@ use std::time::Duration;
 use clicktally_proto::command::Command;
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_raft_store::group::Group;
+use clicktally_runtime::retry;
 use clicktally_state::group_state::GroupState;
 use tokio::sync::watch;
-
-use clicktally_runtime::retry;
 
 /// How often a node looks. Every founder must have joined before the id is accepted.
 const ROUND: Duration = Duration::from_millis(250);

@@ -22,6 +22,9 @@ use clicktally_raft_store::peers::transport::PeerTransport;
 use clicktally_raft_store::storage::Storage;
 use clicktally_raft_store::store::RaftStore;
 use clicktally_raft_store::store_config::StoreConfig;
+use clicktally_runtime::actor_threads::{ActorThreads, Stopped};
+use clicktally_runtime::halts::{Halts, Part};
+use clicktally_runtime::job::Jobs;
 use clicktally_state::liveness::Heartbeat;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
@@ -39,9 +42,6 @@ use crate::cluster::voter_keeper::VoterKeeper;
 use crate::log_clock::LogClock;
 use crate::shard::{ShardHost, ShardHostConfig, ShardMeters};
 use crate::sink::window_publisher;
-use clicktally_runtime::actor_threads::{ActorThreads, Stopped};
-use clicktally_runtime::halts::{Halts, Part};
-use clicktally_runtime::job::Jobs;
 
 /// How long background tasks may take to end.
 const STOP_DEADLINE: Duration = Duration::from_secs(5);

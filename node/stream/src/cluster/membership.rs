@@ -6,10 +6,9 @@ use clicktally_proto::clock::Clock;
 use clicktally_proto::command::{Command, GroupSettings, NodeRecord, Outcome};
 use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::group::{Group, ProposeError};
+use clicktally_runtime::retry;
 use thiserror::Error;
 use tokio::sync::watch;
-
-use clicktally_runtime::retry;
 
 /// The pause between two attempts while there is no leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

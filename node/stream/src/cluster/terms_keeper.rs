@@ -10,10 +10,9 @@ use std::time::Duration;
 use clicktally_proto::clock::Clock;
 use clicktally_proto::command::{Command, Outcome};
 use clicktally_raft_store::group::Group;
+use clicktally_runtime::retry;
 use futures::future::join_all;
 use tokio::sync::watch;
-
-use clicktally_runtime::retry;
 
 const ROUND: Duration = Duration::from_millis(500);
 /// How many are proposed at once. Many terms may begin at the same midnight.

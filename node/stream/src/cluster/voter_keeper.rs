@@ -13,6 +13,7 @@ use clicktally_proto::clock::Clock;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_raft_store::MembersSeen;
 use clicktally_raft_store::group::Group;
+use clicktally_runtime::retry;
 use clicktally_state::leadership::GroupReign;
 use clicktally_state::voters::{VoterChange, VoterFacts, VoterRules, every_build_replaces_voters};
 use futures::future::join_all;
@@ -20,7 +21,6 @@ use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::presence::Presence;
-use clicktally_runtime::retry;
 
 /// How often the keeper looks. A node that leaves waits for it.
 const ROUND: Duration = Duration::from_millis(100);

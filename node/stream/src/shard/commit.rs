@@ -10,13 +10,13 @@ use clicktally_proto::fault;
 use clicktally_proto::identity::seen_ids::SeenBlock;
 use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::group::Group;
+use clicktally_runtime::retry::Backoff;
 use tokio::time::Instant;
 
 use super::commit_answer::{BACKOFF_MAX, BACKOFF_MIN, CommitAttempts, CommitEnd, NextStep, TextsStep};
 use super::group_memory::GroupMemory;
 use super::metrics::METRICS;
 use super::shard_state::Cut;
-use clicktally_runtime::retry::Backoff;
 
 /// What a cut adds to replicated state.
 #[derive(Debug, Clone, Copy)]

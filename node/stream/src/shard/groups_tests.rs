@@ -9,7 +9,6 @@ use clicktally_proto::click_log::LogRecord;
 use clicktally_proto::event_time::EventTimeRules;
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
-
 use clicktally_state::shards::ShardEntry;
 
 use super::shard_state::{ShardState, ShardTerms};

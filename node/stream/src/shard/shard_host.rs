@@ -12,6 +12,8 @@ use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::{GroupId, ShardId};
 use clicktally_raft_store::blocking;
 use clicktally_raft_store::group::Group;
+use clicktally_runtime::actor_threads::ActorThreads;
+use clicktally_runtime::halts::{Halts, Part};
 use clicktally_state::shards::ShardEntry;
 use futures::future::join_all;
 use tokio::sync::watch;
@@ -25,8 +27,6 @@ use super::metrics::MoveCause;
 use super::shard_life::{Arrival, Orders, ShardLife};
 use super::shard_state::FIRST_CLICKS_MAX;
 use crate::log_clock::LogClock;
-use clicktally_runtime::actor_threads::ActorThreads;
-use clicktally_runtime::halts::{Halts, Part};
 
 /// How long shards may take to commit what they have read. After that the host stops without those commits.
 const FINISH_DEADLINE: Duration = Duration::from_secs(1);

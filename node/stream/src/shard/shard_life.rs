@@ -21,6 +21,8 @@ use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::blocking;
 use clicktally_raft_store::group::Group;
+use clicktally_runtime::halts::{Halts, Part};
+use clicktally_runtime::retry::Backoff;
 use clicktally_state::shards::ShardEntry;
 use clicktally_state::shards::skips::Skip;
 use tokio::sync::watch;
@@ -36,8 +38,6 @@ use super::metrics::{METRICS, MoveCause};
 use super::shard_actor::{Finish, ShardActor, ShardEnd, ShardParts, Stop};
 use super::shard_state::{ShardState, ShardTerms};
 use crate::log_clock::LogClock;
-use clicktally_runtime::halts::{Halts, Part};
-use clicktally_runtime::retry::Backoff;
 
 /// How long an owner may take to commit what it has read. After that the shard moves on, and the heir reads it again.
 const LAST_COMMIT_DEADLINE: Duration = Duration::from_secs(2);

@@ -19,14 +19,14 @@ use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::group::Group;
+use clicktally_runtime::halts::{Halts, Part};
+use clicktally_runtime::retry::{self, Backoff};
 use clicktally_state::group_state::GroupState;
 use prometheus::IntGauge;
 use tokio::sync::watch;
 
 use super::singleton;
 use super::terms_news::{Offered, Reading, Revision};
-use clicktally_runtime::halts::{Halts, Part};
-use clicktally_runtime::retry::{self, Backoff};
 
 const ROUND: Duration = Duration::from_millis(200);
 /// Every so many rounds, the writer proves its replicas fresh and reports how far PostgreSQL is complete.

@@ -12,13 +12,13 @@ use clicktally_database::{AdvisoryLock, Database, DatabaseError, LockSession};
 use clicktally_metrics::{FIXED, registered};
 use clicktally_proto::click_log::{LATE_CLICKS, WINDOW_COUNTS};
 use clicktally_proto::identity::cluster_id::ClusterId;
+use clicktally_runtime::halts::{Halts, Part};
 use prometheus::IntCounter;
 use tokio::sync::watch;
 
 use super::singleton;
 use super::window_rows::{OutProgress, WindowRows};
 use super::window_writer::{SinkError, WindowTables, WriterSession};
-use clicktally_runtime::halts::{Halts, Part};
 
 static REFUSED: LazyLock<IntCounter> = LazyLock::new(|| {
     let help = "Rows of the outbound topics that PostgreSQL refused; reports.refused_row has them, with the reasons";

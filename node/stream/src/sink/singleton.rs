@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_proto::next_move::NextMove;
-use tokio::sync::watch;
-
 use clicktally_runtime::halts::{Halts, Part};
 use clicktally_runtime::retry::{self, Backoff};
+use tokio::sync::watch;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 

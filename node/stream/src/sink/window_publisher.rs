@@ -11,12 +11,12 @@ use clicktally_proto::command::Command;
 use clicktally_proto::fault::{self, is_broken};
 use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::group::{Group, ProposeError};
+use clicktally_runtime::halts::{Halts, Part};
+use clicktally_runtime::retry::{self, HALT_PAUSE};
 use clicktally_state::group_state::GroupState;
 use tokio::sync::watch;
 
 use super::window_news::WindowNews;
-use clicktally_runtime::halts::{Halts, Part};
-use clicktally_runtime::retry::{self, HALT_PAUSE};
 
 /// Records handed to the log at once. This bounds memory, and the records that a failed publish repeats.
 const RECORDS_MAX: usize = 20_000;

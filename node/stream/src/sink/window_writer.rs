@@ -14,6 +14,8 @@ use clicktally_metrics::{FIXED, registered};
 use clicktally_proto::click_log::LogError;
 use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::group::Group;
+use clicktally_runtime::halts::{Halts, Part};
+use clicktally_runtime::retry::{self, Backoff};
 use clicktally_state::group_state::GroupState;
 use prometheus::IntCounter;
 use thiserror::Error;
@@ -21,8 +23,6 @@ use tokio::sync::watch;
 
 use super::window_coverage::WindowCoverage;
 use super::window_rows::{OutProgress, WindowRows};
-use clicktally_runtime::halts::{Halts, Part};
-use clicktally_runtime::retry::{self, Backoff};
 
 /// A correction counts again if its write is repeated because the outcome of the first commit is unknown.
 static CORRECTIONS: LazyLock<IntCounter> = LazyLock::new(|| {

@@ -13,6 +13,8 @@ use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::judged_clicks::{JudgedClick, JudgedClicks};
 use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::group::Group;
+use clicktally_runtime::halts::{Halts, Part};
+use clicktally_runtime::retry::{self, Backoff};
 use clicktally_state::group_state::GroupState;
 use futures::future::{join_all, try_join_all};
 use prometheus::{Histogram, HistogramOpts, IntGauge};
@@ -21,8 +23,6 @@ use tokio::sync::watch;
 use super::click_search::ClickSearch;
 use super::verdict_batch::{GroupVerdicts, VerdictBatch};
 use super::verdict_reader::VerdictReader;
-use clicktally_runtime::halts::{Halts, Part};
-use clicktally_runtime::retry::{self, Backoff};
 
 /// How often it looks for verdicts.
 const ROUND: Duration = Duration::from_millis(50);

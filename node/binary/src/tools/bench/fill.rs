@@ -1,6 +1,7 @@
 //! Fills the raw topic: minted ids at a steady rate of event time, skewed ads, one click in fifty sent twice. The
 //! figures of other systems were measured with the same mix, so that they are comparable.
 
+use clicktally_agent::id_form::IdForm;
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click_log::{ClickLog, OutRecord, RAW_CLICKS};
@@ -10,8 +11,6 @@ use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use rand_distr::{Distribution, Zipf};
-
-use clicktally_agent::id_form::IdForm;
 
 /// Records handed to the producer before their acknowledgements are awaited.
 const RECORDS_IN_FLIGHT_MAX: usize = 5_000;

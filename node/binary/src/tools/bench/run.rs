@@ -5,17 +5,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, ValueEnum};
+use clicktally_agent::id_form::IdForm;
 use clicktally_embedded::{Kafka, KafkaOptions};
 use clicktally_kafka::{FetchBy, KafkaConnection, KafkaLog, KafkaLogSettings};
 use clicktally_proto::click_log::ClickLog;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner, ShardId};
+use clicktally_runtime::cpu_time;
 
 use super::fill::{FillPlan, fill};
 use super::report::{Rate, ShardPath, TopicReport, table};
 use super::{peers, raw_consume, shard_path};
-use clicktally_agent::id_form::IdForm;
-use clicktally_runtime::cpu_time;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum TopicForm {

@@ -7,6 +7,10 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use clicktally_proto::click_log::ClickLog;
 use clicktally_proto::clock::Clock;
+use clicktally_runtime::actor_threads::ActorThreads;
+use clicktally_runtime::halts::Halts;
+use clicktally_stream::log_clock::LogClock;
+use clicktally_stream::shard::{ShardHost, ShardHostConfig};
 use tokio::runtime;
 use tokio::sync::watch;
 
@@ -14,10 +18,6 @@ use super::cpu_shares::{RAFT_THREADS, Reading, Shares};
 use super::fill::Filled;
 use super::replicas::Replicas;
 use super::report::Rate;
-use clicktally_runtime::actor_threads::ActorThreads;
-use clicktally_runtime::halts::Halts;
-use clicktally_stream::log_clock::LogClock;
-use clicktally_stream::shard::{ShardHost, ShardHostConfig};
 
 pub(super) struct Counted {
     pub(super) rate: Rate,

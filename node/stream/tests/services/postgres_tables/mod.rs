@@ -14,11 +14,10 @@ use clicktally_stream::sink::postgres_tables::PostgresTables;
 use clicktally_stream::sink::window_rows::WindowRows;
 use clicktally_stream::sink::window_writer::WindowTables;
 use prost::Message;
-use tokio::sync::watch;
-
 use table_claims::{
     Rows, one_writes_as_long_as_its_session_lasts, rows_and_offsets_come_together_once_and_never_go_back,
 };
+use tokio::sync::watch;
 
 /// As a foreign producer may put them into the topics. PostgreSQL refuses two by their values, and one by a rule of the
 /// operator's own.

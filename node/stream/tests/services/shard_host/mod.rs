@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use clicks::{Clicks, counted, one_click_each, raw, total};
 use clicktally_embedded::{Kafka, KafkaOptions};
 use clicktally_kafka::{KafkaConnection, KafkaLog};
 use clicktally_ports::HaltedParts;
@@ -25,11 +26,9 @@ use clicktally_proto::identity::shard_key::{GroupId, Partitioner, ShardId};
 use clicktally_raft_store::group::Group;
 use clicktally_state::group_state::GroupState;
 use clicktally_state::limits::CELL_BYTES;
+use damaged_log::DamagedLog;
 use rdkafka::admin::AdminOptions;
 use rdkafka::consumer::Consumer;
-
-use clicks::{Clicks, counted, one_click_each, raw, total};
-use damaged_log::DamagedLog;
 use stage::{NODE, OFTEN, PATIENCE, assign_all, connect, halts, one_node, owned_group, propose, start_host, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

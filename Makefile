@@ -26,8 +26,8 @@ BIN = $(abspath $(patsubst ~/%,$(HOME)/%,$(PREFIX)))/bin
 DEBIAN_PACKAGES := build-essential cmake pkg-config libcurl4-openssl-dev libssl-dev zlib1g-dev libzstd-dev libsasl2-dev \
 	openjdk-17-jre-headless maven postgresql python3-pip
 
-# The browser in which a test uses the page, clients of TLS that share no code with our servers, and npm for axe-core.
-TEST_PACKAGES := chromium curl openssl npm
+# The browser in which a test uses the page, clients of TLS that share no code with our servers, npm for axe-core, and a pooler.
+TEST_PACKAGES := chromium curl openssl npm pgbouncer
 
 LINT_PACKAGES := shellcheck npm
 

@@ -9,16 +9,13 @@ use thiserror::Error;
 
 use crate::problem::{Problem, ProblemKind};
 
-/// A query that takes longer is cancelled: the client gets a problem instead of waiting.
-pub const HISTORY_DEADLINE: Duration = Duration::from_secs(2);
-
 /// It has no `next_move()`, because no handler decides on one. The problem tells the client to try again, unless
 /// what it asks for has expired.
 #[derive(Debug, Error)]
 pub enum HistoryError {
     #[error("this node has no PostgreSQL configured")]
     NotConfigured,
-    #[error("PostgreSQL did not answer within {} s", .0.as_secs())]
+    #[error("PostgreSQL did not answer within {} s; [reports] deadline_ms raises the limit", .0.as_secs_f64())]
     Timeout(Duration),
     #[error(
         "the windows from {} to {} have left memory, and the window writer has not written them to PostgreSQL yet",
@@ -53,15 +50,7 @@ pub fn configured(database: Option<&Database>) -> Result<&Database, HistoryError
     database.ok_or(HistoryError::NotConfigured)
 }
 
-/// Runs a query under [`HISTORY_DEADLINE`].
-///
-/// # Errors
-/// `Timeout` after the deadline, otherwise the error of the query.
-pub async fn in_time<T, E: Into<HistoryError>>(query: impl Future<Output = Result<T, E>>) -> Result<T, HistoryError> {
-    within(HISTORY_DEADLINE, query).await
-}
-
-/// The same for a question that may read much.
+/// A query that takes longer is cancelled: the client gets a problem instead of waiting.
 ///
 /// # Errors
 /// `Timeout` after the deadline, otherwise the error of the query.
@@ -79,7 +68,10 @@ mod tests {
     #[tokio::test]
     async fn a_query_that_fails_keeps_its_own_error() {
         let failed = std::future::ready(Err::<(), _>(DatabaseError::OutOfRange("day")));
-        assert!(matches!(in_time(failed).await, Err(HistoryError::Database(DatabaseError::OutOfRange("day")))));
+        assert!(matches!(
+            within(Duration::MAX, failed).await,
+            Err(HistoryError::Database(DatabaseError::OutOfRange("day")))
+        ));
         assert!(matches!(configured(None), Err(HistoryError::NotConfigured)));
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use clicktally_capture::arrival::AgeLimits;
 use clicktally_capture::enrichment::Enrichment;
 use clicktally_database::Database;
 use clicktally_ports::{BudgetLane, ClickSpool, HaltedParts, OwnShards, RawClicks};
@@ -62,7 +63,12 @@ pub struct ApiState {
     pub raw_clicks: Arc<dyn RawClicks>,
     /// Connects on first use. Without it, only minutes that the replicas hold can be queried.
     pub postgres: Option<Database>,
+    /// How long a request waits for a short query of PostgreSQL.
+    pub query_deadline: Duration,
     pub sources: Sources,
+    pub age_limits: AgeLimits,
+    /// The origins whose pages may send clicks.
+    pub allowed_origins: Vec<String>,
     /// `None`: every caller may do everything.
     pub gate: Option<Arc<Gate>>,
     /// Senders of clicks pass the gate as ad servers, instead of showing a token of `sources`.
@@ -84,6 +90,8 @@ pub struct ApiState {
 /// How long a request waits for the log before its client is told to retry.
 const PUBLISH_DEADLINE: Duration = Duration::from_secs(5);
 
+/// A write that takes longer is reported to the budgets before it ends.
+const PUBLISH_SLOW: Duration = Duration::from_secs(1);
 /// How long the log may take to say where it ends.
 const LOG_DEADLINE: Duration = Duration::from_secs(1);
 
@@ -107,9 +115,27 @@ impl ApiState {
         published_in_time(self.log.publish(records)).await
     }
 
-    /// The same for records of clicks.
+    /// The same for records of clicks. Until they are acknowledged, budgets count them as unseen spend.
     pub(crate) async fn publish_clicks(&self, records: Vec<OutRecord>) -> Result<(), String> {
-        published_in_time(self.log.publish_clicks(records)).await
+        let partitions: Vec<i32> = records.iter().filter_map(|record| record.partition).collect();
+        let began = self.clock.monotonic();
+        let note_waiting = || {
+            let waited = self.clock.monotonic().saturating_sub(began);
+            self.budget.note_unwritten(&partitions, waited.max(Duration::from_millis(1)));
+        };
+        let mut publishing = std::pin::pin!(published_in_time(self.log.publish_clicks(records)));
+        let published = match tokio::time::timeout(PUBLISH_SLOW, &mut publishing).await {
+            Ok(published) => published,
+            Err(_) => {
+                note_waiting();
+                publishing.await
+            }
+        };
+        match published {
+            Ok(()) => self.budget.note_unwritten(&partitions, Duration::ZERO),
+            Err(_) => note_waiting(),
+        }
+        published
     }
 
     /// The id of the raw topic that the brokers have now; `None` if they give none.

@@ -83,6 +83,11 @@ pub enum BillingError {
     Answer(String),
 
     // Halt.
+    #[error(
+        "{location} is not this cluster's archive: {detail}; set [archive] location to the same bucket or shared folder \
+         on every node, and move all files there, archive-id too"
+    )]
+    OtherArchive { location: String, detail: String },
     #[error("the archive has read shard {shard} up to offset {due}, and its reader delivers offset {found} again")]
     OffsetRepeated { shard: u16, due: u64, found: u64 },
     #[error("the archive lacks offsets {from} to {to} of shard {shard}")]
@@ -157,7 +162,8 @@ impl BillingError {
             E::NotAPeriod(_) | E::NotClosed { .. } | E::PeriodOpen { .. } | E::NoSeller(_) => NextMove::Reject,
             E::NoInvoiceLine(_) | E::OtherTerms(..) | E::NotProven(_) | E::KeyFile { .. } => NextMove::Reject,
             E::Answer(_) => NextMove::Reject,
-            E::OffsetRepeated { .. }
+            E::OtherArchive { .. }
+            | E::OffsetRepeated { .. }
             | E::FileChanged { .. }
             | E::RowsMissing { .. }
             | E::NotArchived { .. }

@@ -63,7 +63,7 @@ impl RawClicks for ArchivedClicks {
     async fn count(&self, question: RawQuestion) -> Result<RawCounts, String> {
         let mut archived_to_ms = self.archived_to_ms.lock().await;
         self.refresh(&mut archived_to_ms).await?;
-        let store = ArchiveStore::open(&self.location).map_err(|error| error.to_string())?;
+        let store = ArchiveStore::open_own(&self.location, &self.database).await.map_err(|error| error.to_string())?;
         let clicks = count_chosen(&self.database, &store, &question).await.map_err(|error| error.to_string())?;
         Ok(RawCounts { clicks, as_of_ms: *archived_to_ms })
     }

@@ -62,7 +62,7 @@ impl ArchivedLog {
             return Err(loss);
         }
         let archived = async {
-            let store = ArchiveStore::open(&self.location)?;
+            let store = ArchiveStore::open_own(&self.location, &self.database).await?;
             ArchivedRecords::open(&self.database, store, log, shard, from..start).await
         };
         let archived = archived.await.map_err(|error: BillingError| match error.next_move() {
@@ -107,6 +107,10 @@ impl ClickLog for ArchivedLog {
 
     async fn log_id(&self) -> Result<Option<LogId>, LogError> {
         self.log.log_id().await
+    }
+
+    async fn written_end(&self, shard: ShardId) -> Result<u64, LogError> {
+        self.log.written_end(shard).await
     }
 
     async fn end_offset(&self, shard: ShardId) -> Result<u64, LogError> {

@@ -10,4 +10,5 @@ pub mod archived_log;
 
 pub mod jobs;
 
+pub mod doctor;
 pub mod server;

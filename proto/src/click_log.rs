@@ -122,8 +122,14 @@ pub trait ClickLog: Send + Sync {
     async fn log_id(&self) -> Result<Option<LogId>, LogError>;
 
     /// The end of what is readable in the shard, as the log answers now: the first offset of an open transaction, or
-    /// the end of the partition. A reader whose position is this offset has proof that there is nothing more to read.
+    /// the high watermark.
     async fn end_offset(&self, shard: ShardId) -> Result<u64, LogError>;
+
+    /// The end of what has arrived in the shard, including records that wait for a follower or behind an open
+    /// transaction. Only a reader whose position is this offset has proof that no click is missing.
+    async fn written_end(&self, shard: ShardId) -> Result<u64, LogError> {
+        self.end_offset(shard).await
+    }
 
     /// The log's own time at some moment during the call: the clock that stamps [`LogRecord::arrival_ms`].
     async fn time_ms(&self) -> Result<UnixMillis, LogError>;

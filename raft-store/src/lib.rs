@@ -25,6 +25,7 @@ mod healing;
 
 pub mod serving;
 
+mod admission;
 mod open_error;
 pub mod store;
 pub mod store_config;

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::serve::Listener;
@@ -16,15 +17,13 @@ use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::GroupId;
 use futures::future::BoxFuture;
-use futures::future::join_all;
-use openraft::BasicNode;
 use parking_lot::Mutex;
-use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
+use crate::admission::{Admission, admit, ask_founders, await_founders, bootstrap, must_found, others};
 use crate::blocking;
 use crate::fail_stop::{FailStopOnPanic, fail_stop};
 use crate::group::Group;
@@ -36,8 +35,8 @@ use crate::healing::log::heal_log;
 use crate::healing::snapshot::fetch_snapshot;
 use crate::open_error::OpenError;
 use crate::peers::heartbeats::HeartbeatTable;
-use crate::peers::messages::{KnownOf, Standing};
-use crate::peers::network::{PeerNetwork, ask};
+use crate::peers::messages::KnownOf;
+use crate::peers::network::PeerNetwork;
 use crate::peers::transport::{PeerCall, PeerTarget, PeerTransport};
 use crate::raft_metrics::METRICS;
 use crate::serving::announcer::Announcer;
@@ -50,8 +49,6 @@ use crate::store_config::{SnapshotRules, StoreConfig};
 /// How often each replica proves that it is fresh. A budget answer relies on a proof that is at most about twice as
 /// old.
 pub const FRESHNESS_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a starting node waits for each founder to answer what it knows of the node.
-const KNOWN_OF_DEADLINE: Duration = Duration::from_secs(2);
 /// How long calls in flight may take to finish when the store shuts down.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(2);
 /// Maintenance rounds between two searches for log files to delete.
@@ -67,6 +64,7 @@ pub struct RaftStore {
     tasks: Mutex<Vec<JoinHandle<()>>>,
     listeners: Mutex<Vec<JoinHandle<()>>>,
     stop: watch::Sender<bool>,
+    refused: watch::Sender<Option<String>>,
 }
 
 impl RaftStore {
@@ -104,6 +102,7 @@ impl RaftStore {
             tasks: Mutex::new(Vec::new()),
             listeners: Mutex::new(Vec::new()),
             stop: watch::Sender::new(false),
+            refused: watch::Sender::new(None),
         };
         let mut cores = Vec::new();
         for group in (0..config.groups).map(GroupId) {
@@ -128,10 +127,22 @@ impl RaftStore {
         for core in &cores {
             store.groups.insert(core.id, Group::new(core.clone(), runtime.clone()));
             tasks.push(runtime.spawn(prove_freshness(core.clone(), store.stop.subscribe())));
+            if core.awaits_founders.load(Ordering::Acquire) {
+                tasks.push(runtime.spawn(await_founders(core.clone(), config.clone(), store.refused.clone())));
+            }
         }
         tasks.push(runtime.spawn(maintain(cores, log, config.snapshots, store.stop.subscribe())));
         *store.tasks.lock() = tasks;
         Ok(store)
+    }
+
+    /// Ends if founders that did not answer at the start give a reason against this node's empty disk.
+    pub fn refused(&self) -> impl Future<Output = String> + Send + use<> {
+        let mut refused = self.refused.subscribe();
+        async move {
+            let reason = refused.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
+            reason.unwrap_or_else(|| "the store has shut down".to_owned())
+        }
     }
 
     pub fn group(&self, group: GroupId) -> Option<&Group> {
@@ -227,10 +238,8 @@ async fn open_group(
             false
         }
     };
-    if log.is_pristine()
-        && !found
-        && is_newcomer(config, &ask_founders(config, group, transport, PeerCall::Standing).await)
-    {
+    let admission = if log.is_pristine() { Some(admit(config, group, transport, found, &known).await) } else { None };
+    if admission == Some(Admission::Newcomer) {
         log.keep_newcomer(true).await?;
         for known in &known {
             log.follow_from(known.vote).await?;
@@ -256,97 +265,18 @@ async fn open_group(
     let raft = Raft::new(config.node, raft_config.clone(), network, log.clone(), state_machine)
         .await
         .map_err(|e| failed(e.to_string()))?;
-    if found {
-        let founders: BTreeMap<NodeId, BasicNode> =
-            config.founders.iter().map(|(node, address)| (*node, BasicNode::new(address))).collect();
-        raft.initialize(founders).await.map_err(|e| failed(e.to_string()))?;
+    if admission == Some(Admission::Founder) {
+        bootstrap(config, group, &raft).await?;
     }
     let (transport, clock) = (transport.clone(), clock.clone());
     let heartbeats = Arc::clone(heartbeats);
     let core = GroupCore::new(group, config, raft, replica, log, snapshots, transport, clock, heartbeats, is_newcomer);
+    core.awaits_founders.store(admission == Some(Admission::Undecided), Ordering::Release);
     Ok(Arc::new(core))
-}
-
-/// The other founders.
-fn others(config: &StoreConfig, group: GroupId) -> impl Iterator<Item = PeerTarget> {
-    let others = config.founders.iter().filter(|(node, _)| **node != config.node);
-    others.map(move |(node, address)| PeerTarget { node: *node, address: address.clone(), group })
-}
-
-/// Asks the other founders about this node. Founders that do not answer are left out.
-async fn ask_founders<A: DeserializeOwned>(
-    config: &StoreConfig,
-    group: GroupId,
-    transport: &Arc<dyn PeerTransport>,
-    about: PeerCall,
-) -> Vec<A> {
-    let questions = others(config, group).map(|target| async move {
-        let answer: Result<A, _> = ask(transport.as_ref(), &target, about, &config.node, KNOWN_OF_DEADLINE).await;
-        answer.ok()
-    });
-    join_all(questions).await.into_iter().flatten().collect()
-}
-
-/// Decides whether this node bootstraps the group, and rejects a disk that lost acknowledged entries.
-///
-/// 1. A founder with an empty disk bootstraps the group, unless another founder reports that the group has
-///    begun. Any other node with an empty disk waits for the leader.
-/// 2. Any node is refused if a peer knows of acknowledgements that the disk should hold but does not, although its own
-///    record reports no damage. Then the folder is an old copy or was emptied, and so was its vote. A voter that
-///    forgets its vote may vote twice.
-///
-/// 3. A node with an empty disk waits while its peers cannot tell whether 2 holds for it.
-///
-/// `applied` is the last entry that the newest valid snapshot covers. The log may be shorter: a node that installs a
-/// snapshot first gives up the entries that contradict it.
-fn must_found(
-    config: &StoreConfig,
-    group: GroupId,
-    log: &GroupLog,
-    applied: Option<u64>,
-    known: &[KnownOf],
-) -> Result<bool, OpenError> {
-    let mut found = log.is_pristine() && config.founders.contains_key(&config.node);
-    let was_emptied = log.was_emptied()?;
-    for known in known {
-        // An earlier leader may not know yet that some of its entries were never committed and were replaced. So its
-        // answer counts only if its vote is not older than ours.
-        let is_outdated = Some(known.vote) < log.vote();
-        match (known.acknowledged, log.last_index().max(applied)) {
-            // A disk that was emptied by its leader is told from a new one by the note that this leaves.
-            (Some(acknowledged), None) if !(was_emptied && is_outdated) => {
-                return Err(OpenError::Wiped { group: group.0, acknowledged });
-            }
-            (Some(acknowledged), Some(last))
-                if acknowledged > last && !is_outdated && !is_broken("log-lost-ignored") =>
-            {
-                return Err(OpenError::LogLost { group: group.0, acknowledged, last });
-            }
-            _ => {}
-        }
-        found &= !known.has_begun;
-    }
-    if log.last_index().max(applied).is_none() && !was_emptied && known.iter().any(|known| known.is_in_doubt) {
-        return Err(OpenError::InDoubt { group: group.0 });
-    }
-    Ok(found)
 }
 
 fn applied_index(state_machine: &StateMachine) -> Option<u64> {
     state_machine.last_applied().map(|last| last.index)
-}
-
-/// Whether a node that starts with an empty disk may have had another disk before, and was removed since.
-///
-/// It does not know what it acknowledged and voted for then. A member that was down since before the removal still
-/// takes it for a voter. With its vote, that member could lead without the last committed entries. So a newcomer grants
-/// no vote until it holds all entries that were committed when it came, and follows no leader of an earlier term.
-///
-/// A founder that starts for the first time is different: its vote may be the one that is missing. The others know it
-/// as a voter, and refuse a voter whose entries are lost ([`must_found`]).
-fn is_newcomer(config: &StoreConfig, standings: &[Standing]) -> bool {
-    let is_late_founder = config.founders.contains_key(&config.node);
-    !is_late_founder || standings.iter().any(|standing| matches!(standing, Standing::NoMember | Standing::Learner))
 }
 
 /// Stores the owner of the storage, or checks it if one is stored.

@@ -8,8 +8,16 @@ use clicktally_proto::event_time::{EventTimeRules, UnixMillis};
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::identity::shard_key::Partitioner;
 
-/// How far before its arrival a click may be dated. A click that comes by the log may be older: it is late then.
+/// The default of [`Arrival::behind_max_ms`] for a sender without a name.
 pub const BEHIND_MAX_MS: u64 = 5 * 60_000;
+
+/// How far before its arrival a click may be dated. If its window is final by then, it is late, and still billed.
+#[derive(Debug, Clone, Copy)]
+pub struct AgeLimits {
+    pub anonymous_ms: u64,
+    /// For a source with a key or a token, which may repeat a click throughout an outage.
+    pub named_ms: u64,
+}
 
 #[derive(Debug, Clone, Copy)]
 pub struct Arrival<'a> {
@@ -17,6 +25,8 @@ pub struct Arrival<'a> {
     pub now_ms: UnixMillis,
     pub partitioner: Partitioner,
     pub rules: &'a [EventTimeRules],
+    /// The sender's, of [`AgeLimits`].
+    pub behind_max_ms: u64,
 }
 
 impl Arrival<'_> {
@@ -28,6 +38,6 @@ impl Arrival<'_> {
     }
 
     pub fn oldest_ms(&self) -> UnixMillis {
-        self.now_ms.saturating_sub(BEHIND_MAX_MS)
+        self.now_ms.saturating_sub(self.behind_max_ms)
     }
 }

@@ -32,8 +32,8 @@ pub struct IncomingClick {
     /// another click. A whole number means its digits, however many there are. Minted here if it is missing.
     #[schema(value_type = Option<Scalar>)]
     pub event_id: Option<String>,
-    /// When clicked: RFC 3339 or epoch seconds. At most 5 minutes before its arrival, and at most
-    /// `event_time.max_ahead_ms` (by default 5 minutes) after it. Required.
+    /// When clicked: RFC 3339 or epoch seconds. By default at most 7 days before its arrival, or 5 minutes for a sender
+    /// without a key or token, and at most 5 minutes after it. Required.
     #[schema(value_type = Option<Scalar>)]
     pub timestamp: Option<String>,
     /// A string of 1 to 64 bytes. A number is read as its decimal string. If it is missing, it is that of the ad in the
@@ -133,7 +133,10 @@ pub enum ClickRefusal {
         (epoch seconds, not milliseconds?)"
     )]
     Ahead { off_ms: u64, limit_ms: u64 },
-    #[error("timestamp is {off_ms} ms behind the time of this node; at most {limit_ms} ms are accepted")]
+    #[error(
+        "timestamp is {off_ms} ms behind the time of this node; at most {limit_ms} ms are accepted from this sender \
+        (see [capture] anonymous_age_max_s), and `clicktally import` takes older clicks"
+    )]
     Behind { off_ms: u64, limit_ms: u64 },
     #[error("{field} is longer than {limit} bytes")]
     TooLong { field: &'static str, limit: usize },
@@ -306,7 +309,7 @@ mod tests {
     }
 
     fn checked_by(json: &str, rules: &[EventTimeRules]) -> Result<Click, ClickRefusal> {
-        let arrival = Arrival { now_ms: NOW_MS, partitioner: Partitioner::new(1), rules };
+        let arrival = Arrival { now_ms: NOW_MS, partitioner: Partitioner::new(1), rules, behind_max_ms: BEHIND_MAX_MS };
         let campaign_of = |ad: AdId| (ad == 77).then(|| TextId::of("spring").unwrap());
         check(IncomingClick::read(json.as_bytes())?, "shop", 0, &arrival, &campaign_of)
     }
@@ -368,7 +371,12 @@ mod tests {
     fn each_campaign_is_checked_by_the_rules_of_its_own_group() {
         let partitioner = Partitioner::new(2);
         let strict = EventTimeRules { max_ahead_ms: 0, ..EventTimeRules::default() };
-        let arrival = Arrival { now_ms: NOW_MS, partitioner, rules: &[strict, EventTimeRules::default()] };
+        let arrival = Arrival {
+            now_ms: NOW_MS,
+            partitioner,
+            rules: &[strict, EventTimeRules::default()],
+            behind_max_ms: BEHIND_MAX_MS,
+        };
         let campaigns = (1..).filter(|campaign| partitioner.group(*campaign).0 == 0).take(3);
         for campaign in campaigns {
             assert_eq!(arrival.newest_ms(campaign), NOW_MS);
@@ -436,7 +444,7 @@ mod tests {
                 ip_address: Some(ip),
                 ..IncomingClick::default()
             };
-            let arrival = Arrival { now_ms, partitioner: Partitioner::new(1), rules: &[] };
+            let arrival = Arrival { now_ms, partitioner: Partitioner::new(1), rules: &[], behind_max_ms: BEHIND_MAX_MS };
             let _ = check(incoming, "shop", 0, &arrival, &|_| None);
         }
     }

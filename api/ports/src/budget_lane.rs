@@ -1,5 +1,7 @@
 //! The node's budget lane, as the HTTP interface asks it.
 
+use std::time::Duration;
+
 use clicktally_budget::{BudgetAnswer, LastDecision};
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::log_time::LogMillis;
@@ -17,6 +19,9 @@ pub struct AtRisk {
 pub trait BudgetLane: Send + Sync {
     /// One answer for each campaign, in the order asked, from what this node knows.
     fn check(&self, campaigns: &[CampaignId]) -> Vec<BudgetAnswer>;
+
+    /// Clicks for these partitions have waited so long for an acknowledgement. Zero: they have got it.
+    fn note_unwritten(&self, partitions: &[i32], waited: Duration);
 
     /// A time that the log's clock has certainly reached. `None` if this node does not know.
     fn log_now_ms(&self) -> Option<LogMillis>;

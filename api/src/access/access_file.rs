@@ -136,7 +136,8 @@ impl AccessRules {
     /// Why it is refused, for its owner.
     pub(super) fn of_token(&self, token: &str, now_s: u64) -> Result<(Principal, u64), String> {
         let unknown = || Err("it is not signed by a known issuer".to_owned());
-        self.issuers.iter().find_map(|issuer| issuer.read(token, now_s)).unwrap_or_else(unknown)
+        // One issuer may be listed for several audiences.
+        self.issuers.iter().filter_map(|issuer| issuer.read(token, now_s)).reduce(Result::or).unwrap_or_else(unknown)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The address of a client behind proxies.
 
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use axum::http::HeaderMap;
 
@@ -15,7 +15,10 @@ pub fn client_address(peer: IpAddr, headers: &HeaderMap, proxies: usize) -> Opti
     let lines = headers.get_all(FORWARDED_FOR).into_iter().filter_map(|line| line.to_str().ok());
     let added: Vec<&str> = lines.flat_map(|line| line.split(',')).collect();
     let client = added.len().checked_sub(proxies).and_then(|place| added.get(place))?;
-    client.trim().parse().ok().map(|address: IpAddr| address.to_canonical())
+    // Azure's gateways and Amazon's load balancers can add the client's port.
+    let client = client.trim();
+    let with_port = || client.parse::<SocketAddr>().ok().map(|address| address.ip());
+    client.trim_matches(['[', ']']).parse().ok().or_else(with_port).map(|address: IpAddr| address.to_canonical())
 }
 
 /// What counts as one client: an IPv4 address, or the /64 network that one IPv6 client gets.
@@ -47,5 +50,9 @@ mod tests {
         assert_eq!(address(&["1.2.3.4", &format!("{client}, {proxy}")], 2).as_deref(), Some(client));
         assert_eq!(address(&[client], 2), None, "a request that came past a proxy");
         assert_eq!(address(&["unknown"], 1), None);
+        assert_eq!(address(&["203.0.113.7:51234"], 1).as_deref(), Some(client));
+        for line in ["2001:db8::1", "[2001:db8::1]", "[2001:db8::1]:443"] {
+            assert_eq!(address(&[line], 1).as_deref(), Some("2001:db8::1"));
+        }
     }
 }

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use clicktally_capture::json_scalar::Scalar;
+use jsonwebtoken::dangerous::insecure_decode;
 use jsonwebtoken::jwk::JwkSet;
 use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
 use serde_json::{Map, Value};
@@ -19,6 +20,7 @@ const LEEWAY_S: u64 = 60;
 
 #[derive(Debug, Clone)]
 pub(super) struct Issuer {
+    name: String,
     /// By key id.
     keys: BTreeMap<String, DecodingKey>,
     validation: Validation,
@@ -44,15 +46,22 @@ impl Issuer {
         // Times are compared with the clock of this node below, which tests can set.
         validation.validate_exp = false;
         let (role_claim, advertiser_claim) = (record.role_claim.clone(), record.advertiser_claim.clone());
-        Ok(Issuer { keys, validation, role_claim, advertiser_claim })
+        Ok(Issuer { name: record.issuer.clone(), keys, validation, role_claim, advertiser_claim })
     }
 
-    /// Whom the token names, and the second until which it is valid. `None`: another issuer may know its key.
+    /// Whom the token names, and the second until which it is valid. `None`: it is not this issuer's.
     ///
     /// # Errors
     /// Why the token is refused, for its owner.
     pub(super) fn read(&self, token: &str, now_s: u64) -> Option<Result<(Principal, u64), String>> {
         let key = self.keys.get(&decode_header(token).ok()?.kid?)?;
+        // Key ids are not unique among issuers, and the tenants of one provider share keys.
+        let unverified = insecure_decode::<Map<String, Value>>(token).ok().map(|decoded| decoded.claims);
+        if unverified
+            .is_some_and(|claims| claims.get("iss").and_then(Value::as_str).is_some_and(|iss| iss != self.name))
+        {
+            return None;
+        }
         let claims = decode::<Map<String, Value>>(token, key, &self.validation);
         Some(claims.map_err(|error| error.to_string()).and_then(|decoded| self.principal(&decoded.claims, now_s)))
     }
@@ -66,14 +75,33 @@ impl Issuer {
         if second("nbf").is_some_and(|begins_s| begins_s > now_s + LEEWAY_S) {
             return Err("it is not valid yet".to_owned());
         }
-        let role = claims.get(&self.role_claim).and_then(Value::as_str);
+        let role = claim_at(claims, &self.role_claim).and_then(role_in);
         let role = role.ok_or_else(|| format!("the claim {} names no role", self.role_claim))?;
-        let advertiser = claims.get(&self.advertiser_claim).filter(|_| role == "advertiser").cloned();
+        let advertiser = claim_at(claims, &self.advertiser_claim).filter(|_| role == "advertiser");
+        // An attribute of a user may come as a list of one.
+        let advertiser = advertiser.map(|claim| match claim.as_array().map(Vec::as_slice) {
+            Some([only]) => only.clone(),
+            _ => claim.clone(),
+        });
         let advertiser = advertiser.map(serde_json::from_value::<Scalar>).transpose();
         let advertiser = advertiser.map_err(|error| format!("the claim {}: {error}", self.advertiser_claim))?;
         let grant = Grant::of(role, advertiser.map(Scalar::into_text).as_deref())?;
         let name = claims.get("sub").and_then(Value::as_str).unwrap_or(UNNAMED).to_owned();
         Ok((Principal { name, grant }, valid_until_s))
+    }
+}
+
+/// `path`: the name of a claim, or names joined by dots, such as `realm_access.roles`. A name may have dots itself.
+fn claim_at<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
+    let below = |(at, _)| claim_at(claims.get(&path[..at])?.as_object()?, &path[at + 1..]);
+    claims.get(path).or_else(|| path.match_indices('.').find_map(below))
+}
+
+/// Of a list, the role that comes last in [`Grant::ROLES`]. The roles of other applications are ignored.
+fn role_in(claim: &Value) -> Option<&str> {
+    match claim {
+        Value::Array(roles) => Grant::ROLES.into_iter().rev().find(|ours| roles.iter().any(|role| role == ours)),
+        _ => claim.as_str(),
     }
 }
 
@@ -101,6 +129,7 @@ mod tests {
     use ring::signature::{Ed25519KeyPair, KeyPair};
     use serde_json::json;
 
+    use super::super::access_file::{AccessFile, AccessRules};
     use super::*;
 
     const NOW_S: u64 = 1_800_000_000;
@@ -166,6 +195,33 @@ mod tests {
     }
 
     #[test]
+    fn roles_are_read_from_lists_and_from_nested_claims() {
+        let (header, claims) = parts();
+        for (role_claim, field, value, grant) in [
+            ("roles", "roles", json!(["Task.Read", "finance", "advertiser"]), Grant::Finance),
+            ("realm_access.roles", "realm_access", json!({"roles": ["offline_access", "operator"]}), Grant::Operator),
+            ("access.my.app.roles", "access", json!({"my.app": {"roles": ["advertiser"]}}), Grant::Advertiser(7)),
+            ("https://example.com/role", "https://example.com/role", json!("ad_server"), Grant::AdServer),
+        ] {
+            let record = IssuerRecord { role_claim: role_claim.to_owned(), ..record("EdDSA") };
+            let token = signed(&header, &with(&claims, field, value));
+            let read = Issuer::new(&record, Some(&own_key_set())).unwrap().read(&token, NOW_S).unwrap();
+            assert_eq!(read.map(|(principal, _)| principal.grant), Ok(grant), "{role_claim}");
+        }
+    }
+
+    #[test]
+    fn two_issuers_may_have_one_key_id() {
+        let first = IssuerRecord { issuer: "https://other.example.com".to_owned(), ..record("EdDSA") };
+        let for_others = IssuerRecord { audience: "another service".to_owned(), ..record("EdDSA") };
+        let file = AccessFile { keys: Vec::new(), issuers: vec![first, for_others, record("EdDSA")] };
+        let rules = AccessRules::new(&file, |_| Some(own_key_set())).unwrap();
+        let (header, claims) = parts();
+        assert_eq!(rules.of_token(&signed(&header, &claims), NOW_S).unwrap().0.name, "ada");
+        assert!(rules.of_token(&signed(&header, &with(&claims, "iss", json!("https://third"))), NOW_S).is_err());
+    }
+
+    #[test]
     fn tokens_that_another_library_signed_are_read() {
         let golden: Value = serde_json::from_str(include_str!("../../tests/golden/tokens_of_pyjwt.json")).unwrap();
         for algorithm in ["RS256", "ES256"] {
@@ -197,7 +253,8 @@ mod tests {
             ("role", json!("root")),
             ("role", Value::Null),
             ("advertiser_id", Value::Null),
-            ("advertiser_id", json!([7])),
+            ("advertiser_id", json!([7, 8])),
+            ("role", json!(["offline_access"])),
         ] {
             let token = signed(&header, &with(&claims, field, value.clone()));
             assert!(refused(&token), "{field} {value}");

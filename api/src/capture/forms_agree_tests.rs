@@ -65,7 +65,7 @@ proptest! {
         let click = object(&format!("\"timestamp\": {NOW_S}"), &fields);
         let good = object(&format!("\"timestamp\": {NOW_S}"), &[("ad_id", b"1".to_vec()), ("campaign_id", b"1".to_vec())]);
         let shown = String::from_utf8_lossy(&click).into_owned();
-        let arrival = Arrival { now_ms: NOW_S * 1_000, partitioner: Partitioner::new(1), rules: &[] };
+        let arrival = Arrival { now_ms: NOW_S * 1_000, partitioner: Partitioner::new(1), rules: &[], behind_max_ms: 300_000 };
         let verdicts = |body: &[u8], declared_ndjson| {
             let items = read_items(body, declared_ndjson).unwrap();
             let checked = items.into_iter().map(|item| {

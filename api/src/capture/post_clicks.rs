@@ -111,7 +111,8 @@ pub async fn post_clicks(
     let rules = state.group_rules.of(&state.groups).ok_or_else(|| {
         Problem::new(ProblemKind::NotReady, "this node does not know the settings of every group yet: retry")
     })?;
-    let arrival = Arrival { now_ms: state.clock.now_ms(), partitioner: state.partitioner, rules };
+    let behind_max_ms = if source == ANONYMOUS { state.age_limits.anonymous_ms } else { state.age_limits.named_ms };
+    let arrival = Arrival { now_ms: state.clock.now_ms(), partitioner: state.partitioner, rules, behind_max_ms };
     let (evidence, keys) = (evidence_of(&headers), state.links.keys());
     let mut sorted =
         sort_items(items, source, evidence, &arrival, &|ad| state.campaign_of_ad(ad), &keys, &state.minter)?;
@@ -227,7 +228,8 @@ mod tests {
     use crate::state::Roles;
 
     fn sort(items: Vec<Item>, minter: &IdMinter) -> Result<Sorted, Problem> {
-        let arrival = Arrival { now_ms: 1_700_000_000_000, partitioner: Partitioner::new(1), rules: &[] };
+        let arrival =
+            Arrival { now_ms: 1_700_000_000_000, partitioner: Partitioner::new(1), rules: &[], behind_max_ms: 300_000 };
         sort_items(items, "shop", 0, &arrival, &|_| None, &LinkKeys::default(), minter)
     }
 

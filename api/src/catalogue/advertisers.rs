@@ -19,7 +19,7 @@ use utoipa::ToSchema;
 use super::etag::{IfMatch, Tagged, tagged};
 use super::fields::{PageRequest, own_id, own_name};
 use crate::access::principal::Tenant;
-use crate::history_error::{configured, in_time, unavailable};
+use crate::history_error::{configured, unavailable, within};
 use crate::problem::{Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::idempotency::idempotency_key;
@@ -186,7 +186,7 @@ pub async fn get_advertiser(
     PathText(advertiser_id): PathText,
 ) -> Result<Tagged<AdvertiserOutput>, Problem> {
     let id = id_of(&advertiser_id)?;
-    let found = in_time(advertiser(database(&state)?, id.id)).await.map_err(unavailable)?;
+    let found = within(state.query_deadline, advertiser(database(&state)?, id.id)).await.map_err(unavailable)?;
     let found = found.filter(|_| tenant.sees(id.id)).ok_or_else(|| {
         let detail = format!("there is no advertiser {advertiser_id}; campaigns may still name it");
         Problem::new(ProblemKind::NotFound, detail)
@@ -218,10 +218,10 @@ pub async fn list_advertisers(
     let database = database(&state)?;
     let found = match tenant.0 {
         Some(own) => {
-            let own = in_time(advertiser(database, own)).await;
+            let own = within(state.query_deadline, advertiser(database, own)).await;
             own.map(|own| own.into_iter().filter(|own| own.id > page.after).collect())
         }
-        None => in_time(some_advertisers(database, page.after, page.items_wanted())).await,
+        None => within(state.query_deadline, some_advertisers(database, page.after, page.items_wanted())).await,
     };
     let found: Vec<Advertiser> = found.map_err(unavailable)?;
     let next_cursor = page.next_cursor(found.iter().map(|advertiser| advertiser.id));
@@ -249,7 +249,7 @@ async fn change(
     precondition: Precondition,
 ) -> Result<Result<Advertiser, Option<Advertiser>>, Problem> {
     let change = set_advertiser(database(state)?, state.cluster_id(), id, wanted, precondition);
-    match in_time(change).await.map_err(unavailable)? {
+    match within(state.query_deadline, change).await.map_err(unavailable)? {
         AdvertiserChange::Made(advertiser) => Ok(Ok(advertiser)),
         AdvertiserChange::Refused(there) => Ok(Err(there)),
         AdvertiserChange::TextTaken(text) => {

@@ -16,7 +16,7 @@ use super::campaign_view::{CampaignView, unknown};
 use super::etag::{IfMatch, Tagged, tagged};
 use super::fields::printable;
 use crate::access::principal::Tenant;
-use crate::history_error::{in_time, unavailable};
+use crate::history_error::{unavailable, within};
 use crate::own_writes::catch_up;
 use crate::problem::{Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
@@ -50,7 +50,7 @@ pub async fn get_order(
     PathText(campaign): PathText,
 ) -> Result<Tagged<OrderBody>, Problem> {
     let campaign_id = known_campaign(&state, tenant, &campaign).await?;
-    in_time(campaign_order(database(&state)?, campaign_id)).await.map(answer).map_err(unavailable)
+    within(state.query_deadline, campaign_order(database(&state)?, campaign_id)).await.map(answer).map_err(unavailable)
 }
 
 /// Set the insertion order of a campaign
@@ -79,7 +79,7 @@ pub async fn put_order(
     let precondition = IfMatch::of(&headers)?.into();
     let campaign_id = known_campaign(&state, Tenant::default(), &campaign).await?;
     let change = set_order(database(&state)?, state.cluster_id(), campaign_id, order, precondition);
-    in_time(change).await.map_err(unavailable)?.map(answer).map_err(|revision| {
+    within(state.query_deadline, change).await.map_err(unavailable)?.map(answer).map_err(|revision| {
         let detail = format!("the order of campaign {campaign} is at revision {revision}: read it again");
         Problem::new(ProblemKind::RevisionMoved, detail)
     })

@@ -41,6 +41,8 @@ pub struct MemberStatus {
     pub node: NodeId,
     /// Time since its last heartbeat; null if this node has received none since it started.
     pub silent_ms: Option<u64>,
+    /// It has been silent for longer than `[cluster] node_lease_ms`, or was never heard.
+    pub down: bool,
     /// The newest level of commands that its build applies, as announced in every group. While one node has a lower
     /// level than the others, the cluster does not use commands above it.
     pub command_level: u16,
@@ -226,7 +228,7 @@ fn members_of(state: &ApiState, heard: &HeartbeatView) -> Vec<MemberStatus> {
         group.read(|replica| {
             let replaces_voters = every_build_replaces_voters(replica);
             for &node in replica.nodes().keys() {
-                let member = members.entry(node).or_insert_with(|| member(node, heard));
+                let member = members.entry(node).or_insert_with(|| member(node, heard, state.node_lease));
                 member.command_level = member.command_level.min(replica.command_level(node));
                 member.draining |= replica.draining().contains(&node);
                 member.groups_led += usize::from(leader == Some(node));
@@ -257,11 +259,12 @@ fn members_of(state: &ApiState, heard: &HeartbeatView) -> Vec<MemberStatus> {
     judged.collect()
 }
 
-fn member(node: NodeId, heard: &HeartbeatView) -> MemberStatus {
+fn member(node: NodeId, heard: &HeartbeatView, lease: Duration) -> MemberStatus {
     let heard = heard.nodes.get(&node);
     MemberStatus {
         node,
         silent_ms: heard.map(|heard| millis(heard.silent_for)),
+        down: heard.is_none_or(|heard| heard.silent_for >= lease),
         command_level: u16::MAX,
         draining: false,
         leaving: heard.is_some_and(|heard| heard.heartbeat.is_leaving),

@@ -18,7 +18,7 @@ use utoipa::ToSchema;
 use super::evidence::InvoiceEvidence;
 use crate::access::principal::Tenant;
 use crate::catalogue::advertisers::AddressBody;
-use crate::history_error::{configured, in_time, unavailable};
+use crate::history_error::{configured, unavailable, within};
 use crate::problem::{Problem, ProblemKind};
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
@@ -185,7 +185,8 @@ pub async fn list_invoices(
     let after = parameters.get("cursor").map_or("", String::as_str);
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
     // One more tells whether there is another page.
-    let found = in_time(issued_invoices(database, advertiser, after, limit.saturating_add(1))).await;
+    let found =
+        within(state.query_deadline, issued_invoices(database, advertiser, after, limit.saturating_add(1))).await;
     let mut found = found.map_err(unavailable)?;
     let has_more = found.len() > limit;
     found.truncate(limit);
@@ -273,7 +274,7 @@ fn draw(invoice: &Invoice, totals: &Totals) -> io::Result<Vec<u8>> {
 
 async fn look_up(state: &ApiState, tenant: Tenant, number: &str) -> Result<(IssuedInvoice, Invoice, Totals), Problem> {
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
-    let found = in_time(issued_invoice(database, number)).await.map_err(unavailable)?;
+    let found = within(state.query_deadline, issued_invoice(database, number)).await.map_err(unavailable)?;
     let is_shown = |advertiser: &str| text_id("advertiser_id", advertiser).is_ok_and(|id| tenant.sees(id.id));
     let found = found.filter(|(issued, _)| is_shown(&issued.advertiser));
     let (issued, content) = found.ok_or_else(|| unknown(number))?;

@@ -9,7 +9,7 @@ use clicktally_database::billing::{CauseTotals, CurrencyAmounts, amounts_by_curr
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::history_error::{HistoryError, configured, in_time};
+use crate::history_error::{HistoryError, configured, within};
 use crate::problem::{Problem, ProblemKind};
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
@@ -100,7 +100,7 @@ pub async fn show_reconciliation(
         .ok_or_else(|| Problem::invalid("give day as YYYY-MM-DD"))?;
     let unavailable = |error: HistoryError| Problem::new(ProblemKind::HistoryUnavailable, error.to_string());
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
-    let differences = in_time(differences_by_cause(database, day)).await.map_err(unavailable)?;
+    let differences = within(state.query_deadline, differences_by_cause(database, day)).await.map_err(unavailable)?;
     let differences = differences.ok_or_else(|| {
         Problem::new(
             ProblemKind::NotFound,
@@ -108,7 +108,7 @@ pub async fn show_reconciliation(
         )
     })?;
     let differences = differences.into_iter().map(Difference::from).collect();
-    let amounts = in_time(amounts_by_currency(database, day)).await.map_err(unavailable)?;
+    let amounts = within(state.query_deadline, amounts_by_currency(database, day)).await.map_err(unavailable)?;
     let amounts = amounts.into_iter().map(Amounts::from).collect();
     Ok(Json(Reconciliation { day: day.to_string(), differences, amounts }))
 }

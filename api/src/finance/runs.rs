@@ -9,7 +9,7 @@ use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::history_error::{configured, in_time, unavailable};
+use crate::history_error::{configured, unavailable, within};
 use crate::problem::Problem;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
@@ -90,6 +90,6 @@ pub async fn list_billing_runs(
     let limit =
         whole_number(&parameters, "limit", 30, RUNS_MAX).map_err(|error| Problem::invalid(error.to_string()))?;
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
-    let nights = in_time(newest_nights(database, limit)).await.map_err(unavailable)?;
+    let nights = within(state.query_deadline, newest_nights(database, limit)).await.map_err(unavailable)?;
     Ok(Json(BillingRuns { items: nights.into_iter().map(BillingRun::from).collect() }))
 }

@@ -91,7 +91,7 @@ fn click_of(
     incoming.user_agent = incoming.user_agent.or_else(|| agent.map(str::to_owned));
     incoming.ip_address = incoming.ip_address.or(address);
     let rules = state.group_rules.of(&state.groups).unwrap_or(&[]);
-    let arrival = Arrival { now_ms, partitioner: state.partitioner, rules };
+    let arrival = Arrival { now_ms, partitioner: state.partitioner, rules, behind_max_ms: state.age_limits.named_ms };
     let click = check(incoming, SIGNED_LINK, 0, &arrival, &|ad| state.campaign_of_ad(ad))?;
     let mut click = with_checked_price(click, &state.links.keys())?;
     state.enrichment.complete(&mut click);

@@ -27,7 +27,7 @@ use super::minute_range::{MinuteRange, parse_range};
 use super::minute_source::{EpochDay, Plan, plan};
 use super::written_minutes::until_written;
 use crate::access::principal::Tenant;
-use crate::history_error::{HistoryError, configured, counts_unavailable, in_time};
+use crate::history_error::{HistoryError, configured, counts_unavailable, within};
 use crate::problem::Problem;
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
@@ -166,7 +166,7 @@ impl Answer {
             answer = state.heavy_reads.run(read).await?;
         }
         if !plan.batch.is_empty() || plan.needs_stream_history() {
-            in_time(answer.add_history(state, asked, &plan)).await.map_err(counts_unavailable)?;
+            within(state.query_deadline, answer.add_history(state, asked, &plan)).await.map_err(counts_unavailable)?;
         }
         Ok(answer)
     }
@@ -273,7 +273,7 @@ async fn finished_days(
     if EpochDay::of(range.from).end().start_ms() > now_ms {
         return Ok(BTreeSet::new());
     }
-    match in_time(history::batch_days(database, range)).await {
+    match within(state.query_deadline, history::batch_days(database, range)).await {
         Ok(days) => Ok(days),
         Err(_) if !plan(range, views, &BTreeSet::new()).needs_stream_history() => Ok(BTreeSet::new()),
         Err(error) => Err(error),

@@ -23,7 +23,7 @@ use super::minute_range::MinuteRange;
 use super::ranking::{add, add_gone, gone_minutes, held_by_ad, rank};
 use super::written_minutes::until_written;
 use crate::access::principal::Tenant;
-use crate::history_error::{HISTORY_DEADLINE, HistoryError, configured, counts_unavailable, in_time, within};
+use crate::history_error::{HistoryError, configured, counts_unavailable, within};
 use crate::problem::{Problem, ProblemKind};
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
@@ -243,7 +243,8 @@ async fn ranked_from_counts(
                 if by_list.is_empty() { ListedAds::default() } else { listed_ads(database()?, &by_list).await? };
             Ok::<_, HistoryError>((rows, listed, reports::restated_minutes(database()?, &gone).await?))
         };
-        let deadline = if question.is_approximate { LISTS_DEADLINE } else { HISTORY_DEADLINE };
+        let deadline =
+            if question.is_approximate { LISTS_DEADLINE.max(state.query_deadline) } else { state.query_deadline };
         (rows, listed, batch_minutes) = within(deadline, written).await.map_err(counts_unavailable)?;
     }
     let (error_bound, rows_read) = (listed.left_out_clicks, (rows.len() + by_list.len()) as u64);
@@ -264,7 +265,7 @@ async fn ranked_from_counts(
     let mut texts = HashMap::new();
     if !written.is_empty() {
         let named = async { Ok::<_, HistoryError>(texts_of_ads(database()?, &written).await?) };
-        texts = in_time(named).await.map_err(counts_unavailable)?;
+        texts = within(state.query_deadline, named).await.map_err(counts_unavailable)?;
     }
     Ok(Ranking { ads, texts, error_bound, rows_read, batch_minutes, as_of_ms: None })
 }

@@ -23,7 +23,7 @@ use super::question::{Question, ROWS_DEFAULT, ROWS_MAX, Subject};
 use super::table_forms::TableForm;
 use crate::access::principal::Tenant;
 use crate::catalogue::campaign_view::unknown;
-use crate::history_error::{HistoryError, configured, counts_unavailable, in_time, within};
+use crate::history_error::{HistoryError, configured, counts_unavailable, within};
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::aggregated_count::currency_of;
 use crate::queries::filter::written_filter;
@@ -204,8 +204,8 @@ async fn written_rows(
         return Ok(ReportPage::default());
     }
     let database = configured(state.postgres.as_ref())?;
-    in_time(until_written(database, &last_written, held.views())).await?;
-    within(DEADLINE, report_page(database, asked, held)).await
+    within(state.query_deadline, until_written(database, &last_written, held.views())).await?;
+    within(DEADLINE.max(state.query_deadline), report_page(database, asked, held)).await
 }
 
 /// Adds what the replicas hold. A full page of PostgreSQL has all rows up to its last one, so cutting the result to the

@@ -17,7 +17,7 @@ use super::answer::shown_value;
 use super::get_report::DEADLINE;
 use super::question::{ROWS_MAX, begin};
 use crate::access::principal::Tenant;
-use crate::history_error::{configured, counts_unavailable, in_time, within};
+use crate::history_error::{configured, counts_unavailable, within};
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::aggregated_count::currency_of;
 use crate::queries::filter::{FILTERS, filter_of};
@@ -137,7 +137,11 @@ pub async fn list_restatements(
     let campaign = campaign.map_err(Problem::invalid)?;
     campaign.iter().try_for_each(|campaign| state.require_own_id(campaign))?;
     let database = configured(state.postgres.as_ref()).map_err(counts_unavailable)?;
-    let moved = within(DEADLINE, movements(database, filter, campaign.map(|campaign| campaign.id), from..to)).await;
+    let moved = within(
+        DEADLINE.max(state.query_deadline),
+        movements(database, filter, campaign.map(|campaign| campaign.id), from..to),
+    )
+    .await;
     let row = |moved: DayMovement| RestatedDay {
         day: moved.day.to_string(),
         why: moved.cause.into(),
@@ -179,7 +183,8 @@ pub async fn list_revisions(
     let minute = aligned(&parameters, "minute").map_err(|error| Problem::invalid(error.to_string()))?;
     state.require_own_id(&ad)?;
     let database = configured(state.postgres.as_ref()).map_err(counts_unavailable)?;
-    let found = in_time(restatements_of_window(database, filter, (ad.id, minute), ROWS_MAX + 1)).await;
+    let found =
+        within(state.query_deadline, restatements_of_window(database, filter, (ad.id, minute), ROWS_MAX + 1)).await;
     let found = found.map_err(counts_unavailable)?;
     if found.len() > ROWS_MAX as usize {
         let detail = format!("the minute has more than {ROWS_MAX} changes: ask for some of its rows with a filter");

@@ -1,15 +1,17 @@
 //! The table of routes as a service of HTTP.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{DefaultBodyLimit, Request};
-use axum::http::{Method, Uri};
+use axum::http::{Method, Uri, header};
 use axum::middleware::{self, Next};
 use axum::routing::MethodRouter;
 use axum::{Extension, Json, Router};
 use clicktally_capture::limits::BODY_BYTES_MAX;
 use tower_http::compression::predicate::{DefaultPredicate, Predicate, SizeAbove};
 use tower_http::compression::{CompressionLayer, CompressionLevel};
+use tower_http::cors::{AllowOrigin, CorsLayer};
 use utoipa_swagger_ui::{Config, SwaggerUi};
 
 use crate::access::gate::{Door, admit};
@@ -22,6 +24,8 @@ use crate::request::trace_context::follow_trace;
 use crate::routes::{Audit, NodeRole, ROUTES, Route};
 use crate::state::ApiState;
 
+/// The longest that Chromium keeps the answer to a preflight request.
+const PREFLIGHT_KEPT: Duration = Duration::from_secs(2 * 60 * 60);
 /// The most of a path that an error repeats.
 const PATH_CHARS_SHOWN: usize = 200;
 
@@ -70,12 +74,31 @@ fn table(state: &ApiState, operators: Operators) -> Router<Arc<ApiState>> {
 
 fn routes_of(role: NodeRole, state: &ApiState, operators: Operators) -> Router<Arc<ApiState>> {
     let rows = ROUTES.iter().filter(|route| route.role == role);
-    let router = rows.fold(Router::new(), |router, route| router.route(route.path, recorded(route, state, operators)));
+    let router = rows.fold(Router::new(), |router, route| {
+        router.route(route.path, for_browsers(recorded(route, state, operators), route, state))
+    });
     // Decided once at start, so that a request to a node with the role pays nothing for it.
     if role.is_among(state.roles) {
         return router;
     }
     router.route_layer(middleware::from_fn(move |_: Request, _: Next| async move { role_absent(role) }))
+}
+
+/// Lets pages of the listed origins send clicks. A preflight request has no credentials, so this comes before the gate.
+fn for_browsers(handler: MethodRouter<Arc<ApiState>>, route: &Route, state: &ApiState) -> MethodRouter<Arc<ApiState>> {
+    if route.caller != Caller::Source || state.allowed_origins.is_empty() {
+        return handler;
+    }
+    let origins = state.allowed_origins.iter().filter_map(|origin| origin.parse().ok());
+    let cors = CorsLayer::new()
+        .allow_origin(AllowOrigin::list(origins))
+        .allow_methods(route.method.clone())
+        .allow_headers([header::AUTHORIZATION, header::CONTENT_TYPE, header::CONTENT_ENCODING])
+        .expose_headers([header::RETRY_AFTER])
+        // `sendBeacon` always includes credentials.
+        .allow_credentials(true)
+        .max_age(PREFLIGHT_KEPT);
+    handler.options(no_such_method).route_layer(cors)
 }
 
 /// The gate, and before it the trace and the record of requests. Clicks and budget checks pay nothing for it.
@@ -135,5 +158,7 @@ fn shown(uri: &Uri) -> String {
     uri.path().chars().take(PATH_CHARS_SHOWN).collect()
 }
 
+#[cfg(test)]
+mod sender_tests;
 #[cfg(test)]
 pub(crate) mod tests;

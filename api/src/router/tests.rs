@@ -11,6 +11,7 @@ use axum::http::{StatusCode, header};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clicktally_budget::{BudgetAnswer, LastDecision};
+use clicktally_capture::arrival::AgeLimits;
 use clicktally_capture::enrichment::Enrichment;
 use clicktally_ports::{
     AtRisk, BudgetLane, ClickSpool, HaltedPart, HaltedParts, OwnShard, OwnShards, RawClicks, RawCounts,
@@ -67,6 +68,8 @@ impl BudgetLane for Nothing {
     fn check(&self, _: &[CampaignId]) -> Vec<BudgetAnswer> {
         Vec::new()
     }
+
+    fn note_unwritten(&self, _: &[i32], _: Duration) {}
 
     fn log_now_ms(&self) -> Option<LogMillis> {
         Some(LogMillis(0))
@@ -134,7 +137,10 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         halted: Arc::new(Nothing),
         raw_clicks: Arc::new(Nothing),
         postgres: None,
+        query_deadline: Duration::from_secs(2),
         sources,
+        age_limits: AgeLimits { anonymous_ms: 300_000, named_ms: 86_400_000 },
+        allowed_origins: Vec::new(),
         gate: None,
         gate_covers_capture: false,
         insecure_listeners: Vec::new(),

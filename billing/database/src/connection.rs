@@ -2,21 +2,25 @@
 //!
 //! Connections have three roles. The *pool* ([`Database`]) serves short queries and transactions. A *lock session* is
 //! one connection for as long as a duty lasts; it carries the binary COPY of its duty too. A *listener* waits for
-//! notifications.
+//! notifications. A [`Lifeline`] gives all of them a deadline.
 
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_proto::next_move::NextMove;
-use sqlx::Executor;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgPool, PgPoolOptions};
+use sqlx::{Executor, Row};
 
 use crate::error::{DatabaseError, next_move_of};
+use crate::lifeline::Lifeline;
 use crate::password_file::PasswordFile;
 
 /// Connections one node may hold for billing, the window writer and the catalogue writer together.
 const CONNECTIONS_MAX: u32 = 8;
+const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Two clients take turns so often to find a pooler.
+const POOLER_ROUNDS: usize = 3;
 
 /// What a pool of its own may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,6 +34,7 @@ pub struct PoolLimits {
 #[derive(Debug, Clone)]
 pub struct Database {
     pool: PgPool,
+    lifeline: Arc<Lifeline>,
     password_file: Option<Arc<PasswordFile>>,
 }
 
@@ -38,15 +43,15 @@ impl Database {
     ///
     /// # Errors
     /// `Unreachable` while the server is down; `Url` for a URL that is not one; `AccessRefused` for a wrong password or
-    /// database.
-    pub(crate) async fn connect(url: &str) -> Result<Database, DatabaseError> {
-        let (options, password_file) = options_of(url)?;
-        let address = address_of(&options);
-        let pool = pool_of(CONNECTIONS_MAX)
-            .connect_with(options)
-            .await
-            .map_err(|error| refused_or_unreachable(&error, address))?;
-        Ok(Database { pool, password_file })
+    /// database; `TransactionPooler`.
+    pub async fn connect(url: &str) -> Result<Database, DatabaseError> {
+        let limits = PoolLimits { connections_max: CONNECTIONS_MAX, acquire_timeout: ACQUIRE_TIMEOUT };
+        let database = Database::connect_lazy(url, limits)?;
+        match database.shares_sessions().await {
+            Ok(false) => Ok(database),
+            Ok(true) => Err(DatabaseError::TransactionPooler { address: database.address() }),
+            Err(error) => Err(database.refused_or_unreachable(&error)),
+        }
     }
 
     /// Connects at the first query, and leaves the schema as it is.
@@ -56,8 +61,49 @@ impl Database {
     pub fn connect_lazy(url: &str, limits: PoolLimits) -> Result<Database, DatabaseError> {
         assert!(limits.connections_max > 0, "a pool without a connection would answer nothing");
         let (options, password_file) = options_of(url)?;
-        let pool = pool_of(limits.connections_max).acquire_timeout(limits.acquire_timeout).connect_lazy_with(options);
-        Ok(Database { pool, password_file })
+        let address = address_of(&options);
+        let lifeline = Lifeline::start(options);
+        let lifeline = Arc::new(lifeline.map_err(|e| DatabaseError::Unreachable { address, detail: e.to_string() })?);
+        let enrolling = Arc::clone(&lifeline);
+        let pool = PgPoolOptions::new().max_connections(limits.connections_max).acquire_timeout(limits.acquire_timeout);
+        let pool = pool.after_connect(move |connection, _| {
+            let lifeline = Arc::clone(&enrolling);
+            Box::pin(async move { lifeline.enrol(connection).await })
+        });
+        Ok(Database { pool: pool.connect_lazy_with(lifeline.options()), lifeline, password_file })
+    }
+
+    /// Advisory locks, `LISTEN` and temporary tables belong to a session. A pooler in transaction mode moves a client
+    /// between sessions, and lets two clients use one.
+    async fn shares_sessions(&self) -> Result<bool, sqlx::Error> {
+        // Prepares no statement, which such a pooler could lose.
+        async fn backend_of(client: &mut PgConnection) -> Result<i32, sqlx::Error> {
+            client.fetch_one("SELECT pg_backend_pid()").await?.try_get(0)
+        }
+        let (mut one, mut other) = (self.pool().acquire().await?, self.pool().acquire().await?);
+        let mut rounds = Vec::new();
+        for _ in 0..POOLER_ROUNDS {
+            rounds.push((backend_of(&mut one).await?, backend_of(&mut other).await?));
+        }
+        Ok(rounds.iter().any(|round| round.0 == round.1 || *round != rounds[0]))
+    }
+
+    /// Waiting does not correct a wrong password; anything else about a new connection may pass.
+    fn refused_or_unreachable(&self, error: &sqlx::Error) -> DatabaseError {
+        let (address, detail) = (self.address(), self.lifeline.failure().unwrap_or_else(|| error.to_string()));
+        match next_move_of(error) {
+            NextMove::Retry => DatabaseError::Unreachable { address, detail },
+            NextMove::Reject | NextMove::Halt => DatabaseError::AccessRefused { address, detail },
+        }
+    }
+
+    pub(crate) fn lifeline(&self) -> &Lifeline {
+        &self.lifeline
+    }
+
+    /// `table`: with its schema.
+    pub(crate) async fn has_table(&self, table: &str) -> Result<bool, DatabaseError> {
+        Ok(sqlx::query_scalar("SELECT to_regclass($1) IS NOT NULL").bind(table).fetch_one(self.pool()).await?)
     }
 
     /// The host and the port, for messages.
@@ -68,7 +114,8 @@ impl Database {
     pub(crate) fn pool(&self) -> &PgPool {
         if let Some(file) = &self.password_file {
             let renew = |password: &str| {
-                self.pool.set_connect_options((*self.pool.connect_options()).clone().password(password))
+                self.lifeline.set_password(password);
+                self.pool.set_connect_options(self.lifeline.options());
             };
             // While the file is away, the last password counts. If that is wrong by now, the server says so.
             let _ = file.if_changed(renew);
@@ -81,14 +128,6 @@ impl Database {
     pub(crate) async fn detached(&self) -> Result<PgConnection, DatabaseError> {
         Ok(self.pool().acquire().await?.detach())
     }
-}
-
-/// PostgreSQL compiles a query to machine code if it expects it to be long, and does so for each run. That takes
-/// longer than most of our queries.
-fn pool_of(connections_max: u32) -> PgPoolOptions {
-    PgPoolOptions::new()
-        .max_connections(connections_max)
-        .after_connect(|connection, _| Box::pin(async move { connection.execute("SET jit = off").await.map(drop) }))
 }
 
 fn address_of(options: &PgConnectOptions) -> String {
@@ -106,16 +145,8 @@ fn options_of(url: &str) -> Result<(PgConnectOptions, Option<Arc<PasswordFile>>)
     if let Some(file) = &password_file {
         file.if_changed(|password| options = options.clone().password(password))?;
     }
-    Ok((options.application_name("clicktally"), password_file.map(Arc::new)))
-}
-
-/// Waiting does not correct a wrong password; anything else about a new connection may pass.
-fn refused_or_unreachable(error: &sqlx::Error, address: String) -> DatabaseError {
-    let detail = error.to_string();
-    match next_move_of(error) {
-        NextMove::Retry => DatabaseError::Unreachable { address, detail },
-        NextMove::Reject | NextMove::Halt => DatabaseError::AccessRefused { address, detail },
-    }
+    // PgBouncer refuses this parameter, and no float of ours travels as text.
+    Ok((options.application_name("clicktally").extra_float_digits(None), password_file.map(Arc::new)))
 }
 
 #[cfg(test)]

@@ -6,6 +6,9 @@ use clicktally_proto::next_move::{Failure, NextMove};
 use clicktally_proto::text::time::format_time;
 use thiserror::Error;
 
+pub(crate) const OWNER_REMEDY: &str =
+    "name the database's owner in [postgres] url, or give the role a new database (ALTER DATABASE NAME OWNER TO ROLE)";
+
 #[derive(Debug, Error)]
 pub enum DatabaseError {
     /// A refusal by the server, or a broken connection. The next move depends on the SQLSTATE.
@@ -21,6 +24,8 @@ pub enum DatabaseError {
          founders runs this build"
     )]
     Unnamed { owner: ClusterId },
+    #[error("PostgreSQL at {address} is read-only, as a standby is: name the primary in [postgres] url")]
+    ReadOnly { address: String },
     #[error("another cluster has adopted the database meanwhile, or this one has; reading its owner again")]
     OwnerChanged,
     #[error("files of this run were merged and deleted while it ran, so nothing was committed: run the day again")]
@@ -35,12 +40,17 @@ pub enum DatabaseError {
         "PostgreSQL at {address} refuses the connection: {detail}; correct the database URL, or the server's access rules"
     )]
     AccessRefused { address: String, detail: String },
+    #[error(
+        "{address} is a connection pooler in transaction mode, in which locks and LISTEN do not work: set \
+         pool_mode = session in PgBouncer, or name PostgreSQL itself in [postgres] url"
+    )]
+    TransactionPooler { address: String },
+    #[error("the role may not create or change the tables ({0}): {OWNER_REMEDY}")]
+    NoRight(String),
 
     // Halt.
-    #[error(
-        "the schema could not be brought up to date: {0}; restore the migration table, or run the build that wrote it"
-    )]
-    Migration(String),
+    #[error("the schema could not be brought up to date: {detail}; {remedy}")]
+    Migration { detail: String, remedy: &'static str },
     #[error("the manifest rejected {file}: {detail}; two archivers wrote at once, or rows were removed")]
     ManifestRefused { file: String, detail: String },
     #[error(
@@ -79,8 +89,13 @@ impl From<sqlx::Error> for DatabaseError {
 }
 
 /// The server's own words. The driver would add a line number of the server's source code.
-fn reason_of(error: &sqlx::Error) -> String {
-    error.as_database_error().map_or_else(|| error.to_string(), |refusal| refusal.message().to_owned())
+pub(crate) fn reason_of(error: &sqlx::Error) -> String {
+    match error {
+        sqlx::Error::Database(refusal) => refusal.message().to_owned(),
+        // It tells of the relay in this process, and not of the server.
+        sqlx::Error::Io(_) => "the server cannot be reached, or the connection was lost".to_owned(),
+        _ => error.to_string(),
+    }
 }
 
 impl Failure for DatabaseError {
@@ -94,13 +109,16 @@ impl DatabaseError {
         match self {
             DatabaseError::Sql(error) => next_move_of(error),
             DatabaseError::Unreachable { .. }
+            | DatabaseError::ReadOnly { .. }
             | DatabaseError::Unnamed { .. }
             | DatabaseError::OwnerChanged
             | DatabaseError::FilesDeleted => NextMove::Retry,
-            DatabaseError::Expired { .. } | DatabaseError::Url(_) | DatabaseError::AccessRefused { .. } => {
-                NextMove::Reject
-            }
-            DatabaseError::Migration(_)
+            DatabaseError::Expired { .. }
+            | DatabaseError::Url(_)
+            | DatabaseError::AccessRefused { .. }
+            | DatabaseError::TransactionPooler { .. }
+            | DatabaseError::NoRight(_) => NextMove::Reject,
+            DatabaseError::Migration { .. }
             | DatabaseError::ManifestRefused { .. }
             | DatabaseError::OutOfRange(_)
             | DatabaseError::Damaged { .. }

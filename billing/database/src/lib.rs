@@ -16,6 +16,8 @@ pub mod billing;
 pub mod catalog;
 pub mod reports;
 
+mod examination;
+mod lifeline;
 mod password_file;
 pub mod pieces;
 

@@ -1,5 +1,7 @@
 //! PostgreSQL's advisory locks: every number we use, and the session that holds one.
 //!
+//! A holder that stops its heartbeat loses its locks within 30 s (`lifeline.rs`).
+//!
 //! A lock is convenience, not safety. A worker that lost its lock unnoticed is stopped by the guards of the tables
 //! themselves: revisions, contiguous offsets, append-only rows.
 //!
@@ -9,6 +11,7 @@
 use std::time::Duration;
 
 use sqlx::{Connection, PgConnection};
+use tokio::sync::watch;
 
 use crate::connection::Database;
 use crate::error::DatabaseError;
@@ -38,6 +41,8 @@ pub enum AdvisoryLock {
     Alerts = 0x616c_7274,
     /// Rolls up final minutes, or replaces them: "roll" in ASCII.
     RollUps = 0x726f_6c6c,
+    /// Gives the archive its id: "arid" in ASCII.
+    ArchiveIdentity = 0x6172_6964,
     /// Brings the schema up to date: "migr" in ASCII.
     Migrations = 0x6d69_6772,
 }
@@ -47,11 +52,18 @@ pub enum AdvisoryLock {
 pub struct LockSession {
     lock: AdvisoryLock,
     connection: PgConnection,
+    epoch: watch::Receiver<u64>,
 }
 
 impl LockSession {
     pub fn lock(&self) -> AdvisoryLock {
         self.lock
+    }
+
+    /// Ends when this process has given up its connections, and with them the lock.
+    pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut epoch = self.epoch.clone();
+        async move { drop(epoch.changed().await) }
     }
 
     /// False once the session is gone, and with it the lock.
@@ -89,7 +101,7 @@ impl Database {
         }
         let mut connection = self.detached().await?;
         if is_true("SELECT pg_try_advisory_lock($1)", &mut connection, lock).await? {
-            return Ok(Some(LockSession { lock, connection }));
+            return Ok(Some(LockSession { lock, connection, epoch: self.lifeline().epoch() }));
         }
         connection.close().await?;
         Ok(None)
@@ -109,7 +121,7 @@ impl Database {
         while !is_true("SELECT pg_try_advisory_lock($1)", &mut connection, lock).await? {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
-        Ok(LockSession { lock, connection })
+        Ok(LockSession { lock, connection, epoch: self.lifeline().epoch() })
     }
 }
 

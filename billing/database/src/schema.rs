@@ -4,8 +4,13 @@ use clicktally_proto::next_move::NextMove;
 use sqlx::migrate::MigrateError;
 
 use crate::connection::Database;
-use crate::error::{DatabaseError, next_move_of};
+use crate::error::{DatabaseError, next_move_of, reason_of};
 use crate::locks::AdvisoryLock;
+
+/// SQLSTATEs.
+const INSUFFICIENT_PRIVILEGE: &str = "42501";
+const NO_SCHEMA_TO_CREATE_IN: &str = "3F000";
+const READ_ONLY_TRANSACTION: &str = "25006";
 
 static MIGRATIONS: sqlx::migrate::Migrator = sqlx::migrate!("./migrations");
 
@@ -15,7 +20,7 @@ impl Database {
     ///
     /// # Errors
     /// `Unreachable` while the server is down; `Url` for a URL that is not one; `AccessRefused` for a wrong password or
-    /// database; `Migration` if another program or a newer build wrote the schema.
+    /// database; `NoRight`; `ReadOnly`; `Migration` if another program or a newer build wrote the schema.
     pub async fn connect_and_migrate(url: &str) -> Result<Database, DatabaseError> {
         let database = Database::connect(url).await?;
         // sqlx has a lock of its own and waits for it inside PostgreSQL. Under our lock it is free, unless an earlier
@@ -23,13 +28,37 @@ impl Database {
         let session = database.lock(AdvisoryLock::Migrations).await?;
         let migrated = MIGRATIONS.run(database.pool()).await;
         drop(session);
-        match migrated {
-            Ok(()) => Ok(database),
-            Err(MigrateError::Execute(error)) if next_move_of(&error) == NextMove::Retry => {
-                Err(DatabaseError::Unreachable { address: database.address(), detail: error.to_string() })
-            }
-            Err(e) => Err(DatabaseError::Migration(e.to_string())),
+        migrated.map_err(|error| database.explain(error))?;
+        Ok(database)
+    }
+
+    /// Says so if a newer build has migrated the schema.
+    pub(crate) async fn newer_schema(&self) -> Result<Option<String>, DatabaseError> {
+        if !self.has_table("_sqlx_migrations").await? {
+            return Ok(None);
         }
+        let newest = sqlx::query_scalar::<_, Option<i64>>("SELECT max(version) FROM _sqlx_migrations");
+        let unknown = newest.fetch_one(self.pool()).await?.filter(|version| !MIGRATIONS.version_exists(*version));
+        Ok(unknown.map(|version| self.explain(MigrateError::VersionMissing(version)).to_string()))
+    }
+
+    fn explain(&self, error: MigrateError) -> DatabaseError {
+        let remedy = match &error {
+            MigrateError::Execute(cause) | MigrateError::ExecuteMigration(cause, _) => {
+                let (address, detail) = (self.address(), reason_of(cause));
+                match cause.as_database_error().and_then(|refusal| refusal.code()).as_deref() {
+                    Some(INSUFFICIENT_PRIVILEGE | NO_SCHEMA_TO_CREATE_IN) => return DatabaseError::NoRight(detail),
+                    Some(READ_ONLY_TRANSACTION) => return DatabaseError::ReadOnly { address },
+                    _ if next_move_of(cause) == NextMove::Retry => {
+                        return DatabaseError::Unreachable { address, detail };
+                    }
+                    _ => "give clicktally a database of its own, and undo changes made by hand",
+                }
+            }
+            MigrateError::VersionMissing(_) => "a newer build or another program wrote it, so run that build",
+            _ => "restore the migration table, or run the build that wrote it",
+        };
+        DatabaseError::Migration { detail: error.to_string(), remedy }
     }
 }
 
@@ -84,6 +113,7 @@ mod tests {
             (38, "17700900b2761923"),
             (39, "c6e199279f70f13a"),
             (40, "55dd615fd32d8521"),
+            (41, "1410a387e6e0aa11"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

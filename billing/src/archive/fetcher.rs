@@ -129,7 +129,8 @@ fn read_some(shard: ShardId, reader: &mut dyn ShardReader) -> Result<Option<Read
 /// Asks the broker for the first offset that the shard's partition still has. Blocks.
 pub(super) fn start_offset(log: &KafkaConnection, topic: &str, shard: ShardId) -> Result<u64, BillingError> {
     let consumer = log.metadata_reader().map_err(log_error)?;
-    let (start, _) = consumer.fetch_watermarks(topic, shard.partition(), BROKER_TIMEOUT).map_err(log_error)?;
+    let (start, _) =
+        consumer.fetch_watermarks(&log.topic(topic), shard.partition(), BROKER_TIMEOUT).map_err(log_error)?;
     u64::try_from(start).map_err(|_| BillingError::Overflow("log offset"))
 }
 
@@ -142,7 +143,8 @@ pub(super) fn end_offsets(
     let consumer = log.metadata_reader().map_err(log_error)?;
     shards
         .map(|shard| {
-            let (_, end) = consumer.fetch_watermarks(topic, shard.partition(), BROKER_TIMEOUT).map_err(log_error)?;
+            let (_, end) =
+                consumer.fetch_watermarks(&log.topic(topic), shard.partition(), BROKER_TIMEOUT).map_err(log_error)?;
             Ok((shard, u64::try_from(end).map_err(|_| BillingError::Overflow("log offset"))?))
         })
         .collect()

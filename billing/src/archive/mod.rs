@@ -14,6 +14,7 @@ mod buffer;
 mod compaction;
 mod fetcher;
 mod gap;
+mod identity;
 mod importer;
 mod offsets;
 mod options;

@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use clicktally_database::billing::ManifestFile;
+use clicktally_database::billing::archive_identity::ArchiveIdentity;
 use futures::{StreamExt, TryStreamExt};
 use object_store::aws::AmazonS3Builder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as ObjectPath;
-use object_store::{ObjectStore, ObjectStoreExt, PutPayload};
+use object_store::{ObjectStore, ObjectStoreExt};
 use ring::digest;
 
 use crate::error::BillingError;
@@ -28,6 +29,12 @@ pub(crate) fn require_hash(file: &ManifestFile, found: String) -> Result<(), Bil
     Err(BillingError::FileChanged { file: file.file.clone(), expected: file.sha256.clone(), found })
 }
 
+/// In the root of the archive.
+pub(super) const ID_FILE: &str = "archive-id";
+/// A larger file goes to a bucket in parts of this size. Each request has a deadline and retries of its own.
+const PART_BYTES: usize = 8 << 20;
+const PARTS_AT_ONCE: usize = 4;
+
 /// Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct ArchiveStore {
@@ -37,18 +44,22 @@ pub struct ArchiveStore {
     prefix: ObjectPath,
     /// For a folder: where it is, because `object_store` does not sync what it writes.
     folder: Option<PathBuf>,
+    /// As configured, for messages.
+    location: Arc<str>,
+    /// What PostgreSQL knows the archive by. `None`: it is not compared.
+    identity: Option<Arc<ArchiveIdentity>>,
 }
 
 impl ArchiveStore {
-    /// A folder (created if absent), or `s3://bucket/prefix` with the usual `AWS_…` environment.
+    /// A folder (created if absent), or `s3://bucket/prefix` with the usual `AWS_…` environment. Compares nothing: see
+    /// [`ArchiveStore::open_own`].
     ///
     /// # Errors
     /// `StoreLocation`, naming what is wrong with it.
     pub fn open(location: &str) -> Result<ArchiveStore, BillingError> {
         let refused = |detail: String| BillingError::StoreLocation { url: location.to_owned(), detail };
         let Some(rest) = location.strip_prefix("s3://") else {
-            let folder = location.strip_prefix("file://").unwrap_or(location);
-            return Self::open_folder(Path::new(folder)).map_err(refused);
+            return Self::open_folder(folder_at(location)).map_err(refused);
         };
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         if bucket.is_empty() {
@@ -56,24 +67,89 @@ impl ArchiveStore {
         }
         let bucket =
             AmazonS3Builder::from_env().with_bucket_name(bucket).build().map_err(|e| refused(e.to_string()))?;
-        Ok(ArchiveStore { objects: Arc::new(bucket), prefix: prefix.into(), folder: None })
+        Ok(ArchiveStore {
+            objects: Arc::new(bucket),
+            prefix: prefix.into(),
+            folder: None,
+            location: location.into(),
+            identity: None,
+        })
     }
 
     fn open_folder(folder: &Path) -> Result<ArchiveStore, String> {
         std::fs::create_dir_all(folder).map_err(|e| e.to_string())?;
         let folder = folder.canonicalize().map_err(|e| e.to_string())?;
         let objects = LocalFileSystem::new_with_prefix(&folder).map_err(|e| e.to_string())?;
-        Ok(ArchiveStore { objects: Arc::new(objects), prefix: ObjectPath::default(), folder: Some(folder) })
+        let (prefix, location) = (ObjectPath::default(), folder.display().to_string().into());
+        Ok(ArchiveStore { objects: Arc::new(objects), prefix, folder: Some(folder), location, identity: None })
+    }
+
+    pub(super) fn is_absent_folder(location: &str) -> bool {
+        !location.starts_with("s3://") && !folder_at(location).exists()
+    }
+
+    pub(super) fn location(&self) -> &str {
+        &self.location
+    }
+
+    pub(super) fn with_identity(self, identity: ArchiveIdentity) -> ArchiveStore {
+        ArchiveStore { identity: Some(Arc::new(identity)), ..self }
+    }
+
+    /// The id that this location holds now.
+    pub(super) async fn found_id(&self) -> Result<Option<String>, BillingError> {
+        match self.read(ID_FILE).await {
+            Ok(text) => Ok(Some(String::from_utf8_lossy(&text).trim().to_owned()).filter(|id| !id.is_empty())),
+            Err(BillingError::Store(object_store::Error::NotFound { .. })) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(super) async fn require_identity(&self) -> Result<(), BillingError> {
+        let Some(ArchiveIdentity { id, location }) = self.identity.as_deref() else { return Ok(()) };
+        let found = match self.found_id().await? {
+            Some(found) if found == *id => return Ok(()),
+            Some(found) => format!("its file {ID_FILE} holds {}", found.escape_debug()),
+            None => format!("it has no file {ID_FILE}"),
+        };
+        Err(self.other_archive(format!("{found}, and PostgreSQL describes the archive {id}, first seen at {location}")))
+    }
+
+    pub(super) fn other_archive(&self, detail: String) -> BillingError {
+        BillingError::OtherArchive { location: self.location.to_string(), detail }
+    }
+
+    pub(super) async fn has(&self, name: &str) -> Result<bool, BillingError> {
+        match self.objects.head(&self.path(name)).await {
+            Err(object_store::Error::NotFound { .. }) => Ok(false),
+            found => Ok(found.map(|_| true)?),
+        }
+    }
+
+    async fn upload(&self, path: &ObjectPath, content: Bytes) -> object_store::Result<()> {
+        if content.len() <= PART_BYTES {
+            return self.objects.put(path, content.into()).await.map(drop);
+        }
+        let mut upload = self.objects.put_multipart(path).await?;
+        let parts: Vec<_> =
+            content.chunks(PART_BYTES).map(|part| upload.put_part(content.slice_ref(part).into())).collect();
+        let mut sent = futures::stream::iter(parts).buffer_unordered(PARTS_AT_ONCE).try_collect::<()>().await;
+        if sent.is_ok() {
+            sent = upload.complete().await.map(drop);
+        }
+        if sent.is_err() {
+            // A lifecycle rule of the bucket removes the parts if this fails too.
+            let _ = upload.abort().await;
+        }
+        sent
     }
 
     /// Writes a file whole and durably, replacing one of the same name.
     ///
     /// Callers name files by what they hold, and hold the lock of their writer: what is replaced can only be an orphan.
-    pub(crate) async fn put(&self, name: &str, content: Vec<u8>) -> Result<(), BillingError> {
-        let Some(folder) = &self.folder else {
-            self.objects.put(&self.path(name), PutPayload::from(content)).await?;
-            return Ok(());
-        };
+    pub async fn put(&self, name: &str, content: Vec<u8>) -> Result<(), BillingError> {
+        self.require_identity().await?;
+        let Some(folder) = &self.folder else { return Ok(self.upload(&self.path(name), content.into()).await?) };
         let path = folder.join(name);
         let root = folder.clone();
         tokio::task::spawn_blocking(move || write_synced(&root, &path, &content))
@@ -112,7 +188,7 @@ impl ArchiveStore {
     }
 
     /// A whole file, as it is stored now.
-    pub(crate) async fn read(&self, name: &str) -> Result<Bytes, BillingError> {
+    pub async fn read(&self, name: &str) -> Result<Bytes, BillingError> {
         Ok(self.objects.get(&self.path(name)).await?.bytes().await?)
     }
 
@@ -124,6 +200,10 @@ impl ArchiveStore {
     pub(crate) fn objects(&self) -> Arc<dyn ObjectStore> {
         self.objects.clone()
     }
+}
+
+fn folder_at(location: &str) -> &Path {
+    Path::new(location.strip_prefix("file://").unwrap_or(location))
 }
 
 /// 1. Content under a temporary name, synced; 2. renamed; 3. every folder above it synced, up to the root: after a

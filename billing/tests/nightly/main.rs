@@ -6,6 +6,7 @@
 mod advertiser_claims;
 mod amounts_claims;
 mod archive_claims;
+mod archive_identity_claims;
 mod audit_claims;
 mod billing_claims;
 mod bounds_claims;
@@ -68,6 +69,8 @@ const CLAIMS: &[Claim] = claims![
     archive_claims::a_second_archiver_stands_by_and_the_manifest_takes_nothing_out_of_order,
     archive_claims::transactions_of_other_producers_leave_no_gap_and_aborted_clicks_are_not_archived,
     archive_claims::waiting_for_the_archive_does_not_wait_for_its_age,
+    archive_identity_claims::of_two_new_folders_one_becomes_the_archive,
+    archive_identity_claims::an_archive_without_an_id_is_known_by_its_files_and_may_be_moved,
     gap_claims::offsets_that_an_operator_gave_up_are_passed_and_named,
     generation_claims::a_topic_that_was_made_again_is_archived_beside_the_former_one,
     archive_claims::a_file_that_is_not_as_it_was_written_is_named,

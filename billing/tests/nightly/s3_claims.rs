@@ -47,8 +47,14 @@ pub(crate) fn use_bucket_as_child(runtime: &tokio::runtime::Runtime) -> bool {
     let Ok(task) = std::env::var(CHILD) else { return false };
     let [brokers, topic, url] = task.split(' ').map(str::to_owned).collect::<Vec<_>>().try_into().unwrap();
     runtime.block_on(async {
-        let store = ArchiveStore::open("s3://clicks/our archive").unwrap();
-        let world = World { store, ..World::open(brokers, topic, url).await };
+        let world = World::open(brokers, topic, url).await;
+        let store = ArchiveStore::open_own("s3://clicks/our archive", &world.database).await.unwrap();
+        assert!(ArchiveStore::examine("s3://clicks/another", Some(&world.database)).await.is_err());
+        ArchiveStore::examine("s3://clicks/our archive", Some(&world.database)).await.unwrap();
+        let in_three_parts: Vec<u8> = (0..5_000_000_u32).flat_map(u32::to_le_bytes).collect();
+        store.put("large", in_three_parts.clone()).await.unwrap();
+        assert!(store.read("large").await.unwrap() == in_three_parts);
+        let world = World { store, ..world };
         set_catalogue(&world).await;
         // The second load has copies of the first one.
         for _ in 0..2 {

@@ -242,6 +242,18 @@ fault_kinds! {
         does "Crashes nodes at each step of publishing windows, writing them, archiving and saving a snapshot, in turn."
         shows "Nodes exit in the middle of a write. After each start, that work resumes from its recorded position."
         asks "Is a row in PostgreSQL or in the archive twice, and where would you see it?"
+    LockHolderFrozen "lock-holder-frozen" OneNode "lock-holder-frozen.md"
+        does "Freezes the node that holds the archiver's lock, until another node holds it."
+        shows "clicktally_archive_lag_offsets grows for up to 30 seconds. Then another node logs that it acquired the lock."
+        asks "Which node archives now, and what does the frozen one log when it wakes up?"
+    PostgresSilent "postgres-silent" Postgres "postgres-silent.md"
+        does "Silences the open connections to PostgreSQL without closing them, as a failover can."
+        shows "Every node logs that it lost the heartbeat of PostgreSQL. Reports and the archive resume within 30 seconds."
+        asks "Did any node need a restart?"
+    ReplicationStalled "replication-stalled" Kafka "replication-stalled.md"
+        does "Gives the raw log a second in-sync replica, and freezes its broker."
+        shows "Clicks are not acknowledged, and clicktally_unwritten_clicks_age_seconds grows. The watermark stalls."
+        asks "Why do budgets count these clicks as at risk?"
 }
 
 impl FaultKind {

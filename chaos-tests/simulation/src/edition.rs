@@ -75,8 +75,10 @@ impl Edition {
     pub const JUDGED_COPIES: Edition = Edition(24);
     /// Tier 0: checkpoints are compact. Tiers 0 and 1: there is a fifth command level.
     pub const COMPACT_CELLS: Edition = Edition(25);
+    /// Tier 0: the replication of a partition stalls, and clicks wait in a spool.
+    pub const UNSEEN_CLICKS: Edition = Edition(26);
     /// What fresh seeds are run with.
-    pub const NEWEST: Edition = Edition::COMPACT_CELLS;
+    pub const NEWEST: Edition = Edition::UNSEEN_CLICKS;
 
     /// `None` for an edition that this build does not know.
     pub fn of(number: u16) -> Option<Edition> {

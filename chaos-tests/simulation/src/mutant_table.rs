@@ -110,6 +110,8 @@ mutants! {
         SkipKeepsEpoch = "skip-keeps-epoch": "a skip leaves the shard's epoch, so that its halted owner never begins anew",
         AdoptKeepsOffsets = "adopt-keeps-offsets": "a group that adopts a topic stays at its offsets in the former one",
         AdoptRepeats = "adopt-repeats": "a repeated request to adopt a topic sends the shards to its beginning again",
+        HighWatermarkProves = "high-watermark-proves": "a shard that has read up to the high watermark is taken for complete (this happened once)",
+        UnwrittenIgnored = "unwritten-ignored": "budgets ignore clicks that wait in a spool (this happened once)",
         QuietCampaignRisksNothing = "quiet-campaign-risks-nothing": "a campaign that has spent nothing lately is taken to risk nothing",
         TextsUnsent = "texts-unsent": "a shard counts under the id of a text that its group does not have",
         TextsForgottenEarly = "texts-forgotten-early": "texts of ids are forgotten while windows of their span are held",

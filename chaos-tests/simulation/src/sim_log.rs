@@ -67,6 +67,8 @@ struct Partition {
     truncated_from: Option<u64>,
     damages: Vec<Damage>,
     is_unavailable: bool,
+    /// The high watermark, while a follower lags. No reader gets what is behind it.
+    replicated_to: Option<u64>,
 }
 
 /// Offsets that are damaged on the broker's disk, or will be once they are written.
@@ -235,12 +237,29 @@ impl SimLog {
         let next_damage =
             partition.damages.iter().map(|damage| damage.offsets.start).filter(|start| *start > from).min();
         let readable_to = next_damage.map_or(end, |start| start.min(end));
+        let readable_to = partition.replicated_to.map_or(readable_to, |stalled| stalled.max(from).min(readable_to));
         let [first, readable_to] = [from, readable_to].map(|offset| usize::try_from(offset).unwrap_or(usize::MAX));
         let last = first.saturating_add(records_max).min(readable_to);
         Ok(&partition.records[first..last])
     }
 
     pub fn end_offset(&self, shard: ShardId) -> Result<u64, LogError> {
+        let written = self.written_end(shard)?;
+        Ok(self.raw[usize::from(shard.0)].replicated_to.map_or(written, |stalled| stalled.min(written)))
+    }
+
+    /// A follower of the partition stops fetching.
+    pub fn stall_replication(&mut self, shard: ShardId) {
+        let partition = &mut self.raw[usize::from(shard.0)];
+        partition.replicated_to = Some(partition.records.len() as u64);
+    }
+
+    /// All followers catch up. Returns whether one had lagged.
+    pub fn resume_replication(&mut self) -> bool {
+        self.raw.iter_mut().filter_map(|partition| partition.replicated_to.take()).count() > 0
+    }
+
+    pub fn written_end(&self, shard: ShardId) -> Result<u64, LogError> {
         let partition = &self.raw[usize::from(shard.0)];
         if partition.is_unavailable {
             return Err(LogError::Unavailable("the partition has no leader".into()));

@@ -8,6 +8,7 @@ use std::time::Duration;
 use clicktally_embedded::Postgres;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 
 use crate::service_proxy::ServiceProxy;
 
@@ -31,6 +32,8 @@ struct Faults {
     loses_commits: AtomicBool,
     /// While commits are lost.
     commits: AtomicU64,
+    /// Counts up: an odd number silences the open connections, and the next one closes them.
+    silence: watch::Sender<u64>,
 }
 
 impl DatabaseLink {
@@ -56,6 +59,15 @@ impl DatabaseLink {
         self.faults.loses_commits.store(are_lost, Ordering::Relaxed);
     }
 
+    /// The connections that are open now carry nothing more, and stay open at both ends. New ones work.
+    pub fn silence_open_connections(&self) {
+        self.faults.silence.send_modify(|step| *step = (*step + 1) | 1);
+    }
+
+    pub fn close_silent_connections(&self) {
+        self.faults.silence.send_modify(|step| *step += *step % 2);
+    }
+
     pub fn lost_commits(&self) -> u64 {
         self.faults.commits.load(Ordering::Relaxed).div_ceil(LOST_EVERY)
     }
@@ -74,10 +86,16 @@ async fn relay(mut node: TcpStream, mut postgres: TcpStream, faults: Arc<Faults>
         }
         Ok(())
     };
+    let mut silence = faults.silence.subscribe();
+    let opened_at = *silence.borrow();
+    let silenced = async { drop(silence.wait_for(|step| *step > opened_at && step % 2 == 1).await) };
     tokio::select! {
-        ended = tokio::io::copy(&mut from_node, &mut to_postgres) => ended.map(drop),
-        ended = answers => ended,
+        ended = tokio::io::copy(&mut from_node, &mut to_postgres) => return ended.map(drop),
+        ended = answers => return ended,
+        () = silenced => {}
     }
+    let _ = silence.wait_for(|step| step % 2 == 0).await;
+    Ok(())
 }
 
 impl Faults {

@@ -68,6 +68,11 @@ pub fn stops_all_counting(kind: FaultKind) -> bool {
     kind.target() == FaultTarget::AllNodes || lane(kind) == Lane::Log
 }
 
+/// The lock of a frozen holder cannot move while PostgreSQL has a fault too.
+fn is_alone(kind: FaultKind) -> bool {
+    stops_all_counting(kind) || kind == FaultKind::LockHolderFrozen
+}
+
 /// How long a fault lasts.
 fn lasts_ms(kind: FaultKind) -> RangeInclusive<u64> {
     use FaultKind::*;
@@ -76,6 +81,9 @@ fn lasts_ms(kind: FaultKind) -> RangeInclusive<u64> {
         Restart | Upgrade | RestartAll | CrashWriters | PoisonRecords => 500..=1_000,
         ShortPause => 100..=900,
         LongPause => 30_000..=60_000,
+        // They begin with a wait for the next holder of a lock.
+        LockHolderFrozen | PostgresSilent => 1_000..=3_000,
+        ReplicationStalled => 12_000..=20_000,
         BrokerDown | ForeignProducer | MembershipChurn | FatalProducer => 1_000..=5_000,
         LeaderMoved | LogTruncated | TopicRecreated | TopicSettings => 1_000..=5_000,
         NodeReplaced | ClockDrift | ClocksAhead | PostgresSlow | UnknownCommit | PostgresOlderCopy => 4_000..=8_000,
@@ -99,7 +107,7 @@ pub fn plan(suite: &Suite, seed: u64, length_ms: u64) -> Vec<PlannedFault> {
         for kind in round {
             let lane_free = free_from.get(&lane(kind)).copied().unwrap_or(0);
             let all_free = free_from.values().copied().max().unwrap_or(0);
-            let earliest = if stops_all_counting(kind) { all_free } else { lane_free.max(alone_until) };
+            let earliest = if is_alone(kind) { all_free } else { lane_free.max(alone_until) };
             begin_ms = earliest.max(begin_ms + random.random_range(STEP_MS));
             let end_ms = begin_ms + random.random_range(lasts_ms(kind));
             let is_owed = planned.len() < suite.faults.len() && length_ms >= suite.length_s * 1_000;
@@ -109,7 +117,7 @@ pub fn plan(suite: &Suite, seed: u64, length_ms: u64) -> Vec<PlannedFault> {
             let target = if random.random_bool(0.5) { NodeChoice::Leader } else { NodeChoice::Follower };
             planned.push(PlannedFault { kind, begin_ms, end_ms, target, draw: random.random() });
             free_from.insert(lane(kind), end_ms + REST_MS);
-            if stops_all_counting(kind) {
+            if is_alone(kind) {
                 alone_until = end_ms + REST_MS;
             }
         }

@@ -29,6 +29,8 @@ pub struct KafkaOptions {
     pub is_short_lived: bool,
     /// Another port, for clients that encrypt and log in.
     pub secure: Option<SecureListener>,
+    /// Further lines of `server.properties`. They override the others.
+    pub properties: String,
 }
 
 /// A port of a broker with TLS and SASL. Users of SCRAM are made by Kafka's own `ConfigCommand`.
@@ -62,12 +64,26 @@ listener.name.secure.scram-sha-512.sasl.jaas.config={module}.scram.ScramLoginMod
 impl KafkaOptions {
     /// Options for a test: small heap, fast start, any free port.
     pub fn for_tests(data_dir: impl Into<PathBuf>) -> KafkaOptions {
-        KafkaOptions { data_dir: data_dir.into(), port: None, heap_mb: 256, is_short_lived: true, secure: None }
+        KafkaOptions {
+            data_dir: data_dir.into(),
+            port: None,
+            heap_mb: 256,
+            is_short_lived: true,
+            secure: None,
+            properties: String::new(),
+        }
     }
 
     /// Options for a broker that carries load for a while.
     pub fn serving(data_dir: impl Into<PathBuf>) -> KafkaOptions {
-        KafkaOptions { data_dir: data_dir.into(), port: None, heap_mb: 512, is_short_lived: false, secure: None }
+        KafkaOptions {
+            data_dir: data_dir.into(),
+            port: None,
+            heap_mb: 512,
+            is_short_lived: false,
+            secure: None,
+            properties: String::new(),
+        }
     }
 }
 
@@ -247,7 +263,7 @@ impl Kafka {
         let log = log.display();
         let secure = self.options.secure.as_ref();
         let more_listeners = secure.map(|secure| format!(",SECURE://127.0.0.1:{}", secure.port)).unwrap_or_default();
-        let more = secure.map(SecureListener::properties).unwrap_or_default();
+        let more = secure.map(SecureListener::properties).unwrap_or_default() + &self.options.properties;
         let text = format!(
             "\
 # Written at every start.

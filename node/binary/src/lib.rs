@@ -1,17 +1,17 @@
 //! The command line of the `clicktally` binary.
 
 pub mod cli;
+mod log_output;
 pub mod tools;
 
-use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Parser;
 use clicktally_agent::terminal::Output;
-use tracing_subscriber::EnvFilter;
 
 use crate::cli::Verb;
+use crate::log_output::LogFormat;
 
 /// Ad clicks, counted twice: exactly once for dashboards and budgets, and again from the raw log for invoices.
 #[derive(Debug, Parser)]
@@ -20,6 +20,9 @@ pub struct Cli {
     /// How results are printed.
     #[arg(long, global = true, value_enum, default_value_t = Output::Table)]
     output: Output,
+    /// How the log output on standard error is written.
+    #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text, env = "CLICKTALLY_LOG_FORMAT")]
+    log_format: LogFormat,
     #[command(subcommand)]
     verb: Verb,
 }
@@ -27,11 +30,12 @@ pub struct Cli {
 /// Runs the program: this is a binary's whole `main`.
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
-    start_tracing(&cli.verb);
+    let format = cli.log_format;
+    log_output::start(format, default_filter(&cli.verb));
     match run(cli) {
         Ok(code) => code,
         Err(error) => {
-            complain(&error);
+            complain(&error, format);
             ExitCode::FAILURE
         }
     }
@@ -45,27 +49,23 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     done
 }
 
-fn start_tracing(verb: &Verb) {
-    // A chaos run reports what it breaks. What its clients log of that would hide the report.
-    let default = match verb {
+fn default_filter(verb: &Verb) -> &'static str {
+    match verb {
+        // What their clients log would hide their reports.
         #[cfg(feature = "chaos")]
         Verb::Chaos(_) => "off",
+        Verb::Doctor { .. } => "off",
         _ => "info,openraft=warn,sqlx=warn",
-    };
-    let filter = EnvFilter::try_from_env("CLICKTALLY_LOG").unwrap_or_else(|_| EnvFilter::new(default));
-    // `up` waits for the line that says that a node is ready, whatever else is logged.
-    let filter = match "clicktally_program::cli=info".parse() {
-        Ok(always) => filter.add_directive(always),
-        Err(_) => filter,
-    };
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
-    // In a file, the codes of colours would hide `shard=3` from a search. At a terminal, NO_COLOR decides.
-    if std::io::stderr().is_terminal() { log.init() } else { log.with_ansi(false).init() }
+    }
 }
 
 #[allow(clippy::print_stderr)] // The command line talks to a person.
-fn complain(error: &anyhow::Error) {
-    eprintln!("clicktally: {}", with_causes(error));
+fn complain(error: &anyhow::Error, format: LogFormat) {
+    match format {
+        LogFormat::Text => eprintln!("clicktally: {}", with_causes(error)),
+        // No filter hides this target.
+        LogFormat::Json => tracing::error!(target: "clicktally_program::cli", "{}", with_causes(error)),
+    }
 }
 
 /// Many errors quote their cause, so that a log line is complete. Such a cause is not said again.

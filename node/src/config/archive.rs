@@ -13,7 +13,8 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 section! {
     #[derive(Debug)]
     ["archive"] pub struct ArchiveSection {
-        /// A folder, or `s3://bucket/prefix`; empty: `archive` below the node's data folder.
+        /// A folder, or `s3://bucket/prefix`; the same archive on every node. Empty: `archive` below the node's data
+        /// folder, which suits a single node.
         pub location: String = String::new(), in ARCHIVE_LOCATION;
         /// A file is written once it has this many rows.
         pub flush_rows: usize = 1_000_000, in 1..=FLUSH_ROWS_MAX;

@@ -1,13 +1,13 @@
 //! Which values a key may have. The check, its error and `docs/configuration.md` all come from here.
 
 use std::fmt::Display;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use clicktally_billing::nights::Schedule;
 use clicktally_capture::source_name::is_source_name;
-use url::Url;
+use url::{Host, Url};
 
 use super::error::{ConfigError, invalid};
 
@@ -133,6 +133,19 @@ pub(super) const OPTIONAL_ADDRESSES: Text = Text {
     is_secret: false,
 };
 
+pub(super) const TOPIC_PREFIX: Text = Text {
+    allowed: "up to 100 letters of ASCII, digits, dots, hyphens or underscores",
+    allows: |text| text.len() <= 100 && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte)),
+    is_secret: false,
+};
+
+/// It gets a secret.
+pub(super) const TOKEN_URL: Text = Text {
+    allowed: "an https:// URL, or empty",
+    allows: |text| text.is_empty() || is_protected(text),
+    is_secret: true,
+};
+
 /// The address of PostgreSQL, which may hold a password.
 pub(super) const POSTGRES_URL: Text =
     Text { allowed: "postgres://USER:PASSWORD@HOST:PORT/DATABASE", allows: is_postgres_url, is_secret: true };
@@ -221,6 +234,17 @@ pub(super) fn is_host_and_port(text: &str) -> bool {
     !host.is_empty() && (is_name || is_ipv6) && is_port
 }
 
+/// Whether nobody on the way can read or change what goes to this URL.
+pub(crate) fn is_protected(url: &str) -> bool {
+    let Ok(url) = Url::parse(url) else { return false };
+    let address: Option<IpAddr> = match url.host() {
+        Some(Host::Ipv4(address)) => Some(address.into()),
+        Some(Host::Ipv6(address)) => Some(address.into()),
+        _ => None,
+    };
+    url.scheme() == "https" || address.is_some_and(|address| address.is_loopback())
+}
+
 fn is_postgres_url(text: &str) -> bool {
     Url::parse(text).is_ok_and(|url| matches!(url.scheme(), "postgres" | "postgresql"))
 }
@@ -236,6 +260,24 @@ fn is_archive_location(text: &str) -> bool {
                     .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-.".contains(&byte))
         }
         Some(_) => false,
+    }
+}
+
+/// Web origins, as browsers send them.
+pub(super) struct Origins;
+
+impl Bound<Vec<String>> for Origins {
+    fn allowed(&self) -> String {
+        "a list of origins such as https://shop.example.com, without a path or a wildcard".to_owned()
+    }
+
+    fn allows(&self, value: &Vec<String>) -> bool {
+        let is_origin = |text: &String| Url::parse(text).is_ok_and(|url| url.origin().ascii_serialization() == *text);
+        value.iter().all(|text| is_origin(text) && !text.contains('*'))
+    }
+
+    fn shown(&self, value: &Vec<String>) -> Option<String> {
+        Some(format!("{value:?}"))
     }
 }
 

@@ -1,6 +1,8 @@
 //! `[capture]`: what a node that takes clicks adds to them.
 
-use super::bound::{OPTIONAL_FILE, OPTIONAL_FOLDER};
+use clicktally_capture::arrival::BEHIND_MAX_MS;
+
+use super::bound::{OPTIONAL_FILE, OPTIONAL_FOLDER, Origins};
 use super::error::ConfigError;
 use super::section::section;
 
@@ -20,6 +22,11 @@ section! {
         /// The most clicks a second that one client address may send to this node; 0: any number. An IPv6 client is a
         /// /64 network. Sources with a token and programs of this machine have no limit.
         pub clicks_per_s_max: u32 = 1_000, in 0..=1_000_000;
+        /// How old a click from a sender without a key or token may be. Other senders may deliver for
+        /// `billing.repeats_within_days`.
+        pub anonymous_age_max_s: u64 = BEHIND_MAX_MS / 1_000, in 1..=7 * 24 * 60 * 60;
+        /// The web origins whose pages may send clicks with `fetch` or `sendBeacon` (CORS).
+        pub allowed_origins: Vec<String> = Vec::new(), in Origins;
         /// The parent of the folder `spool-ID`, where clicks with `ack=fast` wait for Kafka. Empty: `node.data_dir`.
         /// Change it only while the spool is empty.
         pub spool_dir: String = String::new(), in OPTIONAL_FOLDER;

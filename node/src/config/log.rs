@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use clicktally_kafka::connection::{Login, Password, SaslMechanism, SecureConnection};
+use clicktally_kafka::connection::{ClientCertificate, Login, Password, SaslMechanism, SecureConnection, TokenIssuer};
 use clicktally_kafka::{FetchBy, KafkaConnection};
 
-use super::bound::{BROKERS, Bound, OPTIONAL_FILE, PASSWORD, Switch, USER};
+use super::bound::{BROKERS, Bound, OPTIONAL_FILE, OPTIONAL_TEXT, PASSWORD, Switch, TOKEN_URL, TOPIC_PREFIX, USER};
 use super::error::{ConfigError, invalid};
 use super::section::section;
 
@@ -34,7 +34,7 @@ struct Mechanism;
 
 impl Bound<SaslMechanism> for Mechanism {
     fn allowed(&self) -> String {
-        "scram-sha-512, scram-sha-256 or plain".to_owned()
+        "scram-sha-512, scram-sha-256, plain or oauthbearer".to_owned()
     }
 
     fn allows(&self, _: &SaslMechanism) -> bool {
@@ -50,14 +50,22 @@ section! {
     ["log"] pub struct LogSection {
         /// Kafka bootstrap servers, `host:port,host:port`.
         pub brokers: String = "127.0.0.1:9092".into(), in BROKERS;
-        /// The replication factor of the topics that this node creates.
-        pub replication: i32 = 1, in 1..=REPLICATION_MAX;
+        /// The replication factor of the topics that this node creates. 0: the brokers' default, and at least 3 on
+        /// three brokers or more.
+        pub replication: i32 = 0, in 0..=REPLICATION_MAX;
+        /// Precedes the names of all topics and consumer groups, so that clusters can share brokers. Fixed at the first
+        /// start.
+        pub topic_prefix: String = String::new(), in TOPIC_PREFIX;
         /// The Kafka client that reads and writes clicks: `direct`, or `librdkafka` for batches older than Kafka 0.11.
         pub fetch: FetchBy = FetchBy::default(), in Fetch;
         /// Encrypts the connections to the brokers with TLS.
         pub tls: bool = false, in Switch;
         /// The CA certificates for the brokers' certificates, as PEM. Empty: the system's trust store.
         pub ca_file: String = String::new(), in OPTIONAL_FILE;
+        /// The client certificate chain as PEM, for brokers that require mutual TLS.
+        pub certificate_file: String = String::new(), in OPTIONAL_FILE;
+        /// The private key of that certificate, as PEM.
+        pub key_file: String = String::new(), in OPTIONAL_FILE;
         /// The SASL user name. Empty: no authentication. Authentication needs `tls`.
         pub user: String = String::new(), in USER;
         /// The SASL password.
@@ -67,15 +75,29 @@ section! {
         /// A file with the password, instead of `password`. It may change while the node runs, unless `fetch` is
         /// `librdkafka`.
         pub password_file: String = String::new(), in OPTIONAL_FILE;
+        /// For `oauthbearer`: the token endpoint, which gets `user` and the password as client credentials. Empty: the
+        /// password is the token.
+        pub oauth_token_url: String = String::new(), in TOKEN_URL;
+        /// The scope that is requested there.
+        pub oauth_scope: String = String::new(), in OPTIONAL_TEXT;
     }
 }
 
 impl LogSection {
     pub(super) fn check(&self) -> Result<(), ConfigError> {
         self.check_keys()?;
-        let needs_tls = !self.user.is_empty() || !self.ca_file.is_empty();
+        if self.certificate_file.is_empty() != self.key_file.is_empty() {
+            return invalid("log.certificate_file and log.key_file must both be set, or neither");
+        }
+        let is_oauth = self.sasl_mechanism == SaslMechanism::OAuthBearer;
+        if is_oauth && self.user.is_empty() || !is_oauth && !self.oauth_token_url.is_empty() {
+            return invalid("log.oauth_token_url needs log.sasl_mechanism = \"oauthbearer\", and that needs log.user");
+        }
+        let needs_tls = [&self.user, &self.ca_file, &self.certificate_file].iter().any(|key| !key.is_empty());
         if needs_tls && !self.tls {
-            return invalid("log.tls must be true where log.user or log.ca_file is set".to_owned());
+            return invalid(
+                "log.tls must be true where log.user, log.ca_file or log.certificate_file is set".to_owned(),
+            );
         }
         let passwords = [&self.password, &self.password_file].into_iter().filter(|set| !set.is_empty()).count();
         if passwords != usize::from(!self.user.is_empty()) {
@@ -87,7 +109,16 @@ impl LogSection {
         Ok(())
     }
 
+    /// `None`: it depends on the brokers.
+    pub fn copies(&self) -> Option<i32> {
+        (self.replication > 0).then_some(self.replication)
+    }
+
     pub fn connection(&self) -> KafkaConnection {
+        self.way_to_brokers().with_topic_prefix(&self.topic_prefix)
+    }
+
+    fn way_to_brokers(&self) -> KafkaConnection {
         if !self.tls {
             return KafkaConnection::plaintext(self.brokers.clone());
         }
@@ -95,10 +126,21 @@ impl LogSection {
             "" => Password::Given(self.password.clone()),
             file => Password::InFile(file.into()),
         };
+        let password = match self.oauth_token_url.as_str() {
+            "" => password,
+            url => Password::FromIssuer(TokenIssuer {
+                url: url.to_owned(),
+                client_id: self.user.clone(),
+                client_secret: Box::new(password),
+                scope: self.oauth_scope.clone(),
+            }),
+        };
+        let (chain_file, key_file) = (self.certificate_file.clone().into(), self.key_file.clone().into());
         let login = Login { mechanism: self.sasl_mechanism, user: self.user.clone(), password };
         let secure = SecureConnection {
             ca_file: (!self.ca_file.is_empty()).then(|| self.ca_file.clone().into()),
             login: (!self.user.is_empty()).then_some(login),
+            certificate: (!self.key_file.is_empty()).then_some(ClientCertificate { chain_file, key_file }),
         };
         KafkaConnection::secure(self.brokers.clone(), secure)
     }

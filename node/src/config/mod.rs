@@ -32,6 +32,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clicktally_billing::batch::{BatchOptions, ExecutorTls};
+use clicktally_capture::arrival::AgeLimits;
 use clicktally_capture::enrichment::Enrichment;
 use clicktally_proto::command::GroupSettings;
 use clicktally_proto::identity::ids::NodeId;
@@ -44,6 +45,7 @@ pub use self::access::AccessSection;
 pub use self::admin::AdminSection;
 pub use self::archive::ArchiveSection;
 pub use self::billing::BillingSection;
+pub(crate) use self::bound::is_protected;
 pub use self::budget::BudgetSection;
 pub use self::capture::CaptureSection;
 pub use self::cluster::ClusterSection;
@@ -60,6 +62,9 @@ pub use self::reports::ReportsSection;
 pub use self::source::SourceSection;
 use self::source::check_all;
 pub use self::stream::StreamSection;
+
+/// What `config init` prints.
+pub const PRODUCTION: &str = include_str!("production.toml");
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -179,6 +184,12 @@ impl Config {
         })
     }
 
+    /// A named source may deliver for as long as the batch recognises repeats.
+    pub fn age_limits(&self) -> AgeLimits {
+        let anonymous_ms = self.capture.anonymous_age_max_s * 1_000;
+        AgeLimits { anonymous_ms, named_ms: anonymous_ms.max(self.billing.repeats_within_days * 24 * 60 * 60 * 1_000) }
+    }
+
     pub fn has(&self, role: Role) -> bool {
         self.node.roles.contains(&role)
     }
@@ -265,6 +276,12 @@ mod tests {
     #[test]
     fn impossible_values_say_what_is_possible() {
         for (text, expected) in [
+            ("[log]\ntopic_prefix = 'a b'", "log.topic_prefix must be"),
+            ("[log]\ntls = true\nkey_file = 'k'", "must both be set"),
+            ("[log]\noauth_token_url = 'http://login.example.com'", "https://"),
+            ("[log]\noauth_token_url = 'https://login.example.com'", "oauthbearer"),
+            ("[capture]\nallowed_origins = ['https://shop.example.com/']", "without a path"),
+            ("[capture]\nallowed_origins = ['*']", "wildcard"),
             ("[node]\nid = 0", "node.id"),
             ("[node]\nhttp_listen = \"nowhere\"", "IP:PORT"),
             ("[access]\ncovers_capture = true", "needs access.file"),
@@ -298,7 +315,7 @@ mod tests {
             ("[cluster]\njoins = true\n[cluster.peers]\n1 = \"a:1\"", "remove cluster.joins"),
             ("[log]\nbrokers = \"\"", "log.brokers"),
             ("[log]\nbrokers = \"kafka\"", "log.brokers must be HOST:PORT"),
-            ("[log]\nreplication = 0", "log.replication must be 1 to"),
+            ("[log]\nreplication = 33", "log.replication must be 0 to"),
             ("[postgres]\nurl = \"mysql://db/x\"", "postgres.url must be postgres://"),
             ("[event_time]\nout_of_orderness_ms = 36000000", "event_time.out_of_orderness_ms"),
             ("[event_time]\nretain_final_ms = 864000000", "event_time.retain_final_ms"),
@@ -341,6 +358,13 @@ mod tests {
                 assert!(insecure(&format!("{key} = '{address}'")).unwrap().is_empty());
             }
         }
+    }
+
+    #[test]
+    fn the_configuration_for_production_is_valid_and_closed() {
+        let config = load(PRODUCTION).unwrap();
+        assert!(config.insecure_listeners().is_empty() && config.access.covers_capture);
+        assert_eq!((config.log.copies(), Config::default().log.copies()), (Some(3), None));
     }
 
     #[test]

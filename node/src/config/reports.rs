@@ -17,6 +17,8 @@ section! {
         /// Each nightly run recounts its days, so that reports show late clicks and verdicts as invoices do. That takes
         /// many times as long as the billing itself.
         pub follows_batch: bool = true, in Switch;
+        /// How long a request waits for PostgreSQL before it answers 503. Reports over long ranges get at least 30 s.
+        pub deadline_ms: u64 = 2_000, in 100..=600_000;
         /// Retention of counts by minute, which are deleted a week at a time. Give every node the same value: the
         /// lowest applies.
         pub minutes_kept_days: u16 = 90, in KEPT_DAYS_MIN..=KEPT_DAYS_MAX;

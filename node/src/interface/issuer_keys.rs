@@ -3,7 +3,6 @@
 //! So a node starts while an issuer is away, a slow issuer delays no revocation, and no request causes a fetch.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +15,9 @@ use clicktally_runtime::halts::{Halts, Part};
 use clicktally_runtime::job::{Job, JobError, Plan, Progress};
 use clicktally_runtime::whole_file;
 use sha2::{Digest, Sha256};
-use url::{Host, Url};
 
 use super::followed_files::{LOOK, text_of};
+use crate::config::is_protected;
 
 const FETCH_DEADLINE: Duration = Duration::from_secs(4);
 const KEY_SET_BYTES_MAX: usize = 1024 * 1024;
@@ -39,6 +38,7 @@ impl AccessPaths {
     /// The file that has the issuer's keys.
     pub(super) fn key_set(&self, issuer: &IssuerRecord) -> anyhow::Result<PathBuf> {
         match (issuer.keys_file.as_str(), issuer.keys_url.as_str()) {
+            // A key that is replaced on its way would sign any token.
             ("", url) if is_protected(url) => {
                 Ok(self.copies.join(format!("issuer-{}.json", hex::encode(&Sha256::digest(url)[..16]))))
             }
@@ -46,17 +46,6 @@ impl AccessPaths {
             _ => bail!("issuer {} needs either keys_file, or a keys_url with https://", issuer.issuer),
         }
     }
-}
-
-/// A key that is replaced on its way would sign any token.
-fn is_protected(url: &str) -> bool {
-    let Ok(url) = Url::parse(url) else { return false };
-    let address: Option<IpAddr> = match url.host() {
-        Some(Host::Ipv4(address)) => Some(address.into()),
-        Some(Host::Ipv6(address)) => Some(address.into()),
-        _ => None,
-    };
-    url.scheme() == "https" || address.is_some_and(|address| address.is_loopback())
 }
 
 pub struct IssuerKeys {
@@ -73,12 +62,26 @@ impl IssuerKeys {
     /// # Errors
     /// This machine cannot make an HTTP client.
     pub async fn open(paths: AccessPaths, clock: Arc<dyn Clock>, halts: &Halts) -> anyhow::Result<IssuerKeys> {
-        let client = reqwest::Client::builder().timeout(FETCH_DEADLINE).redirect(reqwest::redirect::Policy::none());
-        let mut keys = IssuerKeys { paths, client: client.build()?, clock, fetched: BTreeMap::new() };
+        let mut keys = IssuerKeys::new(paths, clock)?;
         if let Err(error) = keys.run().await {
             halts.halted(Part::IssuerKeys, &error.reason);
         }
         Ok(keys)
+    }
+
+    /// Fetches each set once, and returns why some cannot be fetched.
+    ///
+    /// # Errors
+    /// As [`IssuerKeys::open`].
+    pub async fn faults(paths: AccessPaths, clock: Arc<dyn Clock>) -> anyhow::Result<Vec<String>> {
+        let mut keys = IssuerKeys::new(paths, clock)?;
+        keys.fetch_due().await;
+        Ok(keys.fetched.into_values().filter_map(|(_, failure)| failure).collect())
+    }
+
+    fn new(paths: AccessPaths, clock: Arc<dyn Clock>) -> anyhow::Result<IssuerKeys> {
+        let client = reqwest::Client::builder().timeout(FETCH_DEADLINE).redirect(reqwest::redirect::Policy::none());
+        Ok(IssuerKeys { paths, client: client.build()?, clock, fetched: BTreeMap::new() })
     }
 
     async fn fetch_due(&mut self) {

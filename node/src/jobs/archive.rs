@@ -63,14 +63,22 @@ impl Archiving {
         let part = part_of(stream);
         let metrics = if stream == ArchivedStream::Clicks { metrics } else { metrics.without_backlog() };
         let mut backoff = Backoff::steady(RETRY_PAUSE);
-        while let Some(session) = singleton::obtain(&self.database, stream.lock(), part, &halts, &mut stop).await {
-            let mut attempt = Box::pin(self.archive(stream, session, metrics.clone(), stop.clone()));
-            let ended = tokio::select! {
-                ended = &mut attempt => ended,
-                () = tokio::time::sleep(HALT_PAUSE) => {
-                    halts.works(part);
-                    attempt.await
+        loop {
+            // Before the lock, so that a node with another archive neither holds it nor seems to be a standby.
+            let ended = match self.store().await {
+                Ok(store) => {
+                    let obtained = singleton::obtain(&self.database, stream.lock(), part, &halts, &mut stop);
+                    let Some(session) = obtained.await else { return };
+                    let mut attempt = Box::pin(self.archive(stream, session, store, metrics.clone(), stop.clone()));
+                    tokio::select! {
+                        ended = &mut attempt => ended,
+                        () = tokio::time::sleep(HALT_PAUSE) => {
+                            halts.works(part);
+                            attempt.await
+                        }
+                    }
                 }
+                Err(error) => Err(error),
             };
             let Err(error) = ended else { return };
             if error.next_move() == NextMove::Retry {
@@ -84,18 +92,22 @@ impl Archiving {
         }
     }
 
+    pub(super) async fn store(&self) -> Result<ArchiveStore, BillingError> {
+        ArchiveStore::open_own(&self.config.archive_location(), &self.database).await
+    }
+
     /// Until stopped, or until an error that it cannot pass.
     async fn archive(
         &self,
         stream: ArchivedStream,
         session: LockSession,
+        store: ArchiveStore,
         metrics: BillingMetrics,
         mut stop: watch::Receiver<bool>,
     ) -> Result<(), BillingError> {
         // The manifest has no revisions. Two clusters over one log would write the same into it.
         require_owner(&self.database, (self.own)()).await?;
         let options = self.options(stream).await?;
-        let store = ArchiveStore::open(&self.config.archive_location())?;
         let mut archiver = tokio::select! {
             started = Archiver::start(options, session, &self.database, store, Arc::clone(&self.clock), metrics) => started?,
             _ = stop.wait_for(|stop| *stop) => return Ok(()),

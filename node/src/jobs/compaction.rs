@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clicktally_billing::archive::{ArchiveStore, Compaction, compact_next, remove_replaced};
+use clicktally_billing::archive::{Compaction, compact_next, remove_replaced};
 use clicktally_database::audit::require_owner;
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_runtime::halts::Part;
@@ -31,7 +31,7 @@ impl ClusterJob for Compactor {
     async fn run(&mut self, database: &Database, session: &mut LockSession) -> Result<Progress, JobError> {
         let Archiving { config, own, clock, .. } = &self.0;
         require_owner(database, own()).await?;
-        let store = ArchiveStore::open(&config.archive_location())?;
+        let store = self.0.store().await?;
         remove_replaced(session, &store, REPLACED_KEPT).await?;
         let mut compaction = Compaction::plan(database, config.archive.compact_mib << 20, clock.now_ms()).await?;
         while compact_next(session, &store, &mut compaction).await? {}

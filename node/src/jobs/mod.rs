@@ -14,6 +14,7 @@ pub mod reconciliation;
 pub mod request_expiry;
 pub mod retention;
 pub mod roll_ups;
+pub mod unwritten;
 
 pub mod archive;
 pub mod cluster_file;

@@ -59,7 +59,12 @@ impl ClusterJob for Nights {
     }
 
     async fn is_due(&mut self, database: &Database) -> Result<bool, JobError> {
-        Ok(self.due(database).await?.is_some())
+        if self.due(database).await?.is_none() {
+            return Ok(false);
+        }
+        // A node with another archive leaves the night to the others.
+        ArchiveStore::open_own(&self.config.archive_location(), database).await?;
+        Ok(true)
     }
 
     async fn run(&mut self, database: &Database, _: &mut LockSession) -> Result<Progress, JobError> {
@@ -95,7 +100,7 @@ impl Nights {
             retain_final_ms: config.event_time.retain_final_ms,
             restates_reports: config.reports.follows_batch,
         };
-        let store = ArchiveStore::open(&config.archive_location())?;
+        let store = ArchiveStore::open_own(&config.archive_location(), database).await?;
         let (log, clock) = (config.log.connection(), self.clock.as_ref());
         let options =
             wait_for_inputs(database, &log, nightly.groups, INPUTS_DEADLINE, config.batch_options(), clock).await?;

@@ -39,7 +39,7 @@ use crate::archived_clicks::ArchivedClicks;
 use crate::archived_log::ArchivedLog;
 use crate::config::{Config, Role};
 use crate::interface::{LinkKeysWatch, PeerInterface};
-use crate::jobs::{database, log_topics::LogTopics};
+use crate::jobs::{database, log_topics::LogTopics, unwritten::UnwrittenWatch};
 use crate::server::http_ports::{HttpPorts, bind, follow_files, open_gate};
 use crate::spool::{Spool, drain};
 
@@ -53,8 +53,6 @@ const LOG_DEADLINE: Duration = Duration::from_secs(30);
 const LOG_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Database connections for the queries of one node.
 const QUERY_CONNECTIONS_MAX: u32 = 4;
-/// How long a query may wait for a connection before it reports that the database is unavailable.
-const QUERY_CONNECT_DEADLINE: Duration = Duration::from_secs(2);
 
 /// A running node. End it with [`ClusterNode::stop`]; dropping it is a crash.
 pub struct ClusterNode {
@@ -84,7 +82,8 @@ impl ClusterNode {
         let (log, is_log_checked) = open_log(&config, Partitioner::new(config.cluster.groups)).await?;
 
         let between_nodes = PeerInterface::open(&config.cluster)?;
-        let limits = PoolLimits { connections_max: QUERY_CONNECTIONS_MAX, acquire_timeout: QUERY_CONNECT_DEADLINE };
+        let acquire_timeout = Duration::from_millis(config.reports.deadline_ms);
+        let limits = PoolLimits { connections_max: QUERY_CONNECTIONS_MAX, acquire_timeout };
         let database = Database::connect_lazy(&config.postgres.url, limits).context("[postgres] url")?;
         let threads = |name| ActorThreads::start(name, config.node.actor_threads).context("starting actor threads");
         let seams = Seams {
@@ -150,6 +149,9 @@ impl ClusterNode {
             follow_files(member, Part::LinkKeys, link_keys, &request_log);
         }
         let sources = config.sources.iter().map(|source| (source.token.clone(), source.name.clone())).collect();
+        let budget = member.budget_desk();
+        let announcer = member.store().announcer().clone();
+        member.jobs().start(UnwrittenWatch::new(budget.unwritten(), Arc::clone(&spool), announcer));
         let state = ApiState {
             node: config.node.id,
             roles: Roles { capture: config.has(Role::Capture), serve: config.has(Role::Serve) },
@@ -162,12 +164,15 @@ impl ClusterNode {
             spool: Arc::clone(&spool) as _,
             recent_clicks: Default::default(),
             minter,
-            budget: Arc::new(member.budget_desk()),
+            budget: Arc::new(budget),
             shards: member.meters().unwrap_or_default(),
             halted: member.halts(),
             raw_clicks: Arc::new(raw_clicks),
             postgres: Some(database),
+            query_deadline: Duration::from_millis(config.reports.deadline_ms),
             sources: Sources::new(sources),
+            age_limits: config.age_limits(),
+            allowed_origins: config.capture.allowed_origins.clone(),
             gate,
             gate_covers_capture: config.access.covers_capture,
             insecure_listeners: config.insecure_listeners(),
@@ -212,7 +217,7 @@ async fn open_log(config: &Config, partitioner: Partitioner) -> anyhow::Result<(
     let settings = KafkaLogSettings {
         connection: config.log.connection(),
         partitioner,
-        replication: Some(config.log.replication),
+        replication: config.log.copies(),
         fetch: config.log.fetch,
     };
     let log = KafkaLog::connect(settings)?;

@@ -11,7 +11,7 @@ use clicktally_runtime::halts::{Halts, Part};
 use clicktally_runtime::retry::{self, Backoff, HALT_PAUSE};
 use futures::future::join_all;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::frames::{self, Decoded};
 use super::group_commit::Spool;
@@ -45,11 +45,11 @@ struct Drain {
 
 impl Drain {
     async fn run(&self, mut stop: watch::Receiver<bool>) {
-        let mut pause = Duration::ZERO;
+        let (mut pause, mut previous_round) = (Duration::ZERO, Instant::now());
         loop {
             let is_last = retry::pause(pause, &mut stop).await.is_none();
             pause = GATHER;
-            if let Err(error) = self.round().await {
+            if let Err(error) = self.round(std::mem::replace(&mut previous_round, Instant::now())).await {
                 self.halts.halted(Part::Spool, &format!("{error}: fix the disk of the spool"));
                 pause = HALT_PAUSE;
             }
@@ -60,8 +60,11 @@ impl Drain {
     }
 
     /// Writes what waits now. What comes meanwhile gathers for the next round.
-    async fn round(&self) -> io::Result<()> {
+    async fn round(&self, previous_round: Instant) -> io::Result<()> {
         let mut due = self.waiting_bytes().await?;
+        if due > 0 {
+            self.spool.waiting_since.lock().get_or_insert(previous_round);
+        }
         while due > 0
             && let Some((number, bytes)) = self.spool.files(Segments::oldest).await?
         {
@@ -74,6 +77,7 @@ impl Drain {
             self.spool.files(move |files| files.release(number, is_damaged)).await?;
             due = due.saturating_sub(bytes.len() as u64);
         }
+        *self.spool.waiting_since.lock() = None;
         match self.spool.files(|files| Ok(files.damaged())).await? {
             None => self.halts.works(Part::Spool),
             Some(file) => {

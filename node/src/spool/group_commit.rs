@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use clicktally_ports::ClickSpool;
@@ -10,6 +11,7 @@ use clicktally_proto::click_log::OutRecord;
 use clicktally_raft_store::blocking;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
 use super::frames;
 use super::segments::Segments;
@@ -23,6 +25,8 @@ type Append = (Vec<u8>, oneshot::Sender<Result<(), String>>);
 pub struct Spool {
     segments: Arc<Mutex<Segments>>,
     appends: mpsc::Sender<Append>,
+    /// No click in the files is older. `None`: the log keeps up.
+    pub(super) waiting_since: Mutex<Option<Instant>>,
 }
 
 impl Spool {
@@ -35,7 +39,12 @@ impl Spool {
         let (appends, waiting) = mpsc::channel(GROUP_MAX);
         let written = Arc::clone(&segments);
         std::thread::Builder::new().name("spool".into()).spawn(move || write_groups(waiting, &written))?;
-        Ok(Spool { segments, appends })
+        Ok(Spool { segments, appends, waiting_since: Mutex::default() })
+    }
+
+    /// How long the oldest click has waited for the log, at most.
+    pub fn waited(&self) -> Duration {
+        self.waiting_since.lock().map(|since| since.elapsed()).unwrap_or_default()
     }
 
     /// Works on the files, off the threads that answer requests.

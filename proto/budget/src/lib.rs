@@ -14,6 +14,7 @@ pub mod kept;
 pub mod last_decisions;
 pub mod pace;
 pub mod policy;
+pub mod unwritten;
 pub mod velocity;
 
 pub use answer::{BudgetAnswer, BudgetDecision, RiskInputs};
@@ -23,4 +24,5 @@ pub use kept::KeptAnswer;
 pub use last_decisions::{LastDecision, LastDecisions};
 pub use pace::Pacer;
 pub use policy::{BudgetFacts, BudgetRules, BudgetVerdict, CLOCK_DIFFERENCE_MAX, DeliveryFacts};
+pub use unwritten::{Unwritten, WaitingPlace};
 pub use velocity::{RECENT_MINUTES, SpendVelocity};

@@ -100,6 +100,8 @@ pub struct BudgetFacts {
     pub hears_majority: bool,
     /// Time of the log before which every arrived click is in the spend.
     pub complete_to_ms: UnixMillis,
+    /// How long the oldest click has waited that is not in the log yet.
+    pub unwritten_for: Duration,
     /// A time that the log's clock has certainly reached; `None` if this node does not know.
     pub log_now_ms: Option<LogMillis>,
     /// How far this node's wall clock is certainly off the log's.
@@ -136,6 +138,7 @@ impl BudgetRules {
             Some(LogMillis(log_now_ms)) => Duration::from_millis(log_now_ms.saturating_sub(facts.complete_to_ms)),
             None => Duration::MAX,
         };
+        let lag = if is_broken("unwritten-ignored") { lag } else { lag.max(facts.unwritten_for) };
         let staleness = facts.staleness.unwrap_or(Duration::MAX);
         let staleness = if is_broken("staleness-ignored") { Duration::ZERO } else { staleness };
         let blind = lag.max(staleness).saturating_add(self.answer_life);
@@ -271,6 +274,7 @@ mod tests {
             staleness: Some(Duration::from_millis(100)),
             hears_majority: true,
             complete_to_ms: NOW_MS - 1_000,
+            unwritten_for: Duration::ZERO,
             log_now_ms: Some(LogMillis(NOW_MS)),
             clock_difference_ms: 0,
             velocity_micros: 10_000,
@@ -295,6 +299,7 @@ mod tests {
         assert_eq!(reason(BudgetFacts { staleness: None, ..facts() }), "replica_stale");
         assert_eq!(reason(BudgetFacts { staleness: Some(Duration::from_millis(2_001)), ..facts() }), "replica_stale");
         assert_eq!(reason(BudgetFacts { complete_to_ms: NOW_MS - 10_001, ..facts() }), "counting_behind");
+        assert_eq!(reason(BudgetFacts { unwritten_for: Duration::from_secs(11), ..facts() }), "counting_behind");
         assert_eq!(reason(BudgetFacts { complete_to_ms: 0, ..facts() }), "counting_behind");
         assert_eq!(reason(BudgetFacts { log_now_ms: None, ..facts() }), "log_time_unknown");
         assert_eq!(reason(BudgetFacts { clock_difference_ms: 5_001, ..facts() }), "clocks_differ");
@@ -384,6 +389,7 @@ mod tests {
             log_now_ms in proptest::option::weighted(0.9, 0_u64..2_000_000), clock_difference_ms in 0_u64..10_000,
         ) {
             let facts = BudgetFacts {
+                unwritten_for: Duration::ZERO,
                 budget_micros, cost_per_click_micros, spend_micros, leased_micros, tolerance_micros, velocity_micros, complete_to_ms,
                 delivery: DeliveryFacts::default(), log_now_ms: log_now_ms.map(LogMillis), clock_difference_ms, staleness: Some(Duration::from_millis(stale_ms)), now_ms: NOW_MS,
                 hears_majority: true,

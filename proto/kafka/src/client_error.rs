@@ -18,6 +18,8 @@ fn is_fatal(error: &KafkaError) -> bool {
             Some(
                 Code::MessageSizeTooLarge
                     | Code::TopicAuthorizationFailed
+                    | Code::GroupAuthorizationFailed
+                    | Code::ClusterAuthorizationFailed
                     | Code::OffsetOutOfRange
                     | Code::AutoOffsetReset
                     // A batch with an unknown codec, one that is not what its codec writes, or a damaged one.

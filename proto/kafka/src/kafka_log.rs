@@ -1,6 +1,5 @@
 //! [`ClickLog`] on Apache Kafka: one fetcher or consumer for all shards of a node, one durable producer.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,24 +7,17 @@ use clicktally_proto::click_log::{ClickLog, LOG_CLOCK, LogError, OutRecord, RAW_
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
-use parking_lot::Mutex;
 use rdkafka::Offset;
-use rdkafka::admin::{AdminClient, AdminOptions, ResourceSpecifier};
-use rdkafka::client::DefaultClientContext;
-use rdkafka::consumer::Consumer;
-use rdkafka::error::RDKafkaErrorCode;
-use rdkafka::metadata::MetadataTopic;
-use rdkafka::util::Timeout;
 
 use super::client_error::log_error;
-use super::connection::{Destination, DurableProducer, KafkaConnection, QueryClient};
-use super::direct::{self, DirectProducer, SharedTopicId};
-use super::offsets::{Offsets, list_offsets};
+use super::connection::{DurableProducer, KafkaConnection, QueryClient};
+use super::direct::{self, DirectProducer, SharedTopicId, WrittenEnds};
+use super::offsets::{Offsets, WrittenOffsets, list_offsets};
 use super::partition_readers::{FetchBy, PartitionReaders};
+use super::topic_admin::{FoundSettings, TopicAdmin};
 use super::topic_readers::TopicReaders;
-use super::topics::{self, TopicSpec};
+use super::topics::TopicFault;
 
-const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often, at most, and how far apart new topics are looked for.
 const VISIBLE_ATTEMPTS_MAX: u32 = 300;
 const VISIBLE_BACKOFF: Duration = Duration::from_millis(50);
@@ -36,7 +28,7 @@ const NODE_HELD_BYTES_MAX: usize = 256 * 1024 * 1024;
 pub struct KafkaLogSettings {
     pub connection: KafkaConnection,
     pub partitioner: Partitioner,
-    /// Copies of each partition for topics made by [`KafkaLog::ensure_topics`]; `None`: the brokers' default.
+    /// Copies of each partition for topics made by [`KafkaLog::ensure_topics`]; `None`: see [`TopicAdmin::new`].
     pub replication: Option<i32>,
     pub fetch: FetchBy,
 }
@@ -48,16 +40,13 @@ pub struct KafkaLog {
     /// connection a question would wait behind a fetch that waits for records.
     queries: Arc<QueryClient>,
     offsets: Offsets,
+    written: WrittenOffsets,
     producer: DurableProducer,
     /// `None` where the client library reads, too.
     direct_producer: Option<DirectProducer>,
     topic_id: SharedTopicId,
-    /// Reads the settings of topics. It is kept for as long as it gets answers.
-    admin: Mutex<Option<AdminClient<DefaultClientContext>>>,
+    admin: TopicAdmin,
 }
-
-/// The settings of each topic as the brokers have them, by the name of the topic and of the setting.
-pub type FoundSettings = BTreeMap<&'static str, BTreeMap<String, String>>;
 
 impl KafkaLog {
     /// Prepares the clients. They connect in the background, so a log that is down now is not an error here.
@@ -68,7 +57,10 @@ impl KafkaLog {
         let producer = connection.durable_producer().map_err(log_error)?;
         let direct_producer =
             (settings.fetch == FetchBy::Direct).then(|| DirectProducer::new(connection.clone(), RAW_CLICKS));
+        let written = WrittenEnds::new(connection.clone(), RAW_CLICKS);
         Ok(KafkaLog {
+            written: WrittenOffsets::new(written.map_err(|error| LogError::Fatal(error.to_string()))?),
+            admin: TopicAdmin::new(connection.clone(), settings.partitioner, settings.replication),
             settings,
             readers,
             offsets: Offsets::new(&queries),
@@ -76,67 +68,32 @@ impl KafkaLog {
             producer,
             direct_producer,
             topic_id: SharedTopicId::default(),
-            admin: Mutex::default(),
         })
     }
 
-    /// Makes the topics that are missing, and checks the settings of all of them.
+    /// Creates the topics that are missing, and checks that a node can count with them.
     ///
     /// # Errors
     /// [`LogError::Fatal`] if the raw topic has another number of partitions than the cluster has shards, or if a topic
-    /// has settings under which clicks would be lost or counts would seem fresh. It names the cure of each.
+    /// has settings under which clicks would be lost or counts would seem fresh. It names the fix of each.
     pub async fn ensure_topics(&self) -> Result<(), LogError> {
-        // The client library would only say that nothing answers.
-        if let Err(error @ LogError::Fatal(_)) = self.log_id().await {
-            return Err(error);
+        if self.admin.create_missing().await? {
+            self.until_led().await?;
         }
-        self.make_topics().await?;
-        self.check_topics().await
+        fatal_if_any(self.admin.faults().await?.into_iter().filter(|fault| fault.stops_start))
     }
 
-    /// Checks the partitions and the settings of all topics.
+    /// Checks all that [`KafkaLog::ensure_topics`] does, and also rights and durability.
     ///
     /// # Errors
-    /// As [`KafkaLog::ensure_topics`].
+    /// [`LogError::Fatal`] names each fault and its fix.
     pub async fn check_topics(&self) -> Result<(), LogError> {
-        let KafkaLogSettings { connection, partitioner, replication, .. } = &self.settings;
-        let specs = topics::all(*partitioner, *replication);
-        let copies = self.copies().await?;
-        let mut found = self.topic_settings().await?;
-        let mut wrong = Vec::new();
-        for spec in &specs {
-            let partitions = copies.get(spec.name).map_or(&[][..], Vec::as_slice);
-            if !partitions.is_empty() {
-                spec.check(partitions.len())?;
-            }
-            let copies = partitions.iter().copied().min().unwrap_or(0);
-            let values = found.remove(spec.name).unwrap_or_default();
-            wrong.extend(spec.complaints(&values, copies, *replication, connection.brokers()));
-        }
-        if wrong.is_empty() { Ok(()) } else { Err(LogError::Fatal(wrong.join("; "))) }
+        fatal_if_any(self.admin.faults().await?.into_iter())
     }
 
-    /// Costs one small request, however many topics of others the brokers have.
-    ///
-    /// # Errors
-    /// [`LogError::Unavailable`] while the brokers do not answer, or lack a topic.
+    /// As [`TopicAdmin::settings`].
     pub async fn topic_settings(&self) -> Result<FoundSettings, LogError> {
-        let names = topics::all(self.settings.partitioner, self.settings.replication).map(|spec| spec.name);
-        let kept = self.admin.lock().take();
-        let admin = kept.map_or_else(|| self.settings.connection.admin(), Ok).map_err(log_error)?;
-        let options = AdminOptions::new().request_timeout(Some(ADMIN_TIMEOUT));
-        let described = admin.describe_configs(&names.map(ResourceSpecifier::Topic), &options).await;
-        let described = described.map_err(log_error)?;
-        *self.admin.lock() = Some(admin);
-        let mut found = FoundSettings::new();
-        for (name, described) in names.into_iter().zip(described) {
-            let described = described.map_err(|code| {
-                LogError::Unavailable(format!("the settings of topic {name} cannot be read: {code}"))
-            })?;
-            let values = described.entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?)));
-            found.insert(name, values.collect());
-        }
-        Ok(found)
+        self.admin.settings().await
     }
 
     /// The first offset that the shard's partition still has.
@@ -150,63 +107,23 @@ impl KafkaLog {
         TopicReaders::start(connection, topic, *fetch, self.offsets.clone())
     }
 
-    /// The number of copies of each partition, by topic.
-    async fn copies(&self) -> Result<BTreeMap<String, Vec<usize>>, LogError> {
-        self.queries
-            .off_thread(move |queries| {
-                let metadata =
-                    queries.ask(Destination::Cluster, |log| log.fetch_metadata(None, Timeout::After(ADMIN_TIMEOUT)))?;
-                let copies = |topic: &MetadataTopic| topic.partitions().iter().map(|p| p.replicas().len()).collect();
-                Ok(metadata.topics().iter().map(|topic| (topic.name().to_owned(), copies(topic))).collect())
-            })
-            .await
-    }
-
-    async fn make_topics(&self) -> Result<(), LogError> {
-        let specs = topics::all(self.settings.partitioner, self.settings.replication);
-        let admin = self.settings.connection.admin().map_err(log_error)?;
-        let options = AdminOptions::new().request_timeout(Some(ADMIN_TIMEOUT)).operation_timeout(Some(ADMIN_TIMEOUT));
-        let values = specs.each_ref().map(TopicSpec::values);
-        let new = specs.iter().zip(&values).map(|(spec, values)| spec.as_new_topic(values, self.settings.replication));
-        let new: Vec<_> = new.collect();
-        let mut are_new = false;
-        for made in admin.create_topics(&new, &options).await.map_err(log_error)? {
-            match made {
-                Ok(_) => are_new = true,
-                Err((_, RDKafkaErrorCode::TopicAlreadyExists)) => {}
-                Err((topic, code)) => return Err(LogError::Fatal(format!("cannot create topic {topic}: {code}"))),
-            }
-        }
-        // A broker may not know yet what its controller has just made.
+    /// A broker may not know yet what its controller has just created, and a known partition may have no leader yet.
+    async fn until_led(&self) -> Result<(), LogError> {
         for _ in 0..VISIBLE_ATTEMPTS_MAX {
-            if self.are_ready(are_new).await? {
+            if let Some(partitions) = self.admin.partitions().await?
+                && self.queries.off_thread(move |queries| list_offsets(queries, &partitions, Offset::End)).await.is_ok()
+            {
                 return Ok(());
             }
             tokio::time::sleep(VISIBLE_BACKOFF).await;
         }
         Err(LogError::Unavailable("the new topics are not visible yet".into()))
     }
+}
 
-    /// Asks new partitions for their ends too: a partition that is known may not have a leader yet.
-    async fn are_ready(&self, are_new: bool) -> Result<bool, LogError> {
-        let specs = topics::all(self.settings.partitioner, self.settings.replication);
-        self.queries
-            .off_thread(move |queries| {
-                let metadata =
-                    queries.ask(Destination::Cluster, |log| log.fetch_metadata(None, Timeout::After(ADMIN_TIMEOUT)))?;
-                for spec in &specs {
-                    let topic = metadata.topics().iter().find(|topic| topic.name() == spec.name);
-                    match topic.map_or(0, |topic| topic.partitions().len()) {
-                        0 => return Ok(false),
-                        found => spec.check(found)?,
-                    }
-                }
-                let partitions =
-                    specs.iter().flat_map(|spec| (0..spec.partitions).map(move |number| (spec.name, number)));
-                Ok(!are_new || list_offsets(queries, &partitions.collect::<Vec<_>>(), Offset::End).is_ok())
-            })
-            .await
-    }
+fn fatal_if_any(faults: impl Iterator<Item = TopicFault>) -> Result<(), LogError> {
+    let texts: Vec<String> = faults.map(|fault| fault.text).collect();
+    if texts.is_empty() { Ok(()) } else { Err(LogError::Fatal(texts.join("; "))) }
 }
 
 #[async_trait::async_trait]
@@ -221,6 +138,10 @@ impl ClickLog for KafkaLog {
 
     async fn end_offset(&self, shard: ShardId) -> Result<u64, LogError> {
         self.offsets.end((RAW_CLICKS, shard.partition())).await
+    }
+
+    async fn written_end(&self, shard: ShardId) -> Result<u64, LogError> {
+        self.written.end((RAW_CLICKS, shard.partition())).await
     }
 
     async fn time_ms(&self) -> Result<UnixMillis, LogError> {

@@ -10,7 +10,7 @@
 //! `connection` makes the clients and is the only module that knows their settings. `kafka_log` is the adapter.
 //! `partition_readers` reads, for it and for the archive: with `direct`, a fetcher of our own, or with
 //! `librdkafka_reader`. `rereading` reads damaged batches again, for both. `topic_readers` reads any topic from a time
-//! on. `offsets` asks where partitions start and end.
+//! on. `offsets` asks where partitions start and end. `topic_admin` creates and checks the topics.
 //!
 //! [`ClickLog`]: clicktally_proto::click_log::ClickLog
 
@@ -18,6 +18,9 @@ pub mod connection;
 
 mod client_error;
 mod kafka_log;
+mod record_limits;
+mod rights;
+mod topic_admin;
 mod topic_settings;
 mod topics;
 
@@ -34,7 +37,8 @@ mod topic_readers;
 pub use client_error::log_error;
 pub use connection::KafkaConnection;
 pub use direct::{DirectProducer, topic_id};
-pub use kafka_log::{FoundSettings, KafkaLog, KafkaLogSettings};
+pub use kafka_log::{KafkaLog, KafkaLogSettings};
 pub use partition_readers::{FetchBy, PartitionReaders};
+pub use record_limits::WRITTEN_RECORD_BYTES_MAX;
+pub use topic_admin::{FoundSettings, TopicAdmin};
 pub use topic_readers::TopicReaders;
-pub use topics::WRITTEN_RECORD_BYTES_MAX;

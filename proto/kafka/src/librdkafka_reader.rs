@@ -12,6 +12,7 @@ use rdkafka::topic_partition_list::Offset;
 
 use super::client_error::log_error;
 use super::partition_queue::{Fetched, PartitionQueue};
+use super::rights::{Right, denied};
 
 pub(super) struct LibrdkafkaShardReader {
     topic: Arc<str>,
@@ -48,7 +49,7 @@ impl LibrdkafkaShardReader {
         Ok(LibrdkafkaShardReader { topic, shard, position: from, queue, failure: None, consumer })
     }
 
-    fn explain(shard: ShardId, offset: u64, code: RDKafkaErrorCode) -> LogError {
+    fn explain(topic: &str, shard: ShardId, offset: u64, code: RDKafkaErrorCode) -> LogError {
         match code {
             RDKafkaErrorCode::OffsetOutOfRange | RDKafkaErrorCode::AutoOffsetReset => {
                 LogError::OffsetLost { shard, offset, detail: code.to_string() }
@@ -56,6 +57,7 @@ impl LibrdkafkaShardReader {
             RDKafkaErrorCode::BadMessage | RDKafkaErrorCode::InvalidMessage => {
                 LogError::Damaged { shard, offset, detail: code.to_string() }
             }
+            RDKafkaErrorCode::TopicAuthorizationFailed => denied(Right::Read, topic),
             other => log_error(KafkaError::MessageConsumption(other)),
         }
     }
@@ -86,7 +88,7 @@ impl ShardReader for LibrdkafkaShardReader {
                     }
                 }
                 Fetched::Failed(code) => {
-                    failure.get_or_insert_with(|| LibrdkafkaShardReader::explain(shard, *position, code));
+                    failure.get_or_insert_with(|| LibrdkafkaShardReader::explain(&self.topic, shard, *position, code));
                 }
             });
             if filled == 0 {

@@ -7,11 +7,11 @@ use std::time::Duration;
 use clicktally_proto::click_log::{LogError, ShardReader};
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::ShardId;
-use rdkafka::consumer::BaseConsumer;
+use rdkafka::consumer::{BaseConsumer, Consumer};
 use serde::{Deserialize, Serialize};
 
 use super::client_error::log_error;
-use super::connection::KafkaConnection;
+use super::connection::{KafkaConnection, TokenFeed};
 use super::direct::{DirectShardReader, Fetcher};
 use super::librdkafka_reader::LibrdkafkaShardReader;
 use super::rereading::RereadingShardReader;
@@ -71,8 +71,8 @@ impl PartitionReaders {
             }
             FetchBy::Librdkafka => {
                 let consumer = Arc::new(connection.partition_reader().map_err(log_error)?);
-                serve_events(Arc::clone(&consumer), Arc::clone(&is_stopping)).map_err(fatal)?;
-                Reading::Librdkafka { topic: topic.into(), consumer }
+                serve_events(connection.clone(), Arc::clone(&consumer), Arc::clone(&is_stopping)).map_err(fatal)?;
+                Reading::Librdkafka { topic: connection.topic(topic).into(), consumer }
             }
         };
         Ok(PartitionReaders { reading: Arc::new(reading), is_stopping })
@@ -91,9 +91,15 @@ impl Drop for PartitionReaders {
 }
 
 /// Serves the client's own news (errors, statistics) until the readers are dropped. Records never come this way.
-fn serve_events(consumer: Arc<BaseConsumer>, is_stopping: Arc<AtomicBool>) -> std::io::Result<()> {
+fn serve_events(
+    connection: KafkaConnection,
+    consumer: Arc<BaseConsumer>,
+    is_stopping: Arc<AtomicBool>,
+) -> std::io::Result<()> {
     let serve = move || {
+        let mut tokens = TokenFeed::default();
         while !is_stopping.load(Ordering::Relaxed) {
+            tokens.feed(&connection, consumer.client());
             if let Some(Err(error)) = consumer.poll(EVENTS_POLL) {
                 tracing::warn!(%error, "the Kafka client reports an error");
             }

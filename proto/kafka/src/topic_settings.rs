@@ -7,6 +7,15 @@
 
 use std::collections::BTreeMap;
 
+pub(crate) const IN_SYNC: &str = "min.insync.replicas";
+pub(crate) const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
+
+/// The copies of a new topic where none are configured. Kafka's own default is 1, however many brokers there are.
+/// `None`: the brokers decide.
+pub(crate) fn default_copies(of_brokers: Option<i32>, live_brokers: usize) -> Option<i32> {
+    of_brokers.max((live_brokers >= 3).then_some(3))
+}
+
 /// What one setting must be.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Needed {
@@ -104,6 +113,13 @@ mod tests {
                  --entity-type topics --entity-name raw --add-config retention.ms=100",
             ]
         );
+    }
+
+    #[test]
+    fn new_topics_get_the_default_of_the_brokers_and_three_copies_on_three_brokers() {
+        let cases = [(Some(1), 1), (Some(2), 2), (None, 2), (Some(1), 3), (None, 5), (Some(4), 6)];
+        let copies = cases.map(|(default, brokers)| default_copies(default, brokers));
+        assert_eq!(copies, [Some(1), Some(2), None, Some(3), Some(3), Some(4)]);
     }
 
     #[test]

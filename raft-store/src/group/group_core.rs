@@ -55,8 +55,10 @@ pub(crate) struct GroupCore {
     pub(crate) clock: Arc<dyn Clock>,
     /// All groups of this node share this table.
     pub(crate) heartbeats: Arc<HeartbeatTable>,
-    /// This node joined with an empty disk, and does not hold all committed entries yet. See [`crate::store`].
-    is_newcomer: AtomicBool,
+    /// This node joined with an empty disk, and does not hold all committed entries yet. See [`crate::admission`].
+    pub(crate) is_newcomer: AtomicBool,
+    /// This founder has an empty disk, and too few of the others have answered it. It takes no part meanwhile.
+    pub(crate) awaits_founders: AtomicBool,
     /// A caller asked this leader to rebalance the load now.
     is_rebalance_asked: AtomicBool,
     /// Monotonic time of this process in microseconds, or [`NEVER`].
@@ -89,6 +91,7 @@ impl GroupCore {
             clock,
             heartbeats,
             is_newcomer: AtomicBool::new(is_newcomer),
+            awaits_founders: AtomicBool::new(false),
             is_rebalance_asked: AtomicBool::new(false),
             fresh_as_of: AtomicU64::new(NEVER),
         }

@@ -32,6 +32,8 @@ struct Heard {
     listening: Option<(Duration, Duration)>,
     nodes: BTreeMap<NodeId, (Duration, Heartbeat)>,
     loads: BTreeMap<ShardId, ShardLoad>,
+    /// How long clicks at other nodes have waited for the log, as announced since the last look.
+    unwritten: BTreeMap<NodeId, Duration>,
 }
 
 impl HeartbeatTable {
@@ -53,6 +55,17 @@ impl HeartbeatTable {
     /// Records another node's heartbeat. `now` is monotonic time of this process.
     pub fn record(&self, heartbeat: Heartbeat, now: Duration) {
         self.heard.lock().record(heartbeat, now);
+    }
+
+    pub(crate) fn record_unwritten(&self, (node, waited): (NodeId, Duration)) {
+        let unwritten = &mut self.heard.lock().unwritten;
+        if unwritten.len() < HEARD_NODES_MAX {
+            unwritten.insert(node, waited);
+        }
+    }
+
+    pub(crate) fn take_unwritten(&self) -> BTreeMap<NodeId, Duration> {
+        std::mem::take(&mut self.heard.lock().unwritten)
     }
 
     pub fn view(&self, now: Duration) -> HeartbeatView {

@@ -6,11 +6,15 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_proto::text::cause::root_cause;
+use parking_lot::Mutex;
 use reqwest::StatusCode;
 use thiserror::Error;
+
+use super::reachability::Reachability;
 
 /// Limit of the time that a connection may take to open. A live peer answers within a millisecond.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
@@ -40,10 +44,12 @@ pub enum PeerCall {
     FetchSnapshot,
     /// Announces that a node is alive. It concerns the node, not the group in the path.
     Heartbeat,
+    /// Announces how long clicks at a node have waited for the log. Earlier builds refuse it.
+    Unwritten,
 }
 
 impl PeerCall {
-    pub const ALL: [PeerCall; 11] = [
+    pub const ALL: [PeerCall; 12] = [
         PeerCall::Append,
         PeerCall::Vote,
         PeerCall::PreVote,
@@ -55,6 +61,7 @@ impl PeerCall {
         PeerCall::CommandLevel,
         PeerCall::FetchSnapshot,
         PeerCall::Heartbeat,
+        PeerCall::Unwritten,
     ];
 
     pub fn name(self) -> &'static str {
@@ -70,6 +77,7 @@ impl PeerCall {
             PeerCall::CommandLevel => "command-level",
             PeerCall::FetchSnapshot => "fetch-snapshot",
             PeerCall::Heartbeat => "heartbeat",
+            PeerCall::Unwritten => "unwritten",
         }
     }
 
@@ -122,6 +130,7 @@ pub struct HttpTransport {
     cluster: String,
     scheme: &'static str,
     client: reqwest::Client,
+    peers: Mutex<Reachability>,
 }
 
 impl HttpTransport {
@@ -159,7 +168,17 @@ impl HttpTransport {
             .build()
             .map_err(unusable)?;
         let scheme = if tls.is_some() { "https" } else { "http" };
-        Ok(HttpTransport { cluster: cluster.to_owned(), scheme, client })
+        Ok(HttpTransport { cluster: cluster.to_owned(), scheme, client, peers: Mutex::default() })
+    }
+
+    fn log_change(&self, to: &PeerTarget, failure: Option<&TransportError>) {
+        let silence = failure.filter(|error| !matches!(error, TransportError::Refused(..)));
+        if self.peers.lock().has_changed(to.node, silence.is_none(), SystemClock.monotonic()) {
+            match silence {
+                Some(error) => tracing::warn!(peer = to.node, %error, "a peer has stopped answering"),
+                None => tracing::info!(peer = to.node, "a peer answers again"),
+            }
+        }
     }
 }
 
@@ -169,7 +188,7 @@ impl PeerTransport for HttpTransport {
         let HttpTransport { cluster, scheme, .. } = self;
         let url = format!("{scheme}://{address}/raft/{cluster}/{node}/{}/{}", group.0, call.name());
         let request = self.client.post(url).timeout(deadline).body(body);
-        Box::pin(async move {
+        let called = async move {
             let failed = |error: reqwest::Error| {
                 let reason = root_cause(&error);
                 if error.is_connect() {
@@ -186,6 +205,11 @@ impl PeerTransport for HttpTransport {
             }
             let reason = format!("{status} {}", String::from_utf8_lossy(&body));
             Err(TransportError::Refused(address.clone(), reason))
+        };
+        Box::pin(async move {
+            let answer = called.await;
+            self.log_change(to, answer.as_ref().err());
+            answer
         })
     }
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use clicktally_proto::identity::ids::NodeId;
 use futures::future::join_all;
+use serde::Serialize;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
@@ -56,14 +57,34 @@ impl Announcer {
     pub fn announce(&self, heartbeat: &Heartbeat) -> Announced {
         let Some(first) = self.cores.first() else { return Announced(Vec::new()) };
         self.table.beat(heartbeat.clone(), first.clock.monotonic());
+        self.send(first, PeerCall::Heartbeat, heartbeat)
+    }
+
+    /// Tells every other member how long clicks at this node have waited for the log.
+    pub fn announce_unwritten(&self, waited: Duration) {
+        if let Some(first) = self.cores.first() {
+            self.send(first, PeerCall::Unwritten, &(first.node, waited));
+        }
+    }
+
+    /// What other nodes have announced of that since the last call.
+    pub fn take_unwritten(&self) -> BTreeMap<NodeId, Duration> {
+        self.table.take_unwritten()
+    }
+
+    fn send<M: Serialize + Clone + Send + Sync + 'static>(
+        &self,
+        core: &Arc<GroupCore>,
+        call: PeerCall,
+        message: &M,
+    ) -> Announced {
         let peers: BTreeMap<NodeId, PeerTarget> = self.cores.iter().flat_map(|core| core.peers()).collect();
         let sends = peers.into_values().map(|peer| {
-            let (core, heartbeat) = (Arc::clone(first), heartbeat.clone());
+            let (core, message) = (Arc::clone(core), message.clone());
             self.runtime.spawn(async move {
-                let sent: Result<(), _> =
-                    ask(core.transport.as_ref(), &peer, PeerCall::Heartbeat, &heartbeat, ANNOUNCE_DEADLINE).await;
+                let sent: Result<(), _> = ask(core.transport.as_ref(), &peer, call, &message, ANNOUNCE_DEADLINE).await;
                 if let Err(error) = sent {
-                    tracing::debug!(peer = peer.node, %error, "heartbeat not delivered");
+                    tracing::debug!(peer = peer.node, call = call.name(), %error, "announcement not delivered");
                 }
             })
         });

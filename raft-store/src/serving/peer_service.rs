@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -88,6 +89,11 @@ impl ServedGroup {
     async fn answer(&self, call: PeerCall, body: &[u8]) -> Result<Bytes, Refusal> {
         let raft = &self.core.raft;
         match call {
+            PeerCall::Append | PeerCall::Vote | PeerCall::PreVote | PeerCall::Snapshot | PeerCall::TransferLeader
+                if self.core.awaits_founders.load(Ordering::Acquire) =>
+            {
+                Err(stopped("this node has an empty disk, and takes part once most founders have answered it"))
+            }
             PeerCall::Vote | PeerCall::PreVote if self.core.is_newcomer() => Err(Refusal::Newcomer),
             PeerCall::Append => reply(&raft.append_entries(read(body)?).await.map_err(stopped)?),
             PeerCall::Vote => reply(&raft.vote(read(body)?).await.map_err(stopped)?),
@@ -99,6 +105,10 @@ impl ServedGroup {
             PeerCall::Standing => reply(&self.standing(read(body)?)),
             PeerCall::CommandLevel => reply(&self.core.command_level),
             PeerCall::FetchSnapshot => reply(&self.fetch_snapshot(read(body)?).await?),
+            PeerCall::Unwritten => {
+                self.core.heartbeats.record_unwritten(read(body)?);
+                reply(&())
+            }
             PeerCall::Heartbeat => {
                 self.core.heartbeats.record(read(body)?, self.core.clock.monotonic());
                 reply(&())

@@ -1,5 +1,7 @@
 use clicktally_proto::command::{Command, Outcome};
+use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_raft_store::group::MemberError;
+use clicktally_raft_store::peers::transport::PeerCall;
 use clicktally_raft_store::store_config::SnapshotRules;
 use clicktally_raft_store::{MemberChange, OpenError};
 use clicktally_state::voters::VoterChange;
@@ -113,6 +115,36 @@ async fn a_node_that_comes_back_empty_does_not_elect_who_lacks_committed_entries
     }
     world.assert_equal_states(0).await;
     assert_eq!(world.group(1, 0).read(|state| state.campaigns().len()), 5);
+    world.stop_all().await;
+}
+
+/// A member that missed the removal takes it for a voter, and with its answer would have a majority.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_founder_that_starts_alone_and_empty_takes_no_part_until_it_has_heard_the_others() {
+    let mut world = World::start(1, SnapshotRules::default()).await;
+    world.configure(1).await;
+    world.set_campaigns(1, 0, 0..3).await;
+    world.stop(3).await;
+    let address = world.group(1, 0).status().voters[&3].clone();
+    while world.group(world.leader(0).await, 0).remove_member(3).await.is_err() {}
+    world.assert_equal_states(0).await;
+    world.stop_all().await;
+    world.wipe(3);
+
+    let alone = world.open_to_peers(3).await;
+    for call in [PeerCall::Append, PeerCall::Vote, PeerCall::Snapshot] {
+        let refusal = alone.peer_service().answer(3, GroupId(0), call, &[]).await.unwrap_err();
+        assert!(refusal.to_string().contains("most founders"), "{refusal}");
+    }
+    world.keep(3, alone);
+    assert_eq!(world.group(3, 0).status().last_log, None, "it has founded nothing");
+
+    for node in [1, 2] {
+        world.run(node).await;
+    }
+    while world.group(world.leader(0).await, 0).add_member(3, &address).await.is_err() {}
+    world.assert_equal_states(0).await;
+    assert_eq!(world.group(3, 0).read(|state| state.campaigns().len()), 3);
     world.stop_all().await;
 }
 

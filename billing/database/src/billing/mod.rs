@@ -3,6 +3,7 @@
 //!
 //! In data-path order.
 
+pub mod archive_identity;
 pub mod archived_stream;
 pub mod imports;
 pub mod log_gap;

@@ -63,6 +63,7 @@ impl World {
     /// What a node says about a campaign; `None` if it knows none. Checks a positive answer.
     pub(super) fn answer_budget(&mut self, life: Life, campaign_id: CampaignId) -> Option<Answered> {
         let (now_ms, log_ms) = (self.now_ms(), self.log_ms());
+        let spooled_for_ms = self.spooled_since_ms.map_or(0, |since_ms| now_ms - since_ms);
         let voters: BTreeSet<NodeId> = self.nodes.keys().copied().collect();
         let node = self.nodes.get_mut(&life.node).expect("a living node");
         node.ask_log_time(now_ms, log_ms);
@@ -94,6 +95,7 @@ impl World {
             staleness,
             hears_majority: node.memory.heartbeats.view(now).hears_majority(&voters, rules.cut_off_max),
             complete_to_ms,
+            unwritten_for: Duration::from_millis(spooled_for_ms),
             log_now_ms,
             clock_difference_ms: difference_ms.unsigned_abs(),
             velocity_micros,
@@ -120,7 +122,7 @@ impl World {
         let committed_then = node.memory.fresh.map_or(u64::MAX, |(_, committed)| committed);
         let others = node.memory.heard_at_ms.iter().filter(|(other, _)| **other != life.node);
         let heard_ago_ms: Vec<u64> = others.map(|(_, at_ms)| now_ms - at_ms).collect();
-        let uncounted_for_ms = self.uncounted_for_ms();
+        let uncounted_for_ms = self.uncounted_for_ms().max(spooled_for_ms);
         let clock_off_ms = wall_ms.abs_diff(log_ms);
         let sight =
             AnswerSight { node: life.node, staleness_ms, committed_then, applied, uncounted_for_ms, clock_off_ms };

@@ -38,7 +38,8 @@ impl World {
         // The log's answer is of some moment between the question and the answer.
         let unavailable = || LogError::Unavailable("no answer".into());
         let end =
-            if is_reachable && counted_id == self.log.id() { self.log.end_offset(shard) } else { Err(unavailable()) };
+            if is_broken("high-watermark-proves") { self.log.end_offset(shard) } else { self.log.written_end(shard) };
+        let end = if is_reachable && counted_id == self.log.id() { end } else { Err(unavailable()) };
         let delay_ms = self.latency_ms();
         let is_stamped_late = is_broken("proof-after-answer");
         let proven_at_ms = asked_at_ms.map(|asked_at| asked_at.0 + if is_stamped_late { delay_ms } else { 0 });

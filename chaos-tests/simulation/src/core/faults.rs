@@ -286,6 +286,8 @@ impl World {
         self.lose_a_node();
         self.is_calm = true;
         self.cut_links.clear();
+        self.log.resume_replication();
+        self.spooled_since_ms = None;
         self.elections_paused = false;
         self.sink.is_down = false;
         self.sink.has_second_writer = false;

@@ -17,7 +17,7 @@ use clicktally_state::group_state::GroupState;
 
 use super::event::Event;
 use super::world::World;
-use super::{ad_server, verdict_work};
+use super::{ad_server, unseen_clicks, verdict_work};
 use crate::edition::{Edition, Story};
 use crate::random::Stream;
 
@@ -158,6 +158,20 @@ pub(super) const KINDS: &[Kind] = &[
         seeds_permille: 400,
         every_ms: (1_000, 10_000),
         happen: verdict_work::judge_copies,
+    },
+    Kind {
+        name: "StallReplication",
+        since: Edition::UNSEEN_CLICKS,
+        seeds_permille: 200,
+        every_ms: (3_000, 25_000),
+        happen: unseen_clicks::stall_replication,
+    },
+    Kind {
+        name: "HoldSpool",
+        since: Edition::UNSEEN_CLICKS,
+        seeds_permille: 200,
+        every_ms: (3_000, 25_000),
+        happen: unseen_clicks::hold_spool,
     },
 ];
 

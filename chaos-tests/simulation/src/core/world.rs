@@ -54,6 +54,8 @@ pub(super) struct World {
     pub(super) cut_links: BTreeSet<(NodeId, NodeId)>,
     pub(super) sink: Sink,
     pub(super) is_calm: bool,
+    /// Since when clicks wait in the spool of a capture node.
+    pub(super) spooled_since_ms: Option<u64>,
     pub(super) leaderless_since_ms: Option<u64>,
     pub(super) elections_paused: bool,
     pub(super) network: Stream,
@@ -96,6 +98,7 @@ impl World {
             cut_links: BTreeSet::new(),
             sink: Sink::new(story),
             is_calm: false,
+            spooled_since_ms: None,
             leaderless_since_ms: None,
             elections_paused: false,
             network: seed.stream("network"),

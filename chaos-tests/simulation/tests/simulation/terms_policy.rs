@@ -147,6 +147,7 @@ impl Story {
                 .map_or_else(DeliveryFacts::default, |known| known.facts(campaign, now_ms, now_ms)),
             staleness: Some(Duration::ZERO),
             hears_majority: true,
+            unwritten_for: Duration::ZERO,
             complete_to_ms: now_ms,
             log_now_ms: Some(LogMillis(now_ms)),
             clock_difference_ms: 0,

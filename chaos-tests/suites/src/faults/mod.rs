@@ -30,7 +30,9 @@ mod poison_records;
 mod postgres_down;
 mod postgres_frozen;
 mod postgres_link;
+mod replication_stalled;
 mod restart;
+mod silent_peers;
 mod topic_settings;
 mod upgrade;
 mod wrong_clock;
@@ -91,6 +93,7 @@ pub async fn inject(stage: &mut Stage, fault: PlannedFault) -> anyhow::Result<In
     use FaultKind::*;
     let node = match fault.kind {
         Upgrade => Some(upgrade::next_node(stage.own()?)?),
+        LockHolderFrozen => Some(silent_peers::archiving_node(stage.own()?).await?),
         kind if kind.target() == FaultTarget::OneNode => Some(stage.own()?.choose(fault.target).await?),
         _ => None,
     };
@@ -135,6 +138,9 @@ pub async fn inject(stage: &mut Stage, fault: PlannedFault) -> anyhow::Result<In
         TopicSettings => topic_settings::inject(stage.own()?).await?,
         FatalProducer => fatal_producer::inject(stage.own()?, target).await?,
         CrashWriters => crash_point::crash_writers(stage.own()?).await?,
+        LockHolderFrozen => silent_peers::freeze_holder(stage.own()?, target).await?,
+        PostgresSilent => silent_peers::silence_postgres(stage.own()?).await?,
+        ReplicationStalled => replication_stalled::inject(stage.own()?).await?,
         Bandwidth => bandwidth::inject(stage.own()?),
         ForeignProducer => foreign_producer::inject(stage.own()?, fault.draw).await?,
     }
@@ -148,7 +154,7 @@ pub async fn undo(stage: &mut Stage, injected: Injected) -> anyhow::Result<()> {
     match injected.fault.kind {
         Kill | Restart => stage.own()?.cluster.node(target)?.start(&[]).await,
         Upgrade => stage.own()?.start_again(target, &[]).await,
-        Pause | ShortPause | LongPause => pause::undo(stage.own()?, target),
+        Pause | ShortPause | LongPause | LockHolderFrozen => pause::undo(stage.own()?, target),
         RestartAll | CrashWriters => stage.own()?.cluster.start_nodes(&[]).await,
         FatalProducer => fatal_producer::undo(stage.own()?, target).await,
         CrashPoint => crash_point::undo(stage.own()?, target).await,
@@ -171,12 +177,13 @@ pub async fn undo(stage: &mut Stage, injected: Injected) -> anyhow::Result<()> {
         ClockJump | ClockDrift => wrong_clock::undo(stage.own()?, target).await,
         NodeReplaced => members::replace(stage.own()?, target).await,
         MembershipChurn => members::dismiss(stage.own()?).await,
-        PostgresSlow | UnknownCommit => {
+        PostgresSlow | UnknownCommit | PostgresSilent => {
             postgres_link::undo(stage.own()?);
             Ok(())
         }
         PostgresOlderCopy => stage.own()?.services.fail_over_to_standby().await,
         LeaderMoved => leader_moved::undo(stage.own()?).await,
+        ReplicationStalled => replication_stalled::undo(stage.own()?).await,
         LogTruncated => lost_log::skip(stage, injected.fault.draw).await,
         TopicRecreated => lost_log::adopt(stage).await,
         TopicSettings => topic_settings::undo(stage.own()?).await,

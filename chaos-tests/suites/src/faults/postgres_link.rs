@@ -20,4 +20,5 @@ pub(super) async fn lose_commits(own: &OwnCluster) -> anyhow::Result<()> {
 pub(super) fn undo(own: &OwnCluster) {
     own.database_link.delay_answers(0);
     own.database_link.lose_commits(false);
+    own.database_link.close_silent_connections();
 }

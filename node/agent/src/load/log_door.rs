@@ -36,7 +36,8 @@ const ATTEMPT_MAX: Duration = Duration::from_secs(10);
 const PAUSE_BEFORE_REPEAT: Duration = Duration::from_millis(100);
 
 pub(super) fn open(options: &LoadOptions, bootstrap: &str, watch: &Arc<LoadWatch>) -> anyhow::Result<Door> {
-    let producer = KafkaConnection::plaintext(bootstrap).load_producer().context("cannot make a Kafka producer")?;
+    let connection = KafkaConnection::plaintext(bootstrap).with_topic_prefix(&options.topic_prefix);
+    let producer = connection.load_producer().context("cannot make a Kafka producer")?;
     let (queue, batches) = mpsc::channel(QUEUE_BATCHES_MAX);
     let packer = Packer {
         producer,

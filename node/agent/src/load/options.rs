@@ -19,6 +19,9 @@ pub struct LoadOptions {
     /// Kafka bootstrap servers: clicks go straight into the log, packed, as capture writes them.
     #[arg(long, value_name = "HOST:PORT", env = "CLICKTALLY_KAFKA")]
     pub kafka: Option<String>,
+    /// The cluster's [log] topic_prefix, for --kafka.
+    #[arg(long, default_value = "", value_name = "PREFIX", hide_default_value = true)]
+    pub topic_prefix: String,
     /// Raft groups of the cluster; the raw topic has 16 partitions for each.
     #[arg(long, default_value_t = 1)]
     pub groups: u16,

@@ -23,6 +23,8 @@ pub struct LogTarget {
     pub groups: u16,
     pub rules: EventTimeRules,
     pub enrichment: Enrichment,
+    /// How old a click may be.
+    pub behind_max_ms: u64,
 }
 
 pub(super) struct LogDoor {
@@ -32,6 +34,7 @@ pub(super) struct LogDoor {
     /// One for each group.
     rules: Vec<EventTimeRules>,
     enrichment: Enrichment,
+    behind_max_ms: u64,
 }
 
 impl LogDoor {
@@ -47,6 +50,7 @@ impl LogDoor {
             partitioner: Partitioner::new(target.groups),
             rules: vec![target.rules; usize::from(target.groups)],
             enrichment: target.enrichment,
+            behind_max_ms: target.behind_max_ms,
         })
     }
 
@@ -64,7 +68,8 @@ impl LogDoor {
     }
 
     fn judge(&self, body: &str, now_ms: UnixMillis) -> (Vec<Click>, Vec<RefusedItem>) {
-        let arrival = Arrival { now_ms, partitioner: self.partitioner, rules: &self.rules };
+        let arrival =
+            Arrival { now_ms, partitioner: self.partitioner, rules: &self.rules, behind_max_ms: self.behind_max_ms };
         let (mut clicks, mut refused) = (Vec::new(), Vec::new());
         for (index, line) in body.lines().enumerate() {
             match self.click_of(line, &arrival) {
@@ -97,7 +102,13 @@ mod tests {
 
     fn target() -> LogTarget {
         let connection = KafkaConnection::plaintext("127.0.0.1:9");
-        LogTarget { connection, groups: 1, rules: EventTimeRules::default(), enrichment: Enrichment::default() }
+        LogTarget {
+            connection,
+            groups: 1,
+            rules: EventTimeRules::default(),
+            enrichment: Enrichment::default(),
+            behind_max_ms: 300_000,
+        }
     }
 
     #[test]

@@ -49,7 +49,7 @@ pub(super) async fn run(command: ArchiveCommand, output: Output) -> anyhow::Resu
         ArchiveAction::Verify { remove_orphans } => remove_orphans,
         ArchiveAction::Skip { signature } => return skip(&config, &database, signature, output).await,
     };
-    let store = ArchiveStore::open(&config.archive_location())?;
+    let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;
     let verified = verify_archive(&database, &store).await?;
     if remove_orphans {
         archive::remove_orphans(&database, &store).await?;

@@ -131,7 +131,7 @@ impl Books {
     async fn open(config: Option<&Path>) -> anyhow::Result<Books> {
         let config = Config::load(config)?;
         let database = Database::connect_and_migrate(&config.postgres.url).await?;
-        let store = ArchiveStore::open(&config.archive_location())?;
+        let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;
         let mut options = config.batch_options();
         use_exported_rules(&mut options, &database, &config).await?;
         Ok(Books { config, database, store, options })

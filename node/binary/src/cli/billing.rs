@@ -249,7 +249,8 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
     if is_writing {
         cluster_file::require_own_database(data_dir, &database).await?;
     }
-    let store = ArchiveStore::open(&config.archive_location())?;
+    // Only for the actions that need it: the others work on a machine without the archive.
+    let store = async || ArchiveStore::open_own(&config.archive_location(), &database).await;
     let mut options = config.batch_options();
     let clock = SystemClock;
     let mut code = ExitCode::SUCCESS;
@@ -262,6 +263,7 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
                 options.counting = Counting::Sql;
             }
             for day in days.resolve(&database).await? {
+                let store = store().await?;
                 let run = batch::run(&database, &store, day, &options, &clock);
                 show(&with_row_bar(&options.progress, run).await?, output)?;
             }
@@ -296,7 +298,7 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
         }
         BooksAction::Issue { period } => {
             let period = period.parse().map_err(BillingError::NotAPeriod)?;
-            let run = issue::issue(&database, &store, period, &config.invoices.rules(), &clock).await?;
+            let run = issue::issue(&database, &store().await?, period, &config.invoices.rules(), &clock).await?;
             show(&run, output)?;
             if !run.left_out.is_empty() {
                 code = ExitCode::from(NEEDS_OPERATOR);
@@ -320,7 +322,7 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
         }
         BooksAction::Prove => {
             use_exported_rules(&mut options, &database, &config).await?;
-            let run = proofs::prove(&database, &store, &options, &signing_key(&config)?).await?;
+            let run = proofs::prove(&database, &store().await?, &options, &signing_key(&config)?).await?;
             show(&run, output)?;
             if !run.left_out.is_empty() {
                 code = ExitCode::from(NEEDS_OPERATOR);
@@ -330,7 +332,7 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
             use_exported_rules(&mut options, &database, &config).await?;
             let partitioner = Partitioner::new(config.cluster.groups);
             for day in days.resolve(&database).await? {
-                let summary = reconcile::reconcile(&database, &store, day, &options, partitioner).await?;
+                let summary = reconcile::reconcile(&database, &store().await?, day, &options, partitioner).await?;
                 show(&summary, output)?;
                 if summary.pages() {
                     code = ExitCode::from(NEEDS_OPERATOR);
@@ -340,14 +342,16 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
         BooksAction::Differences(Listing { days, limit }) => {
             use_exported_rules(&mut options, &database, &config).await?;
             for day in days.resolve(&database).await? {
-                let clicks = reconcile::differing_clicks(&database, &store, day, &options, limit.into()).await?;
+                let clicks =
+                    reconcile::differing_clicks(&database, &store().await?, day, &options, limit.into()).await?;
                 show(&serde_json::json!({ "day": day, "clicks": clicks }), output)?;
             }
         }
         BooksAction::Conflicts(Listing { days, limit }) => {
             use_exported_rules(&mut options, &database, &config).await?;
             for day in days.resolve(&database).await? {
-                let copies = reconcile::conflicting_copies(&database, &store, day, &options, limit.into()).await?;
+                let copies =
+                    reconcile::conflicting_copies(&database, &store().await?, day, &options, limit.into()).await?;
                 show(&serde_json::json!({ "day": day, "copies": copies }), output)?;
             }
         }
@@ -370,7 +374,14 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
 
 async fn run_executor(listen: SocketAddr, config: &Config) -> anyhow::Result<()> {
     let interface = ExecutorInterface::open(listen, config).await?;
-    let store = ArchiveStore::open(&config.archive_location())?;
+    let store = match Database::connect(&config.postgres.url).await {
+        Ok(database) => ArchiveStore::open_own(&config.archive_location(), &database).await?,
+        // An executor needs no database. With another archive its runs fail, because they miss rows.
+        Err(error) => {
+            tracing::warn!(%error, "the archive's id is not compared");
+            ArchiveStore::open(&config.archive_location())?
+        }
+    };
     let service = batch::executor_service(&store, config.batch_options().memory_bytes_max, config.executor_tls())?;
     say(&format!("the executor listens on {}", interface.address()?));
     tokio::select! {

@@ -410,6 +410,7 @@ fn show_hot_keys(hot: &Value, output: Output) -> anyhow::Result<()> {
 fn state_of(node: &Value) -> &'static str {
     let is = |name: &str| node[name].as_bool().unwrap_or(false);
     match (is("leaving"), is("draining"), is("safe_to_stop")) {
+        _ if is("down") => "down",
         (true, ..) => "leaving",
         (false, true, true) => "drained, safe to stop",
         (false, true, false) => "draining",
@@ -467,5 +468,6 @@ mod tests {
         assert_eq!(state_of(&node(true, true)), "drained, safe to stop");
         assert_eq!(state_of(&node(true, false)), "draining");
         assert_eq!(state_of(&node(false, true)), "serving");
+        assert_eq!(state_of(&json!({ "down": true, "leaving": true })), "down");
     }
 }

@@ -9,6 +9,7 @@ mod budget;
 mod catalog;
 mod catalog_file;
 mod cluster;
+mod doctor;
 mod import;
 mod link;
 mod load;
@@ -29,7 +30,7 @@ use clicktally_agent::terminal::{Output, say};
 
 #[cfg(feature = "up")]
 use crate::tools::up;
-use clicktally_node::config::Config;
+use clicktally_node::config::{Config, PRODUCTION};
 use clicktally_node::server::{ClusterNode, READY_LINE};
 
 #[derive(Debug, Subcommand)]
@@ -92,7 +93,15 @@ pub enum Verb {
     Recalc(recalc::RecalcCommand),
     /// Recounts the clicks of an invoice line from the archive, or gives auditors samples, proofs and the audit log.
     Audit(audit::AuditOptions),
-    /// Checks or shows a configuration.
+    /// Checks a configuration against the real Kafka, PostgreSQL, archive and peers. Prints each fault with its remedy,
+    /// and exits with 1 if there is one.
+    #[command(after_help = "Example:\n  clicktally doctor --config /etc/clicktally/node.toml")]
+    Doctor {
+        /// A node's configuration file.
+        #[arg(long, value_name = "FILE")]
+        config: Option<PathBuf>,
+    },
+    /// Creates, checks or shows a configuration.
     Config {
         #[command(subcommand)]
         action: ConfigAction,
@@ -104,6 +113,9 @@ pub enum Verb {
 
 #[derive(Debug, Subcommand)]
 pub enum ConfigAction {
+    /// Prints a configuration for one node of a production cluster.
+    #[command(after_help = "Example:\n  clicktally config init > node.toml")]
+    Init,
     /// Checks a configuration file, and reports its errors.
     #[command(after_help = "Example:\n  clicktally config check /etc/clicktally/node.toml")]
     Check { file: PathBuf },
@@ -145,6 +157,11 @@ pub async fn run(verb: Verb, output: Output) -> anyhow::Result<ExitCode> {
         Verb::Audit(options) => audit::run(options, output).await?,
         #[cfg(feature = "chaos")]
         Verb::Chaos(command) => return Ok(clicktally_chaos::cli::run(command, output).await),
+        Verb::Doctor { config } => return Ok(doctor::run(config.as_deref(), output).await),
+        Verb::Config { action: ConfigAction::Init } => match output {
+            Output::Table => say(PRODUCTION.trim_end()),
+            Output::Json => say(&serde_json::to_string(&PRODUCTION.parse::<toml::Table>()?)?),
+        },
         Verb::Config { action: ConfigAction::Check { file } } => {
             Config::load(Some(&file))?;
             say(&format!("{} is valid", file.display()));

@@ -51,7 +51,7 @@ pub(super) async fn run(command: QueryCommand, output: Output) -> anyhow::Result
     ensure!(from <= to, "--from {from} is after --to {to}");
     let config = Config::load(command.config.as_deref())?;
     let database = Database::connect_and_migrate(&config.postgres.url).await?;
-    let store = ArchiveStore::open(&config.archive_location())?;
+    let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;
     let progress = Arc::new(RowProgress::default());
     let memory_bytes_max = command.memory_mib as usize * (1 << 20);
     let options = QueryOptions { days: from..=to, memory_bytes_max, progress: Arc::clone(&progress) };

@@ -26,5 +26,6 @@ fn log_target(file: &Path) -> anyhow::Result<LogTarget> {
         groups: config.cluster.groups,
         rules: config.group_settings().event_time,
         enrichment: config.enrichment()?,
+        behind_max_ms: config.age_limits().named_ms,
     })
 }

@@ -70,7 +70,7 @@ impl ImportedLog {
 pub async fn run(config: &Config, options: &ImportOptions) -> anyhow::Result<Vec<ImportedLog>> {
     let database = Database::connect_and_migrate(&config.postgres.url).await?;
     require_own_database(&config.node.data_dir, &database).await?;
-    let store = ArchiveStore::open(&config.archive_location())?;
+    let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;
     let mut imported = Vec::new();
     for path in &options.from {
         let sha256 = sha256_of(path).with_context(|| format!("cannot read {}", path.display()))?;

@@ -183,10 +183,11 @@ impl QuarantineReader {
     async fn open(connection: KafkaConnection) -> anyhow::Result<QuarantineReader> {
         tokio::task::spawn_blocking(move || {
             let consumer = connection.partition_reader()?;
-            let metadata = consumer.fetch_metadata(Some(QUARANTINE), BROKER_DEADLINE)?;
+            let topic = connection.topic(QUARANTINE);
+            let metadata = consumer.fetch_metadata(Some(&topic), BROKER_DEADLINE)?;
             let mut unfinished = TopicPartitionList::new();
-            for partition in metadata.topics().iter().flat_map(|topic| topic.partitions()) {
-                unfinished.add_partition_offset(QUARANTINE, partition.id(), Offset::Beginning)?;
+            for partition in metadata.topics().iter().flat_map(|found| found.partitions()) {
+                unfinished.add_partition_offset(&topic, partition.id(), Offset::Beginning)?;
             }
             consumer.assign(&unfinished)?;
             Ok(QuarantineReader { consumer: Arc::new(consumer), unfinished })
@@ -205,7 +206,7 @@ impl QuarantineReader {
                     Some(Err(KafkaError::PartitionEOF(partition))) => {
                         let mut others = TopicPartitionList::new();
                         for element in unfinished.elements().iter().filter(|element| element.partition() != partition) {
-                            others.add_partition(QUARANTINE, element.partition());
+                            others.add_partition(element.topic(), element.partition());
                         }
                         unfinished = others;
                     }

@@ -43,7 +43,12 @@ impl<J: ClusterJob> Job for Locked<J> {
         let session =
             if J::WAITS_FOR_LOCK { Some(database.lock(J::LOCK).await?) } else { database.try_lock(J::LOCK).await? };
         match session {
-            Some(mut session) => job.run(database, &mut session).await,
+            Some(mut session) => tokio::select! {
+                // Some jobs write through the pool, which would connect again.
+                biased;
+                () = session.lost() => Err(JobError::retry("the lock was lost with the connections to PostgreSQL")),
+                done = job.run(database, &mut session) => done,
+            },
             None => Ok(Progress::Done),
         }
     }

@@ -37,6 +37,7 @@ pub(super) struct Moment {
     /// The index of the last log entry that the replica has applied.
     pub(super) applied: u64,
     pub(super) complete_to_ms: UnixMillis,
+    pub(super) unwritten_for: Duration,
     pub(super) log_now_ms: Option<LogMillis>,
     pub(super) clock_difference_ms: u64,
     pub(super) now_ms: UnixMillis,
@@ -136,6 +137,7 @@ impl BudgetActor {
             staleness: moment.staleness,
             hears_majority: moment.hears_majority,
             complete_to_ms: moment.complete_to_ms,
+            unwritten_for: moment.unwritten_for,
             log_now_ms: moment.log_now_ms,
             clock_difference_ms: moment.clock_difference_ms,
             velocity_micros: self.velocity.micros_per_second(),

@@ -9,7 +9,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clicktally_budget::{BudgetAnswer, BudgetRules, LaneFailure, LastDecision, RECENT_MINUTES, close};
+use clicktally_budget::{BudgetAnswer, BudgetRules, LaneFailure, LastDecision, RECENT_MINUTES, WaitingPlace, close};
 use clicktally_ports::{AtRisk, BudgetLane};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::identity::ids::CampaignId;
@@ -25,6 +25,7 @@ use tokio::sync::watch;
 
 use super::budget_actor::{BudgetActor, Known, Moment};
 use super::metrics;
+use super::unwritten_clicks::UnwrittenClicks;
 use crate::log_clock::LogClock;
 
 /// Campaigns that are awake at once on one node. They take less than a gigabyte.
@@ -45,6 +46,7 @@ pub struct BudgetDesk {
     partitioner: Partitioner,
     clock: Arc<dyn Clock>,
     log_clock: Arc<LogClock>,
+    unwritten: Arc<UnwrittenClicks>,
     rules: BudgetRules,
     shelves: Arc<[Shelf]>,
 }
@@ -58,7 +60,13 @@ impl BudgetDesk {
         rules: BudgetRules,
     ) -> BudgetDesk {
         let shelves = (0..SHELVES).map(|_| Shelf::default()).collect();
-        BudgetDesk { groups, partitioner, clock, log_clock, rules, shelves }
+        let unwritten = Arc::new(UnwrittenClicks::new(Arc::clone(&clock)));
+        BudgetDesk { groups, partitioner, clock, log_clock, unwritten, rules, shelves }
+    }
+
+    /// The clicks that its answers count as unseen spend.
+    pub fn unwritten(&self) -> Arc<UnwrittenClicks> {
+        Arc::clone(&self.unwritten)
     }
 
     /// Forgets campaigns that are no longer asked about, and shows what is at risk over the others. Ends when stopped.
@@ -91,6 +99,7 @@ impl BudgetDesk {
             hears_majority: staleness.is_some_and(|age| age <= lately) || group.hears_majority(lately),
             applied: 0,
             complete_to_ms: 0,
+            unwritten_for: self.unwritten.longest(),
             log_now_ms: self.log_clock.reached(),
             clock_difference_ms: self.log_clock.difference_ms().unwrap_or(0).unsigned_abs(),
             now_ms: self.clock.now_ms(),
@@ -158,6 +167,10 @@ impl BudgetLane for BudgetDesk {
             });
         }
         answers
+    }
+
+    fn note_unwritten(&self, partitions: &[i32], waited: Duration) {
+        self.unwritten.note(partitions.iter().copied().map(WaitingPlace::Partition), waited);
     }
 
     fn log_now_ms(&self) -> Option<LogMillis> {

@@ -8,5 +8,7 @@
 mod budget_actor;
 pub mod budget_desk;
 mod metrics;
+mod unwritten_clicks;
 
 pub use budget_desk::BudgetDesk;
+pub use unwritten_clicks::UnwrittenClicks;

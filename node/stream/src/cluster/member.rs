@@ -177,7 +177,11 @@ impl Member {
         let level = self.config.store.command_level;
         let kept = Arc::clone(&self.log_clock).keep(Arc::clone(&self.log), self.halts(), self.stopped());
         self.spawn(Part::LogClock, kept);
-        let worker = membership::join(&self.groups, settings, record, incarnation, level, self.stopped()).await?;
+        let worker = tokio::select! {
+            biased;
+            joined = membership::join(&self.groups, settings, record, incarnation, level, self.stopped()) => joined?,
+            reason = self.store.refused() => return Err(JoinError::Refused(reason)),
+        };
         let founded = founding::found(Arc::clone(&self.groups), self.config.cluster, self.stopped());
         self.spawn(Part::Founding, founded);
         if can_aggregate && let Some(threads) = self.shard_threads.take() {

@@ -186,7 +186,9 @@ impl ShardActor {
         // The time is taken before the question, because the answer does not cover later arrivals.
         let asked_at_ms = self.parts.log_clock.reached();
         let (log, shard) = (Arc::clone(&self.parts.log), self.parts.state.shard());
-        let question = async move { log.end_offset(shard).await };
+        let question = async move {
+            if is_broken("high-watermark-proves") { log.end_offset(shard).await } else { log.written_end(shard).await }
+        };
         ctx.spawn(question.into_actor(self).map(move |end, actor, ctx| {
             let is_stamped_late = is_broken("proof-after-answer");
             let proven_at_ms = if is_stamped_late { actor.parts.log_clock.reached() } else { asked_at_ms };

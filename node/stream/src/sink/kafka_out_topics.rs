@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use clicktally_kafka::connection::TokenFeed;
 use clicktally_kafka::{KafkaConnection, log_error};
 use clicktally_proto::click_log::{LATE_CLICKS, LogError, WINDOW_COUNTS};
 use clicktally_proto::clock::Clock;
@@ -18,6 +19,7 @@ use super::stalled_partition::ReadTo;
 use super::window_rows::{OutProgress, WindowRows};
 use super::window_writer::{OutReader, OutTopics, SinkError};
 
+const TOPICS: [&str; 2] = [WINDOW_COUNTS, LATE_CLICKS];
 /// The number of batches that the consumer reads ahead of the tables.
 const BATCHES_AHEAD_MAX: usize = 2;
 const POLL: Duration = Duration::from_millis(100);
@@ -85,9 +87,10 @@ impl OutReader for KafkaOutReader {
 fn window_ends(log: &KafkaConnection) -> Result<OutProgress, SinkError> {
     let client = log.metadata_reader()?;
     let mut ends = OutProgress::new();
-    let metadata = client.fetch_metadata(Some(WINDOW_COUNTS), BROKER_DEADLINE)?;
+    let topic = log.topic(WINDOW_COUNTS);
+    let metadata = client.fetch_metadata(Some(&topic), BROKER_DEADLINE)?;
     for partition in metadata.topics().iter().flat_map(|topic| topic.partitions()) {
-        let (first, end) = client.fetch_watermarks(WINDOW_COUNTS, partition.id(), BROKER_DEADLINE)?;
+        let (first, end) = client.fetch_watermarks(&topic, partition.id(), BROKER_DEADLINE)?;
         if first < end {
             ends.insert((WINDOW_COUNTS, partition.id()), end);
         }
@@ -105,27 +108,35 @@ fn read_batches(
     // PostgreSQL holds the offsets, together with the rows made from these records.
     let consumer = log.out_topics_reader()?;
     let mut assignment = TopicPartitionList::new();
-    for topic in [WINDOW_COUNTS, LATE_CLICKS] {
-        let metadata = consumer.fetch_metadata(Some(topic), BROKER_DEADLINE)?;
+    for topic in TOPICS {
+        let named = log.topic(topic);
+        let metadata = consumer.fetch_metadata(Some(&named), BROKER_DEADLINE)?;
         for partition in metadata.topics().iter().flat_map(|topic| topic.partitions()) {
             let committed = progress.get(&(topic, partition.id()));
             let from = committed.map_or(Offset::Beginning, |next| Offset::Offset(*next));
-            assignment.add_partition_offset(topic, partition.id(), from)?;
+            assignment.add_partition_offset(&named, partition.id(), from)?;
         }
     }
     consumer.assign(&assignment)?;
     let mut read_to = ReadTo::new(progress.clone());
     let (mut rows, mut looked_at) = (WindowRows::default(), clock.monotonic());
     let mut first_read_at = looked_at;
+    let mut tokens = TokenFeed::default();
     while !batches.is_closed() {
+        tokens.feed(log, consumer.client());
         let record = consumer.poll(POLL);
         let is_quiet = record.is_none();
         if let Some(record) = record {
-            let record = record?;
+            let record = record.map_err(|error| SinkError::Topics(log.out_topics_error(TOPICS, error)))?;
             if rows.is_empty() {
                 first_read_at = clock.monotonic();
             }
-            rows.take(record.topic(), record.partition(), record.offset(), record.payload().unwrap_or_default());
+            rows.take(
+                without_prefix(record.topic()),
+                record.partition(),
+                record.offset(),
+                record.payload().unwrap_or_default(),
+            );
         }
         if rows.are_due(is_quiet, clock.monotonic().saturating_sub(first_read_at)) {
             if rows.undecodable > 0 {
@@ -144,6 +155,10 @@ fn read_batches(
     Ok(())
 }
 
+fn without_prefix(topic: &str) -> &'static str {
+    if topic.ends_with(LATE_CLICKS) { LATE_CLICKS } else { WINDOW_COUNTS }
+}
+
 /// Fails if some partition holds more than its reader gets. The writer then opens another reader.
 fn require_news(
     consumer: &BaseConsumer,
@@ -152,8 +167,8 @@ fn require_news(
 ) -> Result<(), SinkError> {
     for element in assignment.elements() {
         let partition = element.partition();
-        let topic = if element.topic() == LATE_CLICKS { LATE_CLICKS } else { WINDOW_COUNTS };
-        let (first, end) = consumer.fetch_watermarks(topic, partition, BROKER_DEADLINE)?;
+        let topic = without_prefix(element.topic());
+        let (first, end) = consumer.fetch_watermarks(element.topic(), partition, BROKER_DEADLINE)?;
         if read_to.is_stalled((topic, partition), first..end) {
             let reason = format!("{topic}/{partition} ends at {end}, and its reader gets nothing");
             return Err(SinkError::Topics(LogError::Unavailable(reason)));

@@ -6,16 +6,20 @@
 
 use std::time::Duration;
 
+use clicktally_proto::click_log::LogError;
 use rdkafka::ClientConfig;
 use rdkafka::admin::AdminClient;
 use rdkafka::client::DefaultClientContext;
-use rdkafka::consumer::BaseConsumer;
-use rdkafka::error::KafkaError;
-use rdkafka::producer::FutureProducer;
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::producer::{FutureProducer, Producer};
 
-use super::{DurableProducer, KafkaConnection, QueryClient};
-use crate::topics::{ENVELOPE_BYTES_MAX, WRITTEN_RECORD_BYTES_MAX};
+use super::{DurableProducer, KafkaConnection, QueryClient, TokenFeed};
+use crate::client_error::log_error;
+use crate::record_limits::{ENVELOPE_BYTES_MAX, WRITTEN_RECORD_BYTES_MAX};
+use crate::rights::Right;
 
+const WINDOW_WRITER_GROUP: &str = "clicktally-window-writer";
 /// How long a record of the durable producer may wait for its acknowledgement.
 const DELIVERY_TIMEOUT_MS: &str = "10000";
 /// Fetched for one partition of the raw log and not yet drained.
@@ -26,12 +30,14 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 impl KafkaConnection {
     /// Makes and deletes topics.
     pub fn admin(&self) -> Result<AdminClient<DefaultClientContext>, KafkaError> {
-        self.client().create()
+        let admin: AdminClient<_> = self.client().create()?;
+        TokenFeed::default().feed(self, admin.inner());
+        Ok(admin)
     }
 
     /// Asks for metadata and for the ends of partitions. Reads no records.
     pub fn metadata_reader(&self) -> Result<BaseConsumer, KafkaError> {
-        self.client().set("isolation.level", "read_committed").create()
+        self.consumer(self.client().set("isolation.level", "read_committed"))
     }
 
     /// Asks the same for as long as a node lives.
@@ -42,7 +48,7 @@ impl KafkaConnection {
     /// Writes the records whose loss would be a lost click or a lost count.
     pub fn durable_producer(&self) -> Result<DurableProducer, KafkaError> {
         DurableProducer::new(self, |connection| {
-            connection.idempotent_producer().set("delivery.timeout.ms", DELIVERY_TIMEOUT_MS).create()
+            connection.producer(connection.idempotent_producer().set("delivery.timeout.ms", DELIVERY_TIMEOUT_MS))
         })
     }
 
@@ -50,41 +56,68 @@ impl KafkaConnection {
     /// is: its caller gives up all of them, and writes them again in their order.
     pub fn load_producer(&self) -> Result<DurableProducer, KafkaError> {
         DurableProducer::new(self, |connection| {
-            connection.idempotent_producer().set("delivery.timeout.ms", "0").set("linger.ms", "5").create()
+            connection.producer(connection.idempotent_producer().set("delivery.timeout.ms", "0").set("linger.ms", "5"))
         })
     }
 
     /// Writes the single clicks of a probe, each as soon as it is there.
     pub fn probe_producer(&self) -> Result<FutureProducer, KafkaError> {
-        self.client().set("acks", "all").create()
+        self.producer(self.client().set("acks", "all"))
     }
 
     /// Writes in transactions, as the sinks of Flink and Kafka Connect do. For the faults of `chaos-tests`.
     pub fn transactional_producer(&self, codec: &str) -> Result<FutureProducer, KafkaError> {
-        self.client().set("transactional.id", "clicktally-chaos").set("compression.codec", codec).create()
+        self.producer(self.client().set("transactional.id", "clicktally-chaos").set("compression.codec", codec))
     }
 
     /// Reads partitions of the raw log, where the direct fetcher cannot.
     pub fn partition_reader(&self) -> Result<BaseConsumer, KafkaError> {
-        self.reader("clicktally-shards")
+        let mut config = self.reader("clicktally-shards");
+        config
             .set("fetch.wait.max.ms", "100")
             .set("queued.max.messages.kbytes", PARTITION_QUEUE_KIB_MAX.to_string())
             .set("coordinator.query.interval.ms", "600000")
             // The archive may wait for its object store. No group could miss the reader.
             .set("max.poll.interval.ms", POLL_INTERVAL_MAX.as_millis().to_string())
             // Tells how far a partition is read where its end holds no readable record.
-            .set("enable.partition.eof", "true")
-            .create()
+            .set("enable.partition.eof", "true");
+        self.consumer(&config)
     }
 
     /// Reads the outbound topics for PostgreSQL.
     pub fn out_topics_reader(&self) -> Result<BaseConsumer, KafkaError> {
-        self.reader("clicktally-window-writer").create()
+        self.consumer(&self.reader(WINDOW_WRITER_GROUP))
+    }
+
+    /// What an error of that reader means. Names the right that it lacks. `topics`: those that it reads.
+    pub fn out_topics_error(&self, topics: [&str; 2], error: KafkaError) -> LogError {
+        match error.rdkafka_error_code() {
+            Some(RDKafkaErrorCode::GroupAuthorizationFailed) => {
+                LogError::Fatal(Right::Describe.missing_on_group(&self.window_writer_group()))
+            }
+            Some(RDKafkaErrorCode::TopicAuthorizationFailed) => {
+                LogError::Fatal(topics.map(|topic| Right::Read.missing_on_topic(&self.topic(topic))).join("; or "))
+            }
+            _ => log_error(error),
+        }
+    }
+
+    /// The consumer group that [`KafkaConnection::out_topics_reader`] names.
+    pub(crate) fn window_writer_group(&self) -> String {
+        self.topic(WINDOW_WRITER_GROUP)
     }
 
     /// Reads whole topics for the checks of `chaos-tests`.
     pub fn recount_reader(&self) -> Result<BaseConsumer, KafkaError> {
-        self.reader("clicktally-oracle").set("enable.partition.eof", "true").create()
+        self.consumer(self.reader("clicktally-oracle").set("enable.partition.eof", "true"))
+    }
+
+    fn consumer(&self, config: &ClientConfig) -> Result<BaseConsumer, KafkaError> {
+        config.create::<BaseConsumer>().inspect(|consumer| TokenFeed::default().feed(self, consumer.client()))
+    }
+
+    fn producer(&self, config: &ClientConfig) -> Result<FutureProducer, KafkaError> {
+        config.create::<FutureProducer>().inspect(|producer| TokenFeed::default().feed(self, producer.client()))
     }
 
     fn client(&self) -> ClientConfig {
@@ -106,7 +139,7 @@ impl KafkaConnection {
     fn reader(&self, group: &str) -> ClientConfig {
         let mut config = self.client();
         config
-            .set("group.id", group)
+            .set("group.id", self.topic(group))
             .set("enable.auto.commit", "false")
             .set("enable.auto.offset.store", "false")
             .set("isolation.level", "read_committed")

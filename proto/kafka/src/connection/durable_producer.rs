@@ -9,7 +9,7 @@ use std::time::Duration;
 use clicktally_proto::click_log::{LogError, OutRecord};
 use clicktally_proto::event_time::UnixMillis;
 use futures::future::join_all;
-use rdkafka::error::KafkaError;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::producer::future_producer::Delivery;
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 use rdkafka::util::Timeout;
@@ -17,6 +17,7 @@ use rdkafka::{Message, Timestamp};
 
 use super::lasting_client::LastingClient;
 use super::{Destination, KafkaConnection, require_offset};
+use crate::rights::{Right, denied};
 
 /// How long a record may wait for room in the producer; its acknowledgement has a limit of its own.
 const ENQUEUE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -80,22 +81,27 @@ impl DurableProducer {
     async fn write_one(&self, lane: &Lane, out: &OutRecord) -> Result<Delivery, LogError> {
         let destination = Destination::Partition(out.topic, out.partition.unwrap_or(-1));
         let mut question = self.client.ask_through(Arc::clone(&lane.0), destination);
-        let mut record = FutureRecord::to(out.topic).key(&out.key).payload(&out.value);
+        self.client.feed_token(lane.0.client());
+        let topic = self.client.connection().topic(out.topic);
+        let mut record = FutureRecord::to(&topic).key(&out.key).payload(&out.value);
         record.partition = out.partition;
         let sent = question.client.send(record, Timeout::After(ENQUEUE_TIMEOUT)).await;
         // By now the key's hash has decided on a partition.
         let partition = sent.as_ref().map_or_else(|(_, record)| record.partition(), |delivery| delivery.partition);
         question.destination = Destination::Partition(out.topic, partition);
         // One sequence number out of order makes an idempotent producer fail for good: it refuses every later record.
-        if sent.is_err()
-            && let Some((code, reason)) = question.client.client().fatal_error()
-        {
+        let fatal = sent.as_ref().err().and_then(|_| question.client.client().fatal_error());
+        if let Some((code, reason)) = &fatal {
             tracing::warn!(%code, reason, "the Kafka producer failed permanently; creating a new one");
             self.client.replace(&question.client);
         }
-        question.settle(sent.map_err(|(error, _)| error).and_then(|delivery| {
+        let code = fatal.map(|(code, _)| code).or_else(|| sent.as_ref().err()?.0.rdkafka_error_code());
+        // A user that may write to no topic is refused a producer id, as if it lacked a right on the cluster.
+        let is_denied = matches!(code, Some(Code::TopicAuthorizationFailed | Code::ClusterAuthorizationFailed));
+        let written = question.settle(sent.map_err(|(error, _)| error).and_then(|delivery| {
             require_offset(&delivery)?;
             Ok(delivery)
-        }))
+        }));
+        if is_denied { Err(denied(Right::Write, &topic)) } else { written }
     }
 }

@@ -15,10 +15,12 @@ use std::time::Duration;
 use clicktally_proto::click_log::LogError;
 use clicktally_proto::clock::{Clock, SystemClock};
 use parking_lot::Mutex;
+use rdkafka::ClientContext;
+use rdkafka::client::Client;
 use rdkafka::error::KafkaError;
 
-use super::KafkaConnection;
 use super::replacement_rule::{Destination, ReplacementRule};
+use super::{KafkaConnection, TokenFeed};
 use crate::client_error::log_error;
 
 /// Between two looks whether a caller still waits for a replaced client.
@@ -29,6 +31,7 @@ pub(super) struct LastingClient<C: Send + Sync + 'static> {
     make: fn(&KafkaConnection) -> Result<C, KafkaError>,
     clock: Arc<dyn Clock>,
     current: Mutex<Current<C>>,
+    tokens: Mutex<TokenFeed>,
 }
 
 struct Current<C> {
@@ -54,7 +57,22 @@ impl<C: Send + Sync + 'static> LastingClient<C> {
     ) -> Result<LastingClient<C>, KafkaError> {
         let current = Current { client: Arc::new(make(connection)?), rule: ReplacementRule::default() };
         let clock = Arc::new(SystemClock);
-        Ok(LastingClient { connection: connection.clone(), make, clock, current: Mutex::new(current) })
+        Ok(LastingClient {
+            connection: connection.clone(),
+            make,
+            clock,
+            current: Mutex::new(current),
+            tokens: Mutex::default(),
+        })
+    }
+
+    pub(super) fn connection(&self) -> &KafkaConnection {
+        &self.connection
+    }
+
+    /// `client`: of the client in use.
+    pub(super) fn feed_token<X: ClientContext>(&self, client: &Client<X>) {
+        self.tokens.lock().feed(&self.connection, client);
     }
 
     /// The client in use.

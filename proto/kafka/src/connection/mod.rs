@@ -1,7 +1,8 @@
 //! How this system reaches Kafka, and every client that it makes for that.
 //!
 //! `clients` has one constructor for each role, with the settings of that role; no other module knows a setting of the
-//! client library. `security` protects the connections. `durable_producer` and `query_client` last as long as a node:
+//! client library. `security` protects the connections, with tokens of `token_issuer` that `token_feed` hands to the
+//! library. `durable_producer` and `query_client` last as long as a node:
 //! `lasting_client` holds the client of each, and replaces it when `replacement_rule` says so.
 
 mod acknowledgement;
@@ -12,11 +13,15 @@ mod query_client;
 mod replacement_rule;
 pub(crate) mod scram;
 mod security;
+mod token_feed;
+mod token_issuer;
 
 pub use durable_producer::{DurableProducer, Lane};
 pub use query_client::QueryClient;
 pub use replacement_rule::Destination;
-pub use security::{Login, Password, SaslMechanism, SecureConnection};
+pub use security::{ClientCertificate, Login, Password, SaslMechanism, SecureConnection};
+pub use token_feed::TokenFeed;
+pub use token_issuer::TokenIssuer;
 
 use acknowledgement::require_offset;
 use security::Security;
@@ -27,17 +32,29 @@ pub(crate) use security::Stream;
 pub struct KafkaConnection {
     brokers: String,
     security: Security,
+    topic_prefix: String,
 }
 
 impl KafkaConnection {
     /// Connections that are neither encrypted nor authenticated. `brokers`: `host:port`, comma-separated.
     pub fn plaintext(brokers: impl Into<String>) -> KafkaConnection {
-        KafkaConnection { brokers: brokers.into(), security: Security::Plaintext }
+        KafkaConnection { brokers: brokers.into(), security: Security::Plaintext, topic_prefix: String::new() }
     }
 
     /// Encrypted connections.
     pub fn secure(brokers: impl Into<String>, secure: SecureConnection) -> KafkaConnection {
-        KafkaConnection { brokers: brokers.into(), security: Security::Secure(secure) }
+        KafkaConnection { brokers: brokers.into(), security: Security::Secure(secure), topic_prefix: String::new() }
+    }
+
+    /// Puts a prefix before the names of all topics and consumer groups, so that clusters can share brokers.
+    #[must_use]
+    pub fn with_topic_prefix(self, prefix: &str) -> KafkaConnection {
+        KafkaConnection { topic_prefix: prefix.to_owned(), ..self }
+    }
+
+    /// The name that the brokers know a topic by. Every function of this crate takes names without the prefix.
+    pub fn topic(&self, name: &str) -> String {
+        format!("{}{name}", self.topic_prefix)
     }
 
     /// Who this client is. `None`: the brokers ask for no login.

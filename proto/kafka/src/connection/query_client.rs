@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use clicktally_proto::click_log::LogError;
-use rdkafka::consumer::BaseConsumer;
+use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 
 use super::lasting_client::LastingClient;
@@ -19,6 +19,11 @@ impl QueryClient {
         Ok(QueryClient { client: LastingClient::new(connection, KafkaConnection::metadata_reader)? })
     }
 
+    /// As [`KafkaConnection::topic`].
+    pub(crate) fn topic(&self, name: &str) -> String {
+        self.client.connection().topic(name)
+    }
+
     /// Blocks for as long as the question does.
     pub fn ask<A>(
         &self,
@@ -26,6 +31,7 @@ impl QueryClient {
         question: impl FnOnce(&BaseConsumer) -> Result<A, KafkaError>,
     ) -> Result<A, LogError> {
         let asked = self.client.ask(destination);
+        self.client.feed_token(asked.client.client());
         let said = question(&asked.client);
         asked.settle(said)
     }

@@ -5,17 +5,18 @@
 
 use std::fmt;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::scram::ScramHash;
+use super::token_issuer::TokenIssuer;
 
 /// An encrypted connection, and who this client is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +25,15 @@ pub struct SecureConnection {
     pub ca_file: Option<PathBuf>,
     /// `None`: the brokers ask for no login.
     pub login: Option<Login>,
+    /// `None`: the brokers ask for no certificate.
+    pub certificate: Option<ClientCertificate>,
+}
+
+/// Files with PEM.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClientCertificate {
+    pub chain_file: PathBuf,
+    pub key_file: PathBuf,
 }
 
 /// A user of the brokers. Refuses to print its password.
@@ -34,20 +44,23 @@ pub struct Login {
     pub password: Password,
 }
 
-#[derive(Clone, PartialEq, Eq)]
+/// With OAUTHBEARER it is the token.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Password {
     Given(String),
     /// Read for each login of the direct fetcher, and for each new client of the library. A client that can no longer
     /// log in gets no answers, and is replaced for that.
     InFile(PathBuf),
+    FromIssuer(TokenIssuer),
 }
 
 impl Password {
     /// # Errors
-    /// Why the file cannot be read, for people.
+    /// Why the file or the issuer gives none, for people.
     pub(crate) fn current(&self) -> Result<String, String> {
         match self {
             Password::Given(password) => Ok(password.clone()),
+            Password::FromIssuer(issuer) => issuer.token(),
             Password::InFile(file) => std::fs::read_to_string(file)
                 .map(|line| line.trim_end_matches(['\r', '\n']).to_owned())
                 .map_err(|error| format!("cannot read [log] password_file, {}: {error}", file.display())),
@@ -71,6 +84,8 @@ pub enum SaslMechanism {
     ScramSha256,
     /// Sends the password itself, so it needs encryption all the more.
     Plain,
+    #[serde(rename = "oauthbearer")]
+    OAuthBearer,
 }
 
 impl SaslMechanism {
@@ -80,6 +95,7 @@ impl SaslMechanism {
             SaslMechanism::ScramSha512 => "SCRAM-SHA-512",
             SaslMechanism::ScramSha256 => "SCRAM-SHA-256",
             SaslMechanism::Plain => "PLAIN",
+            SaslMechanism::OAuthBearer => "OAUTHBEARER",
         }
     }
 
@@ -88,7 +104,7 @@ impl SaslMechanism {
         match self {
             SaslMechanism::ScramSha512 => Some(ScramHash::Sha512),
             SaslMechanism::ScramSha256 => Some(ScramHash::Sha256),
-            SaslMechanism::Plain => None,
+            SaslMechanism::Plain | SaslMechanism::OAuthBearer => None,
         }
     }
 }
@@ -107,15 +123,20 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send + fmt::Debug> Stream for T {}
 impl Security {
     /// Settings of the client library.
     pub(super) fn settings(&self) -> Vec<(&'static str, String)> {
-        let Security::Secure(SecureConnection { ca_file, login }) = self else {
+        let Security::Secure(SecureConnection { ca_file, login, certificate }) = self else {
             return vec![("security.protocol", "plaintext".to_owned())];
         };
         // `probe` looks where distributions keep the certificates that a machine trusts.
         let ca_file = ca_file.as_ref().map_or_else(|| "probe".to_owned(), |file| file.display().to_string());
         let protocol = if login.is_some() { "sasl_ssl" } else { "ssl" };
         let mut settings = vec![("security.protocol", protocol.to_owned()), ("ssl.ca.location", ca_file)];
-        if let Some(Login { mechanism, user, password }) = login {
-            settings.push(("sasl.mechanisms", mechanism.name().to_owned()));
+        if let Some(ClientCertificate { chain_file, key_file }) = certificate {
+            settings.push(("ssl.certificate.location", chain_file.display().to_string()));
+            settings.push(("ssl.key.location", key_file.display().to_string()));
+        }
+        settings.extend(login.iter().map(|login| ("sasl.mechanisms", login.mechanism.name().to_owned())));
+        let has_password = |login: &&Login| login.mechanism != SaslMechanism::OAuthBearer;
+        if let Some(Login { user, password, .. }) = login.as_ref().filter(has_password) {
             settings.push(("sasl.username", user.clone()));
             // Without a password the library makes no client, so the caller gets an error as well.
             let password =
@@ -146,7 +167,7 @@ impl SecureConnection {
         let mut roots = RootCertStore::empty();
         match &self.ca_file {
             Some(file) => {
-                let pem = std::fs::read(file)?;
+                let pem = read(file)?;
                 for certificate in CertificateDer::pem_slice_iter(&pem) {
                     roots.add(certificate.map_err(invalid)?).map_err(invalid)?;
                 }
@@ -157,8 +178,18 @@ impl SecureConnection {
         }
         let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
         let config = config.with_safe_default_protocol_versions().map_err(invalid)?;
-        Ok(Arc::new(config.with_root_certificates(roots).with_no_client_auth()))
+        let config = config.with_root_certificates(roots);
+        let Some(ClientCertificate { chain_file, key_file }) = &self.certificate else {
+            return Ok(Arc::new(config.with_no_client_auth()));
+        };
+        let chain = CertificateDer::pem_slice_iter(&read(chain_file)?).collect::<Result<_, _>>().map_err(invalid)?;
+        let key = PrivateKeyDer::from_pem_slice(&read(key_file)?).map_err(invalid)?;
+        Ok(Arc::new(config.with_client_auth_cert(chain, key).map_err(invalid)?))
     }
+}
+
+fn read(file: &Path) -> io::Result<Vec<u8>> {
+    std::fs::read(file).map_err(|error| invalid(format!("cannot read {}: {error}", file.display())))
 }
 
 fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
@@ -173,7 +204,7 @@ mod tests {
     fn a_password_reaches_the_client_library_and_no_log() {
         let login =
             Login { mechanism: SaslMechanism::Plain, user: "me".into(), password: Password::Given("hunter2".into()) };
-        let security = Security::Secure(SecureConnection { ca_file: None, login: Some(login) });
+        let security = Security::Secure(SecureConnection { ca_file: None, login: Some(login), certificate: None });
         assert!(security.settings().contains(&("sasl.password", "hunter2".to_owned())));
         assert!(!format!("{security:?}").contains("hunter2"));
     }

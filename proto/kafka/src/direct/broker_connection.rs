@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use clicktally_proto::click_log::LogError;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
 use thiserror::Error;
@@ -32,6 +33,17 @@ pub(super) enum BrokerError {
     Protocol(String),
     #[error("the broker supports {api:?} in versions {theirs:?}, and {ours:?} is needed: use Kafka 0.11 or newer")]
     Version { api: ApiKey, theirs: Option<(i16, i16)>, ours: RangeInclusive<i16> },
+}
+
+impl BrokerError {
+    /// `broker`: for people.
+    pub(super) fn at(self, broker: &str) -> LogError {
+        let text = format!("{broker}: {self}");
+        match self {
+            BrokerError::Refused(_) | BrokerError::Version { .. } => LogError::Fatal(text),
+            BrokerError::Io(_) | BrokerError::Late | BrokerError::Protocol(_) => LogError::Unavailable(text),
+        }
+    }
 }
 
 /// Drop the connection after an error: the answer to the failed question may still be on its way.
@@ -137,7 +149,8 @@ impl From<std::io::Error> for BrokerError {
     fn from(error: std::io::Error) -> BrokerError {
         // A certificate that does not fit.
         if error.kind() == std::io::ErrorKind::InvalidData {
-            return BrokerError::Refused(format!("{error}; [log] ca_file names the certificates to trust"));
+            let remedy = "[log] ca_file names the certificates to trust, and certificate_file that of this client";
+            return BrokerError::Refused(format!("{error}; {remedy}"));
         }
         BrokerError::Io(error)
     }

@@ -21,6 +21,8 @@ pub(super) enum FetchAnswer {
     Nothing,
     /// Ask which broker leads the partition now, then continue from the same offset.
     LeaderMoved(ResponseError),
+    /// This user may not read the topic.
+    Denied,
     Failed(LogError),
 }
 
@@ -67,9 +69,7 @@ fn explain(shard: ShardId, asked: u64, code: ResponseError) -> FetchAnswer {
         Code::CorruptMessage => {
             FetchAnswer::Failed(LogError::Damaged { shard, offset: asked, detail: code.to_string() })
         }
-        Code::TopicAuthorizationFailed | Code::ClusterAuthorizationFailed => {
-            FetchAnswer::Failed(LogError::Fatal(code.to_string()))
-        }
+        Code::TopicAuthorizationFailed | Code::ClusterAuthorizationFailed => FetchAnswer::Denied,
         other => FetchAnswer::Failed(LogError::Unavailable(other.to_string())),
     }
 }

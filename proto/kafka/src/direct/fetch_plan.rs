@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::feed::{FetchPosition, NodeMemory};
-use crate::topics::{ENVELOPE_BYTES_MAX, WRITTEN_RECORD_BYTES_MAX};
+use crate::record_limits::{ENVELOPE_BYTES_MAX, WRITTEN_RECORD_BYTES_MAX};
 
 /// Bytes asked for of one partition, and of a whole Fetch. Both are soft: a broker sends at least one whole batch,
 /// however large.

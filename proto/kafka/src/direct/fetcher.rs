@@ -14,7 +14,6 @@ use clicktally_proto::identity::shard_key::ShardId;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{ApiKey, FetchRequest, FetchResponse, TopicName};
-use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
 use tokio::runtime;
 use tokio::sync::Notify;
@@ -26,8 +25,9 @@ use super::broker_connection::{Answer, BrokerConnection, BrokerError};
 use super::feed::{Chunk, Feed, FetchPosition, Hold, NodeMemory};
 use super::fetch_answer::FetchAnswer;
 use super::fetch_plan::{self, ANSWER_BYTES, HELD_BYTES_MAX_MIN, PARTITION_BYTES};
-use super::leaders::{BrokerId, Leader, Leaders};
+use super::leaders::{BrokerId, Leader, Leaders, topic_name};
 use crate::connection::KafkaConnection;
+use crate::rights::{Right, denied};
 
 /// From the first version that carries format 2 to the last that identifies topics by name.
 const FETCH_VERSIONS: std::ops::RangeInclusive<i16> = 4..=12;
@@ -71,8 +71,8 @@ impl Fetcher {
     pub(crate) fn start(connection: KafkaConnection, topic: &str, held_bytes_max: usize) -> std::io::Result<Fetcher> {
         assert!(held_bytes_max >= HELD_BYTES_MAX_MIN, "an answer on its way has room");
         let shared = Arc::new(Shared {
+            topic: topic_name(&connection, topic),
             connection,
-            topic: TopicName(StrBytes::from_string(topic.to_owned())),
             memory: Arc::new(NodeMemory::new(held_bytes_max)),
             feeds: Mutex::default(),
             leaders: Mutex::default(),
@@ -228,8 +228,8 @@ impl Shared {
 
     async fn learn_leaders(&self) {
         let addresses = self.leaders.lock().addresses(&self.connection);
-        match Leaders::ask_any(&self.connection, &self.topic, &addresses).await {
-            Ok(Some(learned)) => {
+        match Leaders::ask_any(&self.connection, &self.topic, addresses).await {
+            Ok(learned) => {
                 // Under one lock, so that no reader is opened between the two.
                 let mut leaders = self.leaders.lock();
                 if let Some(found) = learned.topic_id {
@@ -237,7 +237,9 @@ impl Shared {
                 }
                 *leaders = learned;
             }
-            Ok(None) => {}
+            Err(error @ LogError::Unavailable(_)) => {
+                tracing::warn!(%error, "cannot fetch the partition leaders from Kafka");
+            }
             Err(error) => self.fail_all(&error),
         }
     }
@@ -330,6 +332,7 @@ impl Shared {
                     self.leaders.lock().forget(feed.shard.partition(), leader);
                     self.leaders_wanted.notify_one();
                 }
+                FetchAnswer::Denied => feed.fail(denied(Right::Read, &self.topic)),
                 FetchAnswer::Failed(error) => feed.fail(error),
             }
         }

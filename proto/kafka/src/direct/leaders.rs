@@ -8,14 +8,30 @@ use clicktally_proto::identity::log_id::LogId;
 use kafka_protocol::error::{ParseResponseErrorCode, ResponseError};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse, TopicName};
+use kafka_protocol::protocol::StrBytes;
 
 use super::broker_connection::{BrokerConnection, BrokerError};
+use super::first_answer::first_answer;
 use crate::connection::KafkaConnection;
+use crate::rights::{Right, denied};
 
 /// From the first version that can be told not to make topics to the newest one that is tested here.
-const METADATA_VERSIONS: std::ops::RangeInclusive<i16> = 4..=12;
+pub(super) const METADATA_VERSIONS: std::ops::RangeInclusive<i16> = 4..=12;
 
 pub(super) type BrokerId = i32;
+
+/// The name that the brokers know a topic by.
+pub(super) fn topic_name(log: &KafkaConnection, topic: &str) -> TopicName {
+    TopicName(StrBytes::from_string(log.topic(topic)))
+}
+
+/// What a broker's answer about a topic means for its caller.
+pub(super) fn topic_error(topic: &str, code: ResponseError) -> LogError {
+    match code {
+        ResponseError::TopicAuthorizationFailed => denied(Right::Describe, topic),
+        _ => LogError::Unavailable(format!("topic {topic}: {code}")),
+    }
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Leader {
@@ -51,28 +67,21 @@ impl Leaders {
         Ok(Leaders::of(answer.message, address))
     }
 
-    /// Asks the brokers until one answers, and logs why the others did not. `None`: none has answered.
+    /// Asks the brokers until one answers.
     ///
     /// # Errors
-    /// `Fatal` without the right to ask.
+    /// `Fatal` without the right to ask. A refused login is `Unavailable`, because the password may be changing.
     pub(super) async fn ask_any(
         log: &KafkaConnection,
         topic: &TopicName,
-        addresses: &[String],
-    ) -> Result<Option<Leaders>, LogError> {
-        for address in addresses {
-            match Leaders::ask(log, topic, address).await {
-                Ok(Ok(leaders)) => return Ok(Some(leaders)),
-                Ok(Err(code @ ResponseError::TopicAuthorizationFailed)) => {
-                    return Err(LogError::Fatal(code.to_string()));
-                }
-                Ok(Err(code)) => {
-                    tracing::warn!(address, topic = %**topic, %code, "Kafka does not know the topic yet")
-                }
-                Err(error) => tracing::warn!(address, %error, "cannot fetch the partition leaders from Kafka"),
-            }
-        }
-        Ok(None)
+        addresses: Vec<String>,
+    ) -> Result<Leaders, LogError> {
+        first_answer(addresses, |address| async move {
+            let answer = Leaders::ask(log, topic, &address).await;
+            let answer = answer.map_err(|error| LogError::Unavailable(format!("{address}: {error}")))?;
+            answer.map_err(|code| topic_error(topic, code))
+        })
+        .await
     }
 
     fn of(answer: MetadataResponse, told_by: &str) -> Result<Leaders, ResponseError> {

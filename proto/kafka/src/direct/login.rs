@@ -10,9 +10,9 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use ring::rand::{SecureRandom, SystemRandom};
 
-use super::broker_connection::{BrokerConnection, BrokerError};
-use crate::connection::Login;
+use super::broker_connection::{BrokerConnection, BrokerError, protocol};
 use crate::connection::scram::ScramLogin;
+use crate::connection::{Login, SaslMechanism};
 
 /// From here on the answers of a login come in messages of the protocol.
 const HANDSHAKE_VERSION: i16 = 1;
@@ -31,7 +31,17 @@ impl BrokerConnection {
             let (wanted, offered) = (login.mechanism.name(), offered.join(", "));
             return Err(BrokerError::Refused(format!("it offers {offered}, and not {wanted}")));
         }
-        let password = login.password.current().map_err(BrokerError::Refused)?;
+        let password = login.password.clone();
+        let password = tokio::task::spawn_blocking(move || password.current()).await.map_err(protocol)?;
+        if login.mechanism == SaslMechanism::OAuthBearer {
+            // An issuer that is away may come back.
+            let token = password.map_err(|reason| BrokerError::Io(std::io::Error::other(reason)))?;
+            // RFC 7628: the broker answers a token that it accepts with nothing.
+            let refusal = self.authenticate(format!("n,,\x01auth=Bearer {token}\x01\x01")).await?;
+            let refused = || BrokerError::Refused(format!("it rejects the token: {refusal}"));
+            return if refusal.is_empty() { Ok(()) } else { Err(refused()) };
+        }
+        let password = password.map_err(BrokerError::Refused)?;
         let Some(hash) = login.mechanism.scram() else {
             self.authenticate(format!("\0{}\0{}", login.user, password)).await?;
             return Ok(());

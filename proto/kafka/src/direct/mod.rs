@@ -14,16 +14,18 @@
 //! `record_batch`.
 //!
 //! Captured clicks are written over the same kind of connection: `producer` finds their broker, `broker_writer` gathers
-//! them, and `produce_request` packs them.
+//! them, and `produce_request` packs them. `describe` and `written_ends` ask what the client library cannot ask.
 
 mod aborted_transactions;
 mod broker_connection;
 mod broker_writer;
 mod compression;
+mod describe;
 mod feed;
 mod fetch_answer;
 mod fetch_plan;
 mod fetcher;
+mod first_answer;
 mod leaders;
 mod login;
 mod produce_request;
@@ -31,9 +33,12 @@ mod producer;
 mod record_batch;
 mod shard_reader;
 mod topic_id;
+mod written_ends;
 
+pub(super) use describe::{Described, Describer, FoundTopic, Settings};
 pub(super) use fetcher::Fetcher;
 pub use producer::DirectProducer;
 pub(super) use shard_reader::DirectShardReader;
 pub(super) use topic_id::SharedTopicId;
 pub use topic_id::topic_id;
+pub(super) use written_ends::WrittenEnds;

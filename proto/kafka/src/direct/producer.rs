@@ -9,13 +9,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use clicktally_proto::click_log::{LogError, OutRecord};
-use kafka_protocol::messages::TopicName;
-use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 use super::broker_writer::BrokerWriter;
-use super::leaders::{BrokerId, Leaders};
+use super::leaders::{BrokerId, Leaders, topic_name};
 use crate::connection::KafkaConnection;
 
 /// The least time between two questions for the leaders.
@@ -94,9 +92,9 @@ impl DirectProducer {
 }
 
 async fn learn(log: KafkaConnection, topic: &'static str, addresses: Vec<String>, routes: Weak<Mutex<Routes>>) {
-    let topic = TopicName(StrBytes::from_static_str(topic));
+    let topic = topic_name(&log, topic);
     // The client library has the records meanwhile, and reports what is wrong.
-    if let Ok(Some(leaders)) = Leaders::ask_any(&log, &topic, &addresses).await
+    if let Ok(leaders) = Leaders::ask_any(&log, &topic, addresses).await
         && let Some(routes) = routes.upgrade()
     {
         routes.lock().follow(leaders, |address| BrokerWriter::start(log.clone(), topic.clone(), address.to_owned()));
@@ -106,6 +104,8 @@ async fn learn(log: KafkaConnection, topic: &'static str, addresses: Vec<String>
 
 #[cfg(test)]
 mod tests {
+    use kafka_protocol::messages::TopicName;
+
     use super::*;
 
     #[tokio::test]

@@ -4,12 +4,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use clicktally_proto::click_log::LogError;
 use clicktally_proto::identity::log_id::LogId;
-use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::TopicName;
-use kafka_protocol::protocol::StrBytes;
 
 use super::broker_connection::BrokerError;
-use super::leaders::Leaders;
+use super::first_answer::first_answer;
+use super::leaders::{Leaders, topic_error, topic_name};
 use crate::connection::KafkaConnection;
 
 /// Asks the configured brokers until one answers. `None`: the broker gives topics no ids.
@@ -17,19 +15,15 @@ use crate::connection::KafkaConnection;
 /// # Errors
 /// `Unavailable` while no broker answers or knows the topic; `Fatal` without the right to ask.
 pub async fn topic_id(connection: &KafkaConnection, topic: &str) -> Result<Option<LogId>, LogError> {
-    let topic = TopicName(StrBytes::from_string(topic.to_owned()));
-    let mut reason = "no broker is configured".to_owned();
-    for address in connection.bootstrap_addresses() {
-        match Leaders::ask(connection, &topic, &address).await {
-            Ok(Ok(leaders)) => return Ok(leaders.topic_id),
-            Ok(Err(code @ ResponseError::TopicAuthorizationFailed)) => return Err(LogError::Fatal(code.to_string())),
-            Ok(Err(code)) => reason = code.to_string(),
-            Err(BrokerError::Version { .. }) => return Ok(None),
-            Err(error @ BrokerError::Refused(_)) => return Err(LogError::Fatal(format!("{address}: {error}"))),
-            Err(error) => reason = error.to_string(),
+    let topic = &topic_name(connection, topic);
+    first_answer(connection.bootstrap_addresses(), |address| async move {
+        match Leaders::ask(connection, topic, &address).await {
+            Ok(answer) => answer.map(|leaders| leaders.topic_id).map_err(|code| topic_error(topic, code)),
+            Err(BrokerError::Version { .. }) => Ok(None),
+            Err(error) => Err(error.at(&address)),
         }
-    }
-    Err(LogError::Unavailable(reason))
+    })
+    .await
 }
 
 /// A node that takes over many shards wants the id for each of them. They share one question.

@@ -16,6 +16,7 @@ use rdkafka::util::Timeout;
 use rdkafka::{Offset, TopicPartitionList};
 
 use crate::connection::{Destination, QueryClient};
+use crate::direct::WrittenEnds;
 use question_queue::Partition;
 use shared_requests::SharedRequests;
 
@@ -61,6 +62,21 @@ impl Offsets {
     }
 }
 
+/// The log-end offsets of one topic.
+pub(crate) struct WrittenOffsets(Arc<SharedRequests>);
+
+impl WrittenOffsets {
+    pub(crate) fn new(ends: WrittenEnds) -> WrittenOffsets {
+        let numbers = |partitions: &[Partition]| partitions.iter().map(|(_, number)| *number).collect::<Vec<_>>();
+        WrittenOffsets(SharedRequests::new(move |partitions| ends.of(&numbers(partitions))))
+    }
+
+    /// The end of what the leader has appended, at some moment during the call.
+    pub(crate) async fn end(&self, partition: Partition) -> Result<u64, LogError> {
+        self.0.ask(partition).await
+    }
+}
+
 /// Sends one request to each leader, and blocks. Returns one offset for each partition, in their order.
 pub(crate) fn list_offsets(
     queries: &QueryClient,
@@ -74,7 +90,7 @@ pub(crate) fn list_offsets(
     queries.ask(destination, |log| {
         let mut asked = TopicPartitionList::new();
         for &(topic, number) in partitions {
-            asked.add_partition_offset(topic, number, wanted)?;
+            asked.add_partition_offset(&queries.topic(topic), number, wanted)?;
         }
         // The client library writes the answers into the list, and keeps its order.
         let answers = log.offsets_for_times(asked, Timeout::After(REQUEST_TIMEOUT))?;

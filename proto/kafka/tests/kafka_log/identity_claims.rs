@@ -23,6 +23,8 @@ async fn a_reader_fails_when_its_topic_is_made_again_however_long_the_new_one_is
 
     let admin = KafkaConnection::plaintext(kafka.bootstrap()).admin().unwrap();
     admin.delete_topics(&[RAW_CLICKS], &AdminOptions::new()).await.unwrap();
+    // The broker learns of it a moment later.
+    while log.log_id().await.is_ok() {}
     // The reader's position, 10, lies within the new topic.
     let other = connect();
     other.ensure_topics().await.unwrap();

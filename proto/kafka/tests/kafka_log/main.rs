@@ -5,6 +5,7 @@
 mod identity_claims;
 mod log_claims;
 mod producer_claims;
+mod production_claims;
 mod reader_claims;
 mod scripted_broker;
 mod secure_claims;
@@ -107,7 +108,7 @@ async fn a_producer_that_failed_for_good_is_replaced() {
     broker.request_errors(RDKafkaApiKey::InitProducerId, &[refusal]);
     let log = KafkaLog::connect(settings(broker.bootstrap_servers(), 1, FetchBy::Direct)).unwrap();
     let published = log.publish(records(SHARD, 0..1)).await;
-    assert!(matches!(published, Err(LogError::Unavailable(_))), "{published:?}");
+    assert!(matches!(&published, Err(LogError::Fatal(why)) if why.contains("right Write")), "{published:?}");
     log.publish(records(SHARD, 0..1)).await.expect("another producer has taken its place");
     assert_eq!(log.end_offset(SHARD).await.unwrap(), 1);
 }

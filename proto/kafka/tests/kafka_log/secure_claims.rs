@@ -13,7 +13,7 @@ use crate::log_claims::{SHARD, read, records};
 use crate::producer_claims::write_all;
 
 /// Writes a new certificate for this machine, and returns it with its key in one file.
-fn make_certificate(folder: &Path, name: &str) -> (PathBuf, PathBuf) {
+pub(crate) fn make_certificate(folder: &Path, name: &str) -> (PathBuf, PathBuf) {
     let [key, certificate, both] = ["key", "crt", "pem"].map(|kind| folder.join(name).with_extension(kind));
     let made = Command::new("openssl")
         .args(["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2"])
@@ -60,7 +60,7 @@ async fn a_log_is_encrypted_its_brokers_are_checked_and_every_login_works_for_bo
     let connection = |ca_file: &Path, mechanism, user: &str, password: &str| {
         set_password(password);
         let login = Login { mechanism, user: user.to_owned(), password: Password::InFile(password_file.clone()) };
-        let secure = SecureConnection { ca_file: Some(ca_file.to_owned()), login: Some(login) };
+        let secure = SecureConnection { ca_file: Some(ca_file.to_owned()), login: Some(login), certificate: None };
         KafkaConnection::secure(format!("127.0.0.1:{port}"), secure)
     };
     let connect = |ca_file: &Path, mechanism, user: &str, password: &str, fetch| {

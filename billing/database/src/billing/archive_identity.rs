@@ -1,0 +1,50 @@
+//! `billing.archive_identity`: which archive the manifest describes. It has one row, which never changes.
+
+use crate::connection::Database;
+use crate::error::DatabaseError;
+use crate::locks::LockSession;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ArchiveIdentity {
+    pub id: String,
+    /// Where the archive was when it got its id.
+    pub location: String,
+}
+
+/// `None` until an archive has been opened, and before the table is created.
+///
+/// # Errors
+/// `Sql`.
+pub async fn archive_identity(database: &Database) -> Result<Option<ArchiveIdentity>, DatabaseError> {
+    if !database.has_table("billing.archive_identity").await? {
+        return Ok(None);
+    }
+    let row = sqlx::query_as("SELECT archive_id, location FROM billing.archive_identity");
+    Ok(row.fetch_optional(database.pool()).await?.map(|(id, location)| ArchiveIdentity { id, location }))
+}
+
+/// The file of the manifest with the latest arrivals. `None` if there is none, or no manifest yet.
+///
+/// # Errors
+/// `Sql`.
+pub async fn newest_archived_file(database: &Database) -> Result<Option<String>, DatabaseError> {
+    if !database.has_table("billing.archive_manifest").await? {
+        return Ok(None);
+    }
+    let newest = "SELECT file FROM billing.archive_manifest ORDER BY hour DESC, file DESC LIMIT 1";
+    Ok(sqlx::query_scalar(newest).fetch_optional(database.pool()).await?)
+}
+
+/// # Errors
+/// `Sql`.
+pub async fn draw_archive_id(session: &mut LockSession) -> Result<String, DatabaseError> {
+    Ok(sqlx::query_scalar("SELECT gen_random_uuid()::text").fetch_one(session.connection()).await?)
+}
+
+/// # Errors
+/// `Sql`, also if the archive has an id already.
+pub async fn name_archive(session: &mut LockSession, identity: &ArchiveIdentity) -> Result<(), DatabaseError> {
+    let insert = sqlx::query("INSERT INTO billing.archive_identity (archive_id, location) VALUES ($1, $2)");
+    insert.bind(&identity.id).bind(&identity.location).execute(session.connection()).await?;
+    Ok(())
+}

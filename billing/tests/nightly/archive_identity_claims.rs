@@ -1,0 +1,45 @@
+//! A database describes one archive, and no opener writes into another.
+
+use std::path::Path;
+
+use clicktally_billing::BillingError;
+use clicktally_billing::archive::ArchiveStore;
+
+use crate::compaction_claims::archive_in_pieces;
+use crate::environment::{Environment, World};
+
+async fn open(world: &World, folder: &Path) -> Result<ArchiveStore, BillingError> {
+    let location = folder.to_str().unwrap();
+    let examined = ArchiveStore::examine(location, Some(&world.database)).await;
+    let opened = ArchiveStore::open_own(location, &world.database).await;
+    assert_eq!(examined.is_ok(), opened.is_ok(), "{examined:?}, {opened:?}");
+    opened
+}
+
+async fn assert_refused(world: &World, folder: &Path) {
+    let error = open(world, folder).await.unwrap_err();
+    assert!(matches!(error, BillingError::OtherArchive { .. }) && error.to_string().contains("[archive] location"));
+    assert_eq!(std::fs::read_dir(folder).unwrap().count(), 0, "nothing is written there");
+}
+
+pub(crate) async fn of_two_new_folders_one_becomes_the_archive(environment: &Environment) {
+    let (world, folders) = (environment.world().await, [(); 2].map(|()| tempfile::tempdir().unwrap()));
+    let opening = folders.iter().map(|folder| ArchiveStore::open_own(folder.path().to_str().unwrap(), &world.database));
+    let opened = futures::future::join_all(opening).await;
+    assert_eq!(opened.iter().filter(|store| store.is_ok()).count(), 1);
+    assert_refused(&world, folders[usize::from(opened[0].is_ok())].path()).await;
+}
+
+pub(crate) async fn an_archive_without_an_id_is_known_by_its_files_and_may_be_moved(environment: &Environment) {
+    let (world, other) = (environment.world().await, tempfile::tempdir().unwrap());
+    archive_in_pieces(&world, 46).await;
+    assert_refused(&world, other.path()).await;
+    let store = open(&world, world.folder.path()).await.unwrap();
+    assert_refused(&world, other.path()).await;
+
+    // What remains is as an empty mount point.
+    std::fs::rename(world.folder.path(), other.path()).unwrap();
+    std::fs::create_dir(world.folder.path()).unwrap();
+    assert!(matches!(store.put("raw/late", Vec::new()).await, Err(BillingError::OtherArchive { .. })));
+    open(&world, other.path()).await.unwrap();
+}

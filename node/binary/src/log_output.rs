@@ -1,0 +1,111 @@
+//! The log output of this program: its format, its filter, and no warning twice within a minute.
+
+use std::collections::BTreeMap;
+use std::io::IsTerminal;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use clap::ValueEnum;
+use clicktally_proto::clock::{Clock, SystemClock};
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::layer::{Context, SubscriberExt};
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer};
+
+const REPEAT_AFTER: Duration = Duration::from_secs(60);
+const REMEMBERED_MAX: usize = 4_096;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum LogFormat {
+    Text,
+    /// One object for each line.
+    Json,
+}
+
+/// `default`: the filter, unless `CLICKTALLY_LOG` has one.
+pub(crate) fn start(format: LogFormat, default: &str) {
+    let filter = EnvFilter::try_from_env("CLICKTALLY_LOG").unwrap_or_else(|_| EnvFilter::new(default));
+    // `up` waits for the line that says that a node is ready, whatever else is logged.
+    let filter = match "clicktally_program::cli=info".parse() {
+        Ok(always) => filter.add_directive(always),
+        Err(_) => filter,
+    };
+    let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+    let lines = match format {
+        LogFormat::Json => lines.json().flatten_event(true).boxed(),
+        // In a file, the codes of colours would hide `shard=3` from a search. At a terminal, NO_COLOR decides.
+        LogFormat::Text if std::io::stderr().is_terminal() => lines.boxed(),
+        LogFormat::Text => lines.with_ansi(false).boxed(),
+    };
+    tracing_subscriber::registry().with(lines).with(filter).with(Repeats::default()).init();
+}
+
+/// A loop that retries warns of each attempt, and openraft reports each call to a dead peer.
+#[derive(Default)]
+struct Repeats {
+    logged_at: Mutex<BTreeMap<String, Duration>>,
+}
+
+impl Repeats {
+    fn is_due(&self, line: String, now: Duration) -> bool {
+        let Ok(mut logged_at) = self.logged_at.lock() else { return true };
+        if logged_at.get(&line).is_some_and(|at| now < *at + REPEAT_AFTER) {
+            return false;
+        }
+        if logged_at.len() >= REMEMBERED_MAX {
+            logged_at.clear();
+        }
+        logged_at.insert(line, now);
+        true
+    }
+}
+
+impl<S: Subscriber> Layer<S> for Repeats {
+    fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
+        let metadata = event.metadata();
+        // Our own errors report changes of state, so each one counts.
+        let is_raft = metadata.target().starts_with("openraft");
+        if *metadata.level() != Level::WARN && !(is_raft && *metadata.level() == Level::ERROR) {
+            return true;
+        }
+        // The name is the place in the code. The fields of openraft differ in every line.
+        let mut line = metadata.name().to_owned();
+        if !is_raft {
+            event.record(&mut |_: &tracing::field::Field, value: &dyn std::fmt::Debug| line += &format!(" {value:?}"));
+        }
+        self.is_due(line, SystemClock.monotonic())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+
+    struct Count(Arc<AtomicUsize>);
+
+    impl<S: Subscriber> Layer<S> for Count {
+        fn on_event(&self, _: &Event<'_>, _: Context<'_, S>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    fn lines_of(log: impl Fn(u32)) -> usize {
+        let count = Arc::new(AtomicUsize::new(0));
+        let subscriber = tracing_subscriber::registry().with(Count(Arc::clone(&count))).with(Repeats::default());
+        tracing::subscriber::with_default(subscriber, || (0..10).for_each(log));
+        count.load(Ordering::Relaxed)
+    }
+
+    #[test]
+    fn a_repeated_warning_is_logged_once_and_a_different_one_is_not_lost() {
+        assert_eq!(lines_of(|n| tracing::warn!(shard = n % 2, "cannot read")), 2);
+        assert_eq!(lines_of(|n| tracing::error!(target: "openraft::replication", n, "unreachable")), 1);
+        assert_eq!(lines_of(|_| tracing::error!("halted")), 10);
+        let repeats = Repeats::default();
+        let is_due = |second| repeats.is_due("line".to_owned(), Duration::from_secs(second));
+        assert_eq!([0, 59, 60, 61].map(is_due), [true, false, true, false]);
+    }
+}

@@ -1,0 +1,135 @@
+//! Checks a configuration against the services that it names, before a node depends on them.
+//!
+//! It creates no topic, table or folder. Its only write is an empty file in the archive, which it deletes again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use clicktally_billing::archive::ArchiveStore;
+use clicktally_database::Database;
+use clicktally_kafka::TopicAdmin;
+use clicktally_proto::clock::SystemClock;
+use clicktally_proto::identity::shard_key::{GroupId, Partitioner};
+use clicktally_raft_store::peers::transport::{PeerCall, PeerTarget, TransportError};
+use futures::future::{LocalBoxFuture, join_all};
+use serde::Serialize;
+
+use crate::config::{Config, Role, is_loopback};
+use crate::interface::{AccessPaths, AccessWatch, CertificateWatch, IssuerKeys, LinkKeysWatch, PeerInterface};
+
+/// For each service. Their clients would retry for minutes.
+const CHECK_DEADLINE: Duration = Duration::from_secs(30);
+const PEER_DEADLINE: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Serialize)]
+pub struct Fault {
+    /// `files`, `access`, `kafka`, `postgres`, `archive` or `peers`.
+    pub check: &'static str,
+    /// What is wrong, and its remedy.
+    pub fault: String,
+}
+
+type Found = anyhow::Result<Vec<String>>;
+
+/// The future is boxed, so that the command line does not compile the checks again.
+pub fn examine(config: &Config) -> LocalBoxFuture<'_, Vec<Fault>> {
+    Box::pin(async move {
+        let storage = async {
+            let mut database = None;
+            let mut faults = run("postgres", postgres(config, &mut database)).await;
+            let usable = database.filter(|_| faults.is_empty());
+            faults.extend(run("archive", archive(config, usable.as_ref())).await);
+            faults
+        };
+        let found = tokio::join!(
+            run("files", async { Ok(files(config)) }),
+            run("access", access(config)),
+            run("kafka", kafka(config)),
+            storage,
+            run("peers", peers(config)),
+        );
+        <[Vec<Fault>; 5]>::from(found).into_iter().flatten().collect()
+    })
+}
+
+async fn run(check: &'static str, work: impl Future<Output = Found>) -> Vec<Fault> {
+    let late = || format!("no answer within {} s: check the address and the firewall", CHECK_DEADLINE.as_secs());
+    let faults = match tokio::time::timeout(CHECK_DEADLINE, work).await {
+        Ok(found) => found.unwrap_or_else(|error| vec![format!("{error:#}")]),
+        Err(_) => vec![late()],
+    };
+    faults.into_iter().map(|fault| Fault { check, fault }).collect()
+}
+
+fn files(config: &Config) -> Vec<String> {
+    let Config { node, admin, capture, .. } = config;
+    let mut opened = vec![
+        CertificateWatch::open(&node.tls_certificate, &node.tls_key).map(drop),
+        LinkKeysWatch::open(&capture.link_keys, 0).map(drop),
+        config.enrichment().map(drop),
+    ];
+    if !admin.listen.is_empty() {
+        opened.push(CertificateWatch::mutual(&admin.tls_certificate, &admin.tls_key, &admin.tls_ca).map(drop));
+    }
+    opened.into_iter().filter_map(Result::err).map(|error| format!("{error:#}")).collect()
+}
+
+async fn access(config: &Config) -> Found {
+    if config.access.file.is_empty() {
+        let fault = "other hosts can reach node.http_listen, and every caller may do everything: set [access] file";
+        let is_public = !config.node.http_listen.parse().is_ok_and(is_loopback);
+        return Ok(is_public.then(|| fault.to_owned()).into_iter().collect());
+    }
+    let mut faults = Vec::new();
+    if config.has(Role::Capture) && !config.access.covers_capture && config.sources.is_empty() {
+        let fault = "capture is open to anyone, although an access file is set: set [access] covers_capture = true, \
+                     and give each ad server a key";
+        faults.push(fault.to_owned());
+    }
+    // The copies of key sets must not go into the node's folder, which may belong to another user.
+    let copies = tempfile::tempdir()?;
+    let paths = AccessPaths { file: config.access.file.clone().into(), copies: copies.path().to_owned() };
+    faults.extend(IssuerKeys::faults(paths.clone(), Arc::new(SystemClock)).await?);
+    faults.extend(AccessWatch::open(paths, Arc::new(SystemClock)).err().map(|error| format!("{error:#}")));
+    Ok(faults)
+}
+
+async fn kafka(config: &Config) -> Found {
+    let admin = TopicAdmin::new(config.log.connection(), Partitioner::new(config.cluster.groups), config.log.copies());
+    admin.examine().await.map_err(|error| anyhow::anyhow!("{error}; see [log] in the configuration"))
+}
+
+async fn postgres(config: &Config, connected: &mut Option<Database>) -> Found {
+    Ok(connected.insert(Database::connect(&config.postgres.url).await?).examine().await?)
+}
+
+async fn archive(config: &Config, database: Option<&Database>) -> Found {
+    let mut faults = Vec::new();
+    if config.archive.location.is_empty() && (config.cluster.peers.len() > 1 || config.cluster.joins) {
+        let fault = "[archive] location is not set, so each node would use a folder of its own: set it to the same \
+                     bucket or shared folder on every node";
+        faults.push(fault.to_owned());
+    }
+    let examined = ArchiveStore::examine(&config.archive_location(), database).await;
+    faults.extend(examined.err().map(|error| error.to_string()));
+    Ok(faults)
+}
+
+/// Before this node's first start, the others need not run yet.
+async fn peers(config: &Config) -> Found {
+    let transport = PeerInterface::open(&config.cluster)?.transport();
+    let has_run = config.node.data_dir.join("raft").exists();
+    let ask = async |(node, address): (u64, String)| {
+        if let Err(error) = tokio::net::lookup_host(&address).await {
+            return Some(format!("node {node}: {address} cannot be resolved: {error}; correct [cluster] peers"));
+        }
+        // A peer with fewer groups refuses this.
+        let target = PeerTarget { node, address, group: GroupId(config.cluster.groups - 1) };
+        match transport.call(&target, PeerCall::CommandLevel, Default::default(), PEER_DEADLINE).await.err()? {
+            TransportError::Unreachable(_, reason) if !has_run && reason.contains("refused") => None,
+            error => Some(format!("node {node}: {error}; start it, or compare [cluster] on both nodes")),
+        }
+    };
+    let others = config.founders()?.into_iter().filter(|(node, _)| *node != config.node.id);
+    Ok(join_all(others.map(ask)).await.into_iter().flatten().collect())
+}

@@ -3,20 +3,18 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use anyhow::Context;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use clicktally_billing::archive::ArchiveStore;
-use clicktally_billing::batch::{self, BatchOptions, Counting};
+use clicktally_billing::batch::{self, BatchOptions};
 use clicktally_billing::invoice::{FinalizedDay, Override};
-use clicktally_billing::nights::wait_for_inputs;
 use clicktally_billing::repricing::{OtherTerms, reprice};
 use clicktally_billing::{BillingError, Day, invoice, issue, proofs, reconcile};
 use clicktally_database::Database;
 use clicktally_database::audit::{Adoption, adopt_database};
-use clicktally_database::billing::{Night, archived_days, newest_nights, statement};
+use clicktally_database::billing::{Night, archived_days, newest_nights};
 use clicktally_node::config::Config;
 use clicktally_node::interface::ExecutorInterface;
 use clicktally_node::jobs::cluster_file;
@@ -27,8 +25,8 @@ use clicktally_proto::identity::shard_key::Partitioner;
 use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 
+use super::billing_days::{run_days, show_days};
 use super::result::show;
-use super::row_bar::with_row_bar;
 use super::{Output, say, until_stopped};
 
 #[derive(Debug, Args)]
@@ -256,28 +254,15 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
     let mut code = ExitCode::SUCCESS;
     match action {
         BooksAction::Run { days, wait_seconds, by_sql } => {
-            let (log, groups) = (config.log.connection(), config.cluster.groups);
-            let deadline = Duration::from_secs(wait_seconds);
-            let mut options = wait_for_inputs(&database, &log, groups, deadline, options, &clock).await?;
-            if by_sql {
-                options.counting = Counting::Sql;
-            }
-            for day in days.resolve(&database).await? {
-                let store = store().await?;
-                let run = batch::run(&database, &store, day, &options, &clock);
-                show(&with_row_bar(&options.progress, run).await?, output)?;
-            }
+            let day = if days.are_all() { None } else { Some(days.day.parse::<Day>().map_err(BillingError::from)?) };
+            run_days(&database, &config, day, (wait_seconds, by_sql), output).await?;
         }
         BooksAction::Runs { limit } => {
             let nights: Vec<ShownNight> =
                 newest_nights(&database, limit).await?.into_iter().map(ShownNight::from).collect();
             show(&serde_json::json!({ "runs": nights }), output)?;
         }
-        BooksAction::Show { days } => {
-            for day in days.resolve(&database).await? {
-                show(&statement(&database, day).await?, output)?;
-            }
-        }
+        BooksAction::Show { days } => show_days(&database, &days.resolve(&database).await?, output).await?,
         BooksAction::Finalize { days, overriding } => {
             let overriding = overriding.into_override();
             anyhow::ensure!(

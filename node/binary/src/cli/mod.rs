@@ -5,6 +5,7 @@ mod answer;
 mod archive;
 mod audit;
 mod billing;
+mod billing_days;
 mod budget;
 mod catalog;
 mod catalog_file;

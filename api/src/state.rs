@@ -6,6 +6,7 @@ use std::time::Duration;
 use clicktally_capture::arrival::AgeLimits;
 use clicktally_capture::enrichment::Enrichment;
 use clicktally_database::Database;
+use clicktally_forms::pdf::Fonts;
 use clicktally_ports::{BudgetLane, ClickSpool, HaltedParts, OwnShards, RawClicks};
 use clicktally_proto::click_log::{ClickLog, LogError, OutRecord};
 use clicktally_proto::clock::Clock;
@@ -83,6 +84,8 @@ pub struct ApiState {
     /// Those of `ack=fast`. While the log is away, captures that wait for it take all the others.
     pub fast_capture_slots: CaptureSlots,
     pub heavy_reads: HeavyReads,
+    /// For the PDFs of invoices.
+    pub fonts: Fonts,
     /// Turns true when the node stops. An answer that has no end of its own ends then.
     pub stopping: watch::Receiver<bool>,
 }

@@ -1,7 +1,6 @@
 //! `/v1/invoices`: numbered invoices, as data and in the forms in which they are sent. Once issued they never change.
 
-use std::io;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
@@ -9,13 +8,13 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use clicktally_capture::json_scalar::text_id;
 use clicktally_database::billing::{ClosedState, IssuedInvoice, issued_invoice, issued_invoices};
-use clicktally_forms::pdf::{self, Fonts};
-use clicktally_forms::{Invoice, Line, Party, Totals, focus, lines_csv, ubl};
+use clicktally_forms::{Invoice, Line, Party, Totals};
 use clicktally_proto::money::{Currency, Money};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::evidence::InvoiceEvidence;
+use super::forms::FORMS;
 use crate::access::principal::Tenant;
 use crate::catalogue::advertisers::AddressBody;
 use crate::history_error::{configured, unavailable, within};
@@ -226,7 +225,7 @@ pub async fn get_invoice(
         return Err(Problem::new(ProblemKind::InvoiceVoid, detail));
     }
     // A long invoice takes some milliseconds to draw.
-    let drawn = tokio::task::spawn_blocking(move || (form.write)(&content, &totals)).await;
+    let drawn = tokio::task::spawn_blocking(move || (form.write)(&content, &totals, &state.fonts)).await;
     let bytes = drawn.map_err(|error| broken(&error))?.map_err(|error| broken(&error))?;
     let file = format!("inline; filename=\"{invoice}\"");
     Ok(([(header::CONTENT_TYPE, form.content_type.to_owned()), (header::CONTENT_DISPOSITION, file)], bytes)
@@ -252,24 +251,6 @@ pub async fn get_invoice_lines(
 ) -> Result<Json<Vec<InvoiceLine>>, Problem> {
     let (issued, content, totals) = look_up(&state, tenant, &number).await?;
     Ok(Json(output_of(issued, content, &totals).lines))
-}
-
-struct Form {
-    ending: &'static str,
-    content_type: &'static str,
-    write: fn(&Invoice, &Totals) -> io::Result<Vec<u8>>,
-}
-
-static FORMS: [Form; 4] = [
-    Form { ending: "pdf", content_type: "application/pdf", write: draw },
-    Form { ending: "xml", content_type: "application/xml", write: ubl::write },
-    Form { ending: "csv", content_type: "text/csv; charset=utf-8", write: lines_csv::write },
-    Form { ending: "focus.csv", content_type: "text/csv; charset=utf-8", write: focus::write },
-];
-
-fn draw(invoice: &Invoice, totals: &Totals) -> io::Result<Vec<u8>> {
-    static FONTS: LazyLock<Fonts> = LazyLock::new(|| Fonts::new(Vec::new()).expect("our own fonts can be read"));
-    pdf::write(invoice, totals, &FONTS, ubl::write(invoice, totals)?).map_err(io::Error::other)
 }
 
 async fn look_up(state: &ApiState, tenant: Tenant, number: &str) -> Result<(IssuedInvoice, Invoice, Totals), Problem> {

@@ -3,6 +3,7 @@
 //! *Reads* the batch's tables in PostgreSQL. *Writes* nothing.
 
 pub mod evidence;
+mod forms;
 pub mod invoices;
 pub mod reconciliation;
 pub mod runs;

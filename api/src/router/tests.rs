@@ -151,6 +151,7 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         capture_slots: CaptureSlots::default(),
         fast_capture_slots: CaptureSlots::default(),
         heavy_reads: HeavyReads::default(),
+        fonts: Default::default(),
         stopping: RUNNING.subscribe(),
     }
 }

@@ -183,6 +183,7 @@ impl ClusterNode {
             capture_slots: CaptureSlots::default(),
             fast_capture_slots: CaptureSlots::default(),
             heavy_reads: HeavyReads::default(),
+            fonts: Default::default(),
             stopping: member.stopped(),
         };
         // The requests that are answered while the node stops may still add to the spool.

@@ -51,6 +51,12 @@ pub(crate) struct Run {
     pub width: f32,
 }
 
+impl Default for Fonts {
+    fn default() -> Fonts {
+        Fonts::new(Vec::new()).expect("our own fonts")
+    }
+}
+
 impl Fonts {
     /// A process reads its fonts once: their bytes are never freed.
     ///

@@ -35,6 +35,23 @@ pub struct Invoice {
     pub tax: TaxRule,
     pub lines: Vec<Line>,
     pub evidence: Option<Evidence>,
+    /// The decimals of its amounts, so that a change of ISO 4217 changes no issued invoice. `None`: an earlier build
+    /// issued it.
+    #[serde(default)]
+    pub decimals: Option<u32>,
+    #[serde(default)]
+    pub payment: Option<Payment>,
+    /// The buyer's own reference, by which it routes the invoice.
+    #[serde(default)]
+    pub buyer_reference: Option<String>,
+}
+
+/// How an invoice is paid. An empty string is absent.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Payment {
+    pub iban: String,
+    pub bic: String,
+    pub text: String,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,9 +73,11 @@ pub enum TaxCategory {
     Standard,
     /// The buyer pays the tax. Both parties have a VAT id.
     ReverseCharge,
-    /// The buyer is outside the tax area.
+    /// The law exempts this sale.
+    Exempt,
+    /// The law treats this sale as an export.
     Export,
-    /// The seller is not subject to the tax.
+    /// The seller is not subject to the tax, or the service is supplied outside its tax area.
     OutOfScope,
 }
 
@@ -88,6 +107,11 @@ pub struct Line {
 }
 
 impl Line {
+    /// What a document calls the line. It is never blank, although a campaign needs no name.
+    pub fn title(&self) -> String {
+        if self.name.trim().is_empty() { format!("Campaign {}", self.campaign_id) } else { self.name.clone() }
+    }
+
     /// Before it is rounded to what can be paid.
     pub fn exact_micros(&self) -> i128 {
         i128::from(self.clicks.billable) * i128::from(self.price_micros)

@@ -19,5 +19,5 @@ mod xml;
 #[cfg(test)]
 mod samples;
 
-pub use invoice::{Clicks, Evidence, Invoice, InvoiceKind, Line, LogRange, Party, TaxCategory, TaxRule};
+pub use invoice::{Clicks, Evidence, Invoice, InvoiceKind, Line, LogRange, Party, Payment, TaxCategory, TaxRule};
 pub use totals::{Totals, TotalsError};

@@ -49,5 +49,8 @@ pub(crate) fn invoice() -> Invoice {
         tax: TaxRule { category: TaxCategory::Standard, rate_basis_points: 1_900 },
         lines: vec![line(4_001, 250_000)],
         evidence: None,
+        decimals: None,
+        payment: None,
+        buyer_reference: None,
     }
 }

@@ -41,7 +41,7 @@ impl Totals {
         if invoice.lines.iter().any(|line| line.price_micros < 0) {
             return Err(TotalsError::NegativePrice);
         }
-        let decimals = decimals_of(invoice.currency);
+        let decimals = invoice.decimals.unwrap_or_else(|| decimals_of(invoice.currency));
         let unit = 10_i128.pow(6 - decimals);
         let exact: Vec<i128> = invoice.lines.iter().map(Line::exact_micros).collect();
         if exact.iter().any(|amount| *amount > i128::from(i64::MAX) * unit) {

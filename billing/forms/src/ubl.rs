@@ -139,6 +139,7 @@ impl Document<'_> {
             TaxCategory::Standard if tax.rate_basis_points == 0 => ("Z", None),
             TaxCategory::Standard => ("S", None),
             TaxCategory::ReverseCharge => ("AE", Some("Reverse charge")),
+            TaxCategory::Exempt => ("E", Some("Exempt from VAT")),
             TaxCategory::Export => ("G", Some("Export outside the EU")),
             TaxCategory::OutOfScope => ("O", Some("Not subject to VAT")),
         };

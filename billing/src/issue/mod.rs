@@ -10,11 +10,13 @@ mod drafts;
 mod evidence;
 mod number_marks;
 mod numbered;
+mod parties;
 mod run;
 mod tax;
 
 pub use close::{ClosedRow, Closing, close};
 pub(crate) use drafts::late_cause;
 pub use drafts::{Draft, drafts};
-pub use numbered::{InvoiceRules, Numbering, OpenAccounts};
+pub use numbered::{Numbering, OpenAccounts};
+pub use parties::InvoiceRules;
 pub use run::{IssuedRow, IssuedRun, LeftOut, issue};

@@ -12,6 +12,7 @@ use clicktally_proto::money::Micros;
 
 use super::drafts::{Draft, drafts};
 use super::evidence::evidence_of;
+use super::parties::{InvoiceRules, party_of};
 use super::tax::tax_between;
 use crate::error::BillingError;
 use crate::ledger::{entries_of_issue, is_balanced};
@@ -19,17 +20,6 @@ use crate::period::Period;
 
 /// The kind of a numbered invoice that gives money back, as its row names it.
 pub(super) const CREDIT_NOTE: &str = "credit_note";
-
-/// What the operator has configured.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct InvoiceRules {
-    /// The first part of each number.
-    pub series: String,
-    pub seller: Party,
-    /// In hundredths of a percent.
-    pub vat_basis_points: u32,
-    pub payment_days: u32,
-}
 
 /// What PostgreSQL has of some debtors.
 #[derive(Debug, Clone, Default)]
@@ -129,6 +119,9 @@ impl InvoiceRules {
             tax: tax_between(&self.seller, buyer, self.vat_basis_points),
             corrects: draft.corrects,
             lines: draft.lines,
+            decimals: None,
+            payment: self.payment.clone(),
+            buyer_reference: None,
             evidence: Some(evidence.clone()),
         };
         let overflow = || BillingError::Overflow("an invoice");
@@ -159,18 +152,6 @@ impl InvoiceRules {
             entries: entries.iter().map(NewEntry::from).collect(),
         })
     }
-}
-
-fn party_of(advertiser: &Advertiser) -> Option<Party> {
-    let address = advertiser.address.clone()?;
-    Some(Party {
-        name: advertiser.name.clone(),
-        street: address.street,
-        city: address.city,
-        postal_code: address.postal_code,
-        country: address.country,
-        vat_id: address.vat_id,
-    })
 }
 
 #[cfg(test)]

@@ -10,7 +10,8 @@ use clicktally_proto::money::Money;
 use serde::Serialize;
 
 use super::number_marks::NumberMarks;
-use super::numbered::{InvoiceRules, Numbering, OpenAccounts};
+use super::numbered::{Numbering, OpenAccounts};
+use super::parties::InvoiceRules;
 use crate::archive::ArchiveStore;
 use crate::error::BillingError;
 use crate::period::Period;

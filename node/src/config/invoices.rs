@@ -51,6 +51,7 @@ impl InvoicesSection {
             },
             vat_basis_points: self.vat_basis_points,
             payment_days: self.payment_days,
+            payment: None,
         }
     }
 }

@@ -187,6 +187,7 @@ impl Page<'_> {
         let tax_label = match tax.category {
             TaxCategory::Standard => format!("VAT {rate} %"),
             TaxCategory::ReverseCharge => "VAT: reverse charge".to_owned(),
+            TaxCategory::Exempt => "Exempt from VAT".to_owned(),
             TaxCategory::Export => "VAT: export outside the EU".to_owned(),
             TaxCategory::OutOfScope => "Not subject to VAT".to_owned(),
         };

@@ -19,7 +19,7 @@ const DAY_MS: u64 = 24 * 3_600_000;
 
 fn rules() -> InvoiceRules {
     let seller = Party { country: "DE".to_owned(), vat_id: Some("DE1".to_owned()), ..Party::default() };
-    InvoiceRules { series: "S".to_owned(), seller, vat_basis_points: 1_900, payment_days: 30 }
+    InvoiceRules { series: "S".to_owned(), seller, vat_basis_points: 1_900, payment_days: 30, payment: None }
 }
 
 fn advertiser(id: i64) -> Advertiser {

@@ -5,6 +5,8 @@ use chrono_tz::Tz;
 use clicktally_proto::money::{Currency, Micros};
 use serde::{Deserialize, Serialize};
 
+use crate::credited::Credited;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum InvoiceKind {
@@ -32,6 +34,9 @@ pub struct Invoice {
     pub account: String,
     /// The number of the invoice that this one corrects.
     pub corrects: Option<String>,
+    /// What earlier credit notes gave back of that invoice.
+    #[serde(default)]
+    pub credited_before: Credited,
     pub tax: TaxRule,
     pub lines: Vec<Line>,
     pub evidence: Option<Evidence>,

@@ -4,6 +4,7 @@
 //! *Reads* an [`Invoice`]. *Promises*: the lines of a document sum to its total, in every form, to the smallest unit of
 //! its currency; the same invoice gives the same bytes.
 
+mod credited;
 pub mod invoice;
 pub mod totals;
 
@@ -19,5 +20,6 @@ mod xml;
 #[cfg(test)]
 mod samples;
 
+pub use credited::Credited;
 pub use invoice::{Clicks, Evidence, Invoice, InvoiceKind, Line, LogRange, Party, Payment, TaxCategory, TaxRule};
 pub use totals::{Totals, TotalsError};

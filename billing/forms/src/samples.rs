@@ -46,6 +46,7 @@ pub(crate) fn invoice() -> Invoice {
         buyer: party("Acme <Ltd>", "DE987654321"),
         account: "42".to_owned(),
         corrects: None,
+        credited_before: Default::default(),
         tax: TaxRule { category: TaxCategory::Standard, rate_basis_points: 1_900 },
         lines: vec![line(4_001, 250_000)],
         evidence: None,

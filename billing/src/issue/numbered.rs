@@ -30,6 +30,8 @@ pub struct OpenAccounts {
     /// The oldest first.
     pub lines: Vec<OpenLine>,
     pub activity: Vec<CampaignActivity>,
+    /// What the debtors that get clicks back were sent before, the oldest first. Nothing that is void.
+    pub standing: Vec<(Debtor, serde_json::Value)>,
     /// It has the days of the lines.
     pub evidence: BooksEvidence,
 }
@@ -118,6 +120,7 @@ impl InvoiceRules {
             account: account.to_owned(),
             tax: tax_between(&self.seller, buyer, self.vat_basis_points),
             corrects: draft.corrects,
+            credited_before: Default::default(),
             lines: draft.lines,
             decimals: None,
             payment: self.payment.clone(),

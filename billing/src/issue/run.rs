@@ -89,6 +89,7 @@ pub async fn issue(
             buyers: issuing.buyers(&debtors).await?,
             lines,
             evidence: issuing.evidence(&Vec::from_iter(days)).await?,
+            standing: issuing.standing(&debtors, last).await?,
             activity: issuing.activity(&debtors, period.first(), last).await?,
             debtors,
         };

@@ -235,6 +235,34 @@ impl Issuing<'_> {
             .collect()
     }
 
+    /// The content of all invoices and credit notes that are not void, the oldest first and without evidence. Only for
+    /// debtors with an open line that takes clicks back.
+    ///
+    /// # Errors
+    /// `Sql`; `Currency`.
+    pub async fn standing(&mut self, debtors: &[Debtor], last: Day) -> Result<Vec<(Debtor, JsonValue)>, DatabaseError> {
+        let (advertisers, currencies) = columns_of(debtors);
+        let rows = sqlx::query(
+            "SELECT issued.advertiser_id, issued.currency::text AS currency, content - 'evidence' AS content
+             FROM unnest($1::bigint[], $2::text[]) AS debtor (advertiser_id, currency)
+             JOIN billing.issued_invoice issued
+                ON issued.advertiser_id = debtor.advertiser_id AND issued.currency::text = debtor.currency
+             WHERE NOT EXISTS (SELECT 1 FROM billing.closed_invoice WHERE number = issued.number AND state = 'void')
+                AND EXISTS (
+                    SELECT 1 FROM billing.invoice document JOIN billing.invoice_line line USING (invoice_id)
+                    WHERE document.advertiser_id = debtor.advertiser_id AND document.currency::text = debtor.currency
+                        AND document.state = 'final' AND document.day <= $3 AND line.clicks < 0
+                        AND NOT EXISTS (SELECT 1 FROM billing.billed_document WHERE invoice_id = document.invoice_id))
+             ORDER BY issued_on, series, sequence",
+        )
+        .bind(advertisers)
+        .bind(currencies)
+        .bind(last.date())
+        .fetch_all(&mut *self.t)
+        .await?;
+        rows.iter().map(|row| Ok((debtor_of(row)?, row.try_get("content")?))).collect()
+    }
+
     /// Those advertisers that the catalogue knows.
     ///
     /// # Errors

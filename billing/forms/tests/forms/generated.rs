@@ -78,6 +78,7 @@ pub(crate) fn invoice(rng: &mut ChaCha8Rng, number: u32) -> Invoice {
         seller,
         buyer,
         corrects: (kind == InvoiceKind::CreditNote).then(|| "2025-00001".to_owned()),
+        credited_before: Default::default(),
         tax: TaxRule { category, rate_basis_points: *[0, 700, 1_900, 2_000, 2_500].choose(rng).unwrap() },
         lines: (0..rng.random_range(1..12)).map(|_| line(rng, from, to)).collect(),
     }

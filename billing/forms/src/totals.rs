@@ -5,6 +5,8 @@
 //! 1. The sum of all lines is rounded once, half a unit up.
 //! 2. The lines are rounded so that they sum to it: each down, and those with the largest remainders get one unit more.
 //! 3. The tax is that of the rounded sum, rounded half a unit up.
+//! 4. A credit note is rounded together with the earlier ones of its invoice, and shows what it adds to them. So credit
+//!    notes never exceed their invoice, and together they equal it once all its clicks are taken back.
 
 use clicktally_proto::money::{Currency, Micros};
 use thiserror::Error;
@@ -47,10 +49,12 @@ impl Totals {
         if exact.iter().any(|amount| *amount > i128::from(i64::MAX) * unit) {
             return Err(TotalsError::Overflow);
         }
-        let net = half_up(exact.iter().sum(), unit);
+        let before = invoice.credited_before;
+        let all = half_up(i128::from(before.exact_micros) + exact.iter().sum::<i128>(), unit);
+        let net = (all - i128::from(before.net)).max(0);
         let is_taxed = invoice.tax.category == TaxCategory::Standard;
         let rate = if is_taxed { i128::from(invoice.tax.rate_basis_points) } else { 0 };
-        let tax = half_up(net * rate, 10_000);
+        let tax = (half_up((i128::from(before.net) + net) * rate, 10_000) - i128::from(before.tax)).max(0);
         let fits = |amount: i128| i64::try_from(amount).map_err(|_| TotalsError::Overflow);
         let totals = Totals {
             decimals,
@@ -92,21 +96,25 @@ fn half_up(amount: i128, unit: i128) -> i128 {
 /// Rounds the parts so that they sum to the whole. Among equal remainders the first ones get more.
 fn share_out(whole: i128, parts: &[i128], unit: i128) -> Vec<i128> {
     let mut shares: Vec<i128> = parts.iter().map(|part| part / unit).collect();
-    let missing = usize::try_from(whole - shares.iter().sum::<i128>()).unwrap_or(0);
-    assert!(missing <= parts.len(), "rounding down takes less than one unit from each line");
+    let mut missing = whole - shares.iter().sum::<i128>();
     let mut by_remainder: Vec<usize> = (0..parts.len()).collect();
     by_remainder.sort_by_key(|&line| std::cmp::Reverse(parts[line] % unit));
-    by_remainder.into_iter().take(missing).for_each(|line| shares[line] += 1);
-    assert!(
-        shares.iter().zip(parts).all(|(share, part)| (share * unit - part).abs() < unit),
-        "rounding moves a line by less than one unit"
-    );
+    for line in by_remainder {
+        let step = missing.clamp(-shares[line], i128::from(parts[line] % unit > 0));
+        shares[line] += step;
+        missing -= step;
+    }
+    // Left only in a credit note that makes up for the rounding of earlier ones.
+    if let Some(largest) = (0..parts.len()).max_by_key(|&line| parts[line]) {
+        shares[largest] += missing;
+    }
     shares
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::credited::Credited;
     use crate::invoice::TaxRule;
     use crate::samples::{invoice, line};
 
@@ -127,6 +135,31 @@ mod tests {
         assert_eq!((found.lines.as_slice(), found.tax, found.written(2).as_str()), (&[1, 1][..], 0, "2"));
         assert_eq!(found.written(-5), "-5");
         assert_eq!(totals("USD", 0, &[]).payable, 0);
+    }
+
+    #[test]
+    fn credit_notes_for_single_clicks_never_exceed_their_invoice_and_end_at_it() {
+        for price_micros in [4_999, 5_000, 25_000, 333_333] {
+            let whole = Totals::of(&Invoice { lines: vec![line(7, price_micros)], ..invoice() }).unwrap();
+            let mut sum = Credited::default();
+            for _ in 0..7 {
+                let note = Invoice { credited_before: sum, lines: vec![line(1, price_micros)], ..invoice() };
+                let Totals { net, tax, .. } = Totals::of(&note).unwrap();
+                sum = Credited { exact_micros: sum.exact_micros + price_micros, net: sum.net + net, tax: sum.tax + tax };
+                assert!(sum.net <= whole.net && sum.tax <= whole.tax, "{sum:?} of {whole:?}");
+            }
+            assert_eq!((sum.net, sum.tax), (whole.net, whole.tax));
+        }
+    }
+
+    #[test]
+    fn a_credit_note_makes_up_for_earlier_ones_that_were_each_rounded_alone() {
+        let lines = |exact_micros, net| {
+            let credited_before = Credited { exact_micros, net, tax: 0 };
+            let note = Invoice { credited_before, lines: vec![line(9, 0), line(1, 100_000)], ..invoice() };
+            Totals::of(&note).unwrap().lines
+        };
+        assert_eq!((lines(20_000, 4), lines(20_000, 0)), (vec![0, 8], vec![0, 12]));
     }
 
     #[test]

@@ -9,4 +9,4 @@ pub use rules::{Bill, BilledUsage, UnbilledCause, bill};
 pub use terms::{TermsInterval, TermsTimeline};
 
 /// The edition of `docs/guides/billing.md`. Raise it when the same clicks and terms would be billed differently.
-pub(crate) const METHODOLOGY: &str = "3";
+pub(crate) const METHODOLOGY: &str = "4";

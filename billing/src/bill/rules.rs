@@ -6,6 +6,8 @@
 //!
 //! Under one revision of terms, the clicks with the highest price are billed first. Cheaper ones use up the rest.
 //!
+//! Clicks that were invoiced as given away stay free, even if a verdict frees budget afterwards.
+//!
 //! A budget for the day holds for a day in the campaign's time zone, in the same way. Such a day has parts in two of
 //! the days that are billed, and they share its budget.
 //!
@@ -17,7 +19,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use clicktally_database::billing::{BilledByCampaign, BilledElsewhere, LocalDayAmount, Usage};
+use clicktally_database::billing::{BilledByCampaign, BilledElsewhere, LineKey, LocalDayAmount, Usage};
 use clicktally_database::catalog::Terms;
 use clicktally_proto::delivery::LocalDay;
 use clicktally_proto::fault::is_broken;
@@ -88,6 +90,7 @@ pub fn bill(
     });
     let mut billed_here: BTreeMap<(i64, Currency), BilledHere> = BTreeMap::new();
     let mut billed = Vec::with_capacity(sorted.len());
+    let mut billable = billable_clicks(&sorted, terms, billed_elsewhere);
     for usage in sorted {
         let Some(agreed) = terms.get(usage.campaign_id, usage.terms_revision) else {
             let unbilled_cause = (usage.clicks > 0).then_some(UnbilledCause::UnknownCampaign);
@@ -104,7 +107,10 @@ pub fn bill(
             elsewhere,
             here,
         ));
-        let result = bill_one(usage, click_price(usage.signed_price, agreed.cost_per_click_micros), left_micros)?;
+        let price_micros = click_price(usage.signed_price, agreed.cost_per_click_micros);
+        let clicks_max = billable.entry(usage.line()).or_default();
+        let result = bill_one(usage, price_micros, left_micros, *clicks_max)?;
+        *clicks_max -= result.billed_clicks;
         assert!(result.amount_micros <= left_micros, "a click is never billed beyond the budget of its terms");
         let sum = |billed: Micros| billed.checked_add(result.amount_micros).ok_or(BillingError::Overflow("an amount"));
         here.amount_micros = sum(here.amount_micros)?;
@@ -124,6 +130,22 @@ pub fn bill(
         })
     });
     Ok(Bill { billed, local_days: local_days.collect() })
+}
+
+/// The valid clicks of each line, less those that were invoiced as given away.
+fn billable_clicks(usages: &[Usage], terms: &TermsTimeline, elsewhere: &BilledByCampaign) -> BTreeMap<LineKey, u64> {
+    let mut billable: BTreeMap<LineKey, u64> = BTreeMap::new();
+    for usage in usages {
+        *billable.entry(usage.line()).or_default() += usage.clicks;
+    }
+    for (&(campaign_id, revision, signed_price), clicks) in &mut billable {
+        let given_away = terms.get(campaign_id, revision).and_then(|agreed| {
+            let line = (revision, click_price(signed_price, agreed.cost_per_click_micros));
+            elsewhere.get(&(campaign_id, agreed.currency))?.given_away.get(&line).copied()
+        });
+        *clicks = clicks.saturating_sub(given_away.unwrap_or(0));
+    }
+    billable
 }
 
 /// A signed price that is not below that of the terms changes nothing, so its clicks join those without one.
@@ -192,11 +214,11 @@ fn day_left(
     daily_budget.saturating_sub(of_neighbours).saturating_sub(of_this_day).max(0)
 }
 
-fn bill_one(usage: Usage, price_micros: Micros, left_micros: Micros) -> Result<BilledUsage, BillingError> {
+fn bill_one(usage: Usage, price_micros: Micros, left_micros: Micros, clicks_max: u64) -> Result<BilledUsage, BillingError> {
     assert!(price_micros >= 0, "terms are read with a price of zero or more");
     // Free clicks are always within the budget.
     let affordable = left_micros.checked_div(price_micros).map_or(u64::MAX, i64::unsigned_abs);
-    let billed_clicks = usage.clicks.min(affordable);
+    let billed_clicks = usage.clicks.min(affordable).min(clicks_max);
     let amount_micros = price_of(billed_clicks, price_micros).ok_or(BillingError::Overflow("an amount"))?;
     let unbilled_cause = (billed_clicks < usage.clicks).then_some(UnbilledCause::BudgetCap);
     Ok(BilledUsage { usage, billed_clicks, amount_micros, unbilled_cause })
@@ -262,6 +284,15 @@ mod tests {
         assert_eq!(amounts(&[usage(1, 9)], &timeline, &later(&[(2, 400)])), [100], "500 were agreed on the later day");
         assert_eq!(amounts(&[usage(1, 9)], &timeline, &later(&[(2, 0), (3, 1_500)])), [500], "and 2,000 after it");
         assert_eq!(amounts(&[usage(1, 9)], &timeline, &later(&[(7, 1)])), [0], "terms that are not there any more");
+    }
+
+    #[test]
+    fn clicks_that_were_invoiced_as_given_away_stay_free_when_budget_is_freed() {
+        let timeline = TermsTimeline::new([terms(1, 100, 500)]);
+        let freed = BilledElsewhere { given_away: BTreeMap::from([((1, 100), 3)]), ..billed_before(300) };
+        let freed = BTreeMap::from([((1, Currency::USD), freed)]);
+        let billed = [2, 3, 4, 9].map(|clicks| amounts(&[usage(1, clicks)], &timeline, &freed)[0]);
+        assert_eq!(billed, [0, 0, 100, 200], "only further clicks are billed, within the budget");
     }
 
     #[test]

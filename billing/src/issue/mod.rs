@@ -6,6 +6,7 @@
 //! paid or void.
 
 mod close;
+mod credits;
 mod drafts;
 mod evidence;
 mod number_marks;
@@ -16,7 +17,7 @@ mod tax;
 
 pub use close::{ClosedRow, Closing, close};
 pub(crate) use drafts::late_cause;
-pub use drafts::{Draft, drafts};
+pub use drafts::{Draft, Drafts, drafts};
 pub use numbered::{Numbering, OpenAccounts};
 pub use parties::InvoiceRules;
 pub use run::{IssuedRow, IssuedRun, LeftOut, issue};

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use chrono::{Days, NaiveDate};
 use chrono_tz::Tz;
+use clicktally_database::DatabaseError;
 use clicktally_database::billing::{BooksEvidence, CampaignActivity, Debtor, NewEntry, NewInvoice, OpenLine};
 use clicktally_database::catalog::Advertiser;
-use clicktally_forms::{Evidence, Invoice, InvoiceKind, Line, Party, Totals};
+use clicktally_forms::{Credited, Invoice, InvoiceKind, Line, Totals};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::money::Micros;
 
-use super::drafts::{Draft, drafts};
+use super::credits::corrected;
+use super::drafts::{Draft, Drafts, drafts};
 use super::evidence::evidence_of;
 use super::parties::{InvoiceRules, party_of};
 use super::tax::tax_between;
@@ -36,6 +38,14 @@ pub struct OpenAccounts {
     pub evidence: BooksEvidence,
 }
 
+impl OpenAccounts {
+    fn standing_of(&self, debtor: Debtor) -> Result<Vec<Invoice>, DatabaseError> {
+        let contents = self.standing.iter().filter(|(of, _)| *of == debtor);
+        let read: Result<_, _> = contents.map(|(_, content)| serde_json::from_value(content.clone())).collect();
+        read.map_err(|error| DatabaseError::Damaged { table: "billing.issued_invoice", detail: error.to_string() })
+    }
+}
+
 /// The next number of a series, and the date that it gets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Numbering {
@@ -56,6 +66,7 @@ impl Numbering {
 impl InvoiceRules {
     /// The invoices and credit notes of a period, in the order of their numbers. The first one of a debtor names all
     /// documents that they are over. Also returns the debtors that get none, because their address is not known.
+    /// Credit notes alone need none: they take their parties and tax from the invoices that they correct.
     ///
     /// # Errors
     /// `Overflow`; `Damaged` for a memo that takes back what no invoice has.
@@ -68,24 +79,36 @@ impl InvoiceRules {
         let buyers: BTreeMap<i64, &Advertiser> =
             open.buyers.iter().map(|buyer| (buyer.id.cast_signed(), buyer)).collect();
         let (mut invoices, mut left_out) = (Vec::new(), Vec::new());
-        for debtor in &open.debtors {
+        'debtors: for debtor in &open.debtors {
             let lines: Vec<OpenLine> = open.lines.iter().filter(|line| line.debtor == *debtor).cloned().collect();
-            let activity: Vec<_> = open.activity.iter().filter(|found| found.debtor == *debtor).copied().collect();
-            let drafts = drafts(period, &lines, &activity)?;
+            let activity: Vec<_> = open.activity.iter().filter(|found| found.debtor == *debtor).cloned().collect();
+            let standing = open.standing_of(*debtor)?;
+            let Drafts { drafts, shown } = drafts(period, &lines, &activity, &standing)?;
             if drafts.is_empty() {
                 continue;
             }
-            let known = buyers.get(&debtor.advertiser_id);
-            let Some((account, buyer)) = known.and_then(|known| Some((known.written.as_str(), party_of(known)?)))
-            else {
-                left_out.push(*debtor);
-                continue;
-            };
             let first = invoices.len();
             let evidence = evidence_of(&open.evidence, &lines.iter().map(|line| line.day).collect())?;
-            for draft in drafts {
-                invoices.push(self.number(draft, &evidence, *debtor, (account, &buyer), period, &mut numbering)?);
+            for Draft { corrects, lines } in drafts {
+                let head = if let Some(number) = &corrects {
+                    let mut head = Invoice { kind: InvoiceKind::CreditNote, ..corrected(&standing, number)? };
+                    if is_broken("credit-taxed-anew") {
+                        head.tax.rate_basis_points = self.vat_basis_points;
+                    }
+                    head
+                } else {
+                    let known = buyers.get(&debtor.advertiser_id);
+                    let Some(head) = known.and_then(|known| self.head(*debtor, known)) else {
+                        assert_eq!(invoices.len(), first, "the invoice is a debtor's first draft");
+                        left_out.push(*debtor);
+                        continue 'debtors;
+                    };
+                    head
+                };
+                let invoice = Invoice { corrects, lines, evidence: Some(evidence.clone()), ..head };
+                invoices.push(self.number(invoice, *debtor, period, &mut numbering)?);
             }
+            invoices[first].shown = shown;
             let mut documents: Vec<String> = lines.into_iter().map(|line| line.invoice_id).collect();
             documents.dedup();
             invoices[first].documents = documents;
@@ -94,38 +117,49 @@ impl InvoiceRules {
         Ok((invoices, left_out))
     }
 
+    /// An invoice by today's master data, still without lines, number and dates. `None`: the address is not known.
+    fn head(&self, debtor: Debtor, known: &Advertiser) -> Option<Invoice> {
+        let buyer = party_of(known)?;
+        Some(Invoice {
+            kind: InvoiceKind::Invoice,
+            number: String::new(),
+            issued_on: NaiveDate::MIN,
+            due_on: NaiveDate::MIN,
+            from: NaiveDate::MIN,
+            to: NaiveDate::MIN,
+            time_zone: Tz::UTC,
+            currency: debtor.currency,
+            seller: self.seller.clone(),
+            tax: tax_between(&self.seller, &buyer, self.vat_basis_points),
+            buyer,
+            account: known.written.clone(),
+            corrects: None,
+            credited_before: Credited::default(),
+            lines: Vec::new(),
+            decimals: None,
+            payment: self.payment.clone(),
+            buyer_reference: None,
+            evidence: None,
+        })
+    }
+
     fn number(
         &self,
-        draft: Draft,
-        evidence: &Evidence,
+        invoice: Invoice,
         debtor: Debtor,
-        (account, buyer): (&str, &Party),
         period: Period,
         numbering: &mut Numbering,
     ) -> Result<NewInvoice, BillingError> {
-        assert!(!draft.lines.is_empty(), "no number is spent on an empty invoice");
+        assert!(!invoice.lines.is_empty(), "no number is spent on an empty invoice");
         let (sequence, issued_on) = (numbering.next, numbering.issued_on);
         numbering.next += 1;
         let invoice = Invoice {
-            kind: if draft.corrects.is_some() { InvoiceKind::CreditNote } else { InvoiceKind::Invoice },
             number: format!("{}-{sequence:06}", self.series),
             issued_on,
             due_on: issued_on + Days::new(self.payment_days.into()),
             from: period.first().date(),
             to: period.last().date(),
-            time_zone: Tz::UTC,
-            currency: debtor.currency,
-            seller: self.seller.clone(),
-            buyer: buyer.clone(),
-            account: account.to_owned(),
-            tax: tax_between(&self.seller, buyer, self.vat_basis_points),
-            corrects: draft.corrects,
-            credited_before: Default::default(),
-            lines: draft.lines,
-            decimals: None,
-            payment: self.payment.clone(),
-            buyer_reference: None,
-            evidence: Some(evidence.clone()),
+            ..invoice
         };
         let overflow = || BillingError::Overflow("an invoice");
         let totals = Totals::of(&invoice).map_err(|_| overflow())?;
@@ -133,7 +167,7 @@ impl InvoiceRules {
         let micros = |amount: i64| amount.checked_mul(unit).ok_or_else(overflow);
         let exact: i128 = invoice.lines.iter().map(Line::exact_micros).sum();
         let rounding = micros(totals.net)? - i64::try_from(exact).map_err(|_| overflow())?;
-        assert!(2 * rounding.abs() <= unit, "an invoice is rounded once, so it is within half a unit of the ledger");
+        assert!(invoice.corrects.is_some() || 2 * rounding.abs() <= unit, "an invoice is rounded once, so it is within half a unit of the ledger");
         let sign = if invoice.kind == InvoiceKind::CreditNote { -1 } else { 1 };
         let entries =
             entries_of_issue(debtor.advertiser_id, debtor.currency, sign * micros(totals.tax)?, sign * rounding)
@@ -152,6 +186,7 @@ impl InvoiceRules {
             corrects: invoice.corrects.clone(),
             content: serde_json::to_value(&invoice).map_err(|_| overflow())?,
             documents: Vec::new(),
+            shown: Vec::new(),
             entries: entries.iter().map(NewEntry::from).collect(),
         })
     }

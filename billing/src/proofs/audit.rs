@@ -107,13 +107,16 @@ pub async fn audit(
     let invoice: Invoice = serde_json::from_value(content).map_err(|error| damaged(error.to_string()))?;
     let line = wanted.line.checked_sub(1).and_then(|line| invoice.lines.get(line)).ok_or_else(none)?;
     let mut issued = issued_lines(database, &wanted.number, &line.campaign_id, line.price_micros).await?;
-    issued.retain(|issued| is_of(issued, &invoice, line));
+    issued.retain(|issued| (line.from..=line.to).contains(&issued.line.day.date()));
+    let issued = parts_of(issued, &invoice, line);
     let campaign = issued.first().ok_or_else(none)?.line.campaign_id;
     let group = partitioner.group(unsigned(campaign, "campaign id")?);
 
     let net: i128 = issued.iter().map(|issued| i128::from(issued.line.clicks)).sum();
-    let sign = if invoice.kind == InvoiceKind::CreditNote { -1 } else { 1 };
-    if net * sign != i128::from(line.clicks.billable) {
+    let clicks = i128::from(line.clicks.billable);
+    // What a day takes back may be shared among the credit notes of several invoices.
+    let is_covered = if invoice.kind == InvoiceKind::CreditNote { -net >= clicks } else { net == clicks };
+    if !is_covered {
         return Err(damaged(format!("{wanted}, whose clicks are not the sum of its days: {net}")).into());
     }
 
@@ -153,13 +156,19 @@ pub async fn audit(
     Ok(audited)
 }
 
-/// Whether a line of the books is a part of an invoice line. Both are of one campaign and price.
-fn is_of(issued: &IssuedLine, invoice: &Invoice, line: &Line) -> bool {
-    let is_same_change = match invoice.kind {
+/// The lines of the books that make up an invoice line. All are of its campaign, price and days.
+fn parts_of(mut issued: Vec<IssuedLine>, invoice: &Invoice, line: &Line) -> Vec<IssuedLine> {
+    let mut nets: BTreeMap<Option<String>, i128> = BTreeMap::new();
+    for issued in &issued {
+        *nets.entry(issued.corrects.clone()).or_default() += i128::from(issued.line.clicks);
+    }
+    let is_whole = nets.get(&invoice.corrects) == Some(&-i128::from(line.clicks.billable));
+    issued.retain(|issued| match invoice.kind {
         InvoiceKind::Invoice => issued.corrects.as_deref().map(late_cause) == line.cause,
-        InvoiceKind::CreditNote => issued.corrects == invoice.corrects,
-    };
-    is_same_change && (line.from..=line.to).contains(&issued.line.day.date())
+        InvoiceKind::CreditNote if is_whole => issued.corrects == invoice.corrects,
+        InvoiceKind::CreditNote => nets[&issued.corrects] < 0,
+    });
+    issued
 }
 
 /// Fails if the line was proven, and over other clicks.

@@ -174,6 +174,7 @@ mutants! {
         PageIgnored = "page-ignored": "a day becomes final although its reconciliation pages",
         LateClicksUnbilled = "late-clicks-unbilled": "clicks that come after the invoice of their month are on no invoice",
         CreditUnsent = "credit-unsent": "what an invoice billed too much is not given back",
+        CreditTaxedAnew = "credit-taxed-anew": "a credit note has today's tax, and not that of its invoice (this happened once)",
         NumberReused = "number-reused": "two invoices get the same number",
         InvoiceBackdated = "invoice-backdated": "an issuer whose clock is behind dates an invoice before the last one",
         CollisionUnexplained = "collision-unexplained": "a click that the stream took for a copy of another one looks lost",

@@ -15,7 +15,7 @@ use sqlx::{Connection, Postgres, Row, Transaction};
 use super::compaction::require_stored;
 use super::documents::{NewDocument, insert_document};
 use super::stage::Stage;
-use crate::column::{to_bigint, to_currency, to_signed_price, to_timestamp};
+use crate::column::{from_bigint, to_bigint, to_currency, to_signed_price, to_timestamp};
 use crate::day::Day;
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, lock_in_transaction};
@@ -82,7 +82,8 @@ pub struct CampaignDay {
     pub unbilled_cause: Option<&'static str>,
 }
 
-/// What documents of other days than the one being billed bill a campaign in one currency.
+/// What documents of other days than the one being billed bill a campaign in one currency, and what numbered
+/// invoices give away of that day.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BilledElsewhere {
     pub earlier_micros: Micros,
@@ -90,6 +91,8 @@ pub struct BilledElsewhere {
     pub later: Vec<(i64, Micros)>,
     /// What the neighbouring days bill for local days that reach into this one.
     pub local_days: BTreeMap<LocalDay, Micros>,
+    /// Clicks of this day that were invoiced as given away, by terms revision and price.
+    pub given_away: BTreeMap<(i64, Micros), u64>,
 }
 
 /// By campaign and currency.
@@ -227,7 +230,24 @@ impl DayReplacement<'_> {
             }
         }
         self.add_local_days(&mut billed).await?;
+        self.add_given_away(&mut billed).await?;
         Ok(billed)
+    }
+
+    async fn add_given_away(&mut self, billed: &mut BilledByCampaign) -> Result<(), DatabaseError> {
+        let rows: Vec<(i64, String, i64, Micros, i64)> = sqlx::query_as(
+            "SELECT campaign_id, currency::text, terms_revision, price_micros, sum(given_away)::bigint
+             FROM billing.standing_shown_clicks JOIN billing.issued_invoice USING (number)
+             WHERE day = $1 AND given_away > 0 GROUP BY 1, 2, 3, 4",
+        )
+        .bind(self.day.date())
+        .fetch_all(&mut *self.t)
+        .await?;
+        for (campaign_id, currency, terms_revision, price_micros, clicks) in rows {
+            let of_campaign = billed.entry((campaign_id, to_currency(currency)?)).or_default();
+            of_campaign.given_away.insert((terms_revision, price_micros), from_bigint(clicks, "clicks")?);
+        }
+        Ok(())
     }
 
     /// What the day's documents bill already. The drafts were deleted, so these are final.

@@ -1,5 +1,5 @@
-//! The one transaction that issues invoices: `billing.issued_invoice`, `billing.issued_document`, and their entries in
-//! `billing.ledger_entry`.
+//! The one transaction that issues invoices: `billing.issued_invoice`, `billing.issued_document`,
+//! `billing.shown_clicks`, and their entries in `billing.ledger_entry`.
 //!
 //! This module decides neither what an invoice says nor its number. The caller reads what is open, applies the rules,
 //! and hands back rows.
@@ -43,18 +43,24 @@ pub struct OpenLine {
     pub price_micros: Micros,
     /// The invoice that has the day already. The line changes what it says.
     pub corrects: Option<String>,
+    /// Only for a line that takes back: (number, clicks) of the lines with its day, campaign and price that are on
+    /// invoices, the oldest first.
+    pub billed_on: Vec<(String, i64)>,
 }
 
-/// What the batch found of a campaign at one price over some days, besides what is billed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// Clicks without a charge of one campaign on one day at one price, as far as no invoice has shown them.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CampaignActivity {
     pub debtor: Debtor,
+    pub day: Day,
     pub campaign_id: i64,
+    pub terms_revision: i64,
     pub price_micros: Micros,
+    /// The invoice that has the day already.
+    pub corrects: Option<String>,
     pub duplicates: u64,
-    pub invalid_clicks: u64,
-    /// Those of them that an analysis found.
-    pub sophisticated_clicks: u64,
+    pub general_invalid: u64,
+    pub sophisticated_invalid: u64,
     /// Valid clicks that the budget did not cover.
     pub given_away: u64,
 }
@@ -75,6 +81,8 @@ pub struct NewInvoice {
     pub content: JsonValue,
     /// The documents that are on it.
     pub documents: Vec<String>,
+    /// Their clicks without a charge.
+    pub shown: Vec<CampaignActivity>,
     pub entries: Vec<NewEntry>,
 }
 
@@ -156,7 +164,8 @@ impl Issuing<'_> {
                  FROM billing.invoice earlier JOIN billing.billed_document issued USING (invoice_id)
                  WHERE earlier.day = document.day AND earlier.advertiser_id = document.advertiser_id
                     AND earlier.currency = document.currency
-                 ORDER BY earlier.revision LIMIT 1) AS corrects
+                 ORDER BY earlier.revision LIMIT 1) AS corrects,
+                coalesce(billed.numbers, '{}') AS billed_numbers, coalesce(billed.clicks, '{}') AS billed_clicks
              FROM unnest($1::bigint[], $2::text[]) AS debtor (advertiser_id, currency)
              JOIN billing.invoice document
                 ON document.advertiser_id = debtor.advertiser_id AND document.currency::text = debtor.currency
@@ -164,6 +173,14 @@ impl Issuing<'_> {
              LEFT JOIN LATERAL (
                 SELECT insertion_order, line_item FROM catalog.campaign_order WHERE campaign_id = line.campaign_id
                 ORDER BY revision DESC LIMIT 1) ordered ON true
+             CROSS JOIN LATERAL (
+                SELECT array_agg(issued.number ORDER BY earlier.revision, same.line) AS numbers,
+                    array_agg(same.clicks ORDER BY earlier.revision, same.line) AS clicks
+                FROM billing.invoice earlier JOIN billing.billed_document issued USING (invoice_id)
+                JOIN billing.invoice_line same USING (invoice_id)
+                WHERE line.clicks < 0 AND earlier.day = document.day AND earlier.advertiser_id = document.advertiser_id
+                    AND earlier.currency = document.currency AND same.campaign_id = line.campaign_id
+                    AND same.price_micros = line.price_micros) billed
              WHERE document.state = 'final' AND document.day <= $3
                 AND NOT EXISTS (SELECT 1 FROM billing.billed_document WHERE invoice_id = document.invoice_id)
              ORDER BY document.day, document.revision, document.invoice_id, line.line",
@@ -175,6 +192,7 @@ impl Issuing<'_> {
         .await?;
         rows.iter()
             .map(|row| {
+                let numbers: Vec<String> = row.try_get("billed_numbers")?;
                 Ok(OpenLine {
                     debtor: debtor_of(row)?,
                     invoice_id: row.try_get("invoice_id")?,
@@ -189,47 +207,7 @@ impl Issuing<'_> {
                     clicks: row.try_get("clicks")?,
                     price_micros: row.try_get("price_micros")?,
                     corrects: row.try_get("corrects")?,
-                })
-            })
-            .collect()
-    }
-
-    /// # Errors
-    /// `Sql`; `Currency`; `OutOfRange`.
-    pub async fn activity(
-        &mut self,
-        debtors: &[Debtor],
-        first: Day,
-        last: Day,
-    ) -> Result<Vec<CampaignActivity>, DatabaseError> {
-        let (advertisers, currencies) = columns_of(debtors);
-        let rows = sqlx::query(
-            "SELECT result.advertiser_id, result.currency::text AS currency, campaign_id, price_micros,
-                sum(duplicates)::bigint AS duplicates, sum(invalid_clicks)::bigint AS invalid_clicks,
-                sum(sophisticated_clicks)::bigint AS sophisticated_clicks,
-                coalesce(sum(clicks - billed_clicks) FILTER (WHERE unbilled_cause = 'budget_cap'), 0)::bigint AS given_away
-             FROM unnest($1::bigint[], $2::text[]) AS debtor (advertiser_id, currency)
-             JOIN billing.batch_campaign_day result
-                ON result.advertiser_id = debtor.advertiser_id AND result.currency::text = debtor.currency
-             WHERE day BETWEEN $3 AND $4
-             GROUP BY result.advertiser_id, result.currency, campaign_id, price_micros",
-        )
-        .bind(advertisers)
-        .bind(currencies)
-        .bind(first.date())
-        .bind(last.date())
-        .fetch_all(&mut *self.t)
-        .await?;
-        rows.iter()
-            .map(|row| {
-                Ok(CampaignActivity {
-                    debtor: debtor_of(row)?,
-                    campaign_id: row.try_get("campaign_id")?,
-                    price_micros: row.try_get("price_micros")?,
-                    duplicates: from_bigint(row.try_get("duplicates")?, "clicks")?,
-                    invalid_clicks: from_bigint(row.try_get("invalid_clicks")?, "clicks")?,
-                    sophisticated_clicks: from_bigint(row.try_get("sophisticated_clicks")?, "clicks")?,
-                    given_away: from_bigint(row.try_get("given_away")?, "clicks")?,
+                    billed_on: numbers.into_iter().zip(row.try_get::<Vec<i64>, _>("billed_clicks")?).collect(),
                 })
             })
             .collect()
@@ -330,6 +308,31 @@ impl Issuing<'_> {
         .bind(numbers)
         .execute(&mut *self.t)
         .await?;
+        self.record_shown(invoices).await
+    }
+
+    async fn record_shown(&mut self, invoices: &[NewInvoice]) -> Result<(), DatabaseError> {
+        let shown = || invoices.iter().flat_map(|invoice| &invoice.shown);
+        let numbers = invoices.iter().flat_map(|invoice| invoice.shown.iter().map(|_| invoice.number.clone()));
+        let numbers: Vec<String> = numbers.collect();
+        let keys = |key: fn(&CampaignActivity) -> i64| shown().map(key).collect::<Vec<i64>>();
+        let counts = |count: fn(&CampaignActivity) -> u64| {
+            shown().map(|found| to_bigint(count(found), "clicks")).collect::<Result<Vec<i64>, _>>()
+        };
+        let insert = sqlx::query(
+            "INSERT INTO billing.shown_clicks SELECT * FROM unnest($1::date[], $2::bigint[], $3::bigint[], $4::bigint[],
+                $5::text[], $6::bigint[], $7::bigint[], $8::bigint[], $9::bigint[])",
+        )
+        .bind(shown().map(|found| found.day.date()).collect::<Vec<NaiveDate>>())
+        .bind(keys(|found| found.campaign_id))
+        .bind(keys(|found| found.terms_revision))
+        .bind(keys(|found| found.price_micros))
+        .bind(numbers)
+        .bind(counts(|found| found.duplicates)?)
+        .bind(counts(|found| found.general_invalid)?)
+        .bind(counts(|found| found.sophisticated_invalid)?)
+        .bind(counts(|found| found.given_away)?);
+        insert.execute(&mut *self.t).await?;
         Ok(())
     }
 
@@ -371,10 +374,10 @@ impl Issuing<'_> {
     }
 }
 
-fn debtor_of(row: &PgRow) -> Result<Debtor, DatabaseError> {
+pub(super) fn debtor_of(row: &PgRow) -> Result<Debtor, DatabaseError> {
     Ok(Debtor { advertiser_id: row.try_get("advertiser_id")?, currency: to_currency(row.try_get("currency")?)? })
 }
 
-fn columns_of(debtors: &[Debtor]) -> (Vec<i64>, Vec<String>) {
+pub(super) fn columns_of(debtors: &[Debtor]) -> (Vec<i64>, Vec<String>) {
     debtors.iter().map(|debtor| (debtor.advertiser_id, debtor.currency.to_string())).unzip()
 }

@@ -14,6 +14,7 @@ pub mod compaction;
 
 pub mod stage;
 
+mod activity;
 pub mod closing;
 pub mod day_results;
 pub mod documents;

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use clicktally_billing::invoice::Line;
 use clicktally_billing::issue::{InvoiceRules, Numbering, OpenAccounts};
 use clicktally_billing::{Day, Period};
 use clicktally_database::billing::{Debtor, NewInvoice, OpenLine};
@@ -39,9 +40,30 @@ fn advertiser(id: i64) -> Advertiser {
     }
 }
 
+fn content_of(invoice: &NewInvoice) -> Invoice {
+    serde_json::from_value(invoice.content.clone()).expect("an invoice reads what it wrote")
+}
+
+/// Credit notes have the tax of their invoice, never exceed it, and equal it once they take back all its clicks.
+fn check_credits(invoice: &NewInvoice, issued: &[NewInvoice]) -> Result<(), Violation> {
+    let notes: Vec<&NewInvoice> = issued.iter().filter(|note| note.corrects.as_ref() == Some(&invoice.number)).collect();
+    if notes.is_empty() {
+        return Ok(());
+    }
+    let credited: i64 = notes.iter().map(|note| note.payable_micros).sum();
+    let is_whole = notes.iter().map(|note| micros_of(note)).sum::<i128>() == -micros_of(invoice);
+    let is_within = if is_whole { credited == invoice.payable_micros } else { credited <= invoice.payable_micros };
+    if is_within && notes.iter().all(|note| content_of(note).tax == content_of(invoice).tax) {
+        return Ok(());
+    }
+    let NewInvoice { number, payable_micros, .. } = invoice;
+    let detail = format!("{number} over {payable_micros} micros is credited with {credited}, or with another tax");
+    Err(Violation { invariant: Invariant::InvoicesNumbered, detail })
+}
+
 /// Clicks times prices, as the invoice says them.
 fn micros_of(invoice: &NewInvoice) -> i128 {
-    let content: Invoice = serde_json::from_value(invoice.content.clone()).expect("an invoice reads what it wrote");
+    let content = content_of(invoice);
     let lines = content.lines.iter();
     let sum: i128 = lines.map(|line| i128::from(line.clicks.billable) * i128::from(line.price_micros)).sum();
     if invoice.corrects.is_some() { -sum } else { sum }
@@ -79,6 +101,15 @@ impl Tables {
                     Some((stored.document.revision, self.number_of(&stored.document.invoice_id)?))
                 });
             let corrects = earlier.min().map(|(_, number)| number.clone());
+            let billed_on = |line: &Line| {
+                let issued = self.documents.iter().filter(of_same).map(|stored| &stored.document);
+                let issued = issued.filter_map(|other| Some((self.number_of(&other.invoice_id)?, other)));
+                let lines = issued.flat_map(|(number, other)| other.lines.iter().map(move |same| (number, same)));
+                lines
+                    .filter(|(_, same)| (same.campaign_id, same.price_micros) == (line.campaign_id, line.price_micros))
+                    .map(|(number, same)| (number.clone(), same.clicks))
+                    .collect()
+            };
             open.lines.extend(document.lines.iter().map(|line| OpenLine {
                 debtor,
                 invoice_id: document.invoice_id.clone(),
@@ -90,9 +121,11 @@ impl Tables {
                 clicks: line.clicks,
                 price_micros: line.price_micros,
                 corrects: corrects.clone(),
+                billed_on: billed_on(line),
             }));
         }
         open.buyers = debtors.iter().map(|debtor| advertiser(debtor.advertiser_id)).collect();
+        open.standing = self.issued.iter().map(|issued| (issued.debtor, issued.content.clone())).collect();
         open.debtors = debtors.into_iter().collect();
         open
     }
@@ -121,7 +154,10 @@ impl World {
         }
         let newest = self.tables.issued.last().map(|invoice| (invoice.sequence, invoice.issued_on));
         let open = self.tables.open_accounts(last);
-        let invoices = rules().invoices(period, &open, Numbering::after(newest, today.date()));
+        // The rate changes between runs.
+        let changes = u32::try_from(self.tables.issued.len() % 500).unwrap_or(0);
+        let rules = InvoiceRules { vat_basis_points: 1_900 + changes, ..rules() };
+        let invoices = rules.invoices(period, &open, Numbering::after(newest, today.date()));
         let (invoices, _) = invoices.map_err(|error| Violation {
             invariant: Invariant::InvoicesNumbered,
             detail: format!("invoices for {period} cannot be issued: {error}"),
@@ -146,7 +182,8 @@ impl World {
             documents: &invoice.documents,
         });
         let found = ct30_invoices_numbered::check(&documents, &issued.collect::<Vec<_>>());
-        found.into_iter().next().map_or(Ok(()), Err)
+        found.into_iter().next().map_or(Ok(()), Err)?;
+        self.tables.issued.iter().try_for_each(|invoice| check_credits(invoice, &self.tables.issued))
     }
 
     /// Once all days are final, nothing that is owed stays open.

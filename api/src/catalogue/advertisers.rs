@@ -8,16 +8,18 @@ use axum::http::{HeaderMap, StatusCode};
 use clicktally_capture::json_scalar::{Scalar, text_id};
 use clicktally_database::Database;
 use clicktally_database::catalog::{
-    Address, Advertiser, AdvertiserChange, NewAdvertiser, Precondition, advertiser, set_advertiser, some_advertisers,
+    Address, Advertiser, AdvertiserChange, ChosenTax, NewAdvertiser, Precondition, advertiser, set_advertiser,
+    some_advertisers,
 };
+use clicktally_forms::{TaxRule, codes};
 use clicktally_proto::command::Rejection;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::limits::NAME_BYTES_MAX;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
 use super::etag::{IfMatch, Tagged, tagged};
-use super::fields::{PageRequest, own_id, own_name};
+use super::fields::{PageRequest, own_id, own_name, printable};
 use crate::access::principal::Tenant;
 use crate::history_error::{configured, unavailable, within};
 use crate::problem::{Problem, ProblemKind};
@@ -36,6 +38,32 @@ pub struct AdvertiserInput {
     pub name: String,
     /// Without it the address stays as it is.
     pub address: Option<AddressBody>,
+    /// Overrides the tax that follows from the countries. Without it the setting stays as it is; null removes it.
+    #[serde(default, deserialize_with = "sent")]
+    #[schema(value_type = Option<TaxBody>)]
+    pub tax: Option<Option<TaxBody>>,
+    /// The advertiser's own reference, such as a cost centre; its invoices show it. Without it the reference stays as it
+    /// is; null removes it.
+    #[serde(default, deserialize_with = "sent")]
+    #[schema(value_type = Option<String>)]
+    pub buyer_reference: Option<Option<String>>,
+    /// Ignored, so that an answer can be sent back. `If-Match` guards against concurrent changes.
+    pub revision: Option<u64>,
+}
+
+/// Tells a field that is null from one that is left out.
+fn sent<'de, T: Deserialize<'de>, D: Deserializer<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
+    T::deserialize(deserializer).map(Some)
+}
+
+/// The tax on all invoices that an advertiser gets from now on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TaxBody {
+    /// `standard`, `reverse_charge`, `exempt`, `export` or `out_of_scope`.
+    pub category: String,
+    /// In hundredths of a percent: 0, or 50 to 10,000. `standard` needs it, and the other categories have none.
+    pub rate_basis_points: Option<u32>,
 }
 
 /// Where invoices go. Without an address an advertiser gets none.
@@ -47,7 +75,7 @@ pub struct AddressBody {
     pub postal_code: String,
     /// Two capital letters of ISO 3166-1. It decides with the seller's country which tax is due.
     pub country: String,
-    /// With the prefix of its country, as `DE123456789`.
+    /// In the form of its country, with the prefix, as `DE123456789`. Spaces, dots, hyphens and slashes are removed.
     #[schema(value_type = Option<String>)]
     pub vat_id: Option<String>,
 }
@@ -57,6 +85,9 @@ pub struct AdvertiserOutput {
     pub advertiser_id: String,
     pub name: String,
     pub address: Option<AddressBody>,
+    /// Null: the countries of seller and buyer decide.
+    pub tax: Option<TaxBody>,
+    pub buyer_reference: Option<String>,
     /// Also the ETag.
     pub revision: u64,
 }
@@ -70,8 +101,10 @@ pub struct AdvertiserPage {
 }
 
 impl From<Advertiser> for AdvertiserOutput {
-    fn from(Advertiser { written, name, address, revision, .. }: Advertiser) -> AdvertiserOutput {
-        AdvertiserOutput { advertiser_id: written, name, address: address.map(AddressBody::from), revision }
+    fn from(Advertiser { written, name, address, tax, buyer_reference, revision, .. }: Advertiser) -> AdvertiserOutput {
+        let address = address.map(AddressBody::from);
+        let tax = tax.map(|tax| TaxBody { category: tax.category, rate_basis_points: Some(tax.rate_basis_points) });
+        AdvertiserOutput { advertiser_id: written, name, address, tax, buyer_reference, revision }
     }
 }
 
@@ -84,9 +117,7 @@ impl From<Address> for AddressBody {
 impl AddressBody {
     fn checked(self) -> Result<Address, String> {
         let AddressBody { street, city, postal_code, country, vat_id } = self;
-        if country.len() != 2 || !country.bytes().all(|byte| byte.is_ascii_uppercase()) {
-            return Err(format!("address.country must be two capital letters of ISO 3166-1, is '{country}'"));
-        }
+        codes::check_country(&country).map_err(|fault| format!("address.country {fault}"))?;
         let texts = [("street", &street), ("city", &city), ("postal_code", &postal_code)];
         let vat_text = vat_id.as_ref().map(|id| ("vat_id", id));
         for (field, text) in texts.into_iter().chain(vat_text) {
@@ -95,7 +126,44 @@ impl AddressBody {
                 return Err(detail);
             }
         }
-        Ok(Address { street, city, postal_code, country, vat_id: vat_id.filter(|id| !id.is_empty()) })
+        let vat_id = codes::vat_id(&country, &vat_id.unwrap_or_default());
+        let vat_id = vat_id.map_err(|fault| format!("address.vat_id {fault}"))?;
+        Ok(Address { street, city, postal_code, country, vat_id })
+    }
+}
+
+impl TaxBody {
+    fn checked(self) -> Result<ChosenTax, String> {
+        let rule = TaxRule::chosen(&self.category, self.rate_basis_points)?;
+        Ok(ChosenTax { category: self.category, rate_basis_points: rule.rate_basis_points })
+    }
+}
+
+/// An input that has passed its checks.
+struct CheckedAdvertiser {
+    id: TextId,
+    name: String,
+    address: Option<Address>,
+    tax: Option<Option<ChosenTax>>,
+    buyer_reference: Option<Option<String>>,
+}
+
+impl CheckedAdvertiser {
+    fn wanted(&self) -> NewAdvertiser<'_> {
+        NewAdvertiser {
+            name: &self.name,
+            address: self.address.as_ref(),
+            tax: self.tax.as_ref().map(Option::as_ref),
+            buyer_reference: self.buyer_reference.as_ref().map(Option::as_deref),
+        }
+    }
+
+    /// Whether creating it gives this advertiser.
+    fn creates(&self, there: &Advertiser) -> bool {
+        let wanted = self.wanted();
+        (wanted.name, wanted.address) == (there.name.as_str(), there.address.as_ref())
+            && wanted.tax.flatten() == there.tax.as_ref()
+            && wanted.buyer_reference.flatten() == there.buyer_reference.as_deref()
     }
 }
 
@@ -119,15 +187,12 @@ pub async fn create_advertiser(
     body: BodyBytes,
 ) -> Result<Tagged<AdvertiserOutput>, Problem> {
     let may_be_a_repeat = idempotency_key(&headers)?.is_some();
-    let (id, name, address) = body.json::<AdvertiserInput>()?.checked(None).map_err(Problem::invalid)?;
-    let wanted = NewAdvertiser { name: &name, address: address.as_ref() };
-    match change(&state, &id, wanted, Precondition::Absent).await? {
+    let input = body.json::<AdvertiserInput>()?.checked(None).map_err(Problem::invalid)?;
+    match change(&state, &input, Precondition::Absent).await? {
         Ok(created) => Ok(answer(StatusCode::CREATED, created)),
-        Err(Some(there)) if may_be_a_repeat && there.name == name && there.address == address => {
-            Ok(answer(StatusCode::CREATED, there))
-        }
+        Err(Some(there)) if may_be_a_repeat && input.creates(&there) => Ok(answer(StatusCode::CREATED, there)),
         Err(_) => {
-            let detail = format!("advertiser {} already exists: change it with PUT", id.written());
+            let detail = format!("advertiser {} already exists: change it with PUT", input.id.written());
             Err(Problem::new(ProblemKind::AlreadyExists, detail))
         }
     }
@@ -135,8 +200,8 @@ pub async fn create_advertiser(
 
 /// Create or update an advertiser
 ///
-/// Sets the name and billing address. Without `address`, the stored address is kept. An advertiser needs an address to
-/// receive invoices. Send `If-Match` to avoid overwriting a concurrent change.
+/// Sets the name, billing address, tax and buyer's reference. Fields that are left out are kept. An advertiser needs an
+/// address to receive invoices. Send `If-Match` to avoid overwriting a concurrent change.
 #[utoipa::path(
     put, path = "/v1/advertisers/{advertiser_id}", tag = "advertisers", request_body = AdvertiserInput,
     params(
@@ -157,10 +222,9 @@ pub async fn put_advertiser(
     body: BodyBytes,
 ) -> Result<Tagged<AdvertiserOutput>, Problem> {
     let path = id_of(&advertiser_id)?;
-    let (id, name, address) = body.json::<AdvertiserInput>()?.checked(Some(path)).map_err(Problem::invalid)?;
-    let wanted = NewAdvertiser { name: &name, address: address.as_ref() };
+    let input = body.json::<AdvertiserInput>()?.checked(Some(path)).map_err(Problem::invalid)?;
     let precondition = IfMatch::of(&headers)?.into();
-    change(&state, &id, wanted, precondition).await?.map(|changed| answer(StatusCode::OK, changed)).map_err(|there| {
+    change(&state, &input, precondition).await?.map(|changed| answer(StatusCode::OK, changed)).map_err(|there| {
         let detail = match there {
             Some(there) => format!("advertiser {advertiser_id} is at revision {}: read it again", there.revision),
             None => format!("advertiser {advertiser_id} does not exist: create it with POST"),
@@ -171,7 +235,7 @@ pub async fn put_advertiser(
 
 /// Get an advertiser
 ///
-/// Returns the name and billing address. The `ETag` header is the revision.
+/// Returns the name, billing address, tax and buyer's reference. The `ETag` header is the revision.
 #[utoipa::path(
     get, path = "/v1/advertisers/{advertiser_id}", tag = "advertisers", params(("advertiser_id" = String, Path)),
     responses(
@@ -231,29 +295,37 @@ pub async fn list_advertisers(
 
 impl AdvertiserInput {
     /// `path`: the id in the path of a PUT.
-    fn checked(self, path: Option<TextId>) -> Result<(TextId, String, Option<Address>), String> {
+    fn checked(self, path: Option<TextId>) -> Result<CheckedAdvertiser, String> {
         let id = own_id("advertiser_id", path, self.advertiser_id)?;
         let name = own_name(Some(self.name))?;
         if name.trim().is_empty() {
             return Err("name must not be empty".to_owned());
         }
-        Ok((id, name, self.address.map(AddressBody::checked).transpose()?))
+        let reference = |text: Option<String>| {
+            text.filter(|text| !text.trim().is_empty()).map(|text| printable("buyer_reference", text)).transpose()
+        };
+        Ok(CheckedAdvertiser {
+            id,
+            name,
+            address: self.address.map(AddressBody::checked).transpose()?,
+            tax: self.tax.map(|tax| tax.map(TaxBody::checked).transpose()).transpose()?,
+            buyer_reference: self.buyer_reference.map(reference).transpose()?,
+        })
     }
 }
 
 /// The inner error is the advertiser for which the precondition does not hold.
 async fn change(
     state: &ApiState,
-    id: &TextId,
-    wanted: NewAdvertiser<'_>,
+    input: &CheckedAdvertiser,
     precondition: Precondition,
 ) -> Result<Result<Advertiser, Option<Advertiser>>, Problem> {
-    let change = set_advertiser(database(state)?, state.cluster_id(), id, wanted, precondition);
+    let change = set_advertiser(database(state)?, state.cluster_id(), &input.id, input.wanted(), precondition);
     match within(state.query_deadline, change).await.map_err(unavailable)? {
         AdvertiserChange::Made(advertiser) => Ok(Ok(advertiser)),
         AdvertiserChange::Refused(there) => Ok(Err(there)),
         AdvertiserChange::TextTaken(text) => {
-            let taken = Rejection::TextTaken(TextId { id: id.id, text });
+            let taken = Rejection::TextTaken(TextId { id: input.id.id, text });
             Err(Problem::new(ProblemKind::AlreadyExists, taken.to_string()))
         }
     }

@@ -144,6 +144,7 @@ impl CampaignInput {
         let name = own_name(self.name)?;
         let effective_from_ms = self.effective_from.as_deref().map_or(Ok(now_ms), |from| later_time(from, now_ms))?;
         let currency = self.budget.currency;
+        clicktally_forms::codes::check_currency(currency)?;
         let amount = |field: &str, money: MoneyBody, max: Micros| {
             if money.currency != currency {
                 return Err(format!("{field} is in {}, the budget in {currency}", money.currency));

@@ -62,7 +62,7 @@ impl Row<'_> {
     fn description(&self) -> String {
         let Some(line) = self.line else { return "VAT".to_owned() };
         let cause = line.cause.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default();
-        text(&format!("Clicks of {}{cause}", line.name))
+        text(&format!("Clicks of {}{cause}", line.title()))
     }
 }
 
@@ -107,7 +107,7 @@ fn columns<'a>() -> [Column<Row<'a>>; 45] {
         ("RegionId", none),
         ("RegionName", none),
         ("ResourceId", |row| row.of_line(|line| text(&line.campaign_id))),
-        ("ResourceName", |row| row.of_line(|line| text(&line.name))),
+        ("ResourceName", |row| row.of_line(|line| text(&line.title()))),
         ("ResourceType", |row| row.of_line(|_| "Campaign".to_owned())),
         ("ServiceCategory", |_| "Other".to_owned()),
         ("ServiceName", |_| "Advertising".to_owned()),

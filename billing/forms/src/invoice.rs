@@ -3,8 +3,10 @@
 use chrono::NaiveDate;
 use chrono_tz::Tz;
 use clicktally_proto::money::{Currency, Micros};
+use serde::de::value::{self, StrDeserializer};
 use serde::{Deserialize, Serialize};
 
+use crate::codes::is_tax_rate;
 use crate::credited::Credited;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,6 +93,27 @@ pub struct TaxRule {
     pub category: TaxCategory,
     /// In hundredths of a percent. Only [`TaxCategory::Standard`] has one.
     pub rate_basis_points: u32,
+}
+
+impl TaxRule {
+    /// The rule that an operator has set for a buyer.
+    ///
+    /// # Errors
+    /// Names the field that is wrong, and what it may be.
+    pub fn chosen(category: &str, rate_basis_points: Option<u32>) -> Result<TaxRule, String> {
+        let category = TaxCategory::deserialize(StrDeserializer::<value::Error>::new(category))
+            .map_err(|_| "tax.category must be standard, reverse_charge, exempt, export or out_of_scope")?;
+        match (category, rate_basis_points) {
+            (TaxCategory::Standard, Some(rate_basis_points)) if is_tax_rate(rate_basis_points) => {
+                Ok(TaxRule { category, rate_basis_points })
+            }
+            (TaxCategory::Standard, _) => {
+                Err("tax.rate_basis_points must be 0, or 50 to 10000: 1900 is 19 %".to_owned())
+            }
+            (_, None | Some(0)) => Ok(TaxRule { category, rate_basis_points: 0 }),
+            _ => Err("only the tax category standard has a rate: leave tax.rate_basis_points out".to_owned()),
+        }
+    }
 }
 
 /// Clicks of one campaign at one price.

@@ -4,6 +4,7 @@
 //! *Reads* an [`Invoice`]. *Promises*: the lines of a document sum to its total, in every form, to the smallest unit of
 //! its currency; the same invoice gives the same bytes.
 
+pub mod codes;
 mod credited;
 pub mod invoice;
 pub mod totals;

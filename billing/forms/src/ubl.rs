@@ -15,6 +15,8 @@ const COMMON: [(&str, &str); 2] = [
 ];
 /// "One", of UN/ECE recommendation 20.
 const PIECES: &str = "C62";
+/// Of UN/EDIFACT list 4461.
+const CREDIT_TRANSFER: &str = "30";
 
 /// How the two kinds of documents name the same things.
 struct Names {
@@ -66,17 +68,20 @@ impl Document<'_> {
         }
         xml.text(self.names.type_code.0, self.names.type_code.1)?;
         xml.text("cbc:DocumentCurrencyCode", invoice.currency)?;
+        if let Some(reference) = &invoice.buyer_reference {
+            xml.text("cbc:BuyerReference", reference)?;
+        }
         period(xml, invoice.from, invoice.to)?;
         if let Some(corrected) = &invoice.corrects {
             xml.group("cac:BillingReference", |xml| {
                 xml.group("cac:InvoiceDocumentReference", |xml| xml.text("cbc:ID", corrected))
             })?;
         }
-        xml.group("cac:AccountingSupplierParty", |xml| self.party(xml, &invoice.seller))?;
-        xml.group("cac:AccountingCustomerParty", |xml| self.party(xml, &invoice.buyer))?;
-        if invoice.kind == InvoiceKind::CreditNote {
-            xml.group("cac:PaymentTerms", |xml| xml.text("cbc:Note", format!("Due on {}", invoice.due_on)))?;
-        }
+        // BR-CO-26: the seller has an identifier. Without a VAT id, its name serves.
+        let identifier = invoice.seller.vat_id.is_none().then_some(invoice.seller.name.as_str());
+        xml.group("cac:AccountingSupplierParty", |xml| self.party(xml, &invoice.seller, identifier))?;
+        xml.group("cac:AccountingCustomerParty", |xml| self.party(xml, &invoice.buyer, None))?;
+        self.payment(xml)?;
         self.taxes(xml)?;
         xml.group("cac:LegalMonetaryTotal", |xml| {
             self.amount(xml, "cbc:LineExtensionAmount", self.totals.net)?;
@@ -93,8 +98,36 @@ impl Document<'_> {
         xml.text_with(name, &[("currencyID", currency.as_str())], self.totals.written(amount))
     }
 
-    fn party(&self, xml: &mut Xml, party: &Party) -> io::Result<()> {
+    fn payment(&self, xml: &mut Xml) -> io::Result<()> {
+        let invoice = self.invoice;
+        if invoice.kind == InvoiceKind::CreditNote {
+            return xml.group("cac:PaymentTerms", |xml| xml.text("cbc:Note", format!("Due on {}", invoice.due_on)));
+        }
+        let Some(payment) = &invoice.payment else { return Ok(()) };
+        if !payment.iban.is_empty() {
+            xml.group("cac:PaymentMeans", |xml| {
+                xml.text("cbc:PaymentMeansCode", CREDIT_TRANSFER)?;
+                xml.text("cbc:PaymentID", &invoice.number)?;
+                xml.group("cac:PayeeFinancialAccount", |xml| {
+                    xml.text("cbc:ID", &payment.iban)?;
+                    if payment.bic.is_empty() {
+                        return Ok(());
+                    }
+                    xml.group("cac:FinancialInstitutionBranch", |xml| xml.text("cbc:ID", &payment.bic))
+                })
+            })?;
+        }
+        if payment.text.is_empty() {
+            return Ok(());
+        }
+        xml.group("cac:PaymentTerms", |xml| xml.text("cbc:Note", &payment.text))
+    }
+
+    fn party(&self, xml: &mut Xml, party: &Party, identifier: Option<&str>) -> io::Result<()> {
         xml.group("cac:Party", |xml| {
+            if let Some(identifier) = identifier {
+                xml.group("cac:PartyIdentification", |xml| xml.text("cbc:ID", identifier))?;
+            }
             xml.group("cac:PostalAddress", |xml| {
                 let parts = [
                     ("cbc:StreetName", &party.street),
@@ -164,7 +197,7 @@ impl Document<'_> {
             self.amount(xml, "cbc:LineExtensionAmount", amount)?;
             period(xml, line.from, line.to)?;
             xml.group("cac:Item", |xml| {
-                xml.text("cbc:Name", &line.name)?;
+                xml.text("cbc:Name", line.title())?;
                 xml.group("cac:SellersItemIdentification", |xml| xml.text("cbc:ID", &line.campaign_id))?;
                 xml.group("cac:ClassifiedTaxCategory", |xml| self.tax_category(xml, false))?;
                 properties(line).iter().try_for_each(|(name, value)| {

@@ -33,7 +33,9 @@ impl Xml {
 
     pub(crate) fn text_with(&mut self, name: &str, attributes: &[(&str, &str)], text: impl Display) -> io::Result<()> {
         let element = self.0.create_element(name).with_attributes(attributes.iter().copied());
-        element.write_text_content(BytesText::new(&text.to_string()))?;
+        // XML cannot hold these characters, not even escaped.
+        let is_forbidden = |character: char| character.is_control() || matches!(character, '\u{fffe}' | '\u{ffff}');
+        element.write_text_content(BytesText::new(&text.to_string().replace(is_forbidden, "\u{fffd}")))?;
         Ok(())
     }
 

@@ -1,7 +1,15 @@
-//! The seller and the buyer of an invoice. Pure.
+//! The seller and the buyer of an invoice, and whether a valid invoice can be issued between them. Pure.
+//!
+//! The interface refuses wrong codes, but the catalogue may hold older ones. So they are checked again here, before a
+//! number is spent.
 
+use clicktally_database::billing::Debtor;
 use clicktally_database::catalog::Advertiser;
-use clicktally_forms::{Party, Payment};
+use clicktally_forms::{Party, Payment, TaxCategory, TaxRule, codes};
+use clicktally_proto::money::Currency;
+
+use super::tax::tax_between;
+use crate::error::BillingError;
 
 /// What the operator has configured.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,6 +23,68 @@ pub struct InvoiceRules {
     pub payment: Option<Payment>,
 }
 
+/// What a new invoice takes from its advertiser and its currency.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Buyer {
+    /// The advertiser's id as its user writes it.
+    pub(super) account: String,
+    pub(super) party: Party,
+    pub(super) tax: TaxRule,
+    pub(super) reference: Option<String>,
+    pub(super) decimals: u32,
+}
+
+impl InvoiceRules {
+    /// # Errors
+    /// `NoSeller` names the key without which invoices would be invalid, or would lack the configured tax.
+    pub(super) fn check_seller(&self) -> Result<(), BillingError> {
+        let missing = [
+            ("seller_name", self.seller.name.trim().is_empty()),
+            ("seller_country", self.seller.country.is_empty()),
+            ("seller_vat_id", self.vat_basis_points > 0 && self.seller.vat_id.is_none()),
+        ];
+        missing
+            .into_iter()
+            .find(|(_, is_missing)| *is_missing)
+            .map_or(Ok(()), |(key, _)| Err(BillingError::NoSeller(key)))
+    }
+
+    /// # Errors
+    /// Why the advertiser can get no invoice in this currency, and the remedy.
+    pub(super) fn buyer(&self, advertiser: &Advertiser, currency: Currency) -> Result<Buyer, String> {
+        let account = advertiser.written.clone();
+        let decimals = codes::check_currency(currency)
+            .map_err(|fault| format!("{fault}, in the campaigns of this advertiser; final days keep their currency"))?;
+        let remedy = |fault: String| format!("{fault}; correct it with PUT /v1/advertisers/{account}");
+        let mut party = party_of(advertiser).ok_or_else(|| no_address(&account))?;
+        codes::check_country(&party.country).map_err(|fault| remedy(format!("address.country {fault}")))?;
+        party.vat_id = codes::vat_id(&party.country, party.vat_id.as_deref().unwrap_or_default())
+            .map_err(|fault| remedy(format!("address.vat_id {fault}")))?;
+        let tax = match &advertiser.tax {
+            Some(tax) => TaxRule::chosen(&tax.category, Some(tax.rate_basis_points)).map_err(remedy)?,
+            None => tax_between(&self.seller, &party, self.vat_basis_points),
+        };
+        // EN 16931 has these rules as BR-S-02, BR-Z-02, BR-E-02, BR-G-02 and BR-AE-02.
+        if tax.category != TaxCategory::OutOfScope && self.seller.vat_id.is_none() {
+            return Err("its tax category needs [invoices] seller_vat_id in the configuration".to_owned());
+        }
+        if tax.category == TaxCategory::ReverseCharge && party.vat_id.is_none() {
+            return Err(remedy("the tax category reverse_charge needs address.vat_id".to_owned()));
+        }
+        Ok(Buyer { account, party, tax, reference: advertiser.buyer_reference.clone(), decimals })
+    }
+
+    /// Why a debtor was left out, and the remedy. `account`: its id as its user writes it.
+    pub(super) fn why_left_out(&self, debtor: Debtor, buyers: &[Advertiser], account: &str) -> String {
+        let known = buyers.iter().find(|buyer| buyer.id.cast_signed() == debtor.advertiser_id);
+        known.and_then(|known| self.buyer(known, debtor.currency).err()).unwrap_or_else(|| no_address(account))
+    }
+}
+
+fn no_address(account: &str) -> String {
+    format!("no address is known: set it with PUT /v1/advertisers/{account}")
+}
+
 pub(super) fn party_of(advertiser: &Advertiser) -> Option<Party> {
     let address = advertiser.address.clone()?;
     Some(Party {
@@ -25,4 +95,65 @@ pub(super) fn party_of(advertiser: &Advertiser) -> Option<Party> {
         country: address.country,
         vat_id: address.vat_id,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_database::catalog::{Address, ChosenTax};
+
+    use super::*;
+
+    fn rules(vat_id: Option<&str>) -> InvoiceRules {
+        let seller = Party {
+            name: "Ads".to_owned(),
+            country: "DE".to_owned(),
+            vat_id: vat_id.map(str::to_owned),
+            ..Party::default()
+        };
+        InvoiceRules { series: "T".to_owned(), seller, vat_basis_points: 1_900, payment_days: 30, payment: None }
+    }
+
+    fn stored(country: &str, vat_id: Option<&str>, tax: Option<(&str, u32)>) -> Advertiser {
+        let address = Address {
+            street: String::new(),
+            city: String::new(),
+            postal_code: String::new(),
+            country: country.to_owned(),
+            vat_id: vat_id.map(str::to_owned),
+        };
+        let tax =
+            tax.map(|(category, rate_basis_points)| ChosenTax { category: category.to_owned(), rate_basis_points });
+        Advertiser { written: "acme".to_owned(), address: Some(address), tax, ..Advertiser::default() }
+    }
+
+    #[test]
+    fn stored_codes_that_are_wrong_are_named_and_take_no_tax_away() {
+        let rules = rules(Some("DE123456789"));
+        let buyer = |country, vat_id| rules.buyer(&stored(country, vat_id, None), Currency::USD);
+        for (country, vat_id, named) in [("EL", None, "'EL'"), ("UK", None, "'UK'"), ("FR", Some("n/a"), "'n/a'")] {
+            let reason = buyer(country, vat_id).unwrap_err();
+            assert!(reason.contains(named) && reason.contains("PUT /v1/advertisers/acme"), "{reason}");
+        }
+        assert_eq!(buyer("FR", Some(" ")).unwrap().tax.rate_basis_points, 1_900);
+        assert_eq!(buyer("AT", Some("atu 12345678")).unwrap().party.vat_id.as_deref(), Some("ATU12345678"));
+        let typo = Currency::try_from("UDS".to_owned()).unwrap();
+        assert!(rules.buyer(&stored("DE", None, None), typo).unwrap_err().contains("'UDS'"));
+    }
+
+    #[test]
+    fn a_chosen_tax_holds_if_the_parties_have_the_ids_that_it_needs() {
+        let tax = |seller, chosen| {
+            rules(seller).buyer(&stored("CH", None, Some(chosen)), Currency::USD).map(|buyer| buyer.tax)
+        };
+        let swiss = TaxRule { category: TaxCategory::Standard, rate_basis_points: 810 };
+        assert_eq!(tax(Some("DE123456789"), ("standard", 810)), Ok(swiss));
+        assert!(tax(None, ("standard", 810)).unwrap_err().contains("seller_vat_id"));
+        assert!(tax(Some("DE123456789"), ("reverse_charge", 0)).unwrap_err().contains("address.vat_id"));
+    }
+
+    #[test]
+    fn a_rate_without_the_sellers_vat_id_issues_nothing() {
+        assert!(matches!(rules(None).check_seller(), Err(BillingError::NoSeller("seller_vat_id"))));
+        assert!(InvoiceRules { vat_basis_points: 0, ..rules(None) }.check_seller().is_ok());
+    }
 }

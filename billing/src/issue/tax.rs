@@ -2,24 +2,19 @@
 //!
 //! Within the European Union the buyer's country taxes it. A buyer with a VAT id pays the tax there, and the invoice
 //! has none. Without that id the buyer counts as a consumer, and the seller's own tax is due.
+//! A service to any other country is supplied there, so it is outside the scope of the seller's VAT.
 
+use clicktally_forms::codes::{is_in_union, vat_country};
 use clicktally_forms::{Party, TaxCategory, TaxRule};
-
-/// Countries of the Union, and Northern Ireland is not among them: the rule for services leaves it out.
-const UNION: [&str; 27] = [
-    "AT", "BE", "BG", "CY", "CZ", "DE", "DK", "EE", "ES", "FI", "FR", "GR", "HR", "HU", "IE", "IT", "LT", "LU", "LV",
-    "MT", "NL", "PL", "PT", "RO", "SE", "SI", "SK",
-];
 
 /// `rate_basis_points`: the seller's own tax, in hundredths of a percent. 0: the seller charges none.
 pub(super) fn tax_between(seller: &Party, buyer: &Party, rate_basis_points: u32) -> TaxRule {
-    let is_in_union = |party: &Party| UNION.contains(&party.country.as_str());
     let category = if rate_basis_points == 0 || seller.vat_id.is_none() {
         TaxCategory::OutOfScope
-    } else if seller.country == buyer.country {
+    } else if vat_country(&seller.country) == vat_country(&buyer.country) {
         TaxCategory::Standard
-    } else if !(is_in_union(seller) && is_in_union(buyer)) {
-        TaxCategory::Export
+    } else if !(is_in_union(&seller.country) && is_in_union(&buyer.country)) {
+        TaxCategory::OutOfScope
     } else if buyer.vat_id.is_some() {
         TaxCategory::ReverseCharge
     } else {
@@ -46,10 +41,12 @@ mod tests {
         };
         assert_eq!(due("DE", "DE", Some("DE1")), TaxRule { category: TaxCategory::Standard, rate_basis_points: 1_900 });
         assert_eq!(due("DE", "AT", None).rate_basis_points, 1_900);
+        assert_eq!(due("DE", "MC", None).rate_basis_points, 1_900);
+        assert_eq!(due("FR", "MC", Some("FR1")).rate_basis_points, 1_900);
         let free = |category| TaxRule { category, rate_basis_points: 0 };
         assert_eq!(due("DE", "AT", Some("ATU1")), free(TaxCategory::ReverseCharge));
-        assert_eq!(due("DE", "CH", Some("CHE1")), free(TaxCategory::Export));
-        assert_eq!(due("CH", "DE", Some("DE1")), free(TaxCategory::Export));
+        assert_eq!(due("DE", "CH", Some("CHE1")), free(TaxCategory::OutOfScope));
+        assert_eq!(due("CH", "DE", Some("DE1")), free(TaxCategory::OutOfScope));
         let small = tax_between(&party("DE", None), &party("DE", None), 1_900);
         assert_eq!(small, free(TaxCategory::OutOfScope));
     }

@@ -13,7 +13,7 @@ use crate::billing_claims::set_catalogue;
 use crate::environment::Environment;
 
 fn named(name: &str) -> NewAdvertiser<'_> {
-    NewAdvertiser { name, address: None }
+    NewAdvertiser { name, address: None, ..Default::default() }
 }
 
 fn made(change: AdvertiserChange) -> Advertiser {
@@ -59,7 +59,7 @@ pub(crate) async fn an_advertiser_is_created_once_and_loses_no_change(environmen
         country: "DE".to_owned(),
         vat_id: None,
     };
-    let moved = NewAdvertiser { name: "Seven", address: Some(&address) };
+    let moved = NewAdvertiser { name: "Seven", address: Some(&address), ..Default::default() };
     made(set_advertiser(&world.database, None, &seven, moved, Precondition::Any).await.unwrap());
     let renamed = made(set_advertiser(&world.database, None, &seven, named("7"), Precondition::Any).await.unwrap());
     assert_eq!(renamed.address.as_ref(), Some(&address));

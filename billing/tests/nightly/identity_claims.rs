@@ -25,7 +25,7 @@ pub(crate) async fn clicks_with_one_id_are_billed_explained_and_proven_each_for_
     let world = environment.world().await;
     let day = Day::of(NOON_MS).unwrap();
     set_terms(&world, 1, 1, CENT, 100 * CENT, 0).await;
-    let acme = NewAdvertiser { name: "Acme", address: Some(&berlin()) };
+    let acme = NewAdvertiser { name: "Acme", address: Some(&berlin()), ..Default::default() };
     set_advertiser(&world.database, None, &TextId::of("10").unwrap(), acme, Precondition::Any).await.unwrap();
 
     // Nothing but their names tells these apart, not even the time.

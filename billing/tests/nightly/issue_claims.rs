@@ -76,7 +76,7 @@ pub(crate) async fn a_month_is_invoiced_once_and_late_clicks_follow(environment:
     let run = issue_month(&world, day).await.unwrap();
     assert_eq!((run.issued.len(), run.left_out.len()), (0, 1), "the advertiser has no address");
     let advertiser = TextId::of("10").unwrap();
-    let acme = NewAdvertiser { name: "Acme", address: Some(&berlin()) };
+    let acme = NewAdvertiser { name: "Acme", address: Some(&berlin()), ..Default::default() };
     set_advertiser(&world.database, None, &advertiser, acme, Precondition::Any).await.unwrap();
     let order = async |number: &str, precondition| {
         let order = Order { insertion_order: Some(number.to_owned()), line_item: None };

@@ -53,7 +53,7 @@ pub(crate) async fn clicks_are_billed_proven_and_reconciled_at_their_signed_pric
     let world = environment.world().await;
     let day = Day::of(NOON_MS).unwrap();
     set_terms(&world, 1, 1, 50 * CENT, 400 * CENT, 0).await;
-    let acme = NewAdvertiser { name: "Acme", address: Some(&berlin()) };
+    let acme = NewAdvertiser { name: "Acme", address: Some(&berlin()), ..Default::default() };
     set_advertiser(&world.database, None, &TextId::of("10").unwrap(), acme, Precondition::Any).await.unwrap();
     let (plain, too_dear, middle, cheap) =
         (valid_clicks(2, NOON_MS), signed(1, 90, 1), signed(4, 30, 2), signed(3, 10, 3));

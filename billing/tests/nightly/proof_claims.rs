@@ -59,7 +59,7 @@ pub(crate) async fn what_is_billed_is_proven_click_by_click(environment: &Enviro
     let day = Day::of(NOON_MS).unwrap();
     // The budget pays for twelve clicks.
     set_terms(&world, 1, 1, PRICE_MICROS, 12 * PRICE_MICROS, 0).await;
-    let acme = NewAdvertiser { name: "Acme", address: Some(&berlin()) };
+    let acme = NewAdvertiser { name: "Acme", address: Some(&berlin()), ..Default::default() };
     set_advertiser(&world.database, None, &TextId::of("10").unwrap(), acme, Precondition::Any).await.unwrap();
 
     let on_time = bill(&world, day, &valid_clicks(9, NOON_MS)).await;
@@ -167,7 +167,7 @@ pub(crate) async fn more_groups_leave_old_proofs_and_sign_no_wrong_one(environme
     let regrouped = Partitioner::new(2);
     let moved = (1..=3).find(|campaign| regrouped.group(*campaign) == GroupId(1)).unwrap();
     set_terms(&world, moved.cast_signed(), 1, PRICE_MICROS, i64::MAX / 2, 0).await;
-    let acme = NewAdvertiser { name: "Acme", address: Some(&berlin()) };
+    let acme = NewAdvertiser { name: "Acme", address: Some(&berlin()), ..Default::default() };
     set_advertiser(&world.database, None, &TextId::of("10").unwrap(), acme, Precondition::Any).await.unwrap();
     let before = Day::of(NOON_MS).unwrap();
     bill(&world, before, &valid_clicks_of(moved, 4, NOON_MS)).await;

@@ -69,4 +69,5 @@ mod torn_reads;
 mod unwritten_windows;
 mod up;
 mod users_and_costs;
+mod valid_invoices;
 mod voters;

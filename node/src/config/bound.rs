@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use clicktally_billing::nights::Schedule;
 use clicktally_capture::source_name::is_source_name;
+use clicktally_forms::codes;
 use url::{Host, Url};
 
 use super::error::{ConfigError, invalid};
@@ -59,6 +60,23 @@ impl Bound<u8> for OneOf {
     }
 
     fn shown(&self, value: &u8) -> Option<String> {
+        Some(value.to_string())
+    }
+}
+
+/// In hundredths of a percent.
+pub(super) struct TaxRate;
+
+impl Bound<u32> for TaxRate {
+    fn allowed(&self) -> String {
+        "0, or 50 to 10000".to_owned()
+    }
+
+    fn allows(&self, value: &u32) -> bool {
+        codes::is_tax_rate(*value)
+    }
+
+    fn shown(&self, value: &u32) -> Option<String> {
         Some(value.to_string())
     }
 }
@@ -186,8 +204,26 @@ pub(super) const TIME_ZONE: Text = Text {
 };
 
 pub(super) const COUNTRY: Text = Text {
-    allowed: "two capital letters of ISO 3166-1, or empty",
-    allows: |text| text.is_empty() || text.len() == 2 && text.bytes().all(|byte| byte.is_ascii_uppercase()),
+    allowed: "a country of ISO 3166-1, such as US, GB or GR, or empty",
+    allows: |text| text.is_empty() || codes::check_country(text).is_ok(),
+    is_secret: false,
+};
+
+pub(super) const IBAN: Text = Text {
+    allowed: "an IBAN with correct check digits, or empty",
+    allows: |text| text.is_empty() || codes::iban(text).is_some(),
+    is_secret: false,
+};
+
+pub(super) const BIC: Text = Text {
+    allowed: "a BIC of 8 or 11 characters, or empty",
+    allows: |text| text.is_empty() || codes::bic(text).is_some(),
+    is_secret: false,
+};
+
+pub(super) const PARAGRAPH: Text = Text {
+    allowed: "up to 1000 bytes without control characters",
+    allows: |text| text.len() <= 1_000 && !text.chars().any(char::is_control),
     is_secret: false,
 };
 

@@ -1,10 +1,10 @@
 //! `[invoices]`: who sends numbered invoices, and what they say.
 
 use clicktally_billing::issue::InvoiceRules;
-use clicktally_forms::Party;
+use clicktally_forms::{Party, Payment, codes};
 
-use super::bound::{COUNTRY, OPTIONAL_FILE, OPTIONAL_TEXT, SERIES};
-use super::error::ConfigError;
+use super::bound::{BIC, COUNTRY, IBAN, OPTIONAL_FILE, OPTIONAL_TEXT, PARAGRAPH, SERIES, TaxRate};
+use super::error::{ConfigError, invalid};
 use super::section::section;
 
 section! {
@@ -22,10 +22,16 @@ section! {
         pub seller_postal_code: String = String::new(), in OPTIONAL_TEXT;
         /// Country. It decides with the buyer's country which tax is due.
         pub seller_country: String = String::new(), in COUNTRY;
-        /// The VAT id with its country's prefix, as `DE123456789`. Without it no tax is charged.
+        /// The VAT id in the form of `seller_country`, as `DE123456789`. Tax cannot be charged without it.
         pub seller_vat_id: String = String::new(), in OPTIONAL_TEXT;
+        /// The bank account to which invoices are paid.
+        pub seller_iban: String = String::new(), in IBAN;
+        /// The bank of that account.
+        pub seller_bic: String = String::new(), in BIC;
+        /// Shown on every invoice, such as the terms of payment or an account without an IBAN.
+        pub payment_text: String = String::new(), in PARAGRAPH;
         /// The seller's own VAT, in hundredths of a percent. 0: none is charged.
-        pub vat_basis_points: u32 = 0, in 0..=10_000;
+        pub vat_basis_points: u32 = 0, in TaxRate;
         /// How many days after its date an invoice is due.
         pub payment_days: u32 = 30, in 0..=365;
         /// The file with the key that signs proofs of invoice lines. `clicktally billing make-key` makes one.
@@ -35,10 +41,25 @@ section! {
 
 impl InvoicesSection {
     pub(super) fn check(&self) -> Result<(), ConfigError> {
-        self.check_keys()
+        self.check_keys()?;
+        if !self.seller_bic.is_empty() && self.seller_iban.is_empty() {
+            return invalid(
+                "invoices.seller_bic needs invoices.seller_iban: put other accounts in invoices.payment_text",
+            );
+        }
+        match codes::vat_id(&self.seller_country, &self.seller_vat_id) {
+            // Without a country, no invoice is issued.
+            Err(fault) if !self.seller_country.is_empty() => invalid(format!("invoices.seller_vat_id {fault}")),
+            _ => Ok(()),
+        }
     }
 
     pub fn rules(&self) -> InvoiceRules {
+        let payment = Payment {
+            iban: codes::iban(&self.seller_iban).unwrap_or_default(),
+            bic: codes::bic(&self.seller_bic).unwrap_or_default(),
+            text: self.payment_text.trim().to_owned(),
+        };
         InvoiceRules {
             series: self.series.clone(),
             seller: Party {
@@ -47,11 +68,11 @@ impl InvoicesSection {
                 city: self.seller_city.clone(),
                 postal_code: self.seller_postal_code.clone(),
                 country: self.seller_country.clone(),
-                vat_id: Some(self.seller_vat_id.clone()).filter(|id| !id.is_empty()),
+                vat_id: codes::vat_id(&self.seller_country, &self.seller_vat_id).unwrap_or_default(),
             },
             vat_basis_points: self.vat_basis_points,
             payment_days: self.payment_days,
-            payment: None,
+            payment: Some(payment).filter(|payment| *payment != Payment::default()),
         }
     }
 }

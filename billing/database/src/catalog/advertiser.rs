@@ -26,16 +26,28 @@ pub struct Address {
     pub vat_id: Option<String>,
 }
 
+/// The tax that the operator has set for an advertiser.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChosenTax {
+    pub category: String,
+    /// In hundredths of a percent.
+    pub rate_basis_points: u32,
+}
+
 /// What a change says of an advertiser.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub struct NewAdvertiser<'a> {
     pub name: &'a str,
     /// `None`: it stays as it is.
     pub address: Option<&'a Address>,
+    /// `None`: it stays as it is. `Some(None)` removes it.
+    pub tax: Option<Option<&'a ChosenTax>>,
+    /// `None`: it stays as it is. `Some(None)` removes it.
+    pub buyer_reference: Option<Option<&'a str>>,
 }
 
 /// One revision of an advertiser.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Advertiser {
     pub id: u64,
     /// The id as its user writes it.
@@ -43,6 +55,9 @@ pub struct Advertiser {
     pub name: String,
     /// `None`: the advertiser cannot get invoices yet.
     pub address: Option<Address>,
+    /// `None`: the countries decide.
+    pub tax: Option<ChosenTax>,
+    pub buyer_reference: Option<String>,
     pub revision: u64,
 }
 
@@ -99,23 +114,32 @@ pub async fn set_advertiser(
         if !precondition.holds(revision_now) {
             return Ok(AdvertiserChange::Refused(now));
         }
-        let revision = revision_now.unwrap_or(0) + 1;
-        let address = change.address.cloned().or_else(|| now.and_then(|now| now.address));
+        let now = now.unwrap_or_default();
+        let next = Advertiser {
+            id: advertiser.id,
+            written: advertiser.written(),
+            name: change.name.to_owned(),
+            address: change.address.cloned().or(now.address),
+            tax: change.tax.map_or(now.tax, |tax| tax.cloned()),
+            buyer_reference: change.buyer_reference.map_or(now.buyer_reference, |text| text.map(str::to_owned)),
+            revision: now.revision + 1,
+        };
         // Waits for a concurrent change, and adds nothing if that one took the revision.
         let added = sqlx::query(
-            "INSERT INTO catalog.advertiser_revision (advertiser_id, revision, name, address) VALUES ($1, $2, $3, $4)
-             ON CONFLICT DO NOTHING",
+            "INSERT INTO catalog.advertiser_revision (advertiser_id, revision, name, address, tax, buyer_reference)
+             VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT DO NOTHING",
         )
         .bind(id)
-        .bind(to_bigint(revision, "revision")?)
+        .bind(to_bigint(next.revision, "revision")?)
         .bind(change.name)
-        .bind(address.as_ref().map(Json))
+        .bind(next.address.as_ref().map(Json))
+        .bind(next.tax.as_ref().map(Json))
+        .bind(next.buyer_reference.as_deref())
         .execute(&mut *transaction)
         .await?;
         if added.rows_affected() > 0 {
             transaction.commit().await?;
-            let (written, name) = (advertiser.written(), change.name.to_owned());
-            return Ok(AdvertiserChange::Made(Advertiser { id: advertiser.id, written, name, address, revision }));
+            return Ok(AdvertiserChange::Made(next));
         }
     }
 }
@@ -133,7 +157,7 @@ async fn claim_text(t: &mut PgConnection, id: i64, text: &str) -> Result<Option<
 
 async fn newest(t: &mut PgConnection, id: i64) -> Result<Option<Advertiser>, DatabaseError> {
     let row = sqlx::query(
-        "SELECT advertiser_id, catalog.written(advertiser_id) AS written, name, address, revision
+        "SELECT advertiser_id, catalog.written(advertiser_id) AS written, name, address, tax, buyer_reference, revision
          FROM catalog.advertiser_revision WHERE advertiser_id = $1 ORDER BY revision DESC LIMIT 1",
     )
     .bind(id)
@@ -157,7 +181,7 @@ pub async fn advertiser(database: &Database, id: u64) -> Result<Option<Advertise
 /// `Sql`.
 pub async fn some_advertisers(database: &Database, after: u64, limit: usize) -> Result<Vec<Advertiser>, DatabaseError> {
     let rows = sqlx::query(
-        "SELECT advertiser_id, catalog.written(advertiser_id) AS written, name, address, revision
+        "SELECT advertiser_id, catalog.written(advertiser_id) AS written, name, address, tax, buyer_reference, revision
          FROM catalog.advertiser WHERE advertiser_id > $1 ORDER BY advertiser_id LIMIT $2",
     )
     // No id is as large as what does not fit.
@@ -171,7 +195,7 @@ pub async fn some_advertisers(database: &Database, after: u64, limit: usize) -> 
 /// Those of these advertisers that are known.
 pub(crate) async fn newest_advertisers(t: &mut PgConnection, ids: &[i64]) -> Result<Vec<Advertiser>, DatabaseError> {
     let rows = sqlx::query(
-        "SELECT advertiser_id, catalog.written(advertiser_id) AS written, name, address, revision
+        "SELECT advertiser_id, catalog.written(advertiser_id) AS written, name, address, tax, buyer_reference, revision
          FROM catalog.advertiser WHERE advertiser_id = ANY ($1)",
     )
     .bind(ids)
@@ -186,6 +210,8 @@ fn of_row(row: &PgRow) -> Result<Advertiser, DatabaseError> {
         written: row.try_get("written")?,
         name: row.try_get("name")?,
         address: row.try_get::<Option<Json<Address>>, _>("address")?.map(|address| address.0),
+        tax: row.try_get::<Option<Json<ChosenTax>>, _>("tax")?.map(|tax| tax.0),
+        buyer_reference: row.try_get("buyer_reference")?,
         revision: from_bigint(row.try_get("revision")?, "revision")?,
     })
 }

@@ -11,7 +11,7 @@ mod report_reader;
 
 pub(crate) use advertiser::newest_advertisers;
 pub use advertiser::{
-    Address, Advertiser, AdvertiserChange, NewAdvertiser, Precondition, advertiser, set_advertiser, some_advertisers,
+    Address, Advertiser, AdvertiserChange, ChosenTax, NewAdvertiser, Precondition, advertiser, set_advertiser, some_advertisers,
 };
 pub use attributed_click::{Attributions, attribute_clicks};
 pub use campaign_order::{CampaignOrder, Order, campaign_order, set_order};

@@ -51,6 +51,7 @@ pub(crate) fn invoice(rng: &mut ChaCha8Rng, number: u32) -> Invoice {
         TaxCategory::Standard,
         TaxCategory::Standard,
         TaxCategory::ReverseCharge,
+        TaxCategory::Exempt,
         TaxCategory::Export,
         TaxCategory::OutOfScope,
     ]

@@ -37,6 +37,7 @@ fn advertiser(id: i64) -> Advertiser {
         name: String::new(),
         address: Some(address),
         revision: 1,
+        ..Advertiser::default()
     }
 }
 

@@ -14,8 +14,7 @@ use clicktally_proto::money::Micros;
 use super::credits::corrected;
 use super::drafts::{Draft, Drafts, drafts};
 use super::evidence::evidence_of;
-use super::parties::{InvoiceRules, party_of};
-use super::tax::tax_between;
+use super::parties::InvoiceRules;
 use crate::error::BillingError;
 use crate::ledger::{entries_of_issue, is_balanced};
 use crate::period::Period;
@@ -65,7 +64,7 @@ impl Numbering {
 
 impl InvoiceRules {
     /// The invoices and credit notes of a period, in the order of their numbers. The first one of a debtor names all
-    /// documents that they are over. Also returns the debtors that get none, because their address is not known.
+    /// documents that they are over. Also returns the debtors that get none, because it would not be valid.
     /// Credit notes alone need none: they take their parties and tax from the invoices that they correct.
     ///
     /// # Errors
@@ -117,9 +116,9 @@ impl InvoiceRules {
         Ok((invoices, left_out))
     }
 
-    /// An invoice by today's master data, still without lines, number and dates. `None`: the address is not known.
+    /// An invoice by today's master data, still without lines, number and dates. `None`: it would not be valid.
     fn head(&self, debtor: Debtor, known: &Advertiser) -> Option<Invoice> {
-        let buyer = party_of(known)?;
+        let buyer = self.buyer(known, debtor.currency).ok()?;
         Some(Invoice {
             kind: InvoiceKind::Invoice,
             number: String::new(),
@@ -130,15 +129,15 @@ impl InvoiceRules {
             time_zone: Tz::UTC,
             currency: debtor.currency,
             seller: self.seller.clone(),
-            tax: tax_between(&self.seller, &buyer, self.vat_basis_points),
-            buyer,
+            tax: buyer.tax,
+            buyer: buyer.party,
             account: known.written.clone(),
             corrects: None,
             credited_before: Credited::default(),
             lines: Vec::new(),
-            decimals: None,
+            decimals: Some(buyer.decimals),
             payment: self.payment.clone(),
-            buyer_reference: None,
+            buyer_reference: buyer.reference,
             evidence: None,
         })
     }

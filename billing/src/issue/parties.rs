@@ -26,8 +26,6 @@ pub struct InvoiceRules {
 /// What a new invoice takes from its advertiser and its currency.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Buyer {
-    /// The advertiser's id as its user writes it.
-    pub(super) account: String,
     pub(super) party: Party,
     pub(super) tax: TaxRule,
     pub(super) reference: Option<String>,
@@ -52,11 +50,11 @@ impl InvoiceRules {
     /// # Errors
     /// Why the advertiser can get no invoice in this currency, and the remedy.
     pub(super) fn buyer(&self, advertiser: &Advertiser, currency: Currency) -> Result<Buyer, String> {
-        let account = advertiser.written.clone();
+        let account = &advertiser.written;
         let decimals = codes::check_currency(currency)
             .map_err(|fault| format!("{fault}, in the campaigns of this advertiser; final days keep their currency"))?;
         let remedy = |fault: String| format!("{fault}; correct it with PUT /v1/advertisers/{account}");
-        let mut party = party_of(advertiser).ok_or_else(|| no_address(&account))?;
+        let mut party = party_of(advertiser).ok_or_else(|| no_address(account))?;
         codes::check_country(&party.country).map_err(|fault| remedy(format!("address.country {fault}")))?;
         party.vat_id = codes::vat_id(&party.country, party.vat_id.as_deref().unwrap_or_default())
             .map_err(|fault| remedy(format!("address.vat_id {fault}")))?;
@@ -71,7 +69,7 @@ impl InvoiceRules {
         if tax.category == TaxCategory::ReverseCharge && party.vat_id.is_none() {
             return Err(remedy("the tax category reverse_charge needs address.vat_id".to_owned()));
         }
-        Ok(Buyer { account, party, tax, reference: advertiser.buyer_reference.clone(), decimals })
+        Ok(Buyer { party, tax, reference: advertiser.buyer_reference.clone(), decimals })
     }
 
     /// Why a debtor was left out, and the remedy. `account`: its id as its user writes it.
@@ -85,7 +83,7 @@ fn no_address(account: &str) -> String {
     format!("no address is known: set it with PUT /v1/advertisers/{account}")
 }
 
-pub(super) fn party_of(advertiser: &Advertiser) -> Option<Party> {
+fn party_of(advertiser: &Advertiser) -> Option<Party> {
     let address = advertiser.address.clone()?;
     Some(Party {
         name: advertiser.name.clone(),

@@ -41,11 +41,14 @@ pub struct InvoiceSummary {
     pub due_on: String,
     /// With tax. A credit note pays it back.
     pub payable: MoneyBody,
+    /// What payments and set-offs leave of `payable`. Zero if it is paid or void.
+    pub open: MoneyBody,
     /// The invoice that a credit note corrects.
     pub corrects: Option<String>,
-    /// `open`, `paid` or `void`. Nothing is owed on a void invoice, and its clicks are on another one.
+    /// `open`, `paid` or `void`. A partly paid invoice is open, and one whose payment is undone is open again. Nothing
+    /// is owed on a void invoice, and its clicks are on another one.
     pub state: &'static str,
-    /// When it was paid or declared void.
+    /// When it was paid in full or declared void.
     pub closed_on: Option<String>,
 }
 
@@ -60,6 +63,7 @@ impl From<IssuedInvoice> for InvoiceSummary {
             issued_on: invoice.issued_on.to_string(),
             due_on: invoice.due_on.to_string(),
             payable: Money { amount_micros: invoice.payable_micros, currency: invoice.currency }.into(),
+            open: Money { amount_micros: invoice.open_micros, currency: invoice.currency }.into(),
             corrects: invoice.corrects,
             state: invoice.closed.map_or("open", |(state, _)| state.as_str()),
             closed_on: invoice.closed.map(|(_, on)| on.to_string()),

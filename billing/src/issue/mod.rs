@@ -5,6 +5,8 @@
 //! are lines of their own days, and a credit note gives back what was billed too much. An invoice is open until it is
 //! paid or void.
 
+mod amount;
+mod balance;
 mod close;
 mod credits;
 mod drafts;
@@ -12,12 +14,16 @@ mod evidence;
 mod number_marks;
 mod numbered;
 mod parties;
+mod payments;
 mod run;
 mod tax;
 
+pub use amount::{parse_amount, written_amount};
+pub use balance::Transfer;
 pub use close::{ClosedRow, Closing, close};
 pub(crate) use drafts::late_cause;
 pub use drafts::{Draft, Drafts, drafts};
 pub use numbered::{Numbering, OpenAccounts};
 pub use parties::InvoiceRules;
-pub use run::{IssuedRow, IssuedRun, LeftOut, issue};
+pub use payments::{PaidRow, pay, set_off, undo_payment};
+pub use run::{IssuedRow, IssuedRun, LeftOut, issue, preview};

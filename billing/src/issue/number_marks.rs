@@ -18,11 +18,17 @@ impl<'a> NumberMarks<'a> {
         Ok(NumberMarks { store, series, highest })
     }
 
-    /// `committed`: the last number that PostgreSQL has, or 0. Marks it, unless a higher one was issued.
-    pub(super) async fn follow(&mut self, committed: u64) -> Result<(), BillingError> {
+    /// `committed`: the last number that PostgreSQL has, or 0.
+    pub(super) fn require_none_lost(&self, committed: u64) -> Result<(), BillingError> {
         if committed < self.highest {
             return Err(BillingError::InvoicesLost { series: self.series.to_owned(), committed, issued: self.highest });
         }
+        Ok(())
+    }
+
+    /// Marks the last number that PostgreSQL has, unless a higher one was issued.
+    pub(super) async fn follow(&mut self, committed: u64) -> Result<(), BillingError> {
+        self.require_none_lost(committed)?;
         if committed > self.highest {
             self.store.put(&format!("{}/{committed}", folder_of(self.series)), Vec::new()).await?;
             self.highest = committed;

@@ -14,6 +14,7 @@ use super::numbered::{Numbering, OpenAccounts};
 use super::parties::InvoiceRules;
 use crate::archive::ArchiveStore;
 use crate::error::BillingError;
+use crate::ledger::Account;
 use crate::period::Period;
 
 /// So many debtors get their invoices in one transaction. Others that bill or finalise wait for its end.
@@ -24,6 +25,9 @@ pub struct IssuedRun {
     pub issued: Vec<IssuedRow>,
     /// Their documents stay open, and the next run finds them again.
     pub left_out: Vec<LeftOut>,
+    /// Only in a preview: why the period cannot be issued yet. The preview has its final days alone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub not_ready: Option<String>,
 }
 
 /// Who gets no invoice, and why.
@@ -38,6 +42,9 @@ pub struct IssuedRow {
     pub number: String,
     pub kind: &'static str,
     pub advertiser_id: String,
+    pub net: Money,
+    pub tax: Money,
+    /// With six decimals.
     pub payable: String,
     pub due_on: String,
 }
@@ -53,36 +60,76 @@ pub async fn issue(
     rules: &InvoiceRules,
     clock: &dyn Clock,
 ) -> Result<IssuedRun, BillingError> {
+    go_through(database, store, period, rules, clock, Mode::Issue).await
+}
+
+/// What [`issue`] would issue now. Writes nothing, so it spends no number. The period may still be open.
+///
+/// # Errors
+/// `NoSeller`; `InvoicesLost`.
+pub async fn preview(
+    database: &Database,
+    store: &ArchiveStore,
+    period: Period,
+    rules: &InvoiceRules,
+    clock: &dyn Clock,
+) -> Result<IssuedRun, BillingError> {
+    go_through(database, store, period, rules, clock, Mode::Preview).await
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Issue,
+    Preview,
+}
+
+async fn go_through(
+    database: &Database,
+    store: &ArchiveStore,
+    period: Period,
+    rules: &InvoiceRules,
+    clock: &dyn Clock,
+    mode: Mode,
+) -> Result<IssuedRun, BillingError> {
     for (key, value) in [("seller_name", &rules.seller.name), ("seller_country", &rules.seller.country)] {
         if value.is_empty() {
             return Err(BillingError::NoSeller(key));
         }
     }
     let last = period.last();
-    let open = |reason| BillingError::PeriodOpen { last, reason };
+    let mut run = IssuedRun::default();
+    let open = |reason| match mode {
+        Mode::Issue => Err(BillingError::PeriodOpen { last, reason }),
+        Mode::Preview => Ok(Some(reason)),
+    };
     let today = Day::of(clock.now_ms()).ok_or(BillingError::Overflow("the time"))?;
     if today <= last {
-        return Err(open("these days are not over".to_owned()));
+        run.not_ready = open("these days are not over".to_owned())?;
     }
-    let mut run = IssuedRun::default();
+    // The last number of a preview, which PostgreSQL does not get.
+    let mut previewed = None;
     let mut after: Option<Debtor> = None;
     let mut marks = NumberMarks::read(store, &rules.series).await?;
     loop {
         let mut issuing = Issuing::begin(database).await?;
         // This marks what the round before has committed, or an issuer that died right after its commit.
         let last_number = issuing.last_number(&rules.series).await?;
-        marks.follow(last_number.map_or(0, |(sequence, _)| sequence)).await?;
+        let committed = last_number.map_or(0, |(sequence, _)| sequence);
+        match mode {
+            Mode::Issue => marks.follow(committed).await?,
+            Mode::Preview => marks.require_none_lost(committed)?,
+        }
         let open_days = issuing.open_days(period.first(), last).await?;
         if !open_days.is_empty() {
             let days: Vec<String> = open_days.iter().map(ToString::to_string).collect();
             let steps = "run, reconcile and finalise them with `clicktally billing`";
-            return Err(open(format!("{} are not final: {steps}", days.join(", "))));
+            run.not_ready = open(format!("{} are not final: {steps}", days.join(", ")))?;
         }
         let debtors = issuing.debtors(after, last, DEBTORS_AT_ONCE).await?;
         let Some(newest) = debtors.last() else { return Ok(run) };
         assert!(after != Some(*newest), "each round takes later debtors, so one that is left out holds up no other");
         after = Some(*newest);
-        let numbering = Numbering::after(last_number, today.date());
+        let numbering = Numbering::after(previewed.or(last_number), today.date());
         let lines = issuing.open_lines(&debtors, last).await?;
         let days: BTreeSet<Day> = lines.iter().map(|line| line.day).collect();
         let open = OpenAccounts {
@@ -94,9 +141,14 @@ pub async fn issue(
             debtors,
         };
         let (invoices, left_out) = rules.invoices(period, &open, numbering)?;
-        issuing.issue(&rules.series, &invoices).await?;
-        issuing.commit().await?;
-        tracing::info!(%period, debtors = open.debtors.len(), invoices = invoices.len(), "issued");
+        if mode == Mode::Issue {
+            issuing.issue(&rules.series, &invoices).await?;
+            issuing.commit().await?;
+            tracing::info!(%period, debtors = open.debtors.len(), invoices = invoices.len(), "issued");
+        } else {
+            drop(issuing);
+            previewed = invoices.last().map(|invoice| (invoice.sequence, invoice.issued_on)).or(previewed);
+        }
         run.issued.extend(invoices.iter().map(row_of));
         for debtor in left_out {
             let advertiser_id = written(database, debtor.advertiser_id).await?;
@@ -108,10 +160,14 @@ pub async fn issue(
 
 fn row_of(invoice: &NewInvoice) -> IssuedRow {
     let payable = Money { amount_micros: invoice.payable_micros, currency: invoice.debtor.currency };
+    let tax = invoice.entries.iter().find(|entry| entry.account == Account::TaxPayable.as_str());
+    let tax_micros = tax.map_or(0, |entry| entry.amount_micros.abs());
     IssuedRow {
         number: invoice.number.clone(),
         kind: invoice.kind,
         advertiser_id: invoice.content["account"].as_str().unwrap_or_default().to_owned(),
+        net: Money { amount_micros: payable.amount_micros - tax_micros, ..payable },
+        tax: Money { amount_micros: tax_micros, ..payable },
         payable: payable.to_string(),
         due_on: invoice.due_on.to_string(),
     }

@@ -3,7 +3,6 @@
 use chrono::NaiveDate;
 use clicktally_proto::event_time::UnixMillis;
 
-use super::finalisation::NewEntry;
 use super::issued::{IssuedInvoice, issued_together};
 use super::issuing::Issuing;
 use crate::column::to_timestamp;
@@ -33,12 +32,11 @@ impl ClosedState {
     }
 }
 
-/// Who closes an invoice, when, and why.
+/// Who voids an invoice, when, and why.
 #[derive(Debug, Clone, Copy)]
 pub struct Decision<'a> {
     pub on: NaiveDate,
     pub by: &'a str,
-    /// The reference of the payment, or why the invoice is void.
     pub reason: &'a str,
     pub recorded_at_ms: UnixMillis,
 }
@@ -71,20 +69,6 @@ impl Issuing<'_> {
         .await?)
     }
 
-    /// Notes that an invoice was paid, and posts the payment.
-    ///
-    /// # Errors
-    /// `Sql`; `OutOfRange`.
-    pub async fn pay(
-        &mut self,
-        number: &str,
-        decision: &Decision<'_>,
-        payment: &[NewEntry],
-    ) -> Result<(), DatabaseError> {
-        self.post([(format!("{number}/paid"), payment)]).await?;
-        self.close(number, ClosedState::Paid, decision).await
-    }
-
     /// Takes back what an invoice added to the ledger when it was issued, and frees its documents for another one.
     ///
     /// # Errors
@@ -98,14 +82,10 @@ impl Issuing<'_> {
         .bind(number)
         .execute(self.connection())
         .await?;
-        self.close(number, ClosedState::Void, decision).await
-    }
-
-    /// After its entries: PostgreSQL refuses entries of an invoice that is closed.
-    async fn close(&mut self, number: &str, state: ClosedState, decision: &Decision<'_>) -> Result<(), DatabaseError> {
+        // After its entries: PostgreSQL refuses entries of an invoice that is closed.
         sqlx::query("INSERT INTO billing.closed_invoice VALUES ($1, $2, $3, $4, $5, $6)")
             .bind(number)
-            .bind(state.as_str())
+            .bind(ClosedState::Void.as_str())
             .bind(decision.on)
             .bind(decision.by)
             .bind(decision.reason)

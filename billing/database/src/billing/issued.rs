@@ -24,6 +24,8 @@ pub struct IssuedInvoice {
     pub issued_on: NaiveDate,
     pub due_on: NaiveDate,
     pub payable_micros: Micros,
+    /// What payments and set-offs leave of it. Zero if it is void.
+    pub open_micros: Micros,
     pub corrects: Option<String>,
     /// `None`: it is open.
     pub closed: Option<(ClosedState, NaiveDate)>,
@@ -34,7 +36,8 @@ macro_rules! select {
     ($more:literal, $which:literal) => {
         concat!(
             "SELECT number, kind, advertiser_id, catalog.written(advertiser_id) AS advertiser, currency::text AS currency, first_day, last_day,
-                issued_on, due_on, payable_micros, corrects, closed.state, closed.closed_on",
+                issued_on, due_on, payable_micros, corrects, closed.state, closed.closed_on,
+                (SELECT open_micros FROM billing.invoice_balance WHERE number = issued_invoice.number) AS open_micros",
             $more,
             " FROM billing.issued_invoice LEFT JOIN billing.closed_invoice closed USING (number) ",
             $which
@@ -114,6 +117,7 @@ fn of_row(row: &PgRow) -> Result<IssuedInvoice, DatabaseError> {
         issued_on: row.try_get("issued_on")?,
         due_on: row.try_get("due_on")?,
         payable_micros: row.try_get("payable_micros")?,
+        open_micros: row.try_get("open_micros")?,
         corrects: row.try_get("corrects")?,
         closed: closed_of(row)?,
     })

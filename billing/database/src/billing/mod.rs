@@ -25,6 +25,7 @@ pub mod issuing;
 pub mod local_days;
 pub mod nights;
 pub mod past_usage;
+pub mod payments;
 pub mod proofs;
 
 pub mod amounts;
@@ -58,6 +59,7 @@ pub use nights::{
     Night, NightState, NightlyDay, begin_night, days_to_bill, end_night, newest_done_night, newest_nights,
 };
 pub use past_usage::{PastUsage, past_usage};
+pub use payments::{Payment, payments_of};
 pub use proofs::{
     BilledLine, FinalLine, IssuedLine, Leaf, ProofTree, final_lines, issued_lines, newest_lines, unproven_runs,
 };

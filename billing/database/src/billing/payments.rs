@@ -1,0 +1,85 @@
+//! `billing.payment`: payments, set-offs, and the rows that undo them. PostgreSQL closes an invoice when nothing is open,
+//! and reopens it when a payment is undone.
+
+use chrono::NaiveDate;
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::money::Micros;
+use sqlx::{FromRow, PgExecutor};
+
+use super::finalisation::NewEntry;
+use super::issuing::Issuing;
+use crate::column::to_timestamp;
+use crate::connection::Database;
+use crate::error::DatabaseError;
+
+#[derive(Debug, Clone, PartialEq, Eq, FromRow)]
+pub struct Payment {
+    /// Also the id of its ledger transaction.
+    pub payment_id: String,
+    pub number: String,
+    /// The credit note that is set off against the invoice. `None`: money was transferred.
+    pub credit_note: Option<String>,
+    /// Below zero where it undoes a payment.
+    pub amount_micros: Micros,
+    pub paid_on: NaiveDate,
+    pub recorded_by: String,
+    /// The bank's reference, or why a payment is undone.
+    pub reference: String,
+    pub undoes: Option<String>,
+}
+
+/// The payments of an invoice or a credit note, in the order in which they were recorded.
+///
+/// # Errors
+/// `Sql`.
+pub async fn payments_of(database: &Database, number: &str) -> Result<Vec<Payment>, DatabaseError> {
+    read(database.pool(), number).await
+}
+
+async fn read(executor: impl PgExecutor<'_>, number: &str) -> Result<Vec<Payment>, DatabaseError> {
+    let query = sqlx::query_as(
+        "SELECT payment_id, number, credit_note, amount_micros, paid_on, recorded_by, reference, undoes
+         FROM billing.payment WHERE number = $1 OR credit_note = $1 ORDER BY sequence",
+    );
+    Ok(query.bind(number).fetch_all(executor).await?)
+}
+
+impl Issuing<'_> {
+    /// See [`payments_of`].
+    ///
+    /// # Errors
+    /// `Sql`.
+    pub async fn payments(&mut self, number: &str) -> Result<Vec<Payment>, DatabaseError> {
+        read(self.connection(), number).await
+    }
+
+    /// Posts the entries first, because PostgreSQL refuses entries of a payment that is there.
+    ///
+    /// # Errors
+    /// `Sql`; `OutOfRange`.
+    pub async fn add_payment(
+        &mut self,
+        payment: &Payment,
+        entries: &[NewEntry],
+        recorded_at_ms: UnixMillis,
+    ) -> Result<(), DatabaseError> {
+        self.post([(payment.payment_id.clone(), entries)]).await?;
+        sqlx::query(
+            "INSERT INTO billing.payment (payment_id, number, credit_note, amount_micros, paid_on, recorded_by, reference,
+                undoes, recorded_at)
+             VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)",
+        )
+        .bind(&payment.payment_id)
+        .bind(&payment.number)
+        .bind(&payment.credit_note)
+        .bind(payment.amount_micros)
+        .bind(payment.paid_on)
+        .bind(&payment.recorded_by)
+        .bind(&payment.reference)
+        .bind(&payment.undoes)
+        .bind(to_timestamp(recorded_at_ms)?)
+        .execute(self.connection())
+        .await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,193 @@
+//! What may reduce the open amount of an invoice, and what may be undone. Pure.
+//!
+//! An open amount stays between zero and what is payable. Each error is the reason for an operator, with its remedy.
+
+use chrono::NaiveDate;
+use clicktally_database::billing::{IssuedInvoice, Payment};
+use clicktally_forms::totals::decimals_of;
+use clicktally_proto::money::{Micros, Money};
+
+use super::amount::written_amount;
+use super::numbered::CREDIT_NOTE;
+
+/// An invoice or a credit note, with all rows of `billing.payment` that name it.
+#[derive(Debug, Clone)]
+pub(super) struct Balance {
+    pub(super) invoice: IssuedInvoice,
+    pub(super) payments: Vec<Payment>,
+}
+
+/// Money that arrived. Of a credit note: money that was paid back.
+#[derive(Debug, Clone, Copy)]
+pub struct Transfer<'a> {
+    pub on: NaiveDate,
+    /// `None`: all that is open.
+    pub amount_micros: Option<Micros>,
+    pub reference: &'a str,
+    /// Who records it.
+    pub by: &'a str,
+}
+
+impl Balance {
+    pub(super) fn pay(&self, transfer: Transfer<'_>, today: NaiveDate) -> Result<Payment, String> {
+        let IssuedInvoice { issued_on, open_micros, currency, .. } = self.invoice;
+        self.require_open()?;
+        if !(issued_on..=today).contains(&transfer.on) {
+            return Err(format!("it was issued on {issued_on}, and today is {today}"));
+        }
+        if let Some(amount_micros) = transfer.amount_micros {
+            let is_repeated = |known: &&Payment| {
+                (known.paid_on, known.amount_micros) == (transfer.on, amount_micros)
+                    && known.reference == transfer.reference
+            };
+            if let Some(Payment { payment_id, .. }) = self.in_force().find(is_repeated) {
+                return Err(format!("this payment is recorded as {payment_id}; give a second one its own reference"));
+            }
+            let (amount, open) = (self.written(amount_micros), self.written(open_micros));
+            if !(1..=open_micros).contains(&amount_micros) {
+                return Err(format!("{amount} cannot be paid: give an amount above zero, and at most the open {open}"));
+            }
+            let unit_micros = 10_i64.pow(6 - decimals_of(currency));
+            if amount_micros % unit_micros != 0 {
+                return Err(format!("the amount has more decimals than an invoice in {currency}, of which {open} is open"));
+            }
+        }
+        Ok(Payment {
+            payment_id: self.next_id("paid"),
+            number: self.invoice.number.clone(),
+            credit_note: None,
+            amount_micros: transfer.amount_micros.unwrap_or(open_micros),
+            paid_on: transfer.on,
+            recorded_by: transfer.by.to_owned(),
+            reference: transfer.reference.to_owned(),
+            undoes: None,
+        })
+    }
+
+    /// Sets as much of a credit note off against this invoice as both have open.
+    pub(super) fn set_off(&self, credit: &Balance, by: &str, today: NaiveDate) -> Result<Payment, String> {
+        let (invoice, note) = (&self.invoice, &credit.invoice);
+        if note.kind != CREDIT_NOTE || invoice.kind == CREDIT_NOTE {
+            return Err("name a credit note, and an invoice to set it off against".to_owned());
+        }
+        if (invoice.advertiser_id, invoice.currency) != (note.advertiser_id, note.currency) {
+            let (number, advertiser, currency) = (&invoice.number, &note.advertiser, note.currency);
+            return Err(format!("{number} is not an invoice to advertiser {advertiser} in {currency}"));
+        }
+        credit.require_open()?;
+        self.require_open().map_err(|reason| format!("{reason}; name an open invoice with --against"))?;
+        Ok(Payment {
+            payment_id: self.next_id("set-off"),
+            number: invoice.number.clone(),
+            credit_note: Some(note.number.clone()),
+            amount_micros: invoice.open_micros.min(note.open_micros),
+            paid_on: today.max(invoice.issued_on).max(note.issued_on),
+            recorded_by: by.to_owned(),
+            reference: format!("{} set off against {}", note.number, invoice.number),
+            undoes: None,
+        })
+    }
+
+    /// `named`: the id of a payment, or the invoice's number if it has only one.
+    pub(super) fn undo(&self, named: &str, (by, reason): (&str, &str), today: NaiveDate) -> Result<Payment, String> {
+        let is_named = |payment: &&Payment| named == self.invoice.number || named == payment.payment_id;
+        let [payment] = self.in_force().filter(is_named).collect::<Vec<_>>()[..] else {
+            return Err(match self.ids_in_force() {
+                Some(ids) => format!("name one of its payments that are not undone: {ids}"),
+                None => "it has no payment to undo".to_owned(),
+            });
+        };
+        Ok(Payment {
+            payment_id: format!("{}/undone", payment.payment_id),
+            amount_micros: -payment.amount_micros,
+            paid_on: today.max(payment.paid_on),
+            recorded_by: by.to_owned(),
+            reference: reason.to_owned(),
+            undoes: Some(payment.payment_id.clone()),
+            ..payment.clone()
+        })
+    }
+
+    /// Money that was paid on a void invoice would belong to no invoice.
+    pub(super) fn require_unpaid(&self) -> Result<(), String> {
+        let Some(ids) = self.ids_in_force() else { return self.require_open() };
+        let state = self.require_open().err().unwrap_or_else(|| format!("{} is partly paid", self.invoice.number));
+        Err(format!("{state}; first undo {ids} with `clicktally billing undo-payment`"))
+    }
+
+    fn require_open(&self) -> Result<(), String> {
+        let IssuedInvoice { number, closed, .. } = &self.invoice;
+        closed.map_or(Ok(()), |(state, on)| Err(format!("{number} is {} since {on}", state.as_str())))
+    }
+
+    fn in_force(&self) -> impl Iterator<Item = &Payment> {
+        let is_undone = |id: &String| self.payments.iter().any(|other| other.undoes.as_ref() == Some(id));
+        self.payments.iter().filter(move |payment| payment.undoes.is_none() && !is_undone(&payment.payment_id))
+    }
+
+    fn ids_in_force(&self) -> Option<String> {
+        let ids: Vec<&str> = self.in_force().map(|payment| payment.payment_id.as_str()).collect();
+        (!ids.is_empty()).then(|| ids.join(", "))
+    }
+
+    fn next_id(&self, kind: &str) -> String {
+        match self.payments.len() {
+            0 => format!("{}/{kind}", self.invoice.number),
+            earlier => format!("{}/{kind}/{}", self.invoice.number, earlier + 1),
+        }
+    }
+
+    fn written(&self, amount_micros: Micros) -> String {
+        written_amount(Money { amount_micros, currency: self.invoice.currency })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_proto::money::Currency;
+
+    use super::*;
+
+    const TODAY: NaiveDate = NaiveDate::from_ymd_opt(2026, 12, 15).unwrap();
+
+    fn open(kind: &str, advertiser_id: i64, currency: &str) -> Balance {
+        let invoice = IssuedInvoice {
+            number: kind.to_owned(),
+            kind: kind.to_owned(),
+            advertiser_id,
+            advertiser: advertiser_id.to_string(),
+            currency: Currency::try_from(currency.to_owned()).unwrap(),
+            first_day: TODAY,
+            last_day: TODAY,
+            issued_on: TODAY,
+            due_on: TODAY,
+            payable_micros: 9_000_000,
+            open_micros: 5_000_000,
+            corrects: None,
+            closed: None,
+        };
+        Balance { invoice, payments: Vec::new() }
+    }
+
+    #[test]
+    fn a_payment_is_in_units_of_its_currency_and_at_most_what_is_open() {
+        let paid = |currency, amount_micros| {
+            let transfer = Transfer { on: TODAY, amount_micros, reference: "TR-1", by: "ann" };
+            open("invoice", 1, currency).pay(transfer, TODAY).map(|payment| payment.amount_micros).ok()
+        };
+        assert_eq!((paid("EUR", None), paid("EUR", Some(1_500_000))), (Some(5_000_000), Some(1_500_000)));
+        for (currency, wrong) in [("EUR", 0), ("EUR", -10_000), ("EUR", 5_010_000), ("EUR", 1_000), ("JPY", 1_500_000)] {
+            assert_eq!(paid(currency, Some(wrong)), None, "{wrong} {currency}");
+        }
+    }
+
+    #[test]
+    fn a_credit_note_is_set_off_against_an_invoice_of_its_advertiser_and_currency() {
+        let credit = open(CREDIT_NOTE, 1, "EUR");
+        assert!(open("invoice", 1, "EUR").set_off(&credit, "ann", TODAY).is_ok());
+        for other in [open("invoice", 2, "EUR"), open("invoice", 1, "USD"), open(CREDIT_NOTE, 1, "EUR")] {
+            assert!(other.set_off(&credit, "ann", TODAY).is_err(), "{other:?}");
+        }
+        assert!(open("invoice", 1, "EUR").set_off(&open("invoice", 1, "EUR"), "ann", TODAY).is_err());
+    }
+}

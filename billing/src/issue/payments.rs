@@ -1,0 +1,125 @@
+//! Records payments and set-offs, and undoes them. Each is one transaction under the lock of billing.
+
+use chrono::NaiveDate;
+use clicktally_database::billing::{IssuedInvoice, Issuing, NewEntry, Payment};
+use clicktally_database::{Database, Day};
+use clicktally_proto::clock::Clock;
+use clicktally_proto::money::Money;
+use serde::Serialize;
+
+use super::balance::{Balance, Transfer};
+use super::numbered::CREDIT_NOTE;
+use crate::error::BillingError;
+use crate::ledger::entries_of_payment;
+
+/// An invoice or a credit note after a payment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct PaidRow {
+    pub number: String,
+    /// `open` or `paid`.
+    pub state: &'static str,
+    pub on: String,
+    pub payment_id: String,
+    /// Below zero where a payment was undone.
+    pub amount: Money,
+    pub open: Money,
+}
+
+/// Records a payment of an invoice, or a refund of a credit note, in full or in part.
+///
+/// # Errors
+/// `NotClosed`, which says why.
+pub async fn pay(
+    database: &Database,
+    number: &str,
+    transfer: Transfer<'_>,
+    clock: &dyn Clock,
+) -> Result<PaidRow, BillingError> {
+    let mut issuing = Issuing::begin(database).await?;
+    let balance = balance_of(&mut issuing, number).await?;
+    let payment = balance.pay(transfer, today(clock)?).map_err(|reason| refused(number, reason))?;
+    Ok(record(issuing, &payment, &balance.invoice, clock).await?.remove(0))
+}
+
+/// Sets a credit note off against an invoice, by default the one that it corrects. Returns the invoice and the credit note.
+///
+/// # Errors
+/// `NotClosed`, which says why.
+pub async fn set_off(
+    database: &Database,
+    credit_note: &str,
+    against: Option<&str>,
+    by: &str,
+    clock: &dyn Clock,
+) -> Result<Vec<PaidRow>, BillingError> {
+    let mut issuing = Issuing::begin(database).await?;
+    let credit = balance_of(&mut issuing, credit_note).await?;
+    let against = against.or(credit.invoice.corrects.as_deref()).unwrap_or(credit_note);
+    let balance = balance_of(&mut issuing, against).await?;
+    let payment = balance.set_off(&credit, by, today(clock)?).map_err(|reason| refused(credit_note, reason))?;
+    record(issuing, &payment, &balance.invoice, clock).await
+}
+
+/// Undoes a payment or a set-off by the opposite one. `named` is its id, or the number of an invoice that has only one.
+///
+/// # Errors
+/// `NotClosed`, which says why.
+pub async fn undo_payment(
+    database: &Database,
+    named: &str,
+    by_and_reason: (&str, &str),
+    clock: &dyn Clock,
+) -> Result<Vec<PaidRow>, BillingError> {
+    let number = named.split_once('/').map_or(named, |(number, _)| number);
+    let mut issuing = Issuing::begin(database).await?;
+    let balance = balance_of(&mut issuing, number).await?;
+    let payment = balance.undo(named, by_and_reason, today(clock)?).map_err(|reason| refused(number, reason))?;
+    record(issuing, &payment, &balance.invoice, clock).await
+}
+
+async fn record(
+    mut issuing: Issuing<'_>,
+    payment: &Payment,
+    invoice: &IssuedInvoice,
+    clock: &dyn Clock,
+) -> Result<Vec<PaidRow>, BillingError> {
+    let to_bank_micros = match payment.credit_note {
+        // The ledger has the invoice and the credit note on one account already.
+        Some(_) => 0,
+        None if invoice.kind == CREDIT_NOTE => -payment.amount_micros,
+        None => payment.amount_micros,
+    };
+    let entries = entries_of_payment(invoice.advertiser_id, invoice.currency, to_bank_micros);
+    let entries: Vec<_> = entries.ok_or(BillingError::Overflow("a payment"))?.iter().map(NewEntry::from).collect();
+    issuing.add_payment(payment, &entries, clock.now_ms()).await?;
+    let money = |amount_micros| Money { amount_micros, currency: invoice.currency };
+    let mut rows = Vec::new();
+    for number in std::iter::once(&payment.number).chain(&payment.credit_note) {
+        let after = balance_of(&mut issuing, number).await?.invoice;
+        assert!((0..=after.payable_micros).contains(&after.open_micros), "no more is paid or undone than there is");
+        rows.push(PaidRow {
+            number: after.number,
+            state: after.closed.map_or("open", |(state, _)| state.as_str()),
+            on: payment.paid_on.to_string(),
+            payment_id: payment.payment_id.clone(),
+            amount: money(payment.amount_micros),
+            open: money(after.open_micros),
+        });
+    }
+    issuing.commit().await?;
+    Ok(rows)
+}
+
+pub(super) async fn balance_of(issuing: &mut Issuing<'_>, number: &str) -> Result<Balance, BillingError> {
+    let invoice = issuing.issued_together(number).await?.into_iter().find(|invoice| invoice.number == number);
+    let invoice = invoice.ok_or_else(|| refused(number, "there is no such invoice".to_owned()))?;
+    Ok(Balance { invoice, payments: issuing.payments(number).await? })
+}
+
+pub(super) fn refused(number: &str, reason: String) -> BillingError {
+    BillingError::NotClosed { number: number.to_owned(), reason }
+}
+
+pub(super) fn today(clock: &dyn Clock) -> Result<NaiveDate, BillingError> {
+    Ok(Day::of(clock.now_ms()).ok_or(BillingError::Overflow("the time"))?.date())
+}

@@ -11,7 +11,7 @@ use clicktally_billing::archive::ArchiveStore;
 use clicktally_billing::batch::{self, BatchOptions};
 use clicktally_billing::invoice::{FinalizedDay, Override};
 use clicktally_billing::repricing::{OtherTerms, reprice};
-use clicktally_billing::{BillingError, Day, invoice, issue, proofs, reconcile};
+use clicktally_billing::{BillingError, Day, Period, invoice, issue, proofs, reconcile};
 use clicktally_database::Database;
 use clicktally_database::audit::{Adoption, adopt_database};
 use clicktally_database::billing::{Night, archived_days, newest_nights};
@@ -26,6 +26,7 @@ use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 
 use super::billing_days::{run_days, show_days};
+use super::billing_invoices::{InvoiceAction, show_issued};
 use super::result::show;
 use super::{Output, say, until_stopped};
 
@@ -97,40 +98,20 @@ enum BooksAction {
         overriding: OverrideArguments,
     },
     /// Issues numbered invoices and credit notes for final documents. Each document is invoiced once, so a rerun issues
-    /// nothing. Late clicks are lines of their own month. The configuration's [invoices] names the seller. Exits with 2
-    /// if an advertiser has no address yet.
+    /// nothing. Late clicks are lines of their own month. The configuration's [invoices] names the seller. With
+    /// [invoices] key_file it proves first. Exits with 2 if an advertiser is left out, or a day cannot be proven.
     #[command(after_help = "Example:\n  clicktally billing issue --period 2026-11 --config node.toml")]
     Issue {
         /// A month as YYYY-MM, or two days as YYYY-MM-DD..YYYY-MM-DD. It must be over, and each of its days final.
         #[arg(long)]
         period: String,
-    },
-    /// Records the payment of an invoice, or the refund of a credit note.
-    #[command(after_help = "Example:\n  \
-        clicktally billing pay CT-000001 --on 2026-12-15 --reference TR-77 --by ann --config node.toml")]
-    Pay {
-        number: String,
-        /// The day on which the money arrived, as YYYY-MM-DD.
+        /// Shows what would be issued, and changes nothing: no number is spent. Of a period that is still open it shows
+        /// the final days, and exits with 2.
         #[arg(long)]
-        on: Day,
-        /// The bank's payment reference.
-        #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
-        reference: String,
-        /// Who records the payment.
-        #[arg(long, value_name = "WHO", value_parser = NonEmptyStringValueParser::new())]
-        by: String,
+        dry_run: bool,
     },
-    /// Declares an invoice void, such as one with a wrong address. Its number stays, and the next `issue` puts its
-    /// clicks on another invoice. Credit notes that were issued with it become void, too.
-    Void {
-        number: String,
-        /// Why it is void. It is recorded.
-        #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
-        reason: String,
-        /// Who decides this. It is recorded.
-        #[arg(long, value_name = "WHO", value_parser = NonEmptyStringValueParser::new())]
-        by: String,
-    },
+    #[command(flatten)]
+    Invoices(InvoiceAction),
     /// Shows what campaigns would have cost in a past period at other terms. Changes nothing. Budgets for each day are
     /// left out.
     Simulate {
@@ -242,6 +223,8 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
             | BooksAction::Differences(_)
             | BooksAction::Conflicts(_)
             | BooksAction::Simulate { .. }
+            | BooksAction::Issue { dry_run: true, .. }
+            | BooksAction::Invoices(InvoiceAction::Invoices { .. } | InvoiceAction::Payments { .. })
             | BooksAction::AdoptDatabase { .. }
     );
     if is_writing {
@@ -281,23 +264,27 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
                 show(&finalized, output)?;
             }
         }
-        BooksAction::Issue { period } => {
-            let period = period.parse().map_err(BillingError::NotAPeriod)?;
-            let run = issue::issue(&database, &store().await?, period, &config.invoices.rules(), &clock).await?;
-            show(&run, output)?;
-            if !run.left_out.is_empty() {
+        BooksAction::Issue { period, dry_run } => {
+            let period: Period = period.parse().map_err(BillingError::NotAPeriod)?;
+            let (store, rules) = (store().await?, config.invoices.rules());
+            let mut unproven = Vec::new();
+            let run = if dry_run {
+                issue::preview(&database, &store, period, &rules, &clock).await?
+            } else {
+                // An invoice never changes, so it has the signed root only if its days are proven before.
+                if !config.invoices.key_file.is_empty() {
+                    use_exported_rules(&mut options, &database, &config).await?;
+                    unproven = proofs::prove(&database, &store, &options, &signing_key(&config)?).await?.left_out;
+                    unproven.retain(|run| (period.first()..=period.last()).contains(&run.day));
+                }
+                issue::issue(&database, &store, period, &rules, &clock).await?
+            };
+            show_issued(&run, &unproven, dry_run, output)?;
+            if !run.left_out.is_empty() || run.not_ready.is_some() || !unproven.is_empty() {
                 code = ExitCode::from(NEEDS_OPERATOR);
             }
         }
-        BooksAction::Pay { number, on, reference, by } => {
-            let closing = issue::Closing::Paid(on.date());
-            show(&issue::close(&database, &number, closing, (&by, &reference), &clock).await?[0], output)?;
-        }
-        BooksAction::Void { number, reason, by } => {
-            for closed in issue::close(&database, &number, issue::Closing::Void, (&by, &reason), &clock).await? {
-                show(&closed, output)?;
-            }
-        }
+        BooksAction::Invoices(action) => action.run(&database, output).await?,
         BooksAction::Simulate { period, terms } => {
             let period = period.parse().map_err(BillingError::NotAPeriod)?;
             let cannot = || format!("cannot read {}", terms.display());

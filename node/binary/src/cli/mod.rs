@@ -6,6 +6,7 @@ mod archive;
 mod audit;
 mod billing;
 mod billing_days;
+mod billing_invoices;
 mod budget;
 mod catalog;
 mod catalog_file;

@@ -91,11 +91,7 @@ async fn go_through(
     clock: &dyn Clock,
     mode: Mode,
 ) -> Result<IssuedRun, BillingError> {
-    for (key, value) in [("seller_name", &rules.seller.name), ("seller_country", &rules.seller.country)] {
-        if value.is_empty() {
-            return Err(BillingError::NoSeller(key));
-        }
-    }
+    rules.check_seller()?;
     let last = period.last();
     let mut run = IssuedRun::default();
     let open = |reason| match mode {
@@ -152,7 +148,7 @@ async fn go_through(
         run.issued.extend(invoices.iter().map(row_of));
         for debtor in left_out {
             let advertiser_id = written(database, debtor.advertiser_id).await?;
-            let reason = format!("no address is known: set it with PUT /v1/advertisers/{advertiser_id}");
+            let reason = rules.why_left_out(debtor, &open.buyers, &advertiser_id);
             run.left_out.push(LeftOut { advertiser_id, reason });
         }
     }

@@ -4,6 +4,7 @@ use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::identity::ids::ClickId;
 use serde_json::{Value, json};
 
 const PRICE_MICROS: i64 = 2_000;
@@ -72,6 +73,9 @@ async fn a_spent_campaign_is_shown_again_once_half_of_its_clicks_are_invalid_and
     judge(&trial, &clicks[..INVALID], time_s, "givt").await;
     let died = trial.cluster.first_to_exit(HANG_MAX).await.unwrap();
     trial.cluster.node(died).unwrap().start(&[]).await.unwrap();
+    // A verdict overtakes its click, and every node restarts before the click comes.
+    let overtaken = json!({ "click_id": ClickId::foreign("anonymous", 7, "overtaken").0.to_string() });
+    judge(&trial, std::slice::from_ref(&overtaken), time_s, "sivt").await;
     // Another judge finds the same.
     judge(&trial, &clicks[..INVALID], time_s, "sivt").await;
     for node in &mut trial.cluster.nodes {
@@ -84,6 +88,10 @@ async fn a_spent_campaign_is_shown_again_once_half_of_its_clicks_are_invalid_and
 
     judge(&trial, &clicks[..1], time_s, "valid").await;
     until_everywhere(&trial, CLICKS - INVALID + 1, INVALID - 1, false).await;
+    let sent = async || trial.cluster.client.post("/v1/clicks", &click("overtaken".to_owned())).await;
+    let answer = eventually("the click is accepted", HANG_MAX, sent).await.unwrap();
+    assert_eq!(answer["results"][0]["click_id"], overtaken["click_id"]);
+    until_everywhere(&trial, CLICKS - INVALID + 1, INVALID, false).await;
     trial.check_archive().await.unwrap();
     for day in trial.database.archived_days().await.unwrap() {
         trial.cluster.bill("run", &day, &[]).await.unwrap();

@@ -85,7 +85,12 @@ impl ClickSearch {
 
     /// Looks for the click of this verdict as well. Call it before the first record.
     pub fn want(&mut self, verdict: &Verdict) {
-        let (wanted, arrival_ms) = (wanted_by(verdict), self.earliest_arrival_ms(verdict));
+        self.want_from(verdict, 0);
+    }
+
+    /// The same for a click that an earlier search has not found among the records that arrived before `from_ms`.
+    pub fn want_from(&mut self, verdict: &Verdict, from_ms: UnixMillis) {
+        let (wanted, arrival_ms) = (wanted_by(verdict), self.earliest_arrival_ms(verdict).max(from_ms));
         match self.wanted.get(&wanted) {
             Some(known_ms) if *known_ms <= arrival_ms => return,
             Some(known_ms) => drop(self.due.remove(&(*known_ms, wanted))),
@@ -157,6 +162,11 @@ impl ClickSearch {
     fn has_taken_id(&self, click: &ClickView, named: ClickTexts<'_>) -> bool {
         let mut ids = [(click.ad, named.ad), (click.campaign, named.campaign)].into_iter();
         ids.any(|(key, text)| self.texts.get(key.id_of(text)).is_some_and(|holder| holder.as_bytes() != text))
+    }
+
+    /// Whether the click of a verdict was neither seen nor given up.
+    pub fn is_wanted(&self, verdict: &Verdict) -> bool {
+        self.wanted.contains_key(&wanted_by(verdict))
     }
 
     /// The click of a verdict. `None`: it was not found, or no budget is charged for it.

@@ -1,5 +1,7 @@
 //! Carries verdicts into the groups that this node leads.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -10,6 +12,7 @@ use clicktally_proto::clock::Clock;
 use clicktally_proto::command::{Command, Outcome, Rejection};
 use clicktally_proto::fault;
 use clicktally_proto::identity::log_id::LogId;
+use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_proto::judged_clicks::{JudgedClick, JudgedClicks};
 use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::group::Group;
@@ -21,14 +24,15 @@ use prometheus::{Histogram, HistogramOpts, IntGauge};
 use tokio::sync::watch;
 
 use super::click_search::ClickSearch;
+use super::early_verdicts::{EarlyVerdicts, open_minutes};
 use super::verdict_batch::{GroupVerdicts, VerdictBatch};
-use super::verdict_reader::VerdictReader;
+use super::verdict_reader::{READ_PAUSE, VerdictReader};
 
 /// How often it looks for verdicts.
 const ROUND: Duration = Duration::from_millis(50);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How often a search looks for records that are on their way.
-const READ_PAUSE: Duration = Duration::from_millis(5);
+/// How often it looks for the clicks of earlier verdicts while no new verdict arrives.
+const EARLY_ROUND: Duration = Duration::from_secs(1);
 /// What a search takes of the log before other tasks get their turn.
 const RECORDS_PER_LOOK: usize = 200;
 /// A search reads on over a shorter stretch of the log, and asks for the offset behind a longer one.
@@ -57,12 +61,22 @@ pub struct CreditKeeper {
     groups: Arc<[Group]>,
     reader: VerdictReader,
     carrier: Carrier,
+    /// For each group that this node leads.
+    early: BTreeMap<GroupId, EarlyVerdicts>,
+    /// When it last searched for clicks, by the monotonic clock.
+    searched_at: Duration,
 }
 
 impl CreditKeeper {
     pub fn new(groups: Arc<[Group]>, log: &KafkaLog, clock: Arc<dyn Clock>) -> Result<CreditKeeper, LogError> {
         let (reader, clicks) = (VerdictReader::new(log.topic_readers(VERDICTS)?), log.topic_readers(RAW_CLICKS)?);
-        Ok(CreditKeeper { groups, reader, carrier: Carrier { clock, clicks } })
+        Ok(CreditKeeper {
+            groups,
+            reader,
+            carrier: Carrier { clock, clicks },
+            early: BTreeMap::new(),
+            searched_at: Duration::ZERO,
+        })
     }
 
     /// Runs on every node until it stops.
@@ -97,30 +111,75 @@ impl CreditKeeper {
     async fn take_turn(&mut self) -> Result<(), LogError> {
         let led: Vec<Group> = self.groups.iter().filter(|group| group.is_leader()).cloned().collect();
         REFUSED.set(led.iter().map(|group| group.read(GroupState::refused_credits)).sum::<u64>().cast_signed());
+        self.early.retain(|id, _| led.iter().any(|group| group.id() == *id));
         if led.is_empty() {
             self.reader.close();
             return Ok(());
         }
+        for group in &led {
+            if let Entry::Vacant(unknown) = self.early.entry(group.id()) {
+                unknown.insert(self.reader.recall(group).await?);
+            }
+        }
         let batches = self.reader.read(&led).await?;
         let (carrier, topic) = (&self.carrier, self.reader.topic());
-        try_join_all(led.iter().map(|group| carrier.carry(group, topic, &batches))).await.map(drop)
+        join_all(led.iter().map(|group| carrier.begin(group, topic))).await;
+        let now = carrier.clock.monotonic();
+        if batches.is_empty() && now < self.searched_at + EARLY_ROUND {
+            return Ok(());
+        }
+        self.searched_at = now;
+        for (id, early) in &mut self.early {
+            for other in self.groups.iter().filter(|other| other.id() != *id) {
+                other.read(|state| early.forget_judged_by(state));
+            }
+        }
+        // Both are in the order of the groups.
+        let turns = led.iter().zip(self.early.values_mut());
+        try_join_all(turns.map(|(group, early)| carrier.carry(group, topic, &batches, early))).await.map(drop)
     }
 }
 
 impl Carrier {
-    /// Finds the clicks of the verdicts, and proposes what they change.
-    async fn carry(&self, group: &Group, topic: Option<LogId>, batches: &[VerdictBatch]) -> Result<(), LogError> {
+    /// A group notes the prices that it charges from its first command of verdicts on.
+    async fn begin(&self, group: &Group, topic: Option<LogId>) {
         if !group.read(GroupState::notes_prices) {
             let from = group.read(|state| state.verdicts_read_to(topic, 0));
             let nothing = JudgedClicks { topic, partition: 0, from, to: from, raw_topic: None, clicks: Vec::new() };
             self.propose(group, Command::JudgeClicks(nothing)).await;
         }
-        if batches.is_empty() {
+    }
+
+    /// Finds the clicks of the verdicts, and proposes what they change.
+    async fn carry(
+        &self,
+        group: &Group,
+        topic: Option<LogId>,
+        batches: &[VerdictBatch],
+        early: &mut EarlyVerdicts,
+    ) -> Result<(), LogError> {
+        if batches.is_empty() && early.is_empty() {
             return Ok(());
         }
+        let open = group.read(|state| open_minutes(state, self.clock.now_ms()));
         let mut verdicts = group.read(|state| GroupVerdicts::of(state, topic, batches));
+        early.want(&mut verdicts);
         let raw_topic = verdicts.raw_topic();
         try_join_all(verdicts.searches_mut().map(|search| self.search(search, raw_topic))).await?;
+        if let Some(command) = group.read(|state| early.judged(&verdicts, state))
+            && !self.propose(group, command).await
+        {
+            return Ok(());
+        }
+        early.settle(&verdicts, batches, &open);
+        if let left_out @ 1.. = std::mem::take(&mut early.left_out) {
+            let group = group.id().0;
+            tracing::warn!(
+                group,
+                left_out,
+                "too many verdicts wait for their clicks; further ones change only the bill"
+            );
+        }
         let commands: Vec<Command> = group.read(|state| {
             let unread = batches.iter().filter(|batch| state.verdicts_read_to(topic, batch.partition) < batch.to);
             unread.map(|batch| verdicts.judged(batch, state)).collect()
@@ -153,13 +212,13 @@ impl Carrier {
         Ok(())
     }
 
-    /// What fails is read again in the next turn.
-    async fn propose(&self, group: &Group, command: Command) {
+    /// Returns whether the command was applied. What fails is read again in the next turn.
+    async fn propose(&self, group: &Group, command: Command) -> bool {
         let judged = command.judged().expect("only verdicts are carried");
         if tokio::time::timeout(COUNTED_DEADLINE, until_counted(group, &judged.clicks)).await.is_err() {
             let group = group.id().0;
             tracing::warn!(group, "a shard is not counting, so budget credits for its clicks are delayed");
-            return;
+            return false;
         }
         let decided: Vec<u64> = judged.clicks.iter().map(|click| click.decided_at_ms).collect();
         let mut answer = group.propose(&command).await;
@@ -177,10 +236,12 @@ impl Carrier {
                 let now_ms = self.clock.now_ms();
                 let seconds = |at_ms: u64| Duration::from_millis(now_ms.saturating_sub(at_ms)).as_secs_f64();
                 decided.into_iter().for_each(|at_ms| DELAY.observe(seconds(at_ms)));
+                return true;
             }
             Ok(outcome) => tracing::debug!(group = group.id().0, ?outcome, "verdicts are read again"),
             Err(error) => tracing::debug!(group = group.id().0, %error, "verdicts are read again"),
         }
+        false
     }
 }
 

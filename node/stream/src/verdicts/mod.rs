@@ -2,11 +2,13 @@
 //!
 //! *Reads* the topic `verdicts`, and the raw log from the time of the judged clicks on. *Proposes*
 //! [`Command::JudgeClicks`] in each group that this node leads. *Promises*: the price of an invalid click comes back
-//! once, whichever nodes lead meanwhile. *On restart* it reads on at the offsets in replicated state.
+//! once, whichever nodes lead meanwhile, and also if the verdict comes first. *On restart* it reads on at the offsets in
+//! replicated state, and reads the recent verdicts again for those that wait for their clicks.
 //!
 //! [`Command::JudgeClicks`]: clicktally_proto::command::Command::JudgeClicks
 
 pub mod click_search;
 pub mod credit_keeper;
+mod early_verdicts;
 pub mod verdict_batch;
 mod verdict_reader;

@@ -1,10 +1,11 @@
 //! Verdicts that were read from the topic, and what they are for one group. Pure.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use clicktally_proto::command::Command;
-use clicktally_proto::event_time::Minute;
+use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::log_id::LogId;
@@ -13,6 +14,7 @@ use clicktally_proto::judged_clicks::{JudgedClick, JudgedClicks};
 use clicktally_proto::signed_price::SignedPrice;
 use clicktally_proto::verdict::{TrafficClass, Verdict};
 use clicktally_state::group_state::GroupState;
+use clicktally_state::id_texts::IdTexts;
 
 use super::click_search::ClickSearch;
 
@@ -34,31 +36,52 @@ pub struct GroupVerdicts {
     topic: Option<LogId>,
     /// The topic that the group counts.
     raw_topic: Option<LogId>,
+    partitioner: Partitioner,
+    rules: EventTimeRules,
+    texts: Arc<IdTexts>,
     searches: BTreeMap<ShardId, ClickSearch>,
+}
+
+pub(super) fn rules_of(state: &GroupState) -> EventTimeRules {
+    state.settings().map(|settings| settings.event_time).unwrap_or_default()
 }
 
 impl GroupVerdicts {
     /// Prepares the search for the clicks of all verdicts that the group has not taken yet. Any of its shards may have
     /// such a click, because a verdict does not name the campaign.
     pub fn of(state: &GroupState, topic: Option<LogId>, batches: &[VerdictBatch]) -> GroupVerdicts {
-        let (group, rules) = (state.group(), state.settings().map(|settings| settings.event_time).unwrap_or_default());
-        let partitioner = Partitioner::new(state.settings().map_or(1, |settings| settings.groups));
+        let mut taken = GroupVerdicts {
+            group: state.group(),
+            topic,
+            raw_topic: state.log_id(),
+            partitioner: Partitioner::new(state.settings().map_or(1, |settings| settings.groups)),
+            rules: rules_of(state),
+            texts: Arc::new(state.id_texts().clone()),
+            searches: BTreeMap::new(),
+        };
         let oldest = state.credits_from();
-        let texts = Arc::new(state.id_texts().clone());
-        let mut searches = BTreeMap::new();
         for batch in batches {
             let read_to = state.verdicts_read_to(topic, batch.partition);
             let is_due =
                 |(offset, verdict): &&(u64, Verdict)| *offset >= read_to && Minute::of(verdict.event_time_ms) >= oldest;
-            for (_, verdict) in batch.verdicts.iter().filter(is_due) {
-                let shard = ShardId::new(group, salt(ClickId(verdict.click_id)));
-                let search = searches
-                    .entry(shard)
-                    .or_insert_with(|| ClickSearch::new(shard, partitioner, rules, Arc::clone(&texts)));
-                search.want(verdict);
-            }
+            batch.verdicts.iter().filter(is_due).for_each(|(_, verdict)| taken.want_from(verdict, 0));
         }
-        GroupVerdicts { group, topic, raw_topic: state.log_id(), searches }
+        taken
+    }
+
+    /// See [`ClickSearch::want_from`].
+    pub(super) fn want_from(&mut self, verdict: &Verdict, from_ms: UnixMillis) {
+        let shard = self.shard_of(verdict);
+        let begin = || ClickSearch::new(shard, self.partitioner, self.rules, Arc::clone(&self.texts));
+        self.searches.entry(shard).or_insert_with(begin).want_from(verdict, from_ms);
+    }
+
+    fn shard_of(&self, verdict: &Verdict) -> ShardId {
+        ShardId::new(self.group, salt(ClickId(verdict.click_id)))
+    }
+
+    pub(super) fn search_of(&self, verdict: &Verdict) -> Option<&ClickSearch> {
+        self.searches.get(&self.shard_of(verdict))
     }
 
     pub fn raw_topic(&self) -> Option<LogId> {
@@ -76,21 +99,34 @@ impl GroupVerdicts {
     pub fn judged(&self, batch: &VerdictBatch, state: &GroupState) -> Command {
         let from = state.verdicts_read_to(self.topic, batch.partition);
         let unread = batch.verdicts.iter().filter(|(offset, _)| *offset >= from);
-        let (mut clicks, prices): (Vec<_>, _) = unread.filter_map(|(_, verdict)| self.judged_click(verdict)).unzip();
+        self.command(unread.map(|(_, verdict)| verdict), batch.partition, from..batch.to, state)
+    }
+
+    /// The same for verdicts that the group has read before their clicks came. It moves no offset.
+    pub(super) fn judged_again<'a>(&self, verdicts: impl Iterator<Item = &'a Verdict>, state: &GroupState) -> Command {
+        let read_to = state.verdicts_read_to(self.topic, 0);
+        self.command(verdicts, 0, read_to..read_to, state)
+    }
+
+    fn command<'a>(
+        &self,
+        verdicts: impl Iterator<Item = &'a Verdict>,
+        partition: u16,
+        Range { start: from, end: to }: Range<u64>,
+        state: &GroupState,
+    ) -> Command {
+        let (mut clicks, prices): (Vec<_>, _) = verdicts.filter_map(|verdict| self.judged_click(verdict)).unzip();
         let mut minutes = BTreeMap::new();
         for JudgedClick { click_id, minute, .. } in clicks.iter_mut().filter(|_| !is_broken("copy-moves-credit")) {
             *minute = *minutes.entry(*click_id).or_insert_with(|| state.judged_minute(*click_id).unwrap_or(*minute));
         }
         let (topic, raw_topic) = (self.topic, self.raw_topic);
-        Command::judge(
-            JudgedClicks { topic, partition: batch.partition, from, to: batch.to, raw_topic, clicks },
-            prices,
-        )
+        Command::judge(JudgedClicks { topic, partition, from, to, raw_topic, clicks }, prices)
     }
 
     fn judged_click(&self, verdict: &Verdict) -> Option<(JudgedClick, Option<SignedPrice>)> {
         let click_id = ClickId(verdict.click_id);
-        let shard = ShardId::new(self.group, salt(click_id));
+        let shard = self.shard_of(verdict);
         let found = self.searches.get(&shard)?.found(verdict)?;
         let click = JudgedClick {
             click_id,

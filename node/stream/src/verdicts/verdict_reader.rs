@@ -1,6 +1,7 @@
 //! Reads the topic `verdicts` for the groups that this node leads.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use clicktally_kafka::TopicReaders;
 use clicktally_proto::click_log::{LogError, ShardReader, VERDICT_PARTITIONS};
@@ -10,7 +11,11 @@ use clicktally_proto::judged_clicks::JUDGED_PER_COMMAND_MAX;
 use clicktally_proto::verdict::Verdict;
 use clicktally_raft_store::group::Group;
 
+use super::early_verdicts::{EarlyVerdicts, waiting_since_ms};
 use super::verdict_batch::VerdictBatch;
+
+/// How often a reader looks for records that are on their way.
+pub(super) const READ_PAUSE: Duration = Duration::from_millis(5);
 
 struct OpenPartition {
     reader: Box<dyn ShardReader>,
@@ -54,6 +59,36 @@ impl VerdictReader {
     /// Until the next read.
     pub(super) fn close(&mut self) {
         self.open.clear();
+    }
+
+    /// Reads again what a group has read lately, because some of it may wait for its clicks.
+    pub(super) async fn recall(&mut self, group: &Group) -> Result<EarlyVerdicts, LogError> {
+        // A partition has one reader at a time.
+        self.close();
+        let (topic, since_ms) = (self.verdicts.topic_id().await?, group.read(waiting_since_ms));
+        let mut early = EarlyVerdicts::default();
+        for partition in 0..VERDICT_PARTITIONS {
+            let (number, read_to) = (ShardId(partition), group.read(|state| state.verdicts_read_to(topic, partition)));
+            if read_to == 0 {
+                continue;
+            }
+            let to = read_to.min(self.verdicts.end_offset(number).await?);
+            let from = self.verdicts.offset_at(number, since_ms).await?;
+            if from >= to {
+                continue;
+            }
+            let mut reader = self.verdicts.open(number, from, topic)?;
+            while reader.position() < to {
+                let mut batch = VerdictBatch { partition, from, to, verdicts: Vec::new() };
+                reader.drain(JUDGED_PER_COMMAND_MAX, &mut |record| {
+                    let verdict = Verdict::read(record.value).ok().filter(|_| record.offset < to);
+                    batch.verdicts.extend(verdict.map(|verdict| (record.offset, verdict)));
+                })?;
+                group.read(|state| early.recall(&batch, state));
+                tokio::time::sleep(READ_PAUSE).await;
+            }
+        }
+        Ok(early)
     }
 
     /// What has arrived that some of these groups have not read. Never waits for news.

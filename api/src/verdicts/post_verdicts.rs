@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use clicktally_capture::json_scalar::Scalar;
 use clicktally_proto::click_log::{OutRecord, VERDICTS};
-use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::event_time::{EventTimeRules, UnixMillis};
 use clicktally_proto::text::time::parse_time;
 use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
 use prost::Message;
@@ -21,13 +21,16 @@ use crate::state::ApiState;
 
 /// The most verdicts of one request.
 const ITEMS_MAX: usize = 10_000;
+/// 1990-01-01. The web has no older clicks, so an earlier time is a mistake, such as a date written as a number.
+const EARLIEST_MS: UnixMillis = 631_152_000_000;
 
 #[derive(Debug, Clone, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct VerdictInput {
     /// As returned by `POST /v1/clicks`.
     pub click_id: Scalar,
-    /// The event time of the click. It selects the day whose bill changes.
+    /// The event time of the click. It selects the day whose bill changes. A time that no click can have yet is
+    /// refused.
     pub timestamp: Scalar,
     /// `valid`, `givt` (general invalid traffic) or `sivt` (sophisticated invalid traffic).
     pub verdict: String,
@@ -68,10 +71,13 @@ pub async fn post_verdicts(
     BodyBytes(body): BodyBytes,
 ) -> Result<(StatusCode, Json<AcceptedVerdicts>), Problem> {
     let now_ms = state.clock.now_ms();
+    let rules = state.group_rules.of(&state.groups).unwrap_or(&[]);
+    let newest_ms = rules.iter().map(|rules| rules.newest_ms(now_ms)).max();
+    let newest_ms = newest_ms.unwrap_or_else(|| EventTimeRules::default().newest_ms(now_ms));
     let (mut records, mut errors) = (Vec::new(), Vec::new());
     for (index, item) in cut_items(&body, is_ndjson(&headers), ITEMS_MAX)?.into_iter().enumerate() {
         let read = serde_json::from_slice::<VerdictInput>(item).map_err(|error| (None, error.to_string()));
-        match read.and_then(|input| input.into_verdict(now_ms)) {
+        match read.and_then(|input| input.into_verdict(now_ms, newest_ms)) {
             Ok(verdict) => records.push(record_of(&verdict)),
             Err((field, detail)) => errors.push(ItemError::new(index, field, ProblemKind::InvalidRequest, detail)),
         }
@@ -95,9 +101,15 @@ fn record_of(verdict: &Verdict) -> OutRecord {
 }
 
 impl VerdictInput {
+    /// `newest_ms`: the latest time with which a click is accepted now.
+    ///
     /// # Errors
     /// The field that is wrong, and how.
-    fn into_verdict(self, now_ms: UnixMillis) -> Result<Verdict, (Option<&'static str>, String)> {
+    fn into_verdict(
+        self,
+        now_ms: UnixMillis,
+        newest_ms: UnixMillis,
+    ) -> Result<Verdict, (Option<&'static str>, String)> {
         let wrong = |field, detail: &str| (Some(field), detail.to_owned());
         let click_id = self.click_id.into_text().parse::<u64>().ok().filter(|id| *id > 0);
         let traffic = TrafficClass::ALL.into_iter().find(|class| class.as_str() == self.verdict);
@@ -108,7 +120,7 @@ impl VerdictInput {
                 wrong("click_id", "is not a valid click_id: send the one that POST /v1/clicks returned")
             })?,
             event_time_ms: parse_time(&self.timestamp.into_text())
-                .filter(|time_ms| *time_ms > 0)
+                .filter(|time_ms| *time_ms >= EARLIEST_MS)
                 .ok_or_else(|| wrong("timestamp", "is not a valid time: send the timestamp of the click"))?,
             traffic: traffic.ok_or_else(|| wrong("verdict", "must be valid, givt or sivt"))?.into(),
             tier: tier.ok_or_else(|| wrong("tier", "must be scoring or review"))?.into(),
@@ -116,6 +128,11 @@ impl VerdictInput {
             reason: self.reason.unwrap_or_default(),
             judge: self.judge.unwrap_or_default(),
         };
+        if verdict.event_time_ms > newest_ms {
+            let detail =
+                "is in the future: send the timestamp of the click, as RFC 3339 or epoch seconds (not milliseconds)";
+            return Err(wrong("timestamp", detail));
+        }
         verdict.check().map_err(|error| (None, error.to_string()))?;
         Ok(verdict)
     }
@@ -126,7 +143,7 @@ mod tests {
     use super::*;
 
     fn read(json: &str) -> Result<Verdict, (Option<&'static str>, String)> {
-        serde_json::from_str::<VerdictInput>(json).unwrap().into_verdict(5)
+        serde_json::from_str::<VerdictInput>(json).unwrap().into_verdict(5, 1_797_933_600_000)
     }
 
     #[test]
@@ -142,6 +159,9 @@ mod tests {
             ("click_id", r#"{"click_id": "click-7", "timestamp": 1797933600, "verdict": "givt"}"#),
             ("click_id", r#"{"click_id": 0, "timestamp": 1797933600, "verdict": "givt"}"#),
             ("timestamp", r#"{"click_id": 7, "timestamp": "today", "verdict": "givt"}"#),
+            ("timestamp", r#"{"click_id": 7, "timestamp": 1797933601, "verdict": "givt"}"#),
+            ("timestamp", r#"{"click_id": 7, "timestamp": 1797933600000, "verdict": "givt"}"#),
+            ("timestamp", r#"{"click_id": 7, "timestamp": 20261222, "verdict": "givt"}"#),
             ("verdict", r#"{"click_id": 7, "timestamp": 1797933600, "verdict": "bad"}"#),
             ("tier", r#"{"click_id": 7, "timestamp": 1797933600, "verdict": "givt", "tier": "third"}"#),
         ] {

@@ -166,14 +166,15 @@ async fn offsets_in(
         .collect()
 }
 
-/// The days of event time (UTC) on which the archive holds clicks, in order.
+/// The days of event time (UTC) on which the archive holds clicks or verdicts, in order. A run of a day without clicks
+/// reports that its verdicts match none. Verdicts that are dated days after their arrival name no day.
 ///
 /// # Errors
 /// `Sql`.
 pub async fn archived_days(database: &Database) -> Result<Vec<Day>, DatabaseError> {
     let days: Vec<NaiveDate> = sqlx::query_scalar(
-        "SELECT DISTINCT unnest(event_days) AS day FROM billing.archive_manifest
-                WHERE stream = 'clicks' ORDER BY day",
+        "SELECT DISTINCT archived.day FROM billing.archive_manifest, unnest(event_days) AS archived (day)
+         WHERE stream = 'clicks' OR archived.day <= (hour AT TIME ZONE 'UTC')::date + 1 ORDER BY archived.day",
     )
     .fetch_all(database.pool())
     .await?;

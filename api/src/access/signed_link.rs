@@ -14,10 +14,13 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use thiserror::Error;
+use url::{Url, form_urlencoded};
 
 /// Browsers and proxies take longer URLs, but not all of them.
 pub const TOKEN_BYTES_MAX: usize = 4_096;
 const SECRET_BYTES_MIN: usize = 32;
+/// An HMAC-SHA256 in base64url.
+const SIGNATURE_CHARS: usize = 43;
 
 /// What is signed.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -107,7 +110,25 @@ impl LinkKeys {
         let content = content.map_err(|_| LinkError::Malformed)?;
         let link: SignedLink =
             serde_json::from_slice(&content).map_err(|error| LinkError::Content(error.to_string()))?;
-        if is_web_address(&link.to) { Ok(link) } else { Err(LinkError::Content("to must be an http(s) URL".into())) }
+        let to = web_address(&link.to).ok_or_else(|| LinkError::Content("to must be an http(s) URL".into()))?;
+        Ok(SignedLink { to, ..link })
+    }
+
+    /// Reads the first `t` of a query string that is a token of these keys. Trackers add parameters, repeat them, and
+    /// join them with `?` or `&amp;`.
+    ///
+    /// # Errors
+    /// That of the first `t`; `Malformed` if there is none.
+    pub fn read_query(&self, query: &str) -> Result<SignedLink, LinkError> {
+        let query = query.replace(['?', ';'], "&");
+        let mut first_error = None;
+        for (_, value) in form_urlencoded::parse(query.as_bytes()).filter(|(name, _)| name == "t") {
+            match self.read(leading_token(&value)) {
+                Ok(link) => return Ok(link),
+                Err(error) => first_error = first_error.or(Some(error)),
+            }
+        }
+        Err(first_error.unwrap_or(LinkError::Malformed))
     }
 
     /// The impression token of one click, signed as [`LinkKeys::sign`] does. `lease`: empty if none pays.
@@ -168,10 +189,21 @@ pub fn secret_text(secret: [u8; SECRET_BYTES_MIN]) -> String {
     URL_SAFE_NO_PAD.encode(secret)
 }
 
-/// Whether a browser may be sent there: nothing that runs as a script, and nothing that ends the header.
-fn is_web_address(to: &str) -> bool {
+/// The destination as a `Location` header takes it: an international host in Punycode, other characters
+/// percent-encoded. `None` for what may run as a script or end the header.
+pub fn web_address(to: &str) -> Option<String> {
     let is_absolute = |uri: Uri| matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some();
-    to.bytes().all(|byte| byte.is_ascii_graphic()) && to.parse().is_ok_and(is_absolute)
+    if to.bytes().all(|byte| byte.is_ascii_graphic()) && to.parse().is_ok_and(is_absolute) {
+        return Some(to.to_owned());
+    }
+    let url = Url::parse(to).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
+    (!to.contains(char::is_control)).then(|| url.into())
+}
+
+/// The token at the start of a text. A tracker or a mail program may have appended anything.
+fn leading_token(text: &str) -> &str {
+    let signature_at = text.match_indices('.').nth(1).map(|(dot, _)| dot + 1);
+    signature_at.and_then(|start| text.get(..start + SIGNATURE_CHARS)).unwrap_or(text)
 }
 
 #[cfg(test)]
@@ -225,6 +257,27 @@ mod tests {
             assert!(matches!(read(to), Err(LinkError::Content(_))), "{to}");
         }
         assert!(read("http://shop.example:8080/").is_ok());
+    }
+
+    #[test]
+    fn a_destination_in_any_script_is_encoded_once() {
+        let encoded = "https://xn--bcher-kva.example/gr%C3%B6%C3%9Fe%20m?q=%C3%A4";
+        assert_eq!(web_address("https://bücher.example/größe m?q=ä").unwrap(), encoded);
+        assert_eq!(web_address(encoded).unwrap(), encoded);
+    }
+
+    #[test]
+    fn the_token_is_found_whatever_was_added() {
+        let keys = keys(&["a"]);
+        let token = keys.sign(&link("https://shop.example/")).unwrap();
+        let queries =
+            ["t=@&u=a&u=b", "t=@?u=a", "t=@%3Fu%3Da", "t=@).", "t=17&t=@&t=@", "u=%ff?t=@", "u=a&amp;t=@", "t=@/ä"];
+        for query in queries {
+            assert!(keys.read_query(&query.replace('@', &token)).is_ok(), "{query}");
+        }
+        for query in ["", "t=", "u=@", "t=b@"] {
+            assert!(keys.read_query(&query.replace('@', &token)).is_err(), "{query}");
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use clicktally_metrics::{FIXED, registered};
 use prometheus::{IntCounter, IntCounterVec, Opts};
 
-/// `outcome`: accepted, invalid, unavailable, expired (of a signed link).
+/// `outcome`: accepted, invalid, unavailable, limited; expired and repeated (of a signed link).
 pub static CAPTURE_CLICKS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     let options = Opts::new("clicktally_capture_clicks_total", "Clicks offered to this node's capture, by outcome");
     registered(IntCounterVec::new(options, &["outcome"]).expect(FIXED))

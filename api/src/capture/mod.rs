@@ -7,6 +7,7 @@
 pub mod ack;
 pub mod body_items;
 pub mod capture_metrics;
+mod keyed_request;
 pub mod price_token;
 
 pub mod post_clicks;

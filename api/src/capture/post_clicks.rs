@@ -21,6 +21,7 @@ use utoipa::ToSchema;
 use super::ack::Ack;
 use super::body_items::{Item, read_items};
 use super::capture_metrics::{CAPTURE_CLICKS, CAPTURE_DUPLICATES};
+use super::keyed_request::name_clicks;
 use super::price_token::with_checked_price;
 use crate::access::client_address::client_address;
 use crate::access::principal::Principal;
@@ -29,6 +30,7 @@ use crate::access::source::source_of;
 use crate::id_minter::IdMinter;
 use crate::problem::{ItemError, Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
+use crate::request::idempotency::idempotency_key;
 use crate::request::json_items::is_ndjson;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
@@ -65,11 +67,15 @@ pub struct CapturedClick {
 /// Send clicks
 ///
 /// Accepts one click, an array of up to 1,000, or one click per line. Give each click an `event_id`: a retry with the
-/// same `event_id` and campaign is counted once. An invalid click is listed under `errors` and does not affect the
-/// others. `timestamp` must be close to the time of arrival, so replace the one in the example.
+/// same `event_id` and campaign is counted once. An `Idempotency-Key` does the same for clicks without one. An invalid
+/// click is listed under `errors` and does not affect the others. `timestamp` must be close to the time of arrival, so
+/// replace the one in the example.
 #[utoipa::path(
     post, path = "/v1/clicks", tag = "capture",
-    params(("ack" = Option<Ack>, Query, description = "where the clicks are stored before the response is sent; default durable")),
+    params(
+        ("ack" = Option<Ack>, Query, description = "where the clicks are stored before the response is sent; default durable"),
+        ("Idempotency-Key" = Option<String>, Header, description = "if the same caller repeats the same clicks with the same key, they count once"),
+    ),
     request_body(content = Vec<IncomingClick>, description = "One click, an array of up to 1,000, or one per line (application/x-ndjson)"),
     responses(
         (status = 202, description = "Stored, except those listed under `errors`", body = Captured),
@@ -95,12 +101,16 @@ pub async fn post_clicks(
         None => state.sources.authenticate(&headers).ok_or_else(unknown)?,
     };
     let ack = Ack::of(&parameters)?;
+    let key = idempotency_key(&headers)?;
     drop(ack.free_slot(&state)?);
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|ConnectInfo(peer)| peer.ip());
     let BodyBytes(body) = BodyBytes::from_request(request, &state).await?;
     // Only now, because a client that sends slowly must not hold the slot of another.
     let _slot = ack.free_slot(&state)?;
-    let items = read_items(&body, is_ndjson(&headers))?;
+    let mut items = read_items(&body, is_ndjson(&headers))?;
+    if let Some(key) = key {
+        name_clicks(&mut items, key);
+    }
     // An ad server with a token sends the clicks of all its users from one address.
     if let Some(peer) = peer.filter(|_| source == ANONYMOUS) {
         let client = client_address(peer, &headers, state.links.trusted_proxies).unwrap_or(peer);
@@ -210,9 +220,10 @@ fn evidence_of(headers: &HeaderMap) -> u32 {
 pub(crate) fn is_prefetch(headers: &HeaderMap) -> bool {
     let declares = |name: &str| {
         let value = headers.get(name).map_or(&[][..], |value| value.as_bytes());
-        value.to_ascii_lowercase().starts_with(b"prefetch")
+        let value = value.to_ascii_lowercase();
+        value.starts_with(b"prefetch") || value.starts_with(b"preview")
     };
-    ["sec-purpose", "purpose", "x-moz"].into_iter().any(declares)
+    ["sec-purpose", "purpose", "x-purpose", "x-moz"].into_iter().any(declares)
 }
 
 pub(crate) fn count(outcome: &str, clicks: usize) {
@@ -224,6 +235,7 @@ mod tests {
     use clicktally_proto::identity::shard_key::Partitioner;
 
     use super::*;
+    use crate::access::source::Sources;
     use crate::router::tests::state_of;
     use crate::state::Roles;
 
@@ -279,6 +291,28 @@ mod tests {
         assert_eq!(evidence_of(&headers), 0);
         headers.insert("sec-purpose", "prefetch;prerender".parse().unwrap());
         assert_eq!(evidence_of(&headers), EVIDENCE_AUTOMATED);
+    }
+
+    #[tokio::test]
+    async fn an_idempotency_key_repeats_only_the_same_clicks_of_the_same_caller() {
+        let sources = Sources::new(["east", "west"].map(|name| (name.to_owned(), name.to_owned())).into());
+        let state = Arc::new(state_of(Roles { capture: true, serve: false }, sources));
+        let now_s = state.clock.now_ms() / 1_000;
+        let post = async |caller: &str, key: &str, ad: u64| {
+            let click = serde_json::json!({"timestamp": now_s, "campaign_id": 1, "ad_id": ad});
+            let request = Request::builder().header("authorization", format!("Bearer {caller}"));
+            let request = request.header("idempotency-key", key).body(format!("[{click},{click}]").into()).unwrap();
+            let answer = post_clicks(State(Arc::clone(&state)), QueryParameters(BTreeMap::new()), request).await;
+            let (_, Json(captured)) = answer.map_err(|problem| problem.status)?;
+            Ok(captured.results.into_iter().map(|click| click.click_id).collect::<BTreeSet<_>>())
+        };
+        let first = post("east", "k", 1).await.unwrap();
+        assert_eq!(first.len(), 2, "equal clicks of one request are two");
+        assert_eq!(post("east", "k", 1).await.unwrap(), first);
+        for (caller, key, ad) in [("west", "k", 1), ("east", "other", 1), ("east", "k", 2)] {
+            assert!(post(caller, key, ad).await.unwrap().is_disjoint(&first), "{caller} {key} {ad}");
+        }
+        assert_eq!(post("east", "", 1).await, Err(400_u16));
     }
 
     #[tokio::test]

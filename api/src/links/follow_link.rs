@@ -9,21 +9,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::{ConnectInfo, RawQuery, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use clicktally_capture::arrival::Arrival;
 use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check};
 use clicktally_capture::records::pack;
+use clicktally_proto::click::invalid_traffic::{EVIDENCE_AUTOMATED, is_invalid};
 use clicktally_proto::click::record::Click;
+use clicktally_proto::limits::USER_AGENT_BYTES_MAX;
 
+use super::followed::FollowedLink;
 use crate::access::client_address::client_address;
 use crate::access::signed_link::SignedLink;
 use crate::access::source::SIGNED_LINK;
 use crate::capture::post_clicks::{count, is_prefetch};
 use crate::capture::price_token::with_checked_price;
 use crate::problem::{Problem, ProblemKind};
-use crate::request::query::QueryParameters;
 use crate::state::ApiState;
 
 /// How long a browser waits for the log.
@@ -32,7 +34,7 @@ const PATIENCE: Duration = Duration::from_millis(500);
 /// Follow a signed click link
 ///
 /// Counts the click once and redirects the browser to the destination that is signed in the token. `HEAD` requests and
-/// browser prefetches are not counted.
+/// browser prefetches are not counted, and a robot does not use the link up. Other parameters are ignored.
 #[utoipa::path(
     get, path = "/v1/click", tag = "capture", params(("t" = String, Query, description = "The token of `clicktally link make`, or your own: docs/guides/links.md")),
     responses(
@@ -45,11 +47,10 @@ pub async fn follow_link(
     method: Method,
     headers: HeaderMap,
     client: Option<Extension<ConnectInfo<SocketAddr>>>,
-    QueryParameters(parameters): QueryParameters,
+    RawQuery(query): RawQuery,
 ) -> Result<Response, Problem> {
-    let token = parameters.get("t").ok_or_else(|| Problem::invalid("t is missing: it is the token of the link"))?;
     let keys = state.links.keys();
-    let link = keys.read(token).map_err(|error| Problem::invalid(error.to_string()))?;
+    let link = keys.read_query(&query.unwrap_or_default()).map_err(|error| Problem::invalid(error.to_string()))?;
     let location = HeaderValue::from_str(&link.to)
         .map_err(|_| Problem::new(ProblemKind::InvalidRequest, "the destination is not a URL"))?;
     let is_expired = state.clock.now_ms() / 1_000 >= link.until;
@@ -62,7 +63,7 @@ pub async fn follow_link(
         match click_of(&state, &link, &headers, address.map(|address| address.to_string())) {
             // No person follows so many links. If it is one after all, the way to the destination is open.
             Ok(_) if address.is_some_and(is_limited) => count("limited", 1),
-            Ok(click) => write(&state, click).await,
+            Ok((click, followed)) => write_once(&state, click, followed).await,
             Err(refusal) => {
                 count("invalid", 1);
                 tracing::warn!(%refusal, "a signed link has no valid click, so following it counts nothing");
@@ -80,37 +81,104 @@ fn click_of(
     link: &SignedLink,
     headers: &HeaderMap,
     address: Option<String>,
-) -> Result<Click, ClickRefusal> {
+) -> Result<(Click, FollowedLink), ClickRefusal> {
     let mut incoming = IncomingClick::read(link.click.get().as_bytes())?;
     if incoming.event_id.is_none() {
         return Err(ClickRefusal::Missing("event_id"));
     }
     let now_ms = state.clock.now_ms();
     incoming.timestamp = Some((now_ms / 1_000).to_string());
-    let agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok());
-    incoming.user_agent = incoming.user_agent.or_else(|| agent.map(str::to_owned));
+    let followed = FollowedLink::of(&incoming, link.until);
+    // A robot is one whatever agent was signed, and also if its name is in the part that is cut off.
+    let agents = headers.get_all(header::USER_AGENT);
+    let robot = agents.iter().find(|agent| is_invalid(0, agent.as_bytes()));
+    let evidence = if robot.is_some() { EVIDENCE_AUTOMATED } else { 0 };
+    incoming.user_agent =
+        robot.map(agent_text).or(incoming.user_agent).or_else(|| agents.iter().next().map(agent_text));
     incoming.ip_address = incoming.ip_address.or(address);
     let rules = state.group_rules.of(&state.groups).unwrap_or(&[]);
     let arrival = Arrival { now_ms, partitioner: state.partitioner, rules, behind_max_ms: state.age_limits.named_ms };
-    let click = check(incoming, SIGNED_LINK, 0, &arrival, &|ad| state.campaign_of_ad(ad))?;
+    let click = check(incoming, SIGNED_LINK, evidence, &arrival, &|ad| state.campaign_of_ad(ad))?;
     let mut click = with_checked_price(click, &state.links.keys())?;
     state.enrichment.complete(&mut click);
-    Ok(click)
+    Ok((click, followed))
 }
 
-async fn write(state: &Arc<ApiState>, click: Click) {
-    let shared = Arc::clone(state);
+/// As much of the header as a click holds. A header may have any bytes.
+fn agent_text(agent: &HeaderValue) -> String {
+    let mut text = String::from_utf8_lossy(agent.as_bytes()).into_owned();
+    while text.len() > USER_AGENT_BYTES_MAX {
+        text.pop();
+    }
+    text
+}
+
+async fn write_once(state: &Arc<ApiState>, click: Click, link: FollowedLink) {
+    let state = Arc::clone(state);
     let writing = tokio::spawn(async move {
-        let records = pack(vec![click], shared.partitioner);
-        let written = match shared.publish_clicks(records.clone()).await {
-            Err(of_log) => shared.spool.keep(&records).await.map_err(|of_spool| format!("{of_log}; {of_spool}")),
-            published => published,
-        };
-        count(if written.is_ok() { "accepted" } else { "unavailable" }, 1);
-        if let Err(error) = written {
-            tracing::warn!(error, "a click by a signed link was not written, so it is not counted");
+        if is_invalid(click.evidence, click.user_agent.as_bytes()) {
+            write(&state, click).await;
+            return;
         }
+        if link.has_counted(&state).await {
+            count("repeated", 1);
+        } else if !write(&state, click).await {
+            return;
+        }
+        // Also after a repeat: the link may have been signed again, for longer.
+        tokio::spawn(async move { link.note(&state).await });
     });
     // The browser goes on after this time. The task goes on, too.
     let _ = tokio::time::timeout(PATIENCE, writing).await;
+}
+
+/// Returns whether the click is stored.
+async fn write(state: &ApiState, click: Click) -> bool {
+    let records = pack(vec![click], state.partitioner);
+    let written = match state.publish_clicks(records.clone()).await {
+        Err(of_log) => state.spool.keep(&records).await.map_err(|of_spool| format!("{of_log}; {of_spool}")),
+        published => published,
+    };
+    count(if written.is_ok() { "accepted" } else { "unavailable" }, 1);
+    if let Err(error) = &written {
+        tracing::warn!(error, "a click by a signed link was not written, so it is not counted");
+    }
+    written.is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use serde_json::value::to_raw_value;
+
+    use super::*;
+    use crate::router::tests::state_of;
+    use crate::state::Roles;
+
+    const PERSON: &str = "Mozilla/5.0 (X11; Linux x86_64; rv:130.0) Gecko/20100101 Firefox/130.0";
+
+    #[tokio::test]
+    async fn a_click_is_judged_by_all_that_was_sent_and_only_a_person_gets_the_identity_of_the_link() {
+        let state = state_of(Roles { capture: true, serve: false }, Default::default());
+        let follow = |signed_agent: Option<&str>, agents: &[&str]| {
+            let click = json!({"ad_id": 1, "campaign_id": 1, "event_id": "e", "user_agent": signed_agent});
+            let link = SignedLink { to: String::new(), until: 0, click: to_raw_value(&click).unwrap() };
+            let header = |agent: &&str| (header::USER_AGENT, HeaderValue::from_bytes(agent.as_bytes()).unwrap());
+            let (click, _) = click_of(&state, &link, &agents.iter().map(header).collect(), None).unwrap();
+            (is_invalid(click.evidence, click.user_agent.as_bytes()), click.click_id)
+        };
+        let (is_robot, own_id) = follow(None, &[PERSON]);
+        assert!(!is_robot);
+        let long = format!("{PERSON} {}", "Größe/1 ".repeat(200));
+        assert_eq!(follow(None, &[&long]), (false, own_id));
+        for (is_robot, id) in [
+            follow(None, &["Slackbot-LinkExpanding 1.0"]),
+            follow(None, &["Googlebot/2.1 (Zürich)"]),
+            follow(None, &[&format!("{long} Googlebot/2.1")]),
+            follow(None, &[PERSON, "Googlebot/2.1"]),
+            follow(Some(PERSON), &["Googlebot/2.1"]),
+        ] {
+            assert!(is_robot && id != own_id);
+        }
+    }
 }

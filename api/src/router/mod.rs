@@ -93,7 +93,12 @@ fn for_browsers(handler: MethodRouter<Arc<ApiState>>, route: &Route, state: &Api
     let cors = CorsLayer::new()
         .allow_origin(AllowOrigin::list(origins))
         .allow_methods(route.method.clone())
-        .allow_headers([header::AUTHORIZATION, header::CONTENT_TYPE, header::CONTENT_ENCODING])
+        .allow_headers([
+            header::AUTHORIZATION,
+            header::CONTENT_TYPE,
+            header::CONTENT_ENCODING,
+            header::HeaderName::from_static("idempotency-key"),
+        ])
         .expose_headers([header::RETRY_AFTER])
         // `sendBeacon` always includes credentials.
         .allow_credentials(true)

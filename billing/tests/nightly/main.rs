@@ -133,6 +133,7 @@ const CLAIMS: &[Claim] = claims![
     report_claims::a_recalculated_day_is_right_at_every_level_at_once,
     report_claims::a_kill_between_sums_and_mark_leaves_nothing_doubled,
     verdict_claims::a_verdict_changes_the_bill_and_is_taken_back,
+    verdict_claims::a_followed_link_is_remembered_until_it_has_expired,
     verdict_claims::a_click_that_comes_again_as_one_of_another_day_is_billed_once,
     compaction_claims::merged_files_give_the_same_bill_whatever_dies,
     compaction_claims::a_run_keeps_the_files_that_it_has_read,

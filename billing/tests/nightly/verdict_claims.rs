@@ -8,7 +8,8 @@ use clicktally_billing::Day;
 use clicktally_billing::archive::{ArchiveOptions, Archiver, verify_archive};
 use clicktally_billing::batch::{BatchOptions, BatchSummary, Counting, run};
 use clicktally_database::AdvisoryLock;
-use clicktally_database::billing::{days_to_bill, statement};
+use clicktally_database::billing::followed_links::{note_followed, was_followed};
+use clicktally_database::billing::{archived_days, days_to_bill, statement};
 use clicktally_kafka::KafkaConnection;
 use clicktally_proto::click::invalid_traffic::EVIDENCE_AUTOMATED;
 use clicktally_proto::click::record::Click;
@@ -134,6 +135,28 @@ pub(crate) async fn a_verdict_changes_the_bill_and_is_taken_back(environment: &E
     assert_eq!(newest_memo(&world, day).await, ("debit_memo".to_owned(), PRICE_MICROS));
     let archive = verify_archive(&world.database, &world.store).await.unwrap();
     assert!(archive.faults.is_empty() && archive.orphans.is_empty(), "{archive:?}");
+
+    // A verdict that names a day without clicks is reported by a run of all days.
+    judges.judge_dated(&world, &[(today.start_ms(), (78, GeneralInvalid, Review))]).await;
+    assert_eq!(archived_days(&world.database).await.unwrap(), [day, today]);
+    assert_eq!(run_day(&world, today).await.stray_verdicts, 1);
+}
+
+pub(crate) async fn a_followed_link_is_remembered_until_it_has_expired(environment: &Environment) {
+    const DAY_S: u64 = 86_400;
+    let world = environment.world().await;
+    let note = |link: &'static [u8], until_day: u64, day: u64| {
+        note_followed(&world.database, link, until_day * DAY_S, day * DAY_S)
+    };
+    let is_known = async |link: &[u8]| was_followed(&world.database, link).await.unwrap();
+    note(b"short", 30, 0).await.unwrap();
+    for until_day in [30, 90, 10] {
+        note(b"signed again", until_day, 0).await.unwrap();
+    }
+    note(b"other", 99, 29).await.unwrap();
+    assert!(is_known(b"short").await && !is_known(b"new").await);
+    note(b"other", 99, 40).await.unwrap();
+    assert!(!is_known(b"short").await && is_known(b"signed again").await);
 }
 
 pub(crate) async fn a_click_that_comes_again_as_one_of_another_day_is_billed_once(environment: &Environment) {

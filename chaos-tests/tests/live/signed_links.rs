@@ -44,8 +44,11 @@ async fn a_link_counts_once_leads_only_where_it_was_signed_to_and_outlives_its_s
     let there = (StatusCode::FOUND, Some(SHOP.to_owned()));
 
     let first = make(&urls[0], "first", "30").await;
-    // Followed again, also by another node.
-    for url in [&first, &first, &first.replace(&urls[0], &urls[1])] {
+    // The preview of a chat program comes before the person.
+    let preview = browser.get(&first).header(header::USER_AGENT, "Slackbot-LinkExpanding 1.0").send().await.unwrap();
+    assert_eq!(preview.status(), StatusCode::FOUND);
+    // Followed again, also with the parameters of a tracker and by another node.
+    for url in [&first, &format!("{first}?utm_source=a&utm_source=b"), &first.replace(&urls[0], &urls[1])] {
         assert_eq!(follow(&browser, Method::GET, url).await, there);
     }
     // Nothing of this is a click.

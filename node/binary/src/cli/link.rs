@@ -4,9 +4,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
-use clicktally_api::access::signed_link::{LinkKeys, PricedEvent, SignedLink, secret_text};
+use clicktally_api::access::signed_link::{
+    LinkKeys, PricedEvent, SignedLink, TOKEN_BYTES_MAX, secret_text, web_address,
+};
 use clicktally_node::interface::read_link_keys;
 use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::identity::id_text::TextId;
+use clicktally_proto::limits::EVENT_ID_BYTES_MAX;
 use clicktally_proto::signed_price::SignedPrice;
 use clicktally_proto::text::decimal::{Finer, parse_scaled};
 use clicktally_proto::text::time::format_time;
@@ -94,6 +98,8 @@ pub(super) fn run(command: LinkCommand) -> anyhow::Result<()> {
         LinkAction::Make { to, ad, campaign, event_id, price, days, url } => {
             let now_ms = SystemClock.now_ms();
             let event_id = event_id.unwrap_or_else(|| hex::encode(draw::<16>()));
+            let to = web_address(&to).context("--to must be an http(s) URL, such as https://shop.example/shoes")?;
+            check_click(&ad, campaign.as_deref(), &event_id)?;
             let keys = read_keys(&command.keys)?;
             let mut click = json!({ "ad_id": ad, "campaign_id": campaign, "event_id": event_id });
             if let Some((price, campaign)) = price.zip(campaign.as_deref()) {
@@ -102,7 +108,10 @@ pub(super) fn run(command: LinkCommand) -> anyhow::Result<()> {
             }
             let until = (now_ms / 1_000).saturating_add(days.saturating_mul(DAY_S));
             let token = keys.sign(&SignedLink { to, until, click: to_raw_value(&click)? }).context(NO_KEY)?;
-            keys.read(&token)?;
+            anyhow::ensure!(
+                token.len() <= TOKEN_BYTES_MAX,
+                "the token would have more than {TOKEN_BYTES_MAX} bytes: shorten --to"
+            );
             say(&format!("{}/v1/click?t={token}", url.trim_end_matches('/')));
             Ok(())
         }
@@ -112,6 +121,16 @@ pub(super) fn run(command: LinkCommand) -> anyhow::Result<()> {
             Ok(())
         }
     }
+}
+
+/// A link with such a click would redirect and never count.
+fn check_click(ad: &str, campaign: Option<&str>, event_id: &str) -> anyhow::Result<()> {
+    for (flag, id) in [("--ad", Some(ad)), ("--campaign", campaign)] {
+        id.map(TextId::of).transpose().map_err(|error| anyhow::anyhow!("{flag} {error}"))?;
+    }
+    let fits = (1..=EVENT_ID_BYTES_MAX).contains(&event_id.len());
+    anyhow::ensure!(fits, "--event-id must have 1 to {EVENT_ID_BYTES_MAX} bytes");
+    Ok(())
 }
 
 /// The name of a key is its time, so the newest is the last.

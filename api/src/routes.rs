@@ -13,7 +13,7 @@ use utoipa::OpenApi;
 use crate::access::role::Caller;
 use crate::budget::{leases, post_check, status, top_risk};
 use crate::capture::post_clicks;
-use crate::catalogue::{ads, advertisers, campaigns, orders, planned_terms};
+use crate::catalogue::{ads, advertisers, campaign_states, campaigns, orders, planned_terms};
 use crate::cluster::{cluster_view, drain, hot_keys, log_repair, members};
 use crate::dashboard;
 use crate::finance::{invoices, reconciliation, runs};
@@ -142,6 +142,9 @@ routes! {
     GET "/v1/campaigns", Any, Reader, Read => campaigns::list_campaigns;
     GET "/v1/campaigns/{campaign_id}", Any, Reader, Read => campaigns::get_campaign;
     PUT "/v1/campaigns/{campaign_id}", Any, Operator, EachRequest => campaigns::put_campaign;
+    POST "/v1/campaigns/{campaign_id}/pause", Any, Owner, EachRequest => campaign_states::pause_campaign;
+    POST "/v1/campaigns/{campaign_id}/resume", Any, Owner, EachRequest => campaign_states::resume_campaign;
+    POST "/v1/campaigns/{campaign_id}/archive", Any, Owner, EachRequest => campaign_states::archive_campaign;
     GET "/v1/campaigns/{campaign_id}/order", Any, Reader, Read => orders::get_order;
     PUT "/v1/campaigns/{campaign_id}/order", Any, Operator, EachRequest => orders::put_order;
 
@@ -229,6 +232,8 @@ mod tests {
     fn what_changes_a_setting_is_for_operators_and_verdicts_are_for_finance() {
         for route in ROUTES.iter().filter(|route| route.audit == Audit::EachRequest) {
             let expected = if route.path == "/v1/verdicts" { Caller::Finance } else { Caller::Operator };
+            let sets_state = ["/pause", "/resume", "/archive"].iter().any(|verb| route.path.ends_with(verb));
+            let expected = if sets_state { Caller::Owner } else { expected };
             assert_eq!(route.caller, expected, "{} {}", route.method, route.path);
         }
     }

@@ -28,10 +28,12 @@ def call(path: str, body: object = None) -> dict[str, Any]:
 
 
 campaign = sys.argv[2]
-price = call(f"/v1/campaigns/{campaign}")["cost_per_click"]
 while True:
     answer = call("/v1/budget/check", {"campaign_id": campaign})["results"][0]
-    if answer["remaining"] and answer["remaining"]["amount_micros"] < price["amount_micros"]:
+    if answer["reason"] == "unknown_campaign":
+        sys.exit(f"campaign {campaign} does not exist")
+    price = answer["cost_per_click"]
+    if price and answer["remaining"]["amount_micros"] < price["amount_micros"]:
         break
     permille = {"serve": 1000, "throttle": answer.get("serve_permille")}.get(answer["decision"]) or 0
     request = {"campaign_id": campaign, "amount": price, "life_s": 10}

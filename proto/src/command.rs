@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::checkpoint::{Checkpoint, Epoch};
 use crate::counts::cell_block::CellBlock;
 use crate::counts::window_cells::WindowCells;
-use crate::delivery::{Closed, Delivery};
+use crate::delivery::{CampaignState, Closed, Delivery};
 use crate::event_time::{EventTimeRules, UnixMillis};
 use crate::identity::cluster_id::ClusterId;
 use crate::identity::id_text::{TextId, TextSpan};
@@ -24,7 +24,7 @@ use crate::signed_price::{SignedClicks, SignedPrice};
 
 /// This build applies the commands of this level and below. Increment it when adding commands, and give each new
 /// command its level in [`Command::level`].
-pub const COMMAND_LEVEL: u16 = 5;
+pub const COMMAND_LEVEL: u16 = 6;
 /// The level that every build applies, and that is assumed of a node which has announced none.
 pub const COMMAND_LEVEL_MIN: u16 = 1;
 
@@ -129,6 +129,13 @@ pub enum Command {
         charges: Vec<LeaseCharge>,
         signed: SignedClicks,
     },
+    /// Pauses, resumes or archives a campaign. An archived one stays so. Its terms and their revision do not change.
+    SetCampaignState {
+        campaign_id: CampaignId,
+        state: CampaignState,
+    },
+    /// As `DrawLease`, but a repeat is rejected once its lease is settled, used up or ended.
+    DrawLeaseOnce(DrawLease),
 }
 
 impl Command {
@@ -200,6 +207,7 @@ impl Command {
                 let clicks = unsigned.map(|(click, _)| *click).collect();
                 Some(Command::JudgeClicks(JudgedClicks { clicks, ..*judged }))
             }
+            Command::DrawLeaseOnce(draw) => Some(Command::DrawLease(*draw)),
             _ => None,
         }
     }
@@ -236,6 +244,7 @@ impl Command {
             | Command::JudgeClicks(_) => 3,
             Command::PricedCheckpoint { .. } | Command::JudgePricedClicks { .. } => 4,
             Command::CompactCheckpoint { .. } => 5,
+            Command::SetCampaignState { .. } | Command::DrawLeaseOnce(_) => 6,
         }
     }
 }
@@ -513,4 +522,8 @@ pub enum Rejection {
     /// Propose it again once the shard has counted the click.
     #[error("shard {} has not counted a judged click yet", .0.0)]
     UncountedClick(ShardId),
+    #[error("the campaign is archived, and stays so: create another campaign")]
+    Archived,
+    #[error("the lease of this key is settled, used up or expired: ask for a new lease with a new key")]
+    LeaseOver,
 }

@@ -12,6 +12,9 @@ use crate::money::Micros;
 /// How long leases may live. The longest is what the budget of a dead ad server waits for.
 pub const LEASE_LIFE_MS: RangeInclusive<u64> = 1_000..=120_000;
 
+/// The key of a lease is remembered for at least so long after its end.
+pub const LEASE_KEY_KEPT_S: u64 = 15 * 60;
+
 /// Names a lease of a campaign's budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LeaseId {

@@ -55,6 +55,9 @@ problem_kinds! {
     BodyTooLarge = "body-too-large", PAYLOAD_TOO_LARGE, "The request is too large";
     AlreadyExists = "already-exists", CONFLICT, "It already exists";
     CurrencyFixed = "currency-fixed", CONFLICT, "The currency of a campaign cannot change";
+    AdvertiserFixed = "advertiser-fixed", CONFLICT, "The advertiser of a campaign cannot change";
+    CampaignArchived = "campaign-archived", CONFLICT, "The campaign is archived";
+    DayFinal = "day-final", CONFLICT, "The terms would begin before the end of a final day";
     RevisionMoved = "revision-moved", PRECONDITION_FAILED, "It has changed in the meantime";
     NotShown = "not-shown", CONFLICT, "The campaign is not shown at this time";
     BudgetShort = "budget-short", CONFLICT, "The remaining budget is less than the requested amount";

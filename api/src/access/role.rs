@@ -6,7 +6,7 @@ use clicktally_proto::identity::ids::AdvertiserId;
 /// What a caller may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Grant {
-    /// Reads its own campaigns, counts and invoices, and nothing else.
+    /// Reads its own campaigns, counts and invoices, and pauses, resumes and archives those campaigns.
     Advertiser(AdvertiserId),
     /// Asks about budgets, and draws leases.
     AdServer,
@@ -65,6 +65,10 @@ pub enum Caller {
     AdServer,
     /// A person or system that reads counts, campaigns and invoices. An advertiser gets its own alone.
     Reader,
+    /// An advertiser that acts on its own campaign, or an operator.
+    Owner,
+    /// The same on a port that refuses operators.
+    Advertiser,
     /// Keeps the books.
     Finance,
     /// Runs the cluster, and sets campaigns, terms and budgets.
@@ -74,9 +78,11 @@ pub enum Caller {
 impl Caller {
     pub fn admits(self, grant: Grant) -> bool {
         match grant {
-            Grant::Operator => true,
+            Grant::Operator => self != Caller::Advertiser,
             Grant::Finance => matches!(self, Caller::Anyone | Caller::Source | Caller::Reader | Caller::Finance),
-            Grant::Advertiser(_) => matches!(self, Caller::Anyone | Caller::Source | Caller::Reader),
+            Grant::Advertiser(_) => {
+                matches!(self, Caller::Anyone | Caller::Source | Caller::Reader | Caller::Owner | Caller::Advertiser)
+            }
             Grant::AdServer => matches!(self, Caller::Anyone | Caller::Source | Caller::AdServer),
         }
     }
@@ -111,6 +117,7 @@ mod tests {
         assert_eq!(admitted(Caller::Operator), [false, false, false, true]);
         assert_eq!(admitted(Caller::Finance), [false, false, true, true]);
         assert_eq!(admitted(Caller::Reader), [true, false, true, true]);
+        assert_eq!(admitted(Caller::Owner), [true, false, false, true]);
         assert_eq!(admitted(Caller::AdServer), [false, true, false, true]);
     }
 }

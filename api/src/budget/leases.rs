@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
+use axum::{Extension, Json};
 use clicktally_capture::json_scalar::{Scalar, text_id};
 use clicktally_proto::command::{Command, Outcome, Rejection};
 use clicktally_proto::event_time::UnixMillis;
@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use utoipa::ToSchema;
 
+use crate::access::principal::Principal;
 use crate::catalogue::campaign_view::unknown;
 use crate::problem::{Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
@@ -64,22 +65,24 @@ pub struct LeaseSettlement {
 /// an `Idempotency-Key` to make retries safe.
 #[utoipa::path(
     post, path = "/v1/budget/leases", tag = "budget", request_body = LeaseRequest,
-    params(("Idempotency-Key" = Option<String>, Header, description = "a repeat with the same key gets the same lease until it expires")),
+    params(("Idempotency-Key" = Option<String>, Header, description = "a repeat by the same caller gets the same lease until that is settled, used up or expired, and 409 for 15 minutes after its expiry")),
     responses(
         (status = 201, body = LeaseOutput),
         (status = 400, body = Problem),
         (status = 404, description = "The campaign does not exist", body = Problem),
-        (status = 409, description = "The remaining budget is too small, the campaign is not serving now, or the key belongs to another lease", body = Problem),
+        (status = 409, description = "The remaining budget is too small, the campaign is not serving now, or the key belongs to another lease or to one that is over", body = Problem),
         (status = 503, description = "The counts are stale, or the commit timed out", body = Problem),
     )
 )]
 pub async fn draw_lease(
     State(state): State<Arc<ApiState>>,
+    caller: Option<Extension<Principal>>,
     headers: HeaderMap,
     body: BodyBytes,
 ) -> Result<(StatusCode, Json<LeaseOutput>), Problem> {
-    let key = match idempotency_key(&headers)? {
-        Some(key) => key_of(key),
+    let given_key = idempotency_key(&headers)?;
+    let key = match given_key {
+        Some(key) => key_of(caller.as_deref(), key),
         None => own_key(&state)?,
     };
     let LeaseRequest { campaign_id, amount, life_s } = body.json()?;
@@ -98,7 +101,12 @@ pub async fn draw_lease(
     #[allow(clippy::disallowed_methods)] // No one may guess it. The log keeps it, so every replica has the same.
     let secret = rand::random();
     let draw = DrawLease { campaign_id: campaign.id, amount_micros, life_ms, key, secret, log_now_ms };
-    let lease = match group.propose(&Command::DrawLease(draw)).await? {
+    let command = if given_key.is_some() { Command::DrawLeaseOnce(draw) } else { Command::DrawLease(draw) };
+    let mut outcome = group.propose(&command).await?;
+    if let (Outcome::Rejected(Rejection::NeedsUpgrade { .. }), Some(older)) = (&outcome, command.for_older_builds()) {
+        outcome = group.propose(&older).await?;
+    }
+    let lease = match outcome {
         Outcome::LeaseDrawn { lease: id, secret } => LeaseToken { campaign_id: campaign.id, id, secret },
         Outcome::Rejected(rejection) => return Err(refused(&rejection)),
         other => return Err(Problem::new(ProblemKind::Undecided, format!("unexpected outcome {other:?}"))),
@@ -147,9 +155,11 @@ pub async fn settle_lease(
     }
 }
 
-/// Two keys meet once in 2^128 pairs.
-fn key_of(text: &str) -> u128 {
-    let digest = Sha256::digest(text);
+/// Each caller has keys of its own. Without an access file, all callers are one. Two keys meet once in 2^128 pairs.
+fn key_of(caller: Option<&Principal>, text: &str) -> u128 {
+    // Neither a role nor a header has a line break, so no two callers give the same bytes.
+    let caller = caller.map(|Principal { name, grant }| format!("{}\n{name}\n", grant.role()));
+    let digest = Sha256::digest(caller.unwrap_or_default() + text);
     let mut head = [0; 16];
     head.copy_from_slice(&digest[..16]);
     u128::from_be_bytes(head)
@@ -189,7 +199,7 @@ fn refused(rejection: &Rejection) -> Problem {
     let kind = match rejection {
         Rejection::BudgetShort { .. } | Rejection::DailyBudgetShort { .. } => ProblemKind::BudgetShort,
         Rejection::NotShown(_) => ProblemKind::NotShown,
-        Rejection::KeyReused { .. } => ProblemKind::AlreadyExists,
+        Rejection::KeyReused { .. } | Rejection::LeaseOver => ProblemKind::AlreadyExists,
         Rejection::Limit(_) => ProblemKind::LimitReached,
         Rejection::UnknownCampaign(_) => ProblemKind::NotFound,
         Rejection::CountingBehind { .. } | Rejection::NeedsUpgrade { .. } => ProblemKind::NotReady,

@@ -14,6 +14,7 @@ use clicktally_capture::json_scalar::Scalar;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::money::Money;
 use clicktally_proto::text::time::format_time;
 use prost::Message;
 use serde::{Deserialize, Serialize};
@@ -47,6 +48,8 @@ pub struct BudgetAnswerBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub serve_permille: Option<u16>,
     pub remaining: Option<MoneyBody>,
+    /// The most that a click costs now. Size leases by it. Null if the campaign is not known.
+    pub cost_per_click: Option<MoneyBody>,
     /// Spend that may go uncounted until this decision expires, plus leased amounts.
     pub at_risk: Option<MoneyBody>,
     /// What `at_risk` is made of. A check has it with `explain`.
@@ -177,11 +180,13 @@ pub(super) fn to_body(
         BudgetDecision::Serve | BudgetDecision::Pause => None,
     };
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    let price = answer.remaining.map(|left| Money { amount_micros: answer.risk_inputs.cost_per_click_micros, ..left });
     BudgetAnswerBody {
         campaign_id: campaign.written(),
         decision: decision_text(answer.decision),
         serve_permille,
         remaining: answer.remaining.map(MoneyBody::from),
+        cost_per_click: price.map(MoneyBody::from),
         at_risk: answer.at_risk.map(MoneyBody::from),
         risk,
         as_of: (answer.as_of_ms > 0).then(|| times.of(answer.as_of_ms)),

@@ -38,6 +38,8 @@ pub struct AdInput {
     pub ad_id: Option<Scalar>,
     /// The campaign must exist.
     pub campaign_id: Scalar,
+    /// Ignored, so that an answer can be sent back. `If-Match` guards against concurrent changes.
+    pub revision: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use clicktally_capture::json_scalar::{Scalar, text_id};
 use clicktally_proto::command::{CampaignTerms, PlannedTerms};
-use clicktally_proto::delivery::Delivery;
+use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::limits::{BUDGET_MICROS_MAX, PRICE_MICROS_MAX};
@@ -13,6 +13,7 @@ use clicktally_proto::text::time::{format_time, parse_time};
 use clicktally_state::catalogue::Campaign;
 use clicktally_state::group_state::GroupState;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::delivery_body::DeliveryBody;
@@ -32,11 +33,26 @@ pub struct CampaignInput {
     /// The most that may be at risk beyond the budget before the budget lane pauses; default 0.
     pub tolerance: Option<MoneyBody>,
     /// With PUT: a future time at which the terms take effect. Until then the campaign keeps its terms, and may be
-    /// edited. Terms that are planned for the same time are replaced.
+    /// edited. Terms that are planned for the same time are replaced. The request that creates a campaign may name a
+    /// past time after the newest final day. The time of the terms in force means now.
     pub effective_from: Option<String>,
     /// When and how fast the campaign is shown. Without it, a campaign keeps what it has, and a new one is always
     /// shown.
     pub delivery: Option<DeliveryBody>,
+    /// Changes nothing: it is here so that an answer can be sent back. Use the routes that pause, resume and archive.
+    #[schema(value_type = Option<String>)]
+    pub state: Option<CampaignState>,
+    /// Changes nothing, as `state`. `If-Match` guards against concurrent changes.
+    pub revision: Option<u64>,
+    /// Changes nothing, as `state`.
+    #[schema(value_type = Option<Vec<Object>>)]
+    pub planned: Option<Vec<Value>>,
+    /// Changes nothing, as `state`.
+    pub stream_spend: Option<MoneyBody>,
+    /// Changes nothing, as `state`.
+    pub stream_clicks: Option<u64>,
+    /// Changes nothing, as `state`.
+    pub warnings: Option<Vec<String>>,
 }
 
 #[derive(Debug, Clone, Serialize, ToSchema)]
@@ -51,6 +67,12 @@ pub struct CampaignOutput {
     pub revision: u64,
     /// Terms that come into force later, in the order of their times.
     pub planned: Vec<TermsOutput>,
+    /// active, paused or archived.
+    #[schema(value_type = String)]
+    pub state: CampaignState,
+    /// For people, in the answer to POST and PUT: what needs attention, such as an unknown advertiser.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Debug, Clone, Serialize, ToSchema)]
@@ -100,6 +122,7 @@ impl CampaignOutput {
         campaign: &Campaign,
         delivery: Option<&Delivery>,
         planned: &[AgreedTerms],
+        state: CampaignState,
         written: impl Fn(u64) -> String,
     ) -> CampaignOutput {
         let terms = &campaign.terms;
@@ -113,6 +136,8 @@ impl CampaignOutput {
                 .iter()
                 .map(|(terms, delivery)| TermsOutput::of(terms, delivery.as_deref(), &written))
                 .collect(),
+            state,
+            warnings: Vec::new(),
         }
     }
 }
@@ -124,8 +149,49 @@ pub struct NamedTerms {
     /// `None`: the campaign keeps what it has.
     pub delivery: Option<Delivery>,
     pub texts: Vec<TextId>,
-    /// They are to hold later, and not from now on.
-    pub are_planned: bool,
+    /// As the request has it.
+    pub effective_from_ms: Option<UnixMillis>,
+    /// When the request came.
+    pub now_ms: UnixMillis,
+    pub read: ReadBefore,
+}
+
+/// What a request repeats of an earlier answer.
+#[derive(Debug, Clone)]
+pub struct ReadBefore {
+    pub revision: Option<u64>,
+    pub state: Option<CampaignState>,
+    pub planned: Option<Vec<Value>>,
+}
+
+/// When new terms come into force.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Begin {
+    Earlier,
+    Now,
+    Later,
+}
+
+impl NamedTerms {
+    /// An answer that is sent back has the time of the terms that were read. That does not date the new ones back.
+    ///
+    /// # Errors
+    /// The terms would replace others in the past.
+    pub fn begin(&self, current: Option<&Campaign>) -> Result<Begin, String> {
+        let Some(from_ms) = self.effective_from_ms else { return Ok(Begin::Now) };
+        let named_revisions = [self.terms.expected_revision, self.read.revision];
+        match current {
+            Some(current) if from_ms == current.terms.effective_from_ms => Ok(Begin::Now),
+            _ if from_ms > self.now_ms => Ok(Begin::Later),
+            None => Ok(Begin::Earlier),
+            Some(current) if named_revisions.iter().flatten().any(|named| *named != current.revision) => Ok(Begin::Now),
+            Some(_) => Err(format!(
+                "effective_from {} is not in the future, and only the first terms of a campaign can be dated back: \
+                 leave it out for terms that hold from now on",
+                format_time(from_ms)
+            )),
+        }
+    }
 }
 
 impl CampaignInput {
@@ -142,7 +208,7 @@ impl CampaignInput {
         let campaign = own_id("campaign_id", path_id, self.campaign_id)?;
         let advertiser = text_id("advertiser_id", &self.advertiser_id.into_text())?;
         let name = own_name(self.name)?;
-        let effective_from_ms = self.effective_from.as_deref().map_or(Ok(now_ms), |from| later_time(from, now_ms))?;
+        let effective_from_ms = self.effective_from.as_deref().map(read_time).transpose()?;
         let currency = self.budget.currency;
         clicktally_forms::codes::check_currency(currency)?;
         let amount = |field: &str, money: MoneyBody, max: Micros| {
@@ -163,24 +229,19 @@ impl CampaignInput {
             cost_per_click_micros: amount("cost_per_click", self.cost_per_click, PRICE_MICROS_MAX)?,
             budget_micros: amount("budget", self.budget, BUDGET_MICROS_MAX)?,
             tolerance_micros: self.tolerance.map_or(Ok(0), |money| amount("tolerance", money, BUDGET_MICROS_MAX))?,
-            effective_from_ms,
+            effective_from_ms: effective_from_ms.unwrap_or(now_ms),
             expected_revision,
         };
         let delivery = self.delivery.map(|delivery| delivery.into_delivery(currency, now_ms)).transpose()?;
         let texts = [campaign, advertiser].into_iter().filter(|id| !id.text.is_empty()).collect();
-        Ok(NamedTerms { terms, delivery, texts, are_planned: effective_from_ms > now_ms })
+        let read = ReadBefore { revision: self.revision, state: self.state, planned: self.planned };
+        Ok(NamedTerms { terms, delivery, texts, effective_from_ms, now_ms, read })
     }
 }
 
-fn later_time(text: &str, now_ms: UnixMillis) -> Result<UnixMillis, String> {
-    let time_ms = parse_time(text)
-        .ok_or_else(|| format!("effective_from '{text}' is not a valid time: write it as 2027-01-01T00:00:00Z"))?;
-    if time_ms <= now_ms {
-        return Err(format!(
-            "effective_from '{text}' is not in the future: leave it out for terms that hold from now on"
-        ));
-    }
-    Ok(time_ms)
+fn read_time(text: &str) -> Result<UnixMillis, String> {
+    parse_time(text)
+        .ok_or_else(|| format!("effective_from '{text}' is not a valid time: write it as 2027-01-01T00:00:00Z"))
 }
 
 #[cfg(test)]
@@ -207,11 +268,31 @@ mod tests {
     }
 
     #[test]
-    fn terms_may_begin_later_and_never_earlier() {
+    fn terms_begin_at_the_time_that_they_name() {
         let from = |text: &str| terms(|body| body["effective_from"] = text.into(), None);
         assert_eq!(from("1970-01-01T00:00:00.043Z").unwrap().effective_from_ms, 43);
-        assert!(from("1970-01-01T00:00:00.042Z").unwrap_err().contains("not in the future"));
+        assert_eq!(from("1970-01-01T00:00:00.041Z").unwrap().effective_from_ms, 41);
         assert!(from("tomorrow").unwrap_err().contains("2027-01-01T00:00:00Z"));
+    }
+
+    #[test]
+    fn only_first_terms_are_dated_back() {
+        let current = Campaign { terms: terms(|_| {}, None).unwrap(), revision: 9, spend_micros: 0, clicks: 0 };
+        let begin = |from_ms: u64, revision: Option<u64>, current| {
+            let money = serde_json::json!({"amount_micros": 1, "currency": "EUR"});
+            let body = serde_json::json!({
+                "campaign_id": 7, "advertiser_id": 3, "cost_per_click": money, "budget": money,
+                "effective_from": format_time(from_ms), "revision": revision,
+            });
+            serde_json::from_value::<CampaignInput>(body).unwrap().into_terms(None, None, 100).unwrap().begin(current)
+        };
+        assert_eq!(begin(7, None, None), Ok(Begin::Earlier));
+        assert_eq!(begin(101, Some(9), Some(&current)), Ok(Begin::Later));
+        assert_eq!(begin(42, None, Some(&current)), Ok(Begin::Now), "the time of the terms in force");
+        assert_eq!(begin(7, Some(8), Some(&current)), Ok(Begin::Now), "an older answer is sent back");
+        for revision in [None, Some(9)] {
+            assert!(begin(7, revision, Some(&current)).unwrap_err().contains("only the first terms"));
+        }
     }
 
     #[test]

@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
-use axum::http::StatusCode;
+use clicktally_database::catalog::note_backdating;
 use clicktally_proto::command::{CampaignTerms, Command, DeliveredTerms, KeepTexts, Outcome, Rejection};
-use clicktally_proto::delivery::Delivery;
+use clicktally_proto::delivery::{CampaignState, Delivery};
+use clicktally_proto::text::time::format_time;
 use clicktally_raft_store::group::Group;
 use clicktally_state::catalogue::Campaign;
 use clicktally_state::group_state::GroupState;
 
-use super::campaign_body::{CampaignOutput, NamedTerms};
+use super::campaign_body::{Begin, NamedTerms};
 use super::campaign_view::{CampaignView, unknown};
-use super::etag::Tagged;
+use crate::history_error::{configured, unavailable, within};
 use crate::own_writes::catch_up;
 use crate::problem::{Problem, ProblemKind};
 use crate::state::ApiState;
@@ -22,12 +23,11 @@ const EDITS_TRIED_MAX: u32 = 5;
 /// `must_exist`: the campaign is changed, never created.
 pub(super) async fn set(
     state: &ApiState,
-    named: NamedTerms,
+    named: &NamedTerms,
     must_exist: bool,
     moved: ProblemKind,
-    status: StatusCode,
-) -> Result<Tagged<CampaignOutput>, Problem> {
-    let NamedTerms { terms: wanted, delivery, texts, are_planned } = named;
+) -> Result<CampaignView, Problem> {
+    let NamedTerms { terms: wanted, delivery, texts, .. } = named;
     let campaign_id = wanted.campaign_id;
     let group = state.replica_of(campaign_id)?;
     if !texts.is_empty() {
@@ -48,21 +48,28 @@ pub(super) async fn set(
             );
             return Err(Problem::new(ProblemKind::RevisionMoved, detail));
         }
-        if are_planned && current.is_none() {
-            return Err(unknown(&state.written(campaign_id)));
-        }
         let agreed = current.as_ref().map(|current| &*current.campaign);
-        let terms = guarded(agreed, wanted.clone(), |id| state.written(id))?;
-        if current.is_some() {
-            keep_replaced_terms(group).await?;
+        let begin = named.begin(agreed).map_err(Problem::invalid)?;
+        let mut terms = guarded(agreed, wanted.clone(), |id| state.written(id))?;
+        let state_now = current.as_ref().map(|current| current.state).unwrap_or_default();
+        refuse_stop(named.read.state, state_now)?;
+        match (current, begin) {
+            (None, Begin::Later) => return Err(unknown(&state.written(campaign_id))),
+            (None, Begin::Earlier) => date_back(state, named).await?,
+            (None, Begin::Now) => {}
+            (Some(current), _) if is_in_force(&current, &terms, delivery.as_ref()) => return Ok(current),
+            (Some(_), _) => keep_replaced_terms(group).await?,
         }
-        let command = command(terms.clone(), delivery.clone(), are_planned);
+        if begin == Begin::Now {
+            terms.effective_from_ms = named.now_ms;
+        }
+        let command = command(terms.clone(), delivery.clone(), begin == Begin::Later);
         match group.propose(&command).await? {
             Outcome::Done => {
                 // The answer is read from the replica. Without the barrier it could lack the plan that was just made.
                 group.read_barrier().await?;
                 let found = CampaignView::look_up(state, campaign_id);
-                return Ok(found.ok_or_else(|| unknown(&state.written(campaign_id)))?.answer(state, status));
+                return found.ok_or_else(|| unknown(&state.written(campaign_id)));
             }
             // These come first: they begin before the new terms. Who enacts them does not matter.
             Outcome::Rejected(Rejection::TermsDue(due)) => drop(group.propose(&Command::EnactTerms(due)).await?),
@@ -74,8 +81,8 @@ pub(super) async fn set(
                     found.as_ref().map_or((0, 0), |there| (there.campaign.spend_micros, there.campaign.clicks));
                 let campaign = Arc::new(Campaign { terms, revision, spend_micros, clicks });
                 let (kept, planned) = found.map_or((None, Vec::new()), |there| (there.delivery, there.planned));
-                let decided = CampaignView { campaign, delivery: delivery.map(Arc::new).or(kept), planned };
-                return Ok(decided.answer(state, status));
+                let delivery = delivery.clone().map(Arc::new).or(kept);
+                return Ok(CampaignView { campaign, delivery, planned, state: state_now });
             }
             // Another edit was faster. The client named no revision to replace, so this edit replaces that one, too.
             Outcome::Rejected(Rejection::RevisionMoved(_)) if wanted.expected_revision.is_none() => {}
@@ -86,6 +93,35 @@ pub(super) async fn set(
     let detail =
         format!("campaign {} changes faster than this edit can be checked: send it again", state.written(campaign_id));
     Err(Problem::new(ProblemKind::Undecided, detail))
+}
+
+/// Whether the edit repeats what is in force, with its time: a retry, or an answer that is sent back unchanged.
+fn is_in_force(current: &CampaignView, terms: &CampaignTerms, delivery: Option<&Delivery>) -> bool {
+    let agreed = CampaignTerms { expected_revision: Some(current.campaign.revision), ..current.campaign.terms.clone() };
+    agreed == *terms && delivery.is_none_or(|new| current.delivery.as_deref() == Some(new))
+}
+
+/// An edit never changes the state. A client that believes it has stopped the campaign must not get a success.
+fn refuse_stop(named: Option<CampaignState>, now: CampaignState) -> Result<(), Problem> {
+    let Some(named) = named.filter(|named| ![now, CampaignState::Active].contains(named)) else { return Ok(()) };
+    Err(Problem::invalid(format!(
+        "state is {}, but the campaign is {}, and an edit does not change that: leave state out, and use POST \
+         /v1/campaigns/{{campaign_id}}/pause or /archive",
+        named.as_str(),
+        now.as_str()
+    )))
+}
+
+/// First terms may begin in the past, but not before the end of a day whose bill is final.
+async fn date_back(state: &ApiState, named: &NamedTerms) -> Result<(), Problem> {
+    let CampaignTerms { campaign_id, effective_from_ms, .. } = named.terms;
+    let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
+    let noted = note_backdating(database, state.cluster_id(), campaign_id, effective_from_ms, named.now_ms);
+    within(state.query_deadline, noted).await.map_err(unavailable)?.map_err(|day| {
+        let (asked, earliest) = (format_time(effective_from_ms), format_time(day.end_ms()));
+        let detail = format!("the bill of {day} is final, so terms cannot begin at {asked}: use {earliest} or later");
+        Problem::new(ProblemKind::DayFinal, detail)
+    })
 }
 
 /// A group keeps replaced terms for PostgreSQL from its first report on (CT-22). The catalogue writer makes none before
@@ -110,6 +146,7 @@ fn command(terms: CampaignTerms, delivery: Option<Delivery>, are_planned: bool) 
 /// The terms to propose: they name the revision that they were checked against, so that a race is `RevisionMoved`.
 ///
 /// A campaign's currency never changes: a change would compare what was spent in one currency with a budget in another.
+/// Nor does its advertiser: the new one would see the clicks that the former one has paid for, and inherit its spend.
 /// This check is here and not in apply, because a cluster may have replicas of an older build that do not know the rule
 /// (docs/decisions/017-mixed-versions.md): they would accept what others reject, and their states would diverge. The
 /// revision makes the check as strong here: apply accepts the terms only if the ones checked are still in force.
@@ -132,12 +169,24 @@ pub(super) fn guarded(
         );
         return Err(Problem::new(ProblemKind::CurrencyFixed, detail));
     }
+    if let Some(current) = current
+        && expected == revision_now
+        && current.terms.advertiser_id != wanted.advertiser_id
+    {
+        let [id, now, asked] = [wanted.campaign_id, current.terms.advertiser_id, wanted.advertiser_id].map(written);
+        let detail = format!(
+            "campaign {id} and its history belong to advertiser {now}: create another campaign for {asked}, and \
+             archive this one"
+        );
+        return Err(Problem::new(ProblemKind::AdvertiserFixed, detail));
+    }
     Ok(wanted)
 }
 
 pub(super) fn refused(rejection: &Rejection, moved: ProblemKind) -> Problem {
     let kind = match rejection {
         Rejection::RevisionMoved(_) => moved,
+        Rejection::Archived => ProblemKind::CampaignArchived,
         Rejection::Limit(_) => ProblemKind::LimitReached,
         Rejection::TextTaken(_) => ProblemKind::AlreadyExists,
         Rejection::UnknownCampaign(_) => ProblemKind::NotFound,

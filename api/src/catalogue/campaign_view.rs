@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use clicktally_proto::delivery::Delivery;
+use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_state::catalogue::Campaign;
 use clicktally_state::group_state::GroupState;
@@ -18,13 +18,19 @@ pub(super) struct CampaignView {
     /// `None`: the campaign is always shown.
     pub(super) delivery: Option<Arc<Delivery>>,
     pub(super) planned: Vec<AgreedTerms>,
+    pub(super) state: CampaignState,
 }
 
 impl CampaignView {
     pub(super) fn of(state: &GroupState, campaign_id: CampaignId) -> Option<CampaignView> {
         let campaign = Arc::clone(state.campaign(campaign_id)?);
         let delivery = state.delivered(campaign_id).map(|delivered| Arc::clone(&delivered.delivery));
-        Some(CampaignView { campaign, delivery, planned: planned_of(state, campaign_id) })
+        Some(CampaignView {
+            campaign,
+            delivery,
+            planned: planned_of(state, campaign_id),
+            state: state.campaign_state(campaign_id),
+        })
     }
 
     pub(super) fn look_up(api: &ApiState, campaign_id: CampaignId) -> Option<CampaignView> {
@@ -32,7 +38,7 @@ impl CampaignView {
     }
 
     pub(super) fn output(&self, api: &ApiState) -> CampaignOutput {
-        CampaignOutput::of(&self.campaign, self.delivery.as_deref(), &self.planned, |id| api.written(id))
+        CampaignOutput::of(&self.campaign, self.delivery.as_deref(), &self.planned, self.state, |id| api.written(id))
     }
 
     pub(super) fn answer(&self, api: &ApiState, status: StatusCode) -> Tagged<CampaignOutput> {

@@ -7,7 +7,11 @@ pub mod ads;
 pub mod advertisers;
 pub mod campaign_body;
 mod campaign_edit;
+pub mod campaign_states;
+#[cfg(test)]
+mod campaign_tests;
 pub(crate) mod campaign_view;
+mod campaign_warnings;
 pub mod campaigns;
 pub mod delivery_body;
 mod etag;

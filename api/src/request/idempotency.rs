@@ -1,8 +1,8 @@
 //! `Idempotency-Key`: a client that got no answer may send the same POST again.
 //!
 //! Clients choose the ids of campaigns and advertisers, so their keys are not stored. If the thing is there and is what
-//! the request asks for, the first try succeeded, and the repeat gets the same answer. The key of a lease lives as
-//! long as the lease.
+//! the request asks for, the first try succeeded, and the repeat gets the same answer. The key of a lease belongs
+//! to its caller, and the replicated state keeps it.
 
 use axum::http::HeaderMap;
 

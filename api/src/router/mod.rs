@@ -108,8 +108,10 @@ fn for_browsers(handler: MethodRouter<Arc<ApiState>>, route: &Route, state: &Api
 
 /// The gate, and before it the trace and the record of requests. Clicks and budget checks pay nothing for it.
 fn recorded(route: &Route, state: &ApiState, operators: Operators) -> MethodRouter<Arc<ApiState>> {
-    let mut handler = guarded(route, state);
-    if route.caller == Caller::Operator && operators == Operators::OnAdminPort {
+    let mut handler = guarded(route, state, operators);
+    // Without an access file every caller is an operator.
+    let is_for_operators = route.caller == Caller::Operator || (route.caller == Caller::Owner && state.gate.is_none());
+    if is_for_operators && operators == Operators::OnAdminPort {
         let detail = "this node takes requests of operators only at [admin] listen, with a client certificate";
         let refuse = move |_: Request, _: Next| async move { Problem::new(ProblemKind::Forbidden, detail) };
         handler = handler.route_layer(middleware::from_fn(refuse));
@@ -124,9 +126,12 @@ fn recorded(route: &Route, state: &ApiState, operators: Operators) -> MethodRout
 }
 
 /// The handler behind its gate. Without an access file there are no gates, and requests pay nothing for them.
-fn guarded(route: &Route, state: &ApiState) -> MethodRouter<Arc<ApiState>> {
-    let caller =
-        if route.caller == Caller::Source && state.gate_covers_capture { Caller::AdServer } else { route.caller };
+fn guarded(route: &Route, state: &ApiState, operators: Operators) -> MethodRouter<Arc<ApiState>> {
+    let caller = match route.caller {
+        Caller::Source if state.gate_covers_capture => Caller::AdServer,
+        Caller::Owner if operators == Operators::OnAdminPort => Caller::Advertiser,
+        caller => caller,
+    };
     match state.gate.as_ref().filter(|_| caller.needs_a_role()) {
         Some(gate) => {
             let door = Door { gate: Arc::clone(gate), caller };

@@ -446,7 +446,26 @@ async fn beside_an_admin_port_the_public_one_refuses_every_route_of_operators_an
     for route in ROUTES {
         let is_refused = async |port| ask_as(port, route, None).await.0 == StatusCode::FORBIDDEN;
         let found = (is_refused(&public).await, is_refused(&admin).await);
-        assert_eq!(found, (route.caller == Caller::Operator, false), "{} {}", route.method, route.path);
+        assert_eq!(
+            found,
+            (matches!(route.caller, Caller::Operator | Caller::Owner), false),
+            "{} {}",
+            route.method,
+            route.path
+        );
+    }
+}
+
+#[tokio::test]
+async fn beside_an_admin_port_only_an_advertiser_pauses_a_campaign_at_the_public_one() {
+    let (rules, keys) = one_key_each();
+    let mut state = state_of(Roles { capture: true, serve: true }, Sources::default());
+    state.gate = Some(Arc::new(Gate::new(rules, Arc::new(SystemClock))));
+    let (public, _) = public_and_admin_routers(state);
+    let pause = ROUTES.iter().find(|route| route.operation == "pause_campaign").unwrap();
+    for (grant, is_refused) in [(Grant::Advertiser(7), false), (Grant::Operator, true)] {
+        let (status, _) = ask_as(&public, pause, Some(&format!("Bearer {}", keys[grant.place()]))).await;
+        assert_eq!(status == StatusCode::FORBIDDEN, is_refused, "{grant:?}");
     }
 }
 

@@ -137,7 +137,10 @@ fn stream_prices(by_revision: &[&Terms], row: &PricedClicks, max_ahead_ms: u64) 
     let in_force =
         known.iter().zip(successors).filter(|(_, replaced_at)| replaced_at.is_none_or(may_be_counted_before));
     // Before a campaign has terms, nothing is charged.
-    let unpriced = known.first().is_none_or(|first| may_be_counted_before(first.effective_from_ms)).then_some(0);
+    let unpriced = known
+        .first()
+        .is_none_or(|first| may_be_counted_before(first.effective_from_ms.max(row.backdated_at_ms)))
+        .then_some(0);
     Range::of(in_force.map(|(terms, _)| terms.cost_per_click_micros).chain(unpriced))
 }
 
@@ -193,6 +196,7 @@ mod tests {
             stream_clicks: clicks,
             stream_micros,
             newest_revision,
+            backdated_at_ms: 0,
             by_price: Vec::new(),
         }
     }
@@ -242,6 +246,13 @@ mod tests {
         assert_eq!(late, [1, 0, 0, 1]);
         let judged = compared(&terms, &counted(5, 160_000, 1), 140_000);
         assert_eq!((judged.counted_micros, judged.terms_changed_micros, judged.unexplained_micros), (-20_000, 0, 0));
+    }
+
+    #[test]
+    fn the_stream_charges_nothing_until_it_gets_terms_that_are_dated_back() {
+        let backdated_at_ms = BASE.start_ms() + 60 * 60_000;
+        let uncharged = |minutes| [PricedClicks { backdated_at_ms, ..row(minutes, 8, 0, 50) }];
+        assert_eq!([59, 90].map(|minutes| unexplained(&[terms(3, 0, 100)], &uncharged(minutes), 800)), [0, 800]);
     }
 
     #[test]

@@ -120,6 +120,7 @@ const CLAIMS: &[Claim] = claims![
     search_claims::two_texts_with_one_id_are_not_billed_together,
     search_claims::chosen_clicks_are_those_of_a_naive_recount,
     terms_claims::terms_of_another_cluster_are_refused_and_our_own_may_come_twice,
+    terms_claims::first_terms_are_dated_back_and_never_into_a_final_day,
     terms_claims::the_parts_of_a_local_day_share_its_budget,
     terms_claims::the_batch_waits_until_the_slowest_group_has_exported_its_terms,
     terms_claims::a_click_that_arrives_before_the_first_terms_is_not_billed_and_shown_so,

@@ -5,7 +5,9 @@ use std::time::Duration;
 use clicktally_billing::batch::{BatchOptions, exported_terms, run, wait_until_terms_exported};
 use clicktally_billing::{BillingError, Day};
 use clicktally_database::DatabaseError;
-use clicktally_database::catalog::{NewTerms, TermsExport, add_terms, all_terms, newest_revisions, note_exports};
+use clicktally_database::catalog::{
+    NewTerms, TermsExport, add_terms, all_terms, newest_revisions, note_backdating, note_exports,
+};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::delivery::{Delivery, LocalTime, Pacing};
 use clicktally_proto::event_time::Minute;
@@ -48,6 +50,29 @@ pub(crate) async fn terms_of_another_cluster_are_refused_and_our_own_may_come_tw
     assert!(matches!(foreign, DatabaseError::ForeignTerms { campaign_id: 1, revision: 501, found: 501 }), "{foreign}");
     let newest = newest_revisions(&world.database, None, &[1, 2]).await.unwrap();
     assert_eq!(newest.into_iter().collect::<Vec<_>>(), [(1, 501)], "nothing of a refused batch is there");
+}
+
+pub(crate) async fn first_terms_are_dated_back_and_never_into_a_final_day(environment: &Environment) {
+    let world = environment.world().await;
+    let day = Day::of(NOON_MS).unwrap();
+    let date_back = async |campaign_id, from_ms| {
+        note_backdating(&world.database, None, campaign_id, from_ms, SystemClock.now_ms()).await.unwrap()
+    };
+    produce(&world, &valid_clicks(10, NOON_MS));
+    world.archive_all().await;
+    let billed = async || {
+        run(&world.database, &world.store, day, &BatchOptions::default(), &SystemClock).await.unwrap().billed_clicks
+    };
+    assert_eq!(billed().await, 0);
+    for _ in 0..2 {
+        assert_eq!(date_back(1, day.start_ms()).await, Ok(()), "a draft is not final");
+    }
+    add_terms(&world.database, None, &[NewTerms { effective_from_ms: day.start_ms(), ..terms(1, 100) }]).await.unwrap();
+    assert_eq!(billed().await, 10);
+    sqlx::query("UPDATE billing.batch_run SET state = 'final'").execute(&world.pool).await.unwrap();
+    for (from_ms, expected) in [(0, Err(day)), (day.end_ms() - 1, Err(day)), (day.end_ms(), Ok(()))] {
+        assert_eq!(date_back(2, from_ms).await, expected, "{from_ms}");
+    }
 }
 
 pub(crate) async fn the_parts_of_a_local_day_share_its_budget(environment: &Environment) {

@@ -48,4 +48,6 @@ commands! {
     PricedCheckpoint
     JudgePricedClicks
     CompactCheckpoint
+    SetCampaignState
+    DrawLeaseOnce
 }

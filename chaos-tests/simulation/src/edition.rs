@@ -77,8 +77,11 @@ impl Edition {
     pub const COMPACT_CELLS: Edition = Edition(25);
     /// Tier 0: the replication of a partition stalls, and clicks wait in a spool.
     pub const UNSEEN_CLICKS: Edition = Edition(26);
+    /// Tier 0: campaigns are paused, resumed and archived, and requests for leases are repeated late.
+    /// Tiers 0 and 1: there is a sixth command level.
+    pub const CAMPAIGN_STATES: Edition = Edition(27);
     /// What fresh seeds are run with.
-    pub const NEWEST: Edition = Edition::UNSEEN_CLICKS;
+    pub const NEWEST: Edition = Edition::CAMPAIGN_STATES;
 
     /// `None` for an edition that this build does not know.
     pub fn of(number: u16) -> Option<Edition> {
@@ -87,8 +90,11 @@ impl Edition {
 
     /// The newest command level that its stories draw from, so that a level which is added later shifts no draw.
     pub fn command_level(self) -> u16 {
-        if self >= Edition::COMPACT_CELLS {
+        if self >= Edition::CAMPAIGN_STATES {
             return COMMAND_LEVEL;
+        }
+        if self >= Edition::COMPACT_CELLS {
+            return 5;
         }
         if self >= Edition::SIGNED_PRICES { 4 } else { 3 }
     }

@@ -51,6 +51,8 @@ pub struct RiskInputs {
     /// From the newest click that is certainly counted to the end of the answer. `None` if that is not known.
     pub blind_ms: Option<u32>,
     pub leased_micros: Micros,
+    /// At least one click is at risk.
+    pub cost_per_click_micros: Micros,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -35,12 +35,42 @@ pub enum Pacing {
     Curve([u8; 24]),
 }
 
+/// Whether a campaign runs. It is no part of the terms, so no change of them undoes a pause.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CampaignState {
+    #[default]
+    Active,
+    Paused,
+    /// Stopped for good.
+    Archived,
+}
+
+impl CampaignState {
+    pub const ALL: [CampaignState; 3] = [CampaignState::Active, CampaignState::Paused, CampaignState::Archived];
+
+    pub fn as_str(self) -> &'static str {
+        self.closed().map_or("active", Closed::as_str)
+    }
+
+    /// `None`: the delivery decides when the campaign is shown.
+    pub fn closed(self) -> Option<Closed> {
+        match self {
+            CampaignState::Active => None,
+            CampaignState::Paused => Some(Closed::Paused),
+            CampaignState::Archived => Some(Closed::Archived),
+        }
+    }
+}
+
 /// Why a campaign is not shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Closed {
     FlightNotBegun,
     FlightOver,
     OutsideHours,
+    Paused,
+    Archived,
 }
 
 impl Closed {
@@ -50,6 +80,8 @@ impl Closed {
             Closed::FlightNotBegun => "flight_not_begun",
             Closed::FlightOver => "flight_over",
             Closed::OutsideHours => "outside_hours",
+            Closed::Paused => "paused",
+            Closed::Archived => "archived",
         }
     }
 }

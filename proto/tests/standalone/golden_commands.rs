@@ -13,7 +13,7 @@ use clicktally_proto::counts::cell_counts::{CellDelta, CellId, CellKey, Counts};
 use clicktally_proto::counts::dimensions::Dimensions;
 use clicktally_proto::counts::user_sketch::UserSketch;
 use clicktally_proto::counts::window_cells::WindowCells;
-use clicktally_proto::delivery::{Delivery, LocalTime, Pacing, WeekHours};
+use clicktally_proto::delivery::{CampaignState, Delivery, LocalTime, Pacing, WeekHours};
 use clicktally_proto::event_time::{EventTimeRules, Minute};
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::id_text::{TextId, TextSpan};
@@ -180,6 +180,8 @@ fn commands() -> Vec<(Command, &'static str)> {
              010003c2b8e527010001000100010001010003c2b8e5270100010001000100\
              000107052a09fb2c0101fca66dc101012afb2c010107052a09fb2c012a",
         ),
+        (Command::SetCampaignState { campaign_id: 7, state: CampaignState::Archived }, "1f0702"),
+        (Command::DrawLeaseOnce(draw), "2007c8fb30750a09fd40dac2769b010000"),
     ]
 }
 

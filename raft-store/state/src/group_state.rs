@@ -8,9 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use clicktally_budget::DeliveryFacts;
 use clicktally_proto::checkpoint::OutcomeCounts;
 use clicktally_proto::command::{CampaignTerms, Command, GroupSettings, NodeRecord, PlannedTerms};
-use clicktally_proto::delivery::Delivery;
+use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::id_text::is_of_text;
@@ -175,6 +176,19 @@ impl GroupState {
     /// `None`: the campaign is always shown.
     pub fn delivered(&self, campaign: CampaignId) -> Option<&Arc<Delivered>> {
         self.catalogue.delivered(campaign)
+    }
+
+    pub fn campaign_state(&self, campaign: CampaignId) -> CampaignState {
+        self.catalogue.state(campaign)
+    }
+
+    /// What a campaign's state and delivery allow at this time of the log. `complete_to_ms` is
+    /// [`GroupState::complete_to_ms`], which a caller reads once for many campaigns.
+    pub fn delivery_facts(&self, campaign: &Campaign, at_ms: UnixMillis, complete_to_ms: UnixMillis) -> DeliveryFacts {
+        let campaign_id = campaign.terms.campaign_id;
+        let delivered = self.delivered(campaign_id);
+        let facts = delivered.map_or_else(DeliveryFacts::default, |known| known.facts(campaign, at_ms, complete_to_ms));
+        DeliveryFacts { closed: self.campaign_state(campaign_id).closed().or(facts.closed), ..facts }
     }
 
     /// The delivery that a campaign's terms have under this revision, in force or replaced.

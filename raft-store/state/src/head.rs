@@ -44,6 +44,7 @@ pub(crate) enum Tag {
     ReplacedDeliveries = 23,
     PlannedDeliveries = 24,
     Credits = 25,
+    CampaignStates = 26,
 }
 
 impl Tag {
@@ -75,6 +76,7 @@ impl Tag {
             | Tag::ReplacedDeliveries
             | Tag::PlannedDeliveries
             | Tag::Credits => 4,
+            Tag::CampaignStates => 5,
         }
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 
 use chrono::{DateTime, Utc};
-use clicktally_proto::event_time::Minute;
+use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::money::{Currency, Micros};
 use clicktally_proto::signed_price::SignedPrice;
 use futures::TryStreamExt;
@@ -12,7 +12,7 @@ use sqlx::Row;
 
 use super::amounts::{Amounts, CampaignAmounts, CurrencyAmounts};
 use super::reconciliation::Reconciliation;
-use crate::column::{not_negative, to_currency, to_minute, to_signed_price};
+use crate::column::{from_timestamp, not_negative, to_currency, to_minute, to_signed_price};
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
@@ -28,6 +28,8 @@ pub struct PricedClicks {
     pub stream_micros: Micros,
     /// The log index of the newest change of the stream's counts; 0 where it has none.
     pub newest_revision: i64,
+    /// When the campaign got first terms that were dated back; 0 if they were not.
+    pub backdated_at_ms: UnixMillis,
     /// The batch's clicks by the price in their tokens. Empty if the campaign had no signed price on that day.
     pub by_price: Vec<ClicksAtPrice>,
 }
@@ -48,7 +50,8 @@ macro_rules! with_repriced {
             "WITH repriced AS (
                 SELECT campaign_id FROM catalog.campaign_terms GROUP BY campaign_id
                 HAVING min(cost_per_click_micros) <> max(cost_per_click_micros)
-                    OR min(effective_from) > $1 - interval '1 hour') ",
+                    OR min(effective_from) > $1 - interval '1 hour'
+                UNION SELECT campaign_id FROM catalog.backdating WHERE accepted_at > $1 - interval '1 hour') ",
             $query
         )
     };
@@ -77,11 +80,13 @@ impl Reconciliation<'_> {
             "SELECT campaign_id, max(minute) AS minute, coalesce(sum(batch.clicks), 0)::bigint AS batch_clicks,
                 coalesce(sum(stream.clicks), 0)::bigint AS stream_clicks,
                 least(coalesce(sum(stream.spend_micros), 0), 9223372036854775807)::bigint AS stream_micros,
-                coalesce(max(stream.revision), 0) AS newest_revision
+                coalesce(max(stream.revision), 0) AS newest_revision,
+                coalesce(max(backdating.accepted_at), 'epoch') AS backdated_at
              FROM (SELECT * FROM billing.batch_ad_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') batch
              FULL JOIN (SELECT * FROM reports.stream_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') stream
                 USING (minute, ad_id, campaign_id)
              LEFT JOIN repriced USING (campaign_id)
+             LEFT JOIN catalog.backdating USING (campaign_id)
              GROUP BY campaign_id, CASE WHEN repriced.campaign_id IS NOT NULL THEN minute END
              ORDER BY 1, 2"
         ))
@@ -99,6 +104,7 @@ impl Reconciliation<'_> {
                 stream_clicks: not_negative(row.try_get("stream_clicks")?, "clicks")?,
                 stream_micros: not_negative(row.try_get("stream_micros")?, "spend")?,
                 newest_revision: row.try_get("newest_revision")?,
+                backdated_at_ms: from_timestamp(row.try_get("backdated_at")?)?,
                 by_price: prices.unwrap_or_default(),
             });
         }

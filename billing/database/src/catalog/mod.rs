@@ -6,6 +6,7 @@ pub mod campaign_terms;
 pub mod terms_export;
 
 mod attributed_click;
+mod backdating;
 mod id_text;
 mod report_reader;
 
@@ -14,6 +15,7 @@ pub use advertiser::{
     Address, Advertiser, AdvertiserChange, ChosenTax, NewAdvertiser, Precondition, advertiser, set_advertiser, some_advertisers,
 };
 pub use attributed_click::{Attributions, attribute_clicks};
+pub use backdating::note_backdating;
 pub use campaign_order::{CampaignOrder, Order, campaign_order, set_order};
 pub use campaign_terms::{NewTerms, RefusedTerms, Terms, add_terms, all_terms, newest_revisions};
 pub use id_text::{keep_texts, texts_without_id, written};

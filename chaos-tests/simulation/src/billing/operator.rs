@@ -271,6 +271,7 @@ impl World {
                 stream_clicks,
                 stream_micros: stream.spend_micros,
                 newest_revision: stream.revision.cast_signed(),
+                backdated_at_ms: 0,
                 by_price: results
                     .by_price
                     .get(&key)

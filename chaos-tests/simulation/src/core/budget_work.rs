@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clicktally_budget::{
-    BudgetDecision, BudgetFacts, BudgetRules, BudgetVerdict, CLOCK_DIFFERENCE_MAX, DeliveryFacts, RECENT_MINUTES,
+    BudgetDecision, BudgetFacts, BudgetRules, BudgetVerdict, CLOCK_DIFFERENCE_MAX, RECENT_MINUTES,
 };
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::{CampaignId, NodeId};
@@ -82,9 +82,7 @@ impl World {
         let velocity_micros = velocity.micros_per_second();
         let rules = BudgetRules::default();
         let at_ms = log_now_ms.map_or(wall_ms, |reached| reached.0);
-        let delivered = state.delivered(campaign_id);
-        let delivery =
-            delivered.map_or_else(DeliveryFacts::default, |known| known.facts(campaign, at_ms, complete_to_ms));
+        let delivery = state.delivery_facts(campaign, at_ms, complete_to_ms);
         let verdict = rules.decide(&BudgetFacts {
             budget_micros: campaign.terms.budget_micros,
             cost_per_click_micros: campaign.terms.cost_per_click_micros,

@@ -17,7 +17,7 @@ use clicktally_state::group_state::GroupState;
 
 use super::event::Event;
 use super::world::World;
-use super::{ad_server, unseen_clicks, verdict_work};
+use super::{ad_server, campaign_life, unseen_clicks, verdict_work};
 use crate::edition::{Edition, Story};
 use crate::random::Stream;
 
@@ -172,6 +172,20 @@ pub(super) const KINDS: &[Kind] = &[
         seeds_permille: 200,
         every_ms: (3_000, 25_000),
         happen: unseen_clicks::hold_spool,
+    },
+    Kind {
+        name: "SetCampaignState",
+        since: Edition::CAMPAIGN_STATES,
+        seeds_permille: 300,
+        every_ms: (1_000, 15_000),
+        happen: campaign_life::set_state,
+    },
+    Kind {
+        name: "DrawLeaseOnce",
+        since: Edition::CAMPAIGN_STATES,
+        seeds_permille: 400,
+        every_ms: (100, 2_000),
+        happen: campaign_life::draw_lease_once,
     },
 ];
 

@@ -16,6 +16,7 @@ mod replica;
 
 mod ad_server;
 mod budget_work;
+mod campaign_life;
 mod checkpoint_work;
 mod leader_work;
 mod replication;

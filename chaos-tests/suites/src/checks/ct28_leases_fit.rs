@@ -1,10 +1,11 @@
 //! CT-28: when a lease is granted, what is spent and what is leased fit into the budget; a lease is granted once for a
-//! key, and holds its money until its clicks are counted, and no longer.
+//! key, and holds its money until its clicks are counted, and no longer. A paused campaign has no budget to lease.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_proto::command::{Command, Outcome};
-use clicktally_proto::lease::{DrawLease, LeaseCharge, LeaseId, LeaseToken, SettleLease};
+use clicktally_proto::delivery::CampaignState;
+use clicktally_proto::lease::{DrawLease, LEASE_KEY_KEPT_S, LeaseCharge, LeaseId, LeaseToken, SettleLease};
 use clicktally_state::group_state::GroupState;
 
 use super::{Invariant, Violation, ct5_budget};
@@ -39,6 +40,10 @@ pub struct LeasesFit {
     held: Vec<Held>,
     granted: BTreeMap<LeaseId, Granted>,
     keys: BTreeMap<(u64, u128), LeaseId>,
+    /// The keys that outlive their leases.
+    kept_keys: BTreeMap<(u64, u128), LeaseId>,
+    /// Paused and archived campaigns.
+    stopped: BTreeSet<u64>,
 }
 
 fn violation(detail: String) -> Option<Violation> {
@@ -56,7 +61,16 @@ impl LeasesFit {
         self.held.retain(|held| held.until_ms > counted_ms);
         self.granted.retain(|_, granted| granted.until_ms > counted_ms);
         self.keys.retain(|_, lease| self.granted.contains_key(lease));
+        self.kept_keys.retain(|_, lease| lease.ends_s + LEASE_KEY_KEPT_S > counted_ms / 1_000);
         let found = match (command, outcome) {
+            (Command::SetCampaignState { campaign_id, state }, Outcome::Done) => {
+                self.stopped.remove(campaign_id);
+                self.stopped.extend((*state != CampaignState::Active).then_some(*campaign_id));
+                None
+            }
+            (Command::DrawLeaseOnce(draw), Outcome::LeaseDrawn { lease, secret }) => {
+                self.repeated(draw, *lease).or_else(|| self.drawn(state, draw, *lease, *secret))
+            }
             (Command::DrawLease(draw), Outcome::LeaseDrawn { lease, secret }) => {
                 self.drawn(state, draw, *lease, *secret)
             }
@@ -87,11 +101,21 @@ impl LeasesFit {
         ))
     }
 
+    /// A repeat gets its first lease, and only while that is neither settled nor ended.
+    fn repeated(&mut self, draw: &DrawLease, lease: LeaseId) -> Option<Violation> {
+        let first = self.kept_keys.insert((draw.campaign_id, draw.key), lease)?;
+        let is_open = first == lease && self.granted.get(&lease).is_some_and(|granted| !granted.is_settled);
+        if is_open { None } else { violation(format!("{first:?} is over, and its key got {lease:?}")) }
+    }
+
     fn drawn(&mut self, state: &GroupState, draw: &DrawLease, lease: LeaseId, secret: u64) -> Option<Violation> {
         let campaign = draw.campaign_id;
         if let Some(known) = self.keys.get(&(campaign, draw.key)) {
             let is_same = *known == lease && self.granted[known].secret == secret;
             return if is_same { None } else { violation(format!("{known:?} was granted again as {lease:?}")) };
+        }
+        if self.stopped.contains(&campaign) {
+            return violation(format!("{lease:?} was granted while campaign {campaign} is stopped"));
         }
         let until_ms = whole_second(draw.log_now_ms.max(state.complete_to_ms()) + draw.life_ms);
         self.held.push(Held { lease, campaign, micros: draw.amount_micros, until_ms });

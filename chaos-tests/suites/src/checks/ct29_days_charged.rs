@@ -43,7 +43,9 @@ impl DaysCharged {
         }
         credited.iter().for_each(|credited| self.credited(state, credited));
         match (command, outcome) {
-            (Command::DrawLease(draw), Outcome::LeaseDrawn { lease, .. }) => self.drawn(state, draw, *lease),
+            (Command::DrawLease(draw) | Command::DrawLeaseOnce(draw), Outcome::LeaseDrawn { lease, .. }) => {
+                self.drawn(state, draw, *lease)
+            }
             (
                 Command::PricedCheckpoint { checkpoint, signed, .. }
                 | Command::CompactCheckpoint { checkpoint, signed, .. },

@@ -1,5 +1,6 @@
 //! `clicktally catalog import`: many ads, campaigns or advertisers from a file.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::{Context, bail};
@@ -67,6 +68,8 @@ struct Answer {
     detail: String,
     #[serde(default)]
     errors: Vec<RefusedItem>,
+    #[serde(default)]
+    warnings: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -85,7 +88,8 @@ pub(super) async fn run(command: CatalogCommand, output: Output) -> anyhow::Resu
     let bar = ProgressBar::new_spinner().with_message(collection);
     bar.set_style(ProgressStyle::with_template("{elapsed_precise} {human_pos} {msg} {per_sec}")?);
     let url = format!("{}/v1/{collection}", command.url.trim_end_matches('/'));
-    let mut import = Import { client: command.token.client()?, url, summary: ImportSummary::default() };
+    let mut import =
+        Import { client: command.token.client()?, url, summary: ImportSummary::default(), warned: BTreeSet::new() };
     let cannot = || format!("cannot read {}", file.display());
     let (mut ads, mut bytes) = (Vec::new(), 0);
     for item in items(&file, columns).with_context(cannot)? {
@@ -116,6 +120,8 @@ struct Import {
     client: reqwest::Client,
     url: String,
     summary: ImportSummary,
+    /// Many campaigns may name one unknown advertiser.
+    warned: BTreeSet<String>,
 }
 
 impl Import {
@@ -136,7 +142,14 @@ impl Import {
     async fn create(&mut self, line: u64, json: String) -> anyhow::Result<()> {
         let key = hex::encode(Sha256::digest(&json));
         match self.post(("idempotency-key", &key), json).await? {
-            (StatusCode::CREATED, _) => self.summary.imported += 1,
+            (StatusCode::CREATED, answer) => {
+                self.summary.imported += 1;
+                for warning in answer.warnings {
+                    if self.warned.len() < REFUSED_SHOWN_MAX && self.warned.insert(warning.clone()) {
+                        say(&format!("line {line}: {warning}"));
+                    }
+                }
+            }
             (StatusCode::BAD_REQUEST | StatusCode::CONFLICT, answer) => self.refuse(line, &answer.detail),
             (status, answer) => bail!("line {line}: {} answers {status}: {}", self.url, answer.detail),
         }

@@ -64,7 +64,6 @@ impl Known {
         let campaign = state.campaign(campaign_id)?;
         // Without the time of the log no answer is positive.
         let at_ms = moment.log_now_ms.map_or(moment.now_ms, |reached| reached.0);
-        let delivery = state.delivered(campaign_id);
         Some(Known {
             currency: campaign.terms.currency,
             budget_micros: campaign.terms.budget_micros,
@@ -73,8 +72,7 @@ impl Known {
             spend_micros: campaign.spend_micros,
             given_back_micros: state.given_back(campaign_id).micros,
             leased_micros: state.leased_micros(campaign_id),
-            delivery: delivery
-                .map_or_else(DeliveryFacts::default, |known| known.facts(campaign, at_ms, moment.complete_to_ms)),
+            delivery: state.delivery_facts(campaign, at_ms, moment.complete_to_ms),
         })
     }
 }
@@ -155,6 +153,7 @@ impl BudgetActor {
                 velocity_error_micros: self.velocity.error_micros(known.cost_per_click_micros),
                 blind_ms: u32::try_from(verdict.blind.as_millis()).ok(),
                 leased_micros: known.leased_micros,
+                cost_per_click_micros: known.cost_per_click_micros,
             },
             as_of_ms: moment.complete_to_ms,
             staleness: moment.staleness,

@@ -342,6 +342,7 @@ mod tests {
         assert_eq!(reason(&desk, CAMPAIGN), (BudgetDecision::Serve, "within_budget"));
         let answers = desk.check(&[CAMPAIGN, 8]);
         assert_eq!(answers.iter().map(|answer| answer.campaign_id).collect::<Vec<_>>(), [CAMPAIGN, 8]);
+        assert_eq!(answers[0].risk_inputs.cost_per_click_micros, 10);
         let mixed: Vec<CampaignId> = (0..1_000).rev().map(|number| number % 300).collect();
         for (answer, &campaign) in desk.check(&mixed).iter().zip(&mixed) {
             let reason = if campaign == CAMPAIGN { "within_budget" } else { "unknown_campaign" };

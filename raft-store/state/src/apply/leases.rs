@@ -40,7 +40,8 @@ impl GroupState {
             return Err(Rejection::CountingBehind { behind_ms });
         }
         let delivered = self.catalogue.delivered(campaign_id);
-        if let Some(closed) = delivered.and_then(|delivered| delivered.delivery.closed_at(log_now_ms)) {
+        let stopped = self.catalogue.state(campaign_id).closed();
+        if let Some(closed) = stopped.or_else(|| delivered?.delivery.closed_at(log_now_ms)) {
             return Err(Rejection::NotShown(closed));
         }
         let leased_micros = if is_broken("leases-unsummed") { 0 } else { self.escrow.held_micros(campaign_id) };
@@ -64,6 +65,28 @@ impl GroupState {
         let granted = Lease { campaign_id, asked_micros, held_micros, key, secret, ..Lease::default() };
         self.escrow.grant(lease, granted);
         Ok(Outcome::LeaseDrawn { lease, secret })
+    }
+
+    /// A repeat gets its lease only while that holds money. The rest of a settled lease may be another ad server's.
+    pub(super) fn draw_lease_once(&mut self, index: u64, draw: DrawLease) -> Result<Outcome, Rejection> {
+        let DrawLease { campaign_id, key, log_now_ms, .. } = draw;
+        let is_over = match self.escrow.of_key(campaign_id, key) {
+            Some((id, lease)) => {
+                let is_empty = lease.held_micros == 0 && !is_broken("settled-lease-repeated");
+                is_empty || id.ends_s <= log_now_ms / 1_000
+            }
+            None => self.escrow.knows_key(campaign_id, key),
+        };
+        if is_over {
+            return Err(Rejection::LeaseOver);
+        }
+        let outcome = self.draw_lease(index, draw)?;
+        if let Outcome::LeaseDrawn { lease, .. } = outcome
+            && lease.granted_at == index
+        {
+            self.escrow.keep_key(lease, campaign_id, key);
+        }
+        Ok(outcome)
     }
 
     /// The used part stays reserved until the clicks that have arrived by now are counted.
@@ -125,6 +148,26 @@ mod tests {
         assert_eq!(state.draw_lease(901, draw(2, 3)), Err(Rejection::KeyReused { asked_micros: 1 }));
         assert_eq!(granted[0], Ok(Outcome::LeaseDrawn { lease: LeaseId { ends_s: 8, granted_at: 10 }, secret: 9 }));
         state.check().unwrap();
+    }
+
+    #[test]
+    fn a_repeat_gets_nothing_once_its_lease_is_settled_or_has_ended() {
+        let mut state = state(100);
+        let first = state.draw_lease_once(2, draw(60, 1));
+        assert_eq!(state.draw_lease_once(3, draw(60, 1)), first);
+        let Ok(Outcome::LeaseDrawn { lease: id, secret }) = first else { panic!("no lease") };
+        let lease = LeaseToken { campaign_id: 7, id, secret };
+        state.settle_lease(4, SettleLease { lease, used_micros: 0, log_now_ms: 3_000 }).unwrap();
+        assert_eq!(state.draw_lease_once(5, draw(60, 1)), Err(Rejection::LeaseOver));
+
+        state.draw_lease_once(6, draw(60, 2)).unwrap();
+        let expired = DrawLease { log_now_ms: 8_000, ..draw(60, 2) };
+        assert_eq!(state.draw_lease_once(7, expired), Err(Rejection::LeaseOver));
+        state.escrow.end_leases(908_000);
+        assert_eq!((state.draw_lease_once(8, draw(60, 2)), state.leased_micros(7)), (Err(Rejection::LeaseOver), 0));
+        state.check().unwrap();
+        state.escrow.end_leases(960_000);
+        assert_eq!(state.leases().count(), 0, "keys are forgotten in the end");
     }
 
     #[test]

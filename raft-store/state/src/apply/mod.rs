@@ -22,6 +22,7 @@ mod register_node;
 mod remove_node;
 mod set_ads;
 mod set_campaign;
+mod set_campaign_state;
 mod set_draining;
 mod sink_progress;
 mod skip_offsets;
@@ -116,6 +117,8 @@ impl GroupState {
             Command::SettleLease(settlement) => self.settle_lease(index, settlement),
             Command::JudgeClicks(judged) => self.judge_clicks(index, judged, &[]),
             Command::JudgePricedClicks { judged, prices } => self.judge_clicks(index, judged, &prices),
+            Command::SetCampaignState { campaign_id, state } => self.set_campaign_state(campaign_id, state),
+            Command::DrawLeaseOnce(draw) => self.draw_lease_once(index, draw),
         };
         // Only in the tests of this crate: the check takes far longer than the apply.
         #[cfg(test)]

@@ -7,7 +7,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use clicktally_proto::command::{CampaignTerms, PlannedTerms};
-use clicktally_proto::delivery::Delivery;
+use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::CampaignId;
@@ -36,6 +36,7 @@ const REPLACED_TERMS: Field<BTreeMap<u64, Arc<CampaignTerms>>> =
     Field { tag: Tag::ReplacedTerms, before: BTreeMap::new };
 const PLANNED_TERMS: Field<BTreeMap<PlannedTerms, Arc<CampaignTerms>>> =
     Field { tag: Tag::PlannedTerms, before: BTreeMap::new };
+const STATES: Field<BTreeMap<CampaignId, CampaignState>> = Field { tag: Tag::CampaignStates, before: BTreeMap::new };
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Catalogue {
@@ -50,6 +51,8 @@ pub struct Catalogue {
     /// Terms that come into force later.
     planned: BTreeMap<PlannedTerms, Arc<CampaignTerms>>,
     deliveries: Deliveries,
+    /// The campaigns that are not active.
+    states: BTreeMap<CampaignId, CampaignState>,
 }
 
 impl Catalogue {
@@ -64,6 +67,18 @@ impl Catalogue {
     /// `None`: the campaign is always shown.
     pub fn delivered(&self, campaign: CampaignId) -> Option<&Arc<Delivered>> {
         self.deliveries.get(campaign)
+    }
+
+    pub fn state(&self, campaign: CampaignId) -> CampaignState {
+        self.states.get(&campaign).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn set_state(&mut self, campaign: CampaignId, state: CampaignState) {
+        if state == CampaignState::Active {
+            self.states.remove(&campaign);
+        } else {
+            self.states.insert(campaign, state);
+        }
     }
 
     pub(crate) fn deliveries(&self) -> &BTreeMap<CampaignId, Arc<Delivered>> {
@@ -149,6 +164,9 @@ impl Catalogue {
             self.deliveries.set(terms.campaign_id, delivery, terms.effective_from_ms);
         }
         let (spend_micros, clicks) = counted.map_or((0, 0), |campaign| (campaign.spend_micros, campaign.clicks));
+        if is_broken("terms-undo-pause") {
+            self.states.remove(&terms.campaign_id);
+        }
         self.newest_revision = self.newest_revision.max(revision);
         self.campaigns.insert(terms.campaign_id, Arc::new(Campaign { terms, revision, spend_micros, clicks }));
     }
@@ -237,6 +255,8 @@ impl Catalogue {
     pub(crate) fn check(&self) -> Result<(), BrokenInvariant> {
         self.check_replaced()?;
         self.check_planned()?;
+        let unknown = self.states.keys().find(|campaign| !self.campaigns.contains_key(campaign));
+        require(unknown.is_none(), "a campaign that is paused or archived exists", || format!("{unknown:?}"))?;
         let is_replaced = |revision| self.replaced.contains_key(&revision);
         self.deliveries.check(&self.campaigns, is_replaced, |plan| self.planned.contains_key(plan))?;
         self.check_some(0, usize::MAX).map(|_| ())
@@ -277,10 +297,12 @@ impl Catalogue {
     }
 
     pub(crate) fn put(&self, head: &mut HeadWriter) -> Result<(), HeadError> {
-        let Catalogue { campaigns: _, newest_revision: _, exported_through, replaced, planned, deliveries } = self;
+        let Catalogue { campaigns: _, newest_revision: _, exported_through, replaced, planned, deliveries, states } =
+            self;
         head.put(&EXPORTED_TERMS, exported_through)?;
         head.put(&REPLACED_TERMS, replaced)?;
         head.put(&PLANNED_TERMS, planned)?;
+        head.put(&STATES, states)?;
         deliveries.put(head)
     }
 
@@ -296,6 +318,7 @@ impl Catalogue {
             replaced,
             planned,
             deliveries,
+            states: head.take(&STATES)?,
         })
     }
 
@@ -382,6 +405,9 @@ mod tests {
             catalogue.planned.insert(PlannedTerms { campaign_id, effective_from_ms }, Arc::new(terms(6)));
             catalogue.check()
         };
+        let mut paused = catalogue();
+        paused.set_state(6, CampaignState::Paused);
+        assert_breaks(paused.check(), "a campaign that is paused or archived exists");
         assert_breaks(planned(6, 1), "planned terms are under their own time");
         assert_breaks(planned(6, 0), "terms are planned for campaigns that exist");
         let mut full = catalogue();

@@ -5,6 +5,8 @@
 //! can end it early, and while the counting stands still, none ends.
 //!
 //! A click that names its lease moves its price from the lease to the spend, so no money is reserved twice.
+//!
+//! The key of a lease outlives it, as a record that holds nothing and ends later.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -12,7 +14,7 @@ use std::sync::Arc;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::CampaignId;
-use clicktally_proto::lease::{LeaseId, LeaseToken};
+use clicktally_proto::lease::{LEASE_KEY_KEPT_S, LeaseId, LeaseToken};
 use clicktally_proto::money::Micros;
 use serde::{Deserialize, Serialize};
 
@@ -29,7 +31,7 @@ const ENDED_PER_APPLY: usize = 10_000;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
     pub campaign_id: CampaignId,
-    /// What was granted. 0 for the used part of a settled lease, which no request can name.
+    /// What was granted. 0 for the used part of a settled lease and for a kept key, which no token can name.
     pub asked_micros: Micros,
     /// What it still reserves.
     pub held_micros: Micros,
@@ -54,7 +56,7 @@ struct Ending {
 impl Ending {
     /// Returns whether the lease is new.
     fn insert(&mut self, granted_at: u64, lease: Lease) -> bool {
-        if lease.asked_micros > 0 {
+        if lease.asked_micros > 0 || lease.key != 0 {
             self.keys.insert((lease.campaign_id, lease.key), granted_at);
         }
         *self.held.entry(lease.campaign_id).or_default() += lease.held_micros;
@@ -98,8 +100,23 @@ impl Escrow {
     pub(crate) fn of_key(&self, campaign: CampaignId, key: u128) -> Option<(LeaseId, Lease)> {
         self.living.iter().find_map(|(ends_s, ending)| {
             let granted_at = *ending.keys.get(&(campaign, key))?;
-            Some((LeaseId { ends_s: *ends_s, granted_at }, *ending.leases.get(&granted_at)?))
+            let lease = ending.leases.get(&granted_at).filter(|lease| lease.asked_micros > 0)?;
+            Some((LeaseId { ends_s: *ends_s, granted_at }, *lease))
         })
+    }
+
+    /// Whether a lease with this key lives, or has ended lately.
+    pub(crate) fn knows_key(&self, campaign: CampaignId, key: u128) -> bool {
+        self.living.values().any(|ending| ending.keys.contains_key(&(campaign, key)))
+    }
+
+    /// Remembers the key of a new lease beyond its end, unless that would take more than half of the room for leases.
+    pub(crate) fn keep_key(&mut self, of: LeaseId, campaign_id: CampaignId, key: u128) {
+        if self.count < LEASES_MAX / 2 && !is_broken("ended-key-forgotten") {
+            // Whole minutes, because a search for a key looks into every second that has an ending.
+            let ends_s = (of.ends_s + LEASE_KEY_KEPT_S).next_multiple_of(60);
+            self.grant(LeaseId { ends_s, ..of }, Lease { campaign_id, key, ..Lease::default() });
+        }
     }
 
     pub(crate) fn get(&self, id: LeaseId) -> Option<&Lease> {

@@ -15,7 +15,7 @@ use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::cell_counts::{CellDelta, CellId, CellKey, CostSum, Counts};
 use clicktally_proto::counts::dimensions::Dimensions;
 use clicktally_proto::counts::window_count::WindowState;
-use clicktally_proto::delivery::{Delivery, LocalTime, Pacing, WeekHours};
+use clicktally_proto::delivery::{CampaignState, Delivery, LocalTime, Pacing, WeekHours};
 use clicktally_proto::event_time::{EventTimeRules, Minute};
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::id_text::{TextId, TextSpan};
@@ -41,6 +41,7 @@ const FIRST_MINUTE: u32 = 28_000_000;
 const GOLDEN: &[(u16, &[u8])] = &[
     (3, include_bytes!("../../tests/golden/format-3.snapshot")),
     (4, include_bytes!("../../tests/golden/format-4.snapshot")),
+    (5, include_bytes!("../../tests/golden/format-5.snapshot")),
 ];
 /// The level that the fixture's node announces. It is not that of this build, which grows with each new command.
 const ANNOUNCED: u16 = 2;
@@ -251,6 +252,12 @@ fn fixture(format: u16) -> GroupState {
         fixture.apply(&Command::SettleLease(SettleLease { lease, used_micros: 30, log_now_ms }));
         fixture.judge_a_click(minute(20));
     }
+    if format >= 5 {
+        let log_now_ms = fixture.state.complete_to_ms();
+        let draw = DrawLease { campaign_id: 3, amount_micros: 70, life_ms: 1_000, key: 78, secret: 9, log_now_ms };
+        fixture.apply(&Command::DrawLeaseOnce(draw));
+        fixture.apply(&Command::SetCampaignState { campaign_id: 3, state: CampaignState::Paused });
+    }
     fixture.state
 }
 
@@ -277,6 +284,7 @@ fn the_fixture_has_something_in_every_field() {
     assert!(state.held().texts.texts == 4 && state.some_ads(0, 9).len() == 2);
     assert!(state.exported_terms() > 0 && state.replaced_terms().len() == 4);
     assert!(state.planned_terms(5).len() == 1 && state.leased_micros(5) == 30);
+    assert!(state.campaign_state(3) == CampaignState::Paused);
     assert!(state.notes_prices() && state.given_back(3).clicks == 1);
     let plan = PlannedTerms { campaign_id: 5, effective_from_ms: 9_000 };
     assert!(state.delivered(5).is_some() && state.planned_delivery(&plan).is_some());

@@ -49,7 +49,9 @@ impl Balance {
             }
             let unit_micros = 10_i64.pow(6 - decimals_of(currency));
             if amount_micros % unit_micros != 0 {
-                return Err(format!("the amount has more decimals than an invoice in {currency}, of which {open} is open"));
+                return Err(format!(
+                    "the amount has more decimals than an invoice in {currency}, of which {open} is open"
+                ));
             }
         }
         Ok(Payment {
@@ -176,7 +178,8 @@ mod tests {
             open("invoice", 1, currency).pay(transfer, TODAY).map(|payment| payment.amount_micros).ok()
         };
         assert_eq!((paid("EUR", None), paid("EUR", Some(1_500_000))), (Some(5_000_000), Some(1_500_000)));
-        for (currency, wrong) in [("EUR", 0), ("EUR", -10_000), ("EUR", 5_010_000), ("EUR", 1_000), ("JPY", 1_500_000)] {
+        for (currency, wrong) in [("EUR", 0), ("EUR", -10_000), ("EUR", 5_010_000), ("EUR", 1_000), ("JPY", 1_500_000)]
+        {
             assert_eq!(paid(currency, Some(wrong)), None, "{wrong} {currency}");
         }
     }

@@ -25,10 +25,10 @@ use crate::environment::{Environment, World};
 const INVOICES: i64 = 2_000;
 
 /// What advertisers owe.
-const RECEIVABLE: &str =
+pub(crate) const RECEIVABLE: &str =
     "SELECT sum(amount_micros)::bigint FROM billing.ledger_entry WHERE account = 'advertiser_receivable'";
 
-fn rules() -> InvoiceRules {
+pub(crate) fn rules() -> InvoiceRules {
     let seller = Party {
         name: "Clicks & Co".to_owned(),
         city: "Berlin".to_owned(),
@@ -172,7 +172,7 @@ async fn an_invoice_is_paid_or_void(world: &World, day: Day) {
 }
 
 /// Final documents of many advertisers, each over one click more than the one before it.
-async fn finalise_documents(world: &World, day: Day, documents: i64) {
+pub(crate) async fn finalise_documents(world: &World, day: Day, documents: i64) {
     for statement in [
         "INSERT INTO billing.batch_run (day, revision, state, manifest_sha256, files, rows_read, unique_valid_clicks,
             invalid_clicks, duplicates, conflicts, quarantined, misrouted, malformed, computed_at)

@@ -27,6 +27,7 @@ mod issue_claims;
 mod lock_claims;
 mod month_claims;
 mod night_claims;
+mod payment_claims;
 mod price_claims;
 mod proof_claims;
 mod query_claims;
@@ -111,6 +112,8 @@ const CLAIMS: &[Claim] = claims![
     advertiser_claims::history_has_the_campaigns_of_one_advertiser_alone,
     issue_claims::a_month_is_invoiced_once_and_late_clicks_follow,
     issue_claims::numbers_have_no_gap_whatever_dies,
+    payment_claims::a_preview_is_what_will_be_issued_and_spends_no_number,
+    payment_claims::open_amounts_equal_the_ledger_whatever_is_paid_set_off_or_undone,
     price_claims::clicks_are_billed_proven_and_reconciled_at_their_signed_prices,
     month_claims::a_month_is_billed_as_another_engine_says,
     night_claims::a_night_closes_what_is_over_and_names_what_stays_open,

@@ -38,18 +38,19 @@ impl<'a> Invoices<'a> {
         let address = json!({ "street": "1 Main Street", "city": "Boston", "postal_code": "02108", "country": "US" });
         let advertiser = json!({ "advertiser_id": ADVERTISER, "name": "Chaos", "address": address });
         cluster.client.post("/v1/advertisers", &advertiser).await?;
-        cluster.run_verb("billing", &["prove"], &[(KEY_FILE, &key_file)]).await?;
         let days = database.archived_days().await?;
         let (first, last) = days.first().zip(days.last()).context("the archive has no day")?;
         let seller = [("CLICKTALLY_INVOICES__SELLER_NAME", "Chaos"), ("CLICKTALLY_INVOICES__SELLER_COUNTRY", "US")];
-        let environment = [faketime, &[("FAKETIME", "+2d")], &seller].concat();
+        let environment = [faketime, &[("FAKETIME", "+2d"), (KEY_FILE, key_file.as_str())], &seller].concat();
         // The second time must issue nothing.
         for _ in 0..2 {
             cluster.run_verb("billing", &["issue", &format!("--period={first}..{last}")], &environment).await?;
         }
+        cluster.run_verb("billing", &["prove"], &[(KEY_FILE, &key_file)]).await?;
         let mut lines = BTreeMap::new();
         for invoice in database.issued_invoices().await? {
             let mut shown = cluster.client.get(&format!("/v1/invoices/{}", invoice.number)).await?;
+            anyhow::ensure!(shown["evidence"]["merkle_root"].is_string(), "`issue` did not prove first: {shown}");
             lines.insert(invoice.number, serde_json::from_value(shown["lines"].take())?);
         }
         Ok(Invoices { own, key_file, key, lines })

@@ -71,4 +71,22 @@ pub(super) async fn issue_and_read(data: &Path, client: &ClusterClient, database
         assert!(response.bytes().await.unwrap().starts_with(beginning.as_bytes()), "{ending}");
     }
     assert!(client.get("/v1/invoices/CT-000002").await.is_err());
+    pay_in_part_and_undo(data, client, invoice["issued_on"].as_str().unwrap()).await;
+}
+
+async fn pay_in_part_and_undo(data: &Path, client: &ClusterClient, on: &str) {
+    let billing = async |line: &str| {
+        let mut command = tokio::process::Command::new(binary_beside_this_program().unwrap());
+        command.arg("billing").args(line.split(' ')).arg("--config").arg(data.join("node-1.toml"));
+        let output = command.output().await.unwrap();
+        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let open = async || client.get("/v1/invoices/CT-000001").await.unwrap()["open"]["amount_micros"].take();
+    billing(&format!("pay CT-000001 --amount 0.40 --on {on} --reference TR-1 --by ann")).await;
+    assert_eq!(open().await, 600_000);
+    assert!(billing("invoices --open --advertiser acme").await.contains("0.60 EUR"));
+    billing("undo-payment CT-000001 --reason returned --by ann").await;
+    assert_eq!(open().await, 1_000_000);
+    assert!(billing("payments CT-000001").await.contains("-0.40 EUR"));
 }

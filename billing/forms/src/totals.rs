@@ -145,7 +145,8 @@ mod tests {
             for _ in 0..7 {
                 let note = Invoice { credited_before: sum, lines: vec![line(1, price_micros)], ..invoice() };
                 let Totals { net, tax, .. } = Totals::of(&note).unwrap();
-                sum = Credited { exact_micros: sum.exact_micros + price_micros, net: sum.net + net, tax: sum.tax + tax };
+                sum =
+                    Credited { exact_micros: sum.exact_micros + price_micros, net: sum.net + net, tax: sum.tax + tax };
                 assert!(sum.net <= whole.net && sum.tax <= whole.tax, "{sum:?} of {whole:?}");
             }
             assert_eq!((sum.net, sum.tax), (whole.net, whole.tax));

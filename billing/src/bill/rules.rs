@@ -214,7 +214,12 @@ fn day_left(
     daily_budget.saturating_sub(of_neighbours).saturating_sub(of_this_day).max(0)
 }
 
-fn bill_one(usage: Usage, price_micros: Micros, left_micros: Micros, clicks_max: u64) -> Result<BilledUsage, BillingError> {
+fn bill_one(
+    usage: Usage,
+    price_micros: Micros,
+    left_micros: Micros,
+    clicks_max: u64,
+) -> Result<BilledUsage, BillingError> {
     assert!(price_micros >= 0, "terms are read with a price of zero or more");
     // Free clicks are always within the budget.
     let affordable = left_micros.checked_div(price_micros).map_or(u64::MAX, i64::unsigned_abs);

@@ -95,7 +95,9 @@ fn invoices_of_day<'o>(open: &[&'o OpenLine]) -> Vec<(&'o str, u64)> {
     let mut wanted = -open.iter().map(|line| line.clicks).sum::<i64>();
     let mut credited = 0;
     let mut shares = Vec::new();
-    for (number, clicks) in open.iter().copied().find(|line| line.clicks < 0).into_iter().flat_map(|line| line.billed_on.iter().rev()) {
+    for (number, clicks) in
+        open.iter().copied().find(|line| line.clicks < 0).into_iter().flat_map(|line| line.billed_on.iter().rev())
+    {
         let share = wanted.min(clicks - credited).max(0);
         credited = (credited - clicks).max(0);
         wanted -= share;

@@ -166,7 +166,10 @@ impl InvoiceRules {
         let micros = |amount: i64| amount.checked_mul(unit).ok_or_else(overflow);
         let exact: i128 = invoice.lines.iter().map(Line::exact_micros).sum();
         let rounding = micros(totals.net)? - i64::try_from(exact).map_err(|_| overflow())?;
-        assert!(invoice.corrects.is_some() || 2 * rounding.abs() <= unit, "an invoice is rounded once, so it is within half a unit of the ledger");
+        assert!(
+            invoice.corrects.is_some() || 2 * rounding.abs() <= unit,
+            "an invoice is rounded once, so it is within half a unit of the ledger"
+        );
         let sign = if invoice.kind == InvoiceKind::CreditNote { -1 } else { 1 };
         let entries =
             entries_of_issue(debtor.advertiser_id, debtor.currency, sign * micros(totals.tax)?, sign * rounding)

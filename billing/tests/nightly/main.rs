@@ -12,6 +12,7 @@ mod billing_claims;
 mod bounds_claims;
 mod clicks;
 mod compaction_claims;
+mod correction_claims;
 mod crash_claims;
 mod cube_claims;
 mod currency_claims;
@@ -111,6 +112,8 @@ const CLAIMS: &[Claim] = claims![
     query_claims::a_question_in_sql_reads_clicks_and_windows_and_changes_nothing,
     advertiser_claims::history_has_the_campaigns_of_one_advertiser_alone,
     issue_claims::a_month_is_invoiced_once_and_late_clicks_follow,
+    correction_claims::invoices_less_credits_equal_the_ledger_after_any_sequence,
+    correction_claims::unbilled_clicks_are_shown_once_and_those_given_away_stay_free,
     issue_claims::numbers_have_no_gap_whatever_dies,
     payment_claims::a_preview_is_what_will_be_issued_and_spends_no_number,
     payment_claims::open_amounts_equal_the_ledger_whatever_is_paid_set_off_or_undone,

@@ -51,7 +51,7 @@ impl Issuing<'_> {
         issued_together(self.connection(), number).await
     }
 
-    /// Invoices that are over later clicks of the days that these are over.
+    /// Invoices that are over later clicks of the days that these are over, and credit notes that correct these.
     ///
     /// # Errors
     /// `Sql`.
@@ -62,7 +62,10 @@ impl Issuing<'_> {
              JOIN billing.invoice sibling ON sibling.day = document.day AND sibling.revision > document.revision
                 AND sibling.advertiser_id = document.advertiser_id AND sibling.currency = document.currency
              JOIN billing.billed_document later ON later.invoice_id = sibling.invoice_id
-             WHERE own.number = ANY($1) AND later.number <> ALL($1) ORDER BY 1",
+             WHERE own.number = ANY($1) AND later.number <> ALL($1)
+             UNION SELECT number FROM billing.issued_invoice note WHERE corrects = ANY($1)
+                AND NOT EXISTS (SELECT 1 FROM billing.closed_invoice WHERE number = note.number AND state = 'void')
+             ORDER BY 1",
         )
         .bind(numbers)
         .fetch_all(self.connection())

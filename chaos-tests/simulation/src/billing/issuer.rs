@@ -47,7 +47,8 @@ fn content_of(invoice: &NewInvoice) -> Invoice {
 
 /// Credit notes have the tax of their invoice, never exceed it, and equal it once they take back all its clicks.
 fn check_credits(invoice: &NewInvoice, issued: &[NewInvoice]) -> Result<(), Violation> {
-    let notes: Vec<&NewInvoice> = issued.iter().filter(|note| note.corrects.as_ref() == Some(&invoice.number)).collect();
+    let notes: Vec<&NewInvoice> =
+        issued.iter().filter(|note| note.corrects.as_ref() == Some(&invoice.number)).collect();
     if notes.is_empty() {
         return Ok(());
     }

@@ -1,9 +1,15 @@
 //! Clicks that were never in the log. They lie in the archive as if they had arrived when they happened, behind all
 //! generations of the log, so that a click that the log has, too, is the one of the log.
+//!
+//! An import counts once it is finished. It then replaces each earlier import of the same bytes with which it shares a
+//! row: other options may give that row another identity, and both would be billed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_archive_file::RawRecord;
+use clicktally_database::billing::imports::{
+    NewImport, TakenRows, begin_import, claim_file, counted_imports, finish_import,
+};
 use clicktally_database::billing::manifest::archived_offsets_of;
 use clicktally_database::billing::{ArchivedStream, IMPORTS};
 use clicktally_database::{Day, LockSession};
@@ -20,19 +26,24 @@ use crate::error::BillingError;
 const CLICKS_MAX: usize = 500_000;
 
 pub struct Importer {
+    id: i64,
     session: LockSession,
     store: ArchiveStore,
     partitioner: Partitioner,
     /// The next offset of each shard.
     next: BTreeMap<ShardId, u64>,
     waiting: Vec<Click>,
-    imported: Imported,
+    taken: TakenRows,
+    days: BTreeSet<Day>,
 }
 
 /// What was written.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Imported {
     pub clicks: u64,
+    /// The clicks of earlier imports that no longer count.
+    pub replaced_clicks: u64,
+    /// The days of both.
     pub days: BTreeSet<Day>,
 }
 
@@ -45,23 +56,39 @@ impl Importer {
         mut session: LockSession,
         store: ArchiveStore,
         partitioner: Partitioner,
+        log: NewImport<'_>,
     ) -> Result<Importer, BillingError> {
         let next = archived_offsets_of(&mut session, ArchivedStream::Clicks, IMPORTS).await?;
-        Ok(Importer { session, store, partitioner, next, waiting: Vec::new(), imported: Imported::default() })
+        let id = begin_import(&mut session, log).await?;
+        let (taken, days) = (TakenRows::default(), BTreeSet::new());
+        Ok(Importer { id, session, store, partitioner, next, waiting: Vec::new(), taken, days })
     }
 
+    /// `line`: where the click's row begins in the log.
+    ///
     /// # Errors
-    /// What was written before stays.
-    pub async fn add(&mut self, click: Click) -> Result<(), BillingError> {
+    /// Nothing of the import counts then.
+    pub async fn add(&mut self, line: u64, click: Click) -> Result<(), BillingError> {
+        let byte = usize::try_from(line / 8).map_err(|_| BillingError::Overflow("a line"))?;
+        let lines = &mut self.taken.lines;
+        lines.resize(lines.len().max(byte + 1), 0);
+        lines[byte] |= 1 << (line % 8);
         self.waiting.push(click);
         if self.waiting.len() >= CLICKS_MAX { self.flush().await } else { Ok(()) }
     }
 
+    /// `lacks_campaigns`: rows were left out that a repeat takes once the catalogue has their ads.
+    ///
     /// # Errors
-    /// What was written before stays.
-    pub async fn finish(mut self) -> Result<Imported, BillingError> {
+    /// Nothing of the import counts then.
+    pub async fn finish(mut self, lacks_campaigns: bool) -> Result<Imported, BillingError> {
         self.flush().await?;
-        Ok(self.imported)
+        let Importer { id, mut session, taken, mut days, .. } = self;
+        let mut earlier = counted_imports(&mut session, id).await?;
+        earlier.retain(|(_, rows)| rows.lines.iter().zip(&taken.lines).any(|(theirs, ours)| theirs & ours != 0));
+        let replaced: Vec<i64> = earlier.iter().map(|(id, _)| *id).collect();
+        days.extend(finish_import(&mut session, id, &taken, lacks_campaigns, &replaced).await?);
+        Ok(Imported { clicks: taken.clicks, replaced_clicks: earlier.iter().map(|(_, rows)| rows.clicks).sum(), days })
     }
 
     async fn flush(&mut self) -> Result<(), BillingError> {
@@ -73,8 +100,8 @@ impl Importer {
         for clicks in clicks.chunk_by(|one, next| key(one) == key(next)) {
             let Some(first) = clicks.first() else { continue };
             self.write(shard_of(first), clicks).await?;
-            self.imported.clicks += clicks.len() as u64;
-            self.imported.days.extend(Day::of(first.event_time_ms));
+            self.taken.clicks += clicks.len() as u64;
+            self.days.extend(Day::of(first.event_time_ms));
         }
         Ok(())
     }
@@ -93,6 +120,7 @@ impl Importer {
         let hour = hour_of(clicks.first().map_or(0, |click| click.event_time_ms));
         let segment = Segment { shard, hour, offset_from, offset_to, records };
         let place = Place { stream: ArchivedStream::Clicks, log_generation: IMPORTS, partitioner: self.partitioner };
+        claim_file(&mut self.session, self.id, &segment.file_name(place.stream, IMPORTS)).await?;
         write_file(&mut self.session, &self.store, place, segment).await?;
         *next = offset_to;
         Ok(())

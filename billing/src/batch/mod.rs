@@ -33,7 +33,7 @@ pub use executors::{ExecutorTls, Executors, executor_service};
 pub use options::{BatchOptions, Counting};
 pub(crate) use queried_day::{query_as_billed, verify_files};
 pub use row_progress::RowProgress;
-pub use run::{BatchSummary, run};
+pub use run::{BatchSummary, CAMPAIGNS_NAMED_MAX, run};
 pub use terms_wait::{ExportedTerms, exported_terms, wait_until_terms_exported};
 pub(crate) use texts::ArrivedTexts;
 pub(crate) use verdicts::RunFiles;

@@ -1,9 +1,12 @@
 //! One run over one day, from the manifest to the committed documents.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use clicktally_database::billing::{ManifestFile, NewRun};
-use clicktally_database::catalog::all_terms;
+use clicktally_database::catalog::{all_terms, written};
 use clicktally_database::{Database, Day};
 use clicktally_proto::clock::Clock;
+use clicktally_proto::money::{Currency, Micros, Money};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
@@ -14,8 +17,11 @@ use super::scanned_day::scan_day;
 use super::verdicts::RunFiles;
 use super::write_results::write_results;
 use crate::archive::ArchiveStore;
-use crate::bill::TermsTimeline;
+use crate::bill::{BilledUsage, TermsTimeline, UnbilledCause};
 use crate::error::BillingError;
+
+/// How many of the campaigns without terms are named.
+pub const CAMPAIGNS_NAMED_MAX: usize = 10;
 
 /// What a run computed. Clicks are distinct unless they say otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -45,6 +51,12 @@ pub struct BatchSummary {
     pub billed_clicks: u64,
     /// Valid clicks that are not billed, whatever the cause.
     pub unbilled_clicks: u64,
+    /// Those of them whose campaign had no terms at their time.
+    pub clicks_without_terms: u64,
+    /// Their campaigns, at most [`CAMPAIGNS_NAMED_MAX`].
+    pub campaigns_without_terms: Vec<String>,
+    /// What the whole day costs before tax, in each currency. A memo has only the difference.
+    pub billed: Vec<Money>,
     /// Documents written by this run, all drafts.
     pub documents: usize,
 }
@@ -106,6 +118,13 @@ pub async fn run(
     assert!(committed.revision >= 1, "revisions count from 1");
     let billed_clicks: u64 = committed.bill.billed.iter().map(|b| b.billed_clicks).sum();
     assert!(billed_clicks <= record.unique_valid_clicks, "only valid clicks are billed, each once");
+    let has_no_terms = |billed: &&BilledUsage| billed.unbilled_cause == Some(UnbilledCause::UnknownCampaign);
+    let without_terms: Vec<&BilledUsage> = committed.bill.billed.iter().filter(has_no_terms).collect();
+    let campaigns: BTreeSet<i64> = without_terms.iter().map(|billed| billed.usage.campaign_id).collect();
+    let mut campaigns_without_terms = Vec::new();
+    for campaign in campaigns.into_iter().take(CAMPAIGNS_NAMED_MAX) {
+        campaigns_without_terms.push(written(database, campaign).await?);
+    }
     let summary = BatchSummary {
         day,
         revision: committed.revision,
@@ -125,10 +144,25 @@ pub async fn run(
         malformed: record.malformed,
         billed_clicks,
         unbilled_clicks: record.unique_valid_clicks - billed_clicks,
+        clicks_without_terms: without_terms.iter().map(|billed| billed.usage.clicks).sum(),
+        campaigns_without_terms,
+        billed: by_currency(&committed.bill.billed, &terms),
         documents: committed.bill.documents.len(),
     };
     tracing::info!(%day, revision = summary.revision, clicks = summary.unique_valid_clicks, billed_clicks, "batch run");
     Ok(summary)
+}
+
+/// The sums saturate: they are only shown, and the run is committed.
+fn by_currency(billed: &[BilledUsage], terms: &TermsTimeline) -> Vec<Money> {
+    let mut sums: BTreeMap<Currency, Micros> = BTreeMap::new();
+    for billed in billed {
+        if let Some(terms) = terms.get(billed.usage.campaign_id, billed.usage.terms_revision) {
+            let sum = sums.entry(terms.currency).or_default();
+            *sum = sum.saturating_add(billed.amount_micros);
+        }
+    }
+    sums.into_iter().map(|(currency, amount_micros)| Money { amount_micros, currency }).collect()
 }
 
 /// SHA-256 over the lines `file sha256\n`, in order of stream, shard and offset.

@@ -1,8 +1,8 @@
 //! One recalculation of some days.
 
-use clicktally_database::billing::{files_of_run, log_gaps};
+use clicktally_database::billing::{archived_days, files_of_run, log_gaps};
 use clicktally_database::catalog::all_terms;
-use clicktally_database::reports::{Purpose, Recalculated, Recalculation, RecountedWindow};
+use clicktally_database::reports::{Purpose, Recalculated, Recalculation, RecountedWindow, reports_have_clicks};
 use clicktally_database::{Database, Day};
 use clicktally_proto::event_time::Minute;
 use futures::{StreamExt, TryStreamExt};
@@ -41,6 +41,14 @@ pub async fn recalculate(
     assert!(days.len() == 1 || !matches!(purpose, Purpose::FollowRun(_)), "a run is of one day");
     let (Some(first), Some(last)) = (days.first(), days.last()) else { return Ok(Recalculated::default()) };
     let minutes = Minute::of(first.start_ms())..Minute::of(last.end_ms());
+    let archived = archived_days(database).await?;
+    // A day without clicks may lie between others. One that only the reports have must not lose its counts.
+    let is_any_archived = days.iter().any(|day| archived.contains(day));
+    for &day in days.iter().filter(|day| !archived.contains(day) && !matches!(purpose, Purpose::FollowRun(_))) {
+        if !is_any_archived || reports_have_clicks(database, day).await? {
+            return Err(BillingError::NotRecalculable { day, reason: "the archive has no clicks of it".to_owned() });
+        }
+    }
     let terms = TermsTimeline::new(all_terms(database).await?);
     let recount = Recount {
         database,
@@ -93,7 +101,7 @@ impl Recount<'_> {
     async fn count(&self, day: Day) -> Result<(), BillingError> {
         let files = self.files(day).await?;
         if files.clicks.is_empty() {
-            return Err(BillingError::NotRecalculable { day, reason: "the archive has no clicks of it".to_owned() });
+            return Ok(());
         }
         verify_files(self.store, &files.clicks).await?;
         let verdicts = files.read_verdicts(self.store, self.options).await?;

@@ -84,6 +84,8 @@ pub(super) fn compare(
     by_revision.sort_unstable_by_key(|terms| terms.revision);
     let mut possible = Range { low: 0, high: 0 };
     let (mut stream, mut counted, mut excess, mut unexplained) = (0, 0, 0, 0);
+    // How much more than their lowest price the clicks may cost that only the batch counts.
+    let mut counted_room = 0;
     for row in clicks {
         let spend = i128::from(row.stream_micros);
         let valid = by_price(row, |at| at.clicks);
@@ -97,11 +99,14 @@ pub(super) fn compare(
         possible = Range { low: possible.low + of_batch.low, high: possible.high + of_batch.high };
         stream += spend;
         counted += of_batch.low - (spend - of_stream.excess(spend));
+        let only_batch = (row.batch_clicks - row.stream_clicks).max(0);
+        counted_room += (at_its_time.high - at_its_time.low) * i128::from(only_batch);
         excess -= charged_too_much;
         unexplained += if is_broken("amounts-cancel") { charged_too_much } else { charged_too_much.abs() };
     }
     let billed_too_much = possible.excess(i128::from(batch_micros));
     let difference = i128::from(batch_micros) - stream;
+    counted += (difference - counted - excess - billed_too_much).min(counted_room).max(0);
     let in_micros = |amount: i128| Micros::try_from(amount).map_err(|_| BillingError::Overflow("an amount"));
     let amounts = Amounts {
         stream_micros: in_micros(stream)?,
@@ -260,6 +265,13 @@ mod tests {
         let late = PricedClicks { stream_clicks: 7, stream_micros: 700, ..row(60, 8, 0, 50) };
         let found = compared(&[terms(3, 0, 100)], &[late], 800);
         assert_eq!((found.counted_micros, found.terms_changed_micros, found.unexplained_micros), (100, 0, 0));
+    }
+
+    #[test]
+    fn late_clicks_from_before_the_first_terms_are_no_change_of_terms() {
+        let late = PricedClicks { stream_clicks: 0, ..row(60, 4, 0, 0) };
+        let found = compared(&[terms(10, 70, 100)], &[late], 400);
+        assert_eq!((found.counted_micros, found.terms_changed_micros, found.unexplained_micros), (400, 0, 0));
     }
 
     #[test]

@@ -3,21 +3,35 @@
 use clicktally_billing::Day;
 use clicktally_billing::archive::{Importer, verify_archive};
 use clicktally_database::AdvisoryLock;
-use clicktally_database::billing::statement;
+use clicktally_database::billing::imports::NewImport;
+use clicktally_database::billing::{days_to_bill, statement};
 use clicktally_proto::click::record::Click;
 
-use crate::billing_claims::{reconcile_day, run_day, set_terms, valid_clicks};
-use crate::clicks::{HOUR_MS, NOON_MS, produce};
+use crate::billing_claims::{finalize_day, reconcile_day, run_day, set_terms, valid_clicks, valid_clicks_of};
+use crate::clicks::{HOUR_MS, Logged, NOON_MS, produce};
 use crate::environment::{Environment, World, hold, partitioner};
 use crate::finality_claims::stream_counts;
 
-async fn import(world: &World, clicks: &[Click]) {
+/// The clicks are the lines from `first_line` on of the log with this hash. Nothing counts before it is finished.
+async fn start(world: &World, sha256: &str, first_line: u64, clicks: &[Click]) -> Importer {
     let session = hold(&world.database, AdvisoryLock::Importer).await;
-    let mut importer = Importer::start(session, world.store.clone(), partitioner()).await.unwrap();
-    for click in clicks {
-        importer.add(click.clone()).await.unwrap();
+    let log = NewImport { sha256, file: "old.log", options: "" };
+    let mut importer = Importer::start(session, world.store.clone(), partitioner(), log).await.unwrap();
+    for (line, click) in (first_line..).zip(clicks) {
+        importer.add(line, click.clone()).await.unwrap();
     }
-    assert_eq!(importer.finish().await.unwrap().clicks, clicks.len() as u64);
+    importer
+}
+
+/// Returns how many clicks it replaces.
+async fn import(world: &World, sha256: &str, first_line: u64, clicks: &[Click]) -> u64 {
+    let imported = start(world, sha256, first_line, clicks).await.finish(false).await.unwrap();
+    assert_eq!(imported.clicks, clicks.len() as u64);
+    imported.replaced_clicks
+}
+
+fn clicks(records: &[Logged]) -> Vec<Click> {
+    records.iter().flat_map(|record| record.clicks.clone()).collect()
 }
 
 pub(crate) async fn imported_history_is_billed_once_at_the_terms_of_its_time(environment: &Environment) {
@@ -32,15 +46,13 @@ pub(crate) async fn imported_history_is_billed_once_at_the_terms_of_its_time(env
     stream_counts(&world, NOON_MS + HOUR_MS).await;
 
     // Four clicks that the log has, five from before the terms, and six from after.
-    let clicks = |records: &[crate::clicks::Logged]| -> Vec<Click> {
-        records.iter().flat_map(|record| record.clicks.clone()).collect()
-    };
     let (before, after) = (valid_clicks(5, NOON_MS - HOUR_MS), valid_clicks(6, NOON_MS + 2 * HOUR_MS));
     let history = [clicks(&after), clicks(&logged[..4]), clicks(&before)].concat();
-    for _ in 0..2 {
-        import(&world, &history).await;
+    for log in ["a log", "its grown copy"] {
+        assert_eq!(import(&world, log, 1, &history).await, 0);
         let summary = run_day(&world, day).await;
         assert_eq!((summary.unique_valid_clicks, summary.billed_clicks), (21, 16));
+        assert_eq!((summary.clicks_without_terms, summary.billed[0].amount_micros), (5, 1_600));
     }
     let campaigns = statement(&world.database, day).await.unwrap().campaigns;
     let unbilled: Vec<_> = campaigns.iter().filter_map(|row| row.unbilled_cause.clone()).collect();
@@ -49,4 +61,31 @@ pub(crate) async fn imported_history_is_billed_once_at_the_terms_of_its_time(env
     assert_eq!((reconciled.imported, reconciled.unexplained, reconciled.pages()), (11, 0, false));
     let archive = verify_archive(&world.database, &world.store).await.unwrap();
     assert!(archive.faults.is_empty() && archive.orphans.is_empty(), "{archive:?}");
+}
+
+pub(crate) async fn a_corrected_import_replaces_the_wrong_one_even_on_a_final_day(environment: &Environment) {
+    let world = environment.world().await;
+    set_terms(&world, 1, 1, 100, 1_000_000, 0).await;
+    set_terms(&world, 5, 2, 300, 1_000_000, 0).await;
+    let days = [0, 24, 48].map(|hours| Day::of(NOON_MS + hours * HOUR_MS).unwrap());
+    let bill_due_days = async || {
+        let mut billed = Vec::new();
+        for day in days_to_bill(&world.database, days[2]).await.unwrap() {
+            billed.push(run_day(&world, day).await.billed.iter().map(|money| money.amount_micros).sum::<i64>());
+            reconcile_day(&world, day).await;
+            finalize_day(&world, day).await.unwrap();
+        }
+        billed
+    };
+    assert_eq!(import(&world, "log", 1, &clicks(&valid_clicks_of(1, 4, NOON_MS))).await, 0);
+    assert_eq!(import(&world, "log", 1, &[]).await, 0, "an import that takes nothing replaces nothing");
+    assert_eq!(bill_due_days().await, [400]);
+
+    // The same rows have another campaign and another day. Other rows of the log are added.
+    assert_eq!(import(&world, "log", 1, &clicks(&valid_clicks_of(5, 4, NOON_MS + 24 * HOUR_MS))).await, 4);
+    assert_eq!(import(&world, "log", 5, &clicks(&valid_clicks_of(5, 1, NOON_MS + 25 * HOUR_MS))).await, 0);
+    assert_eq!(bill_due_days().await, [0, 1_500]);
+    let documents = statement(&world.database, days[0]).await.unwrap().documents;
+    assert_eq!(documents.iter().map(|document| document.amount_micros).collect::<Vec<_>>(), [400, -400]);
+    assert!(bill_due_days().await.is_empty());
 }

@@ -131,6 +131,7 @@ const CLAIMS: &[Claim] = claims![
     terms_claims::the_batch_waits_until_the_slowest_group_has_exported_its_terms,
     terms_claims::a_click_that_arrives_before_the_first_terms_is_not_billed_and_shown_so,
     terms_claims::a_click_further_ahead_than_the_stream_counts_is_not_billed,
+    import_claims::a_corrected_import_replaces_the_wrong_one_even_on_a_final_day,
     import_claims::imported_history_is_billed_once_at_the_terms_of_its_time,
     #[long]
     recalculation_claims::a_mistake_of_the_stream_is_counted_again,

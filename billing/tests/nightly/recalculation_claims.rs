@@ -158,6 +158,8 @@ async fn refuses_what_it_cannot_count(world: &World, [day, next]: [Day; 2]) {
         recalculate(&world.database, &world.store, &[day], &options, Purpose::Show).await.unwrap_err().to_string()
     };
     assert!(refusal(Day::of(NOON_MS - 48 * HOUR_MS).unwrap()).await.contains("has no clicks of it"));
+    let with_empty_day = [Day::of(NOON_MS - 24 * HOUR_MS).unwrap(), day];
+    assert_eq!(count_again(world, &with_empty_day, 1, Purpose::Show).await, Recalculated::default());
     let gap = LogGap {
         log_generation: 0,
         shard: ShardId(0),

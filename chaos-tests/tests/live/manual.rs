@@ -86,6 +86,11 @@ async fn getting_started_leads_from_a_click_to_an_invoice() {
 }
 
 #[tokio::test]
+async fn an_imported_month_ends_in_a_paid_invoice() {
+    follow("docs/guides/billing.md").await;
+}
+
+#[tokio::test]
 async fn the_ad_server_of_the_guide_runs_until_its_budget_stops_it() {
     follow("docs/guides/budgets.md").await;
 }

@@ -78,6 +78,7 @@ async fn a_real_week_is_counted_exactly_per_item_and_minute() {
         format!("--from={}", file.display()),
         "--format=csv".into(),
         "--columns=ad_id=item_id".into(),
+        "--campaign-id=1".into(),
         format!("--speed={SPEED}"),
         format!("--anchor-ms={anchor_ms}"),
     ];

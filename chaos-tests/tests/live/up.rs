@@ -101,8 +101,16 @@ pub(crate) async fn command(data: &Path, arguments: &[&str]) -> Vec<serde_json::
 async fn import_history(data: &Path) {
     let log = data.join("history.csv");
     std::fs::write(&log, "timestamp,ad_id\n2024-03-01T10:00:00Z,7\n2024-03-02T10:00:00Z,7\n").unwrap();
-    let import = ["import", log.to_str().unwrap(), "--format=csv"];
+    // The catalogue does not know the ad, so no campaign may pay.
+    let mut unnamed = tokio::process::Command::new(binary_beside_this_program().unwrap());
+    unnamed.args(["import", "--format=csv", "--config"]).arg(data.join("node-1.toml")).arg(&log);
+    let unnamed = unnamed.env_remove("CLICKTALLY_URL").output().await.unwrap();
+    assert_eq!(unnamed.status.code(), Some(2), "{unnamed:?}");
+    assert!(String::from_utf8_lossy(&unnamed.stdout).contains("no campaign"), "{unnamed:?}");
+    command(data, &["import", log.to_str().unwrap(), "--format=csv", "--campaign-id=wrong"]).await;
+    let import = ["import", log.to_str().unwrap(), "--format=csv", "--campaign-id=history"];
     let imported = command(data, &import).await;
+    assert_eq!((&imported[0]["clicks_without_terms"], &imported[0]["replaced_clicks"]), (&2.into(), &2.into()));
     assert_eq!((&imported[0]["clicks"], &imported[0]["days"]), (&2.into(), &"2024-03-01 to 2024-03-02".into()));
     let again = command(data, &import).await;
     assert!(again[0]["clicks"] == 0 && again[0]["was_imported_at"].is_string(), "{again:?}");

@@ -60,6 +60,10 @@ pub enum SkipReason {
     FieldCount { found: usize, expected: usize },
     #[error("{0} is missing")]
     Missing(&'static str),
+    #[error(
+        "the row names no campaign, and none is known for ad {0}: add the ad to the catalogue, or pass --campaign-id"
+    )]
+    NoCampaign(Shown),
     #[error("{field} {fault}")]
     Field { field: String, fault: FieldFault },
     #[error("the row has both '{theirs}', which --columns maps to {ours}, and '{ours}': leave one out (={ours})")]
@@ -124,6 +128,7 @@ impl SkipReason {
             SkipReason::NotCsv(_) => "not valid CSV".to_owned(),
             SkipReason::FieldCount { .. } => "wrong number of fields".to_owned(),
             SkipReason::Missing(field) => format!("{field} missing"),
+            SkipReason::NoCampaign(_) => "no campaign".to_owned(),
             SkipReason::Field { field, .. } => format!("{field} unusable"),
             SkipReason::BothNames { ours, .. } => format!("{ours} under two names"),
         }

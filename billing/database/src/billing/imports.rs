@@ -1,35 +1,126 @@
-//! `billing.imported_log`: which logs of other programs were imported.
+//! `billing.import_run`: which logs of other programs were imported, and whose files count.
+//!
+//! Promises: the files of an import begin to count in the transaction in which those that it replaces stop counting.
 
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, NaiveDate, Utc};
 use clicktally_proto::event_time::UnixMillis;
+use sqlx::Connection;
 
-use crate::column::{from_timestamp, to_bigint};
+use crate::column::{from_bigint, from_timestamp, to_bigint};
 use crate::connection::Database;
+use crate::day::Day;
 use crate::error::DatabaseError;
+use crate::locks::LockSession;
 
-/// `None`: a log of these bytes was not imported to its end.
-///
-/// # Errors
-/// `Sql`; `OutOfRange`.
-pub async fn imported_at(database: &Database, sha256: &str) -> Result<Option<UnixMillis>, DatabaseError> {
-    let at: Option<DateTime<Utc>> =
-        sqlx::query_scalar("SELECT imported_at FROM billing.imported_log WHERE sha256 = $1")
-            .bind(sha256)
-            .fetch_optional(database.pool())
-            .await?;
-    at.map(from_timestamp).transpose()
+/// A log, and how it is read.
+#[derive(Debug, Clone, Copy)]
+pub struct NewImport<'a> {
+    pub sha256: &'a str,
+    pub file: &'a str,
+    /// Any text that differs if the options do.
+    pub options: &'a str,
 }
 
-/// Notes that all of a log is in the archive.
+/// What an import has taken from its log.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TakenRows {
+    pub clicks: u64,
+    /// A bit for each line that became a click.
+    pub lines: Vec<u8>,
+}
+
+/// An import after which another one must change nothing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EarlierImport {
+    pub at_ms: UnixMillis,
+    /// False for one of a release that recorded neither its options nor its files.
+    pub is_replaceable: bool,
+}
+
+/// Finds an import that took clicks from the same bytes with the same options, and left no row to the catalogue.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
-pub async fn note_import(database: &Database, sha256: &str, file: &str, clicks: u64) -> Result<(), DatabaseError> {
-    sqlx::query("INSERT INTO billing.imported_log (sha256, file, clicks) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING")
-        .bind(sha256)
-        .bind(file)
-        .bind(to_bigint(clicks, "clicks")?)
-        .execute(database.pool())
-        .await?;
+pub async fn earlier_import(database: &Database, new: NewImport<'_>) -> Result<Option<EarlierImport>, DatabaseError> {
+    let found: Option<(DateTime<Utc>, bool)> = sqlx::query_as(
+        "SELECT imported_at, false FROM billing.imported_log WHERE sha256::text = $1 AND clicks > 0
+         UNION ALL
+         SELECT imported_at, true FROM billing.import_run
+         WHERE sha256 = $1 AND options = $2 AND state = 'counted' AND clicks > 0 AND NOT lacks_campaigns",
+    )
+    .bind(new.sha256)
+    .bind(new.options)
+    .fetch_optional(database.pool())
+    .await?;
+    found.map(|(at, is_replaceable)| Ok(EarlierImport { at_ms: from_timestamp(at)?, is_replaceable })).transpose()
+}
+
+/// Returns the id of the import. Its files do not count yet.
+///
+/// # Errors
+/// `Sql`.
+pub async fn begin_import(session: &mut LockSession, new: NewImport<'_>) -> Result<i64, DatabaseError> {
+    let insert = "INSERT INTO billing.import_run (sha256, file, options) VALUES ($1, $2, $3) RETURNING id";
+    let insert = sqlx::query_scalar(insert).bind(new.sha256).bind(new.file).bind(new.options);
+    Ok(insert.fetch_one(session.connection()).await?)
+}
+
+/// Call it before the file enters the manifest. An interrupted import may have claimed the same name.
+///
+/// # Errors
+/// `Sql`.
+pub async fn claim_file(session: &mut LockSession, import: i64, file: &str) -> Result<(), DatabaseError> {
+    let claim = "INSERT INTO billing.import_file VALUES ($1, $2) ON CONFLICT (file) DO UPDATE SET import_id = $2";
+    sqlx::query(claim).bind(file).bind(import).execute(session.connection()).await?;
     Ok(())
+}
+
+/// The imports of the same bytes that count, with their ids.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn counted_imports(session: &mut LockSession, import: i64) -> Result<Vec<(i64, TakenRows)>, DatabaseError> {
+    let rows: Vec<(i64, i64, Vec<u8>)> = sqlx::query_as(
+        "SELECT id, clicks, lines FROM billing.import_run
+         WHERE state = 'counted' AND sha256 = (SELECT sha256 FROM billing.import_run WHERE id = $1)",
+    )
+    .bind(import)
+    .fetch_all(session.connection())
+    .await?;
+    rows.into_iter()
+        .map(|(id, clicks, lines)| Ok((id, TakenRows { clicks: from_bigint(clicks, "clicks")?, lines })))
+        .collect()
+}
+
+/// Makes the import count instead of the `replaced` ones. Returns the days on which those have clicks.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn finish_import(
+    session: &mut LockSession,
+    import: i64,
+    taken: &TakenRows,
+    lacks_campaigns: bool,
+    replaced: &[i64],
+) -> Result<Vec<Day>, DatabaseError> {
+    let mut transaction = session.connection().begin().await?;
+    sqlx::query(
+        "UPDATE billing.import_run SET state = 'counted', clicks = $2, lines = $3, lacks_campaigns = $4 WHERE id = $1",
+    )
+    .bind(import)
+    .bind(to_bigint(taken.clicks, "clicks")?)
+    .bind(&taken.lines)
+    .bind(lacks_campaigns)
+    .execute(&mut *transaction)
+    .await?;
+    let days: Vec<NaiveDate> = sqlx::query_scalar(
+        "WITH replaced AS (UPDATE billing.import_run SET state = 'replaced', lines = '' WHERE id = ANY ($1) RETURNING id)
+         SELECT DISTINCT unnest(event_days)
+         FROM replaced JOIN billing.import_file ON import_id = id JOIN billing.archive_manifest USING (file)",
+    )
+    .bind(replaced)
+    .fetch_all(&mut *transaction)
+    .await?;
+    transaction.commit().await?;
+    Ok(days.into_iter().map(Day::from).collect())
 }

@@ -1,5 +1,7 @@
 //! `billing.archive_manifest`: which file holds which offsets of which shard. A row never changes, and leaves only
 //! when its file is merged ([`super::compaction`]).
+//!
+//! Searches by time leave out the files of imports that are unfinished or replaced ([`super::imports`]).
 
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
@@ -200,6 +202,7 @@ pub async fn files_for_day(database: &Database, day: Day, margin_ms: u64) -> Res
     let from = day.start_ms().saturating_sub(margin_ms);
     let to = day.end_ms().saturating_add(margin_ms);
     let rows = sqlx::query(select_files!(
+        "billing.counted_file",
         "WHERE (max_event_time_ms >= $1 AND min_event_time_ms < $2)
                OR (max_event_time_ms IS NULL AND hour >= $3 AND hour < $3 + interval '1 day')
             ORDER BY stream, shard, log_generation, offset_from"
@@ -222,6 +225,7 @@ pub async fn files_between(
     margin_ms: u64,
 ) -> Result<Vec<ManifestFile>, DatabaseError> {
     let rows = sqlx::query(select_files!(
+        "billing.counted_file",
         "WHERE max_event_time_ms >= $1 AND min_event_time_ms < $2 ORDER BY stream, shard, log_generation, offset_from"
     ))
     .bind(to_bigint(span.start.saturating_sub(margin_ms), "time")?)
@@ -240,6 +244,7 @@ pub async fn files_arrived(
     hours: RangeInclusive<DateTime<Utc>>,
 ) -> Result<Vec<ManifestFile>, DatabaseError> {
     let rows = sqlx::query(select_files!(
+        "billing.counted_file",
         "WHERE stream = 'clicks' AND hour BETWEEN $1 AND $2 ORDER BY shard, log_generation, offset_from"
     ))
     .bind(hours.start())

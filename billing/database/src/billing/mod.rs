@@ -46,7 +46,6 @@ pub use day_results::{
 pub use documents::{NewDocument, NewLine};
 pub use evidence::{BooksEvidence, DayEvidence, LogPartition};
 pub use finalisation::{DraftDocument, Finalisation, NewEntry, NewestRun, OverriddenChecks, ReconciledRun};
-pub use imports::{imported_at, note_import};
 pub use issued::{IssuedInvoice, issued_invoice, issued_invoices};
 pub use issuing::{CampaignActivity, Debtor, Issuing, NewInvoice, OpenLine};
 pub use local_days::{LocalDayAmount, LocalDaySpan};

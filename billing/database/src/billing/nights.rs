@@ -62,16 +62,21 @@ impl Night {
     }
 }
 
-/// Days before `today` with clicks in files that no final run of them has read, the oldest first.
+/// Days before `today` with clicks in files that no final run of them has read, the oldest first. A day is also
+/// due while its newest final run includes an import that was replaced.
 ///
 /// # Errors
 /// `Sql`.
 pub async fn days_to_bill(database: &Database, today: Day) -> Result<Vec<Day>, DatabaseError> {
     let days: Vec<NaiveDate> = sqlx::query_scalar(
         "SELECT DISTINCT archived.day FROM billing.archive_manifest, unnest(event_days) AS archived (day)
-         WHERE archived.day < $1 AND NOT EXISTS (
-            SELECT 1 FROM billing.batch_run run
-            WHERE run.day = archived.day AND run.state = 'final' AND file = ANY (run.files))
+         WHERE archived.day < $1 AND CASE WHEN file IN (SELECT file FROM billing.uncounted_file)
+            THEN coalesce((
+                SELECT file = ANY (run.files) FROM billing.batch_run run
+                WHERE run.day = archived.day AND run.state = 'final' ORDER BY revision DESC LIMIT 1), true)
+            ELSE NOT EXISTS (
+                SELECT 1 FROM billing.batch_run run
+                WHERE run.day = archived.day AND run.state = 'final' AND file = ANY (run.files)) END
          ORDER BY archived.day",
     )
     .bind(today.date())

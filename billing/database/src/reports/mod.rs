@@ -26,6 +26,7 @@ pub use kept::{Kept, kept};
 pub use late_click::{LateRecord, late_records};
 pub use recalculation::{
     ChangedAd, Decision, Purpose, Recalculated, Recalculation, RecountedWindow, newest_recalculation,
+    reports_have_clicks,
 };
 pub use report::{Breakdown, ReportPage, ReportQuestion, ReportSubject, WrittenMinutes, report_page};
 pub use report_counts::{ReportCounts, ReportKey, Users};

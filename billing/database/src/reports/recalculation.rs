@@ -20,6 +20,7 @@ use super::top_ads::forget_lists;
 use crate::binary_copy::{CopyTarget, copy_rows};
 use crate::column::{from_bigint, to_bigint, to_minute, to_timestamp};
 use crate::connection::Database;
+use crate::day::Day;
 use crate::error::{DatabaseError, require_count};
 use crate::locks::AdvisoryLock;
 
@@ -269,4 +270,17 @@ async fn difference(t: &mut PgConnection) -> Result<Recalculated, DatabaseError>
 pub async fn newest_recalculation(database: &Database) -> Result<i64, DatabaseError> {
     let newest = "SELECT coalesce(max(id), 0) FROM reports.recalculation";
     Ok(sqlx::query_scalar(newest).fetch_one(database.pool()).await?)
+}
+
+/// Whether a minute of the day, or its sum, has a click.
+///
+/// # Errors
+/// `Sql`.
+pub async fn reports_have_clicks(database: &Database, day: Day) -> Result<bool, DatabaseError> {
+    let exists = sqlx::query_scalar(
+        "SELECT EXISTS (SELECT FROM reports.campaign_day WHERE begins = $1 AND clicks + invalid_clicks > 0)
+            OR EXISTS (SELECT FROM reports.ad_minute
+                WHERE minute >= $1 AND minute < $1 + interval '1 day' AND clicks + invalid_clicks > 0)",
+    );
+    Ok(exists.bind(day.start()).fetch_one(database.pool()).await?)
 }

@@ -72,19 +72,20 @@ pub struct LogOptions {
     pub ad_id_offset: u64,
 }
 
-/// For readers that have no catalogue to ask.
+/// For readers that decide the campaign of each row themselves.
 #[derive(Debug, Clone, Args)]
 pub struct CampaignIfNone {
-    /// The campaign of rows that name none. A row with an unreadable campaign is invalid.
-    #[arg(long, default_value = "1", requires = "from")]
-    pub campaign_id: String,
+    /// The campaign of rows that name none. Without it, such a row has the campaign of its ad in the catalogue, or is
+    /// faulty. A row with an unreadable campaign is always faulty.
+    #[arg(long, requires = "from")]
+    pub campaign_id: Option<String>,
 }
 
 impl CampaignIfNone {
     /// # Errors
     /// The text is not an id.
-    pub fn id(&self) -> anyhow::Result<TextId> {
-        TextId::of(&self.campaign_id).map_err(|error| anyhow::anyhow!("--campaign-id {error}"))
+    pub fn id(&self) -> anyhow::Result<Option<TextId>> {
+        self.campaign_id.as_ref().map(TextId::of).transpose().map_err(|error| anyhow::anyhow!("--campaign-id {error}"))
     }
 }
 

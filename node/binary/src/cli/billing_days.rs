@@ -1,19 +1,28 @@
 //! `clicktally billing run` and `billing show`: what each day costs.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use clicktally_billing::Day;
 use clicktally_billing::archive::ArchiveStore;
-use clicktally_billing::batch::{self, Counting};
+use clicktally_billing::batch::{self, BatchSummary, CAMPAIGNS_NAMED_MAX, Counting};
+use clicktally_billing::bill::TermsTimeline;
 use clicktally_billing::nights::wait_for_inputs;
+use clicktally_billing::{BillingError, Day};
 use clicktally_database::Database;
-use clicktally_database::billing::{archived_days, statement};
+use clicktally_database::billing::{Statement, archived_days, statement};
+use clicktally_database::catalog::all_terms;
 use clicktally_node::config::Config;
 use clicktally_proto::clock::SystemClock;
+use clicktally_proto::identity::id_text::id_of;
+use clicktally_proto::money::{Currency, Micros, Money};
+use serde_json::{Value, json};
 
-use super::Output;
-use super::result::show;
+use super::answer::readable;
+use super::result::{plain, show};
 use super::row_bar::with_row_bar;
+use super::{Output, say};
+
+const HEADER: [&str; 5] = ["clicks", "invalid", "billed", "over_budget", "no_terms"];
 
 /// `day`: `None` is every day that the archive has once it has caught up.
 pub(super) async fn run_days(
@@ -34,16 +43,117 @@ pub(super) async fn run_days(
         None => archived_days(database).await?,
     };
     let store = ArchiveStore::open_own(&config.archive_location(), database).await?;
+    if days.is_empty() {
+        tracing::warn!("the archive has no clicks, so there is no day to bill");
+    } else if output == Output::Table {
+        say(&line("day", HEADER, "amount"));
+    }
+    let mut runs = Vec::new();
     for day in days {
         let run = batch::run(database, &store, day, &options, &SystemClock);
-        show(&with_row_bar(&options.progress, run).await?, output)?;
+        let run = with_row_bar(&options.progress, run).await?;
+        match output {
+            Output::Json => show(&run, output)?,
+            Output::Table => say(&(sum_line(&day.to_string(), std::slice::from_ref(&run)) + &remarks(&run))),
+        }
+        runs.push(run);
+    }
+    if output == Output::Table && runs.len() > 1 {
+        say(&sum_line("total", &runs));
+    }
+    let campaigns = runs.iter().flat_map(|run| run.campaigns_without_terms.clone()).collect();
+    warn_of_missing_terms(runs.iter().map(|run| run.clicks_without_terms).sum(), &campaigns);
+    Ok(())
+}
+
+/// Columns have fixed widths, so that each day is printed as soon as it is billed.
+fn line(label: &str, counts: [impl std::fmt::Display; 5], amount: &str) -> String {
+    format!("{label:<10}{} {amount:>16}", counts.map(|count| format!(" {count:>11}")).concat())
+}
+
+fn sum_line(label: &str, runs: &[BatchSummary]) -> String {
+    let sum = |clicks: fn(&BatchSummary) -> u64| runs.iter().map(clicks).sum::<u64>();
+    let counts = [
+        sum(|run| run.unique_valid_clicks),
+        sum(|run| run.invalid_clicks),
+        sum(|run| run.billed_clicks),
+        sum(|run| run.unbilled_clicks - run.clicks_without_terms),
+        sum(|run| run.clicks_without_terms),
+    ];
+    let mut sums: BTreeMap<Currency, Micros> = BTreeMap::new();
+    for money in runs.iter().flat_map(|run| &run.billed) {
+        let sum = sums.entry(money.currency).or_default();
+        *sum = sum.saturating_add(money.amount_micros);
+    }
+    let amounts = sums.into_iter().map(|(currency, amount_micros)| Money { amount_micros, currency });
+    let amounts: Vec<String> = amounts.map(|money| plain(&readable(json!(money)))).collect();
+    line(label, counts, &if amounts.is_empty() { "0".to_owned() } else { amounts.join(", ") })
+}
+
+/// What is unusual about a day, for the end of its line.
+fn remarks(run: &BatchSummary) -> String {
+    let state = match run.revision {
+        _ if run.is_unchanged => "  final, unchanged".to_owned(),
+        1 => String::new(),
+        revision => format!("  revision: {revision}  memos: {}", run.documents),
+    };
+    let counts = [
+        ("conflicts", run.conflicts),
+        ("quarantined", run.quarantined),
+        ("misrouted", run.misrouted),
+        ("malformed", run.malformed),
+        ("stray_verdicts", run.stray_verdicts),
+    ];
+    state + &counts.map(|(name, count)| if count > 0 { format!("  {name}: {count}") } else { String::new() }).concat()
+}
+
+pub(super) fn warn_of_missing_terms(clicks: u64, campaigns: &BTreeSet<String>) {
+    if clicks > 0 {
+        let named: Vec<&String> = campaigns.iter().take(CAMPAIGNS_NAMED_MAX).collect();
+        tracing::warn!(
+            "{clicks} clicks have no terms and cost nothing; their campaigns include {named:?}. To bill them, create \
+             each campaign with an effective_from before its first click (PUT /v1/campaigns/ID), and run their days \
+             before you finalise them. For a campaign that already exists, see docs/guides/billing.md"
+        );
+    }
+}
+
+pub(super) async fn show_days(database: &Database, days: &[Day], output: Output) -> anyhow::Result<()> {
+    let terms = TermsTimeline::new(all_terms(database).await?);
+    for day in days {
+        let statement = statement(database, *day).await?;
+        match output {
+            Output::Json => show(&statement, output)?,
+            Output::Table if statement.runs.is_empty() => say(&BillingError::NotRun(*day).to_string()),
+            Output::Table => show(&with_money(&statement, &terms), output)?,
+        }
     }
     Ok(())
 }
 
-pub(super) async fn show_days(database: &Database, days: &[Day], output: Output) -> anyhow::Result<()> {
-    for day in days {
-        show(&statement(database, *day).await?, output)?;
+/// The statement with `amount` and `price` as people write them, instead of micros.
+fn with_money(statement: &Statement, terms: &TermsTimeline) -> Value {
+    let currencies: BTreeMap<&str, &str> =
+        statement.documents.iter().map(|document| (document.invoice_id.as_str(), document.currency.as_str())).collect();
+    let currency_of = |row: &Value| match row["invoice_id"].as_str() {
+        Some(document) => currencies.get(document).copied(),
+        None => {
+            let campaign = id_of(row["campaign_id"].as_str()?).ok()?.cast_signed();
+            Some(terms.get(campaign, row["terms_revision"].as_i64()?)?.currency.as_str())
+        }
+    };
+    let mut shown = json!(statement);
+    for list in ["documents", "lines", "campaigns"] {
+        for row in shown[list].as_array_mut().into_iter().flatten() {
+            let currency = currency_of(row);
+            let Some(fields) = row.as_object_mut() else { continue };
+            fields.retain(|name, _| !["currency", "manifest_sha256"].contains(&name.as_str()));
+            for name in ["amount", "price"] {
+                let Some(micros) = fields.remove(&format!("{name}_micros")) else { continue };
+                let money = currency.map(|currency| readable(json!({ "amount_micros": micros, "currency": currency })));
+                fields.insert(name.to_owned(), money.unwrap_or_default());
+            }
+        }
     }
-    Ok(())
+    shown
 }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
+use clicktally_agent::foreign_log::AdCatalogue;
 use clicktally_capture::records::pack;
 use clicktally_database::Database;
 use clicktally_database::catalog::{Attributions, attribute_clicks};
@@ -77,12 +78,12 @@ pub async fn replay(config: &Config, url: &str, client: reqwest::Client) -> anyh
     };
     let log = KafkaLog::connect(settings)?;
     let database = Database::connect_and_migrate(&config.postgres.url).await?;
-    let mut catalogue = Catalogue { url, client, campaigns: BTreeMap::new() };
+    let mut catalogue = AdCatalogue::new(url, client);
     let mut summary = ReplaySummary::default();
     let mut left = Reasons::default();
     let mut reader = QuarantineReader::open(config.log.connection()).await?;
     while let Some(records) = reader.next().await? {
-        let campaigns = attribute_clicks(&database, &catalogue.look_up(&records).await?).await?;
+        let campaigns = attribute_clicks(&database, &look_up(&mut catalogue, &records).await?).await?;
         let mut clicks: Vec<Click> = Vec::new();
         for record in &records {
             summary.records += 1;
@@ -126,51 +127,21 @@ impl Reasons {
     }
 }
 
-/// The campaigns of ads, as a node knows them.
-struct Catalogue<'a> {
-    url: &'a str,
-    client: reqwest::Client,
-    /// `None`: the node does not know the ad.
-    campaigns: BTreeMap<TextId, Option<TextId>>,
-}
-
-impl Catalogue<'_> {
-    /// The present campaigns of the clicks that name none, as far as their ads are known.
-    async fn look_up(&mut self, records: &[Quarantined]) -> anyhow::Result<Attributions> {
-        let mut unknown = Vec::new();
-        for record in records {
-            // The result does not matter yet.
-            let _ = read_again(&record.record, &mut |click, ad| {
-                unknown.push((click, ad.clone()));
-                None
-            });
-        }
-        let mut found = Attributions::new();
-        for (click, ad) in unknown {
-            if !self.campaigns.contains_key(&ad) {
-                let campaign = self.campaign_of(&ad).await?;
-                self.campaigns.insert(ad.clone(), campaign);
-            }
-            found.extend(self.campaigns[&ad].as_ref().map(|campaign| ((click, ad.id), campaign.written())));
-        }
-        Ok(found)
+/// The present campaigns of the clicks that name none, as far as their ads are known.
+async fn look_up(catalogue: &mut AdCatalogue, records: &[Quarantined]) -> anyhow::Result<Attributions> {
+    let mut unknown = Vec::new();
+    for record in records {
+        // The result does not matter yet.
+        let _ = read_again(&record.record, &mut |click, ad| {
+            unknown.push((click, ad.clone()));
+            None
+        });
     }
-
-    async fn campaign_of(&self, ad: &TextId) -> anyhow::Result<Option<TextId>> {
-        let mut url = reqwest::Url::parse(self.url).context("--url")?;
-        let written = ad.written();
-        url.path_segments_mut().map_err(|()| anyhow::anyhow!("--url has no path"))?.extend(["v1", "ads", &written]);
-        let response = self.client.get(url.clone()).send().await?;
-        if response.status() == reqwest::StatusCode::NOT_FOUND {
-            return Ok(None);
-        }
-        let (status, text) = (response.status(), response.text().await?);
-        let answer: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
-        let Some(campaign) = answer["campaign_id"].as_str().filter(|_| status.is_success()) else {
-            bail!("{url} answers {status}: {text}");
-        };
-        Ok(Some(TextId::of(campaign)?))
+    let mut found = Attributions::new();
+    for (click, ad) in unknown {
+        found.extend(catalogue.campaign_of(&ad).await?.map(|campaign| ((click, ad.id), campaign.written())));
     }
+    Ok(found)
 }
 
 /// Reads the topic from its beginning to the end that it had when it was opened.

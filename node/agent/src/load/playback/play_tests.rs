@@ -45,7 +45,7 @@ async fn every_row_is_played_or_named_and_a_rerun_sends_the_same_identities() {
     ];
     std::fs::write(&file, rows.map(|row| format!("{row}\n")).concat()).unwrap();
     let list = format!("--skipped={}", skipped.display());
-    let more = ["--format=jsonl", &list, "--http-batch=2", "--speed=1000"];
+    let more = ["--format=jsonl", &list, "--campaign-id=1", "--http-batch=2", "--speed=1000"];
     let play = async || try_play(&url, &file, &more).await.unwrap();
     let summary = play().await;
     let totals = summary.playback.clone().unwrap();
@@ -110,7 +110,7 @@ async fn a_play_that_breaks_off_accounts_for_its_rows_and_hides_its_token() {
     let wrong = dir.path().join("token");
     std::fs::write(&wrong, "another-token\n").unwrap();
     let token_file = format!("--token-file={}", wrong.display());
-    let summary = try_play(&url, &file, &["--format=csv", &token_file]).await.unwrap();
+    let summary = try_play(&url, &file, &["--format=csv", "--campaign-id=1", &token_file]).await.unwrap();
     let totals = summary.playback.unwrap();
     assert_eq!((totals.rows, totals.played, totals.unacknowledged, totals.skipped.len()), (3, 0, 2, 1));
     let shortfall = totals.shortfall().unwrap();
@@ -128,7 +128,7 @@ async fn many_long_agents_make_smaller_batches_not_a_body_that_is_too_large() {
     // Control characters take six bytes each in JSON.
     let rows = format!("{TIME},1,{}\n", "\u{1}".repeat(1_000)).repeat(600);
     std::fs::write(&file, format!("timestamp,ad_id,user_agent\n{rows}")).unwrap();
-    let summary = try_play(&url, &file, &["--format=csv", "--http-batch=1000"]).await.unwrap();
+    let summary = try_play(&url, &file, &["--format=csv", "--campaign-id=1", "--http-batch=1000"]).await.unwrap();
     assert_eq!(summary.playback.unwrap().shortfall(), None, "axum refuses a body above 2 MB");
     assert_eq!(capture.taken.lock().unwrap().len(), 600);
 }
@@ -141,5 +141,17 @@ async fn the_tally_knows_robots_by_the_list_that_the_counts_go_by() {
     let phone = "Mozilla/5.0 (Linux; Android 9; Cubot P30) AppleWebKit/537.36 Chrome/87.0 Mobile Safari/537.36";
     let rows = [phone, phone, "curl/8.5"].map(|agent| format!("{TIME},1,{agent}\n")).concat();
     std::fs::write(&file, format!("timestamp,ad_id,user_agent\n{rows}")).unwrap();
-    assert_eq!(try_play(&url, &file, &["--format=csv"]).await.unwrap().counted, 2);
+    assert_eq!(try_play(&url, &file, &["--format=csv", "--campaign-id=1"]).await.unwrap().counted, 2);
+}
+
+#[tokio::test]
+async fn a_row_whose_campaign_is_unknown_is_named_and_not_sent() {
+    let capture = FakeCapture::default();
+    let url = capture.start().await;
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("log.csv");
+    std::fs::write(&file, format!("timestamp,ad_id,campaign_id\n{TIME},1,\n{TIME},1,5\n")).unwrap();
+    let totals = try_play(&url, &file, &["--format=csv"]).await.unwrap().playback.unwrap();
+    assert_eq!((totals.skipped[0].reason.as_str(), totals.skipped[0].first_line), ("no campaign", 2));
+    assert_eq!(capture.taken.lock().unwrap().len(), 1);
 }

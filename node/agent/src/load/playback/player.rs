@@ -18,7 +18,7 @@ use super::super::{LoadOptions, LoadWatch};
 use super::pace::Pace;
 use super::row_door::{Answered, PlannedRow, RowDoor};
 use super::totals::{Ledger, PlaybackTotals};
-use crate::foreign_log::LogFile;
+use crate::foreign_log::{AdCatalogue, LogFile};
 
 /// A pause from here on is shown.
 const SHOWN_PAUSE: Duration = Duration::from_secs(2);
@@ -38,7 +38,9 @@ pub(in super::super) async fn play(
     let mut ledger = Ledger::new(anchor_ms, input.skipped.as_deref())?;
     let mut door = RowDoor::open(options, watch)?;
     let is_log_door = door.kind() == DoorKind::Log;
+    let client = options.token.client()?;
     let mut player = Player {
+        catalogue: options.urls.first().map(|url| AdCatalogue::new(url, client)),
         campaign: input.campaign.id()?,
         clock,
         pace: Pace::new(input.speed, anchor_ms, options.allowed_lateness_s),
@@ -62,7 +64,9 @@ pub(in super::super) async fn play(
 
 struct Player<'a> {
     /// The campaign of rows that name none.
-    campaign: TextId,
+    campaign: Option<TextId>,
+    /// `None`: the rows go straight to Kafka.
+    catalogue: Option<AdCatalogue>,
     clock: SystemClock,
     pace: Pace,
     bar: indicatif::ProgressBar,
@@ -81,8 +85,12 @@ impl Player<'_> {
                 }
                 LogRow::Click(click) => match self.pace.event_time(click.time_ms) {
                     Ok(event_time_ms) => {
+                        let Some(campaign) = self.campaign_of(&click).await? else {
+                            self.ledger.skip_without_campaign(&click)?;
+                            continue;
+                        };
                         self.wait_until(event_time_ms, door).await?;
-                        let row = planned(click, &self.campaign, door.kind(), event_time_ms);
+                        let row = planned(click, campaign, door.kind(), event_time_ms);
                         let answered = door.push(row).await?;
                         self.account(answered)?;
                     }
@@ -92,6 +100,13 @@ impl Player<'_> {
         }
         let answered = door.flush().await?;
         self.account(answered)
+    }
+
+    async fn campaign_of(&mut self, row: &ClickRow) -> anyhow::Result<Option<TextId>> {
+        match (row.campaign.as_ref().or(self.campaign.as_ref()), &mut self.catalogue) {
+            (None, Some(catalogue)) => catalogue.campaign_of(&row.ad).await,
+            (named, _) => Ok(named.cloned()),
+        }
     }
 
     /// Waits until a row's event time. Sends the collected rows before it waits.
@@ -123,11 +138,10 @@ impl Player<'_> {
     }
 }
 
-fn planned(row: ClickRow, campaign_if_none: &TextId, door: DoorKind, event_time_ms: u64) -> PlannedRow {
+fn planned(row: ClickRow, campaign: TextId, door: DoorKind, event_time_ms: u64) -> PlannedRow {
     // The list is a definition. Any other rule would differ from the counts on the agents of a real log.
     let is_robot = declares_a_robot(row.user_agent.as_bytes());
     let names_campaign = row.campaign.is_some();
-    let campaign = row.campaign.unwrap_or_else(|| campaign_if_none.clone());
     PlannedRow {
         line: row.line,
         names_campaign,

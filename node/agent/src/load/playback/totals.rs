@@ -5,6 +5,8 @@ use std::io::{BufWriter, Write};
 use std::path::Path;
 
 use anyhow::Context;
+use clicktally_foreign_logs::click_row::ClickRow;
+use clicktally_foreign_logs::skip::{Shown, SkipReason};
 use serde::Serialize;
 
 /// Faulty rows of one kind that are also named in the log of the program. The totals and `--skipped` have the rest.
@@ -28,7 +30,7 @@ pub struct PlaybackTotals {
     pub rows: u64,
     /// Acknowledged. Some are repeats or robots, and will not be counted.
     pub played: u64,
-    /// Played as the campaign of `--campaign-id`.
+    /// Played as the campaign of `--campaign-id`, or of their ad in the catalogue.
     pub played_without_campaign: u64,
     /// Played without what stood in the place of an address, such as a host name.
     pub played_without_address: u64,
@@ -104,6 +106,12 @@ impl Ledger {
     pub fn skip(&mut self, line: u64, reason: &str, detail: &str, is_fault: bool) -> anyhow::Result<()> {
         Self::add(&mut self.skipped, line, reason, detail, is_fault);
         self.list(line, reason, detail)
+    }
+
+    /// Names a row for which no campaign is known.
+    pub fn skip_without_campaign(&mut self, row: &ClickRow) -> anyhow::Result<()> {
+        let reason = SkipReason::NoCampaign(Shown::of(row.ad.written().as_bytes()));
+        self.skip(row.line, &reason.group(), &reason.to_string(), reason.is_fault())
     }
 
     pub fn refuse(&mut self, line: u64, reason: &str, detail: &str) -> anyhow::Result<()> {

@@ -90,7 +90,8 @@ impl InvoiceRules {
             let evidence = evidence_of(&open.evidence, &lines.iter().map(|line| line.day).collect())?;
             for Draft { corrects, lines } in drafts {
                 let head = if let Some(number) = &corrects {
-                    let mut head = Invoice { kind: InvoiceKind::CreditNote, ..corrected(&standing, number)? };
+                    let mut head =
+                        Invoice { kind: InvoiceKind::CreditNote, payment: None, ..corrected(&standing, number)? };
                     if is_broken("credit-taxed-anew") {
                         head.tax.rate_basis_points = self.vat_basis_points;
                     }

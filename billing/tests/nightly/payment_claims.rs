@@ -39,7 +39,7 @@ pub(crate) async fn a_preview_is_what_will_be_issued_and_spends_no_number(enviro
 async fn invoice_and_credit_note(world: &World) {
     let day = Day::of(NOON_MS).unwrap();
     set_terms(world, 1, 1, 1_000_000, 100_000_000, 0).await;
-    let acme = NewAdvertiser { name: "Acme", address: Some(&berlin()) };
+    let acme = NewAdvertiser { name: "Acme", address: Some(&berlin()), ..Default::default() };
     set_advertiser(&world.database, None, &TextId::of("10").unwrap(), acme, Precondition::Any).await.unwrap();
     let records = valid_clicks(10, NOON_MS);
     produce(world, &records);

@@ -12,7 +12,8 @@ mod report_reader;
 
 pub(crate) use advertiser::newest_advertisers;
 pub use advertiser::{
-    Address, Advertiser, AdvertiserChange, ChosenTax, NewAdvertiser, Precondition, advertiser, set_advertiser, some_advertisers,
+    Address, Advertiser, AdvertiserChange, ChosenTax, NewAdvertiser, Precondition, advertiser, set_advertiser,
+    some_advertisers,
 };
 pub use attributed_click::{Attributions, attribute_clicks};
 pub use backdating::note_backdating;

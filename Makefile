@@ -27,7 +27,8 @@ DEBIAN_PACKAGES := build-essential cmake pkg-config libcurl4-openssl-dev libssl-
 	openjdk-17-jre-headless maven postgresql python3-pip
 
 # The browser in which a test uses the page, clients of TLS that share no code with our servers, npm for axe-core, and a pooler.
-TEST_PACKAGES := chromium curl openssl npm pgbouncer
+# Then a reader of PDF files, and fonts for invoices in other scripts.
+TEST_PACKAGES := chromium curl openssl npm pgbouncer poppler-utils fonts-noto-core fonts-noto-cjk
 
 LINT_PACKAGES := shellcheck npm
 

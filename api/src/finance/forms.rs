@@ -21,5 +21,14 @@ pub(super) static FORMS: [Form; 4] = [
 ];
 
 fn draw(invoice: &Invoice, totals: &Totals, fonts: &Fonts) -> io::Result<Vec<u8>> {
-    pdf::write(invoice, totals, fonts, ubl::write(invoice, totals)?).map_err(io::Error::other)
+    let drawn = pdf::write(invoice, totals, fonts, ubl::write(invoice, totals)?).map_err(io::Error::other)?;
+    if let Some(first) = drawn.missing.first() {
+        tracing::warn!(
+            invoice = %invoice.number,
+            characters = drawn.missing.len(),
+            first = %format!("U+{:04X}", u32::from(*first)),
+            "the PDF shows code points for characters that no font has; install a font or set [invoices] font_folder, then restart the node"
+        );
+    }
+    Ok(drawn.bytes)
 }

@@ -2,7 +2,7 @@
 //! and a plain table. All of them show the same amounts, which [`totals`] alone rounds.
 //!
 //! *Reads* an [`Invoice`]. *Promises*: the lines of a document sum to its total, in every form, to the smallest unit of
-//! its currency; the same invoice gives the same bytes.
+//! its currency; the same invoice gives the same bytes, in a PDF as long as the fonts are the same.
 
 pub mod codes;
 mod credited;

@@ -36,6 +36,8 @@ section! {
         pub payment_days: u32 = 30, in 0..=365;
         /// The file with the key that signs proofs of invoice lines. `clicktally billing make-key` makes one.
         pub key_file: String = String::new(), in OPTIONAL_FILE;
+        /// A folder with more fonts for PDFs. They are tried before the fonts of the system.
+        pub font_folder: String = String::new(), in super::bound::OPTIONAL_FOLDER;
     }
 }
 

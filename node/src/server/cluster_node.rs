@@ -15,6 +15,7 @@ use clicktally_api::id_minter::IdMinter;
 use clicktally_api::{ApiState, Roles};
 use clicktally_budget::BudgetRules;
 use clicktally_database::{Database, PoolLimits};
+use clicktally_forms::pdf::Fonts;
 use clicktally_kafka::{KafkaLog, KafkaLogSettings};
 use clicktally_proto::click_log::{ClickLog, LogError};
 use clicktally_proto::clock::{Clock, SystemClock};
@@ -143,6 +144,7 @@ impl ClusterNode {
         let minter = IdMinter::default();
         minter.arm(worker);
         let enrichment = config.enrichment()?;
+        let fonts = open_fonts(&config.invoices.font_folder)?;
         let gate = open_gate(member, &config, &clock, &request_log).await?;
         let (links, link_keys) = LinkKeysWatch::open(&config.capture.link_keys, config.capture.trusted_proxies.into())?;
         if let Some(link_keys) = link_keys {
@@ -183,7 +185,7 @@ impl ClusterNode {
             capture_slots: CaptureSlots::default(),
             fast_capture_slots: CaptureSlots::default(),
             heavy_reads: HeavyReads::default(),
-            fonts: Default::default(),
+            fonts,
             stopping: member.stopped(),
         };
         // The requests that are answered while the node stops may still add to the spool.
@@ -196,6 +198,13 @@ impl ClusterNode {
     /// before and after.
     pub async fn stop(self) {
         self.member.stop().await;
+    }
+}
+
+fn open_fonts(folder: &str) -> anyhow::Result<Fonts> {
+    match folder {
+        "" => Ok(Fonts::of_system()),
+        folder => Fonts::of_system().with_folder(folder.as_ref()).context("[invoices] font_folder"),
     }
 }
 

@@ -1,98 +1,81 @@
-//! Which font a text is written in, and how wide it is.
+//! Which font draws a character: the built-in Noto Sans, else one of the operator, else one of the system.
 
-use krilla::text::Font;
-use thiserror::Error;
-use ttf_parser::Face;
+use std::path::Path;
+use std::sync::OnceLock;
+
+use unicode_script::Script;
+
+use super::font_file::{FontError, FontFile, Typeface};
 
 const REGULAR: &[u8] = include_bytes!("../../fonts/NotoSans-Regular.ttf");
 const BOLD: &[u8] = include_bytes!("../../fonts/NotoSans-Bold.ttf");
-/// For characters that no font has.
-const UNKNOWN: char = '?';
+const SYSTEM_FOLDERS: [&str; 2] = ["/usr/local/share/fonts", "/usr/share/fonts"];
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Weight {
-    Regular,
-    Bold,
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Weight {
+    Regular = 400,
+    Bold = 700,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("font {number} cannot be read: it must be one font in the format TTF or OTF")]
-pub struct NotAFont {
-    pub number: usize,
-}
-
-#[derive(Clone)]
-struct Typeface {
-    font: Font,
-    /// The same, as it is measured.
-    face: Face<'static>,
-}
-
-impl Typeface {
-    fn new(data: &'static [u8]) -> Option<Typeface> {
-        Some(Typeface { font: Font::new(data.into(), 0)?, face: Face::parse(data, 0).ok()? })
-    }
-}
-
-/// Noto Sans has Latin, Greek and Cyrillic letters. Other scripts need fonts of the operator.
-#[derive(Clone)]
+/// A process needs one of these. The default has only the built-in font: Latin, Greek and Cyrillic.
 pub struct Fonts {
     regular: Typeface,
     bold: Typeface,
-    others: Vec<Typeface>,
-}
-
-/// A piece of text in one font.
-#[derive(Debug, Clone)]
-pub(crate) struct Run {
-    pub font: Font,
-    pub text: String,
-    /// In parts of the size of the font. Letters that join or move towards each other need a little less.
-    pub width: f32,
+    added: Vec<FontFile>,
+    system_folders: &'static [&'static str],
+    /// Read when the first text needs more than the other fonts have.
+    system: OnceLock<Vec<FontFile>>,
 }
 
 impl Default for Fonts {
     fn default() -> Fonts {
-        Fonts::new(Vec::new()).expect("our own fonts")
+        let [regular, bold] = [REGULAR, BOLD].map(|data| Typeface::new(data).expect("the built-in font is valid"));
+        Fonts { regular, bold, added: Vec::new(), system_folders: &[], system: OnceLock::new() }
     }
 }
 
 impl Fonts {
-    /// A process reads its fonts once: their bytes are never freed.
+    /// The built-in font and those that are installed. Installed fonts that a PDF cannot embed are skipped.
+    pub fn of_system() -> Fonts {
+        Fonts { system_folders: &SYSTEM_FOLDERS, ..Fonts::default() }
+    }
+
+    /// Adds the fonts in `folder` and below it.
     ///
     /// # Errors
-    /// [`NotAFont`] names the first that cannot be read, counted from 1.
-    pub fn new(others: Vec<Vec<u8>>) -> Result<Fonts, NotAFont> {
-        let own = |data| Typeface::new(data).expect("our own font");
-        let others = (1..).zip(others).map(|(number, data)| Typeface::new(data.leak()).ok_or(NotAFont { number }));
-        Ok(Fonts { regular: own(REGULAR), bold: own(BOLD), others: others.collect::<Result<_, _>>()? })
-    }
-
-    pub(crate) fn runs(&self, text: &str, weight: Weight) -> Vec<Run> {
-        let own = if weight == Weight::Bold { &self.bold } else { &self.regular };
-        let typefaces: Vec<&Typeface> = std::iter::once(own).chain(&self.others).collect();
-        let mut runs: Vec<(usize, String)> = Vec::new();
-        for character in text.chars().map(|character| if character.is_control() { ' ' } else { character }) {
-            let found = typefaces.iter().position(|typeface| typeface.face.glyph_index(character).is_some());
-            let (typeface, character) = found.map_or((0, UNKNOWN), |typeface| (typeface, character));
-            match runs.last_mut().filter(|(last, _)| *last == typeface) {
-                Some((_, run)) => run.push(character),
-                None => runs.push((typeface, character.to_string())),
-            }
+    /// [`FontError`] if the folder has no font, or one that a PDF cannot embed.
+    pub fn with_folder(mut self, folder: &Path) -> Result<Fonts, FontError> {
+        let files = FontFile::all_in(folder).collect::<Result<Vec<_>, _>>()?;
+        if files.is_empty() {
+            let cause = "no font found; put .ttf, .otf or .ttc files into this folder".to_owned();
+            return Err(FontError { path: folder.to_owned(), cause });
         }
-        let shaped = runs.into_iter().map(|(typeface, text)| {
-            let typeface = typefaces[typeface];
-            Run { font: typeface.font.clone(), width: width(&typeface.face, &text), text }
-        });
-        shaped.collect()
+        self.added.extend(files);
+        Ok(self)
     }
 
-    pub(crate) fn width(&self, text: &str, weight: Weight) -> f32 {
-        self.runs(text, weight).iter().map(|run| run.width).sum()
+    pub(super) fn built_in(&self, weight: Weight) -> &Typeface {
+        if weight == Weight::Bold { &self.bold } else { &self.regular }
+    }
+
+    /// The best font besides the built-in one that has all `characters`, which are in a text of `script`.
+    pub(super) fn fallback(&self, characters: &[char], script: Script, weight: Weight) -> Option<&Typeface> {
+        let installed = || {
+            let files = self.system_folders.iter().flat_map(|folder| FontFile::all_in(Path::new(folder)));
+            files.flatten().collect()
+        };
+        best(&self.added, characters, script, weight)
+            .or_else(|| best(self.system.get_or_init(installed), characters, script, weight))
     }
 }
 
-fn width(face: &Face<'_>, text: &str) -> f32 {
-    let advances = text.chars().filter_map(|character| face.glyph_hor_advance(face.glyph_index(character)?));
-    advances.map(f32::from).sum::<f32>() / f32::from(face.units_per_em())
+fn best<'a>(files: &'a [FontFile], characters: &[char], script: Script, weight: Weight) -> Option<&'a Typeface> {
+    // Fonts have some letters of related scripts, but only the script's own font has all its letters and joins them.
+    let of_script = format!("{}-", script.full_name().replace('_', ""));
+    let mut files: Vec<&FontFile> = files.iter().filter(|file| file.lists(characters)).collect();
+    files.sort_by_key(|file| {
+        let (is_of_script, matches_built_in) = (file.name().contains(&of_script), file.name().starts_with("NotoSans"));
+        (!is_of_script, !file.is_plain, !matches_built_in, file.weight.abs_diff(weight as u16))
+    });
+    files.into_iter().filter_map(FontFile::typeface).find(|typeface| typeface.has(characters))
 }

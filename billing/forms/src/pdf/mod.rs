@@ -1,7 +1,12 @@
 //! The invoice that a person reads, as PDF/A-3. The electronic invoice is attached to it.
 
+mod font_file;
 mod fonts;
 mod sheet;
+mod typesetter;
+
+use std::collections::BTreeSet;
+use std::ops::Range;
 
 use chrono::{Datelike, NaiveDate};
 use clicktally_proto::money::Micros;
@@ -11,8 +16,10 @@ use krilla::metadata::{DateTime, Metadata};
 use krilla::{Document, SerializeSettings};
 use thiserror::Error;
 
-pub use fonts::{Fonts, NotAFont};
-use sheet::{LEFT, RIGHT, Sheet, Style};
+pub use font_file::FontError;
+pub use fonts::Fonts;
+use sheet::{Cell, Column, LEFT, RIGHT, Sheet, Style, height};
+use typesetter::{Typesetter, joined};
 
 use crate::invoice::{Invoice, InvoiceKind, Line, Party, TaxCategory};
 use crate::totals::{Totals, price};
@@ -21,26 +28,35 @@ use crate::totals::{Totals, price};
 #[error("the invoice cannot be drawn: {0}")]
 pub struct PdfError(String);
 
+pub struct Pdf {
+    pub bytes: Vec<u8>,
+    /// The characters that no font has. The document shows their code points, and a note that explains them.
+    pub missing: BTreeSet<char>,
+}
+
 const TEXT: Style = Style::plain(9.0);
+const LABEL: Style = Style::grey(9.0);
 const SMALL: Style = Style::grey(7.5);
 const DETAILS: f32 = 330.0;
+const LABEL_WIDTH: f32 = 75.0;
+const WHOLE_WIDTH: Column = Column::Left(LEFT..RIGHT);
 
-/// Where the numbers of a line end.
-const NUMBERS: [(&str, f32); 6] = [
-    ("Measured", 286.0),
-    ("Duplicates", 335.0),
-    ("Invalid", 378.0),
-    ("Billable", 429.0),
-    ("Price", 478.0),
-    ("Amount", RIGHT),
+/// The columns of a line.
+const NAME: Column = Column::Left(LEFT..233.0);
+const NUMBERS: [(&str, Range<f32>); 6] = [
+    ("Measured", 239.0..286.0),
+    ("Duplicates", 292.0..335.0),
+    ("Invalid", 341.0..378.0),
+    ("Billable", 384.0..429.0),
+    ("Price", 435.0..478.0),
+    ("Amount", 484.0..RIGHT),
 ];
-const NAME_WIDTH: f32 = 185.0;
 
-/// `electronic` is the same invoice as [`crate::ubl`] writes it. The same input gives the same bytes.
+/// `electronic` is the same invoice as [`crate::ubl`] writes it. The same input and fonts give the same bytes.
 ///
 /// # Errors
 /// [`PdfError`] if a field has no place in the format.
-pub fn write(invoice: &Invoice, totals: &Totals, fonts: &Fonts, electronic: Vec<u8>) -> Result<Vec<u8>, PdfError> {
+pub fn write(invoice: &Invoice, totals: &Totals, fonts: &Fonts, electronic: Vec<u8>) -> Result<Pdf, PdfError> {
     let archival = ConfigurationBuilder::new().with_archival_validator(Archival::A3_B).finish();
     let configuration = archival.map_err(|error| PdfError(format!("{error:?}")))?;
     let mut document = Document::new_with(SerializeSettings { configuration, ..SerializeSettings::default() });
@@ -65,14 +81,16 @@ pub fn write(invoice: &Invoice, totals: &Totals, fonts: &Fonts, electronic: Vec<
         location: None,
     });
     assert!(attached.is_some(), "one file of each name is attached");
-    let mut sheet = Sheet::new(fonts);
+    let mut sheet = Sheet::new(Typesetter::new(fonts, &invoice.buyer.country));
     let page = Page { invoice, totals };
     page.head(&mut sheet);
     page.lines(&mut sheet);
     page.sums(&mut sheet);
-    page.evidence(&mut sheet);
+    page.payment(&mut sheet);
+    page.notes(&mut sheet);
+    let missing = sheet.missing().clone();
     sheet.draw(&mut document, &title);
-    document.finish().map_err(|error| PdfError(format!("{error:?}")))
+    Ok(Pdf { bytes: document.finish().map_err(|error| PdfError(format!("{error:?}")))?, missing })
 }
 
 struct Page<'a> {
@@ -83,28 +101,18 @@ struct Page<'a> {
 impl Page<'_> {
     fn head(&self, sheet: &mut Sheet<'_>) {
         let invoice = self.invoice;
-        let name = Style::bold(15.0);
-        sheet.right(RIGHT, kind_name(invoice.kind), Style::grey(15.0));
-        for line in sheet.wrap(&invoice.seller.name, DETAILS - LEFT, name) {
-            sheet.left(LEFT, &line, name);
-            sheet.y += name.leading();
-        }
-        sheet.left(LEFT, &address(&invoice.seller).join(" · "), SMALL);
-        sheet.y += 40.0;
+        sheet.write_beside([
+            (Column::Left(LEFT..RIGHT - 120.0), &invoice.seller.name, Style::bold(15.0)),
+            (Column::Right(RIGHT - 100.0..RIGHT), kind_name(invoice.kind), Style::grey(15.0)),
+        ]);
+        sheet.write(WHOLE_WIDTH, &[(joined(&address(&invoice.seller)), SMALL)]);
+        sheet.skip(30.0);
 
-        let top = sheet.y;
-        sheet.left(LEFT, "Billed to", SMALL);
-        sheet.y += SMALL.leading();
-        let buyer = std::iter::once(invoice.buyer.name.clone()).chain(address(&invoice.buyer));
-        for (number, part) in buyer.enumerate() {
-            let style = if number == 0 { Style::bold(9.0) } else { TEXT };
-            for line in sheet.wrap(&part, DETAILS - LEFT - 20.0, style) {
-                sheet.left(LEFT, &line, style);
-                sheet.y += style.leading();
-            }
-        }
-        let bottom = sheet.y;
-        sheet.y = top;
+        let top = sheet.position;
+        let mut buyer = vec![("Billed to".to_owned(), SMALL), (invoice.buyer.name.clone(), Style::bold(9.0))];
+        buyer.extend(address(&invoice.buyer).into_iter().map(|part| (part, TEXT)));
+        sheet.write(Column::Left(LEFT..DETAILS - 20.0), &buyer);
+        let bottom = std::mem::replace(&mut sheet.position, top);
         let period = format!("{} – {}", day(invoice.from), day(invoice.to));
         let details = [
             ("Number", Some(invoice.number.clone())),
@@ -113,66 +121,66 @@ impl Page<'_> {
             ("Period", Some(period)),
             ("Time zone", Some(invoice.time_zone.to_string())),
             ("Account", Some(invoice.account.clone())),
+            ("Your reference", invoice.buyer_reference.clone()),
         ];
         for (label, detail) in details {
-            let Some(detail) = detail else { continue };
-            sheet.left(DETAILS, label, Style::grey(9.0));
-            sheet.right(RIGHT, &detail, TEXT);
-            sheet.y += TEXT.leading();
+            let Some(detail) = detail.filter(|detail| !detail.is_empty()) else { continue };
+            // A period may need all the room that its short label leaves.
+            let edge = DETAILS + if label == "Period" { LABEL_WIDTH / 2.0 } else { LABEL_WIDTH };
+            sheet.write_beside([
+                (Column::Left(DETAILS..edge), label, LABEL),
+                (Column::Right(edge..RIGHT), &detail, TEXT),
+            ]);
         }
-        sheet.y = sheet.y.max(bottom) + 24.0;
+        sheet.skip_to(bottom);
+        sheet.skip(24.0);
 
         let total = format!("{} {}", invoice.currency, grouped(&self.totals.written(self.totals.payable)));
         let due = match invoice.kind {
             InvoiceKind::Invoice => format!("{total} due on {}", day(invoice.due_on)),
             InvoiceKind::CreditNote => format!("{total} in your favour"),
         };
-        let style = Style::bold(13.0);
-        sheet.left(LEFT, &due, style);
-        sheet.y += style.leading() + 16.0;
+        sheet.write(WHOLE_WIDTH, &[(due, Style::bold(13.0))]);
+        sheet.skip(16.0);
     }
 
     fn headings(sheet: &mut Sheet<'_>) {
-        sheet.left(LEFT, "Clicks of", SMALL);
-        NUMBERS.iter().for_each(|(heading, x)| sheet.right(*x, heading, SMALL));
-        sheet.y += SMALL.leading() + 3.0;
-        sheet.rule(LEFT, RIGHT, true);
-        sheet.y += 6.0;
+        let mut cells = vec![sheet.cell(NAME, &[("Clicks of", SMALL)])];
+        cells.extend(NUMBERS.map(|(heading, edges)| sheet.cell(Column::Number(edges), &[(heading, SMALL)])));
+        sheet.row(cells);
+        sheet.skip(3.0);
+        sheet.rule(true);
+        sheet.skip(6.0);
     }
 
     fn lines(&self, sheet: &mut Sheet<'_>) {
-        Page::headings(sheet);
-        for (line, amount) in self.invoice.lines.iter().zip(&self.totals.lines) {
-            let names = sheet.wrap(&line.name, NAME_WIDTH, TEXT);
-            let remarks: Vec<String> =
-                self.remarks(line).iter().flat_map(|remark| sheet.wrap(remark, NAME_WIDTH, SMALL)).collect();
-            let height = names.len() as f32 * TEXT.leading() + remarks.len() as f32 * SMALL.leading() + 10.0;
-            if !sheet.has_room(height) {
-                sheet.begin_page();
-                Page::headings(sheet);
-            }
+        for (number, (line, amount)) in self.invoice.lines.iter().zip(&self.totals.lines).enumerate() {
+            let mut name = vec![(line.title(), TEXT)];
+            name.extend(self.remarks(line).into_iter().map(|remark| (remark, SMALL)));
+            let mut cells: Vec<Cell> = vec![sheet.cell(NAME, &name)];
             let clicks = line.clicks;
             let counts = [clicks.gross(), clicks.duplicates, clicks.invalid(), clicks.billable];
             let money = [short_price(line.price_micros), self.totals.written(*amount)];
-            let cells = counts.iter().map(u64::to_string).chain(money);
-            NUMBERS.iter().zip(cells).for_each(|((_, x), cell)| sheet.right(*x, &grouped(&cell), TEXT));
-            for (text, style) in names.iter().map(|name| (name, TEXT)).chain(remarks.iter().map(|text| (text, SMALL))) {
-                sheet.left(LEFT, text, style);
-                sheet.y += style.leading();
+            for ((_, edges), text) in NUMBERS.into_iter().zip(counts.iter().map(u64::to_string).chain(money)) {
+                cells.push(sheet.cell(Column::Number(edges), &[(grouped(&text), TEXT)]));
             }
-            sheet.y += 5.0;
-            sheet.rule(LEFT, RIGHT, false);
-            sheet.y += 5.0;
+            let headings_height = if number == 0 { 20.0 } else { 0.0 };
+            if sheet.make_room(headings_height + height(&cells) + 10.0) || number == 0 {
+                Page::headings(sheet);
+            }
+            sheet.row(cells);
+            sheet.skip(5.0);
+            sheet.rule(false);
+            sheet.skip(5.0);
         }
     }
 
     /// What stands under the name of a line.
     fn remarks(&self, line: &Line) -> Vec<String> {
         let mut remarks = Vec::new();
-        let references: Vec<&str> =
-            [&line.insertion_order, &line.line_item].into_iter().flatten().map(|s| &**s).collect();
+        let references: Vec<String> = [&line.insertion_order, &line.line_item].into_iter().flatten().cloned().collect();
         if !references.is_empty() {
-            remarks.push(references.join(" · "));
+            remarks.push(joined(&references));
         }
         if (line.from, line.to) != (self.invoice.from, self.invoice.to) {
             remarks.push(format!("{} – {}", day(line.from), day(line.to)));
@@ -197,18 +205,39 @@ impl Page<'_> {
             (tax_label, self.totals.tax, TEXT),
             (total_label, self.totals.payable, Style::bold(10.0)),
         ];
-        if !sheet.has_room(70.0) {
-            sheet.begin_page();
-        }
-        sheet.y += 6.0;
+        sheet.skip(6.0);
+        sheet.make_room(64.0);
+        let edge = RIGHT - 90.0;
         for (label, amount, style) in sums {
-            sheet.left(DETAILS, &label, style);
-            sheet.right(RIGHT, &grouped(&self.totals.written(amount)), style);
-            sheet.y += style.leading() + 3.0;
+            let amount = grouped(&self.totals.written(amount));
+            sheet.write_beside([
+                (Column::Left(DETAILS..edge), &label, style),
+                (Column::Number(edge..RIGHT), &amount, style),
+            ]);
+            sheet.skip(3.0);
         }
     }
 
-    fn evidence(&self, sheet: &mut Sheet<'_>) {
+    fn payment(&self, sheet: &mut Sheet<'_>) {
+        let Some(payment) = &self.invoice.payment else { return };
+        let is_transfer = self.invoice.kind == InvoiceKind::Invoice && !payment.iban.is_empty();
+        let reference = if is_transfer { self.invoice.number.as_str() } else { "" };
+        let iban = in_fours(&payment.iban);
+        let mut account = vec![("IBAN", iban.as_str()), ("BIC", payment.bic.as_str()), ("Reference", reference)];
+        account.retain(|(_, detail)| !detail.is_empty());
+        if account.is_empty() && payment.text.is_empty() {
+            return;
+        }
+        sheet.skip(18.0);
+        sheet.make_room(80.0);
+        sheet.write(WHOLE_WIDTH, &[("Payment", Style::bold(9.0)), (payment.text.as_str(), TEXT)]);
+        let edge = LEFT + LABEL_WIDTH;
+        for (label, detail) in account {
+            sheet.write_beside([(Column::Left(LEFT..edge), label, LABEL), (Column::Left(edge..RIGHT), detail, TEXT)]);
+        }
+    }
+
+    fn notes(&self, sheet: &mut Sheet<'_>) {
         let mut notes = vec![
             "Measured clicks are all that arrived. Duplicates and invalid clicks, such as those of robots, are not billed."
                 .to_owned(),
@@ -217,17 +246,21 @@ impl Page<'_> {
             notes.push(format!("Counted by edition {} of the rules of billing.", evidence.methodology));
             notes.extend(evidence.merkle_root.iter().map(|root| format!("Merkle root of the signed books: {root}")));
         }
-        if !sheet.has_room(24.0 + notes.len() as f32 * SMALL.leading()) {
-            sheet.begin_page();
+        if !sheet.missing().is_empty() {
+            notes
+                .push("[U+…] stands for a character that no font has. The attached XML has the exact text.".to_owned());
         }
-        sheet.y += 24.0;
-        for note in notes {
-            for line in sheet.wrap(&note, RIGHT - LEFT, SMALL) {
-                sheet.left(LEFT, &line, SMALL);
-                sheet.y += SMALL.leading();
-            }
-        }
+        let cell = [sheet.cell(WHOLE_WIDTH, &notes.iter().map(|note| (note, SMALL)).collect::<Vec<_>>())];
+        sheet.skip(24.0);
+        sheet.make_room(height(&cell));
+        sheet.row(cell);
     }
+}
+
+/// An IBAN as it is printed (ISO 13616).
+fn in_fours(iban: &str) -> String {
+    let characters: Vec<char> = iban.chars().filter(|character| !character.is_whitespace()).collect();
+    characters.chunks(4).map(String::from_iter).collect::<Vec<_>>().join(" ")
 }
 
 fn kind_name(kind: InvoiceKind) -> &'static str {

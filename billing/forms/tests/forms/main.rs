@@ -4,4 +4,5 @@
 
 mod en16931;
 mod generated;
+mod pdf_text;
 mod tables_and_pdf;

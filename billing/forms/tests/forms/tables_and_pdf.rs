@@ -34,7 +34,7 @@ fn costs_sum_to_what_is_paid() {
 fn draw(invoice: &Invoice) -> Vec<u8> {
     let totals = Totals::of(invoice).unwrap();
     let electronic = ubl::write(invoice, &totals).unwrap();
-    pdf::write(invoice, &totals, &Fonts::new(Vec::new()).unwrap(), electronic).unwrap()
+    pdf::write(invoice, &totals, &Fonts::default(), electronic).unwrap().bytes
 }
 
 /// `CLICKTALLY_FORMS=FOLDER` keeps them, to be looked at.

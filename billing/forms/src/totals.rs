@@ -84,7 +84,7 @@ pub(crate) fn price(micros: Micros) -> String {
     format!("{}.{:06}", micros / 1_000_000, micros % 1_000_000)
 }
 
-pub fn decimals_of(currency: Currency) -> u32 {
+fn decimals_of(currency: Currency) -> u32 {
     if WITHOUT_DECIMALS.contains(&currency.as_str()) { 0 } else { 2 }
 }
 

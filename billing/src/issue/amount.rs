@@ -1,7 +1,12 @@
 //! Amounts of invoices as people write them.
 
-use clicktally_forms::totals::decimals_of;
-use clicktally_proto::money::{Micros, Money};
+use clicktally_forms::codes::check_currency;
+use clicktally_proto::money::{Currency, Micros, Money};
+
+/// A currency that can no longer be invoiced may still have open invoices, and none has more than two.
+pub(super) fn decimals_of(currency: Currency) -> u32 {
+    check_currency(currency).unwrap_or(2)
+}
 
 /// Such as `20.00 USD` or `2000 JPY`. Never rounds: an amount with more decimals than its currency shows them.
 pub fn written_amount(money: Money) -> String {

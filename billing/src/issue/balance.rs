@@ -4,10 +4,9 @@
 
 use chrono::NaiveDate;
 use clicktally_database::billing::{IssuedInvoice, Payment};
-use clicktally_forms::totals::decimals_of;
 use clicktally_proto::money::{Micros, Money};
 
-use super::amount::written_amount;
+use super::amount::{decimals_of, written_amount};
 use super::numbered::CREDIT_NOTE;
 
 /// An invoice or a credit note, with all rows of `billing.payment` that name it.

@@ -51,7 +51,10 @@ pub async fn close(
     let later = issuing.issued_later(&numbers).await?;
     if !later.is_empty() {
         let later = later.join(", ");
-        return Err(refused(number, format!("{later} bills late clicks of its days or corrects it, so it must be voided first")));
+        return Err(refused(
+            number,
+            format!("{later} bills late clicks of its days or corrects it, so it must be voided first"),
+        ));
     }
     let decision = Decision { on: today(clock)?, by, reason, recorded_at_ms: clock.now_ms() };
     for number in &numbers {

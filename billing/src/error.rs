@@ -70,6 +70,8 @@ pub enum BillingError {
     NotClosed { number: String, reason: String },
     #[error("no invoices are issued: [invoices] {0} is missing in the configuration")]
     NoSeller(&'static str),
+    #[error("no invoices are issued: [invoices] {key} {fault}")]
+    WrongSeller { key: &'static str, fault: String },
     #[error("'{0}' is not a line of an issued invoice: write NUMBER/LINE, such as CT-000001/1")]
     NoInvoiceLine(String),
     #[error("the other terms of campaign '{0}' cannot be used: {1}")]
@@ -161,7 +163,7 @@ impl BillingError {
             E::NotRecalculable { .. } | E::StreamExpired(_) => NextMove::Reject,
             E::NotAPeriod(_) | E::NotClosed { .. } | E::PeriodOpen { .. } | E::NoSeller(_) => NextMove::Reject,
             E::NoInvoiceLine(_) | E::OtherTerms(..) | E::NotProven(_) | E::KeyFile { .. } => NextMove::Reject,
-            E::Answer(_) => NextMove::Reject,
+            E::Answer(_) | E::WrongSeller { .. } => NextMove::Reject,
             E::OtherArchive { .. }
             | E::OffsetRepeated { .. }
             | E::FileChanged { .. }

@@ -67,6 +67,7 @@ fn files(config: &Config) -> Vec<String> {
         CertificateWatch::open(&node.tls_certificate, &node.tls_key).map(drop),
         LinkKeysWatch::open(&capture.link_keys, 0).map(drop),
         config.enrichment().map(drop),
+        config.invoices.rules().check_codes().map_err(Into::into),
     ];
     if !admin.listen.is_empty() {
         opened.push(CertificateWatch::mutual(&admin.tls_certificate, &admin.tls_key, &admin.tls_ca).map(drop));

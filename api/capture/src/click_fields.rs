@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 
-use clicktally_proto::click::invalid_traffic::is_invalid;
 use clicktally_proto::click::json_click::ALIASES;
 use clicktally_proto::click::json_object::{JsonError, JsonObject, OTHER_BYTES_MAX, OTHER_FIELDS_MAX, OtherFields};
 use clicktally_proto::click::record::Click;
@@ -21,7 +20,6 @@ use utoipa::ToSchema;
 use crate::arrival::Arrival;
 use crate::json_scalar::Scalar;
 use crate::problem_kind::ProblemKind;
-use crate::source_name::source_of_invalid;
 
 pub const IMPRESSION_TOKEN_BYTES_MAX: usize = 2_048;
 
@@ -217,12 +215,7 @@ pub fn check(
     if event_id.as_deref() == Some("") {
         return Err(ClickRefusal::EmptyEventId);
     }
-    let user_agent = text("user_agent", incoming.user_agent, USER_AGENT_BYTES_MAX)?.unwrap_or_default();
-    let source = match event_id {
-        None => String::new(),
-        Some(_) if is_invalid(evidence, user_agent.as_bytes()) => source_of_invalid(source),
-        Some(_) => source.to_owned(),
-    };
+    let source = if event_id.is_some() { source.to_owned() } else { String::new() };
     let label = |field, value| text(field, value, LABEL_BYTES_MAX).map(Option::unwrap_or_default);
     let ad = id("ad_id", incoming.ad_id)?;
     let campaign = match incoming.campaign_id {
@@ -242,7 +235,7 @@ pub fn check(
         source,
         user_id: text("user_id", incoming.user_id, USER_ID_BYTES_MAX)?.unwrap_or_default(),
         ip_address: ip_address(incoming.ip_address)?,
-        user_agent,
+        user_agent: text("user_agent", incoming.user_agent, USER_AGENT_BYTES_MAX)?.unwrap_or_default(),
         device_type: label("device_type", incoming.device_type)?,
         country: label("country", incoming.country)?,
         region: label("region", incoming.region)?,
@@ -433,17 +426,6 @@ mod tests {
         }
         let refusal = of("1.8446744073709552e19").unwrap_err();
         assert_eq!((refusal.field(), refusal.problem_kind()), (Some("event_id"), ProblemKind::ClickFieldInvalid));
-    }
-
-    #[test]
-    fn a_robot_does_not_get_the_identity_of_a_person_with_its_event_id() {
-        let id_of = |agent: &str| {
-            let click =
-                r#"{"event_id": "e", "timestamp": 1700000000, "campaign_id": 1, "ad_id": 1, "user_agent": "A"}"#;
-            checked(&click.replace('A', agent)).unwrap().id()
-        };
-        assert_eq!(id_of("Mozilla/5.0 (X11; Linux x86_64)"), ClickId::foreign("shop", 1, "e"));
-        assert_eq!(id_of("Slackbot-LinkExpanding 1.0"), ClickId::foreign("shop (invalid)", 1, "e"));
     }
 
     #[test]

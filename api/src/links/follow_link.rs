@@ -22,7 +22,7 @@ use clicktally_proto::limits::USER_AGENT_BYTES_MAX;
 use super::followed::FollowedLink;
 use crate::access::client_address::client_address;
 use crate::access::signed_link::SignedLink;
-use crate::access::source::SIGNED_LINK;
+use crate::access::source::{ROBOT_ON_LINK, SIGNED_LINK};
 use crate::capture::post_clicks::{count, is_prefetch};
 use crate::capture::price_token::with_checked_price;
 use crate::problem::{Problem, ProblemKind};
@@ -98,7 +98,9 @@ fn click_of(
     incoming.ip_address = incoming.ip_address.or(address);
     let rules = state.group_rules.of(&state.groups).unwrap_or(&[]);
     let arrival = Arrival { now_ms, partitioner: state.partitioner, rules, behind_max_ms: state.age_limits.named_ms };
-    let click = check(incoming, SIGNED_LINK, evidence, &arrival, &|ad| state.campaign_of_ad(ad))?;
+    let is_robot = is_invalid(evidence, incoming.user_agent.as_deref().unwrap_or_default().as_bytes());
+    let source = if is_robot { ROBOT_ON_LINK } else { SIGNED_LINK };
+    let click = check(incoming, source, evidence, &arrival, &|ad| state.campaign_of_ad(ad))?;
     let mut click = with_checked_price(click, &state.links.keys())?;
     state.enrichment.complete(&mut click);
     Ok((click, followed))

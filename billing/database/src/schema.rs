@@ -114,6 +114,12 @@ mod tests {
             (39, "c6e199279f70f13a"),
             (40, "55dd615fd32d8521"),
             (41, "1410a387e6e0aa11"),
+            (42, "3759a0e7007eb175"),
+            (43, "42f4969a7941901d"),
+            (44, "9561a39ffed62e99"),
+            (45, "0cf68c7b22c4f383"),
+            (46, "2ff43e1d086c97a0"),
+            (47, "3a740cb6d259dd73"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

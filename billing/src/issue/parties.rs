@@ -41,10 +41,27 @@ impl InvoiceRules {
             ("seller_country", self.seller.country.is_empty()),
             ("seller_vat_id", self.vat_basis_points > 0 && self.seller.vat_id.is_none()),
         ];
-        missing
-            .into_iter()
-            .find(|(_, is_missing)| *is_missing)
-            .map_or(Ok(()), |(key, _)| Err(BillingError::NoSeller(key)))
+        match missing.into_iter().find(|(_, is_missing)| *is_missing) {
+            Some((key, _)) => Err(BillingError::NoSeller(key)),
+            None => self.check_codes(),
+        }
+    }
+
+    /// A wrong code stops invoices, and no node: it does not matter for counting.
+    ///
+    /// # Errors
+    /// `WrongSeller` names the key and the remedy.
+    pub fn check_codes(&self) -> Result<(), BillingError> {
+        let Party { country, vat_id, .. } = &self.seller;
+        let wrong = |key| move |fault| BillingError::WrongSeller { key, fault };
+        if !country.is_empty() {
+            codes::check_country(country).map_err(wrong("seller_country"))?;
+            codes::vat_id(country, vat_id.as_deref().unwrap_or_default()).map_err(wrong("seller_vat_id"))?;
+        }
+        if !codes::is_tax_rate(self.vat_basis_points) {
+            return Err(wrong("vat_basis_points")("is below half a percent: 19 % is 1900".to_owned()));
+        }
+        Ok(())
     }
 
     /// # Errors
@@ -153,5 +170,21 @@ mod tests {
     fn a_rate_without_the_sellers_vat_id_issues_nothing() {
         assert!(matches!(rules(None).check_seller(), Err(BillingError::NoSeller("seller_vat_id"))));
         assert!(InvoiceRules { vat_basis_points: 0, ..rules(None) }.check_seller().is_ok());
+    }
+
+    #[test]
+    fn a_wrong_code_of_the_seller_is_named_by_its_key() {
+        let right = rules(Some("DE123456789"));
+        assert!(right.check_codes().is_ok());
+        for (wrong, key) in [
+            (rules(Some("n/a")), "seller_vat_id"),
+            (
+                InvoiceRules { seller: Party { country: "UK".to_owned(), ..Party::default() }, ..rules(None) },
+                "seller_country",
+            ),
+            (InvoiceRules { vat_basis_points: 19, ..right }, "vat_basis_points"),
+        ] {
+            assert!(wrong.check_codes().unwrap_err().to_string().contains(key));
+        }
     }
 }

@@ -51,7 +51,8 @@ async fn invoice_and_credit_note(world: &World) {
         (issued.net.amount_micros, issued.tax.amount_micros)
     };
     assert_eq!(issue().await, (10_000_000, 1_900_000));
-    let verdicts = [0, 1].map(|place| (records[place].clicks[0].click_id, TrafficClass::SophisticatedInvalid, VerdictTier::Review));
+    let verdicts = [0, 1]
+        .map(|place| (records[place].clicks[0].click_id, TrafficClass::SophisticatedInvalid, VerdictTier::Review));
     Judges::of(world).await.judge(world, &verdicts).await;
     assert_eq!(issue().await, (2_000_000, 380_000));
 }

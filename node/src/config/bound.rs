@@ -64,23 +64,6 @@ impl Bound<u8> for OneOf {
     }
 }
 
-/// In hundredths of a percent.
-pub(super) struct TaxRate;
-
-impl Bound<u32> for TaxRate {
-    fn allowed(&self) -> String {
-        "0, or 50 to 10000".to_owned()
-    }
-
-    fn allows(&self, value: &u32) -> bool {
-        codes::is_tax_rate(*value)
-    }
-
-    fn shown(&self, value: &u32) -> Option<String> {
-        Some(value.to_string())
-    }
-}
-
 /// `true` or `false`.
 pub(super) struct Switch;
 
@@ -204,8 +187,8 @@ pub(super) const TIME_ZONE: Text = Text {
 };
 
 pub(super) const COUNTRY: Text = Text {
-    allowed: "a country of ISO 3166-1, such as US, GB or GR, or empty",
-    allows: |text| text.is_empty() || codes::check_country(text).is_ok(),
+    allowed: "two capital letters of ISO 3166-1, or empty",
+    allows: |text| text.is_empty() || text.len() == 2 && text.bytes().all(|byte| byte.is_ascii_uppercase()),
     is_secret: false,
 };
 

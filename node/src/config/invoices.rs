@@ -3,7 +3,7 @@
 use clicktally_billing::issue::InvoiceRules;
 use clicktally_forms::{Party, Payment, codes};
 
-use super::bound::{BIC, COUNTRY, IBAN, OPTIONAL_FILE, OPTIONAL_TEXT, PARAGRAPH, SERIES, TaxRate};
+use super::bound::{BIC, COUNTRY, IBAN, OPTIONAL_FILE, OPTIONAL_TEXT, PARAGRAPH, SERIES};
 use super::error::{ConfigError, invalid};
 use super::section::section;
 
@@ -31,7 +31,7 @@ section! {
         /// Shown on every invoice, such as the terms of payment or an account without an IBAN.
         pub payment_text: String = String::new(), in PARAGRAPH;
         /// The seller's own VAT, in hundredths of a percent. 0: none is charged.
-        pub vat_basis_points: u32 = 0, in TaxRate;
+        pub vat_basis_points: u32 = 0, in 0..=10_000;
         /// How many days after its date an invoice is due.
         pub payment_days: u32 = 30, in 0..=365;
         /// The file with the key that signs proofs of invoice lines. `clicktally billing make-key` makes one.
@@ -49,11 +49,7 @@ impl InvoicesSection {
                 "invoices.seller_bic needs invoices.seller_iban: put other accounts in invoices.payment_text",
             );
         }
-        match codes::vat_id(&self.seller_country, &self.seller_vat_id) {
-            // Without a country, no invoice is issued.
-            Err(fault) if !self.seller_country.is_empty() => invalid(format!("invoices.seller_vat_id {fault}")),
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     pub fn rules(&self) -> InvoiceRules {
@@ -70,7 +66,8 @@ impl InvoicesSection {
                 city: self.seller_city.clone(),
                 postal_code: self.seller_postal_code.clone(),
                 country: self.seller_country.clone(),
-                vat_id: codes::vat_id(&self.seller_country, &self.seller_vat_id).unwrap_or_default(),
+                vat_id: codes::vat_id(&self.seller_country, &self.seller_vat_id)
+                    .unwrap_or_else(|_| Some(self.seller_vat_id.clone())),
             },
             vat_basis_points: self.vat_basis_points,
             payment_days: self.payment_days,

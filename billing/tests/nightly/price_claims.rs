@@ -90,7 +90,7 @@ pub(crate) async fn clicks_are_billed_proven_and_reconciled_at_their_signed_pric
     finalize_by_override(&world, day).await;
     prove_all(&world).await;
     issue_month(&world, day).await.unwrap();
-    assert_eq!(lines(&world, "T-000002").await, [(10, 1, 0, 0), (30, 3, 0, 0)]);
+    assert_eq!(lines(&world, "T-000002").await, [(10, 1, 0, 0), (30, 3, 0, 0), (0, 3, 0, 0)], "three are given away");
     assert_eq!(proven(&world, "T-000002/2").await, (ids(&[&late]), 90));
     assert_eq!(count(&world, "SELECT sum(amount_micros)::bigint FROM billing.invoice").await, 400 * CENT);
 }

@@ -85,7 +85,7 @@ async fn doctor_names_each_fault_and_is_silent_on_a_right_configuration() {
         assert!(found.contains(names), "{key}: {found}");
     }
 
-    let settings = [("CLICKTALLY_ARCHIVE__LOCATION", elsewhere), ("CLICKTALLY_LOG_FORMAT", "json")];
+    let settings = [("CLICKTALLY_ARCHIVE__LOCATION", elsewhere), ("CLICKTALLY_LOG_OUTPUT", "json")];
     trial.cluster.node(3).unwrap().restart(&settings).await.unwrap();
     let (client, node) = (&trial.cluster.client, &trial.cluster.nodes[2]);
     eventually("the node with another archive says what to set", HANG_MAX, async || {

@@ -21,8 +21,8 @@ pub struct Cli {
     #[arg(long, global = true, value_enum, default_value_t = Output::Table)]
     output: Output,
     /// How the log output on standard error is written.
-    #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text, env = "CLICKTALLY_LOG_FORMAT")]
-    log_format: LogFormat,
+    #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text, env = "CLICKTALLY_LOG_OUTPUT")]
+    log_output: LogFormat,
     #[command(subcommand)]
     verb: Verb,
 }
@@ -30,7 +30,7 @@ pub struct Cli {
 /// Runs the program: this is a binary's whole `main`.
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
-    let format = cli.log_format;
+    let format = cli.log_output;
     log_output::start(format, default_filter(&cli.verb));
     match run(cli) {
         Ok(code) => code,
@@ -72,4 +72,18 @@ fn complain(error: &anyhow::Error, format: LogFormat) {
 fn with_causes(error: &anyhow::Error) -> String {
     let add = |said: String, cause: String| if said.contains(&cause) { said } else { format!("{said}: {cause}") };
     error.chain().map(ToString::to_string).reduce(add).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A global option replaces a subcommand's own option of the same name, which then fails only when it is read.
+    #[test]
+    fn global_options_leave_the_options_of_subcommands_alone() {
+        for verb in ["import --format nginx", "watch --url http://127.0.0.1:1 --format nginx"] {
+            let line = format!("clicktally {verb} a.log --log-format $uri --log-output json");
+            assert_eq!(Cli::try_parse_from(line.split(' ')).unwrap().log_output, LogFormat::Json);
+        }
+    }
 }

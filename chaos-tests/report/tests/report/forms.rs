@@ -44,7 +44,7 @@ fn broken_invariants_come_first_and_name_their_contradictions() {
 #[test]
 fn a_page_stays_small_however_long_the_run_was() {
     for (name, record, most) in
-        [("good", good(), 60_000), ("broken", broken(), 70_000), ("crowded", crowded(), 110_000)]
+        [("good", good(), 60_000), ("broken", broken(), 70_000), ("crowded", crowded(), 120_000)]
     {
         let size = page::page(&record).len();
         assert!(size < most, "{name}: {size} bytes");

@@ -1,5 +1,7 @@
 //! What an examination of a click found: the record of the topic `verdicts` (`schema/verdict.proto`).
 
+use std::cmp::Ordering;
+
 use prost::Message;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -18,12 +20,48 @@ pub enum TrafficClass {
     GeneralInvalid = 2,
     /// Found by analysis.
     SophisticatedInvalid = 3,
+    /// An observed mark: `GeneralInvalid` if it were enforced.
+    SuspectedGeneral = 4,
+    /// An observed mark: `SophisticatedInvalid` if it were enforced.
+    SuspectedSophisticated = 5,
 }
 
 impl TrafficClass {
-    /// What a verdict can say.
+    /// The classes that decide whether a click is billed.
     pub const ALL: [TrafficClass; 3] =
         [TrafficClass::Valid, TrafficClass::GeneralInvalid, TrafficClass::SophisticatedInvalid];
+
+    /// The observed marks. They change no money, and never outrank a class of [`TrafficClass::ALL`].
+    pub const OBSERVED: [TrafficClass; 2] = [TrafficClass::SuspectedGeneral, TrafficClass::SuspectedSophisticated];
+
+    pub fn is_observed(self) -> bool {
+        TrafficClass::OBSERVED.contains(&self)
+    }
+
+    /// The mark that observes this class. Other classes stay as they are.
+    #[must_use]
+    pub fn observed(self) -> TrafficClass {
+        match self {
+            TrafficClass::GeneralInvalid => TrafficClass::SuspectedGeneral,
+            TrafficClass::SophisticatedInvalid => TrafficClass::SuspectedSophisticated,
+            other => other,
+        }
+    }
+
+    /// The class that this mark observes. Other classes stay as they are.
+    #[must_use]
+    pub fn enforced(self) -> TrafficClass {
+        match self {
+            TrafficClass::SuspectedGeneral => TrafficClass::GeneralInvalid,
+            TrafficClass::SuspectedSophisticated => TrafficClass::SophisticatedInvalid,
+            other => other,
+        }
+    }
+
+    /// The inverse of [`TrafficClass::as_str`], including the observed marks.
+    pub fn parse(name: &str) -> Option<TrafficClass> {
+        TrafficClass::ALL.into_iter().chain(TrafficClass::OBSERVED).find(|class| class.as_str() == name)
+    }
 
     /// The form in requests and in the archive.
     pub fn as_str(self) -> &'static str {
@@ -32,24 +70,57 @@ impl TrafficClass {
             TrafficClass::Valid => "valid",
             TrafficClass::GeneralInvalid => "givt",
             TrafficClass::SophisticatedInvalid => "sivt",
+            TrafficClass::SuspectedGeneral => "suspected_givt",
+            TrafficClass::SuspectedSophisticated => "suspected_sivt",
         }
     }
 }
 
 /// A later tier knows more, and overrules the ones before it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, prost::Enumeration)]
+///
+/// Tiers compare by [`VerdictTier::precedence`], not by their numbers. Snapshots store the position of a variant, so append only.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, prost::Enumeration)]
 #[repr(i32)]
 pub enum VerdictTier {
     Unspecified = 0,
     /// Seconds after the click.
     Scoring = 1,
-    /// By a person, or by a model that saw the whole day.
+    /// By a person. It overrules every model.
     Review = 2,
+    /// By a model or a rule that saw the whole day.
+    Nightly = 3,
+}
+
+impl Ord for VerdictTier {
+    fn cmp(&self, other: &VerdictTier) -> Ordering {
+        self.precedence().cmp(&other.precedence())
+    }
+}
+
+impl PartialOrd for VerdictTier {
+    fn partial_cmp(&self, other: &VerdictTier) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 impl VerdictTier {
-    /// What a verdict can have.
-    pub const ALL: [VerdictTier; 2] = [VerdictTier::Scoring, VerdictTier::Review];
+    /// What a verdict can have, lowest first.
+    pub const ALL: [VerdictTier; 3] = [VerdictTier::Scoring, VerdictTier::Nightly, VerdictTier::Review];
+
+    /// From 0 to 3. The higher tier overrules the lower.
+    pub fn precedence(self) -> u8 {
+        match self {
+            VerdictTier::Unspecified => 0,
+            VerdictTier::Scoring => 1,
+            VerdictTier::Nightly => 2,
+            VerdictTier::Review => 3,
+        }
+    }
+
+    /// The inverse of [`VerdictTier::as_str`].
+    pub fn parse(name: &str) -> Option<VerdictTier> {
+        VerdictTier::ALL.into_iter().find(|tier| tier.as_str() == name)
+    }
 
     /// The form in requests and in the archive.
     pub fn as_str(self) -> &'static str {
@@ -57,6 +128,7 @@ impl VerdictTier {
             VerdictTier::Unspecified => "",
             VerdictTier::Scoring => "scoring",
             VerdictTier::Review => "review",
+            VerdictTier::Nightly => "nightly",
         }
     }
 }
@@ -79,6 +151,15 @@ pub struct Verdict {
     /// Who decided, such as a model with its version.
     #[prost(string, tag = "7")]
     pub judge: String,
+    /// The campaign of the click, or 0 if the judge does not name it.
+    #[prost(uint64, tag = "8")]
+    pub campaign_id: u64,
+    /// The partition of the raw log that has the click.
+    #[prost(uint32, optional, tag = "9")]
+    pub shard: Option<u32>,
+    /// The offset of the click's record in that partition.
+    #[prost(uint64, optional, tag = "10")]
+    pub offset: Option<u64>,
 }
 
 /// Why a record is no verdict.
@@ -109,7 +190,7 @@ impl Verdict {
         let is_given = [
             ("click_id", self.click_id != 0),
             ("event_time_ms", self.event_time_ms != 0),
-            ("traffic", TrafficClass::ALL.contains(&self.traffic())),
+            ("traffic", self.traffic() != TrafficClass::Unspecified),
             ("tier", VerdictTier::ALL.contains(&self.tier())),
         ];
         if let Some((field, _)) = is_given.into_iter().find(|(_, is_given)| !is_given) {
@@ -124,7 +205,18 @@ impl Verdict {
         Ok(())
     }
 
+    /// Whether this is only a mark of the mode `observe`. Budgets and bills must skip it before they rank verdicts.
+    pub fn is_observed(&self) -> bool {
+        self.traffic().is_observed()
+    }
+
+    /// The shard and the offset of the click's record, if the verdict names both.
+    pub fn position(&self) -> Option<(u32, u64)> {
+        self.shard.zip(self.offset)
+    }
+
     /// The verdict on a click that ranks highest counts. If two rank alike, the later one in the log does.
+    /// Observed marks have no rank.
     pub fn rank(tier: VerdictTier, decided_at_ms: UnixMillis) -> (VerdictTier, UnixMillis) {
         let tier = if is_broken("verdict-tier-ignored") { VerdictTier::Unspecified } else { tier };
         (tier, decided_at_ms)
@@ -144,6 +236,9 @@ mod tests {
             decided_at_ms: 1_700_000_009_000,
             reason: "a data centre".to_owned(),
             judge: "lists 2026-12".to_owned(),
+            campaign_id: 3,
+            shard: Some(0),
+            offset: Some(0),
         }
     }
 
@@ -164,6 +259,19 @@ mod tests {
     fn a_review_overrules_every_score_and_a_newer_verdict_an_older_one() {
         let rank = Verdict::rank;
         assert!(rank(VerdictTier::Review, 1) > rank(VerdictTier::Scoring, 9));
+        assert!(rank(VerdictTier::Review, 1) > rank(VerdictTier::Nightly, 9));
+        assert!(rank(VerdictTier::Nightly, 1) > rank(VerdictTier::Scoring, 9));
         assert!(rank(VerdictTier::Scoring, 9) > rank(VerdictTier::Scoring, 8));
+    }
+
+    #[test]
+    fn an_observed_mark_is_a_verdict_and_keeps_its_position_on_the_wire() {
+        for class in TrafficClass::OBSERVED {
+            let read = Verdict::read(&Verdict { traffic: class.into(), ..verdict() }.encode_to_vec()).unwrap();
+            assert!(read.is_observed());
+            assert_eq!(read.position(), Some((0, 0)));
+            assert_eq!(TrafficClass::parse(class.as_str()), Some(class.enforced().observed()));
+        }
+        assert!(!verdict().is_observed());
     }
 }

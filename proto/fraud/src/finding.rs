@@ -1,0 +1,47 @@
+//! An invalid click, and the verdict that it becomes.
+
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
+
+use crate::reason::Reason;
+use crate::settings::Mode;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Finding {
+    pub click_id: u64,
+    pub campaign_id: u64,
+    pub event_time_ms: UnixMillis,
+    pub shard: u32,
+    pub offset: u64,
+    /// The event time at which the evidence was complete. It comes from the log, so a replay repeats it.
+    pub decided_at_ms: UnixMillis,
+    pub reason: Reason,
+    /// Only the candidate model found the click. Such a finding never changes money.
+    pub is_candidate: bool,
+}
+
+impl Finding {
+    pub fn is_enforced(&self, mode: Mode) -> bool {
+        mode == Mode::Enforce && !self.is_candidate
+    }
+
+    pub fn verdict(&self, mode: Mode, tier: VerdictTier, judge: &str) -> Verdict {
+        let traffic = match self.reason.class() {
+            class if self.is_enforced(mode) => class,
+            TrafficClass::GeneralInvalid => TrafficClass::SuspectedGeneral,
+            _ => TrafficClass::SuspectedSophisticated,
+        };
+        Verdict {
+            click_id: self.click_id,
+            event_time_ms: self.event_time_ms,
+            traffic: traffic.into(),
+            tier: tier.into(),
+            decided_at_ms: self.decided_at_ms,
+            reason: self.reason.as_str().to_owned(),
+            judge: judge.to_owned(),
+            campaign_id: self.campaign_id,
+            shard: Some(self.shard),
+            offset: Some(self.offset),
+        }
+    }
+}

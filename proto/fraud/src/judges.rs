@@ -1,0 +1,37 @@
+//! What a scorer and a review judge by, and what they hand back.
+
+use std::sync::Arc;
+
+use crate::features::FeatureRow;
+use crate::finding::Finding;
+use crate::lists::Lists;
+use crate::model::Model;
+use crate::settings::{Mode, Thresholds};
+use crate::tally::Tally;
+
+#[derive(Clone, Default)]
+pub struct Judges {
+    pub mode: Mode,
+    pub thresholds: Thresholds,
+    pub lists: Arc<Lists>,
+    /// The model in force.
+    pub model: Option<Arc<Model>>,
+    /// A model that only observes.
+    pub candidate: Option<Arc<Model>>,
+}
+
+/// What was decided since the last call.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Judged {
+    /// Clicks that capture has marked are in the tallies only, because they need no verdict.
+    pub findings: Vec<Finding>,
+    pub tallies: Vec<Tally>,
+    /// Empty unless a review was asked for them.
+    pub rows: Vec<FeatureRow>,
+    /// Distinct clicks that were judged.
+    pub clicks: u64,
+    /// Clicks that a scorer left to the review, because they were behind the watermark or dated ahead.
+    pub untimely: u64,
+    /// Clicks that were not judged, because a table was full.
+    pub dropped: u64,
+}

@@ -1,0 +1,16 @@
+//! Finds invalid clicks: within seconds (`scorer`), and in the review of a whole day (`review`).
+//!
+//! This crate does no I/O and reads no clock. The modules are in data-path order.
+
+pub mod reason;
+pub mod settings;
+pub mod sighting;
+
+pub mod features;
+
+pub mod finding;
+pub mod judges;
+pub mod tally;
+
+pub mod review;
+pub mod scorer;

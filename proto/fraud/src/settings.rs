@@ -1,0 +1,64 @@
+//! What an operator decides: whether findings change money, and where the rules begin.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Mode {
+    /// Nothing is judged.
+    Off,
+    /// Clicks are marked, and money stays as it is.
+    #[default]
+    Observe,
+    /// Invalid clicks leave budget and bill.
+    Enforce,
+}
+
+impl Mode {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Mode::Off => "off",
+            Mode::Observe => "observe",
+            Mode::Enforce => "enforce",
+        }
+    }
+}
+
+/// The most that is still honest. A rule fires above its threshold, and 0 turns the rule off.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Thresholds {
+    /// Clicks of one subject in any 60 seconds.
+    pub clicks_per_minute: u32,
+    /// Clicks of one subject in any second.
+    pub clicks_per_second: u32,
+    /// Clicks of one subject on one campaign in any 60 seconds.
+    pub campaign_clicks_per_minute: u32,
+    /// Countries of one user in any 60 seconds. It needs a second sign.
+    pub countries_per_minute: u32,
+    /// The reputation of an address, from 0 to 100 (worst).
+    pub reputation: u8,
+    /// The risk that a model gives to a subject's minute, from 0 to 1.
+    pub risk: f32,
+    /// Separate minutes of a day in which one subject clicks one campaign.
+    pub campaign_minutes_per_day: u32,
+    /// Networks (/24 or /48) of one user in a day.
+    pub networks_per_day: u32,
+    /// Subjects that appear once in a day, from one network on one campaign. It needs further signs.
+    pub fresh_users_per_day: u32,
+}
+
+impl Default for Thresholds {
+    fn default() -> Thresholds {
+        Thresholds {
+            clicks_per_minute: 100,
+            clicks_per_second: 10,
+            campaign_clicks_per_minute: 20,
+            countries_per_minute: 2,
+            reputation: 80,
+            risk: 0.9,
+            campaign_minutes_per_day: 20,
+            networks_per_day: 20,
+            fresh_users_per_day: 50,
+        }
+    }
+}

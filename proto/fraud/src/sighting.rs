@@ -1,0 +1,69 @@
+//! A click as the rules see it, and its subject.
+
+use std::borrow::Cow;
+
+use clicktally_proto::event_time::UnixMillis;
+use serde::Deserialize;
+use twox_hash::XxHash64;
+
+/// Subjects are divided into so many slices. Tables and their bounds are per slice, so a verdict does not depend on
+/// which slices share a scorer.
+pub const SLICES: u16 = 16;
+
+/// A borrowed click. A string that the click lacks is empty.
+#[derive(Clone, Copy, Default)]
+pub struct Sighting<'a> {
+    pub click_id: u64,
+    pub event_time_ms: UnixMillis,
+    pub ingest_time_ms: UnixMillis,
+    pub campaign_id: u64,
+    pub ad_id: u64,
+    pub shard: u32,
+    /// The offset of the click's record in the raw log.
+    pub offset: u64,
+    pub evidence: u32,
+    pub source: &'a str,
+    pub publisher: &'a str,
+    pub user_id: &'a str,
+    pub ip_address: &'a str,
+    pub user_agent: &'a str,
+    pub country: &'a str,
+}
+
+impl Sighting<'_> {
+    /// The hash of the user id, or else of the address with the agent. User ids of different sources are different
+    /// users. A click with neither user nor address is its own subject.
+    pub fn subject(&self) -> u64 {
+        match (self.user_id, self.ip_address) {
+            ("", "") => XxHash64::oneshot(0, &self.click_id.to_le_bytes()),
+            ("", address) => hash(hash(1, address), self.user_agent),
+            (user, _) => hash(hash(2, self.source), user),
+        }
+    }
+
+    /// Below [`SLICES`].
+    pub fn slice(&self) -> u16 {
+        slice_of(self.subject())
+    }
+}
+
+pub(crate) fn slice_of(subject: u64) -> u16 {
+    (subject >> (u64::BITS - SLICES.ilog2())) as u16
+}
+
+pub(crate) fn hash(seed: u64, text: &str) -> u64 {
+    XxHash64::oneshot(seed, text.as_bytes())
+}
+
+/// The publisher that the `attributes` of a click name, or an empty string.
+pub fn publisher_of(attributes: &str) -> Cow<'_, str> {
+    #[derive(Deserialize)]
+    struct Attributes<'a> {
+        #[serde(borrow)]
+        publisher: Cow<'a, str>,
+    }
+    if !attributes.contains("\"publisher\"") {
+        return Cow::Borrowed("");
+    }
+    serde_json::from_str(attributes).map_or(Cow::Borrowed(""), |read: Attributes<'_>| read.publisher)
+}

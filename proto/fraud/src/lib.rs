@@ -7,6 +7,7 @@ pub mod settings;
 pub mod sighting;
 
 pub mod features;
+pub mod model;
 
 pub mod finding;
 pub mod judges;

@@ -14,6 +14,7 @@ pub mod schema;
 pub mod audit;
 pub mod billing;
 pub mod catalog;
+pub mod fraud;
 pub mod reports;
 
 mod examination;

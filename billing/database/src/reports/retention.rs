@@ -60,10 +60,27 @@ macro_rules! delete {
     };
 }
 
+/// The same for the rows of one tier of `reports.fraud_rate`.
+macro_rules! delete_rates {
+    ($level:literal, $tier:literal) => {
+        concat!(
+            "DELETE FROM reports.fraud_rate WHERE tier = '",
+            $tier,
+            "' AND begins < (
+                SELECT least(since, (SELECT min(begins) FROM reports.fraud_rate WHERE tier = '",
+            $tier,
+            "') + interval '1 hour')
+                FROM reports.kept WHERE level = '",
+            $level,
+            "' AND changed_at < now() - interval '5 minutes')"
+        )
+    };
+}
+
 const DROP_WEEKS: &str = "SELECT reports.drop_partitions(since) FROM reports.kept
     WHERE level = 'minutes' AND changed_at < now() - interval '5 minutes'";
 
-const DELETES: [&str; 8] = [
+const DELETES: [&str; 10] = [
     // Minutes in a partition that has younger ones too.
     delete!("minutes", "reports.ad_minute", "minute"),
     delete!("minutes", "reports.overruled_minute", "minute"),
@@ -73,6 +90,8 @@ const DELETES: [&str; 8] = [
     delete!("sums", "reports.ad_day", "begins"),
     delete!("sums", "reports.campaign_hour", "begins"),
     delete!("sums", "reports.campaign_day", "begins"),
+    delete_rates!("minutes", "scoring"),
+    delete_rates!("sums", "nightly"),
 ];
 
 /// Tells readers what has expired, and adds partitions for the weeks to come.

@@ -83,6 +83,17 @@ pub enum BillingError {
 
     #[error("the answer cannot be written: {0}")]
     Answer(String),
+    #[error("{found} models have a hash that begins with {named:?}: name one from `clicktally fraud models`")]
+    UnknownModel { named: String, found: usize },
+    #[error(
+        "the model {file} in the archive cannot be used: {detail}; restore the file, or choose another model with \
+         `clicktally fraud promote`"
+    )]
+    BadModel { file: String, detail: String },
+    #[error("no model is trained: {0}")]
+    NotTrained(String),
+    #[error("day {day} is not billed, because its review for fraud failed and [fraud] mode is enforce: {source}")]
+    NotReviewed { day: Day, source: Box<BillingError> },
 
     // Halt.
     #[error(
@@ -156,6 +167,7 @@ impl BillingError {
         match self {
             E::Database(error) => error.next_move(),
             E::Log(error) => error.next_move(),
+            E::NotReviewed { source, .. } => source.next_move(),
             E::Store(error) => next_move_of_store(error),
             E::Folder { .. } | E::ArchiveBehind { .. } | E::TermsBehind { .. } | E::NoExecutor(_) => NextMove::Retry,
             E::OtherGroups { .. } | E::RulesDiffer(_) => NextMove::Reject,
@@ -164,6 +176,7 @@ impl BillingError {
             E::NotAPeriod(_) | E::NotClosed { .. } | E::PeriodOpen { .. } | E::NoSeller(_) => NextMove::Reject,
             E::NoInvoiceLine(_) | E::OtherTerms(..) | E::NotProven(_) | E::KeyFile { .. } => NextMove::Reject,
             E::Answer(_) | E::WrongSeller { .. } => NextMove::Reject,
+            E::UnknownModel { .. } | E::BadModel { .. } | E::NotTrained(_) => NextMove::Reject,
             E::OtherArchive { .. }
             | E::OffsetRepeated { .. }
             | E::FileChanged { .. }

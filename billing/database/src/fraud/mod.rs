@@ -1,5 +1,6 @@
 //! What the detection of fraud keeps in PostgreSQL. Verdicts are not here: they are in the log and in the archive.
 
+pub mod models;
 pub mod rates;
 
 pub use rates::{Rate, RateDimension, RateRow, fraud_rates, write_day_rates, write_minute_rates};

@@ -3,4 +3,4 @@
 pub mod models;
 pub mod rates;
 
-pub use rates::{Rate, RateDimension, RateRow, fraud_rates, write_day_rates, write_minute_rates};
+pub use rates::{Rate, RateDimension, fraud_rates, write_day_rates, write_minute_rates};

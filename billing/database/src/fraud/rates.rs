@@ -3,10 +3,12 @@
 //! Promises: a write replaces what it wrote before, so it may be repeated. A reader counts each click once: a day
 //! comes from the nightly run if that has reviewed it, and otherwise from the scorers.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
-use clicktally_proto::event_time::{Minute, UnixMillis};
-use clicktally_proto::identity::ids::CampaignId;
+use clicktally_fraud::reason::Reason;
+use clicktally_fraud::tally::{Dimension, Tally};
+use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::verdict::VerdictTier;
 
 use crate::column::{from_bigint, to_bigint, to_text, to_timestamp};
@@ -16,93 +18,76 @@ use crate::error::DatabaseError;
 
 /// So many rows are sent at once.
 const ROWS_PER_QUERY: usize = 10_000;
-/// Texts are part of the key, and an index takes entries of 2,704 bytes at most. A character has up to four.
-const TEXT_CHARS_MAX: usize = 200;
+/// A name is part of the key, and an index takes entries of 2,704 bytes at most. A character has up to four.
+const NAME_CHARS_MAX: usize = 256;
 
-/// Each click is in exactly one row. Rows that differ only in `clicks` are added up.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct RateRow {
-    pub source: String,
-    pub campaign_id: CampaignId,
-    /// Empty if the clicks name none.
-    pub publisher: String,
-    /// Empty for the clicks without a mark.
-    pub reason: String,
-    /// The mark takes its clicks off the bill.
-    pub is_enforced: bool,
-    pub clicks: u64,
-}
-
-/// Replaces what scorers have counted of one slice of the subjects in one minute.
+/// Replaces the rows of each minute and slice that `tallies` has.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
-pub async fn write_minute_rates(
-    database: &Database,
-    minute: Minute,
-    slice: u16,
-    rows: &[RateRow],
-) -> Result<(), DatabaseError> {
-    replace(database, VerdictTier::Scoring, minute.start_ms(), slice, rows).await
+pub async fn write_minute_rates(database: &Database, tallies: &[Tally]) -> Result<(), DatabaseError> {
+    let mut parts: BTreeMap<(UnixMillis, u16), Vec<&Tally>> = BTreeMap::new();
+    for tally in tallies {
+        parts.entry((tally.minute_ms, tally.slice)).or_default().push(tally);
+    }
+    replace(database, VerdictTier::Scoring, parts).await
 }
 
-/// Replaces the rates of a day. Readers then ignore its minutes, so `rows` must count every click of the day, with the
-/// marks of all tiers.
+/// Replaces the rates of a day with the sums of `tallies` over all minutes and slices. Readers then ignore the scorers'
+/// rows of the day, so `tallies` must count every click of the day, with the marks of all tiers.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
-pub async fn write_day_rates(database: &Database, day: Day, rows: &[RateRow]) -> Result<(), DatabaseError> {
-    replace(database, VerdictTier::Nightly, day.start_ms(), 0, rows).await
+pub async fn write_day_rates(database: &Database, day: Day, tallies: &[Tally]) -> Result<(), DatabaseError> {
+    let parts = BTreeMap::from([((day.start_ms(), 0), tallies.iter().collect())]);
+    replace(database, VerdictTier::Nightly, parts).await
 }
 
 async fn replace(
     database: &Database,
     tier: VerdictTier,
-    begins_ms: UnixMillis,
-    slice: u16,
-    rows: &[RateRow],
+    parts: BTreeMap<(UnixMillis, u16), Vec<&Tally>>,
 ) -> Result<(), DatabaseError> {
-    let (tier, begins, slice) = (tier.as_str(), to_timestamp(begins_ms)?, i32::from(slice));
-    let mut transaction = database.pool().begin().await?;
-    // A scorer and its successor may write at once. The second must see the rows of the first to replace them.
-    for statement in [
-        "SELECT pg_advisory_xact_lock(hashtext($1) # $3, (extract(epoch FROM $2::timestamptz) / 60)::integer)",
-        "DELETE FROM reports.fraud_rate WHERE tier = $1 AND begins = $2 AND slice = $3",
-    ] {
-        sqlx::query(statement).bind(tier).bind(begins).bind(slice).execute(&mut *transaction).await?;
+    for ((begins_ms, slice), tallies) in parts {
+        let (tier, begins, slice) = (tier.as_str(), to_timestamp(begins_ms)?, i32::from(slice));
+        let mut transaction = database.pool().begin().await?;
+        // A scorer and its successor may write at once. The second must see the rows of the first to replace them.
+        for statement in [
+            "SELECT pg_advisory_xact_lock(hashtext($1) # $3, (extract(epoch FROM $2::timestamptz) / 60)::integer)",
+            "DELETE FROM reports.fraud_rate WHERE tier = $1 AND dimension IN ('source', 'campaign', 'publisher')
+                AND begins = $2 AND slice = $3",
+        ] {
+            sqlx::query(statement).bind(tier).bind(begins).bind(slice).execute(&mut *transaction).await?;
+        }
+        for some in tallies.chunks(ROWS_PER_QUERY) {
+            let dimensions: Vec<&str> = some.iter().map(|row| row.dimension.as_str()).collect();
+            let names: Vec<String> =
+                some.iter().map(|row| to_text(&row.name).chars().take(NAME_CHARS_MAX).collect()).collect();
+            let reasons: Vec<&str> = some.iter().map(|row| row.reason.map_or("", Reason::as_str)).collect();
+            let enforced: Vec<bool> = some.iter().map(|row| row.enforced && row.reason.is_some()).collect();
+            let clicks = some.iter().map(|row| to_bigint(row.clicks, "clicks")).collect::<Result<Vec<i64>, _>>()?;
+            sqlx::query(
+                "INSERT INTO reports.fraud_rate AS known
+                 SELECT $1, dimension, $2, $3, name, reason, enforced, sum(clicks)
+                 FROM unnest($4::text[], $5::text[], $6::text[], $7::boolean[], $8::bigint[])
+                    AS new (dimension, name, reason, enforced, clicks)
+                 GROUP BY dimension, name, reason, enforced
+                 ON CONFLICT ON CONSTRAINT fraud_rate_pkey DO UPDATE SET clicks = known.clicks + excluded.clicks",
+            )
+            .bind(tier)
+            .bind(begins)
+            .bind(slice)
+            .bind(dimensions)
+            .bind(names)
+            .bind(reasons)
+            .bind(enforced)
+            .bind(clicks)
+            .execute(&mut *transaction)
+            .await?;
+        }
+        transaction.commit().await?;
     }
-    // A click with an id beyond `bigint` is quarantined. It must not hold up the rows of the others.
-    let rows: Vec<&RateRow> = rows.iter().filter(|row| i64::try_from(row.campaign_id).is_ok()).collect();
-    for some in rows.chunks(ROWS_PER_QUERY) {
-        let texts = |of: fn(&RateRow) -> &str| -> Vec<String> {
-            some.iter().map(|row| to_text(of(row)).chars().take(TEXT_CHARS_MAX).collect()).collect()
-        };
-        let (sources, publishers) = (texts(|row| &row.source), texts(|row| &row.publisher));
-        let reasons = texts(|row| &row.reason);
-        let campaigns: Vec<i64> = some.iter().map(|row| row.campaign_id.cast_signed()).collect();
-        let enforced: Vec<bool> = some.iter().map(|row| row.is_enforced && !row.reason.is_empty()).collect();
-        let clicks = some.iter().map(|row| to_bigint(row.clicks, "clicks")).collect::<Result<Vec<i64>, _>>()?;
-        sqlx::query(
-            "INSERT INTO reports.fraud_rate AS known
-             SELECT $1, $2, $3, source, campaign_id, publisher, reason, enforced, sum(clicks)
-             FROM unnest($4::text[], $5::bigint[], $6::text[], $7::text[], $8::boolean[], $9::bigint[])
-                AS new (source, campaign_id, publisher, reason, enforced, clicks)
-             GROUP BY source, campaign_id, publisher, reason, enforced
-             ON CONFLICT ON CONSTRAINT fraud_rate_pkey DO UPDATE SET clicks = known.clicks + excluded.clicks",
-        )
-        .bind(tier)
-        .bind(begins)
-        .bind(slice)
-        .bind(sources)
-        .bind(campaigns)
-        .bind(publishers)
-        .bind(reasons)
-        .bind(enforced)
-        .bind(clicks)
-        .execute(&mut *transaction)
-        .await?;
-    }
-    Ok(transaction.commit().await?)
+    Ok(())
 }
 
 /// What the clicks are split by.
@@ -126,6 +111,15 @@ impl RateDimension {
             RateDimension::Reason => "reason",
         }
     }
+
+    /// The rows that are summed up. Every click has a source, so those rows have every reason.
+    fn stored(self) -> Dimension {
+        match self {
+            RateDimension::Source | RateDimension::Reason => Dimension::Source,
+            RateDimension::Campaign => Dimension::Campaign,
+            RateDimension::Publisher => Dimension::Publisher,
+        }
+    }
 }
 
 /// The clicks that have one value of a dimension.
@@ -140,7 +134,7 @@ pub struct Rate {
     pub enforced_clicks: u64,
 }
 
-/// The sum of all clicks, and the `rows_max` values with the most marked clicks. `span_ms` consists of whole days.
+/// The sum of the clicks that have the dimension, and the `rows_max` values with the most marked clicks. `span_ms` consists of whole days.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -148,32 +142,32 @@ pub async fn fraud_rates(
     database: &Database,
     span_ms: Range<UnixMillis>,
     by: RateDimension,
-    campaign: Option<CampaignId>,
     rows_max: u32,
 ) -> Result<(Rate, Vec<Rate>), DatabaseError> {
     let rows: Vec<(Option<String>, i64, i64, i64)> = sqlx::query_as(
         "WITH days AS (
-            SELECT day, CASE WHEN EXISTS (SELECT FROM reports.fraud_rate WHERE tier = 'nightly' AND begins = day)
+            SELECT day, CASE WHEN EXISTS (SELECT FROM reports.fraud_rate
+                    WHERE tier = 'nightly' AND dimension = 'source' AND begins = day)
                 THEN 'nightly' ELSE 'scoring' END AS tier
             FROM generate_series($1::timestamptz, $2::timestamptz - interval '24 hours', interval '24 hours') AS day),
          sums AS (
             SELECT value, coalesce(sum(clicks), 0)::bigint AS clicks,
                 coalesce(sum(clicks) FILTER (WHERE reason <> ''), 0)::bigint AS marked,
                 coalesce(sum(clicks) FILTER (WHERE enforced), 0)::bigint AS enforced
-            FROM days JOIN reports.fraud_rate rate
-                    ON rate.tier = days.tier AND begins >= day AND begins < day + interval '24 hours',
-                LATERAL (SELECT CASE $3::text WHEN 'source' THEN source WHEN 'campaign' THEN campaign_id::text
-                    WHEN 'publisher' THEN publisher ELSE reason END AS value) AS chosen
-            WHERE $4::bigint IS NULL OR campaign_id = $4
+            FROM days, LATERAL (
+                SELECT CASE WHEN $3 = 'reason' THEN reason ELSE name END AS value, reason, enforced, clicks
+                FROM reports.fraud_rate WHERE tier = days.tier AND dimension = $4
+                    AND begins >= day AND begins < day + interval '24 hours' OFFSET 0) AS rate
             GROUP BY ROLLUP (value) ORDER BY value IS NOT NULL, 3 DESC, 2 DESC, value LIMIT $5::bigint + 1)
-         SELECT CASE WHEN $3 = 'campaign' AND value IS NOT NULL THEN catalog.written(value::bigint) COLLATE \"C\"
-            ELSE value END, clicks, marked, enforced
+         SELECT coalesce(CASE WHEN $3 = 'campaign' AND value ~ '^[0-9]{1,19}$' THEN
+                CASE WHEN value::numeric <= 9223372036854775807 THEN catalog.written(value::bigint) END END
+                COLLATE \"C\", value), clicks, marked, enforced
          FROM sums ORDER BY value IS NOT NULL, marked DESC, clicks DESC, value",
     )
     .bind(to_timestamp(span_ms.start)?)
     .bind(to_timestamp(span_ms.end)?)
     .bind(by.as_str())
-    .bind(campaign.map(|id| to_bigint(id, "campaign id")).transpose()?)
+    .bind(by.stored().as_str())
     .bind(i64::from(rows_max))
     .fetch_all(database.pool())
     .await?;

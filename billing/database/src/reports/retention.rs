@@ -60,14 +60,15 @@ macro_rules! delete {
     };
 }
 
-/// The same for the rows of one tier of `reports.fraud_rate`.
+/// The same for the rows of one tier of `reports.fraud_rate`. Every click has a source, so the oldest row is one of
+/// those.
 macro_rules! delete_rates {
     ($level:literal, $tier:literal) => {
         concat!(
             "DELETE FROM reports.fraud_rate WHERE tier = '",
             $tier,
-            "' AND begins < (
-                SELECT least(since, (SELECT min(begins) FROM reports.fraud_rate WHERE tier = '",
+            "' AND dimension IN ('source', 'campaign', 'publisher') AND begins < (
+                SELECT least(since, (SELECT min(begins) FROM reports.fraud_rate WHERE dimension = 'source' AND tier = '",
             $tier,
             "') + interval '1 hour')
                 FROM reports.kept WHERE level = '",

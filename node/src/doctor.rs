@@ -15,6 +15,7 @@ use futures::future::{LocalBoxFuture, join_all};
 use serde::Serialize;
 
 use crate::config::{Config, Role, is_loopback};
+use crate::fraud_lists;
 use crate::interface::{AccessPaths, AccessWatch, CertificateWatch, IssuerKeys, LinkKeysWatch, PeerInterface};
 
 /// For each service. Their clients would retry for minutes.
@@ -48,7 +49,10 @@ pub fn examine(config: &Config) -> LocalBoxFuture<'_, Vec<Fault>> {
             storage,
             run("peers", peers(config)),
         );
-        <[Vec<Fault>; 5]>::from(found).into_iter().flatten().collect()
+        // After the others, because a large list takes longer than their deadline.
+        let lists = fraud_lists::load(&config.fraud).err();
+        let lists = lists.map(|error| Fault { check: "files", fault: format!("{error:#}") });
+        <[Vec<Fault>; 5]>::from(found).into_iter().flatten().chain(lists).collect()
     })
 }
 

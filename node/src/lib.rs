@@ -2,6 +2,7 @@
 
 pub mod config;
 
+pub mod fraud_lists;
 pub mod interface;
 pub mod spool;
 

@@ -15,6 +15,7 @@ mod capture;
 mod cluster;
 mod error;
 mod event_time;
+mod fraud;
 mod invoices;
 mod log;
 mod nightly;
@@ -34,6 +35,7 @@ use anyhow::Context;
 use clicktally_billing::batch::{BatchOptions, ExecutorTls};
 use clicktally_capture::arrival::AgeLimits;
 use clicktally_capture::enrichment::Enrichment;
+use clicktally_capture::source_name::ANONYMOUS;
 use clicktally_proto::command::GroupSettings;
 use clicktally_proto::identity::ids::NodeId;
 use figment::Figment;
@@ -52,6 +54,7 @@ pub use self::cluster::ClusterSection;
 pub use self::error::ConfigError;
 use self::error::{explain, invalid, not_toml};
 pub use self::event_time::EventTimeSection;
+pub use self::fraud::FraudSection;
 pub use self::invoices::InvoicesSection;
 pub use self::log::LogSection;
 pub use self::nightly::NightlySection;
@@ -77,6 +80,7 @@ pub struct Config {
     pub stream: StreamSection,
     pub budget: BudgetSection,
     pub capture: CaptureSection,
+    pub fraud: FraudSection,
     pub access: AccessSection,
     pub admin: AdminSection,
     pub archive: ArchiveSection,
@@ -117,6 +121,7 @@ impl Config {
         self.stream.check()?;
         self.budget.check()?;
         self.capture.check()?;
+        self.fraud.check()?;
         self.access.check()?;
         self.admin.check()?;
         self.archive.check()?;
@@ -139,7 +144,31 @@ impl Config {
         if self.access.covers_capture && (self.access.file.is_empty() || !self.sources.is_empty()) {
             return invalid("access.covers_capture needs access.file, and no [[sources]]: give each a key of its name");
         }
+        self.check_token_sources()?;
         check_all(&self.sources)
+    }
+
+    fn check_token_sources(&self) -> Result<(), ConfigError> {
+        // Other nodes need no keys, and the names of an access file may change while the node runs.
+        if self.fraud.token_sources.is_empty() || !self.has(Role::Capture) {
+            return Ok(());
+        }
+        if self.capture.link_keys.is_empty() {
+            return invalid(
+                "fraud.token_sources needs capture.link_keys, which verify the tokens: see `clicktally link add-key`",
+            );
+        }
+        let may_send = |name: &str| match self.sources.is_empty() {
+            true => self.access.covers_capture || name == ANONYMOUS,
+            false => self.sources.iter().any(|source| source.name == name),
+        };
+        match self.fraud.token_sources.iter().find(|name| !may_send(name)) {
+            Some(name) => invalid(format!(
+                "fraud.token_sources: no source is named '{name}': use a name of [[sources]], or without any, \
+                 '{ANONYMOUS}'"
+            )),
+            None => Ok(()),
+        }
     }
 
     /// The keys of the interfaces that other hosts can reach without TLS.
@@ -282,6 +311,11 @@ mod tests {
             ("[log]\noauth_token_url = 'https://login.example.com'", "oauthbearer"),
             ("[capture]\nallowed_origins = ['https://shop.example.com/']", "without a path"),
             ("[capture]\nallowed_origins = ['*']", "wildcard"),
+            ("[fraud]\nmode = 'block'", "block"),
+            ("[fraud]\nrisk_percent = 101", "fraud.risk_percent"),
+            ("[fraud]\nallowed_addresses = ['10.0.0.0/8', '10.0.0']", "a list with '10.0.0'"),
+            ("[fraud]\ntoken_sources = ['anonymous']", "needs capture.link_keys"),
+            ("[fraud]\ntoken_sources = ['shop']\n[capture]\nlink_keys = 'k'", "no source is named 'shop'"),
             ("[node]\nid = 0", "node.id"),
             ("[node]\nhttp_listen = \"nowhere\"", "IP:PORT"),
             ("[access]\ncovers_capture = true", "needs access.file"),
@@ -367,6 +401,8 @@ mod tests {
         let config = load(PRODUCTION).unwrap();
         assert!(config.insecure_listeners().is_empty() && config.access.covers_capture);
         assert_eq!((config.log.copies(), Config::default().log.copies()), (Some(3), None));
+        assert_eq!([&config, &load("").unwrap()].map(|config| config.fraud.mode().as_str()), ["enforce", "observe"]);
+        assert_eq!(config.fraud.thresholds(), Default::default());
     }
 
     #[test]
@@ -418,7 +454,7 @@ mod tests {
     type Key = (&'static str, String, &'static str);
 
     /// The keys by section.
-    fn sections() -> [(&'static str, Vec<Key>); 15] {
+    fn sections() -> [(&'static str, Vec<Key>); 16] {
         [
             ("node", NodeSection::keys()),
             ("cluster", ClusterSection::keys()),
@@ -428,6 +464,7 @@ mod tests {
             ("stream", StreamSection::keys()),
             ("budget", BudgetSection::keys()),
             ("capture", CaptureSection::keys()),
+            ("fraud", FraudSection::keys()),
             ("access", AccessSection::keys()),
             ("admin", AdminSection::keys()),
             ("archive", ArchiveSection::keys()),

@@ -6,6 +6,9 @@ pub mod reason;
 pub mod settings;
 pub mod sighting;
 
+pub mod evidence;
+pub mod lists;
+
 pub mod features;
 pub mod model;
 

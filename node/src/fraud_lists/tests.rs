@@ -1,0 +1,115 @@
+use std::net::IpAddr;
+
+use clicktally_fraud::reason::Reason;
+
+use super::*;
+use crate::interface::FollowedFiles;
+
+fn ip(text: &str) -> IpAddr {
+    text.parse().unwrap()
+}
+
+/// Loads one file under the key that `files` selects.
+fn loaded(files: fn(&mut FraudSection) -> &mut Vec<String>, content: impl AsRef<[u8]>) -> anyhow::Result<Lists> {
+    let (file, mut section) = (tempfile::NamedTempFile::new().unwrap(), FraudSection::default());
+    std::fs::write(&file, content).unwrap();
+    files(&mut section).push(file.path().display().to_string());
+    load(&section)
+}
+
+/// The text in each encoding and with each line ending.
+fn as_saved(text: &str) -> Vec<Vec<u8>> {
+    let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    let utf16 = |bytes: fn(u16) -> [u8; 2]| windows.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
+    let (little, big) = (utf16(u16::to_le_bytes), utf16(u16::to_be_bytes));
+    vec![text.into(), text.replace('\n', "\r").into(), little, big, windows.into()]
+}
+
+#[test]
+fn a_list_as_people_save_it_reads_like_a_clean_one() {
+    for text in [
+        "192.0.2.1\n2001:db8::/32",
+        "# bots, mostly\n\n  192.0.2.1  # since May\n; other\n2001:DB8::/32 ; SBL1\n",
+        "\"IP address\",\"note\"\n\"192.0.2.1\",\"a, \"\"b\"\"\"\n,\n'2001:db8::/32',it's\n",
+        "seen;ip\n2026-01-01;192.0.2.1\n2026-01-02;2001:db8::/32\n",
+        "192.0.2.0 - 192.0.2.1\t7\n2001:db8::/32 7\n",
+    ] {
+        for content in as_saved(text) {
+            let lists = loaded(|section| &mut section.denied_address_files, content).unwrap();
+            let is_denied = |address| lists.denies("", ip(address)).is_some();
+            assert_eq!(["192.0.2.1", "2001:db8::7", "192.0.2.2"].map(is_denied), [true, true, false], "{text}");
+        }
+    }
+    for content in as_saved("Added,User ID\n1,Zoë\n# 2,gone\n3,\"a,\"\"b\"\n4, u#1 # why\n") {
+        let lists = loaded(|section| &mut section.denied_user_files, content).unwrap();
+        let users = ["Zoë", "a,\"b", "u#1", "gone", "User ID", "1"];
+        assert_eq!(users.map(|user| lists.denies(user, None).is_some()), [true, true, true, false, false, false]);
+    }
+    let lists = loaded(|section| &mut section.reputation_files, "ip,score\n192.0.2.0/24,40\n192.0.2.1\n").unwrap();
+    assert_eq!(["192.0.2.1", "192.0.2.2", "192.0.3.1"].map(|address| lists.reputation(ip(address))), [100, 40, 0]);
+}
+
+#[test]
+fn a_bad_list_is_refused_with_its_line() {
+    for (text, expected) in [
+        ("192.0.2.300\n", "line 1: expected an IP address"),
+        ("ip\n\n192.0.2.1\nhost\n", "line 4: expected an IP address"),
+        ("# all\n0.0.0.0/0\n", "line 2: expected"),
+        ("192.0.2.1\n\"192.0.2.2\n", "line 2: a quote is not closed"),
+        ("192.0.2.1,101\n", "line 1: the column after"),
+        ("PK\u{3}\u{4}", "line 1: this is not text"),
+    ] {
+        for content in as_saved(text) {
+            let error = format!("{:#}", loaded(|section| &mut section.reputation_files, content).err().unwrap());
+            assert!(error.contains("fraud.reputation_files") && error.contains(expected), "{error}");
+        }
+    }
+}
+
+#[test]
+fn keys_on_disk_confirm_exactly_what_was_listed() {
+    let (folder, key) = (tempfile::tempdir().unwrap(), |n: u32| ActorKey::of_user(&n.to_string()));
+    let mut keys = DeniedKeys::new(folder.path(), 700);
+    (0..5_000).chain(0..100).for_each(|n| keys.push(key(n)).unwrap());
+    let actors = keys.finish().unwrap();
+    assert!((0..30_000).all(|n| actors.contains(key(n)) == (n < 5_000)));
+}
+
+#[test]
+fn a_changed_file_takes_effect_and_a_bad_one_leaves_the_previous_list_in_force() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("denied.txt");
+    std::fs::write(&file, "192.0.2.1\n").unwrap();
+    let section = FraudSection { denied_address_files: vec![file.display().to_string()], ..FraudSection::default() };
+    let mut watch = ListsWatch::open(&section, folder.path().to_owned()).unwrap();
+    let lists = watch.lists();
+    let denied = || ["192.0.2.1", "192.0.2.22"].map(|address| lists.in_force().denies("", ip(address)));
+
+    std::fs::write(&file, "192.0.2.22\n192.0.2\n").unwrap();
+    while watch.look().is_ok() {}
+    assert!(watch.look().unwrap_err().to_string().contains("denied.txt, line 2"), "it stays loud");
+    assert_eq!(denied(), [Some(Reason::DeniedAddress), None]);
+
+    std::fs::write(&file, "192.0.2.22\n").unwrap();
+    while watch.look().is_err() {}
+    assert_eq!(denied(), [None, Some(Reason::DeniedAddress)]);
+}
+
+#[test]
+#[allow(clippy::print_stderr, reason = "says why nothing was tested")]
+fn published_lists_load_and_no_exit_of_apples_relay_is_a_data_centre() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/data/datacenter-ranges");
+    let Ok(relays) = std::fs::read_to_string(folder.join("apple-private-relay.txt")) else {
+        return eprintln!("skipped: {} is absent", folder.display());
+    };
+    let files = |names: &[&str]| names.iter().map(|name| folder.join(name).display().to_string()).collect();
+    let data_centre_files = files(&["datacenter-ipv4.txt", "datacenter-ipv6.txt"]);
+    let mut section = FraudSection { data_centre_files, ..FraudSection::default() };
+    let exits_in = |lists: Lists| {
+        assert!(lists.is_data_centre(ip("1.12.0.1")) && lists.is_data_centre(ip("2001:310::1")));
+        relays.lines().filter(|range| lists.is_data_centre(ip(range.split('/').next().unwrap()))).count()
+    };
+    assert_eq!(exits_in(load(&section).unwrap()), 1_106);
+    section.relay_files = files(&["apple-private-relay.txt"]);
+    assert_eq!(exits_in(load(&section).unwrap()), 0);
+}

@@ -25,6 +25,11 @@ pub enum BillingError {
     )]
     Folder { folder: String, source: std::io::Error },
     #[error(
+        "the verdicts exceed [billing] memory_mib, and their temporary file failed: {0}; set TMPDIR to a writable \
+         folder with free space"
+    )]
+    TemporaryFile(std::io::Error),
+    #[error(
         "the archive did not reach the offsets asked for within {waited_ms} ms: {missing} shards are behind; is a node with the archive role running?"
     )]
     ArchiveBehind { waited_ms: u64, missing: usize },
@@ -169,7 +174,11 @@ impl BillingError {
             E::Log(error) => error.next_move(),
             E::NotReviewed { source, .. } => source.next_move(),
             E::Store(error) => next_move_of_store(error),
-            E::Folder { .. } | E::ArchiveBehind { .. } | E::TermsBehind { .. } | E::NoExecutor(_) => NextMove::Retry,
+            E::Folder { .. }
+            | E::TemporaryFile(_)
+            | E::ArchiveBehind { .. }
+            | E::TermsBehind { .. }
+            | E::NoExecutor(_) => NextMove::Retry,
             E::OtherGroups { .. } | E::RulesDiffer(_) => NextMove::Reject,
             E::NotADay(_) | E::StoreLocation { .. } | E::NotRun(_) | E::NotReady { .. } => NextMove::Reject,
             E::NotRecalculable { .. } | E::StreamExpired(_) => NextMove::Reject,

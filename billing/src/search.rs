@@ -38,7 +38,7 @@ pub async fn count_chosen(
     let mut by_text: BTreeMap<(AdId, String), u64> = BTreeMap::new();
     for (_, files) in by_shard(&files.clicks) {
         let mut query = ShardQuery::open(store, &files, span.clone(), &options).await?;
-        query.judge_by(&verdicts)?;
+        query.judge_by(&verdicts).await?;
         for (ad, found) in query.chosen(question.ad_id, &question.rule).await? {
             *by_text.entry(ad).or_default() += found;
         }

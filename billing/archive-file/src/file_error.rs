@@ -17,9 +17,4 @@ pub enum FileError {
     /// Count a smaller [`crate::scan::IdentityPart`].
     #[error("the clicks need {needed_bytes} bytes of memory, and {allowed_bytes} are allowed")]
     MemoryFull { needed_bytes: usize, allowed_bytes: usize },
-    #[error(
-        "the verdicts on {verdicts} clicks take more than {memory_bytes_max} bytes of memory: raise [billing] \
-         memory_mib"
-    )]
-    TooManyVerdicts { verdicts: usize, memory_bytes_max: usize },
 }

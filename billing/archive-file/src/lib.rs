@@ -16,4 +16,4 @@ pub use inspect::{FileFacts, inspect};
 pub use merge::{MergedFile, merge};
 pub use raw_record::RawRecord;
 pub use schema::schema;
-pub use verdicts::{Verdicts, encode_verdicts, verdict_schema};
+pub use verdicts::{RankedVerdict, Verdicts, encode_verdicts, ranked_verdicts, verdict_schema};

@@ -7,18 +7,17 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use arrow::array::{Int64Array, UInt8Array, UInt64Array};
+use arrow::array::{Int64Array, UInt64Array};
 use arrow::datatypes::{DataType, Field, Int64Type, Schema, UInt64Type};
 use arrow::record_batch::RecordBatch;
 use clicktally_archive_file::scan::{ArchivedText, SetAside};
-use clicktally_archive_file::{Verdicts, schema};
+use clicktally_archive_file::schema;
 use clicktally_database::billing::ManifestFile;
 use clicktally_proto::click::click_rule::ClickRule;
 use clicktally_proto::event_time::{UnixMillis, WINDOW_MS};
 use clicktally_proto::identity::ids::AdId;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::money::Micros;
-use clicktally_proto::verdict::TrafficClass;
 use datafusion::datasource::MemTable;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::prelude::SessionContext;
@@ -60,6 +59,7 @@ pub(crate) struct BilledCount {
 /// Files, ready to be asked about the clicks of a span of event time. They are those of one shard, or of several.
 pub(crate) struct ShardQuery {
     pub(super) session: SessionContext,
+    pub(super) shards: Vec<ShardId>,
     pub(super) span: Range<UnixMillis>,
     /// The condition for a click that is counted under its ids.
     pub(super) usable: String,
@@ -74,6 +74,20 @@ pub(super) struct Judging {
     is_judged: &'static str,
     /// A verdict says something else than the rules.
     is_overruled: String,
+}
+
+impl Judging {
+    /// By the table `verdicts`, which has one row for each judged click, and else by the rules.
+    pub(super) fn by_verdicts() -> Judging {
+        Judging {
+            // A hash join holds its left side in memory, and there are fewer verdicts than clicks.
+            from: "verdicts RIGHT JOIN archived
+                ON judged_click_id = click_id AND judged_campaign_id = campaign_id AND judged_shard = shard",
+            traffic: format!("coalesce(judged_traffic, {})", traffic_by_rules()),
+            is_judged: "judged_click_id IS NOT NULL",
+            is_overruled: format!("coalesce((judged_traffic = 0) <> (({}) = 0), false)", traffic_by_rules()),
+        }
+    }
 }
 
 impl ShardQuery {
@@ -98,39 +112,9 @@ impl ShardQuery {
             is_judged: "false",
             is_overruled: "false".to_owned(),
         };
-        Ok(ShardQuery { session, span, usable: usable_sql(options.max_ahead_ms), judging })
-    }
-
-    /// Lets verdicts decide whether their clicks are valid.
-    pub(crate) fn judge_by(&mut self, verdicts: &Verdicts) -> Result<(), BillingError> {
-        if verdicts.is_empty() {
-            return Ok(());
-        }
-        let traffic = |class| match class {
-            TrafficClass::Valid => Some(0),
-            TrafficClass::GeneralInvalid => Some(1),
-            TrafficClass::SophisticatedInvalid => Some(2),
-            TrafficClass::Unspecified => None,
-        };
-        let table = RecordBatch::try_new(
-            Arc::new(Schema::new(vec![
-                Field::new("judged_click_id", DataType::UInt64, false),
-                Field::new("judged_traffic", DataType::UInt8, true),
-            ])),
-            vec![
-                Arc::new(UInt64Array::from_iter_values(verdicts.iter().map(|(click_id, _)| click_id))),
-                Arc::new(verdicts.iter().map(|(_, class)| traffic(class)).collect::<UInt8Array>()),
-            ],
-        )?;
-        self.register("verdicts", table)?;
-        self.judging = Judging {
-            // A join holds its left side in memory, and there are fewer verdicts than clicks.
-            from: "verdicts RIGHT JOIN archived ON judged_click_id = click_id",
-            traffic: format!("coalesce(arrow_cast(judged_traffic, 'Int64'), {})", traffic_by_rules()),
-            is_judged: "judged_click_id IS NOT NULL",
-            is_overruled: format!("coalesce((judged_traffic = 0) <> (({}) = 0), false)", traffic_by_rules()),
-        };
-        Ok(())
+        let mut shards: Vec<ShardId> = files.iter().map(|file| file.shard).collect();
+        shards.dedup();
+        Ok(ShardQuery { session, shards, span, usable: usable_sql(options.max_ahead_ms), judging })
     }
 
     /// The shard's cells of the day, in pieces: see [`super::cell_columns::cells_of`].

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use clicktally_archive_file::Verdicts;
 use clicktally_archive_file::scan::SetAside;
 use clicktally_database::billing::{ManifestFile, Stage, StagedCell};
 use clicktally_database::{Database, Day};
 
+use super::day_verdicts::DayVerdicts;
 use super::options::BatchOptions;
 use super::totals::StagedTotals;
 use crate::archive::ArchiveStore;
@@ -20,7 +20,7 @@ pub(super) struct UncountedDay<'a> {
     pub(super) store: &'a ArchiveStore,
     pub(super) day: Day,
     pub(super) files: &'a [ManifestFile],
-    pub(super) verdicts: &'a Arc<Verdicts>,
+    pub(super) verdicts: &'a Arc<DayVerdicts>,
     pub(super) terms: &'a [TermsInterval],
     pub(super) options: &'a BatchOptions,
 }

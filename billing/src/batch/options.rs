@@ -28,6 +28,8 @@ pub struct BatchOptions {
     pub repeats_within: Duration,
     /// Memory for the clicks of one shard. A larger shard is counted in parts, and SQL sorts it on disk.
     pub memory_bytes_max: usize,
+    /// Further memory for verdicts; the rest of them is kept on disk. `None`: as much as for clicks.
+    pub verdict_bytes_max: Option<usize>,
     /// How many shards a scan counts at once. Each has a thread, and that memory.
     pub shards_at_once: NonZero<usize>,
     pub counting: Counting,
@@ -46,6 +48,7 @@ impl Default for BatchOptions {
             margin_ms: 60 * 60_000,
             repeats_within: Duration::from_secs(7 * 24 * 3_600),
             memory_bytes_max: 512 << 20,
+            verdict_bytes_max: None,
             shards_at_once: NonZero::<usize>::MIN,
             counting: Counting::default(),
             executors: None,

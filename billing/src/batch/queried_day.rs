@@ -1,6 +1,7 @@
 //! Counts a day by SQL, shard by shard: the reference that the faster way is held against.
 
-use clicktally_archive_file::Verdicts;
+use std::sync::Arc;
+
 use clicktally_database::billing::ManifestFile;
 use clicktally_database::{Database, Day};
 use futures::StreamExt;
@@ -8,6 +9,7 @@ use futures::StreamExt;
 use super::cell_columns::cells_of;
 use super::clicks_sql::{ShardQuery, by_shard};
 use super::counted_day::{CountedDay, UncountedDay};
+use super::day_verdicts::DayVerdicts;
 use super::options::BatchOptions;
 use super::texts::ArrivedTexts;
 use super::totals::StagedTotals;
@@ -43,7 +45,7 @@ async fn count_day(uncounted: UncountedDay<'_>) -> Result<CountedDay, BillingErr
     for (_, files) in by_shard(files) {
         let mut query = ShardQuery::open(store, &files, day.start_ms()..day.end_ms(), options).await?;
         query.leave_out(&without_id);
-        query.judge_by(verdicts)?;
+        query.judge_by(verdicts).await?;
         let (set_aside, in_cells) = query.rows().await?;
         counted.set_aside += set_aside;
         rows_in_cells += in_cells;
@@ -70,12 +72,12 @@ pub(crate) async fn query_as_billed(
     database: &Database,
     store: &ArchiveStore,
     (day, files): (Day, &[&ManifestFile]),
-    verdicts: &Verdicts,
+    verdicts: &Arc<DayVerdicts>,
     options: &BatchOptions,
 ) -> Result<ShardQuery, BillingError> {
     let mut query = ShardQuery::open(store, files, day.start_ms()..day.end_ms(), options).await?;
     query.leave_out(&ArrivedTexts::of(query.texts().await?)?.without_id(database).await?);
-    query.judge_by(verdicts)?;
+    query.judge_by(verdicts).await?;
     Ok(query)
 }
 

@@ -38,7 +38,7 @@ pub struct BatchSummary {
     pub invalid_clicks: u64,
     /// Clicks that have a verdict.
     pub judged_clicks: u64,
-    /// Verdicts that name a time of the day and a click that is not there. Were they sent with the click's own time?
+    /// Verdicts that name a time of the day and a click that is not there, or not in the campaign or shard they name.
     pub stray_verdicts: u64,
     /// Clicks that have the `click_id` of an earlier one, and another `source` or `event_id`. They count as any other.
     pub collisions: u64,
@@ -78,6 +78,7 @@ pub async fn run(
     let span = day.start_ms()..day.end_ms();
     let files = RunFiles::of_day(database, store, day, options).await?;
     let verdicts = files.read_verdicts(store, options).await?;
+    let claimed_clicks = verdicts.within(span).await?;
     let terms = TermsTimeline::new(all_terms(database).await?);
     let intervals = terms.intervals();
     let uncounted =
@@ -110,10 +111,10 @@ pub async fn run(
             was billed, and `clicktally billing conflicts` names the others");
     }
     // A verdict near midnight may be on a click of the next day.
-    let stray_verdicts = verdicts.within(&span).saturating_sub(totals.judged_clicks);
+    let stray_verdicts = claimed_clicks.saturating_sub(totals.judged_clicks);
     if stray_verdicts > 0 {
         tracing::warn!(%day, stray_verdicts, "verdicts dated on this day match none of its clicks: send them with the \
-            click_id and the timestamp of their clicks");
+            click_id and the timestamp of their clicks, and with no other campaign or shard");
     }
     assert!(committed.revision >= 1, "revisions count from 1");
     let billed_clicks: u64 = committed.bill.billed.iter().map(|b| b.billed_clicks).sum();

@@ -20,6 +20,7 @@ use tokio::sync::mpsc;
 
 use super::clicks_sql::by_shard;
 use super::counted_day::{CountedDay, UncountedDay};
+use super::day_verdicts::DayVerdicts;
 use super::row_progress::RowProgress;
 use super::texts::ArrivedTexts;
 use crate::archive::{ArchiveStore, require_hash, sha256_of};
@@ -45,7 +46,7 @@ pub(super) async fn scan_day(uncounted: UncountedDay<'_>) -> Result<CountedDay, 
         span: day.start_ms()..day.end_ms(),
         max_ahead_ms: options.max_ahead_ms,
         texts_without_id: Default::default(),
-        verdicts: Arc::clone(verdicts),
+        verdicts: Arc::default(),
         memory_bytes_max: options.memory_bytes_max,
     };
     let shards: Vec<Vec<&ManifestFile>> = by_shard(files).map(|(_, files)| files).collect();
@@ -55,6 +56,7 @@ pub(super) async fn scan_day(uncounted: UncountedDay<'_>) -> Result<CountedDay, 
         let scanner = Scanner {
             store,
             allowed: &allowed,
+            verdicts,
             terms: &terms,
             progress: &options.progress,
             shards: &shards,
@@ -95,7 +97,9 @@ async fn stage(mut found: mpsc::Receiver<Found>, counted: &mut CountedDay) -> Re
 /// What the workers of a day share.
 struct Scanner<'a> {
     store: &'a ArchiveStore,
+    /// Without verdicts: each part of a shard gets its own.
     allowed: &'a Allowed,
+    verdicts: &'a Arc<DayVerdicts>,
     terms: &'a Arc<TermsOfCampaigns>,
     progress: &'a RowProgress,
     /// The files of each.
@@ -135,13 +139,17 @@ impl Scanner<'_> {
         memory: ScanMemory,
         rows_read: &mut u64,
     ) -> Result<ShardScan<RevisionOf>, BillingError> {
-        let Scanner { store, allowed, terms, progress, .. } = *self;
+        let Scanner { store, allowed, verdicts, terms, progress, .. } = *self;
         let terms = Arc::clone(terms);
         let revision_of: RevisionOf =
             Box::new(move |campaign, time_ms, arrival_ms| terms.revision(campaign, time_ms, arrival_ms));
         let rows: u64 = files.iter().map(|file| file.rows).sum();
         let rows = usize::try_from(rows).map_err(|_| BillingError::Overflow("rows"))?;
-        let mut scan = ShardScan::new(allowed.clone(), (part, rows), revision_of, memory)?;
+        let mut allowed = allowed.clone();
+        if let Some(first) = files.first() {
+            allowed.verdicts = Arc::new(verdicts.of_shard(first.shard, part).await?);
+        }
+        let mut scan = ShardScan::new(allowed, (part, rows), revision_of, memory)?;
         let Some(first) = files.first() else { return Ok(scan) };
         let mut content = store.read(&first.file).await?;
         for (place, file) in (1..).zip(files) {

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use clicktally_archive_file::Verdicts;
 use clicktally_database::billing::{ArchivedStream, ManifestFile, files_for_day};
 use clicktally_database::{Database, Day};
 
+use super::day_verdicts::DayVerdicts;
 use super::options::BatchOptions;
 use super::repeats::with_repeats;
-use crate::archive::{ArchiveStore, require_hash, sha256_of};
+use crate::archive::ArchiveStore;
 use crate::error::BillingError;
 
 /// Files by what they hold.
@@ -42,23 +42,12 @@ impl RunFiles {
     /// Compares each file with its hash.
     ///
     /// # Errors
-    /// `FileChanged`; `ArchiveFile` if there are more than fit into memory.
+    /// `FileChanged`; `ArchiveFile`; `TemporaryFile`.
     pub(crate) async fn read_verdicts(
         &self,
         store: &ArchiveStore,
         options: &BatchOptions,
-    ) -> Result<Arc<Verdicts>, BillingError> {
-        let mut verdicts = Verdicts::default();
-        for file in &self.verdicts {
-            let (content, file, memory_bytes_max) =
-                (store.read(&file.file).await?, file.clone(), options.memory_bytes_max);
-            let reading = tokio::task::spawn_blocking(move || {
-                require_hash(&file, sha256_of(&content))?;
-                verdicts.add_file(&content, memory_bytes_max)?;
-                Ok::<_, BillingError>(verdicts)
-            });
-            verdicts = reading.await.map_err(|error| BillingError::Worker(error.to_string()))??;
-        }
-        Ok(Arc::new(verdicts))
+    ) -> Result<Arc<DayVerdicts>, BillingError> {
+        Ok(Arc::new(DayVerdicts::read(store, &self.verdicts, options).await?))
     }
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use arrow::array::Array;
 use arrow::datatypes::{Int64Type, UInt16Type, UInt32Type, UInt64Type};
 use arrow::record_batch::RecordBatch;
-use clicktally_archive_file::Verdicts;
 use clicktally_database::billing::{FinalLine, ManifestFile, files_of_run};
 use clicktally_database::catalog::all_terms;
 use clicktally_database::{Database, Day};
@@ -18,7 +17,7 @@ use sha2::{Digest, Sha256};
 
 use crate::archive::ArchiveStore;
 use crate::batch::{
-    ArrivedTexts, BatchOptions, BilledCount, RunFiles, ShardQuery, mistyped, numbers, texts, verify_files,
+    ArrivedTexts, BatchOptions, BilledCount, DayVerdicts, RunFiles, ShardQuery, mistyped, numbers, texts, verify_files,
 };
 use crate::bill::{TermsInterval, TermsTimeline};
 use crate::error::{BillingError, bigint, unsigned};
@@ -51,7 +50,7 @@ pub(super) struct BilledRun<'a> {
     day: Day,
     /// Those with clicks.
     files: Vec<ManifestFile>,
-    verdicts: Arc<Verdicts>,
+    verdicts: Arc<DayVerdicts>,
     terms: Vec<TermsInterval>,
     texts_without_id: Vec<(i64, String)>,
 }
@@ -105,7 +104,7 @@ impl BilledRun<'_> {
             let span = self.day.start_ms()..self.day.end_ms();
             let mut query = ShardQuery::open(self.store, &files, span, self.options).await?;
             query.leave_out(&self.texts_without_id);
-            query.judge_by(&self.verdicts)?;
+            query.judge_by(&self.verdicts).await?;
             let mut pieces = query.billed(&self.terms, &counts).await?;
             while let Some(piece) = pieces.next().await {
                 for (key, mut click) in clicks_of(&piece?)? {

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use clicktally_archive_file::Verdicts;
 use clicktally_database::billing::{IMPORTS, LogGap, ManifestFile, files_of_newest_run, has_collisions, log_gaps};
 use clicktally_database::catalog::exports;
 use clicktally_database::reports::{LateRecord, late_records};
@@ -10,7 +9,7 @@ use clicktally_database::{Database, Day};
 use clicktally_proto::identity::shard_key::ShardId;
 
 use crate::archive::ArchiveStore;
-use crate::batch::{BatchOptions, Evidence, RunFiles, ShardQuery, query_as_billed};
+use crate::batch::{BatchOptions, DayVerdicts, Evidence, RunFiles, ShardQuery, query_as_billed};
 use crate::error::BillingError;
 
 /// What the newest batch run of a day has read.
@@ -24,7 +23,7 @@ pub(super) struct DayEvidence<'a> {
     pub(super) gaps: Vec<LogGap>,
     /// That of the stream. 0 if no group has reported it.
     pub(super) allowed_lateness_ms: u64,
-    verdicts: Arc<Verdicts>,
+    verdicts: Arc<DayVerdicts>,
     has_collisions: bool,
 }
 
@@ -74,7 +73,7 @@ impl DayEvidence<'_> {
             late: late_records(self.database, self.day, shard).await?,
             skipped: self.gaps.iter().filter(|gap| gap.shard == shard).cloned().collect(),
             has_imports: files.iter().any(|file| file.log_generation == IMPORTS),
-            has_verdicts: !self.verdicts.is_empty(),
+            has_verdicts: self.verdicts.count(&[shard]) > 0,
             has_collisions: self.has_collisions,
         })
     }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use clicktally_proto::counts::dimensions::{Dimension, Dimensions};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::limits::ID_MAX;
 use clicktally_proto::signed_price::{PRICE_TOKEN_PREFIX, SignedPrice};
 use clicktally_proto::verdict::TrafficClass;
@@ -238,12 +239,12 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
             let id = click_id.value(row);
             let Some(hash) = self.part.hash_of(id) else { continue };
             let is_within = span.contains(&time_ms);
-            let verdict = if verdicts.is_empty() { None } else { verdicts.of(id) };
-            let validity = match verdict.unwrap_or(TrafficClass::Unspecified) {
-                TrafficClass::Valid => Validity::Valid,
-                TrafficClass::SophisticatedInvalid => Validity::SophisticatedInvalid,
-                TrafficClass::Unspecified if evidence.value(row) == 0 && !*is_robot.at(row) => Validity::Valid,
-                TrafficClass::Unspecified | TrafficClass::GeneralInvalid => Validity::GeneralInvalid,
+            let verdict = if verdicts.is_empty() { None } else { verdicts.of(id, campaign, ShardId(shard.value(row))) };
+            let validity = match verdict {
+                Some(TrafficClass::Valid) => Validity::Valid,
+                Some(TrafficClass::SophisticatedInvalid) => Validity::SophisticatedInvalid,
+                None if evidence.value(row) == 0 && !*is_robot.at(row) => Validity::Valid,
+                _ => Validity::GeneralInvalid,
             };
             let mut copy = Copy {
                 campaign_id: campaign,

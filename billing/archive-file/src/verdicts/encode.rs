@@ -26,9 +26,9 @@ static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
         Field::new("arrival_ms", DataType::UInt64, false),
         verdict("click_id", DataType::UInt64),
         verdict("event_time_ms", DataType::UInt64),
-        // valid, givt or sivt.
+        // valid, givt or sivt. suspected_givt and suspected_sivt are observed marks, which change no bill.
         verdict("traffic", DataType::Utf8),
-        // scoring or review.
+        // scoring, nightly or review.
         verdict("tier", DataType::Utf8),
         verdict("decided_at_ms", DataType::UInt64),
         verdict("reason", DataType::Utf8),
@@ -36,6 +36,11 @@ static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
         // Set, with the record's bytes, where it is no verdict; the columns of a verdict are null then.
         verdict("malformed", DataType::Utf8),
         verdict("raw", DataType::Binary),
+        // Null if the verdict does not name them, and absent in older files. The prefix keeps the names in a join with
+        // clicks unambiguous.
+        verdict("click_campaign_id", DataType::UInt64),
+        verdict("click_shard", DataType::UInt32),
+        verdict("click_offset", DataType::UInt64),
     ]))
 });
 
@@ -98,6 +103,9 @@ fn batch(partition: u16, records: &[RawRecord], read: &[ReadVerdict]) -> Result<
         texts(|verdict| &verdict.judge),
         Arc::new(reasons.collect::<StringArray>()),
         Arc::new(raw.collect::<BinaryArray>()),
+        Arc::new(verdicts().map(|verdict| Some(verdict?.campaign_id).filter(|id| *id != 0)).collect::<UInt64Array>()),
+        Arc::new(verdicts().map(|verdict| verdict?.shard).collect::<UInt32Array>()),
+        Arc::new(verdicts().map(|verdict| verdict?.offset).collect::<UInt64Array>()),
     ];
     Ok(RecordBatch::try_new(verdict_schema(), columns)?)
 }

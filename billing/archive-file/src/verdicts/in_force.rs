@@ -1,125 +1,97 @@
-//! Which verdict on a click counts: the newest of the highest tier.
+//! Which verdict on a click counts: the newest of the highest tier, among those that apply to the click.
 
+use std::hash::BuildHasher;
 use std::ops::Range;
 
-use arrow::array::{Array, AsArray, PrimitiveArray, StringArray};
-use arrow::datatypes::UInt64Type;
-use arrow::record_batch::RecordBatch;
-use bytes::Bytes;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault::is_broken;
-use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
+use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::identity::shard_key::ShardId;
+use clicktally_proto::verdict::TrafficClass;
 use foldhash::fast::FixedState;
-use hashbrown::HashMap;
-use hashbrown::hash_map::Entry;
-use parquet::arrow::ProjectionMask;
-use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+use hashbrown::HashTable;
+use hashbrown::hash_table::Entry;
 
-use crate::file_error::FileError;
+use super::ranked::RankedVerdict;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct InForce {
-    rank: (VerdictTier, UnixMillis),
-    traffic: TrafficClass,
-    event_time_ms: UnixMillis,
-}
-
-/// The verdict that counts for each click that has any.
+/// The highest verdict for each click id and each campaign and shard that verdicts name with it.
 #[derive(Debug, Clone, Default)]
 pub struct Verdicts {
-    of_clicks: HashMap<u64, InForce, FixedState>,
+    /// Hashed by the click id alone, so that one look-up finds all verdicts with an id.
+    highest: HashTable<RankedVerdict>,
+}
+
+fn hash_of(click_id: u64) -> u64 {
+    FixedState::default().hash_one(click_id)
 }
 
 impl Verdicts {
-    /// Takes the next verdict in the order of the log.
-    pub fn note(&mut self, verdict: &Verdict) {
-        let noted = InForce {
-            rank: Verdict::rank(verdict.tier(), verdict.decided_at_ms),
-            traffic: verdict.traffic(),
-            event_time_ms: verdict.event_time_ms,
-        };
-        match self.of_clicks.entry(verdict.click_id) {
-            Entry::Occupied(known) if known.get().rank > noted.rank || is_broken("first-verdict-stands") => {}
+    /// Takes a verdict. The order of the calls does not matter.
+    pub fn note(&mut self, verdict: RankedVerdict) {
+        let named = |verdict: &RankedVerdict| (verdict.click_id, verdict.campaign_id, verdict.shard);
+        let is_alike = |known: &RankedVerdict| named(known) == named(&verdict);
+        match self.highest.entry(hash_of(verdict.click_id), is_alike, |known| hash_of(known.click_id)) {
+            Entry::Occupied(known) if known.get().rank() > verdict.rank() || is_broken("first-verdict-stands") => {}
             entry => {
-                entry.insert(noted);
+                entry.insert(verdict);
             }
         }
-    }
-
-    /// Takes the verdicts of the next file.
-    ///
-    /// # Errors
-    /// `TooManyVerdicts` if they take more than `memory_bytes_max`; `Parquet`, `Mistyped`: this is no file of verdicts.
-    pub fn add_file(&mut self, content: &Bytes, memory_bytes_max: usize) -> Result<(), FileError> {
-        let file = ParquetRecordBatchReaderBuilder::try_new(content.clone())?;
-        let columns = ["click_id", "event_time_ms", "traffic", "tier", "decided_at_ms"];
-        let columns = ProjectionMask::columns(file.parquet_schema(), columns);
-        for rows in file.with_projection(columns).build()? {
-            self.add_rows(&rows?)?;
-            if self.of_clicks.allocation_size() > memory_bytes_max {
-                return Err(FileError::TooManyVerdicts { verdicts: self.of_clicks.len(), memory_bytes_max });
-            }
-        }
-        Ok(())
-    }
-
-    fn add_rows(&mut self, rows: &RecordBatch) -> Result<(), FileError> {
-        let [click_id, event_time_ms, decided_at_ms] =
-            [numbers(rows, "click_id")?, numbers(rows, "event_time_ms")?, numbers(rows, "decided_at_ms")?];
-        let (traffic, tier) = (texts(rows, "traffic")?, texts(rows, "tier")?);
-        for row in (0..rows.num_rows()).filter(|row| click_id.is_valid(*row)) {
-            // A class or a tier that this build does not know counts for nothing.
-            let class = TrafficClass::ALL.into_iter().find(|class| class.as_str() == traffic.value(row));
-            let tier = VerdictTier::ALL.into_iter().find(|known| known.as_str() == tier.value(row));
-            let Some((class, tier)) = class.zip(tier) else { continue };
-            self.note(&Verdict {
-                click_id: click_id.value(row),
-                event_time_ms: event_time_ms.value(row),
-                traffic: class.into(),
-                tier: tier.into(),
-                decided_at_ms: decided_at_ms.value(row),
-                ..Verdict::default()
-            });
-        }
-        Ok(())
     }
 
     pub fn is_empty(&self) -> bool {
-        self.of_clicks.is_empty()
+        self.highest.is_empty()
     }
 
-    pub fn of(&self, click_id: u64) -> Option<TrafficClass> {
-        self.of_clicks.get(&click_id).map(|in_force| in_force.traffic)
+    pub fn memory_bytes(&self) -> usize {
+        self.highest.allocation_size()
     }
 
-    /// Clicks with their verdicts, in no particular order.
-    pub fn iter(&self) -> impl Iterator<Item = (u64, TrafficClass)> {
-        self.of_clicks.iter().map(|(click_id, in_force)| (*click_id, in_force.traffic))
+    fn with_id(&self, click_id: u64) -> impl Iterator<Item = &RankedVerdict> {
+        self.highest.iter_hash(hash_of(click_id)).filter(move |verdict| verdict.click_id == click_id)
     }
 
-    /// How many clicks have a verdict that names a time within the span.
+    /// The verdict that counts for a click of this campaign and shard.
+    pub fn in_force(&self, click_id: u64, campaign_id: CampaignId, shard: ShardId) -> Option<&RankedVerdict> {
+        let applying = self.with_id(click_id).filter(|verdict| verdict.applies_to(campaign_id, shard));
+        applying.max_by_key(|verdict| verdict.rank())
+    }
+
+    /// Its class, which is never an observed mark.
+    pub fn of(&self, click_id: u64, campaign_id: CampaignId, shard: ShardId) -> Option<TrafficClass> {
+        self.in_force(click_id, campaign_id, shard).map(|verdict| verdict.traffic)
+    }
+
+    /// How many clicks within the span the verdicts claim to be about. An id that is named with two campaigns, or with
+    /// two shards, is two clicks.
     pub fn within(&self, span: &Range<UnixMillis>) -> u64 {
-        self.of_clicks.values().filter(|in_force| span.contains(&in_force.event_time_ms)).count() as u64
+        let mut clicks = 0;
+        for verdict in self.highest.iter().filter(|verdict| span.contains(&verdict.event_time_ms)) {
+            let alike = || self.with_id(verdict.click_id);
+            if alike().any(|other| other.rank() > verdict.rank()) {
+                continue;
+            }
+            let distinct = |named: fn(&RankedVerdict) -> Option<u64>| {
+                let is_last = |one: &RankedVerdict| {
+                    !alike().any(|other| named(other) == named(one) && other.sequence > one.sequence)
+                };
+                alike().filter(|one| named(one).is_some() && is_last(one)).count()
+            };
+            clicks += distinct(|one| one.campaign_id).max(distinct(|one| one.shard.map(u64::from))).max(1) as u64;
+        }
+        clicks
     }
-}
-
-fn numbers<'a>(rows: &'a RecordBatch, name: &'static str) -> Result<&'a PrimitiveArray<UInt64Type>, FileError> {
-    let column = rows.column_by_name(name).and_then(|column| column.as_primitive_opt::<UInt64Type>());
-    column.ok_or(FileError::Mistyped(name))
-}
-
-fn texts<'a>(rows: &'a RecordBatch, name: &'static str) -> Result<&'a StringArray, FileError> {
-    rows.column_by_name(name).and_then(|column| column.as_string_opt::<i32>()).ok_or(FileError::Mistyped(name))
 }
 
 #[cfg(test)]
 mod tests {
-    use clicktally_proto::verdict::{TrafficClass as Class, VerdictTier as Tier};
+    use bytes::Bytes;
+    use clicktally_proto::verdict::{TrafficClass as Class, Verdict, VerdictTier as Tier};
+    use parquet::arrow::ArrowWriter;
+    use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
     use prost::Message;
 
     use super::*;
-    use crate::verdicts::encode_verdicts;
-    use crate::{FileFacts, RawRecord, inspect};
+    use crate::{EncodedFile, FileFacts, RawRecord, encode_verdicts, inspect, ranked_verdicts};
 
     fn verdict(click_id: u64, traffic: Class, tier: Tier, decided_at_ms: u64) -> Verdict {
         let event_time_ms = 86_400_000 + click_id;
@@ -127,32 +99,80 @@ mod tests {
         Verdict { click_id, event_time_ms, traffic, tier, decided_at_ms, ..Verdict::default() }
     }
 
+    /// Its last record is not a verdict.
+    fn file_of(verdicts: &[Verdict]) -> EncodedFile {
+        let values = verdicts.iter().map(Message::encode_to_vec).chain([b"nonsense".to_vec()]);
+        let record = |(offset, value)| RawRecord { offset, arrival_ms: 7, value };
+        encode_verdicts(2, &(40..).zip(values).map(record).collect::<Vec<_>>()).unwrap()
+    }
+
+    /// By way of the temporary form, and in reverse order.
+    fn read(content: Vec<u8>) -> Verdicts {
+        let ranked: Vec<RankedVerdict> = ranked_verdicts(content.into(), 0).unwrap().flat_map(Result::unwrap).collect();
+        let mut bytes = Vec::new();
+        ranked.iter().rev().for_each(|verdict| verdict.put(&mut bytes));
+        assert!(RankedVerdict::all_in(&bytes).eq(ranked.into_iter().rev()));
+        let mut found = Verdicts::default();
+        RankedVerdict::all_in(&bytes).for_each(|verdict| found.note(verdict));
+        found
+    }
+
     #[test]
     fn a_file_gives_back_the_newest_verdict_of_the_highest_tier() {
-        let verdicts = [
+        let file = file_of(&[
             verdict(1, Class::GeneralInvalid, Tier::Scoring, 10),
             verdict(1, Class::Valid, Tier::Scoring, 11),
             verdict(2, Class::SophisticatedInvalid, Tier::Review, 10),
-            verdict(2, Class::Valid, Tier::Scoring, 99),
+            verdict(2, Class::Valid, Tier::Nightly, 99),
             verdict(3, Class::Valid, Tier::Review, 5),
             verdict(3, Class::GeneralInvalid, Tier::Review, 5),
-        ];
-        let values = verdicts.iter().map(Message::encode_to_vec).chain([b"nonsense".to_vec()]);
-        let record = |(offset, value)| RawRecord { offset, arrival_ms: 7, value };
-        let records: Vec<RawRecord> = (40..).zip(values).map(record).collect();
-        let file = encode_verdicts(2, &records).unwrap();
+        ]);
         assert_eq!((file.rows, file.malformed_rows, file.event_times_ms), (7, 1, Some((86_400_001, 86_400_003))));
         assert_eq!(file.days.into_iter().collect::<Vec<_>>(), [86_400_000]);
-        let content = Bytes::from(file.content);
         let facts = FileFacts { rows: 7, offsets: Some(40..=46), is_in_order: true };
-        assert_eq!(inspect(&content).unwrap(), facts);
+        assert_eq!(inspect(&Bytes::from(file.content.clone())).unwrap(), facts);
 
-        let mut found = Verdicts::default();
-        found.add_file(&content, 1 << 20).unwrap();
-        let of = [1, 2, 3, 4].map(|click_id| found.of(click_id));
+        let found = read(file.content);
+        let of = [1, 2, 3, 4].map(|click_id| found.of(click_id, 9, ShardId(0)));
         assert_eq!(of, [Some(Class::Valid), Some(Class::SophisticatedInvalid), Some(Class::GeneralInvalid), None]);
-        assert_eq!((found.within(&(0..86_400_003)), found.iter().count()), (2, 3));
-        let refused = Verdicts::default().add_file(&content, 10).unwrap_err();
-        assert!(refused.to_string().contains("memory_mib"), "{refused}");
+        assert_eq!(found.within(&(0..86_400_003)), 2);
+    }
+
+    #[test]
+    fn an_observed_mark_neither_counts_nor_hides_a_verdict() {
+        let verdicts = [
+            verdict(1, Class::SuspectedGeneral, Tier::Review, 10),
+            verdict(2, Class::GeneralInvalid, Tier::Scoring, 10),
+            verdict(2, Class::SuspectedSophisticated, Tier::Nightly, 99),
+        ];
+        let found = read(file_of(&verdicts).content);
+        assert_eq!([1, 2].map(|click_id| found.of(click_id, 9, ShardId(0))), [None, Some(Class::GeneralInvalid)]);
+        assert_eq!(found.within(&(0..u64::MAX)), 1);
+    }
+
+    #[test]
+    fn a_verdict_applies_only_to_the_campaign_and_shard_that_it_names() {
+        let verdicts = [
+            Verdict { campaign_id: 7, shard: Some(0), ..verdict(1, Class::GeneralInvalid, Tier::Scoring, 1) },
+            Verdict { campaign_id: 8, ..verdict(1, Class::SophisticatedInvalid, Tier::Review, 1) },
+            Verdict { campaign_id: 7, shard: Some(0), ..verdict(2, Class::GeneralInvalid, Tier::Nightly, 9) },
+            verdict(2, Class::Valid, Tier::Review, 1),
+        ];
+        let found = read(file_of(&verdicts).content);
+        let of = [(7, 0), (7, 16), (8, 16), (9, 0)].map(|(campaign, shard)| found.of(1, campaign, ShardId(shard)));
+        assert_eq!(of, [Some(Class::GeneralInvalid), None, Some(Class::SophisticatedInvalid), None]);
+        assert_eq!(found.of(2, 7, ShardId(0)), Some(Class::Valid));
+        assert_eq!(found.within(&(0..u64::MAX)), 3);
+    }
+
+    #[test]
+    fn a_file_without_the_columns_of_campaign_and_shard_is_read() {
+        let content = Bytes::from(file_of(&[verdict(1, Class::GeneralInvalid, Tier::Review, 1)]).content);
+        let rows = ParquetRecordBatchReaderBuilder::try_new(content).unwrap().build().unwrap().next().unwrap().unwrap();
+        let released = rows.project(&(0..=rows.schema().index_of("raw").unwrap()).collect::<Vec<_>>()).unwrap();
+        assert!(released.column_by_name("click_shard").is_none());
+        let mut writer = ArrowWriter::try_new(Vec::new(), released.schema(), None).unwrap();
+        writer.write(&released).unwrap();
+        assert_eq!(read(writer.into_inner().unwrap()).of(1, 9, ShardId(3)), Some(Class::GeneralInvalid));
     }
 }

@@ -1,0 +1,195 @@
+//! The verdicts of a day, divided so that those of one shard are read without the others.
+//!
+//! Each archive file is read once. A verdict goes to the bucket of the shard that it names. Without a shard it goes to
+//! the bucket of its click id's salt, which one shard of each group reads. Buckets that outgrow their memory move to a
+//! temporary file, which the system deletes when it is closed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{Seek, Write};
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+
+use clicktally_archive_file::scan::IdentityPart;
+use clicktally_archive_file::{FileError, RankedVerdict, Verdicts, ranked_verdicts};
+use clicktally_database::billing::ManifestFile;
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::identity::ids::ClickId;
+use clicktally_proto::identity::shard_key::{SALTS, ShardId, salt};
+
+use super::options::BatchOptions;
+use crate::archive::{ArchiveStore, require_hash, sha256_of};
+use crate::error::BillingError;
+
+/// The salt of the click ids, and the shard that their verdicts name.
+type BucketKey = (u16, Option<u16>);
+
+#[derive(Debug, Default)]
+struct Bucket {
+    verdicts: usize,
+    /// Offsets and lengths in the temporary file.
+    spilled: Vec<(u64, usize)>,
+    held: Vec<u8>,
+}
+
+/// All verdicts of some files that can change a bill.
+#[derive(Debug)]
+pub(crate) struct DayVerdicts {
+    pub(super) store: ArchiveStore,
+    pub(super) files: Vec<ManifestFile>,
+    /// A quarter is for the buckets, and half for each table that is made of them.
+    pub(super) memory_bytes_max: usize,
+    buckets: BTreeMap<BucketKey, Bucket>,
+    held_bytes: usize,
+    temporary: Option<File>,
+}
+
+impl DayVerdicts {
+    pub(super) async fn read(
+        store: &ArchiveStore,
+        files: &[ManifestFile],
+        options: &BatchOptions,
+    ) -> Result<DayVerdicts, BillingError> {
+        let mut verdicts = DayVerdicts {
+            store: store.clone(),
+            files: files.to_vec(),
+            memory_bytes_max: options.verdict_bytes_max.unwrap_or(options.memory_bytes_max),
+            buckets: BTreeMap::new(),
+            held_bytes: 0,
+            temporary: None,
+        };
+        let mut rows_before = 0;
+        for file in files {
+            let (content, rows, file) = (store.read(&file.file).await?, file.rows, file.clone());
+            verdicts = off_thread(move || {
+                require_hash(&file, sha256_of(&content))?;
+                for some in ranked_verdicts(content, rows_before)? {
+                    verdicts.add(&some?).map_err(BillingError::TemporaryFile)?;
+                }
+                Ok(verdicts)
+            })
+            .await?;
+            rows_before += rows;
+        }
+        Ok(verdicts)
+    }
+
+    fn add(&mut self, verdicts: &[RankedVerdict]) -> std::io::Result<()> {
+        for verdict in verdicts {
+            // No cluster has the last shard, so it takes the numbers beyond it.
+            let shard = verdict.shard.map(|shard| u16::try_from(shard).unwrap_or(u16::MAX));
+            let bucket = self.buckets.entry((salt(ClickId(verdict.click_id)), shard)).or_default();
+            bucket.verdicts += 1;
+            verdict.put(&mut bucket.held);
+        }
+        self.held_bytes += verdicts.len() * RankedVerdict::BYTES;
+        if self.held_bytes <= self.memory_bytes_max / 4 {
+            return Ok(());
+        }
+        let mut file = self.temporary.take().map_or_else(tempfile::tempfile, Ok)?;
+        for bucket in self.buckets.values_mut().filter(|bucket| !bucket.held.is_empty()) {
+            bucket.spilled.push((file.stream_position()?, bucket.held.len()));
+            file.write_all(&std::mem::take(&mut bucket.held))?;
+        }
+        (self.temporary, self.held_bytes) = (Some(file), 0);
+        Ok(())
+    }
+
+    /// How many verdicts may apply to clicks of these shards.
+    pub(crate) fn count(&self, shards: &[ShardId]) -> usize {
+        keys_of(shards).iter().filter_map(|key| self.buckets.get(key)).map(|bucket| bucket.verdicts).sum()
+    }
+
+    /// All of them, including overruled ones. The caller checks [`DayVerdicts::count`] first.
+    pub(super) async fn list(self: &Arc<Self>, shards: &[ShardId]) -> Result<Vec<RankedVerdict>, BillingError> {
+        let (this, keys) = (Arc::clone(self), keys_of(shards));
+        off_thread(move || {
+            let mut all = Vec::new();
+            this.for_each(&keys, |verdict| {
+                all.push(verdict);
+                Ok(())
+            })?;
+            Ok(all)
+        })
+        .await
+    }
+
+    /// The verdicts in force on a part of a shard's click ids.
+    ///
+    /// # Errors
+    /// `ArchiveFile` with `MemoryFull`: ask for a smaller part. `TemporaryFile`.
+    pub(crate) async fn of_shard(
+        self: &Arc<Self>,
+        shard: ShardId,
+        part: IdentityPart,
+    ) -> Result<Verdicts, BillingError> {
+        let this = Arc::clone(self);
+        off_thread(move || this.in_force(&keys_of(&[shard]), part)).await
+    }
+
+    /// [`Verdicts::within`] for all of them.
+    pub(super) async fn within(self: &Arc<Self>, span: Range<UnixMillis>) -> Result<u64, BillingError> {
+        let this = Arc::clone(self);
+        off_thread(move || {
+            let mut clicks = 0;
+            for salt in 0..SALTS {
+                let keys: BTreeSet<BucketKey> = this.buckets.keys().copied().filter(|key| key.0 == salt).collect();
+                let mut parts = vec![IdentityPart::default()];
+                while let Some(part) = parts.pop() {
+                    match this.in_force(&keys, part) {
+                        Err(BillingError::ArchiveFile(full @ FileError::MemoryFull { .. })) => {
+                            parts.extend(part.halves().ok_or(full)?);
+                        }
+                        verdicts => clicks += verdicts?.within(&span),
+                    }
+                }
+            }
+            Ok(clicks)
+        })
+        .await
+    }
+
+    fn in_force(&self, keys: &BTreeSet<BucketKey>, part: IdentityPart) -> Result<Verdicts, BillingError> {
+        let (mut verdicts, allowed_bytes) = (Verdicts::default(), self.memory_bytes_max / 2);
+        self.for_each(keys, |verdict| {
+            if part.holds(verdict.click_id) {
+                verdicts.note(verdict);
+            }
+            let needed_bytes = verdicts.memory_bytes();
+            if needed_bytes > allowed_bytes {
+                return Err(FileError::MemoryFull { needed_bytes, allowed_bytes }.into());
+            }
+            Ok(())
+        })?;
+        Ok(verdicts)
+    }
+
+    fn for_each(
+        &self,
+        keys: &BTreeSet<BucketKey>,
+        mut take: impl FnMut(RankedVerdict) -> Result<(), BillingError>,
+    ) -> Result<(), BillingError> {
+        let mut bytes = Vec::new();
+        for bucket in keys.iter().filter_map(|key| self.buckets.get(key)) {
+            for &(offset, length) in &bucket.spilled {
+                let file = self.temporary.as_ref().expect("a bucket has spilled, so the file exists");
+                bytes.resize(length, 0);
+                file.read_exact_at(&mut bytes, offset).map_err(BillingError::TemporaryFile)?;
+                RankedVerdict::all_in(&bytes).try_for_each(&mut take)?;
+            }
+            RankedVerdict::all_in(&bucket.held).try_for_each(&mut take)?;
+        }
+        Ok(())
+    }
+}
+
+fn keys_of(shards: &[ShardId]) -> BTreeSet<BucketKey> {
+    shards.iter().flat_map(|shard| [(shard.salt(), Some(shard.0)), (shard.salt(), None)]).collect()
+}
+
+async fn off_thread<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, BillingError> + Send + 'static,
+) -> Result<T, BillingError> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| BillingError::Worker(error.to_string()))?
+}

@@ -28,6 +28,7 @@ use crate::access::principal::Tenant;
 use crate::access::request_log::RequestLog;
 use crate::access::signed_link::Links;
 use crate::access::source::Sources;
+use crate::capture::inline_rules::InlineRules;
 use crate::group_rules::GroupRules;
 use crate::id_minter::IdMinter;
 use crate::problem::{Problem, ProblemKind};
@@ -79,6 +80,7 @@ pub struct ApiState {
     pub request_log: RequestLog,
     pub enrichment: Enrichment,
     pub links: Arc<Links>,
+    pub inline_rules: InlineRules,
     pub address_rates: AddressRates,
     pub capture_slots: CaptureSlots,
     /// Those of `ack=fast`. While the log is away, captures that wait for it take all the others.

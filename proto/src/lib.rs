@@ -19,6 +19,7 @@ pub mod command;
 pub mod delivery;
 pub mod lease;
 pub mod limits;
+pub mod impression_token;
 pub mod signed_price;
 
 pub mod codec;

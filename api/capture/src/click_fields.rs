@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use clicktally_proto::click::json_click::ALIASES;
 use clicktally_proto::click::json_object::{JsonError, JsonObject, OTHER_BYTES_MAX, OTHER_FIELDS_MAX, OtherFields};
+use clicktally_proto::click::publisher::publisher_of;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::{IdTextError, TextId};
@@ -55,16 +56,21 @@ pub struct IncomingClick {
     /// In the campaign's currency, informative: the campaign's terms and a signed price decide what is owed.
     #[schema(value_type = Option<Scalar>)]
     pub cost_per_click: Option<String>,
-    /// The id of the lease that pays for the click, a signed price (docs/guides/prices.md), or a token of your own.
+    /// The id of the lease that pays for the click, a signed price (docs/guides/prices.md), a signed impression
+    /// (docs/guides/sending-clicks.md), or a token of your own.
     pub impression_token: Option<String>,
-    /// At most 16 fields, of 1,024 bytes together.
+    /// The site or app that showed the ad: 1 to 64 bytes without control characters. The rate of fraud is shown by it.
+    /// Any other value is archived, and the answer names it under `ignored_fields`.
+    #[schema(value_type = Option<Scalar>)]
+    pub publisher: Option<String>,
+    /// Also stores the publisher. At most 16 fields, of 1,024 bytes together.
     #[schema(ignore)]
     pub others: OtherFields,
 }
 
 impl IncomingClick {
     /// The names of the fields above, to recognise a misspelt one.
-    pub const FIELDS: [&str; 13] = [
+    pub const FIELDS: [&str; 14] = [
         "event_id",
         "timestamp",
         "campaign_id",
@@ -78,6 +84,7 @@ impl IncomingClick {
         "ad_format",
         "cost_per_click",
         "impression_token",
+        "publisher",
     ];
 
     /// # Errors
@@ -101,9 +108,14 @@ impl IncomingClick {
             ad_format: fields.text("ad_format")?,
             cost_per_click: fields.measure("cost_per_click")?,
             impression_token: fields.text("impression_token")?,
+            publisher: None,
             others: OtherFields::default(),
         };
         incoming.others = fields.others();
+        incoming.publisher = Some(publisher_of(&incoming.others.json).into_owned()).filter(|name| !name.is_empty());
+        if incoming.publisher.is_some() {
+            incoming.others.names.retain(|name| name != "publisher");
+        }
         Ok(incoming)
     }
 }
@@ -426,6 +438,17 @@ mod tests {
         }
         let refusal = of("1.8446744073709552e19").unwrap_err();
         assert_eq!((refusal.field(), refusal.problem_kind()), (Some("event_id"), ProblemKind::ClickFieldInvalid));
+    }
+
+    #[test]
+    fn a_publisher_is_stored_in_the_attributes_and_a_wrong_one_is_reported_as_ignored() {
+        let long = format!("\"{}\"", "x".repeat(LABEL_BYTES_MAX + 1));
+        let right = [(r#""news.example""#, "news.example"), ("42", "42"), (r#""a\/b""#, "a/b")];
+        for (sent, name) in right.into_iter().chain([long.as_str(), r#""a\nb""#, "1.5", "{}"].map(|sent: &str| (sent, ""))) {
+            let json = format!(r#"{{"timestamp": 1700000000, "campaign_id": 1, "ad_id": 1, "publisher": {sent}}}"#);
+            assert_eq!(publisher_of(&checked(&json).unwrap().attributes), name, "{sent}");
+            assert_eq!(IncomingClick::read(json.as_bytes()).unwrap().others.names.is_empty(), !name.is_empty());
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use axum::http::Uri;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use clicktally_proto::impression_token::ImpressionToken;
 use clicktally_proto::signed_price::{PriceToken, SignedPrice};
 use parking_lot::RwLock;
 use ring::hmac;
@@ -140,14 +141,24 @@ impl LinkKeys {
 
     /// Whether one of these keys has signed this price for this click.
     pub fn has_signed(&self, click: PricedEvent<'_>, token: &PriceToken<'_>) -> bool {
-        let (Some(key), Ok(signature)) = (self.by_name.get(token.key), URL_SAFE_NO_PAD.decode(token.signature)) else {
+        self.verifies(token.key, &click.message(token.price), token.signature)
+    }
+
+    /// Whether one of these keys has signed this impression for this click.
+    pub(crate) fn has_shown(&self, click: PricedEvent<'_>, token: &ImpressionToken<'_>) -> bool {
+        let message = format!("shown1\n{}\n{}\n{}", token.until_s, click.campaign, click.event_id);
+        self.verifies(token.key, &message, token.signature)
+    }
+
+    fn verifies(&self, key: &str, message: &str, signature: &str) -> bool {
+        let (Some(key), Ok(signature)) = (self.by_name.get(key), URL_SAFE_NO_PAD.decode(signature)) else {
             return false;
         };
-        hmac::verify(key, click.message(token.price).as_bytes(), &signature).is_ok()
+        hmac::verify(key, message.as_bytes(), &signature).is_ok()
     }
 }
 
-/// The click that a price is signed for, so that the token fits no other one.
+/// The click that a price or an impression is signed for, so that the token fits no other one.
 #[derive(Debug, Clone, Copy)]
 pub struct PricedEvent<'a> {
     /// As its user writes it.

@@ -112,8 +112,9 @@ pub async fn post_clicks(
         name_clicks(&mut items, key);
     }
     // An ad server with a token sends the clicks of all its users from one address.
-    if let Some(peer) = peer.filter(|_| source == ANONYMOUS) {
-        let client = client_address(peer, &headers, state.links.trusted_proxies).unwrap_or(peer);
+    let client = peer.filter(|_| source == ANONYMOUS);
+    let client = client.map(|peer| client_address(peer, &headers, state.links.trusted_proxies).unwrap_or(peer));
+    if let Some(client) = client {
         let taken = state.address_rates.take(client, items.len(), state.clock.monotonic());
         taken.inspect_err(|_| count("limited", items.len()))?;
     }
@@ -127,6 +128,7 @@ pub async fn post_clicks(
     let mut sorted =
         sort_items(items, source, evidence, &arrival, &|ad| state.campaign_of_ad(ad), &keys, &state.minter)?;
     sorted.clicks.iter_mut().for_each(|click| state.enrichment.complete(click));
+    state.inline_rules.mark_posted(&mut sorted.clicks, source, client, &keys);
     let (accepted, refused) = (sorted.clicks.len(), sorted.errors.len());
     let misspelt_fields = misspelt(&sorted.ignored_fields);
     count("invalid", refused);

@@ -4,7 +4,7 @@
 //! it, to the log or else to the spool. One that neither takes is in
 //! `clicktally_capture_clicks_total{outcome="unavailable"}`.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +15,8 @@ use axum::response::{IntoResponse, Response};
 use clicktally_capture::arrival::Arrival;
 use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check};
 use clicktally_capture::records::pack;
+use clicktally_fraud::evidence::mark;
+use clicktally_fraud::settings::Mode;
 use clicktally_proto::click::invalid_traffic::{EVIDENCE_AUTOMATED, is_invalid};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::limits::USER_AGENT_BYTES_MAX;
@@ -60,7 +62,7 @@ pub async fn follow_link(
         let address = client
             .and_then(|Extension(ConnectInfo(peer))| client_address(peer.ip(), &headers, state.links.trusted_proxies));
         let is_limited = |address| state.address_rates.take(address, 1, state.clock.monotonic()).is_err();
-        match click_of(&state, &link, &headers, address.map(|address| address.to_string())) {
+        match click_of(&state, &link, &headers, address) {
             // No person follows so many links. If it is one after all, the way to the destination is open.
             Ok(_) if address.is_some_and(is_limited) => count("limited", 1),
             Ok((click, followed)) => write_once(&state, click, followed).await,
@@ -80,7 +82,7 @@ fn click_of(
     state: &ApiState,
     link: &SignedLink,
     headers: &HeaderMap,
-    address: Option<String>,
+    address: Option<IpAddr>,
 ) -> Result<(Click, FollowedLink), ClickRefusal> {
     let mut incoming = IncomingClick::read(link.click.get().as_bytes())?;
     if incoming.event_id.is_none() {
@@ -95,14 +97,20 @@ fn click_of(
     let evidence = if robot.is_some() { EVIDENCE_AUTOMATED } else { 0 };
     incoming.user_agent =
         robot.map(agent_text).or(incoming.user_agent).or_else(|| agents.iter().next().map(agent_text));
-    incoming.ip_address = incoming.ip_address.or(address);
+    let signed_address = incoming.ip_address.as_deref().and_then(|signed| signed.parse().ok());
+    let denied = state.inline_rules.of_link(incoming.user_id.as_deref().unwrap_or_default(), signed_address, address);
+    incoming.ip_address = incoming.ip_address.or(address.map(|address| address.to_string()));
     let rules = state.group_rules.of(&state.groups).unwrap_or(&[]);
     let arrival = Arrival { now_ms, partitioner: state.partitioner, rules, behind_max_ms: state.age_limits.named_ms };
     let is_robot = is_invalid(evidence, incoming.user_agent.as_deref().unwrap_or_default().as_bytes());
-    let source = if is_robot { ROBOT_ON_LINK } else { SIGNED_LINK };
+    let is_barred = denied.is_some() && state.inline_rules.mode == Mode::Enforce;
+    let source = if is_robot || is_barred { ROBOT_ON_LINK } else { SIGNED_LINK };
     let click = check(incoming, source, evidence, &arrival, &|ad| state.campaign_of_ad(ad))?;
     let mut click = with_checked_price(click, &state.links.keys())?;
     state.enrichment.complete(&mut click);
+    if let Some(reason) = denied {
+        mark(&mut click, reason, state.inline_rules.mode);
+    }
     Ok((click, followed))
 }
 
@@ -154,6 +162,7 @@ mod tests {
     use serde_json::value::to_raw_value;
 
     use super::*;
+    use crate::capture::inline_rules::tests::rules;
     use crate::router::tests::state_of;
     use crate::state::Roles;
 
@@ -182,5 +191,23 @@ mod tests {
         ] {
             assert!(is_robot && id != own_id);
         }
+    }
+
+    #[tokio::test]
+    async fn a_denied_address_does_not_use_a_link_up_and_observing_it_changes_no_identity() {
+        let follow = |mode: Mode, address: [u8; 4]| {
+            let roles = Roles { capture: true, serve: false };
+            let state = ApiState { inline_rules: rules(mode), ..state_of(roles, Default::default()) };
+            let click = json!({"ad_id": 1, "campaign_id": 1, "event_id": "e", "ip_address": "203.0.113.1"});
+            let link = SignedLink { to: String::new(), until: 0, click: to_raw_value(&click).unwrap() };
+            let (click, _) = click_of(&state, &link, &HeaderMap::new(), Some(address.into())).unwrap();
+            let found = clicktally_fraud::evidence::of_click(click.evidence, "", &click.attributes);
+            (found.map(|found| found.is_enforced), click.click_id)
+        };
+        let (found, own_id) = follow(Mode::Enforce, [203, 0, 113, 1]);
+        assert_eq!(found, None);
+        assert_eq!(follow(Mode::Observe, [192, 0, 2, 1]), (Some(false), own_id));
+        let (found, id) = follow(Mode::Enforce, [192, 0, 2, 1]);
+        assert!(found == Some(true) && id != own_id);
     }
 }

@@ -147,6 +147,7 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         request_log,
         enrichment: Enrichment::default(),
         links: Arc::default(),
+        inline_rules: Default::default(),
         address_rates: AddressRates::new(1_000),
         capture_slots: CaptureSlots::default(),
         fast_capture_slots: CaptureSlots::default(),

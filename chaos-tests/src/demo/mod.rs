@@ -1,11 +1,12 @@
 //! `make demo`: the main job on three nodes, with a `kill -9` of the node that leads Raft and owns shards while clicks
-//! arrive. Then the batch, and one table that must agree.
+//! arrive. Then a wave of bots, the batch, and one table that must agree.
 //!
 //! The modules are in the order of the demo.
 
 mod options;
 mod stage;
 
+mod bots;
 mod kill;
 mod load;
 mod settle;
@@ -28,10 +29,12 @@ pub async fn run(options: &DemoOptions) -> anyhow::Result<bool> {
     let screen = Screen;
     let mut stage = Stage::set_up(options, &screen).await.context("bringing the system up")?;
     let (summary, killed) = load::drive(&mut stage, options, &screen).await.context("driving the load")?;
+    let wave = bots::send(&stage, &screen).await.context("sending the bot wave")?;
     settle::stream(&stage, &summary, &screen).await.context("waiting for the stream")?;
+    bots::until_caught(&stage, &screen).await.context("waiting for the scorers")?;
     settle::archive(&stage, &screen).await.context("waiting for the archive")?;
     settle::batch(&stage, &screen).await.context("running the batch")?;
-    let verdict = verdict::reach(&stage, &summary, options, &screen).await.context("comparing")?;
+    let verdict = verdict::reach(&stage, &summary, &wave, options, &screen).await.context("comparing")?;
     let report = Report::new(&summary, &verdict, killed, stage.dashboard());
     report.write(&options.report)?;
     screen.table(&report, &summary, &verdict);

@@ -11,7 +11,7 @@ use crate::report_file::write_json;
 #[derive(Debug, Clone, Serialize)]
 pub struct Report {
     pub sent: u64,
-    /// Distinct valid clicks.
+    /// Distinct valid clicks. Like `counted`, it is net of the bots' clicks that were caught.
     pub unique: u64,
     pub counted: u64,
     pub late: u64,
@@ -20,6 +20,16 @@ pub struct Report {
     pub unexplained: u64,
     pub killed: Option<Killed>,
     pub dashboard: String,
+    pub bots: Bots,
+}
+
+/// The clicks of the bot wave.
+#[derive(Debug, Clone, Copy, Serialize)]
+pub struct Bots {
+    pub sent: u64,
+    /// Credited to the budget, and not invoiced.
+    pub caught: u64,
+    pub given_back_micros: i64,
 }
 
 /// The node that was killed while clicks arrived.
@@ -36,8 +46,8 @@ pub struct Killed {
 impl Report {
     pub(super) fn new(summary: &LoadSummary, verdict: &Verdict, killed: Option<Killed>, dashboard: String) -> Report {
         Report {
-            sent: summary.sent,
-            unique: summary.unique_valid,
+            sent: summary.sent + verdict.bots.sent,
+            unique: verdict.unique,
             counted: verdict.counted,
             late: verdict.late,
             archived: verdict.archived,
@@ -45,6 +55,7 @@ impl Report {
             unexplained: verdict.unexplained,
             killed,
             dashboard,
+            bots: verdict.bots,
         }
     }
 

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use clicktally_agent::load::LoadSummary;
 use clicktally_chaos::books;
-use clicktally_proto::click_log::RAW_CLICKS;
+use clicktally_proto::click_log::{RAW_CLICKS, VERDICTS};
 
+use super::bots;
 use super::screen::Screen;
 use super::stage::Stage;
 use crate::checks::{self, ct2_offset_chain};
@@ -19,7 +20,8 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 /// Waits until all shards have read to the end of the log, and all windows in PostgreSQL are final.
 pub(super) async fn stream(stage: &Stage, summary: &LoadSummary, screen: &Screen) -> anyhow::Result<()> {
-    screen.say(&format!("All {} clicks are acknowledged. Waiting until every window is final …", summary.sent));
+    let (sent, counted) = (summary.sent + bots::CLICKS, summary.counted + bots::CLICKS);
+    screen.say(&format!("All {sent} clicks are acknowledged. Waiting until every window is final …"));
     let ends = end_offsets(stage).await?;
     eventually("all shards have read to the end of the log", SLACK, async || {
         let view = stage.cluster.client.cluster().await?;
@@ -31,7 +33,7 @@ pub(super) async fn stream(stage: &Stage, summary: &LoadSummary, screen: &Screen
         let (clicks, not_final) = stage.database.stream_progress().await?;
         anyhow::ensure!(not_final == 0, "{not_final} rows are not final");
         // Too few rows: some are still on their way. Too many: the verdict reports them.
-        anyhow::ensure!(clicks >= summary.counted, "{clicks} of {} clicks are there", summary.counted);
+        anyhow::ensure!(clicks >= counted, "{clicks} of {counted} clicks are there");
         Ok(())
     })
     .await
@@ -47,6 +49,10 @@ pub(super) async fn archive(stage: &Stage, screen: &Screen) -> anyhow::Result<()
             let to = archived.get(&shard).copied().unwrap_or(0);
             anyhow::ensure!(to >= *end, "shard {shard} is archived up to {to} of {end}");
         }
+        let bootstrap = stage.services.kafka.bootstrap();
+        let ends = tokio::task::spawn_blocking(move || oracle::end_offsets(&bootstrap, VERDICTS)).await??;
+        let (archived, written) = (stage.database.archived_verdicts().await?, ends.iter().sum::<u64>());
+        anyhow::ensure!(archived >= written, "{archived} of {written} verdicts are archived");
         Ok(())
     })
     .await

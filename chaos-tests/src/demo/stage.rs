@@ -3,6 +3,7 @@
 use anyhow::Context;
 use serde_json::json;
 
+use super::bots;
 use super::options::DemoOptions;
 use super::screen::Screen;
 use crate::cluster::{Cluster, ClusterOptions, binary_beside_this_program};
@@ -10,7 +11,7 @@ use crate::database::Database;
 use crate::services::Services;
 
 pub(super) const CAMPAIGNS: u64 = 20;
-const PRICE_MICROS: i64 = 250_000;
+pub(super) const PRICE_MICROS: i64 = 250_000;
 const BUDGET_MICROS: i64 = 100_000_000 * 1_000_000;
 
 pub(super) struct Stage {
@@ -33,6 +34,10 @@ impl Stage {
         let cluster_options =
             ClusterOptions { allowed_lateness_ms: options.allowed_lateness_s * 1_000, ..ClusterOptions::default() };
         let mut cluster = Cluster::prepare(&dir, &binary, &services, cluster_options)?;
+        for node in &cluster.nodes {
+            let text = std::fs::read_to_string(node.config())?;
+            std::fs::write(node.config(), text + "\n[fraud]\nmode = \"enforce\"\n")?;
+        }
         cluster.start().await?;
         let database = Database::new(&services.postgres.url())?;
         let stage = Stage { services, cluster, database };
@@ -46,11 +51,15 @@ impl Stage {
     }
 
     async fn register_campaigns(&self) -> anyhow::Result<()> {
-        for campaign in 1..=CAMPAIGNS {
+        for campaign in 0..=CAMPAIGNS {
+            let (id, name) = match campaign {
+                0 => (bots::CAMPAIGN.to_owned(), "Campaign that bots click".to_owned()),
+                _ => (format!("campaign_{campaign}"), format!("Campaign {campaign}")),
+            };
             let terms = json!({
-                "campaign_id": format!("campaign_{campaign}"),
+                "campaign_id": id,
                 "advertiser_id": format!("advertiser_{}", 1 + campaign % 5),
-                "name": format!("Campaign {campaign}"),
+                "name": name,
                 "cost_per_click": {"amount_micros": PRICE_MICROS, "currency": "USD"},
                 "budget": {"amount_micros": BUDGET_MICROS, "currency": "USD"},
             });

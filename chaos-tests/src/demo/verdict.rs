@@ -7,10 +7,11 @@ use clicktally_agent::load::LoadSummary;
 use clicktally_chaos::books;
 use clicktally_proto::identity::id_text::id_of;
 
-use super::DemoOptions;
+use super::report::Bots;
+use super::{DemoOptions, bots};
 use super::screen::Screen;
 use super::settle::end_offsets;
-use super::stage::Stage;
+use super::stage::{PRICE_MICROS, Stage};
 use crate::checks::ct8_archive_is_whole::{self, ArchiveFacts};
 use crate::checks::{Invariant, Violation, ct1_conservation};
 use crate::oracle::{self, Counts, Recount};
@@ -20,6 +21,8 @@ const FIRST_STEADY_AD: u64 = 900_001;
 
 #[derive(Debug)]
 pub(super) struct Verdict {
+    pub(super) bots: Bots,
+    pub(super) unique: u64,
     pub(super) counted: u64,
     pub(super) late: u64,
     pub(super) archived: u64,
@@ -48,6 +51,7 @@ impl Verdict {
 pub(super) async fn reach(
     stage: &Stage,
     summary: &LoadSummary,
+    wave: &Counts,
     options: &DemoOptions,
     screen: &Screen,
 ) -> anyhow::Result<Verdict> {
@@ -58,7 +62,9 @@ pub(super) async fn reach(
     })
     .await??;
     let database = &stage.database;
-    let expected: Counts = summary.tally.expected().map(|line| ((line.ad_id, line.minute), line.clicks)).collect();
+    let mut expected: Counts = summary.tally.expected().map(|line| ((line.ad_id, line.minute), line.clicks)).collect();
+    expected.extend(wave);
+    let (bots, bots_billed) = bots::outcome(stage).await?;
     let counted = database.stream_counts().await?;
     let billed = database.billed().await?;
     let (archived, archived_malformed) = database.archived_rows().await?;
@@ -72,8 +78,12 @@ pub(super) async fn reach(
             violations.push(Violation { invariant, detail: format!("{what}: {have} instead of {want}") });
         }
     };
-    let unique = summary.unique_valid;
-    equal(Invariant::ArchiveWhole, "distinct valid clicks in the log", u64::try_from(recount.unique_valid())?, unique);
+    let gross = summary.unique_valid + bots.sent;
+    let unique = gross.saturating_sub(bots.caught);
+    equal(Invariant::ArchiveWhole, "distinct valid clicks in the log", u64::try_from(recount.unique_valid())?, gross);
+    equal(Invariant::DifferencesExplained, "bots' clicks invoiced or caught", bots_billed + bots.caught, bots.sent);
+    let owed_back = bots.caught * PRICE_MICROS.unsigned_abs();
+    equal(Invariant::Budget, "micros given back", bots.given_back_micros.unsigned_abs(), owed_back);
     equal(Invariant::Conservation, "late clicks in the side output", late_valid, summary.late_beyond);
     equal(Invariant::DifferencesExplained, "clicks invoiced", billed.clicks, unique);
     let reconciled: u64 = causes.get("unexplained").copied().unwrap_or(0).unsigned_abs();
@@ -89,7 +99,9 @@ pub(super) async fn reach(
     }));
 
     Ok(Verdict {
-        counted: counted.values().sum(),
+        bots,
+        unique,
+        counted: counted.values().sum::<u64>().saturating_sub(bots.caught),
         late: late_valid,
         archived,
         invoiced_clicks: billed.clicks,

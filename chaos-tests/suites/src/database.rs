@@ -166,6 +166,13 @@ impl Database {
             .collect()
     }
 
+    /// How many offsets of the verdicts' topic are archived.
+    pub async fn archived_verdicts(&self) -> anyhow::Result<u64> {
+        let sum = "SELECT coalesce(sum(offset_to - offset_from), 0)::bigint FROM billing.archive_manifest \
+                   WHERE stream = 'verdicts'";
+        number(&self.one(sum).await?, 0)
+    }
+
     /// Clicks in the archive, and malformed records beside them.
     pub async fn archived_rows(&self) -> anyhow::Result<(u64, u64)> {
         let row = self

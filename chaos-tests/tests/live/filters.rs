@@ -175,9 +175,9 @@ async fn ask_for_single_clicks(trial: &Trial, recount: &Recount, first: u64, end
     assert_eq!((answer["click_count"].as_u64(), answer["source"].as_str()), (Some(expected as u64), Some("archive")));
 
     let answer =
-        ask(&format!("/v1/ads/1/aggregated_count?{range}&filter_user_agent=Firefox&filter_ip=203.0.113.0/25")).await;
+        ask(&format!("/v1/ads/1/aggregated_count?{range}&filter_user_agent=Firefox&filter_ip=10.0.0.0/9")).await;
     let is_low = |address: &str| {
-        address.rsplit('.').next().and_then(|last| last.parse::<u8>().ok()).is_some_and(|last| last < 128)
+        address.split('.').nth(1).and_then(|second| second.parse::<u8>().ok()).is_some_and(|second| second < 128)
     };
     let is_asked =
         |click: &&SeenClick| click.ad_id == 1 && click.user_agent.contains("Firefox/") && is_low(&click.ip_address);

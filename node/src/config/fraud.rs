@@ -37,7 +37,7 @@ section! {
         /// The sources whose clicks need a signed impression token (docs/guides/sending-clicks.md). Senders without a
         /// key or token are `anonymous`. Needs `capture.link_keys`.
         pub token_sources: Vec<String> = Vec::new(), in SOURCES;
-        /// User ids that no rule, model or deny list marks.
+        /// User ids that no rule, model or deny list marks, unless an anonymous sender claims one from a denied address.
         pub allowed_users: Vec<String> = Vec::new(), in USERS;
         /// Addresses and ranges that no rule, model or deny list marks, such as your own proxy.
         pub allowed_addresses: Vec<String> = Vec::new(), in ADDRESSES;

@@ -73,9 +73,10 @@ pub struct LoadOptions {
     /// Sends only clicks of these salts (0 to 15), as 0,3,7, for an uneven load over the shards. Kafka only.
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub salts: Vec<u16>,
-    /// Distinct users, who click repeatedly; some clicks name no user. 0: no click names a user.
-    #[arg(long, default_value_t = 20_000)]
-    pub users: u64,
+    /// Distinct users, who click repeatedly; some clicks name no user. 0: no click names a user. Few users at a high
+    /// rate are fraud. Without it, each user clicks about three times.
+    #[arg(long)]
+    pub users: Option<u64>,
     /// Ads that get exactly 1,000 clicks in every minute of event time, numbered from --first-steady-ad.
     #[arg(long, default_value_t = 0)]
     pub steady_ads: u64,

@@ -221,6 +221,9 @@ impl Plan {
         let (named_ad, campaign) = (self.options.ids.ad(ad), self.campaign_of(ad));
         let random = &mut self.random;
         let pick = random.random_range(0..u32::MAX) as usize;
+        let user = user_of(pick, self.serial, self.options.users);
+        // A user keeps browser, country and address, as an honest one does.
+        let person = user.map_or(pick, |user| ((user + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as usize);
         let click = PlannedClick {
             door,
             fate,
@@ -230,12 +233,12 @@ impl Plan {
             ad_text: named_ad.text,
             campaign_text: campaign.text,
             event_time_ms,
-            user_agent: AGENTS[pick % AGENTS.len()].into(),
-            country: COUNTRIES[pick / 7 % COUNTRIES.len()].into(),
-            device_type: DEVICES[pick / 61 % DEVICES.len()].into(),
-            // TEST-NET-3: addresses that are reserved for documentation (RFC 5737).
-            ip_address: format!("203.0.113.{}", pick % 254 + 1),
-            user_id: user_of(pick, self.options.users),
+            user_agent: AGENTS[person % AGENTS.len()].into(),
+            country: COUNTRIES[person / 7 % COUNTRIES.len()].into(),
+            device_type: DEVICES[person / 61 % DEVICES.len()].into(),
+            // Private addresses (RFC 1918), because the ranges for documentation are too small for a crowd.
+            ip_address: format!("10.{}.{}.{}", person >> 24, (person >> 16) % 256, person % 254 + 1),
+            user_id: user.map_or_else(String::new, |user| format!("user-{user}")),
             cost_per_click_micros: cost_of(pick, ad),
         };
         if door == DoorKind::Log && fate != Fate::Malformed {
@@ -296,11 +299,12 @@ impl Plan {
 }
 
 /// One click in eleven names no user; with 0 users, no click does.
-fn user_of(pick: usize, users: u64) -> String {
-    match (pick as u64).checked_rem(users) {
-        Some(user) if !pick.is_multiple_of(11) => format!("user-{user}"),
-        _ => String::new(),
-    }
+fn user_of(pick: usize, serial: u64, users: Option<u64>) -> Option<u64> {
+    const AUDIENCE: u64 = 20_000;
+    const CLICKS_PER_USER: u64 = 3;
+    // An audience takes turns and is then replaced, so no rate and no duration makes a user a fraud.
+    let in_turn = serial / (AUDIENCE * CLICKS_PER_USER) * AUDIENCE + serial % AUDIENCE;
+    users.map_or(Some(in_turn), |users| (pick as u64).checked_rem(users)).filter(|_| !pick.is_multiple_of(11))
 }
 
 /// From 0.01 to just over 0.25, by ad; one click in thirteen names no cost.
@@ -427,6 +431,17 @@ mod tests {
         let found: std::collections::BTreeSet<u16> =
             draw(&options, 1_000).iter().map(|click| salt(click.log_click_id())).collect();
         assert_eq!(found, [3, 11].into());
+    }
+
+    #[test]
+    fn by_default_no_user_clicks_often_or_travels() {
+        let mut by_user = std::collections::BTreeMap::new();
+        for click in draw(&options(&["--duplicate-percent=0"]), 130_000) {
+            by_user.entry(click.user_id).or_insert_with(Vec::new).push((click.ip_address, click.country));
+        }
+        by_user.remove("");
+        assert_eq!(by_user.values().map(Vec::len).max(), Some(3));
+        assert!(by_user.values().all(|places| places.iter().all(|place| *place == places[0])));
     }
 
     #[test]

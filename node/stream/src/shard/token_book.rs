@@ -6,6 +6,7 @@ use clicktally_proto::counts::cell_counts::CellKey;
 use clicktally_proto::counts::window_cells::WindowCells;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::impression_token::ImpressionToken;
 use clicktally_proto::lease::{CHARGES_MAX, LeaseCharge, LeaseToken};
 use clicktally_proto::signed_price::{PriceToken, SignedCell, SignedClicks, SignedPrice};
 
@@ -21,7 +22,8 @@ impl TokenBook {
     /// Takes the token of a valid click. `cell` is asked only for one with a price.
     pub(super) fn note(&mut self, campaign_id: CampaignId, token: &[u8], cell: impl FnOnce() -> CellKey) {
         let Some(token) = PriceToken::read(token).filter(|_| !is_broken("signed-price-ignored")) else {
-            return self.charge(campaign_id, token, None);
+            let lease = ImpressionToken::read(token).map_or(token, |token| token.lease.as_bytes());
+            return self.charge(campaign_id, lease, None);
         };
         self.prices.push((cell(), token.price));
         self.charge(campaign_id, token.lease.as_bytes(), Some(token.price));

@@ -18,3 +18,6 @@ pub mod tally;
 
 pub mod review;
 pub mod scorer;
+
+pub mod evaluation;
+pub mod traffic;

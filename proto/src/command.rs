@@ -16,11 +16,12 @@ use crate::identity::ids::{AdId, AdvertiserId, CampaignId, NodeId};
 use crate::identity::log_id::LogId;
 use crate::identity::shard_key::ShardId;
 use crate::identity::text_list::TextList;
-use crate::judged_clicks::JudgedClicks;
+use crate::judged_clicks::{JudgedClick, JudgedClicks};
 use crate::lease::{DrawLease, LeaseCharge, LeaseId, SettleLease};
 use crate::limits::{REASON_BYTES_MAX, WHO_BYTES_MAX};
 use crate::money::{Currency, Micros};
 use crate::signed_price::{SignedClicks, SignedPrice};
+use crate::verdict::VerdictTier;
 
 /// This build applies the commands of this level and below. Increment it when adding commands, and give each new
 /// command its level in [`Command::level`].
@@ -136,6 +137,13 @@ pub enum Command {
     },
     /// As `DrawLease`, but a repeat is rejected once its lease is settled, used up or ended.
     DrawLeaseOnce(DrawLease),
+    /// As `JudgePricedClicks`, with the tier `Nightly`. The group remembers at most `judged_max` judged clicks, and
+    /// forgets its oldest minutes to make room.
+    JudgeManyClicks {
+        judged: JudgedClicks,
+        prices: Vec<Option<SignedPrice>>,
+        judged_max: u64,
+    },
 }
 
 impl Command {
@@ -179,7 +187,9 @@ impl Command {
 
     pub fn judged(&self) -> Option<&JudgedClicks> {
         match self {
-            Command::JudgeClicks(judged) | Command::JudgePricedClicks { judged, .. } => Some(judged),
+            Command::JudgeClicks(judged)
+            | Command::JudgePricedClicks { judged, .. }
+            | Command::JudgeManyClicks { judged, .. } => Some(judged),
             _ => None,
         }
     }
@@ -208,6 +218,15 @@ impl Command {
                 Some(Command::JudgeClicks(JudgedClicks { clicks, ..*judged }))
             }
             Command::DrawLeaseOnce(draw) => Some(Command::DrawLease(*draw)),
+            Command::JudgeManyClicks { judged, prices, .. } => {
+                // A nightly verdict is newer than the scores of its click, and a person still overrules it.
+                let lowered = |click: &JudgedClick| match click.tier {
+                    VerdictTier::Nightly => JudgedClick { tier: VerdictTier::Scoring, ..*click },
+                    _ => *click,
+                };
+                let clicks = judged.clicks.iter().map(lowered).collect();
+                Some(Command::judge(JudgedClicks { clicks, ..*judged }, prices.clone()))
+            }
             _ => None,
         }
     }
@@ -244,7 +263,7 @@ impl Command {
             | Command::JudgeClicks(_) => 3,
             Command::PricedCheckpoint { .. } | Command::JudgePricedClicks { .. } => 4,
             Command::CompactCheckpoint { .. } => 5,
-            Command::SetCampaignState { .. } | Command::DrawLeaseOnce(_) => 6,
+            Command::SetCampaignState { .. } | Command::DrawLeaseOnce(_) | Command::JudgeManyClicks { .. } => 6,
         }
     }
 }

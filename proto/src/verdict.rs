@@ -219,7 +219,8 @@ impl Verdict {
     /// Observed marks have no rank.
     pub fn rank(tier: VerdictTier, decided_at_ms: UnixMillis) -> (VerdictTier, UnixMillis) {
         let tier = if is_broken("verdict-tier-ignored") { VerdictTier::Unspecified } else { tier };
-        (tier, decided_at_ms)
+        let is_raised = tier == VerdictTier::Nightly && is_broken("model-overrules-person");
+        (if is_raised { VerdictTier::Review } else { tier }, decided_at_ms)
     }
 }
 

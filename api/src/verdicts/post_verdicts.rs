@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
-use clicktally_capture::json_scalar::Scalar;
+use clicktally_capture::json_scalar::{Scalar, text_id};
 use clicktally_proto::click_log::{OutRecord, VERDICTS};
 use clicktally_proto::event_time::{EventTimeRules, UnixMillis};
 use clicktally_proto::text::time::parse_time;
@@ -34,7 +34,10 @@ pub struct VerdictInput {
     pub timestamp: Scalar,
     /// `valid`, `givt` (general invalid traffic) or `sivt` (sophisticated invalid traffic).
     pub verdict: String,
-    /// `scoring`, seconds after the click, or `review`, which overrules it. Default: `review`.
+    /// The campaign of the click. It spares the other groups a search for the click. If it is wrong, no budget changes.
+    pub campaign_id: Option<Scalar>,
+    /// `scoring` (seconds after the click), `nightly` (a model that saw the whole day) or `review` (a person). Each
+    /// overrules those before it. Default: `review`.
     pub tier: Option<String>,
     /// Free text, at most 1,024 bytes.
     pub reason: Option<String>,
@@ -113,8 +116,8 @@ impl VerdictInput {
         let wrong = |field, detail: &str| (Some(field), detail.to_owned());
         let click_id = self.click_id.into_text().parse::<u64>().ok().filter(|id| *id > 0);
         let traffic = TrafficClass::ALL.into_iter().find(|class| class.as_str() == self.verdict);
-        let tier = self.tier.as_deref().unwrap_or(VerdictTier::Review.as_str());
-        let tier = VerdictTier::ALL.into_iter().find(|known| known.as_str() == tier);
+        let tier = self.tier.as_deref().map_or(Some(VerdictTier::Review), VerdictTier::parse);
+        let campaign = self.campaign_id.map(|id| text_id("campaign_id", &id.into_text())).transpose();
         let verdict = Verdict {
             click_id: click_id.ok_or_else(|| {
                 wrong("click_id", "is not a valid click_id: send the one that POST /v1/clicks returned")
@@ -123,10 +126,12 @@ impl VerdictInput {
                 .filter(|time_ms| *time_ms >= EARLIEST_MS)
                 .ok_or_else(|| wrong("timestamp", "is not a valid time: send the timestamp of the click"))?,
             traffic: traffic.ok_or_else(|| wrong("verdict", "must be valid, givt or sivt"))?.into(),
-            tier: tier.ok_or_else(|| wrong("tier", "must be scoring or review"))?.into(),
+            tier: tier.ok_or_else(|| wrong("tier", "must be scoring, nightly or review"))?.into(),
             decided_at_ms: now_ms,
             reason: self.reason.unwrap_or_default(),
             judge: self.judge.unwrap_or_default(),
+            campaign_id: campaign.map_err(|detail| (Some("campaign_id"), detail))?.map_or(0, |campaign| campaign.id),
+            ..Verdict::default()
         };
         if verdict.event_time_ms > newest_ms {
             let detail =
@@ -155,7 +160,12 @@ mod tests {
         assert_eq!((verdict.click_id, verdict.event_time_ms), (u64::MAX, 1_797_933_600_000));
         assert_eq!((verdict.traffic(), verdict.tier()), (TrafficClass::SophisticatedInvalid, VerdictTier::Review));
         assert_eq!(Verdict::read(&record_of(&verdict).value), Ok(verdict));
+        let named =
+            r#"{"click_id": 7, "timestamp": 1797933600, "verdict": "givt", "campaign_id": 9, "tier": "nightly"}"#;
+        assert_eq!(read(named).map(|verdict| (verdict.campaign_id, verdict.tier())), Ok((9, VerdictTier::Nightly)));
         for (field, json) in [
+            ("campaign_id", r#"{"click_id": 7, "timestamp": 1797933600, "verdict": "givt", "campaign_id": ""}"#),
+            ("verdict", r#"{"click_id": 7, "timestamp": 1797933600, "verdict": "suspected_givt"}"#),
             ("click_id", r#"{"click_id": "click-7", "timestamp": 1797933600, "verdict": "givt"}"#),
             ("click_id", r#"{"click_id": 0, "timestamp": 1797933600, "verdict": "givt"}"#),
             ("timestamp", r#"{"click_id": 7, "timestamp": "today", "verdict": "givt"}"#),

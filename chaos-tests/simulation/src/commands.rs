@@ -50,4 +50,5 @@ commands! {
     CompactCheckpoint
     SetCampaignState
     DrawLeaseOnce
+    JudgeManyClicks
 }

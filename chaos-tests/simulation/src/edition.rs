@@ -80,8 +80,10 @@ impl Edition {
     /// Tier 0: campaigns are paused, resumed and archived, and requests for leases are repeated late.
     /// Tiers 0 and 1: there is a sixth command level.
     pub const CAMPAIGN_STATES: Edition = Edition(27);
+    /// Verdicts name their click's campaign and position, are nightly or only observed, and fill their group.
+    pub const FRAUD: Edition = Edition(28);
     /// What fresh seeds are run with.
-    pub const NEWEST: Edition = Edition::CAMPAIGN_STATES;
+    pub const NEWEST: Edition = Edition::FRAUD;
 
     /// `None` for an edition that this build does not know.
     pub fn of(number: u16) -> Option<Edition> {

@@ -111,6 +111,8 @@ fn commands() -> Vec<(Command, &'static str)> {
     };
     let compact = Checkpoint { cells: CellBlock::pack_compactly(&windows_of_texts()), ..empty.clone() };
     let texts = KeepTexts { span: Some(TextSpan(300)), texts: [TextId::of("ad_456").unwrap()][..].into() };
+    let mut nightly = judged.clone();
+    nightly.clicks[0].tier = VerdictTier::Nightly;
     vec![
         (
             Command::Configure(GroupSettings::new(1, EventTimeRules::default())),
@@ -170,7 +172,7 @@ fn commands() -> Vec<(Command, &'static str)> {
              0001fca66dc101012afb2c010107052a09fb2c012a",
         ),
         (
-            Command::JudgePricedClicks { judged, prices: vec![Some(price)] },
+            Command::JudgePricedClicks { judged: judged.clone(), prices: vec![Some(price)] },
             "1d01303132333435363738396162636465660204090001fb2c0107fca66dc101032a0002fb2c0101012a",
         ),
         (
@@ -182,6 +184,10 @@ fn commands() -> Vec<(Command, &'static str)> {
         ),
         (Command::SetCampaignState { campaign_id: 7, state: CampaignState::Archived }, "1f0702"),
         (Command::DrawLeaseOnce(draw), "2007c8fb30750a09fd40dac2769b010000"),
+        (
+            Command::JudgeManyClicks { judged: nightly, prices: vec![Some(price)], judged_max: 300 },
+            "2101303132333435363738396162636465660204090001fb2c0107fca66dc101032a0003fb2c0101012afb2c01",
+        ),
     ]
 }
 
@@ -238,4 +244,12 @@ fn older_builds_get_all_of_a_compact_checkpoint() {
     let Command::CompactCheckpoint { checkpoint, charges, signed } = compact else { panic!("{compact:?}") };
     let checkpoint = Checkpoint { cells: CellBlock::pack_windows(&windows_of_texts()), ..checkpoint };
     assert_eq!(older, Command::PricedCheckpoint { checkpoint, charges, signed });
+}
+
+#[test]
+fn older_builds_get_a_nightly_verdict_as_a_score() {
+    let (many, _) =
+        commands().into_iter().find(|(command, _)| command.level() == 6 && command.judged().is_some()).unwrap();
+    let older = many.for_older_builds().unwrap();
+    assert_eq!((older.level(), older.judged().unwrap().clicks[0].tier), (4, VerdictTier::Scoring));
 }

@@ -45,6 +45,7 @@ pub(crate) enum Tag {
     PlannedDeliveries = 24,
     Credits = 25,
     CampaignStates = 26,
+    CreditBound = 27,
 }
 
 impl Tag {
@@ -76,7 +77,7 @@ impl Tag {
             | Tag::ReplacedDeliveries
             | Tag::PlannedDeliveries
             | Tag::Credits => 4,
-            Tag::CampaignStates => 5,
+            Tag::CampaignStates | Tag::CreditBound => 5,
         }
     }
 }

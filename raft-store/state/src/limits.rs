@@ -26,8 +26,15 @@ pub const PLANNED_TERMS_MAX: usize = 16_384;
 /// Living leases of budgets, of some hundred bytes each.
 pub const LEASES_MAX: u64 = 1_000_000;
 
-/// Clicks with a verdict that the state remembers, of some hundred bytes each.
+/// Clicks with a verdict that the state remembers under commands that name no bound.
 pub const JUDGED_CLICKS_MAX: u64 = 1_000_000;
+/// What one of them takes in memory. Spare capacity adds up to an eighth.
+pub const JUDGED_CLICK_BYTES: u64 = 32;
+
+/// The bound that leaders name. Judged clicks may take a quarter of the group's budget, in addition to it.
+pub fn judged_clicks_max(state_bytes_max: u64) -> u64 {
+    (state_bytes_max / 4 / JUDGED_CLICK_BYTES).max(JUDGED_CLICKS_MAX)
+}
 
 /// Changes of prices that are noted, so that a click is given back at the price at which it was charged. They are in
 /// the head of a snapshot.

@@ -187,6 +187,13 @@ pub(super) const KINDS: &[Kind] = &[
         every_ms: (100, 2_000),
         happen: campaign_life::draw_lease_once,
     },
+    Kind {
+        name: "JudgeManyClicks",
+        since: Edition::FRAUD,
+        seeds_permille: 400,
+        every_ms: (300, 6_000),
+        happen: verdict_work::judge_many,
+    },
 ];
 
 /// A kind in a seed in which it occurs.

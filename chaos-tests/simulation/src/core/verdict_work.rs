@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use clicktally_chaos::checks::{Invariant, Violation};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click::view::decode_record_owned;
 use clicktally_proto::click_log::LogRecord;
 use clicktally_proto::command::Command;
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::shard_key::ShardId;
+use clicktally_proto::judged_clicks::JudgedClick;
 use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
+use clicktally_state::credits::CREDIT_MS_MAX;
 use clicktally_stream::verdicts::verdict_batch::{GroupVerdicts, VerdictBatch};
 
 use super::happenings::a_replica;
@@ -19,6 +22,8 @@ use crate::random::Stream;
 const PARTITIONS: u16 = 2;
 /// Judges look at the newest records of a shard. Some of them are not counted yet.
 const NEWEST_RECORDS: u64 = 40;
+/// What editions before the nightly tier draw from.
+const FIRST_TIERS: [VerdictTier; 2] = [VerdictTier::Scoring, VerdictTier::Review];
 
 /// Some clicks are judged, and often judged again.
 pub(super) fn judge_clicks(world: &mut World, random: &mut Stream) {
@@ -28,7 +33,7 @@ pub(super) fn judge_clicks(world: &mut World, random: &mut Stream) {
     for _ in 0..random.between(1, 6) {
         judge_one(world, random);
     }
-    take_verdicts(world, random);
+    take_verdicts(world, random, None);
 }
 
 /// A click is found invalid. A second verdict takes that back, and names a copy with another minute.
@@ -46,7 +51,44 @@ pub(super) fn judge_copies(world: &mut World, random: &mut Stream) {
     let now_ms = world.log_ms();
     write_verdict(world, &first, TrafficClass::SophisticatedInvalid, VerdictTier::Scoring, now_ms);
     write_verdict(world, &copy, TrafficClass::Valid, VerdictTier::Review, now_ms);
-    take_verdicts(world, random);
+    take_verdicts(world, random, None);
+}
+
+/// Scorers, nightly runs and people judge clicks, many of them again. The group has room for a few.
+pub(super) fn judge_many(world: &mut World, random: &mut Stream) {
+    if has_other_offsets(world) {
+        return;
+    }
+    let classes = [TrafficClass::ALL.as_slice(), TrafficClass::OBSERVED.as_slice()].concat();
+    for _ in 0..random.between(1, 8) {
+        let earlier = random.pick(&written(world).collect::<Vec<_>>()).map(|verdict| (*verdict).clone());
+        let Some(on) = earlier.filter(|_| random.permille(400)).or_else(|| a_named_click(world, random)) else {
+            continue;
+        };
+        let traffic = random.pick(&classes).copied().unwrap_or(TrafficClass::Valid).into();
+        let tier = random.pick(&VerdictTier::ALL).copied().unwrap_or(VerdictTier::Review).into();
+        let decided_at_ms = world.log_ms() - random.below(3_000);
+        write(world, Verdict { traffic, tier, decided_at_ms, ..on });
+    }
+    // A forgotten click is credited again if a verdict names its copy in a later minute. So a story has verdicts on
+    // such copies or a full group, and not both.
+    let judged_max = Some(random.between(4, 24)).filter(|_| !has_two_minutes(written(world)));
+    take_verdicts(world, random, judged_max);
+}
+
+/// One of the newest clicks with its campaign and position. Either may be wrong.
+fn a_named_click(world: &World, random: &mut Stream) -> Option<Verdict> {
+    let shard = a_shard(world, random)?;
+    let held = world.log.held(shard);
+    let offset = (held.len() as u64).checked_sub(1 + random.below(NEWEST_RECORDS))?;
+    let clicks = decode_record_owned(&held.get(usize::try_from(offset).ok()?)?.value).ok()?;
+    let click = random.pick(&clicks)?;
+    Some(Verdict {
+        campaign_id: click.campaign_id.wrapping_add(u64::from(random.permille(150))),
+        shard: Some(u32::from(shard.0)),
+        offset: Some(offset + u64::from(random.permille(150))),
+        ..verdict_on(click)
+    })
 }
 
 /// Offsets of a topic that was cut or made again name other clicks than those that were counted.
@@ -59,7 +101,7 @@ fn a_shard(world: &World, random: &mut Stream) -> Option<ShardId> {
 }
 
 /// A leader takes some verdicts, and now and then repeats itself, as it does when it gets no answer.
-fn take_verdicts(world: &mut World, random: &mut Stream) {
+fn take_verdicts(world: &mut World, random: &mut Stream, judged_max: Option<u64>) {
     let (taken_max, is_repeated) = (random.between(1, 12), random.permille(300));
     let verdicts = &world.verdicts;
     let Some(state) = a_replica(world, random) else { return };
@@ -75,8 +117,13 @@ fn take_verdicts(world: &mut World, random: &mut Stream) {
         batches.push(VerdictBatch { partition, from, to, verdicts });
     }
     let mut taken = GroupVerdicts::of(state, None, &batches);
+    taken.judged_max = judged_max.unwrap_or(taken.judged_max);
     for search in taken.searches_mut() {
-        for (offset, record) in (0..).zip(world.log.held(search.shard())) {
+        let held = world.log.held(search.shard());
+        for (offset, record) in (0..).zip(held).filter(|(_, record)| record.is_handed_over()) {
+            search.take_named(LogRecord { offset, arrival_ms: record.arrival_ms, value: &record.value });
+        }
+        for (offset, record) in (0..).zip(held) {
             let Some(next_ms) = search.next_ms() else { break };
             if record.is_handed_over() && record.arrival_ms >= next_ms {
                 search.take(LogRecord { offset, arrival_ms: record.arrival_ms, value: &record.value });
@@ -84,6 +131,9 @@ fn take_verdicts(world: &mut World, random: &mut Stream) {
         }
     }
     let commands: Vec<Command> = batches.iter().map(|batch| taken.judged(batch, state)).collect();
+    let mut judged = commands.iter().filter_map(Command::judged).flat_map(|judged| &judged.clicks);
+    let unfounded = judged.find_map(|click| check_founded(world, click));
+    world.watch.found(unfounded);
     for command in commands {
         for _ in 0..if is_repeated { 2 } else { 1 } {
             world.commit_unannounced(command.clone());
@@ -95,7 +145,7 @@ fn judge_one(world: &mut World, random: &mut Stream) {
     let Some(shard) = a_shard(world, random) else { return };
     let held = world.log.held(shard);
     let behind = usize::try_from(1 + random.below(NEWEST_RECORDS)).unwrap_or(1);
-    let (traffic, tier) = (random.pick(&TrafficClass::ALL).copied(), random.pick(&VerdictTier::ALL).copied());
+    let (traffic, tier) = (random.pick(&TrafficClass::ALL).copied(), random.pick(&FIRST_TIERS).copied());
     let decided_at_ms = world.log_ms() - random.below(3_000);
     let Some(record) = held.len().checked_sub(behind).and_then(|place| held.get(place)) else { return };
     let clicks = decode_record_owned(&record.value).unwrap_or_default();
@@ -116,15 +166,48 @@ fn write_verdict(
     tier: VerdictTier,
     decided_at_ms: UnixMillis,
 ) {
-    let verdict = Verdict {
-        click_id: click.click_id,
-        event_time_ms: click.event_time_ms,
-        traffic: traffic.into(),
-        tier: tier.into(),
-        decided_at_ms,
-        reason: String::new(),
-        judge: String::new(),
-    };
-    let partition = u16::try_from(click.click_id % u64::from(PARTITIONS)).unwrap_or(0);
+    write(world, Verdict { traffic: traffic.into(), tier: tier.into(), decided_at_ms, ..verdict_on(click) });
+}
+
+fn verdict_on(click: &Click) -> Verdict {
+    Verdict { click_id: click.click_id, event_time_ms: click.event_time_ms, ..Verdict::default() }
+}
+
+fn write(world: &mut World, verdict: Verdict) {
+    // See `judge_many`.
+    if world.consensus.state.credit_window_ms() < CREDIT_MS_MAX && has_two_minutes(written(world).chain([&verdict])) {
+        return;
+    }
+    let partition = u16::try_from(verdict.click_id % u64::from(PARTITIONS)).unwrap_or(0);
     world.verdicts.entry(partition).or_default().push(verdict);
+}
+
+fn written(world: &World) -> impl Iterator<Item = &Verdict> {
+    world.verdicts.values().flatten()
+}
+
+/// Whether two of the verdicts name copies of one click in different minutes.
+fn has_two_minutes<'a>(verdicts: impl IntoIterator<Item = &'a Verdict>) -> bool {
+    let mut minutes = BTreeMap::new();
+    verdicts.into_iter().any(|verdict| {
+        let minute = Minute::of(verdict.event_time_ms);
+        *minutes.entry(verdict.click_id).or_insert(minute) != minute
+    })
+}
+
+/// A judged click is in the log with its campaign, and an enforced verdict that names no other campaign is about it.
+fn check_founded(world: &World, judged: &JudgedClick) -> Option<Violation> {
+    let record = usize::try_from(judged.offset).ok().and_then(|place| world.log.held(judged.shard).get(place));
+    let clicks = record.and_then(|record| decode_record_owned(&record.value).ok()).unwrap_or_default();
+    let is_logged = clicks.iter().any(|click| (click.id(), click.campaign_id) == (judged.click_id, judged.campaign_id));
+    let is_decided = written(world).any(|verdict| {
+        (verdict.click_id, verdict.tier(), verdict.decided_at_ms)
+            == (judged.click_id.0, judged.tier, judged.decided_at_ms)
+            && TrafficClass::ALL.contains(&verdict.traffic())
+            && [0, judged.campaign_id].contains(&verdict.campaign_id)
+    });
+    (!is_logged || !is_decided).then(|| Violation {
+        invariant: Invariant::CreditedOnce,
+        detail: format!("{judged:?} does not follow from a verdict and the log"),
+    })
 }

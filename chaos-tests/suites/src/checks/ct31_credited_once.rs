@@ -63,10 +63,18 @@ impl CreditedOnce {
             self.begins = state.shards().iter().map(|(shard, entry)| (*shard, entry.committed_offset)).collect();
         }
         let signed_micros = |place: usize| match command {
-            Command::JudgePricedClicks { prices, .. } => prices[place].map(|price| price.micros()),
+            Command::JudgePricedClicks { prices, .. } | Command::JudgeManyClicks { prices, .. } => {
+                prices[place].map(|price| price.micros())
+            }
             _ => None,
         };
-        let judged = clicks.iter().enumerate();
+        // A group at its bound takes no verdict on the minutes that it forgets, nor on a click that finds no room.
+        let is_full =
+            matches!(command, Command::JudgeManyClicks { judged_max, .. } if state.judged_count() >= *judged_max);
+        let is_taken = |click: &JudgedClick| {
+            click.minute >= state.credits_from() && (!is_full || state.judged_minute(click.click_id).is_some())
+        };
+        let judged = clicks.iter().enumerate().filter(|(_, click)| is_taken(click));
         let credited = judged.filter_map(|(place, click)| self.judge(state, click, signed_micros(place))).collect();
         (credited, self.compare(state).or_else(|| clicks.iter().find_map(|click| self.check_minute(state, click))))
     }
@@ -90,7 +98,7 @@ impl CreditedOnce {
         let counts = match known {
             Some(known) => known.rank <= rank,
             // A score that finds a click valid says nothing new.
-            None => is_invalid || click.tier == VerdictTier::Review,
+            None => is_invalid || click.tier != VerdictTier::Scoring,
         };
         if !counts {
             return None;

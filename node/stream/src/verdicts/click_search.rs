@@ -1,8 +1,10 @@
 //! Finds the clicks that verdicts are about among the records of one shard. Pure.
 //!
-//! A verdict names the id and the time of its click, and not its campaign. The click's record arrived when its id was
-//! minted, or soon after the click if its producer chose the id. So a search begins there, and ends when a click that
-//! arrives would be too late to be charged.
+//! A verdict that names the position of its click needs only that record. The position is checked, not trusted: if the
+//! record does not settle the verdict, the click is searched for.
+//!
+//! A click's record arrived when its id was minted, or soon after the click if its producer chose the id. So a search
+//! begins there, and ends when a click that arrives would be too late to be charged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +12,7 @@ use std::sync::Arc;
 use clicktally_proto::click::record_texts::{ClickTexts, LazyTexts};
 use clicktally_proto::click::view::ClickView;
 use clicktally_proto::click_log::LogRecord;
-use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
+use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis, WINDOW_MS};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::{CampaignId, ClickId, SNOWFLAKE_EPOCH_MS};
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
@@ -44,6 +46,10 @@ pub struct ClickSearch {
     wanted: BTreeMap<Wanted, UnixMillis>,
     /// The same, the earliest first.
     due: BTreeSet<(UnixMillis, Wanted)>,
+    /// The offsets at which verdicts say that their clicks are.
+    positions: BTreeSet<(u64, Wanted)>,
+    /// The campaign of the first copy of each wanted click. The stream has dropped the later copies.
+    campaigns: BTreeMap<ClickId, CampaignId>,
     found: BTreeMap<Wanted, FoundClick>,
     /// When the last record arrived that was taken.
     reached_ms: UnixMillis,
@@ -52,6 +58,10 @@ pub struct ClickSearch {
 
 fn wanted_by(verdict: &Verdict) -> Wanted {
     (ClickId(verdict.click_id), Minute::of(verdict.event_time_ms))
+}
+
+fn minted_ms(click: ClickId) -> UnixMillis {
+    SNOWFLAKE_EPOCH_MS.saturating_add(click.minted_millis())
 }
 
 impl ClickSearch {
@@ -63,6 +73,8 @@ impl ClickSearch {
             texts,
             wanted: BTreeMap::new(),
             due: BTreeSet::new(),
+            positions: BTreeSet::new(),
+            campaigns: BTreeMap::new(),
             found: BTreeMap::new(),
             reached_ms: 0,
             views: Vec::new(),
@@ -78,9 +90,9 @@ impl ClickSearch {
         if click.is_foreign() {
             return event_time_ms.saturating_sub(CLOCK_AHEAD_MS_MAX);
         }
-        let minted_ms = SNOWFLAKE_EPOCH_MS.saturating_add(click.minted_millis());
-        // A click that arrived earlier than that was dated too far ahead, whatever its id says.
-        minted_ms.saturating_sub(CLOCK_AHEAD_MS_MAX).max(event_time_ms.saturating_sub(self.rules.max_ahead_ms))
+        // Whatever the id says, a click that arrived earlier was dated too far ahead, or is a copy of a final window.
+        let before_ms = self.rules.max_ahead_ms + self.rules.allowed_lateness_ms + WINDOW_MS;
+        minted_ms(click).saturating_sub(CLOCK_AHEAD_MS_MAX).max(event_time_ms.saturating_sub(before_ms))
     }
 
     /// Looks for the click of this verdict as well. Call it before the first record.
@@ -91,6 +103,9 @@ impl ClickSearch {
     /// The same for a click that an earlier search has not found among the records that arrived before `from_ms`.
     pub fn want_from(&mut self, verdict: &Verdict, from_ms: UnixMillis) {
         let (wanted, arrival_ms) = (wanted_by(verdict), self.earliest_arrival_ms(verdict).max(from_ms));
+        if let Some((_, offset)) = verdict.position().filter(|(shard, _)| *shard == u32::from(self.shard.0)) {
+            self.positions.insert((offset, wanted));
+        }
         match self.wanted.get(&wanted) {
             Some(known_ms) if *known_ms <= arrival_ms => return,
             Some(known_ms) => drop(self.due.remove(&(*known_ms, wanted))),
@@ -98,6 +113,24 @@ impl ClickSearch {
         }
         self.wanted.insert(wanted, arrival_ms);
         self.due.insert((arrival_ms, wanted));
+    }
+
+    /// The lowest offset from `from` on that a verdict names. Read these records before [`ClickSearch::next_ms`].
+    pub fn next_position(&self, from: u64) -> Option<u64> {
+        self.positions.range((from, (ClickId(0), Minute(0)))..).next().map(|(offset, _)| *offset)
+    }
+
+    /// Takes a record that a verdict may name, in the order of the log. Other records are not decoded.
+    pub fn take_named(&mut self, record: LogRecord<'_>) {
+        if self.next_position(record.offset) != Some(record.offset) {
+            return;
+        }
+        self.look_through(&record, |search, click| {
+            let id = click.click_id;
+            // A foreign id is a hash of its campaign. A minted id that arrives late may be a copy with another one.
+            let may_be_copy = !id.is_foreign() && record.arrival_ms > minted_ms(id).saturating_add(CLOCK_AHEAD_MS_MAX);
+            !may_be_copy && search.positions.contains(&(record.offset, (id, Minute::of(click.event_time_ms))))
+        });
     }
 
     /// The next click to be found has not arrived before this. `None`: the search is over.
@@ -115,12 +148,23 @@ impl ClickSearch {
     pub fn take(&mut self, record: LogRecord<'_>) {
         self.reached_ms = record.arrival_ms;
         self.give_up_late();
+        self.look_through(&record, |search, click| {
+            let id = click.click_id;
+            search.wanted.range((id, Minute(0))..).next().is_some_and(|((next, _), _)| *next == id)
+        });
+    }
+
+    fn look_through(&mut self, record: &LogRecord<'_>, is_candidate: impl Fn(&ClickSearch, &ClickView) -> bool) {
         let mut views = std::mem::take(&mut self.views);
         views.clear();
         // A record that cannot be read was quarantined, and charged to no budget.
         let mut texts = LazyTexts::of_record(record.value);
         if texts.decode(&mut views).is_ok() {
-            views.iter().enumerate().for_each(|(index, click)| self.look_at(index, click, &record, &mut texts));
+            for (index, click) in views.iter().enumerate() {
+                if is_candidate(self, click) {
+                    self.look_at(index, click, record, &mut texts);
+                }
+            }
         }
         self.views = views;
     }
@@ -139,7 +183,6 @@ impl ClickSearch {
 
     fn look_at(&mut self, index: usize, click: &ClickView, record: &LogRecord<'_>, texts: &mut LazyTexts<'_>) {
         let wanted = (click.click_id, Minute::of(click.event_time_ms));
-        let Some(arrival_ms) = self.wanted.get(&wanted).copied() else { return };
         let campaign_id = texts.campaign_id(index, click);
         let is_own = self.partitioner.shard(campaign_id, click.click_id) == self.shard;
         let is_late = self.rules.is_final(wanted.1, record.arrival_ms);
@@ -147,8 +190,12 @@ impl ClickSearch {
         if !is_own || is_late || click.event_time_ms > self.rules.newest_ms(record.arrival_ms) {
             return;
         }
-        self.wanted.remove(&wanted);
+        let first_campaign = *self.campaigns.entry(click.click_id).or_insert(campaign_id);
+        let Some(arrival_ms) = self.wanted.remove(&wanted) else { return };
         self.due.remove(&(arrival_ms, wanted));
+        if campaign_id != first_campaign {
+            return;
+        }
         if texts.of(index).is_some_and(|named| self.has_taken_id(click, named)) && !is_broken("collision-credited") {
             return;
         }
@@ -169,9 +216,14 @@ impl ClickSearch {
         self.wanted.contains_key(&wanted_by(verdict))
     }
 
-    /// The click of a verdict. `None`: it was not found, or no budget is charged for it.
+    /// The click of a verdict. `None`: it was not found, no budget is charged for it, or the verdict names another
+    /// campaign.
     pub fn found(&self, verdict: &Verdict) -> Option<FoundClick> {
-        self.found.get(&wanted_by(verdict)).copied()
+        let found = self.found.get(&wanted_by(verdict)).copied()?;
+        if verdict.campaign_id != 0 && is_broken("named-campaign-trusted") {
+            return Some(FoundClick { campaign_id: verdict.campaign_id, ..found });
+        }
+        [0, found.campaign_id].contains(&verdict.campaign_id).then_some(found)
     }
 }
 
@@ -233,6 +285,48 @@ mod tests {
         elsewhere.shard = ShardId((elsewhere.shard.0 + 1) % 16);
         take(&mut elsewhere, 1, NOW_MS, &click(0, NOW_MS));
         assert_eq!(elsewhere.found(&verdict(&click(0, NOW_MS))), None);
+    }
+
+    /// The verdict names campaign 7 and this offset. The record at offset 6 has the click.
+    fn named(click: &Click, offset: u64, arrival_ms: UnixMillis) -> (ClickSearch, Verdict) {
+        let shard = Some(u32::from(salt(click.id())));
+        let verdict = Verdict { campaign_id: 7, shard, offset: Some(offset), ..verdict(click) };
+        let mut search = search(&[click]);
+        search.want(&verdict);
+        assert_eq!(search.next_position(0), Some(offset));
+        search.take_named(LogRecord { offset: 6, arrival_ms, value: &encode_record(std::slice::from_ref(click)) });
+        (search, verdict)
+    }
+
+    #[test]
+    fn a_named_record_spares_the_search_and_a_wrong_position_does_not() {
+        let wanted = click(0, NOW_MS);
+        let (search, verdict) = named(&wanted, 6, NOW_MS);
+        assert_eq!((search.next_ms(), search.found(&verdict).map(|found| found.offset)), (None, Some(6)));
+        let (mut search, verdict) = named(&wanted, 5, NOW_MS);
+        assert!(search.next_ms().is_some() && search.found(&verdict).is_none());
+        take(&mut search, 6, NOW_MS, &wanted);
+        assert!(search.found(&verdict).is_some());
+    }
+
+    #[test]
+    fn a_named_click_of_another_campaign_or_that_was_not_charged_is_not_found() {
+        let robot = Click { user_agent: "Googlebot/2.1".to_owned(), ..click(0, NOW_MS) };
+        for other in [robot, Click { campaign_id: 8, ..click(0, NOW_MS) }] {
+            let (search, verdict) = named(&other, 6, NOW_MS);
+            assert_eq!((search.next_ms(), search.found(&verdict)), (None, None));
+        }
+    }
+
+    #[test]
+    fn a_dropped_copy_with_another_minute_and_campaign_is_not_found() {
+        let later_ms = NOW_MS + 10 * WINDOW_MS;
+        let copy = click(0, later_ms);
+        let (mut search, verdict) = named(&copy, 6, later_ms);
+        assert_eq!(search.next_ms(), Some(NOW_MS - CLOCK_AHEAD_MS_MAX));
+        take(&mut search, 1, NOW_MS, &Click { campaign_id: 8, ..click(0, NOW_MS) });
+        take(&mut search, 6, later_ms, &copy);
+        assert_eq!((search.next_ms(), search.found(&verdict)), (None, None));
     }
 
     #[test]

@@ -13,11 +13,12 @@ use clicktally_proto::command::{Command, Outcome, Rejection};
 use clicktally_proto::fault;
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::GroupId;
-use clicktally_proto::judged_clicks::{JudgedClick, JudgedClicks};
+use clicktally_proto::judged_clicks::{JUDGED_PER_COMMAND_MAX, JudgedClick, JudgedClicks};
 use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::group::Group;
 use clicktally_runtime::halts::{Halts, Part};
 use clicktally_runtime::retry::{self, Backoff};
+use clicktally_state::credits::CREDIT_MS_MAX;
 use clicktally_state::group_state::GroupState;
 use futures::future::{join_all, try_join_all};
 use prometheus::{Histogram, HistogramOpts, IntGauge};
@@ -30,6 +31,10 @@ use super::verdict_reader::{READ_PAUSE, VerdictReader};
 
 /// How often it looks for verdicts.
 const ROUND: Duration = Duration::from_millis(50);
+/// The same after a turn that read only observed marks. Each turn costs every group an entry for each partition.
+const OBSERVED_ROUND: Duration = Duration::from_millis(500);
+/// How often it warns of a group that is at its bound of judged clicks.
+const WARNING_PAUSE: Duration = Duration::from_secs(600);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How often it looks for the clicks of earlier verdicts while no new verdict arrives.
 const EARLY_ROUND: Duration = Duration::from_secs(1);
@@ -37,6 +42,8 @@ const EARLY_ROUND: Duration = Duration::from_secs(1);
 const RECORDS_PER_LOOK: usize = 200;
 /// A search reads on over a shorter stretch of the log, and asks for the offset behind a longer one.
 const JUMP_MS: u64 = 10_000;
+/// The same between two records that verdicts name.
+const JUMP_RECORDS: u64 = 1_000;
 /// A judged click that its shard has not counted by then holds up the verdicts of other groups no longer.
 const COUNTED_DEADLINE: Duration = Duration::from_secs(3);
 
@@ -49,6 +56,11 @@ static DELAY: LazyLock<Histogram> = LazyLock::new(|| {
 static REFUSED: LazyLock<IntGauge> = LazyLock::new(|| {
     let help = "Verdicts that changed no budget, because a group that this node leads remembers too many judged clicks";
     registered(IntGauge::new("clicktally_budget_credits_refused", help).expect(FIXED))
+});
+
+static WINDOW: LazyLock<IntGauge> = LazyLock::new(|| {
+    let help = "Age up to which a judged click is credited to its budget, in the fullest group that this node leads";
+    registered(IntGauge::new("clicktally_budget_credit_window_seconds", help).expect(FIXED))
 });
 
 /// What takes verdicts into one group after the other.
@@ -65,6 +77,8 @@ pub struct CreditKeeper {
     early: BTreeMap<GroupId, EarlyVerdicts>,
     /// When it last searched for clicks, by the monotonic clock.
     searched_at: Duration,
+    /// When it may warn of a full group again, by the same clock.
+    warns_at: Duration,
 }
 
 impl CreditKeeper {
@@ -76,6 +90,7 @@ impl CreditKeeper {
             carrier: Carrier { clock, clicks },
             early: BTreeMap::new(),
             searched_at: Duration::ZERO,
+            warns_at: Duration::ZERO,
         })
     }
 
@@ -88,9 +103,9 @@ impl CreditKeeper {
                 _ = stop.wait_for(|stop| *stop) => return,
             };
             let pause = match turn {
-                Ok(()) => {
+                Ok(pause) => {
                     halts.works(Part::Credits);
-                    ROUND
+                    pause
                 }
                 Err(error) => {
                     self.reader.close();
@@ -108,13 +123,31 @@ impl CreditKeeper {
         }
     }
 
-    async fn take_turn(&mut self) -> Result<(), LogError> {
-        let led: Vec<Group> = self.groups.iter().filter(|group| group.is_leader()).cloned().collect();
+    fn report_bounds(&mut self, led: &[Group]) {
         REFUSED.set(led.iter().map(|group| group.read(GroupState::refused_credits)).sum::<u64>().cast_signed());
+        let windows = led.iter().map(|group| (group.read(GroupState::credit_window_ms), group.id().0));
+        let (window_ms, group) = windows.min().unwrap_or((CREDIT_MS_MAX, 0));
+        let (window_seconds, now) = (window_ms / 1_000, self.carrier.clock.monotonic());
+        WINDOW.set(window_seconds.cast_signed());
+        if window_ms < CREDIT_MS_MAX && now >= self.warns_at {
+            self.warns_at = now + WARNING_PAUSE;
+            tracing::warn!(
+                group,
+                window_seconds,
+                "a group holds too many judged clicks, so verdicts on older clicks change only the bill: raise \
+                 [cluster] state_bytes_max"
+            );
+        }
+    }
+
+    /// Returns the pause before the next turn.
+    async fn take_turn(&mut self) -> Result<Duration, LogError> {
+        let led: Vec<Group> = self.groups.iter().filter(|group| group.is_leader()).cloned().collect();
+        self.report_bounds(&led);
         self.early.retain(|id, _| led.iter().any(|group| group.id() == *id));
         if led.is_empty() {
             self.reader.close();
-            return Ok(());
+            return Ok(ROUND);
         }
         for group in &led {
             if let Entry::Vacant(unknown) = self.early.entry(group.id()) {
@@ -126,7 +159,7 @@ impl CreditKeeper {
         join_all(led.iter().map(|group| carrier.begin(group, topic))).await;
         let now = carrier.clock.monotonic();
         if batches.is_empty() && now < self.searched_at + EARLY_ROUND {
-            return Ok(());
+            return Ok(ROUND);
         }
         self.searched_at = now;
         for (id, early) in &mut self.early {
@@ -136,7 +169,12 @@ impl CreditKeeper {
         }
         // Both are in the order of the groups.
         let turns = led.iter().zip(self.early.values_mut());
-        try_join_all(turns.map(|(group, early)| carrier.carry(group, topic, &batches, early))).await.map(drop)
+        try_join_all(turns.map(|(group, early)| carrier.carry(group, topic, &batches, early))).await?;
+        // A large batch may have more behind it.
+        let is_idle = |batch: &VerdictBatch| {
+            batch.verdicts.is_empty() && batch.to.saturating_sub(batch.from) < JUDGED_PER_COMMAND_MAX as u64 / 10
+        };
+        Ok(if !batches.is_empty() && batches.iter().all(is_idle) { OBSERVED_ROUND } else { ROUND })
     }
 }
 
@@ -188,9 +226,29 @@ impl Carrier {
         Ok(())
     }
 
+    /// Reads the records below `end` that verdicts name.
+    async fn read_named(&self, search: &mut ClickSearch, raw_topic: Option<LogId>, end: u64) -> Result<(), LogError> {
+        if search.next_position(0).is_none() {
+            return Ok(());
+        }
+        let shard = search.shard();
+        let mut reached = self.clicks.start_offset(shard).await?;
+        while let Some(from) = search.next_position(reached).filter(|from| *from < end) {
+            let mut reader = self.clicks.open(shard, from, raw_topic)?;
+            reached = from;
+            while search.next_position(reached).is_some_and(|next| next < end && next - reached <= JUMP_RECORDS) {
+                let read = reader.drain(RECORDS_PER_LOOK, &mut |record| search.take_named(record))?;
+                pause_after(read).await;
+                reached = reader.position().max(from);
+            }
+        }
+        Ok(())
+    }
+
     async fn search(&self, search: &mut ClickSearch, raw_topic: Option<LogId>) -> Result<(), LogError> {
         let shard = search.shard();
         let end = self.clicks.end_offset(shard).await?;
+        self.read_named(search, raw_topic, end).await?;
         while let Some(from_ms) = search.next_ms() {
             let from = self.clicks.offset_at(shard, from_ms).await?;
             if from >= end {
@@ -202,18 +260,14 @@ impl Carrier {
                 if reader.position() >= end {
                     return Ok(());
                 }
-                if read == 0 {
-                    tokio::time::sleep(READ_PAUSE).await;
-                } else {
-                    tokio::task::yield_now().await;
-                }
+                pause_after(read).await;
             }
         }
         Ok(())
     }
 
     /// Returns whether the command was applied. What fails is read again in the next turn.
-    async fn propose(&self, group: &Group, command: Command) -> bool {
+    async fn propose(&self, group: &Group, mut command: Command) -> bool {
         let judged = command.judged().expect("only verdicts are carried");
         if tokio::time::timeout(COUNTED_DEADLINE, until_counted(group, &judged.clicks)).await.is_err() {
             let group = group.id().0;
@@ -222,11 +276,12 @@ impl Carrier {
         }
         let decided: Vec<u64> = judged.clicks.iter().map(|click| click.decided_at_ms).collect();
         let mut answer = group.propose(&command).await;
-        if let Ok(Outcome::Rejected(Rejection::NeedsUpgrade { node })) = answer
+        while let Ok(Outcome::Rejected(Rejection::NeedsUpgrade { node })) = answer
             && let Some(older) = command.for_older_builds()
         {
-            tracing::warn!(node, "budget credits for signed prices are delayed until the named node is upgraded");
-            answer = group.propose(&older).await;
+            tracing::warn!(node, "budget credits are limited until the named node is upgraded");
+            command = older;
+            answer = group.propose(&command).await;
         }
         match answer {
             Ok(Outcome::Done) => {
@@ -242,6 +297,15 @@ impl Carrier {
             Err(error) => tracing::debug!(group = group.id().0, %error, "verdicts are read again"),
         }
         false
+    }
+}
+
+/// Lets other tasks run, or waits for records if none was read.
+async fn pause_after(read: usize) {
+    if read == 0 {
+        tokio::time::sleep(READ_PAUSE).await;
+    } else {
+        tokio::task::yield_now().await;
     }
 }
 

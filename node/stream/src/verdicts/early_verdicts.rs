@@ -14,7 +14,7 @@ use clicktally_proto::judged_clicks::JUDGED_PER_COMMAND_MAX;
 use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
 use clicktally_state::group_state::GroupState;
 
-use super::verdict_batch::{GroupVerdicts, VerdictBatch, rules_of};
+use super::verdict_batch::{GroupVerdicts, VerdictBatch, is_for, partitioner_of, rules_of};
 
 /// They fit into one command.
 const WAITING_MAX: usize = JUDGED_PER_COMMAND_MAX;
@@ -56,7 +56,7 @@ impl EarlyVerdicts {
             self.left_out += 1;
             return;
         }
-        let verdict = Verdict { reason: String::new(), judge: String::new(), ..*verdict };
+        let verdict = Verdict { reason: String::new(), judge: String::new(), offset: None, ..*verdict };
         self.waiting.insert((click, partition, offset), Waiting { verdict, searched_to_ms });
     }
 
@@ -64,7 +64,10 @@ impl EarlyVerdicts {
     pub(super) fn recall(&mut self, batch: &VerdictBatch, state: &GroupState) {
         let open_from = rules_of(state).final_before(state.complete_to_ms());
         for (offset, verdict) in &batch.verdicts {
-            if Minute::of(verdict.event_time_ms) >= open_from
+            // A verdict that names a position was written after its click.
+            if verdict.position().is_none()
+                && is_for(verdict, state.group(), partitioner_of(state))
+                && Minute::of(verdict.event_time_ms) >= open_from
                 && state.judged_minute(ClickId(verdict.click_id)).is_none()
             {
                 self.keep(batch.partition, *offset, verdict, 0);
@@ -72,7 +75,7 @@ impl EarlyVerdicts {
         }
     }
 
-    /// A verdict does not name its campaign, so it also waits in the groups that its click never reaches.
+    /// A verdict that does not name its campaign also waits in the groups that its click never reaches.
     pub(super) fn forget_judged_by(&mut self, other: &GroupState) {
         self.waiting.retain(|(click, ..), _| other.judged_minute(ClickId(*click)).is_none());
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use clicktally_proto::command::Command;
+use clicktally_proto::command::{Command, STATE_BYTES_MAX_DEFAULT};
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::ClickId;
@@ -12,9 +12,10 @@ use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner, ShardId, salt};
 use clicktally_proto::judged_clicks::{JudgedClick, JudgedClicks};
 use clicktally_proto::signed_price::SignedPrice;
-use clicktally_proto::verdict::{TrafficClass, Verdict};
+use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
 use clicktally_state::group_state::GroupState;
 use clicktally_state::id_texts::IdTexts;
+use clicktally_state::limits::{JUDGED_CLICKS_MAX, judged_clicks_max};
 
 use super::click_search::ClickSearch;
 
@@ -40,24 +41,38 @@ pub struct GroupVerdicts {
     rules: EventTimeRules,
     texts: Arc<IdTexts>,
     searches: BTreeMap<ShardId, ClickSearch>,
+    /// How many judged clicks the group may remember.
+    pub judged_max: u64,
 }
 
 pub(super) fn rules_of(state: &GroupState) -> EventTimeRules {
     state.settings().map(|settings| settings.event_time).unwrap_or_default()
 }
 
+pub(super) fn partitioner_of(state: &GroupState) -> Partitioner {
+    Partitioner::new(state.settings().map_or(1, |settings| settings.groups))
+}
+
+/// Whether the verdict can change a budget of this group. One that names no campaign may be for any group.
+pub(super) fn is_for(verdict: &Verdict, group: GroupId, partitioner: Partitioner) -> bool {
+    let is_enforced = !verdict.is_observed() || is_broken("observed-credited");
+    is_enforced && (verdict.campaign_id == 0 || partitioner.group(verdict.campaign_id) == group)
+}
+
 impl GroupVerdicts {
-    /// Prepares the search for the clicks of all verdicts that the group has not taken yet. Any of its shards may have
-    /// such a click, because a verdict does not name the campaign.
+    /// Prepares the search for the clicks of the group's verdicts that it has not taken yet.
     pub fn of(state: &GroupState, topic: Option<LogId>, batches: &[VerdictBatch]) -> GroupVerdicts {
         let mut taken = GroupVerdicts {
             group: state.group(),
             topic,
             raw_topic: state.log_id(),
-            partitioner: Partitioner::new(state.settings().map_or(1, |settings| settings.groups)),
+            partitioner: partitioner_of(state),
             rules: rules_of(state),
             texts: Arc::new(state.id_texts().clone()),
             searches: BTreeMap::new(),
+            judged_max: judged_clicks_max(
+                state.settings().map_or(STATE_BYTES_MAX_DEFAULT, |settings| settings.state_bytes_max),
+            ),
         };
         let oldest = state.credits_from();
         for batch in batches {
@@ -71,6 +86,9 @@ impl GroupVerdicts {
 
     /// See [`ClickSearch::want_from`].
     pub(super) fn want_from(&mut self, verdict: &Verdict, from_ms: UnixMillis) {
+        if !is_for(verdict, self.group, self.partitioner) {
+            return;
+        }
         let shard = self.shard_of(verdict);
         let begin = || ClickSearch::new(shard, self.partitioner, self.rules, Arc::clone(&self.texts));
         self.searches.entry(shard).or_insert_with(begin).want_from(verdict, from_ms);
@@ -81,7 +99,7 @@ impl GroupVerdicts {
     }
 
     pub(super) fn search_of(&self, verdict: &Verdict) -> Option<&ClickSearch> {
-        self.searches.get(&self.shard_of(verdict))
+        self.searches.get(&self.shard_of(verdict)).filter(|_| is_for(verdict, self.group, self.partitioner))
     }
 
     pub fn raw_topic(&self) -> Option<LogId> {
@@ -121,13 +139,19 @@ impl GroupVerdicts {
             *minute = *minutes.entry(*click_id).or_insert_with(|| state.judged_minute(*click_id).unwrap_or(*minute));
         }
         let (topic, raw_topic) = (self.topic, self.raw_topic);
-        Command::judge(JudgedClicks { topic, partition, from, to, raw_topic, clicks }, prices)
+        let judged = JudgedClicks { topic, partition, from, to, raw_topic, clicks };
+        // Older builds apply the older commands, so those are used while they have the same effect.
+        let is_filling = state.judged_count() >= self.judged_max.min(JUDGED_CLICKS_MAX) / 2;
+        if judged.clicks.iter().any(|click| is_filling || click.tier == VerdictTier::Nightly) {
+            return Command::JudgeManyClicks { judged, prices, judged_max: self.judged_max };
+        }
+        Command::judge(judged, prices)
     }
 
     fn judged_click(&self, verdict: &Verdict) -> Option<(JudgedClick, Option<SignedPrice>)> {
         let click_id = ClickId(verdict.click_id);
         let shard = self.shard_of(verdict);
-        let found = self.searches.get(&shard)?.found(verdict)?;
+        let found = self.search_of(verdict)?.found(verdict)?;
         let click = JudgedClick {
             click_id,
             campaign_id: found.campaign_id,
@@ -139,5 +163,30 @@ impl GroupVerdicts {
             decided_at_ms: verdict.decided_at_ms,
         };
         Some((click, found.signed_price))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_proto::codec;
+    use clicktally_proto::command::{COMMAND_LEVEL, GroupSettings};
+
+    use super::*;
+
+    #[test]
+    fn a_group_reads_no_clicks_for_observed_marks_or_for_campaigns_of_other_groups() {
+        let searches = |group, campaign_id, traffic: TrafficClass| {
+            let mut state = GroupState::new(GroupId(group));
+            let configure = Command::Configure(GroupSettings::new(2, EventTimeRules::default()));
+            state.apply(1, &codec::encode(&configure).unwrap(), COMMAND_LEVEL).unwrap();
+            let verdict = Verdict { click_id: 5, campaign_id, traffic: traffic.into(), ..Verdict::default() };
+            let batch = VerdictBatch { partition: 0, from: 0, to: 1, verdicts: vec![(0, verdict)] };
+            GroupVerdicts::of(&state, None, &[batch]).searches.len()
+        };
+        let own = Partitioner::new(2).group(7).0;
+        let of_both = |campaign_id, traffic| [own, 1 - own].map(|group| searches(group, campaign_id, traffic));
+        assert_eq!(of_both(7, TrafficClass::GeneralInvalid), [1, 0]);
+        assert_eq!(of_both(0, TrafficClass::GeneralInvalid), [1, 1]);
+        assert_eq!(of_both(7, TrafficClass::SuspectedGeneral), [0, 0]);
     }
 }

@@ -112,8 +112,9 @@ impl VerdictReader {
         };
         let mut verdicts = Vec::new();
         let read = open.reader.drain(JUDGED_PER_COMMAND_MAX, &mut |record| {
-            // Other records count for nothing, also on invoices.
-            verdicts.extend(Verdict::read(record.value).ok().map(|verdict| (record.offset, verdict)));
+            // Other records and observed marks count for nothing, also on invoices.
+            let verdict = Verdict::read(record.value).ok().filter(|verdict| !verdict.is_observed());
+            verdicts.extend(verdict.map(|verdict| (record.offset, verdict)));
         })?;
         if read > 0 {
             open.read_to = open.reader.position();

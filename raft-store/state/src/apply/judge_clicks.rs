@@ -13,6 +13,7 @@ use clicktally_proto::signed_price::{SignedPrice, click_price};
 
 use crate::credits::{CREDIT_MS_MAX, Charge, ChargedPrices, PriceChange, charge_of};
 use crate::group_state::GroupState;
+use crate::limits::JUDGED_CLICKS_MAX;
 
 impl GroupState {
     /// `prices`: the signed price of each click. Clicks beyond its end have none.
@@ -21,6 +22,17 @@ impl GroupState {
         index: u64,
         judged: JudgedClicks,
         prices: &[Option<SignedPrice>],
+    ) -> Result<Outcome, Rejection> {
+        self.judge_within(index, judged, prices, None)
+    }
+
+    /// `judged_max`: the bound within which room is made. Without one, clicks beyond [`JUDGED_CLICKS_MAX`] are refused.
+    pub(super) fn judge_within(
+        &mut self,
+        index: u64,
+        judged: JudgedClicks,
+        prices: &[Option<SignedPrice>],
+        judged_max: Option<u64>,
     ) -> Result<Outcome, Rejection> {
         let JudgedClicks { topic, partition, from, to, raw_topic, clicks } = judged;
         if partition >= VERDICT_PARTITIONS || clicks.len() > JUDGED_PER_COMMAND_MAX {
@@ -45,12 +57,16 @@ impl GroupState {
         // Nothing below may refuse.
         let counted_to = self.shards.counted_to();
         self.credits.begin(ChargedPrices::begin(counted_to));
-        let oldest = self.credits_from();
+        if let Some(judged_max) = judged_max {
+            let oldest = self.credits_from();
+            self.credits.make_room(oldest, judged_max, clicks.len() as u64);
+        }
+        let (oldest, judged_max) = (self.credits_from(), judged_max.unwrap_or(JUDGED_CLICKS_MAX));
         let charges = self.charges(&clicks, oldest);
         for (place, (click, charge)) in clicks.iter().zip(charges).enumerate() {
             let signed = prices.get(place).copied().flatten().filter(|_| !is_broken("credit-at-full-price"));
             let charge = charge.map(|charge| Charge { micros: click_price(signed, charge.micros), ..charge });
-            if let Some(change) = charge.and_then(|charge| self.credits.judge(click, charge)) {
+            if let Some(change) = charge.and_then(|charge| self.credits.judge(click, charge, judged_max)) {
                 debug_assert!(self.catalogue.get(click.campaign_id).is_some(), "a click with a price has a campaign");
                 self.catalogue.credit(click.campaign_id, click.minute, change);
             }
@@ -72,7 +88,21 @@ impl GroupState {
 
     /// Verdicts on clicks of earlier minutes change no budget.
     pub fn credits_from(&self) -> Minute {
-        Minute::of(self.complete_to_ms().saturating_sub(CREDIT_MS_MAX))
+        let by_age = Minute::of(self.complete_to_ms().saturating_sub(CREDIT_MS_MAX));
+        if is_broken("forgotten-credited-again") { by_age } else { by_age.max(self.credits.forgotten_before()) }
+    }
+
+    /// How old a click may be for a verdict to change its budget. Below [`CREDIT_MS_MAX`], the group is at its bound.
+    pub fn credit_window_ms(&self) -> u64 {
+        match self.credits.forgotten_before() {
+            Minute(0) => CREDIT_MS_MAX,
+            first => self.complete_to_ms().saturating_sub(first.start_ms()).min(CREDIT_MS_MAX),
+        }
+    }
+
+    /// How many judged clicks the group remembers.
+    pub fn judged_count(&self) -> u64 {
+        self.credits.judged_count()
     }
 
     /// The campaign's price when each click was counted. `None`: nothing was charged, or it is not known any more.
@@ -251,6 +281,26 @@ mod tests {
         }
         state.judge_clicks(3, judged(0, 1, vec![click(1, 4)]), &[]).unwrap();
         assert_eq!(spent(&state), 100);
+    }
+
+    #[test]
+    fn a_full_group_forgets_its_oldest_minute_credits_new_clicks_and_gives_nothing_back_twice() {
+        let mut state = state();
+        let judge = |state: &mut GroupState, minute, ids: &[u64]| {
+            let from = state.verdicts_read_to(None, 1);
+            let clicks = ids.iter().map(|id| JudgedClick { minute: Minute(minute), ..click(*id, *id) }).collect();
+            state.judge_within(3 + from, judged(from, from + 1, clicks), &[], Some(3)).unwrap();
+            state.credits.check().unwrap();
+            (state.given_back(7).clicks, state.judged_count(), state.refused_credits())
+        };
+        assert_eq!(judge(&mut state, 10, &[1, 2]), (2, 2, 0));
+        assert_eq!(judge(&mut state, 11, &[3]), (3, 3, 0));
+        assert_eq!(state.credit_window_ms(), CREDIT_MS_MAX);
+        assert_eq!(judge(&mut state, 12, &[4]), (4, 2, 0));
+        assert!(state.credits_from() == Minute(11) && state.credit_window_ms() < CREDIT_MS_MAX);
+        assert_eq!(judge(&mut state, 10, &[1]), (4, 2, 0), "the forgotten click is not credited again");
+        assert_eq!(judge(&mut state, 12, &[5]), (5, 3, 0));
+        assert_eq!(judge(&mut state, 12, &[6, 7]), (6, 3, 1), "the newest minute is never forgotten");
     }
 
     #[test]

@@ -117,6 +117,9 @@ impl GroupState {
             Command::SettleLease(settlement) => self.settle_lease(index, settlement),
             Command::JudgeClicks(judged) => self.judge_clicks(index, judged, &[]),
             Command::JudgePricedClicks { judged, prices } => self.judge_clicks(index, judged, &prices),
+            Command::JudgeManyClicks { judged, prices, judged_max } => {
+                self.judge_within(index, judged, &prices, Some(judged_max))
+            }
             Command::SetCampaignState { campaign_id, state } => self.set_campaign_state(campaign_id, state),
             Command::DrawLeaseOnce(draw) => self.draw_lease_once(index, draw),
         };

@@ -2,12 +2,13 @@
 //!
 //! A judged click is remembered with the price that was charged for it. So a second verdict gives nothing back twice,
 //! and one that calls the click valid again charges the same price again. The click is forgotten after
-//! [`CREDIT_MS_MAX`], and from then on verdicts on it change the bill only.
+//! [`CREDIT_MS_MAX`], and from then on verdicts on it change the bill only. A group that reaches its bound forgets
+//! its oldest minutes sooner, because a budget gains most from credits for recent clicks.
 
 mod charged_prices;
+mod judged_table;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
@@ -19,6 +20,7 @@ use clicktally_proto::verdict::{Verdict, VerdictTier};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::charged_prices::{ChargedPrices, PriceChange, charge_of};
+use self::judged_table::{JudgedTable, SHELVES};
 use crate::check::{BrokenInvariant, require};
 use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
 use crate::limits::JUDGED_CLICKS_MAX;
@@ -27,12 +29,19 @@ use crate::limits::JUDGED_CLICKS_MAX;
 /// still does.
 pub const CREDIT_MS_MAX: u64 = 48 * 60 * 60 * 1_000;
 
-/// Judged clicks are kept in so many maps, so that a change after a snapshot copies a small part of them.
-const SHELVES: u64 = 4_096;
-/// How many of the maps one apply looks through for clicks to forget.
+/// How many shelves of the table one apply looks through for clicks to forget.
 const SHELVES_PER_APPLY: u64 = 64;
 
 const BOOK: Field<Book> = Field { tag: Tag::Credits, before: Book::default };
+const BOUND: Field<Bound> = Field { tag: Tag::CreditBound, before: Bound::default };
+
+/// What commands that name a bound of judged clicks have left.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Bound {
+    /// The largest that was named.
+    judged_max: u64,
+    forgotten_before: Minute,
+}
 
 /// What is small in the credits of a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,13 +93,9 @@ pub(crate) enum Change {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Credits {
     book: Book,
-    judged: BTreeMap<u64, Arc<BTreeMap<ClickId, Judged>>>,
+    bound: Bound,
+    judged: JudgedTable,
     given_back: BTreeMap<CampaignId, GivenBack>,
-}
-
-/// Spreads minted and foreign ids alike.
-fn shelf_of(click: ClickId) -> u64 {
-    (click.0 ^ click.0 >> 22 ^ click.0 >> 40) % SHELVES
 }
 
 impl Credits {
@@ -134,11 +139,11 @@ impl Credits {
     }
 
     pub(crate) fn judged(&self, click: ClickId) -> Option<Judged> {
-        self.judged.get(&shelf_of(click))?.get(&click).copied()
+        self.judged.get(click)
     }
 
     /// Takes the next verdict, and decides what it changes. `charge`: what the stream took for the click.
-    pub(crate) fn judge(&mut self, click: &JudgedClick, charge: Charge) -> Option<Change> {
+    pub(crate) fn judge(&mut self, click: &JudgedClick, charge: Charge, judged_max: u64) -> Option<Change> {
         let known = self.judged(click.click_id);
         let rank = Verdict::rank(click.tier, click.decided_at_ms);
         let is_outranked = known.is_some_and(|known| Verdict::rank(known.tier, known.decided_at_ms) > rank);
@@ -150,7 +155,7 @@ impl Credits {
             if click.is_valid && click.tier == VerdictTier::Scoring {
                 return None;
             }
-            if self.book.judged >= JUDGED_CLICKS_MAX {
+            if self.book.judged >= judged_max {
                 self.book.refused += 1;
                 return None;
             }
@@ -164,7 +169,7 @@ impl Credits {
             decided_at_ms: click.decided_at_ms,
             is_given_back: !click.is_valid,
         };
-        Arc::make_mut(self.judged.entry(shelf_of(click.click_id)).or_default()).insert(click.click_id, now);
+        self.judged.insert(click.click_id, now);
         if was_given_back == now.is_given_back {
             return None;
         }
@@ -180,27 +185,39 @@ impl Credits {
         })
     }
 
-    /// Forgets clicks of minutes before this one, in a part of the maps that the entry's index decides.
-    pub(crate) fn forget_before(&mut self, minute: Minute, index: u64) {
-        let first = index.wrapping_mul(SHELVES_PER_APPLY) % SHELVES;
-        for number in first..first + SHELVES_PER_APPLY {
-            let Some(shelf) = self.judged.get_mut(&number) else { continue };
-            if shelf.values().all(|judged| judged.minute >= minute) {
-                continue;
-            }
-            let shelf = Arc::make_mut(shelf);
-            let before = shelf.len();
-            shelf.retain(|_, judged| judged.minute >= minute);
-            self.book.judged -= (before - shelf.len()) as u64;
-            if shelf.is_empty() {
-                self.judged.remove(&number);
-            }
+    /// Moves [`Credits::forgotten_before`] on until the later minutes and the `incoming` clicks take at most seven
+    /// eighths of the bound. The rest is for older clicks that [`Credits::forget_before`] has not reached yet. If it
+    /// is too small, those are removed at once.
+    pub(crate) fn make_room(&mut self, oldest: Minute, judged_max: u64, incoming: u64) {
+        self.bound.judged_max = self.bound.judged_max.max(judged_max);
+        let oldest = oldest.max(self.bound.forgotten_before);
+        let kept_max = (judged_max - judged_max / 8).saturating_sub(incoming);
+        if let Some(first) = self.judged.first_minute_within(oldest, kept_max) {
+            self.bound.forgotten_before = first;
+        }
+        if self.book.judged.saturating_add(incoming) > judged_max {
+            self.book.judged -= self.judged.forget_before(oldest.max(self.bound.forgotten_before), 0..SHELVES);
         }
     }
 
+    /// Clicks of earlier minutes may have been forgotten to make room, so no verdict on them may be taken.
+    pub(crate) fn forgotten_before(&self) -> Minute {
+        self.bound.forgotten_before
+    }
+
+    /// Forgets clicks of minutes before this one, in a part of the table that the entry's index decides.
+    pub(crate) fn forget_before(&mut self, minute: Minute, index: u64) {
+        let first = index.wrapping_mul(SHELVES_PER_APPLY) % SHELVES;
+        self.book.judged -= self.judged.forget_before(minute, first..first + SHELVES_PER_APPLY);
+    }
+
+    pub(crate) fn judged_count(&self) -> u64 {
+        self.book.judged
+    }
+
     /// In the order in which a snapshot has them.
-    pub(crate) fn all_judged(&self) -> impl Iterator<Item = (&ClickId, &Judged)> {
-        self.judged.values().flat_map(|shelf| shelf.iter())
+    pub(crate) fn all_judged(&self) -> impl Iterator<Item = (ClickId, Judged)> {
+        self.judged.all()
     }
 
     pub(crate) fn all_given_back(&self) -> &BTreeMap<CampaignId, GivenBack> {
@@ -209,7 +226,7 @@ impl Credits {
 
     /// For the reader of a snapshot, whose head has counted the click. Returns whether it is new.
     pub(crate) fn restore_judged(&mut self, click: ClickId, judged: Judged) -> bool {
-        Arc::make_mut(self.judged.entry(shelf_of(click)).or_default()).insert(click, judged).is_none()
+        self.judged.insert(click, judged)
     }
 
     /// For the reader of a snapshot. Returns whether the campaign is new.
@@ -221,7 +238,8 @@ impl Credits {
         let found = self.all_judged().count() as u64;
         let told = || format!("{found}, {}", self.book.judged);
         require(found == self.book.judged, "the number of judged clicks is that of a recount", told)?;
-        require(found <= JUDGED_CLICKS_MAX, "a group remembers at most JUDGED_CLICKS_MAX judged clicks", told)?;
+        let judged_max = self.bound.judged_max.max(JUDGED_CLICKS_MAX);
+        require(found <= judged_max, "a group remembers no more judged clicks than its bound", told)?;
         for (campaign, given_back) in &self.given_back {
             let told = || format!("campaign {campaign}: {given_back:?}");
             require(given_back.micros >= 0, "no more is charged again than was given back", told)?;
@@ -230,13 +248,14 @@ impl Credits {
     }
 
     pub(crate) fn put(&self, head: &mut HeadWriter) -> Result<(), HeadError> {
-        let Credits { book, judged: _, given_back: _ } = self;
+        let Credits { book, bound, judged: _, given_back: _ } = self;
+        head.put(&BOUND, bound)?;
         head.put(&BOOK, book)
     }
 
     /// Without the judged clicks, and without what campaigns have got back.
     pub(crate) fn take(head: &mut HeadReader) -> Result<Credits, HeadError> {
-        Ok(Credits { book: head.take(&BOOK)?, ..Credits::default() })
+        Ok(Credits { book: head.take(&BOOK)?, bound: head.take(&BOUND)?, ..Credits::default() })
     }
 }
 

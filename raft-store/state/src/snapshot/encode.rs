@@ -109,7 +109,7 @@ fn put_leases(state: &GroupState, chunks: &mut ChunkWriter<'_>) -> Result<(), Sn
 fn put_credits(state: &GroupState, chunks: &mut ChunkWriter<'_>) -> Result<(), SnapshotError> {
     let mut judged = state.credits.all_judged().peekable();
     while judged.peek().is_some() {
-        let part: Vec<(&ClickId, &Judged)> = judged.by_ref().take(CREDITS_PER_CHUNK).collect();
+        let part: Vec<(ClickId, Judged)> = judged.by_ref().take(CREDITS_PER_CHUNK).collect();
         chunks.chunk(ChunkKind::JudgedClicks, &part)?;
     }
     let mut given_back = state.credits.all_given_back().iter().peekable();

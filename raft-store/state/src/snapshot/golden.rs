@@ -257,6 +257,9 @@ fn fixture(format: u16) -> GroupState {
         let draw = DrawLease { campaign_id: 3, amount_micros: 70, life_ms: 1_000, key: 78, secret: 9, log_now_ms };
         fixture.apply(&Command::DrawLeaseOnce(draw));
         fixture.apply(&Command::SetCampaignState { campaign_id: 3, state: CampaignState::Paused });
+        let (topic, raw_topic) = (Some(LogId(*b"0123456789abcdef")), fixture.state.log_id());
+        let judged = JudgedClicks { topic, partition: 1, from: 9, to: 10, raw_topic, clicks: Vec::new() };
+        fixture.apply(&Command::JudgeManyClicks { judged, prices: Vec::new(), judged_max: 2_000_000 });
     }
     fixture.state
 }

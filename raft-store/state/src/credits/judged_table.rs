@@ -1,0 +1,134 @@
+//! The judged clicks of a group, in [`JUDGED_CLICK_BYTES`] each.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use clicktally_proto::event_time::{Minute, UnixMillis};
+use clicktally_proto::identity::ids::ClickId;
+use clicktally_proto::money::Micros;
+use clicktally_proto::verdict::VerdictTier;
+
+use super::{Charge, Judged};
+use crate::limits::JUDGED_CLICK_BYTES;
+
+/// Judged clicks are kept in so many lists, so that a change after a snapshot copies a part of them.
+pub(super) const SHELVES: u64 = 4_096;
+
+/// A [`Judged`] with its id, without padding.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Packed {
+    click: ClickId,
+    decided_at_ms: UnixMillis,
+    micros: Micros,
+    minute: Minute,
+    precedence: u8,
+    is_of_day: bool,
+    is_given_back: bool,
+}
+
+const _: () = assert!(size_of::<Packed>() as u64 == JUDGED_CLICK_BYTES);
+
+impl Packed {
+    fn of(click: ClickId, judged: Judged) -> Packed {
+        let Judged { minute, charge: Charge { micros, is_of_day }, tier, decided_at_ms, is_given_back } = judged;
+        Packed { click, decided_at_ms, micros, minute, precedence: tier.precedence(), is_of_day, is_given_back }
+    }
+
+    fn unpack(&self) -> Judged {
+        let Packed { click: _, decided_at_ms, micros, minute, precedence, is_of_day, is_given_back } = *self;
+        let tier = VerdictTier::ALL.into_iter().find(|tier| tier.precedence() == precedence);
+        let tier = tier.unwrap_or(VerdictTier::Unspecified);
+        Judged { minute, charge: Charge { micros, is_of_day }, tier, decided_at_ms, is_given_back }
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct JudgedTable {
+    /// Each is sorted by id, and none is empty.
+    shelves: BTreeMap<u64, Arc<Vec<Packed>>>,
+    /// How many clicks each minute has. No count is 0.
+    by_minute: BTreeMap<Minute, u64>,
+}
+
+/// Spreads minted and foreign ids alike.
+fn shelf_of(click: ClickId) -> u64 {
+    (click.0 ^ click.0 >> 22 ^ click.0 >> 40) % SHELVES
+}
+
+fn uncount(by_minute: &mut BTreeMap<Minute, u64>, minute: Minute) {
+    match by_minute.get_mut(&minute) {
+        Some(clicks) if *clicks > 1 => *clicks -= 1,
+        _ => drop(by_minute.remove(&minute)),
+    }
+}
+
+impl JudgedTable {
+    pub(super) fn get(&self, click: ClickId) -> Option<Judged> {
+        let shelf = self.shelves.get(&shelf_of(click))?;
+        shelf.binary_search_by_key(&click, |packed| packed.click).ok().map(|place| shelf[place].unpack())
+    }
+
+    /// Returns whether the click is new.
+    pub(super) fn insert(&mut self, click: ClickId, judged: Judged) -> bool {
+        let shelf = Arc::make_mut(self.shelves.entry(shelf_of(click)).or_default());
+        *self.by_minute.entry(judged.minute).or_default() += 1;
+        match shelf.binary_search_by_key(&click, |packed| packed.click) {
+            Ok(place) => {
+                uncount(&mut self.by_minute, shelf[place].minute);
+                shelf[place] = Packed::of(click, judged);
+                false
+            }
+            Err(place) => {
+                // A vector would double its capacity.
+                if shelf.len() == shelf.capacity() {
+                    shelf.reserve_exact(shelf.len() / 8 + 1);
+                }
+                shelf.insert(place, Packed::of(click, judged));
+                true
+            }
+        }
+    }
+
+    /// Removes the clicks of earlier minutes from these shelves, and returns how many.
+    pub(super) fn forget_before(&mut self, minute: Minute, shelves: Range<u64>) -> u64 {
+        if self.by_minute.range(..minute).next().is_none() {
+            return 0;
+        }
+        let mut forgotten = 0;
+        for number in shelves {
+            let Some(shelf) = self.shelves.get_mut(&number) else { continue };
+            let before = forgotten;
+            for old in shelf.iter().filter(|packed| packed.minute < minute) {
+                uncount(&mut self.by_minute, old.minute);
+                forgotten += 1;
+            }
+            if forgotten > before {
+                let shelf = Arc::make_mut(shelf);
+                shelf.retain(|packed| packed.minute >= minute);
+                shelf.shrink_to_fit();
+            }
+            if shelf.is_empty() {
+                self.shelves.remove(&number);
+            }
+        }
+        forgotten
+    }
+
+    /// The minute from which on at most `clicks_max` clicks are held, but never one after the newest. `None`: all from
+    /// `oldest` on fit.
+    pub(super) fn first_minute_within(&self, oldest: Minute, clicks_max: u64) -> Option<Minute> {
+        let mut minutes = self.by_minute.range(oldest..).rev();
+        let mut held = *minutes.next()?.1;
+        let last_too_many = minutes.find(|(_, clicks)| {
+            held += **clicks;
+            held > clicks_max
+        });
+        last_too_many.map(|(minute, _)| Minute(minute.0 + 1))
+    }
+
+    /// By shelf, then by id.
+    pub(super) fn all(&self) -> impl Iterator<Item = (ClickId, Judged)> {
+        self.shelves.values().flat_map(|shelf| shelf.iter()).map(|packed| (packed.click, packed.unpack()))
+    }
+}

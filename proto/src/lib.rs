@@ -17,9 +17,9 @@ pub mod counts;
 
 pub mod command;
 pub mod delivery;
+pub mod impression_token;
 pub mod lease;
 pub mod limits;
-pub mod impression_token;
 pub mod signed_price;
 
 pub mod codec;

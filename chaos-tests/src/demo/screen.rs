@@ -49,9 +49,17 @@ impl Screen {
             format!("{} duplicates, {} invalid, {} malformed", summary.duplicates, summary.invalid, summary.malformed),
         );
         let Bots { sent, caught, given_back_micros } = report.bots;
-        row("bots caught", caught, format!("of {} in the wave; {} USD given back", grouped(sent), micros(given_back_micros)));
+        row(
+            "bots caught",
+            caught,
+            format!("of {} in the wave; {} USD given back", grouped(sent), micros(given_back_micros)),
+        );
         row("unique valid", report.unique, "by the generator, and by a naive recount of the log".to_owned());
-        row("counted by the stream", report.counted, format!("without those caught; {} of them late, by corrections", summary.late_counted));
+        row(
+            "counted by the stream",
+            report.counted,
+            format!("without those caught; {} of them late, by corrections", summary.late_counted),
+        );
         row("late, beyond the horizon", report.late, "in the side output and on the invoice".to_owned());
         row("in the archive", report.archived, "every copy of every click, by manifest".to_owned());
         row("invoiced", report.invoiced_clicks, format!("{} USD", micros(verdict.invoiced_micros)));

@@ -8,10 +8,10 @@ use clicktally_chaos::books;
 use clicktally_proto::identity::id_text::id_of;
 
 use super::report::Bots;
-use super::{DemoOptions, bots};
 use super::screen::Screen;
 use super::settle::end_offsets;
 use super::stage::{PRICE_MICROS, Stage};
+use super::{DemoOptions, bots};
 use crate::checks::ct8_archive_is_whole::{self, ArchiveFacts};
 use crate::checks::{Invariant, Violation, ct1_conservation};
 use crate::oracle::{self, Counts, Recount};

@@ -10,6 +10,7 @@ use clicktally_api::access::capture_slots::CaptureSlots;
 use clicktally_api::access::heavy_reads::HeavyReads;
 use clicktally_api::access::request_log::RequestLog;
 use clicktally_api::access::source::Sources;
+use clicktally_api::capture::inline_rules::InlineRules;
 use clicktally_api::group_rules::GroupRules;
 use clicktally_api::id_minter::IdMinter;
 use clicktally_api::{ApiState, Roles};
@@ -39,6 +40,7 @@ use sha2::{Digest, Sha256};
 use crate::archived_clicks::ArchivedClicks;
 use crate::archived_log::ArchivedLog;
 use crate::config::{Config, Role};
+use crate::fraud_lists::{self, ListsWatch};
 use crate::interface::{LinkKeysWatch, PeerInterface};
 use crate::jobs::{database, log_topics::LogTopics, unwritten::UnwrittenWatch};
 use crate::server::http_ports::{HttpPorts, bind, follow_files, open_gate};
@@ -150,6 +152,10 @@ impl ClusterNode {
         if let Some(link_keys) = link_keys {
             follow_files(member, Part::LinkKeys, link_keys, &request_log);
         }
+        let (fraud, folder) = (config.fraud.clone(), config.node.data_dir.clone());
+        let lists_watch = tokio::task::spawn_blocking(move || ListsWatch::open(&fraud, folder)).await??;
+        let lists = lists_watch.lists();
+        follow_files(member, fraud_lists::PART, lists_watch, &request_log);
         let sources = config.sources.iter().map(|source| (source.token.clone(), source.name.clone())).collect();
         let budget = member.budget_desk();
         let announcer = member.store().announcer().clone();
@@ -181,6 +187,11 @@ impl ClusterNode {
             request_log,
             enrichment,
             links,
+            inline_rules: InlineRules {
+                mode: config.fraud.mode(),
+                token_sources: config.fraud.token_sources.clone(),
+                lists,
+            },
             address_rates: AddressRates::new(config.capture.clicks_per_s_max),
             capture_slots: CaptureSlots::default(),
             fast_capture_slots: CaptureSlots::default(),

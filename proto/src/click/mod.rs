@@ -24,7 +24,7 @@ pub mod robots;
 pub mod set_aside;
 
 pub mod invalid_traffic;
-pub mod publisher;
 pub mod known_agents;
+pub mod publisher;
 
 pub mod click_rule;

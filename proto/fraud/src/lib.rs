@@ -10,11 +10,15 @@ pub mod evidence;
 pub mod lists;
 
 pub mod features;
+mod seen;
 pub mod model;
 
 pub mod finding;
 pub mod judges;
 pub mod tally;
+
+mod risks;
+mod rules;
 
 pub mod review;
 pub mod scorer;

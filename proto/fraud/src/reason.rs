@@ -20,7 +20,7 @@ pub enum Reason {
     Burst,
     /// Too many countries too soon, with a second sign.
     Geography,
-    /// Repeated clicks from a data centre.
+    /// The address is in a data centre, and on no allow list.
     DataCentre,
     /// The address has a bad reputation.
     Reputation,
@@ -32,7 +32,7 @@ pub enum Reason {
     SlowDrip,
     /// One user comes from ever new networks.
     Rotation,
-    /// One network sends ever new users to one campaign.
+    /// One network sends ever new users to one campaign or publisher.
     FreshUsers,
 }
 

@@ -10,6 +10,8 @@ use twox_hash::XxHash64;
 /// which slices share a scorer.
 pub const SLICES: u16 = 16;
 
+const PLACEHOLDERS: [&str; 7] = ["null", "none", "undefined", "unknown", "anonymous", "guest", "-1"];
+
 /// A borrowed click. A string that the click lacks is empty.
 #[derive(Clone, Copy, Default)]
 pub struct Sighting<'a> {
@@ -34,11 +36,17 @@ impl Sighting<'_> {
     /// The hash of the user id, or else of the address with the agent. User ids of different sources are different
     /// users. A click with neither user nor address is its own subject.
     pub fn subject(&self) -> u64 {
-        match (self.user_id, self.ip_address) {
+        match (if self.has_user() { self.user_id } else { "" }, self.ip_address) {
             ("", "") => XxHash64::oneshot(0, &self.click_id.to_le_bytes()),
             ("", address) => hash(hash(1, address), self.user_agent),
             (user, _) => hash(hash(2, self.source), user),
         }
+    }
+
+    /// False also for a placeholder that many people share, such as the zeros of a device that refuses tracking.
+    pub fn has_user(&self) -> bool {
+        !self.user_id.bytes().all(|byte| matches!(byte, b'0' | b'-'))
+            && !PLACEHOLDERS.iter().any(|placeholder| self.user_id.eq_ignore_ascii_case(placeholder))
     }
 
     /// Below [`SLICES`].

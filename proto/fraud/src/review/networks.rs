@@ -1,0 +1,92 @@
+//! The rule that spans subjects: a network sends ever new users to one campaign or publisher.
+//!
+//! A campus, a carrier's gateway and a viral ad also bring many users from one network. So all of these must hold:
+//!
+//! 1. More subjects than the threshold click the target, and appear nowhere else in the network's day.
+//! 2. Nearly all the network's clicks on the target are such. In a crowd, some people return.
+//! 3. The target has most of the network's clicks. A crowd has many interests.
+//! 4. The target is far less popular elsewhere. A viral ad is popular everywhere.
+
+use foldhash::HashSet;
+
+use crate::rules::exceeds;
+use crate::seen::Seen;
+
+const COUNTER_BITS: u32 = 14;
+/// The target's share of the network's clicks must be so many times its share elsewhere.
+const LIFT_MIN: u128 = 4;
+
+/// A campaign or a publisher. 0: the click has none.
+type Target = fn(&Seen) -> u64;
+const TARGETS: [Target; 2] = [|click| click.campaign_id, |click| click.origin.publisher.hash];
+
+pub(super) struct Networks {
+    /// The day's clicks by the hash of their target. A collision makes a target look more popular, which marks less.
+    popularity: Vec<[u64; TARGETS.len()]>,
+    clicks: u64,
+    /// Network, kind of target, and target.
+    found: HashSet<(u64, usize, u64)>,
+    found_max: usize,
+}
+
+fn counter(target: u64) -> usize {
+    (target.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - COUNTER_BITS)) as usize
+}
+
+impl Networks {
+    pub(super) fn new(found_max: usize) -> Networks {
+        Networks { popularity: vec![[0; 2]; 1 << COUNTER_BITS], clicks: 0, found: HashSet::default(), found_max }
+    }
+
+    /// Takes each judged click of the first pass.
+    pub(super) fn count(&mut self, click: &Seen) {
+        self.clicks += 1;
+        for (kind, target) in TARGETS.iter().enumerate() {
+            self.popularity[counter(target(click))][kind] += 1;
+        }
+    }
+
+    /// Judges the day of one network. Returns the number of clicks whose finding had no room.
+    pub(super) fn judge(&mut self, day: &mut [Seen], fresh_max: u32) -> u64 {
+        if !exceeds(day.len(), fresh_max) {
+            return 0;
+        }
+        day.sort_unstable_by_key(|click| click.subject);
+        let mut dropped = 0;
+        for (kind, target_of) in TARGETS.into_iter().enumerate() {
+            let target = majority(day.iter().map(target_of));
+            let on_target = day.iter().filter(|click| target_of(click) == target).count();
+            let subjects = day.chunk_by(|a, b| a.subject == b.subject);
+            let fresh = subjects.filter(|clicks| matches!(clicks, [click] if target_of(click) == target)).count();
+            let clicks_elsewhere = u128::from(self.clicks.saturating_sub(day.len() as u64));
+            let elsewhere = u128::from(self.popularity[counter(target)][kind].saturating_sub(on_target as u64));
+            if target != 0
+                && exceeds(fresh, fresh_max)
+                && fresh * 20 >= on_target * 19
+                && on_target * 5 >= day.len() * 4
+                && on_target as u128 * clicks_elsewhere > LIFT_MIN * elsewhere * day.len() as u128
+            {
+                if self.found.len() < self.found_max {
+                    self.found.insert((day[0].network, kind, target));
+                } else {
+                    dropped = on_target as u64;
+                }
+            }
+        }
+        dropped
+    }
+
+    pub(super) fn has_found(&self, click: &Seen) -> bool {
+        TARGETS.iter().enumerate().any(|(kind, target)| self.found.contains(&(click.network, kind, target(click))))
+    }
+}
+
+/// The value of more than half of all, if there is one (Boyer and Moore's vote).
+fn majority(values: impl Iterator<Item = u64>) -> u64 {
+    let vote = |(leader, lead): (u64, usize), value| match lead {
+        0 => (value, 1),
+        _ if value == leader => (leader, lead + 1),
+        _ => (leader, lead - 1),
+    };
+    values.fold((0, 0), vote).0
+}

@@ -24,6 +24,9 @@ section! {
         pub campaign_clicks_per_minute: u32 = usual().campaign_clicks_per_minute, in 0..=10_000;
         /// The most countries of one user in any minute. This rule needs a second sign.
         pub countries_per_minute: u32 = usual().countries_per_minute, in 0..=250;
+        /// The most clicks of one subject from `data_centre_files` in any minute. To refuse every click from a range, put
+        /// it into `denied_address_files`.
+        pub data_centre_clicks_per_minute: u32 = usual().data_centre_clicks_per_minute, in 0..=10_000;
         /// The highest score in `reputation_files` that is still accepted.
         pub reputation: u8 = usual().reputation, in 0..=100;
         /// The highest risk by the model that is still accepted, in percent.
@@ -75,6 +78,7 @@ impl FraudSection {
             clicks_per_second: self.clicks_per_second,
             campaign_clicks_per_minute: self.campaign_clicks_per_minute,
             countries_per_minute: self.countries_per_minute,
+            data_centre_clicks_per_minute: self.data_centre_clicks_per_minute,
             reputation: self.reputation,
             risk: f32::from(self.risk_percent) / 100.0,
             campaign_minutes_per_day: self.campaign_minutes_per_day,

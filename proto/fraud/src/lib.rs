@@ -10,8 +10,8 @@ pub mod evidence;
 pub mod lists;
 
 pub mod features;
-mod seen;
 pub mod model;
+mod seen;
 
 pub mod finding;
 pub mod judges;

@@ -20,7 +20,7 @@ pub enum Reason {
     Burst,
     /// Too many countries too soon, with a second sign.
     Geography,
-    /// The address is in a data centre, and on no allow list.
+    /// One subject clicks repeatedly from a data centre.
     DataCentre,
     /// The address has a bad reputation.
     Reputation,

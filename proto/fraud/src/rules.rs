@@ -12,8 +12,8 @@ use crate::seen::{Seen, spread};
 use crate::settings::Thresholds;
 
 const SECOND_MS: u64 = 1_000;
-/// More clicks than this in 60 seconds are a second sign beside geography.
-const CALM_CLICKS_MAX: usize = 5;
+/// A phone changes between roaming, Wi-Fi and a VPN. More networks in 60 seconds are a second sign beside geography.
+const NETWORKS_MAX: usize = 7;
 /// One person has a phone and a computer. More agents in 60 seconds are a second sign beside geography.
 const AGENTS_MAX: usize = 2;
 
@@ -47,7 +47,12 @@ impl MinuteRules {
         let now_ms = clicks[newest].event_time_ms;
         let is_within = |click: &Seen, span_ms: UnixMillis| now_ms - click.event_time_ms < span_ms;
         // A longer window changes no result of velocity, and would make a flood cost quadratic time.
-        let counts = [limits.clicks_per_minute, limits.clicks_per_second, limits.campaign_clicks_per_minute];
+        let counts = [
+            limits.clicks_per_minute,
+            limits.clicks_per_second,
+            limits.campaign_clicks_per_minute,
+            limits.data_centre_clicks_per_minute,
+        ];
         let clicks_max = counts.into_iter().fold(Thresholds::default().clicks_per_minute, u32::max) as usize + 1;
         let span_ms = if is_broken("velocity-by-calendar") { now_ms % WINDOW_MS + 1 } else { WINDOW_MS };
         self.window.clear();
@@ -78,20 +83,22 @@ impl MinuteRules {
         }
         if exceeds(window.len(), limits.countries_per_minute) {
             let seen = || window.iter().map(|&at| &clicks[at]);
-            let mut distinct = |of: fn(&Seen) -> u32| spread(seen().map(|click| of(click).into()), &mut self.scratch).0;
-            if exceeds(distinct(|click| click.country), limits.countries_per_minute)
-                && (window.len() > CALM_CLICKS_MAX
-                    || distinct(|click| click.agent) > AGENTS_MAX
+            let mut distinct = |of: fn(&Seen) -> u64| spread(seen().map(of), &mut self.scratch).0;
+            if exceeds(distinct(|click| click.country.into()), limits.countries_per_minute)
+                && (distinct(|click| click.network) > NETWORKS_MAX
+                    || distinct(|click| click.agent.into()) > AGENTS_MAX
                     || seen().any(|click| exceeds(usize::from(click.reputation) * 2, limits.reputation.into()))
                     || is_broken("geography-decides-alone"))
             {
                 mark(clicks, Reason::Geography, &|_| true);
             }
         }
+        let hosted = window.iter().filter(|&&at| clicks[at].is_data_centre).count();
+        if exceeds(hosted, limits.data_centre_clicks_per_minute) {
+            mark(clicks, Reason::DataCentre, &|click| click.is_data_centre);
+        }
         let click = &mut clicks[newest];
-        if click.is_data_centre {
-            click.mark(Reason::DataCentre, now_ms, findings);
-        } else if exceeds(click.reputation.into(), limits.reputation.into()) {
+        if exceeds(click.reputation.into(), limits.reputation.into()) {
             click.mark(Reason::Reputation, now_ms, findings);
         }
     }

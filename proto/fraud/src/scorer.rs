@@ -57,7 +57,8 @@ impl Scorer {
     pub fn new(judges: Judges, slices: &[u16], from_ms: UnixMillis, slice_clicks_max: usize) -> Scorer {
         let from_ms = minute_of(from_ms);
         let start_ms = if is_broken("scorer-starts-cold") { from_ms } else { from_ms.saturating_sub(WARM_UP_MS) };
-        let slice = |number| slices.contains(&number).then(|| Slice { number, minute_ms: start_ms, ..Slice::default() });
+        let slice =
+            |number| slices.contains(&number).then(|| Slice { number, minute_ms: start_ms, ..Slice::default() });
         let (rules, risks, tallier, judged) = Default::default();
         Scorer {
             slices: (0..SLICES).map(slice).collect(),

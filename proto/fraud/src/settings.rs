@@ -35,6 +35,8 @@ pub struct Thresholds {
     pub campaign_clicks_per_minute: u32,
     /// Countries of one user in any 60 seconds. It needs a second sign.
     pub countries_per_minute: u32,
+    /// Clicks of one subject from data centres in any 60 seconds. People with a VPN come from there, too.
+    pub data_centre_clicks_per_minute: u32,
     /// The reputation of an address, from 0 to 100 (worst).
     pub reputation: u8,
     /// The risk that a model gives to a subject's minute, from 0 to 1.
@@ -54,6 +56,7 @@ impl Default for Thresholds {
             clicks_per_second: 10,
             campaign_clicks_per_minute: 20,
             countries_per_minute: 2,
+            data_centre_clicks_per_minute: 7,
             reputation: 80,
             risk: 0.9,
             campaign_minutes_per_day: 20,

@@ -20,7 +20,8 @@ pub(super) fn judge(day: &mut [Seen], limits: &Thresholds, now_ms: UnixMillis, f
     if !exceeds(clicks, minutes_max) && !exceeds(clicks, limits.networks_per_day) {
         return;
     }
-    let mut mark = |clicks: &mut [Seen], reason| clicks.iter_mut().for_each(|click| click.mark(reason, now_ms, findings));
+    let mut mark =
+        |clicks: &mut [Seen], reason| clicks.iter_mut().for_each(|click| click.mark(reason, now_ms, findings));
     if rotates(day, limits) {
         return mark(day, Reason::Rotation);
     }
@@ -39,12 +40,14 @@ fn active_minutes(clicks: &[Seen]) -> usize {
     clicks.chunk_by(|a, b| a.minute_ms() == b.minute_ms()).count()
 }
 
-/// Mobile networks and relays also give a person many addresses, so the networks need a second sign.
+/// Mobile networks and relays also give a person many addresses, so the networks need a second sign: the user
+/// hardly ever returns to one, or changes country or agent too often.
 fn rotates(day: &[Seen], limits: &Thresholds) -> bool {
     let mut scratch = Vec::new();
     let mut spread = |of: fn(&Seen) -> u64| spread(day.iter().map(of), &mut scratch);
-    exceeds(spread(|click| click.network).0, limits.networks_per_day)
-        && (spread(|click| click.campaign_id).1 * 2 > day.len()
+    let networks = spread(|click| click.network).0;
+    exceeds(networks, limits.networks_per_day)
+        && (networks * 4 > day.len() * 3
             || spread(|click| click.country.into()).0 > COUNTRIES_MAX
             || spread(|click| click.agent.into()).0 > AGENTS_MAX)
 }

@@ -97,6 +97,10 @@ pub enum BillingError {
     BadModel { file: String, detail: String },
     #[error("no model is trained: {0}")]
     NotTrained(String),
+    #[error("the lists of [fraud] cannot be used: {0}")]
+    BadLists(String),
+    #[error("day {day} is not judged again: {reason}")]
+    NotRescored { day: Day, reason: &'static str },
     #[error("day {day} is not billed, because its review for fraud failed and [fraud] mode is enforce: {source}")]
     NotReviewed { day: Day, source: Box<BillingError> },
 
@@ -186,6 +190,7 @@ impl BillingError {
             E::NoInvoiceLine(_) | E::OtherTerms(..) | E::NotProven(_) | E::KeyFile { .. } => NextMove::Reject,
             E::Answer(_) | E::WrongSeller { .. } => NextMove::Reject,
             E::UnknownModel { .. } | E::BadModel { .. } | E::NotTrained(_) => NextMove::Reject,
+            E::BadLists(_) | E::NotRescored { .. } => NextMove::Reject,
             E::OtherArchive { .. }
             | E::OffsetRepeated { .. }
             | E::FileChanged { .. }

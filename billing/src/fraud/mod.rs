@@ -1,3 +1,17 @@
 //! The review of a whole day for fraud, and the models that help with it.
+//!
+//! *Reads* the day's clicks and verdicts in the archive. *Writes* verdicts of the tier `nightly` to their topic, the
+//! day's rates, and models. *Promises*: a verdict is written only if it changes something, and never over a person's.
+//! Clicks that a final run has billed are judged again only by a rescore. *On restart*: run it again.
 
+mod day_files;
+mod findings_file;
 pub mod models;
+mod outcome;
+mod review;
+mod ruling;
+mod training;
+
+pub use outcome::{CampaignChange, ReviewedDay};
+pub use review::Reviewer;
+pub use training::{train, train_if_due};

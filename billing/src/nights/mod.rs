@@ -1,4 +1,4 @@
-//! Billing by itself, every night: the batch, its reconciliation, final books and their proofs.
+//! Billing by itself, every night: the review for fraud, the batch, its reconciliation, final books and their proofs.
 //!
 //! *Reads* the schedule, and which days have clicks that no final run has. *Writes* what the commands of `clicktally
 //! billing` write, and one row a night (`billing.night`). *Promises*: a night that was missed or broke off is made up

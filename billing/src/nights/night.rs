@@ -11,13 +11,13 @@ use clicktally_proto::next_move::NextMove;
 use crate::archive::ArchiveStore;
 use crate::batch::{BatchOptions, run};
 use crate::error::BillingError;
+use crate::fraud::{Reviewer, train_if_due};
 use crate::invoice::finalize;
 use crate::proofs::prove;
 use crate::recalculation::{RecalculationOptions, recalculate, require_released};
 use crate::reconcile::reconcile;
 
 /// What a night needs besides PostgreSQL and the archive.
-#[derive(Debug)]
 pub struct Nightly {
     pub groups: u16,
     /// For how long after its end a day's windows take clicks.
@@ -28,10 +28,12 @@ pub struct Nightly {
     pub retain_final_ms: u64,
     /// Reports get the numbers of the batch.
     pub restates_reports: bool,
+    /// Reviews each day for fraud before it is billed, and trains the models.
+    pub reviewer: Reviewer,
 }
 
-/// Runs, reconciles and finalises the days, then proves them and restates their reports. Repeating it is harmless,
-/// whatever it did before. [`super::wait_for_inputs`] comes first, and has the options.
+/// Reviews, runs, reconciles and finalises the days, then proves them, restates their reports and trains the weekly
+/// model. Repeating it is harmless, whatever it did before. [`super::wait_for_inputs`] comes first, and has the options.
 ///
 /// # Errors
 /// Only what may pass by itself. A day that needs an operator is named with its reason, and the others go on.
@@ -61,6 +63,9 @@ pub async fn run_night(
     }
     if nightly.restates_reports {
         restate(database, store, nightly, options).await?;
+    }
+    if let Err(error) = train_if_due(database, store, &nightly.reviewer, options, clock).await {
+        tracing::error!(%error, "no fraud model was trained; the next nightly run tries again");
     }
     Ok(days)
 }
@@ -97,6 +102,7 @@ async fn bill_day(
     clock: &dyn Clock,
 ) -> Result<(), BillingError> {
     let day = of_night.day;
+    nightly.reviewer.before_billing(database, store, day, options, clock).await?;
     of_night.clicks = run(database, store, day, options, clock).await?.unique_valid_clicks;
     let found = reconcile(database, store, day, options, Partitioner::new(nightly.groups)).await?;
     if !found.is_whole() {

@@ -8,11 +8,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use clicktally_billing::archive::ArchiveStore;
+use clicktally_billing::fraud::Reviewer;
 use clicktally_billing::nights::{Nightly, Schedule, run_night, wait_for_inputs};
 use clicktally_billing::{BillingError, proofs};
 use clicktally_database::audit::require_owner;
 use clicktally_database::billing::{NightlyDay, begin_night, end_night, newest_done_night};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
+use clicktally_fraud::settings::Mode;
 use clicktally_metrics::{FIXED, registered};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::event_time::UnixMillis;
@@ -23,6 +25,7 @@ use clicktally_stream::sink::postgres_tables::OwnCluster;
 use prometheus::Gauge;
 
 use crate::config::Config;
+use crate::fraud_lists;
 
 const PART: Part = Part::Job { name: "nightly billing", consequence: "past days are not billed or finalised" };
 /// How often it looks whether a night is due.
@@ -99,6 +102,7 @@ impl Nights {
             key: if key_file.is_empty() { None } else { Some(proofs::read_key(key_file.as_ref())?) },
             retain_final_ms: config.event_time.retain_final_ms,
             restates_reports: config.reports.follows_batch,
+            reviewer: reviewer(config, INPUTS_DEADLINE).await,
         };
         let store = ArchiveStore::open_own(&config.archive_location(), database).await?;
         let (log, clock) = (config.log.connection(), self.clock.as_ref());
@@ -106,6 +110,17 @@ impl Nights {
             wait_for_inputs(database, &log, nightly.groups, INPUTS_DEADLINE, config.batch_options(), clock).await?;
         run_night(database, &store, &nightly, &options, clock).await
     }
+}
+
+/// The review for fraud that `[fraud]` describes, with the lists as their files have them now.
+pub async fn reviewer(config: &Config, deadline: Duration) -> Reviewer {
+    let (mode, section) = (config.fraud.mode(), config.fraud.clone());
+    let load = move || fraud_lists::load(&section).map(Arc::new).map_err(|error| format!("{error:#}"));
+    let lists = match mode {
+        Mode::Off => Ok(Arc::default()),
+        _ => tokio::task::spawn_blocking(load).await.unwrap_or_else(|error| Err(error.to_string())),
+    };
+    Reviewer { mode, thresholds: config.fraud.thresholds(), lists, log: config.log.connection(), deadline }
 }
 
 /// 0 for none.

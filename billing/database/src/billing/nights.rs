@@ -85,6 +85,15 @@ pub async fn days_to_bill(database: &Database, today: Day) -> Result<Vec<Day>, D
     Ok(days.into_iter().map(Day::from).collect())
 }
 
+/// The revision of the day's newest final run.
+///
+/// # Errors
+/// `Sql`.
+pub async fn newest_final_revision(database: &Database, day: Day) -> Result<Option<i32>, DatabaseError> {
+    let newest = "SELECT max(revision) FROM billing.batch_run WHERE day = $1 AND state = 'final'";
+    Ok(sqlx::query_scalar(newest).bind(day.date()).fetch_one(database.pool()).await?)
+}
+
 /// Notes that a node begins a night, maybe once more.
 ///
 /// # Errors

@@ -64,7 +64,8 @@ enum BillingAction {
 /// What is done with the database and the archive.
 #[derive(Debug, Subcommand)]
 enum BooksAction {
-    /// Computes draft invoices from the archive; a rerun replaces them. On a finalised day it writes memos.
+    /// Reviews the day for fraud, and computes draft invoices from the archive; a rerun replaces them. On a finalised
+    /// day it writes memos.
     #[command(after_help = "Example:\n  clicktally billing run --day 2026-11-30 --config node.toml")]
     Run {
         #[command(flatten)]

@@ -12,6 +12,7 @@ use clicktally_database::Database;
 use clicktally_database::billing::{Statement, archived_days, statement};
 use clicktally_database::catalog::all_terms;
 use clicktally_node::config::Config;
+use clicktally_node::jobs::nights::reviewer;
 use clicktally_proto::clock::SystemClock;
 use clicktally_proto::identity::id_text::id_of;
 use clicktally_proto::money::{Currency, Micros, Money};
@@ -48,8 +49,10 @@ pub(super) async fn run_days(
     } else if output == Output::Table {
         say(&line("day", HEADER, "amount"));
     }
+    let reviewer = reviewer(config, deadline).await;
     let mut runs = Vec::new();
     for day in days {
+        reviewer.before_billing(database, &store, day, &options, &SystemClock).await?;
         let run = batch::run(database, &store, day, &options, &SystemClock);
         let run = with_row_bar(&options.progress, run).await?;
         match output {

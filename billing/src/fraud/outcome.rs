@@ -1,0 +1,134 @@
+//! What a review changes, by campaign, and the rates of its day.
+
+use std::collections::BTreeMap;
+
+use clicktally_database::catalog::written;
+use clicktally_database::{Database, Day};
+use clicktally_fraud::reason::Reason;
+use clicktally_fraud::settings::Mode;
+use clicktally_fraud::sighting::Sighting;
+use clicktally_fraud::tally::{Dimension, OTHER_NAME, Tally};
+use clicktally_proto::money::{Currency, Money};
+use clicktally_proto::signed_price::click_price;
+use serde::Serialize;
+
+use super::day_files::ArchivedClick;
+use super::ruling::Ruling;
+use crate::bill::{TermsInterval, TermsTimeline};
+use crate::error::BillingError;
+
+/// Senders choose the names of a dimension. Further ones are counted under [`OTHER_NAME`].
+const DAY_NAMES_MAX: usize = 100_000;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct ReviewedDay {
+    pub day: Day,
+    pub mode: Mode,
+    pub is_dry_run: bool,
+    /// Distinct clicks of the day.
+    pub clicks: u64,
+    /// Clicks that were not judged, because they did not fit into memory.
+    pub unjudged_clicks: u64,
+    /// How many were written, or would be.
+    pub verdicts: u64,
+    /// Only those with a change.
+    pub campaigns: Vec<CampaignChange>,
+}
+
+/// A campaign in one currency.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct CampaignChange {
+    pub campaign_id: String,
+    /// Clicks that leave the bill.
+    pub now_invalid: u64,
+    /// Clicks that return to the bill.
+    pub now_valid: u64,
+    /// Clicks that get an observed mark, and stay on the bill.
+    pub now_suspected: u64,
+    /// The prices of `now_valid` less those of `now_invalid`, before budgets cap the bill. `None`: there are no terms.
+    pub change: Option<Money>,
+}
+
+/// Clicks by their reason, and by whether they are off the bill.
+type Marks = BTreeMap<Option<(Reason, bool)>, u64>;
+
+pub(super) struct Outcome {
+    terms: TermsTimeline,
+    /// In order of campaign.
+    intervals: Vec<TermsInterval>,
+    changes: BTreeMap<(i64, Option<Currency>), CampaignChange>,
+    /// In the order of [`Dimension::ALL`].
+    rates: [BTreeMap<String, Marks>; 3],
+    pub(super) clicks: u64,
+}
+
+impl Outcome {
+    pub(super) fn new(terms: TermsTimeline) -> Outcome {
+        Outcome { intervals: terms.intervals(), terms, changes: BTreeMap::new(), rates: Default::default(), clicks: 0 }
+    }
+
+    pub(super) fn count(&mut self, click: &Sighting<'_>, mark: Option<(Reason, bool)>) {
+        self.clicks += 1;
+        let campaign = click.campaign_id.to_string();
+        for (dimension, names) in Dimension::ALL.into_iter().zip(&mut self.rates) {
+            let name = match dimension {
+                Dimension::Source => click.source,
+                Dimension::Campaign => campaign.as_str(),
+                Dimension::Publisher if click.publisher.is_empty() => continue,
+                Dimension::Publisher => click.publisher,
+            };
+            let name = if names.len() < DAY_NAMES_MAX || names.contains_key(name) { name } else { OTHER_NAME };
+            match names.get_mut(name) {
+                Some(marks) => *marks.entry(mark).or_default() += 1,
+                None => drop(names.insert(name.to_owned(), Marks::from([(mark, 1)]))),
+            }
+        }
+    }
+
+    /// Sums saturate, because they are only shown.
+    pub(super) fn change(&mut self, click: &ArchivedClick<'_>, ruling: Ruling) {
+        let campaign = click.sighting.campaign_id.cast_signed();
+        let first = self.intervals.partition_point(|interval| interval.campaign_id < campaign);
+        let mut intervals = self.intervals[first..].iter().take_while(|interval| interval.campaign_id == campaign);
+        let interval = intervals.find(|interval| interval.holds(click.sighting.event_time_ms, click.arrival_ms));
+        let terms = interval.and_then(|interval| self.terms.get(campaign, interval.revision));
+        let change = self.changes.entry((campaign, terms.map(|terms| terms.currency))).or_default();
+        let (clicks, sign) = match ruling {
+            Ruling::Invalid(_) => (&mut change.now_invalid, -1),
+            Ruling::Valid => (&mut change.now_valid, 1),
+            Ruling::Mark(_) | Ruling::Keep => (&mut change.now_suspected, 0),
+        };
+        *clicks += 1;
+        if let Some(terms) = terms {
+            let price_micros = click_price(click.signed_price, terms.cost_per_click_micros);
+            let sum = change.change.get_or_insert(Money { amount_micros: 0, currency: terms.currency });
+            sum.amount_micros = sum.amount_micros.saturating_add(price_micros.saturating_mul(sign));
+        }
+    }
+
+    pub(super) fn tallies(&self, day: Day) -> Vec<Tally> {
+        let mut tallies = Vec::new();
+        for (dimension, names) in Dimension::ALL.into_iter().zip(&self.rates) {
+            for (name, marks) in names {
+                tallies.extend(marks.iter().map(|(mark, clicks)| Tally {
+                    minute_ms: day.start_ms(),
+                    slice: 0,
+                    dimension,
+                    name: name.clone(),
+                    reason: mark.map(|(reason, _)| reason),
+                    enforced: mark.is_some_and(|(_, is_enforced)| is_enforced),
+                    clicks: *clicks,
+                }));
+            }
+        }
+        tallies
+    }
+
+    pub(super) async fn into_changes(self, database: &Database) -> Result<Vec<CampaignChange>, BillingError> {
+        let mut changes = Vec::new();
+        for ((campaign, _), change) in self.changes {
+            changes.push(CampaignChange { campaign_id: written(database, campaign).await?, ..change });
+        }
+        Ok(changes)
+    }
+}

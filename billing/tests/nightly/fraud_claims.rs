@@ -1,0 +1,202 @@
+//! A day is reviewed for fraud before it is billed, and a final day changes only by a rescore.
+
+use std::sync::Arc;
+
+use clicktally_billing::archive::{ArchiveOptions, Archiver, verdict_end_offsets, wait_until_archived};
+use clicktally_billing::batch::BatchOptions;
+use clicktally_billing::fraud::{ReviewedDay, Reviewer, models, train, train_if_due};
+use clicktally_billing::{BillingError, Day};
+use clicktally_database::AdvisoryLock;
+use clicktally_database::billing::{ArchivedStream, days_to_bill};
+use clicktally_database::fraud::models::{Promotion, all_promotions};
+use clicktally_fraud::settings::{Mode, Thresholds};
+use clicktally_kafka::{KafkaConnection, topic_id};
+use clicktally_proto::click::record::Click;
+use clicktally_proto::click_log::{OutRecord, VERDICT_PARTITIONS, VERDICTS};
+use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
+use prost::Message;
+use rdkafka::admin::{AdminOptions, NewTopic, TopicReplication};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use crate::billing_claims::{count, finalize_by_override, run_day, set_terms, valid_clicks};
+use crate::clicks::{HANG_MAX, HOUR_MS, NOON_MS, produce, record};
+use crate::environment::{Environment, World, hold, partitioner};
+
+const PRICE_MICROS: i64 = 100;
+/// Above the threshold of the slow drip.
+const DRIP_CLICKS: u64 = 30;
+const HONEST_CLICKS: u64 = 10;
+
+pub(crate) fn reviewer(world: &World, mode: Mode) -> Reviewer {
+    let log = KafkaConnection::plaintext(&world.brokers).with_topic_prefix(&format!("{}_", world.topic));
+    Reviewer { mode, thresholds: Thresholds::default(), lists: Ok(Arc::default()), log, deadline: HANG_MAX }
+}
+
+/// The topic of verdicts, with its archiver.
+struct VerdictLog {
+    log: KafkaConnection,
+    stop: watch::Sender<bool>,
+    archiving: JoinHandle<Result<(), BillingError>>,
+}
+
+impl VerdictLog {
+    async fn start(world: &World) -> VerdictLog {
+        let log = reviewer(world, Mode::Off).log;
+        let (topic, admin) = (log.topic(VERDICTS), log.admin().unwrap());
+        let new = NewTopic::new(&topic, VERDICT_PARTITIONS.into(), TopicReplication::Fixed(1));
+        admin.create_topics([&new], &AdminOptions::new()).await.unwrap().remove(0).unwrap();
+        let session = hold(&world.database, AdvisoryLock::VerdictArchiver).await;
+        let options = ArchiveOptions::of_verdicts(log.clone(), partitioner());
+        let (store, metrics) = (world.store.clone(), world.metrics.without_backlog());
+        let mut archiver =
+            Archiver::start(options, session, &world.database, store, Arc::new(SystemClock), metrics).await.unwrap();
+        let (stop, stopped) = watch::channel(false);
+        VerdictLog { log, stop, archiving: tokio::spawn(async move { archiver.run(stopped).await }) }
+    }
+
+    async fn judge(&self, world: &World, click: &Click, traffic: TrafficClass, tier: VerdictTier) {
+        let Click { click_id, event_time_ms, .. } = *click;
+        let verdict =
+            Verdict { click_id, event_time_ms, traffic: traffic.into(), tier: tier.into(), ..Verdict::default() };
+        let (key, value) = (click_id.to_be_bytes().to_vec(), verdict.encode_to_vec());
+        let producer = self.log.durable_producer().unwrap();
+        producer.write(&[OutRecord { topic: VERDICTS, partition: None, key, value }]).await.unwrap();
+        let (id, ends) = (topic_id(&self.log, VERDICTS).await.unwrap(), verdict_end_offsets(&self.log).await.unwrap());
+        wait_until_archived(&world.database, ArchivedStream::Verdicts, id, &ends, HANG_MAX).await.unwrap();
+    }
+
+    async fn stop(self) {
+        self.stop.send(true).unwrap();
+        self.archiving.await.unwrap().unwrap();
+    }
+}
+
+/// Archives clicks of one user on campaign 1, five minutes apart, each with a copy.
+async fn drip(world: &World, clicks: u64, from_ms: u64) -> Vec<Click> {
+    let click = |place: u64| {
+        let click = valid_clicks(1, from_ms + place * 300_000).remove(0).clicks.remove(0);
+        Click { user_id: "dripper".to_owned(), ip_address: "192.0.2.7".to_owned(), ..click }
+    };
+    let clicks: Vec<Click> = (0..clicks).map(click).collect();
+    let twice = |click: &Click| record(partitioner().shard(1, click.id()), vec![click.clone(), click.clone()]);
+    produce(world, &clicks.iter().map(twice).collect::<Vec<_>>());
+    world.archive_all().await;
+    clicks
+}
+
+async fn day_with_a_drip(world: &World) -> (Day, Vec<Click>) {
+    set_terms(world, 1, 1, PRICE_MICROS, 1_000_000, 0).await;
+    produce(world, &valid_clicks(HONEST_CLICKS.cast_signed(), NOON_MS - HOUR_MS));
+    (Day::of(NOON_MS).unwrap(), drip(world, DRIP_CLICKS, NOON_MS).await)
+}
+
+async fn review(world: &World, reviewer: &Reviewer, day: Day) -> Result<Option<ReviewedDay>, BillingError> {
+    // Some clicks fit at a time, so their ids are divided into parts.
+    let options = BatchOptions { memory_bytes_max: 4_096, ..BatchOptions::default() };
+    reviewer.before_billing(&world.database, &world.store, day, &options, &SystemClock).await
+}
+
+/// Clicks that become invalid, valid and suspected, and the change in money.
+fn change(reviewed: &ReviewedDay) -> (u64, u64, u64, i64) {
+    let [campaign] = &reviewed.campaigns[..] else { panic!("{reviewed:?}") };
+    (campaign.now_invalid, campaign.now_valid, campaign.now_suspected, campaign.change.unwrap().amount_micros)
+}
+
+pub(crate) async fn a_review_writes_only_what_changes_and_never_over_a_person(environment: &Environment) {
+    let world = environment.world().await;
+    let verdicts = VerdictLog::start(&world).await;
+    let (day, dripped) = day_with_a_drip(&world).await;
+    verdicts.judge(&world, &dripped[3], TrafficClass::Valid, VerdictTier::Review).await;
+    let (observing, enforcing) = (reviewer(&world, Mode::Observe), reviewer(&world, Mode::Enforce));
+
+    let without_lists = |reviewer: &Reviewer| Reviewer { lists: Err("line 3".to_owned()), ..reviewer.clone() };
+    assert_eq!(review(&world, &without_lists(&observing), day).await.unwrap(), None);
+    let refusal = review(&world, &without_lists(&enforcing), day).await.unwrap_err().to_string();
+    assert!(refusal.contains("is not billed") && refusal.contains("line 3"), "{refusal}");
+
+    let found = DRIP_CLICKS - 1;
+    assert_eq!(change(&review(&world, &observing, day).await.unwrap().unwrap()), (0, 0, found, 0));
+    assert_eq!(review(&world, &observing, day).await.unwrap().unwrap().verdicts, 0);
+    assert_eq!(run_day(&world, day).await.billed_clicks, HONEST_CLICKS + DRIP_CLICKS);
+
+    let enforced = review(&world, &enforcing, day).await.unwrap().unwrap();
+    assert_eq!(change(&enforced), (found, 0, 0, -found.cast_signed() * PRICE_MICROS));
+    assert_eq!(enforced.clicks, HONEST_CLICKS + DRIP_CLICKS);
+    assert_eq!(review(&world, &enforcing, day).await.unwrap().unwrap().verdicts, 0);
+    assert_eq!(run_day(&world, day).await.billed_clicks, HONEST_CLICKS + 1);
+    let rate = "SELECT sum(clicks)::bigint FROM reports.fraud_rate WHERE dimension = 'source' AND enforced";
+    assert_eq!(count(&world, rate).await, found.cast_signed());
+    verdicts.stop().await;
+}
+
+pub(crate) async fn a_final_day_changes_only_by_a_rescore_and_its_memos_match_the_dry_run(environment: &Environment) {
+    let world = environment.world().await;
+    let verdicts = VerdictLog::start(&world).await;
+    let (day, _) = day_with_a_drip(&world).await;
+    run_day(&world, day).await;
+    finalize_by_override(&world, day).await;
+    let enforcing = reviewer(&world, Mode::Enforce);
+    assert_eq!(review(&world, &enforcing, day).await.unwrap(), None);
+    drip(&world, 1, NOON_MS + 6 * HOUR_MS).await;
+    let late = review(&world, &enforcing, day).await.unwrap().unwrap();
+    assert_eq!(change(&late), (1, 0, 0, -PRICE_MICROS), "only the late click is judged");
+    assert_eq!(run_day(&world, day).await.billed_clicks, HONEST_CLICKS + DRIP_CLICKS);
+    finalize_by_override(&world, day).await;
+
+    let lenient = Thresholds { campaign_minutes_per_day: 0, ..Thresholds::default() };
+    let lenient = Reviewer { thresholds: lenient, ..enforcing.clone() };
+    let (options, drip_micros) = (BatchOptions::default(), DRIP_CLICKS.cast_signed() * PRICE_MICROS);
+    let (database, store, today) = (&world.database, &world.store, Day::of(SystemClock.now_ms()).unwrap());
+    for (reviewer, expected) in [
+        (&enforcing, (DRIP_CLICKS, 0, 0, -drip_micros)),
+        (&lenient, (0, DRIP_CLICKS + 1, 0, drip_micros + PRICE_MICROS)),
+    ] {
+        let rescore = |is_dry_run| reviewer.rescore(database, store, day, is_dry_run, &options, &SystemClock);
+        assert_eq!(change(&rescore(true).await.unwrap()), expected);
+        assert!(days_to_bill(database, today).await.unwrap().is_empty(), "a dry run writes nothing");
+        assert_eq!(change(&rescore(false).await.unwrap()), expected);
+        assert_eq!(rescore(false).await.unwrap().verdicts, 0);
+        assert_eq!(days_to_bill(database, today).await.unwrap(), [day]);
+        run_day(&world, day).await;
+        let memo = "SELECT sum(line.amount_micros)::bigint FROM billing.invoice_line line
+            JOIN billing.invoice USING (invoice_id) WHERE state = 'draft'";
+        assert_eq!(count(&world, memo).await, expected.3);
+        finalize_by_override(&world, day).await;
+    }
+    verdicts.stop().await;
+}
+
+pub(crate) async fn a_model_learns_from_people_alone_and_observes_until_it_is_promoted(environment: &Environment) {
+    let world = environment.world().await;
+    let verdicts = VerdictLog::start(&world).await;
+    let clicks = drip(&world, 2, SystemClock.now_ms() - 48 * HOUR_MS).await;
+    verdicts.judge(&world, &clicks[0], TrafficClass::GeneralInvalid, VerdictTier::Review).await;
+    verdicts.judge(&world, &clicks[1], TrafficClass::GeneralInvalid, VerdictTier::Nightly).await;
+    verdicts.stop().await;
+    let (database, store, options) = (&world.database, &world.store, BatchOptions::default());
+    let reviewer = reviewer(&world, Mode::Enforce);
+    let model = train(database, store, &reviewer, &options, &SystemClock).await.unwrap();
+    assert_eq!(model.reviewed_rows, 1);
+    assert_eq!(train_if_due(database, store, &reviewer, &options, &SystemClock).await.unwrap(), None);
+
+    let chosen = async || {
+        let loaded = models::load(store, &models::chosen(database).await.unwrap()).await.unwrap();
+        [loaded.in_force, loaded.observing].map(|model| model.map(|model| model.hash()))
+    };
+    let promote = |model: Option<&str>| {
+        let (model, by, reason) = (model.map(str::to_owned), "ann".to_owned(), "it was observed".to_owned());
+        models::promote(database, store, Promotion { model, promoted_at_ms: NOON_MS, by, reason })
+    };
+    assert_eq!(chosen().await, [None, Some(model.hash.clone())]);
+    assert!(matches!(promote(Some("xyz")).await, Err(BillingError::UnknownModel { found: 0, .. })));
+    promote(Some(&model.hash[..8])).await.unwrap();
+    assert_eq!(chosen().await, [Some(model.hash.clone()), None]);
+    promote(None).await.unwrap();
+    store.put(&format!("fraud-models/{}.model", model.hash), b"damaged".to_vec()).await.unwrap();
+    let refusal = promote(Some(&model.hash)).await.unwrap_err().to_string();
+    assert!(refusal.contains(&model.hash), "{refusal}");
+    assert_eq!(chosen().await, [None, None]);
+    assert_eq!(all_promotions(database).await.unwrap().len(), 2);
+}

@@ -1,0 +1,126 @@
+//! `clicktally fraud`: models, and past days judged again.
+
+mod evaluate;
+mod models;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, Subcommand};
+use clicktally_billing::Day;
+use clicktally_billing::archive::ArchiveStore;
+use clicktally_billing::fraud::train;
+use clicktally_billing::nights::wait_for_inputs;
+use clicktally_database::Database;
+use clicktally_database::fraud::models::Promotion;
+use clicktally_fraud::settings::Mode;
+use clicktally_node::config::Config;
+use clicktally_node::jobs::cluster_file::require_own_database;
+use clicktally_node::jobs::nights::reviewer;
+use clicktally_proto::clock::{Clock, SystemClock};
+
+use crate::cli::answer::readable;
+use crate::cli::billing::use_exported_rules;
+use crate::cli::result::show;
+use crate::cli::{Output, say};
+
+#[derive(Debug, Args)]
+pub struct FraudCommand {
+    /// A node's configuration file, which has [fraud] and names Kafka, PostgreSQL and the archive.
+    #[arg(long, global = true, value_name = "FILE")]
+    config: Option<PathBuf>,
+    #[command(subcommand)]
+    action: FraudAction,
+}
+
+#[derive(Debug, Subcommand)]
+enum FraudAction {
+    /// Measures the rules and a model on generated traffic whose truth is known. It needs no cluster.
+    #[command(after_help = "Example:\n  clicktally fraud evaluate")]
+    Evaluate(evaluate::EvaluateOptions),
+    /// Trains a model on people's reviews and on generated traffic. It observes until it is promoted.
+    #[command(after_help = "Example:\n  clicktally fraud train --config node.toml")]
+    Train,
+    /// Lists the models, and who promoted which.
+    Models,
+    /// Puts a model in force: the newest, an earlier one, or none.
+    #[command(after_help = "Example:\n  \
+        clicktally fraud promote 3fa85f64 --by ann --reason 'marks no honest clicks' --config node.toml")]
+    Promote {
+        /// The beginning of the model's hash, or 'none' to judge by rules alone.
+        model: String,
+        /// Who decides this. It is recorded.
+        #[arg(long, value_name = "WHO", value_parser = NonEmptyStringValueParser::new())]
+        by: String,
+        /// Why. It is recorded.
+        #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+        reason: String,
+    },
+    /// Judges a past day again with today's settings, lists and model, and shows the change by campaign. Clicks that
+    /// are no longer found become valid again. The next billing run of the day writes the memos.
+    #[command(after_help = "Example:\n  clicktally fraud rescore --day 2026-11-30 --dry-run --config node.toml")]
+    Rescore {
+        /// YYYY-MM-DD in UTC.
+        #[arg(long)]
+        day: Day,
+        /// Only shows what would change.
+        #[arg(long)]
+        dry_run: bool,
+        /// How long to wait for the archive to catch up with Kafka, and for the terms of all campaigns.
+        #[arg(long, default_value_t = 300)]
+        wait_seconds: u64,
+    },
+}
+
+pub(super) async fn run(command: FraudCommand, output: Output) -> anyhow::Result<()> {
+    let config = Config::load(command.config.as_deref())?;
+    match command.action {
+        FraudAction::Evaluate(options) => evaluate::run(options, &config, output),
+        FraudAction::Models => models::list(&Database::connect_and_migrate(&config.postgres.url).await?, output).await,
+        FraudAction::Train => {
+            let (database, store) = open(&config).await?;
+            let mut options = config.batch_options();
+            use_exported_rules(&mut options, &database, &config).await?;
+            // Training writes no verdicts, so it waits for none.
+            let reviewer = reviewer(&config, Duration::ZERO).await;
+            let model = train(&database, &store, &reviewer, &options, &SystemClock).await?;
+            models::show_trained(&database, &model, output).await
+        }
+        FraudAction::Promote { model, by, reason } => {
+            let (database, store) = open(&config).await?;
+            let model = Some(model).filter(|model| model != "none");
+            let promotion = Promotion { model, promoted_at_ms: SystemClock.now_ms(), by, reason };
+            models::promote(&database, &store, promotion, output).await
+        }
+        FraudAction::Rescore { day, dry_run, wait_seconds } => {
+            rescore(&config, day, dry_run, Duration::from_secs(wait_seconds), output).await
+        }
+    }
+}
+
+async fn open(config: &Config) -> anyhow::Result<(Database, ArchiveStore)> {
+    let database = Database::connect_and_migrate(&config.postgres.url).await?;
+    require_own_database(&config.node.data_dir, &database).await?;
+    let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;
+    Ok((database, store))
+}
+
+async fn rescore(config: &Config, day: Day, is_dry_run: bool, deadline: Duration, output: Output) -> anyhow::Result<()> {
+    let (database, store) = open(config).await?;
+    let (reviewer, groups) = (reviewer(config, deadline).await, config.cluster.groups);
+    let options =
+        wait_for_inputs(&database, &reviewer.log, groups, deadline, config.batch_options(), &SystemClock).await?;
+    let reviewed = reviewer.rescore(&database, &store, day, is_dry_run, &options, &SystemClock).await?;
+    if output == Output::Json {
+        return show(&reviewed, output);
+    }
+    show(&readable(serde_json::to_value(&reviewed)?), output)?;
+    say(&match reviewed.mode {
+        Mode::Observe => "[fraud] mode is observe, so no money changes".to_owned(),
+        _ if reviewed.verdicts == 0 => "no verdict changes".to_owned(),
+        _ if is_dry_run => "nothing was written; repeat this without --dry-run".to_owned(),
+        _ => format!("the next nightly run bills the change; to bill it now: clicktally billing run --day {day}"),
+    });
+    Ok(())
+}

@@ -8,6 +8,8 @@ use arrow::record_batch::RecordBatch;
 use clicktally_archive_file::FileError;
 use clicktally_database::Database;
 use clicktally_database::billing::{ArchivedStream, ManifestFile, files_between};
+use clicktally_fraud::evidence::observed;
+use clicktally_fraud::reason::Reason;
 use clicktally_fraud::sighting::{Sighting, publisher_of};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::limits::ID_MAX;
@@ -34,6 +36,8 @@ pub(super) struct ArchivedClick<'a> {
     pub(super) log_generation: u32,
     pub(super) arrival_ms: UnixMillis,
     pub(super) signed_price: Option<SignedPrice>,
+    /// What capture found while it only observed.
+    pub(super) suspected: Option<Reason>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -153,7 +157,8 @@ fn show_clicks(
             country,
         };
         let signed_price = tokens.and_then(|tokens| SignedPrice::of_token(tokens.value(row)));
-        visitor.see_click(&ArchivedClick { sighting, log_generation: file.log_generation, arrival_ms, signed_price });
+        let (log_generation, suspected) = (file.log_generation, observed(attributes));
+        visitor.see_click(&ArchivedClick { sighting, log_generation, arrival_ms, signed_price, suspected });
     }
     Ok(())
 }

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasher;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,16 +17,17 @@ use clicktally_database::billing::{
 use clicktally_database::catalog::all_terms;
 use clicktally_database::fraud::write_day_rates;
 use clicktally_database::{Database, Day};
+use clicktally_fraud::evidence::{BITS, of_evidence};
 use clicktally_fraud::finding::Finding;
 use clicktally_fraud::judges::Judges;
 use clicktally_fraud::lists::Lists;
-use clicktally_fraud::reason::{Reason, of_evidence};
+use clicktally_fraud::reason::Reason;
 use clicktally_fraud::review::DayReview;
 use clicktally_fraud::scorer::WARM_UP_MS;
 use clicktally_fraud::settings::{Mode, Thresholds};
 use clicktally_fraud::sighting::Sighting;
 use clicktally_kafka::{KafkaConnection, log_error, topic_id};
-use clicktally_proto::click::invalid_traffic::{EVIDENCE_DENIED_ADDRESS, EVIDENCE_DENIED_USER, is_invalid};
+use clicktally_proto::click::invalid_traffic::is_invalid;
 use clicktally_proto::click_log::{OutRecord, VERDICTS};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::event_time::UnixMillis;
@@ -46,7 +48,6 @@ use crate::error::BillingError;
 /// What a click takes in a table that is about to grow.
 const CASE_BYTES: u64 = 4 * size_of::<(u64, Case)>() as u64;
 const VERDICTS_PER_WRITE: usize = 10_000;
-const EVIDENCE_OF_LISTS: u32 = EVIDENCE_DENIED_ADDRESS | EVIDENCE_DENIED_USER;
 
 /// What a review judges by, and where its verdicts go.
 #[derive(Clone)]
@@ -146,8 +147,9 @@ impl Reviewer {
         }
         let models = models::load(store, &models::chosen(database).await?).await?;
         let judges = Judges { model: models.in_force, candidate: models.observing, ..self.judges()? };
-        let todays_lists = is_rescore.then(|| Arc::clone(&judges.lists));
-        let (mut findings, unjudged_clicks) = find(&files, judges, todays_lists.clone(), options).await?;
+        let lists = Arc::clone(&judges.lists);
+        let todays_lists = is_rescore.then(|| Arc::clone(&lists));
+        let (mut findings, unjudged_clicks) = find(&files, judges, todays_lists, options).await?;
         if unjudged_clicks > 0 {
             tracing::warn!(%day, unjudged_clicks, "some clicks were not reviewed for fraud, so none is called valid \
                 again; raise [billing] memory_mib");
@@ -159,7 +161,8 @@ impl Reviewer {
             day,
             mode: self.mode,
             may_clear: is_rescore && unjudged_clicks == 0,
-            todays_lists,
+            is_rescore,
+            lists,
             billed,
             log_generation: log_generations(database, ArchivedStream::Clicks).await?.newest(),
             now_ms: clock.now_ms(),
@@ -210,21 +213,30 @@ fn place_of(file: &ManifestFile) -> (u32, u32) {
 async fn billed_offsets(database: &Database, day: Day) -> Result<BilledOffsets, BillingError> {
     let Some(revision) = newest_final_revision(database, day).await? else { return Ok(BilledOffsets::new()) };
     let files = files_of_run(database, day, revision).await?;
-    // They are in order of offset, so the last one of a shard stays.
     let mut billed = BilledOffsets::new();
+    // They are in order of offset, so the last one of a shard stays.
     for file in files.iter().filter(|file| file.stream == ArchivedStream::Clicks) {
         billed.insert(place_of(file), file.offset_to);
     }
     Ok(billed)
 }
 
+fn denial(click: &Sighting<'_>, lists: &Lists) -> Option<Reason> {
+    lists.denies(click.user_id, click.ip_address.parse::<IpAddr>().ok())
+}
+
+fn is_of_lists(reason: Reason) -> bool {
+    matches!(reason, Reason::DeniedAddress | Reason::DeniedUser)
+}
+
 /// The evidence of capture, without that of lists which no longer deny the click.
 fn evidence_today(click: &Sighting<'_>, todays_lists: Option<&Lists>) -> u32 {
-    let is_delisted = |lists: &Lists| lists.denies(click.user_id, click.ip_address.parse().ok()).is_none();
-    if click.evidence & EVIDENCE_OF_LISTS != 0 && todays_lists.is_some_and(is_delisted) {
-        return click.evidence & !EVIDENCE_OF_LISTS;
+    let Some(lists) = todays_lists.filter(|_| click.evidence != 0) else { return click.evidence };
+    if denial(click, lists).is_some() {
+        return click.evidence;
     }
-    click.evidence
+    let of_lists = BITS.into_iter().filter(|(reason, _)| is_of_lists(*reason));
+    of_lists.fold(click.evidence, |evidence, (_, bit)| evidence & !bit)
 }
 
 struct Search {
@@ -265,8 +277,8 @@ struct Cases {
     day: Day,
     mode: Mode,
     may_clear: bool,
-    /// Only a rescore has them.
-    todays_lists: Option<Arc<Lists>>,
+    is_rescore: bool,
+    lists: Arc<Lists>,
     billed: BilledOffsets,
     /// Only offsets of this generation are positions in the raw log.
     log_generation: u32,
@@ -301,13 +313,13 @@ impl Cases {
             return Captured::Valid;
         }
         let reason = of_evidence(click.evidence).unwrap_or(Reason::Robot);
-        let is_still_invalid = is_invalid_with(evidence_today(click, self.todays_lists.as_deref()));
+        let is_still_invalid = is_invalid_with(evidence_today(click, self.is_rescore.then_some(&*self.lists)));
         if is_still_invalid { Captured::Invalid(reason) } else { Captured::Delisted(reason) }
     }
 
     fn verdict(&self, click: &ArchivedClick<'_>, found: Option<Found>, decided_at_ms: UnixMillis) -> Verdict {
         let Sighting { click_id, campaign_id, event_time_ms, shard, offset, .. } = click.sighting;
-        let judge = if self.todays_lists.is_some() { "clicktally rescore" } else { "clicktally nightly run" };
+        let judge = if self.is_rescore { "clicktally rescore" } else { "clicktally nightly run" };
         let verdict = match found {
             Some(Found { reason, is_candidate }) => {
                 Finding { click_id, campaign_id, event_time_ms, shard, offset, decided_at_ms, reason, is_candidate }
@@ -340,10 +352,16 @@ impl Visitor for Cases {
         let sighting = &click.sighting;
         let Some(open) = self.case_of(sighting.click_id).filter(|case| !case.is_closed) else { return };
         open.is_closed = true;
-        let case = *open;
+        let mut case = *open;
         if !(self.day.start_ms()..self.day.end_ms()).contains(&sighting.event_time_ms) {
             return;
         }
+        // The rules leave lists and tokens to capture, which may have had other lists, or have only observed.
+        let unproven = click.suspected.filter(|reason| !is_of_lists(*reason));
+        if let Some(reason) = unproven.or_else(|| denial(sighting, &self.lists)) {
+            case.found = Some(Found { reason, is_candidate: false });
+        }
+        case.is_marked |= click.suspected.is_some();
         let captured = self.captured(sighting);
         let billed_to = self.billed.get(&(click.log_generation, sighting.shard));
         let is_billed = billed_to.is_some_and(|end| sighting.offset < *end);

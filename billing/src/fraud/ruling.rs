@@ -49,7 +49,8 @@ pub(super) enum Ruling {
 pub(super) struct Case {
     pub(super) found: Option<Found>,
     in_force: Option<InForce>,
-    is_marked: bool,
+    /// The click has an observed mark.
+    pub(super) is_marked: bool,
     /// A copy of the click was ruled on.
     pub(super) is_closed: bool,
 }
@@ -134,7 +135,15 @@ mod tests {
         let mut case = Case { found, ..Case::default() };
         for &(traffic, tier, judge) in verdicts {
             let reason = "velocity";
-            case.note(&ArchivedVerdict { click_id: 1, event_time_ms: 1, decided_at_ms: 9, traffic, tier, reason, judge });
+            case.note(&ArchivedVerdict {
+                click_id: 1,
+                event_time_ms: 1,
+                decided_at_ms: 9,
+                traffic,
+                tier,
+                reason,
+                judge,
+            });
         }
         case
     }

@@ -93,8 +93,8 @@ async fn day_with_a_drip(world: &World) -> (Day, Vec<Click>) {
 }
 
 async fn review(world: &World, reviewer: &Reviewer, day: Day) -> Result<Option<ReviewedDay>, BillingError> {
-    // Some clicks fit at a time, so their ids are divided into parts.
-    let options = BatchOptions { memory_bytes_max: 4_096, ..BatchOptions::default() };
+    // The ids are divided into parts.
+    let options = BatchOptions { memory_bytes_max: 32_768, ..BatchOptions::default() };
     reviewer.before_billing(&world.database, &world.store, day, &options, &SystemClock).await
 }
 
@@ -128,6 +128,14 @@ pub(crate) async fn a_review_writes_only_what_changes_and_never_over_a_person(en
     assert_eq!(run_day(&world, day).await.billed_clicks, HONEST_CLICKS + 1);
     let rate = "SELECT sum(clicks)::bigint FROM reports.fraud_rate WHERE dimension = 'source' AND enforced";
     assert_eq!(count(&world, rate).await, found.cast_signed());
+
+    let denied = Click { evidence: 16, ..valid_clicks(1, NOON_MS + 1).remove(0).clicks.remove(0) };
+    produce(&world, &[record(partitioner().shard(1, denied.id()), vec![denied])]);
+    world.archive_all().await;
+    assert_eq!(review(&world, &enforcing, day).await.unwrap().unwrap().verdicts, 0);
+    let options = BatchOptions::default();
+    let delisted = enforcing.rescore(&world.database, &world.store, day, true, &options, &SystemClock).await.unwrap();
+    assert_eq!(change(&delisted), (0, 1, 0, PRICE_MICROS), "no list denies the user any more");
     verdicts.stop().await;
 }
 

@@ -20,6 +20,7 @@ mod environment;
 mod executor_claims;
 mod figures_claims;
 mod finality_claims;
+mod fraud_claims;
 mod gap_claims;
 mod generation_claims;
 mod identity_claims;
@@ -121,6 +122,9 @@ const CLAIMS: &[Claim] = claims![
     month_claims::a_month_is_billed_as_another_engine_says,
     night_claims::a_night_closes_what_is_over_and_names_what_stays_open,
     night_claims::a_night_that_broke_off_is_begun_again,
+    fraud_claims::a_review_writes_only_what_changes_and_never_over_a_person,
+    fraud_claims::a_final_day_changes_only_by_a_rescore_and_its_memos_match_the_dry_run,
+    fraud_claims::a_model_learns_from_people_alone_and_observes_until_it_is_promoted,
     proof_claims::what_is_billed_is_proven_click_by_click,
     search_claims::the_rows_of_the_batch_can_be_read_in_the_words_of_users,
     search_claims::two_texts_with_one_id_are_not_billed_together,

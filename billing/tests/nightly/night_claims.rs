@@ -4,6 +4,7 @@ use clicktally_billing::Day;
 use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::nights::{Nightly, run_night};
 use clicktally_database::billing::{NightState, begin_night, end_night, newest_done_night, newest_nights};
+use clicktally_fraud::settings::Mode;
 use clicktally_proof::SigningKey;
 use clicktally_proto::clock::SystemClock;
 
@@ -11,12 +12,20 @@ use crate::billing_claims::{count, set_terms, valid_clicks};
 use crate::clicks::{HOUR_MS, NOON_MS, produce};
 use crate::environment::{Environment, World, partitioner};
 use crate::finality_claims::stream_counts;
+use crate::fraud_claims::reviewer;
 
 /// Each day with the reason for which it is open.
 pub(crate) async fn bill(world: &World) -> Vec<(Day, Option<String>)> {
     let key = SigningKey::of_seed("clicktally.example", &[7; 32]);
-    let nightly =
-        Nightly { groups: partitioner().groups(), lateness_ms: 0, key, retain_final_ms: 0, restates_reports: true };
+    let reviewer = reviewer(world, Mode::Off);
+    let nightly = Nightly {
+        groups: partitioner().groups(),
+        lateness_ms: 0,
+        key,
+        retain_final_ms: 0,
+        restates_reports: true,
+        reviewer,
+    };
     let options = BatchOptions::default();
     let days = run_night(&world.database, &world.store, &nightly, &options, &SystemClock).await.unwrap();
     assert!(days.iter().all(|day| day.is_final == day.reason.is_none()), "{days:?}");

@@ -14,7 +14,6 @@ use clicktally_billing::{BillingError, proofs};
 use clicktally_database::audit::require_owner;
 use clicktally_database::billing::{NightlyDay, begin_night, end_night, newest_done_night};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
-use clicktally_fraud::settings::Mode;
 use clicktally_metrics::{FIXED, registered};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::event_time::UnixMillis;
@@ -116,10 +115,7 @@ impl Nights {
 pub async fn reviewer(config: &Config, deadline: Duration) -> Reviewer {
     let (mode, section) = (config.fraud.mode(), config.fraud.clone());
     let load = move || fraud_lists::load(&section).map(Arc::new).map_err(|error| format!("{error:#}"));
-    let lists = match mode {
-        Mode::Off => Ok(Arc::default()),
-        _ => tokio::task::spawn_blocking(load).await.unwrap_or_else(|error| Err(error.to_string())),
-    };
+    let lists = tokio::task::spawn_blocking(load).await.unwrap_or_else(|error| Err(error.to_string()));
     Reviewer { mode, thresholds: config.fraud.thresholds(), lists, log: config.log.connection(), deadline }
 }
 

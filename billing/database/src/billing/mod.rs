@@ -56,7 +56,8 @@ pub use manifest::{
     files_of_newest_run, files_of_range, files_of_run,
 };
 pub use nights::{
-    Night, NightState, NightlyDay, begin_night, days_to_bill, end_night, newest_done_night, newest_final_revision, newest_nights,
+    Night, NightState, NightlyDay, begin_night, days_to_bill, end_night, newest_done_night, newest_final_revision,
+    newest_nights,
 };
 pub use past_usage::{PastUsage, past_usage};
 pub use payments::{Payment, payments_of};

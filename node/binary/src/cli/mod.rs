@@ -12,6 +12,7 @@ mod catalog;
 mod catalog_file;
 mod cluster;
 mod doctor;
+mod fraud;
 mod import;
 mod link;
 mod load;
@@ -86,6 +87,8 @@ pub enum Verb {
     Archive(archive::ArchiveCommand),
     /// Runs the billing batch, and manages invoices and payments.
     Billing(billing::BillingCommand),
+    /// Evaluates the detection of fraud, manages its models, and judges past days again.
+    Fraud(fraud::FraudCommand),
     /// Imports historical clicks from log files into the archive, with their original event times. The batch counts
     /// them, and the stream does not.
     #[command(after_help = "Example:\n  clicktally import old.log --format combined --config node.toml")]
@@ -154,6 +157,7 @@ pub async fn run(verb: Verb, output: Output) -> anyhow::Result<ExitCode> {
         Verb::Query(command) => query::run(command, output).await?,
         Verb::Archive(command) => return archive::run(command, output).await,
         Verb::Billing(command) => return billing::run(command, output).await,
+        Verb::Fraud(command) => fraud::run(command, output).await?,
         Verb::Import(command) => return import::run(command, output).await,
         Verb::Recalc(command) => recalc::run(command, output).await?,
         Verb::Audit(options) => audit::run(options, output).await?,

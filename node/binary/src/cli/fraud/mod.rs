@@ -27,27 +27,39 @@ use crate::cli::{Output, say};
 
 #[derive(Debug, Args)]
 pub struct FraudCommand {
-    /// A node's configuration file, which has [fraud] and names Kafka, PostgreSQL and the archive.
-    #[arg(long, global = true, value_name = "FILE")]
-    config: Option<PathBuf>,
     #[command(subcommand)]
     action: FraudAction,
+}
+
+#[derive(Debug, Args)]
+struct ConfigFile {
+    /// A node's configuration file, which has [fraud] and names Kafka, PostgreSQL and the archive.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+}
+
+impl ConfigFile {
+    fn load(&self) -> anyhow::Result<Config> {
+        Ok(Config::load(self.config.as_deref())?)
+    }
 }
 
 #[derive(Debug, Subcommand)]
 enum FraudAction {
     /// Measures the rules and a model on generated traffic whose truth is known. It needs no cluster.
     #[command(after_help = "Example:\n  clicktally fraud evaluate")]
-    Evaluate(evaluate::EvaluateOptions),
+    Evaluate(evaluate::Args),
     /// Trains a model on people's reviews and on generated traffic. It observes until it is promoted.
     #[command(after_help = "Example:\n  clicktally fraud train --config node.toml")]
-    Train,
+    Train(ConfigFile),
     /// Lists the models, and who promoted which.
-    Models,
+    Models(ConfigFile),
     /// Puts a model in force: the newest, an earlier one, or none.
     #[command(after_help = "Example:\n  \
         clicktally fraud promote 3fa85f64 --by ann --reason 'marks no honest clicks' --config node.toml")]
     Promote {
+        #[command(flatten)]
+        file: ConfigFile,
         /// The beginning of the model's hash, or 'none' to judge by rules alone.
         model: String,
         /// Who decides this. It is recorded.
@@ -61,6 +73,8 @@ enum FraudAction {
     /// are no longer found become valid again. The next billing run of the day writes the memos.
     #[command(after_help = "Example:\n  clicktally fraud rescore --day 2026-11-30 --dry-run --config node.toml")]
     Rescore {
+        #[command(flatten)]
+        file: ConfigFile,
         /// YYYY-MM-DD in UTC.
         #[arg(long)]
         day: Day,
@@ -74,11 +88,13 @@ enum FraudAction {
 }
 
 pub(super) async fn run(command: FraudCommand, output: Output) -> anyhow::Result<()> {
-    let config = Config::load(command.config.as_deref())?;
     match command.action {
-        FraudAction::Evaluate(options) => evaluate::run(options, &config, output),
-        FraudAction::Models => models::list(&Database::connect_and_migrate(&config.postgres.url).await?, output).await,
-        FraudAction::Train => {
+        FraudAction::Evaluate(options) => evaluate::run(&options, output),
+        FraudAction::Models(file) => {
+            models::list(&Database::connect_and_migrate(&file.load()?.postgres.url).await?, output).await
+        }
+        FraudAction::Train(file) => {
+            let config = file.load()?;
             let (database, store) = open(&config).await?;
             let mut options = config.batch_options();
             use_exported_rules(&mut options, &database, &config).await?;
@@ -87,14 +103,14 @@ pub(super) async fn run(command: FraudCommand, output: Output) -> anyhow::Result
             let model = train(&database, &store, &reviewer, &options, &SystemClock).await?;
             models::show_trained(&database, &model, output).await
         }
-        FraudAction::Promote { model, by, reason } => {
-            let (database, store) = open(&config).await?;
+        FraudAction::Promote { file, model, by, reason } => {
+            let (database, store) = open(&file.load()?).await?;
             let model = Some(model).filter(|model| model != "none");
             let promotion = Promotion { model, promoted_at_ms: SystemClock.now_ms(), by, reason };
             models::promote(&database, &store, promotion, output).await
         }
-        FraudAction::Rescore { day, dry_run, wait_seconds } => {
-            rescore(&config, day, dry_run, Duration::from_secs(wait_seconds), output).await
+        FraudAction::Rescore { file, day, dry_run, wait_seconds } => {
+            rescore(&file.load()?, day, dry_run, Duration::from_secs(wait_seconds), output).await
         }
     }
 }
@@ -106,7 +122,13 @@ async fn open(config: &Config) -> anyhow::Result<(Database, ArchiveStore)> {
     Ok((database, store))
 }
 
-async fn rescore(config: &Config, day: Day, is_dry_run: bool, deadline: Duration, output: Output) -> anyhow::Result<()> {
+async fn rescore(
+    config: &Config,
+    day: Day,
+    is_dry_run: bool,
+    deadline: Duration,
+    output: Output,
+) -> anyhow::Result<()> {
     let (database, store) = open(config).await?;
     let (reviewer, groups) = (reviewer(config, deadline).await, config.cluster.groups);
     let options =

@@ -56,6 +56,7 @@ mod releases;
 mod replay;
 mod replicas_alike;
 mod reports;
+mod scoring;
 mod service_faults;
 mod shared_cluster;
 mod signed_links;

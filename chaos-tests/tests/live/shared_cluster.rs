@@ -25,7 +25,9 @@ async fn harmless_checks_hold_on_one_cluster() {
 }
 
 async fn jobs_run_and_are_counted(trial: &Trial) {
-    for job in ["postgresql heartbeat", "roll-ups", "log topics", "archive lag", "reconciliation metrics"] {
+    for job in
+        ["postgresql heartbeat", "roll-ups", "log topics", "archive lag", "reconciliation metrics", "scorer", "scoring"]
+    {
         let has_run = async || {
             let runs = trial.metric("clicktally_job_runs_total", &format!("name=\"{job}\",outcome=\"ok\"")).await?;
             anyhow::ensure!(runs > 0.0, "it has not");

@@ -21,6 +21,8 @@ pub enum Role {
     Serve,
     /// Moves the raw log into the Parquet archive.
     Archive,
+    /// Judges clicks within seconds, unless `[fraud] mode` is `off`.
+    Score,
 }
 
 /// What a node does.
@@ -28,7 +30,7 @@ struct Roles;
 
 impl Bound<Vec<Role>> for Roles {
     fn allowed(&self) -> String {
-        "one or more of capture, aggregate, serve, archive, each once".to_owned()
+        "one or more of capture, aggregate, serve, archive, score, each once".to_owned()
     }
 
     fn allows(&self, value: &Vec<Role>) -> bool {
@@ -45,8 +47,8 @@ section! {
     ["node"] pub struct NodeSection {
         /// Unique, and never reused for another machine.
         pub id: NodeId = 1, in 1..=NODE_ID_MAX;
-        /// What this node does: `capture`, `aggregate`, `serve`, `archive`.
-        pub roles: Vec<Role> = vec![Role::Capture, Role::Aggregate, Role::Serve, Role::Archive], in Roles;
+        /// What this node does: `capture`, `aggregate`, `serve`, `archive`, `score`.
+        pub roles: Vec<Role> = vec![Role::Capture, Role::Aggregate, Role::Serve, Role::Archive, Role::Score], in Roles;
         /// The address of the HTTP interface, `IP:PORT`.
         pub http_listen: String = "127.0.0.1:8080".into(), in LISTEN_ADDRESS;
         /// Where `cluster status` asks this node; empty: `admin.listen`, or else `http_listen`.

@@ -31,7 +31,8 @@ use super::reconciliation::{self, ReconciliationMetrics};
 use super::request_expiry::RequestExpiry;
 use super::retention::Retention;
 use super::roll_ups::RollUps;
-use super::{cluster_file, requests};
+use super::scoring::ScoringJobs;
+use super::{cluster_file, requests, scoring_watch};
 use crate::config::{Config, Role};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -42,8 +43,10 @@ pub async fn run(
     groups: Arc<[Group]>,
     click_log: Arc<dyn ClickLog>,
     changes: mpsc::Receiver<AuditedRequest>,
+    scoring: ScoringJobs,
     jobs: Jobs,
 ) {
+    scoring_watch::register_metrics(&config);
     let Jobs { halts, clock, mut stop, .. } = jobs.clone();
     let mut tasks = JoinSet::new();
     let (folder, first, stopped) = (config.node.data_dir.clone(), groups.first().cloned(), stop.clone());
@@ -56,6 +59,7 @@ pub async fn run(
     let Some(database) = connect(&config.postgres.url, &halts, &mut stop).await else { return };
     let own = own_cluster(&groups);
     start_jobs(&jobs, &config, &database, &own);
+    scoring.start(&jobs, &config, &database);
     let recorded = requests::run(database.clone(), config.node.id, changes, Arc::clone(&halts), stop.clone());
     tasks.spawn(supervised(Part::RequestLog, &halts, recorded));
     if config.has(Role::Serve) {

@@ -14,6 +14,8 @@ pub mod reconciliation;
 pub mod request_expiry;
 pub mod retention;
 pub mod roll_ups;
+pub mod scoring;
+mod scoring_watch;
 pub mod unwritten;
 
 pub mod archive;

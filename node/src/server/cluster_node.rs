@@ -42,7 +42,7 @@ use crate::archived_log::ArchivedLog;
 use crate::config::{Config, Role};
 use crate::fraud_lists::{self, ListsWatch};
 use crate::interface::{LinkKeysWatch, PeerInterface};
-use crate::jobs::{database, log_topics::LogTopics, unwritten::UnwrittenWatch};
+use crate::jobs::{database, log_topics::LogTopics, scoring::ScoringJobs, unwritten::UnwrittenWatch};
 use crate::server::http_ports::{HttpPorts, bind, follow_files, open_gate};
 use crate::spool::{Spool, drain};
 
@@ -134,7 +134,13 @@ impl ClusterNode {
         let settings = Sha256::digest(toml::to_string(&config.masked())?);
         request_log.loaded(&format!("configuration {}", hex::encode(&settings[..8])));
         follow_files(member, Part::PeerCertificate, between_nodes, &request_log);
-        member.spawn(Part::PostgreSql, database::run(config.clone(), groups, shared_log, changes, member.jobs()));
+        let (fraud, folder) = (config.fraud.clone(), config.node.data_dir.clone());
+        let lists_watch = tokio::task::spawn_blocking(move || ListsWatch::open(&fraud, folder)).await??;
+        let lists = lists_watch.lists();
+        follow_files(member, fraud_lists::PART, lists_watch, &request_log);
+        let scoring = ScoringJobs { log: Arc::clone(&log), log_clock: member.log_clock(), lists: lists.clone() };
+        let on_database = database::run(config.clone(), groups, shared_log, changes, scoring, member.jobs());
+        member.spawn(Part::PostgreSql, on_database);
         let folder = config.spool_folder();
         let spool = Spool::open(&folder, config.capture.spool_bytes_max);
         let spool = Arc::new(spool.with_context(|| format!("cannot read the spool {}", folder.display()))?);
@@ -152,10 +158,6 @@ impl ClusterNode {
         if let Some(link_keys) = link_keys {
             follow_files(member, Part::LinkKeys, link_keys, &request_log);
         }
-        let (fraud, folder) = (config.fraud.clone(), config.node.data_dir.clone());
-        let lists_watch = tokio::task::spawn_blocking(move || ListsWatch::open(&fraud, folder)).await??;
-        let lists = lists_watch.lists();
-        follow_files(member, fraud_lists::PART, lists_watch, &request_log);
         let sources = config.sources.iter().map(|source| (source.token.clone(), source.name.clone())).collect();
         let budget = member.budget_desk();
         let announcer = member.store().announcer().clone();

@@ -1,4 +1,4 @@
-//! The exactly-once stream of one member: shards, the sink, budgets and their credits, and placement.
+//! The exactly-once stream of one member: shards, the sink, budgets and their credits, scorers, and placement.
 //!
 //! It reaches the world through the seams of [`cluster::member::Seams`], so the simulation runs this same code. The
 //! modules are in data-path order.
@@ -9,6 +9,7 @@ pub mod shard;
 pub mod sink;
 
 pub mod budget;
+pub mod scoring;
 pub mod verdicts;
 
 pub mod cluster;

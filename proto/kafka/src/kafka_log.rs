@@ -103,8 +103,13 @@ impl KafkaLog {
 
     /// Readers of a topic that do not get in the way of the shards' own.
     pub fn topic_readers(&self, topic: &'static str) -> Result<TopicReaders, LogError> {
+        self.topic_readers_holding(topic, 0)
+    }
+
+    /// The same with room for more fetched bytes, for a caller whose readers wait for one another.
+    pub fn topic_readers_holding(&self, topic: &'static str, held_bytes_max: usize) -> Result<TopicReaders, LogError> {
         let KafkaLogSettings { connection, fetch, .. } = &self.settings;
-        TopicReaders::start(connection, topic, *fetch, self.offsets.clone())
+        TopicReaders::start(connection, topic, *fetch, self.offsets.clone(), held_bytes_max)
     }
 
     /// A broker may not know yet what its controller has just created, and a known partition may have no leader yet.

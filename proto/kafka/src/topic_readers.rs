@@ -10,7 +10,7 @@ use crate::direct;
 use crate::offsets::Offsets;
 use crate::partition_readers::{FetchBy, PartitionReaders};
 
-/// Answers of the log that no reader has taken apart yet.
+/// Answers of the log that no reader has taken apart yet, unless a caller asks for more.
 const HELD_BYTES_MAX: usize = 32 << 20;
 
 /// Its partitions are named by the shard with their number.
@@ -27,8 +27,9 @@ impl TopicReaders {
         topic: &'static str,
         fetch: FetchBy,
         offsets: Offsets,
+        held_bytes_max: usize,
     ) -> Result<TopicReaders, LogError> {
-        let readers = PartitionReaders::start(connection, topic, fetch, HELD_BYTES_MAX)?;
+        let readers = PartitionReaders::start(connection, topic, fetch, held_bytes_max.max(HELD_BYTES_MAX))?;
         Ok(TopicReaders { connection: connection.clone(), topic, readers, offsets })
     }
 

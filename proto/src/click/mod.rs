@@ -1,7 +1,7 @@
 //! The click: its record, its packed form in columns, the form that counting reads, and the validity rules.
 //!
 //! In dependency order: `encode` writes with `columns`; `view` reads with `row`, `found_columns` and `json_click`; all
-//! know `record`. `record_texts` and `set_aside` are on top of them.
+//! know `record`. `borrowed`, `record_texts` and `set_aside` are on top of them.
 
 pub mod record;
 
@@ -19,6 +19,7 @@ mod record_ids;
 mod row;
 pub mod view;
 
+pub mod borrowed;
 pub mod record_texts;
 pub mod robots;
 pub mod set_aside;

@@ -2,5 +2,6 @@
 
 pub mod models;
 pub mod rates;
+pub mod scorers;
 
 pub use rates::{Rate, RateDimension, fraud_rates, write_day_rates, write_minute_rates};

@@ -138,6 +138,10 @@ impl Member {
         Arc::clone(&self.halts)
     }
 
+    pub fn log_clock(&self) -> Arc<LogClock> {
+        Arc::clone(&self.log_clock)
+    }
+
     /// Turns true when this member stops.
     pub fn stopped(&self) -> watch::Receiver<bool> {
         self.stop.subscribe()

@@ -1,0 +1,101 @@
+//! `audit.scorer` and `audit.scored_slice`: which scorers live, and how far each slice is judged.
+//!
+//! Ages are measured by the clock of PostgreSQL alone.
+
+use chrono::{DateTime, Utc};
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::identity::ids::NodeId;
+
+use crate::column::{from_bigint, from_timestamp, to_bigint, to_timestamp};
+use crate::connection::Database;
+use crate::error::DatabaseError;
+
+/// A scorer that is silent for longer loses its slices.
+const LEASE_S: i32 = 10;
+
+/// Notes that the node's scorer lives. Returns the other scorers that live.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn announce_scorer(database: &Database, node: NodeId) -> Result<Vec<NodeId>, DatabaseError> {
+    let sql = "WITH announced AS (
+            INSERT INTO audit.scorer VALUES ($1, now()) ON CONFLICT (node) DO UPDATE SET seen_at = now())
+        SELECT node FROM audit.scorer WHERE node <> $1 AND seen_at > now() - $2::integer * interval '1 second'";
+    let others = sqlx::query_scalar(sql).bind(to_bigint(node, "node id")?).bind(LEASE_S);
+    others.fetch_all(database.pool()).await?.into_iter().map(|node| from_bigint(node, "node id")).collect()
+}
+
+/// The event time up to which all of these slices are judged, except those that never had a scorer.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn settled_ms(database: &Database, slices: &[u16]) -> Result<Option<UnixMillis>, DatabaseError> {
+    let sql = "SELECT min(settled_at) FROM audit.scored_slice WHERE slice = ANY($1)";
+    let settled: Option<DateTime<Utc>> =
+        sqlx::query_scalar(sql).bind(integers(slices)).fetch_one(database.pool()).await?;
+    settled.map(from_timestamp).transpose()
+}
+
+/// Call it after the verdicts and rates of all clicks before `settled_ms` are written. `slices` are in ascending order.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn report_slices(
+    database: &Database,
+    node: NodeId,
+    slices: &[u16],
+    settled_ms: UnixMillis,
+    lag_ms: u64,
+) -> Result<(), DatabaseError> {
+    sqlx::query(
+        "INSERT INTO audit.scored_slice SELECT unnest($1::integer[]), $2::bigint, $3::timestamptz, $4::bigint, now()
+         ON CONFLICT (slice) DO UPDATE SET node = $2, settled_at = $3, lag_ms = $4, reported_at = now()",
+    )
+    .bind(integers(slices))
+    .bind(to_bigint(node, "node id")?)
+    .bind(to_timestamp(settled_ms)?)
+    .bind(to_bigint(lag_ms, "lag")?)
+    .execute(database.pool())
+    .await?;
+    Ok(())
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ScoringHealth {
+    /// The slices whose last report is of a scorer that lives.
+    pub scored_slices: u64,
+    /// Of the slice that is furthest behind, including the time since its report.
+    pub lag_ms: u64,
+}
+
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn scoring_health(database: &Database) -> Result<ScoringHealth, DatabaseError> {
+    let sql = "SELECT count(*) FILTER (WHERE seen_at > now() - $1::integer * interval '1 second'),
+            greatest(max(lag_ms + extract(epoch FROM now() - reported_at) * 1000), 0)::bigint
+        FROM audit.scored_slice LEFT JOIN audit.scorer USING (node)";
+    let (slices, lag_ms): (i64, i64) = sqlx::query_as(sql).bind(LEASE_S).fetch_one(database.pool()).await?;
+    Ok(ScoringHealth { scored_slices: from_bigint(slices, "slices")?, lag_ms: from_bigint(lag_ms, "lag")? })
+}
+
+/// The marked clicks and all clicks of each of `sources`, in the minutes that began in the last `minutes`. The
+/// remaining sources are summed up under `None`.
+///
+/// # Errors
+/// `Sql`.
+pub async fn recent_source_rates(
+    database: &Database,
+    sources: &[String],
+    minutes: i32,
+) -> Result<Vec<(Option<String>, i64, i64)>, DatabaseError> {
+    let sql = "SELECT CASE WHEN name = ANY($1) THEN name END,
+            coalesce(sum(clicks) FILTER (WHERE reason <> ''), 0)::bigint, sum(clicks)::bigint
+        FROM reports.fraud_rate
+        WHERE tier = 'scoring' AND dimension = 'source' AND begins > now() - $2::integer * interval '1 minute'
+        GROUP BY 1";
+    Ok(sqlx::query_as(sql).bind(sources).bind(minutes).fetch_all(database.pool()).await?)
+}
+
+fn integers(slices: &[u16]) -> Vec<i32> {
+    slices.iter().copied().map(i32::from).collect()
+}

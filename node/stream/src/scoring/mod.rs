@@ -1,0 +1,12 @@
+//! Judges clicks within seconds, beside the counting and without ever holding it back.
+//!
+//! *Reads* all partitions of the raw log, on each node with the role `score`. *Writes* the topic `verdicts`, the rates of
+//! fraud, and how far each slice is judged. *Promises*: verdicts depend on the log and the judges, not on which node
+//! has a slice or how fast it reads. So two scorers of one slice only repeat each other, and none needs fencing.
+//! *On restart*: the next scorer of a slice reads the last minutes again, and may repeat their verdicts.
+
+mod ordered_log;
+mod sweep;
+
+pub mod metrics;
+pub mod scorer_job;

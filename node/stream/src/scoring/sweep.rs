@@ -1,0 +1,80 @@
+//! Feeds the ordered log to the scorer of some slices, a turn at a time. A turn blocks its thread.
+
+use std::time::Duration;
+
+use clicktally_fraud::judges::Judged;
+use clicktally_fraud::scorer::Scorer;
+use clicktally_fraud::sighting::{Sighting, publisher_of};
+use clicktally_proto::click::borrowed::each_click;
+use clicktally_proto::click_log::{LogError, LogRecord};
+use clicktally_proto::clock::Clock;
+use clicktally_proto::identity::ids::ClickId;
+use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
+
+use super::ordered_log::{OrderedLog, Read};
+
+/// A turn ends after this time, so that the scorer announces itself well within its lease.
+const TURN_MAX: Duration = Duration::from_secs(1);
+/// A turn also ends once it has so many findings and tallies.
+const TURN_RESULTS_MAX: usize = 20_000;
+const FETCH_PAUSE: Duration = Duration::from_millis(5);
+
+pub(super) struct Sweep {
+    pub(super) slices: Vec<u16>,
+    pub(super) log: OrderedLog,
+    pub(super) scorer: Scorer,
+    pub(super) partitioner: Partitioner,
+    /// The watermark follows the arrival in the log at this distance.
+    pub(super) delay_ms: u64,
+}
+
+impl Sweep {
+    /// Returns what was decided, and whether everything that is proven was read.
+    pub(super) fn turn(&mut self, clock: &dyn Clock) -> Result<(Judged, bool), LogError> {
+        let Sweep { log, scorer, partitioner, delay_ms, .. } = self;
+        let (mut all, deadline) = (Judged::default(), clock.monotonic() + TURN_MAX);
+        while clock.monotonic() < deadline && all.findings.len() + all.tallies.len() < TURN_RESULTS_MAX {
+            let read = log.read(&mut |shard, record| show(scorer, *partitioner, shard, record))?;
+            match read {
+                Read::More => {}
+                Read::Waiting => std::thread::sleep(FETCH_PAUSE),
+                Read::CaughtUp => return Ok((all, true)),
+                Read::SecondEnded(time_ms) => {
+                    let judged = scorer.advance(time_ms.saturating_sub(*delay_ms));
+                    all.findings.extend(judged.findings);
+                    all.tallies.extend(judged.tallies);
+                    all.clicks += judged.clicks;
+                    all.untimely += judged.untimely;
+                    all.dropped += judged.dropped;
+                }
+            }
+        }
+        Ok((all, false))
+    }
+}
+
+/// Shards quarantine malformed records and misrouted clicks, so no budget has paid for them.
+fn show(scorer: &mut Scorer, partitioner: Partitioner, shard: ShardId, record: LogRecord<'_>) {
+    let _malformed = each_click(record.value, |click| {
+        if partitioner.shard(click.campaign_id, ClickId(click.click_id)) != shard {
+            return;
+        }
+        let publisher = publisher_of(click.attributes);
+        scorer.see(&Sighting {
+            click_id: click.click_id,
+            event_time_ms: click.event_time_ms,
+            ingest_time_ms: click.ingest_time_ms,
+            campaign_id: click.campaign_id,
+            ad_id: click.ad_id,
+            shard: shard.0.into(),
+            offset: record.offset,
+            evidence: click.evidence,
+            source: click.source,
+            publisher: &publisher,
+            user_id: click.user_id,
+            ip_address: click.ip_address,
+            user_agent: click.user_agent,
+            country: click.country,
+        });
+    });
+}

@@ -39,7 +39,7 @@ use super::day_files::{ArchivedClick, ArchivedVerdict, DayFiles, Visitor, off_th
 use super::findings_file::FindingsFile;
 use super::models;
 use super::outcome::{Outcome, ReviewedDay};
-use super::ruling::{Captured, Case, Found, Ruling};
+use super::ruling::{Captured, Case, Found, NIGHTLY_JUDGE, RESCORE_JUDGE, Ruling};
 use crate::archive::{ArchiveStore, verdict_end_offsets, wait_until_archived};
 use crate::batch::BatchOptions;
 use crate::bill::TermsTimeline;
@@ -319,7 +319,7 @@ impl Cases {
 
     fn verdict(&self, click: &ArchivedClick<'_>, found: Option<Found>, decided_at_ms: UnixMillis) -> Verdict {
         let Sighting { click_id, campaign_id, event_time_ms, shard, offset, .. } = click.sighting;
-        let judge = if self.is_rescore { "clicktally rescore" } else { "clicktally nightly run" };
+        let judge = if self.is_rescore { RESCORE_JUDGE } else { NIGHTLY_JUDGE };
         let verdict = match found {
             Some(Found { reason, is_candidate }) => {
                 Finding { click_id, campaign_id, event_time_ms, shard, offset, decided_at_ms, reason, is_candidate }

@@ -7,8 +7,16 @@ use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
 
 use super::day_files::ArchivedVerdict;
 
-/// The judges of this product begin with it. A rescore cannot repeat the work of others, so it keeps their verdicts.
-const OWN_JUDGES: &str = "clicktally";
+pub(super) const NIGHTLY_JUDGE: &str = "clicktally nightly run";
+pub(super) const RESCORE_JUDGE: &str = "clicktally rescore";
+const SHA256_DIGITS: usize = 64;
+
+/// A review or a scorer of this product wrote the verdict. A rescore cannot repeat the work of others, so it keeps theirs.
+fn is_own_verdict(verdict: &ArchivedVerdict<'_>) -> bool {
+    let is_model = verdict.judge.strip_prefix("model ").is_some_and(|hash| hash.len() == SHA256_DIGITS);
+    let is_scorer = (is_model || verdict.judge == "scorer") && Reason::parse(verdict.reason).is_some();
+    is_scorer || [NIGHTLY_JUDGE, RESCORE_JUDGE].contains(&verdict.judge)
+}
 
 /// What this review has against a click.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,7 +72,7 @@ impl Case {
         if traffic.is_observed() {
             self.is_marked = true;
         } else if self.in_force.is_none_or(is_outranked) {
-            let (is_own, reason) = (verdict.judge.starts_with(OWN_JUDGES), Reason::parse(verdict.reason));
+            let (is_own, reason) = (is_own_verdict(verdict), Reason::parse(verdict.reason));
             let is_invalid = traffic != TrafficClass::Valid;
             self.in_force = Some(InForce { tier, decided_at_ms, is_invalid, is_own, reason });
         }
@@ -151,20 +159,20 @@ mod tests {
     #[test]
     fn a_verdict_is_written_once_and_never_over_a_person() {
         let rule = |case: Case, mode| case.rule(Captured::Valid, mode, false);
-        let marked = [(SuspectedGeneral, Scoring, OWN_JUDGES)];
+        let marked = [(SuspectedGeneral, Scoring, "scorer")];
         assert_eq!(rule(case(Some(FOUND), &[]), Mode::Observe), Ruling::Mark(FOUND));
         assert_eq!(rule(case(Some(CANDIDATE), &[]), Mode::Enforce), Ruling::Mark(CANDIDATE));
         assert_eq!(rule(case(Some(FOUND), &marked), Mode::Observe), Ruling::Keep);
         assert_eq!(rule(case(Some(FOUND), &marked), Mode::Enforce), Ruling::Invalid(FOUND));
         assert_eq!(rule(case(Some(FOUND), &[(GeneralInvalid, Scoring, "vendor")]), Mode::Enforce), Ruling::Keep);
-        let reviewed = [(Valid, Review, "ann"), (Valid, Nightly, OWN_JUDGES)];
+        let reviewed = [(Valid, Review, "ann"), (Valid, Nightly, NIGHTLY_JUDGE)];
         assert_eq!(rule(case(Some(FOUND), &reviewed), Mode::Enforce), Ruling::Keep);
         assert_eq!(case(None, &reviewed[1..]).next_decision_ms(5), 10);
     }
 
     #[test]
     fn only_an_enforcing_rescore_clears_and_only_what_this_product_can_judge_again() {
-        let own = [(GeneralInvalid, Scoring, "clicktally scorer")];
+        let own = [(GeneralInvalid, Scoring, "scorer")];
         let rescore = |case: Case, captured| case.rule(captured, Mode::Enforce, true);
         assert_eq!(rescore(case(None, &own), Captured::Valid), Ruling::Valid);
         assert_eq!(rescore(case(Some(CANDIDATE), &own), Captured::Valid), Ruling::Valid);

@@ -73,15 +73,15 @@ impl VerdictLog {
     }
 }
 
-/// Archives clicks of one user on campaign 1, five minutes apart, each with a copy.
+/// Archives clicks of one user on campaign 1, five minutes apart, and copies of the first ones.
 async fn drip(world: &World, clicks: u64, from_ms: u64) -> Vec<Click> {
     let click = |place: u64| {
         let click = valid_clicks(1, from_ms + place * 300_000).remove(0).clicks.remove(0);
         Click { user_id: "dripper".to_owned(), ip_address: "192.0.2.7".to_owned(), ..click }
     };
     let clicks: Vec<Click> = (0..clicks).map(click).collect();
-    let twice = |click: &Click| record(partitioner().shard(1, click.id()), vec![click.clone(), click.clone()]);
-    produce(world, &clicks.iter().map(twice).collect::<Vec<_>>());
+    let logged = |click: &Click| record(partitioner().shard(1, click.id()), vec![click.clone()]);
+    produce(world, &clicks.iter().chain(clicks.iter().take(5)).map(logged).collect::<Vec<_>>());
     world.archive_all().await;
     clicks
 }
@@ -94,7 +94,7 @@ async fn day_with_a_drip(world: &World) -> (Day, Vec<Click>) {
 
 async fn review(world: &World, reviewer: &Reviewer, day: Day) -> Result<Option<ReviewedDay>, BillingError> {
     // The ids are divided into parts.
-    let options = BatchOptions { memory_bytes_max: 32_768, ..BatchOptions::default() };
+    let options = BatchOptions { memory_bytes_max: 4_096, ..BatchOptions::default() };
     reviewer.before_billing(&world.database, &world.store, day, &options, &SystemClock).await
 }
 

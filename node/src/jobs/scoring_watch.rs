@@ -3,6 +3,7 @@
 //! *Reads* the scorers' reports and rates in PostgreSQL. *Writes* gauges, and a halt while slices lack a scorer or are
 //! far behind. The node stays ready.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -12,7 +13,6 @@ use clicktally_database::Database;
 use clicktally_database::fraud::scorers::{ScoringHealth, recent_source_rates, scoring_health};
 use clicktally_fraud::settings::Mode;
 use clicktally_fraud::sighting::SLICES;
-use clicktally_fraud::tally::OTHER_NAME;
 use clicktally_metrics::{FIXED, clamped, registered};
 use clicktally_proto::clock::Clock;
 use clicktally_runtime::halts::Part;
@@ -29,6 +29,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const LAG_MAX_MS: u64 = 120_000;
 /// The current minute and the five before it.
 const RATE_MINUTES: i32 = 6;
+/// A producer in Kafka can name any source, so only the busiest ones get a series.
+const SOURCES_MAX: i32 = 100;
 
 const NO_SCORER: &str = "some clicks have no scorer: run a node with `score` in [node] roles that reaches Kafka and \
                          PostgreSQL, or set [fraud] mode = \"off\"; see docs/runbooks/scoring-behind.md";
@@ -51,7 +53,7 @@ static GAUGES: LazyLock<Gauges> = LazyLock::new(|| {
     }
 });
 
-/// The sources with a series of their own. No sender can add one.
+/// The sources that have a series also without clicks.
 fn sources_of(config: &Config) -> Vec<String> {
     config.sources.iter().map(|source| source.name.clone()).chain([ANONYMOUS.to_owned()]).collect()
 }
@@ -59,22 +61,28 @@ fn sources_of(config: &Config) -> Vec<String> {
 /// Shows all metrics of scoring before PostgreSQL is reachable.
 pub(super) fn register_metrics(config: &Config) {
     LazyLock::force(&METRICS);
-    show_rates(&sources_of(config), &[]);
+    show_rates(&sources_of(config), Vec::new(), &mut Vec::new());
     GAUGES.unscored_slices.set(if config.fraud.mode() == Mode::Off { 0 } else { SLICES.into() });
 }
 
-fn show_rates(sources: &[String], rates: &[(Option<String>, i64, i64)]) {
-    for source in sources.iter().map(String::as_str).chain([OTHER_NAME]) {
-        let found = rates.iter().find(|(name, ..)| name.as_deref().unwrap_or(OTHER_NAME) == source);
-        let rate = found.map_or(0.0, |&(_, marked, clicks)| marked as f64 / clicks.max(1) as f64);
-        GAUGES.rate.with_label_values(&[source]).set(rate);
+/// `shown`: the sources that have a series. Those that are neither `fixed` nor in `rates` lose it.
+fn show_rates(fixed: &[String], rates: Vec<(String, i64, i64)>, shown: &mut Vec<String>) {
+    let mut all: BTreeMap<String, f64> = fixed.iter().map(|source| (source.clone(), 0.0)).collect();
+    all.extend(rates.into_iter().map(|(source, marked, clicks)| (source, marked as f64 / clicks.max(1) as f64)));
+    for source in shown.iter().filter(|source| !all.contains_key(*source)) {
+        let _absent = GAUGES.rate.remove_label_values(&[source.as_str()]);
     }
+    for (source, rate) in &all {
+        GAUGES.rate.with_label_values(&[source.as_str()]).set(*rate);
+    }
+    *shown = all.into_keys().collect();
 }
 
 pub(super) struct ScoringWatch {
     database: Database,
     clock: Arc<dyn Clock>,
     sources: Vec<String>,
+    shown: Vec<String>,
     /// The monotonic time of the last answer, and its lag.
     last: (Duration, u64),
     troubled_since: Option<Duration>,
@@ -83,7 +91,7 @@ pub(super) struct ScoringWatch {
 impl ScoringWatch {
     pub(super) fn new(config: &Config, database: Database, clock: Arc<dyn Clock>) -> ScoringWatch {
         let last = (clock.monotonic(), 0);
-        ScoringWatch { database, clock, sources: sources_of(config), last, troubled_since: None }
+        ScoringWatch { database, clock, sources: sources_of(config), shown: Vec::new(), last, troubled_since: None }
     }
 }
 
@@ -104,8 +112,8 @@ impl Job for ScoringWatch {
         let ScoringHealth { scored_slices, lag_ms } = health.map_err(JobError::retry)?;
         let unscored = u64::from(SLICES).saturating_sub(scored_slices);
         GAUGES.unscored_slices.set(clamped(unscored));
-        let rates = recent_source_rates(&self.database, &self.sources, RATE_MINUTES).await;
-        show_rates(&self.sources, &rates.map_err(JobError::retry)?);
+        let rates = recent_source_rates(&self.database, SOURCES_MAX, RATE_MINUTES).await;
+        show_rates(&self.sources, rates.map_err(JobError::retry)?, &mut self.shown);
         let trouble = (unscored > 0).then_some(NO_SCORER).or((lag_ms > LAG_MAX_MS).then_some(BEHIND));
         self.troubled_since = trouble.map(|_| self.troubled_since.unwrap_or(now));
         match trouble.zip(self.troubled_since) {

@@ -3,6 +3,7 @@
 //! Ages are measured by the clock of PostgreSQL alone.
 
 use chrono::{DateTime, Utc};
+use clicktally_fraud::tally::OTHER_NAME;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::NodeId;
 
@@ -78,22 +79,25 @@ pub async fn scoring_health(database: &Database) -> Result<ScoringHealth, Databa
     Ok(ScoringHealth { scored_slices: from_bigint(slices, "slices")?, lag_ms: from_bigint(lag_ms, "lag")? })
 }
 
-/// The marked clicks and all clicks of each of `sources`, in the minutes that began in the last `minutes`. The
-/// remaining sources are summed up under `None`.
+/// The marked clicks and all clicks of the `sources_max` busiest sources, in the minutes that began in the last
+/// `minutes`. The remaining sources are summed up under [`OTHER_NAME`].
 ///
 /// # Errors
 /// `Sql`.
 pub async fn recent_source_rates(
     database: &Database,
-    sources: &[String],
+    sources_max: i32,
     minutes: i32,
-) -> Result<Vec<(Option<String>, i64, i64)>, DatabaseError> {
-    let sql = "SELECT CASE WHEN name = ANY($1) THEN name END,
-            coalesce(sum(clicks) FILTER (WHERE reason <> ''), 0)::bigint, sum(clicks)::bigint
-        FROM reports.fraud_rate
-        WHERE tier = 'scoring' AND dimension = 'source' AND begins > now() - $2::integer * interval '1 minute'
+) -> Result<Vec<(String, i64, i64)>, DatabaseError> {
+    let sql = "SELECT CASE WHEN place <= $1::integer THEN name ELSE $3::text END,
+            coalesce(sum(marked), 0)::bigint, sum(clicks)::bigint
+        FROM (SELECT name, sum(clicks) FILTER (WHERE reason <> '') AS marked, sum(clicks) AS clicks,
+                row_number() OVER (ORDER BY sum(clicks) DESC, name) AS place
+            FROM reports.fraud_rate
+            WHERE tier = 'scoring' AND dimension = 'source' AND begins > now() - $2::integer * interval '1 minute'
+            GROUP BY name) AS sources
         GROUP BY 1";
-    Ok(sqlx::query_as(sql).bind(sources).bind(minutes).fetch_all(database.pool()).await?)
+    Ok(sqlx::query_as(sql).bind(sources_max).bind(minutes).bind(OTHER_NAME).fetch_all(database.pool()).await?)
 }
 
 fn integers(slices: &[u16]) -> Vec<i32> {

@@ -26,6 +26,7 @@ pub mod budget;
 pub mod catalogue;
 pub mod cluster;
 pub mod finance;
+pub mod fraud;
 pub mod verdicts;
 
 pub mod links;

@@ -17,6 +17,7 @@ use crate::catalogue::{ads, advertisers, campaign_states, campaigns, orders, pla
 use crate::cluster::{cluster_view, drain, hot_keys, log_repair, members};
 use crate::dashboard;
 use crate::finance::{invoices, reconciliation, runs};
+use crate::fraud::{invalid_clicks, rates};
 use crate::links::follow_link;
 use crate::live::stream;
 use crate::operations::{health, metrics_page};
@@ -129,6 +130,8 @@ routes! {
     GET "/v1/restatements", Serve, Reader, Read => restatements::list_restatements;
     GET "/v1/ads/{ad_id}/revisions", Serve, Reader, Read => restatements::list_revisions;
 
+    GET "/v1/invalid_clicks", Serve, Reader, Read => invalid_clicks::list_invalid_clicks;
+    GET "/v1/fraud/rates", Serve, Finance, Read => rates::show_fraud_rates;
     POST "/v1/budget/check", Serve, AdServer, Unaudited => post_check::check_budget;
     POST "/v1/budget/leases", Serve, AdServer, Unaudited => leases::draw_lease;
     POST "/v1/budget/leases/{lease_id}/settle", Serve, AdServer, Unaudited => leases::settle_lease;

@@ -29,6 +29,7 @@ pub mod nights;
 pub mod repricing;
 
 pub mod ad_hoc;
+pub mod listed_clicks;
 pub mod search;
 
 pub use clicktally_database::Day;

@@ -8,6 +8,7 @@ pub mod spool;
 
 pub mod archived_clicks;
 pub mod archived_log;
+pub mod invalid_clicks;
 
 pub mod jobs;
 

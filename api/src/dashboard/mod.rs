@@ -30,8 +30,8 @@ const FIGURES_WITHIN: Duration = Duration::from_secs(1);
 
 /// Open the dashboard
 ///
-/// An HTML page with live counts, budgets, cluster status, reconciliation and invoices. It loads nothing from other
-/// hosts.
+/// An HTML page with live counts, budgets, fraud, cluster status, reconciliation and invoices. It loads nothing from
+/// other hosts.
 #[utoipa::path(get, path = "/", tag = "operations", responses((status = 200, description = "The dashboard", body = String, content_type = "text/html")))]
 pub async fn show_dashboard(
     State(state): State<Arc<ApiState>>,

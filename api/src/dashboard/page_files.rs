@@ -31,6 +31,7 @@ static FILES: &[PageFile] = page_files![
     "live.js" SCRIPT,
     "budgets.js" SCRIPT,
     "campaign.js" SCRIPT,
+    "fraud.js" SCRIPT,
     "cluster.js" SCRIPT,
     "reconciliation.js" SCRIPT,
     "invoices.js" SCRIPT,

@@ -13,8 +13,10 @@ use base64::engine::general_purpose::STANDARD;
 use clicktally_budget::{BudgetAnswer, LastDecision};
 use clicktally_capture::arrival::AgeLimits;
 use clicktally_capture::enrichment::Enrichment;
+use clicktally_fraud::listing::{ListPage, ListQuestion};
 use clicktally_ports::{
-    AtRisk, BudgetLane, ClickSpool, HaltedPart, HaltedParts, OwnShard, OwnShards, RawClicks, RawCounts,
+    AtRisk, BudgetLane, ClickSpool, HaltedPart, HaltedParts, InvalidClicks, OwnShard, OwnShards, RawClicks, RawCounts,
+    Unlisted,
 };
 use clicktally_proto::click::click_rule::RawQuestion;
 use clicktally_proto::click_log::{ClickLog, LogError, OutRecord, ShardReader};
@@ -104,6 +106,13 @@ impl RawClicks for Nothing {
     }
 }
 
+#[async_trait]
+impl InvalidClicks for Nothing {
+    async fn page(&self, _: ListQuestion) -> Result<ListPage, Unlisted> {
+        Err(Unlisted::TooLarge { fitting_to_ms: Some(60_000) })
+    }
+}
+
 impl HaltedParts for Nothing {
     fn halted(&self) -> Vec<HaltedPart> {
         Vec::new()
@@ -136,6 +145,7 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         shards: Arc::new(Nothing),
         halted: Arc::new(Nothing),
         raw_clicks: Arc::new(Nothing),
+        invalid_clicks: Arc::new(Nothing),
         postgres: None,
         query_deadline: Duration::from_secs(2),
         sources,
@@ -271,6 +281,22 @@ async fn with_an_access_file_a_route_admits_the_roles_of_its_row_alone() {
             let is_refused = !is_open && route.method != Method::GET;
             assert_eq!(status == StatusCode::UNAUTHORIZED, is_refused, "{told} as {grant:?}");
         }
+    }
+}
+
+#[tokio::test]
+async fn invalid_clicks_are_read_only_for_a_caller_that_sees_the_campaign() {
+    let (rules, keys) = one_key_each();
+    let mut state = state_of(Roles { capture: true, serve: true }, Sources::default());
+    state.gate = Some(Arc::new(Gate::new(rules, Arc::new(SystemClock))));
+    let node = router(state);
+    let (advertiser, finance) = (&keys[0], &keys[2]);
+    for (key, told) in [(advertiser, "no such campaign"), (finance, "ask with to=1970-01-01T00:01:00Z")] {
+        let request = Request::builder().uri("/v1/invalid_clicks?campaign_id=1&from=0&to=600");
+        let request = request.header(header::AUTHORIZATION, format!("Bearer {key}")).body(Body::empty()).unwrap();
+        let response = node.clone().oneshot(request).await.unwrap();
+        let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
+        assert!(String::from_utf8_lossy(&body).contains(told), "{body:?}");
     }
 }
 

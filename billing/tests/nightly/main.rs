@@ -26,6 +26,7 @@ mod generation_claims;
 mod identity_claims;
 mod import_claims;
 mod issue_claims;
+mod listing_claims;
 mod lock_claims;
 mod month_claims;
 mod night_claims;
@@ -128,6 +129,8 @@ const CLAIMS: &[Claim] = claims![
     proof_claims::what_is_billed_is_proven_click_by_click,
     search_claims::the_rows_of_the_batch_can_be_read_in_the_words_of_users,
     search_claims::two_texts_with_one_id_are_not_billed_together,
+    listing_claims::rates_count_each_click_once_however_often_they_are_written,
+    listing_claims::a_list_that_would_read_too_much_is_told_a_range_that_fits,
     search_claims::chosen_clicks_are_those_of_a_naive_recount,
     terms_claims::terms_of_another_cluster_are_refused_and_our_own_may_come_twice,
     terms_claims::first_terms_are_dated_back_and_never_into_a_final_day,

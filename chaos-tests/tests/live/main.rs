@@ -35,6 +35,7 @@ mod generated_clients;
 mod groups;
 mod halted_parts;
 mod hot_key;
+mod invalid_clicks;
 mod invoice_forms;
 mod lease_history;
 mod load_generator;

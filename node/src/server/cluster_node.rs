@@ -42,6 +42,7 @@ use crate::archived_log::ArchivedLog;
 use crate::config::{Config, Role};
 use crate::fraud_lists::{self, ListsWatch};
 use crate::interface::{LinkKeysWatch, PeerInterface};
+use crate::invalid_clicks::LoggedInvalidClicks;
 use crate::jobs::{database, log_topics::LogTopics, scoring::ScoringJobs, unwritten::UnwrittenWatch};
 use crate::server::http_ports::{HttpPorts, bind, follow_files, open_gate};
 use crate::spool::{Spool, drain};
@@ -149,6 +150,8 @@ impl ClusterNode {
         let partitioner = Partitioner::new(config.cluster.groups);
         let raw_log = Arc::<KafkaLog>::clone(&log);
         let raw_clicks = ArchivedClicks::new(raw_log, partitioner, database.clone(), config.archive_location());
+        let invalid_clicks =
+            LoggedInvalidClicks::new(Arc::clone(&log), partitioner, database.clone(), config.archive_location());
         let minter = IdMinter::default();
         minter.arm(worker);
         let enrichment = config.enrichment()?;
@@ -178,6 +181,7 @@ impl ClusterNode {
             shards: member.meters().unwrap_or_default(),
             halted: member.halts(),
             raw_clicks: Arc::new(raw_clicks),
+            invalid_clicks: Arc::new(invalid_clicks),
             postgres: Some(database),
             query_deadline: Duration::from_millis(config.reports.deadline_ms),
             sources: Sources::new(sources),

@@ -15,6 +15,7 @@ mod seen;
 
 pub mod finding;
 pub mod judges;
+pub mod listing;
 pub mod tally;
 
 mod risks;

@@ -3,6 +3,7 @@
 import {showBudgets} from "./budgets.js";
 import {listenForCampaign, offerCampaigns} from "./campaign.js";
 import {showCluster} from "./cluster.js";
+import {beginFraud} from "./fraud.js";
 import {listInvoices} from "./invoices.js";
 import {showLive} from "./live.js";
 import {beginReconciliation} from "./reconciliation.js";
@@ -16,5 +17,6 @@ follow((figures) => {
 });
 listenForCampaign();
 offerCampaigns().catch((error) => say(at("campaign-says"), error.message));
+beginFraud();
 beginReconciliation();
 listInvoices();

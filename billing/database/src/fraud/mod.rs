@@ -4,4 +4,7 @@ pub mod models;
 pub mod rates;
 pub mod scorers;
 
+mod archive_size;
+
+pub use archive_size::archive_size;
 pub use rates::{Rate, RateDimension, fraud_rates, write_day_rates, write_minute_rates};

@@ -15,6 +15,7 @@ use crate::column::{from_bigint, to_bigint, to_text, to_timestamp};
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
+use crate::reports::kept;
 
 /// So many rows are sent at once.
 const ROWS_PER_QUERY: usize = 10_000;
@@ -137,13 +138,17 @@ pub struct Rate {
 /// The sum of the clicks that have the dimension, and the `rows_max` values with the most marked clicks. `span_ms` consists of whole days.
 ///
 /// # Errors
-/// `Sql`; `OutOfRange`.
+/// `Expired`; `Sql`; `OutOfRange`.
 pub async fn fraud_rates(
     database: &Database,
     span_ms: Range<UnixMillis>,
     by: RateDimension,
     rows_max: u32,
 ) -> Result<(Rate, Vec<Rate>), DatabaseError> {
+    let since = kept(database).await?.sums_since;
+    if span_ms.start < since.start_ms() {
+        return Err(DatabaseError::Expired { what: "rates of fraud", since });
+    }
     let rows: Vec<(Option<String>, i64, i64, i64)> = sqlx::query_as(
         "WITH days AS (
             SELECT day, CASE WHEN EXISTS (SELECT FROM reports.fraud_rate

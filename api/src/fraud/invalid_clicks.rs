@@ -1,0 +1,204 @@
+//! `GET /v1/invalid_clicks`: the invalid clicks of a campaign, with the class of each reason.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use clicktally_capture::json_scalar::text_id;
+use clicktally_fraud::listing::{ListPlace, ListQuestion, ListedClick};
+use clicktally_ports::Unlisted;
+use clicktally_proto::identity::id_text::TextId;
+use clicktally_proto::text::time::format_time;
+use clicktally_proto::verdict::VerdictTier;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::span::span_of;
+use crate::access::principal::Tenant;
+use crate::problem::{Problem, ProblemKind};
+use crate::request::query::QueryParameters;
+use crate::state::ApiState;
+use crate::text_forms::query_parameters::{Parameters, refuse_unknown, whole_number};
+
+const ITEMS_DEFAULT: u32 = 1_000;
+const ITEMS_MAX: u32 = 10_000;
+/// It includes the wait for other callers' pages.
+const DEADLINE: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct InvalidClickPage {
+    /// By `timestamp`, then by `click_id`.
+    pub items: Vec<InvalidClick>,
+    /// The `cursor` of the next page; null on the last one. A page may be short or empty and still have a next one.
+    pub next: Option<String>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct InvalidClick {
+    /// As returned by `POST /v1/clicks`.
+    pub click_id: String,
+    /// Empty if the sender gave none.
+    pub event_id: String,
+    /// The event time of the click.
+    pub timestamp: String,
+    /// `givt` (general invalid traffic) or `sivt` (sophisticated invalid traffic).
+    pub class: &'static str,
+    /// `automated`, `unverified`, `listed`, `activity`, `origin`, `pattern`, `review` or `other`.
+    pub reason: &'static str,
+    /// False if the mark is only observed, so that the click is still billed.
+    pub enforced: bool,
+    /// `capture`, `scoring`, `nightly` or `review`. Advertisers do not get it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tier: Option<&'static str>,
+    /// The name of the rule, or the judge's own text. Advertisers do not get it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub detail: Option<String>,
+}
+
+/// List the invalid clicks of a campaign
+///
+/// Returns each click that capture, a scorer, the nightly run or a person has marked, once, unless a higher verdict
+/// calls it valid. A verdict shows as soon as it is in the log. The answer is read from the raw clicks, so it may take
+/// seconds.
+#[utoipa::path(
+    get, path = "/v1/invalid_clicks", tag = "fraud",
+    params(
+        ("campaign_id" = String, Query),
+        ("from" = String, Query, description = "a day such as 2026-12-01, in UTC, or a time; inclusive"),
+        ("to" = String, Query, description = "exclusive; at most 31 days later"),
+        ("limit" = Option<u32>, Query, description = "1 to 10,000, default 1,000"),
+        ("cursor" = Option<String>, Query, description = "next of the previous page"),
+    ),
+    responses(
+        (status = 200, body = InvalidClickPage),
+        (status = 404, description = "The advertiser has no such campaign", body = Problem),
+        (status = 409, description = "The range has too many clicks or verdicts; the problem names a range that fits", body = Problem),
+        (status = 503, description = "The archive or the log cannot be read, or not in time", body = Problem),
+    )
+)]
+pub async fn list_invalid_clicks(
+    State(state): State<Arc<ApiState>>,
+    tenant: Tenant,
+    QueryParameters(parameters): QueryParameters,
+) -> Result<Json<InvalidClickPage>, Problem> {
+    let rules = state.group_rules.of(&state.groups).and_then(<[_]>::first).copied().unwrap_or_default();
+    let question = question_of(&parameters, rules.max_ahead_ms).map_err(Problem::invalid)?;
+    if !state.shows(tenant, question.campaign_id) {
+        return Err(Problem::new(ProblemKind::NotFound, "there is no such campaign: GET /v1/campaigns lists yours"));
+    }
+    state.require_own_id(&TextId { id: question.campaign_id, text: question.campaign_text.clone() })?;
+    // A caller may give the number that a text is stored as.
+    let is_number = question.campaign_text.is_empty();
+    let campaign_text = if is_number { state.written(question.campaign_id) } else { question.campaign_text.clone() };
+    let listing = state.invalid_clicks.page(ListQuestion { campaign_text, ..question });
+    let page = tokio::time::timeout(DEADLINE, listing).await.map_err(|_| {
+        let detail = format!("reading the clicks took longer than {} s: ask for a shorter range", DEADLINE.as_secs());
+        Problem::new(ProblemKind::HistoryUnavailable, detail)
+    })?;
+    let page = page.map_err(|unlisted| problem_of(unlisted, tenant))?;
+    Ok(Json(InvalidClickPage {
+        items: page.items.into_iter().map(|click| item_of(click, tenant)).collect(),
+        next: page.next.map(|(time_ms, click_id)| format!("{time_ms}.{click_id}")),
+    }))
+}
+
+fn question_of(parameters: &Parameters, max_ahead_ms: u64) -> Result<ListQuestion, String> {
+    refuse_unknown(parameters, &["campaign_id", "from", "to", "limit", "cursor"]).map_err(|error| error.to_string())?;
+    let campaign = parameters.get("campaign_id").ok_or("campaign_id is required: the list is of one campaign")?;
+    let (campaign, span) = (text_id("campaign_id", campaign)?, span_of(parameters)?);
+    let limit = whole_number(parameters, "limit", ITEMS_DEFAULT, ITEMS_MAX).map_err(|error| error.to_string())?;
+    let from = match parameters.get("cursor") {
+        None => (span.start, 0),
+        Some(cursor) => parse_cursor(cursor)
+            .filter(|(time_ms, _)| span.contains(time_ms))
+            .ok_or("cursor is not of this range: send next of the previous page, with the same from and to")?,
+    };
+    let (campaign_id, campaign_text, items_max) = (campaign.id, campaign.text, limit as usize);
+    Ok(ListQuestion { campaign_id, campaign_text, from, to_ms: span.end, max_ahead_ms, items_max })
+}
+
+fn parse_cursor(text: &str) -> Option<ListPlace> {
+    let (time_ms, click_id) = text.split_once('.')?;
+    Some((time_ms.parse().ok()?, click_id.parse().ok()?))
+}
+
+fn item_of(ListedClick { click_id, event_id, event_time_ms, mark }: ListedClick, tenant: Tenant) -> InvalidClick {
+    let is_staff = tenant.0.is_none();
+    InvalidClick {
+        click_id: click_id.to_string(),
+        event_id,
+        timestamp: format_time(event_time_ms),
+        class: mark.class.as_str(),
+        reason: mark.group(),
+        enforced: mark.is_enforced,
+        tier: is_staff.then(|| mark.tier.map_or("capture", VerdictTier::as_str)),
+        detail: is_staff.then_some(mark.reason),
+    }
+}
+
+fn problem_of(unlisted: Unlisted, tenant: Tenant) -> Problem {
+    match unlisted {
+        Unlisted::TooLarge { fitting_to_ms } => {
+            let remedy = match fitting_to_ms.map(format_time) {
+                Some(to) => format!("ask with to={to}, and then for the rest"),
+                None => "a shorter range has too, so an operator must search with `clicktally query`".to_owned(),
+            };
+            let detail = format!("the range has more clicks or verdicts than one request may read: {remedy}");
+            Problem::new(ProblemKind::LimitReached, detail)
+        }
+        Unlisted::Unavailable(cause) => {
+            tracing::warn!(%cause, "invalid clicks cannot be listed");
+            // The cause may name hosts and files.
+            let cause = if tenant.0.is_none() { cause.as_str() } else { "try again later" };
+            Problem::new(ProblemKind::HistoryUnavailable, format!("the raw clicks cannot be read: {cause}"))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_fraud::listing::Mark;
+    use clicktally_proto::verdict::TrafficClass;
+    use serde_json::json;
+
+    use super::*;
+
+    fn asked(query: &str) -> Result<ListQuestion, String> {
+        let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
+        question_of(&pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(), 0)
+    }
+
+    #[test]
+    fn a_cursor_moves_the_start_within_its_range_and_a_wrong_question_is_told_why() {
+        let day = "campaign_id=7&from=1970-01-02&to=1970-01-03";
+        assert_eq!(asked(day).map(|asked| (asked.from, asked.to_ms)), Ok(((86_400_000, 0), 172_800_000)));
+        assert_eq!(asked(&format!("{day}&cursor=86400001.5")).map(|asked| asked.from), Ok((86_400_001, 5)));
+        for (query, told) in [
+            (format!("{day}&cursor=5.5"), "cursor is not"),
+            (format!("{day}&limit=0"), "limit must"),
+            (format!("{day}&user_id=1"), "parameter 'user_id'"),
+            ("from=1&to=2".to_owned(), "campaign_id is required"),
+            ("campaign_id=7&from=2&to=2".to_owned(), "from must be before"),
+            ("campaign_id=7&from=1800000000000&to=1800000000001".to_owned(), "from must be a day"),
+            ("campaign_id=7&from=2026-01-01&to=2026-03-01".to_owned(), "to may be at most"),
+        ] {
+            let error = asked(&query).unwrap_err();
+            assert!(error.starts_with(told), "{query}: {error}");
+        }
+    }
+
+    #[test]
+    fn an_advertiser_gets_the_class_of_a_reason_and_never_the_text_of_a_judge() {
+        let reason = "over 100 a minute from 203.0.113.9".to_owned();
+        let (class, tier) = (TrafficClass::SophisticatedInvalid, Some(VerdictTier::Review));
+        let mark = Mark { class, tier, reason: reason.clone(), is_enforced: true };
+        let click = ListedClick { click_id: u64::MAX, event_id: "e".to_owned(), event_time_ms: 1_000, mark };
+        let expected = json!({
+            "click_id": "18446744073709551615", "event_id": "e", "timestamp": "1970-01-01T00:00:01Z",
+            "class": "sivt", "reason": "review", "enforced": true,
+        });
+        assert_eq!(json!(item_of(click.clone(), Tenant(Some(7)))), expected);
+        assert_eq!(item_of(click, Tenant(None)).detail, Some(reason));
+    }
+}

@@ -59,11 +59,13 @@ fn show(scorer: &mut Scorer, partitioner: Partitioner, shard: ShardId, record: L
         if partitioner.shard(click.campaign_id, ClickId(click.click_id)) != shard {
             return;
         }
+        // A producer in Kafka may leave out the ingest time, or date it ahead.
+        let is_plausible = (1..=record.arrival_ms).contains(&click.ingest_time_ms);
         let publisher = publisher_of(click.attributes);
         scorer.see(&Sighting {
             click_id: click.click_id,
             event_time_ms: click.event_time_ms,
-            ingest_time_ms: click.ingest_time_ms,
+            ingest_time_ms: if is_plausible { click.ingest_time_ms } else { record.arrival_ms },
             campaign_id: click.campaign_id,
             ad_id: click.ad_id,
             shard: shard.0.into(),

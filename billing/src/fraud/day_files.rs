@@ -149,6 +149,7 @@ fn show_clicks(
             shard: shard.value(row).into(),
             offset,
             evidence: evidence.value(row),
+            suspected: observed(attributes),
             source,
             publisher: &publisher,
             user_id,
@@ -157,7 +158,7 @@ fn show_clicks(
             country,
         };
         let signed_price = tokens.and_then(|tokens| SignedPrice::of_token(tokens.value(row)));
-        let (log_generation, suspected) = (file.log_generation, observed(attributes));
+        let (log_generation, suspected) = (file.log_generation, sighting.suspected);
         visitor.see_click(&ArchivedClick { sighting, log_generation, arrival_ms, signed_price, suspected });
     }
     Ok(())

@@ -50,6 +50,7 @@ pub(crate) struct Seen {
     pub(crate) is_data_centre: bool,
     pub(crate) has_user: bool,
     pub(crate) standing: Standing,
+    pub(crate) suspected: Option<Reason>,
 }
 
 pub(crate) struct Origin {
@@ -158,6 +159,7 @@ impl Reader {
             is_data_centre: ip.is_some_and(|ip| lists.is_data_centre(ip)),
             has_user: click.has_user(),
             standing,
+            suspected: click.suspected,
         }
     }
 }

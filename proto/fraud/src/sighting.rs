@@ -1,10 +1,10 @@
 //! A click as the rules see it, and its subject.
 
-use std::borrow::Cow;
-
+pub use clicktally_proto::click::publisher::publisher_of;
 use clicktally_proto::event_time::UnixMillis;
-use serde::Deserialize;
 use twox_hash::XxHash64;
+
+use crate::reason::Reason;
 
 /// Subjects are divided into so many slices. Tables and their bounds are per slice, so a verdict does not depend on
 /// which slices share a scorer.
@@ -24,6 +24,8 @@ pub struct Sighting<'a> {
     /// The offset of the click's record in the raw log.
     pub offset: u64,
     pub evidence: u32,
+    /// What capture found while it only observed.
+    pub suspected: Option<Reason>,
     pub source: &'a str,
     pub publisher: &'a str,
     pub user_id: &'a str,
@@ -61,17 +63,4 @@ pub(crate) fn slice_of(subject: u64) -> u16 {
 
 pub(crate) fn hash(seed: u64, text: &str) -> u64 {
     XxHash64::oneshot(seed, text.as_bytes())
-}
-
-/// The publisher that the `attributes` of a click name, or an empty string.
-pub fn publisher_of(attributes: &str) -> Cow<'_, str> {
-    #[derive(Deserialize)]
-    struct Attributes<'a> {
-        #[serde(borrow)]
-        publisher: Cow<'a, str>,
-    }
-    if !attributes.contains("\"publisher\"") {
-        return Cow::Borrowed("");
-    }
-    serde_json::from_str(attributes).map_or(Cow::Borrowed(""), |read: Attributes<'_>| read.publisher)
 }

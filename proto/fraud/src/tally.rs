@@ -59,10 +59,10 @@ pub(crate) struct Tallier {
 impl Tallier {
     pub(crate) fn count(&mut self, click: &Seen, mode: Mode) {
         let outcome = match click.standing {
-            Standing::Open | Standing::Allowed => (None, false),
+            Standing::Open | Standing::Allowed => (click.suspected, false),
             Standing::Captured(reason) => (Some(reason), true),
             Standing::Found(reason) => (Some(reason), mode == Mode::Enforce),
-            Standing::Suspect => (Some(Reason::Model), false),
+            Standing::Suspect => (click.suspected.or(Some(Reason::Model)), false),
         };
         let (minute_ms, Origin { source, publisher }) = (click.minute_ms(), &*click.origin);
         self.add((minute_ms, Dimension::Source, source.hash), &source.text, outcome);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use clicktally_fraud::evidence::observed;
 use clicktally_fraud::judges::Judged;
 use clicktally_fraud::scorer::Scorer;
 use clicktally_fraud::sighting::{Sighting, publisher_of};
@@ -71,6 +72,7 @@ fn show(scorer: &mut Scorer, partitioner: Partitioner, shard: ShardId, record: L
             shard: shard.0.into(),
             offset: record.offset,
             evidence: click.evidence,
+            suspected: observed(click.attributes),
             source: click.source,
             publisher: &publisher,
             user_id: click.user_id,

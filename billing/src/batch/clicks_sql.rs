@@ -59,6 +59,8 @@ pub(crate) struct BilledCount {
 /// Files, ready to be asked about the clicks of a span of event time. They are those of one shard, or of several.
 pub(crate) struct ShardQuery {
     pub(super) session: SessionContext,
+    /// Executors carry it out.
+    pub(super) is_distributed: bool,
     pub(super) shards: Vec<ShardId>,
     pub(super) span: Range<UnixMillis>,
     /// The condition for a click that is counted under its ids.
@@ -77,14 +79,12 @@ pub(super) struct Judging {
 }
 
 impl Judging {
-    /// By the table `verdicts`, which has one row for each judged click, and else by the rules.
-    pub(super) fn by_verdicts() -> Judging {
+    /// By the column `judged_traffic` of these clicks, and by the rules where it is null.
+    pub(super) fn by_verdicts(from: &'static str) -> Judging {
         Judging {
-            // A hash join holds its left side in memory, and there are fewer verdicts than clicks.
-            from: "verdicts RIGHT JOIN archived
-                ON judged_click_id = click_id AND judged_campaign_id = campaign_id AND judged_shard = shard",
+            from,
             traffic: format!("coalesce(judged_traffic, {})", traffic_by_rules()),
-            is_judged: "judged_click_id IS NOT NULL",
+            is_judged: "judged_traffic IS NOT NULL",
             is_overruled: format!("coalesce((judged_traffic = 0) <> (({}) = 0), false)", traffic_by_rules()),
         }
     }
@@ -114,7 +114,8 @@ impl ShardQuery {
         };
         let mut shards: Vec<ShardId> = files.iter().map(|file| file.shard).collect();
         shards.dedup();
-        Ok(ShardQuery { session, shards, span, usable: usable_sql(options.max_ahead_ms), judging })
+        let is_distributed = options.executors.is_some();
+        Ok(ShardQuery { session, is_distributed, shards, span, usable: usable_sql(options.max_ahead_ms), judging })
     }
 
     /// The shard's cells of the day, in pieces: see [`super::cell_columns::cells_of`].

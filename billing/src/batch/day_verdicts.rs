@@ -19,6 +19,7 @@ use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::shard_key::{SALTS, ShardId, salt};
 
 use super::options::BatchOptions;
+use super::verdict_index::{VerdictIndex, VerdictPages};
 use crate::archive::{ArchiveStore, require_hash, sha256_of};
 use crate::error::BillingError;
 
@@ -133,21 +134,48 @@ impl DayVerdicts {
         let this = Arc::clone(self);
         off_thread(move || {
             let mut clicks = 0;
-            for salt in 0..SALTS {
-                let keys: BTreeSet<BucketKey> = this.buckets.keys().copied().filter(|key| key.0 == salt).collect();
-                let mut parts = vec![IdentityPart::default()];
-                while let Some(part) = parts.pop() {
-                    match this.in_force(&keys, part) {
-                        Err(BillingError::ArchiveFile(full @ FileError::MemoryFull { .. })) => {
-                            parts.extend(part.halves().ok_or(full)?);
-                        }
-                        verdicts => clicks += verdicts?.within(&span),
-                    }
-                }
-            }
+            this.in_parts(&this.buckets.keys().copied().collect(), |_, verdicts| {
+                clicks += verdicts.within(&span);
+                Ok(())
+            })?;
             Ok(clicks)
         })
         .await
+    }
+
+    /// The verdicts in force on all clicks of these shards, for look-ups in any order.
+    pub(super) async fn index(self: &Arc<Self>, shards: &[ShardId]) -> Result<VerdictIndex, BillingError> {
+        let (this, keys) = (Arc::clone(self), keys_of(shards));
+        off_thread(move || match this.in_force(&keys, IdentityPart::default()) {
+            Err(BillingError::ArchiveFile(FileError::MemoryFull { .. })) => {
+                let mut pages = VerdictPages::create().map_err(BillingError::TemporaryFile)?;
+                this.in_parts(&keys, |part, verdicts| pages.add(part, verdicts).map_err(BillingError::TemporaryFile))?;
+                Ok(VerdictIndex::OnDisk(pages))
+            }
+            verdicts => Ok(VerdictIndex::Held(verdicts?)),
+        })
+        .await
+    }
+
+    /// Hands over tables that fit into memory, each for a part of the click ids of one salt.
+    fn in_parts(
+        &self,
+        keys: &BTreeSet<BucketKey>,
+        mut take: impl FnMut((u16, IdentityPart), Verdicts) -> Result<(), BillingError>,
+    ) -> Result<(), BillingError> {
+        for salt in 0..SALTS {
+            let keys: BTreeSet<BucketKey> = keys.iter().copied().filter(|key| key.0 == salt).collect();
+            let mut parts = vec![IdentityPart::default()];
+            while let Some(part) = parts.pop() {
+                match self.in_force(&keys, part) {
+                    Err(BillingError::ArchiveFile(full @ FileError::MemoryFull { .. })) => {
+                        parts.extend(part.halves().ok_or(full)?);
+                    }
+                    verdicts => take((salt, part), verdicts?)?,
+                }
+            }
+        }
+        Ok(())
     }
 
     fn in_force(&self, keys: &BTreeSet<BucketKey>, part: IdentityPart) -> Result<Verdicts, BillingError> {

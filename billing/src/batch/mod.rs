@@ -23,6 +23,7 @@ mod scanned_day;
 mod terms_wait;
 mod texts;
 mod totals;
+mod verdict_index;
 mod verdicts;
 mod verdicts_sql;
 mod write_results;

@@ -27,7 +27,7 @@ use crate::proof_claims::key;
 use crate::verdict_claims::Judges;
 
 #[derive(Default)]
-struct Fleet {
+pub(crate) struct Fleet {
     addresses: Vec<String>,
     /// How often each was asked to carry out a part of a plan.
     tasks: Vec<Arc<AtomicU32>>,
@@ -38,7 +38,7 @@ struct Fleet {
 
 impl Fleet {
     /// Starts an executor. It refuses the task after `tasks_max`, and every request from then on.
-    async fn add(&mut self, store: &ArchiveStore, tasks_max: u32) {
+    pub(crate) async fn add(&mut self, store: &ArchiveStore, tasks_max: u32) {
         let tasks = Arc::new(AtomicU32::new(0));
         self.tasks.push(Arc::clone(&tasks));
         let asked_in_vain = Arc::clone(&self.asked_in_vain);
@@ -59,7 +59,7 @@ impl Fleet {
         self.serving.spawn(async { axum::serve(listener, service).await.unwrap() });
     }
 
-    fn options(&self) -> BatchOptions {
+    pub(crate) fn options(&self) -> BatchOptions {
         let executors = Some(Executors::new(self.addresses.clone(), None));
         BatchOptions { counting: Counting::Sql, executors, ..BatchOptions::default() }
     }

@@ -48,6 +48,7 @@ mod tls_claims;
 mod top_ads_claims;
 mod tripwire;
 mod verdict_claims;
+mod verdict_volume_claims;
 
 use std::process::ExitCode;
 
@@ -150,6 +151,7 @@ const CLAIMS: &[Claim] = claims![
     verdict_claims::a_verdict_changes_the_bill_and_is_taken_back,
     verdict_claims::a_followed_link_is_remembered_until_it_has_expired,
     verdict_claims::a_click_that_comes_again_as_one_of_another_day_is_billed_once,
+    verdict_volume_claims::a_day_whose_verdicts_exceed_the_memory_is_billed,
     compaction_claims::merged_files_give_the_same_bill_whatever_dies,
     compaction_claims::a_run_keeps_the_files_that_it_has_read,
     compaction_claims::the_manifest_takes_no_successor_that_loses_a_record,

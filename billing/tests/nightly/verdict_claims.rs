@@ -46,17 +46,19 @@ impl Judges {
 
     /// The same, each with the time of its click.
     pub(crate) async fn judge_dated(&mut self, world: &World, verdicts: &[(u64, (u64, TrafficClass, VerdictTier))]) {
+        let verdicts = (self.ends.values().sum::<u64>() + 1..).zip(verdicts);
+        let verdicts = verdicts.map(|(decided_at_ms, &(event_time_ms, (click_id, traffic, tier)))| {
+            let (traffic, tier) = (traffic.into(), tier.into());
+            Verdict { click_id, event_time_ms, traffic, tier, decided_at_ms, ..Verdict::default() }
+        });
+        self.send(world, &verdicts.collect::<Vec<_>>()).await;
+    }
+
+    /// Sends whole verdicts, and archives them.
+    pub(crate) async fn send(&mut self, world: &World, verdicts: &[Verdict]) {
         let mut records: Vec<(i32, Vec<u8>)> = Vec::new();
-        for (event_time_ms, (click_id, traffic, tier)) in verdicts {
-            let partition = u16::try_from(click_id % PARTITIONS).unwrap();
-            let verdict = Verdict {
-                click_id: *click_id,
-                event_time_ms: *event_time_ms,
-                traffic: (*traffic).into(),
-                tier: (*tier).into(),
-                decided_at_ms: self.ends.values().sum::<u64>() + 1,
-                ..Verdict::default()
-            };
+        for verdict in verdicts {
+            let partition = u16::try_from(verdict.click_id % PARTITIONS).unwrap();
             records.push((i32::from(partition), verdict.encode_to_vec()));
             *self.ends.entry(ShardId(partition)).or_default() += 1;
         }

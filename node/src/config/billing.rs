@@ -20,8 +20,8 @@ section! {
         /// A click is billed once, even if its duplicates have other event times and arrive up to this many days later.
         /// Each extra day makes a run compare the ids of one more day.
         pub repeats_within_days: u64 = 7, in 0..=REPEATS_DAYS_MAX;
-        /// A run's memory limit for the clicks of one shard, and separately for all verdicts of the day. A larger shard
-        /// is counted in parts.
+        /// A run's memory limit for the clicks of one shard, and separately for verdicts. A larger shard is counted in
+        /// parts, and further verdicts go to a temporary file.
         pub memory_mib: usize = 512, in 16..=MEMORY_MIB_MAX;
         /// How many shards a run counts at once. Each takes a core, and `memory_mib`.
         pub shards_at_once: usize = 1, in 1..=SHARDS_AT_ONCE_MAX;

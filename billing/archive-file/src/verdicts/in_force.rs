@@ -4,7 +4,6 @@ use std::hash::BuildHasher;
 use std::ops::Range;
 
 use clicktally_proto::event_time::UnixMillis;
-use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::verdict::TrafficClass;
@@ -31,7 +30,7 @@ impl Verdicts {
         let named = |verdict: &RankedVerdict| (verdict.click_id, verdict.campaign_id, verdict.shard);
         let is_alike = |known: &RankedVerdict| named(known) == named(&verdict);
         match self.highest.entry(hash_of(verdict.click_id), is_alike, |known| hash_of(known.click_id)) {
-            Entry::Occupied(known) if known.get().rank() > verdict.rank() || is_broken("first-verdict-stands") => {}
+            Entry::Occupied(known) if known.get().rank() > verdict.rank() => {}
             entry => {
                 entry.insert(verdict);
             }
@@ -50,15 +49,16 @@ impl Verdicts {
         self.highest.iter_hash(hash_of(click_id)).filter(move |verdict| verdict.click_id == click_id)
     }
 
-    /// The verdict that counts for a click of this campaign and shard.
-    pub fn in_force(&self, click_id: u64, campaign_id: CampaignId, shard: ShardId) -> Option<&RankedVerdict> {
-        let applying = self.with_id(click_id).filter(|verdict| verdict.applies_to(campaign_id, shard));
-        applying.max_by_key(|verdict| verdict.rank())
+    /// The class of the verdict that counts for a click of this campaign and shard. It is never an observed mark.
+    pub fn of(&self, click_id: u64, campaign_id: CampaignId, shard: ShardId) -> Option<TrafficClass> {
+        RankedVerdict::in_force(self.with_id(click_id).copied(), campaign_id, shard).map(|verdict| verdict.traffic)
     }
 
-    /// Its class, which is never an observed mark.
-    pub fn of(&self, click_id: u64, campaign_id: CampaignId, shard: ShardId) -> Option<TrafficClass> {
-        self.in_force(click_id, campaign_id, shard).map(|verdict| verdict.traffic)
+    /// In the order of their click ids.
+    pub fn into_sorted(self) -> Vec<RankedVerdict> {
+        let mut sorted: Vec<RankedVerdict> = self.highest.into_iter().collect();
+        sorted.sort_unstable_by_key(|verdict| verdict.click_id);
+        sorted
     }
 
     /// How many clicks within the span the verdicts claim to be about. An id that is named with two campaigns, or with

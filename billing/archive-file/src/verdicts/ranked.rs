@@ -51,15 +51,27 @@ impl RankedVerdict {
 
     /// The highest rank on a click counts.
     pub(super) fn rank(&self) -> ((VerdictTier, UnixMillis), u64) {
+        if is_broken("first-verdict-stands") {
+            return ((VerdictTier::Unspecified, 0), u64::MAX - self.sequence);
+        }
         let is_promoted = self.tier == VerdictTier::Nightly && is_broken("nightly-billed-as-review");
         let tier = if is_promoted { VerdictTier::Review } else { self.tier };
         (Verdict::rank(tier, self.decided_at_ms), self.sequence)
     }
 
     /// Whether it applies to a click with its id. A campaign or a shard that it names must be the click's.
-    pub(super) fn applies_to(&self, campaign_id: CampaignId, shard: ShardId) -> bool {
+    fn applies_to(&self, campaign_id: CampaignId, shard: ShardId) -> bool {
         (self.campaign_id.is_none_or(|named| named == campaign_id) || is_broken("verdict-bills-other-campaign"))
             && self.shard.is_none_or(|named| named == u32::from(shard.0))
+    }
+
+    /// The one that counts for a click of this campaign and shard. All candidates have the click's id.
+    pub fn in_force(
+        candidates: impl Iterator<Item = RankedVerdict>,
+        campaign_id: CampaignId,
+        shard: ShardId,
+    ) -> Option<RankedVerdict> {
+        candidates.filter(|verdict| verdict.applies_to(campaign_id, shard)).max_by_key(RankedVerdict::rank)
     }
 
     /// Appends it in a form for temporary files, which may change with every build.

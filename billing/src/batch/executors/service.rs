@@ -10,6 +10,7 @@ use super::links::{EDITION_HEADER, ExecutorTls, Links, edition};
 use crate::archive::ArchiveStore;
 use crate::archive_session::archive_runtime;
 use crate::batch::functions::counting_functions;
+use crate::batch::verdicts_sql::MERGE_BYTES;
 use crate::error::BillingError;
 
 /// An executor, as a service of gRPC. It carries out any plan over the archive, so only schedulers and other executors
@@ -37,6 +38,7 @@ fn session(query: WorkerQueryContext, links: Links) -> Result<SessionState, Data
     }
     tracing::debug!("the executor takes a part of a query");
     let mut session = query.builder.with_distributed_channel_resolver(links).build();
+    session.config_mut().options_mut().execution.sort_spill_reservation_bytes = MERGE_BYTES;
     for function in counting_functions() {
         session.register_udf(function.into())?;
     }

@@ -3,9 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use clicktally_archive_file::Verdicts;
+use clicktally_archive_file::{RankedVerdict, Verdicts};
 use clicktally_billing::Day;
 use clicktally_proto::event_time::Minute;
+use clicktally_proto::identity::ids::ClickId;
+use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
 
 use super::stream::Click;
@@ -26,26 +28,25 @@ pub(super) fn count_by_cell<'a>(clicks: impl IntoIterator<Item = &'a Click>) -> 
     counts
 }
 
-/// By the product's rule.
-pub(super) fn is_valid(click: &Click, verdicts: &Verdicts) -> bool {
-    verdicts.of(click.id).map_or(click.is_valid, |class| class == TrafficClass::Valid)
-}
+/// Added to a shard that a verdict names wrongly. No simulated cluster has so many.
+const OTHER_SHARD: u32 = 1 << 10;
 
-/// What is right: a review counts before any score, and the newest before older ones. `verdicts` are in the order of
-/// the log.
+/// What is right: a person's review counts before the nightly one, that before any score, and the newest before older
+/// ones. Observed marks count for nothing, nor does a verdict that names another campaign or shard. `verdicts` are in
+/// the order of the log.
 pub(super) fn is_rightly_valid(click: &Click, verdicts: &[Verdict]) -> bool {
-    let mut counts: Option<&Verdict> = None;
-    for verdict in verdicts.iter().filter(|verdict| verdict.click_id == click.id) {
-        let is_review = |verdict: &Verdict| verdict.tier == i32::from(VerdictTier::Review);
-        let is_overruled = counts.is_some_and(|before| {
-            let is_older = verdict.decided_at_ms < before.decided_at_ms;
-            if is_review(before) == is_review(verdict) { is_older } else { is_review(before) }
-        });
-        if !is_overruled {
-            counts = Some(verdict);
-        }
-    }
-    counts.map_or(click.is_valid, |verdict| verdict.traffic == i32::from(TrafficClass::Valid))
+    let is_about = |verdict: &&Verdict| {
+        verdict.click_id == click.id
+            && [0, click.campaign_id].contains(&verdict.campaign_id)
+            && verdict.shard.is_none_or(|shard| shard < OTHER_SHARD)
+            && TrafficClass::ALL.contains(&verdict.traffic())
+    };
+    let newest = |tier: VerdictTier| {
+        let of_tier = verdicts.iter().filter(is_about).filter(|verdict| verdict.tier() == tier);
+        of_tier.max_by_key(|verdict| verdict.decided_at_ms)
+    };
+    let counts = [VerdictTier::Review, VerdictTier::Nightly, VerdictTier::Scoring].into_iter().find_map(newest);
+    counts.map_or(click.is_valid, |verdict| verdict.traffic() == TrafficClass::Valid)
 }
 
 impl World {
@@ -60,15 +61,32 @@ impl World {
             None => draws.pick(&self.stream.log),
         };
         let Some(click) = click.copied() else { return };
-        let verdict = Verdict {
+        let mut verdict = Verdict {
             click_id: click.id,
             event_time_ms: click.event_time_ms,
             traffic: draws.pick(&TrafficClass::ALL).copied().unwrap_or(TrafficClass::Valid).into(),
-            tier: draws.pick(&VerdictTier::ALL).copied().unwrap_or(VerdictTier::Review).into(),
+            tier: draws
+                .pick(&[VerdictTier::Scoring, VerdictTier::Review])
+                .copied()
+                .unwrap_or(VerdictTier::Review)
+                .into(),
             // The clocks of judges differ.
             decided_at_ms: self.now_ms - draws.below(2 * HOUR_MS),
             ..Verdict::default()
         };
+        let shard = u32::from(self.shard_of(&click).0);
+        if let Some(draws) = &mut self.draws.fraud {
+            if draws.permille(300) {
+                verdict.set_tier(VerdictTier::Nightly);
+            }
+            if draws.permille(250) {
+                verdict.set_traffic(verdict.traffic().observed());
+            }
+            let campaigns = [0, 0, click.campaign_id, click.campaign_id, click.campaign_id, click.campaign_id + 1];
+            verdict.campaign_id = draws.pick(&campaigns).copied().unwrap_or(0);
+            let shards = [None, None, None, Some(shard), Some(shard), Some(shard), Some(shard + OTHER_SHARD)];
+            verdict.shard = draws.pick(&shards).copied().flatten();
+        }
         self.note(format_args!("click {}: {:?}, by {:?}", click.offset, verdict.traffic(), verdict.tier()));
         self.verdicts.push(verdict);
     }
@@ -96,7 +114,12 @@ impl World {
     /// As a run reads them from the archive.
     pub(super) fn archived_verdicts(&self) -> Verdicts {
         let mut verdicts = Verdicts::default();
-        self.verdicts.iter().for_each(|verdict| verdicts.note(verdict));
+        let ranked = self.verdicts.iter().zip(0..).filter_map(|(verdict, place)| RankedVerdict::of(verdict, place));
+        ranked.for_each(|verdict| verdicts.note(verdict));
         verdicts
+    }
+
+    pub(super) fn shard_of(&self, click: &Click) -> ShardId {
+        self.stream.partitioner.shard(click.campaign_id, ClickId(click.id))
     }
 }

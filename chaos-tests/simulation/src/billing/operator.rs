@@ -15,8 +15,9 @@ use clicktally_proto::event_time::Minute;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::money::Micros;
 use clicktally_proto::signed_price::click_price;
+use clicktally_proto::verdict::TrafficClass;
 
-use super::judges::{count_by_cell, is_rightly_valid, is_valid};
+use super::judges::{count_by_cell, is_rightly_valid};
 use super::recount::is_accepted;
 use super::stream::{Click, StreamRow};
 use super::tables::{BatchRow, CellKey, DayResults, Seen, StoredDocument, Transaction};
@@ -179,7 +180,9 @@ impl World {
             let usage = usages.entry((usage.line(), local_day)).or_insert(usage);
             let cell: CellKey = (campaign_id, click.ad_id.cast_signed(), Minute::of(click.event_time_ms));
             let row = results.cells.entry(cell).or_default();
-            let (is_valid, is_judged) = (is_valid(click, &verdicts), verdicts.of(click.id).is_some());
+            let verdict = verdicts.of(click.id, click.campaign_id, self.shard_of(click));
+            let (is_valid, is_judged) =
+                (verdict.map_or(click.is_valid, |class| class == TrafficClass::Valid), verdict.is_some());
             let (clicks, disputed_clicks) = (i64::from(is_valid), i64::from(!is_valid && is_judged));
             results.by_price.entry(cell).or_default().push(ClicksAtPrice { signed_price, clicks, disputed_clicks });
             if is_valid {

@@ -30,6 +30,8 @@ pub(super) struct Draws {
     pub(super) faults: random::Stream,
     pub(super) invoices: random::Stream,
     pub(super) verdicts: random::Stream,
+    /// `None`: verdicts name only a click id, and are neither nightly nor observed.
+    pub(super) fraud: Option<random::Stream>,
     /// `None`: each click has an id of its own.
     pub(super) collisions: Option<random::Stream>,
     pub(super) auction: Auction,
@@ -85,6 +87,7 @@ impl World {
             auction: Auction::draw(story),
             invoices: stream("invoices"),
             verdicts: stream("verdicts"),
+            fraud: (story.edition >= Edition::FRAUD).then(|| stream("fraud")),
             collisions: (story.edition >= Edition::COLLISIONS).then(|| stream("collisions")),
         };
         World {

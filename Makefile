@@ -196,6 +196,9 @@ bench-sink: deps ## Measures what the rows of windows cost PostgreSQL: target/be
 bench-pacing: ## Paces a hundred campaigns over seven days under three policies: target/bench/pacing.json.
 	$(CARGO) bench --locked -p clicktally-budget --bench pacing
 
+bench-fraud: deps ## Measures scoring beside counting, the time of one score, and memory with ten million subjects.
+	$(CARGO) bench --locked -p clicktally-stream --bench fraud
+
 bench-freshness: deps ## Measures the delay from a click to its count, report and spend, by checkpoint interval.
 	$(BUILD) --bin clicktally_under_test --bin freshness
 	"$$CARGO_TARGET_DIR/debug/freshness"

@@ -16,7 +16,7 @@ pub(super) struct Args {
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// A node's configuration file, whose thresholds are used instead of the defaults.
-    #[arg(long, short)]
+    #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 }
 

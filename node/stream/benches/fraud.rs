@@ -15,9 +15,9 @@ use clicktally_fraud::scorer::{SLICE_CLICKS_MAX, Scorer};
 use clicktally_fraud::sighting::{SLICES, Sighting};
 use clicktally_fraud::traffic::{self, GeneratedClick};
 use clicktally_proto::checkpoint::Epoch;
+use clicktally_proto::click::borrowed::{BorrowedClick, each_click};
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
-use clicktally_proto::click::view::decode_record_owned;
 use clicktally_proto::click_log::LogRecord;
 use clicktally_proto::event_time::{EventTimeRules, WINDOW_MS};
 use clicktally_proto::identity::ids::{ClickId, SNOWFLAKE_EPOCH_MS};
@@ -95,7 +95,7 @@ fn score(judges: &Judges, seconds: u64, rate: u64) -> (Duration, usize) {
     let (mut judged, mut held) = (0, 0);
     let time = replay(seconds, rate, |now_ms, records| {
         for (_, record) in records {
-            decode_record_owned(record).expect("a valid record").iter().for_each(|click| scorer.see(&sighting(click)));
+            each_click(record, |click| scorer.see(&sighting(click))).expect("a valid record");
         }
         held = held.max(scorer.clicks_held());
         judged += scorer.advance(now_ms - 5_000).clicks;
@@ -106,17 +106,17 @@ fn score(judges: &Judges, seconds: u64, rate: u64) -> (Duration, usize) {
     (time + start.elapsed(), held)
 }
 
-fn sighting(click: &Click) -> Sighting<'_> {
+fn sighting<'a>(click: &BorrowedClick<'a>) -> Sighting<'a> {
     Sighting {
         click_id: click.click_id,
         event_time_ms: click.event_time_ms,
         ingest_time_ms: click.ingest_time_ms,
         campaign_id: click.campaign_id,
         ad_id: click.ad_id,
-        user_id: &click.user_id,
-        ip_address: &click.ip_address,
-        user_agent: &click.user_agent,
-        country: &click.country,
+        user_id: click.user_id,
+        ip_address: click.ip_address,
+        user_agent: click.user_agent,
+        country: click.country,
         ..Sighting::default()
     }
 }
@@ -138,7 +138,9 @@ fn main() {
     let with_model = Judges { model: Some(model), ..rules.clone() };
     let counting = count();
     let decoding = replay(SECONDS, CLICKS_PER_SECOND, |_, records| {
-        records.iter().for_each(|(_, record)| drop(black_box(decode_record_owned(record))));
+        for (_, record) in records {
+            each_click(record, |click| _ = black_box(click)).expect("a valid record");
+        }
     });
     for (name, time) in [
         ("counting", counting),

@@ -105,7 +105,7 @@ pub fn evaluate(seed: u64, thresholds: Thresholds) -> Result<Evaluation, ModelEr
 }
 
 /// The features of each subject's minute, and whether most of its clicks are fraudulent: the arguments of
-/// [`Model::train`]. A day has about 37,000 rows.
+/// [`Model::train`]. A day has about 38,000 rows. Declared robots have none, because capture marks them.
 pub fn labelled_rows(seed: u64, days: Range<u16>, left_out: &[Kind]) -> (Vec<Features>, Vec<bool>) {
     let mut labelled = (Vec::new(), Vec::new());
     for day in days {

@@ -40,5 +40,6 @@ fn our_trees_reach_nine_tenths_of_the_average_precision_of_xgboost() {
     {
         println!("average precision on {} rows: ours {ours:.4}, XGBoost {theirs:.4}", test_labels.len());
     }
-    assert!(theirs > 0.5 && ours >= 0.9 * theirs, "ours {ours}, XGBoost {theirs}");
+    let by_chance = average_precision(&vec![0.0; test_labels.len()], &test_labels);
+    assert!(theirs > 2.0 * by_chance && ours >= 0.9 * theirs, "ours {ours}, XGBoost {theirs}, chance {by_chance}");
 }

@@ -444,9 +444,7 @@ mod tests {
     fn a_publisher_is_stored_in_the_attributes_and_a_wrong_one_is_reported_as_ignored() {
         let long = format!("\"{}\"", "x".repeat(LABEL_BYTES_MAX + 1));
         let right = [(r#""news.example""#, "news.example"), ("42", "42"), (r#""a\/b""#, "a/b")];
-        for (sent, name) in
-            right.into_iter().chain([long.as_str(), r#""a\nb""#, "1.5", "{}"].map(|sent: &str| (sent, "")))
-        {
+        for (sent, name) in right.into_iter().chain([long.as_str(), r#""a\nb""#, "1.5", "{}"].map(|sent| (sent, ""))) {
             let json = format!(r#"{{"timestamp": 1700000000, "campaign_id": 1, "ad_id": 1, "publisher": {sent}}}"#);
             assert_eq!(publisher_of(&checked(&json).unwrap().attributes), name, "{sent}");
             assert_eq!(IncomingClick::read(json.as_bytes()).unwrap().others.names.is_empty(), !name.is_empty());

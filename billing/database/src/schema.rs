@@ -120,6 +120,9 @@ mod tests {
             (45, "0cf68c7b22c4f383"),
             (46, "2ff43e1d086c97a0"),
             (47, "3a740cb6d259dd73"),
+            (48, "e1ca0cbbe96b1076"),
+            (49, "62d019f1de0f3d9b"),
+            (50, "4cf2d17cd7763a25"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -23,6 +23,7 @@ pub mod report;
 
 pub mod billing;
 pub mod core;
+pub mod fraud;
 pub mod nodes;
 
 pub mod tier;

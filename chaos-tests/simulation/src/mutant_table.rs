@@ -46,6 +46,8 @@ pub enum Layer {
     Nodes,
     /// The rules of what is owed: terms, bills, documents, ledger, reconciliation.
     Billing,
+    /// The rules of fraud: scorers and the review of a day.
+    Fraud,
 }
 
 mutants! {
@@ -191,5 +193,14 @@ mutants! {
         AmountsUncompared = "amounts-uncompared": "a reconciliation compares clicks only, so that a price that never arrived goes unnoticed (this happened once)",
         AmountsCancel = "amounts-cancel": "what the stream charged too much in one window hides what it charged too little in another",
         FinalityOfAllGroups = "finality-of-all-groups": "a final window of one group closes the windows of all groups (this happened once)",
+    }
+    Fraud {
+        VelocityByCalendar = "velocity-by-calendar": "clicks are counted by the calendar's minute, so a flood across its end escapes",
+        GeographyDecidesAlone = "geography-decides-alone": "a traveller is marked for countries without a second sign",
+        CopiesScored = "copies-scored": "the retries of a click count against its user",
+        ScoredByArrival = "scored-by-arrival": "clicks of one millisecond are judged in the order of their arrival",
+        ScorerStartsCold = "scorer-starts-cold": "a restarted scorer ignores the minutes before its start",
+        ScorerSettlesEarly = "scorer-settles-early": "a minute counts as done while a rule can still mark its clicks",
+        ReviewSplitsSubjects = "review-splits-subjects": "a review loses the subject at the border of two passes",
     }
 }

@@ -13,7 +13,7 @@ use super::campaign::CampaignReport;
 use super::edition::Edition;
 use super::tier::Tier;
 
-/// A mutant of the rules must be found within this many seeds of tier 0 or 2.
+/// A mutant of the rules must be found within this many seeds of tier 0, 2 or 3.
 const SEEDS_MAX: u64 = 300;
 
 /// A mutant of whole nodes must be found within this many seeds of tier 1, which take a second each.
@@ -25,6 +25,7 @@ pub fn tier(mutant: Mutant) -> Tier {
         Layer::Rules => Tier::Core,
         Layer::Nodes => Tier::Nodes,
         Layer::Billing => Tier::Billing,
+        Layer::Fraud => Tier::Fraud,
     }
 }
 
@@ -35,7 +36,7 @@ pub fn seeds_max(mutant: Mutant) -> u64 {
         // The command of the newest level must meet a build of a level below.
         Mutant::VoteNotDurable | Mutant::NewerRejected | Mutant::NewcomerVotes => 100,
         _ => match tier(mutant) {
-            Tier::Core | Tier::Billing => SEEDS_MAX,
+            Tier::Core | Tier::Billing | Tier::Fraud => SEEDS_MAX,
             Tier::Nodes => NODES_SEEDS_MAX,
         },
     }

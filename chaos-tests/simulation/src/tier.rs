@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::edition::Story;
 use super::report::SeedReport;
-use super::{billing, core, nodes};
+use super::{billing, core, fraud, nodes};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tier {
@@ -15,6 +15,8 @@ pub enum Tier {
     Nodes,
     /// 2: the rules of what is owed, over days.
     Billing,
+    /// 3: the rules of fraud, over minutes.
+    Fraud,
 }
 
 impl Tier {
@@ -24,6 +26,7 @@ impl Tier {
             0 => Some(Tier::Core),
             1 => Some(Tier::Nodes),
             2 => Some(Tier::Billing),
+            3 => Some(Tier::Fraud),
             _ => None,
         }
     }
@@ -34,6 +37,7 @@ impl Tier {
             Tier::Core => core::run_story(story),
             Tier::Nodes => nodes::run_story_apart(simulator, story),
             Tier::Billing => billing::run_story(story),
+            Tier::Fraud => fraud::run_story(story),
         }
     }
 }
@@ -44,6 +48,7 @@ impl fmt::Display for Tier {
             Tier::Core => f.write_str("0"),
             Tier::Nodes => f.write_str("1"),
             Tier::Billing => f.write_str("2"),
+            Tier::Fraud => f.write_str("3"),
         }
     }
 }

@@ -32,6 +32,17 @@ pub struct Judged {
     pub clicks: u64,
     /// Clicks that a scorer left to the review, because they were behind the watermark or dated ahead.
     pub untimely: u64,
-    /// Clicks that were not judged, because a table was full.
+    /// Clicks for which a full table had no room. A review has two tables, and counts a click for each.
     pub dropped: u64,
+}
+
+impl Judged {
+    pub fn append(&mut self, later: Judged) {
+        self.findings.extend(later.findings);
+        self.tallies.extend(later.tallies);
+        self.rows.extend(later.rows);
+        self.clicks += later.clicks;
+        self.untimely += later.untimely;
+        self.dropped += later.dropped;
+    }
 }

@@ -106,6 +106,7 @@ fn fixed_seeds_keep_every_invariant() {
     for (tier, seeds) in [(Tier::Core, SEEDS), (Tier::Nodes, SEEDS_OF_NODES), (Tier::Billing, SEEDS_OF_BILLING)] {
         assert_seeds_keep_every_invariant(tier, 1, seeds / 4);
     }
+    assert_seeds_keep_every_invariant(Tier::Fraud, 1, SEEDS);
 }
 
 #[test]
@@ -175,7 +176,7 @@ fn every_command_is_committed_in_the_simulation() {
 
 #[test]
 fn a_seed_tells_the_same_story_twice_and_another_seed_another() {
-    for tier in [Tier::Core, Tier::Nodes, Tier::Billing] {
+    for tier in [Tier::Core, Tier::Nodes, Tier::Billing, Tier::Fraud] {
         let mut stories = BTreeSet::new();
         for seed in 1..=3 {
             let report = tier.run_story(Story::newest(seed), simulator());

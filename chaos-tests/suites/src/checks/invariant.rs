@@ -76,6 +76,8 @@ invariants! {
                          one; numbers have no gap, and dates follow them."
     31 CreditedOnce "each verdict is read once; a click that was charged is given back, once, while its verdict in force calls it \
                      invalid."
+    32 JudgedAlike "the rules of fraud find exactly the clicks that they describe, whatever the number of scorers, their \
+                    restarts and the memory of a review."
 }
 
 impl fmt::Display for Invariant {

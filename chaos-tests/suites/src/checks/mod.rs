@@ -29,6 +29,7 @@ pub mod ct29_days_charged;
 pub mod ct2_offset_chain;
 pub mod ct30_invoices_numbered;
 pub mod ct31_credited_once;
+pub mod ct32_judged_alike;
 pub mod ct3_replicas_equal;
 pub mod ct4_published_is_held;
 pub mod ct4_revisions_rise;

@@ -1,0 +1,71 @@
+//! Tier 3: which clicks are invalid. The real scorers and the real review judge some minutes of traffic that lies around
+//! every threshold. Models are the partitions and the watermark. An oracle that shares no code with them says what is
+//! right.
+
+mod oracle;
+mod scorers;
+mod traffic;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use clicktally_chaos::checks::Violation;
+use clicktally_chaos::checks::ct32_judged_alike::check;
+use clicktally_fraud::judges::Judged;
+use clicktally_fraud::review::DayReview;
+use clicktally_fraud::tally::Dimension;
+
+use self::traffic::Traffic;
+use super::edition::Story;
+use super::report::{Breach, Finding, SeedReport};
+use super::trace::Trace;
+
+/// Runs one story to its end, or to its first violation. A failed assert of the product is a violation.
+pub fn run_story(story: Story) -> SeedReport {
+    let mut report = SeedReport { seed: story.seed.0, edition: story.edition, ..SeedReport::default() };
+    let mut trace = Trace::default();
+    let breach = match catch_unwind(AssertUnwindSafe(|| run(story, &mut report, &mut trace))) {
+        Ok(ended) => ended.err().map(Breach::Invariant),
+        Err(panic) => Some(Breach::Panic(panic.downcast_ref::<String>().cloned().unwrap_or_default())),
+    };
+    let violation = breach.map(|breach| Finding::of(breach, trace.tail()));
+    SeedReport { trace_hash: trace.hash(), trace_lines: trace.lines(), violation, ..report }
+}
+
+fn run(story: Story, report: &mut SeedReport, trace: &mut Trace) -> Result<(), Violation> {
+    let traffic = Traffic::draw(&mut story.seed.stream("fraud traffic"));
+    (report.clicks, report.simulated_ms) = (traffic.clicks.len() as u64, traffic::SPAN_MS);
+    let mut draws = story.seed.stream("fraud schedule");
+    let one = scorers::run(&traffic, 1, 0, &mut draws, report, trace);
+    let three = scorers::run(&traffic, 3, 4, &mut draws, report, trace);
+    check("the findings of three scorers with kills", &set(&three.findings), &set(&one.findings))?;
+    check("the tallies of three scorers with kills", &set(&three.tallies), &set(&one.tallies))?;
+
+    let (whole, in_passes) = (review(&traffic, usize::MAX), review(&traffic, draws.between(40_000, 100_000) as usize));
+    check("the findings of a review in passes", &set(&in_passes.findings), &set(&whole.findings))?;
+    check("the tallies of a review in passes", &set(&in_passes.tallies), &set(&whole.tallies))?;
+    check("the findings of the review", &set(&whole.findings), &set(&one.findings))?;
+
+    let invalid = oracle::invalid_clicks(&traffic);
+    trace.line(traffic::SPAN_MS, format_args!("{} of {} clicks are invalid", invalid.len(), traffic.clicks.len()));
+    check("the invalid clicks", &one.findings.iter().map(|finding| finding.click_id).collect(), &invalid)?;
+    let mut tallied = BTreeMap::new();
+    for tally in one.tallies.iter().filter(|tally| tally.dimension == Dimension::Campaign) {
+        *tallied.entry((tally.minute_ms, tally.name.clone(), tally.reason.is_some())).or_default() += tally.clicks;
+    }
+    check("the tallies", &tallied.into_iter().collect(), &oracle::tallies(&traffic, &invalid).into_iter().collect())
+}
+
+/// A repeated row counts once, as it does where it is stored.
+fn set<T: Ord>(rows: &[T]) -> BTreeSet<&T> {
+    rows.iter().collect()
+}
+
+fn review(traffic: &Traffic, memory_bytes: usize) -> Judged {
+    let (mut review, mut all) = (DayReview::new(traffic.judges.clone(), memory_bytes), Judged::default());
+    while review.needs_pass() {
+        traffic.clicks.iter().rev().for_each(|click| review.see(&click.sighting()));
+        all.append(review.end_pass());
+    }
+    all
+}

@@ -1,0 +1,240 @@
+//! Each rule at its threshold, the honest cases beside it, and the bounds. The simulation covers restarts.
+
+#![allow(clippy::unwrap_used)] // A test fails by panicking.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use clicktally_fraud::judges::{Judged, Judges};
+use clicktally_fraud::lists::{Lists, Range};
+use clicktally_fraud::model::Model;
+use clicktally_fraud::reason::Reason;
+use clicktally_fraud::review::DayReview;
+use clicktally_fraud::scorer::Scorer;
+use clicktally_fraud::settings::Mode;
+use clicktally_fraud::sighting::{SLICES, Sighting, publisher_of};
+use clicktally_fraud::tally::{Dimension, NAMES_MAX, OTHER_NAME};
+use clicktally_proto::verdict::{TrafficClass, VerdictTier};
+
+const START_MS: u64 = 1_800_000_000_000;
+const MINUTE_MS: u64 = 60_000;
+const ALL_MEMORY: usize = 1 << 30;
+
+fn judges() -> Judges {
+    let ranges = |range| [Range::parse(range).unwrap()].into_iter().collect();
+    let lists = Lists {
+        allowed_addresses: ranges("10.9.0.0/16"),
+        data_centres: ranges("10.1.0.0/16"),
+        relays: ranges("10.1.1.0/24"),
+        reputations: vec![(81, ranges("10.2.0.0/24")), (80, ranges("10.2.1.0/24"))],
+        ..Lists::default()
+    };
+    Judges { mode: Mode::Enforce, lists: Arc::new(lists), ..Judges::default() }
+}
+
+fn numbered(form: impl Fn(u64) -> String) -> impl Fn(u64) -> &'static str {
+    move |number| form(number).leak()
+}
+
+/// One user clicks a new campaign every `gap_ms`, from the middle of a minute on, unless `change` says otherwise.
+fn clicks(count: u64, gap_ms: u64, change: impl Fn(&mut Sighting<'static>, u64)) -> Vec<Sighting<'static>> {
+    let click = |number| {
+        let time_ms = START_MS + 30_500 + number * gap_ms;
+        let mut click = Sighting {
+            click_id: number + 1,
+            event_time_ms: time_ms,
+            ingest_time_ms: time_ms,
+            campaign_id: number + 1,
+            user_id: "ada",
+            ip_address: "10.0.0.1",
+            user_agent: "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0",
+            ..Sighting::default()
+        };
+        change(&mut click, number);
+        click
+    };
+    (0..count).map(click).collect()
+}
+
+fn scorer(judges: Judges, clicks_max: usize) -> Scorer {
+    Scorer::new(judges, &Vec::from_iter(0..SLICES), START_MS, clicks_max)
+}
+
+fn score(judges: Judges, clicks: &[Sighting<'_>]) -> Judged {
+    let mut scorer = scorer(judges, 10_000);
+    clicks.iter().for_each(|click| scorer.see(click));
+    let judged = scorer.advance(u64::MAX);
+    assert_eq!(scorer.clicks_held(), 0);
+    judged
+}
+
+fn review(memory_bytes: usize, clicks: &[Sighting<'_>]) -> Judged {
+    let (mut review, mut all) = (DayReview::new(judges(), memory_bytes).with_rows(1), Judged::default());
+    while review.needs_pass() {
+        clicks.iter().for_each(|click| review.see(click));
+        all.append(review.end_pass());
+    }
+    all.findings.sort();
+    all
+}
+
+fn reasons(judged: &Judged) -> Vec<(Reason, usize)> {
+    let mut counts = BTreeMap::new();
+    judged.findings.iter().for_each(|finding| *counts.entry(finding.reason).or_default() += 1);
+    counts.into_iter().collect()
+}
+
+fn live(clicks: &[Sighting<'_>]) -> Vec<(Reason, usize)> {
+    reasons(&score(judges(), clicks))
+}
+
+fn nightly(clicks: &[Sighting<'_>]) -> Vec<(Reason, usize)> {
+    reasons(&review(ALL_MEMORY, clicks))
+}
+
+#[test]
+fn a_live_rule_marks_all_clicks_from_one_above_its_threshold() {
+    type Change = fn(&mut Sighting<'static>, u64);
+    let rules: [(Reason, u64, u64, Change); 4] = [
+        (Reason::Velocity, 100, 500, |_, _| ()),
+        (Reason::Burst, 10, 90, |_, _| ()),
+        (Reason::Drain, 20, 2_000, |click, _| click.campaign_id = 7),
+        (Reason::DataCentre, 7, 5_000, |click, _| click.ip_address = "::ffff:10.1.0.1"),
+    ];
+    for (reason, threshold, gap_ms, change) in rules {
+        assert_eq!(live(&clicks(threshold, gap_ms, change)), []);
+        let above = clicks(threshold + 1, gap_ms, change);
+        assert_eq!(live(&above), [(reason, above.len())]);
+        assert_eq!(nightly(&above), live(&above));
+    }
+    assert_eq!(live(&clicks(1, 0, |click, _| click.ip_address = "10.2.0.1")), [(Reason::Reputation, 1)]);
+    assert_eq!(live(&clicks(1, 0, |click, _| click.ip_address = "10.2.1.1")), []);
+}
+
+#[test]
+fn a_finding_comes_within_a_second_of_the_watermark() {
+    let mut scorer = scorer(judges(), 100);
+    clicks(11, 10, |_, _| ()).iter().for_each(|click| scorer.see(click));
+    assert_eq!(scorer.advance(START_MS + 30_500).findings, []);
+    assert_eq!(scorer.advance(START_MS + 31_000).findings.len(), 11);
+}
+
+#[test]
+fn geography_never_decides_alone() {
+    let from = |ip_address| {
+        clicks(3, 1_000, |click, number| {
+            (click.country, click.ip_address) = (["DE", "US", "JP"][number as usize], ip_address);
+        })
+    };
+    assert_eq!(live(&from("10.0.0.1")), []);
+    assert_eq!(live(&from("10.2.1.1")), [(Reason::Geography, 3)]);
+}
+
+#[test]
+fn relays_allow_lists_placeholders_and_copies_are_left_alone() {
+    assert_eq!(live(&clicks(9, 5_000, |click, _| click.ip_address = "10.1.1.1")), []);
+    assert_eq!(live(&clicks(200, 1, |click, _| click.ip_address = "10.9.0.1")), []);
+    let address = numbered(|number| format!("10.0.0.{number}"));
+    for user_id in ["00000000-0000-0000-0000-000000000000", "NULL"] {
+        assert_eq!(live(&clicks(200, 1, |click, n| (click.user_id, click.ip_address) = (user_id, address(n)))), []);
+    }
+    assert_eq!(live(&clicks(200, 1, |click, _| (click.user_id, click.ip_address) = ("", ""))), []);
+    let copies = score(judges(), &clicks(200, 1, |click, _| (click.click_id, click.campaign_id) = (1, 1)));
+    assert_eq!((copies.clicks, copies.findings.len()), (1, 0));
+}
+
+#[test]
+fn the_review_finds_drips_and_rotation_that_no_minute_shows() {
+    let address = numbered(|number| format!("10.0.{number}.1"));
+    let drip = |count| clicks(count, 20 * MINUTE_MS, |click, _| click.campaign_id = 7);
+    let rotation = |count, networks| clicks(count, MINUTE_MS, |click, n| click.ip_address = address(n % networks));
+    assert_eq!((live(&drip(21)), live(&rotation(21, 21))), (vec![], vec![]));
+    assert_eq!((nightly(&drip(20)), nightly(&drip(21))), (vec![], vec![(Reason::SlowDrip, 21)]));
+    assert_eq!((nightly(&rotation(20, 20)), nightly(&rotation(21, 21))), (vec![], vec![(Reason::Rotation, 21)]));
+    assert_eq!(nightly(&rotation(42, 21)), [], "a user who returns to networks is on the move");
+    assert_eq!(nightly(&clicks(101, MINUTE_MS, |_, _| ())), [(Reason::SlowDrip, 101)]);
+    let office = clicks(300, MINUTE_MS, |click, number| (click.user_id, click.campaign_id) = ("", number % 3 + 1));
+    assert_eq!(nightly(&office), []);
+}
+
+#[test]
+fn fresh_users_of_one_network_are_found_unless_their_ad_is_popular_elsewhere() {
+    let (user, address) = (numbered(|n| format!("user-{n}")), numbered(|n| format!("11.{}.{}.1", n / 250, n % 250)));
+    let day = |is_viral: bool| {
+        clicks(1_000, 1_000, |click, number| {
+            click.user_id = user(number);
+            if number < 51 || is_viral {
+                click.campaign_id = 7_000;
+            }
+            if number >= 51 {
+                click.ip_address = address(number);
+            }
+        })
+    };
+    assert_eq!(nightly(&day(true)), []);
+    assert_eq!(nightly(&day(false)), [(Reason::FreshUsers, 51)]);
+    assert_eq!(review(30_000, &day(false)).findings, review(ALL_MEMORY, &day(false)).findings);
+}
+
+#[test]
+fn a_full_table_drops_the_same_clicks_in_any_order_and_counts_them() {
+    let mut flood = clicks(5_000, 1, |_, _| ());
+    let mut results = BTreeSet::new();
+    for _ in 0..2 {
+        let mut scorer = scorer(judges(), 200);
+        flood.iter().for_each(|click| scorer.see(click));
+        assert!(scorer.is_full() && scorer.clicks_held() <= 400);
+        let (scored, reviewed) = (scorer.advance(u64::MAX), review(50_000, &flood));
+        assert_eq!((scored.clicks, scored.dropped), (200, 4_800));
+        assert!(reviewed.clicks < 300 && reviewed.findings.len() as u64 == reviewed.clicks);
+        assert_eq!(reviewed.dropped, 2 * (5_000 - reviewed.clicks), "by network and by subject");
+        results.insert((scored.findings, reviewed.findings));
+        flood.reverse();
+    }
+    assert_eq!(results.len(), 1);
+}
+
+#[test]
+fn clicks_behind_the_watermark_or_dated_ahead_are_counted_and_not_held() {
+    let mut scorer = scorer(judges(), 100);
+    scorer.advance(START_MS + MINUTE_MS);
+    clicks(2, 0, |click, number| click.event_time_ms += number * 10 * MINUTE_MS).iter().for_each(|c| scorer.see(c));
+    assert_eq!((scorer.clicks_held(), scorer.advance(0).untimely), (0, 2));
+}
+
+#[test]
+fn tallies_count_every_click_under_a_bounded_number_of_names() {
+    let publisher = numbered(|number| format!("site\0{number}"));
+    let judged = score(judges(), &clicks(500, 1, |click, n| (click.publisher, click.evidence) = (publisher(n), 4)));
+    assert_eq!(judged.findings, []);
+    let rows: Vec<_> = judged.tallies.iter().filter(|row| row.dimension == Dimension::Publisher).collect();
+    assert!(rows.iter().all(|row| row.reason == Some(Reason::ForgedToken) && row.enforced));
+    assert_eq!((rows.len(), rows[0].name.as_str()), (NAMES_MAX + 1, "site?0"));
+    assert_eq!((rows[NAMES_MAX].name.as_str(), rows[NAMES_MAX].clicks), (OTHER_NAME, 300));
+}
+
+#[test]
+fn only_the_model_in_force_in_the_mode_enforce_changes_money() {
+    let (steady, single) = (clicks(5, 1_000, |_, _| ()), clicks(1, 0, |_, _| ()));
+    let rows = [&steady, &single].map(|clicks| review(ALL_MEMORY, clicks).rows[0].features).repeat(200);
+    let model = Some(Arc::new(Model::train(&rows, &[true, false].repeat(200)).unwrap()));
+    let classes = |judges: Judges, clicks| {
+        let mode = judges.mode;
+        let class = |finding: &clicktally_fraud::finding::Finding| finding.verdict(mode, VerdictTier::Scoring, "");
+        score(judges, clicks).findings.iter().map(|finding| class(finding).traffic()).collect::<Vec<_>>()
+    };
+    let in_force = Judges { model: model.clone(), ..judges() };
+    assert_eq!(classes(in_force.clone(), &single), []);
+    assert_eq!(classes(in_force.clone(), &steady), [TrafficClass::SophisticatedInvalid; 5]);
+    let suspected = [TrafficClass::SuspectedSophisticated; 5];
+    assert_eq!(classes(Judges { mode: Mode::Observe, ..in_force }, &steady), suspected);
+    assert_eq!(classes(Judges { candidate: model, ..judges() }, &steady), suspected);
+}
+
+#[test]
+fn the_publisher_is_a_string_at_the_top_of_the_attributes() {
+    assert_eq!(publisher_of(r#"{"a":1,"publisher":"x\"y"}"#), "x\"y");
+    for attributes in ["", r#"{"a":{"publisher":"x"}}"#, r#"{"publisher":[]}"#, r#"{"publisher":"#] {
+        assert_eq!(publisher_of(attributes), "");
+    }
+}

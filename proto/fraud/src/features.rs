@@ -37,6 +37,19 @@ pub struct FeatureRow {
     pub click_ids: Vec<u64>,
 }
 
+/// All that the features of a minute with one click depend on.
+#[derive(PartialEq, Eq, Hash)]
+pub(crate) struct LoneClick([bool; 7], bool, bool, u8);
+
+impl LoneClick {
+    pub(crate) fn of(click: &Seen) -> LoneClick {
+        let Seen { campaign_id, ad, address, network, country, agent, is_data_centre, has_user, .. } = *click;
+        let publisher = click.origin.publisher.hash;
+        let values = [campaign_id, ad.into(), address.into(), network, country.into(), agent.into(), publisher];
+        LoneClick(values.map(|value| value != 0), is_data_centre, has_user, click.reputation)
+    }
+}
+
 /// `minute` has the indices of at least one click, in order.
 pub(crate) fn of(clicks: &[Seen], minute: &[usize], scratch: &mut Vec<u64>) -> Features {
     let seen = || minute.iter().map(|&at| &clicks[at]);

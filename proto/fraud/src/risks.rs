@@ -3,7 +3,7 @@
 use clicktally_proto::event_time::WINDOW_MS;
 use foldhash::HashMap;
 
-use crate::features::{self, COUNT};
+use crate::features::{self, LoneClick};
 use crate::finding::Finding;
 use crate::judges::Judges;
 use crate::reason::Reason;
@@ -15,7 +15,7 @@ const KNOWN_MAX: usize = 4_096;
 #[derive(Default)]
 pub(crate) struct Risks {
     /// Most minutes have one click, and those have few different rows. A model costs several microseconds a row.
-    known: HashMap<[u32; COUNT], (bool, bool)>,
+    known: HashMap<LoneClick, (bool, bool)>,
     scratch: Vec<u64>,
 }
 
@@ -27,16 +27,19 @@ impl Risks {
         if !has_model || threshold <= 0.0 || minute.iter().all(|&at| clicks[at].standing != Standing::Open) {
             return;
         }
-        let row = features::of(clicks, minute, &mut self.scratch);
-        let ask = || {
+        let mut ask = || {
+            let row = features::of(clicks, minute, &mut self.scratch);
             let models = [&judges.model, &judges.candidate];
             models.map(|model| model.as_ref().is_some_and(|model| model.risk(&row) > threshold)).into()
         };
         if self.known.len() >= KNOWN_MAX {
             self.known.clear();
         }
-        let (is_risky, is_suspect) =
-            if minute.len() == 1 { *self.known.entry(row.map(f32::to_bits)).or_insert_with(ask) } else { ask() };
+        let (is_risky, is_suspect) = if minute.len() == 1 {
+            *self.known.entry(LoneClick::of(&clicks[minute[0]])).or_insert_with(ask)
+        } else {
+            ask()
+        };
         for &at in minute {
             let click = &mut clicks[at];
             if is_risky {

@@ -44,6 +44,24 @@ impl MinuteRules {
         limits: &Thresholds,
         findings: &mut Vec<Finding>,
     ) {
+        // Most subjects have one click, and no count can be too high then.
+        if earlier(newest).is_some() {
+            self.count(clicks, newest, earlier, limits, findings);
+        }
+        let click = &mut clicks[newest];
+        if exceeds(click.reputation.into(), limits.reputation.into()) {
+            click.mark(Reason::Reputation, click.event_time_ms, findings);
+        }
+    }
+
+    fn count(
+        &mut self,
+        clicks: &mut [Seen],
+        newest: usize,
+        earlier: impl Fn(usize) -> Option<usize>,
+        limits: &Thresholds,
+        findings: &mut Vec<Finding>,
+    ) {
         let now_ms = clicks[newest].event_time_ms;
         let is_within = |click: &Seen, span_ms: UnixMillis| now_ms - click.event_time_ms < span_ms;
         // A longer window changes no result of velocity, and would make a flood cost quadratic time.
@@ -96,10 +114,6 @@ impl MinuteRules {
         let hosted = window.iter().filter(|&&at| clicks[at].is_data_centre).count();
         if exceeds(hosted, limits.data_centre_clicks_per_minute) {
             mark(clicks, Reason::DataCentre, &|click| click.is_data_centre);
-        }
-        let click = &mut clicks[newest];
-        if exceeds(click.reputation.into(), limits.reputation.into()) {
-            click.mark(Reason::Reputation, now_ms, findings);
         }
     }
 }

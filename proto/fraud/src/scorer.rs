@@ -134,7 +134,7 @@ struct Slice {
     /// Each subject's latest judged click.
     latest: HashMap<u64, usize>,
     /// The identities of the current minute and of the previous one, copies included.
-    identities: [HashSet<(u64, u64)>; 2],
+    identities: [HashSet<u64>; 2],
 }
 
 impl Slice {
@@ -183,7 +183,8 @@ impl Slice {
         if current.len() >= bench.clicks_max {
             return bench.judged.dropped += reported;
         }
-        let is_copy = !current.insert(click.identity()) || previous.contains(&click.identity());
+        let identity = click.fingerprint();
+        let is_copy = !current.insert(identity) || previous.contains(&identity);
         if is_copy && !is_broken("copies-scored") {
             return;
         }

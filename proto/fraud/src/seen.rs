@@ -86,6 +86,11 @@ impl Seen {
         (self.click_id, self.campaign_id)
     }
 
+    /// The identity in half the memory.
+    pub(crate) fn fingerprint(&self) -> u64 {
+        XxHash64::oneshot(self.campaign_id, &self.click_id.to_le_bytes())
+    }
+
     pub(crate) fn minute_ms(&self) -> UnixMillis {
         minute_of(self.event_time_ms)
     }

@@ -14,6 +14,7 @@ pub mod state;
 pub mod access;
 pub mod group_rules;
 pub mod id_minter;
+pub mod inline_rules;
 pub mod recent_clicks;
 
 pub mod capture;

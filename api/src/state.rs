@@ -28,9 +28,9 @@ use crate::access::principal::Tenant;
 use crate::access::request_log::RequestLog;
 use crate::access::signed_link::Links;
 use crate::access::source::Sources;
-use crate::capture::inline_rules::InlineRules;
 use crate::group_rules::GroupRules;
 use crate::id_minter::IdMinter;
+use crate::inline_rules::InlineRules;
 use crate::problem::{Problem, ProblemKind};
 use crate::recent_clicks::RecentClicks;
 

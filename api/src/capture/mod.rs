@@ -7,7 +7,6 @@
 pub mod ack;
 pub mod body_items;
 pub mod capture_metrics;
-pub mod inline_rules;
 mod keyed_request;
 pub mod price_token;
 

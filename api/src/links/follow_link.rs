@@ -162,7 +162,7 @@ mod tests {
     use serde_json::value::to_raw_value;
 
     use super::*;
-    use crate::capture::inline_rules::tests::rules;
+    use crate::inline_rules::tests::rules;
     use crate::router::tests::state_of;
     use crate::state::Roles;
 

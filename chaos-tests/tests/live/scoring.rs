@@ -6,6 +6,7 @@ use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::oracle::{end_offsets, read_topic};
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_proto::click_log::VERDICTS;
+use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::verdict::Verdict;
 use rdkafka::Message;
 use serde_json::{Value, json};
@@ -22,10 +23,11 @@ const CLICKS: usize = 150;
 
 /// At once: `CLICKS` clicks of one user, and one click each of as many users behind one address.
 async fn send_wave(trial: &Trial, wave: u32) {
+    let timestamp = SystemClock.now_ms() / 1_000;
     let click = |campaign: u64, number: usize, user: String| {
         json!({
             "event_id": format!("{wave}-{number}"), "campaign_id": campaign, "ad_id": campaign, "user_id": user,
-            "ip_address": format!("192.0.2.{campaign}"),
+            "ip_address": format!("192.0.2.{campaign}"), "timestamp": timestamp,
         })
     };
     let crowd = (0..CLICKS).map(|number| click(CROWD_CAMPAIGN, number, format!("person-{wave}-{number}")));

@@ -39,7 +39,7 @@ const ORACLE: &str = "
             SELECT revision, cost_per_click_micros FROM catalog.campaign_terms
             WHERE campaign_id = first.campaign_id AND effective_from <= clicked_at ORDER BY revision DESC LIMIT 1) terms ON true
         WHERE coalesce(
-            (SELECT is_valid FROM raw_verdict WHERE click_id = first.click_id ORDER BY is_review DESC, produced DESC LIMIT 1),
+            (SELECT is_valid FROM raw_verdict WHERE click_id = first.click_id ORDER BY tier DESC, produced DESC LIMIT 1),
             evidence = 0 AND user_agent !~* 'bot|crawler|spider')),
     counted AS (
         SELECT campaign_id, revision, day, count(*) AS clicks, price FROM priced
@@ -149,10 +149,10 @@ async fn judge_and_tell(world: &World, judges: &mut Judges, rng: &mut ChaCha8Rng
     for click in suspects.sample(rng, suspects.len() / 2) {
         let (traffic, tier) = (*TrafficClass::ALL.choose(rng).unwrap(), *VerdictTier::ALL.choose(rng).unwrap());
         verdicts.push((click.event_time_ms, (click.click_id, traffic, tier)));
-        sqlx::query("INSERT INTO raw_verdict (click_id, is_valid, is_review) VALUES ($1, $2, $3)")
+        sqlx::query("INSERT INTO raw_verdict (click_id, is_valid, tier) VALUES ($1, $2, $3)")
             .bind(click.click_id.cast_signed())
             .bind(traffic == TrafficClass::Valid)
-            .bind(tier == VerdictTier::Review)
+            .bind(i32::from(tier != VerdictTier::Scoring) + i32::from(tier == VerdictTier::Review))
             .execute(&world.pool)
             .await
             .unwrap();
@@ -169,7 +169,7 @@ pub(crate) async fn a_month_is_billed_as_another_engine_says(environment: &Envir
     let world = environment.world().await;
     let tables = "CREATE TABLE raw_click (produced bigserial, click_id bigint, campaign_id bigint, evidence bigint,
         clicked_at timestamptz, user_agent text);
-        CREATE TABLE raw_verdict (produced bigserial, click_id bigint, is_valid boolean, is_review boolean);
+        CREATE TABLE raw_verdict (produced bigserial, click_id bigint, is_valid boolean, tier integer);
         CREATE INDEX ON raw_verdict (click_id)";
     sqlx::raw_sql(tables).execute(&world.pool).await.unwrap();
     set_terms(&world).await;

@@ -11,12 +11,12 @@ use axum::routing::{MethodFilter, MethodRouter, on};
 use utoipa::OpenApi;
 
 use crate::access::role::Caller;
-use crate::budget::{leases, post_check, status, top_risk};
+use crate::budget::{campaign_budgets, leases, post_check, status, top_risk};
 use crate::capture::post_clicks;
 use crate::catalogue::{ads, advertisers, campaign_states, campaigns, orders, planned_terms};
 use crate::cluster::{cluster_view, drain, hot_keys, log_repair, members};
-use crate::dashboard;
-use crate::finance::{invoices, reconciliation, runs};
+use crate::dashboard::{self, session};
+use crate::finance::{invoices, proofs, reconciliation, runs};
 use crate::fraud::{invalid_clicks, rates};
 use crate::links::follow_link;
 use crate::live::stream;
@@ -139,6 +139,7 @@ routes! {
     GET "/v1/stream", Serve, Finance, Read => stream::follow;
 
     GET "/v1/budget/top_risk", Serve, Operator, Read => top_risk::top_risk;
+    GET "/v1/budget/campaigns", Serve, Reader, Read => campaign_budgets::list_budgets;
     GET "/v1/campaigns/{campaign_id}/budget", Serve, Reader, Read => status::budget_status;
 
     POST "/v1/campaigns", Any, Operator, EachRequest => campaigns::create_campaign;
@@ -166,6 +167,8 @@ routes! {
     GET "/v1/invoices", Any, Reader, Read => invoices::list_invoices;
     GET "/v1/invoices/{invoice}", Any, Reader, Read => invoices::get_invoice;
     GET "/v1/invoices/{number}/lines", Any, Reader, Read => invoices::get_invoice_lines;
+    GET "/v1/invoices/{number}/lines/{line}/proof", Any, Reader, Read => proofs::get_line_proof;
+    GET "/v1/verify_invoice.py", Any, Anyone, Unaudited => proofs::get_verifier;
     GET "/v1/billing/runs", Any, Finance, Read => runs::list_billing_runs;
     GET "/v1/reconciliation", Any, Finance, Read => reconciliation::show_reconciliation;
 
@@ -179,10 +182,14 @@ routes! {
     POST "/v1/cluster/shards/{shard}/skip", Any, Operator, EachRequest => log_repair::skip_offsets;
     POST "/v1/cluster/log", Any, Operator, EachRequest => log_repair::adopt_log;
 
+    GET "/v1/session", Any, Anyone, Unaudited => session::get_session;
+    POST "/v1/session", Any, Reader, EachRequest => session::sign_in;
+    DELETE "/v1/session", Any, Anyone, Unaudited => session::sign_out;
+
     GET "/healthz", Any, Anyone, Unaudited => health::show_health;
     GET "/readyz", Any, Anyone, Unaudited => health::show_readiness;
     GET "/metrics", Any, Operator, Unaudited => metrics_page::show_metrics;
-    GET "/", Any, Reader, Read => dashboard::show_dashboard;
+    GET "/", Any, Anyone, Unaudited => dashboard::show_dashboard;
     GET "/page/{version}/{file}", Any, Anyone, Unaudited => dashboard::show_page_file;
 }
 
@@ -223,7 +230,9 @@ mod tests {
     #[test]
     fn each_request_that_changes_a_setting_or_shows_data_is_marked_for_the_audit() {
         for route in ROUTES {
-            let is_mutating = route.method != Method::GET && !CHANGES_NO_SETTING.contains(&route.path);
+            let is_mutating = route.method != Method::GET
+                && !CHANGES_NO_SETTING.contains(&route.path)
+                && route.operation != "sign_out";
             let shows_data = route.method == Method::GET && route.caller.needs_a_role() && route.path != "/metrics";
             let unchanging = if shows_data { Audit::Read } else { Audit::Unaudited };
             let expected = if is_mutating { Audit::EachRequest } else { unchanging };
@@ -233,7 +242,7 @@ mod tests {
 
     #[test]
     fn what_changes_a_setting_is_for_operators_and_verdicts_are_for_finance() {
-        for route in ROUTES.iter().filter(|route| route.audit == Audit::EachRequest) {
+        for route in ROUTES.iter().filter(|route| route.audit == Audit::EachRequest && route.operation != "sign_in") {
             let expected = if route.path == "/v1/verdicts" { Caller::Finance } else { Caller::Operator };
             let sets_state = ["/pause", "/resume", "/archive"].iter().any(|verb| route.path.ends_with(verb));
             let expected = if sets_state { Caller::Owner } else { expected };

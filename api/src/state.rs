@@ -7,7 +7,7 @@ use clicktally_capture::arrival::AgeLimits;
 use clicktally_capture::enrichment::Enrichment;
 use clicktally_database::Database;
 use clicktally_forms::pdf::Fonts;
-use clicktally_ports::{BudgetLane, ClickSpool, HaltedParts, InvalidClicks, OwnShards, RawClicks};
+use clicktally_ports::{BudgetLane, ClickSpool, HaltedParts, InvalidClicks, LineProofs, OwnShards, RawClicks};
 use clicktally_proto::click_log::{ClickLog, LogError, OutRecord};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::command::Rejection;
@@ -64,6 +64,7 @@ pub struct ApiState {
     pub halted: Arc<dyn HaltedParts>,
     pub raw_clicks: Arc<dyn RawClicks>,
     pub invalid_clicks: Arc<dyn InvalidClicks>,
+    pub line_proofs: Arc<dyn LineProofs>,
     /// Connects on first use. Without it, only minutes that the replicas hold can be queried.
     pub postgres: Option<Database>,
     /// How long a request waits for a short query of PostgreSQL.

@@ -9,6 +9,7 @@ pub mod spool;
 pub mod archived_clicks;
 pub mod archived_log;
 pub mod invalid_clicks;
+pub mod line_proofs;
 
 pub mod jobs;
 

@@ -64,6 +64,7 @@ problem_kinds! {
     InvoiceVoid = "invoice-void", GONE, "The invoice is void";
     Expired = "expired", GONE, "The counts are no longer kept";
     NotFinal = "not-final", CONFLICT, "The counts are not final yet";
+    NotProven = "not-proven", CONFLICT, "The invoice line has no proof";
     LimitReached = "limit-reached", CONFLICT, "A limit is reached";
     TooManyClicks = "too-many-clicks", TOO_MANY_REQUESTS, "This address sends too many clicks";
     Overloaded = "overloaded", SERVICE_UNAVAILABLE, "Too many requests are in flight";

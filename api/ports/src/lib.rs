@@ -3,6 +3,7 @@
 pub mod budget_lane;
 pub mod halted;
 pub mod invalid_clicks;
+pub mod line_proofs;
 pub mod own_shards;
 pub mod raw_clicks;
 pub mod spool;
@@ -10,6 +11,7 @@ pub mod spool;
 pub use budget_lane::{AtRisk, BudgetLane};
 pub use halted::{HaltedPart, HaltedParts};
 pub use invalid_clicks::{InvalidClicks, Unlisted};
+pub use line_proofs::{LineProofs, Unproven};
 pub use own_shards::{OwnShard, OwnShards};
 pub use raw_clicks::{RawClicks, RawCounts};
 pub use spool::ClickSpool;

@@ -130,6 +130,11 @@ impl AccessRules {
         offered.has_secret(&known.secret_sha256).then_some(&known.principal)
     }
 
+    /// What the file has of a key's secret.
+    pub(super) fn secret_sha256(&self, key_id: &str) -> Option<&[u8; 32]> {
+        self.keys.get(key_id).map(|known| &known.secret_sha256)
+    }
+
     /// Whom a token names, and the second until which it is valid.
     ///
     /// # Errors

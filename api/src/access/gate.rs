@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 use super::access_file::AccessRules;
 use super::principal::Principal;
 use super::role::{Caller, Grant};
+use super::session_cookie::{self, PAGE_HEADER};
 use crate::problem::{Problem, ProblemKind};
 
 /// A signature takes some fifty microseconds to check, and a caller sends one token with many requests.
@@ -28,7 +29,7 @@ pub(crate) const IN_FLIGHT_MAX: [usize; Grant::ROLES.len()] = [256, 4_096, 256, 
 const HOW: &str =
     "send 'Authorization: Bearer KEY' with a key of `clicktally access create` or a token of a known issuer";
 
-/// The browser then asks its user for a key, and sends it with every request of the page.
+/// Some clients send a password only after this challenge.
 const BROWSERS_MAY_ASK: HeaderValue = HeaderValue::from_static("Basic realm=\"clicktally: any name, and a key\"");
 
 /// Who may call this node. Shared by all routes.
@@ -61,25 +62,39 @@ impl Gate {
         *self.in_force.write() = InForce::new(rules);
     }
 
+    /// The owner of the bearer token, or else of the cookie, or else of the password.
+    ///
     /// # Errors
     /// Why the caller is not known, for its owner.
-    fn identify(&self, headers: &HeaderMap, only_reads: bool) -> Result<Principal, String> {
-        let authorization = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-        let (scheme, rest) = authorization.and_then(|value| value.trim().split_once(' ')).ok_or(HOW)?;
-        let rest = rest.trim_start();
-        if scheme.eq_ignore_ascii_case("bearer") {
-            return self.known(rest);
+    pub(crate) fn identify(&self, headers: &HeaderMap, only_reads: bool) -> Result<Principal, String> {
+        if let Some(credential) = authorization(headers, "bearer") {
+            return self.known(credential);
         }
-        if !scheme.eq_ignore_ascii_case("basic") {
-            return Err(HOW.to_owned());
+        let is_of_page = headers.contains_key(PAGE_HEADER);
+        // A browser sends cookies and passwords also with a request that another site has made up.
+        if let Some(cookie) = session_cookie::offered(headers) {
+            if !only_reads && !is_of_page {
+                return Err("a change with the session cookie needs the header 'X-Clicktally-Page: 1'".to_owned());
+            }
+            let credential = session_cookie::open(&self.in_force.read().rules, cookie, self.clock.now_ms() / 1_000);
+            return self.known(&credential.ok_or("the session has ended: sign in again")?);
         }
-        // A browser sends it also with a request that another site has made up.
+        // The page could not sign out of a password that the browser remembers.
+        let basic = authorization(headers, "basic").filter(|_| !is_of_page).ok_or(HOW)?;
         if !only_reads {
             return Err(format!("a request that changes data needs a bearer token: {HOW}"));
         }
-        let decoded = STANDARD.decode(rest).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+        let decoded = STANDARD.decode(basic).ok().and_then(|bytes| String::from_utf8(bytes).ok());
         let password = decoded.as_deref().and_then(|text| text.split_once(':')).map(|(_, password)| password);
         self.known(password.ok_or(HOW)?)
+    }
+
+    /// The value of the session cookie for the bearer token of an admitted request. `None`: it has none, or its key was
+    /// revoked just now.
+    #[allow(clippy::disallowed_methods)] // No two cookies of a key may have the same nonce.
+    pub(crate) fn cookie_for(&self, headers: &HeaderMap) -> Option<String> {
+        let credential = authorization(headers, "bearer")?;
+        session_cookie::seal(&self.in_force.read().rules, credential, self.clock.now_ms() / 1_000, rand::random())
     }
 
     fn known(&self, credential: &str) -> Result<Principal, String> {
@@ -106,6 +121,12 @@ impl Gate {
     }
 }
 
+/// What the header `Authorization` has after this scheme.
+fn authorization<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
+    let (named, rest) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.trim().split_once(' ')?;
+    named.eq_ignore_ascii_case(scheme).then(|| rest.trim_start())
+}
+
 /// The gate of one route.
 #[derive(Clone)]
 pub(crate) struct Door {
@@ -122,11 +143,17 @@ fn named(mut response: Response, principal: Principal) -> Response {
 /// Runs before anything of the request's body is read.
 pub(crate) async fn admit(State(door): State<Door>, mut request: Request, next: Next) -> Response {
     let only_reads = request.method().is_safe();
-    let principal = match door.gate.identify(request.headers(), only_reads) {
+    let headers = request.headers();
+    let has_cookie = session_cookie::offered(headers).is_some();
+    // The page has its own form, so the browser must not open its dialog for a password.
+    let is_of_page = has_cookie
+        || headers.contains_key(PAGE_HEADER)
+        || headers.get("sec-fetch-site").is_some_and(|site| site == "same-origin");
+    let principal = match door.gate.identify(headers, only_reads) {
         Ok(principal) => principal,
         Err(detail) => {
             let mut refused = Problem::new(ProblemKind::Unauthorized, detail).into_response();
-            if only_reads {
+            if only_reads && !is_of_page {
                 refused.headers_mut().append(header::WWW_AUTHENTICATE, BROWSERS_MAY_ASK);
             }
             return refused;
@@ -143,5 +170,10 @@ pub(crate) async fn admit(State(door): State<Door>, mut request: Request, next: 
         return named(Problem::new(ProblemKind::Overloaded, detail).into_response(), principal);
     };
     request.extensions_mut().insert(principal.clone());
-    named(next.run(request).await, principal)
+    let mut response = next.run(request).await;
+    // Shared caches keep no answer to a request with `Authorization`, but may keep one to a request with a cookie.
+    if has_cookie {
+        response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    }
+    named(response, principal)
 }

@@ -12,6 +12,7 @@ pub mod principal;
 pub mod request_log;
 mod ring_verifier;
 pub mod role;
+pub(crate) mod session_cookie;
 pub mod signed_link;
 
 pub mod address_rates;

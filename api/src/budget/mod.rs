@@ -4,6 +4,7 @@
 //! *Reads* the answers of a [`clicktally_ports::BudgetLane`]. *Promises*: an answer that is late, missing or expired is
 //! sent as *pause*, by the one function [`clicktally_budget::close`].
 
+pub mod campaign_budgets;
 pub mod check_metrics;
 pub mod leases;
 pub mod post_check;

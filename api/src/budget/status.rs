@@ -5,8 +5,10 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use chrono::{DateTime, Days};
+use clicktally_budget::BudgetAnswer;
 use clicktally_capture::json_scalar::text_id;
 use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::money::{Micros, Money};
 use clicktally_proto::text::time::format_time;
 use clicktally_state::catalogue::{Campaign, Delivered};
@@ -95,32 +97,44 @@ pub async fn budget_status(
     PathText(campaign_id): PathText,
 ) -> Result<Json<BudgetStatus>, Problem> {
     let campaign = text_id("campaign_id", &campaign_id).map_err(Problem::invalid)?;
+    if !state.shows(tenant, campaign.id) {
+        return Err(unknown(&campaign_id));
+    }
     let (mut answers, now_ms) = check_closed(&state, &[campaign.id]);
-    let found = state.group_of(campaign.id).and_then(|group| {
-        group.read(|state| {
+    let status = BudgetStatus::of(&state, &campaign, answers.remove(0), now_ms, &mut TimeTexts::default());
+    status.map(Json).ok_or_else(|| unknown(&campaign_id))
+}
+
+impl BudgetStatus {
+    /// `answer`: that of a check at `now_ms`. `None` if the campaign does not exist.
+    pub(super) fn of(
+        state: &ApiState,
+        campaign: &TextId,
+        answer: BudgetAnswer,
+        now_ms: UnixMillis,
+        times: &mut TimeTexts,
+    ) -> Option<BudgetStatus> {
+        let (known, leased_micros, given_back, today) = state.group_of(campaign.id)?.read(|state| {
             let known = state.campaign(campaign.id)?.clone();
             let today = state.delivered(campaign.id).map(|delivered| DayStatus::of(delivered, &known, now_ms));
             Some((known, state.leased_micros(campaign.id), state.given_back(campaign.id), today))
+        })?;
+        let money = |amount_micros: Micros| Money { amount_micros, currency: known.terms.currency }.into();
+        let risk = RiskBody::of(&answer);
+        let decisions = state.budget.last_decisions(campaign.id).into_iter().map(|past| PastDecision {
+            since: format_time(past.since_ms),
+            decision: decision_text(past.decision),
+            reason: past.reason,
+        });
+        Some(BudgetStatus {
+            budget: money(known.terms.budget_micros),
+            spent: money(known.spend_micros),
+            given_back: money(given_back.micros),
+            given_back_clicks: given_back.clicks,
+            leased: money(leased_micros),
+            today,
+            decisions: decisions.collect(),
+            answer: to_body(campaign, answer, risk, now_ms, times),
         })
-    });
-    let found = found.filter(|(known, ..)| tenant.sees(known.terms.advertiser_id));
-    let (known, leased_micros, given_back, today) = found.ok_or_else(|| unknown(&campaign_id))?;
-    let money = |amount_micros: Micros| Money { amount_micros, currency: known.terms.currency }.into();
-    let answer = answers.remove(0);
-    let risk = RiskBody::of(&answer);
-    let decisions = state.budget.last_decisions(campaign.id).into_iter().map(|past| PastDecision {
-        since: format_time(past.since_ms),
-        decision: decision_text(past.decision),
-        reason: past.reason,
-    });
-    Ok(Json(BudgetStatus {
-        budget: money(known.terms.budget_micros),
-        spent: money(known.spend_micros),
-        given_back: money(given_back.micros),
-        given_back_clicks: given_back.clicks,
-        leased: money(leased_micros),
-        today,
-        decisions: decisions.collect(),
-        answer: to_body(&campaign, answer, risk, now_ms, &mut TimeTexts::default()),
-    }))
+    }
 }

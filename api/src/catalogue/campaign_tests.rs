@@ -245,7 +245,12 @@ async fn an_advertiser_finds_its_own_campaigns_and_ads_alone() {
         let header = Some((header::AUTHORIZATION, advertiser.as_str()));
         world.send_with("GET", path, header, &Value::Null).await
     };
-    for (list, field, expected) in [("/v1/campaigns", "campaign_id", ["2", "4"]), ("/v1/ads", "ad_id", ["12", "14"])] {
+    assert_eq!(get("/v1/budget/campaigns?advertiser_id=3").await.1["items"], json!([]));
+    for (list, field, expected) in [
+        ("/v1/campaigns", "campaign_id", ["2", "4"]),
+        ("/v1/budget/campaigns", "campaign_id", ["2", "4"]),
+        ("/v1/ads", "ad_id", ["12", "14"]),
+    ] {
         let (_, first) = get(&format!("{list}?limit=1")).await;
         let cursor = first["next_cursor"].as_str().unwrap_or_else(|| panic!("{first}"));
         let (_, second) = get(&format!("{list}?limit=1&cursor={cursor}")).await;
@@ -329,6 +334,32 @@ async fn an_advertiser_pauses_resumes_and_archives_its_own_campaign_alone() {
     assert_eq!(ask("POST", "/v1/campaigns/7/resume").await.1["state"], "active");
     assert_eq!(ask("POST", "/v1/campaigns/7/archive").await.1["state"], "archived");
     assert_eq!(ask("POST", "/v1/campaigns/7/resume").await.1["type"], ProblemKind::CampaignArchived.uri());
+    world.store.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_advertiser_gets_its_usual_time_zone_and_the_budget_and_state_of_each_campaign() {
+    let (world, bearers) = guarded_world().await;
+    let by = |role: usize| [(header::AUTHORIZATION, bearers[role].as_str())];
+    let ask = async |method: &str, path: &str| world.send_with(method, path, by(0), &Value::Null).await.1;
+    assert_eq!(ask("GET", "/v1/session").await["time_zone"], Value::Null);
+    let (berlin, kolkata) = ("Europe/Berlin", "Asia/Kolkata");
+    for (id, owner, zone) in [(1, 7, berlin), (2, 7, kolkata), (3, 7, kolkata), (4, 8, berlin)] {
+        let mut new = body("USD", 100 * id);
+        (new["campaign_id"], new["advertiser_id"], new["name"]) = (json!(id), json!(owner), json!(zone));
+        new["delivery"] = json!({
+            "time_zone": zone, "begins_at": "at_once", "ends_at": "never", "hours": "always", "daily_budget": "none",
+            "pacing": "as_soon_as_possible",
+        });
+        assert_eq!(world.send_with("POST", "/v1/campaigns", by(3), &new).await.0, StatusCode::CREATED);
+    }
+    let session = ask("GET", "/v1/session").await;
+    assert_eq!([&session["advertiser_id"], &session["time_zone"]], ["7", kolkata]);
+    ask("POST", "/v1/campaigns/2/pause").await;
+    let list = ask("GET", "/v1/budget/campaigns?limit=2").await;
+    let row = |item: &Value| json!([item["name"], item["state"], item["budget"]["amount_micros"]]);
+    let rows: Vec<Value> = list["items"].as_array().unwrap().iter().map(row).collect();
+    assert_eq!(rows, [json!([berlin, "active", 100]), json!([kolkata, "paused", 200])]);
     world.store.shutdown().await;
 }
 

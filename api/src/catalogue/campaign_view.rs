@@ -13,12 +13,12 @@ use super::etag::{Tagged, tagged};
 use crate::problem::{Problem, ProblemKind};
 use crate::state::ApiState;
 
-pub(super) struct CampaignView {
-    pub(super) campaign: Arc<Campaign>,
+pub(crate) struct CampaignView {
+    pub(crate) campaign: Arc<Campaign>,
     /// `None`: the campaign is always shown.
     pub(super) delivery: Option<Arc<Delivery>>,
     pub(super) planned: Vec<AgreedTerms>,
-    pub(super) state: CampaignState,
+    pub(crate) state: CampaignState,
 }
 
 impl CampaignView {

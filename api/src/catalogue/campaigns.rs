@@ -11,7 +11,7 @@ use clicktally_capture::json_scalar::text_id;
 use clicktally_proto::command::CampaignTerms;
 use clicktally_proto::delivery::CampaignState;
 use clicktally_proto::identity::id_text::TextId;
-use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::identity::ids::{AdvertiserId, CampaignId};
 use clicktally_raft_store::group::Group;
 use clicktally_state::group_state::GroupState;
 use futures::future::join;
@@ -23,7 +23,7 @@ use super::campaign_edit::set;
 use super::campaign_view::{CampaignView, unknown};
 use super::campaign_warnings::{look_up_advertiser, warnings};
 use super::etag::{IfMatch, Tagged, tagged};
-use super::fields::{PASSED_MAX, PageRequest};
+use super::fields::{PAGE_ITEMS_MAX, PASSED_MAX, PageRequest};
 use crate::access::principal::Tenant;
 use crate::problem::{Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
@@ -178,14 +178,36 @@ pub async fn list_campaigns(
         known.ok_or_else(|| Problem::invalid("state must be active, paused or archived"))
     });
     let only = only.transpose()?;
-    let page = PageRequest::of(&parameters)?;
+    let (campaigns, next_cursor) = page_of(&state, tenant, only, PageRequest::of(&parameters)?);
+    let items = campaigns.iter().map(|campaign| campaign.output(&state)).collect();
+    Ok(Json(CampaignPage { items, next_cursor }))
+}
+
+/// The campaigns of one page in order of their ids, and the cursor of the next page.
+pub(crate) fn page_of(
+    state: &ApiState,
+    tenant: Tenant,
+    only: Option<CampaignState>,
+    page: PageRequest,
+) -> (Vec<CampaignView>, Option<String>) {
     let mut campaigns: BTreeMap<CampaignId, CampaignView> = BTreeMap::new();
     for group in &state.groups {
         campaigns.extend(some_campaigns(group, tenant, only, page));
     }
     let next_cursor = page.next_cursor(campaigns.keys().copied());
-    let items = campaigns.values().take(page.limit).map(|campaign| campaign.output(&state)).collect();
-    Ok(Json(CampaignPage { items, next_cursor }))
+    (campaigns.into_values().take(page.limit).collect(), next_cursor)
+}
+
+/// The zone in which most of an advertiser's first page of campaigns is delivered.
+pub(crate) fn usual_time_zone(state: &ApiState, advertiser: AdvertiserId) -> Option<String> {
+    let page = PageRequest { after: 0, limit: PAGE_ITEMS_MAX as usize };
+    let (campaigns, _) = page_of(state, Tenant(Some(advertiser)), None, page);
+    let mut zones: BTreeMap<&str, usize> = BTreeMap::new();
+    for delivery in campaigns.iter().filter_map(|campaign| campaign.delivery.as_ref()) {
+        *zones.entry(delivery.local_time.zone()).or_default() += 1;
+    }
+    let usual = zones.into_iter().max_by_key(|(_, campaigns)| *campaigns)?;
+    Some(usual.0.to_owned())
 }
 
 /// What a page may have of one group.

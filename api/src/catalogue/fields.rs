@@ -50,14 +50,14 @@ pub(super) fn printable(field: &str, name: String) -> Result<String, String> {
 
 /// Which part of a list is asked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct PageRequest {
+pub(crate) struct PageRequest {
     /// The last id of the previous page; 0 for the first page.
     pub(super) after: u64,
     pub(super) limit: usize,
 }
 
 impl PageRequest {
-    pub(super) fn of(parameters: &BTreeMap<String, String>) -> Result<PageRequest, Problem> {
+    pub(crate) fn of(parameters: &BTreeMap<String, String>) -> Result<PageRequest, Problem> {
         let invalid = |error: ParameterError| Problem::invalid(error.to_string());
         refuse_unknown(parameters, &["cursor", "limit"]).map_err(invalid)?;
         let limit = whole_number(parameters, "limit", 100, PAGE_ITEMS_MAX).map_err(invalid)?;

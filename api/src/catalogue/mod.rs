@@ -15,7 +15,7 @@ mod campaign_warnings;
 pub mod campaigns;
 pub mod delivery_body;
 mod etag;
-mod fields;
+pub(crate) mod fields;
 pub mod orders;
 pub mod planned_terms;
 pub(crate) mod time_zone;

@@ -1,9 +1,11 @@
 //! `GET /`: one page that reads the public interface, as any client can. All that it needs comes from this program.
 //!
-//! The server writes the present figures into the page, so it says something before its scripts run, and without them.
+//! Without an access file, the server writes the present figures into the page, so it says something before its scripts
+//! run, and without them. With one, the page holds no data, and its scripts sign in.
 
 pub mod first_paint;
 pub mod page_files;
+pub mod session;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +16,6 @@ use axum::http::header;
 use axum::response::{Html, IntoResponse, Response};
 
 use self::page_files::{VERSION, page_file};
-use crate::access::principal::Tenant;
 use crate::live::shared_look::SharedLook;
 use crate::problem::{Problem, ProblemKind};
 use crate::request::path_text::PathText;
@@ -30,18 +31,17 @@ const FIGURES_WITHIN: Duration = Duration::from_secs(1);
 
 /// Open the dashboard
 ///
-/// An HTML page with live counts, budgets, fraud, cluster status, reconciliation and invoices. It loads nothing from
-/// other hosts.
+/// An HTML page with reports, campaigns and invoices, and for staff also live counts, fraud, cluster status and
+/// reconciliation. It asks for a key if the node has an access file, and loads nothing from other hosts.
 #[utoipa::path(get, path = "/", tag = "operations", responses((status = 200, description = "The dashboard", body = String, content_type = "text/html")))]
 pub async fn show_dashboard(
     State(state): State<Arc<ApiState>>,
-    tenant: Tenant,
     Extension(shared): Extension<Arc<SharedLook>>,
 ) -> Response {
-    let look = tokio::time::timeout(FIGURES_WITHIN, shared.after(&state, None)).await;
-    let look = look.ok().or_else(|| shared.newest());
-    // The figures are those of all advertisers.
-    let look = look.filter(|_| tenant.0.is_none());
+    let look = match state.gate {
+        Some(_) => None,
+        None => tokio::time::timeout(FIGURES_WITHIN, shared.after(&state, None)).await.ok().or_else(|| shared.newest()),
+    };
     let headers = [
         (header::CONTENT_SECURITY_POLICY, POLICY),
         (header::CACHE_CONTROL, "no-store"),

@@ -8,7 +8,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use clicktally_capture::json_scalar::text_id;
 use clicktally_database::billing::{ClosedState, IssuedInvoice, issued_invoice, issued_invoices};
-use clicktally_forms::{Invoice, Line, Party, Totals};
+use clicktally_forms::{Invoice, Line, Party, TaxCategory, Totals};
 use clicktally_proto::money::{Currency, Money};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -88,9 +88,16 @@ pub struct InvoiceOutput {
     /// The sum of the lines, rounded to what can be paid.
     pub net: MoneyBody,
     pub tax: MoneyBody,
+    /// `standard`, `reverse_charge`, `exempt`, `export` or `out_of_scope`.
+    #[schema(value_type = String)]
+    pub tax_category: TaxCategory,
+    /// In hundredths of a percent. Only `standard` has a rate.
+    pub tax_rate_basis_points: u32,
     pub lines: Vec<InvoiceLine>,
     /// Null on an invoice of an earlier build.
     pub evidence: Option<InvoiceEvidence>,
+    /// The key with which the seller signs proofs now. Null if this node has no `[invoices] key_file`.
+    pub public_key: Option<String>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -222,12 +229,11 @@ pub async fn get_invoice(
     let form = ending.map(|ending| FORMS.iter().find(|form| form.ending == ending).ok_or_else(|| unknown(&invoice)));
     let form = form.transpose()?;
     let (issued, content, totals) = look_up(&state, tenant, number).await?;
-    let Some(form) = form else { return Ok(Json(output_of(issued, content, &totals)).into_response()) };
-    // Bookkeeping that reads a form takes it for an invoice that is owed.
-    if let Some((ClosedState::Void, on)) = issued.closed {
-        let detail = format!("invoice {number} is void since {on}: GET /v1/invoices/{number} shows what it said");
-        return Err(Problem::new(ProblemKind::InvoiceVoid, detail));
-    }
+    let Some(form) = form else {
+        let public_key = state.line_proofs.public_key().await;
+        return Ok(Json(InvoiceOutput { public_key, ..output_of(issued, content, &totals) }).into_response());
+    };
+    refuse_void(&issued)?;
     // A long invoice takes some milliseconds to draw.
     let drawn = tokio::task::spawn_blocking(move || (form.write)(&content, &totals, &state.fonts)).await;
     let bytes = drawn.map_err(|error| broken(&error))?.map_err(|error| broken(&error))?;
@@ -257,7 +263,19 @@ pub async fn get_invoice_lines(
     Ok(Json(output_of(issued, content, &totals).lines))
 }
 
-async fn look_up(state: &ApiState, tenant: Tenant, number: &str) -> Result<(IssuedInvoice, Invoice, Totals), Problem> {
+/// Bookkeeping that reads a file takes it for an invoice that is owed.
+pub(super) fn refuse_void(issued: &IssuedInvoice) -> Result<(), Problem> {
+    let Some((ClosedState::Void, on)) = &issued.closed else { return Ok(()) };
+    let number = &issued.number;
+    let detail = format!("invoice {number} is void since {on}: GET /v1/invoices/{number} shows what it said");
+    Err(Problem::new(ProblemKind::InvoiceVoid, detail))
+}
+
+pub(super) async fn look_up(
+    state: &ApiState,
+    tenant: Tenant,
+    number: &str,
+) -> Result<(IssuedInvoice, Invoice, Totals), Problem> {
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
     let found = within(state.query_deadline, issued_invoice(database, number)).await.map_err(unavailable)?;
     let is_shown = |advertiser: &str| text_id("advertiser_id", advertiser).is_ok_and(|id| tenant.sees(id.id));
@@ -281,6 +299,9 @@ fn output_of(issued: IssuedInvoice, invoice: Invoice, totals: &Totals) -> Invoic
         evidence: invoice.evidence.map(InvoiceEvidence::from),
         net: money(totals.net),
         tax: money(totals.tax),
+        tax_category: invoice.tax.category,
+        tax_rate_basis_points: invoice.tax.rate_basis_points,
+        public_key: None,
     }
 }
 

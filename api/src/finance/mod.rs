@@ -1,9 +1,10 @@
 //! Money and its proof: invoices, the nights in which they come about, and where the stream and the batch differ.
 //!
-//! *Reads* the batch's tables in PostgreSQL. *Writes* nothing.
+//! *Reads* the batch's tables in PostgreSQL, and for a proof the archive. *Writes* nothing.
 
 pub mod evidence;
 mod forms;
 pub mod invoices;
+pub mod proofs;
 pub mod reconciliation;
 pub mod runs;

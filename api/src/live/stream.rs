@@ -15,6 +15,7 @@ use futures::stream::{self, StreamExt};
 
 use super::figures::LiveFigures;
 use super::shared_look::SharedLook;
+use crate::access::role::Caller;
 use crate::problem::Problem;
 use crate::state::ApiState;
 
@@ -25,6 +26,7 @@ const UNBUFFERED: [(&str, &str); 1] = [("x-accel-buffering", "no")];
 ///
 /// Sends one server-sent event a second. Each event has all figures as of one moment and reports their staleness. A
 /// slow client skips events. A client that reconnects sends `Last-Event-ID`, as browsers do, and gets the next event.
+/// The stream ends when its key is revoked or its token expires.
 #[utoipa::path(
     get, path = "/v1/stream", tag = "queries",
     params(("Last-Event-ID" = Option<String>, Header, description = "the id of the last event that was seen")),
@@ -41,6 +43,11 @@ pub async fn follow(
     let place = shared.listen()?;
     let seen = headers.get("last-event-id").and_then(|id| id.to_str().ok()?.parse::<u64>().ok());
     let mut stopping = state.stopping.clone();
+    let gate = state.gate.clone();
+    let is_admitted = move || {
+        gate.as_ref()
+            .is_none_or(|gate| gate.identify(&headers, true).is_ok_and(|who| Caller::Finance.admits(who.grant)))
+    };
     let looks = stream::unfold((seen, place), move |(seen, place)| {
         let (state, shared) = (Arc::clone(&state), Arc::clone(&shared));
         async move {
@@ -48,6 +55,7 @@ pub async fn follow(
             Some((Ok::<Event, Infallible>(look.event.clone()), (Some(look.figures.revision), place)))
         }
     });
+    let looks = looks.take_while(move |_| std::future::ready(is_admitted()));
     // A node that stops waits for its open answers, and this one has no end of its own. An error means that the node is
     // gone.
     let until_stop = looks.take_until(async move { drop(stopping.wait_for(|stop| *stop).await) });

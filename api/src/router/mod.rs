@@ -17,6 +17,7 @@ use utoipa_swagger_ui::{Config, SwaggerUi};
 use crate::access::gate::{Door, admit};
 use crate::access::request_log::record;
 use crate::access::role::Caller;
+use crate::dashboard::session::PortOperations;
 use crate::document::document;
 use crate::live::shared_look::SharedLook;
 use crate::problem::{Problem, ProblemKind};
@@ -51,6 +52,7 @@ pub fn public_and_admin_routers(state: ApiState) -> (Router, Router) {
 }
 
 fn of_port(state: Arc<ApiState>, operators: Operators) -> Router {
+    let operations = operations_of(&state, operators);
     table(&state, operators)
         .route("/openapi.json", axum::routing::get(async || Json(document())))
         .merge(docs())
@@ -58,7 +60,30 @@ fn of_port(state: Arc<ApiState>, operators: Operators) -> Router {
         .method_not_allowed_fallback(no_such_method)
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .layer(Extension(Arc::new(SharedLook::default())))
+        .layer(Extension(operations))
         .with_state(state)
+}
+
+fn operations_of(state: &ApiState, operators: Operators) -> PortOperations {
+    let here = ROUTES.iter().filter(|route| route.role.is_among(state.roles) && !is_elsewhere(route, state, operators));
+    let with_role = here.filter(|route| route.caller.needs_a_role());
+    PortOperations(with_role.map(|route| (route.operation, caller_of(route, state, operators))).collect())
+}
+
+/// Whether only the admin port answers the route, and this is the other port.
+fn is_elsewhere(route: &Route, state: &ApiState, operators: Operators) -> bool {
+    // Without an access file every caller is an operator.
+    let is_for_operators = route.caller == Caller::Operator || (route.caller == Caller::Owner && state.gate.is_none());
+    is_for_operators && operators == Operators::OnAdminPort
+}
+
+/// Whom the route admits at this port.
+fn caller_of(route: &Route, state: &ApiState, operators: Operators) -> Caller {
+    match route.caller {
+        Caller::Source if state.gate_covers_capture => Caller::AdServer,
+        Caller::Owner if operators == Operators::OnAdminPort => Caller::Advertiser,
+        caller => caller,
+    }
 }
 
 /// The program has all that the page needs. A browser asks no other host, which may be out of reach, or would learn who
@@ -109,9 +134,7 @@ fn for_browsers(handler: MethodRouter<Arc<ApiState>>, route: &Route, state: &Api
 /// The gate, and before it the trace and the record of requests. Clicks and budget checks pay nothing for it.
 fn recorded(route: &Route, state: &ApiState, operators: Operators) -> MethodRouter<Arc<ApiState>> {
     let mut handler = guarded(route, state, operators);
-    // Without an access file every caller is an operator.
-    let is_for_operators = route.caller == Caller::Operator || (route.caller == Caller::Owner && state.gate.is_none());
-    if is_for_operators && operators == Operators::OnAdminPort {
+    if is_elsewhere(route, state, operators) {
         let detail = "this node takes requests of operators only at [admin] listen, with a client certificate";
         let refuse = move |_: Request, _: Next| async move { Problem::new(ProblemKind::Forbidden, detail) };
         handler = handler.route_layer(middleware::from_fn(refuse));
@@ -127,11 +150,7 @@ fn recorded(route: &Route, state: &ApiState, operators: Operators) -> MethodRout
 
 /// The handler behind its gate. Without an access file there are no gates, and requests pay nothing for them.
 fn guarded(route: &Route, state: &ApiState, operators: Operators) -> MethodRouter<Arc<ApiState>> {
-    let caller = match route.caller {
-        Caller::Source if state.gate_covers_capture => Caller::AdServer,
-        Caller::Owner if operators == Operators::OnAdminPort => Caller::Advertiser,
-        caller => caller,
-    };
+    let caller = caller_of(route, state, operators);
     match state.gate.as_ref().filter(|_| caller.needs_a_role()) {
         Some(gate) => {
             let door = Door { gate: Arc::clone(gate), caller };
@@ -170,5 +189,7 @@ fn shown(uri: &Uri) -> String {
 
 #[cfg(test)]
 mod sender_tests;
+#[cfg(test)]
+mod session_tests;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -15,8 +15,8 @@ use clicktally_capture::arrival::AgeLimits;
 use clicktally_capture::enrichment::Enrichment;
 use clicktally_fraud::listing::{ListPage, ListQuestion};
 use clicktally_ports::{
-    AtRisk, BudgetLane, ClickSpool, HaltedPart, HaltedParts, InvalidClicks, OwnShard, OwnShards, RawClicks, RawCounts,
-    Unlisted,
+    AtRisk, BudgetLane, ClickSpool, HaltedPart, HaltedParts, InvalidClicks, LineProofs, OwnShard, OwnShards, RawClicks,
+    RawCounts, Unlisted, Unproven,
 };
 use clicktally_proto::click::click_rule::RawQuestion;
 use clicktally_proto::click_log::{ClickLog, LogError, OutRecord, ShardReader};
@@ -113,6 +113,16 @@ impl InvalidClicks for Nothing {
     }
 }
 
+#[async_trait]
+impl LineProofs for Nothing {
+    async fn public_key(&self) -> Option<String> {
+        None
+    }
+    async fn proof(&self, _: &str, _: usize) -> Result<String, Unproven> {
+        Err(Unproven::Unavailable("there is no archive".to_owned()))
+    }
+}
+
 impl HaltedParts for Nothing {
     fn halted(&self) -> Vec<HaltedPart> {
         Vec::new()
@@ -146,6 +156,7 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         halted: Arc::new(Nothing),
         raw_clicks: Arc::new(Nothing),
         invalid_clicks: Arc::new(Nothing),
+        line_proofs: Arc::new(Nothing),
         postgres: None,
         query_deadline: Duration::from_secs(2),
         sources,

@@ -44,6 +44,7 @@ use crate::fraud_lists::{self, ListsWatch};
 use crate::interface::{LinkKeysWatch, PeerInterface};
 use crate::invalid_clicks::LoggedInvalidClicks;
 use crate::jobs::{database, log_topics::LogTopics, scoring::ScoringJobs, unwritten::UnwrittenWatch};
+use crate::line_proofs::ArchivedProofs;
 use crate::server::http_ports::{HttpPorts, bind, follow_files, open_gate};
 use crate::spool::{Spool, drain};
 
@@ -182,6 +183,7 @@ impl ClusterNode {
             halted: member.halts(),
             raw_clicks: Arc::new(raw_clicks),
             invalid_clicks: Arc::new(invalid_clicks),
+            line_proofs: Arc::new(ArchivedProofs::new(config.clone(), database.clone())),
             postgres: Some(database),
             query_deadline: Duration::from_millis(config.reports.deadline_ms),
             sources: Sources::new(sources),

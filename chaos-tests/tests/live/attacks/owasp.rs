@@ -112,7 +112,19 @@ pub(super) async fn api9_a_stranger_looks_for_a_forgotten_route(target: &Target)
             open.push(route.path);
         }
     }
-    assert_eq!(open, ["/v1/click", "/healthz", "/readyz", "/page/{version}/{file}"]);
+    assert_eq!(
+        open,
+        [
+            "/v1/click",
+            "/v1/verify_invoice.py",
+            "/v1/session",
+            "/v1/session",
+            "/healthz",
+            "/readyz",
+            "/",
+            "/page/{version}/{file}"
+        ]
+    );
 }
 
 pub(super) async fn api10_the_login_service_answers_with_garbage(target: &Target) {

@@ -1,5 +1,7 @@
 //! The dashboard in a real browser, on a cluster that counts meanwhile.
 
+mod advertiser;
+
 use std::path::Path;
 
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
@@ -13,15 +15,16 @@ use crate::programs::{PROJECT, printed, python_packages};
 /// Drives the browser. It comes with a program of its own, and never fetches a browser here.
 const PACKAGE: &str = "playwright==1.66.1";
 
-async fn walk(url: &str, pid: &str) {
+/// Runs a script of this folder. Its first argument is the folder for screenshots.
+async fn walk(script: &str, arguments: &[&str]) {
     let place = env!("CARGO_TARGET_TMPDIR");
     let screenshots = Path::new(place).join("page");
     std::fs::create_dir_all(&screenshots).unwrap();
     let axe = printed(Command::new(format!("{PROJECT}/chaos-tests/axe-core")).arg(place)).await;
     let mut command = Command::new("python3");
     command.env("PYTHONPATH", python_packages(&[PACKAGE]).await).env("PYTHONDONTWRITEBYTECODE", "1").env("AXE", axe);
-    command.arg(format!("{PROJECT}/chaos-tests/tests/live/page_walk/walk.py"));
-    printed(command.arg(url).arg(pid).arg(screenshots).arg(HANG_MAX.as_millis().to_string())).await;
+    command.arg(format!("{PROJECT}/chaos-tests/tests/live/page_walk/{script}"));
+    printed(command.arg(screenshots).args(arguments).env("PATIENCE_MS", HANG_MAX.as_millis().to_string())).await;
 }
 
 #[tokio::test]
@@ -37,6 +40,6 @@ async fn the_page_moves_with_the_clicks_and_serves_every_reader() {
     issue_and_read(trial.folder(), client, &trial.services.postgres.url()).await;
     let load = trial.start_load(&["--rate=300", "--campaigns=10"]).unwrap();
     let (url, pid) = (client.urls[0].clone(), trial.cluster.nodes[0].pid().unwrap().to_string());
-    walk(&url, &pid).await;
+    walk("walk.py", &[&url, &pid]).await;
     load.end().await.unwrap();
 }

@@ -1,24 +1,20 @@
 """Uses the dashboard as its readers do: in light and in dark, on a phone, enlarged, by keyboard alone, without scripts,
 and while its node is frozen.
 
-Usage: walk.py URL PID FOLDER PATIENCE_MS. PID is the process of the node at URL. Clicks must arrive meanwhile. Screenshots
+Usage: walk.py FOLDER URL PID. PID is the process of the node at URL. Clicks must arrive meanwhile. Screenshots
 go to FOLDER. The first claim that does not hold ends it with an error.
 """
 
 import os
 import pathlib
-import shutil
 import signal
 import sys
 
 from playwright.sync_api import sync_playwright
 
-URL, NODE, FOLDER, PATIENCE_MS = sys.argv[1], int(sys.argv[2]), pathlib.Path(sys.argv[3]), int(sys.argv[4])
-REPORTS = "/v1/reports"
-AXE = os.environ["AXE"]
-BROWSERS = ["chromium", "chromium-browser", "google-chrome"]
-ARGUMENTS = ["--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
-             "--disable-component-update", "--disable-sync"]
+from browser import Browser, check_accessible, check_width, require
+
+FOLDER, URL, NODE = pathlib.Path(sys.argv[1]), sys.argv[2], int(sys.argv[3])
 # What a keyboard can reach. A hidden element or one in a closed part is left out.
 REACHABLE = """() => {
     const all = document.querySelectorAll("a[href], button, input, select, summary");
@@ -29,30 +25,6 @@ FOCUSED = """() => {
     const style = getComputedStyle(document.activeElement);
     return [window.reachable.indexOf(document.activeElement), style.outlineStyle !== "none"];
 }"""
-
-
-class Browser:
-    def __init__(self, browser):
-        self.browser = browser
-        self.requests, self.complaints = [], []
-        self.has_reports = False
-
-    def open(self, width=1280, height=900, **options):
-        context = self.browser.new_context(viewport={"width": width, "height": height}, **options)
-        context.set_default_timeout(PATIENCE_MS)
-        context.add_init_script(path=AXE)
-        context.on("request", lambda request: self.requests.append(request.url))
-        context.on("console", self.complain)
-        context.on("weberror", lambda error: self.complaints.append(str(error.error)))
-        page = context.new_page()
-        page.goto(URL)
-        # Where the interface has no reports, the page says so in the place of a campaign's chart.
-        self.has_reports = REPORTS in page.request.get(f"{URL}/openapi.json").json()["paths"]
-        return page
-
-    def complain(self, message):
-        if self.has_reports or REPORTS not in message.location["url"]:
-            self.complaints.append(f"{message.type}: {message.text} {message.location['url']}")
 
 
 def open_live(browser, **options):
@@ -68,11 +40,6 @@ def open_all_parts(page):
     page.wait_for_selector("#invoice-list code")
 
 
-def require(is_so, claim):
-    if not is_so:
-        raise SystemExit(f"not so: {claim}")
-
-
 def number(text):
     return int(text.replace(",", ""))
 
@@ -84,17 +51,7 @@ def check_figures_move(page):
     require(number(after) > number(before), f"clicks are added: {before}, then {after}")
 
 
-def check_accessible(page, name):
-    found = page.evaluate("axe.run().then(result => result.violations.map(broken => [broken.help, broken.nodes.map(node => node.html)]))")
-    require(not found, f"axe-core finds nothing in {name}: {found}")
-
-
-def check_width(page, name):
-    wide = page.evaluate("document.documentElement.scrollWidth - document.documentElement.clientWidth")
-    require(wide == 0, f"the page fits into {name}, but is {wide} px too wide")
-
-
-def check_keyboard(page, has_reports):
+def check_keyboard(page):
     """Every control is reached by Tab, in the order of the page, and shows that it is."""
     names = page.evaluate(REACHABLE)
     reached = []
@@ -117,7 +74,7 @@ def check_keyboard(page, has_reports):
     page.keyboard.press("Control+A")
     page.keyboard.type("7")
     page.keyboard.press("Enter")
-    page.wait_for_selector("#campaign-chart figcaption:has-text('Clicks of 7')" if has_reports else "#campaign-says:has-text('No answer')")
+    page.wait_for_selector("#campaign-chart figcaption:has-text('Clicks of 7')")
 
 
 def check_without_scripts(browser):
@@ -138,10 +95,8 @@ def check_age_is_shown(page):
 
 
 def main():
-    program = next(filter(None, map(shutil.which, BROWSERS)), None)
-    require(program, "a browser is installed (apt-get install chromium)")
     with sync_playwright() as playwright:
-        browser = Browser(playwright.chromium.launch(executable_path=program, args=ARGUMENTS))
+        browser = Browser(playwright, URL)
         for name, options in {
             "light": {"color_scheme": "light"},
             "dark": {"color_scheme": "dark"},
@@ -157,10 +112,8 @@ def main():
         check_without_scripts(browser)
         page = open_live(browser)
         check_figures_move(page)
-        check_keyboard(page, browser.has_reports)
-        strangers = [url for url in browser.requests if not url.startswith(URL)]
-        require(not strangers, f"every request is for the node: {strangers}")
-        require(not browser.complaints, f"the browser has nothing to complain about: {browser.complaints}")
+        check_keyboard(page)
+        browser.check_no_complaints()
         # From here on it has.
         check_age_is_shown(page)
 

@@ -1,0 +1,105 @@
+//! `/v1/session`: a browser signs in, learns who it is and what it may call, and signs out.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::access::principal::Principal;
+use crate::access::role::{Caller, Grant};
+use crate::access::session_cookie::{VALUE_BYTES_MAX, set_cookie};
+use crate::catalogue::campaigns::usual_time_zone;
+use crate::problem::{Problem, ProblemKind};
+use crate::state::ApiState;
+
+/// The operations that one port of this node answers to callers with a role, each with whom it admits.
+#[derive(Debug, Clone)]
+pub struct PortOperations(pub Arc<[(&'static str, Caller)]>);
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Session {
+    /// False if the node has no access file. Every caller is an operator then.
+    pub needs_key: bool,
+    /// The name of the key, or the subject of the token.
+    pub name: Option<String>,
+    /// `advertiser`, `ad_server`, `finance` or `operator`. Null if the caller is not signed in.
+    pub role: Option<&'static str>,
+    /// Null for other roles than `advertiser`.
+    pub advertiser_id: Option<String>,
+    /// The zone in which most of the advertiser's campaigns are delivered. Null if none has a `delivery`.
+    pub time_zone: Option<String>,
+    /// The ids of the operations that need a role and that this caller may call, at this port of this node.
+    pub operations: Vec<&'static str>,
+}
+
+/// Get the caller
+///
+/// Returns the name and role behind the request's key, token or session cookie, and the operations that it may call.
+/// An unknown caller gets `role` null instead of an error.
+#[utoipa::path(get, path = "/v1/session", tag = "session", responses((status = 200, body = Session)))]
+pub async fn get_session(
+    State(state): State<Arc<ApiState>>,
+    Extension(port): Extension<PortOperations>,
+    headers: HeaderMap,
+) -> Response {
+    let principal = state.gate.as_ref().and_then(|gate| gate.identify(&headers, true).ok());
+    answer(&state, &port, principal)
+}
+
+/// Sign in
+///
+/// Exchanges the bearer key or token for a cookie that scripts cannot read. Every node accepts it for 12 hours, or
+/// until the key is revoked or the token expires. A change with the cookie needs the header `X-Clicktally-Page: 1`.
+#[utoipa::path(
+    post, path = "/v1/session", tag = "session",
+    responses(
+        (status = 200, description = "With the cookie", body = Session),
+        (status = 400, description = "The node has no access file, or the token is too long for a cookie", body = Problem),
+    )
+)]
+pub async fn sign_in(
+    State(state): State<Arc<ApiState>>,
+    Extension(port): Extension<PortOperations>,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let open = || Problem::invalid("this node has no [access] file, so every caller is an operator without signing in");
+    let gate = state.gate.as_ref().ok_or_else(open)?;
+    let refused = || Problem::new(ProblemKind::Unauthorized, "to sign in, send 'Authorization: Bearer KEY'");
+    let cookie = gate.cookie_for(&headers).ok_or_else(refused)?;
+    if cookie.len() > VALUE_BYTES_MAX {
+        return Err(Problem::invalid(format!(
+            "the token has {} bytes, and a cookie holds {VALUE_BYTES_MAX}: use a token with fewer claims, or a key",
+            cookie.len()
+        )));
+    }
+    let session = answer(&state, &port, gate.identify(&headers, true).ok());
+    Ok(([(header::SET_COOKIE, set_cookie(&headers, Some(&cookie)))], session).into_response())
+}
+
+/// Sign out
+///
+/// Removes the session cookie from the browser. The key or token stays valid.
+#[utoipa::path(delete, path = "/v1/session", tag = "session", responses((status = 204, description = "The cookie is removed")))]
+pub async fn sign_out(headers: HeaderMap) -> Response {
+    (StatusCode::NO_CONTENT, [(header::SET_COOKIE, set_cookie(&headers, None))], ()).into_response()
+}
+
+fn answer(state: &ApiState, port: &PortOperations, principal: Option<Principal>) -> Response {
+    let needs_key = state.gate.is_some();
+    let grant = if needs_key { principal.as_ref().map(|principal| principal.grant) } else { Some(Grant::Operator) };
+    let advertiser = if let Some(Grant::Advertiser(advertiser)) = grant { Some(advertiser) } else { None };
+    let admitted = port.0.iter().filter(|(_, caller)| grant.is_some_and(|grant| caller.admits(grant)));
+    let session = Session {
+        needs_key,
+        name: principal.map(|principal| principal.name),
+        role: grant.map(Grant::role),
+        advertiser_id: advertiser.map(|advertiser| state.written(advertiser)),
+        time_zone: advertiser.and_then(|advertiser| usual_time_zone(state, advertiser)),
+        operations: admitted.map(|(operation, _)| *operation).collect(),
+    };
+    ([(header::CACHE_CONTROL, "no-store")], Json(session)).into_response()
+}

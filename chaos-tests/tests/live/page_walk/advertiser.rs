@@ -1,0 +1,99 @@
+//! An advertiser uses its page, on a month that is imported, billed, signed and invoiced beside that of a rival.
+
+use std::fmt::Write;
+
+use chrono::{DateTime, Datelike, Months};
+use clicktally_chaos_tests::cluster::ClusterOptions;
+use clicktally_chaos_tests::cluster_client::ClusterClient;
+use clicktally_chaos_tests::trial::Trial;
+use clicktally_proto::clock::{Clock, SystemClock};
+use serde_json::json;
+
+use super::walk;
+use crate::access::create;
+
+/// Advertiser, campaign, name, and how often it has each click of [`CLICKS`] on each of two days. A click costs 0.80 EUR.
+const CAMPAIGNS: [(&str, &str, &str, usize); 3] = [
+    ("acme", "spring", "<b>Frühling</b>", 2),
+    ("acme", "autumn", "Autumn", 1),
+    ("rival", "rival-1", "Rival's sale", 4),
+];
+const CLICKS: [&str; 4] = ["DE,mobile", "DE,desktop", "DE,desktop", "FR,mobile"];
+
+/// Creates the campaigns from the start of `month`, and returns the log of their clicks.
+async fn set_up(operator: &ClusterClient, month: &str) -> String {
+    let money = |amount_micros: i64| json!({"amount_micros": amount_micros, "currency": "EUR"});
+    let address = json!({"street": "Hauptstrasse 1", "city": "Berlin", "postal_code": "10115", "country": "DE"});
+    let mut log = "event_id,timestamp,campaign_id,ad_id,country,device_type\n".to_owned();
+    for (advertiser, campaign, name, times) in CAMPAIGNS {
+        let buyer = json!({"name": advertiser, "address": address});
+        operator.put(&format!("/v1/advertisers/{advertiser}"), &buyer).await.unwrap();
+        let terms = json!({
+            "advertiser_id": advertiser, "name": name, "cost_per_click": money(800_000), "budget": money(100_000_000),
+            "effective_from": format!("{month}-01T00:00:00Z"),
+        });
+        operator.put(&format!("/v1/campaigns/{campaign}"), &terms).await.unwrap();
+        for day in [10, 11] {
+            for (minute, click) in CLICKS.repeat(times).into_iter().enumerate() {
+                let time = format!("{month}-{day}T12:{minute:02}:00Z");
+                writeln!(log, "{campaign}-{day}-{minute},{time},{campaign},{campaign}-ad,{click}").unwrap();
+            }
+        }
+    }
+    log
+}
+
+/// Takes the log to signed invoices, by the commands of the manual.
+async fn invoice(trial: &Trial, month: &str, log: &str, key_file: &str) {
+    let environment = [
+        ("CLICKTALLY_INVOICES__KEY_FILE", key_file),
+        ("CLICKTALLY_INVOICES__SELLER_NAME", "Example Ads"),
+        ("CLICKTALLY_INVOICES__SELLER_COUNTRY", "DE"),
+        ("CLICKTALLY_INVOICES__SELLER_VAT_ID", "DE123456789"),
+        ("CLICKTALLY_INVOICES__VAT_BASIS_POINTS", "1900"),
+    ];
+    let run =
+        async |verb: &str, arguments: &[&str]| trial.cluster.run_verb(verb, arguments, &environment).await.unwrap();
+    let file = trial.folder().join("month.csv");
+    std::fs::write(&file, log).unwrap();
+    run("import", &[file.to_str().unwrap(), "--format=csv"]).await;
+    for step in ["run", "reconcile", "finalize"] {
+        run("billing", &[step, "--day=all"]).await;
+    }
+    let (from, to) = (format!("--from={month}-10"), format!("--to={month}-11"));
+    run("recalc", &[&from, &to, "--by=ops", "--reason=history"]).await;
+    run("billing", &["issue", "--period", month]).await;
+}
+
+#[tokio::test]
+async fn an_advertiser_analyses_last_month_pauses_a_campaign_and_checks_its_invoice_alone() {
+    let mut trial = Trial::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::default() }).await.unwrap();
+    let (file, key_file) = (trial.folder().join("access.toml"), trial.folder().join("invoices.key"));
+    let key_file = key_file.to_str().unwrap();
+    let (_, operator_key) = create(&file, &["ops", "--role=operator"]).await;
+    let (_, finance_key) = create(&file, &["books", "--role=finance"]).await;
+    let (_, acme_key) = create(&file, &["Acme marketing", "--role=advertiser", "--advertiser=acme"]).await;
+    let (_, rival_key) = create(&file, &["rival", "--role=advertiser", "--advertiser=rival"]).await;
+    trial.cluster.billing(&["make-key", key_file, "--name=ads.example/invoices"]).await.unwrap();
+    let environment =
+        [("CLICKTALLY_ACCESS__FILE", file.to_str().unwrap()), ("CLICKTALLY_INVOICES__KEY_FILE", key_file)];
+    trial.cluster.start_nodes(&environment).await.unwrap();
+    let [acme, rival, operator] =
+        [&acme_key, &rival_key, &operator_key].map(|key| trial.cluster.client.with_key(key).unwrap());
+    trial.cluster.client = operator.clone();
+    trial.cluster.wait_ready().await.unwrap();
+
+    let today = DateTime::from_timestamp_millis(SystemClock.now_ms().cast_signed()).unwrap().date_naive();
+    let last_month = today - Months::new(1);
+    let month = format!("{}-{:02}", last_month.year(), last_month.month());
+    invoice(&trial, &month, &set_up(&operator, &month).await, key_file).await;
+
+    let invoices = acme.get("/v1/invoices").await.unwrap();
+    let number = invoices["items"][0]["number"].as_str().unwrap();
+    for (client, line) in [(&rival, 1), (&acme, 0), (&acme, 3)] {
+        let answer = client.get_form(&format!("/v1/invoices/{number}/lines/{line}/proof")).await.unwrap();
+        assert_eq!(answer.status(), 404, "line {line}");
+    }
+    walk("advertiser.py", &[&trial.cluster.nodes[0].url, &acme_key, &finance_key, number]).await;
+    assert_eq!(operator.get("/v1/campaigns/autumn").await.unwrap()["state"], "paused");
+}

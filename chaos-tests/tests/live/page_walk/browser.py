@@ -1,0 +1,50 @@
+"""Chromium as the walks use it, and the checks that they share."""
+
+import os
+import shutil
+
+AXE, PATIENCE_MS = os.environ["AXE"], int(os.environ["PATIENCE_MS"])
+BROWSERS = ["chromium", "chromium-browser", "google-chrome"]
+ARGUMENTS = ["--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
+             "--disable-component-update", "--disable-sync"]
+
+
+class Browser:
+    """Records the address of every request, and every error of a page. A refused request is such an error."""
+
+    def __init__(self, playwright, url):
+        program = next(filter(None, map(shutil.which, BROWSERS)), None)
+        require(program, "a browser is installed (apt-get install chromium)")
+        self.browser = playwright.chromium.launch(executable_path=program, args=ARGUMENTS)
+        self.url, self.requests, self.complaints = url, [], []
+
+    def open(self, width=1280, height=900, **options):
+        context = self.browser.new_context(viewport={"width": width, "height": height}, **options)
+        context.set_default_timeout(PATIENCE_MS)
+        context.add_init_script(path=AXE)
+        context.on("request", lambda request: self.requests.append(request.url))
+        context.on("console", lambda said: self.complaints.append(f"{said.type}: {said.text} {said.location['url']}"))
+        context.on("weberror", lambda error: self.complaints.append(str(error.error)))
+        page = context.new_page()
+        page.goto(self.url)
+        return page
+
+    def check_no_complaints(self):
+        strangers = [url for url in self.requests if not url.removeprefix("blob:").startswith(self.url)]
+        require(not strangers, f"every request is for the node: {strangers}")
+        require(not self.complaints, f"the browser has nothing to complain about: {self.complaints}")
+
+
+def require(is_so, claim):
+    if not is_so:
+        raise SystemExit(f"not so: {claim}")
+
+
+def check_accessible(page, name):
+    found = page.evaluate("axe.run().then(result => result.violations.map(broken => [broken.help, broken.nodes.map(node => node.html)]))")
+    require(not found, f"axe-core finds nothing in {name}: {found}")
+
+
+def check_width(page, name):
+    wide = page.evaluate("document.documentElement.scrollWidth - document.documentElement.clientWidth")
+    require(wide == 0, f"the page fits into {name}, but is {wide} px too wide")

@@ -1,7 +1,7 @@
 """Uses the page as an advertiser does, on the month that advertiser.rs has made.
 
-Usage: advertiser.py FOLDER URL ADVERTISER_KEY FINANCE_KEY INVOICE. Screenshots and downloads go to FOLDER. The first claim
-that does not hold ends it with an error.
+Usage: advertiser.py FOLDER URL ADVERTISER_KEY FINANCE_KEY INVOICE. Screenshots and downloads go to FOLDER. The first
+claim that does not hold ends it with an error.
 """
 
 import csv
@@ -10,9 +10,8 @@ import re
 import subprocess
 import sys
 
-from playwright.sync_api import expect, sync_playwright
-
 from browser import PATIENCE_MS, Browser, check_accessible, check_width, require
+from playwright.sync_api import expect, sync_playwright
 
 FOLDER, (URL, KEY, FINANCE_KEY, INVOICE) = pathlib.Path(sys.argv[1]), sys.argv[2:]
 SPRING, AUTUMN = "<b>Frühling</b>", "Autumn"
@@ -103,7 +102,7 @@ def check_invoice(page):
     proven = set()
     for line in [1, 2]:
         proof = download(page, named(page, "link", f"Proof of line {line}"))
-        checked = subprocess.run([sys.executable, verifier, proof, key], capture_output=True, text=True)
+        checked = subprocess.run([sys.executable, verifier, proof, key], check=False, capture_output=True, text=True)
         proven.add(checked.stdout.strip() or checked.stderr)
     expected = {"16 clicks of campaign spring cost 12.800000 EUR.", "8 clicks of campaign autumn cost 6.400000 EUR."}
     require(proven == expected, f"the verifier proves both lines: {proven}")

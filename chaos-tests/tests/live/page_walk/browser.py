@@ -41,7 +41,8 @@ def require(is_so, claim):
 
 
 def check_accessible(page, name):
-    found = page.evaluate("axe.run().then(result => result.violations.map(broken => [broken.help, broken.nodes.map(node => node.html)]))")
+    violations = page.evaluate("axe.run().then(result => result.violations)")
+    found = [(broken["help"], [node["html"] for node in broken["nodes"]]) for broken in violations]
     require(not found, f"axe-core finds nothing in {name}: {found}")
 
 

@@ -6,28 +6,20 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use clicktally_capture::json_scalar::text_id;
-use clicktally_database::Database;
-use clicktally_database::reports::newest_recalculation;
-use clicktally_proto::counts::user_sketch::UserSketch;
-use clicktally_proto::counts::window_count::WindowState;
-use clicktally_proto::event_time::Minute;
+use clicktally_database::reports::{Breakdown, ReportCounts, ReportQuestion, Users};
+use clicktally_proto::counts::cell_counts::CostSum;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::money::{Currency, Money};
 use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::ad_count::{AdCosts, AdCount, Asked};
 use super::chosen_clicks::count_chosen;
 use super::filter::{filter_of, written_filter};
 use super::finality::{Counted, Finality, Source, complete_to_ms, least_final, only_complete, require_final};
-use super::group_view::GroupView;
-use super::history::{self, HistoryCount};
-use super::minute_range::{MinuteRange, parse_range};
-use super::minute_source::{EpochDay, Plan, plan};
-use super::written_minutes::until_written;
+use super::minute_range::parse_range;
+use super::planned_rows::{campaigns_of, plan_of, planned_rows, source_of, subject_of};
 use crate::access::principal::Tenant;
-use crate::history_error::{HistoryError, configured, counts_unavailable, within};
 use crate::problem::Problem;
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
@@ -45,11 +37,11 @@ pub struct AggregatedCount {
     pub click_count: u64,
     /// Distinct `user_id`s of the counted clicks; clicks without one are left out. This is an estimate with a
     /// standard error of 1.6 %: two thirds of answers are closer, 95 % are within 3.3 %. Up to a few dozen users it
-    /// is nearly exact. Null if it is not known for the whole range: the batch answers a part, more than seven days
-    /// come from PostgreSQL, or some rows were written by an earlier version.
+    /// is nearly exact. It never exceeds `click_count`. Null if the archive answers, or if some rows were written by
+    /// an earlier version.
     pub unique_users: Option<u64>,
     /// The sum of `cost_per_click` over the clicks that name one above zero. It is informative: invoices use the
-    /// campaign's terms. Null if no click names one, if the batch answers a part, or if the campaigns' terms are
+    /// campaign's terms. Null if no click names one, if the archive answers, or if the campaigns' terms are
     /// unknown or differ in currency.
     pub cost: Option<Cost>,
     /// Which clicks the answer covers, such as `country:US,device_type:mobile`. Null: all of the ad.
@@ -109,137 +101,41 @@ pub async fn aggregated_count(
     let range = parse_range(&parameters, now_ms).map_err(|error| Problem::invalid(error.to_string()))?;
     let only_complete = only_complete(&parameters).map_err(Problem::invalid)?;
     state.require_own_id(&ad)?;
-    let views: Vec<GroupView> = state.groups.iter().map(|group| GroupView::of(group, range)).collect();
-    let (answer, as_of_ms) = if let Some(rule) = filter.rule() {
-        let found = count_chosen(&state, tenant, Some(ad.id), range, rule).await?;
-        (Answer::from_archive(found.clicks.get(&ad.id).copied().unwrap_or(0), range, views), found.as_of_ms)
-    } else {
-        let as_of_ms = complete_to_ms(&views);
-        let asked = Asked { ad_id: ad.id, filter: filter.dimensions, tenant };
-        (Answer::gather(&state, asked, range, views, now_ms).await?, as_of_ms)
-    };
-    let Answer { count, least_final, source, rows_read, views } = answer;
+    let plan = plan_of(&state, range);
+    let views = plan.views();
+    let least_final = least_final(views, range);
     if only_complete {
-        require_final(least_final, &views, range)?;
+        require_final(least_final, views, range)?;
     }
-    let counted = Counted { state: least_final, revision: count.revision, source, rows_read };
+    let (counts, source, rows_read, as_of_ms) = if let Some(rule) = filter.rule() {
+        let found = count_chosen(&state, tenant, Some(ad.id), range, rule).await?;
+        let clicks = found.clicks.get(&ad.id).copied().unwrap_or(0);
+        (ReportCounts { clicks, users: Users::Unknown, ..ReportCounts::default() }, Source::Archive, 0, found.as_of_ms)
+    } else {
+        let asked = ReportQuestion {
+            subject: subject_of(tenant.0.map(|advertiser| campaigns_of(&state, advertiser)), Some(ad.id)),
+            filter: filter.dimensions,
+            breakdown: Breakdown::default(),
+            bounds: vec![range.from, range.to],
+            after: None,
+            rows_max: 1,
+        };
+        let mut page = planned_rows(&state, &plan, asked, state.query_deadline).await?;
+        let counts = page.rows.pop().map(|(_, counts)| counts).unwrap_or_default();
+        (counts, source_of(range, &page.batch_days), page.rows_read, complete_to_ms(views))
+    };
+    let counted = Counted { state: least_final, revision: counts.revision, source, rows_read };
     Ok(Json(AggregatedCount {
         ad_id: ad.written(),
         from: format_time(range.from.start_ms()),
         to: format_time(range.to.start_ms()),
-        click_count: count.clicks,
-        unique_users: count.users.as_ref().map(UserSketch::estimate),
-        cost: count.costs.and_then(|costs| cost_of(&costs, currency_of(&state, &costs.campaigns)?)),
+        click_count: counts.clicks,
+        unique_users: counts.unique_users(),
+        cost: currency_of(&state, &counts.paying).and_then(|currency| cost_of(counts.costs, currency)),
         filter: written_filter(filter),
         as_of: format_time(as_of_ms),
-        finality: Finality::of(&views, range, counted, state.clock.now_ms().saturating_sub(now_ms)),
+        finality: Finality::of(views, range, counted, state.clock.now_ms().saturating_sub(now_ms)),
     }))
-}
-
-struct Answer {
-    count: AdCount,
-    least_final: WindowState,
-    source: Source,
-    rows_read: u64,
-    views: Vec<GroupView>,
-}
-
-impl Answer {
-    async fn gather(
-        state: &Arc<ApiState>,
-        asked: Asked,
-        range: MinuteRange,
-        views: Vec<GroupView>,
-        now_ms: u64,
-    ) -> Result<Answer, Problem> {
-        let batch_days = finished_days(state, range, &views, now_ms).await.map_err(counts_unavailable)?;
-        let plan = plan(range, &views, &batch_days);
-        let tenant = asked.tenant;
-        let source = Source::of(!plan.batch.is_empty(), !plan.state.is_empty() || plan.needs_stream_history());
-        let covered = plan.state.iter().flat_map(|range| range.minutes());
-        let minutes: Vec<Minute> = covered.chain(plan.lingering.iter().copied()).collect();
-        let mut answer =
-            Answer { count: AdCount::default(), least_final: WindowState::Final, source, rows_read: 0, views };
-        if !minutes.is_empty() {
-            let catalogue = Arc::clone(state);
-            let read = move || answer.with_state(asked, &minutes, |campaign| catalogue.shows(tenant, campaign));
-            answer = state.heavy_reads.run(read).await?;
-        }
-        if !plan.batch.is_empty() || plan.needs_stream_history() {
-            within(state.query_deadline, answer.add_history(state, asked, &plan)).await.map_err(counts_unavailable)?;
-        }
-        Ok(answer)
-    }
-
-    fn from_archive(clicks: u64, range: MinuteRange, views: Vec<GroupView>) -> Answer {
-        let least_final = least_final(&views, range);
-        let count = AdCount { clicks, revision: 0, users: None, costs: None };
-        Answer { count, least_final, source: Source::Archive, rows_read: 0, views }
-    }
-
-    /// Looks at every cell of these minutes.
-    fn with_state(mut self, asked: Asked, minutes: &[Minute], shows: impl Fn(CampaignId) -> bool) -> Answer {
-        for &minute in minutes {
-            for view in self.views.iter().filter(|view| view.covers(minute)) {
-                self.count.merge(view.count(minute, asked, &shows));
-                self.least_final = self.least_final.min(view.state(minute));
-            }
-        }
-        self
-    }
-
-    /// Begins again if final minutes were replaced in between, so that no answer has some of before and some of after.
-    async fn add_history(&mut self, state: &ApiState, asked: Asked, plan: &Plan) -> Result<(), HistoryError> {
-        let database = configured(state.postgres.as_ref())?;
-        until_written(database, &plan.stream_history(), &self.views).await?;
-        let of_state = (self.count.clone(), self.least_final);
-        loop {
-            let recalculation = newest_recalculation(database).await?;
-            self.add_rows(state, database, asked, plan).await?;
-            if newest_recalculation(database).await? == recalculation {
-                return Ok(());
-            }
-            (self.count, self.least_final) = of_state.clone();
-        }
-    }
-
-    async fn add_rows(
-        &mut self,
-        state: &ApiState,
-        database: &Database,
-        asked: Asked,
-        plan: &Plan,
-    ) -> Result<(), HistoryError> {
-        for range in &plan.batch {
-            self.add(history::batch_count(database, asked, *range).await?);
-        }
-        let minutes: usize = plan.history.iter().map(|range| range.minutes().count()).sum();
-        for range in &plan.history {
-            let mut old = history::stream_count(database, asked, *range).await?;
-            if self.count.users.is_some() && minutes <= history::USER_MINUTES_MAX as usize {
-                old.count.users = history::stream_users(database, asked, *range).await?;
-            }
-            self.add(old);
-        }
-        if plan.lingering.is_empty() {
-            return Ok(());
-        }
-        for row in history::stream_rows(database, asked, &plan.lingering).await? {
-            let group = usize::from(state.partitioner.group(row.campaign_id).0);
-            // A minute that its own group still covers was already counted from there.
-            if self.views.get(group).is_some_and(|view| view.covers(row.minute)) {
-                continue;
-            }
-            self.add(HistoryCount { count: row.count, state: row.state, rows_read: 1 });
-        }
-        Ok(())
-    }
-
-    fn add(&mut self, HistoryCount { count, state, rows_read }: HistoryCount) {
-        self.count.merge(count);
-        self.least_final = self.least_final.min(state);
-        self.rows_read += rows_read;
-    }
 }
 
 /// The currency of the campaigns, if all of them have terms and share one.
@@ -252,30 +148,11 @@ pub fn currency_of(state: &ApiState, campaigns: &BTreeSet<CampaignId>) -> Option
     currencies.all(|currency| currency == Some(first)).then_some(first)
 }
 
-fn cost_of(costs: &AdCosts, currency: Currency) -> Option<Cost> {
+fn cost_of(costs: CostSum, currency: Currency) -> Option<Cost> {
     let money = |amount_micros| MoneyBody::from(Money { amount_micros, currency });
     Some(Cost {
-        sum: money(costs.sum.sum_micros),
-        click_count: costs.sum.count,
-        average_cost_per_click: money(costs.sum.average_micros()?),
+        sum: money(costs.sum_micros),
+        click_count: costs.count,
+        average_cost_per_click: money(costs.average_micros()?),
     })
-}
-
-/// A batch run covers a day that is over, so a question about today never waits for PostgreSQL. If PostgreSQL cannot be
-/// reached and the replicas hold every minute, they answer alone.
-async fn finished_days(
-    state: &ApiState,
-    range: MinuteRange,
-    views: &[GroupView],
-    now_ms: u64,
-) -> Result<BTreeSet<EpochDay>, HistoryError> {
-    let Some(database) = &state.postgres else { return Ok(BTreeSet::new()) };
-    if EpochDay::of(range.from).end().start_ms() > now_ms {
-        return Ok(BTreeSet::new());
-    }
-    match within(state.query_deadline, history::batch_days(database, range)).await {
-        Ok(days) => Ok(days),
-        Err(_) if !plan(range, views, &BTreeSet::new()).needs_stream_history() => Ok(BTreeSet::new()),
-        Err(error) => Err(error),
-    }
 }

@@ -6,12 +6,10 @@ use std::time::Duration;
 
 use clicktally_proto::counts::window_count::WindowState;
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
-use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_raft_store::group::Group;
 use clicktally_state::windows::Window;
 
-use super::ad_count::{AdCosts, AdCount, Asked};
 use super::minute_range::MinuteRange;
 
 #[derive(Debug, Clone)]
@@ -49,21 +47,6 @@ impl GroupView {
     /// empty. A final window may have left before its time of grace, for want of room.
     pub fn covers(&self, minute: Minute) -> bool {
         self.windows.contains_key(&minute) || !self.rules.is_final(minute, self.watermark_ms)
-    }
-
-    /// `shows`: whether the question may see a campaign. Advertisers may use the same text for their ads.
-    pub fn count(&self, minute: Minute, asked: Asked, shows: impl Fn(CampaignId) -> bool) -> AdCount {
-        let mut count = AdCount::default();
-        let cells = self.windows.get(&minute).into_iter().flat_map(|window| window.cells_of_ad(asked.ad_id));
-        for (id, cell) in cells.filter(|(id, _)| asked.filter.matches(id.dimensions) && shows(id.campaign_id)) {
-            count.merge(AdCount {
-                clicks: cell.clicks(),
-                revision: cell.changed_at(),
-                users: Some(cell.users().clone()),
-                costs: Some(AdCosts::of_campaign(id.campaign_id, cell.costs())),
-            });
-        }
-        count
     }
 
     /// The state of the least final minute.

@@ -1,14 +1,14 @@
 //! `GET /v1/ads/top_k` and its alias `popular_ads`: the ads with the most clicks in the last complete minutes. Some
 //! minutes are ranked exactly, and a day within a bound (docs/decisions/071-top-ads-of-a-day.md).
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
 use clicktally_database::reports::top_ads::{ListedAds, listed_ads, texts_of_ads};
-use clicktally_database::{RowFilter, reports};
+use clicktally_database::reports::{Breakdown, ReportPage, ReportQuestion, WrittenMinutes};
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::ids::AdId;
 use clicktally_proto::text::time::format_time;
@@ -18,12 +18,12 @@ use utoipa::ToSchema;
 use super::chosen_clicks::count_chosen;
 use super::filter::{ClickFilter, FILTERS, filter_of, written_filter};
 use super::finality::{Counted, Finality, Source, complete_to_ms, least_final};
-use super::group_view::GroupView;
 use super::minute_range::MinuteRange;
-use super::ranking::{add, add_gone, gone_minutes, held_by_ad, rank};
-use super::written_minutes::until_written;
+use super::plan::Plan;
+use super::planned_rows::{campaigns_of, plan_of, source_of, subject_of, written_rows};
+use super::ranking::{add, rank};
 use crate::access::principal::Tenant;
-use crate::history_error::{HistoryError, configured, counts_unavailable, within};
+use crate::history_error::{configured, counts_unavailable, within};
 use crate::problem::{Problem, ProblemKind};
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
@@ -133,27 +133,27 @@ async fn answer(
     let lowest = state.groups.iter().map(|group| group.read(|state| state.watermark_ms())).min().unwrap_or(0);
     let to = Minute::of(lowest);
     let range = MinuteRange { from: Minute(to.0.saturating_sub(question.window_minutes)), to };
-    let views: Vec<GroupView> = state.groups.iter().map(|group| GroupView::of(group, range)).collect();
+    let plan = plan_of(&state, range);
+    let views = plan.views();
     let ranking = match question.filter.rule() {
         Some(rule) => {
             let found = count_chosen(&state, tenant, None, range, rule).await?;
             let ads = rank(found.clicks.into_iter().collect(), question.places());
             Ranking { ads, as_of_ms: Some(found.as_of_ms), ..Ranking::default() }
         }
-        None => ranked_from_counts(&state, tenant, &question, range, views.clone()).await?,
+        None => ranked_from_counts(&state, tenant, &question, &plan).await?,
     };
-    let Ranking { ads, mut texts, error_bound, rows_read, batch_minutes, as_of_ms } = ranking;
+    let Ranking { ads, mut texts, error_bound, rows_read, batch_days, as_of_ms } = ranking;
     let ads = (1..).zip(ads).map(|(rank, (ad_id, click_count))| RankedAd {
         rank,
         ad_id: texts.remove(&ad_id).unwrap_or_else(|| state.written(ad_id)),
         click_count,
     });
     let windows = views.iter().flat_map(|view| view.windows.values());
-    let of_counts = Source::of(batch_minutes > 0, batch_minutes < range.minutes().count());
     let counted = Counted {
-        state: least_final(&views, range),
+        state: least_final(views, range),
         revision: windows.filter_map(|window| window.newest_revision()).max().unwrap_or(0),
-        source: if as_of_ms.is_some() { Source::Archive } else { of_counts },
+        source: if as_of_ms.is_some() { Source::Archive } else { source_of(range, &batch_days) },
         rows_read,
     };
     Ok(Json(TopAds {
@@ -164,9 +164,9 @@ async fn answer(
         approximate: question.is_approximate,
         error_bound,
         filter: written_filter(question.filter),
-        as_of: format_time(as_of_ms.unwrap_or_else(|| complete_to_ms(&views))),
+        as_of: format_time(as_of_ms.unwrap_or_else(|| complete_to_ms(views))),
         ads: ads.collect(),
-        finality: Finality::of(&views, range, counted, state.clock.now_ms().saturating_sub(started_ms)),
+        finality: Finality::of(views, range, counted, state.clock.now_ms().saturating_sub(started_ms)),
     }))
 }
 
@@ -214,60 +214,60 @@ struct Ranking {
     texts: HashMap<AdId, String>,
     error_bound: u64,
     rows_read: u64,
-    /// Minutes whose rows the batch has restated.
-    batch_minutes: usize,
+    /// The first minute of each day whose rows the batch has restated.
+    batch_days: BTreeSet<Minute>,
     /// Set if the clicks themselves were read.
     as_of_ms: Option<UnixMillis>,
 }
 
-/// Minutes that some replica holds are exact. Older ones are too, unless the question is approximate: then they come
-/// from the list of each minute's top ads.
+/// The question is a report by ad. If it is approximate, the minutes that no replica answers for come from the list of
+/// each minute's top ads instead.
 async fn ranked_from_counts(
-    state: &Arc<ApiState>,
+    state: &ApiState,
     tenant: Tenant,
     question: &Question,
-    range: MinuteRange,
-    views: Vec<GroupView>,
+    plan: &Arc<Plan>,
 ) -> Result<Ranking, Problem> {
-    let filter = RowFilter { dimensions: question.filter.dimensions, advertiser: tenant.0 };
-    let database = || configured(state.postgres.as_ref());
-    let gone = gone_minutes(range, &views);
-    let is_listed = |minute: &Minute| question.is_approximate && !views.iter().any(|view| view.covers(*minute));
-    let (by_list, by_rows): (Vec<Minute>, Vec<Minute>) = gone.iter().copied().partition(is_listed);
-    let (mut rows, mut listed, mut batch_minutes) = (Vec::new(), ListedAds::default(), 0);
-    if !gone.is_empty() {
-        let written = async {
-            until_written(database()?, &gone, &views).await?;
-            let rows = reports::clicks_of_minutes(database()?, filter, &by_rows).await?;
-            let listed =
-                if by_list.is_empty() { ListedAds::default() } else { listed_ads(database()?, &by_list).await? };
-            Ok::<_, HistoryError>((rows, listed, reports::restated_minutes(database()?, &gone).await?))
-        };
-        let deadline =
-            if question.is_approximate { LISTS_DEADLINE.max(state.query_deadline) } else { state.query_deadline };
-        (rows, listed, batch_minutes) = within(deadline, written).await.map_err(counts_unavailable)?;
+    let range = plan.range();
+    let listed_before = if question.is_approximate { plan.shared_before() } else { range.from };
+    let asked = ReportQuestion {
+        subject: subject_of(tenant.0.map(|advertiser| campaigns_of(state, advertiser)), None),
+        filter: question.filter.dimensions,
+        breakdown: Breakdown { by_ad: true, ..Breakdown::default() },
+        bounds: vec![listed_before, range.to],
+        after: None,
+        rows_max: usize::MAX,
+    };
+    let ReportPage { rows, rows_read, batch_days, billed_before, .. } =
+        written_rows(state, plan, &asked, state.query_deadline).await?;
+    let database = || configured(state.postgres.as_ref()).map_err(counts_unavailable);
+    let by_list: Vec<Minute> = (range.from.0..listed_before.0).map(Minute).collect();
+    let mut listed = ListedAds::default();
+    if !by_list.is_empty() {
+        let lists = listed_ads(database()?, &by_list);
+        listed = within(LISTS_DEADLINE.max(state.query_deadline), lists).await.map_err(counts_unavailable)?;
     }
-    let (error_bound, rows_read) = (listed.left_out_clicks, (rows.len() + by_list.len()) as u64);
-    let (catalogue, places) = (Arc::clone(state), question.places());
+    let ListedAds { ads: listed, left_out_clicks: error_bound } = listed;
+    let (plan, places) = (Arc::clone(plan), question.places());
+    // Only clicks are summed: whole rows of a million ads would take too long.
     let count_and_rank = move || {
-        let mut clicks = held_by_ad(&views, filter.dimensions, |campaign| catalogue.shows(tenant, campaign));
-        add_gone(&mut clicks, &views, catalogue.partitioner, &rows);
-        let listed = listed.ads;
+        let mut clicks = HashMap::new();
+        plan.each_cell(&asked, billed_before, |_, id, cell| add(&mut clicks, id.ad_id, cell.clicks()));
+        rows.iter().for_each(|(key, counts)| add(&mut clicks, key.ad_id, counts.clicks));
         listed.iter().for_each(|(ad_id, (more, _))| add(&mut clicks, *ad_id, *more));
         let ads = rank(clicks, places);
-        let ranked: BTreeSet<AdId> = ads.iter().map(|(ad_id, _)| *ad_id).collect();
-        let in_lists = listed.into_iter().map(|(ad_id, (_, minute))| (ad_id, minute));
-        let written = in_lists.chain(rows.iter().map(|row| (row.ad_id, row.minute)));
-        let written: BTreeMap<AdId, Minute> = written.filter(|(ad_id, _)| ranked.contains(ad_id)).collect();
-        (ads, Vec::from_iter(written))
+        let in_lists: Vec<(AdId, Minute)> =
+            ads.iter().filter_map(|(ad_id, _)| Some((*ad_id, listed.get(ad_id)?.1))).collect();
+        let named = rows.into_iter().filter(|(_, counts)| !counts.ad_text.is_empty());
+        let texts: HashMap<AdId, String> = named.map(|(key, counts)| (key.ad_id, counts.ad_text)).collect();
+        (ads, texts, in_lists)
     };
-    let (ads, written) = state.heavy_reads.run(count_and_rank).await?;
-    let mut texts = HashMap::new();
-    if !written.is_empty() {
-        let named = async { Ok::<_, HistoryError>(texts_of_ads(database()?, &written).await?) };
-        texts = within(state.query_deadline, named).await.map_err(counts_unavailable)?;
+    let (ads, mut texts, in_lists) = state.heavy_reads.run(count_and_rank).await?;
+    if !in_lists.is_empty() {
+        let named = texts_of_ads(database()?, &in_lists);
+        texts.extend(within(state.query_deadline, named).await.map_err(counts_unavailable)?);
     }
-    Ok(Ranking { ads, texts, error_bound, rows_read, batch_minutes, as_of_ms: None })
+    Ok(Ranking { ads, texts, error_bound, rows_read: rows_read + by_list.len() as u64, batch_days, as_of_ms: None })
 }
 
 #[cfg(test)]

@@ -4,12 +4,13 @@
 use std::time::Duration;
 
 use clicktally_database::Database;
-use clicktally_database::reports::{CompleteBefore, complete_before};
+use clicktally_database::reports::{CompleteBefore, ReportSnapshot};
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::shard_key::GroupId;
 
 use super::group_view::GroupView;
 use super::minute_range::MinuteRange;
+use super::plan::Plan;
 use crate::history_error::HistoryError;
 
 /// How often a question looks whether the window writer has come far enough. The writer is a fraction of a second
@@ -17,18 +18,18 @@ use crate::history_error::HistoryError;
 const LOOKS_MAX: u32 = 20;
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
 
-/// Waits for the window writer, for at most [`LOOKS_MAX`] pauses. `minutes` are in order, and some group has none of
-/// them in memory.
+/// A state of PostgreSQL that has all minutes which the plan leaves to it. Waits for the window writer, for at most
+/// [`LOOKS_MAX`] pauses.
 ///
 /// # Errors
 /// `Unwritten`; `Database`.
-pub async fn until_written(database: &Database, minutes: &[Minute], views: &[GroupView]) -> Result<(), HistoryError> {
-    if minutes.is_empty() {
-        return Ok(());
-    }
+pub async fn until_written(database: &Database, plan: &Plan) -> Result<ReportSnapshot, HistoryError> {
+    let (minutes, range) = (plan.last_written(), plan.range());
     let mut looks = 0;
     loop {
-        let Some(missing) = unwritten(minutes, views, &complete_before(database).await?) else { return Ok(()) };
+        let snapshot = ReportSnapshot::take(database, range.from..range.to).await?;
+        let Some(missing) = unwritten(&minutes, plan.views(), &snapshot.complete_before) else { return Ok(snapshot) };
+        drop(snapshot);
         looks += 1;
         if looks > LOOKS_MAX {
             return Err(HistoryError::Unwritten { from: missing.from, to: missing.to });
@@ -53,7 +54,7 @@ fn unwritten(minutes: &[Minute], views: &[GroupView], complete: &CompleteBefore)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::queries::minute_source::tests::view;
+    use crate::queries::plan::tests::view;
 
     #[test]
     fn a_minute_is_answered_only_if_each_group_holds_it_or_has_it_in_postgresql() {

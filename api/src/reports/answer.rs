@@ -1,9 +1,11 @@
 //! What a report answers.
 
+use chrono::SecondsFormat;
+use chrono_tz::Tz;
 use clicktally_database::reports::{Breakdown, ReportCounts, ReportKey};
 use clicktally_proto::counts::window_count::WindowState;
 use clicktally_proto::money::{Currency, Money};
-use clicktally_proto::text::time::format_time;
+use clicktally_proto::text::time::{format_time, to_utc};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -16,14 +18,14 @@ pub struct Report {
     pub from: String,
     /// Exclusive.
     pub to: String,
-    /// `minute`, `hour` or `day`.
+    /// `minute`, `hour`, `day`, `week`, `month` or `total`.
     pub granularity: &'static str,
-    /// Where hours and days begin and end.
+    /// Where periods begin and end.
     pub time_zone: &'static str,
     pub dimensions: Vec<&'static str>,
     /// Which clicks the answer covers, such as `country:US,device_type:mobile`. Null: all of the subject.
     pub filter: Option<String>,
-    /// In order of their time, then of their dimensions. A time without clicks has no row.
+    /// In order of their time, then of their dimensions, or as `sort` asks. A time without clicks has no row.
     pub rows: Vec<ReportRow>,
     /// Send it as `cursor`, with the same other parameters, to get the rows that follow. Null: these are the last.
     pub next: Option<String>,
@@ -33,10 +35,15 @@ pub struct Report {
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ReportRow {
-    /// When the period begins. The first one begins at `from`, even if that is no full hour or day.
+    /// When the period begins. The first one begins at `from`, even if that is no full period.
     pub start: String,
+    /// The same moment in `time_zone`, such as `2026-10-24T00:00:00+02:00`.
+    pub local_start: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub campaign: Option<String>,
+    /// The current name of `campaign`, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub campaign_name: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ad: Option<String>,
     /// For `device_type`, `country`, `region` and `ad_format`: `none` for clicks that do not name it, `other` for
@@ -52,6 +59,8 @@ pub struct ReportRow {
     /// Valid clicks, each once.
     pub clicks: u64,
     pub invalid_clicks: u64,
+    /// Invalid clicks as a share of gross clicks, from 0 to 1.
+    pub invalid_share: f64,
     /// General invalid traffic (GIVT), identified by rules and lists.
     pub general_invalid_clicks: u64,
     /// Sophisticated invalid traffic (SIVT), identified by analysis. Only the batch reports it.
@@ -62,13 +71,23 @@ pub struct ReportRow {
     pub net_clicks: u64,
     /// Without any invalid traffic: the same as `clicks`.
     pub total_net_clicks: u64,
-    /// Distinct `user_id`s of the valid clicks, with a standard error of 1.6 %. Null if a part was counted by a version
-    /// that kept no users.
+    /// Distinct `user_id`s of the valid clicks, with a standard error of 1.6 %, and never more than `clicks`. Null
+    /// if a part was counted by a version that kept no users.
     pub unique_users: Option<u64>,
-    /// By the campaigns' terms, as budgets count it. Null if the campaigns have no terms or differ in currency.
+    /// By the campaigns' terms, as budgets count it, and not capped by them. Null if the campaigns have no terms or
+    /// differ in currency, and so is every other amount.
     pub spend: Option<MoneyBody>,
-    /// Over the clicks whose `cost_per_click` is above zero, as in `aggregated_count`. Null if there are none, or if
-    /// the currency is not known.
+    /// What the row's billed days charge, before tax and after corrections. Over whole UTC days it sums to the invoices
+    /// less credits. Null until one of its days is billed.
+    pub billed: Option<MoneyBody>,
+    /// The price of valid clicks beyond a budget, which are not charged. It covers the same days as `billed`.
+    pub given_away: Option<MoneyBody>,
+    /// Whether all valid clicks of the row lie on billed days.
+    pub billed_in_full: bool,
+    /// `spend` divided by `clicks`, rounded down. Null without valid clicks.
+    pub average_price: Option<MoneyBody>,
+    /// The average of the `cost_per_click` that senders wrote into their clicks, where it is above zero. It is never
+    /// billed: see `average_price`. Null if no click has one.
     pub average_cost_per_click: Option<MoneyBody>,
     /// The state of the least final minute of the period.
     pub state: &'static str,
@@ -80,6 +99,7 @@ pub struct ReportRow {
 /// What a row needs to know besides its counts.
 pub struct RowContext {
     pub breakdown: Breakdown,
+    pub zone: Tz,
     pub state: WindowState,
     pub source: Source,
     /// What the clicks of the row were paid in.
@@ -87,17 +107,23 @@ pub struct RowContext {
     /// As their users write them.
     pub campaign: String,
     pub ad: String,
+    pub campaign_name: Option<String>,
 }
 
 impl ReportRow {
     pub fn of(key: ReportKey, counts: &ReportCounts, context: RowContext) -> ReportRow {
-        let RowContext { breakdown, state, source, currency, campaign, ad } = context;
+        let RowContext { breakdown, zone, state, source, currency, campaign, ad, campaign_name } = context;
+        let local_start = to_utc(key.begins.start_ms()).unwrap_or_default().with_timezone(&zone);
+        let gross_clicks = counts.clicks.saturating_add(counts.invalid_clicks);
+        let price_micros = i64::try_from(counts.clicks).ok().and_then(|clicks| counts.spend_micros.checked_div(clicks));
         let money = |amount_micros| currency.map(|currency| MoneyBody::from(Money { amount_micros, currency }));
         let [device_type, country, region, ad_format] = key.dimensions;
         let value = |place: usize, text: String| breakdown.by_dimension[place].then(|| shown_value(text));
         ReportRow {
             start: format_time(key.begins.start_ms()),
+            local_start: local_start.to_rfc3339_opts(SecondsFormat::Secs, true),
             campaign: breakdown.by_campaign.then_some(campaign),
+            campaign_name,
             ad: breakdown.by_ad.then_some(ad),
             device_type: value(0, device_type),
             country: value(1, country),
@@ -105,13 +131,18 @@ impl ReportRow {
             ad_format: value(3, ad_format),
             clicks: counts.clicks,
             invalid_clicks: counts.invalid_clicks,
+            invalid_share: counts.invalid_clicks as f64 / gross_clicks.max(1) as f64,
             general_invalid_clicks: counts.invalid_clicks.saturating_sub(counts.sophisticated_clicks),
             sophisticated_invalid_clicks: counts.sophisticated_clicks,
-            gross_clicks: counts.clicks.saturating_add(counts.invalid_clicks),
+            gross_clicks,
             net_clicks: counts.clicks.saturating_add(counts.sophisticated_clicks),
             total_net_clicks: counts.clicks,
-            unique_users: counts.users.estimate(),
+            unique_users: counts.unique_users(),
             spend: money(counts.spend_micros),
+            billed: counts.billed.and_then(|billed| money(billed.billed_micros)),
+            given_away: counts.billed.and_then(|billed| money(billed.given_away_micros)),
+            billed_in_full: counts.billed.is_some_and(|billed| billed.clicks == counts.clicks),
+            average_price: price_micros.and_then(money),
             average_cost_per_click: counts.costs.average_micros().and_then(money),
             state: state.as_str(),
             revision: counts.revision,

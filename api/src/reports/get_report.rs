@@ -1,72 +1,75 @@
 //! `GET /v1/reports`: clicks, users and spend of a campaign, an ad, an advertiser or all campaigns over time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
-use axum::response::{IntoResponse, Response};
-use clicktally_database::reports::{ReportCounts, ReportKey, ReportPage, ReportQuestion, ReportSubject, report_page};
-use clicktally_proto::event_time::Minute;
+use axum::response::{AppendHeaders, IntoResponse, Response};
+use clicktally_database::reports::{ReportKey, ReportPage, ReportQuestion};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::text::time::format_time;
-use clicktally_raft_store::group::Group;
 
 use super::answer::{Report, ReportRow, RowContext};
 use super::breakdown::names;
 use super::cursor::cursor_of;
-use super::held_minutes::HeldMinutes;
 use super::question::{Question, ROWS_DEFAULT, ROWS_MAX, Subject};
+use super::sort::SORTED_ROWS_MAX;
 use super::table_forms::TableForm;
 use crate::access::principal::Tenant;
 use crate::catalogue::campaign_view::unknown;
-use crate::history_error::{HistoryError, configured, counts_unavailable, within};
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::aggregated_count::currency_of;
 use crate::queries::filter::written_filter;
-use crate::queries::finality::{Counted, Finality, Source, require_final};
+use crate::queries::finality::{Counted, Finality, least_final, require_final};
 use crate::queries::group_view::GroupView;
 use crate::queries::minute_range::MinuteRange;
-use crate::queries::minute_source::EpochDay;
-use crate::queries::written_minutes::until_written;
+use crate::queries::plan::Plan;
+use crate::queries::planned_rows::{campaigns_of, plan_of, planned_rows, source_of, subject_of};
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
+
+const NARROWER: &str = "ask for a shorter range, a coarser granularity or fewer dimensions, or add a filter";
 
 /// A report may read years. One that takes longer is given up.
 pub(super) const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Get a report
 ///
-/// Returns clicks, invalid clicks, unique users and spend by minute, hour or day, grouped by the requested dimensions.
-/// The response is JSON, or a table with `Accept: text/csv` or `Accept: application/vnd.apache.parquet`.
+/// Returns clicks, invalid clicks, unique users, spend and billed amounts for each period, grouped by the requested
+/// dimensions. The response is JSON, or a table if `format` or `Accept` asks for CSV or Parquet.
 #[utoipa::path(
     get, path = "/v1/reports", tag = "reports",
     params(
-        ("campaign_id" = Option<String>, Query, description = "whose clicks; give this, ad_id, advertiser_id or all_campaigns"),
+        ("campaign_id" = Option<String>, Query, description = "whose clicks; give this, campaign_ids, ad_id, advertiser_id or all_campaigns"),
         ("ad_id" = Option<String>, Query),
         ("advertiser_id" = Option<String>, Query, description = "all its current campaigns"),
         ("all_campaigns" = Option<bool>, Query, description = "true: those of every advertiser; not for the role advertiser"),
-        ("from" = String, Query, description = "a day such as 2026-12-01, which begins in time_zone, or a time at a full minute; inclusive"),
+        ("from" = String, Query, description = "a day such as 2026-12-01, which begins in time_zone, or a time at a full minute, which is in time_zone unless it has an offset; inclusive"),
         ("to" = String, Query, description = "exclusive"),
-        ("granularity" = Option<String>, Query, description = "minute, hour or day; default hour"),
+        ("granularity" = Option<String>, Query, description = "minute, hour, day, week (from Monday), month or total; default hour"),
         ("dimensions" = Option<String>, Query, description = "joined by commas: campaign, ad, device_type, country, region, ad_format"),
-        ("time_zone" = Option<String>, Query, description = "where hours and days begin, such as Europe/Berlin; default UTC"),
+        ("time_zone" = Option<String>, Query, description = "where periods begin, such as Europe/Berlin; default UTC"),
         ("filter_country" = Option<String>, Query, description = "as for /v1/ads/{ad_id}/aggregated_count"),
         ("filter_region" = Option<String>, Query),
         ("filter_device" = Option<String>, Query),
         ("filter_ad_format" = Option<String>, Query),
         ("filter_id" = Option<String>, Query, description = "the same in one parameter: country:US,device:mobile"),
         ("complete" = Option<String>, Query, description = "only: refuse instead of answering before the range is final"),
-        ("limit" = Option<u32>, Query, description = "1 to 10,000 rows, default 1,000; a table is never cut, so its default is 10,000"),
-        ("cursor" = Option<String>, Query, description = "next of the previous page"),
+        ("limit" = Option<u32>, Query, description = "1 to 10,000 rows, default 1,000; for a table 10,000"),
+        ("cursor" = Option<String>, Query, description = "next of the previous page, or empty for the first. A table is paged only with this parameter, and then has the header Next-Cursor while rows follow"),
+        ("campaign_ids" = Option<String>, Query, description = "up to 1,000 campaigns, joined by commas"),
+        ("filter_ad" = Option<String>, Query, description = "only this ad of the campaigns"),
+        ("sort" = Option<String>, Query, description = "clicks, invalid_clicks, unique_users, spend or billed: the highest first, among at most 50,000 rows"),
+        ("format" = Option<String>, Query, description = "json, csv or parquet; overrides Accept"),
     ),
     responses(
         (status = 200, content((Report = "application/json"), (String = "text/csv"), (String = "application/vnd.apache.parquet"))),
         (status = 400, body = Problem),
-        (status = 409, description = "The range is not final yet, and only a complete answer was asked for; or a table would have more rows than limit", body = Problem),
+        (status = 409, description = "The range is not final yet, and only a complete answer was asked for; or the report has too many rows for a table, or to be sorted", body = Problem),
         (status = 410, description = "The range needs minutes or sums that are no longer kept", body = Problem),
         (status = 503, description = "Too many reads are in flight; or the range includes older minutes, and PostgreSQL cannot be reached or does not have them yet", body = Problem),
     )
@@ -77,45 +80,52 @@ pub async fn get_report(
     headers: HeaderMap,
     QueryParameters(parameters): QueryParameters,
 ) -> Result<Response, Problem> {
-    let accepted = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
-    let form = accepted.and_then(TableForm::accepted);
+    let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();
+    let form = TableForm::asked(parameters.get("format").map(String::as_str), accept);
+    let form = form.map_err(|error| Problem::invalid(error.to_owned()))?;
     let question = Question::of(&parameters, if form.is_some() { ROWS_MAX } else { ROWS_DEFAULT });
     let question = question.map_err(Problem::invalid)?;
     require_own(&state, tenant, &question.subject)?;
+    let rows_max = question.rows_max;
     let report = report(&state, question).await?;
     let Some(form) = form else { return Ok(Json(report).into_response()) };
-    if report.next.is_some() {
-        let detail = "CSV and Parquet have no cursor, and the report has more rows than limit: ask for a shorter \
-            range or a coarser granularity, or for JSON";
+    // A download must not be cut in silence.
+    if report.next.is_some() && !parameters.contains_key("cursor") {
+        let detail = format!(
+            "the table would have more than {rows_max} rows: {NARROWER}; or send an empty cursor to get it page by page"
+        );
         return Err(Problem::new(ProblemKind::LimitReached, detail));
     }
     let table = form.write(&report).map_err(|error| Problem::new(ProblemKind::NotReady, error.to_string()))?;
-    Ok(([(header::CONTENT_TYPE, form.content_type())], table).into_response())
+    let headers = [(header::CONTENT_TYPE, form.content_type()), (header::CONTENT_DISPOSITION, form.attachment())];
+    Ok((headers, AppendHeaders(report.next.map(|next| ("next-cursor", next))), table).into_response())
 }
 
 async fn report(state: &ApiState, question: Question) -> Result<Report, Problem> {
     let started_ms = state.clock.now_ms();
-    let (subject, campaigns) = subject_of(state, &question.subject)?;
-    let views: Vec<GroupView> = state.groups.iter().map(|group| GroupView::of(group, question.range)).collect();
-    let held = HeldMinutes::of(state.partitioner, views, question.range);
-    let concerned: Vec<GroupView> = held.of_campaigns(campaigns.as_deref()).cloned().collect();
-    let range_state = held.state(campaigns.as_deref(), question.range);
+    let asked_campaigns = campaigns_in(state, &question.subject)?;
+    let ad = if let Subject::Ad(ad) = &question.subject { Some(ad) } else { question.ad.as_ref() };
+    let ad_id = ad.map(|ad| state.require_own_id(ad).map(|()| ad.id)).transpose()?;
+    // The answer about an advertiser without campaigns is as final as all groups are.
+    let campaigns = asked_campaigns.clone().filter(|ids| !ids.is_empty());
+    let plan = plan_of(state, question.range);
+    let concerned: Vec<GroupView> = plan.of_campaigns(campaigns.as_deref()).cloned().collect();
+    let range_state = least_final(&concerned, question.range);
     if question.only_complete {
         require_final(range_state, &concerned, question.range)?;
     }
     let asked = ReportQuestion {
-        subject,
+        subject: subject_of(asked_campaigns, ad_id),
         filter: question.filter.dimensions,
         breakdown: question.breakdown,
         bounds: question.bounds.clone(),
         after: question.after.clone(),
         rows_max: question.rows_max,
     };
-    let written = written_rows(state, &asked, &held).await.map_err(counts_unavailable)?;
-    let (page, held) = state.heavy_reads.run(move || (merged(written, &asked, &held), held)).await?;
+    let minutes = asked.minutes();
+    let (page, next) = page_of(state, &plan, &question, asked).await?;
 
-    let own_currency = campaigns.as_ref().and_then(|ids| currency_of(state, &ids.iter().copied().collect()));
-    let next = page.rows.last().filter(|_| page.has_more).map(|(key, _)| cursor_of(key));
+    let own_currency = campaigns.and_then(|ids| currency_of(state, &ids.into_iter().collect()));
     let mut rows = Vec::with_capacity(page.rows.len());
     for (key, counts) in page.rows {
         let text = |is_asked: bool, known: &str, id: u64| match (is_asked, known) {
@@ -126,33 +136,57 @@ async fn report(state: &ApiState, question: Question) -> Result<Report, Problem>
         let period = period_of(&question, &key);
         let context = RowContext {
             breakdown: question.breakdown,
-            state: held.state(campaigns.as_deref(), period),
+            zone: question.zone,
+            state: least_final(&concerned, period),
             source: source_of(period, &page.batch_days),
-            currency: if counts.paying.is_empty() { own_currency } else { currency_of(state, &counts.paying) },
+            currency: own_currency.or_else(|| currency_of(state, &counts.paying)),
             campaign: text(question.breakdown.by_campaign, &counts.campaign_text, key.campaign_id),
             ad: text(question.breakdown.by_ad, &counts.ad_text, key.ad_id),
+            campaign_name: if question.breakdown.by_campaign { name_of(state, key.campaign_id) } else { None },
         };
         rows.push(ReportRow::of(key, &counts, context));
     }
-    let asked_now =
-        MinuteRange { from: question.bounds.first().copied().unwrap_or(question.range.from), ..question.range };
     let counted = Counted {
         state: range_state,
         revision: rows.iter().map(|row| row.revision).max().unwrap_or(0),
-        source: source_of(asked_now, &page.batch_days),
+        source: source_of(MinuteRange { from: minutes.start, to: minutes.end }, &page.batch_days),
         rows_read: page.rows_read,
     };
+    let of_ad = question.ad.as_ref().map(|ad| format!("ad:{}", ad.written()));
     Ok(Report {
         from: format_time(question.range.from.start_ms()),
         to: format_time(question.range.to.start_ms()),
         granularity: question.granularity.name(),
         time_zone: question.zone.name(),
         dimensions: names(question.breakdown),
-        filter: written_filter(question.filter),
+        filter: written_filter(question.filter).into_iter().chain(of_ad).reduce(|all, one| format!("{all},{one}")),
         next,
         rows,
         finality: Finality::of(&concerned, question.range, counted, state.clock.now_ms().saturating_sub(started_ms)),
     })
+}
+
+/// The rows in the order that the question asks for, and the cursor of those that follow.
+async fn page_of(
+    state: &ApiState,
+    plan: &Arc<Plan>,
+    question: &Question,
+    asked: ReportQuestion,
+) -> Result<(ReportPage, Option<String>), Problem> {
+    let (deadline, rows_max) = (DEADLINE.max(state.query_deadline), question.rows_max);
+    let Some(sort) = question.sort else {
+        let page = planned_rows(state, plan, asked, deadline).await?;
+        let next = page.rows.last().filter(|_| page.has_more).map(|(key, _)| cursor_of(key));
+        return Ok((page, next));
+    };
+    let mut page = planned_rows(state, plan, ReportQuestion { rows_max: SORTED_ROWS_MAX, ..asked }, deadline).await?;
+    if page.has_more {
+        let detail = format!("more than {SORTED_ROWS_MAX} rows would have to be sorted: {NARROWER}");
+        return Err(Problem::new(ProblemKind::LimitReached, detail));
+    }
+    let all = std::mem::take(&mut page.rows);
+    let (rows, next) = state.heavy_reads.run(move || sort.page(all, rows_max)).await?;
+    Ok((ReportPage { rows, ..page }, next))
 }
 
 /// What belongs to others looks as if it did not exist. Advertisers may use the same text for an ad, so one of them
@@ -160,91 +194,37 @@ async fn report(state: &ApiState, question: Question) -> Result<Report, Problem>
 fn require_own(state: &ApiState, tenant: Tenant, subject: &Subject) -> Result<(), Problem> {
     match subject {
         _ if tenant.0.is_none() => Ok(()),
-        Subject::Campaign(id) if state.shows(tenant, id.id) => Ok(()),
-        Subject::Campaign(id) => Err(unknown(&id.written())),
+        Subject::Campaigns(ids) => match ids.iter().find(|id| !state.shows(tenant, id.id)) {
+            Some(id) => Err(unknown(&id.written())),
+            None => Ok(()),
+        },
         Subject::Advertiser(id) if tenant.sees(id.id) => Ok(()),
         Subject::Advertiser(_) | Subject::Ad(_) | Subject::AllCampaigns => {
-            let detail = "ask for one of your campaigns, or for your advertiser_id; dimensions=ad shows each ad";
+            let detail = "ask for one of your campaigns, or for your advertiser_id; dimensions=ad shows each ad, and filter_ad one";
             Err(Problem::new(ProblemKind::Forbidden, detail))
         }
     }
 }
 
-/// The subject, and its campaigns. `None`: any campaign may be concerned.
-fn subject_of(state: &ApiState, subject: &Subject) -> Result<(ReportSubject, Option<Vec<CampaignId>>), Problem> {
+/// The campaigns of a subject, in order. `None`: any campaign may be concerned.
+fn campaigns_in(state: &ApiState, subject: &Subject) -> Result<Option<Vec<CampaignId>>, Problem> {
     let own = |id: &TextId| state.require_own_id(id).map(|()| id.id);
-    let campaigns = match subject {
-        Subject::AllCampaigns => return Ok((ReportSubject::AllCampaigns, None)),
-        Subject::Ad(ad) => return Ok((ReportSubject::Ad(own(ad)?), None)),
-        Subject::Campaign(campaign) => vec![own(campaign)?],
-        Subject::Advertiser(advertiser) => campaigns_of(state, own(advertiser)?),
-    };
-    let known = (!campaigns.is_empty()).then(|| campaigns.clone());
-    Ok((ReportSubject::Campaigns(campaigns), known))
-}
-
-fn campaigns_of(state: &ApiState, advertiser_id: u64) -> Vec<CampaignId> {
-    let of_group = |group: &Arc<Group>| -> Vec<CampaignId> {
-        group.read(|group| {
-            let own = group.campaigns().iter().filter(|(_, campaign)| campaign.terms.advertiser_id == advertiser_id);
-            own.map(|(id, _)| *id).collect()
-        })
-    };
-    state.groups.iter().flat_map(of_group).collect()
-}
-
-/// What PostgreSQL has of the question. It is not asked if the replicas hold the whole range.
-async fn written_rows(
-    state: &ApiState,
-    asked: &ReportQuestion,
-    held: &HeldMinutes,
-) -> Result<ReportPage, HistoryError> {
-    let last_written = held.last_written();
-    if last_written.is_empty() {
-        return Ok(ReportPage::default());
-    }
-    let database = configured(state.postgres.as_ref())?;
-    within(state.query_deadline, until_written(database, &last_written, held.views())).await?;
-    within(DEADLINE.max(state.query_deadline), report_page(database, asked, held)).await
-}
-
-/// Adds what the replicas hold. A full page of PostgreSQL has all rows up to its last one, so cutting the result to the
-/// same length leaves none out.
-fn merged(written: ReportPage, asked: &ReportQuestion, held: &HeldMinutes) -> ReportPage {
-    let mut rows: BTreeMap<ReportKey, ReportCounts> = written.rows.into_iter().collect();
-    for (key, counts) in held.rows(asked) {
-        if asked.after.as_ref().is_none_or(|after| key > *after) {
-            rows.entry(key).or_default().merge(counts);
+    match subject {
+        Subject::AllCampaigns | Subject::Ad(_) => Ok(None),
+        Subject::Advertiser(advertiser) => Ok(Some(campaigns_of(state, own(advertiser)?))),
+        Subject::Campaigns(ids) => {
+            let distinct = ids.iter().map(own).collect::<Result<BTreeSet<CampaignId>, Problem>>()?;
+            Ok(Some(Vec::from_iter(distinct)))
         }
     }
-    let mut rows: Vec<(ReportKey, ReportCounts)> = rows.into_iter().filter(|(_, counts)| counts.has_clicks()).collect();
-    let has_more = written.has_more || rows.len() > asked.rows_max;
-    rows.truncate(asked.rows_max);
-    ReportPage { rows, has_more, ..written }
+}
+
+fn name_of(state: &ApiState, campaign_id: CampaignId) -> Option<String> {
+    let name = state.group_of(campaign_id)?.read(|group| Some(group.campaign(campaign_id)?.terms.name.clone()));
+    name.filter(|name| !name.is_empty())
 }
 
 fn period_of(question: &Question, key: &ReportKey) -> MinuteRange {
     let after = question.bounds.partition_point(|bound| *bound <= key.begins);
     MinuteRange { from: key.begins, to: question.bounds.get(after).copied().unwrap_or(question.range.to) }
-}
-
-/// `batch_days`: the first minute of each.
-fn source_of(period: MinuteRange, batch_days: &BTreeSet<Minute>) -> Source {
-    let (first, last) = (EpochDay::of(period.from), EpochDay::of(Minute(period.to.0.saturating_sub(1))));
-    let of_batch = batch_days.range(first.start()..period.to).count();
-    Source::of(of_batch > 0, of_batch < (first.0..=last.0).count())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_period_is_of_the_batch_if_all_of_its_days_are() {
-        let batch_days = BTreeSet::from([Minute(1_440), Minute(2_880)]);
-        let source = |from, to| source_of(MinuteRange { from: Minute(from), to: Minute(to) }, &batch_days);
-        assert_eq!([source(1_440, 4_320), source(1_500, 1_501)], [Source::Batch; 2]);
-        assert_eq!([source(1_439, 1_441), source(4_319, 4_321)], [Source::Mixed; 2]);
-        assert_eq!([source(0, 1_440), source(4_320, 9_000)], [Source::Stream; 2]);
-    }
 }

@@ -8,8 +8,7 @@ pub mod breakdown;
 pub mod cursor;
 pub mod periods;
 pub mod question;
-
-pub mod held_minutes;
+pub mod sort;
 
 pub mod answer;
 pub mod table_forms;

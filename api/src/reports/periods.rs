@@ -1,7 +1,8 @@
-//! The minutes, hours or days that the rows of a report are about, in local time. Pure.
+//! The periods that the rows of a report are about, in local time. Pure.
 
+use chrono::{Datelike, NaiveDate};
 use chrono_tz::Tz;
-use clicktally_proto::delivery::LocalTime;
+use clicktally_proto::delivery::{LocalDay, LocalTime};
 use clicktally_proto::event_time::Minute;
 
 use crate::catalogue::time_zone::local_time_over;
@@ -17,16 +18,31 @@ pub enum Granularity {
     Minute,
     Hour,
     Day,
+    /// From Monday, as in ISO 8601.
+    Week,
+    Month,
+    /// The whole range.
+    Total,
 }
 
 impl Granularity {
-    pub const ALL: [Granularity; 3] = [Granularity::Minute, Granularity::Hour, Granularity::Day];
+    pub const ALL: [Granularity; 6] = [
+        Granularity::Minute,
+        Granularity::Hour,
+        Granularity::Day,
+        Granularity::Week,
+        Granularity::Month,
+        Granularity::Total,
+    ];
 
     pub fn name(self) -> &'static str {
         match self {
             Granularity::Minute => "minute",
             Granularity::Hour => "hour",
             Granularity::Day => "day",
+            Granularity::Week => "week",
+            Granularity::Month => "month",
+            Granularity::Total => "total",
         }
     }
 
@@ -36,6 +52,17 @@ impl Granularity {
             Granularity::Minute => Minute(at.0 + 1),
             Granularity::Hour => Minute(at.0 + HOUR_MINUTES - local.minute(at) % HOUR_MINUTES),
             Granularity::Day => local.begins(local.day(at).next()),
+            Granularity::Week => {
+                // Day 0 was a Thursday.
+                let LocalDay(day) = local.day(at);
+                local.begins(LocalDay(day + 7 - (day + 3) % 7))
+            }
+            Granularity::Month => {
+                let LocalDay(day) = local.day(at);
+                let date = NaiveDate::from_epoch_days(day.cast_signed()).unwrap_or_default();
+                local.begins(LocalDay(day - date.day0() + u32::from(date.num_days_in_month())))
+            }
+            Granularity::Total => Minute(u32::MAX),
         }
     }
 }
@@ -59,6 +86,7 @@ pub fn bounds(range: MinuteRange, granularity: Granularity, zone: Tz) -> Option<
 
 #[cfg(test)]
 mod tests {
+    use clicktally_database::reports::quarters::is_kept_by_quarter;
     use clicktally_proto::text::time::parse_time;
 
     use super::*;
@@ -97,6 +125,28 @@ mod tests {
         let days = of("2026-12-01T10:07", "2026-12-03T00:01", Granularity::Day, "UTC");
         assert_eq!(lengths(&days), [833, 1_440, 1]);
         assert_eq!(lengths(&of("2026-12-01T10:07", "2026-12-01T10:09", Granularity::Minute, "UTC")), [1, 1]);
+    }
+
+    #[test]
+    fn weeks_begin_on_monday_and_months_on_the_first_in_local_time() {
+        // From Friday, 23 October, in Berlin. Clocks go back on Sunday.
+        let weeks = of("2026-10-22T22:00", "2026-11-02T23:00", Granularity::Week, "Europe/Berlin");
+        assert_eq!(lengths(&weeks), [3 * 1_440 + 60, 7 * 1_440, 1_440]);
+        let months = of("2027-12-30T18:30", "2028-03-01T18:30", Granularity::Month, "Asia/Kolkata");
+        assert_eq!(lengths(&months), [1_440, 31 * 1_440, 29 * 1_440, 1_440]);
+        assert_eq!(lengths(&of("2026-01-01T00:07", "2027-01-01T00:07", Granularity::Total, "UTC")), [365 * 1_440]);
+    }
+
+    #[test]
+    fn the_days_of_every_time_zone_outlast_minutes() {
+        let at = |text: &str| Minute::of(parse_time(text).unwrap());
+        let year = MinuteRange { from: at("2026-01-01T00:00"), to: at("2027-01-01T00:00") };
+        for zone in chrono_tz::TZ_VARIANTS {
+            for begin in bounds(year, Granularity::Day, zone).unwrap() {
+                let by_quarter = begin.0.is_multiple_of(15) && is_kept_by_quarter(begin);
+                assert!(begin.0.is_multiple_of(HOUR_MINUTES) || by_quarter, "{zone}: {begin:?}");
+            }
+        }
     }
 
     #[test]

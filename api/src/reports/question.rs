@@ -1,16 +1,18 @@
 //! What a report is asked for, from its parameters. Pure.
 
-use chrono::NaiveDate;
+use chrono::{DateTime, NaiveDate, TimeZone};
 use chrono_tz::Tz;
 use clicktally_capture::json_scalar::text_id;
 use clicktally_database::reports::{Breakdown, ReportKey};
 use clicktally_proto::delivery::LocalDay;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::id_text::TextId;
+use clicktally_proto::text::time::to_utc;
 
 use super::breakdown::breakdown_of;
 use super::cursor::parse_cursor;
 use super::periods::{Granularity, PERIODS_MAX, bounds};
+use super::sort::Sort;
 use crate::catalogue::time_zone::{local_time_over, zone_of};
 use crate::queries::filter::{ClickFilter, FILTERS, filter_of};
 use crate::queries::finality::only_complete;
@@ -21,14 +23,28 @@ pub const ROWS_DEFAULT: u32 = 1_000;
 pub const ROWS_MAX: u32 = 10_000;
 /// Hours and days are kept for three years.
 const RANGE_MINUTES_MAX: u32 = 3 * 366 * 24 * 60;
+const CAMPAIGNS_MAX: usize = 1_000;
 
-const SUBJECTS: [&str; 4] = ["campaign_id", "ad_id", "advertiser_id", "all_campaigns"];
-const OTHERS: [&str; 9] =
-    ["from", "to", "granularity", "dimensions", "time_zone", "complete", "limit", "cursor", "filter_device_type"];
+const SUBJECTS: [&str; 5] = ["campaign_id", "campaign_ids", "ad_id", "advertiser_id", "all_campaigns"];
+const OTHERS: [&str; 12] = [
+    "from",
+    "to",
+    "granularity",
+    "dimensions",
+    "time_zone",
+    "complete",
+    "limit",
+    "cursor",
+    "sort",
+    "format",
+    "filter_ad",
+    "filter_device_type",
+];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Subject {
-    Campaign(TextId),
+    /// At least one.
+    Campaigns(Vec<TextId>),
     Ad(TextId),
     Advertiser(TextId),
     AllCampaigns,
@@ -42,6 +58,10 @@ pub struct Question {
     pub zone: Tz,
     pub breakdown: Breakdown,
     pub filter: ClickFilter,
+    /// Only this ad of the subject.
+    pub ad: Option<TextId>,
+    /// `None`: rows are in the order of their keys.
+    pub sort: Option<Sort>,
     /// Refuse instead of answering before the last minute is final.
     pub only_complete: bool,
     /// At least 1.
@@ -70,8 +90,13 @@ impl Question {
         }
         let granularity = value("granularity", "hour");
         let granularity = Granularity::ALL.into_iter().find(|known| known.name() == granularity);
-        let granularity = granularity.ok_or("granularity must be minute, hour or day")?;
-        let filter = filter_of(parameters).map_err(|error| text(&error))?;
+        let granularity = granularity.ok_or("granularity must be minute, hour, day, week, month or total")?;
+        let mut others = parameters.clone();
+        let ad = others.remove("filter_ad").map(|ad| text_id("filter_ad", &ad)).transpose()?;
+        if ad.is_some() && parameters.contains_key("ad_id") {
+            return Err("give either ad_id or filter_ad".to_owned());
+        }
+        let filter = filter_of(&others).map_err(|error| text(&error))?;
         if filter.rule().is_some() {
             return Err(
                 "reports cannot filter by IP address or user agent: use /v1/ads/{ad_id}/aggregated_count".to_owned()
@@ -85,7 +110,9 @@ impl Question {
         };
         let mut bounds = bounds(range, granularity, zone).ok_or_else(too_many)?;
         let mut after = None;
-        if let Some(cursor) = parameters.get("cursor") {
+        let cursor = parameters.get("cursor").map(String::as_str).filter(|cursor| !cursor.is_empty());
+        let sort = parameters.get("sort").map(|figure| Sort::of(figure, cursor)).transpose()?;
+        if let (Some(cursor), None) = (cursor, sort) {
             let found = parse_cursor(cursor).and_then(|key| Some((bounds.binary_search(&key.begins).ok()?, key)));
             let (place, key) = found.ok_or("cursor must be the 'next' of a response to the same query")?;
             bounds.drain(..place);
@@ -99,6 +126,8 @@ impl Question {
             zone,
             breakdown: breakdown_of(value("dimensions", ""))?,
             filter,
+            ad,
+            sort,
             only_complete,
             rows_max: rows_max as usize,
             bounds,
@@ -113,7 +142,14 @@ fn subject_of(parameters: &Parameters) -> Result<Subject, String> {
         return Err(format!("give one of {}", SUBJECTS.join(", ")));
     };
     Ok(match name {
-        "campaign_id" => Subject::Campaign(text_id(name, text)?),
+        "campaign_id" => Subject::Campaigns(vec![text_id(name, text)?]),
+        "campaign_ids" if text.split(',').count() > CAMPAIGNS_MAX => {
+            return Err(format!("{name} takes at most {CAMPAIGNS_MAX} ids: ask for their advertiser_id instead"));
+        }
+        "campaign_ids" => {
+            let ids = text.split(',').map(|id| text_id("an id in campaign_ids", id));
+            Subject::Campaigns(ids.collect::<Result<_, _>>()?)
+        }
         "ad_id" => Subject::Ad(text_id(name, text)?),
         "advertiser_id" => Subject::Advertiser(text_id(name, text)?),
         _ if text == "true" => Subject::AllCampaigns,
@@ -121,14 +157,22 @@ fn subject_of(parameters: &Parameters) -> Result<Subject, String> {
     })
 }
 
-/// A time, or a day, which begins at its midnight in the zone.
+/// A time, or a day, which begins at its midnight. Without an offset, both are read in the zone.
 pub(super) fn begin(parameters: &Parameters, name: &'static str, zone: Tz) -> Result<Minute, String> {
-    let day = parameters.get(name).and_then(|text| text.parse::<NaiveDate>().ok());
-    let Some(day) = day.and_then(|day| u32::try_from(day.to_epoch_days()).ok()) else {
-        return aligned(parameters, name).map_err(|error| match error {
+    let text = parameters.get(name).map_or("", String::as_str);
+    let Some(day) = text.parse::<NaiveDate>().ok().and_then(|day| u32::try_from(day.to_epoch_days()).ok()) else {
+        let minute = aligned(parameters, name).map_err(|error| match error {
             RangeError::Time(name) => format!("{name} must be a day, a time by RFC 3339, or epoch seconds"),
             error => error.to_string(),
-        });
+        })?;
+        // An unescaped '+' in a query string arrives as a space.
+        if !text.contains(':') || DateTime::parse_from_rfc3339(&text.replace(' ', "+")).is_ok() {
+            return Ok(minute);
+        }
+        // If clocks go back, it is the earlier of two equal local times.
+        let local = to_utc(minute.start_ms()).and_then(|shown| zone.from_local_datetime(&shown.naive_utc()).earliest());
+        let time_ms = local.and_then(|local| u64::try_from(local.timestamp_millis()).ok());
+        return time_ms.map(Minute::of).ok_or_else(|| format!("{name} does not exist in {zone}: give it an offset"));
     };
     let near = Minute(day.saturating_sub(1).saturating_mul(24 * 60));
     let local = local_time_over(zone, near, 3).ok_or_else(|| format!("{zone} changes its clocks too often"))?;
@@ -147,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_day_begins_at_its_midnight_in_the_time_zone() {
+    fn a_day_or_a_time_without_an_offset_is_read_in_the_time_zone() {
         let begins = |zone: &str, from: &str| {
             let question = asked(&format!("campaign_id=7&from={from}&to=2026-12-31&time_zone={zone}")).unwrap();
             format_time(question.range.from.start_ms())
@@ -155,7 +199,13 @@ mod tests {
         assert_eq!(begins("Europe/Berlin", "2026-12-01"), "2026-11-30T23:00:00Z");
         assert_eq!(begins("Europe/Berlin", "2026-07-01"), "2026-06-30T22:00:00Z");
         assert_eq!(begins("Asia/Beirut", "2026-03-29"), "2026-03-28T22:00:00Z", "clocks leave midnight out");
-        assert_eq!(begins("Europe/Berlin", "2026-12-01T00:00"), "2026-12-01T00:00:00Z", "a time without an offset");
+        for local in ["2026-12-01T00:00", "2026-12-01 00:00:00", "2026-12-01T00:00:00.000"] {
+            assert_eq!(begins("Europe/Berlin", local), "2026-11-30T23:00:00Z", "{local} has no offset");
+        }
+        for absolute in ["2026-12-01T00:00:00Z", "2026-12-01T02:00:00 02:00", "1796083200"] {
+            assert_eq!(begins("Europe/Berlin", absolute), "2026-12-01T00:00:00Z", "{absolute}");
+        }
+        assert_eq!(begins("Europe/Berlin", "2026-10-25T02:30"), "2026-10-25T00:30:00Z", "the earlier of two");
     }
 
     #[test]
@@ -170,7 +220,12 @@ mod tests {
             ("ad_id=1&from=2026-12-01&to=2026-12-01".to_owned(), "from must be before to"),
             ("ad_id=1&from=2020-12-01&to=2026-12-01".to_owned(), "three years"),
             ("ad_id=1&from=2026-01-01&to=2026-03-01&granularity=minute".to_owned(), "more than 50000 periods"),
-            (format!("{range}&ad_id=1&granularity=week"), "granularity must be"),
+            (format!("{range}&ad_id=1&granularity=year"), "granularity must be"),
+            ("ad_id=1&from=2026-03-29T02:30&to=2026-04-01&time_zone=Europe/Berlin".to_owned(), "does not exist in"),
+            (format!("{range}&ad_id=1&filter_ad=2"), "either ad_id or filter_ad"),
+            (format!("{range}&campaign_ids=1,,2"), "must not be empty"),
+            (format!("{range}&ad_id=1&sort=name"), "sort must be one of clicks"),
+            (format!("{range}&ad_id=1&sort=clicks&cursor=7.0.0...."), "cursor must be"),
             (format!("{range}&ad_id=1&time_zone=Europe/Berln"), "'Europe/Berlin'"),
             (format!("{range}&ad_id=1&filter_ip=10.0.0.1"), "IP address"),
             (format!("{range}&ad_id=1&filter_colour=red"), "'filter_colour'"),

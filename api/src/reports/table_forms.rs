@@ -7,6 +7,7 @@ use clicktally_forms::typed_table::{to_csv, to_parquet};
 use clicktally_proto::text::time::parse_time;
 
 use super::answer::{Report, ReportRow};
+use super::breakdown::DIMENSIONS;
 
 const PARQUET: &str = "application/vnd.apache.parquet";
 
@@ -16,7 +17,7 @@ pub enum TableForm {
     Parquet,
 }
 
-const COLUMNS: [(&str, Cells<ReportRow>); 21] = [
+const COLUMNS: [(&str, Cells<ReportRow>); 27] = [
     ("start", Time(|row| parse_time(&row.start))),
     ("campaign", Text(|row| row.campaign.clone())),
     ("ad", Text(|row| row.ad.clone())),
@@ -38,16 +39,37 @@ const COLUMNS: [(&str, Cells<ReportRow>); 21] = [
     ("gross_clicks", Whole(|row| row.gross_clicks.try_into().ok())),
     ("net_clicks", Whole(|row| row.net_clicks.try_into().ok())),
     ("total_net_clicks", Whole(|row| row.total_net_clicks.try_into().ok())),
+    // Programs read columns by position, so new ones go to the end.
+    ("local_start", Text(|row| Some(row.local_start.clone()))),
+    ("billed_micros", Whole(|row| row.billed?.amount_micros.to_i64())),
+    ("given_away_micros", Whole(|row| row.given_away?.amount_micros.to_i64())),
+    ("billed_in_full", Text(|row| Some(row.billed_in_full.to_string()))),
+    ("average_price_micros", Whole(|row| row.average_price?.amount_micros.to_i64())),
+    ("campaign_name", Text(|row| row.campaign_name.clone())),
 ];
 
-/// The columns of dimensions. The others are in every report.
-const DIMENSIONS: std::ops::Range<usize> = 1..7;
-
 impl TableForm {
-    /// The form that an `Accept` header names. `None`: JSON.
-    pub fn accepted(accept: &str) -> Option<TableForm> {
-        let forms = [("text/csv", TableForm::Csv), (PARQUET, TableForm::Parquet)];
-        forms.into_iter().find(|(name, _)| accept.contains(name)).map(|(_, form)| form)
+    /// The form that the parameter `format` names, or else the `Accept` header. `None`: JSON.
+    ///
+    /// # Errors
+    /// The format is not known.
+    pub fn asked(format: Option<&str>, accept: &str) -> Result<Option<TableForm>, &'static str> {
+        match format {
+            Some("csv") => Ok(Some(TableForm::Csv)),
+            Some("parquet") => Ok(Some(TableForm::Parquet)),
+            Some("json") => Ok(None),
+            Some(_) => Err("format must be json, csv or parquet"),
+            None if accept.contains("text/csv") => Ok(Some(TableForm::Csv)),
+            None => Ok(accept.contains(PARQUET).then_some(TableForm::Parquet)),
+        }
+    }
+
+    /// The value of `Content-Disposition`.
+    pub fn attachment(self) -> &'static str {
+        match self {
+            TableForm::Csv => "attachment; filename=\"report.csv\"",
+            TableForm::Parquet => "attachment; filename=\"report.parquet\"",
+        }
     }
 
     pub fn content_type(self) -> &'static str {
@@ -60,10 +82,11 @@ impl TableForm {
     /// # Errors
     /// Only if memory is short.
     pub fn write(self, report: &Report) -> io::Result<Vec<u8>> {
-        let placed = COLUMNS.into_iter().enumerate();
-        let wanted =
-            placed.filter(|(place, (name, _))| !DIMENSIONS.contains(place) || report.dimensions.contains(name));
-        let columns: Vec<_> = wanted.map(|(_, column)| column).collect();
+        let is_wanted = |name: &'static str| {
+            let dimension = if name == "campaign_name" { "campaign" } else { name };
+            !DIMENSIONS.contains(&dimension) || report.dimensions.contains(&dimension)
+        };
+        let columns: Vec<_> = COLUMNS.into_iter().filter(|column| is_wanted(column.0)).collect();
         match self {
             TableForm::Csv => to_csv(&columns, &report.rows),
             TableForm::Parquet => to_parquet(&columns, &report.rows),
@@ -73,7 +96,7 @@ impl TableForm {
 
 #[cfg(test)]
 mod tests {
-    use clicktally_database::reports::{Breakdown, ReportCounts, ReportKey};
+    use clicktally_database::reports::{Billed, Breakdown, ReportCounts, ReportKey, Users};
     use clicktally_proto::counts::window_count::WindowState;
 
     use super::*;
@@ -81,10 +104,12 @@ mod tests {
     use crate::reports::answer::RowContext;
 
     #[test]
-    fn a_cell_that_a_spreadsheet_would_run_is_a_text() {
+    fn a_table_has_local_times_amounts_no_more_users_than_clicks_and_no_formulas() {
         let breakdown = Breakdown { by_ad: true, ..Breakdown::default() };
         let context = RowContext {
             breakdown,
+            zone: chrono_tz::Asia::Tokyo,
+            campaign_name: None,
             state: WindowState::Final,
             source: Source::Batch,
             currency: "USD".to_owned().try_into().ok(),
@@ -96,6 +121,8 @@ mod tests {
             invalid_clicks: 7,
             sophisticated_clicks: 2,
             spend_micros: 1_500_000,
+            billed: Some(Billed { clicks: 2, billed_micros: 400_000, given_away_micros: 600_000 }),
+            users: Users::Estimate(4),
             revision: 9,
             ..ReportCounts::default()
         };
@@ -120,8 +147,10 @@ mod tests {
             },
         };
         let expected = "start,ad,clicks,invalid_clicks,unique_users,spend_micros,average_cost_per_click_micros,currency,state,revision,source,\
-            general_invalid_clicks,sophisticated_invalid_clicks,gross_clicks,net_clicks,total_net_clicks\n\
-            1970-01-01T00:00:00Z,\"'=HYPERLINK(\"\"http://example.org\"\")\",3,7,0,1500000,,USD,final,9,batch,5,2,10,5,3\n";
+            general_invalid_clicks,sophisticated_invalid_clicks,gross_clicks,net_clicks,total_net_clicks,\
+            local_start,billed_micros,given_away_micros,billed_in_full,average_price_micros\n\
+            1970-01-01T00:00:00Z,\"'=HYPERLINK(\"\"http://example.org\"\")\",3,7,3,1500000,,USD,final,9,batch,5,2,10,5,3,\
+            1970-01-01T09:00:00+09:00,400000,600000,false,500000\n";
         assert_eq!(String::from_utf8(TableForm::Csv.write(&report).unwrap()).unwrap(), expected);
     }
 }

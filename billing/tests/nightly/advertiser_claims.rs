@@ -1,16 +1,14 @@
 //! Advertisers change by revision, also when several requests come at once.
 
-use clicktally_database::RowFilter;
 use clicktally_database::catalog::{
     Address, Advertiser, AdvertiserChange, NewAdvertiser, Precondition, advertiser, set_advertiser, some_advertisers,
 };
-use clicktally_database::reports::{clicks_of_minutes, rows_of_ad, totals_of_ad};
-use clicktally_proto::event_time::Minute;
+use clicktally_database::reports::ReportSubject;
 use clicktally_proto::identity::id_text::TextId;
 use futures::future::join_all;
 
-use crate::billing_claims::set_catalogue;
 use crate::environment::Environment;
+use crate::report_claims::total;
 
 fn named(name: &str) -> NewAdvertiser<'_> {
     NewAdvertiser { name, address: None, ..Default::default() }
@@ -76,21 +74,16 @@ pub(crate) async fn an_advertiser_is_created_once_and_loses_no_change(environmen
 
 pub(crate) async fn history_has_the_campaigns_of_one_advertiser_alone(environment: &Environment) {
     let world = environment.world().await;
-    // Campaign 1 belongs to advertiser 10, and campaign 4 to advertiser 20. Both have an ad with the id 7.
-    set_catalogue(&world).await;
+    // Campaigns 1 and 7 belong to two advertisers. Both have an ad with the id 7.
     sqlx::query(
         "INSERT INTO reports.ad_minute (minute, ad_id, campaign_id, clicks, invalid_clicks, spend_micros, revision, state)
-         SELECT to_timestamp(60), 7, campaign, campaign * 5, 0, 0, 1, 'final' FROM unnest(ARRAY[1, 4]) campaign",
+         SELECT to_timestamp(60), 7, campaign, campaign * 5, 0, 0, 1, 'final' FROM unnest(ARRAY[1, 7]) campaign",
     )
     .execute(&world.pool)
     .await
     .unwrap();
-    for (advertiser, expected) in [(Some(10), 5), (Some(20), 20), (Some(30), 0), (None, 25)] {
-        let filter = RowFilter { advertiser, ..RowFilter::default() };
-        let totals = totals_of_ad(&world.database, 7, filter, Minute(1)..Minute(2)).await.unwrap();
-        let rows = rows_of_ad(&world.database, 7, filter, &[Minute(1)]).await.unwrap();
-        let all = clicks_of_minutes(&world.database, filter, &[Minute(1)]).await.unwrap();
-        let sums = [rows.iter().map(|row| row.clicks).sum(), all.iter().map(|row| row.clicks).sum(), totals.clicks];
-        assert_eq!(sums, [expected; 3], "{advertiser:?}");
+    for (campaigns, expected) in [(vec![1], 5), (vec![2, 7], 35), (Vec::new(), 0)] {
+        assert_eq!(total(&world, ReportSubject::AdInCampaigns(7, campaigns), 1, 2).await.clicks, expected);
     }
+    assert_eq!(total(&world, ReportSubject::Ad(7), 1, 2).await.clicks, 40);
 }

@@ -2,12 +2,10 @@
 //! today; older builds took them.
 
 use clicktally_billing::Day;
-use clicktally_database::RowFilter;
 use clicktally_database::audit::{AuditedRequest, RequestKind, add_requests, newest_requests};
 use clicktally_database::billing::{LogGap, add_gaps, statement};
 use clicktally_database::catalog::{NewTerms, add_terms, all_terms};
-use clicktally_database::reports::totals_of_ad;
-use clicktally_proto::event_time::Minute;
+use clicktally_database::reports::ReportSubject;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::money::Currency;
 
@@ -15,6 +13,7 @@ use crate::billing_claims::{run_day, set_terms, valid_clicks, valid_clicks_of};
 use crate::clicks::{NOON_MS, produce};
 use crate::environment::Environment;
 use crate::gap_claims::gap;
+use crate::report_claims::total;
 
 fn new_terms(campaign_id: u64, name: &str) -> NewTerms<'_> {
     NewTerms {
@@ -78,7 +77,7 @@ pub(crate) async fn costs_without_a_sum_do_not_hide_the_history_of_their_ad(envi
     .execute(&world.pool)
     .await
     .unwrap();
-    let totals = totals_of_ad(&world.database, 7, RowFilter::default(), Minute(1)..Minute(3)).await.unwrap();
+    let totals = total(&world, ReportSubject::Ad(7), 1, 3).await;
     assert_eq!((totals.clicks, totals.costs.sum_micros, totals.costs.count), (2, i64::MAX, 2));
 }
 

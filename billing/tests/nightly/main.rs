@@ -161,6 +161,7 @@ const CLAIMS: &[Claim] = claims![
     restatement_claims::each_correction_is_recorded_once_and_no_read_is_torn,
     #[long]
     retention_claims::what_has_expired_is_refused_first_and_deleted_later,
+    retention_claims::a_day_of_kolkata_and_its_billed_amount_outlast_their_minutes,
     retention_claims::a_week_of_minutes_is_dropped_whole,
     retention_claims::an_expired_day_gets_its_sums_from_the_batch,
     top_ads_claims::the_lists_of_a_day_are_within_their_bound,

@@ -85,6 +85,20 @@ pub(crate) async fn try_to_ask(world: &World, step: usize, from: u32, to: u32) -
     report_page(&world.database, &question, &All).await
 }
 
+/// The sum of a subject over these minutes.
+pub(crate) async fn total(world: &World, subject: ReportSubject, from: u32, to: u32) -> ReportCounts {
+    let question = ReportQuestion {
+        subject,
+        filter: Default::default(),
+        breakdown: Breakdown::default(),
+        bounds: vec![Minute(from), Minute(to)],
+        after: None,
+        rows_max: 1,
+    };
+    let mut page = report_page(&world.database, &question, &All).await.unwrap();
+    page.rows.pop().map(|(_, counts)| counts).unwrap_or_default()
+}
+
 pub(crate) fn clicks(page: &ReportPage) -> u64 {
     page.rows.iter().map(|(_, counts)| counts.clicks).sum()
 }

@@ -1,7 +1,7 @@
 //! Old reports expire. A question about them is refused, and never answered from what happens to be left.
 
 use clicktally_billing::Day;
-use clicktally_database::reports::{RetentionDays, delete_expired, expire, kept};
+use clicktally_database::reports::{Billed, RetentionDays, delete_expired, expire, kept};
 use clicktally_database::{AdvisoryLock, DatabaseError};
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::verdict::{TrafficClass, VerdictTier};
@@ -63,6 +63,51 @@ pub(crate) async fn what_has_expired_is_refused_first_and_deleted_later(environm
     assert_eq!(count(&world, "SELECT count(*) FROM reports.campaign_day").await, 2 * 25);
     take_turn(&world, 90, 1_098).await;
     assert_eq!(kept(&world.database).await.unwrap().minutes_since.0, monday, "a longer setting brings nothing back");
+}
+
+pub(crate) async fn a_day_of_kolkata_and_its_billed_amount_outlast_their_minutes(environment: &Environment) {
+    let world = environment.world().await;
+    // Kolkata's 2 and 3 November. Each quarter hour has a click, and the second day has one more.
+    let (from, to) = (FIRST + 18 * HOUR + 30, FIRST + 2 * DAY + 18 * HOUR + 30);
+    run(
+        &world,
+        "INSERT INTO reports.ad_minute SELECT minute, 10, 1, 1, 0, 5, 1, 'final' FROM (
+            SELECT generate_series(timestamptz '2026-11-01Z', '2026-11-04Z', '15 minutes') UNION SELECT '2026-11-02 18:31Z'
+         ) minutes (minute)",
+    )
+    .await;
+    complete_before(&world, END).await;
+    roll_up_all(&world.database).await;
+    // Only 1 November (UTC) is billed. A click in a split hour was given away, and one in a whole hour.
+    run(
+        &world,
+        "INSERT INTO reports.billed_day VALUES ('2026-11-01', 1);
+         INSERT INTO reports.unbilled_minute (minute, campaign_id, ad_id, device_type, country, region, ad_format,
+            campaign_text, ad_text, unbilled_micros, given_away_micros)
+         SELECT unnest(ARRAY['2026-11-01 18:45Z', '2026-11-01 23:45Z']::timestamptz[]), 1, 10, '', '', '', '', '', '', 5, 5;
+         UPDATE reports.campaign_hour SET unbilled_micros = 5, given_away_micros = 5
+         WHERE begins IN ('2026-11-01 18:00Z', '2026-11-01 23:00Z')",
+    )
+    .await;
+    let billed = Billed { clicks: 22, billed_micros: 100, given_away_micros: 10 };
+    for minutes_left in [290, 0] {
+        assert_eq!(count(&world, ROWS).await, minutes_left);
+        let page = ask(&world, DAY as usize, from, to).await;
+        let days: Vec<_> = page.rows.iter().map(|(_, counts)| (counts.clicks, counts.billed)).collect();
+        assert_eq!(days, [(96, Some(billed)), (97, None)]);
+        take_turn(&world, 7, 1_098).await;
+        let_an_hour_pass(&world).await;
+        take_turn(&world, 7, 1_098).await;
+    }
+    // A former build lets minutes expire without summing their quarters.
+    run(&world, "DELETE FROM reports.ad_quarter WHERE begins < '2026-11-02Z'").await;
+    let refused = try_to_ask(&world, DAY as usize, from, to).await;
+    assert!(matches!(refused, Err(DatabaseError::Expired { .. })), "{refused:?}");
+    let_an_hour_pass(&world).await;
+    take_turn(&world, 7, 7).await;
+    let_an_hour_pass(&world).await;
+    take_turn(&world, 7, 7).await;
+    assert_eq!(count(&world, "SELECT count(*) FROM reports.ad_quarter").await, 0, "quarters expire with their hours");
 }
 
 pub(crate) async fn a_week_of_minutes_is_dropped_whole(environment: &Environment) {

@@ -20,7 +20,7 @@ use tokio::process::Command;
 use super::budget::set_campaigns;
 use super::load::{Questions, ask};
 use super::measure::{CostOptions, as_in_production};
-use super::month::{CAMPAIGNS, PRICE_MICROS, fill, month_before};
+use super::month::{CAMPAIGNS, PRICE_MICROS, SMALL_CAMPAIGNS, earlier, fill, month_before};
 use super::report::Cost;
 use crate::cluster::{Cluster, binary_beside_this_program};
 use crate::eventually::{HANG_MAX, eventually};
@@ -55,17 +55,26 @@ struct Kind {
     per_second: u32,
 }
 
-fn kinds(month: &Range<Minute>) -> [Kind; 3] {
+fn kinds(month: &Range<Minute>) -> [Kind; 6] {
     let path = |from: Minute, more: String| {
         format!("/v1/reports?from={}&to={}&{more}", from.start_ms() / 1_000, month.end.start_ms() / 1_000)
     };
     let of_each = |from, more: &str| CAMPAIGNS.map(|id| path(from, format!("campaign_id={id}&{more}"))).collect();
     let cube = path(month.start, "all_campaigns=true&granularity=day&dimensions=country,device_type".to_owned());
     let filtered = of_each(Minute(month.end.0 - DAY_MINUTES), "granularity=minute&filter_id=country:US,device:mobile");
+    // What the page's overview asks. Days of Berlin are summed from hours.
+    let overview = |name, more: &str| {
+        let (from_s, to_s) = (earlier(month).start.start_ms() / 1_000, month.start.start_ms() / 1_000);
+        let path = format!("/v1/reports?advertiser_id=1&time_zone=Europe/Berlin&from={from_s}&to={to_s}&{more}");
+        Kind { name, paths: vec![path], per_second: 1 }
+    };
     [
         Kind { name: "campaign_30_days", paths: of_each(month.start, "granularity=hour"), per_second: 20 },
         Kind { name: "whole_cube", paths: vec![cube], per_second: 10 },
         Kind { name: "filtered_range", paths: filtered, per_second: 20 },
+        overview("overview_totals", "granularity=total"),
+        overview("overview_chart", "granularity=day"),
+        overview("overview_campaigns", "granularity=total&dimensions=campaign&sort=clicks"),
     ]
 }
 
@@ -74,12 +83,13 @@ pub async fn serve_costs(options: &CostOptions) -> anyhow::Result<BTreeMap<Strin
     let (month, file) = (month_before(Minute::of(SystemClock.now_ms())), dir.path().join("month.csv"));
     let mut services = Services::serving(dir.path()).await?;
     let database = Database::connect_and_migrate(&services.postgres.url()).await?;
-    add_terms(&database, None, &CAMPAIGNS.map(terms_of).collect::<Vec<_>>()).await?;
+    let campaigns = CAMPAIGNS.start..SMALL_CAMPAIGNS.end;
+    add_terms(&database, None, &campaigns.clone().map(terms_of).collect::<Vec<_>>()).await?;
     fill(&database, &month, &file).await?;
     drop(database);
     let mut cluster = Cluster::prepare(dir.path(), &binary_beside_this_program()?, &services, as_in_production())?;
     cluster.start().await?;
-    set_campaigns(&cluster, CAMPAIGNS).await?;
+    set_campaigns(&cluster, campaigns).await?;
 
     let load = tokio::spawn(run_load(steady_load(&services, options.rate.into(), LOAD_SECONDS_MAX, 1)?));
     let mut served = BTreeMap::new();

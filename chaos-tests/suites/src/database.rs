@@ -288,12 +288,12 @@ impl Database {
         Ok((number(&row, 0)?, number(&row, 1)?))
     }
 
-    /// Copies every row of `reports.ad_minute` to results of the batch for so many days earlier.
+    /// Copies every row of `reports.ad_minute` to a draft run of so many days earlier, with one click more.
     pub async fn copy_rows_to_batch(&self, days: u64) -> anyhow::Result<()> {
         let copied = sqlx::query(
             "INSERT INTO billing.batch_ad_minute (minute, ad_id, campaign_id, clicks, invalid_clicks, duplicates, strayed_copies, \
              device_type, country, region, ad_format) \
-             SELECT minute - make_interval(days => $1), ad_id, campaign_id, clicks, invalid_clicks, 0, 0, \
+             SELECT minute - make_interval(days => $1), ad_id, campaign_id, clicks + 1, invalid_clicks, 0, 0, \
              device_type, country, region, ad_format FROM reports.ad_minute",
         );
         copied.bind(i32::try_from(days)?).execute(&self.pool).await?;
@@ -303,17 +303,6 @@ impl Database {
         )
         .execute(&self.pool)
         .await?;
-        Ok(())
-    }
-
-    /// Copies every row of `reports.ad_minute` to two days earlier, where only PostgreSQL knows it.
-    pub async fn copy_rows_two_days_back(&self) -> anyhow::Result<()> {
-        let copied = sqlx::query(
-            "INSERT INTO reports.ad_minute SELECT minute - interval '48 hours', ad_id, campaign_id, clicks, invalid_clicks, \
-             spend_micros, revision, state, unique_users, user_sketch, cost_sum_micros, cost_count, ad_text, campaign_text, \
-             device_type, country, region, ad_format FROM reports.ad_minute",
-        );
-        copied.execute(&self.pool).await?;
         Ok(())
     }
 
@@ -365,10 +354,11 @@ impl Database {
         Ok(sqlx::query_scalar::<_, Option<bool>>(sql).fetch_one(&self.pool).await?.unwrap_or(false))
     }
 
-    /// Makes the rows of a minute those of a version that kept no users.
+    /// Makes the rows of a minute those of a version that kept no users. Everything is rolled up again.
     pub async fn forget_users(&self, minute: u64) -> anyhow::Result<()> {
         sqlx::query(
-            "UPDATE reports.ad_minute SET unique_users = NULL, user_sketch = NULL \
+            "WITH again AS (UPDATE reports.rolled_up SET before = 'epoch') \
+             UPDATE reports.ad_minute SET unique_users = NULL, user_sketch = NULL \
              WHERE minute = to_timestamp($1::bigint * 60)",
         )
         .bind(i64::try_from(minute)?)

@@ -124,6 +124,13 @@ async fn an_advertiser_sees_its_own_alone_and_the_access_file_may_change_at_any_
     until_refused(&acme, "/v1/cluster", "403").await;
     let all = format!("/v1/reports?all_campaigns=true&from={minute_s}&to={}", minute_s + 60);
     until_refused(&acme, &all, "403").await;
+    let ranked = |ids: &str| {
+        let subject = format!("campaign_ids={ids}&filter_ad=banner&granularity=total&dimensions=campaign&sort=clicks");
+        all.replace("all_campaigns=true", &subject)
+    };
+    until_refused(&acme, &ranked("7,8"), "404").await;
+    until_answers(&acme, &ranked("7"), |report| report["rows"][0]["average_price"] == money(10)).await;
+    until_answers(&operator, &ranked("7,8"), |report| report["rows"][0]["campaign"] == "8").await;
     until_answers(&operator, &all, |report| report["rows"][0]["spend"] == money(80)).await;
     until_refused(&acme, "/v1/ads/top_k?approximate=true", "403").await;
     check_orders(&trial, &operator_key, [&acme, &six]).await;

@@ -20,10 +20,11 @@ use rand_chacha::ChaCha8Rng;
 use rdkafka::producer::FutureRecord;
 
 use crate::foreign_producers::expect;
+use crate::halted_parts::sql;
 
 const QUESTIONS: usize = 1_000;
 const MINUTES_PER_DAY: u64 = 24 * 60;
-/// How old the copies of the rows are that only the stream's table has, and those that only the batch's has.
+/// How old the copies of the rows are that the stream has counted, and those that the batch has.
 const STREAM_DAYS: u64 = 2;
 const BATCH_DAYS: u64 = 10;
 
@@ -75,8 +76,12 @@ async fn a_naive_recount_agrees_on_a_thousand_random_questions() {
     let rows = trial.database.ad_minutes().await.unwrap();
     let minutes = || rows.iter().map(|row| row.minute.unsigned_abs());
     let (first, end) = (minutes().min().unwrap(), minutes().max().unwrap() + 1);
-    trial.database.copy_rows_to_batch(BATCH_DAYS).await.unwrap();
-    trial.database.copy_rows_two_days_back().await.unwrap();
+    // A draft run has other counts, which no answer may show.
+    trial.database.copy_rows_to_batch(STREAM_DAYS).await.unwrap();
+    trial.database.copy_rows_back(&[STREAM_DAYS, BATCH_DAYS].map(|days| days * MINUTES_PER_DAY)).await.unwrap();
+    let [first_day, last_day] = [first, end].map(|minute| minute / MINUTES_PER_DAY - BATCH_DAYS);
+    let days = format!("SELECT date '1970-01-01' + day, 1 FROM generate_series({first_day}, {last_day}) day");
+    sql(&trial, format!("INSERT INTO reports.batch_day {days}")).await;
     let bootstrap = trial.services.kafka.bootstrap();
     let read = move || (Recount::of_log(&bootstrap).unwrap(), oracle::late_clicks(&bootstrap).unwrap());
     let (recount, late) = tokio::task::spawn_blocking(read).await.unwrap();

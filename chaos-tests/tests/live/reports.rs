@@ -71,6 +71,10 @@ fn offset(zone: &str, minute: u64) -> u64 {
     }
 }
 
+fn date(minute: u64) -> NaiveDate {
+    NaiveDate::from_epoch_days(i32::try_from(minute / DAY).unwrap()).unwrap()
+}
+
 #[derive(Debug)]
 struct Question {
     subject: (&'static str, u64),
@@ -92,7 +96,7 @@ fn pick<T: Copy>(random: &mut ChaCha8Rng, of: &[T]) -> T {
 impl Question {
     fn draw(random: &mut ChaCha8Rng, rows: &[ReportedRow]) -> Question {
         let near = &rows[random.random_range(0..rows.len())];
-        let granularity = pick(random, &["minute", "hour", "day"]);
+        let granularity = pick(random, &["minute", "hour", "day", "week", "month", "total"]);
         let longest = if granularity == "minute" { 20 * DAY } else { 210 * DAY };
         let from = near.minute - random.random_range(0..600);
         let length = pick(random, &[1, 30, 360, 3 * DAY, longest]);
@@ -156,7 +160,10 @@ impl Question {
                 "minute" => (0, minute),
                 // The hour that comes twice is two.
                 "hour" => (ahead, (minute + ahead) / 60),
-                _ => (0, (minute + ahead) / DAY),
+                "day" => (0, (minute + ahead) / DAY),
+                "week" => (0, date(minute + ahead).iso_week().week().into()),
+                "month" => (0, date(minute + ahead).month().into()),
+                _ => (0, 0),
             }
         };
         let mut begin = self.from;
@@ -179,6 +186,9 @@ impl Question {
         }
         let written = |((begin, labels), sum): ((u64, Vec<Label>), Sum)| {
             let mut row = Map::from_iter([("start".to_owned(), format_time(begin * 60_000).into())]);
+            let (ahead, local) = (offset(self.zone, begin), format_time((begin + offset(self.zone, begin)) * 60_000));
+            let zone = if ahead == 0 { "Z".to_owned() } else { format!("+{:02}:{:02}", ahead / 60, ahead % 60) };
+            row.insert("local_start".to_owned(), local.replace('Z', &zone).into());
             row.extend(self.dimensions.iter().map(|name| (*name).to_owned()).zip(labels.iter().map(Label::written)));
             let minutes =
                 begins.partition_point(|other| *other < begin)..begins.partition_point(|other| *other <= begin);
@@ -253,10 +263,13 @@ impl Sum {
         let money = |micros: i64| json!({ "amount_micros": micros, "currency": "EUR" });
         let spend = if is_known { money(self.spend_micros) } else { Value::Null };
         let average = self.cost_sum_micros.checked_div(self.cost_count).map_or(Value::Null, money);
+        let price = self.spend_micros.checked_div(self.clicks.cast_signed()).filter(|_| is_known);
+        let price = price.map_or(Value::Null, money);
         let (gross, general) = (self.clicks + self.invalid_clicks, self.invalid_clicks - self.sophisticated_clicks);
         let fields = json!({
-            "clicks": self.clicks, "invalid_clicks": self.invalid_clicks, "unique_users": self.users.estimate(),
-            "spend": spend, "average_cost_per_click": average,
+            "clicks": self.clicks, "invalid_clicks": self.invalid_clicks, "unique_users": self.users.estimate().min(self.clicks),
+            "spend": spend, "average_cost_per_click": average, "average_price": price,
+            "billed": null, "given_away": null, "billed_in_full": false,
             "sophisticated_invalid_clicks": self.sophisticated_clicks, "general_invalid_clicks": general,
             "gross_clicks": gross, "net_clicks": gross - general, "total_net_clicks": gross - self.invalid_clicks,
         });
@@ -275,7 +288,8 @@ async fn ask(trial: &Trial, question: &Question) -> Vec<Value> {
         let Value::Array(mut page) = answer["rows"].take() else { panic!("{path}: {answer}") };
         assert!(page.len() <= question.limit, "{path}");
         for row in page.iter_mut().filter_map(Value::as_object_mut) {
-            for name in ["state", "revision"] {
+            row.remove("campaign_name");
+            for name in ["state", "revision", "invalid_share"] {
                 assert!(row.remove(name).is_some(), "{path}: no {name}");
             }
         }

@@ -52,7 +52,7 @@ async fn an_ads_users_over_several_minutes_are_counted_once_each_and_its_costs_s
     check(&ask(&trial, from, to).await);
 
     // The same rows two days ago: only PostgreSQL knows them.
-    trial.database.copy_rows_two_days_back().await.unwrap();
+    trial.database.copy_rows_back(&[2 * MINUTES_PER_DAY]).await.unwrap();
     let (from, to) = (from - 2 * MINUTES_PER_DAY, to - 2 * MINUTES_PER_DAY);
     check(&ask(&trial, from, to).await);
 
@@ -61,7 +61,7 @@ async fn an_ads_users_over_several_minutes_are_counted_once_each_and_its_costs_s
     let answer = ask(&trial, from, to).await;
     assert_eq!(answer["unique_users"], Value::Null);
     assert_eq!(answer["cost"]["click_count"], exact.cost_count);
-    // Users are merged over a week at most, costs over any range.
+    // The same holds where the sums of hours and days answer.
     let answer = ask(&trial, to - 10 * MINUTES_PER_DAY, to).await;
     assert_eq!((&answer["unique_users"], &answer["cost"]["click_count"]), (&Value::Null, &json!(exact.cost_count)));
 }

@@ -30,7 +30,6 @@ pub mod payments;
 pub mod proofs;
 
 pub mod amounts;
-pub mod batch_view;
 pub mod reconciled_amounts;
 pub mod reconciled_days;
 pub mod reconciliation;
@@ -38,7 +37,6 @@ pub mod statement;
 
 pub use amounts::{Amounts, CampaignAmounts, CurrencyAmounts};
 pub use archived_stream::ArchivedStream;
-pub use batch_view::{clicks_of_ad, finished_days};
 pub use closing::{ClosedState, Decision};
 pub use day_results::{
     BilledByCampaign, BilledElsewhere, CampaignDay, DayReplacement, LineKey, NewRun, SettledLine, Usage,

@@ -1,14 +1,12 @@
 //! `reports.batch_day`: the days whose minutes were counted by the rules of the batch.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 
-use chrono::{DateTime, NaiveDate, Utc};
+use chrono::NaiveDate;
 use clicktally_proto::event_time::Minute;
-use sqlx::{PgConnection, PgExecutor};
+use sqlx::PgConnection;
 
-use super::report_parts::DAY_MINUTES;
-use crate::column::{to_minute, to_timestamp};
+use crate::column::to_timestamp;
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
@@ -29,16 +27,6 @@ pub async fn days_to_restate(database: &Database) -> Result<Vec<(Day, i32)>, Dat
     Ok(days.into_iter().map(|(day, revision)| (day.into(), revision)).collect())
 }
 
-/// How many of the minutes lie on a day that reports show by the rules of the batch.
-///
-/// # Errors
-/// `Sql`; `OutOfRange`.
-pub async fn restated_minutes(database: &Database, minutes: &[Minute]) -> Result<usize, DatabaseError> {
-    let (Some(first), Some(last)) = (minutes.iter().min(), minutes.iter().max()) else { return Ok(0) };
-    let days = batch_days(database.pool(), *first..Minute(last.0.saturating_add(1))).await?;
-    Ok(minutes.iter().filter(|minute| days.contains(&Minute(minute.0 - minute.0 % DAY_MINUTES))).count())
-}
-
 /// Notes the days that lie wholly within the minutes. `revision`: the run that they follow, or 0.
 pub(super) async fn note_batch_days(
     t: &mut PgConnection,
@@ -57,20 +45,4 @@ pub(super) async fn note_batch_days(
     .execute(t)
     .await?;
     Ok(())
-}
-
-/// The first minute of each such day that overlaps the minutes.
-pub(super) async fn batch_days(
-    t: impl PgExecutor<'_>,
-    minutes: Range<Minute>,
-) -> Result<BTreeSet<Minute>, DatabaseError> {
-    let days: Vec<DateTime<Utc>> = sqlx::query_scalar(
-        "SELECT day::timestamp AT TIME ZONE 'UTC' FROM reports.batch_day
-         WHERE day >= ($1 AT TIME ZONE 'UTC')::date AND day < $2 AT TIME ZONE 'UTC'",
-    )
-    .bind(to_timestamp(minutes.start.start_ms())?)
-    .bind(to_timestamp(minutes.end.start_ms())?)
-    .fetch_all(t)
-    .await?;
-    days.into_iter().map(to_minute).collect()
 }

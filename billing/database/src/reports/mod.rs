@@ -1,15 +1,16 @@
 //! Schema `reports`: what the stream said of each window, how far its writer has come, and sums for reports.
 
-pub mod ad_minute;
 pub mod batch_day;
 pub mod complete_before;
 mod cube;
 pub mod kept;
 pub mod late_click;
+pub mod quarters;
 pub mod recalculation;
 pub mod report;
 pub mod report_counts;
 mod report_parts;
+pub mod report_snapshot;
 mod report_sql;
 pub mod restatement;
 pub mod retention;
@@ -19,17 +20,16 @@ pub mod top_ads;
 pub mod window_batch;
 pub mod window_row;
 
-pub use ad_minute::{AdMinute, AdTotals, MinuteClicks, clicks_of_minutes, rows_of_ad, totals_of_ad, users_of_ad};
-pub use batch_day::{days_to_restate, restated_minutes};
+pub use batch_day::days_to_restate;
 pub use complete_before::{CompleteBefore, complete_before, note_complete};
 pub use kept::{Kept, kept};
 pub use late_click::{LateRecord, late_records};
 pub use recalculation::{
-    ChangedAd, Decision, Purpose, Recalculated, Recalculation, RecountedWindow, newest_recalculation,
-    reports_have_clicks,
+    ChangedAd, Decision, Purpose, Recalculated, Recalculation, RecountedWindow, reports_have_clicks,
 };
 pub use report::{Breakdown, ReportPage, ReportQuestion, ReportSubject, WrittenMinutes, report_page};
-pub use report_counts::{ReportCounts, ReportKey, Users};
+pub use report_counts::{Billed, ReportCounts, ReportKey, Users};
+pub use report_snapshot::ReportSnapshot;
 pub use restatement::{DayMovement, Restatement, RestatementCause, movements, restatements_of_window};
 pub use retention::{RetentionDays, delete_expired, expire};
 pub use roll_up::roll_up_next;

@@ -262,16 +262,6 @@ async fn difference(t: &mut PgConnection) -> Result<Recalculated, DatabaseError>
     Ok(difference)
 }
 
-/// The number of the newest one; 0 before the first. A reader that needs several queries compares it before and after
-/// them.
-///
-/// # Errors
-/// `Sql`.
-pub async fn newest_recalculation(database: &Database) -> Result<i64, DatabaseError> {
-    let newest = "SELECT coalesce(max(id), 0) FROM reports.recalculation";
-    Ok(sqlx::query_scalar(newest).fetch_one(database.pool()).await?)
-}
-
 /// Whether a minute of the day, or its sum, has a click.
 ///
 /// # Errors

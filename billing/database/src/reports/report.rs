@@ -14,12 +14,11 @@ use futures::TryStreamExt;
 use sqlx::postgres::PgRow;
 use sqlx::{PgConnection, Row};
 
-use super::batch_day::batch_days;
-use super::kept::kept_in;
-use super::report_counts::{ReportCounts, ReportKey, Users};
-use super::report_parts::{Parts, parts};
-use super::report_sql::{OF_AD, OF_CAMPAIGNS, OF_CUBE, OF_EACH_CAMPAIGN, OF_EACH_WHOLE_CAMPAIGN, OF_WHOLE_CAMPAIGNS};
-use super::roll_up::rolled_up;
+use super::quarters::are_summed;
+use super::report_counts::{Billed, ReportCounts, ReportKey, Users};
+use super::report_parts::{DAY_MINUTES, Parts, parts};
+use super::report_snapshot::ReportSnapshot;
+use super::report_sql::{OF_AD, OF_AD_IN_CAMPAIGNS, OF_ALL, OF_CAMPAIGNS, Scope, report_sql};
 use crate::column::{from_bigint, to_bigint, to_minute, to_timestamp};
 use crate::connection::Database;
 use crate::error::DatabaseError;
@@ -33,6 +32,8 @@ const PERIODS_GROWTH: usize = 4;
 pub enum ReportSubject {
     Campaigns(Vec<CampaignId>),
     Ad(AdId),
+    /// Advertisers may use the same id for their ads. The campaigns are in order.
+    AdInCampaigns(AdId, Vec<CampaignId>),
     AllCampaigns,
 }
 
@@ -66,6 +67,8 @@ pub struct ReportPage {
     pub rows_read: u64,
     /// The first minute of each day that the batch has counted.
     pub batch_days: BTreeSet<Minute>,
+    /// The end of the last billed day. The page has all minutes before it, also those that a replica still holds.
+    pub billed_before: Minute,
 }
 
 /// Which minutes of a report PostgreSQL answers for.
@@ -80,36 +83,53 @@ pub trait WrittenMinutes {
     fn end_of(&self, campaign_id: CampaignId) -> Minute;
 }
 
-/// Reads until the page is full.
+/// A page of the state that the database has now.
 ///
 /// # Errors
-/// `Expired`; `Sql`; `OutOfRange` for a value that no writer of ours stores.
+/// As [`ReportSnapshot::page`].
 pub async fn report_page(
     database: &Database,
     question: &ReportQuestion,
     written: &(dyn WrittenMinutes + Sync),
 ) -> Result<ReportPage, DatabaseError> {
-    // The levels are read as of the moment at which it is known how far they have come.
-    let mut transaction = database.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY").await?;
-    let mut rolled_up = rolled_up(&mut transaction).await?;
-    rolled_up.hours_before = rolled_up.hours_before.min(written.shared_before());
-    rolled_up.days_before = rolled_up.days_before.min(written.shared_before());
-    let parts_of = |bounds: &[Minute]| parts(bounds, written.end(), rolled_up);
-    let first = question.bounds.first().copied().unwrap_or_default();
-    let kept = kept_in(&mut transaction).await?;
-    kept.require_sums(first)?;
-    parts_of(&question.bounds).minutes.first().map_or(Ok(()), |range| kept.require_minute(range.start))?;
-    let batch_days = batch_days(&mut *transaction, first..written.shared_before()).await?;
-    let mut page = PageBuilder { question, page: ReportPage { batch_days, ..ReportPage::default() }, open: None };
-    // A page may be full after few periods, and PostgreSQL sorts and sends all that it was asked for.
-    let (mut left, mut periods) = (question.bounds.as_slice(), question.first_periods());
-    while left.len() > 1 && !page.page.has_more {
-        let last = periods.min(left.len() - 1);
-        let bounds = &left[..=last];
-        page.read(&mut transaction, bounds, &parts_of(bounds), written).await?;
-        (left, periods) = (&left[last..], periods.saturating_mul(PERIODS_GROWTH));
+    ReportSnapshot::take(database, question.minutes()).await?.page(question, written).await
+}
+
+impl ReportSnapshot {
+    /// Reads until the page is full.
+    ///
+    /// # Errors
+    /// `Expired`; `Sql`; `OutOfRange` for a value that no writer of ours stores.
+    pub async fn page(
+        self,
+        question: &ReportQuestion,
+        written: &(dyn WrittenMinutes + Sync),
+    ) -> Result<ReportPage, DatabaseError> {
+        let ReportSnapshot { mut transaction, mut rolled_up, kept, batch_days, billed_days, .. } = self;
+        let billed_before = billed_days.last().map_or(Minute(0), |day| Minute(day.0 + DAY_MINUTES));
+        let (shared_before, end) = (written.shared_before().max(billed_before), written.end().max(billed_before));
+        rolled_up.hours_before = rolled_up.hours_before.min(shared_before);
+        rolled_up.days_before = rolled_up.days_before.min(shared_before);
+        kept.require_sums(question.minutes().start)?;
+        let all = parts(&question.bounds, end, rolled_up, kept.minutes_since);
+        if let Some(range) = all.minutes.first() {
+            kept.require_minute(range.start)?;
+        }
+        if !are_summed(&mut transaction, &all.quarters).await? {
+            kept.require_minute(question.minutes().start)?;
+        }
+        let page = ReportPage { batch_days, billed_before, ..ReportPage::default() };
+        let mut page = PageBuilder { question, billed_days, page, open: None };
+        // A page may be full after few periods, and PostgreSQL sorts and sends all that it was asked for.
+        let (mut left, mut periods) = (question.bounds.as_slice(), question.first_periods());
+        while left.len() > 1 && !page.page.has_more {
+            let last = periods.min(left.len() - 1);
+            let bounds = &left[..=last];
+            page.read(&mut transaction, bounds, &parts(bounds, end, rolled_up, kept.minutes_since), written).await?;
+            (left, periods) = (&left[last..], periods.saturating_mul(PERIODS_GROWTH));
+        }
+        Ok(page.finish())
     }
-    Ok(page.finish())
 }
 
 impl ReportQuestion {
@@ -118,17 +138,25 @@ impl ReportQuestion {
         self.filter.is_empty() && !self.breakdown.by_ad && self.breakdown.by_dimension == [false; 4]
     }
 
-    /// The query that reads the fewest rows, and its ids.
-    fn query(&self) -> (&'static str, &[u64]) {
+    /// From the begin of its first period to the end of its last.
+    pub fn minutes(&self) -> Range<Minute> {
+        self.bounds.first().copied().unwrap_or_default()..self.bounds.last().copied().unwrap_or_default()
+    }
+
+    /// The scope that has the fewest rows, and its ids.
+    fn scope(&self) -> (Scope, Vec<u64>) {
         let Breakdown { by_campaign, by_ad, .. } = self.breakdown;
         let is_whole = self.is_whole();
         match &self.subject {
-            ReportSubject::Ad(id) => (OF_AD, std::slice::from_ref(id)),
-            ReportSubject::Campaigns(ids) if is_whole => (OF_WHOLE_CAMPAIGNS, ids),
-            ReportSubject::Campaigns(ids) => (OF_CAMPAIGNS, ids),
-            ReportSubject::AllCampaigns if !by_campaign && !by_ad => (OF_CUBE, &[]),
-            ReportSubject::AllCampaigns if is_whole => (OF_EACH_WHOLE_CAMPAIGN, &[]),
-            ReportSubject::AllCampaigns => (OF_EACH_CAMPAIGN, &[]),
+            ReportSubject::Ad(id) => (Scope::Details(OF_AD), vec![*id]),
+            ReportSubject::AdInCampaigns(id, ids) => {
+                (Scope::Details(OF_AD_IN_CAMPAIGNS), std::iter::once(id).chain(ids).copied().collect())
+            }
+            ReportSubject::Campaigns(ids) if is_whole => (Scope::Campaigns, ids.clone()),
+            ReportSubject::Campaigns(ids) => (Scope::Details(OF_CAMPAIGNS), ids.clone()),
+            ReportSubject::AllCampaigns if !by_campaign && !by_ad => (Scope::Cube, Vec::new()),
+            ReportSubject::AllCampaigns if is_whole => (Scope::EachCampaign, Vec::new()),
+            ReportSubject::AllCampaigns => (Scope::Details(OF_ALL), Vec::new()),
         }
     }
 
@@ -148,6 +176,7 @@ impl Breakdown {
 
 struct PageBuilder<'a> {
     question: &'a ReportQuestion,
+    billed_days: BTreeSet<Minute>,
     page: ReportPage,
     /// The row that is being summed up.
     open: Option<(ReportKey, ReportCounts)>,
@@ -163,12 +192,15 @@ impl PageBuilder<'_> {
         written: &(dyn WrittenMinutes + Sync),
     ) -> Result<(), DatabaseError> {
         let question = self.question;
-        let (sql, ids) = question.query();
+        let (scope, ids) = question.scope();
+        let key_columns = if question.breakdown == Breakdown::default() { usize::from(bounds.len() > 2) } else { 7 };
+        let Some(sql) = report_sql(scope, parts, !self.billed_days.is_empty(), key_columns) else { return Ok(()) };
+        let sql = sqlx::AssertSqlSafe(sql);
         let ids = ids.iter().map(|id| to_bigint(*id, "id")).collect::<Result<Vec<i64>, _>>()?;
         let filter = RowFilter { dimensions: question.filter, advertiser: None };
         let mut query = sqlx::query(sql).bind(wanted_rows(filter)).bind(ids).bind(question.breakdown.flags().to_vec());
         query = query.bind(timestamps(bounds.iter().copied())?);
-        for level in [&parts.minutes, &parts.hours, &parts.days] {
+        for level in [&parts.minutes, &parts.quarters, &parts.hours, &parts.days] {
             let times = |of: fn(&Range<Minute>) -> Minute| timestamps(level.iter().map(of));
             query = query.bind(times(|range| range.start)?).bind(times(|range| range.end)?);
         }
@@ -176,10 +208,12 @@ impl PageBuilder<'_> {
         while let Some(row) = rows.try_next().await? {
             let (campaign_id, at) = (from_bigint(row.try_get(8)?, "campaign id")?, to_minute(row.try_get(7)?)?);
             // What a replica still holds is counted from there.
-            if at >= written.end_of(campaign_id) {
+            if at >= written.end_of(campaign_id).max(self.page.billed_before) {
                 continue;
             }
-            if !self.add(key_of(&row)?, counts_of(&row, question.breakdown)?.of_campaign(campaign_id)) {
+            let is_billed = self.billed_days.contains(&Minute(at.0 - at.0 % DAY_MINUTES));
+            let counts = counts_of(&row, question.breakdown, is_billed)?.of_campaign(campaign_id);
+            if !self.add(key_of(&row, question.breakdown)?, counts) {
                 break;
             }
         }
@@ -220,16 +254,21 @@ fn timestamps(minutes: impl Iterator<Item = Minute>) -> Result<Vec<DateTime<Utc>
     minutes.map(|minute| to_timestamp(minute.start_ms())).collect()
 }
 
-fn key_of(row: &PgRow) -> Result<ReportKey, DatabaseError> {
+fn key_of(row: &PgRow, breakdown: Breakdown) -> Result<ReportKey, DatabaseError> {
+    let begins = to_minute(row.try_get(0)?)?;
+    if breakdown == Breakdown::default() {
+        return Ok(ReportKey { begins, ..ReportKey::default() });
+    }
     Ok(ReportKey {
-        begins: to_minute(row.try_get(0)?)?,
+        begins,
         campaign_id: from_bigint(row.try_get(1)?, "campaign id")?,
         ad_id: from_bigint(row.try_get(2)?, "ad id")?,
         dimensions: [row.try_get(3)?, row.try_get(4)?, row.try_get(5)?, row.try_get(6)?],
     })
 }
 
-fn counts_of(row: &PgRow, breakdown: Breakdown) -> Result<ReportCounts, DatabaseError> {
+/// `is_billed`: whether the day of the row is.
+fn counts_of(row: &PgRow, breakdown: Breakdown, is_billed: bool) -> Result<ReportCounts, DatabaseError> {
     let number = |column: usize| -> Result<u64, DatabaseError> { from_bigint(row.try_get(column)?, "clicks") };
     let text = |column: usize, is_asked: bool| -> Result<String, DatabaseError> {
         if is_asked { Ok(row.try_get(column)?) } else { Ok(String::new()) }
@@ -238,11 +277,18 @@ fn counts_of(row: &PgRow, breakdown: Breakdown) -> Result<ReportCounts, Database
         Some(estimate) => Users::Estimate(from_bigint(estimate, "users")?),
         None => Users::of_stored(row.try_get(17)?)?,
     };
+    let (clicks, spend_micros): (u64, i64) = (number(11)?, row.try_get(13)?);
+    let mut billed = None;
+    if is_billed {
+        let billed_micros = spend_micros.saturating_sub(row.try_get(20)?);
+        billed = Some(Billed { clicks, billed_micros, given_away_micros: row.try_get(21)? });
+    }
     Ok(ReportCounts {
-        clicks: number(11)?,
+        clicks,
         invalid_clicks: number(12)?,
         sophisticated_clicks: number(18)?,
-        spend_micros: row.try_get(13)?,
+        spend_micros,
+        billed,
         costs: CostSum { sum_micros: row.try_get(14)?, count: number(15)? },
         users,
         revision: number(16)?,

@@ -71,6 +71,16 @@ impl Users {
     }
 }
 
+/// What the parts of a row on billed days have. Amounts are before tax.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Billed {
+    /// The valid clicks on those days.
+    pub clicks: u64,
+    pub billed_micros: Micros,
+    /// The price of valid clicks beyond a budget.
+    pub given_away_micros: Micros,
+}
+
 /// The default has no clicks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReportCounts {
@@ -80,6 +90,8 @@ pub struct ReportCounts {
     pub sophisticated_clicks: u64,
     /// In the currency of `paying`, if they share one.
     pub spend_micros: Micros,
+    /// `None`: no part lies on a billed day.
+    pub billed: Option<Billed>,
     pub costs: CostSum,
     pub users: Users,
     /// The highest of any part.
@@ -98,6 +110,12 @@ impl ReportCounts {
         self.invalid_clicks = self.invalid_clicks.saturating_add(other.invalid_clicks);
         self.sophisticated_clicks = self.sophisticated_clicks.saturating_add(other.sophisticated_clicks);
         self.spend_micros = self.spend_micros.saturating_add(other.spend_micros);
+        if let Some(theirs) = other.billed {
+            let ours = self.billed.get_or_insert_default();
+            ours.clicks = ours.clicks.saturating_add(theirs.clicks);
+            ours.billed_micros = ours.billed_micros.saturating_add(theirs.billed_micros);
+            ours.given_away_micros = ours.given_away_micros.saturating_add(theirs.given_away_micros);
+        }
         self.costs.merge(other.costs);
         self.users.merge(&other.users);
         self.revision = self.revision.max(other.revision);
@@ -109,9 +127,18 @@ impl ReportCounts {
         }
     }
 
+    /// The estimate, but never more than the valid clicks. `None` if the users are not known.
+    pub fn unique_users(&self) -> Option<u64> {
+        self.users.estimate().map(|users| users.min(self.clicks))
+    }
+
+    fn has_billed_amount(&self) -> bool {
+        self.billed.is_some_and(|billed| billed.billed_micros != 0 || billed.given_away_micros != 0)
+    }
+
     /// Whether it has any amount, and so needs a currency.
     pub fn is_paid(&self) -> bool {
-        self.spend_micros != 0 || self.costs.count > 0
+        self.spend_micros != 0 || self.costs.count > 0 || self.has_billed_amount()
     }
 
     /// The same counts, as those of one campaign.
@@ -121,8 +148,8 @@ impl ReportCounts {
         self
     }
 
-    /// A row that a recalculation has emptied stays in its table.
+    /// A row that a recalculation has emptied stays in its table. A billed amount stands for clicks, counted or not.
     pub fn has_clicks(&self) -> bool {
-        self.clicks > 0 || self.invalid_clicks > 0
+        self.clicks > 0 || self.invalid_clicks > 0 || self.has_billed_amount()
     }
 }

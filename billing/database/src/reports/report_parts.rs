@@ -1,10 +1,12 @@
 //! Which rows of PostgreSQL answer for which time of a report: a day where it fits whole, then an hour, then minutes.
-//! Pure, so that a test can show that no minute is read twice or left out.
+//! Quarter hours replace minutes that have expired. Pure,
+//! so that a test can show that no minute is read twice or left out.
 
 use std::ops::Range;
 
 use clicktally_proto::event_time::Minute;
 
+pub(super) const QUARTER_MINUTES: u32 = 15;
 pub(super) const HOUR_MINUTES: u32 = 60;
 pub(super) const DAY_MINUTES: u32 = 24 * HOUR_MINUTES;
 
@@ -20,11 +22,12 @@ pub(super) struct RolledUp {
 pub(super) struct Parts {
     pub(super) days: Vec<Range<Minute>>,
     pub(super) hours: Vec<Range<Minute>>,
+    pub(super) quarters: Vec<Range<Minute>>,
     pub(super) minutes: Vec<Range<Minute>>,
 }
 
 /// `bounds`: the begin of each period, and the end of the last one, in order. Nothing from `end` on is read.
-pub(super) fn parts(bounds: &[Minute], end: Minute, rolled_up: RolledUp) -> Parts {
+pub(super) fn parts(bounds: &[Minute], end: Minute, rolled_up: RolledUp, expired_before: Minute) -> Parts {
     let mut parts = Parts::default();
     for period in bounds.windows(2) {
         let (mut at, period_end) = (period[0], period[1].min(end));
@@ -37,6 +40,8 @@ pub(super) fn parts(bounds: &[Minute], end: Minute, rolled_up: RolledUp) -> Part
                 (&mut parts.days, DAY_MINUTES)
             } else if fits(HOUR_MINUTES, rolled_up.hours_before) {
                 (&mut parts.hours, HOUR_MINUTES)
+            } else if fits(QUARTER_MINUTES, expired_before) {
+                (&mut parts.quarters, QUARTER_MINUTES)
             } else {
                 (&mut parts.minutes, 1)
             };
@@ -60,7 +65,7 @@ mod tests {
     fn counted(bounds: &[u32], end: u32, hours_before: u32, days_before: u32) -> [usize; 3] {
         let bounds: Vec<Minute> = bounds.iter().copied().map(Minute).collect();
         let rolled_up = RolledUp { hours_before: Minute(hours_before), days_before: Minute(days_before) };
-        let parts = parts(&bounds, Minute(end), rolled_up);
+        let parts = parts(&bounds, Minute(end), rolled_up, Minute(0));
         // Each minute of the periods is in one row, and no row is in two periods.
         let mut covered: Vec<u32> = Vec::new();
         let rows =
@@ -85,6 +90,15 @@ mod tests {
         assert_eq!(counted(&hours, end, end, end), [0, 720, 0]);
         let days: Vec<u32> = (DAY..=end).step_by(DAY_MINUTES as usize).collect();
         assert_eq!(counted(&days, end, end, end), [30, 0, 0]);
+    }
+
+    #[test]
+    fn quarters_answer_only_for_minutes_that_have_expired() {
+        let at = |minutes: u32| Minute(DAY + minutes);
+        let rolled_up = RolledUp { hours_before: at(2 * DAY_MINUTES), days_before: at(2 * DAY_MINUTES) };
+        let parts = parts(&[at(1_110), at(DAY_MINUTES + 1_110)], at(2 * DAY_MINUTES), rolled_up, at(DAY_MINUTES));
+        assert_eq!(parts.quarters, vec![at(1_110)..at(1_140)]);
+        assert_eq!(parts.minutes, vec![at(DAY_MINUTES + 1_080)..at(DAY_MINUTES + 1_110)]);
     }
 
     #[test]

@@ -1,110 +1,147 @@
-//! The queries of reports. Each reads the minutes, hours and days of some periods, and sorts them by the rows that they
-//! belong to.
+//! The query of a report. It reads the minutes, quarters, hours and days of some periods, and sorts them by the rows
+//! that they belong to. A level that has no part is left out, so PostgreSQL plans the partitions of minutes only if it
+//! reads them.
 //!
 //! Parameters: `$1` the filter, `$2` the ids, `$3` the breakdown, `$4` the bounds of the periods. `$5` and `$6` are
-//! where the ranges of minutes begin and end; `$7` to `$10` are the same for hours and days.
+//! where the ranges of minutes begin and end; `$7` to `$12` are the same for quarters, hours and days. No text of a
+//! request gets into the SQL.
 
+use super::report_parts::Parts;
 use crate::row_filter::has_wanted_dimensions;
 
-/// What the SQL of a level differs in. A day is given in hours, so that the time zone of the session does not matter.
-macro_rules! level {
-    (minute, $what:tt) => {
-        level!($what, "$5", "$6", "minute", "1 minute")
-    };
-    (hour, $what:tt) => {
-        level!($what, "$7", "$8", "begins", "1 hour")
-    };
-    (day, $what:tt) => {
-        level!($what, "$9", "$10", "begins", "24 hours")
-    };
-    (ranges, $since:literal, $before:literal, $column:literal, $length:literal) => {
-        concat!("unnest(", $since, "::timestamptz[], ", $before, "::timestamptz[]) AS span (since, before)")
-    };
-    (time, $since:literal, $before:literal, $column:literal, $length:literal) => {
-        $column
-    };
-    (length, $since:literal, $before:literal, $column:literal, $length:literal) => {
-        concat!("interval '", $length, "'")
-    };
+/// Whose rows are read, and from which tables.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// The rows with dimensions that fulfil this condition.
+    Details(&'static str),
+    /// The sums of the campaigns in `$2`.
+    Campaigns,
+    EachCampaign,
+    Cube,
 }
 
-/// The rows of a table for each row of `$outer`. `OFFSET 0` makes PostgreSQL look each one up by itself. With
-/// statistics that are out of date it might otherwise read the whole table.
-macro_rules! looked_up {
-    ($level:tt, $outer:expr, $table:literal, $columns:expr, $condition:expr) => {
-        concat!(
-            "SELECT found.* FROM ", $outer, ", LATERAL (SELECT ", level!($level, time), " AS moment, campaign_id, \
-                campaign_text, clicks, invalid_clicks, spend_micros, cost_sum_micros, cost_count, revision, user_sketch, \
-                sophisticated_clicks, ", $columns, " FROM reports.", $table, " WHERE ", $condition, " OFFSET 0) found"
+pub(super) const OF_ALL: &str = "true";
+pub(super) const OF_AD: &str = "ad_id = ANY($2)";
+pub(super) const OF_CAMPAIGNS: &str = "campaign_id = ANY($2)";
+/// The first id is that of the ad.
+pub(super) const OF_AD_IN_CAMPAIGNS: &str = "ad_id = ($2::bigint[])[1] AND campaign_id = ANY(($2::bigint[])[2:])";
+
+const COUNTS: &str =
+    "clicks, invalid_clicks, spend_micros, cost_sum_micros, cost_count, revision, user_sketch, sophisticated_clicks";
+const NO_COUNTS: &str = "0::bigint, 0::bigint, 0::bigint, 0::bigint, 0::bigint, 0::bigint, ''::bytea, 0::bigint";
+const AMOUNTS: &str = "unbilled_micros, given_away_micros";
+const NO_AMOUNTS: &str = "0::bigint, 0::bigint";
+
+/// What the SQL of a level differs in.
+#[derive(Debug, Clone, Copy)]
+struct Level {
+    /// The parameter with the begins of its ranges. The next one has their ends.
+    parameter: u8,
+    /// The column with the time.
+    time: &'static str,
+    /// A day is given in hours, so that the time zone of the session does not matter.
+    length: &'static str,
+}
+
+const MINUTE: Level = Level { parameter: 5, time: "minute", length: "1 minute" };
+const QUARTER: Level = Level { parameter: 7, time: "begins", length: "15 minutes" };
+const HOUR: Level = Level { parameter: 9, time: "begins", length: "1 hour" };
+const DAY: Level = Level { parameter: 11, time: "begins", length: "24 hours" };
+
+impl Level {
+    /// The rows of a table for each range, joined with `more`. `OFFSET 0` makes PostgreSQL look each one up by itself.
+    /// With statistics that are out of date it might otherwise read the whole table.
+    fn looked_up(self, more: &str, table: &str, columns: &str, condition: &str) -> String {
+        let (since, before, time) = (self.parameter, self.parameter + 1, self.time);
+        format!(
+            "SELECT found.* FROM unnest(${since}::timestamptz[], ${before}::timestamptz[]) AS span (since, before){more}, \
+             LATERAL (SELECT {time}, campaign_id, campaign_text, {columns} FROM reports.{table} WHERE {condition} OFFSET 0) found"
         )
-    };
-}
+    }
 
-/// For indexes that begin with the time: each minute, hour or day is looked up.
-macro_rules! at_times {
-    ($level:tt, $table:literal, $columns:expr, $condition:expr) => {
-        looked_up!(
-            $level,
-            concat!(
-                level!($level, ranges),
-                ", generate_series(since, before - ",
-                level!($level, length),
-                ", ",
-                level!($level, length),
-                ") AS part (moment)"
-            ),
-            $table,
-            $columns,
-            concat!(level!($level, time), " = part.moment AND ", $condition)
-        )
-    };
-}
+    /// For indexes that begin with the time: each minute, quarter, hour or day is looked up.
+    fn at_times(self, table: &str, columns: &str, condition: &str) -> String {
+        let Level { time, length, .. } = self;
+        let times = format!(", generate_series(since, before - interval '{length}', '{length}') AS part (moment)");
+        self.looked_up(&times, table, columns, &format!("{time} = part.moment AND {condition}"))
+    }
 
-/// From a table with dimensions.
-macro_rules! details {
-    ($level:tt, $table:literal, $subject:literal) => {
-        at_times!(
-            $level,
-            $table,
-            "ad_id, ad_text, device_type, country, region, ad_format, NULL::bigint AS sole_users",
-            concat!($subject, " AND ", has_wanted_dimensions!())
-        )
-    };
-}
+    /// From a table with dimensions.
+    fn details(self, table: &str, [counts, amounts]: [&str; 2], subject: &str) -> String {
+        let columns =
+            format!("{counts}, {amounts}, ad_id, ad_text, device_type, country, region, ad_format, NULL::bigint");
+        let wanted = has_wanted_dimensions!();
+        self.at_times(table, &columns, &format!("{subject} AND {wanted}"))
+    }
 
-/// The columns of sums over a whole campaign. `sole_users` is their number of users if the report merges them with no
-/// other row: they fill their period, and it has no other campaign. Their sketch is then neither read nor sent.
-macro_rules! total_columns {
-    ($level:tt) => {
-        concat!(
-            "0::bigint, ''::text, ''::text, ''::text, ''::text, ''::text, \
+    /// The columns of sums over a whole campaign. The last is their number of users if the report merges them with no
+    /// other row: they fill their period, and it has no other campaign. Their sketch is then neither read nor sent.
+    fn campaign_columns(self) -> String {
+        let length = self.length;
+        format!(
+            "{COUNTS}, {AMOUNTS}, 0::bigint, ''::text, ''::text, ''::text, ''::text, ''::text, \
              CASE WHEN (($3::bool[])[1] OR cardinality($2::bigint[]) = 1) \
                 AND ($4::timestamptz[])[width_bucket(begins, $4::timestamptz[])] = begins \
-                AND ($4::timestamptz[])[width_bucket(begins, $4::timestamptz[]) + 1] = begins + ",
-            level!($level, length),
-            " THEN unique_users END"
+                AND ($4::timestamptz[])[width_bucket(begins, $4::timestamptz[]) + 1] = begins + interval '{length}' \
+                THEN unique_users END"
         )
-    };
+    }
+
+    /// `unit`: `hour` or `day`.
+    fn sums(self, unit: &str, scope: Scope) -> String {
+        let [ads, campaigns, cube] = ["ad", "campaign", "cube"].map(|kind| format!("{kind}_{unit}"));
+        match scope {
+            Scope::Details(subject) => self.details(&ads, [COUNTS, AMOUNTS], subject),
+            Scope::Campaigns => self.looked_up("", &campaigns, &self.campaign_columns(), BY_CAMPAIGN_INDEX),
+            Scope::EachCampaign => self.at_times(&campaigns, &self.campaign_columns(), OF_ALL),
+            Scope::Cube => {
+                // A time that a former build has rolled up is not in the cube.
+                let missing = format!("NOT EXISTS (SELECT FROM reports.{cube} WHERE begins = part.moment)");
+                let of_cube = self.details(&cube, [COUNTS, AMOUNTS], OF_ALL);
+                [of_cube, self.details(&ads, [COUNTS, AMOUNTS], &missing)].join(" UNION ALL ")
+            }
+        }
+    }
 }
 
-/// The sums of the wanted campaigns, by the index that begins with the campaign.
-macro_rules! totals {
-    ($level:tt, $table:literal) => {
-        looked_up!(
-            $level,
-            level!($level, ranges),
-            $table,
-            total_columns!($level),
-            "campaign_id = ANY($2) AND begins AT TIME ZONE 'UTC' >= since AT TIME ZONE 'UTC' \
-                AND begins AT TIME ZONE 'UTC' < before AT TIME ZONE 'UTC'"
-        )
-    };
-}
+/// Only the index that begins with the campaign fits this condition.
+const BY_CAMPAIGN_INDEX: &str = "campaign_id = ANY($2) AND begins AT TIME ZONE 'UTC' >= since AT TIME ZONE 'UTC' \
+    AND begins AT TIME ZONE 'UTC' < before AT TIME ZONE 'UTC'";
 
-/// Rows of one key follow each other. Minutes are always read with their dimensions.
-macro_rules! report {
-    ($subject:literal, $($sums:expr),+) => {
-        concat!(
+/// `None`: there is nothing to read. `is_billed`: some of the days are billed. `key_columns`: how many of the first
+/// seven columns differ between rows.
+pub(super) fn report_sql(scope: Scope, parts: &Parts, is_billed: bool, key_columns: usize) -> Option<String> {
+    let subject = match scope {
+        Scope::Details(subject) => subject,
+        Scope::Campaigns => OF_CAMPAIGNS,
+        Scope::EachCampaign | Scope::Cube => OF_ALL,
+    };
+    let mut selects = Vec::new();
+    // These are always read with their dimensions, and their amounts have a table of their own.
+    for (level, table, ranges) in [(MINUTE, "classed_minute", &parts.minutes), (QUARTER, "ad_quarter", &parts.quarters)]
+    {
+        if ranges.is_empty() {
+            continue;
+        }
+        selects.push(level.details(table, [COUNTS, NO_AMOUNTS], subject));
+        if is_billed {
+            let by_minute = Level { parameter: level.parameter, ..MINUTE };
+            selects.push(by_minute.details("unbilled_minute", [NO_COUNTS, AMOUNTS], subject));
+        }
+    }
+    for (level, unit, ranges) in [(HOUR, "hour", &parts.hours), (DAY, "day", &parts.days)] {
+        if !ranges.is_empty() {
+            selects.push(level.sums(unit, scope));
+        }
+    }
+    let order = match key_columns {
+        0 => "",
+        1 => "ORDER BY 1",
+        _ => "ORDER BY 1, 2, 3, 4, 5, 6, 7",
+    };
+    let selects = selects.join(" UNION ALL ");
+    (!selects.is_empty()).then(|| {
+        format!(
             "SELECT ($4::timestamptz[])[width_bucket(moment, $4::timestamptz[])], \
                 CASE WHEN ($3::bool[])[1] THEN campaign_id ELSE 0 END, CASE WHEN ($3::bool[])[2] THEN ad_id ELSE 0 END, \
                 CASE WHEN ($3::bool[])[3] THEN device_type ELSE '' END COLLATE \"C\", \
@@ -113,34 +150,9 @@ macro_rules! report {
                 CASE WHEN ($3::bool[])[6] THEN ad_format ELSE '' END COLLATE \"C\", \
                 moment, campaign_id, campaign_text, ad_text, clicks, invalid_clicks, spend_micros, cost_sum_micros, cost_count, \
                 revision, CASE WHEN clicks > 0 AND sole_users IS NULL THEN user_sketch ELSE '' END, sophisticated_clicks, \
-                sole_users
-             FROM (", details!(minute, "classed_minute", $subject), $(" UNION ALL ", $sums,)+
-            ") part ORDER BY 1, 2, 3, 4, 5, 6, 7"
+                sole_users, {AMOUNTS} \
+             FROM ({selects}) part (moment, campaign_id, campaign_text, {COUNTS}, {AMOUNTS}, ad_id, ad_text, device_type, \
+                country, region, ad_format, sole_users) {order}"
         )
-    };
+    })
 }
-
-macro_rules! in_detail {
-    ($subject:literal) => {
-        report!($subject, details!(hour, "ad_hour", $subject), details!(day, "ad_day", $subject))
-    };
-}
-
-pub(super) const OF_AD: &str = in_detail!("ad_id = ANY($2)");
-pub(super) const OF_CAMPAIGNS: &str = in_detail!("campaign_id = ANY($2)");
-pub(super) const OF_WHOLE_CAMPAIGNS: &str =
-    report!("campaign_id = ANY($2)", totals!(hour, "campaign_hour"), totals!(day, "campaign_day"));
-pub(super) const OF_EACH_CAMPAIGN: &str = in_detail!("true");
-pub(super) const OF_EACH_WHOLE_CAMPAIGN: &str = report!(
-    "true",
-    at_times!(hour, "campaign_hour", total_columns!(hour), "true"),
-    at_times!(day, "campaign_day", total_columns!(day), "true")
-);
-/// A time that a former build has rolled up is not in the cube.
-pub(super) const OF_CUBE: &str = report!(
-    "true",
-    details!(hour, "cube_hour", "true"),
-    details!(hour, "ad_hour", "NOT EXISTS (SELECT FROM reports.cube_hour WHERE begins = part.moment)"),
-    details!(day, "cube_day", "true"),
-    details!(day, "ad_day", "NOT EXISTS (SELECT FROM reports.cube_day WHERE begins = part.moment)")
-);

@@ -6,6 +6,8 @@
 use clicktally_proto::identity::cluster_id::ClusterId;
 use sqlx::Connection;
 
+use super::quarters::hours_to_split;
+use super::roll_up::split;
 use crate::audit::cluster::claim;
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, LockSession};
@@ -81,12 +83,14 @@ macro_rules! delete_rates {
 const DROP_WEEKS: &str = "SELECT reports.drop_partitions(since) FROM reports.kept
     WHERE level = 'minutes' AND changed_at < now() - interval '5 minutes'";
 
-const DELETES: [&str; 10] = [
+const DELETES: [&str; 11] = [
     // Minutes in a partition that has younger ones too.
     delete!("minutes", "reports.ad_minute", "minute"),
     delete!("minutes", "reports.overruled_minute", "minute"),
     delete!("minutes", "reports.sophisticated_minute", "minute"),
     delete!("minutes", "reports.restatement", "minute"),
+    // Quarter hours have no amounts of their own.
+    delete!("sums", "reports.unbilled_minute", "minute"),
     delete!("sums", "reports.ad_hour", "begins"),
     delete!("sums", "reports.ad_day", "begins"),
     delete!("sums", "reports.campaign_hour", "begins"),
@@ -95,7 +99,8 @@ const DELETES: [&str; 10] = [
     delete_rates!("sums", "nightly"),
 ];
 
-/// Tells readers what has expired, and adds partitions for the weeks to come.
+/// Sums the quarter hours that outlast their minutes, tells readers what has expired, and adds
+/// partitions for the weeks to come.
 ///
 /// # Errors
 /// `ForeignDatabase`; `Sql`, also if a long query of `reports.ad_minute` holds up a new partition.
@@ -105,6 +110,12 @@ pub async fn expire(
     days: RetentionDays,
 ) -> Result<(), DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::RollUps, "nothing expires while a recalculation replaces it");
+    for hour in hours_to_split(session.connection(), days.minutes).await? {
+        let mut transaction = session.connection().begin().await?;
+        claim(&mut transaction, cluster).await?;
+        split(&mut transaction, hour).await?;
+        transaction.commit().await?;
+    }
     let mut transaction = session.connection().begin().await?;
     claim(&mut transaction, cluster).await?;
     for (statement, days) in [

@@ -18,8 +18,10 @@ use sqlx::postgres::PgRow;
 use sqlx::{Connection, PgConnection, Row};
 
 use super::cube::Cube;
+use super::kept::kept_in;
+use super::quarters::is_kept_by_quarter;
 use super::report_counts::{ReportCounts, ReportKey, Users};
-use super::report_parts::{DAY_MINUTES, HOUR_MINUTES, RolledUp};
+use super::report_parts::{DAY_MINUTES, HOUR_MINUTES, QUARTER_MINUTES, RolledUp};
 use super::top_ads::keep_lists;
 use crate::audit::cluster::claim;
 use crate::column::{from_bigint, to_bigint, to_minute, to_timestamp};
@@ -138,12 +140,7 @@ impl Level {
     }
 }
 
-/// How far the levels have come.
-pub(super) async fn rolled_up(t: &mut PgConnection) -> Result<RolledUp, DatabaseError> {
-    of_levels(sqlx::query("SELECT before FROM reports.rolled_up ORDER BY level DESC").fetch_all(t).await?)
-}
-
-/// The same, and no other transaction rolls anything up or changes a final minute until this one ends.
+/// How far the levels have come. No other transaction rolls anything up or changes a final minute until this one ends.
 async fn locked(t: &mut PgConnection) -> Result<RolledUp, DatabaseError> {
     of_levels(sqlx::query("SELECT before FROM reports.rolled_up ORDER BY level DESC FOR UPDATE").fetch_all(t).await?)
 }
@@ -232,12 +229,34 @@ async fn next(
 /// transaction ends.
 pub(super) async fn renew(t: &mut PgConnection, changed: &[Minute]) -> Result<(), DatabaseError> {
     let RolledUp { hours_before, days_before } = locked(t).await?;
+    let expired_before = kept_in(t).await?.minutes_since;
     for (level, before) in [(Level::Hour, hours_before), (Level::Day, days_before)] {
         let begins: BTreeSet<Minute> =
             changed.iter().filter(|minute| **minute < before).map(|minute| level.begin(*minute)).collect();
         for begin in begins {
             roll_up(t, level, begin).await?;
+            if level == Level::Hour && begin < expired_before && is_kept_by_quarter(begin) {
+                split(t, begin).await?;
+            }
         }
+    }
+    Ok(())
+}
+
+/// Adds the quarters of an hour that has none.
+pub(super) async fn split(t: &mut PgConnection, hour: Minute) -> Result<(), DatabaseError> {
+    for begin in (hour.0..hour.0 + HOUR_MINUTES).step_by(QUARTER_MINUTES as usize) {
+        let (begin, end) = (Minute(begin), Minute(begin + QUARTER_MINUTES));
+        let declare = sqlx::query(Level::Hour.tables().sums).bind(to_timestamp(begin.start_ms())?);
+        declare.bind(to_timestamp(end.start_ms())?).execute(&mut *t).await?;
+        let mut is_last = false;
+        while !is_last {
+            let rows = sqlx::query(FETCH).fetch_all(&mut *t).await?;
+            is_last = rows.len() < SUMS_PER_FETCH;
+            let sums = rows.iter().map(sum_of).collect::<Result<Vec<AdSum>, _>>()?;
+            add_ads(t, add_ads!("reports.ad_quarter"), begin, &sums).await?;
+        }
+        sqlx::query("CLOSE sums").execute(&mut *t).await?;
     }
     Ok(())
 }
@@ -279,8 +298,7 @@ async fn roll_up(t: &mut PgConnection, level: Level, begin: Minute) -> Result<()
         let texts: Vec<&str> = whole.iter().map(|(_, counts)| counts.campaign_text.as_str()).collect();
         let counts = whole.iter().map(|(_, counts)| counts);
         let query = sqlx::query(tables.add_campaigns).bind(to_timestamp(begin_ms)?).bind(ids).bind(texts);
-        // A sketch with all registers at their highest rank has no finite estimate.
-        let users = |counts: &ReportCounts| counts.users.estimate().and_then(|users| i64::try_from(users).ok());
+        let users = |counts: &ReportCounts| counts.unique_users().and_then(|users| i64::try_from(users).ok());
         let users: Vec<Option<i64>> = counts.clone().map(users).collect();
         bind_counts(query, counts)?.bind(users).execute(&mut *t).await?;
     }

@@ -10,7 +10,6 @@ use clicktally_proto::identity::ids::AdId;
 use futures::TryStreamExt;
 use sqlx::PgConnection;
 
-use super::ad_minute::starts;
 use crate::column::{from_bigint, to_bigint, to_minute, to_timestamp};
 use crate::connection::Database;
 use crate::error::DatabaseError;
@@ -77,6 +76,10 @@ pub async fn texts_of_ads(database: &Database, ads: &[(AdId, Minute)]) -> Result
     .fetch_all(database.pool())
     .await?;
     texts.into_iter().map(|(ad_id, text)| Ok((from_bigint(ad_id, "ad id")?, text))).collect()
+}
+
+fn starts(minutes: &[Minute]) -> Result<Vec<DateTime<Utc>>, DatabaseError> {
+    minutes.iter().map(|minute| to_timestamp(minute.start_ms())).collect()
 }
 
 /// Keeps the lists of the 25 hours before `complete`: adds up to an hour of them, the newest first, and deletes older

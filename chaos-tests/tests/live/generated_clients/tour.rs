@@ -39,6 +39,10 @@ async fn main() {
         complete: None,
         limit: None,
         cursor: None,
+        campaign_ids: None,
+        filter_ad: None,
+        sort: None,
+        format: None,
     };
     for row in reports_api::get_report(&client, question).await.unwrap().rows {
         let ExactNumber::Integer(micros) = *row.spend.flatten().unwrap().amount_micros else { panic!("a small amount") };

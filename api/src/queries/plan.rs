@@ -1,4 +1,4 @@
-//! The youngest minutes of a report, from the local replicas. Pure but for the replicas that it was made from.
+//! Which side answers for which minute, and what the replicas have. Pure but for the replicas that it was made from.
 //!
 //! Each group answers for its own campaigns, from the first minute on that it holds without a gap. PostgreSQL has
 //! everything before.
@@ -10,18 +10,17 @@ use clicktally_database::reports::{
 };
 use clicktally_proto::counts::cell_counts::CellId;
 use clicktally_proto::counts::dimensions::Dimension;
-use clicktally_proto::counts::window_count::WindowState;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::identity::shard_key::Partitioner;
 use clicktally_state::windows::{Cell, Window};
 
-use crate::queries::group_view::GroupView;
-use crate::queries::minute_range::MinuteRange;
+use super::group_view::GroupView;
+use super::minute_range::MinuteRange;
 
 /// The index of a view is its group.
 #[derive(Debug, Clone)]
-pub struct HeldMinutes {
+pub struct Plan {
     partitioner: Partitioner,
     views: Vec<GroupView>,
     /// From here on a group answers.
@@ -29,7 +28,7 @@ pub struct HeldMinutes {
     range: MinuteRange,
 }
 
-impl WrittenMinutes for HeldMinutes {
+impl WrittenMinutes for Plan {
     fn shared_before(&self) -> Minute {
         self.begins.iter().copied().min().unwrap_or(self.range.to)
     }
@@ -43,14 +42,24 @@ impl WrittenMinutes for HeldMinutes {
     }
 }
 
-impl HeldMinutes {
-    pub fn of(partitioner: Partitioner, views: Vec<GroupView>, range: MinuteRange) -> HeldMinutes {
+impl Plan {
+    /// `views`: of this range.
+    pub fn of(partitioner: Partitioner, views: Vec<GroupView>, range: MinuteRange) -> Plan {
         let begins = views.iter().map(|view| first_held(view, range)).collect();
-        HeldMinutes { partitioner, views, begins, range }
+        Plan { partitioner, views, begins, range }
     }
 
     pub fn views(&self) -> &[GroupView] {
         &self.views
+    }
+
+    pub fn range(&self) -> MinuteRange {
+        self.range
+    }
+
+    /// Whether no replica has a window of the range.
+    pub fn holds_nothing(&self) -> bool {
+        self.views.iter().all(|view| view.windows.is_empty())
     }
 
     /// The last minute of each group that only PostgreSQL has, in order. If it is written, all before it are.
@@ -61,25 +70,27 @@ impl HeldMinutes {
         last
     }
 
-    /// All rows of the question's periods. It may merge the cells of the subject, so it takes time.
-    pub fn rows(&self, asked: &ReportQuestion) -> BTreeMap<ReportKey, ReportCounts> {
-        let ReportQuestion { filter, breakdown, bounds, .. } = asked;
-        let mut rows: BTreeMap<ReportKey, ReportCounts> = BTreeMap::new();
+    /// Visits each cell that the replicas answer for, with the begin of its period. Minutes before `since` are left
+    /// out. It may merge the cells of the subject, so it takes time.
+    pub fn each_cell(&self, asked: &ReportQuestion, since: Minute, mut visit: impl FnMut(Minute, CellId, &Cell)) {
         for (view, begin) in self.views.iter().zip(&self.begins) {
-            for (minute, window) in view.windows.range(*begin..self.range.to) {
-                let later = bounds.partition_point(|bound| bound <= minute);
-                let Some(period) = later.checked_sub(1).and_then(|place| bounds.get(place)) else { continue };
-                for (id, cell) in cells_of(window, asked).filter(|(id, _)| filter.matches(id.dimensions)) {
-                    rows.entry(key_of(*period, id, *breakdown)).or_default().merge(counts_of(id, &cell));
+            for (minute, window) in view.windows.range(since.max(*begin)..) {
+                let later = asked.bounds.partition_point(|bound| bound <= minute);
+                let Some(period) = later.checked_sub(1).and_then(|place| asked.bounds.get(place)) else { continue };
+                for (id, cell) in cells_of(window, asked).filter(|(id, _)| asked.filter.matches(id.dimensions)) {
+                    visit(*period, id, &cell);
                 }
             }
         }
-        rows
     }
 
-    /// The state of the least final minute of a period, among the groups of some campaigns; `None` for all.
-    pub fn state(&self, campaigns: Option<&[CampaignId]>, period: MinuteRange) -> WindowState {
-        self.of_campaigns(campaigns).map(|view| view.least_final(period)).min().unwrap_or(WindowState::Unspecified)
+    /// The same cells, summed up as rows.
+    pub fn rows(&self, asked: &ReportQuestion, since: Minute) -> BTreeMap<ReportKey, ReportCounts> {
+        let mut rows: BTreeMap<ReportKey, ReportCounts> = BTreeMap::new();
+        self.each_cell(asked, since, |period, id, cell| {
+            rows.entry(key_of(period, id, asked.breakdown)).or_default().merge(counts_of(id, cell));
+        });
+        rows
     }
 
     /// The views of the groups that these campaigns are in.
@@ -108,6 +119,9 @@ fn cells_of<'a>(window: &'a Window, asked: &'a ReportQuestion) -> Box<dyn Iterat
         ReportSubject::Campaigns(ids) if asked.is_whole() => Box::new(ids.iter().copied().map(Some).flat_map(sums_of)),
         ReportSubject::AllCampaigns => Box::new(window.cells()),
         ReportSubject::Ad(ad_id) => Box::new(window.cells_of_ad(*ad_id)),
+        ReportSubject::AdInCampaigns(ad_id, ids) => {
+            Box::new(window.cells_of_ad(*ad_id).filter(move |(id, _)| ids.binary_search(&id.campaign_id).is_ok()))
+        }
         ReportSubject::Campaigns(ids) => Box::new(ids.iter().flat_map(|id| window.cells_of_campaign(*id))),
     }
 }
@@ -137,4 +151,56 @@ fn counts_of(id: CellId, cell: &Cell) -> ReportCounts {
         ..ReportCounts::default()
     }
     .of_campaign(id.campaign_id)
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use std::sync::Arc;
+
+    use clicktally_proto::event_time::{EventTimeRules, WINDOW_MS};
+    use clicktally_proto::identity::shard_key::GroupId;
+
+    use super::*;
+
+    /// A group whose watermark is at the start of this minute, and that holds these minutes, without clicks.
+    pub(in crate::queries) fn view(watermark_minute: u32, held: &[u32]) -> GroupView {
+        GroupView {
+            group: GroupId(0),
+            applied: 0,
+            rules: EventTimeRules::default(),
+            watermark_ms: u64::from(watermark_minute) * WINDOW_MS,
+            complete_to_ms: 0,
+            staleness: None,
+            windows: held
+                .iter()
+                .map(|minute| (Minute(*minute), Arc::new(Window::default())))
+                .collect::<BTreeMap<_, _>>(),
+        }
+    }
+
+    fn plan(from: u32, to: u32, views: &[GroupView]) -> Plan {
+        let partitioner = Partitioner::new(views.len().try_into().unwrap());
+        Plan::of(partitioner, views.to_vec(), MinuteRange { from: Minute(from), to: Minute(to) })
+    }
+
+    #[test]
+    fn young_minutes_come_from_the_replicas_and_old_ones_from_postgresql() {
+        // A window is final, and may leave, once the watermark is 15 minutes past its end.
+        let views = [view(1_100, &[1_083, 1_084])];
+        assert_eq!(plan(1_000, 1_100, &views).last_written(), [Minute(1_082)]);
+        assert!(plan(1_083, 1_100, &views).last_written().is_empty());
+    }
+
+    #[test]
+    fn a_final_minute_that_left_early_for_want_of_room_is_not_read_as_empty() {
+        assert_eq!(plan(1_080, 1_083, &[view(1_100, &[1_080, 1_082])]).end(), Minute(1_082));
+    }
+
+    #[test]
+    fn each_group_answers_for_its_own_campaigns_as_far_back_as_it_holds_them() {
+        let plan = plan(1_000, 1_002, &[view(1_100, &[]), view(1_002, &[1_000])]);
+        let of_group = |group: u16| (1..).find(|id| plan.partitioner.group(*id) == GroupId(group)).unwrap();
+        assert_eq!([plan.end_of(of_group(0)), plan.end_of(of_group(1))], [Minute(1_002), Minute(1_000)]);
+        assert_eq!((plan.shared_before(), plan.end()), (Minute(1_000), Minute(1_002)));
+    }
 }

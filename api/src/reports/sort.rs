@@ -1,0 +1,69 @@
+//! The parameter `sort`: rows by one of their figures, the highest first. Pure.
+
+use std::cmp::Reverse;
+
+use clicktally_database::reports::{ReportCounts, ReportKey};
+
+/// All rows are in memory while they are sorted, each with a sketch of up to 2 KiB.
+pub const SORTED_ROWS_MAX: usize = 50_000;
+
+/// `None` comes last.
+type Figure = fn(&ReportCounts) -> Option<i128>;
+
+const FIGURES: [(&str, Figure); 5] = [
+    ("clicks", |counts| Some(counts.clicks.into())),
+    ("invalid_clicks", |counts| Some(counts.invalid_clicks.into())),
+    ("unique_users", |counts| counts.unique_users().map(i128::from)),
+    ("spend", |counts| Some(counts.spend_micros.into())),
+    ("billed", |counts| Some(counts.billed?.billed_micros.into())),
+];
+
+#[derive(Debug, Clone, Copy)]
+pub struct Sort {
+    figure: Figure,
+    /// How many rows the earlier pages had.
+    skipped: usize,
+}
+
+impl Sort {
+    /// # Errors
+    /// The figure is not known, or the cursor is not one of a sorted report.
+    pub fn of(name: &str, cursor: Option<&str>) -> Result<Sort, String> {
+        let Some((_, figure)) = FIGURES.into_iter().find(|(known, _)| *known == name) else {
+            return Err(format!("sort must be one of {}", FIGURES.map(|(known, _)| known).join(", ")));
+        };
+        let skipped = cursor.map_or(Ok(0), str::parse::<u16>);
+        let skipped = skipped.map_err(|_| "cursor must be the 'next' of a response to the same query")?;
+        Ok(Sort { figure, skipped: skipped.into() })
+    }
+
+    /// One page of all rows, and the cursor of the next. Rows with the same figure keep their order.
+    pub fn page(
+        self,
+        mut rows: Vec<(ReportKey, ReportCounts)>,
+        rows_max: usize,
+    ) -> (Vec<(ReportKey, ReportCounts)>, Option<String>) {
+        rows.sort_by_cached_key(|(_, counts)| Reverse((self.figure)(counts)));
+        let end = self.skipped + rows_max;
+        let next = (end < rows.len()).then(|| end.to_string());
+        (rows.into_iter().skip(self.skipped).take(rows_max).collect(), next)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pages_follow_each_other_from_the_highest_figure_down() {
+        let rows = [(1, 5), (2, 9), (3, 5), (4, 7)].map(|(ad_id, clicks)| {
+            (ReportKey { ad_id, ..ReportKey::default() }, ReportCounts { clicks, ..ReportCounts::default() })
+        });
+        let page = |cursor: Option<&str>| {
+            let (rows, next) = Sort::of("clicks", cursor).unwrap().page(rows.to_vec(), 2);
+            (rows.iter().map(|(key, _)| key.ad_id).collect::<Vec<_>>(), next)
+        };
+        let (first, next) = page(None);
+        assert_eq!((first, page(next.as_deref())), (vec![2, 4], (vec![1, 3], None)));
+    }
+}

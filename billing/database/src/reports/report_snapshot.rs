@@ -1,0 +1,69 @@
+//! One state of the database, with what a report must know of it before it reads any count.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use chrono::{DateTime, Utc};
+use clicktally_proto::event_time::Minute;
+use clicktally_proto::identity::shard_key::GroupId;
+use sqlx::{Postgres, Row, Transaction};
+
+use super::complete_before::CompleteBefore;
+use super::kept::Kept;
+use super::report_parts::RolledUp;
+use crate::column::{to_minute, to_timestamp};
+use crate::connection::Database;
+use crate::error::DatabaseError;
+
+/// One statement, because a short report spends more time on round trips than on its rows.
+const PROGRESS: &str = "SELECT (SELECT before FROM reports.rolled_up WHERE level = 'hour'),
+    (SELECT before FROM reports.rolled_up WHERE level = 'day'),
+    (SELECT since FROM reports.kept WHERE level = 'minutes'), (SELECT since FROM reports.kept WHERE level = 'sums'),
+    ARRAY(SELECT day::timestamp AT TIME ZONE 'UTC' FROM reports.batch_day
+        WHERE day >= ($1 AT TIME ZONE 'UTC')::date AND day < $2 AT TIME ZONE 'UTC'),
+    ARRAY(SELECT day::timestamp AT TIME ZONE 'UTC' FROM reports.billed_day
+        WHERE day >= ($1 AT TIME ZONE 'UTC')::date AND day < $2 AT TIME ZONE 'UTC'),
+    ARRAY(SELECT minute FROM reports.complete_before ORDER BY group_id),
+    ARRAY(SELECT group_id FROM reports.complete_before ORDER BY group_id)";
+
+/// It holds a connection of the pool.
+#[derive(Debug)]
+pub struct ReportSnapshot {
+    pub complete_before: CompleteBefore,
+    pub(super) transaction: Transaction<'static, Postgres>,
+    pub(super) rolled_up: RolledUp,
+    pub(super) kept: Kept,
+    /// The first minute of each day that the batch has counted.
+    pub(super) batch_days: BTreeSet<Minute>,
+    /// The same for days whose rows have their billed amounts.
+    pub(super) billed_days: BTreeSet<Minute>,
+}
+
+impl ReportSnapshot {
+    /// For questions within these minutes.
+    ///
+    /// # Errors
+    /// `Sql`; `OutOfRange`.
+    pub async fn take(database: &Database, minutes: Range<Minute>) -> Result<ReportSnapshot, DatabaseError> {
+        let (from, to) = (to_timestamp(minutes.start.start_ms())?, to_timestamp(minutes.end.start_ms())?);
+        let mut transaction = database.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY").await?;
+        let row = sqlx::query(PROGRESS).bind(from).bind(to).fetch_one(&mut *transaction).await?;
+        let minute = |column: usize| -> Result<Minute, DatabaseError> { to_minute(row.try_get(column)?) };
+        let list = |column: usize| -> Result<Vec<Minute>, DatabaseError> {
+            row.try_get::<Vec<DateTime<Utc>>, _>(column)?.into_iter().map(to_minute).collect()
+        };
+        let mut complete_before = CompleteBefore::new();
+        for (group, before) in row.try_get::<Vec<i32>, _>(7)?.into_iter().zip(list(6)?) {
+            let group = u16::try_from(group).map_err(|_| DatabaseError::OutOfRange("group_id"))?;
+            complete_before.insert(GroupId(group), before);
+        }
+        Ok(ReportSnapshot {
+            complete_before,
+            transaction,
+            rolled_up: RolledUp { hours_before: minute(0)?, days_before: minute(1)? },
+            kept: Kept { minutes_since: minute(2)?, sums_since: minute(3)? },
+            batch_days: BTreeSet::from_iter(list(4)?),
+            billed_days: BTreeSet::from_iter(list(5)?),
+        })
+    }
+}

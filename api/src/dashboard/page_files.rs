@@ -35,6 +35,29 @@ static FILES: &[PageFile] = page_files![
     "cluster.js" SCRIPT,
     "reconciliation.js" SCRIPT,
     "invoices.js" SCRIPT,
+    "views.css" STYLE,
+    "address.js" SCRIPT,
+    "calendar.js" SCRIPT,
+    "campaign_list.js" SCRIPT,
+    "campaign_view.js" SCRIPT,
+    "delivery.js" SCRIPT,
+    "dom.js" SCRIPT,
+    "invalid_clicks.js" SCRIPT,
+    "invoice_list.js" SCRIPT,
+    "invoice_view.js" SCRIPT,
+    "metrics.js" SCRIPT,
+    "operations.js" SCRIPT,
+    "overview.js" SCRIPT,
+    "question.js" SCRIPT,
+    "rankings.js" SCRIPT,
+    "requests.js" SCRIPT,
+    "session.js" SCRIPT,
+    "sign_in.js" SCRIPT,
+    "summary.js" SCRIPT,
+    "toolbar.js" SCRIPT,
+    "trend.js" SCRIPT,
+    "types.js" SCRIPT,
+    "views.js" SCRIPT,
 ];
 
 /// The same for all files, because scripts name each other without a version.
@@ -58,7 +81,7 @@ mod tests {
 
     use super::*;
 
-    const BYTES_MAX: usize = 100_000;
+    const BYTES_MAX: usize = 160_000;
 
     #[test]
     fn the_page_is_small_and_every_file_of_its_folder_is_served() {

@@ -43,6 +43,7 @@ function entry({number, kind, advertiser_id, from, to, payable, state, due_on, c
 
 function forms(number) {
   const line = element("p", null, {class: "forms"});
+  line.append(element("a", "Open", {href: `/?view=invoice&number=${encodeURIComponent(number)}`, "aria-label": `Open ${number}`}));
   line.append(...FORMS.map(([ending, name]) =>
     element("a", name, {href: `/v1/invoices/${encodeURIComponent(number)}.${ending}`, "aria-label": `${number} as ${name}`})));
   return line;

@@ -1,22 +1,31 @@
-// Joins the parts of the page. All data comes by the public interface.
+// Chooses the page by the caller's role, and loads only its scripts. All data comes by the public interface.
 
-import {showBudgets} from "./budgets.js";
-import {listenForCampaign, offerCampaigns} from "./campaign.js";
-import {showCluster} from "./cluster.js";
-import {beginFraud} from "./fraud.js";
-import {listInvoices} from "./invoices.js";
-import {showLive} from "./live.js";
-import {beginReconciliation} from "./reconciliation.js";
-import {follow} from "./stream.js";
-import {at, say} from "./words.js";
+import {showSession} from "./session.js";
+import {ask, at, element} from "./words.js";
 
-follow((figures) => {
-  showLive(figures);
-  showBudgets(figures.budgets);
-  showCluster(figures.cluster);
-});
-listenForCampaign();
-offerCampaigns().catch((error) => say(at("campaign-says"), error.message));
-beginFraud();
-beginReconciliation();
-listInvoices();
+/** Replaces the staff's page. @param {string} id of a template */
+function use(id) {
+  document.body.replaceChildren(/** @type {HTMLTemplateElement} */ (at(id)).content);
+  document.body.className = "views";
+}
+
+async function begin() {
+  /** @type {import("./types.js").Session} */
+  const session = await ask("/v1/session");
+  if (!session.role || session.role === "ad_server") {
+    const {beginSignIn} = await import("./sign_in.js");
+    use("sign-in-page");
+    beginSignIn();
+  } else if (session.advertiser_id || new URLSearchParams(location.search).has("view")) {
+    use("views-page");
+    showSession(session);
+    (await import("./views.js")).beginViews(session);
+  } else {
+    showSession(session);
+    document.body.className = "";
+    (await import("./operations.js")).beginOperations();
+  }
+}
+
+begin().catch((error) => document.body.prepend(
+  element("p", `The page could not start: ${error.message}. Load it again.`, {class: "notice", role: "alert"})));

@@ -1,6 +1,6 @@
 // The live figures by GET /v1/stream, and how old they are. A hidden tab does not listen: browsers allow few connections.
 
-import {ask, at, clock, say} from "./words.js";
+import {at, clock, say, send} from "./words.js";
 
 const OLD_AFTER_MS = 5_000;
 const RETRY_MS = 2_000;
@@ -36,10 +36,10 @@ export function follow(show) {
     disconnect();
     const refused = new AbortController();
     try {
-      const response = await fetch("/v1/stream", {signal: refused.signal});
-      problem = response.ok ? "" : (await response.json()).detail;
-    } catch {
-      problem = "the node does not answer";
+      await send("/v1/stream", {signal: refused.signal});
+      problem = "";
+    } catch (error) {
+      problem = error.message;
     }
     refused.abort();
     setTimeout(connect, RETRY_MS);

@@ -25,12 +25,17 @@ export function share(part, all) {
   return Math.min(100, Number((some * 1000n) / total) / 10);
 }
 
-export async function ask(path) {
-  const response = await fetch(path, {headers: {accept: "application/json"}});
-  const answer = await response.json().catch(() => ({}));
-  if (!response.ok) throw new Error(answer.detail ?? `the node answered with ${response.status}`);
-  return answer;
+// The header marks a request as the page's own: another site cannot send it, so the cookie may authorise a change.
+export async function send(path, options = {}) {
+  const response = await fetch(path, {...options, headers: {"x-clicktally-page": "1", ...options.headers}})
+    .catch(() => Promise.reject(new Error("the server does not answer")));
+  if (response.ok) return response;
+  if (response.status === 401) dispatchEvent(new Event("unauthorized"));
+  const problem = await response.json().catch(() => ({}));
+  throw new Error(problem.detail ?? `the server answered with ${response.status}`);
 }
+
+export const ask = async (path, options = {}) => (await send(path, options)).json();
 
 // Everything that is shown goes in as text, never as markup, because names come from outside.
 export function element(name, text, attributes = {}) {

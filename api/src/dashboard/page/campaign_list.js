@@ -1,0 +1,109 @@
+// All campaigns by name, with their figures of the period and their budgets now.
+
+import {changed, go, link, opened} from "./address.js";
+import {billedEver, gauge, paceOf, stateOf, useOf} from "./delivery.js";
+import {card, h} from "./dom.js";
+import {METRICS, NONE, textOf, units} from "./metrics.js";
+import {download, readAll} from "./requests.js";
+import {count, money} from "./words.js";
+
+/** @import {Budget, Money, Row} from "./types.js" */
+/** @import {Question} from "./question.js" */
+/** @typedef {{id: string, name: string, budget?: Budget, row?: Row, left?: Money}} Entry */
+/** @typedef {{title: string, isText?: boolean, value: (entry: Entry) => string | number | null | undefined, cell: (entry: Entry) => import("./dom.js").Child[]}} Column */
+
+const ROWS_FIRST = 10;
+const ROWS_MAX = 1_000;
+
+/** @param {import("./metrics.js").Metric} metric @returns {Column} */
+const figure = (metric) => ({title: metric.title, value: ({row}) => row && metric.value(row), cell: ({row}) => [textOf(metric, row)]});
+
+/** @type {Record<string, Column>} */
+const COLUMNS = {
+  name: {title: "Campaign", isText: true, value: ({name}) => name, cell: ({id, name}) => [link(changed({campaign: id}), {"data-filter": `campaign:${id}`}, name)]},
+  state: {title: "State", isText: true, value: ({budget}) => budget && stateOf(budget).label, cell: ({budget}) => [budget ? stateOf(budget).pill : "No terms"]},
+  clicks: figure(METRICS.clicks),
+  spend: figure(METRICS.spend),
+  billed: figure(METRICS.billed),
+  left: {title: "Budget left", value: ({left}) => units(left), cell: ({budget, left}) => (budget && left ? [money(left), gauge(left, budget.budget)] : [NONE])},
+  pace: {title: "Pace today", value: ({budget}) => budget && paceOf(budget).value, cell: ({budget}) => [budget ? paceOf(budget).text : NONE]},
+};
+
+/** @param {Question} question @returns {Promise<{items: Budget[], isCut: boolean}>} */
+export const budgetsOf = ({advertiser}) =>
+  readAll(`/v1/budget/campaigns?limit=1000${advertiser ? `&advertiser_id=${encodeURIComponent(advertiser)}` : ""}`);
+
+/** @param {Question} question */
+async function entriesOf(question) {
+  const [budgets, report, billed] = await Promise.all(
+    [budgetsOf(question), question.report({dimensions: "campaign", sort: "clicks", limit: "10000"}), billedEver(question.subject)]);
+  /** @type {Map<string, Entry>} */
+  const entries = new Map(budgets.items.map((budget) => {
+    const id = budget.campaign_id;
+    return [id, {id, name: budget.name || id, budget, left: useOf(budget, billed.get(id)).left}];
+  }));
+  for (const row of report.rows) {
+    const id = row.campaign ?? "";
+    entries.set(id, {id, name: row.campaign_name || id, ...entries.get(id), row});
+  }
+  return {all: [...entries.values()].filter(({id}) => !question.campaign || id === question.campaign), isCut: budgets.isCut || report.next};
+}
+
+/** @param {Question} question */
+export async function campaignList(question) {
+  const {asked, period} = question;
+  const {all, isCut} = await entriesOf(question);
+  const search = asked.get("search") ?? "";
+  const sort = Object.keys(COLUMNS).find((key) => key === asked.get("sort")) ?? "clicks";
+  const isReversed = asked.has("reversed");
+  const isAscending = Boolean(COLUMNS[sort].isText) !== isReversed;
+  const found = sorted(all.filter(({id, name}) => `${name}\n${id}`.toLowerCase().includes(search.trim().toLowerCase())), COLUMNS[sort], isAscending);
+  const more = asked.getAll("more");
+  const isLong = more.includes("campaign");
+  const shown = found.slice(0, isLong ? ROWS_MAX : ROWS_FIRST);
+  const tools = h("div.tools", {},
+    h("input", {
+      type: "search", "aria-label": "Search campaigns", placeholder: "Search", value: search,
+      oninput: (event) => go(changed({search: event.target.value || null}), true),
+    }),
+    download(question.path({dimensions: "campaign", format: "csv"}), `campaigns-${period.from}-${period.last}.csv`, "CSV", {"aria-label": "Campaigns as CSV"}));
+  const heads = Object.entries(COLUMNS).map(([key, {title, isText}]) =>
+    h(isText ? "th" : "th.n", {scope: "col", "aria-sort": key === sort && (isAscending ? "ascending" : "descending")},
+      link(changed({sort: key, reversed: key === sort && !isReversed ? "1" : null}), {}, title)));
+  return card("campaign-list", "Campaigns", tools,
+    shown.length > 0 && h("table.campaigns", {"aria-label": "Campaigns"},
+      h("thead", {}, h("tr", {}, heads, h("th.n", {scope: "col"}, "Compare"), h("th", {scope: "col"}, h("span.unseen", {}, "Details")))),
+      h("tbody", {}, shown.map((entry) => line(entry, question)))),
+    h("p.note.small", {},
+      h("span", {role: "status"}, !all.length ? "There are no campaigns yet." : !found.length ? "No campaign has such a name."
+        : shown.length < all.length && `${count(shown.length)} of ${count(found.length)} campaigns. `),
+      isCut && "The list is incomplete: choose an advertiser. ",
+      found.length > ROWS_FIRST && link(changed({more: isLong ? more.filter((key) => key !== "campaign") : [...more, "campaign"]}), {},
+        isLong ? "Fewer campaigns" : "More campaigns")));
+}
+
+/** Entries without a value come last. @param {Entry[]} entries @param {Column} column @param {boolean} isAscending */
+function sorted(entries, column, isAscending) {
+  const texts = new Intl.Collator("en", {numeric: true}).compare;
+  return entries.map((entry) => ({entry, value: column.value(entry)})).sort((a, b) => {
+    const order = a.value == null || b.value == null ? Number(a.value == null) - Number(b.value == null)
+      : (isAscending ? 1 : -1) * (column.isText ? texts(String(a.value), String(b.value)) : Number(a.value) - Number(b.value));
+    return order || texts(a.entry.name, b.entry.name);
+  }).map(({entry}) => entry);
+}
+
+/** @param {Entry} entry @param {Question} question */
+function line(entry, {compared, canCompareMore, campaign}) {
+  const {id, name, budget} = entry;
+  const checked = compared.includes(id);
+  const onchange = () => {
+    const others = new URLSearchParams(location.search).getAll("compare").filter((other) => other !== id);
+    go(changed({compare: checked ? others : [...others, id]}));
+  };
+  return h("tr", {},
+    Object.values(COLUMNS).map(({title, isText, cell}, column) =>
+      (column ? h(isText ? "td" : "td.n", {"data-label": title}, cell(entry)) : h("th", {scope: "row"}, cell(entry)))),
+    h("td.n", {"data-label": "Compare"},
+      h("input", {type: "checkbox", "aria-label": `Compare ${name}`, checked, disabled: Boolean(campaign) || !(checked || canCompareMore), onchange})),
+    h("td.n", {}, budget && link(opened("campaign", {campaign: id}), {"aria-label": `Details of ${name}`}, "Details")));
+}

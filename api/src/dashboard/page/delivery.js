@@ -1,0 +1,68 @@
+// Whether a campaign is shown and why not, what is left of its budget, and its pace.
+
+import {plus, todayIn} from "./calendar.js";
+import {h} from "./dom.js";
+import {percent, units} from "./metrics.js";
+import {read, SETTLED_MS} from "./requests.js";
+import {share, words} from "./words.js";
+
+/** @import {Budget, Money, Row} from "./types.js" */
+
+/** The longest range of a report. */
+const LIFE_DAYS = 1_090;
+const ON_PLAN = 0.1;
+
+/** A label, a tone and a sentence for the reasons of a budget check. @type {Record<string, string[]>} */
+const REASONS = {
+  within_budget: ["Running", "fine", "Its ads are being shown."],
+  near_budget: ["Slowed", "slow", "The budget is nearly used, so its ads are shown less often."],
+  paced: ["Pacing", "fine", "Its ads are held back at times, to spread the budget as planned."],
+  dollars_at_risk: ["On hold", "slow", "Clicks that are not counted yet could use up the budget. It runs again if they do not."],
+  budget_spent: ["Budget spent", "slow", "The budget is used up. It runs again when the budget is raised."],
+  daily_budget_spent: ["Done for today", "idle", "Today's budget is used up. It runs again tomorrow."],
+  flight_not_begun: ["Scheduled", "idle", "Its first day has not come yet."],
+  flight_over: ["Ended", "idle", "Its last day is over."],
+  outside_hours: ["Outside hours", "idle", "It is not scheduled for this hour of the week."],
+  paused: ["Paused", "slow", "It was paused on request. Its ads are not shown until it is resumed."],
+  archived: ["Archived", "idle", "It is archived. Its figures and invoices remain."],
+};
+
+/** @param {Budget} budget */
+export function stateOf({state, reason}) {
+  // The reason follows a change of state a moment later.
+  const cause = state !== "active" ? state : ["paused", "archived"].includes(reason) ? "within_budget" : reason;
+  const [label, tone, why] = REASONS[cause]
+    ?? ["On hold", "slow", `Its spend cannot be checked just now (${words(cause)}). It is held to protect the budget, and resumes by itself.`];
+  return {label, why, pill: h(`span.pill.${tone}`, {}, label)};
+}
+
+/**
+ * What each campaign was ever billed. Budget checks do not see late and imported clicks, which invoices charge.
+ * @param {Record<string, string>} subject
+ * @returns {Promise<Map<string | undefined, Money | null>>} empty where reports are not kept that long
+ */
+export function billedEver(subject) {
+  const today = todayIn("UTC");
+  const question = {...subject, from: plus(today, -LIFE_DAYS), to: today, granularity: "total", dimensions: "campaign", limit: "10000"};
+  return read(`/v1/reports?${new URLSearchParams(question)}`, SETTLED_MS).then(
+    ({rows}) => new Map(rows.map((/** @type {Row} */ row) => [row.campaign, row.billed])), () => new Map());
+}
+
+/** @param {Budget} budget @param {Money | null | undefined} billed */
+export function useOf({budget, spent}, billed) {
+  const used = billed && BigInt(billed.amount_micros) > BigInt(spent.amount_micros) ? billed : spent;
+  const rest = BigInt(budget.amount_micros) - BigInt(used.amount_micros);
+  return {used, left: {...budget, amount_micros: rest > 0n ? rest : 0n}};
+}
+
+/** Today's spend against what pacing planned by now. @param {Budget} budget */
+export function paceOf({today, state}) {
+  const planned = units(today?.planned_by_now);
+  if (!planned || state !== "active") return {value: null, text: planned == null ? "No plan" : "–"};
+  const off = (units(today?.spent) ?? 0) / planned - 1;
+  return {value: off, text: Math.abs(off) <= ON_PLAN ? "On plan" : `${percent(+Math.abs(off).toFixed(2))} ${off > 0 ? "ahead" : "behind"}`};
+}
+
+/** For the eye: the amounts are beside it. @param {Money} part @param {Money} all @param {number} [plan] in per cent */
+export const gauge = (part, all, plan) =>
+  h("span.gauge", {style: `--share: ${share(part.amount_micros, all.amount_micros)}%`}, plan != null && h("i", {style: `left: ${plan}%`}));

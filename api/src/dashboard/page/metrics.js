@@ -1,0 +1,64 @@
+// The six figures of a report's row. A `value` is a float for drawing and sorting; a `text` is exact.
+
+import {count, money, short} from "./words.js";
+
+/** @import {Money, Row} from "./types.js" */
+/**
+ * @typedef {object} Metric
+ * @property {string} title
+ * @property {string} meaning
+ * @property {(row: Row) => number | null} value
+ * @property {(row: Row) => string} text
+ * @property {(value: number) => string} tick
+ * @property {number} wanted 1 if more is better, -1 if less is, 0 if neither
+ * @property {boolean} [isZeroWithoutClicks]
+ * @property {string} [sort] how the server ranks by it
+ */
+
+export const NONE = "–";
+export const percent = new Intl.NumberFormat("en", {style: "percent", maximumFractionDigits: 1}).format;
+const decimal = new Intl.NumberFormat("en", {notation: "compact", maximumSignificantDigits: 3}).format;
+
+/** @param {Money | null | undefined} amount */
+export const units = (amount) => (amount ? Number(amount.amount_micros) / 1e6 : null);
+
+/** @param {(row: Row) => Money | null} of @param {number} [digits] */
+const ofMoney = (of, digits) => ({
+  value: (/** @type {Row} */ row) => units(of(row)),
+  text: (/** @type {Row} */ row) => (of(row) ? money(/** @type {Money} */ (of(row)), digits) : NONE),
+  tick: decimal,
+});
+
+/** @param {Row} row */
+const invalidShare = (row) => (row.gross_clicks ? row.invalid_clicks / row.gross_clicks : 0);
+
+/** @type {Record<string, Metric>} */
+export const METRICS = {
+  clicks: {
+    title: "Clicks", meaning: "Valid clicks, each counted once.", wanted: 1, isZeroWithoutClicks: true, sort: "clicks",
+    value: (row) => row.clicks, text: (row) => count(row.clicks), tick: short,
+  },
+  users: {
+    title: "Users", meaning: "Different users who clicked, estimated to about 2 %.", wanted: 1, isZeroWithoutClicks: true,
+    sort: "unique_users", value: (row) => row.unique_users, text: (row) => count(row.unique_users), tick: short,
+  },
+  spend: {
+    title: "Spend", meaning: "The price of all valid clicks, also of those beyond a budget.", wanted: 0,
+    isZeroWithoutClicks: true, sort: "spend", ...ofMoney((row) => row.spend),
+  },
+  billed: {
+    title: "Billed", meaning: "What invoices charge, before tax. A day is billed some time after it ends.", wanted: 0,
+    sort: "billed", ...ofMoney((row) => row.billed),
+  },
+  price: {title: "Average price", meaning: "Spend divided by valid clicks.", wanted: -1, ...ofMoney((row) => row.average_price, 3)},
+  invalid: {
+    title: "Invalid share", meaning: "The part of all clicks that is invalid, and not charged.", wanted: -1,
+    value: invalidShare, text: (row) => percent(invalidShare(row)), tick: percent,
+  },
+};
+
+/** @param {Metric} metric @param {Row | undefined} row none if there were no clicks */
+export const textOf = (metric, row) => (row ? metric.text(row) : metric.isZeroWithoutClicks ? "0" : NONE);
+
+/** @param {Metric} metric @param {Row} row */
+export const mayChange = (metric, row) => row.state !== "final" || (metric === METRICS.billed && !row.billed_in_full);

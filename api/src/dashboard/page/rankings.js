@@ -1,0 +1,51 @@
+// Ranked tables by ad, country, region, device and format. A click on a row filters the whole view.
+
+import {changed, link} from "./address.js";
+import {card, h, problem} from "./dom.js";
+import {METRICS} from "./metrics.js";
+import {DIMENSIONS} from "./question.js";
+import {download} from "./requests.js";
+
+/** @import {Question} from "./question.js" */
+
+const TITLES = {ad: "Ads", country: "Countries", region: "Regions", device: "Devices", format: "Formats"};
+const ROWS_FIRST = 7;
+const ROWS_MAX = 100;
+
+/** @param {Question} question */
+export const rankings = async (question) =>
+  h("div.rankings", {id: "rankings"}, await Promise.all(Object.entries(TITLES).map(async ([key, title]) => {
+    // Countries share the codes of their regions.
+    const dimensions = key === "region" ? "country,region" : DIMENSIONS[key].field;
+    const {from, last} = question.period;
+    const csv = download(question.path({dimensions, format: "csv"}), `${title.toLowerCase()}-${from}-${last}.csv`, "CSV", {"aria-label": `${title} as CSV`});
+    return card(`by-${key}`, title, csv, await ranking(question, key, title, dimensions).catch(problem));
+  })));
+
+/** @param {Question} question @param {string} key @param {string} title @param {string} dimensions */
+async function ranking({asked, metric, report}, key, title, dimensions) {
+  // A share or an average would rank rows with a single click first.
+  const ranked = metric.sort ? metric : METRICS.clicks;
+  const {rows, next} = await report({dimensions, sort: ranked.sort ?? "", limit: String(ROWS_MAX)});
+  if (!rows.length) return h("p.note", {}, "No clicks.");
+  const {field, name} = DIMENSIONS[key];
+  const columns = [METRICS.clicks, metric === METRICS.clicks ? METRICS.spend : metric];
+  const more = asked.getAll("more");
+  const isLong = more.includes(key);
+  const most = ranked.value(rows[0]) || 1;
+  return [
+    h("table.ranked", {"aria-label": title},
+      h("thead", {}, h("tr", {}, h("th", {scope: "col"}, DIMENSIONS[key].title), columns.map(({title}) => h("th.n", {scope: "col"}, title)))),
+      h("tbody", {}, rows.slice(0, isLong ? ROWS_MAX : ROWS_FIRST).map((row) => {
+        const value = row[field] ?? "";
+        const country = key === "region" ? row.country : null;
+        return h("tr", {},
+          h("th", {scope: "row", style: `--share: ${(100 * (ranked.value(row) ?? 0)) / most}%`},
+            link(changed({[key]: value, ...(country && {country})}), {"data-filter": `${key}:${value}`},
+              name(value), country && h("span.note", {}, ` ${DIMENSIONS.country.name(country)}`))),
+          columns.map((column) => h("td.n", {}, column.text(row))));
+      }))),
+    rows.length > ROWS_FIRST && h("p.note.small", {}, isLong && next && `The first ${ROWS_MAX}; the CSV has more. `,
+      link(changed({more: isLong ? more.filter((other) => other !== key) : [...more, key]}), {}, `${isLong ? "Fewer" : "More"} ${title.toLowerCase()}`)),
+  ];
+}

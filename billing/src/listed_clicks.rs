@@ -15,7 +15,8 @@ use clicktally_database::fraud::archive_size;
 use clicktally_fraud::listing::{JudgedListing, Listing, LoggedCopy};
 use clicktally_proto::click_log::VERDICT_PARTITIONS;
 use clicktally_proto::event_time::{UnixMillis, WINDOW_MS};
-use clicktally_proto::identity::shard_key::{GroupId, SALTS, ShardId};
+use clicktally_proto::identity::ids::{CampaignId, ClickId};
+use clicktally_proto::identity::shard_key::{GroupId, SALTS, ShardId, salt};
 use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
 use futures::TryStreamExt;
 use parquet::arrow::ProjectionMask;
@@ -165,6 +166,22 @@ fn see_rows(rows: &RecordBatch, shard: ShardId, listing: &mut Listing) -> Result
     Ok(())
 }
 
+/// The campaign whose clicks are listed, and its group.
+#[derive(Debug, Clone, Copy)]
+pub struct ListedCampaign {
+    pub campaign_id: CampaignId,
+    pub group: GroupId,
+}
+
+impl ListedCampaign {
+    /// As on the bill, a campaign or a shard that the verdict names must be the click's.
+    pub fn is_judged_by(self, verdict: &Verdict) -> bool {
+        let shard = ShardId::new(self.group, salt(ClickId(verdict.click_id)));
+        [0, self.campaign_id].contains(&verdict.campaign_id)
+            && verdict.shard.is_none_or(|named| named == u32::from(shard.0))
+    }
+}
+
 /// Shows the listing the verdicts on its clicks in a file.
 ///
 /// # Errors
@@ -172,22 +189,26 @@ fn see_rows(rows: &RecordBatch, shard: ShardId, listing: &mut Listing) -> Result
 pub async fn read_verdicts(
     store: &ArchiveStore,
     file: &ManifestFile,
+    campaign: ListedCampaign,
     listing: &mut JudgedListing,
 ) -> Result<(), BillingError> {
     let opened = ParquetRecordBatchStreamBuilder::new(StoredFile::new(store, file)).await?;
-    let columns = ["click_id", "traffic", "tier", "decided_at_ms", "reason"];
+    let columns = ["click_id", "traffic", "tier", "decided_at_ms", "reason", "click_campaign_id", "click_shard"];
     let columns = ProjectionMask::columns(opened.parquet_schema(), columns);
     let mut batches = opened.with_projection(columns).build()?;
     while let Some(rows) = batches.try_next().await? {
-        note_rows(&rows, listing)?;
+        note_rows(&rows, campaign, listing)?;
         tokio::task::yield_now().await;
     }
     Ok(())
 }
 
-fn note_rows(rows: &RecordBatch, listing: &mut JudgedListing) -> Result<(), BillingError> {
+fn note_rows(rows: &RecordBatch, campaign: ListedCampaign, listing: &mut JudgedListing) -> Result<(), BillingError> {
     let (ids, times) = (numbers::<UInt64Type>(rows, "click_id")?, numbers::<UInt64Type>(rows, "decided_at_ms")?);
     let (classes, tiers, reasons) = (texts(rows, "traffic")?, texts(rows, "tier")?, texts(rows, "reason")?);
+    // Older files lack these columns.
+    let campaigns = numbers::<UInt64Type>(rows, "click_campaign_id").ok();
+    let shards = numbers::<UInt32Type>(rows, "click_shard").ok();
     for row in 0..rows.num_rows() {
         if ids.is_null(row) || !listing.wants(ids.value(row)) {
             continue;
@@ -195,14 +216,19 @@ fn note_rows(rows: &RecordBatch, listing: &mut JudgedListing) -> Result<(), Bill
         // A class or a tier that this build does not know counts for nothing, as on the bill.
         let known = TrafficClass::parse(classes.value(row)).zip(VerdictTier::parse(tiers.value(row)));
         let Some((class, tier)) = known else { continue };
-        listing.note(Verdict {
+        let verdict = Verdict {
             click_id: ids.value(row),
             traffic: class.into(),
             tier: tier.into(),
             decided_at_ms: times.value(row),
             reason: reasons.value(row).to_owned(),
+            campaign_id: campaigns.filter(|column| column.is_valid(row)).map_or(0, |column| column.value(row)),
+            shard: shards.filter(|column| column.is_valid(row)).map(|column| column.value(row)),
             ..Verdict::default()
-        });
+        };
+        if campaign.is_judged_by(&verdict) {
+            listing.note(verdict);
+        }
     }
     Ok(())
 }

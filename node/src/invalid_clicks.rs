@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_billing::archive::ArchiveStore;
-use clicktally_billing::listed_clicks::{ListedFiles, ROWS_READ_MAX, listed_files, read_clicks, read_verdicts};
+use clicktally_billing::listed_clicks::{
+    ListedCampaign, ListedFiles, ROWS_READ_MAX, listed_files, read_clicks, read_verdicts,
+};
 use clicktally_database::Database;
 use clicktally_database::billing::{ArchivedStream, archived_offsets, log_generations};
 use clicktally_fraud::listing::{ListPage, ListQuestion, Listing, LoggedCopy};
@@ -63,6 +65,7 @@ impl LoggedInvalidClicks {
             files.into_iter().partition(|file| file.stream == ArchivedStream::Clicks);
         let store = ArchiveStore::open_own(&self.location, &self.database).await?;
 
+        let campaign = ListedCampaign { campaign_id: question.campaign_id, group };
         let mut listing = Listing::new(question);
         let shards: Vec<ShardId> = ShardId::of_group(group).collect();
         for shard in shards {
@@ -78,12 +81,14 @@ impl LoggedInvalidClicks {
             return Ok(Ok(listing.page()));
         }
         for file in &of_verdicts {
-            read_verdicts(&store, file, &mut listing).await?;
+            read_verdicts(&store, file, campaign, &mut listing).await?;
         }
         for partition in 0..VERDICT_PARTITIONS {
             let mut note = |record: LogRecord<'_>| {
                 // Other records count for nothing, also on invoices.
-                if let Ok(verdict) = Verdict::read(record.value) {
+                if let Ok(verdict) = Verdict::read(record.value)
+                    && campaign.is_judged_by(&verdict)
+                {
                     listing.note(verdict);
                 }
             };

@@ -28,6 +28,7 @@ const CLICK_NUMBERS: [&str; 7] =
 const CLICK_TEXTS: [&str; 6] = ["source", "attributes", "user_id", "ip_address", "user_agent", "country"];
 const CLICK_OTHERS: [&str; 4] = ["shard", "home_shard", "evidence", "impression_token"];
 const VERDICT_NUMBERS: [&str; 3] = ["click_id", "event_time_ms", "decided_at_ms"];
+const VERDICT_OTHERS: [&str; 2] = ["click_campaign_id", "click_shard"];
 const VERDICT_TEXTS: [&str; 4] = ["traffic", "tier", "reason", "judge"];
 
 #[derive(Clone, Copy)]
@@ -40,9 +41,27 @@ pub(super) struct ArchivedClick<'a> {
     pub(super) suspected: Option<Reason>,
 }
 
+/// How a verdict names its click. As on the bill, a campaign or a shard that it names must be the click's.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct NamedClick {
+    pub(super) click_id: u64,
+    /// 0: none is named.
+    campaign_id: u64,
+    shard: Option<u32>,
+}
+
+impl ArchivedClick<'_> {
+    /// Every way in which a verdict on this click may name it.
+    pub(super) fn names(&self) -> [NamedClick; 4] {
+        let Sighting { click_id, campaign_id, shard, .. } = self.sighting;
+        [(0, None), (campaign_id, None), (0, Some(shard)), (campaign_id, Some(shard))]
+            .map(|(campaign_id, shard)| NamedClick { click_id, campaign_id, shard })
+    }
+}
+
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ArchivedVerdict<'a> {
-    pub(super) click_id: u64,
+    pub(super) click: NamedClick,
     pub(super) event_time_ms: UnixMillis,
     pub(super) decided_at_ms: UnixMillis,
     pub(super) traffic: TrafficClass,
@@ -90,7 +109,9 @@ impl DayFiles {
                 require_hash(&file, sha256_of(&content))?;
                 let names = match file.stream {
                     ArchivedStream::Clicks => [&CLICK_NUMBERS[..], &CLICK_TEXTS[..], &CLICK_OTHERS[..]].concat(),
-                    ArchivedStream::Verdicts => [&VERDICT_NUMBERS[..], &VERDICT_TEXTS[..]].concat(),
+                    ArchivedStream::Verdicts => {
+                        [&VERDICT_NUMBERS[..], &VERDICT_TEXTS[..], &VERDICT_OTHERS[..]].concat()
+                    }
                 };
                 let reader = ParquetRecordBatchReaderBuilder::try_new(content)?;
                 let columns = ProjectionMask::columns(reader.parquet_schema(), names);
@@ -168,12 +189,18 @@ fn show_verdicts(rows: &RecordBatch, visitor: &mut impl Visitor) -> Result<(), F
     let number_columns = VERDICT_NUMBERS.into_iter().map(|name| numbers::<UInt64Type>(rows, name));
     let number_columns = number_columns.collect::<Result<Vec<_>, _>>()?;
     let text_columns = VERDICT_TEXTS.map(|name| rows.column_by_name(name).and_then(|all| all.as_string_opt::<i32>()));
+    // Files of earlier builds lack these columns.
+    let campaigns = numbers::<UInt64Type>(rows, "click_campaign_id").ok();
+    let shards = numbers::<UInt32Type>(rows, "click_shard").ok();
     for row in (0..rows.num_rows()).filter(|row| number_columns[0].is_valid(*row)) {
         let [click_id, event_time_ms, decided_at_ms]: [u64; 3] =
             std::array::from_fn(|column| number_columns[column].value(row));
         let [traffic, tier, reason, judge] = text_columns.map(|column| column.map_or("", |column| column.value(row)));
         if let Some((traffic, tier)) = TrafficClass::parse(traffic).zip(VerdictTier::parse(tier)) {
-            let verdict = ArchivedVerdict { click_id, event_time_ms, decided_at_ms, traffic, tier, reason, judge };
+            let campaign_id = campaigns.filter(|column| column.is_valid(row)).map_or(0, |column| column.value(row));
+            let shard = shards.filter(|column| column.is_valid(row)).map(|column| column.value(row));
+            let click = NamedClick { click_id, campaign_id, shard };
+            let verdict = ArchivedVerdict { click, event_time_ms, decided_at_ms, traffic, tier, reason, judge };
             visitor.see_verdict(&verdict);
         }
     }

@@ -35,7 +35,7 @@ use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
 use foldhash::fast::FixedState;
 use prost::Message;
 
-use super::day_files::{ArchivedClick, ArchivedVerdict, DayFiles, Visitor, off_thread};
+use super::day_files::{ArchivedClick, ArchivedVerdict, DayFiles, NamedClick, Visitor, off_thread};
 use super::findings_file::FindingsFile;
 use super::models;
 use super::outcome::{Outcome, ReviewedDay};
@@ -47,6 +47,7 @@ use crate::error::BillingError;
 
 /// What a click takes in a table that is about to grow.
 const CASE_BYTES: u64 = 4 * size_of::<(u64, Case)>() as u64;
+const VERDICT_BYTES: u64 = 4 * size_of::<(NamedClick, Case)>() as u64;
 const VERDICTS_PER_WRITE: usize = 10_000;
 
 /// What a review judges by, and where its verdicts go.
@@ -155,8 +156,10 @@ impl Reviewer {
                 again; raise [billing] memory_mib");
         }
 
-        let rows: u64 = files.clicks.iter().chain(&files.verdicts).map(|file| file.rows).sum();
-        let parts = rows.saturating_mul(CASE_BYTES).div_ceil(options.memory_bytes_max.max(1) as u64).max(1);
+        let rows = |files: &[ManifestFile]| files.iter().map(|file| file.rows).sum::<u64>();
+        let bytes = rows(&files.clicks).saturating_mul(CASE_BYTES);
+        let bytes = bytes.saturating_add(rows(&files.verdicts).saturating_mul(VERDICT_BYTES));
+        let parts = bytes.div_ceil(options.memory_bytes_max.max(1) as u64).max(1);
         let mut cases = Cases {
             day,
             mode: self.mode,
@@ -168,6 +171,8 @@ impl Reviewer {
             now_ms: clock.now_ms(),
             part: (0, parts),
             cases: HashMap::default(),
+            verdicts: HashMap::default(),
+            verdicts_seen: 0,
             unwritten: Vec::new(),
             outcome: Outcome::new(TermsTimeline::new(all_terms(database).await?)),
         };
@@ -286,6 +291,9 @@ struct Cases {
     /// Which of how many.
     part: (u64, u64),
     cases: HashMap<u64, Case, FixedState>,
+    /// Only the click itself shows which of them are about it.
+    verdicts: HashMap<NamedClick, Case, FixedState>,
+    verdicts_seen: u64,
     unwritten: Vec<OutRecord>,
     outcome: Outcome,
 }
@@ -294,6 +302,7 @@ impl Cases {
     fn open_part(&mut self, part: u64, findings: &mut FindingsFile) -> Result<(), BillingError> {
         self.part.0 = part;
         self.cases.clear();
+        self.verdicts.clear();
         findings.read(|click_id, found| {
             if let Some(case) = self.case_of(click_id) {
                 case.found = Some(found);
@@ -301,10 +310,13 @@ impl Cases {
         })
     }
 
-    fn case_of(&mut self, click_id: u64) -> Option<&mut Case> {
+    fn is_in_part(&self, click_id: u64) -> bool {
         // Another seed than the table's, or the ids of a part would crowd some of its buckets.
-        let is_in_part = foldhash::quality::FixedState::with_seed(1).hash_one(click_id) % self.part.1 == self.part.0;
-        if is_in_part { Some(self.cases.entry(click_id).or_default()) } else { None }
+        foldhash::quality::FixedState::with_seed(1).hash_one(click_id) % self.part.1 == self.part.0
+    }
+
+    fn case_of(&mut self, click_id: u64) -> Option<&mut Case> {
+        if self.is_in_part(click_id) { Some(self.cases.entry(click_id).or_default()) } else { None }
     }
 
     fn captured(&self, click: &Sighting<'_>) -> Captured {
@@ -343,8 +355,9 @@ impl Cases {
 
 impl Visitor for Cases {
     fn see_verdict(&mut self, verdict: &ArchivedVerdict<'_>) {
-        if let Some(case) = self.case_of(verdict.click_id) {
-            case.note(verdict);
+        self.verdicts_seen += 1;
+        if self.is_in_part(verdict.click.click_id) {
+            self.verdicts.entry(verdict.click).or_default().note(verdict, self.verdicts_seen);
         }
     }
 
@@ -356,6 +369,7 @@ impl Visitor for Cases {
         if !(self.day.start_ms()..self.day.end_ms()).contains(&sighting.event_time_ms) {
             return;
         }
+        click.names().iter().filter_map(|name| self.verdicts.get(name)).for_each(|named| case.add_verdicts(named));
         // The rules leave lists and tokens to capture, which may have had other lists, or have only observed.
         let unproven = click.suspected.filter(|reason| !is_of_lists(*reason));
         if let Some(reason) = unproven.or_else(|| denial(sighting, &self.lists)) {

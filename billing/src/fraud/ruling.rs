@@ -30,6 +30,8 @@ pub(super) struct Found {
 struct InForce {
     tier: VerdictTier,
     decided_at_ms: UnixMillis,
+    /// Grows in the order of the log, and breaks ties.
+    sequence: u64,
     is_invalid: bool,
     is_own: bool,
     reason: Option<Reason>,
@@ -64,18 +66,20 @@ pub(super) struct Case {
 }
 
 impl Case {
-    /// Takes the next verdict in the order of the log.
-    pub(super) fn note(&mut self, verdict: &ArchivedVerdict<'_>) {
+    /// Takes a verdict on the click. `sequence` grows in the order of the log.
+    pub(super) fn note(&mut self, verdict: &ArchivedVerdict<'_>, sequence: u64) {
         let ArchivedVerdict { tier, decided_at_ms, traffic, .. } = *verdict;
-        let is_outranked =
-            |known: InForce| Verdict::rank(known.tier, known.decided_at_ms) <= Verdict::rank(tier, decided_at_ms);
-        if traffic.is_observed() {
-            self.is_marked = true;
-        } else if self.in_force.is_none_or(is_outranked) {
-            let (is_own, reason) = (is_own_verdict(verdict), Reason::parse(verdict.reason));
-            let is_invalid = traffic != TrafficClass::Valid;
-            self.in_force = Some(InForce { tier, decided_at_ms, is_invalid, is_own, reason });
-        }
+        let (is_own, reason) = (is_own_verdict(verdict), Reason::parse(verdict.reason));
+        let (is_invalid, is_marked) = (traffic != TrafficClass::Valid, traffic.is_observed());
+        let in_force = (!is_marked).then_some(InForce { tier, decided_at_ms, sequence, is_invalid, is_own, reason });
+        self.add_verdicts(&Case { in_force, is_marked, ..Case::default() });
+    }
+
+    /// Takes the verdicts that another case has noted.
+    pub(super) fn add_verdicts(&mut self, other: &Case) {
+        let rank = |verdict: &InForce| (Verdict::rank(verdict.tier, verdict.decided_at_ms), verdict.sequence);
+        self.in_force = self.in_force.into_iter().chain(other.in_force).max_by_key(rank);
+        self.is_marked |= other.is_marked;
     }
 
     /// `may_clear`: a click without a finding becomes valid again, if this product had taken it off the bill.
@@ -134,6 +138,7 @@ mod tests {
     use TrafficClass::{GeneralInvalid, SuspectedGeneral, Valid};
     use VerdictTier::{Nightly, Review, Scoring};
 
+    use super::super::day_files::NamedClick;
     use super::*;
 
     const FOUND: Found = Found { reason: Reason::SlowDrip, is_candidate: false };
@@ -141,17 +146,10 @@ mod tests {
 
     fn case(found: Option<Found>, verdicts: &[(TrafficClass, VerdictTier, &str)]) -> Case {
         let mut case = Case { found, ..Case::default() };
-        for &(traffic, tier, judge) in verdicts {
-            let reason = "velocity";
-            case.note(&ArchivedVerdict {
-                click_id: 1,
-                event_time_ms: 1,
-                decided_at_ms: 9,
-                traffic,
-                tier,
-                reason,
-                judge,
-            });
+        for (sequence, &(traffic, tier, judge)) in (0..).zip(verdicts) {
+            let (click, reason) = (NamedClick::default(), "velocity");
+            let verdict = ArchivedVerdict { click, event_time_ms: 1, decided_at_ms: 9, traffic, tier, reason, judge };
+            case.note(&verdict, sequence);
         }
         case
     }

@@ -15,7 +15,7 @@ use clicktally_proto::clock::Clock;
 use clicktally_proto::event_time::{UnixMillis, WINDOW_MS};
 use clicktally_proto::verdict::{TrafficClass, VerdictTier};
 
-use super::day_files::{ArchivedClick, ArchivedVerdict, DayFiles, Visitor, off_thread};
+use super::day_files::{ArchivedClick, ArchivedVerdict, DayFiles, NamedClick, Visitor, off_thread};
 use super::models;
 use super::review::Reviewer;
 use crate::archive::ArchiveStore;
@@ -91,9 +91,9 @@ async fn reviewed_rows(
     judges: &Judges,
     options: &BatchOptions,
 ) -> Result<Vec<(Features, bool)>, BillingError> {
-    let reviews = Reviews { day, of_clicks: BTreeMap::new(), minutes: BTreeSet::new() };
+    let reviews = Reviews { day, named: BTreeMap::new(), of_clicks: BTreeMap::new(), minutes: BTreeSet::new() };
     let reviews = files.show(&files.verdicts, reviews).await?;
-    if reviews.of_clicks.is_empty() {
+    if reviews.named.is_empty() {
         return Ok(Vec::new());
     }
     let Reviews { of_clicks, minutes, .. } = files.show(&files.clicks, reviews).await?;
@@ -104,7 +104,7 @@ async fn reviewed_rows(
         let judged;
         (judged, chosen) = off_thread(move || Ok((chosen.review.end_pass(), chosen))).await?;
         for row in judged.rows {
-            let labels: Vec<bool> = row.click_ids.iter().filter_map(|id| Some(of_clicks.get(id)?.1)).collect();
+            let labels: Vec<bool> = row.click_ids.iter().filter_map(|id| of_clicks.get(id).copied()).collect();
             if !labels.is_empty() {
                 rows.push((row.features, 2 * labels.iter().filter(|is_fraud| **is_fraud).count() > labels.len()));
             }
@@ -123,7 +123,9 @@ fn minute_of(click: &ArchivedClick<'_>) -> SubjectMinute {
 struct Reviews {
     day: Day,
     /// When the newest review of a click was made, and whether it found fraud.
-    of_clicks: BTreeMap<u64, (UnixMillis, bool)>,
+    named: BTreeMap<NamedClick, (UnixMillis, bool)>,
+    /// The same finding, for the clicks that are as their review names them.
+    of_clicks: BTreeMap<u64, bool>,
     minutes: BTreeSet<SubjectMinute>,
 }
 
@@ -132,17 +134,18 @@ impl Visitor for Reviews {
         let is_label = verdict.tier == VerdictTier::Review
             && !verdict.traffic.is_observed()
             && (self.day.start_ms()..self.day.end_ms()).contains(&verdict.event_time_ms);
-        let is_taken = match self.of_clicks.get(&verdict.click_id) {
+        let is_taken = match self.named.get(&verdict.click) {
             Some((decided_at_ms, _)) => *decided_at_ms <= verdict.decided_at_ms,
-            None => self.of_clicks.len() < DAY_REVIEWS_MAX,
+            None => self.named.len() < DAY_REVIEWS_MAX,
         };
         if is_label && is_taken {
-            self.of_clicks.insert(verdict.click_id, (verdict.decided_at_ms, verdict.traffic != TrafficClass::Valid));
+            self.named.insert(verdict.click, (verdict.decided_at_ms, verdict.traffic != TrafficClass::Valid));
         }
     }
 
     fn see_click(&mut self, click: &ArchivedClick<'_>) {
-        if self.of_clicks.contains_key(&click.sighting.click_id) {
+        if let Some((_, is_fraud)) = click.names().iter().filter_map(|name| self.named.get(name).copied()).max() {
+            self.of_clicks.insert(click.sighting.click_id, is_fraud);
             self.minutes.insert(minute_of(click));
         }
     }

@@ -60,7 +60,11 @@ impl VerdictLog {
         let Click { click_id, event_time_ms, .. } = *click;
         let verdict =
             Verdict { click_id, event_time_ms, traffic: traffic.into(), tier: tier.into(), ..Verdict::default() };
-        let (key, value) = (click_id.to_be_bytes().to_vec(), verdict.encode_to_vec());
+        self.send(world, &verdict).await;
+    }
+
+    async fn send(&self, world: &World, verdict: &Verdict) {
+        let (key, value) = (verdict.click_id.to_be_bytes().to_vec(), verdict.encode_to_vec());
         let producer = self.log.durable_producer().unwrap();
         producer.write(&[OutRecord { topic: VERDICTS, partition: None, key, value }]).await.unwrap();
         let (id, ends) = (topic_id(&self.log, VERDICTS).await.unwrap(), verdict_end_offsets(&self.log).await.unwrap());
@@ -109,6 +113,13 @@ pub(crate) async fn a_review_writes_only_what_changes_and_never_over_a_person(en
     let verdicts = VerdictLog::start(&world).await;
     let (day, dripped) = day_with_a_drip(&world).await;
     verdicts.judge(&world, &dripped[3], TrafficClass::Valid, VerdictTier::Review).await;
+    // These name another campaign or shard, so they protect no click.
+    for (click, campaign_id, shard) in [(&dripped[4], 2, None), (&dripped[5], 1, Some(999))] {
+        let (traffic, tier) = (TrafficClass::Valid.into(), VerdictTier::Review.into());
+        let Click { click_id, event_time_ms, .. } = *click;
+        let verdict = Verdict { click_id, event_time_ms, traffic, tier, campaign_id, shard, ..Verdict::default() };
+        verdicts.send(&world, &verdict).await;
+    }
     let (observing, enforcing) = (reviewer(&world, Mode::Observe), reviewer(&world, Mode::Enforce));
 
     let without_lists = |reviewer: &Reviewer| Reviewer { lists: Err("line 3".to_owned()), ..reviewer.clone() };

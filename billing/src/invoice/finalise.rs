@@ -1,6 +1,7 @@
 //! Finalising a day: from here on its documents never change, and the ledger holds them.
 
 use clicktally_database::billing::{Finalisation, NewEntry, OverriddenChecks};
+use clicktally_database::reports::allocate_day;
 use clicktally_database::{Database, Day};
 use clicktally_proto::clock::Clock;
 use serde::Serialize;
@@ -71,5 +72,8 @@ pub async fn finalize(
         tracing::warn!(%day, overridden = ?finalized.overridden, "finalised although it was not ready");
     }
     tracing::info!(%day, documents = finalized.documents, "finalised");
+    if let Err(error) = allocate_day(database, day).await {
+        tracing::warn!(%day, %error, "reports do not show the billed amounts yet; the nodes retry");
+    }
     Ok(finalized)
 }

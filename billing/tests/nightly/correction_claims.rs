@@ -33,7 +33,7 @@ const BUYERS: [(&str, Option<&str>); 4] = [("DE", None), ("AT", None), ("AT", So
 const STEPS: u32 = 150;
 const CENT_MICROS: i64 = 10_000;
 
-async fn set_buyer(world: &World, advertiser_id: i64, (country, vat_id): (&str, Option<&str>)) {
+pub(crate) async fn set_buyer(world: &World, advertiser_id: i64, (country, vat_id): (&str, Option<&str>)) {
     sqlx::query(
         "INSERT INTO catalog.advertiser_revision (advertiser_id, revision, name, address)
          SELECT $1, count(*) + 1, 'Name ' || count(*), jsonb_build_object(
@@ -48,7 +48,7 @@ async fn set_buyer(world: &World, advertiser_id: i64, (country, vat_id): (&str, 
     .unwrap();
 }
 
-async fn issue_period(world: &World, period: &str, rules: &InvoiceRules) -> Vec<Invoice> {
+pub(crate) async fn issue_period(world: &World, period: &str, rules: &InvoiceRules) -> Vec<Invoice> {
     let run = issue(&world.database, &world.store, period.parse().unwrap(), rules, &SystemClock).await.unwrap();
     assert_eq!(run.left_out, []);
     let mut issued = Vec::new();
@@ -107,7 +107,7 @@ impl Days {
 }
 
 /// Clicks times prices, net and tax, all in micros. Below zero for a credit note.
-fn amounts<'a>(sent: impl Iterator<Item = &'a Invoice>) -> [i64; 3] {
+pub(crate) fn amounts<'a>(sent: impl Iterator<Item = &'a Invoice>) -> [i64; 3] {
     sent.fold([0; 3], |[exact, net, tax], one| {
         let sign = if one.kind == InvoiceKind::CreditNote { -1 } else { 1 };
         let own = i64::try_from(one.lines.iter().map(Line::exact_micros).sum::<i128>()).unwrap();

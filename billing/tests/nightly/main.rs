@@ -8,6 +8,7 @@ mod amounts_claims;
 mod archive_claims;
 mod archive_identity_claims;
 mod audit_claims;
+mod billed_claims;
 mod billing_claims;
 mod bounds_claims;
 mod clicks;
@@ -117,6 +118,8 @@ const CLAIMS: &[Claim] = claims![
     issue_claims::a_month_is_invoiced_once_and_late_clicks_follow,
     correction_claims::invoices_less_credits_equal_the_ledger_after_any_sequence,
     correction_claims::unbilled_clicks_are_shown_once_and_those_given_away_stay_free,
+    billed_claims::reports_sum_to_the_invoices_less_credits,
+    billed_claims::clicks_are_given_away_until_the_budget_is_renewed,
     issue_claims::numbers_have_no_gap_whatever_dies,
     payment_claims::a_preview_is_what_will_be_issued_and_spends_no_number,
     payment_claims::open_amounts_equal_the_ledger_whatever_is_paid_set_off_or_undone,
@@ -131,6 +134,7 @@ const CLAIMS: &[Claim] = claims![
     search_claims::the_rows_of_the_batch_can_be_read_in_the_words_of_users,
     search_claims::two_texts_with_one_id_are_not_billed_together,
     listing_claims::rates_count_each_click_once_however_often_they_are_written,
+    listing_claims::a_verdict_that_names_another_campaign_or_shard_lists_no_click,
     listing_claims::a_list_that_would_read_too_much_is_told_a_range_that_fits,
     search_claims::chosen_clicks_are_those_of_a_naive_recount,
     terms_claims::terms_of_another_cluster_are_refused_and_our_own_may_come_twice,

@@ -1,13 +1,14 @@
 //! Sums final minutes up by hour and by day, on one node of the cluster.
 //!
 //! *Reads* `reports.ad_minute`, and how far all groups are complete. *Writes* `reports.ad_hour`, `reports.ad_day` and
-//! the same by campaign. *Promises*: each hour is rolled up once, whole or not at all. Reports never wait for it: they
+//! the same by campaign, and the billed amounts of finalised days.
+//! *Promises*: each hour is rolled up once, whole or not at all. Reports never wait for it: they
 //! read the minutes instead. *On restart* it goes on behind the last hour.
 
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clicktally_database::reports::roll_up_next;
+use clicktally_database::reports::{allocate_next, roll_up_next};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{ClusterJob, JobError, Plan, Progress};
@@ -33,7 +34,7 @@ impl ClusterJob for RollUps {
 
     async fn run(&mut self, _: &Database, session: &mut LockSession) -> Result<Progress, JobError> {
         for _ in 0..STEPS_PER_RUN {
-            if !roll_up_next(session, (self.own)(), self.groups).await? {
+            if !roll_up_next(session, (self.own)(), self.groups).await? && !allocate_next(session).await? {
                 return Ok(Progress::Done);
             }
         }

@@ -12,6 +12,7 @@ use serde::Serialize;
 use sqlx::{Connection, PgConnection, Row};
 
 use super::batch_day::note_batch_days;
+use super::billed::allocate_within;
 use super::kept::kept_in;
 use super::restatement::RestatementCause;
 use super::roll_up::renew;
@@ -167,6 +168,7 @@ impl Recalculation {
         }
         let stale = stale_minutes(t, &self.minutes).await?;
         renew(t, &stale).await?;
+        allocate_within(t, &self.minutes).await?;
         note_batch_days(t, &self.minutes, run).await?;
         transaction.commit().await?;
         Ok(difference)

@@ -1,9 +1,8 @@
 //! Sums final minutes up by hour and by day, on one node of the cluster.
 //!
 //! *Reads* `reports.ad_minute`, and how far all groups are complete. *Writes* `reports.ad_hour`, `reports.ad_day` and
-//! the same by campaign, and the billed amounts of finalised days.
-//! *Promises*: each hour is rolled up once, whole or not at all. Reports never wait for it: they
-//! read the minutes instead. *On restart* it goes on behind the last hour.
+//! the same by campaign, and the billed amounts of finalised days. *Promises*: each hour is rolled up once, whole or not
+//! at all. Reports never wait for it: they read the minutes instead. *On restart* it goes on behind the last hour.
 
 use std::time::Duration;
 

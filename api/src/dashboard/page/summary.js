@@ -58,7 +58,6 @@ function change(metric, now, then) {
 function notes({period}, now) {
   if (!now) return [];
   return [
-    now.state !== "final" && "Figures with a dashed line may still change. ",
     !now.spend && "Amounts need campaigns with a price, all in one currency. ",
     now.given_away && Boolean(units(now.given_away)) && `Clicks worth ${money(now.given_away)} were beyond a budget, and are free. `,
     ...(now.billed && period.zone !== "UTC" ? ["Invoices go by ", link(changed({zone: "UTC"}), {}, "days in UTC"), "."] : []),

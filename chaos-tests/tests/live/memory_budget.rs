@@ -129,6 +129,8 @@ fn click_of_held_shard() -> PlannedClick {
         user_agent: "".into(),
         country: "".into(),
         device_type: "".into(),
+        region: String::new(),
+        ad_format: String::new(),
         ip_address: String::new(),
         user_id: String::new(),
         cost_per_click_micros: 0,

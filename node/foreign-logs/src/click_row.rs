@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use clicktally_proto::counts::dimensions::OTHER;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, ID_MAX, LABEL_BYTES_MAX, USER_AGENT_BYTES_MAX, USER_ID_BYTES_MAX};
@@ -30,7 +31,9 @@ pub struct ClickRow {
     pub ip_address: String,
     pub is_address_left_out: bool,
     pub country: String,
+    pub region: String,
     pub device_type: String,
+    pub ad_format: String,
     pub user_id: String,
 }
 
@@ -71,6 +74,9 @@ impl ClickRules {
             is_address_left_out: !is_address,
             country: named.text("country", LABEL_BYTES_MAX)?,
             device_type: named.text("device_type", LABEL_BYTES_MAX)?,
+            // A log may use these two names for something else. That must not cost it a click.
+            region: named.text("region", LABEL_BYTES_MAX).unwrap_or_else(|_| OTHER.to_owned()),
+            ad_format: named.text("ad_format", LABEL_BYTES_MAX).unwrap_or_else(|_| OTHER.to_owned()),
             user_id: named.text("user_id", USER_ID_BYTES_MAX)?,
         })
     }

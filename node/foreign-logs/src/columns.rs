@@ -9,7 +9,7 @@ use crate::fields::{FieldValue, Fields};
 use crate::skip::SkipReason;
 
 /// Our fields. The last two are for filters only.
-pub const FIELDS: [&str; 11] = [
+pub const FIELDS: [&str; 13] = [
     "timestamp",
     "ad_id",
     "campaign_id",
@@ -17,7 +17,9 @@ pub const FIELDS: [&str; 11] = [
     "user_agent",
     "ip_address",
     "country",
+    "region",
     "device_type",
+    "ad_format",
     "user_id",
     "method",
     "status",

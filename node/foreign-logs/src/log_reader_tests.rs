@@ -171,11 +171,16 @@ fn texts() -> impl Strategy<Value = String> {
 }
 
 fn click_rows() -> impl Strategy<Value = ClickRow> {
-    let texts = (texts(), texts(), texts(), texts(), texts());
+    let texts = (texts(), texts(), texts(), texts(), texts(), texts(), texts());
     let id = || prop_oneof![(1..=i64::MAX).prop_map(|id| id.to_string()), "[a-z_\",é]{1,20}"];
     let ids = (id(), prop::option::of(id()));
     (FIRST_MS..END_MS, ids, texts, any::<std::net::IpAddr>()).prop_map(
-        |(time_ms, (ad, campaign), (event_id, user_agent, country, device_type, user_id), address)| ClickRow {
+        |(
+            time_ms,
+            (ad, campaign),
+            (event_id, user_agent, country, region, device_type, ad_format, user_id),
+            address,
+        )| ClickRow {
             line: 1,
             time_ms,
             ad: TextId::of(ad).unwrap(),
@@ -185,16 +190,29 @@ fn click_rows() -> impl Strategy<Value = ClickRow> {
             ip_address: address.to_string(),
             is_address_left_out: false,
             country,
+            region,
             device_type,
+            ad_format,
             user_id,
         },
     )
 }
 
-const NAMES: [&str; 9] =
-    ["timestamp", "ad_id", "campaign_id", "event_id", "user_agent", "ip_address", "country", "device_type", "user_id"];
+const NAMES: [&str; 11] = [
+    "timestamp",
+    "ad_id",
+    "campaign_id",
+    "event_id",
+    "user_agent",
+    "ip_address",
+    "country",
+    "device_type",
+    "user_id",
+    "region",
+    "ad_format",
+];
 
-fn values(row: &ClickRow) -> [String; 9] {
+fn values(row: &ClickRow) -> [String; 11] {
     [
         row.time_ms.to_string(),
         row.ad.written(),
@@ -205,6 +223,8 @@ fn values(row: &ClickRow) -> [String; 9] {
         row.country.clone(),
         row.device_type.clone(),
         row.user_id.clone(),
+        row.region.clone(),
+        row.ad_format.clone(),
     ]
 }
 

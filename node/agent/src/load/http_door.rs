@@ -141,6 +141,8 @@ pub(super) fn write_line(body: &mut String, click: &PlannedClick) {
         ("ip_address", &click.ip_address),
         ("country", click.country.as_ref()),
         ("device_type", click.device_type.as_ref()),
+        ("region", &click.region),
+        ("ad_format", &click.ad_format),
         ("user_id", &click.user_id),
     ] {
         if !value.is_empty() {
@@ -175,6 +177,8 @@ mod tests {
             user_agent: "agent".into(),
             country: "PT".into(),
             device_type: "mobile".into(),
+            region: String::new(),
+            ad_format: String::new(),
             ip_address: "203.0.113.1".into(),
             user_id: "user-7".into(),
             cost_per_click_micros: 1_020_003,

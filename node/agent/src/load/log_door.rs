@@ -171,6 +171,8 @@ fn wire_form(click: PlannedClick) -> Click {
         user_agent: click.user_agent.into_owned(),
         device_type: click.device_type.into_owned(),
         country: click.country.into_owned(),
+        region: click.region,
+        ad_format: click.ad_format,
         cost_per_click_micros: click.cost_per_click_micros,
         ad_text: click.ad_text,
         campaign_text: click.campaign_text,

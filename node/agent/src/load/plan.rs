@@ -74,6 +74,8 @@ pub struct PlannedClick {
     pub user_agent: Cow<'static, str>,
     pub country: Cow<'static, str>,
     pub device_type: Cow<'static, str>,
+    pub region: String,
+    pub ad_format: String,
     pub ip_address: String,
     /// Empty if the click names no user.
     pub user_id: String,
@@ -236,6 +238,8 @@ impl Plan {
             user_agent: AGENTS[person % AGENTS.len()].into(),
             country: COUNTRIES[person / 7 % COUNTRIES.len()].into(),
             device_type: DEVICES[person / 61 % DEVICES.len()].into(),
+            region: String::new(),
+            ad_format: String::new(),
             // Private addresses (RFC 1918), because the ranges for documentation are too small for a crowd.
             ip_address: format!("10.{}.{}.{}", person >> 24, (person >> 16) % 256, person % 254 + 1),
             user_id: user.map_or_else(String::new, |user| format!("user-{user}")),

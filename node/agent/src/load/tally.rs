@@ -139,6 +139,8 @@ mod tests {
             user_agent: "".into(),
             country: "".into(),
             device_type: "".into(),
+            region: String::new(),
+            ad_format: String::new(),
             ip_address: String::new(),
             user_id: String::new(),
             cost_per_click_micros: 0,

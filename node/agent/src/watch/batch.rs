@@ -21,7 +21,7 @@ const FAULTY_ROWS_MAX: usize = 1_000;
 
 /// The longest click as JSON: a control character takes six bytes, and 1 KiB is for names and numbers.
 const CLICK_BYTES_MAX: usize =
-    6 * (EVENT_ID_BYTES_MAX + USER_AGENT_BYTES_MAX + USER_ID_BYTES_MAX + 4 * LABEL_BYTES_MAX) + 1_024;
+    6 * (EVENT_ID_BYTES_MAX + USER_AGENT_BYTES_MAX + USER_ID_BYTES_MAX + 6 * LABEL_BYTES_MAX) + 1_024;
 const _: () = assert!(CLICK_BYTES_MAX < BODY_BYTES_MAX);
 
 /// A click as `POST /v1/clicks` takes it.
@@ -40,7 +40,11 @@ struct SentClick<'a> {
     #[serde(skip_serializing_if = "str::is_empty")]
     country: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
+    region: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
     device_type: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    ad_format: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
     user_id: &'a str,
 }
@@ -99,7 +103,9 @@ impl Batch {
             user_agent: &click.user_agent,
             ip_address: &click.ip_address,
             country: &click.country,
+            region: &click.region,
             device_type: &click.device_type,
+            ad_format: &click.ad_format,
             user_id: &click.user_id,
         };
         // A struct of texts always has a JSON form.
@@ -155,7 +161,9 @@ mod tests {
             ip_address: String::new(),
             is_address_left_out: false,
             country: String::new(),
+            region: String::new(),
             device_type: String::new(),
+            ad_format: String::new(),
             user_id: String::new(),
         }
     }
@@ -179,6 +187,8 @@ mod tests {
         largest.event_id = "\u{1}".repeat(EVENT_ID_BYTES_MAX);
         largest.user_id = "\u{1}".repeat(USER_ID_BYTES_MAX);
         largest.country = "\u{1}".repeat(LABEL_BYTES_MAX);
+        largest.region = "\u{1}".repeat(LABEL_BYTES_MAX);
+        largest.ad_format = "\u{1}".repeat(LABEL_BYTES_MAX);
         largest.device_type = "\u{1}".repeat(LABEL_BYTES_MAX);
         while !batch.is_full() {
             batch.push("access.log", LogRow::Click(largest.clone()), b"");

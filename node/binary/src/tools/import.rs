@@ -238,6 +238,8 @@ fn click_of(row: ClickRow, campaign: TextId, source: &str) -> Click {
         user_agent: row.user_agent,
         device_type: row.device_type,
         country: row.country,
+        region: row.region,
+        ad_format: row.ad_format,
         ad_text: row.ad.text,
         campaign_text: campaign.text,
         ..Click::default()

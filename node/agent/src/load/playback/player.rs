@@ -158,6 +158,8 @@ fn planned(row: ClickRow, campaign: TextId, door: DoorKind, event_time_ms: u64) 
             user_agent: Cow::Owned(row.user_agent),
             country: Cow::Owned(row.country),
             device_type: Cow::Owned(row.device_type),
+            region: row.region,
+            ad_format: row.ad_format,
             ip_address: row.ip_address,
             user_id: row.user_id,
             cost_per_click_micros: 0,

@@ -57,6 +57,7 @@ mod releases;
 mod replay;
 mod replicas_alike;
 mod reports;
+mod sample_month;
 mod scoring;
 mod service_faults;
 mod shared_cluster;

@@ -8,4 +8,6 @@ pub mod bench;
 #[cfg(feature = "up")]
 pub mod local_certificates;
 #[cfg(feature = "up")]
+pub mod sample;
+#[cfg(feature = "up")]
 pub mod up;

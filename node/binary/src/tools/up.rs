@@ -19,6 +19,7 @@ use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 
 use crate::tools::local_certificates::LocalCertificates;
+use crate::tools::sample::{self, Sample};
 
 const NODE_READY_DEADLINE: Duration = Duration::from_secs(60);
 /// Longer than a node may take to hand over its shards and end its tasks.
@@ -46,6 +47,10 @@ pub struct UpOptions {
     /// operator's certificate. Kafka and PostgreSQL stay unencrypted, on loopback.
     #[arg(long)]
     pub secure: bool,
+    /// Fills a new data folder with fictional advertisers, their history, fraud and invoices, and sends some live
+    /// clicks. Prints a key for each role.
+    #[arg(long, conflicts_with_all = ["secure", "settings"])]
+    pub sample: bool,
 }
 
 /// The ports, chosen at the first start and kept from then on.
@@ -82,7 +87,7 @@ struct LocalNode {
 }
 
 impl LocalSystem {
-    pub async fn start(options: &UpOptions) -> anyhow::Result<LocalSystem> {
+    pub async fn start(options: &UpOptions, sample: Option<&Sample>) -> anyhow::Result<LocalSystem> {
         let folder = &options.data_dir;
         std::fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
         let folder = folder.canonicalize().with_context(|| format!("opening {}", folder.display()))?;
@@ -105,7 +110,7 @@ impl LocalSystem {
         )?;
         let mut system = LocalSystem { kafka, postgres, certificates, nodes: Vec::new() };
         for number in 0..layout.nodes.len() {
-            let node = system.prepare_node(&folder, &layout, number, options)?;
+            let node = system.prepare_node(&folder, &layout, number, options, sample)?;
             system.nodes.push(node);
         }
         for node in &mut system.nodes {
@@ -123,6 +128,7 @@ impl LocalSystem {
         layout: &Layout,
         number: usize,
         options: &UpOptions,
+        sample: Option<&Sample>,
     ) -> anyhow::Result<LocalNode> {
         let id = number as u64 + 1;
         let ports = layout.nodes[number];
@@ -144,6 +150,9 @@ impl LocalSystem {
         if let Some((certificates, admin)) = self.certificates.as_ref().zip(ports.admin) {
             certificates.secure(&mut config);
             config.admin.listen = format!("127.0.0.1:{admin}");
+        }
+        if let Some(sample) = sample {
+            sample.configure(&mut config);
         }
         let path = folder.join(format!("node-{id}.toml"));
         std::fs::write(&path, toml::to_string(&config)?).with_context(|| format!("writing {}", path.display()))?;
@@ -284,35 +293,63 @@ impl Layout {
     }
 }
 
-/// The verb: starts the system, waits for Ctrl-C, and ends the system in order.
-pub async fn run(options: UpOptions, tell: impl Fn(&str)) -> anyhow::Result<()> {
-    let mut system = LocalSystem::start(&options).await?;
+/// What `up` prints once it is ready. Scripts wait for `DATABASE_URL`, so that is last.
+fn ready_lines(system: &LocalSystem, options: &UpOptions, sample: Option<&Sample>) -> anyhow::Result<Vec<String>> {
     let urls = system.urls();
+    let keys = sample.map(|sample| sample.key_lines(&urls[0], options.print_env)).transpose()?.unwrap_or_default();
     let mut for_commands = vec![format!("CLICKTALLY_URL={}", system.nodes[0].operators_url)];
     if let Some(LocalCertificates { nodes_ca, operator, .. }) = &system.certificates {
         for_commands.extend([format!("SSL_CERT_FILE={nodes_ca}"), format!("CLICKTALLY_CLIENT_CERTIFICATE={operator}")]);
     }
+    let (kafka, postgres) = (system.kafka.bootstrap(), system.postgres.url());
     if options.print_env {
-        for_commands.iter().for_each(|line| tell(line));
-        tell(&format!("CLICKTALLY_KAFKA={}", system.kafka.bootstrap()));
-        tell(&format!("DATABASE_URL={}", system.postgres.url()));
-    } else {
-        tell(&format!("clicktally is up: {} nodes, dashboard at {}/", urls.len(), urls[0]));
-        tell(&format!("  nodes       {}", urls.join("  ")));
-        tell(&format!("  log         {}", system.kafka.bootstrap()));
-        tell(&format!("  PostgreSQL  {}", system.postgres.url()));
-        tell(&format!("  data        {}", options.data_dir.display()));
-        if options.secure {
-            tell("Commands reach the admin port with:");
-            for_commands.iter().for_each(|line| tell(&format!("  export {line}")));
-        }
-        tell("Ctrl-C stops it; the same command starts it again where it stopped.");
+        let services = vec![format!("CLICKTALLY_KAFKA={kafka}"), format!("DATABASE_URL={postgres}")];
+        return Ok([for_commands, keys, services].concat());
     }
+    let mut lines = vec![
+        format!("clicktally is up: {} nodes, dashboard at {}/", urls.len(), urls[0]),
+        format!("  nodes       {}", urls.join("  ")),
+        format!("  log         {kafka}"),
+        format!("  PostgreSQL  {postgres}"),
+        format!("  data        {}", options.data_dir.display()),
+    ];
+    if options.secure {
+        lines.push("Commands reach the admin port with:".to_owned());
+        lines.extend(for_commands.iter().map(|line| format!("  export {line}")));
+    }
+    lines.extend(keys);
+    lines.push("Ctrl-C stops it; the same command starts it again where it stopped.".to_owned());
+    Ok(lines)
+}
+
+/// The verb: starts the system, waits for Ctrl-C, and ends the system in order.
+pub async fn run(options: UpOptions, tell: impl Fn(&str)) -> anyhow::Result<()> {
+    let mut sample = if options.sample {
+        Some(Sample::open(&options.data_dir).await?)
+    } else {
+        Sample::require_absent(&options.data_dir)?;
+        None
+    };
+    let mut system = LocalSystem::start(&options, sample.as_ref()).await?;
+    let (lines, url) = (ready_lines(&system, &options, sample.as_ref())?, system.nodes[0].http.clone());
+    let work = async {
+        if let Some(sample) = &mut sample {
+            sample::load(sample, &url).await?;
+        }
+        lines.iter().for_each(|line| tell(line));
+        match &sample {
+            Some(sample) => sample::send_traffic(sample, &url).await,
+            None => std::future::pending().await,
+        }
+    };
     let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
     let outcome = tokio::select! {
-        ended = system.supervise() => ended,
+        // Ctrl-C is caught before the first line is printed.
+        biased;
         _ = tokio::signal::ctrl_c() => Ok(()),
         _ = terminate.recv() => Ok(()),
+        ended = system.supervise() => ended,
+        ended = work => ended,
     };
     system.stop().await?;
     outcome
@@ -325,7 +362,15 @@ mod tests {
     use super::*;
 
     fn options(nodes: u64) -> UpOptions {
-        UpOptions { data_dir: PathBuf::new(), nodes, http_port: 0, settings: None, print_env: false, secure: false }
+        UpOptions {
+            data_dir: PathBuf::new(),
+            nodes,
+            http_port: 0,
+            settings: None,
+            print_env: false,
+            secure: false,
+            sample: false,
+        }
     }
 
     #[test]

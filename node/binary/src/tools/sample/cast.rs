@@ -1,0 +1,140 @@
+//! The advertisers and campaigns of `cast.toml`, and the days that have history. Pure.
+
+use anyhow::Context;
+use clicktally_billing::{Day, Period};
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::text::time::format_time;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+pub(super) const MINUTE_MS: u64 = 60_000;
+pub(super) const DAY_MS: u64 = 1_440 * MINUTE_MS;
+/// How long after its end a day can be finalised and recalculated, with the default settings and some slack.
+const DAY_RELEASED_MS: u64 = 30 * MINUTE_MS;
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Cast {
+    pub(super) advertisers: Vec<Advertiser>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Advertiser {
+    pub(super) id: String,
+    pub(super) name: String,
+    pub(super) address: Value,
+    currency: String,
+    time_zone: String,
+    /// Only shifts the daily rhythm, so it ignores summer time.
+    pub(super) utc_offset_minutes: i64,
+    pub(super) has_paid: bool,
+    pub(super) weekdays: [u64; 7],
+    pub(super) places: Vec<(String, u64)>,
+    pub(super) campaigns: Vec<Campaign>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Campaign {
+    pub(super) id: String,
+    name: String,
+    #[serde(default)]
+    pub(super) life: Life,
+    pub(super) price_cents: u64,
+    pub(super) budget: u64,
+    daily_budget: Option<u64>,
+    pub(super) clicks_per_day: u64,
+    /// Id, format and weight.
+    pub(super) ads: Vec<(String, String, u64)>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Life {
+    #[default]
+    Running,
+    /// Its flight was last month.
+    LastMonth,
+    /// It was paused some days ago.
+    Paused,
+    /// It has only live traffic.
+    Today,
+}
+
+impl Cast {
+    pub(super) fn read() -> anyhow::Result<Cast> {
+        Ok(toml::from_str(include_str!("cast.toml"))?)
+    }
+
+    pub(super) fn campaigns(&self) -> impl Iterator<Item = (&Advertiser, &Campaign)> {
+        self.advertisers.iter().flat_map(|owner| owner.campaigns.iter().map(move |campaign| (owner, campaign)))
+    }
+}
+
+impl Campaign {
+    /// The body of `PUT /v1/campaigns/{campaign_id}`.
+    pub(super) fn terms(&self, owner: &Advertiser, calendar: Calendar) -> Value {
+        let money = |cents: u64| json!({ "amount_micros": cents * 10_000, "currency": owner.currency });
+        let begin = if self.life == Life::Today { calendar.history.last().end_ms() } else { calendar.start_ms() };
+        let end = (self.life == Life::LastMonth).then(|| format_time(calendar.last_month.last().end_ms()));
+        let pacing = if self.daily_budget.is_some() { "even" } else { "as_soon_as_possible" };
+        json!({
+            "advertiser_id": owner.id,
+            "name": self.name,
+            "effective_from": format_time(begin),
+            "cost_per_click": money(self.price_cents),
+            "budget": money(self.budget * 100),
+            "delivery": {
+                "time_zone": owner.time_zone,
+                "begins_at": format_time(begin),
+                "ends_at": end.as_deref().unwrap_or("never"),
+                "hours": "always",
+                "daily_budget": self.daily_budget.map_or_else(|| json!("none"), |units| money(units * 100)),
+                "pacing": pacing,
+            },
+        })
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Calendar {
+    pub(super) last_month: Period,
+    /// Last month, and the days of this month that are over.
+    pub(super) history: Period,
+}
+
+impl Calendar {
+    pub(super) fn at(now_ms: UnixMillis) -> anyhow::Result<Calendar> {
+        let day_of = |time_ms: UnixMillis| Day::of(time_ms).context("the clock shows no valid date");
+        let day_before = |day: Day| day_of(day.start_ms().saturating_sub(1));
+        let month_of = |day: Day| day.to_string()[.."YYYY-MM".len()].parse::<Period>();
+        let today = day_of(now_ms.saturating_sub(DAY_RELEASED_MS))?;
+        let last_month = month_of(day_before(month_of(today)?.first())?)?;
+        let history = Period::new(last_month.first(), day_before(today)?).context("last month is not over")?;
+        Ok(Calendar { last_month, history })
+    }
+
+    pub(super) fn start_ms(self) -> UnixMillis {
+        self.history.first().start_ms()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_proto::text::time::parse_time;
+
+    use super::*;
+
+    #[test]
+    fn history_ends_with_the_newest_day_that_can_be_finalised() {
+        for (now, last_month, history) in [
+            ("2026-12-30T18:00:00Z", "2026-11-01..2026-11-30", "2026-11-01..2026-12-29"),
+            ("2027-01-01T00:10:00Z", "2026-11-01..2026-11-30", "2026-11-01..2026-12-30"),
+            ("2027-01-01T01:00:00Z", "2026-12-01..2026-12-31", "2026-12-01..2026-12-31"),
+        ] {
+            let calendar = Calendar::at(parse_time(now).unwrap()).unwrap();
+            assert_eq!([calendar.last_month.to_string(), calendar.history.to_string()], [last_month, history]);
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Loads the sample, with the steps of an operator who invoices a past month (docs/guides/billing.md).
+
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use clicktally_agent::bar_style::styled;
+use clicktally_billing::Day;
+use clicktally_proto::clock::{Clock, SystemClock};
+use indicatif::ProgressBar;
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use super::cast::{Calendar, Life};
+use super::clicks::{SOURCE, history};
+use super::folder::Sample;
+use super::program::run;
+
+const HISTORY_FILE: &str = "history.csv";
+const TICK: Duration = Duration::from_millis(200);
+
+/// Each step is safe to repeat. `sample.toml` lists those that are done by their names.
+#[derive(Debug, Clone, Copy)]
+enum Step {
+    Catalogue,
+    Import,
+    Bill,
+    Finalise,
+    Issue,
+    Pay,
+}
+
+const STEPS: [(Step, &str); 6] = [
+    (Step::Catalogue, "creating advertisers, campaigns and ads"),
+    (Step::Import, "importing the history"),
+    (Step::Bill, "finding fraud and billing each day"),
+    (Step::Finalise, "reconciling and finalising each day"),
+    (Step::Issue, "issuing invoices with proofs, and filling the reports"),
+    (Step::Pay, "recording payments"),
+];
+
+/// Does the steps that are not done yet. `url` is that of the first node.
+///
+/// # Errors
+/// Names the step that failed. The next start resumes with it.
+pub async fn load(sample: &mut Sample, url: &str) -> anyhow::Result<()> {
+    let calendar = Calendar::at(sample.record.created_at_ms)?;
+    for (number, (step, doing)) in (1..).zip(STEPS) {
+        let name = format!("{step:?}");
+        if sample.record.done.contains(&name) {
+            continue;
+        }
+        let message = format!("sample, step {number} of {}: {doing}", STEPS.len());
+        let bar = styled(ProgressBar::no_length(), "{elapsed_precise} {msg}");
+        if bar.is_hidden() {
+            tracing::info!("{message}");
+        }
+        bar.set_message(message);
+        bar.enable_steady_tick(TICK);
+        let done = Loader { sample, url, calendar }.take(step).await;
+        bar.finish();
+        done.with_context(|| format!("the sample failed while {doing}; the same command resumes there"))?;
+        sample.record.done.insert(name);
+        sample.save()?;
+    }
+    Ok(())
+}
+
+struct Loader<'a> {
+    sample: &'a Sample,
+    url: &'a str,
+    calendar: Calendar,
+}
+
+impl Loader<'_> {
+    async fn take(&self, step: Step) -> anyhow::Result<()> {
+        match step {
+            Step::Catalogue => self.create_catalogue().await,
+            Step::Import => self.import().await,
+            Step::Bill => self.command("billing run --day=all").await.map(drop),
+            Step::Finalise => self.finalise().await,
+            Step::Issue => self.issue().await,
+            Step::Pay => self.pay().await,
+        }
+    }
+
+    /// Returns the results that the subcommand prints.
+    async fn command(&self, line: &str) -> anyhow::Result<Vec<Value>> {
+        let printed = run(&self.sample.folder, &format!("{line} --config=node-1.toml")).await?;
+        Ok(printed.lines().map(serde_json::from_str::<Value>).collect::<Result<Vec<Value>, _>>()?)
+    }
+
+    async fn create_catalogue(&self) -> anyhow::Result<()> {
+        let (cast, operator) = (&self.sample.cast, self.sample.caller(self.url, "operator")?);
+        for advertiser in &cast.advertisers {
+            let body = json!({ "name": advertiser.name, "address": advertiser.address });
+            operator.call(Method::PUT, &format!("/v1/advertisers/{}", advertiser.id), &body).await?;
+        }
+        let mut ads = Vec::new();
+        for (owner, campaign) in cast.campaigns() {
+            let path = format!("/v1/campaigns/{}", campaign.id);
+            operator.call(Method::PUT, &path, &campaign.terms(owner, self.calendar)).await?;
+            if campaign.life == Life::Paused {
+                operator.call(Method::POST, &format!("{path}/pause"), &json!({})).await?;
+            }
+            ads.extend(campaign.ads.iter().map(|(id, ..)| json!({ "ad_id": id, "campaign_id": campaign.id })));
+        }
+        operator.call(Method::POST, "/v1/ads", &Value::Array(ads)).await.map(drop)
+    }
+
+    async fn import(&self) -> anyhow::Result<()> {
+        let mut file = csv::Writer::from_path(self.sample.folder.join(HISTORY_FILE))?;
+        for click in history(&self.sample.cast, self.calendar)? {
+            file.serialize(click)?;
+        }
+        file.flush()?;
+        self.command(&format!("import {HISTORY_FILE} --format=csv --source={SOURCE}")).await.map(drop)
+    }
+
+    async fn finalise(&self) -> anyhow::Result<()> {
+        self.command("billing reconcile --day=all").await?;
+        for day in self.command("billing finalize --day=all").await? {
+            ensure!(day["not_ready"] == json!([]), "a day was not finalised: {day}");
+        }
+        Ok(())
+    }
+
+    /// Both subcommands read every day again, so they run side by side.
+    async fn issue(&self) -> anyhow::Result<()> {
+        let Calendar { last_month, history } = self.calendar;
+        let issue = format!("billing issue --period={last_month}");
+        let recalc = format!("recalc --from={} --to={} --by=sample --reason=import", history.first(), history.last());
+        tokio::try_join!(self.command(&issue), self.command(&recalc)).map(drop)
+    }
+
+    async fn pay(&self) -> anyhow::Result<()> {
+        let today = Day::of(SystemClock.now_ms()).context("the clock shows no valid date")?;
+        for advertiser in self.sample.cast.advertisers.iter().filter(|advertiser| advertiser.has_paid) {
+            let listed = self.command(&format!("billing invoices --open --advertiser={}", advertiser.id)).await?;
+            for invoice in listed.iter().filter_map(|list| list["invoices"].as_array()).flatten() {
+                let number = invoice["number"].as_str().context("an invoice has no number")?;
+                self.command(&format!("billing pay {number} --on={today} --reference=transfer --by=sample")).await?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -23,4 +23,5 @@ mod samples;
 
 pub use credited::Credited;
 pub use invoice::{Clicks, Evidence, Invoice, InvoiceKind, Line, LogRange, Party, Payment, TaxCategory, TaxRule};
+pub use table::text as spreadsheet_text;
 pub use totals::{Totals, TotalsError};

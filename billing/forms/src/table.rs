@@ -26,7 +26,7 @@ pub(crate) fn write_by<Kind, Row>(
 }
 
 /// A text of a customer. Spreadsheets run a cell that begins like a formula, and leave one with an apostrophe alone.
-pub(crate) fn text(text: &str) -> String {
+pub fn text(text: &str) -> String {
     if text.starts_with(['=', '+', '-', '@', '\t', '\r']) { format!("'{text}") } else { text.to_owned() }
 }
 

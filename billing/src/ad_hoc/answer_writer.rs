@@ -2,12 +2,16 @@
 
 use std::error::Error;
 use std::io::Write;
+use std::sync::Arc;
 
+use arrow::array::{ArrayRef, AsArray, StringArray};
+use arrow::compute::cast;
 use arrow::csv;
-use arrow::datatypes::SchemaRef;
+use arrow::datatypes::{DataType, SchemaRef};
 use arrow::json::LineDelimitedWriter;
 use arrow::record_batch::RecordBatch;
 use arrow::util::pretty::pretty_format_batches;
+use clicktally_forms::spreadsheet_text;
 use parquet::arrow::ArrowWriter;
 
 /// Whatever writes fails in its own way, and only a person reads it.
@@ -54,7 +58,7 @@ impl<W: Write + Send> AnswerWriter<W> {
                 shown.push(some.slice(0, room));
                 *rows += some.num_rows();
             }
-            AnswerWriter::Csv(writer) => writer.write(some)?,
+            AnswerWriter::Csv(writer) => writer.write(&for_spreadsheets(some)?)?,
             AnswerWriter::Json(writer) => writer.write(some)?,
             AnswerWriter::Parquet(writer) => writer.write(some)?,
         }
@@ -64,7 +68,9 @@ impl<W: Write + Send> AnswerWriter<W> {
     pub(super) fn finish(self) -> Written<()> {
         match self {
             AnswerWriter::Table { mut out, shown, rows } => {
-                writeln!(out, "{}", pretty_format_batches(&shown)?)?;
+                // Clicks hold the text of strangers, and a terminal obeys control characters.
+                let table = pretty_format_batches(&shown)?.to_string();
+                writeln!(out, "{}", table.replace(|letter: char| letter.is_control() && letter != '\n', "\u{fffd}"))?;
                 if rows > ROWS_IN_A_TABLE_MAX {
                     writeln!(
                         out,
@@ -81,5 +87,27 @@ impl<W: Write + Send> AnswerWriter<W> {
             AnswerWriter::Parquet(writer) => drop(writer.close()?),
         }
         Ok(())
+    }
+}
+
+/// The same rows, with no string that a spreadsheet would run.
+fn for_spreadsheets(rows: &RecordBatch) -> Written<RecordBatch> {
+    let mut columns: Vec<(String, ArrayRef)> = Vec::new();
+    for (field, column) in rows.schema_ref().fields().iter().zip(rows.columns()) {
+        let column: ArrayRef = if is_text(field.data_type()) {
+            let texts = cast(column, &DataType::Utf8)?;
+            Arc::new(texts.as_string::<i32>().iter().map(|text| text.map(spreadsheet_text)).collect::<StringArray>())
+        } else {
+            Arc::clone(column)
+        };
+        columns.push((field.name().clone(), column));
+    }
+    Ok(RecordBatch::try_from_iter(columns)?)
+}
+
+fn is_text(kind: &DataType) -> bool {
+    match kind {
+        DataType::Dictionary(_, values) => is_text(values),
+        _ => matches!(kind, DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View),
     }
 }

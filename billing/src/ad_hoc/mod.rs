@@ -1,9 +1,12 @@
-//! SQL that a person writes, over the raw clicks, the verdicts on them, and the stream's windows.
+//! SQL that a person writes, over the raw clicks, the verdicts on them, the stream's windows and the views for BI tools.
 //!
-//! *Reads* the archive's files that may hold clicks of some days, and `reports.ad_minute`. *Writes* the answer, and
-//! nothing else. *Promises*: no statement changes anything. Memory is bounded; what does not fit is sorted on disk.
+//! *Reads* the archive's files that may hold clicks of some days, `reports.ad_minute` and the views. *Writes* the
+//! answer, and nothing else. *Promises*: no statement changes anything. Memory is bounded; what does not fit is sorted
+//! on disk.
 
 mod answer_writer;
+mod bi_tables;
+mod string_ids;
 mod windows_table;
 
 use std::error::Error;
@@ -18,6 +21,7 @@ use clicktally_archive_file::{schema, verdict_schema};
 use clicktally_database::billing::{ArchivedStream, ManifestFile, files_between};
 use clicktally_database::{Database, Day};
 use datafusion::datasource::MemTable;
+use datafusion::execution::FunctionRegistry;
 use datafusion::execution::context::SQLOptions;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::prelude::{DataFrame, SessionContext, cast, col};
@@ -25,6 +29,8 @@ use futures::StreamExt;
 
 use self::answer_writer::AnswerWriter;
 pub use self::answer_writer::{AnswerForm, ROWS_IN_A_TABLE_MAX};
+use self::bi_tables::register_bi_tables;
+use self::string_ids::StringIds;
 use self::windows_table::windows_table;
 use crate::archive::ArchiveStore;
 use crate::archive_session::{archive_session, archived_rows};
@@ -42,7 +48,8 @@ pub struct QueryOptions {
     pub progress: Arc<RowProgress>,
 }
 
-/// Answers one question, and returns how many rows the answer has. The tables are `clicks`, `verdicts` and `windows`.
+/// Answers one question, and returns how many rows the answer has. The tables are `clicks`, `verdicts`, `windows`,
+/// and those of docs/reference/views.md.
 ///
 /// # Errors
 /// `Query` for a statement that is not valid, would change something, or needs more memory than it has; `Database`;
@@ -56,11 +63,13 @@ pub async fn answer(
 ) -> Result<u64, BillingError> {
     let span = options.days.start().start_ms()..options.days.end().end_ms();
     let files = files_between(database, span.clone(), 0).await?;
-    let session = archive_session(store, options.memory_bytes_max)?;
+    let mut session = archive_session(store, options.memory_bytes_max)?;
+    session.register_function_rewrite(Arc::new(StringIds))?;
     let of = |stream| files.iter().filter(|file| file.stream == stream).collect::<Vec<&ManifestFile>>();
     register(&session, store, "clicks", &of(ArchivedStream::Clicks), &schema()).await?;
     register(&session, store, "verdicts", &of(ArchivedStream::Verdicts), &verdict_schema()).await?;
-    session.register_table("windows", Arc::new(windows_table(database, span)?))?;
+    session.register_table("windows", Arc::new(windows_table(database, span.clone())?))?;
+    register_bi_tables(&session, database, span).await?;
 
     let only_reads = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
     let plan = session.sql_with_options(sql, only_reads).await?.create_physical_plan().await?;

@@ -50,6 +50,7 @@ mod top_ads_claims;
 mod tripwire;
 mod verdict_claims;
 mod verdict_volume_claims;
+mod view_claims;
 
 use std::process::ExitCode;
 
@@ -85,6 +86,9 @@ const CLAIMS: &[Claim] = claims![
     figures_claims::the_last_reconciliation_of_each_day_is_shown_and_an_absent_server_makes_it_old,
     reader_claims::an_advertiser_reads_its_own_reports_and_nothing_else,
     reader_claims::no_role_comes_to_see_more_by_its_other_rights,
+    view_claims::an_advertiser_reads_its_own_amounts_by_name_in_documented_views,
+    view_claims::an_upgrade_gives_the_views_to_existing_readers_and_not_to_revoked_ones,
+    query_claims::a_question_in_sql_has_string_ids_names_and_amounts_and_keeps_text_harmless,
     audit_claims::old_requests_expire_by_kind_and_any_other_deletion_shows,
     tls_claims::a_password_in_a_file_may_change_while_the_pool_lives,
     tls_claims::a_server_is_believed_only_with_its_certificate,

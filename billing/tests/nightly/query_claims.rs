@@ -5,11 +5,15 @@ use std::sync::Arc;
 use clicktally_billing::ad_hoc::{AnswerForm, QueryOptions, answer};
 use clicktally_billing::{BillingError, Day};
 use clicktally_database::billing::all_files;
+use clicktally_proto::click::record::Click;
+use clicktally_proto::identity::id_text::TextId;
 use serde_json::{Value, json};
 
 use crate::billing_claims::valid_clicks;
-use crate::clicks::{NOON_MS, produce};
-use crate::environment::{Environment, World};
+use crate::clicks::{Logged, NOON_MS, produce, record};
+use crate::environment::{Environment, World, partitioner};
+use crate::reader_claims::run;
+use crate::view_claims::ROWS;
 
 async fn ask(world: &World, sql: &str, form: AnswerForm) -> Result<Vec<u8>, BillingError> {
     let day = Day::of(NOON_MS).unwrap();
@@ -77,4 +81,45 @@ pub(crate) async fn a_question_in_sql_reads_clicks_and_windows_and_changes_nothi
     std::fs::remove_file(world.folder.path().join(lost.file)).unwrap();
     let outcome = ask(&world, count, AnswerForm::Csv).await;
     assert!(matches!(outcome, Err(BillingError::RowsMissing { expected: 25, .. })), "{outcome:?}");
+}
+
+pub(crate) async fn a_question_in_sql_has_string_ids_names_and_amounts_and_keeps_text_harmless(
+    environment: &Environment,
+) {
+    let world = environment.world().await;
+    run(&world.pool, ROWS).await.unwrap();
+    let logged = |(some, text): (Logged, &str)| {
+        let TextId { id: campaign_id, text: campaign_text } = TextId::of(text).unwrap();
+        let click = Click { campaign_id, campaign_text, ..some.clicks[0].clone() };
+        record(partitioner().shard(campaign_id, click.id()), vec![click])
+    };
+    let clicks: Vec<Logged> = valid_clicks(3, NOON_MS).into_iter().zip(["summer", "2", "2"]).map(logged).collect();
+    produce(&world, &clicks);
+    world.archive_all().await;
+    let csv = async |sql: &str| String::from_utf8(ask(&world, sql, AnswerForm::Csv).await.unwrap()).unwrap();
+    let in_digits = format!("campaign_id = '{}'", TextId::of("summer").unwrap().id);
+    for (condition, rows) in [
+        ("campaign_id = 'summer'", 1),
+        ("'summer' <> campaign_id", 2),
+        ("campaign_id IN ('summer', '2', 'winter')", 3),
+        ("campaign_id = 2", 2),
+        (in_digits.as_str(), 1),
+    ] {
+        let counted = csv(&format!("SELECT count(*) AS n FROM clicks WHERE {condition}")).await;
+        assert_eq!(counted, format!("n\n{rows}\n"), "{condition}");
+    }
+    let named = csv("SELECT DISTINCT campaign_id, campaign_name FROM bi_clicks ORDER BY 1").await;
+    assert_eq!(named, "campaign_id,campaign_name\n2,Other\nsummer,\n");
+    let invoices = csv("SELECT issued_on, net FROM bi_invoices WHERE advertiser_id = 'acme' ORDER BY number").await;
+    assert_eq!(invoices, "issued_on,net\n2026-01-02,4.800000\n2026-01-02,-0.800000\n");
+
+    let day: Day = "2026-01-01".parse().unwrap();
+    let options = QueryOptions { days: day..=day, memory_bytes_max: 64 << 20, progress: Arc::default() };
+    let (sql, mut out) = ("SELECT begins, billed FROM bi_campaign_days WHERE campaign_id = 'spring'", Vec::new());
+    answer(&world.database, &world.store, sql, &options, (AnswerForm::Csv, &mut out)).await.unwrap();
+    assert_eq!(String::from_utf8(out).unwrap(), "begins,billed\n2026-01-01T00:00:00Z,4.000000\n");
+
+    assert_eq!(csv("SELECT '=1+1' AS agent, -1 AS n").await, "agent,n\n'=1+1,-1\n");
+    let table = String::from_utf8(ask(&world, "SELECT '\u{1b}[31m' AS agent", AnswerForm::Table).await.unwrap());
+    assert!(table.unwrap().contains("\u{fffd}[31m"));
 }

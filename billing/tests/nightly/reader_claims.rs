@@ -19,11 +19,11 @@ const ROWS: &str = "
     INSERT INTO reports.ad_day TABLE reports.ad_hour;
     INSERT INTO reports.campaign_day TABLE reports.campaign_hour";
 
-async fn run(pool: &PgPool, sql: &str) -> Result<(), sqlx::Error> {
+pub(crate) async fn run(pool: &PgPool, sql: &str) -> Result<(), sqlx::Error> {
     sqlx::raw_sql(AssertSqlSafe(sql.to_owned())).execute(pool).await.map(drop)
 }
 
-async fn new_login(world: &World, role: &str, rights: &str) -> PgPool {
+pub(crate) async fn new_login(world: &World, role: &str, rights: &str) -> PgPool {
     run(&world.pool, &format!("CREATE ROLE \"{role}\" LOGIN PASSWORD 'secret' {rights}")).await.unwrap();
     let options: PgConnectOptions = world.database_url.parse().unwrap();
     PgPool::connect_with(options.username(role).password("secret")).await.unwrap()
@@ -37,7 +37,7 @@ async fn assert_sees(reader: &PgPool, expected: &[i64]) {
     }
 }
 
-async fn assert_denied(reader: &PgPool, sql: &str) {
+pub(crate) async fn assert_denied(reader: &PgPool, sql: &str) {
     let error = run(reader, sql).await.expect_err(sql);
     assert_eq!(error.as_database_error().unwrap().code().unwrap(), "42501", "{sql}: {error}");
 }

@@ -7,7 +7,7 @@ pub mod tools;
 use std::process::ExitCode;
 
 use anyhow::Context;
-use clap::Parser;
+use clap::{CommandFactory, Parser, ValueEnum};
 use clicktally_agent::terminal::Output;
 
 use crate::cli::Verb;
@@ -17,14 +17,21 @@ use crate::log_output::LogFormat;
 #[derive(Debug, Parser)]
 #[command(name = "clicktally", version, propagate_version = true)]
 pub struct Cli {
-    /// How results are printed.
-    #[arg(long, global = true, value_enum, default_value_t = Output::Table)]
-    output: Output,
+    /// How results are printed. Only report and query print CSV.
+    #[arg(long, global = true, value_enum, default_value_t = OutputFormat::Table)]
+    output: OutputFormat,
     /// How the log output on standard error is written.
     #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text, env = "CLICKTALLY_LOG_OUTPUT")]
     log_output: LogFormat,
     #[command(subcommand)]
     verb: Verb,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum OutputFormat {
+    Table,
+    Json,
+    Csv,
 }
 
 /// Runs the program: this is a binary's whole `main`.
@@ -43,7 +50,11 @@ pub fn main() -> ExitCode {
 
 fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("starting the runtime")?;
-    let done = runtime.block_on(cli::run(cli.verb, cli.output));
+    let done = match cli.output {
+        OutputFormat::Table => runtime.block_on(cli::run(cli.verb, Output::Table, Cli::command)),
+        OutputFormat::Json => runtime.block_on(cli::run(cli.verb, Output::Json, Cli::command)),
+        OutputFormat::Csv => runtime.block_on(cli::run_for_csv(cli.verb)),
+    };
     // A blocked thread (a dead broker, a dead disk) must not delay the exit.
     runtime.shutdown_background();
     done

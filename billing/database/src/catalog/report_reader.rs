@@ -1,4 +1,4 @@
-//! Roles of PostgreSQL with which an advertiser reads its own rows of the reports, and nothing else.
+//! Roles of PostgreSQL with which an advertiser reads its own reports and invoices, and nothing else.
 
 use clicktally_proto::identity::ids::AdvertiserId;
 

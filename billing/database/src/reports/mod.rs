@@ -1,6 +1,7 @@
 //! Schema `reports`: what the stream said of each window, how far its writer has come, and sums for reports.
 
 pub mod batch_day;
+mod bi_views;
 pub mod billed;
 pub mod complete_before;
 mod cube;
@@ -22,6 +23,7 @@ pub mod window_batch;
 pub mod window_row;
 
 pub use batch_day::days_to_restate;
+pub use bi_views::{BiRows, BiView, bi_views};
 pub use billed::{allocate_day, allocate_next};
 pub use complete_before::{CompleteBefore, complete_before, note_complete};
 pub use kept::{Kept, kept};

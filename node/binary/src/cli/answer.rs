@@ -1,7 +1,7 @@
 //! What a node answers, and how people read it.
 
 use anyhow::{Context, anyhow, bail};
-use reqwest::Url;
+use reqwest::{Response, Url};
 use serde_json::{Map, Value};
 
 /// The address of what has this path on a node. An id in it may have any character.
@@ -14,13 +14,19 @@ pub(super) fn address(base: &Url, path: &[&str]) -> anyhow::Result<Url> {
 
 /// Fails with what the node says is wrong.
 pub(super) async fn ask(client: &reqwest::Client, url: Url) -> anyhow::Result<Map<String, Value>> {
-    let response = client.get(url.clone()).send().await?;
-    let (status, text) = (response.status(), response.text().await?);
-    if !status.is_success() {
-        let problem: Value = serde_json::from_str(&text).unwrap_or_default();
-        bail!("{}", problem["detail"].as_str().map_or(format!("{url} answers {status}: {text}"), str::to_owned));
-    }
+    let text = accepted(client.get(url.clone()).send().await?).await?.text().await?;
     serde_json::from_str(&text).with_context(|| format!("{url} answers {text}"))
+}
+
+/// Turns a refusal into an error with the node's reason.
+pub(super) async fn accepted(response: Response) -> anyhow::Result<Response> {
+    let (url, status) = (response.url().clone(), response.status());
+    if status.is_success() {
+        return Ok(response);
+    }
+    let text = response.text().await?;
+    let problem: Value = serde_json::from_str(&text).unwrap_or_default();
+    bail!("{}", problem["detail"].as_str().map_or(format!("{url} answers {status}: {text}"), str::to_owned))
 }
 
 /// `None`: it is no money.

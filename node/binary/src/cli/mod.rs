@@ -11,6 +11,7 @@ mod budget;
 mod catalog;
 mod catalog_file;
 mod cluster;
+mod completions;
 mod doctor;
 mod fraud;
 mod import;
@@ -30,6 +31,7 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 use clicktally_agent::terminal::{Output, say};
+use clicktally_billing::ad_hoc::AnswerForm;
 
 #[cfg(feature = "up")]
 use crate::tools::up;
@@ -79,7 +81,7 @@ pub enum Verb {
     Link(link::LinkCommand),
     /// Lists and replays the records that could not be counted.
     Quarantine(quarantine::QuarantineCommand),
-    /// Runs a read-only SQL query on raw clicks, verdicts and the stream's counts.
+    /// Runs a read-only SQL query on raw clicks, verdicts, counts, billed amounts and invoices.
     #[command(after_help = "Example:\n  \
         clicktally query 'SELECT country, count(*) FROM clicks GROUP BY 1' --config node.toml")]
     Query(query::QueryCommand),
@@ -111,6 +113,12 @@ pub enum Verb {
         #[command(subcommand)]
         action: ConfigAction,
     },
+    /// Prints a script with which a shell completes subcommands and options.
+    #[command(after_help = "Example:\n  \
+        clicktally completions bash > ~/.local/share/bash-completion/completions/clicktally\n  \
+        clicktally completions zsh > ~/.zfunc/_clicktally\n  \
+        clicktally completions fish > ~/.config/fish/completions/clicktally.fish")]
+    Completions { shell: clap_complete::Shell },
     /// Injects faults into a cluster, and checks that no click and no money is lost.
     #[cfg(feature = "chaos")]
     Chaos(clicktally_chaos::cli::ChaosCommand),
@@ -128,8 +136,8 @@ pub enum ConfigAction {
     Show { file: Option<PathBuf> },
 }
 
-/// Runs a verb to its end.
-pub async fn run(verb: Verb, output: Output) -> anyhow::Result<ExitCode> {
+/// Runs a verb to its end. `program` describes the whole command line.
+pub async fn run(verb: Verb, output: Output, program: fn() -> clap::Command) -> anyhow::Result<ExitCode> {
     match verb {
         #[cfg(feature = "up")]
         Verb::Up(options) => up::run(options, say).await?,
@@ -154,7 +162,9 @@ pub async fn run(verb: Verb, output: Output) -> anyhow::Result<ExitCode> {
         }
         Verb::Access(command) => access::run(command, output).await?,
         Verb::Quarantine(command) => quarantine::run(command, output).await?,
-        Verb::Query(command) => query::run(command, output).await?,
+        Verb::Query(command) if output == Output::Json => query::run(command, AnswerForm::Json).await?,
+        Verb::Query(command) => query::run(command, AnswerForm::Table).await?,
+        Verb::Completions { shell } => completions::run(shell, program(), output)?,
         Verb::Archive(command) => return archive::run(command, output).await,
         Verb::Billing(command) => return billing::run(command, output).await,
         Verb::Fraud(command) => fraud::run(command, output).await?,
@@ -175,6 +185,16 @@ pub async fn run(verb: Verb, output: Output) -> anyhow::Result<ExitCode> {
         Verb::Config { action: ConfigAction::Show { file } } => {
             say(&toml::to_string(&Config::load(file.as_deref())?.masked())?);
         }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Runs a verb whose result is one table, and prints it as CSV.
+pub async fn run_for_csv(verb: Verb) -> anyhow::Result<ExitCode> {
+    match verb {
+        Verb::Report(command) => report::print_csv(command).await?,
+        Verb::Query(command) => query::run(command, AnswerForm::Csv).await?,
+        _ => anyhow::bail!("only report and query print CSV: use --output json or --output table"),
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -1,4 +1,4 @@
-//! `clicktally query`: SQL over the raw clicks, verdicts and windows.
+//! `clicktally query`: SQL over the raw clicks, verdicts, windows and the views for BI tools.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};
@@ -17,12 +17,13 @@ use clicktally_node::config::Config;
 use clicktally_proto::clock::{Clock, SystemClock};
 
 use super::row_bar::with_row_bar;
-use super::{Output, say};
+use super::say;
 
 #[derive(Debug, Args)]
 pub struct QueryCommand {
     /// One SELECT. The tables are clicks (every logged record), verdicts and windows (what the stream counted);
-    /// `DESCRIBE clicks` shows the columns of one.
+    /// `DESCRIBE clicks` shows the columns of one. String ids, names and billed amounts are in bi_clicks, bi_campaigns,
+    /// bi_campaign_days, bi_ad_days, bi_ad_hours, bi_invoices and bi_invoice_lines; bi_columns explains their columns.
     sql: String,
     /// A node's configuration file, which names PostgreSQL and the archive.
     #[arg(long, value_name = "FILE")]
@@ -44,7 +45,8 @@ pub struct QueryCommand {
     seconds_max: u64,
 }
 
-pub(super) async fn run(command: QueryCommand, output: Output) -> anyhow::Result<()> {
+/// `printed`: the form of an answer that is not saved.
+pub(super) async fn run(command: QueryCommand, printed: AnswerForm) -> anyhow::Result<()> {
     let today = Day::of(SystemClock.now_ms()).context("the system clock is out of range")?;
     let from = command.from.or(command.to).unwrap_or(today);
     let to = command.to.unwrap_or(from);
@@ -57,8 +59,7 @@ pub(super) async fn run(command: QueryCommand, output: Output) -> anyhow::Result
     let options = QueryOptions { days: from..=to, memory_bytes_max, progress: Arc::clone(&progress) };
     let (form, out): (AnswerForm, Box<dyn Write + Send>) = match &command.save {
         Some(path) => (form_of(path)?, Box::new(BufWriter::new(create(path)?))),
-        None if output == Output::Json => (AnswerForm::Json, Box::new(std::io::stdout())),
-        None => (AnswerForm::Table, Box::new(std::io::stdout())),
+        None => (printed, Box::new(std::io::stdout())),
     };
     let answered = with_row_bar(&progress, answer(&database, &store, &command.sql, &options, (form, out)));
     let Ok(answered) = tokio::time::timeout(Duration::from_secs(command.seconds_max), answered).await else {

@@ -5,9 +5,10 @@ use clap::{ArgGroup, Args};
 use clicktally_agent::token::TokenOptions;
 use comfy_table::Table;
 use reqwest::Url;
+use reqwest::header::ACCEPT;
 use serde_json::{Map, Value};
 
-use super::answer::{address, ask, readable};
+use super::answer::{accepted, address, ask, readable};
 use super::result::{plain, show};
 use super::{Output, say};
 
@@ -32,13 +33,13 @@ pub struct ReportCommand {
     /// Reports on the campaigns of every advertiser.
     #[arg(long, group = "subject")]
     all_campaigns: bool,
-    /// A day such as 2026-12-01, or a time.
+    /// A day such as 2026-12-01, or a time. Without an offset it is in --time-zone.
     #[arg(long, value_name = "TIME")]
     from: String,
     /// The end, exclusive.
     #[arg(long, value_name = "TIME")]
     to: String,
-    /// minute, hour or day.
+    /// minute, hour, day, week, month or total.
     #[arg(long, default_value = "day")]
     granularity: String,
     /// Rows for each value of campaign, ad, device_type, country, region or ad_format; several are joined by commas.
@@ -47,7 +48,10 @@ pub struct ReportCommand {
     /// Only some clicks, such as country:US,device:mobile.
     #[arg(long, value_name = "FILTER")]
     filter: Option<String>,
-    /// The time zone in which hours and days begin.
+    /// Ranks the rows by clicks, invalid_clicks, unique_users, spend or billed, highest first.
+    #[arg(long, value_name = "FIGURE")]
+    sort: Option<String>,
+    /// The time zone in which hours, days, weeks and months begin.
     #[arg(long, value_name = "ZONE", default_value = "UTC")]
     time_zone: String,
     /// Fail instead of showing counts that are not final.
@@ -56,13 +60,14 @@ pub struct ReportCommand {
 }
 
 impl ReportCommand {
-    fn question(&self) -> Vec<(&'static str, &str)> {
+    fn question(&self) -> anyhow::Result<Url> {
         let optional = [
             ("campaign_id", self.campaign.as_deref()),
             ("ad_id", self.ad.as_deref()),
             ("advertiser_id", self.advertiser.as_deref()),
             ("all_campaigns", self.all_campaigns.then_some("true")),
             ("filter_id", self.filter.as_deref()),
+            ("sort", self.sort.as_deref()),
             ("complete", self.complete.then_some("only")),
         ];
         let mut question = vec![
@@ -74,15 +79,34 @@ impl ReportCommand {
             ("limit", "10000"),
         ];
         question.extend(optional.into_iter().filter_map(|(name, value)| Some((name, value?))));
-        question
+        let mut url = address(&self.url, &["v1", "reports"])?;
+        url.query_pairs_mut().extend_pairs(question);
+        Ok(url)
     }
+}
+
+/// Prints the node's own CSV, page after page, under one heading.
+pub(super) async fn print_csv(command: ReportCommand) -> anyhow::Result<()> {
+    let (url, client) = (command.question()?, command.token.client()?);
+    // An empty cursor asks for the first page.
+    let mut next = Some(String::new());
+    while let Some(cursor) = next {
+        let mut page = url.clone();
+        page.query_pairs_mut().append_pair("cursor", &cursor);
+        let answer = accepted(client.get(page).header(ACCEPT, "text/csv").send().await?).await?;
+        next = answer.headers().get("next-cursor").map(|next| next.to_str().map(str::to_owned)).transpose()?;
+        let text = answer.text().await?;
+        let lines = if cursor.is_empty() { text.as_str() } else { text.split_once('\n').map_or("", |(_, rows)| rows) };
+        if let Some(lines) = lines.strip_suffix('\n') {
+            say(lines);
+        }
+    }
+    Ok(())
 }
 
 /// Asks until it has all rows.
 pub(super) async fn run(command: ReportCommand, output: Output) -> anyhow::Result<()> {
-    let mut url = address(&command.url, &["v1", "reports"])?;
-    url.query_pairs_mut().extend_pairs(command.question());
-    let client = command.token.client()?;
+    let (url, client) = (command.question()?, command.token.client()?);
     let mut report = ask(&client, url.clone()).await?;
     while let Some(next) = report.get("next").and_then(Value::as_str) {
         let mut following = url.clone();
@@ -106,9 +130,10 @@ pub(super) async fn run(command: ReportCommand, output: Output) -> anyhow::Resul
 }
 
 /// The columns that people look at. A report has those of its dimensions.
-const COLUMNS: [&str; 13] = [
-    "start",
+const COLUMNS: [&str; 16] = [
+    "local_start",
     "campaign",
+    "campaign_name",
     "ad",
     "device_type",
     "country",
@@ -118,7 +143,9 @@ const COLUMNS: [&str; 13] = [
     "invalid_clicks",
     "unique_users",
     "spend",
-    "average_cost_per_click",
+    "billed",
+    "given_away",
+    "average_price",
     "state",
 ];
 
@@ -126,8 +153,10 @@ const COLUMNS: [&str; 13] = [
 fn table(report: &Map<String, Value>) -> Table {
     let list = |name: &str| report.get(name).and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
     let (rows, is_one_series) = (list("rows"), list("dimensions").is_empty());
-    let columns: Vec<&str> =
-        COLUMNS.into_iter().filter(|name| rows.iter().any(|row| row.get(name).is_some())).collect();
+    let has = |name: &str| rows.iter().any(|row| row.get(name).is_some());
+    // A node of an earlier release has no local start.
+    let start = (!has("local_start")).then_some("start");
+    let columns: Vec<&str> = start.into_iter().chain(COLUMNS.into_iter().filter(|name| has(name))).collect();
     let clicks = |row: &Value| row["clicks"].as_u64().unwrap_or(0);
     let most = rows.iter().map(clicks).max().unwrap_or(0).max(1);
     let mut table = Table::new();
@@ -149,7 +178,7 @@ mod tests {
     #[test]
     fn one_series_is_drawn_and_several_are_not() {
         let lines = |dimensions: Value| {
-            let row = |clicks: u64| json!({ "start": "x", "clicks": clicks, "spend": null, "revision": 9 });
+            let row = |clicks: u64| json!({ "start": "UTC", "local_start": "x", "clicks": clicks, "spend": null, "revision": 9 });
             let report = json!({ "dimensions": dimensions, "rows": [row(10), row(5), row(0)] });
             let table = table(report.as_object().unwrap());
             let cells = |row: &comfy_table::Row| row.cell_iter().map(comfy_table::Cell::content).collect::<Vec<_>>();

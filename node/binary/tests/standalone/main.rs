@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
+mod command_line;
 mod compatibility;
 mod documents;
 mod layering;

@@ -1,6 +1,6 @@
 //! Which rows of PostgreSQL answer for which time of a report: a day where it fits whole, then an hour, then minutes.
-//! Quarter hours replace minutes that have expired. Pure,
-//! so that a test can show that no minute is read twice or left out.
+//! Quarter hours replace minutes that have expired. Pure, so that a test can show that no minute is read twice or left
+//! out.
 
 use std::ops::Range;
 

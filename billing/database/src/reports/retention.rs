@@ -99,8 +99,8 @@ const DELETES: [&str; 11] = [
     delete_rates!("sums", "nightly"),
 ];
 
-/// Sums the quarter hours that outlast their minutes, tells readers what has expired, and adds
-/// partitions for the weeks to come.
+/// Sums the quarter hours that outlast their minutes, tells readers what has expired, and adds partitions for the weeks
+/// to come.
 ///
 /// # Errors
 /// `ForeignDatabase`; `Sql`, also if a long query of `reports.ad_minute` holds up a new partition.

@@ -123,6 +123,9 @@ mod tests {
             (48, "e1ca0cbbe96b1076"),
             (49, "62d019f1de0f3d9b"),
             (50, "4cf2d17cd7763a25"),
+            (51, "c49285383c33a0cd"),
+            (52, "b325ac1b3ec9ce39"),
+            (53, "ee7cd201c814cfab"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -58,7 +58,7 @@ export const METRICS = {
 };
 
 /** @param {Metric} metric @param {Row | undefined} row none if there were no clicks */
-export const textOf = (metric, row) => (row ? metric.text(row) : metric.isZeroWithoutClicks ? "0" : NONE);
+export const textOf = (metric, row) => (row ? metric.text(row) : metric.isZeroWithoutClicks && metric !== METRICS.spend ? "0" : NONE);
 
 /** @param {Metric} metric @param {Row} row */
 export const mayChange = (metric, row) => row.state !== "final" || (metric === METRICS.billed && !row.billed_in_full);

@@ -42,7 +42,7 @@ async function ranking({asked, metric, report}, key, title, dimensions) {
         return h("tr", {},
           h("th", {scope: "row", style: `--share: ${(100 * (ranked.value(row) ?? 0)) / most}%`},
             link(changed({[key]: value, ...(country && {country})}), {"data-filter": `${key}:${value}`},
-              name(value), country && h("span.note", {}, ` ${DIMENSIONS.country.name(country)}`))),
+              name(value), country && h("span.note", {}, ` · ${DIMENSIONS.country.name(country)}`))),
           columns.map((column) => h("td.n", {}, column.text(row))));
       }))),
     rows.length > ROWS_FIRST && h("p.note.small", {}, isLong && next && `The first ${ROWS_MAX}; the CSV has more. `,

@@ -46,7 +46,7 @@ export async function summary(question, names, dailyBudget) {
 function change(metric, now, then) {
   const [value, old] = [now ? metric.value(now) : metric.isZeroWithoutClicks ? 0 : null, then && metric.value(then)];
   // A period that is billed in part would seem to have fallen.
-  if (metric === METRICS.billed && now && !now.billed_in_full) return h("small", {}, now.billed ? "so far" : "not billed yet");
+  if (metric === METRICS.billed && now?.spend && !now.billed_in_full) return h("small", {}, now.billed ? "so far" : "not billed yet");
   if (value == null || old == null || (!old && value)) return h("small", {}, "no comparison");
   const part = old && (value - old) / Math.abs(old);
   if (Math.abs(part) < 0.0005) return h("small", {}, "no change");

@@ -12,7 +12,7 @@ use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundK
 use super::access_file::AccessRules;
 use super::api_key::OfferedKey;
 
-const NAME: &str = "clicktally_session";
+const NAME: &str = "clicktally-session";
 /// Begins the cookie of a key: `cts_ID.SEALED`, both parts in Base64.
 const SEALED: &str = "cts_";
 const LIFE_S: u64 = 12 * 60 * 60;
@@ -91,8 +91,8 @@ mod tests {
     #[test]
     fn the_cookie_is_found_among_others_and_needs_tls_unless_the_page_has_none() {
         let mut headers = HeaderMap::new();
-        headers.append(header::COOKIE, HeaderValue::from_static("clicktally_session_2=no"));
-        headers.append(header::COOKIE, HeaderValue::from_bytes(b"town=K\xf6ln; clicktally_session=yes").unwrap());
+        headers.append(header::COOKIE, HeaderValue::from_static("clicktally-session_2=no"));
+        headers.append(header::COOKIE, HeaderValue::from_bytes(b"town=K\xf6ln; clicktally-session=yes").unwrap());
         assert_eq!(offered(&headers), Some("yes"));
         assert!(set_cookie(&headers, Some("yes")).ends_with("HttpOnly; SameSite=Strict; Secure"));
         headers.insert(header::ORIGIN, HeaderValue::from_static("http://127.0.0.1:8080"));

@@ -1,7 +1,7 @@
 //! An invalid click, and the verdict that it becomes.
 
 use clicktally_proto::event_time::UnixMillis;
-use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
+use clicktally_proto::verdict::{Verdict, VerdictTier};
 
 use crate::reason::Reason;
 use crate::settings::Mode;
@@ -26,11 +26,8 @@ impl Finding {
     }
 
     pub fn verdict(&self, mode: Mode, tier: VerdictTier, judge: &str) -> Verdict {
-        let traffic = match self.reason.class() {
-            class if self.is_enforced(mode) => class,
-            TrafficClass::GeneralInvalid => TrafficClass::SuspectedGeneral,
-            _ => TrafficClass::SuspectedSophisticated,
-        };
+        let class = self.reason.class();
+        let traffic = if self.is_enforced(mode) { class } else { class.observed() };
         Verdict {
             click_id: self.click_id,
             event_time_ms: self.event_time_ms,

@@ -40,14 +40,7 @@ impl Sweep {
                 Read::More => {}
                 Read::Waiting => std::thread::sleep(FETCH_PAUSE),
                 Read::CaughtUp => return Ok((all, true)),
-                Read::SecondEnded(time_ms) => {
-                    let judged = scorer.advance(time_ms.saturating_sub(*delay_ms));
-                    all.findings.extend(judged.findings);
-                    all.tallies.extend(judged.tallies);
-                    all.clicks += judged.clicks;
-                    all.untimely += judged.untimely;
-                    all.dropped += judged.dropped;
-                }
+                Read::SecondEnded(time_ms) => all.append(scorer.advance(time_ms.saturating_sub(*delay_ms))),
             }
         }
         Ok((all, false))

@@ -9,6 +9,7 @@
 
 pub mod error;
 pub mod metrics;
+mod off_thread;
 mod period;
 
 pub mod archive;

@@ -22,6 +22,7 @@ use super::options::BatchOptions;
 use super::verdict_index::{VerdictIndex, VerdictPages};
 use crate::archive::{ArchiveStore, require_hash, sha256_of};
 use crate::error::BillingError;
+use crate::off_thread::off_thread;
 
 /// The salt of the click ids, and the shard that their verdicts name.
 type BucketKey = (u16, Option<u16>);
@@ -214,10 +215,4 @@ impl DayVerdicts {
 
 fn keys_of(shards: &[ShardId]) -> BTreeSet<BucketKey> {
     shards.iter().flat_map(|shard| [(shard.salt(), Some(shard.0)), (shard.salt(), None)]).collect()
-}
-
-async fn off_thread<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, BillingError> + Send + 'static,
-) -> Result<T, BillingError> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| BillingError::Worker(error.to_string()))?
 }

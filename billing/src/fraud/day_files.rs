@@ -21,6 +21,7 @@ use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use crate::archive::{ArchiveStore, require_hash, sha256_of};
 use crate::batch::BatchOptions;
 use crate::error::BillingError;
+use crate::off_thread::off_thread;
 
 const ROWS_PER_BATCH: usize = 8_192;
 const CLICK_NUMBERS: [&str; 7] =
@@ -127,12 +128,6 @@ impl DayFiles {
         }
         Ok(visitor)
     }
-}
-
-pub(super) async fn off_thread<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, BillingError> + Send + 'static,
-) -> Result<T, BillingError> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| BillingError::Worker(error.to_string()))?
 }
 
 fn show_clicks(

@@ -35,7 +35,7 @@ use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
 use foldhash::fast::FixedState;
 use prost::Message;
 
-use super::day_files::{ArchivedClick, ArchivedVerdict, DayFiles, NamedClick, Visitor, off_thread};
+use super::day_files::{ArchivedClick, ArchivedVerdict, DayFiles, NamedClick, Visitor};
 use super::findings_file::FindingsFile;
 use super::models;
 use super::outcome::{Outcome, ReviewedDay};
@@ -44,6 +44,7 @@ use crate::archive::{ArchiveStore, verdict_end_offsets, wait_until_archived};
 use crate::batch::BatchOptions;
 use crate::bill::TermsTimeline;
 use crate::error::BillingError;
+use crate::off_thread::off_thread;
 
 /// What a click takes in a table that is about to grow.
 const CASE_BYTES: u64 = 4 * size_of::<(u64, Case)>() as u64;

@@ -15,12 +15,13 @@ use clicktally_proto::clock::Clock;
 use clicktally_proto::event_time::{UnixMillis, WINDOW_MS};
 use clicktally_proto::verdict::{TrafficClass, VerdictTier};
 
-use super::day_files::{ArchivedClick, ArchivedVerdict, DayFiles, NamedClick, Visitor, off_thread};
+use super::day_files::{ArchivedClick, ArchivedVerdict, DayFiles, NamedClick, Visitor};
 use super::models;
 use super::review::Reviewer;
 use crate::archive::ArchiveStore;
 use crate::batch::BatchOptions;
 use crate::error::BillingError;
+use crate::off_thread::off_thread;
 
 const DAY_MS: u64 = 24 * 60 * WINDOW_MS;
 /// Half a day short of a week, because nightly runs take different times.

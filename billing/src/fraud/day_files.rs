@@ -9,7 +9,6 @@ use clicktally_archive_file::FileError;
 use clicktally_database::Database;
 use clicktally_database::billing::{ArchivedStream, ManifestFile, files_between};
 use clicktally_fraud::evidence::observed;
-use clicktally_fraud::reason::Reason;
 use clicktally_fraud::sighting::{Sighting, publisher_of};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::limits::ID_MAX;
@@ -38,8 +37,6 @@ pub(super) struct ArchivedClick<'a> {
     pub(super) log_generation: u32,
     pub(super) arrival_ms: UnixMillis,
     pub(super) signed_price: Option<SignedPrice>,
-    /// What capture found while it only observed.
-    pub(super) suspected: Option<Reason>,
 }
 
 /// How a verdict names its click. As on the bill, a campaign or a shard that it names must be the click's.
@@ -174,8 +171,8 @@ fn show_clicks(
             country,
         };
         let signed_price = tokens.and_then(|tokens| SignedPrice::of_token(tokens.value(row)));
-        let (log_generation, suspected) = (file.log_generation, sighting.suspected);
-        visitor.see_click(&ArchivedClick { sighting, log_generation, arrival_ms, signed_price, suspected });
+        let log_generation = file.log_generation;
+        visitor.see_click(&ArchivedClick { sighting, log_generation, arrival_ms, signed_price });
     }
     Ok(())
 }

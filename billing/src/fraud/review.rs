@@ -372,11 +372,11 @@ impl Visitor for Cases {
         }
         click.names().iter().filter_map(|name| self.verdicts.get(name)).for_each(|named| case.add_verdicts(named));
         // The rules leave lists and tokens to capture, which may have had other lists, or have only observed.
-        let unproven = click.suspected.filter(|reason| !is_of_lists(*reason));
+        let unproven = click.sighting.suspected.filter(|reason| !is_of_lists(*reason));
         if let Some(reason) = unproven.or_else(|| denial(sighting, &self.lists)) {
             case.found = Some(Found { reason, is_candidate: false });
         }
-        case.is_marked |= click.suspected.is_some();
+        case.is_marked |= click.sighting.suspected.is_some();
         let captured = self.captured(sighting);
         let billed_to = self.billed.get(&(click.log_generation, sighting.shard));
         let is_billed = billed_to.is_some_and(|end| sighting.offset < *end);

@@ -10,14 +10,14 @@
 
 use std::collections::BTreeMap;
 
-use clicktally_proto::event_time::{UnixMillis, WINDOW_MS};
+use clicktally_proto::event_time::{Minute, UnixMillis, WINDOW_MS};
 use clicktally_proto::fault::is_broken;
 use foldhash::{HashMap, HashSet};
 
 use crate::judges::{Judged, Judges};
 use crate::risks::Risks;
 use crate::rules::MinuteRules;
-use crate::seen::{Reader, Seen, minute_of};
+use crate::seen::{Reader, Seen};
 use crate::settings::Mode;
 use crate::sighting::{SLICES, Sighting, slice_of};
 use crate::tally::Tallier;
@@ -55,7 +55,7 @@ impl Scorer {
     /// Reports on the clicks of `slices` from the minute of `from_ms` on. The caller shows it all clicks from
     /// [`WARM_UP_MS`] before that minute. A slice judges the first `slice_clicks_max` clicks of each minute.
     pub fn new(judges: Judges, slices: &[u16], from_ms: UnixMillis, slice_clicks_max: usize) -> Scorer {
-        let from_ms = minute_of(from_ms);
+        let from_ms = Minute::of(from_ms).start_ms();
         let start_ms = if is_broken("scorer-starts-cold") { from_ms } else { from_ms.saturating_sub(WARM_UP_MS) };
         let slice =
             |number| slices.contains(&number).then(|| Slice { number, minute_ms: start_ms, ..Slice::default() });
@@ -103,7 +103,7 @@ impl Scorer {
     /// All findings and tallies of earlier clicks have been handed out. The next scorer takes this as its `from_ms`.
     pub fn settled_ms(&self) -> UnixMillis {
         let unsettled_ms = if is_broken("scorer-settles-early") { 0 } else { WINDOW_MS };
-        minute_of(self.watermark_ms).saturating_sub(unsettled_ms).max(self.bench.from_ms)
+        Minute::of(self.watermark_ms).start_ms().saturating_sub(unsettled_ms).max(self.bench.from_ms)
     }
 
     /// The clicks in memory.
@@ -166,7 +166,7 @@ impl Slice {
         while let Some(second) = self.waiting.first_entry().filter(|second| *second.key() < watermark_ms / SECOND_MS) {
             let (second, mut clicks) = second.remove_entry();
             self.waiting_count -= clicks.len();
-            self.turn_to(minute_of(second * SECOND_MS), bench);
+            self.turn_to(Minute::of(second * SECOND_MS).start_ms(), bench);
             if !is_broken("scored-by-arrival") {
                 clicks.sort_unstable_by_key(Seen::order);
             } else {
@@ -174,7 +174,7 @@ impl Slice {
             }
             clicks.into_iter().for_each(|click| self.judge(click, bench));
         }
-        self.turn_to(minute_of(watermark_ms), bench);
+        self.turn_to(Minute::of(watermark_ms).start_ms(), bench);
     }
 
     fn judge(&mut self, click: Seen, bench: &mut Bench) {

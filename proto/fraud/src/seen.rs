@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use clicktally_proto::click::invalid_traffic::is_invalid;
-use clicktally_proto::event_time::{UnixMillis, WINDOW_MS};
+use clicktally_proto::event_time::{Minute, UnixMillis, WINDOW_MS};
 use clicktally_proto::limits::NAME_BYTES_MAX;
 use foldhash::HashMap;
 use twox_hash::XxHash64;
@@ -92,7 +92,7 @@ impl Seen {
     }
 
     pub(crate) fn minute_ms(&self) -> UnixMillis {
-        minute_of(self.event_time_ms)
+        Minute::of(self.event_time_ms).start_ms()
     }
 
     /// Rules and models count this click, whether they have found it or not.
@@ -119,10 +119,6 @@ impl Seen {
         let is_candidate = self.standing == Standing::Suspect;
         Finding { click_id, campaign_id, event_time_ms, shard, offset, decided_at_ms, reason, is_candidate }
     }
-}
-
-pub(crate) fn minute_of(time_ms: UnixMillis) -> UnixMillis {
-    time_ms - time_ms % WINDOW_MS
 }
 
 /// Turns sightings into rows.

@@ -1,5 +1,6 @@
 //! Which verdict a review writes on a click, given all that is known of it. Pure.
 
+use clicktally_fraud::judges::is_scorer_judge;
 use clicktally_fraud::reason::Reason;
 use clicktally_fraud::settings::Mode;
 use clicktally_proto::event_time::UnixMillis;
@@ -9,12 +10,10 @@ use super::day_files::ArchivedVerdict;
 
 pub(super) const NIGHTLY_JUDGE: &str = "clicktally nightly run";
 pub(super) const RESCORE_JUDGE: &str = "clicktally rescore";
-const SHA256_DIGITS: usize = 64;
 
 /// A review or a scorer of this product wrote the verdict. A rescore cannot repeat the work of others, so it keeps theirs.
 fn is_own_verdict(verdict: &ArchivedVerdict<'_>) -> bool {
-    let is_model = verdict.judge.strip_prefix("model ").is_some_and(|hash| hash.len() == SHA256_DIGITS);
-    let is_scorer = (is_model || verdict.judge == "scorer") && Reason::parse(verdict.reason).is_some();
+    let is_scorer = is_scorer_judge(verdict.judge) && Reason::parse(verdict.reason).is_some();
     is_scorer || [NIGHTLY_JUDGE, RESCORE_JUDGE].contains(&verdict.judge)
 }
 

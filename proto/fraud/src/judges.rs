@@ -9,6 +9,21 @@ use crate::model::Model;
 use crate::settings::{Mode, Thresholds};
 use crate::tally::Tally;
 
+/// The judge of the verdicts that a scorer's rules write. Archived verdicts hold these names, so they never change.
+pub const RULES_JUDGE: &str = "scorer";
+const MODEL_JUDGE_PREFIX: &str = "model ";
+const SHA256_DIGITS: usize = 64;
+
+/// The judge of the verdicts that a scorer writes for this model.
+pub fn model_judge(model: &Model) -> String {
+    format!("{MODEL_JUDGE_PREFIX}{}", model.hash())
+}
+
+/// Whether the name is [`RULES_JUDGE`] or has the form of a [`model_judge`].
+pub fn is_scorer_judge(judge: &str) -> bool {
+    judge == RULES_JUDGE || judge.strip_prefix(MODEL_JUDGE_PREFIX).is_some_and(|hash| hash.len() == SHA256_DIGITS)
+}
+
 #[derive(Clone, Default)]
 pub struct Judges {
     pub mode: Mode,

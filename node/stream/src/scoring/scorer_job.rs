@@ -8,7 +8,7 @@ use clicktally_database::Database;
 use clicktally_database::fraud::scorers::{announce_scorer, report_slices, settled_ms};
 use clicktally_database::fraud::write_minute_rates;
 use clicktally_fraud::finding::Finding;
-use clicktally_fraud::judges::{Judged, Judges};
+use clicktally_fraud::judges::{Judged, Judges, RULES_JUDGE, model_judge};
 use clicktally_fraud::reason::Reason;
 use clicktally_fraud::scorer::{SLICE_CLICKS_MAX, Scorer, WARM_UP_MS};
 use clicktally_fraud::sighting::SLICES;
@@ -165,11 +165,11 @@ impl Scoring {
 /// The key puts all verdicts on a click into one partition.
 fn records_of(findings: &[Finding], judges: &Judges) -> Vec<OutRecord> {
     let has_model = findings.iter().any(|finding| finding.reason == Reason::Model);
-    let [model, candidate] = [&judges.model, &judges.candidate]
-        .map(|model| model.as_ref().filter(|_| has_model).map(|model| format!("model {}", model.hash())));
+    let [model, candidate] =
+        [&judges.model, &judges.candidate].map(|model| model.as_deref().filter(|_| has_model).map(model_judge));
     let record = |finding: &Finding| {
         let model = if finding.is_candidate { &candidate } else { &model };
-        let judge = model.as_deref().filter(|_| finding.reason == Reason::Model).unwrap_or("scorer");
+        let judge = model.as_deref().filter(|_| finding.reason == Reason::Model).unwrap_or(RULES_JUDGE);
         let value = finding.verdict(judges.mode, VerdictTier::Scoring, judge).encode_to_vec();
         OutRecord { topic: VERDICTS, partition: None, key: finding.click_id.to_be_bytes().to_vec(), value }
     };

@@ -4,8 +4,8 @@
 //! * Writes: a rule's findings when the watermark passes the second in which it fires; the model's at the end of the
 //!   minute; the candidate's findings and the tallies a minute later, when no rule can mark a click any more.
 //! * Promises: clicks wait for the watermark and are judged in a fixed order. So results do not depend on the
-//!   interleaving of partitions, or on which slices share a scorer, while [`Judged::untimely`] is 0 and the caller heeds
-//!   [`Scorer::is_full`].
+//!   interleaving of partitions, or on which slices share a scorer, while [`Judged::untimely`] and
+//!   [`Judged::dropped`] are 0. A full slice drops its latest clicks and counts them; the caller reports that count.
 //! * On restart: a scorer from [`Scorer::settled_ms`] repeats the findings of its predecessor exactly.
 
 use std::collections::BTreeMap;
@@ -109,12 +109,6 @@ impl Scorer {
     /// The clicks in memory.
     pub fn clicks_held(&self) -> usize {
         self.slices.iter().flatten().map(|slice| slice.waiting_count + slice.clicks.len()).sum()
-    }
-
-    /// Many clicks wait for the watermark. The caller should read only the partitions that hold it back, because a
-    /// slice drops its latest clicks at twice this number.
-    pub fn is_full(&self) -> bool {
-        self.slices.iter().flatten().any(|slice| slice.waiting_count >= self.bench.clicks_max)
     }
 }
 

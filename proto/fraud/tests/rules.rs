@@ -183,7 +183,7 @@ fn a_full_table_drops_the_same_clicks_in_any_order_and_counts_them() {
     for _ in 0..2 {
         let mut scorer = scorer(judges(), 200);
         flood.iter().for_each(|click| scorer.see(click));
-        assert!(scorer.is_full() && scorer.clicks_held() <= 400);
+        assert!((200..=400).contains(&scorer.clicks_held()));
         let (scored, reviewed) = (scorer.advance(u64::MAX), review(50_000, &flood));
         assert_eq!((scored.clicks, scored.dropped), (200, 4_800));
         assert!(reviewed.clicks < 300 && reviewed.findings.len() as u64 == reviewed.clicks);

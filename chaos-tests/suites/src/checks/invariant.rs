@@ -73,7 +73,8 @@ invariants! {
     29 DaysCharged "the clicks of a day are charged to that day in the campaign's own time zone, and a lease fits into what the day's \
                     budget has left."
     30 InvoicesNumbered "numbered invoices and credit notes sum to the final documents that they are over, and each document is on \
-                         one; numbers have no gap, and dates follow them."
+                         one; numbers have no gap, and dates follow them. Credit notes have the tax of their invoice \
+                         and never exceed it."
     31 CreditedOnce "each verdict is read once; a click that was charged is given back, once, while its verdict in force calls it \
                      invalid."
     32 JudgedAlike "the rules of fraud find exactly the clicks that they describe, whatever the number of scorers, their \

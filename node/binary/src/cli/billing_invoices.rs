@@ -34,7 +34,7 @@ pub(super) enum InvoiceAction {
     },
     /// Records a payment of an invoice, or a refund of a credit note, in full or in part.
     #[command(after_help = "Example:\n  \
-        clicktally billing pay CT-000001 --on 2026-12-15 --reference TR-77 --by ann --config node.toml")]
+        clicktally billing pay CT-000001 --on 2026-12-15 --reference TR-77 --by \"$USER\" --config node.toml")]
     Pay {
         number: String,
         /// In the invoice's currency, such as 1250.50. Without it, all that is open.
@@ -52,7 +52,7 @@ pub(super) enum InvoiceAction {
     },
     /// Sets a credit note off against an invoice, as far as both are open. No money moves.
     #[command(after_help = "Example:\n  \
-        clicktally billing set-off CT-000007 --against CT-000006 --by ann --config node.toml")]
+        clicktally billing set-off CT-000007 --against CT-000006 --by \"$USER\" --config node.toml")]
     SetOff {
         credit_note: String,
         /// An invoice of the same advertiser and currency. Without it, the one that the credit note corrects.
@@ -66,7 +66,7 @@ pub(super) enum InvoiceAction {
     Payments { number: String },
     /// Undoes a payment or a set-off by recording its opposite. Its amount is open again.
     #[command(after_help = "Example:\n  \
-        clicktally billing undo-payment CT-000001/paid --reason returned --by ann --config node.toml")]
+        clicktally billing undo-payment CT-000001/paid --reason returned --by \"$USER\" --config node.toml")]
     UndoPayment {
         /// An id that `payments` lists, or the number of an invoice that has only one payment.
         payment: String,

@@ -56,7 +56,7 @@ enum FraudAction {
     Models(ConfigFile),
     /// Puts a model in force: the newest, an earlier one, or none.
     #[command(after_help = "Example:\n  \
-        clicktally fraud promote 3fa85f64 --by ann --reason 'marks no honest clicks' --config node.toml")]
+        clicktally fraud promote 3fa85f64 --by \"$USER\" --reason 'marks no honest clicks' --config node.toml")]
     Promote {
         #[command(flatten)]
         file: ConfigFile,

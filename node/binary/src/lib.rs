@@ -66,6 +66,8 @@ fn default_filter(verb: &Verb) -> &'static str {
         #[cfg(feature = "chaos")]
         Verb::Chaos(_) => "off",
         Verb::Doctor { .. } => "off",
+        // rdkafka logs the end of each partition as an error. The subcommand itself fails on a real one.
+        Verb::Quarantine { .. } => "info,sqlx=warn,rdkafka::client=off",
         _ => "info,openraft=warn,sqlx=warn",
     }
 }

@@ -116,6 +116,7 @@ def open_note(note, key):
 def main(path, key):
     with open(path, encoding="utf-8", newline="") as file:
         bundle = json.load(file)
+    check("earlier" not in bundle, "this is a consistency proof, and this program checks only invoice lines: use verify-invoice")
     _, size, tree_root = open_note(bundle["checkpoint"], key).splitlines()[:3]
     check(bundle["days"], "the line has no days")
     last, line, billed, net = (), None, set(), 0

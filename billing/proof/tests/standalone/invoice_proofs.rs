@@ -209,5 +209,10 @@ fn the_program_sees_whether_earlier_records_were_changed() {
     let mut others = leaves.clone();
     others.swap(0, 1);
     assert_eq!([judged(&leaves[..5]), judged(&others[..5])], [Some(true), Some(false)]);
+    let script = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("verify_invoice.py");
+    match Command::new("python3").arg(script).arg(&path).arg(key().public().to_string()).output() {
+        Ok(output) => assert!(String::from_utf8_lossy(&output.stderr).contains("this is a consistency proof")),
+        Err(_) => println!("python3 is not installed: the second program was NOT run"),
+    }
     std::fs::remove_file(&path).unwrap();
 }

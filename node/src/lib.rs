@@ -13,5 +13,6 @@ pub mod line_proofs;
 
 pub mod jobs;
 
+pub mod backup;
 pub mod doctor;
 pub mod server;

@@ -6,6 +6,7 @@
 
 pub mod cluster_view;
 pub mod drain;
+pub mod group_copy;
 pub mod hot_keys;
 pub mod log_repair;
 pub mod members;

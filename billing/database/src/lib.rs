@@ -17,6 +17,9 @@ pub mod catalog;
 pub mod fraud;
 pub mod reports;
 
+pub mod dump;
+pub mod restoration;
+
 mod examination;
 mod lifeline;
 mod password_file;

@@ -18,6 +18,7 @@ mod identity;
 mod importer;
 mod offsets;
 mod options;
+mod relink;
 #[cfg(test)]
 pub(crate) mod sample_file;
 mod store;
@@ -31,6 +32,7 @@ pub use compaction::{Compaction, compact_next, remove_replaced};
 pub use importer::{Imported, Importer};
 pub use offsets::{log_end_offsets, lost_offsets, show_lag, verdict_end_offsets, wait_until_archived};
 pub use options::ArchiveOptions;
+pub use relink::{Relinked, relink};
 pub use store::ArchiveStore;
 pub(crate) use store::{require_hash, sha256_of};
 pub(crate) use stored_file::StoredFile;

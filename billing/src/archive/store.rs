@@ -97,7 +97,7 @@ impl ArchiveStore {
     }
 
     /// The id that this location holds now.
-    pub(super) async fn found_id(&self) -> Result<Option<String>, BillingError> {
+    pub async fn found_id(&self) -> Result<Option<String>, BillingError> {
         match self.read(ID_FILE).await {
             Ok(text) => Ok(Some(String::from_utf8_lossy(&text).trim().to_owned()).filter(|id| !id.is_empty())),
             Err(BillingError::Store(object_store::Error::NotFound { .. })) => Ok(None),

@@ -18,6 +18,7 @@ mod payments;
 mod run;
 mod tax;
 
+pub use number_marks::require_no_lost_invoices;
 pub use amount::{parse_amount, written_amount};
 pub use balance::Transfer;
 pub use close::{ClosedRow, Closing, close};

@@ -1,8 +1,21 @@
 //! The archive remembers how far each series of invoices has come: an empty file is named after the last number of each
 //! transaction. PostgreSQL may fail over to a copy that lacks its newest invoices, and would not know that itself.
 
+use clicktally_database::Database;
+use clicktally_database::restoration::last_invoice_number;
+
 use crate::archive::ArchiveStore;
 use crate::error::BillingError;
+
+/// # Errors
+/// `InvoicesLost` if the series has come further than PostgreSQL knows; `Store`; `Database`.
+pub async fn require_no_lost_invoices(
+    database: &Database,
+    store: &ArchiveStore,
+    series: &str,
+) -> Result<(), BillingError> {
+    NumberMarks::read(store, series).await?.require_none_lost(last_invoice_number(database, series).await?)
+}
 
 pub(super) struct NumberMarks<'a> {
     store: &'a ArchiveStore,

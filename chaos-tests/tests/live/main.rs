@@ -15,6 +15,7 @@
 mod access;
 mod alerts;
 mod attacks;
+mod backup;
 mod broken_links;
 mod budget_leases;
 mod chaos_suites;

@@ -163,6 +163,12 @@ pub(super) const ARCHIVE_LOCATION: Text = Text {
 pub(super) const OPTIONAL_FILE: Text =
     Text { allowed: "a file, or empty", allows: |text| !text.contains('\0'), is_secret: false };
 
+pub(super) const RESTORE_NAME: Text = Text {
+    allowed: "a time such as 20261130T031500Z, or empty",
+    allows: |text| text.is_empty() || text.len() == 16 && text.bytes().all(|byte| b"0123456789TZ".contains(&byte)),
+    is_secret: false,
+};
+
 pub(super) const OPTIONAL_FOLDER: Text = Text { allowed: "a folder, or empty", ..OPTIONAL_FILE };
 
 /// The first part of invoice numbers, which stand in URLs and file names.

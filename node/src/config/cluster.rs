@@ -9,7 +9,7 @@ use clicktally_proto::identity::shard_key::GROUPS_MAX;
 use clicktally_proto::limits::NODE_ID_MAX;
 use clicktally_raft_store::store_config::SnapshotRules;
 
-use super::bound::{Bound, CLUSTER_NAME, OPTIONAL_FILE, OneOf, Switch, is_host_and_port};
+use super::bound::{Bound, CLUSTER_NAME, OPTIONAL_FILE, OneOf, RESTORE_NAME, Switch, is_host_and_port};
 use super::error::{ConfigError, invalid};
 use super::section::section;
 
@@ -82,6 +82,9 @@ section! {
         /// The approximate memory limit for one group's cells and seen ids. At the limit its shards wait for windows to
         /// become final. A restart may raise the limit later, never lower it.
         pub state_bytes_max: u64 = STATE_BYTES_MAX_DEFAULT, in STATE_BYTES;
+        /// The name that `clicktally restore` has printed. A founding member with an empty data folder begins with that
+        /// state. Remove it once all founding members have run.
+        pub restore: String = String::new(), in RESTORE_NAME;
     }
 }
 

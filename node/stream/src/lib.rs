@@ -13,3 +13,5 @@ pub mod scoring;
 pub mod verdicts;
 
 pub mod cluster;
+
+pub mod replay;

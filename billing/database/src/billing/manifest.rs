@@ -84,6 +84,14 @@ pub struct NewFile {
 pub async fn add_file(session: &mut LockSession, new: &NewFile) -> Result<(), DatabaseError> {
     let writer = if new.log_generation == IMPORTS { AdvisoryLock::Importer } else { new.stream.lock() };
     assert_eq!(session.lock(), writer, "each generation has one writer at a time");
+    let mut transaction = session.connection().begin().await?;
+    insert_file(&mut transaction, new).await?;
+    notify(&mut transaction, Channel::Archived).await?;
+    transaction.commit().await?;
+    Ok(())
+}
+
+pub(crate) async fn insert_file(t: &mut PgConnection, new: &NewFile) -> Result<(), DatabaseError> {
     assert!(new.offset_from < new.offset_to, "a file covers at least one offset of its shard");
     assert!(new.malformed_rows <= new.rows, "malformed rows are some of the file's rows");
     assert_eq!(new.sha256.len(), SHA256_DIGITS, "a file is named with its whole hash");
@@ -92,7 +100,6 @@ pub async fn add_file(session: &mut LockSession, new: &NewFile) -> Result<(), Da
     // it.
     let bound = |time: u64| i64::try_from(time).unwrap_or(i64::MAX);
     let days: Vec<NaiveDate> = new.days.iter().map(|day| day.date()).collect();
-    let mut transaction = session.connection().begin().await?;
     sqlx::query(
         "INSERT INTO billing.archive_manifest (file, shard, offset_from, offset_to, rows, malformed_rows, bytes, sha256, hour,
             min_event_time_ms, max_event_time_ms, event_days, log_generation, stream)
@@ -112,7 +119,7 @@ pub async fn add_file(session: &mut LockSession, new: &NewFile) -> Result<(), Da
     .bind(days)
     .bind(generation_to_integer(new.log_generation)?)
     .bind(new.stream.as_str())
-    .execute(&mut *transaction)
+    .execute(t)
     .await
     .map_err(|e| match e {
         sqlx::Error::Database(refusal) => {
@@ -120,8 +127,6 @@ pub async fn add_file(session: &mut LockSession, new: &NewFile) -> Result<(), Da
         }
         other => DatabaseError::Sql(other),
     })?;
-    notify(&mut transaction, Channel::Archived).await?;
-    transaction.commit().await?;
     Ok(())
 }
 

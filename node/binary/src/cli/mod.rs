@@ -4,6 +4,7 @@ mod access;
 mod answer;
 mod archive;
 mod audit;
+mod backup;
 mod billing;
 mod billing_days;
 mod billing_invoices;
@@ -87,6 +88,16 @@ pub enum Verb {
     Query(query::QueryCommand),
     /// Verifies the archive of raw clicks, or resumes it after a gap.
     Archive(archive::ArchiveCommand),
+    /// Backs up PostgreSQL, the campaigns with their spend, and the key files, while the cluster runs. Exits with 2 if
+    /// the backup was taken with warnings.
+    #[command(after_help = "Example:\n  clicktally backup --to s3://backups/clicktally --config node.toml")]
+    Backup(backup::BackupCommand),
+    /// Restores a backup while no node runs, and counts the archive's later clicks on top of it. Exits with 2 if it
+    /// succeeded with warnings.
+    #[command(after_help = "Example:\n  \
+        clicktally restore --from backups/20261130T031500Z --check\n  \
+        clicktally restore --from backups/20261130T031500Z --config node.toml --by ann --reason 'disks lost'")]
+    Restore(backup::RestoreCommand),
     /// Runs the billing batch, and manages invoices and payments.
     Billing(billing::BillingCommand),
     /// Evaluates the detection of fraud, manages its models, and judges past days again.
@@ -166,6 +177,8 @@ pub async fn run(verb: Verb, output: Output, program: fn() -> clap::Command) -> 
         Verb::Query(command) => query::run(command, AnswerForm::Table).await?,
         Verb::Completions { shell } => completions::run(shell, program(), output)?,
         Verb::Archive(command) => return archive::run(command, output).await,
+        Verb::Backup(command) => return backup::take(command, output).await,
+        Verb::Restore(command) => return backup::restore(command, output).await,
         Verb::Billing(command) => return billing::run(command, output).await,
         Verb::Fraud(command) => fraud::run(command, output).await?,
         Verb::Import(command) => return import::run(command, output).await,

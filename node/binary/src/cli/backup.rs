@@ -1,0 +1,105 @@
+//! `clicktally backup` and `clicktally restore`.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::Context;
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use clicktally_agent::token::TokenOptions;
+use clicktally_node::backup::{self, Scope};
+use clicktally_node::config::Config;
+use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::command::Decision;
+use clicktally_proto::identity::shard_key::GroupId;
+use reqwest::Url;
+use serde::Serialize;
+use serde_json::json;
+
+use super::answer::{accepted, address};
+use super::billing::NEEDS_OPERATOR;
+use super::result::show;
+use super::{Output, say};
+
+#[derive(Debug, Args)]
+pub struct BackupCommand {
+    /// A folder, or s3://BUCKET/PREFIX. The backup becomes a folder below it, named after the time.
+    #[arg(long, value_name = "LOCATION", value_parser = NonEmptyStringValueParser::new())]
+    to: String,
+    /// A node's configuration file, which names PostgreSQL and the key files.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Base URL of any node; its admin port, if it has one.
+    #[arg(long, env = "CLICKTALLY_URL", value_name = "URL", default_value = "http://127.0.0.1:8080")]
+    url: String,
+    /// Leaves out the access file, the link keys and the key that signs proofs. They are stored unencrypted otherwise.
+    #[arg(long)]
+    without_keys: bool,
+    #[command(flatten)]
+    token: TokenOptions,
+}
+
+#[derive(Debug, Args)]
+pub struct RestoreCommand {
+    /// One backup, as `clicktally backup` has printed it.
+    #[arg(long, value_name = "LOCATION", value_parser = NonEmptyStringValueParser::new())]
+    from: String,
+    /// A node's configuration file, which names Kafka, PostgreSQL, the archive and the key files.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Only verifies that the backup is complete and intact. Needs no service, and changes nothing.
+    #[arg(long)]
+    check: bool,
+    /// Restores PostgreSQL for nodes that keep their data folders.
+    #[arg(long, conflicts_with = "check")]
+    database_only: bool,
+    /// Who decides this. It is recorded.
+    #[arg(long, value_name = "WHO", required_unless_present = "check")]
+    by: Option<String>,
+    /// The reason. It is recorded.
+    #[arg(long, value_name = "TEXT", required_unless_present = "check")]
+    reason: Option<String>,
+}
+
+pub(super) async fn take(command: BackupCommand, output: Output) -> anyhow::Result<ExitCode> {
+    let config = Config::load(command.config.as_deref())?;
+    let base = Url::parse(&command.url).with_context(|| format!("'{}' is not a valid URL", command.url))?;
+    let client = command.token.client()?;
+    let download = async |group: GroupId| -> anyhow::Result<Vec<u8>> {
+        let url = address(&base, &["v1", "cluster", "groups", &group.0.to_string(), "state"])?;
+        Ok(accepted(client.get(url).send().await?).await?.bytes().await?.into())
+    };
+    let taken = backup::take(&config, &command.to, !command.without_keys, SystemClock.now_ms(), download).await?;
+    finish(&taken, &taken.warnings, output)
+}
+
+pub(super) async fn restore(command: RestoreCommand, output: Output) -> anyhow::Result<ExitCode> {
+    let RestoreCommand { from, config, check, database_only, by, reason } = command;
+    if check {
+        show(&json!({ "backup_taken_at": backup::check(&from).await?, "intact": true }), output)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let config = Config::load(config.as_deref())?;
+    let scope = if database_only { Scope::Database } else { Scope::Everything };
+    let (by, reason) = (by.unwrap_or_default(), reason.unwrap_or_default());
+    let decision = Decision { by, reason, at_ms: SystemClock.now_ms() };
+    let restored = backup::restore(&config, &from, scope, &decision).await?;
+    let code = finish(&restored, &restored.warnings, output)?;
+    if let (Some(name), Output::Table) = (&restored.restore, output) {
+        say(&format!("Start the nodes with empty data folders, and with restore = \"{name}\" in [cluster]."));
+    }
+    Ok(code)
+}
+
+/// A table has the warnings below it, because they are long.
+fn finish(result: &impl Serialize, warnings: &[String], output: Output) -> anyhow::Result<ExitCode> {
+    let mut fields = serde_json::to_value(result)?;
+    if output == Output::Json {
+        show(&fields, output)?;
+    } else {
+        fields["warnings"] = warnings.len().into();
+        show(&fields, output)?;
+        warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
+    }
+    Ok(if warnings.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_OPERATOR) })
+}

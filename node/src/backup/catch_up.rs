@@ -1,0 +1,171 @@
+//! Feeds a group's replay with the records that came after its backup.
+//!
+//! Reads: each topic that the archive has read since, and then the topic that Kafka has now. Writes: the outbound
+//! topics. Their rows are absolute and carry a revision, so a repeated restore does no harm.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use clicktally_billing::archive::{ArchiveStore, ArchivedRecords};
+use clicktally_database::billing::{ArchivedStream, files_of_range, log_generations};
+use clicktally_database::catalog::exports;
+use clicktally_database::reports::complete_before;
+use clicktally_database::{Database, restoration};
+use clicktally_kafka::KafkaLog;
+use clicktally_proto::click_log::{ClickLog, LogRecord, ShardReader};
+use clicktally_proto::command::{Decision, GroupSettings};
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::identity::log_id::LogId;
+use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
+use clicktally_proto::text::time::format_time;
+use clicktally_state::group_state::GroupState;
+use clicktally_stream::replay::{Exported, Replay};
+
+/// The restored log begins at the time of the restore times this. No group commits so many entries in a millisecond,
+/// so revisions go on above all that the lost cluster has published.
+const ENTRIES_PER_MS_MAX: u64 = 32;
+const RECORDS_PER_PUBLISH: usize = 4_000;
+const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(1);
+/// Some minutes without a record.
+const LOOKS_MAX: u32 = 120_000;
+/// Progress is logged once for each hour of the log.
+const REPORT_EVERY_MS: u64 = 3_600_000;
+
+pub(super) struct CatchUp<'a> {
+    pub(super) database: &'a Database,
+    pub(super) archive: &'a ArchiveStore,
+    pub(super) kafka: Arc<KafkaLog>,
+    /// The raw topic that Kafka has.
+    pub(super) present_log: LogId,
+    pub(super) settings: GroupSettings,
+    pub(super) decision: &'a Decision,
+}
+
+impl CatchUp<'_> {
+    /// Returns the index of the last entry, and the state as of the end of Kafka's topic.
+    pub(super) async fn run(&self, state: GroupState) -> anyhow::Result<(u64, GroupState)> {
+        let counted = state.log_id().context("the backup names no raw topic")?;
+        let archived = restoration::archived_logs(self.database).await?;
+        let mut logs = vec![counted];
+        logs.extend(archived.into_iter().skip_while(|log| *log != counted));
+        logs.push(self.present_log);
+        logs.dedup();
+        let exported = self.exported(&state).await?;
+        let mut replay = Replay::begin(state, self.settings, self.decision.at_ms * ENTRIES_PER_MS_MAX, exported)?;
+        for log in logs {
+            replay.count_log(log, self.decision)?;
+            let mut tails = Vec::new();
+            for (shard, entry) in replay.state().shards() {
+                tails.push(self.open(log, *shard, entry.committed_offset).await?);
+            }
+            self.count(&mut replay, &mut tails).await?;
+        }
+        Ok(replay.finish()?)
+    }
+
+    async fn exported(&self, state: &GroupState) -> anyhow::Result<Exported> {
+        let (group, partitioner) = (state.group(), Partitioner::new(self.settings.groups));
+        let cluster = state.cluster_id().context("the backup names no cluster")?;
+        let mut terms = restoration::terms_after(self.database, cluster, state.newest_terms()).await?;
+        terms.retain(|later| partitioner.group(later.terms.campaign_id) == group);
+        let export = exports(self.database).await?.into_iter().find(|export| export.group == group);
+        Ok(Exported {
+            terms: terms.into(),
+            terms_complete_to_ms: export.map_or(0, |export| export.complete_to_ms),
+            rows_complete_before: complete_before(self.database).await?.get(&group).copied().unwrap_or_default(),
+        })
+    }
+
+    async fn open(&self, log: LogId, shard: ShardId, from: u64) -> anyhow::Result<Tail> {
+        let mut tail = Tail { shard, readers: VecDeque::new(), end: from, next: None };
+        if let Some(generation) = log_generations(self.database, ArchivedStream::Clicks).await?.of(Some(log))
+            && let Some(last) =
+                files_of_range(self.database, generation, shard, from..i64::MAX.unsigned_abs()).await?.pop()
+        {
+            let offsets = from..last.offset_to;
+            let reader = ArchivedRecords::open(self.database, self.archive.clone(), Some(log), shard, offsets).await?;
+            tail.add(Box::new(reader), last.offset_to);
+        }
+        if log == self.present_log {
+            let (start, end) = (self.kafka.start_offset(shard).await?, self.kafka.end_offset(shard).await?);
+            // If Kafka has lost the next offset, the shard halts in the new cluster, and an operator decides.
+            if (start..end).contains(&tail.end) {
+                let (kafka, from) = (Arc::clone(&self.kafka), tail.end);
+                tail.add(tokio::task::spawn_blocking(move || kafka.open(shard, from, Some(log))).await??, end);
+            }
+        }
+        Ok(tail)
+    }
+
+    async fn count(&self, replay: &mut Replay, tails: &mut [Tail]) -> anyhow::Result<()> {
+        let (mut records, mut reported_ms) = (Vec::new(), 0);
+        loop {
+            let mut arrivals = Vec::new();
+            for tail in tails.iter_mut() {
+                arrivals.extend(tail.next_arrival_ms().await?);
+            }
+            let Some(at_ms) = arrivals.into_iter().min() else { break };
+            if at_ms >= reported_ms + REPORT_EVERY_MS {
+                tracing::info!(group = replay.state().group().0, from = format_time(at_ms), "replaying clicks");
+                reported_ms = at_ms;
+            }
+            let until_ms = replay.begin_round(at_ms)?;
+            for tail in tails.iter_mut() {
+                while tail.next_arrival_ms().await?.is_some_and(|arrival_ms| arrival_ms < until_ms)
+                    && let Some((offset, arrival_ms, value)) = tail.next.take()
+                {
+                    replay.take(tail.shard, LogRecord { offset, arrival_ms, value: &value })?;
+                }
+            }
+            records.extend(replay.end_round()?);
+            while records.len() >= RECORDS_PER_PUBLISH {
+                self.kafka.publish(records.drain(..RECORDS_PER_PUBLISH).collect()).await?;
+            }
+        }
+        tails.iter().for_each(|tail| replay.pass_to(tail.shard, tail.end));
+        records.extend(replay.end_round()?);
+        for some in records.chunks(RECORDS_PER_PUBLISH) {
+            self.kafka.publish(some.to_vec()).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The records of one shard that a state has not counted.
+struct Tail {
+    shard: ShardId,
+    /// Each with the offset at which it ends.
+    readers: VecDeque<(Box<dyn ShardReader>, u64)>,
+    end: u64,
+    /// Offset, arrival and value.
+    next: Option<(u64, UnixMillis, Vec<u8>)>,
+}
+
+impl Tail {
+    fn add(&mut self, reader: Box<dyn ShardReader>, end: u64) {
+        self.readers.push_back((reader, end));
+        self.end = end;
+    }
+
+    /// Reads one record ahead. `None` after the last one.
+    async fn next_arrival_ms(&mut self) -> anyhow::Result<Option<UnixMillis>> {
+        let mut looks = 0;
+        while self.next.is_none() {
+            let Some((reader, end)) = self.readers.front_mut() else { break };
+            if reader.position() >= *end {
+                self.readers.pop_front();
+                continue;
+            }
+            let next = &mut self.next;
+            reader.drain(1, &mut |record| *next = Some((record.offset, record.arrival_ms, record.value.to_vec())))?;
+            if self.next.is_none() {
+                looks += 1;
+                ensure!(looks < LOOKS_MAX, "no record of shard {} arrives: check Kafka and the archive", self.shard.0);
+                tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+            }
+        }
+        Ok(self.next.as_ref().map(|(_, arrival_ms, _)| *arrival_ms))
+    }
+}

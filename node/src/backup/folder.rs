@@ -1,0 +1,192 @@
+//! The files of one backup, in a folder or below a prefix of a bucket.
+//!
+//! `SHA256SUMS` is written last, so a backup without it is partial. `backup.json` names the files that must be there.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+
+use anyhow::{Context, ensure};
+use clicktally_billing::archive::ArchiveStore;
+use clicktally_database::dump::Table;
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::identity::shard_key::GroupId;
+use clicktally_proto::text::time::{format_time, parse_time};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+/// Raise it if an older build would misread a backup.
+pub(super) const FORMAT: u16 = 1;
+const SUMS: &str = "SHA256SUMS";
+const CONTENTS: &str = "backup.json";
+
+/// A time to the second, such as `20261130T031500Z`. It names backups and restores.
+pub(super) fn name_of(time_ms: UnixMillis) -> String {
+    format_time(time_ms - time_ms % 1_000).replace(['-', ':'], "")
+}
+
+pub(super) fn time_of(name: &str) -> Option<UnixMillis> {
+    let (year, month, day_and_hour) = (name.get(..4)?, name.get(4..6)?, name.get(6..11)?);
+    parse_time(&format!("{year}-{month}-{day_and_hour}:{}:{}", name.get(11..13)?, name.get(13..)?))
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct Contents {
+    pub(super) format: u16,
+    pub(super) taken_at: String,
+    pub(super) cluster: String,
+    pub(super) archive: String,
+    pub(super) groups: u16,
+    /// The last migration of the database.
+    pub(super) schema_version: i64,
+    /// A database whose terms end before this time is older than the backup.
+    pub(super) terms_complete_to_ms: UnixMillis,
+    pub(super) tables: Vec<StoredTable>,
+    /// Configuration keys, such as `access.file`.
+    pub(super) keys: Vec<String>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct StoredTable {
+    #[serde(flatten)]
+    pub(super) table: Table,
+    pub(super) files: Vec<String>,
+}
+
+pub(super) fn state_file(group: GroupId) -> String {
+    format!("state/group-{}", group.0)
+}
+
+pub(super) fn key_file(key: &str) -> String {
+    format!("keys/{key}")
+}
+
+fn sum_of(content: &[u8]) -> String {
+    hex::encode(Sha256::digest(content))
+}
+
+/// `None` for a bucket.
+fn local(location: &str) -> Option<&Path> {
+    (!location.starts_with("s3://")).then(|| Path::new(location.strip_prefix("file://").unwrap_or(location)))
+}
+
+/// A backup that is being written.
+pub(super) struct NewBackup {
+    store: ArchiveStore,
+    sums: String,
+    bytes: u64,
+}
+
+impl NewBackup {
+    pub(super) fn create(location: &str) -> anyhow::Result<NewBackup> {
+        if let Some(folder) = local(location) {
+            let parents = folder.parent().map_or(Ok(()), std::fs::create_dir_all);
+            // It holds keys and invoices.
+            let created = parents.and_then(|()| std::fs::DirBuilder::new().mode(0o700).create(folder));
+            created.with_context(|| format!("cannot create the folder {location}"))?;
+        }
+        Ok(NewBackup { store: ArchiveStore::open(location)?, sums: String::new(), bytes: 0 })
+    }
+
+    pub(super) async fn add(&mut self, file: &str, content: Vec<u8>) -> anyhow::Result<()> {
+        self.sums += &format!("{}  {file}\n", sum_of(&content));
+        self.bytes += content.len() as u64;
+        self.store.put(file, content).await.with_context(|| format!("cannot write {file} of the backup"))
+    }
+
+    /// Returns the bytes of its files.
+    pub(super) async fn finish(mut self, contents: &Contents) -> anyhow::Result<u64> {
+        self.add(CONTENTS, serde_json::to_vec_pretty(contents)?).await?;
+        self.store.put(SUMS, self.sums.into_bytes()).await.with_context(|| format!("cannot write {SUMS}"))?;
+        Ok(self.bytes)
+    }
+}
+
+/// A backup whose files were all found intact.
+pub(super) struct Backup {
+    store: ArchiveStore,
+    /// By file.
+    sums: BTreeMap<String, String>,
+    pub(super) contents: Contents,
+}
+
+impl Backup {
+    pub(super) async fn open(location: &str) -> anyhow::Result<Backup> {
+        ensure!(local(location).is_none_or(Path::is_dir), "there is no folder {location}: name the folder of a backup");
+        let store = ArchiveStore::open(location)?;
+        let sums = store.read(SUMS).await.with_context(|| {
+            format!("{location} has no readable {SUMS}, so it is a partial backup or none: name a complete one")
+        })?;
+        let sums = String::from_utf8_lossy(&sums);
+        let sums = sums.lines().filter_map(|line| line.split_once("  "));
+        let sums = sums.map(|(sum, file)| (file.to_owned(), sum.to_owned())).collect();
+        let mut backup = Backup { store, sums, contents: Contents::default() };
+        let contents: serde_json::Value = serde_json::from_slice(&backup.read(CONTENTS).await?)?;
+        ensure!(contents["format"] == FORMAT, "a newer release wrote this backup: restore it with that release");
+        backup.contents = serde_json::from_value(contents)?;
+        let Contents { groups, tables, keys, .. } = &backup.contents;
+        let mut files: Vec<String> = (0..*groups).map(|group| state_file(GroupId(group))).collect();
+        files.extend(tables.iter().flat_map(|table| table.files.iter().cloned()));
+        files.extend(keys.iter().map(|key| key_file(key)));
+        for file in files {
+            backup.read(&file).await?;
+        }
+        Ok(backup)
+    }
+
+    /// Compares the file with its checksum each time.
+    pub(super) async fn read(&self, file: &str) -> anyhow::Result<Vec<u8>> {
+        let damaged = |fault: &str| format!("the backup is damaged, so use another copy of it: {file} {fault}");
+        let sum = self.sums.get(file).with_context(|| damaged("has no checksum"))?;
+        let content = self.store.read(file).await.with_context(|| damaged("cannot be read"))?;
+        ensure!(sum_of(&content) == *sum, "{}", damaged("differs from its checksum"));
+        Ok(content.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_tells_its_time() {
+        let time_ms = parse_time("2026-11-30T03:15:09Z").unwrap();
+        assert_eq!(name_of(time_ms + 999), "20261130T031509Z");
+        assert_eq!(time_of("20261130T031509Z"), Some(time_ms));
+        assert_eq!(time_of("yesterday"), None);
+    }
+
+    #[tokio::test]
+    async fn a_backup_with_any_file_changed_cut_or_missing_is_refused() {
+        let parent = tempfile::tempdir().unwrap();
+        let folder = parent.path().join("backup");
+        let location = folder.to_str().unwrap();
+        let table = Table { schema: "billing".into(), name: "invoice".into(), columns: vec!["day".into()] };
+        let tables = vec![StoredTable { table, files: vec!["postgres/rows".into()] }];
+        let contents =
+            Contents { format: FORMAT, groups: 1, tables, keys: vec!["access.file".into()], ..Contents::default() };
+        let files = ["state/group-0", "postgres/rows", "keys/access.file"];
+        let mut new = NewBackup::create(location).unwrap();
+        for file in files {
+            new.add(file, file.into()).await.unwrap();
+        }
+        assert!(Backup::open(location).await.err().unwrap().to_string().contains("partial"));
+        new.finish(&contents).await.unwrap();
+        assert!(NewBackup::create(location).is_err(), "no backup is overwritten");
+
+        for file in files.into_iter().chain([CONTENTS, SUMS]) {
+            let path = folder.join(file);
+            let whole = std::fs::read(&path).unwrap();
+            let mut changed = whole.clone();
+            changed[3] ^= 1;
+            for damaged in [&changed[..], &whole[..whole.len() / 2]] {
+                std::fs::write(&path, damaged).unwrap();
+                assert!(Backup::open(location).await.is_err(), "{file}");
+            }
+            std::fs::remove_file(&path).unwrap();
+            assert!(Backup::open(location).await.is_err(), "{file}");
+            std::fs::write(&path, whole).unwrap();
+            assert!(Backup::open(location).await.is_ok(), "{file}");
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! Restores a backup while no node runs.
+//!
+//! 1. Check the backup, the configuration, the archive, PostgreSQL and Kafka. Nothing has changed if this fails.
+//! 2. Load PostgreSQL if it is empty. One that has survived is newer than the backup, so it stays.
+//! 3. Add the archive's later files to the manifest.
+//! 4. Replay them on each group's state, and store the result as its seed.
+//!
+//! Every step is safe to repeat: after step 2, the database counts as one that has survived.
+
+use std::sync::Arc;
+
+use anyhow::{Context, ensure};
+use clicktally_billing::archive::{ArchiveStore, Relinked, relink};
+use clicktally_billing::error::BillingError;
+use clicktally_billing::issue::require_no_lost_invoices;
+use clicktally_database::audit::{AuditedRequest, add_requests};
+use clicktally_database::dump::{Load, knows_schema};
+use clicktally_database::{AdvisoryLock, Database, LockSession, restoration};
+use clicktally_kafka::{KafkaLog, KafkaLogSettings};
+use clicktally_proto::click_log::ClickLog;
+use clicktally_proto::command::{COMMAND_LEVEL, Decision, Rejection};
+use clicktally_proto::identity::log_id::LogId;
+use clicktally_proto::identity::shard_key::{GroupId, Partitioner};
+use clicktally_raft_store::seed;
+use clicktally_state::group_state::GroupState;
+use serde::Serialize;
+
+use super::catch_up::CatchUp;
+use super::folder::{Backup, StoredTable, name_of, state_file};
+use super::keys;
+use super::seeds::seed_file;
+use super::take::terms_complete_to_ms;
+use crate::config::Config;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// The nodes begin again with empty data folders.
+    Everything,
+    /// The nodes keep their data folders.
+    Database,
+}
+
+#[derive(Debug, Clone, Default, Serialize)]
+pub struct Restored {
+    /// The value for `[cluster] restore`. `None`: the nodes keep their state.
+    pub restore: Option<String>,
+    pub backup_taken_at: String,
+    /// False if the database had survived, and was kept.
+    pub database_loaded: bool,
+    pub rows_loaded: u64,
+    pub archive_files_added: usize,
+    pub campaigns: usize,
+    pub clicks_replayed: u64,
+    pub key_files_written: Vec<String>,
+    /// What an operator must still do.
+    pub warnings: Vec<String>,
+}
+
+/// Verifies that the backup is complete and intact, and that this build reads it. Returns when it was taken.
+///
+/// # Errors
+/// Names the first fault.
+pub async fn check(from: &str) -> anyhow::Result<String> {
+    Ok(open(from).await?.contents.taken_at)
+}
+
+async fn open(from: &str) -> anyhow::Result<Backup> {
+    let backup = Backup::open(from).await?;
+    let is_known = knows_schema(backup.contents.schema_version);
+    ensure!(is_known, "a newer release has migrated the backup's database: restore it with that release");
+    for group in (0..backup.contents.groups).map(GroupId) {
+        state_of(&backup, group).await?;
+    }
+    Ok(backup)
+}
+
+async fn state_of(backup: &Backup, group: GroupId) -> anyhow::Result<GroupState> {
+    let content = backup.read(&state_file(group)).await?;
+    let state = GroupState::read_from(group, &mut content.as_slice(), COMMAND_LEVEL);
+    state.with_context(|| format!("the backup's state of group {}", group.0))
+}
+
+/// `decision` has the time of the restore.
+///
+/// # Errors
+/// Name their remedy. The restore can then be repeated.
+pub async fn restore(config: &Config, from: &str, scope: Scope, decision: &Decision) -> anyhow::Result<Restored> {
+    ensure!(decision.is_complete(), "{}", Rejection::Unsigned);
+    let backup = open(from).await?;
+    let (first_log, counted_log) = check_settings(config, &backup).await?;
+    let archive = open_archive(config, &backup).await?;
+    let database = Database::connect(&config.postgres.url).await?;
+    let mut locks = exclude_nodes(&database).await?;
+    let is_empty = check_database(&database, &backup).await?;
+    let (kafka, present_log) = open_kafka(config).await?;
+
+    let backup_taken_at = backup.contents.taken_at.clone();
+    let mut restored = Restored { backup_taken_at, database_loaded: is_empty, ..Restored::default() };
+    if is_empty {
+        load(&database, &backup, &mut restored).await?;
+    }
+    let database = Database::connect_and_migrate(&config.postgres.url).await?;
+    note_files(relink(&database, &mut locks[0], &archive, first_log).await?, &mut restored);
+    if present_log != counted_log {
+        restoration::forget_sink_progress(&database).await?;
+    }
+    if scope == Scope::Everything {
+        let (name, settings) = (name_of(decision.at_ms), config.group_settings());
+        let catch_up = CatchUp { database: &database, archive: &archive, kafka, present_log, settings, decision };
+        for group in (0..settings.groups).map(GroupId) {
+            let state = state_of(&backup, group).await?;
+            let read_before = state.outcomes().read;
+            let (index, state) = catch_up.run(state).await.with_context(|| format!("replaying group {}", group.0))?;
+            archive.put(&seed_file(&name, group), seed::encode(index, &state)?).await?;
+            restored.clicks_replayed += state.outcomes().read - read_before;
+            restored.campaigns += state.campaigns().len();
+        }
+        restored.restore = Some(name);
+    }
+    restored.key_files_written = keys::put_back(config, &backup, &mut restored.warnings).await?;
+    match require_no_lost_invoices(&database, &archive, &config.invoices.series).await {
+        Err(lost @ BillingError::InvoicesLost { .. }) => restored.warnings.push(lost.to_string()),
+        checked => checked?,
+    }
+    let Decision { by, reason, at_ms } = decision.clone();
+    let path = format!("{from}: {reason}");
+    let record = AuditedRequest { at_ms, caller: by, method: "RESTORE".to_owned(), path, status: 200 };
+    // No node has the id 0, so restores have a chain of their own.
+    add_requests(&database, 0, &[record]).await?;
+    Ok(restored)
+}
+
+/// Returns the raw topic that the cluster began with, and the one that it counted at the backup.
+async fn check_settings(config: &Config, backup: &Backup) -> anyhow::Result<(LogId, LogId)> {
+    let (state, own) = (state_of(backup, GroupId(0)).await?, config.group_settings());
+    ensure!(
+        state.settings().is_some_and(|theirs| theirs.groups == own.groups && theirs.event_time == own.event_time),
+        "[cluster] groups or [event_time] differ from the backup's: copy them from its configuration.toml"
+    );
+    let counted = state.log_id().context("the backup names no raw topic")?;
+    Ok((state.adoptions().first().map_or(counted, |first| first.from), counted))
+}
+
+async fn open_archive(config: &Config, backup: &Backup) -> anyhow::Result<ArchiveStore> {
+    let (location, id) = (config.archive_location(), &backup.contents.archive);
+    let archive = ArchiveStore::open(&location)?;
+    let found = archive.found_id().await?;
+    ensure!(found.as_ref() == Some(id), "{location} is not the backup's archive {id}: correct [archive] location");
+    Ok(archive)
+}
+
+/// The first lock is the compactor's.
+async fn exclude_nodes(database: &Database) -> anyhow::Result<Vec<LockSession>> {
+    use AdvisoryLock::{Archiver, CatalogWriter, Compactor, VerdictArchiver, WindowWriter};
+    let mut locks = Vec::new();
+    for lock in [Compactor, Archiver, VerdictArchiver, WindowWriter, CatalogWriter] {
+        let taken = "a node or another restore is using this database: stop all nodes, wait 30 s, and try again";
+        locks.push(database.try_lock(lock).await?.context(taken)?);
+    }
+    Ok(locks)
+}
+
+/// Returns whether the database is empty. Any other must be the backup's own, and no older.
+async fn check_database(database: &Database, backup: &Backup) -> anyhow::Result<bool> {
+    if database.schema_version().await? == 0 {
+        return Ok(true);
+    }
+    let remedy = "set [postgres] url to a new, empty database";
+    let is_own = restoration::owner(database).await?.is_some_and(|owner| owner.to_string() == backup.contents.cluster);
+    ensure!(is_own, "the database has tables, and is not that of the backup's cluster: {remedy}");
+    let is_newer = terms_complete_to_ms(database).await? >= backup.contents.terms_complete_to_ms;
+    ensure!(is_newer, "the database is older than the backup: {remedy}");
+    Ok(false)
+}
+
+/// Creates the topics that are missing. Returns the id of the raw one.
+async fn open_kafka(config: &Config) -> anyhow::Result<(Arc<KafkaLog>, LogId)> {
+    let kafka = KafkaLog::connect(KafkaLogSettings {
+        connection: config.log.connection(),
+        partitioner: Partitioner::new(config.cluster.groups),
+        replication: config.log.copies(),
+        fetch: config.log.fetch,
+    })?;
+    kafka.ensure_topics().await.with_context(|| format!("Kafka at {}", config.log.brokers))?;
+    let log = kafka.log_id().await?.context("a restore needs Kafka 2.8 or newer, which gives each topic an id")?;
+    Ok((Arc::new(kafka), log))
+}
+
+async fn load(database: &Database, backup: &Backup, restored: &mut Restored) -> anyhow::Result<()> {
+    tracing::info!(tables = backup.contents.tables.len(), "loading PostgreSQL");
+    let mut load = Load::begin(database, backup.contents.schema_version).await?;
+    for StoredTable { table, files } in &backup.contents.tables {
+        let name = format!("{}.{}", table.schema, table.name.escape_debug());
+        if !load.has(table) {
+            restored.warnings.push(format!("the table {name} is not one of clicktally's, and stays in the backup"));
+            continue;
+        }
+        for file in files {
+            let part = zstd::decode_all(backup.read(file).await?.as_slice())?;
+            restored.rows_loaded += load.add(table, &part).await.with_context(|| format!("loading {name}"))?;
+        }
+    }
+    Ok(load.commit().await?)
+}
+
+fn note_files(relinked: Relinked, restored: &mut Restored) {
+    let Relinked { added_files, missing, behind_gaps, unknown_imports } = relinked;
+    restored.archive_files_added = added_files;
+    let remedy = "put the archive's missing files back, and repeat the restore before you start a node";
+    for (files, fault) in [(missing, "are gone"), (behind_gaps, "follow a gap, and are not billed")] {
+        if let Some(first) = files.first() {
+            restored.warnings.push(format!("{} archive files {fault}, such as {first}: {remedy}", files.len()));
+        }
+    }
+    if unknown_imports > 0 {
+        restored.warnings.push(format!("{unknown_imports} archive files are of later imports: repeat those imports"));
+    }
+}

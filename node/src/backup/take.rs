@@ -1,0 +1,143 @@
+//! Takes a backup of a running cluster.
+//!
+//! 1. Copy each group's state. It has the offsets up to which its spend is counted.
+//! 2. Wait until the archive has those offsets, and PostgreSQL the windows that have left the state.
+//! 3. Dump PostgreSQL. It may be newer than the states, which a restore allows for.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use clicktally_billing::archive::wait_until_archived;
+use clicktally_database::billing::archive_identity::archive_identity;
+use clicktally_database::billing::{ArchivedStream, log_generations};
+use clicktally_database::catalog::exports;
+use clicktally_database::dump::Dump;
+use clicktally_database::reports::{CompleteBefore, complete_before};
+use clicktally_database::{Database, restoration};
+use clicktally_proto::command::COMMAND_LEVEL;
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::identity::shard_key::GroupId;
+use clicktally_proto::text::time::format_time;
+use clicktally_state::group_state::GroupState;
+use serde::Serialize;
+
+use super::folder::{Contents, FORMAT, NewBackup, StoredTable, name_of, state_file};
+use super::keys;
+use crate::config::Config;
+
+/// A table is cut into files of about this size before compression, which bounds memory.
+const PART_BYTES: usize = 32 << 20;
+const ZSTD_LEVEL: i32 = 3;
+/// How long the archive and the reports may take to reach the states.
+const PATIENCE: Duration = Duration::from_secs(60);
+const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Clone, Serialize)]
+pub struct Taken {
+    /// The location to restore from.
+    pub backup: String,
+    pub campaigns: usize,
+    pub tables: usize,
+    pub keys: Vec<String>,
+    pub bytes: u64,
+    /// The backup can be restored, but with these losses.
+    pub warnings: Vec<String>,
+}
+
+/// Writes a new backup below `to`. `download` asks a node for a group's state.
+///
+/// # Errors
+/// What is written until then is a partial backup, which a restore refuses.
+pub async fn take(
+    config: &Config,
+    to: &str,
+    with_keys: bool,
+    now_ms: UnixMillis,
+    download: impl AsyncFn(GroupId) -> anyhow::Result<Vec<u8>>,
+) -> anyhow::Result<Taken> {
+    // A backup before an upgrade must not migrate.
+    let database = Database::connect(&config.postgres.url).await?;
+    let schema_version = database.schema_version().await?;
+    let cluster = restoration::owner(&database).await?.context("no cluster has used [postgres] url yet")?;
+    let archive = archive_identity(&database).await?.context("no node with the role archive has run yet")?;
+    let location = format!("{}/{}", to.trim_end_matches('/'), name_of(now_ms));
+    let mut backup = NewBackup::create(&location)?;
+    let keys = if with_keys { keys::store(config, &mut backup).await? } else { Vec::new() };
+
+    let (groups, mut campaigns, mut log) = (config.cluster.groups, 0, None);
+    let (mut offsets, mut published) = (BTreeMap::new(), CompleteBefore::new());
+    for group in (0..groups).map(GroupId) {
+        let content = download(group).await.with_context(|| format!("cannot get the state of group {}", group.0))?;
+        let state = GroupState::read_from(group, &mut content.as_slice(), COMMAND_LEVEL)?;
+        let is_own = state.cluster_id() == Some(cluster) && state.settings().is_some_and(|own| own.groups == groups);
+        ensure!(is_own, "the node at --url is not of the cluster that [postgres] url and [cluster] groups describe");
+        log = state.log_id();
+        let is_archived = log.is_some() && log_generations(&database, ArchivedStream::Clicks).await?.of(log).is_some();
+        ensure!(is_archived, "the cluster has not begun to count and archive its topic: see `clicktally cluster status`");
+        offsets.extend(state.shards().iter().map(|(shard, entry)| (*shard, entry.committed_offset)));
+        published.insert(group, state.published_before());
+        campaigns += state.campaigns().len();
+        backup.add(&state_file(group), content).await?;
+    }
+
+    let mut warnings = Vec::new();
+    if let Err(error) = wait_until_archived(&database, ArchivedStream::Clicks, log, &offsets, PATIENCE).await {
+        warnings.push(format!("counted clicks are not archived, and would be lost with Kafka: {error}"));
+    }
+    match tokio::time::timeout(PATIENCE, until_written(&database, &published)).await {
+        Ok(written) => written?,
+        Err(_) => warnings.push("the window writer is behind, so the backup's reports may lack minutes".to_owned()),
+    }
+
+    let terms_complete_to_ms = terms_complete_to_ms(&database).await?;
+    let tables = dump(&database, &mut backup).await?;
+    ensure!(database.schema_version().await? == schema_version, "PostgreSQL was migrated meanwhile: try again");
+    let contents = Contents {
+        format: FORMAT,
+        taken_at: format_time(now_ms),
+        cluster: cluster.to_string(),
+        archive: archive.id,
+        groups,
+        schema_version,
+        terms_complete_to_ms,
+        tables,
+        keys,
+    };
+    backup.add("configuration.toml", toml::to_string(&config.masked())?.into_bytes()).await?;
+    let bytes = backup.finish(&contents).await?;
+    Ok(Taken { backup: location, campaigns, tables: contents.tables.len(), keys: contents.keys, bytes, warnings })
+}
+
+/// It advances every few seconds while a cluster runs, so it tells the age of a database.
+pub(super) async fn terms_complete_to_ms(database: &Database) -> anyhow::Result<UnixMillis> {
+    Ok(exports(database).await?.iter().map(|export| export.complete_to_ms).max().unwrap_or(0))
+}
+
+async fn until_written(database: &Database, published: &CompleteBefore) -> anyhow::Result<()> {
+    loop {
+        let written = complete_before(database).await?;
+        if published.iter().all(|(group, minute)| written.get(group).copied().unwrap_or_default() >= *minute) {
+            return Ok(());
+        }
+        tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+    }
+}
+
+async fn dump(database: &Database, backup: &mut NewBackup) -> anyhow::Result<Vec<StoredTable>> {
+    let (mut dump, tables) = Dump::begin(database).await?;
+    let mut stored = Vec::new();
+    for (number, table) in tables.into_iter().enumerate() {
+        // A table that somebody has added may have any name.
+        let name = format!("{}.{}", table.schema, table.name.replace(|c: char| !c.is_ascii_alphanumeric(), "_"));
+        let mut files = Vec::new();
+        let mut rows = dump.rows(&table).await.with_context(|| format!("cannot read the table {name}"))?;
+        while let Some(part) = rows.next_part(PART_BYTES).await? {
+            let file = format!("postgres/{number:03}-{name}-{:05}.zst", files.len());
+            backup.add(&file, zstd::encode_all(part.as_slice(), ZSTD_LEVEL)?).await?;
+            files.push(file);
+        }
+        stored.push(StoredTable { table, files });
+    }
+    Ok(stored)
+}

@@ -1,0 +1,320 @@
+//! Brings a group's state from the time of a backup to the end of the log, without a cluster. Pure.
+//!
+//! The shards' own rules decide each click, and apply charges it. So duplicates, signed prices and daily budgets come
+//! out as they did in the lost cluster. Time is that of the records' arrival, and goes in rounds. A change of terms
+//! ends a round, so that each click gets the price of its time.
+
+use std::collections::VecDeque;
+
+use clicktally_database::restoration::ExportedRevision;
+use clicktally_proto::click_log::{LogRecord, OutRecord};
+use clicktally_proto::codec;
+use clicktally_proto::command::{
+    AdoptLog, AssignShard, COMMAND_LEVEL, Command, Decision, DeliveredTerms, GroupSettings, KeepTexts, NodeRecord,
+    Outcome, PlannedTerms, Rejection,
+};
+use clicktally_proto::counts::window_count::WindowCount;
+use clicktally_proto::event_time::{Minute, UnixMillis};
+use clicktally_proto::identity::ids::NodeId;
+use clicktally_proto::identity::log_id::LogId;
+use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
+use clicktally_proto::identity::text_list::TextList;
+use clicktally_proto::log_time::LogMillis;
+use clicktally_state::group_state::GroupState;
+use prost::Message;
+use thiserror::Error;
+
+use crate::shard::shard_state::{Cut, ShardState, ShardTerms};
+use crate::sink::window_news::WindowNews;
+
+/// Windows fire, become final and leave the state at the end of a round.
+const ROUND_MS: u64 = 10_000;
+/// Owns the shards during the replay. No configuration can have this id.
+const REPLAYER: NodeId = NodeId::MAX;
+
+#[derive(Debug, Error)]
+pub enum ReplayError {
+    #[error("{0}: raise [cluster] state_bytes_max")]
+    Full(Rejection),
+    #[error("the backup's state refuses a step of the replay: {0}")]
+    Refused(String),
+}
+
+fn refused(reason: impl ToString) -> ReplayError {
+    ReplayError::Refused(reason.to_string())
+}
+
+/// What PostgreSQL knows of the group. It may be newer than the state.
+#[derive(Debug, Clone, Default)]
+pub struct Exported {
+    /// The terms that came after the state, in the order of their revisions.
+    pub terms: VecDeque<ExportedRevision>,
+    /// Terms that were planned for an earlier time are among them, or were cancelled.
+    pub terms_complete_to_ms: UnixMillis,
+    /// Rows of earlier minutes are final there, and may have been recounted since. They are not published again.
+    pub rows_complete_before: Minute,
+}
+
+#[derive(Debug)]
+pub struct Replay {
+    state: GroupState,
+    settings: GroupSettings,
+    /// That of the last entry.
+    index: u64,
+    exported: Exported,
+    /// In the order of their salts.
+    shards: Vec<ShardState>,
+    out_records: Vec<OutRecord>,
+}
+
+impl Replay {
+    /// `index`: above every revision that the lost cluster can have published.
+    ///
+    /// # Errors
+    /// The state has other settings.
+    pub fn begin(
+        state: GroupState,
+        settings: GroupSettings,
+        index: u64,
+        exported: Exported,
+    ) -> Result<Replay, ReplayError> {
+        let index = index.max(state.newest_revision()).max(state.newest_terms());
+        let mut replay = Replay { state, settings, index, exported, shards: Vec::new(), out_records: Vec::new() };
+        replay.apply(&Command::Configure(settings))?;
+        replay.remove_nodes()?;
+        let (http_address, peer_address) = ("replay:1".to_owned(), "replay:2".to_owned());
+        let record = NodeRecord { node: REPLAYER, http_address, peer_address, can_aggregate: true };
+        replay.apply(&Command::RegisterNode(record))?;
+        for (shard, entry) in replay.state.shards().clone() {
+            let assignment = AssignShard { shard, owner: Some(REPLAYER), expected_epoch: entry.epoch };
+            replay.apply(&Command::AssignShard(assignment))?;
+        }
+        let complete_to_ms = replay.exported.terms_complete_to_ms;
+        while let Some(plan) = replay.state.due_terms(complete_to_ms.saturating_sub(1)).pop() {
+            replay.apply(&Command::CancelTerms(plan))?;
+        }
+        Ok(replay)
+    }
+
+    pub fn state(&self) -> &GroupState {
+        &self.state
+    }
+
+    /// The next records are of this topic. If the group counted another one, every shard begins at offset 0.
+    pub fn count_log(&mut self, log: LogId, decision: &Decision) -> Result<(), ReplayError> {
+        let expected = self.state.log_id().unwrap_or(log);
+        self.apply(&Command::AdoptLog(AdoptLog { log, expected, decision: decision.clone() }))?;
+        let (partitioner, event_time) = (Partitioner::new(self.settings.groups), self.settings.event_time);
+        self.shards.clear();
+        for (&shard, entry) in self.state.shards() {
+            let terms = ShardTerms { shard, epoch: entry.epoch, partitioner, event_time };
+            self.shards.push(ShardState::restore(terms, entry, &self.state.seen_blocks(shard)).map_err(refused)?);
+        }
+        Ok(())
+    }
+
+    /// No record that is still to come arrived before `at_ms`. Returns the end of the round (exclusive).
+    pub fn begin_round(&mut self, at_ms: UnixMillis) -> Result<UnixMillis, ReplayError> {
+        self.shards.iter_mut().for_each(|shard| shard.prove_empty(LogMillis(at_ms)));
+        self.take_exported_terms(at_ms)?;
+        // Plans get their revisions here, so they wait for all terms that have one.
+        while self.exported.terms.is_empty()
+            && let Some(plan) = self.state.due_terms(at_ms).pop()
+        {
+            self.apply(&Command::EnactTerms(plan))?;
+        }
+        let exported_ms = self.exported.terms.front().map(|next| next.terms.effective_from_ms);
+        let change_ms = exported_ms.or_else(|| self.state.first_planned_ms()).unwrap_or(UnixMillis::MAX);
+        Ok(at_ms.saturating_add(ROUND_MS).min(change_ms))
+    }
+
+    /// Counts the shard's next record.
+    pub fn take(&mut self, shard: ShardId, record: LogRecord<'_>) -> Result<(), ReplayError> {
+        let salt = usize::from(shard.salt());
+        self.shards[salt].take(record);
+        if self.shards[salt].is_full() { self.commit(salt) } else { Ok(()) }
+    }
+
+    /// The shard has no further record below this offset.
+    pub fn pass_to(&mut self, shard: ShardId, offset: u64) {
+        let shard = &mut self.shards[usize::from(shard.salt())];
+        shard.pass_to(offset.max(shard.position()));
+    }
+
+    /// Returns the records for the outbound topics. The state counts them as published.
+    pub fn end_round(&mut self) -> Result<Vec<OutRecord>, ReplayError> {
+        (0..self.shards.len()).try_for_each(|salt| self.commit(salt))?;
+        let news = WindowNews::of(&self.state);
+        let complete_before = self.exported.rows_complete_before;
+        let is_complete = |record: &OutRecord| {
+            WindowCount::decode(record.value.as_slice()).is_ok_and(|row| Minute(row.minute) < complete_before)
+        };
+        self.out_records.extend(news.records().filter(|record| !is_complete(record)));
+        self.apply(&Command::SinkProgress { published_revision: news.newest_revision() })?;
+        Ok(std::mem::take(&mut self.out_records))
+    }
+
+    /// Returns the index of the last entry, and a state without nodes.
+    pub fn finish(mut self) -> Result<(u64, GroupState), ReplayError> {
+        self.take_exported_terms(UnixMillis::MAX)?;
+        self.remove_nodes()?;
+        Ok((self.index, self.state))
+    }
+
+    fn commit(&mut self, salt: usize) -> Result<(), ReplayError> {
+        let Some(cut) = self.shards[salt].cut() else { return Ok(()) };
+        let Cut { checkpoint, has_dimensions, charges, signed, out_records, .. } = cut;
+        let (noted, texts) = self.shards[salt].texts().unsent();
+        self.shards[salt].texts().note_kept(noted);
+        texts.into_iter().for_each(|texts| self.keep(texts));
+        self.out_records.extend(out_records);
+        self.apply(&Command::count(checkpoint, has_dimensions, charges, signed))
+    }
+
+    /// Each keeps its revision, because bills name it.
+    fn take_exported_terms(&mut self, at_ms: UnixMillis) -> Result<(), ReplayError> {
+        while self.exported.terms.front().is_some_and(|next| next.terms.effective_from_ms <= at_ms)
+            && let Some(ExportedRevision { revision, mut terms, delivery, texts }) = self.exported.terms.pop_front()
+        {
+            let campaign_id = terms.campaign_id;
+            for planned in self.state.planned_terms(campaign_id) {
+                let effective_from_ms = planned.effective_from_ms;
+                if effective_from_ms <= terms.effective_from_ms {
+                    self.apply(&Command::CancelTerms(PlannedTerms { campaign_id, effective_from_ms }))?;
+                }
+            }
+            self.keep(KeepTexts { span: None, texts: TextList::from(texts.as_slice()) });
+            // With a condition, they differ from the terms in force even if only their revision does.
+            terms.expected_revision = Some(self.state.campaign(campaign_id).map_or(0, |campaign| campaign.revision));
+            let command = match delivery {
+                Some(delivery) => Command::SetDelivery(Box::new(DeliveredTerms { terms, delivery })),
+                None => Command::SetCampaign(terms),
+            };
+            self.apply_at(revision, &command)?;
+            self.apply(&Command::TermsExported { through_revision: revision })?;
+        }
+        Ok(())
+    }
+
+    /// A text that the state refuses is shown as digits. It changes no count.
+    fn keep(&mut self, texts: KeepTexts) {
+        let _ = self.apply(&Command::KeepTexts(texts));
+    }
+
+    fn remove_nodes(&mut self) -> Result<(), ReplayError> {
+        let nodes: Vec<NodeId> = self.state.nodes().keys().copied().collect();
+        nodes.into_iter().try_for_each(|node| self.apply(&Command::RemoveNode(node)))
+    }
+
+    fn apply(&mut self, command: &Command) -> Result<(), ReplayError> {
+        self.index += 1;
+        self.apply_at(self.index, command)
+    }
+
+    fn apply_at(&mut self, index: u64, command: &Command) -> Result<(), ReplayError> {
+        let frame = codec::encode(command).map_err(refused)?;
+        match self.state.apply(index, &frame, COMMAND_LEVEL).map_err(refused)? {
+            Outcome::Rejected(full @ Rejection::StateFull { .. }) => Err(ReplayError::Full(full)),
+            Outcome::Rejected(rejection) => Err(refused(rejection)),
+            outcome @ (Outcome::Fenced { .. } | Outcome::OffsetGap { .. }) => Err(refused(format!("{outcome:?}"))),
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_proto::click::encode::encode_record;
+    use clicktally_proto::click::record::Click;
+    use clicktally_proto::command::CampaignTerms;
+    use clicktally_proto::event_time::EventTimeRules;
+    use clicktally_proto::identity::ids::ClickId;
+    use clicktally_proto::identity::shard_key::GroupId;
+
+    use super::*;
+
+    const BEGIN_MS: UnixMillis = 1_800_000_000_000;
+    const LOG: LogId = LogId([1; 16]);
+    const FIRST_INDEX: u64 = 1_000;
+
+    fn terms(price_micros: i64, after_ms: u64) -> CampaignTerms {
+        CampaignTerms { effective_from_ms: BEGIN_MS + after_ms, ..CampaignTerms::plain(7, price_micros, 1_000_000) }
+    }
+
+    fn decision() -> Decision {
+        Decision { by: "operator".to_owned(), reason: "all disks are lost".to_owned(), at_ms: BEGIN_MS }
+    }
+
+    /// A backup in which a click costs 1, and 10 from the third second on.
+    fn replay(exported: Exported) -> Replay {
+        let settings = GroupSettings::new(1, EventTimeRules::default());
+        let mut state = GroupState::new(GroupId(0));
+        let commands = [
+            Command::Configure(settings),
+            Command::IdentifyLog { log: LOG },
+            Command::SetCampaign(terms(1, 0)),
+            Command::PlanTerms(terms(10, 3_000)),
+        ];
+        for (index, command) in (1..).zip(&commands) {
+            state.apply(index, &codec::encode(command).unwrap(), COMMAND_LEVEL).unwrap();
+        }
+        let mut replay = Replay::begin(state, settings, FIRST_INDEX, exported).unwrap();
+        replay.count_log(LOG, &decision()).unwrap();
+        replay
+    }
+
+    /// Counts clicks, each an id and the milliseconds after the begin. Returns the rows that are published.
+    fn count(replay: &mut Replay, clicks: &[(u64, u64)]) -> Vec<WindowCount> {
+        let (mut until_ms, mut records) = (0, Vec::new());
+        for (offset, &(click_id, after_ms)) in (0..).zip(clicks) {
+            let arrival_ms = BEGIN_MS + after_ms;
+            if arrival_ms >= until_ms {
+                records.extend(replay.end_round().unwrap());
+                until_ms = replay.begin_round(arrival_ms).unwrap();
+            }
+            let (event_time_ms, ingest_time_ms) = (arrival_ms, arrival_ms);
+            let click = Click { click_id, campaign_id: 7, ad_id: 9, event_time_ms, ingest_time_ms, ..Click::default() };
+            let (shard, value) = (Partitioner::new(1).shard(7, ClickId(click_id)), encode_record(&[click]));
+            replay.take(shard, LogRecord { offset, arrival_ms, value: &value }).unwrap();
+        }
+        records.extend(replay.end_round().unwrap());
+        records.iter().map(|record| WindowCount::decode(record.value.as_slice()).unwrap()).collect()
+    }
+
+    fn spend(replay: Replay) -> (i64, u64) {
+        let (_, state) = replay.finish().unwrap();
+        assert!(state.nodes().is_empty() && state.shards().values().all(|shard| shard.owner.is_none()));
+        assert!(state.first_planned_ms().is_none());
+        let campaign = state.campaign(7).unwrap();
+        (campaign.spend_micros, campaign.revision)
+    }
+
+    #[test]
+    fn each_click_is_charged_once_at_the_price_of_its_time_also_across_topics() {
+        let mut replay = replay(Exported::default());
+        count(&mut replay, &[(1, 1_000), (2, 2_999), (1, 2_999), (3, 3_000)]);
+        replay.count_log(LogId([2; 16]), &decision()).unwrap();
+        count(&mut replay, &[(3, 4_000), (4, 4_000)]);
+        let (spent, revision) = spend(replay);
+        assert_eq!(spent, 1 + 1 + 10 + 10);
+        assert!(revision > FIRST_INDEX, "planned terms get a revision above those of the lost cluster");
+    }
+
+    #[test]
+    fn terms_of_a_newer_database_keep_their_revisions_and_a_cancelled_plan_stays_so() {
+        let later = |revision, terms| ExportedRevision { revision, terms, delivery: None, texts: Vec::new() };
+        let terms = VecDeque::from([later(50, terms(100, 2_000)), later(60, terms(1_000, 9_000))]);
+        let mut replay = replay(Exported { terms, terms_complete_to_ms: BEGIN_MS + 9_500, ..Exported::default() });
+        count(&mut replay, &[(1, 1_000), (2, 2_000), (3, 4_000)]);
+        assert_eq!(spend(replay), (1 + 100 + 100, 60));
+    }
+
+    #[test]
+    fn rows_that_are_final_in_the_database_are_not_published_again() {
+        let second = Minute::of(BEGIN_MS + 60_000);
+        let mut replay = replay(Exported { rows_complete_before: second, ..Exported::default() });
+        let rows = count(&mut replay, &[(1, 1_000), (2, 61_000), (3, 200_000)]);
+        let rows: Vec<_> = rows.iter().map(|row| (Minute(row.minute), row.clicks, row.revision > FIRST_INDEX)).collect();
+        assert_eq!(rows, [(second, 1, true)]);
+    }
+}

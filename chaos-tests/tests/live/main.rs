@@ -47,6 +47,7 @@ mod membership;
 mod memory_budget;
 mod node_faults;
 mod older_copy;
+mod overload;
 mod overtaken_shard;
 mod page_walk;
 mod peer_tls;

@@ -189,7 +189,7 @@ fn remove(document: &mut DocumentMut, id: &str) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt;
+    use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
     use super::*;
 
@@ -219,5 +219,21 @@ mod tests {
         for refused in [create("advertiser", None), AccessAction::Revoke { id: "7".to_owned() }] {
             assert!(run_on(&file, refused).is_err());
         }
+    }
+
+    #[test]
+    #[allow(clippy::print_stderr)] // A skipped test says so.
+    fn a_change_by_root_leaves_the_file_readable_for_the_node() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("access.toml");
+        run_on(&file, create("operator", None)).unwrap();
+        if std::os::unix::fs::chown(&file, Some(901), Some(902)).is_err() {
+            eprintln!("SKIPPED: only root can give a file to another user");
+            return;
+        }
+        std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o644)).unwrap();
+        run_on(&file, create("finance", None)).unwrap();
+        let changed = std::fs::metadata(&file).unwrap();
+        assert_eq!((changed.uid(), changed.gid(), changed.mode() & 0o777), (901, 902, 0o640));
     }
 }

@@ -22,6 +22,9 @@ FILTER = $(if $(findstring command,$(origin NAME)),$(NAME))
 PACKAGE = $(or $(shell grep -m1 '^name = ' $(CRATE)/Cargo.toml | cut -d'"' -f2),$(error CRATE must be the folder of a crate, such as api))
 PREFIX ?= $(HOME)/.local
 BIN = $(abspath $(patsubst ~/%,$(HOME)/%,$(PREFIX)))/bin
+# `package` and `image` build the optimised binary, unless BINARY names one.
+PACKED = $(or $(BINARY),$(CARGO_TARGET_DIR)/release/clicktally)
+DIST = target/dist
 # The C parts (librdkafka) and the embedded services need these packages. `deps` installs only those that are absent.
 DEBIAN_PACKAGES := build-essential cmake pkg-config libcurl4-openssl-dev libssl-dev zlib1g-dev libzstd-dev libsasl2-dev \
 	openjdk-17-jre-headless maven postgresql python3-pip
@@ -71,6 +74,16 @@ release: deps ## Builds the optimised binary into target/dist, with its line tab
 	objcopy --strip-debug --add-gnu-debuglink=target/dist/clicktally.debug "$$CARGO_TARGET_DIR/release/clicktally" target/dist/clicktally
 	@ls -lh target/dist
 
+package: $(if $(BINARY),,deps) ## Builds a Debian package and a tarball into target/dist; BINARY=… packs that file.
+	@deploy/install-deps binutils dpkg-dev
+	$(if $(BINARY),,$(RELEASE))
+	deploy/packages/build "$(PACKED)" "$(DIST)"
+
+image: $(if $(BINARY),,deps) ## Builds a container image as an OCI archive into target/dist; BINARY=… packs that file.
+	@deploy/install-deps binutils ca-certificates jq
+	$(if $(BINARY),,$(RELEASE))
+	deploy/image/build "$(PACKED)" "$(DIST)"
+
 verifier: ## Builds verify-invoice for advertisers: on Linux one static file, which needs no library.
 	host=$$(rustc --print host-tuple) && RUSTFLAGS='-C target-feature=+crt-static -C strip=symbols' \
 		$(CARGO) build --locked --release --target "$$host" -p clicktally-proof --bin verify-invoice && \
@@ -93,6 +106,10 @@ test: deps ## Runs the tests that gate a change, on real Kafka and PostgreSQL an
 test-long: deps ## Runs the rest, for hours: long tests, upgrades, fresh seeds, mutants, chaos suites; NAME=… filters.
 	@deploy/install-deps $(TEST_PACKAGES) $(CHAOS_PACKAGES)
 	chaos-tests/test-long "$(FILTER)"
+
+test-deploy: deps ## Tests packages, image, compose, chart, Terraform and alerts with their real tools; NAME=chart runs one.
+	$(if $(CLICKTALLY_BIN),,$(BUILD) --bin clicktally)
+	CLICKTALLY_BIN="$(or $(CLICKTALLY_BIN),$(CARGO_TARGET_DIR)/debug/clicktally)" deploy/run-tests "$(FILTER)"
 
 trial: deps ## Repeats the tests named like NAME, TIMES=20, BESIDE=1 with busy loops beside; TEST=live is their program.
 	@deploy/install-deps $(TEST_PACKAGES)

@@ -1,0 +1,10 @@
+global:
+  scrape_interval: 15s
+  evaluation_interval: 15s
+
+rule_files: [alerts.yml]
+
+scrape_configs:
+  - job_name: clicktally
+    static_configs:
+      - targets: ["node1:8080", "node2:8080", "node3:8080"]

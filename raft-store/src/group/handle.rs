@@ -20,7 +20,7 @@ use crate::group::errors::{MemberError, ProposeError};
 use crate::group::group_core::{GroupCore, propose_error};
 use crate::group::status::GroupStatus;
 use crate::peers::messages::{FIRST_INDEX, LeaderAnswer, LeaderReply, LeaderRequest, MemberChange, MembersSeen};
-use clicktally_state::group_state::GroupState;
+use clicktally_state::group_state::{FrozenState, GroupState};
 use clicktally_state::leadership::GroupReign;
 use clicktally_state::liveness::HeartbeatView;
 use clicktally_state::voters::VoterChange;
@@ -89,6 +89,11 @@ impl Group {
     /// The same, with the index of the last applied log entry. While it stays the same, so does the state.
     pub fn read_at<R>(&self, look: impl FnOnce(&GroupState, u64) -> R) -> R {
         self.core.replica.read_at(look)
+    }
+
+    /// Waits for the entry at `index`, and returns the state right after it. `None`: the replica has passed it.
+    pub async fn freeze_at(&self, index: u64) -> Option<FrozenState> {
+        self.core.replica.freeze_at(index).await.ok()
     }
 
     /// The index of the last applied log entry. It changes whenever the replica has applied more.

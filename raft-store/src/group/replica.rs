@@ -13,7 +13,7 @@ use clicktally_proto::command::Outcome;
 use clicktally_proto::fault;
 use openraft::EntryPayload;
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use crate::raft_metrics::METRICS;
 use crate::type_config::{Entry, LogId, SnapshotMeta, StoredMembership};
@@ -26,6 +26,8 @@ pub(crate) struct Replica {
     /// The index of the last applied entry; 0 before the first entry too.
     applied: watch::Sender<u64>,
     audit: Mutex<Audit>,
+    /// The callers of [`Replica::freeze_at`] that wait, each with its index.
+    awaited: Mutex<Vec<(u64, oneshot::Sender<FrozenState>)>>,
     clock: Arc<dyn Clock>,
     /// The highest level of the commands that this build applies.
     level: u16,
@@ -42,7 +44,7 @@ impl Replica {
         let index = meta.last_log_id.map_or(0, |last| last.index);
         let applied = AppliedState { state, last_applied: meta.last_log_id, membership: meta.last_membership };
         let (applied_state, audit) = (RwLock::new(applied), Mutex::default());
-        Replica { applied_state, applied: watch::Sender::new(index), audit, clock, level }
+        Replica { applied_state, applied: watch::Sender::new(index), audit, awaited: Mutex::default(), clock, level }
     }
 
     pub(crate) fn read<R>(&self, look: impl FnOnce(&GroupState) -> R) -> R {
@@ -94,6 +96,7 @@ impl Replica {
         drop(applied);
         METRICS.apply_seconds.observe(self.clock.monotonic().saturating_sub(begun).as_secs_f64());
         fault::point("raft.after_apply");
+        self.answer_awaited(entry.log_id.index);
         if Audit::is_due(entry.log_id.index) {
             self.audit(entry.log_id.index);
         }
@@ -122,6 +125,30 @@ impl Replica {
         let applied = self.applied_state.read();
         let meta = SnapshotMeta { last_log_id: applied.last_applied, last_membership: applied.membership.clone() };
         (meta, applied.state.freeze())
+    }
+
+    /// The state right after the entry at `index`. The channel closes without it if the replica has passed that entry.
+    pub(crate) fn freeze_at(&self, index: u64) -> oneshot::Receiver<FrozenState> {
+        let (sender, receiver) = oneshot::channel();
+        // Under the state's lock, so that the entry cannot be applied before the caller is registered.
+        self.read_at(|state, applied| {
+            if applied == index {
+                drop(sender.send(state.freeze()));
+            } else if applied < index {
+                let mut awaited = self.awaited.lock();
+                awaited.retain(|(_, sender)| !sender.is_closed());
+                awaited.push((index, sender));
+            }
+        });
+        receiver
+    }
+
+    /// Runs between two entries. An index that a received snapshot has skipped gets no state.
+    fn answer_awaited(&self, applied: u64) {
+        let due: Vec<_> = self.awaited.lock().extract_if(.., |(index, _)| *index <= applied).collect();
+        for (_, sender) in due.into_iter().filter(|(index, _)| *index == applied) {
+            drop(sender.send(self.read(GroupState::freeze)));
+        }
     }
 
     /// Replaces the state. Returns the old one, so that the caller can free it.

@@ -68,6 +68,21 @@ async fn every_node_hears_every_other_whoever_leads() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replicas_have_one_hash_at_one_index_while_entries_go_on() {
+    let mut world = World::start(1, SnapshotRules::default()).await;
+    world.configure(1).await;
+    let index = (1..=3).map(|node| *world.group(node, 0).applied().borrow()).max().unwrap() + 20;
+    let wanted = [(1, index), (2, index), (3, index), (1, index + 10)];
+    let frozen = futures::future::join_all(wanted.map(|(node, index)| world.group(node, 0).freeze_at(index)));
+    let (frozen, ()) = tokio::join!(biased; frozen, world.set_campaigns(1, 0, 0..40));
+    let hashes: Vec<[u8; 32]> = frozen.into_iter().map(|state| state.unwrap().hash().unwrap()).collect();
+    assert_eq!([hashes[1], hashes[2]], [hashes[0]; 2]);
+    assert_ne!(hashes[3], hashes[0], "a later state has more campaigns");
+    assert!(world.group(1, 0).freeze_at(index).await.is_none(), "the replica has passed it");
+    world.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_lease_goes_through_a_follower_and_is_given_once() {
     let mut world = World::start(1, SnapshotRules::default()).await;
     world.configure(3).await;

@@ -11,7 +11,8 @@ use super::{CHUNK_BYTES_MAX, CHUNK_HEAD_BYTES, ChunkKind, End, MAGIC, SnapshotCo
 
 pub(super) struct ChunkWriter<'a> {
     sink: &'a mut dyn Write,
-    compressor: Compressor<'static>,
+    /// `None` for a hash.
+    compressor: Option<Compressor<'static>>,
     digest: Sha256,
     pub(super) counts: SnapshotCounts,
     bytes: u64,
@@ -20,7 +21,7 @@ pub(super) struct ChunkWriter<'a> {
 impl ChunkWriter<'_> {
     /// Writes the opening.
     pub(super) fn begin(sink: &mut dyn Write, format: u16) -> Result<ChunkWriter<'_>, SnapshotError> {
-        let compressor = Compressor::new(ZSTD_LEVEL)?;
+        let compressor = Some(Compressor::new(ZSTD_LEVEL)?);
         let mut writer =
             ChunkWriter { sink, compressor, digest: Sha256::new(), counts: SnapshotCounts::default(), bytes: 0 };
         let mut opening = MAGIC.to_vec();
@@ -30,6 +31,16 @@ impl ChunkWriter<'_> {
         Ok(writer)
     }
 
+    /// Makes [`ChunkWriter::digest`] independent of the version of zstd. No reader accepts what is written after this.
+    pub(super) fn stop_compressing(&mut self) {
+        self.compressor = None;
+    }
+
+    /// SHA-256 of every byte so far.
+    pub(super) fn digest(&self) -> [u8; 32] {
+        self.digest.clone().finalize().into()
+    }
+
     pub(super) fn chunk<T: Serialize>(&mut self, kind: ChunkKind, contents: &T) -> Result<(), SnapshotError> {
         self.frame(kind, &codec::encode(contents).map_err(SnapshotError::Contents)?)
     }
@@ -37,7 +48,10 @@ impl ChunkWriter<'_> {
     /// Writes a chunk whose contents are encoded already.
     pub(super) fn frame(&mut self, kind: ChunkKind, frame: &[u8]) -> Result<(), SnapshotError> {
         assert!(frame.len() <= CHUNK_BYTES_MAX, "a chunk of {} bytes: {kind:?}", frame.len());
-        let stored = self.compressor.compress(frame)?;
+        let stored = match &mut self.compressor {
+            Some(compressor) => compressor.compress(frame)?,
+            None => frame.to_vec(),
+        };
         let mut head = Vec::with_capacity(CHUNK_HEAD_BYTES);
         head.push(kind as u8);
         for length in [frame.len(), stored.len()] {
@@ -56,7 +70,7 @@ impl ChunkWriter<'_> {
 
     /// Writes the end. Bytes written, all in all.
     pub(super) fn end(mut self) -> Result<u64, SnapshotError> {
-        let digest = self.digest.clone().finalize().into();
+        let digest = self.digest();
         self.chunk(ChunkKind::End, &End { counts: self.counts, digest })?;
         self.sink.flush()?;
         Ok(self.bytes)

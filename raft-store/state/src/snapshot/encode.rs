@@ -46,6 +46,17 @@ impl FrozenState {
     pub fn write_to(&self, sink: &mut dyn Write) -> Result<u64, SnapshotError> {
         put_state(self.state(), writable_format(self.state()), None, sink)
     }
+
+    /// SHA-256 of the same chunks, uncompressed. Replicas that applied the same entries have the same hash, also if
+    /// they run different releases.
+    pub fn hash(&self) -> Result<[u8; 32], SnapshotError> {
+        let mut sink = std::io::sink();
+        let (format, head) = head_of(self.state(), writable_format(self.state()))?;
+        let mut chunks = ChunkWriter::begin(&mut sink, format)?;
+        chunks.stop_compressing();
+        put_chunks(self.state(), &head, &mut chunks)?;
+        Ok(chunks.digest())
+    }
 }
 
 /// The newest format that every registered node reads.
@@ -59,24 +70,34 @@ pub(super) fn put_state(
     meta: Option<&[u8]>,
     sink: &mut dyn Write,
 ) -> Result<u64, SnapshotError> {
-    let mut head = HeadWriter::new(format);
-    state.put_head(&mut head)?;
-    let (format, fields) = head.finish();
-    let head = if format == 3 { format_3::written(&fields) } else { codec::encode(&fields) };
+    let (format, head) = head_of(state, format)?;
     let mut chunks = ChunkWriter::begin(sink, format)?;
     if let Some(meta) = meta {
         chunks.frame(ChunkKind::Meta, meta)?;
     }
-    chunks.frame(ChunkKind::Head, &head.map_err(SnapshotError::Contents)?)?;
-    put_texts(state, &mut chunks)?;
-    put_ads(state, &mut chunks)?;
-    put_leases(state, &mut chunks)?;
-    put_credits(state, &mut chunks)?;
-    put_deliveries(state, &mut chunks)?;
-    put_campaigns(state, &mut chunks)?;
-    put_seen(state, &mut chunks)?;
-    put_windows(state, &mut chunks)?;
+    put_chunks(state, &head, &mut chunks)?;
     chunks.end()
+}
+
+/// The encoded head, and its format: `format`, or a later one if the state needs it.
+fn head_of(state: &GroupState, format: u16) -> Result<(u16, Vec<u8>), SnapshotError> {
+    let mut head = HeadWriter::new(format);
+    state.put_head(&mut head)?;
+    let (format, fields) = head.finish();
+    let head = if format == 3 { format_3::written(&fields) } else { codec::encode(&fields) };
+    Ok((format, head.map_err(SnapshotError::Contents)?))
+}
+
+fn put_chunks(state: &GroupState, head: &[u8], chunks: &mut ChunkWriter<'_>) -> Result<(), SnapshotError> {
+    chunks.frame(ChunkKind::Head, head)?;
+    put_texts(state, chunks)?;
+    put_ads(state, chunks)?;
+    put_leases(state, chunks)?;
+    put_credits(state, chunks)?;
+    put_deliveries(state, chunks)?;
+    put_campaigns(state, chunks)?;
+    put_seen(state, chunks)?;
+    put_windows(state, chunks)
 }
 
 fn put_texts(state: &GroupState, chunks: &mut ChunkWriter<'_>) -> Result<(), SnapshotError> {

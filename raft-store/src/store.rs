@@ -279,14 +279,19 @@ fn applied_index(state_machine: &StateMachine) -> Option<u64> {
     state_machine.last_applied().map(|last| last.index)
 }
 
+/// The cluster and the node that the storage belongs to. `None` if no store has been opened on it.
+pub fn owner_of(storage: &dyn Storage) -> Result<Option<(String, NodeId)>, OpenError> {
+    let damaged = |source| OpenError::Identity { path: storage.place(), source };
+    storage.identity()?.map(|frame| codec::decode(&frame).map_err(damaged)).transpose()
+}
+
 /// Stores the owner of the storage, or checks it if one is stored.
 fn claim(storage: &dyn Storage, config: &StoreConfig) -> Result<(), OpenError> {
-    let damaged = |source| OpenError::Identity { path: storage.place(), source };
-    let Some(frame) = storage.identity()? else {
+    let Some((found_cluster, found_node)) = owner_of(storage)? else {
+        let damaged = |source| OpenError::Identity { path: storage.place(), source };
         let frame = codec::encode(&(&config.cluster, config.node)).map_err(damaged)?;
         return Ok(storage.save_identity(&frame)?);
     };
-    let (found_cluster, found_node): (String, NodeId) = codec::decode(&frame).map_err(damaged)?;
     if (&found_cluster, found_node) == (&config.cluster, config.node) {
         return Ok(());
     }

@@ -18,12 +18,12 @@ mod payments;
 mod run;
 mod tax;
 
-pub use number_marks::require_no_lost_invoices;
 pub use amount::{parse_amount, written_amount};
 pub use balance::Transfer;
 pub use close::{ClosedRow, Closing, close};
 pub(crate) use drafts::late_cause;
 pub use drafts::{Draft, Drafts, drafts};
+pub use number_marks::require_no_lost_invoices;
 pub use numbered::{Numbering, OpenAccounts};
 pub use parties::InvoiceRules;
 pub use payments::{PaidRow, pay, set_off, undo_payment};

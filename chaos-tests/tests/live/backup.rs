@@ -67,9 +67,13 @@ async fn set_terms(trial: &Trial, campaign: &str, price: i64, more: Value) {
 
 /// Sends clicks of `spring` in a window that has fired, and waits until the campaign has spent so much.
 async fn click(trial: &Trial, time_s: u64, numbers: Range<u32>, spent: i64) {
-    let click = |n: u32| json!({ "event_id": n.to_string(), "timestamp": time_s, "campaign_id": "spring", "ad_id": "hat" });
+    let click =
+        |n: u32| json!({ "event_id": n.to_string(), "timestamp": time_s, "campaign_id": "spring", "ad_id": "hat" });
     let clicks = json!(numbers.map(click).collect::<Vec<Value>>());
-    trial.until("the clicks are accepted", async || trial.cluster.client.post("/v1/clicks", &clicks).await).await.unwrap();
+    trial
+        .until("the clicks are accepted", async || trial.cluster.client.post("/v1/clicks", &clicks).await)
+        .await
+        .unwrap();
     until_spent(trial, spent).await;
 }
 
@@ -167,7 +171,8 @@ async fn after_the_loss_of_every_disk_a_restore_gives_equal_invoices_terms_and_s
     trial.cluster.client.post("/v1/campaigns/autumn/pause", &json!({})).await.unwrap();
     put(&trial, "/v1/ads/shoes", &json!({ "campaign_id": "autumn" })).await;
     let log = trial.folder().join("history.csv");
-    let rows = "2025-11-03T12:00:00Z,shoes,autumn\n2025-11-03T12:01:00Z,shoes,autumn\n2025-12-03T12:00:00Z,shoes,autumn";
+    let rows =
+        "2025-11-03T12:00:00Z,shoes,autumn\n2025-11-03T12:01:00Z,shoes,autumn\n2025-12-03T12:00:00Z,shoes,autumn";
     std::fs::write(&log, format!("timestamp,ad_id,campaign_id\n{rows}\n")).unwrap();
     succeed(&trial, &["import", log.to_str().unwrap(), "--format", "csv"]).await;
     invoice(&trial, "2025-11-03").await;

@@ -74,7 +74,10 @@ pub async fn take(
         ensure!(is_own, "the node at --url is not of the cluster that [postgres] url and [cluster] groups describe");
         log = state.log_id();
         let is_archived = log.is_some() && log_generations(&database, ArchivedStream::Clicks).await?.of(log).is_some();
-        ensure!(is_archived, "the cluster has not begun to count and archive its topic: see `clicktally cluster status`");
+        ensure!(
+            is_archived,
+            "the cluster has not begun to count and archive its topic: see `clicktally cluster status`"
+        );
         offsets.extend(state.shards().iter().map(|(shard, entry)| (*shard, entry.committed_offset)));
         published.insert(group, state.published_before());
         campaigns += state.campaigns().len();

@@ -314,7 +314,8 @@ mod tests {
         let second = Minute::of(BEGIN_MS + 60_000);
         let mut replay = replay(Exported { rows_complete_before: second, ..Exported::default() });
         let rows = count(&mut replay, &[(1, 1_000), (2, 61_000), (3, 200_000)]);
-        let rows: Vec<_> = rows.iter().map(|row| (Minute(row.minute), row.clicks, row.revision > FIRST_INDEX)).collect();
+        let rows: Vec<_> =
+            rows.iter().map(|row| (Minute(row.minute), row.clicks, row.revision > FIRST_INDEX)).collect();
         assert_eq!(rows, [(second, 1, true)]);
     }
 }

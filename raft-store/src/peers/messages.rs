@@ -92,7 +92,7 @@ pub(crate) enum LeaderRequest {
 ///
 /// A request may arrive after its caller has stopped waiting. Without this condition, a late removal would remove a
 /// node that was added back.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MembersSeen(pub(crate) Option<LogId>);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,6 +1,7 @@
 //! The other nodes: what is said to them, over which transport, and what is heard from them.
 
 pub mod heartbeats;
+pub mod introduction;
 mod reachability;
 pub mod transport;
 

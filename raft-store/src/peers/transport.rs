@@ -25,6 +25,9 @@ pub const PING_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
+/// No node has this id. A [`PeerCall::Introduce`] for it is answered by whichever node has the address.
+pub(crate) const ANY_NODE: NodeId = 0;
+
 /// The calls between nodes. Their names are part of the protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum PeerCall {
@@ -46,10 +49,12 @@ pub enum PeerCall {
     Heartbeat,
     /// Announces how long clicks at a node have waited for the log. Earlier builds refuse it.
     Unwritten,
+    /// Asks for the id of the node at an address, and for the members that it knows. Earlier builds refuse it.
+    Introduce,
 }
 
 impl PeerCall {
-    pub const ALL: [PeerCall; 12] = [
+    pub const ALL: [PeerCall; 13] = [
         PeerCall::Append,
         PeerCall::Vote,
         PeerCall::PreVote,
@@ -62,6 +67,7 @@ impl PeerCall {
         PeerCall::FetchSnapshot,
         PeerCall::Heartbeat,
         PeerCall::Unwritten,
+        PeerCall::Introduce,
     ];
 
     pub fn name(self) -> &'static str {
@@ -74,6 +80,7 @@ impl PeerCall {
             PeerCall::Lead => "lead",
             PeerCall::KnownOf => "known-of",
             PeerCall::Standing => "standing",
+            PeerCall::Introduce => "introduce",
             PeerCall::CommandLevel => "command-level",
             PeerCall::FetchSnapshot => "fetch-snapshot",
             PeerCall::Heartbeat => "heartbeat",
@@ -173,7 +180,7 @@ impl HttpTransport {
 
     fn log_change(&self, to: &PeerTarget, failure: Option<&TransportError>) {
         let silence = failure.filter(|error| !matches!(error, TransportError::Refused(..)));
-        if self.peers.lock().has_changed(to.node, silence.is_none(), SystemClock.monotonic()) {
+        if to.node != ANY_NODE && self.peers.lock().has_changed(to.node, silence.is_none(), SystemClock.monotonic()) {
             match silence {
                 Some(error) => tracing::warn!(peer = to.node, %error, "a peer has stopped answering"),
                 None => tracing::info!(peer = to.node, "a peer answers again"),

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::peers::messages::PEER_BODY_BYTES_MAX;
-use crate::peers::transport::{CONNECTION_WINDOW_BYTES, PeerCall, STREAM_WINDOW_BYTES};
+use crate::peers::transport::{ANY_NODE, CONNECTION_WINDOW_BYTES, PeerCall, STREAM_WINDOW_BYTES};
 use crate::serving::peer_service::{PeerService, Refusal};
 
 /// The sender makes a system call for each frame, and the usual ones have 16 KiB. A heartbeat may wait behind one.
@@ -87,6 +87,7 @@ async fn answer(
     Path((cluster, node, group, call)): Path<(String, NodeId, u16, String)>,
     body: Bytes,
 ) -> Result<Bytes, Refusal> {
+    let node = if node == ANY_NODE && call == PeerCall::Introduce.name() { service.node } else { node };
     service.check_address(&cluster, node)?;
     let call = PeerCall::from_name(&call).ok_or_else(|| Refusal::Unknown(format!("call {call}")))?;
     service.answer(node, GroupId(group), call, &body).await

@@ -17,8 +17,9 @@ use tokio::time::timeout;
 
 use crate::blocking;
 use crate::group::group_core::GroupCore;
+use crate::peers::introduction::Introduction;
 use crate::peers::messages::{
-    self, FIRST_INDEX, FetchReply, FetchSnapshot, KnownOf, SnapshotPiece, SnapshotReply, Standing,
+    self, FIRST_INDEX, FetchReply, FetchSnapshot, KnownOf, MembersSeen, SnapshotPiece, SnapshotReply, Standing,
 };
 use crate::peers::snapshot_transfer::{IncomingSnapshots, Taken, read_piece};
 use crate::peers::transport::PeerCall;
@@ -49,7 +50,7 @@ pub enum Refusal {
 /// The service that answers every call of a peer.
 pub struct PeerService {
     cluster: String,
-    node: NodeId,
+    pub(super) node: NodeId,
     groups: BTreeMap<GroupId, ServedGroup>,
 }
 
@@ -103,6 +104,7 @@ impl ServedGroup {
             PeerCall::Lead => reply(&self.core.lead_for_peer(&read(body)?).await),
             PeerCall::KnownOf => reply(&self.known_of(read(body)?).await?),
             PeerCall::Standing => reply(&self.standing(read(body)?)),
+            PeerCall::Introduce => reply(&self.introduction().await),
             PeerCall::CommandLevel => reply(&self.core.command_level),
             PeerCall::FetchSnapshot => reply(&self.fetch_snapshot(read(body)?).await?),
             PeerCall::Unwritten => {
@@ -184,6 +186,23 @@ impl ServedGroup {
         Ok(KnownOf { has_begun, acknowledged, is_in_doubt, vote: metrics.vote })
     }
 
+    async fn introduction(&self) -> Introduction {
+        let is_fresh = matches!(timeout(CONFIRM_DEADLINE, self.core.confirm_fresh()).await, Ok(Ok(())));
+        let metrics = self.core.metrics();
+        let membership = metrics.membership_config.membership();
+        let registered: Vec<NodeId> = self.core.replica.read(|state| state.nodes().keys().copied().collect());
+        let replicated = metrics.replication.iter().flatten().filter_map(|(&node, log_id)| log_id.map(|_| node));
+        Introduction {
+            node: self.core.node,
+            is_fresh,
+            leader: metrics.current_leader,
+            members: membership.nodes().map(|(node, at)| (*node, at.addr.clone())).collect(),
+            voters: membership.voter_ids().collect(),
+            have_taken_part: replicated.chain(registered).collect(),
+            seen: MembersSeen(*metrics.membership_config.log_id()),
+        }
+    }
+
     fn standing(&self, node: NodeId) -> Standing {
         let members = self.core.metrics().membership_config;
         match members.get_node(&node) {
@@ -232,6 +251,7 @@ mod tests {
 
     use super::*;
     use crate::disk_storage::DiskStorage;
+    use crate::peers::introduction::Introduction;
     use crate::peers::messages::{LeaderAnswer, LeaderReply, LeaderRequest};
     use crate::peers::transport::HttpTransport;
     use crate::store::RaftStore;

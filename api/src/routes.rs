@@ -14,7 +14,7 @@ use crate::access::role::Caller;
 use crate::budget::{campaign_budgets, leases, post_check, status, top_risk};
 use crate::capture::post_clicks;
 use crate::catalogue::{ads, advertisers, campaign_states, campaigns, orders, planned_terms};
-use crate::cluster::{cluster_view, drain, group_copy, hot_keys, log_repair, members};
+use crate::cluster::{cluster_view, drain, group_copy, hot_keys, log_repair, members, state_hash, upgrade};
 use crate::dashboard::{self, session};
 use crate::finance::{invoices, proofs, reconciliation, runs};
 use crate::fraud::{invalid_clicks, rates};
@@ -181,6 +181,9 @@ routes! {
     POST "/v1/cluster/rebalance", Any, Operator, EachRequest => drain::rebalance;
     POST "/v1/cluster/shards/{shard}/skip", Any, Operator, EachRequest => log_repair::skip_offsets;
     POST "/v1/cluster/log", Any, Operator, EachRequest => log_repair::adopt_log;
+    GET "/v1/cluster/upgrade", Any, Operator, Read => upgrade::show_upgrade;
+    POST "/v1/cluster/upgrade/finalize", Any, Operator, EachRequest => upgrade::finalize_upgrade;
+    GET "/v1/cluster/groups/{group}/state_hash", Any, Operator, Read => state_hash::show_state_hash;
     GET "/v1/cluster/groups/{group}/state", Any, Operator, Read => group_copy::download_group_state;
 
     GET "/v1/session", Any, Anyone, Unaudited => session::get_session;

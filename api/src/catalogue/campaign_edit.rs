@@ -190,8 +190,10 @@ pub(super) fn refused(rejection: &Rejection, moved: ProblemKind) -> Problem {
         Rejection::Limit(_) => ProblemKind::LimitReached,
         Rejection::TextTaken(_) => ProblemKind::AlreadyExists,
         Rejection::UnknownCampaign(_) => ProblemKind::NotFound,
-        Rejection::SettingsDiffer | Rejection::ForeignCampaign(_) | Rejection::NeedsUpgrade { .. } => {
-            ProblemKind::NotReady
+        Rejection::SettingsDiffer | Rejection::ForeignCampaign(_) => ProblemKind::NotReady,
+        Rejection::NeedsUpgrade { .. } => {
+            let detail = format!("{rejection}. If every node is upgraded, run `clicktally cluster upgrade finalize`");
+            return Problem::new(ProblemKind::NotReady, detail);
         }
         _ => ProblemKind::InvalidRequest,
     };

@@ -43,8 +43,8 @@ pub struct MemberStatus {
     pub silent_ms: Option<u64>,
     /// It has been silent for longer than `[cluster] node_lease_ms`, or was never heard.
     pub down: bool,
-    /// The newest level of commands that its build applies, as announced in every group. While one node has a lower
-    /// level than the others, the cluster does not use commands above it.
+    /// The level of commands that it has announced in every group: that of its build, or the previous one until an
+    /// upgrade is finalised. The cluster uses no command above the lowest level of its nodes.
     pub command_level: u16,
     /// It is being drained and gets no new work.
     pub draining: bool,

@@ -10,3 +10,5 @@ pub mod group_copy;
 pub mod hot_keys;
 pub mod log_repair;
 pub mod members;
+pub mod state_hash;
+pub mod upgrade;

@@ -47,6 +47,11 @@ pub enum DatabaseError {
     TransactionPooler { address: String },
     #[error("the role may not create or change the tables ({0}): {OWNER_REMEDY}")]
     NoRight(String),
+    #[error(
+        "the schema is at migration {found}, and this build reads migration {needed}. A subcommand that only reads does not \
+         migrate: run it with the cluster's release, or start a node of this release first"
+    )]
+    OlderSchema { found: i64, needed: i64 },
 
     // Halt.
     #[error("the schema could not be brought up to date: {detail}; {remedy}")]
@@ -117,6 +122,7 @@ impl DatabaseError {
             | DatabaseError::Url(_)
             | DatabaseError::AccessRefused { .. }
             | DatabaseError::TransactionPooler { .. }
+            | DatabaseError::OlderSchema { .. }
             | DatabaseError::NoRight(_) => NextMove::Reject,
             DatabaseError::Migration { .. }
             | DatabaseError::ManifestRefused { .. }

@@ -1,7 +1,12 @@
 //! Brings the schema of PostgreSQL up to date: the files of `billing/database/migrations`, in order, each once.
+//!
+//! A build refuses a database whose `_sqlx_migrations` names a migration that it does not know. So an upgrade records
+//! its migrations in `_unfinalized_migrations`, where unknown ones are ignored, and the previous release still starts.
+//! Finalising moves the rows.
 
 use clicktally_proto::next_move::NextMove;
-use sqlx::migrate::MigrateError;
+use sqlx::AssertSqlSafe;
+use sqlx::migrate::{MigrateError, Migration, Migrator};
 
 use crate::connection::Database;
 use crate::error::{DatabaseError, next_move_of, reason_of};
@@ -12,7 +17,18 @@ const INSUFFICIENT_PRIVILEGE: &str = "42501";
 const NO_SCHEMA_TO_CREATE_IN: &str = "3F000";
 const READ_ONLY_TRANSACTION: &str = "25006";
 
-static MIGRATIONS: sqlx::migrate::Migrator = sqlx::migrate!("./migrations");
+const FINALIZED: &str = "_sqlx_migrations";
+const UNFINALIZED: &str = "_unfinalized_migrations";
+/// The last migration of release 94ddde46. Earlier releases do not work on later schemas, so an upgrade from one is
+/// final at once.
+const ROLLBACK_MIGRATION_MIN: i64 = 40;
+
+static MIGRATIONS: Migrator = sqlx::migrate!("./migrations");
+
+/// The newest migration of this build.
+pub fn newest_migration() -> i64 {
+    MIGRATIONS.iter().map(|migration| migration.version).max().unwrap_or(0)
+}
 
 impl Database {
     /// Connects and applies what is missing of the schema. Nodes that start together wait for one another. Does not
@@ -26,20 +42,95 @@ impl Database {
         // sqlx has a lock of its own and waits for it inside PostgreSQL. Under our lock it is free, unless an earlier
         // build migrates right now.
         let session = database.lock(AdvisoryLock::Migrations).await?;
-        let migrated = MIGRATIONS.run(database.pool()).await;
+        let migrated = database.migrate().await;
         drop(session);
         migrated.map_err(|error| database.explain(error))?;
         Ok(database)
     }
 
-    /// Says so if a newer build has migrated the schema.
-    pub(crate) async fn newer_schema(&self) -> Result<Option<String>, DatabaseError> {
-        if !self.has_table("_sqlx_migrations").await? {
-            return Ok(None);
+    /// Connects for a subcommand that only reads, and leaves the schema as it is.
+    ///
+    /// # Errors
+    /// As [`Database::connect`]; `OlderSchema`; `Migration` if a newer release has finalised its upgrade.
+    pub async fn connect_to_read(url: &str) -> Result<Database, DatabaseError> {
+        let database = Database::connect(url).await?;
+        let (found, needed) = (database.schema_version().await?, newest_migration());
+        if found < needed {
+            return Err(DatabaseError::OlderSchema { found, needed });
         }
-        let newest = sqlx::query_scalar::<_, Option<i64>>("SELECT max(version) FROM _sqlx_migrations");
-        let unknown = newest.fetch_one(self.pool()).await?.filter(|version| !MIGRATIONS.version_exists(*version));
-        Ok(unknown.map(|version| self.explain(MigrateError::VersionMissing(version)).to_string()))
+        database.require_known_schema().await?;
+        Ok(database)
+    }
+
+    /// The newest applied migration, finalised or not; 0 in an empty database.
+    ///
+    /// # Errors
+    /// `Sql`.
+    pub async fn schema_version(&self) -> Result<i64, DatabaseError> {
+        // In this order, a row that is being finalised is seen at least once.
+        Ok(self.newest_in(UNFINALIZED).await?.max(self.newest_in(FINALIZED).await?))
+    }
+
+    /// The migrations of this build that are not finalised, whether they are applied or not.
+    ///
+    /// # Errors
+    /// `Sql`.
+    pub async fn unfinalized_migrations(&self) -> Result<Vec<i64>, DatabaseError> {
+        let finalized = self.newest_in(FINALIZED).await?;
+        Ok(MIGRATIONS.iter().map(|migration| migration.version).filter(|version| *version > finalized).collect())
+    }
+
+    /// From now on, older releases refuse the database. Safe to repeat.
+    ///
+    /// # Errors
+    /// `Sql`.
+    pub async fn finalize_migrations(&self) -> Result<(), DatabaseError> {
+        let _session = self.lock(AdvisoryLock::Migrations).await?;
+        if self.has_table(UNFINALIZED).await? {
+            let moved = format!(
+                "WITH moved AS (DELETE FROM {UNFINALIZED} WHERE version <= $1 RETURNING *) INSERT INTO {FINALIZED} TABLE moved"
+            );
+            sqlx::query(AssertSqlSafe(moved)).bind(newest_migration()).execute(self.pool()).await?;
+        }
+        Ok(())
+    }
+
+    /// Says so if a newer build has finalised its migrations.
+    pub(crate) async fn newer_schema(&self) -> Result<Option<String>, DatabaseError> {
+        match self.require_known_schema().await {
+            Err(error @ DatabaseError::Migration { .. }) => Ok(Some(error.to_string())),
+            known => known.map(|()| None),
+        }
+    }
+
+    async fn require_known_schema(&self) -> Result<(), DatabaseError> {
+        match self.newest_in(FINALIZED).await? {
+            version if version > newest_migration() => Err(self.explain(MigrateError::VersionMissing(version))),
+            _ => Ok(()),
+        }
+    }
+
+    async fn migrate(&self) -> Result<(), MigrateError> {
+        let finalized = self.newest_in(FINALIZED).await.map_err(MigrateError::Execute)?;
+        let is_final = |migration: &Migration| finalized < ROLLBACK_MIGRATION_MIN || migration.version <= finalized;
+        let (settled, newer): (Vec<Migration>, Vec<Migration>) = MIGRATIONS.iter().cloned().partition(is_final);
+        Migrator::with_migrations(settled).run(self.pool()).await?;
+        if newer.is_empty() {
+            return Ok(());
+        }
+        let mut upgrade = Migrator::with_migrations(newer);
+        upgrade.set_ignore_missing(true).dangerous_set_table_name(UNFINALIZED);
+        upgrade.run(self.pool()).await
+    }
+
+    /// 0 if the table is empty or absent.
+    async fn newest_in(&self, table: &'static str) -> Result<i64, sqlx::Error> {
+        let exists = sqlx::query_scalar::<_, bool>("SELECT to_regclass($1) IS NOT NULL").bind(table);
+        if !exists.fetch_one(self.pool()).await? {
+            return Ok(0);
+        }
+        let newest = format!("SELECT coalesce(max(version), 0) FROM {table}");
+        sqlx::query_scalar(AssertSqlSafe(newest)).fetch_one(self.pool()).await
     }
 
     fn explain(&self, error: MigrateError) -> DatabaseError {
@@ -126,6 +217,7 @@ mod tests {
             (51, "c49285383c33a0cd"),
             (52, "b325ac1b3ec9ce39"),
             (53, "ee7cd201c814cfab"),
+            (54, "6198233e28e42ed2"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

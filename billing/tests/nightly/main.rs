@@ -41,6 +41,7 @@ mod recount;
 mod report_claims;
 mod restatement_claims;
 mod retention_claims;
+mod rollback_claims;
 mod runner;
 mod s3_claims;
 mod search_claims;
@@ -92,6 +93,9 @@ const CLAIMS: &[Claim] = claims![
     audit_claims::old_requests_expire_by_kind_and_any_other_deletion_shows,
     tls_claims::a_password_in_a_file_may_change_while_the_pool_lives,
     tls_claims::a_server_is_believed_only_with_its_certificate,
+    rollback_claims::the_previous_release_accepts_migrations_until_they_are_finalised,
+    #[long]
+    rollback_claims::the_previous_release_issues_and_pays_an_invoice_on_the_new_schema,
     lock_claims::a_standby_does_not_log_in_again_for_each_try,
     lock_claims::a_standby_keeps_no_snapshot_so_an_index_can_be_built,
     lock_claims::a_node_that_waits_for_migrations_keeps_no_snapshot,

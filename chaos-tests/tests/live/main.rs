@@ -73,6 +73,7 @@ mod text_ids;
 mod torn_reads;
 mod unwritten_windows;
 mod up;
+mod upgrades;
 mod users_and_costs;
 mod valid_invoices;
 mod voters;

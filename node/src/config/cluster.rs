@@ -66,6 +66,9 @@ section! {
         pub tls_certificate: String = String::new(), in OPTIONAL_FILE;
         /// The private key of the certificate, as PEM.
         pub tls_key: String = String::new(), in OPTIONAL_FILE;
+        /// The node finalises an upgrade when it starts, so the upgrade cannot be rolled back. Otherwise
+        /// `clicktally cluster upgrade finalize` does that.
+        pub auto_finalize: bool = false, in Switch;
         /// How often a leader sends a heartbeat. At most half of `election_min_ms`.
         pub heartbeat_ms: u64 = 50, in 1..=ELECTION_MS_MAX;
         /// A follower that hears no leader for this long, or up to `election_max_ms`, starts an election.

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use clicktally_billing::metrics::BillingMetrics;
 use clicktally_billing::reconcile::ReconciliationFigures;
-use clicktally_database::Database;
 use clicktally_database::audit::AuditedRequest;
 use clicktally_database::billing::ArchivedStream;
+use clicktally_database::{Database, DatabaseError};
 use clicktally_proto::click_log::ClickLog;
 use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::group::Group;
@@ -56,7 +56,7 @@ pub async fn run(
         }
     };
     tasks.spawn(supervised(Part::Founding, &halts, named));
-    let Some(database) = connect(&config.postgres.url, &halts, &mut stop).await else { return };
+    let Some(database) = connect(&config, &halts, &mut stop).await else { return };
     let own = own_cluster(&groups);
     start_jobs(&jobs, &config, &database, &own);
     scoring.start(&jobs, &config, &database);
@@ -126,11 +126,19 @@ fn supervised(
     async move { halts.supervise(part, task).await }
 }
 
-async fn connect(url: &str, halts: &Halts, stop: &mut watch::Receiver<bool>) -> Option<Database> {
+async fn migrated(config: &Config) -> Result<Database, DatabaseError> {
+    let database = Database::connect_and_migrate(&config.postgres.url).await?;
+    if config.cluster.auto_finalize {
+        database.finalize_migrations().await?;
+    }
+    Ok(database)
+}
+
+async fn connect(config: &Config, halts: &Halts, stop: &mut watch::Receiver<bool>) -> Option<Database> {
     let mut backoff = Backoff::steady(RETRY_PAUSE);
     let mut is_told = false;
     loop {
-        let error = match Database::connect_and_migrate(url).await {
+        let error = match migrated(config).await {
             Ok(database) => {
                 halts.works(Part::PostgreSql);
                 return Some(database);

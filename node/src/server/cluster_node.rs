@@ -291,6 +291,7 @@ fn member_config(config: &Config, clock: &dyn Clock) -> anyhow::Result<MemberCon
         cluster: draw_cluster_id(),
         lease: Duration::from_millis(config.cluster.node_lease_ms),
         voters: config.cluster.voters.into(),
+        auto_finalize: config.cluster.auto_finalize,
         shard_host: ShardHostConfig { checkpoint_interval: config.checkpoint_interval() },
         budget_rules: BudgetRules {
             counting_lag_max: Duration::from_millis(config.budget.counting_lag_max_ms),

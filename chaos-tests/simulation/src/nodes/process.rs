@@ -60,6 +60,7 @@ fn config(world: &World, node: NodeId, life: u64) -> MemberConfig {
         cluster: ClusterId((u128::from(node) << 64 | u128::from(life)).to_be_bytes()),
         lease: LEASE,
         voters: world.shape.voters(),
+        auto_finalize: true,
         shard_host: ShardHostConfig { checkpoint_interval: Duration::from_millis(500) },
         budget_rules: BudgetRules::default(),
     }

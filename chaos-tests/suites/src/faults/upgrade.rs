@@ -15,5 +15,8 @@ pub(super) async fn inject(own: &mut OwnCluster, node: u64) -> anyhow::Result<()
     let node = own.cluster.node(node)?;
     node.stop().await?;
     node.set_binary(this_program()?);
+    // So the cluster changes to the new commands and formats amid the faults.
+    let config = std::fs::read_to_string(node.config())?;
+    std::fs::write(node.config(), config.replacen("[cluster]\n", "[cluster]\nauto_finalize = true\n", 1))?;
     Ok(())
 }

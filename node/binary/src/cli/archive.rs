@@ -44,7 +44,10 @@ enum ArchiveAction {
 
 pub(super) async fn run(command: ArchiveCommand, output: Output) -> anyhow::Result<ExitCode> {
     let config = Config::load(command.config.as_deref())?;
-    let database = Database::connect_and_migrate(&config.postgres.url).await?;
+    let only_reads = matches!(command.action, ArchiveAction::Verify { remove_orphans: false });
+    let url = &config.postgres.url;
+    let database =
+        if only_reads { Database::connect_to_read(url).await? } else { Database::connect_and_migrate(url).await? };
     let remove_orphans = match command.action {
         ArchiveAction::Verify { remove_orphans } => remove_orphans,
         ArchiveAction::Skip { signature } => return skip(&config, &database, signature, output).await,

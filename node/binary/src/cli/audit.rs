@@ -130,7 +130,7 @@ struct Books {
 impl Books {
     async fn open(config: Option<&Path>) -> anyhow::Result<Books> {
         let config = Config::load(config)?;
-        let database = Database::connect_and_migrate(&config.postgres.url).await?;
+        let database = Database::connect_to_read(&config.postgres.url).await?;
         let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;
         let mut options = config.batch_options();
         use_exported_rules(&mut options, &database, &config).await?;
@@ -173,7 +173,7 @@ async fn draw(wanted: SampleOptions, output: Output) -> anyhow::Result<()> {
 
 async fn show_requests(LogOptions { config, limit, reads, verify }: LogOptions, output: Output) -> anyhow::Result<()> {
     let config = Config::load(config.as_deref())?;
-    let database = Database::connect_and_migrate(&config.postgres.url).await?;
+    let database = Database::connect_to_read(&config.postgres.url).await?;
     if !verify {
         let kind = if reads { RequestKind::Read } else { RequestKind::Change };
         return show(&Requests { requests: newest_requests(&database, kind, limit).await? }, output);
@@ -194,7 +194,7 @@ async fn prove_consistency(ConsistencyOptions { config, since, proof }: Consiste
     let key = signing_key(&config)?.public();
     let earlier = checkpoint_in(&std::fs::read_to_string(&since).with_context(|| since.display().to_string())?);
     let opened = Checkpoint::open(&earlier, &key).with_context(|| format!("the checkpoint in {}", since.display()))?;
-    let database = Database::connect_and_migrate(&config.postgres.url).await?;
+    let database = Database::connect_to_read(&config.postgres.url).await?;
     let bundle = consistency(&database, earlier, &opened).await?;
     let [earlier, later] = bundle.verify(&key).context("the proof does not hold, and is not written")?;
     std::fs::write(&proof, bundle.written()).with_context(|| proof.display().to_string())?;

@@ -214,10 +214,8 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
         BillingAction::Books(action) => action,
     };
     let config = Config::load(command.config.as_deref())?;
-    let database = Database::connect_and_migrate(&config.postgres.url).await?;
     let data_dir = &config.node.data_dir;
-    // On a machine without a node, the cluster is not known. Its halted writers keep `run` from billing then.
-    let is_writing = !matches!(
+    let only_reads = matches!(
         action,
         BooksAction::Show { .. }
             | BooksAction::Runs { .. }
@@ -226,9 +224,12 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
             | BooksAction::Simulate { .. }
             | BooksAction::Issue { dry_run: true, .. }
             | BooksAction::Invoices(InvoiceAction::Invoices { .. } | InvoiceAction::Payments { .. })
-            | BooksAction::AdoptDatabase { .. }
     );
-    if is_writing {
+    let url = &config.postgres.url;
+    let database =
+        if only_reads { Database::connect_to_read(url).await? } else { Database::connect_and_migrate(url).await? };
+    // On a machine without a node, the cluster is not known. Its halted writers keep `run` from billing then.
+    if !only_reads && !matches!(action, BooksAction::AdoptDatabase { .. }) {
         cluster_file::require_own_database(data_dir, &database).await?;
     }
     // Only for the actions that need it: the others work on a machine without the archive.

@@ -2,6 +2,7 @@
 //! stands still on it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
@@ -12,6 +13,7 @@ use comfy_table::Table;
 use serde_json::{Value, json};
 
 use super::signature::Signature;
+use super::upgrade::{self, UpgradeAction};
 use super::{Output, say};
 
 /// How long the status waits for a node that does not answer.
@@ -83,9 +85,14 @@ enum ClusterAction {
         #[command(flatten)]
         signature: Signature,
     },
+    /// Checks a rolling upgrade, judges its canary, and finalises it. Asks every node at its advertised address.
+    Upgrade {
+        #[command(subcommand)]
+        action: UpgradeAction,
+    },
 }
 
-pub(super) async fn run(command: ClusterCommand, output: Output) -> anyhow::Result<()> {
+pub(super) async fn run(command: ClusterCommand, output: Output) -> anyhow::Result<ExitCode> {
     let base = format!("{}/v1/cluster", command.url.trim_end_matches('/'));
     let client = command.token.client()?;
     match command.action {
@@ -124,8 +131,9 @@ pub(super) async fn run(command: ClusterCommand, output: Output) -> anyhow::Resu
         }
         ClusterAction::Skip { shard, offset, signature } => skip(&client, &base, shard, offset, signature).await?,
         ClusterAction::AdoptLog { signature } => adopt_log(&client, &base, signature).await?,
+        ClusterAction::Upgrade { action } => return upgrade::run(action, &client, &command.url, output).await,
     }
-    Ok(())
+    Ok(ExitCode::SUCCESS)
 }
 
 /// The request names the shard as it is now. If the shard has moved on when the request arrives, nothing is skipped.

@@ -25,6 +25,7 @@ mod report;
 mod result;
 mod row_bar;
 mod signature;
+mod upgrade;
 mod watch;
 
 use std::path::PathBuf;
@@ -164,7 +165,7 @@ pub async fn run(verb: Verb, output: Output, program: fn() -> clap::Command) -> 
             };
             crate::tools::bench::run(options, form).await?;
         }
-        Verb::Cluster(command) => cluster::run(command, output).await?,
+        Verb::Cluster(command) => return cluster::run(command, output).await,
         Verb::Budget(command) => budget::run(command, output).await?,
         Verb::Report(command) => report::run(command, output).await?,
         Verb::Catalog(command) => {

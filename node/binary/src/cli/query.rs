@@ -52,7 +52,7 @@ pub(super) async fn run(command: QueryCommand, printed: AnswerForm) -> anyhow::R
     let to = command.to.unwrap_or(from);
     ensure!(from <= to, "--from {from} is after --to {to}");
     let config = Config::load(command.config.as_deref())?;
-    let database = Database::connect_and_migrate(&config.postgres.url).await?;
+    let database = Database::connect_to_read(&config.postgres.url).await?;
     let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;
     let progress = Arc::new(RowProgress::default());
     let memory_bytes_max = command.memory_mib as usize * (1 << 20);

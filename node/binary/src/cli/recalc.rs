@@ -52,7 +52,12 @@ pub(super) async fn run(command: RecalcCommand, output: Output) -> anyhow::Resul
     ensure!(from <= to, "--from {from} is after --to {to}");
     let days: Vec<Day> = from.date().iter_days().take_while(|date| *date <= to.date()).map(Day::from).collect();
     let config = Config::load(command.config.as_deref())?;
-    let database = Database::connect_and_migrate(&config.postgres.url).await?;
+    let url = &config.postgres.url;
+    let database = if command.dry_run {
+        Database::connect_to_read(url).await?
+    } else {
+        Database::connect_and_migrate(url).await?
+    };
     require_own_database(&config.node.data_dir, &database).await?;
     let groups = config.cluster.groups;
     require_released(&database, to, groups, config.event_time.retain_final_ms).await?;

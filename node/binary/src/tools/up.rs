@@ -141,6 +141,8 @@ impl LocalSystem {
         let peers = layout.nodes.iter().enumerate();
         config.cluster.peers =
             peers.map(|(n, ports)| ((n + 1).to_string(), format!("127.0.0.1:{}", ports.peer))).collect();
+        // All nodes run this program, so no upgrade is rolled out step by step.
+        config.cluster.auto_finalize = true;
         config.log.brokers = self.kafka.bootstrap();
         config.postgres.url = self.postgres.url();
         if config.archive.location.is_empty() {

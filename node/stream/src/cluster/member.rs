@@ -34,7 +34,7 @@ use crate::budget::BudgetDesk;
 use crate::cluster::departure;
 use crate::cluster::founding;
 use crate::cluster::leadership_keeper::LeadershipKeeper;
-use crate::cluster::membership::{self, JoinError};
+use crate::cluster::membership::{self, BuildLevel, JoinError};
 use crate::cluster::placement_actor::PlacementActor;
 use crate::cluster::presence::Presence;
 use crate::cluster::terms_keeper;
@@ -61,6 +61,8 @@ pub struct MemberConfig {
     pub lease: Duration,
     /// How many members of each group vote.
     pub voters: usize,
+    /// See [`BuildLevel`].
+    pub auto_finalize: bool,
     pub shard_host: ShardHostConfig,
     pub budget_rules: BudgetRules,
 }
@@ -178,7 +180,7 @@ impl Member {
             loads: Vec::new(),
         };
         let can_aggregate = record.can_aggregate;
-        let level = self.config.store.command_level;
+        let level = BuildLevel { level: self.config.store.command_level, auto_finalize: self.config.auto_finalize };
         let kept = Arc::clone(&self.log_clock).keep(Arc::clone(&self.log), self.halts(), self.stopped());
         self.spawn(Part::LogClock, kept);
         let worker = tokio::select! {

@@ -7,11 +7,33 @@ use clicktally_proto::command::{Command, GroupSettings, NodeRecord, Outcome};
 use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::group::{Group, ProposeError};
 use clicktally_runtime::retry;
+use clicktally_state::group_state::GroupState;
 use thiserror::Error;
 use tokio::sync::watch;
 
 /// The pause between two attempts while there is no leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// The level of release 94ddde46. An upgrade from an earlier release cannot be rolled back, so it holds nothing back.
+const ROLLBACK_LEVEL_MIN: u16 = 5;
+
+/// The command level of this build, and when the node announces it.
+#[derive(Debug, Clone, Copy)]
+pub struct BuildLevel {
+    pub level: u16,
+    /// At once, and not when an operator finalises the upgrade.
+    pub auto_finalize: bool,
+}
+
+impl BuildLevel {
+    /// The node keeps to the highest level that any node has announced. The group then commits no command and writes
+    /// no snapshot that the previous release cannot read.
+    fn to_announce(self, state: &GroupState) -> u16 {
+        let announced = state.nodes().keys().map(|node| state.command_level(*node)).max();
+        let held = announced.filter(|level| *level >= ROLLBACK_LEVEL_MIN && !self.auto_finalize);
+        held.map_or(self.level, |held| held.min(self.level))
+    }
+}
 
 #[derive(Debug, Error)]
 pub enum JoinError {
@@ -81,7 +103,7 @@ pub async fn join(
     settings: GroupSettings,
     record: NodeRecord,
     incarnation: u64,
-    command_level: u16,
+    build: BuildLevel,
     mut stop: watch::Receiver<bool>,
 ) -> Result<u16, JoinError> {
     let mut worker = None;
@@ -90,7 +112,11 @@ pub async fn join(
         has_entries(group, &mut stop).await?;
         is_member(group, &mut stop).await?;
         propose_until_decided(group, &Command::RegisterNode(record.clone()), &mut stop).await?;
-        let announce = Command::AnnounceLevel { node: record.node, level: command_level };
+        let level = group.read(|state| build.to_announce(state));
+        if level < build.level && group.id().0 == 0 {
+            tracing::warn!(level, "new commands are held back until `clicktally cluster upgrade finalize` is run");
+        }
+        let announce = Command::AnnounceLevel { node: record.node, level };
         propose_until_decided(group, &announce, &mut stop).await?;
         if group.id().0 == 0 {
             let lease = Command::LeaseWorker { node: record.node, incarnation };
@@ -101,4 +127,35 @@ pub async fn join(
         }
     }
     worker.ok_or_else(|| JoinError::Refused("there is no group 0".into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_proto::codec;
+    use clicktally_proto::command::COMMAND_LEVEL;
+    use clicktally_proto::identity::shard_key::GroupId;
+
+    use super::*;
+
+    /// What a build of level 7 announces to nodes that have announced these levels.
+    fn announced(levels: &[u16], auto_finalize: bool) -> u16 {
+        let mut state = GroupState::new(GroupId(0));
+        for (node, &level) in (1..).zip(levels) {
+            let record =
+                NodeRecord { node, http_address: "a:1".into(), peer_address: "a:2".into(), can_aggregate: true };
+            for command in [Command::RegisterNode(record), Command::AnnounceLevel { node, level }] {
+                state.apply(node, &codec::encode(&command).unwrap(), COMMAND_LEVEL).unwrap();
+            }
+        }
+        BuildLevel { level: 7, auto_finalize }.to_announce(&state)
+    }
+
+    #[test]
+    fn an_upgraded_node_keeps_the_level_of_its_cluster_until_some_node_is_finalised() {
+        assert_eq!([announced(&[5, 5, 1], false), announced(&[6], false)], [5, 6]);
+        assert_eq!([announced(&[5, 7, 5], false), announced(&[5, 5, 5], true)], [7, 7]);
+        assert_eq!(announced(&[], false), 7, "a new cluster");
+        assert_eq!(announced(&[2, 2], false), 7, "a release that cannot be rolled back to");
+        assert_eq!(announced(&[8, 8], false), 7, "never more than it applies");
+    }
 }

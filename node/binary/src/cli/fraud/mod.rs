@@ -91,11 +91,11 @@ pub(super) async fn run(command: FraudCommand, output: Output) -> anyhow::Result
     match command.action {
         FraudAction::Evaluate(options) => evaluate::run(&options, output),
         FraudAction::Models(file) => {
-            models::list(&Database::connect_and_migrate(&file.load()?.postgres.url).await?, output).await
+            models::list(&Database::connect_to_read(&file.load()?.postgres.url).await?, output).await
         }
         FraudAction::Train(file) => {
             let config = file.load()?;
-            let (database, store) = open(&config).await?;
+            let (database, store) = open(&config, false).await?;
             let mut options = config.batch_options();
             use_exported_rules(&mut options, &database, &config).await?;
             // Training writes no verdicts, so it waits for none.
@@ -104,7 +104,7 @@ pub(super) async fn run(command: FraudCommand, output: Output) -> anyhow::Result
             models::show_trained(&database, &model, output).await
         }
         FraudAction::Promote { file, model, by, reason } => {
-            let (database, store) = open(&file.load()?).await?;
+            let (database, store) = open(&file.load()?, false).await?;
             let model = Some(model).filter(|model| model != "none");
             let promotion = Promotion { model, promoted_at_ms: SystemClock.now_ms(), by, reason };
             models::promote(&database, &store, promotion, output).await
@@ -115,8 +115,10 @@ pub(super) async fn run(command: FraudCommand, output: Output) -> anyhow::Result
     }
 }
 
-async fn open(config: &Config) -> anyhow::Result<(Database, ArchiveStore)> {
-    let database = Database::connect_and_migrate(&config.postgres.url).await?;
+async fn open(config: &Config, only_reads: bool) -> anyhow::Result<(Database, ArchiveStore)> {
+    let url = &config.postgres.url;
+    let database =
+        if only_reads { Database::connect_to_read(url).await? } else { Database::connect_and_migrate(url).await? };
     require_own_database(&config.node.data_dir, &database).await?;
     let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;
     Ok((database, store))
@@ -129,7 +131,7 @@ async fn rescore(
     deadline: Duration,
     output: Output,
 ) -> anyhow::Result<()> {
-    let (database, store) = open(config).await?;
+    let (database, store) = open(config, is_dry_run).await?;
     let (reviewer, groups) = (reviewer(config, deadline).await, config.cluster.groups);
     let options =
         wait_for_inputs(&database, &reviewer.log, groups, deadline, config.batch_options(), &SystemClock).await?;

@@ -1,0 +1,184 @@
+//! The procedure of docs/operating/upgrades.md, under load: check, canary, rollback and finalising.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::ensure;
+use clicktally_chaos_tests::cluster::{ClusterOptions, binary_beside_this_program};
+use clicktally_chaos_tests::trial::Trial;
+use serde_json::{Value, json};
+use tokio::process::Command;
+
+use crate::programs::{PROJECT, printed};
+
+const CAMPAIGNS: u64 = 4;
+const LOAD: [&str; 2] = ["--rate=1000", "--campaigns=4"];
+
+fn this_build() -> PathBuf {
+    binary_beside_this_program().unwrap()
+}
+
+async fn previous_release() -> PathBuf {
+    printed(Command::new(format!("{PROJECT}/chaos-tests/releases/build")).arg("94ddde46")).await.into()
+}
+
+/// Three nodes with campaigns, on a database that only `binary` has migrated.
+async fn cluster_of(binary: &Path) -> Trial {
+    // Each build must read the other's snapshots.
+    let options = ClusterOptions { snapshot_every_entries: Some(300), ..ClusterOptions::default() };
+    let mut trial = Trial::prepare(options.clone()).await.unwrap();
+    trial.make_topics().await.unwrap();
+    trial.forget_all_but_the_log(options).await.unwrap();
+    trial.cluster.nodes.iter_mut().for_each(|node| node.set_binary(binary.to_owned()));
+    trial.cluster.start().await.unwrap();
+    let money = |micros: u64| json!({ "amount_micros": micros, "currency": "EUR" });
+    for campaign in 1..=CAMPAIGNS {
+        let terms = json!({
+            "campaign_id": campaign, "advertiser_id": 5, "name": "spring", "cost_per_click": money(1_000),
+            "budget": money(1_000_000_000_000),
+        });
+        let create =
+            async || trial.cluster.client.post_with_key("/v1/campaigns", &terms, Some(&campaign.to_string())).await;
+        trial.until("the campaign is created", create).await.unwrap();
+    }
+    trial
+}
+
+/// The exit code, and the JSON result or else the error.
+async fn run(binary: &Path, arguments: &[&str]) -> (i32, Value) {
+    let output = Command::new(binary).args(arguments).arg("--output=json").kill_on_drop(true).output().await.unwrap();
+    let complaint = || Value::from(String::from_utf8_lossy(&output.stderr).into_owned());
+    (output.status.code().unwrap(), serde_json::from_slice(&output.stdout).unwrap_or_else(|_| complaint()))
+}
+
+async fn upgrade(trial: &Trial, arguments: &[&str]) -> (i32, Value) {
+    let url = &trial.cluster.nodes.iter().find(|node| node.is_running()).unwrap().url;
+    run(&this_build(), &[&["cluster", "upgrade", "--url", url.as_str()], arguments].concat()).await
+}
+
+async fn checked(trial: &Trial) -> Value {
+    let (code, result) = upgrade(trial, &["check", "--wait-s=180"]).await;
+    assert_eq!(code, 0, "{result}\n{}", trial.cluster.log_tails());
+    result
+}
+
+async fn restart(trial: &mut Trial, id: u64, binary: &Path, environment: &[(&str, &str)]) {
+    checked(trial).await;
+    trial.cluster.node(id).unwrap().stop().await.unwrap();
+    let (code, result) = upgrade(trial, &["check"]).await;
+    assert!(code == 1 && result["refusals"].to_string().contains("quorum"), "{result}");
+    let node = trial.cluster.node(id).unwrap();
+    node.set_binary(binary.to_owned());
+    node.start(environment).await.unwrap();
+    trial.cluster.wait_ready().await.unwrap();
+}
+
+/// Repeats the watch until no check is inconclusive. Returns the checks that failed.
+async fn failed_checks(trial: &Trial, node: u64) -> Vec<String> {
+    let client = &trial.cluster.client;
+    let requests = async {
+        loop {
+            for url in &client.urls {
+                drop(client.get_from(url, "/v1/campaigns/1").await);
+            }
+        }
+    };
+    let decided = trial.until("every check is decided", async || {
+        let (code, result) =
+            upgrade(trial, &["canary", &node.to_string(), "--watch-s=10", "--tolerance-percent=2"]).await;
+        let with = |outcome: &str| -> Vec<String> {
+            let checks = result["checks"].as_array().unwrap_or_else(|| panic!("{result}")).iter();
+            let checks = checks.filter(|check| check["outcome"] == outcome);
+            checks.map(|check| check["check"].as_str().unwrap().to_owned()).collect()
+        };
+        ensure!(with("inconclusive").is_empty(), "{result}");
+        assert_eq!(code, if with("fail").is_empty() { 0 } else { 2 }, "{result}");
+        Ok(with("fail"))
+    });
+    tokio::select! {
+        () = requests => unreachable!("the requests do not end"),
+        failed = decided => failed.unwrap(),
+    }
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_rolling_upgrade_from_94ddde46_is_rolled_back_repeated_and_finalised_and_loses_nothing() {
+    let (old, new) = (previous_release().await, this_build());
+    let mut trial = cluster_of(&old).await;
+    let config = trial.cluster.nodes[0].config().display().to_string();
+    let read_runs = ["billing", "runs", "--config", config.as_str()];
+    let load = trial.start_load(&LOAD).unwrap();
+    assert_eq!(run(&old, &read_runs).await.0, 0);
+    let (_, refused) = run(&new, &read_runs).await;
+    assert!(refused.to_string().contains("migration 40"), "a subcommand that reads must not migrate: {refused}");
+
+    restart(&mut trial, 3, &new, &[]).await;
+    assert_eq!(failed_checks(&trial, 3).await, [""; 0]);
+    let (code, refused) = upgrade(&trial, &["finalize"]).await;
+    assert!(code == 1 && refused.to_string().contains("node 1 runs an older release"), "{refused}");
+    for node in [2, 1] {
+        restart(&mut trial, node, &new, &[]).await;
+    }
+    assert_eq!(checked(&trial).await["awaits_finalize"], true);
+    let held = trial.cluster.client.post("/v1/campaigns/1/pause", &json!({})).await.unwrap_err();
+    assert!(held.to_string().contains("cluster upgrade finalize"), "{held}");
+    trial.cluster.bill("run", "all", &[]).await.unwrap();
+    let applied = trial.view().await.unwrap().groups[0].applied;
+    let snapshot = async || {
+        let snapshot = trial.cluster.client.cluster().await?.groups[0].snapshot;
+        ensure!(snapshot > applied, "the newest is of {snapshot:?}");
+        Ok(())
+    };
+    trial.until("this build has written a snapshot", snapshot).await.unwrap();
+
+    for node in 1..=3 {
+        restart(&mut trial, node, &old, &[]).await;
+    }
+    trial.cluster.bill("run", "all", &[]).await.expect("the previous release bills on the new schema");
+
+    for node in 1..=3 {
+        restart(&mut trial, node, &new, &[]).await;
+    }
+    let finalized = async || {
+        let (code, result) = upgrade(&trial, &["finalize"]).await;
+        ensure!(code == 0, "{result}");
+        Ok(())
+    };
+    trial.until("the upgrade is finalised", finalized).await.unwrap();
+    restart(&mut trial, 2, &new, &[]).await;
+    assert_eq!(checked(&trial).await["awaits_finalize"], false);
+    let pause = async || trial.cluster.client.post("/v1/campaigns/1/pause", &json!({})).await;
+    trial.until("a command of the new level is applied", pause).await.unwrap();
+    assert_eq!(run(&old, &read_runs).await.0, 1, "the previous release refuses the database");
+
+    let summary = load.end().await.unwrap();
+    trial.settle_and_check(&summary).await.unwrap();
+    trial.check_archive().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_canary_that_miscounts_beside_94ddde46_fails() {
+    let mut trial = cluster_of(&previous_release().await).await;
+    let load = trial.start_load(&LOAD).unwrap();
+    restart(&mut trial, 3, &this_build(), &[("CLICKTALLY_BREAK", "identity")]).await;
+    assert_eq!(failed_checks(&trial, 3).await, ["counting"]);
+    restart(&mut trial, 3, &this_build(), &[("CLICKTALLY_BREAK", "spend-twice")]).await;
+    assert_eq!(failed_checks(&trial, 3).await, ["spend"]);
+    load.end().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_canary_whose_state_differs_fails_by_its_hash() {
+    let mut trial = cluster_of(&this_build()).await;
+    assert_eq!(checked(&trial).await["awaits_finalize"], false, "a new cluster needs no finalising");
+    let (code, idle) = upgrade(&trial, &["canary", "3", "--watch-s=0"]).await;
+    assert_eq!((code, idle["outcome"].as_str()), (3, Some("inconclusive")), "{idle}");
+    let load = trial.start_load(&LOAD).unwrap();
+    restart(&mut trial, 3, &this_build(), &[]).await;
+    assert_eq!(failed_checks(&trial, 3).await, [""; 0]);
+    restart(&mut trial, 3, &this_build(), &[("CLICKTALLY_BREAK", "spend-twice")]).await;
+    assert_eq!(failed_checks(&trial, 3).await, ["state_hash"]);
+    load.end().await.unwrap();
+}

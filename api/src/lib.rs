@@ -7,6 +7,7 @@
 //! only [`routes`] knows all rooms. Modules are listed in data-path order.
 
 pub mod document;
+pub mod response_counters;
 pub mod router;
 pub mod routes;
 pub mod state;

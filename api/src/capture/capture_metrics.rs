@@ -3,12 +3,27 @@
 use std::sync::LazyLock;
 
 use clicktally_metrics::{FIXED, registered};
-use prometheus::{IntCounter, IntCounterVec, Opts};
+use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, Opts};
 
-/// `outcome`: accepted, invalid, unavailable, limited; expired and repeated (of a signed link).
+/// The last two are those of a signed link.
+const OUTCOMES: [&str; 6] = ["accepted", "invalid", "unavailable", "limited", "expired", "repeated"];
+
 pub static CAPTURE_CLICKS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     let options = Opts::new("clicktally_capture_clicks_total", "Clicks offered to this node's capture, by outcome");
-    registered(IntCounterVec::new(options, &["outcome"]).expect(FIXED))
+    let clicks = registered(IntCounterVec::new(options, &["outcome"]).expect(FIXED));
+    // `rate` misses the events with which a series begins.
+    for outcome in OUTCOMES {
+        clicks.with_label_values(&[outcome]).inc_by(0);
+    }
+    clicks
+});
+
+pub static CAPTURE_SECONDS: LazyLock<Histogram> = LazyLock::new(|| {
+    let help = "Time that Kafka or the spool took to store or refuse the clicks of one POST /v1/clicks";
+    let buckets = vec![0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0];
+    registered(
+        Histogram::with_opts(HistogramOpts::new("clicktally_capture_seconds", help).buckets(buckets)).expect(FIXED),
+    )
 });
 
 pub static CAPTURE_DUPLICATES: LazyLock<IntCounter> = LazyLock::new(|| {

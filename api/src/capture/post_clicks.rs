@@ -20,7 +20,7 @@ use utoipa::ToSchema;
 
 use super::ack::Ack;
 use super::body_items::{Item, read_items};
-use super::capture_metrics::{CAPTURE_CLICKS, CAPTURE_DUPLICATES};
+use super::capture_metrics::{CAPTURE_CLICKS, CAPTURE_DUPLICATES, CAPTURE_SECONDS};
 use super::keyed_request::name_clicks;
 use super::price_token::with_checked_price;
 use crate::access::client_address::client_address;
@@ -137,7 +137,9 @@ pub async fn post_clicks(
         return Err(Problem::new(ProblemKind::NoValidClick, detail).with_errors(sorted.errors));
     }
     let Sorted { clicks, ids, errors, ignored_fields } = sorted;
+    let began = state.clock.monotonic();
     let stored = ack.store(&state, pack(clicks, state.partitioner)).await;
+    CAPTURE_SECONDS.observe(state.clock.monotonic().saturating_sub(began).as_secs_f64());
     let ack = stored.inspect_err(|_| count("unavailable", accepted))?;
     count("accepted", accepted);
     let captured = Captured { accepted, ack, results: results(&state, ids), errors, ignored_fields, misspelt_fields };

@@ -2,4 +2,7 @@
 
 pub mod cluster_metrics;
 pub mod health;
+mod member_metrics;
 pub mod metrics_page;
+mod process_metrics;
+mod zero_series;

@@ -14,6 +14,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::ConnectInfo;
 use axum::http::Request;
+use clicktally_api::response_counters::ResponseCounters;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -46,11 +47,12 @@ pub(super) async fn answer_client<S>(
     let handled = Arc::clone(&activity);
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(ConnectInfo(address));
+        let counters = ResponseCounters::of(request.method(), request.uri().path());
         let (router, handling) = (router.clone(), Handling::begin(&handled));
         async move {
             let answer = router.oneshot(request).await;
             drop(handling);
-            answer
+            answer.inspect(|response| counters.count(response.status()))
         }
     });
     let mut builder = Builder::new(TokioExecutor::new());

@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use clicktally_metrics::{FIXED, clamped, registered};
+use clicktally_proto::checkpoint::OutcomeCounts;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::shard_key::ShardId;
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
@@ -111,6 +112,17 @@ impl ShardMetrics {
                 .expect(FIXED),
             ),
             shards_owned: gauge("clicktally_shards_owned", "shards counted by this process"),
+        }
+    }
+
+    /// Starts the counters with labels at 0, because `rate` misses the events with which a series begins.
+    pub(super) fn begin(&self) {
+        let [_read, became @ ..] = OutcomeCounts::default().named();
+        for (outcome, none) in became {
+            self.events.with_label_values(&[outcome]).inc_by(none);
+        }
+        for cause in [MoveCause::Planned, MoveCause::Failover] {
+            self.moves.with_label_values(&[cause.label()]).inc_by(0);
         }
     }
 

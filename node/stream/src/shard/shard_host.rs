@@ -23,7 +23,7 @@ use tokio_util::task::TaskTracker;
 
 use super::group_memory::GroupMemory;
 use super::meters::ShardMeters;
-use super::metrics::MoveCause;
+use super::metrics::{METRICS, MoveCause};
 use super::shard_life::{Arrival, Orders, ShardLife};
 use super::shard_state::FIRST_CLICKS_MAX;
 use crate::log_clock::LogClock;
@@ -90,6 +90,7 @@ impl ShardHost {
         threads: ActorThreads,
         halts: Arc<Halts>,
     ) -> ShardHost {
+        METRICS.begin();
         let threads = Arc::new(threads);
         let (finish, stop) = (CancellationToken::new(), CancellationToken::new());
         let (lives, meters) = (TaskTracker::new(), Arc::new(ShardMeters::default()));

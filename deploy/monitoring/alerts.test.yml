@@ -1,0 +1,533 @@
+# For `promtool test rules`. Each alert is silent first, and fires later. A series has one value a minute:
+# `5x29` is 30 times 5, and `0+60x29` grows by 60 a minute.
+rule_files: [alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - series: up{job="clicktally", instance="node1"}
+        values: 1x9 0 1x18 0x30
+    alert_rule_test:
+      - {alertname: ClicktallyNodeDown, eval_time: 11m, exp_alerts: []}
+      - alertname: ClicktallyNodeDown
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally, instance: node1}
+            exp_annotations:
+              summary: node1 does not answer Prometheus.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/node-down.md
+
+  - interval: 1m
+    input_series:
+      - series: up{job="clicktally", instance="node1"}
+        values: 1x29 0x30
+      - series: up{job="clicktally", instance="node2"}
+        values: 0x60
+    alert_rule_test:
+      - {alertname: ClicktallyClusterDown, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyClusterDown
+        eval_time: 33m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: Prometheus reaches no node.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/all-nodes-down.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_peer_absent{job="clicktally", instance="node1", peer="3"}
+        values: 0x29 1x30
+      - series: clicktally_peer_absent{job="clicktally", instance="node3", peer="3"}
+        values: 0x60
+    alert_rule_test:
+      - {alertname: ClicktallyPeerAbsent, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyPeerAbsent
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally, peer: 3}
+            exp_annotations:
+              summary: Other members do not hear node 3.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/network-partition.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_group_voters_present{job="clicktally", instance="node1", group="0"}
+        values: 3x29 2x30
+      - series: clicktally_group_voters{job="clicktally", instance="node1", group="0"}
+        values: 3x60
+    alert_rule_test:
+      - {alertname: ClicktallyVoterMissing, eval_time: 40m, exp_alerts: []}
+      - alertname: ClicktallyVoterMissing
+        eval_time: 46m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: clicktally, group: 0}
+            exp_annotations:
+              summary: Group 0 lacks a voter, and another failure may stop it.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/node-down.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_group_staleness_seconds{job="clicktally", instance="node1", group="0"}
+        values: 1x29 20x30
+    alert_rule_test:
+      - {alertname: ClicktallyReplicaStale, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyReplicaStale
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: clicktally, instance: node1, group: 0}
+            exp_annotations:
+              summary: node1 has no contact with a leader of group 0, and pauses its budgets.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/network-partition.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_raft_leader_changes_total{job="clicktally", instance="node1", group="0"}
+        values: 1x15 2 3 4x11 5+1x30
+    alert_rule_test:
+      - {alertname: ClicktallyLeadersUnstable, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyLeadersUnstable
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally, group: 0}
+            exp_annotations:
+              summary: The leader of group 0 changes often.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/slow-network.md
+
+  - interval: 1m
+    input_series:
+      - series: process_start_time_seconds{job="clicktally", instance="node1"}
+        values: 1x15 900x13 1800+60x30
+    alert_rule_test:
+      - {alertname: ClicktallyNodeRestarting, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyNodeRestarting
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally, instance: node1}
+            exp_annotations:
+              summary: node1 restarts again and again.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/node-down.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_halted{job="clicktally", instance="node1", part="archive"}
+        values: 0x29 1x30
+    alert_rule_test:
+      - {alertname: ClicktallyPartHalted, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyPartHalted
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: clicktally, instance: node1, part: archive}
+            exp_annotations:
+              summary: The part "archive" of node1 needs an operator.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/halted-part.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_state_bytes{job="clicktally", instance="node1", group="0"}
+        values: 750x29 850x30
+      - series: clicktally_state_bytes_max{job="clicktally", instance="node1", group="0"}
+        values: 1000x60
+    alert_rule_test:
+      - {alertname: ClicktallyStateNearLimit, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyStateNearLimit
+        eval_time: 41m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally, group: 0}
+            exp_annotations:
+              summary: The state of group 0 is above 80 % of its limit.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/overload.md
+
+  - interval: 1m
+    input_series:
+      - series: process_open_fds{job="clicktally", instance="node1"}
+        values: 750x29 850x30
+      - series: process_max_fds{job="clicktally", instance="node1"}
+        values: 1000x60
+    alert_rule_test:
+      - {alertname: ClicktallyOpenFilesNearLimit, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyOpenFilesNearLimit
+        eval_time: 36m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally, instance: node1}
+            exp_annotations:
+              summary: node1 uses more than 80 % of its file descriptors.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/open-files.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_build_info{job="clicktally", instance="node1", version="1"}
+        values: 1x1500
+      - series: clicktally_build_info{job="clicktally", instance="node2", version="2"}
+        values: 1x1500
+    alert_rule_test:
+      - {alertname: ClicktallyVersionsDiffer, eval_time: 1400m, exp_alerts: []}
+      - alertname: ClicktallyVersionsDiffer
+        eval_time: 1450m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally}
+            exp_annotations:
+              summary: The nodes have run different versions for a day.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/rolling-restart.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_state_broken_invariants_total{job="clicktally", instance="node1", group="0"}
+        values: 0x29 1x30
+    alert_rule_test:
+      - {alertname: ClicktallyInvariantBroken, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyInvariantBroken
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: clicktally, instance: node1, group: 0}
+            exp_annotations:
+              summary: The state of group 0 on node1 breaks an invariant.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/broken-invariant.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_http_responses_total{job="clicktally", instance="node1", route="/v1/clicks", class="2xx"}
+        values: 0+6000x29 180000+6000x30
+      - series: clicktally_http_responses_total{job="clicktally", instance="node1", route="/v1/clicks", class="5xx"}
+        values: 0+240x29 7560+600x30
+      - series: clicktally_http_responses_total{job="clicktally", instance="node1", route="/readyz", class="5xx"}
+        values: 0+60x29 1800+60x30
+    alert_rule_test:
+      - {alertname: ClicktallyHttpErrors, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyHttpErrors
+        eval_time: 46m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally, route: /v1/clicks}
+            exp_annotations:
+              summary: More than 5 % of the requests to /v1/clicks fail.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/http-errors.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_capture_clicks_total{job="clicktally", instance="node1", outcome="unavailable"}
+        values: 0x9 50x19 100+50x30
+    alert_rule_test:
+      - {alertname: ClicktallyClicksNotStored, eval_time: 13m, exp_alerts: []}
+      - alertname: ClicktallyClicksNotStored
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: clicktally}
+            exp_annotations:
+              summary: Capture refuses clicks, because neither Kafka nor the spool takes them.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/broker-down.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_unwritten_clicks_age_seconds{job="clicktally", instance="node1"}
+        values: 2x29 30x30
+    alert_rule_test:
+      - {alertname: ClicktallyClicksWaitForKafka, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyClicksWaitForKafka
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: clicktally, instance: node1}
+            exp_annotations:
+              summary: Clicks on node1 do not reach Kafka, and budgets pause.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/replication-stalled.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_shard_events_total{job="clicktally", instance="node1"}
+        values: 0+6000x89 537600+3600x29 643200+1200x30
+    alert_rule_test:
+      - {alertname: ClicktallyIngestionDropped, eval_time: 119m, exp_alerts: []}
+      - alertname: ClicktallyIngestionDropped
+        eval_time: 136m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: clicktally}
+            exp_annotations:
+              summary: Less than half as many clicks are counted as an hour ago.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/ingestion-rate.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_shard_events_total{job="clicktally", instance="node1"}
+        values: 0+30000x89 2790000+120000x29 6510000+240000x30
+    alert_rule_test:
+      - {alertname: ClicktallyIngestionSurged, eval_time: 119m, exp_alerts: []}
+      - alertname: ClicktallyIngestionSurged
+        eval_time: 136m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally}
+            exp_annotations:
+              summary: More than five times as many clicks are counted as an hour ago.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/ingestion-rate.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_hot_key_ratio{job="clicktally", instance="node1", rank="1"}
+        values: 0.5x60
+      - series: clicktally_shard_events_total{job="clicktally", instance="node1"}
+        values: 0+600x29 137400+120000x30
+    alert_rule_test:
+      - {alertname: ClicktallyHotKey, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyHotKey
+        eval_time: 46m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally}
+            exp_annotations:
+              summary: One ad gets more than 30 % of the clicks.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/hot-ad.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_fraud_rate{job="clicktally", instance="node1", source="web"}
+        values: 0.15x29 0.25x30
+    alert_rule_test:
+      - {alertname: ClicktallyFraudRateHigh, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyFraudRateHigh
+        eval_time: 46m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally, source: web}
+            exp_annotations:
+              summary: More than 20 % of the clicks of the source web are marked as invalid.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/fraud-rate.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_scoring_lag_seconds{job="clicktally", instance="node1"}
+        values: 30x29 90x30
+    alert_rule_test:
+      - {alertname: ClicktallyScoringBehind, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyScoringBehind
+        eval_time: 36m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally}
+            exp_annotations:
+              summary: A scorer is behind, so invalid clicks stay on budgets.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/scoring-behind.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_corrections_total{job="clicktally", instance="node1"}
+        values: 0+480x29 15720+1800x30
+      - series: clicktally_shard_events_total{job="clicktally", instance="node1"}
+        values: 0+60000x29 1800000+60000x30
+    alert_rule_test:
+      - {alertname: ClicktallyCorrectionsHigh, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyCorrectionsHigh
+        eval_time: 55m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally}
+            exp_annotations:
+              summary: Late clicks correct many published minutes.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/late-clicks.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_group_watermark_lag_seconds{job="clicktally", instance="node1", group="0"}
+        values: 7x29 60x30
+      - series: clicktally_group_watermark_lag_seconds{job="clicktally", instance="node2", group="0"}
+        values: 600x60
+    alert_rule_test:
+      - {alertname: ClicktallyWatermarkLag, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyWatermarkLag
+        eval_time: 33m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: clicktally, group: 0}
+            exp_annotations:
+              summary: The watermark of group 0 is more than 30 seconds behind.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/counting-behind.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_group_lag_clicks{job="clicktally", instance="node1", group="0"}
+        values: 400000x29 600000x30
+    alert_rule_test:
+      - {alertname: ClicktallyKafkaLag, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyKafkaLag
+        eval_time: 36m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally, group: 0}
+            exp_annotations:
+              summary: More than 500,000 clicks of group 0 wait in Kafka.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/counting-behind.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_checkpoint_failures_total{job="clicktally", instance="node1"}
+        values: 0x9 100x19 160+60x30
+    alert_rule_test:
+      - {alertname: ClicktallyCheckpointsFail, eval_time: 16m, exp_alerts: []}
+      - alertname: ClicktallyCheckpointsFail
+        eval_time: 37m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: clicktally, instance: node1}
+            exp_annotations:
+              summary: Checkpoints of node1 do not commit.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/checkpoints.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_checkpoint_seconds_bucket{job="clicktally", instance="node1", le="1"}
+        values: 0+600x29 17940+540x30
+      - series: clicktally_checkpoint_seconds_bucket{job="clicktally", instance="node1", le="2"}
+        values: 0+600x29 18000+600x30
+      - series: clicktally_checkpoint_seconds_bucket{job="clicktally", instance="node1", le="+Inf"}
+        values: 0+600x29 18000+600x30
+    alert_rule_test:
+      - {alertname: ClicktallyCheckpointsSlow, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyCheckpointsSlow
+        eval_time: 46m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally, instance: node1}
+            exp_annotations:
+              summary: More than 1 % of the checkpoints of node1 take over a second.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/checkpoints.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_budget_dollars_at_risk{job="clicktally", instance="node1", currency="USD"}
+        values: 900x29 1100x30
+      - series: clicktally_budget_dollars_at_risk{job="clicktally", instance="node2", currency="USD"}
+        values: 900x60
+    alert_rule_test:
+      - {alertname: ClicktallyMoneyAtRisk, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyMoneyAtRisk
+        eval_time: 36m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally, currency: USD}
+            exp_annotations:
+              summary: Campaigns may spend more than 1,000 USD before it is counted.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/money-at-risk.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_budget_check_seconds_bucket{job="clicktally", instance="node1", le="0.01"}
+        values: 0+600x29 17940+540x30
+      - series: clicktally_budget_check_seconds_bucket{job="clicktally", instance="node1", le="0.025"}
+        values: 0+600x29 18000+600x30
+      - series: clicktally_budget_check_seconds_bucket{job="clicktally", instance="node1", le="+Inf"}
+        values: 0+600x29 18000+600x30
+    alert_rule_test:
+      - {alertname: ClicktallyBudgetChecksSlow, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyBudgetChecksSlow
+        eval_time: 46m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally, instance: node1}
+            exp_annotations:
+              summary: More than 1 % of the budget checks of node1 take over 10 ms.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/overload.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_reconciliation_pages{job="clicktally", instance="node1", day="2026-12-24"}
+        values: 0x29 1x30
+    alert_rule_test:
+      - {alertname: ClicktallyReconciliationDiverges, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyReconciliationDiverges
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: clicktally, day: "2026-12-24"}
+            exp_annotations:
+              summary: Stream and batch differ on 2026-12-24 by more than 0.1 %, without a known cause.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/reconciliation-diverges.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_billing_night_due_timestamp_seconds{job="clicktally", instance="node1"}
+        values: 100x199 200x130
+      - series: clicktally_billing_night_done_timestamp_seconds{job="clicktally", instance="node1"}
+        values: 0x99 100x230
+      - series: clicktally_billing_night_done_timestamp_seconds{job="clicktally", instance="node2"}
+        values: 0x330
+    alert_rule_test:
+      - {alertname: ClicktallyNightlyRunLate, eval_time: 190m, exp_alerts: []}
+      - alertname: ClicktallyNightlyRunLate
+        eval_time: 325m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: clicktally}
+            exp_annotations:
+              summary: The nightly run has not finished two hours after it was due.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/nightly-run-late.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_catalog_terms_refused{job="clicktally", instance="node1"}
+        values: 0x29 1x30
+    alert_rule_test:
+      - {alertname: ClicktallyTermsRefused, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyTermsRefused
+        eval_time: 36m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: clicktally}
+            exp_annotations:
+              summary: PostgreSQL rejects the terms of a campaign, so its clicks are not billed.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/postgres-rejects.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_window_rows_refused_total{job="clicktally", instance="node1"}
+        values: 0x29 1x30
+    alert_rule_test:
+      - {alertname: ClicktallyReportRowsRefused, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyReportRowsRefused
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally}
+            exp_annotations:
+              summary: PostgreSQL has rejected rows, so reports lack them.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/postgres-rejects.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_archive_backlog_seconds{job="clicktally", instance="node1"}
+        values: 60x29 1000x30
+    alert_rule_test:
+      - {alertname: ClicktallyArchiveBacklog, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyArchiveBacklog
+        eval_time: 41m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally}
+            exp_annotations:
+              summary: The archive is more than 15 minutes behind.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/archive-behind.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_archive_lag_offsets{job="clicktally", instance="node1"}
+        values: 500x90
+      - series: clicktally_archive_files_total{job="clicktally", instance="node1"}
+        values: 0+1x29 29x60
+      - series: clicktally_archive_files_total{job="clicktally", instance="node2"}
+        values: 0x90
+    alert_rule_test:
+      - {alertname: ClicktallyArchiveStalled, eval_time: 50m, exp_alerts: []}
+      - alertname: ClicktallyArchiveStalled
+        eval_time: 75m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: clicktally}
+            exp_annotations:
+              summary: Clicks wait for the archive, and it has written no file for 30 minutes.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/archive-behind.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_reconciliation_read_timestamp_seconds{job="clicktally", instance="node1"}
+        values: 0+60x29 1740x30
+    alert_rule_test:
+      - {alertname: ClicktallyPostgresUnreachable, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyPostgresUnreachable
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: clicktally}
+            exp_annotations:
+              summary: No node reaches PostgreSQL.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/postgres-down.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_postgres_older_copies_total{job="clicktally", instance="node1"}
+        values: 0x29 1x30
+    alert_rule_test:
+      - {alertname: ClicktallyPostgresLostCommits, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyPostgresLostCommits
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: clicktally}
+            exp_annotations:
+              summary: PostgreSQL has lost commits that it had acknowledged.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/postgres-older-copy.md

@@ -1,0 +1,305 @@
+# Prometheus alerting rules. All nodes of a cluster share one `job` label that begins with "clicktally".
+# `critical` needs an operator now, and `warning` within the working day.
+# docs/operating/monitoring.md explains the thresholds, and how to add an alert.
+groups:
+  - name: clicktally-cluster
+    rules:
+      - alert: ClicktallyNodeDown
+        expr: up{job=~"clicktally.*"} == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} does not answer Prometheus.'
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/node-down.md
+
+      - alert: ClicktallyClusterDown
+        expr: absent(up{job=~"clicktally.*"} == 1)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus reaches no node.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/all-nodes-down.md
+
+      - alert: ClicktallyPeerAbsent
+        expr: max by (job, peer) (clicktally_peer_absent) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Other members do not hear node {{ $labels.peer }}.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/network-partition.md
+
+      - alert: ClicktallyVoterMissing
+        expr: max by (job, group) (clicktally_group_voters_present) < max by (job, group) (clicktally_group_voters)
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: Group {{ $labels.group }} lacks a voter, and another failure may stop it.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/node-down.md
+
+      - alert: ClicktallyReplicaStale
+        expr: clicktally_group_staleness_seconds > 5
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has no contact with a leader of group {{ $labels.group }}, and pauses its budgets.'
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/network-partition.md
+
+      - alert: ClicktallyLeadersUnstable
+        expr: max by (job, group) (increase(clicktally_raft_leader_changes_total[15m])) > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The leader of group {{ $labels.group }} changes often.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/slow-network.md
+
+      - alert: ClicktallyNodeRestarting
+        expr: changes(process_start_time_seconds{job=~"clicktally.*"}[30m]) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} restarts again and again.'
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/node-down.md
+
+      - alert: ClicktallyPartHalted
+        expr: clicktally_halted > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The part "{{ $labels.part }}" of {{ $labels.instance }} needs an operator.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/halted-part.md
+
+      - alert: ClicktallyStateNearLimit
+        expr: max by (job, group) (clicktally_state_bytes / clicktally_state_bytes_max) > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The state of group {{ $labels.group }} is above 80 % of its limit.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/overload.md
+
+      - alert: ClicktallyOpenFilesNearLimit
+        expr: process_open_fds{job=~"clicktally.*"} / process_max_fds > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} uses more than 80 % of its file descriptors.'
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/open-files.md
+
+      - alert: ClicktallyVersionsDiffer
+        expr: count by (job) (count by (job, version, command_level) (clicktally_build_info)) > 1
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: The nodes have run different versions for a day.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/rolling-restart.md
+
+      - alert: ClicktallyInvariantBroken
+        expr: clicktally_state_broken_invariants_total > 0
+        labels: {severity: critical}
+        annotations:
+          summary: The state of group {{ $labels.group }} on {{ $labels.instance }} breaks an invariant.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/broken-invariant.md
+
+  - name: clicktally-traffic
+    rules:
+      - alert: ClicktallyHttpErrors
+        expr: |
+          sum by (job, route) (rate(clicktally_http_responses_total{class="5xx", route!="/readyz"}[5m]))
+            > 0.05 * sum by (job, route) (rate(clicktally_http_responses_total[5m]))
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: More than 5 % of the requests to {{ $labels.route }} fail.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/http-errors.md
+
+      - alert: ClicktallyClicksNotStored
+        expr: sum by (job) (rate(clicktally_capture_clicks_total{outcome="unavailable"}[2m])) > 0
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: Capture refuses clicks, because neither Kafka nor the spool takes them.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/broker-down.md
+
+      - alert: ClicktallyClicksWaitForKafka
+        expr: clicktally_unwritten_clicks_age_seconds > 10
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Clicks on {{ $labels.instance }} do not reach Kafka, and budgets pause.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/replication-stalled.md
+
+      - alert: ClicktallyIngestionDropped
+        expr: |
+          sum by (job) (rate(clicktally_shard_events_total[5m]))
+            < 0.5 * sum by (job) (rate(clicktally_shard_events_total[15m] offset 1h))
+          and sum by (job) (rate(clicktally_shard_events_total[15m] offset 1h)) > 10
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: Less than half as many clicks are counted as an hour ago.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/ingestion-rate.md
+
+      - alert: ClicktallyIngestionSurged
+        expr: |
+          sum by (job) (rate(clicktally_shard_events_total[5m]))
+            > 5 * sum by (job) (rate(clicktally_shard_events_total[15m] offset 1h))
+          and sum by (job) (rate(clicktally_shard_events_total[5m])) > 1000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: More than five times as many clicks are counted as an hour ago.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/ingestion-rate.md
+
+      - alert: ClicktallyHotKey
+        expr: |
+          max by (job) (clicktally_hot_key_ratio) > 0.3
+          and sum by (job) (rate(clicktally_shard_events_total[5m])) > 1000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: One ad gets more than 30 % of the clicks.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/hot-ad.md
+
+      - alert: ClicktallyFraudRateHigh
+        expr: max by (job, source) (clicktally_fraud_rate) > 0.2
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: More than 20 % of the clicks of the source {{ $labels.source }} are marked as invalid.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/fraud-rate.md
+
+      - alert: ClicktallyScoringBehind
+        expr: max by (job) (clicktally_scoring_lag_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A scorer is behind, so invalid clicks stay on budgets.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/scoring-behind.md
+
+      - alert: ClicktallyCorrectionsHigh
+        expr: |
+          sum by (job) (rate(clicktally_corrections_total[10m]))
+            > 1 + 0.01 * sum by (job) (rate(clicktally_shard_events_total[10m]))
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Late clicks correct many published minutes.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/late-clicks.md
+
+  - name: clicktally-counting
+    rules:
+      - alert: ClicktallyWatermarkLag
+        expr: min by (job, group) (clicktally_group_watermark_lag_seconds) > 30
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The watermark of group {{ $labels.group }} is more than 30 seconds behind.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/counting-behind.md
+
+      - alert: ClicktallyKafkaLag
+        expr: max by (job, group) (clicktally_group_lag_clicks) > 500000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: More than 500,000 clicks of group {{ $labels.group }} wait in Kafka.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/counting-behind.md
+
+      - alert: ClicktallyCheckpointsFail
+        expr: rate(clicktally_checkpoint_failures_total[2m]) > 0.1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Checkpoints of {{ $labels.instance }} do not commit.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/checkpoints.md
+
+      - alert: ClicktallyCheckpointsSlow
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(clicktally_checkpoint_seconds_bucket[5m]))) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: More than 1 % of the checkpoints of {{ $labels.instance }} take over a second.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/checkpoints.md
+
+  - name: clicktally-money
+    rules:
+      - alert: ClicktallyMoneyAtRisk
+        expr: max by (job, currency) (clicktally_budget_dollars_at_risk) > 1000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Campaigns may spend more than 1,000 {{ $labels.currency }} before it is counted.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/money-at-risk.md
+
+      - alert: ClicktallyBudgetChecksSlow
+        expr: |
+          histogram_quantile(0.99, sum by (job, instance, le) (rate(clicktally_budget_check_seconds_bucket[5m]))) > 0.01
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: More than 1 % of the budget checks of {{ $labels.instance }} take over 10 ms.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/overload.md
+
+      - alert: ClicktallyReconciliationDiverges
+        expr: max by (job, day) (clicktally_reconciliation_pages) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: Stream and batch differ on {{ $labels.day }} by more than 0.1 %, without a known cause.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/reconciliation-diverges.md
+
+      - alert: ClicktallyNightlyRunLate
+        expr: |
+          max by (job) (clicktally_billing_night_due_timestamp_seconds)
+            > max by (job) (clicktally_billing_night_done_timestamp_seconds)
+        for: 2h
+        labels: {severity: critical}
+        annotations:
+          summary: The nightly run has not finished two hours after it was due.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/nightly-run-late.md
+
+      - alert: ClicktallyTermsRefused
+        expr: max by (job) (clicktally_catalog_terms_refused) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: PostgreSQL rejects the terms of a campaign, so its clicks are not billed.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/postgres-rejects.md
+
+      - alert: ClicktallyReportRowsRefused
+        expr: sum by (job) (increase(clicktally_window_rows_refused_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: PostgreSQL has rejected rows, so reports lack them.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/postgres-rejects.md
+
+  - name: clicktally-storage
+    rules:
+      - alert: ClicktallyArchiveBacklog
+        expr: max by (job) (clicktally_archive_backlog_seconds) > 900
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The archive is more than 15 minutes behind.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/archive-behind.md
+
+      - alert: ClicktallyArchiveStalled
+        expr: |
+          max by (job) (clicktally_archive_lag_offsets) > 0
+          and sum by (job) (increase(clicktally_archive_files_total[30m])) == 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: Clicks wait for the archive, and it has written no file for 30 minutes.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/archive-behind.md
+
+      - alert: ClicktallyPostgresUnreachable
+        expr: time() - max by (job) (clicktally_reconciliation_read_timestamp_seconds) > 180
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: No node reaches PostgreSQL.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/postgres-down.md
+
+      - alert: ClicktallyPostgresLostCommits
+        expr: sum by (job) (increase(clicktally_postgres_older_copies_total[1h])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: PostgreSQL has lost commits that it had acknowledged.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/postgres-older-copy.md

@@ -10,6 +10,7 @@ use clicktally_database::Database;
 use clicktally_kafka::TopicAdmin;
 use clicktally_proto::clock::SystemClock;
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner};
+use clicktally_raft_store::peers::introduction::introduce;
 use clicktally_raft_store::peers::transport::{PeerCall, PeerTarget, TransportError};
 use futures::future::{LocalBoxFuture, join_all};
 use serde::Serialize;
@@ -123,18 +124,26 @@ async fn archive(config: &Config, database: Option<&Database>) -> Found {
 /// Before this node's first start, the others need not run yet.
 async fn peers(config: &Config) -> Found {
     let transport = PeerInterface::open(&config.cluster)?.transport();
-    let has_run = config.node.data_dir.join("raft").exists();
+    let has_run = config.raft_folder().exists();
     let ask = async |(node, address): (u64, String)| {
         if let Err(error) = tokio::net::lookup_host(&address).await {
             return Some(format!("node {node}: {address} cannot be resolved: {error}; correct [cluster] peers"));
         }
         // A peer with fewer groups refuses this.
         let target = PeerTarget { node, address, group: GroupId(config.cluster.groups - 1) };
-        match transport.call(&target, PeerCall::CommandLevel, Default::default(), PEER_DEADLINE).await.err()? {
+        let failure = match config.cluster.auto_join {
+            // A founder may have returned under another id.
+            true => introduce(transport.as_ref(), &target.address, target.group).await.err(),
+            false => transport.call(&target, PeerCall::CommandLevel, Default::default(), PEER_DEADLINE).await.err(),
+        };
+        match failure? {
             TransportError::Unreachable(_, reason) if !has_run && reason.contains("refused") => None,
             error => Some(format!("node {node}: {error}; start it, or compare [cluster] on both nodes")),
         }
     };
-    let others = config.founders()?.into_iter().filter(|(node, _)| *node != config.node.id);
+    let others = config.founders()?.into_iter().filter(|(node, address)| match config.cluster.auto_join {
+        true => *address != config.node.peer_advertise,
+        false => *node != config.node.id,
+    });
     Ok(join_all(others.map(ask)).await.into_iter().flatten().collect())
 }

@@ -10,4 +10,7 @@ pub trait ClickSpool: Send + Sync {
     /// # Errors
     /// Why they may not be kept, for people.
     async fn keep(&self, records: &[OutRecord]) -> Result<(), String>;
+
+    /// False while the spool is full or its disk fails.
+    async fn has_room(&self) -> bool;
 }

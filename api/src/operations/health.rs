@@ -14,6 +14,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::problem::{Problem, ProblemKind};
+use crate::request::query::QueryParameters;
 use crate::state::ApiState;
 
 /// A node is not ready while a replica was last proven current longer ago than this.
@@ -42,26 +43,26 @@ pub async fn show_health() -> Json<Health> {
 /// Check readiness
 ///
 /// Returns 200 if the node's replicas are current, it has a worker id, and Kafka responds. A ready node with a halted
-/// component reports `degraded`.
+/// component reports `degraded`. `scope` narrows the check, so that a Kafka outage does not take every node out of its
+/// load balancer.
 #[utoipa::path(
     get, path = "/readyz", tag = "operations",
+    params(("scope" = Option<String>, Query, description = "`all` (default); `replica` ignores Kafka; `capture` ignores the replicas, and accepts a spool with room in place of Kafka")),
     responses((status = 200, body = Health), (status = 503, description = "Names what is missing", body = Problem))
 )]
-pub async fn show_readiness(State(state): State<Arc<ApiState>>) -> Result<Json<Health>, Problem> {
-    let mut missing: Vec<String> = Vec::new();
-    for group in &state.groups {
-        match group.staleness() {
-            Some(age) if age <= READY_STALENESS_MAX => {}
-            Some(age) => {
-                missing.push(format!("group {} was last proven current {} ms ago", group.id().0, age.as_millis()))
-            }
-            None => missing.push(format!("group {} was never proven current", group.id().0)),
-        }
-    }
+pub async fn show_readiness(
+    State(state): State<Arc<ApiState>>,
+    QueryParameters(parameters): QueryParameters,
+) -> Result<Json<Health>, Problem> {
+    let mut missing: Vec<String> = match parameters.get("scope").map_or("all", String::as_str) {
+        "all" => stale_replicas(&state).into_iter().chain(log_fault(&state).await).collect(),
+        "replica" => stale_replicas(&state),
+        "capture" => capture_fault(&state).await.into_iter().collect(),
+        _ => return Err(Problem::invalid("scope must be all, replica or capture")),
+    };
     if !state.minter.is_armed() {
         missing.push("no worker id has been leased yet".to_owned());
     }
-    missing.extend(state.log_end(ShardId(0)).await.err());
     if missing.is_empty() {
         let halted = state.halted.halted();
         let status = if halted.is_empty() { "ready" } else { "degraded" };
@@ -73,4 +74,31 @@ pub async fn show_readiness(State(state): State<Arc<ApiState>>) -> Result<Json<H
         }));
         Err(Problem::new(ProblemKind::NotReady, missing.join("; ")))
     }
+}
+
+fn stale_replicas(state: &ApiState) -> Vec<String> {
+    let stale = state.groups.iter().filter_map(|group| match group.staleness() {
+        Some(age) if age <= READY_STALENESS_MAX => None,
+        Some(age) => Some(format!("group {} was last proven current {} ms ago", group.id().0, age.as_millis())),
+        None => Some(format!("group {} was never proven current", group.id().0)),
+    });
+    stale.collect()
+}
+
+async fn log_fault(state: &ApiState) -> Option<String> {
+    state.log_end(ShardId(0)).await.err()
+}
+
+/// A node takes clicks without a Raft leader, and with `ack=fast` also without the log.
+async fn capture_fault(state: &ApiState) -> Option<String> {
+    if !state.roles.capture {
+        return Some("this node lacks the role 'capture'".to_owned());
+    }
+    if state.group_rules.of(&state.groups).is_none() {
+        return Some("this node does not know the settings of every group yet".to_owned());
+    }
+    if state.spool.has_room().await {
+        return None;
+    }
+    log_fault(state).await.map(|fault| format!("the spool takes no clicks, and {fault}"))
 }

@@ -91,6 +91,9 @@ impl ClickSpool for Nothing {
     async fn keep(&self, _: &[OutRecord]) -> Result<(), String> {
         Err("there is no disk".to_owned())
     }
+    async fn has_room(&self) -> bool {
+        false
+    }
 }
 
 impl OwnShards for Nothing {
@@ -454,6 +457,16 @@ async fn the_page_about_the_interface_needs_no_other_host() {
         assert_eq!(status, StatusCode::OK, "{path}");
         let is_ours = path.ends_with("bundle.js") || !body.contains("//cdn") && !body.contains("https:");
         assert!(is_ours && !body.is_empty(), "{path}: {body}");
+    }
+}
+
+#[tokio::test]
+async fn readiness_for_capture_needs_the_role_and_an_unknown_scope_is_refused() {
+    for (capture, scope, status) in
+        [(true, "capture", 200), (false, "capture", 503), (false, "replica", 200), (true, "captrue", 400)]
+    {
+        let answer = ask(&node_with(Roles { capture, serve: false }), "GET", &format!("/readyz?scope={scope}")).await;
+        assert_eq!(answer.0.as_u16(), status, "{scope}: {}", answer.1);
     }
 }
 

@@ -32,6 +32,8 @@ section! {
         pub spool_dir: String = String::new(), in OPTIONAL_FOLDER;
         /// The size limit of the spool. Beyond it, and with 0, `ack=fast` waits for Kafka as `ack=durable` does.
         pub spool_bytes_max: u64 = 1 << 30, in 0..=64 << 30;
+        /// How long a stopping node waits for Kafka to take the clicks of its spool. The rest stays on its disk.
+        pub spool_stop_s: u64 = 3, in 1..=3_600;
     }
 }
 

@@ -11,6 +11,7 @@ use clicktally_raft_store::store_config::SnapshotRules;
 
 use super::bound::{Bound, CLUSTER_NAME, OPTIONAL_FILE, OneOf, RESTORE_NAME, Switch, is_host_and_port};
 use super::error::{ConfigError, invalid};
+use super::node::{NodeSection, Role};
 use super::section::section;
 
 /// Below this, a node spends most of its time on snapshots; above it, a restart replays for long.
@@ -58,6 +59,12 @@ section! {
         pub peers: BTreeMap<String, String> = BTreeMap::new(), in Peers;
         /// This node joins a running cluster by `clicktally cluster add`, and is not among its founding members.
         pub joins: bool = false, in Switch;
+        /// This node takes its id from its data folder, or from `peers` at the founding. Otherwise it draws a new id,
+        /// adds itself, and removes the member that had its address. So it returns by itself after a lost disk.
+        pub auto_join: bool = false, in Switch;
+        /// For nodes that an autoscaler starts and stops, with `auto_join`. The node is always drained, and removes
+        /// itself from the cluster when it stops with an empty spool.
+        pub transient: bool = false, in Switch;
         /// The CA certificates for node certificates, as PEM. Nodes then use only TLS 1.3, and reject a peer without
         /// such a certificate. All nodes must start with it at the same time. Empty: traffic between nodes is not
         /// encrypted.
@@ -109,12 +116,16 @@ impl ClusterSection {
         self.founders().map(drop)
     }
 
-    /// `node`: the id of this node.
-    ///
     /// # Errors
     /// A founding member that is not listed would wait for a leader for ever, and so would one with a wrong id.
-    pub(super) fn check_membership(&self, node: NodeId) -> Result<(), ConfigError> {
-        let founders = self.founders()?;
+    pub(super) fn check_membership(&self, own: &NodeSection) -> Result<(), ConfigError> {
+        if self.transient && (!self.auto_join || own.roles.contains(&Role::Aggregate)) {
+            return invalid("cluster.transient needs cluster.auto_join, and node.roles without aggregate");
+        }
+        if self.auto_join {
+            return self.check_auto_join(own);
+        }
+        let (node, founders) = (own.id, self.founders()?);
         match (self.joins, founders.contains_key(&node)) {
             (false, false) if !founders.is_empty() => invalid(format!(
                 "cluster.peers lacks this node ({node}): add it with its peer address, or correct node.id. A node that joins \
@@ -128,6 +139,17 @@ impl ClusterSection {
             }
             _ => Ok(()),
         }
+    }
+
+    fn check_auto_join(&self, own: &NodeSection) -> Result<(), ConfigError> {
+        if self.joins || own.peer_advertise.is_empty() {
+            return invalid("cluster.auto_join needs node.peer_advertise, and no cluster.joins");
+        }
+        // With fewer, a founder with an empty disk cannot tell a lost disk from a new cluster.
+        if self.peers.len() < 3 {
+            return invalid("cluster.auto_join needs at least three founding members in cluster.peers");
+        }
+        Ok(())
     }
 
     /// The founding members by id.

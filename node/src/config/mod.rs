@@ -114,7 +114,7 @@ impl Config {
     pub fn check(&self) -> Result<(), ConfigError> {
         self.node.check()?;
         self.cluster.check()?;
-        self.cluster.check_membership(self.node.id)?;
+        self.cluster.check_membership(&self.node)?;
         self.log.check()?;
         self.postgres.check()?;
         self.event_time.check()?;
@@ -226,6 +226,14 @@ impl Config {
     pub fn http_advertised(&self) -> &str {
         let named = [&self.node.http_advertise, &self.admin.listen].into_iter().find(|address| !address.is_empty());
         named.unwrap_or(&self.node.http_listen)
+    }
+
+    pub fn peer_advertised(&self) -> &str {
+        if self.node.peer_advertise.is_empty() { &self.node.peer_listen } else { &self.node.peer_advertise }
+    }
+
+    pub fn raft_folder(&self) -> PathBuf {
+        self.node.data_dir.join("raft")
     }
 
     pub fn group_settings(&self) -> GroupSettings {
@@ -347,6 +355,10 @@ mod tests {
             ("[cluster.peers]\n2 = \"a:1\"", "cluster.peers lacks this node (1)"),
             ("[cluster]\njoins = true", "cluster.joins needs cluster.peers"),
             ("[cluster]\njoins = true\n[cluster.peers]\n1 = \"a:1\"", "remove cluster.joins"),
+            ("[cluster]\nauto_join = true", "needs node.peer_advertise"),
+            ("[node]\npeer_advertise = 'a:1'\n[cluster]\nauto_join = true", "at least three"),
+            ("[node]\nroles = ['capture']\n[cluster]\ntransient = true", "needs cluster.auto_join"),
+            ("[cluster]\nauto_join = true\ntransient = true", "without aggregate"),
             ("[log]\nbrokers = \"\"", "log.brokers"),
             ("[log]\nbrokers = \"kafka\"", "log.brokers must be HOST:PORT"),
             ("[log]\nreplication = 33", "log.replication must be 0 to"),

@@ -45,7 +45,7 @@ impl Bound<Vec<Role>> for Roles {
 section! {
     #[derive(Debug)]
     ["node"] pub struct NodeSection {
-        /// Unique, and never reused for another machine.
+        /// Unique, and never reused for another machine. With `cluster.auto_join` it only names the spool's folder.
         pub id: NodeId = 1, in 1..=NODE_ID_MAX;
         /// What this node does: `capture`, `aggregate`, `serve`, `archive`, `score`.
         pub roles: Vec<Role> = vec![Role::Capture, Role::Aggregate, Role::Serve, Role::Archive, Role::Score], in Roles;
@@ -60,6 +60,8 @@ section! {
         pub tls_key: String = String::new(), in OPTIONAL_FILE;
         /// The address of the interface for other nodes, `IP:PORT`.
         pub peer_listen: String = "127.0.0.1:7080".into(), in LISTEN_ADDRESS;
+        /// Where other nodes reach `peer_listen`, spelt as in `cluster.peers`. `cluster.auto_join` needs it.
+        pub peer_advertise: String = String::new(), in ADVERTISED_ADDRESS;
         /// Allows interfaces without TLS on non-loopback addresses, for example behind a TLS proxy. The node's log
         /// output and `/readyz` list them.
         pub insecure: bool = false, in Switch;

@@ -22,8 +22,10 @@ use clicktally_proto::click_log::{ClickLog, LogError};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::command::{COMMAND_LEVEL, NodeRecord};
 use clicktally_proto::identity::cluster_id::ClusterId;
+use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::Partitioner;
 use clicktally_proto::next_move::NextMove;
+use clicktally_raft_store::OpenError;
 use clicktally_raft_store::disk_storage::DiskStorage;
 use clicktally_raft_store::group::Group;
 use clicktally_raft_store::store_config::{RaftTiming, SnapshotRules, StoreConfig};
@@ -36,6 +38,7 @@ use clicktally_stream::shard::ShardHostConfig;
 use clicktally_stream::verdicts::credit_keeper::CreditKeeper;
 use futures::future::LocalBoxFuture;
 use sha2::{Digest, Sha256};
+use tokio::task::JoinSet;
 
 use crate::archived_clicks::ArchivedClicks;
 use crate::archived_log::ArchivedLog;
@@ -45,6 +48,7 @@ use crate::interface::{LinkKeysWatch, PeerInterface};
 use crate::invalid_clicks::LoggedInvalidClicks;
 use crate::jobs::{database, log_topics::LogTopics, scoring::ScoringJobs, unwritten::UnwrittenWatch};
 use crate::line_proofs::ArchivedProofs;
+use crate::server::auto_join::AutoJoin;
 use crate::server::http_ports::{HttpPorts, bind, follow_files, open_gate};
 use crate::spool::{Spool, drain};
 
@@ -61,7 +65,12 @@ const QUERY_CONNECTIONS_MAX: u32 = 4;
 
 /// A running node. End it with [`ClusterNode::stop`]; dropping it is a crash.
 pub struct ClusterNode {
+    id: NodeId,
     member: Member,
+    auto_join: Option<AutoJoin>,
+    spool: Arc<Spool>,
+    /// Has one task once the node serves. It outlasts the member's own tasks.
+    spool_drain: JoinSet<()>,
 }
 
 impl ClusterNode {
@@ -74,7 +83,7 @@ impl ClusterNode {
         Box::pin(ClusterNode::open_and_join(config))
     }
 
-    async fn open_and_join(config: Config) -> anyhow::Result<ClusterNode> {
+    async fn open_and_join(mut config: Config) -> anyhow::Result<ClusterNode> {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
         let http = HttpPorts::open(&config).await?;
         let peers = bind("node.peer_listen", &config.node.peer_listen).await?;
@@ -86,7 +95,16 @@ impl ClusterNode {
         // the node here.
         let (log, is_log_checked) = open_log(&config, Partitioner::new(config.cluster.groups)).await?;
 
+        // The spool's folder has the configured id, so that its clicks survive a change of the running id.
+        let folder = config.spool_folder();
+        let spool = Spool::open(&folder, config.capture.spool_bytes_max);
+        let spool = Arc::new(spool.with_context(|| format!("cannot read the spool {}", folder.display()))?);
+
         let between_nodes = PeerInterface::open(&config.cluster)?;
+        let auto_join = match config.cluster.auto_join {
+            true => Some(AutoJoin::prepare(&mut config, between_nodes.transport()).await?),
+            false => None,
+        };
         let acquire_timeout = Duration::from_millis(config.reports.deadline_ms);
         let limits = PoolLimits { connections_max: QUERY_CONNECTIONS_MAX, acquire_timeout };
         let database = Database::connect_lazy(&config.postgres.url, limits).context("[postgres] url")?;
@@ -95,15 +113,20 @@ impl ClusterNode {
             clock: Arc::clone(&clock),
             // Shards go on in the archive where the log has lost records that they have not counted.
             log: Arc::new(ArchivedLog::new(Arc::clone(&log), database.clone(), config.archive_location())),
-            storage: Arc::new(DiskStorage::new(config.node.data_dir.join("raft"))),
+            storage: Arc::new(DiskStorage::new(config.raft_folder())),
             transport: between_nodes.transport(),
             shard_threads: threads("shards")?,
             actor_threads: threads("actors")?,
         };
-        let member = Member::open(member_config(&config, clock.as_ref())?, seams).await?;
+        let member = Member::open(member_config(&config, clock.as_ref())?, seams).await;
+        if let (Some(auto_join), Err(OpenError::Wiped { .. })) = (&auto_join, &member) {
+            auto_join.set_folder_aside()?;
+            anyhow::bail!("node {} has lost its disk: start it again, and it joins under a new id", config.node.id);
+        }
+        let member = member?;
         between_nodes.serve(member.store(), peers)?;
         member.jobs().start(LogTopics::new(Arc::clone(&log), is_log_checked));
-        let mut node = ClusterNode { member };
+        let mut node = ClusterNode { id: config.node.id, member, auto_join, spool, spool_drain: JoinSet::new() };
         if let Err(error) = node.run(config, http, between_nodes, log, clock, database).await {
             node.stop().await;
             return Err(error);
@@ -120,7 +143,7 @@ impl ClusterNode {
         clock: Arc<dyn Clock>,
         database: Database,
     ) -> anyhow::Result<()> {
-        let member = &mut self.member;
+        let (member, spool) = (&mut self.member, Arc::clone(&self.spool));
         let groups = Arc::clone(member.groups());
         let cure = if config.cluster.joins {
             "start it again, and run `clicktally cluster add` against a member"
@@ -128,7 +151,7 @@ impl ClusterNode {
             "start the other members, and check that every node has the same [cluster.peers]"
         };
         let worker = tokio::select! {
-            joined = member.join() => joined?,
+            joined = join(member, self.auto_join.as_ref()) => joined?,
             () = join_deadline(&groups) => anyhow::bail!("no leader after {} s: {cure}", JOIN_DEADLINE.as_secs()),
         };
         let shared_log = Arc::<KafkaLog>::clone(&log);
@@ -143,9 +166,6 @@ impl ClusterNode {
         let scoring = ScoringJobs { log: Arc::clone(&log), log_clock: member.log_clock(), lists: lists.clone() };
         let on_database = database::run(config.clone(), groups, shared_log, changes, scoring, member.jobs());
         member.spawn(Part::PostgreSql, on_database);
-        let folder = config.spool_folder();
-        let spool = Spool::open(&folder, config.capture.spool_bytes_max);
-        let spool = Arc::new(spool.with_context(|| format!("cannot read the spool {}", folder.display()))?);
         let credits = CreditKeeper::new(Arc::clone(member.groups()), &log, Arc::clone(&clock))?;
         member.spawn(Part::Credits, credits.run(member.halts(), member.stopped()));
         let partitioner = Partitioner::new(config.cluster.groups);
@@ -209,15 +229,36 @@ impl ClusterNode {
         };
         // The requests that are answered while the node stops may still add to the spool.
         let after_last_answer = http.serve(member, state);
-        member.spawn(Part::Spool, drain(spool, log, member.halts(), after_last_answer));
+        let (halts, patience) = (member.halts(), Duration::from_secs(config.capture.spool_stop_s));
+        let drained = drain(spool, log, member.halts(), after_last_answer, patience);
+        self.spool_drain.spawn(async move { halts.supervise(Part::Spool, drained).await });
         Ok(())
     }
 
-    /// Hands its shards and leadership to other nodes, then ends everything in order. Acknowledged clicks are safe
-    /// before and after.
-    pub async fn stop(self) {
-        self.member.stop().await;
+    /// With `[cluster] auto_join` it may differ from `[node] id`.
+    pub fn id(&self) -> NodeId {
+        self.id
     }
+
+    /// Hands its shards and leadership to other nodes, ends everything in order, and empties the spool. Acknowledged
+    /// clicks are safe before and after.
+    pub async fn stop(self) {
+        let ClusterNode { member, auto_join, spool, mut spool_drain, .. } = self;
+        member.stop().await;
+        let has_served = spool_drain.join_next().await.is_some();
+        if let Some(auto_join) = auto_join.filter(|_| has_served) {
+            auto_join.leave_if_transient(spool.is_empty().await).await;
+        }
+    }
+}
+
+/// Returns the worker id.
+async fn join(member: &mut Member, auto_join: Option<&AutoJoin>) -> anyhow::Result<u16> {
+    let Some(auto_join) = auto_join else { return Ok(member.join().await?) };
+    auto_join.enter().await?;
+    let worker = member.join().await?;
+    auto_join.drain_if_transient(member.groups()).await?;
+    Ok(worker)
 }
 
 fn open_fonts(folder: &str) -> anyhow::Result<Fonts> {
@@ -284,7 +325,7 @@ fn member_config(config: &Config, clock: &dyn Clock) -> anyhow::Result<MemberCon
         record: NodeRecord {
             node: config.node.id,
             http_address: config.http_advertised().to_owned(),
-            peer_address: config.node.peer_listen.clone(),
+            peer_address: config.peer_advertised().to_owned(),
             can_aggregate: config.has(Role::Aggregate),
         },
         incarnation: membership::new_incarnation(clock),

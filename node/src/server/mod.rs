@@ -1,5 +1,6 @@
 //! A node as a process: the member of the cluster on a real clock, disk, network and log, with its HTTP ports.
 
+mod auto_join;
 mod cluster_node;
 mod http_ports;
 

@@ -20,17 +20,21 @@ use super::segments::Segments;
 /// How long clicks gather in one file while the log keeps up.
 const GATHER: Duration = Duration::from_millis(100);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How long a stopping node goes on. It gives its tasks five seconds.
-const STOP_PATIENCE: Duration = Duration::from_secs(3);
 
-/// Runs until `stop` turns true, and then writes what is left, if the log answers.
-pub async fn drain(spool: Arc<Spool>, log: Arc<dyn ClickLog>, halts: Arc<Halts>, mut stop: watch::Receiver<bool>) {
+/// Runs until `stop` turns true, and then writes what is left, for at most `patience`.
+pub async fn drain(
+    spool: Arc<Spool>,
+    log: Arc<dyn ClickLog>,
+    halts: Arc<Halts>,
+    mut stop: watch::Receiver<bool>,
+    patience: Duration,
+) {
     let drain = Drain { spool, log, halts };
     let mut running = std::pin::pin!(drain.run(stop.clone()));
     let stopped = async { drop(stop.wait_for(|stop| *stop).await) };
     tokio::select! {
         () = &mut running => {}
-        () = stopped => drop(timeout(STOP_PATIENCE, running).await),
+        () = stopped => drop(timeout(patience, running).await),
     }
     if let Ok(bytes @ 1..) = drain.waiting_bytes().await {
         tracing::warn!(bytes, "acknowledged clicks stay in the spool: start this node again, with the same disk");

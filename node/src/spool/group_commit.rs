@@ -47,6 +47,11 @@ impl Spool {
         self.waiting_since.lock().map(|since| since.elapsed()).unwrap_or_default()
     }
 
+    /// Whether the log has every acknowledged click.
+    pub async fn is_empty(&self) -> bool {
+        self.files(|files| Ok(files.bytes() == 0)).await.unwrap_or(false)
+    }
+
     /// Works on the files, off the threads that answer requests.
     pub(super) async fn files<T: Send + 'static>(
         &self,
@@ -82,5 +87,9 @@ impl ClickSpool for Spool {
         let (request, outcome) = oneshot::channel();
         self.appends.send((bytes, request)).await.map_err(|_| ENDED)?;
         outcome.await.map_err(|_| ENDED)?
+    }
+
+    async fn has_room(&self) -> bool {
+        !self.appends.is_closed() && self.files(|files| Ok(files.has_room())).await.unwrap_or(false)
     }
 }

@@ -31,6 +31,8 @@ pub(super) struct Segments {
     /// The file of that number, while it takes writes.
     open: Option<File>,
     damaged: Vec<PathBuf>,
+    /// The last write failed, and no file has been released since.
+    is_refusing: bool,
 }
 
 impl Segments {
@@ -49,13 +51,25 @@ impl Segments {
                 }
             }
         }
-        let segments = Segments { folder: folder.to_owned(), bytes_max, waiting, newest, open: None, damaged };
+        let segments =
+            Segments { folder: folder.to_owned(), bytes_max, waiting, newest, open: None, damaged, is_refusing: false };
         segments.show();
         Ok(segments)
     }
 
     /// Returns once the bytes are synced. After an error any beginning of them may be in the file.
     pub(super) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let written = self.write(bytes);
+        self.is_refusing = written.is_err();
+        written
+    }
+
+    /// Whether the next write is expected to succeed.
+    pub(super) fn has_room(&self) -> bool {
+        !self.is_refusing && self.bytes() < self.bytes_max
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.bytes() + bytes.len() as u64 > self.bytes_max {
             return Err(io::Error::other("it has reached capture.spool_bytes_max"));
         }
@@ -111,6 +125,7 @@ impl Segments {
             fs::remove_file(path)?;
         }
         self.waiting.remove(&number);
+        self.is_refusing = false;
         self.show();
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use clicktally_ports::{ClickSpool, HaltedParts};
 use clicktally_proto::click_log::{ClickLog, LogError, OutRecord, RAW_CLICKS, ShardReader};
@@ -13,6 +14,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{Spool, drain};
+
+const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Odd numbers are in partition 1.
 pub(super) fn record(number: u8) -> OutRecord {
@@ -55,7 +58,8 @@ async fn keep(folder: &Path, numbers: &[u8]) -> Result<(), String> {
 async fn drained(folder: &Path, without_leader: Option<i32>) -> (Vec<u8>, bool) {
     let (log, halts) =
         (Arc::new(Log { without_leader, ..Log::default() }), Arc::new(Halts::new(Arc::new(SystemClock))));
-    drain(Arc::new(Spool::open(folder, 0).unwrap()), log.clone(), halts.clone(), watch::channel(true).1).await;
+    drain(Arc::new(Spool::open(folder, 0).unwrap()), log.clone(), halts.clone(), watch::channel(true).1, PATIENCE)
+        .await;
     (log.numbers.lock().clone(), !HaltedParts::halted(&*halts).is_empty())
 }
 
@@ -70,6 +74,20 @@ async fn records_stay_over_restarts_until_the_log_has_all_of_their_file() {
     assert_eq!(drained(folder, None).await, (vec![2, 1, 3, 5, 7], false));
     keep(folder, &[9]).await.unwrap();
     assert_eq!(drained(folder, None).await, (vec![9], false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_spool_that_has_refused_clicks_has_no_room_until_it_is_drained() {
+    let folder = tempfile::tempdir().unwrap();
+    let spool = Arc::new(Spool::open(folder.path(), 500).unwrap());
+    spool.keep(&[1, 2, 3].map(record)).await.unwrap();
+    assert!(spool.has_room().await && !spool.is_empty().await);
+    spool.keep(&[4, 5, 6].map(record)).await.unwrap_err();
+    assert!(!spool.has_room().await);
+    let halts = Arc::new(Halts::new(Arc::new(SystemClock)));
+    drain(Arc::clone(&spool), Arc::new(Log::default()), halts, watch::channel(true).1, PATIENCE).await;
+    assert!(spool.has_room().await && spool.is_empty().await);
+    assert!(!Spool::open(folder.path(), 0).unwrap().has_room().await);
 }
 
 #[tokio::test(start_paused = true)]

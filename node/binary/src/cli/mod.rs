@@ -214,10 +214,16 @@ pub async fn run_for_csv(verb: Verb) -> anyhow::Result<ExitCode> {
 }
 
 async fn run_node(config: &Config) -> anyhow::Result<()> {
-    let node = ClusterNode::start(config.clone()).await?;
-    tracing::info!(node = config.node.id, http = config.node.http_listen, "{}", READY_LINE);
-    until_stopped().await?;
-    tracing::info!(node = config.node.id, "stopping");
+    // The first process of a container ignores a signal without a handler, so listen before the start.
+    let mut stopped = std::pin::pin!(until_stopped());
+    let node = tokio::select! {
+        biased;
+        stopped = &mut stopped => return Ok(stopped?),
+        started = ClusterNode::start(config.clone()) => started?,
+    };
+    tracing::info!(node = node.id(), http = config.node.http_listen, "{}", READY_LINE);
+    stopped.await?;
+    tracing::info!(node = node.id(), "stopping");
     node.stop().await;
     Ok(())
 }

@@ -23,7 +23,7 @@ const UNFINALIZED: &str = "_unfinalized_migrations";
 /// final at once.
 const ROLLBACK_MIGRATION_MIN: i64 = 40;
 
-static MIGRATIONS: Migrator = sqlx::migrate!("./migrations");
+pub(crate) static MIGRATIONS: Migrator = sqlx::migrate!("./migrations");
 
 /// The newest migration of this build.
 pub fn newest_migration() -> i64 {

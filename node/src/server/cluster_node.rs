@@ -118,7 +118,9 @@ impl ClusterNode {
             shard_threads: threads("shards")?,
             actor_threads: threads("actors")?,
         };
-        let member = Member::open(member_config(&config, clock.as_ref())?, seams).await;
+        let own = member_config(&config, clock.as_ref())?;
+        crate::backup::plant_seeds(&config, &own.store, seams.storage.as_ref(), &seams.transport).await?;
+        let member = Member::open(own, seams).await;
         if let (Some(auto_join), Err(OpenError::Wiped { .. })) = (&auto_join, &member) {
             auto_join.set_folder_aside()?;
             anyhow::bail!("node {} has lost its disk: start it again, and it joins under a new id", config.node.id);

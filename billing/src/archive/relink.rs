@@ -74,7 +74,7 @@ pub async fn relink(
             relinked.unknown_imports += spans.iter().filter(|span| span.standing == Standing::Unlisted).count();
             spans.retain(|span| span.standing != Standing::Unlisted);
         } else {
-            // A topic that came after the backup has an id that is lost. A made-up one keeps later topics apart from it.
+            // The id of a topic that came after the backup is lost. A made-up one keeps later topics apart from it.
             name_generation(database, stream, generation, LogId(u128::from(generation).to_be_bytes())).await?;
         }
         let chain = longest_chain(&spans);

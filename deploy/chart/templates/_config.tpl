@@ -1,0 +1,94 @@
+{{- define "clicktally.postgresUrl" -}}
+{{- with .Values.postgres -}}
+postgres://{{ urlquery .user }}@{{ .host }}:{{ int .port }}/{{ urlquery .database }}?sslmode={{ .sslMode }}
+{{- if .caSecret }}&sslrootcert=/etc/clicktally/postgres-ca/ca.crt{{ end }}
+{{- if .passwordSecret }}&password_file=/etc/clicktally/postgres/password{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* The chart's own settings, as YAML. Takes (list ROOT COMPONENT). */}}
+{{- define "clicktally.settings" -}}
+{{- $root := first . }}{{ $v := $root.Values }}{{ $isCapture := eq (last .) "capture" -}}
+{{- $public := ternary "node-tls" "public-tls" (empty $v.tls.publicSecret) -}}
+node:
+  {{- if $isCapture }}
+  roles: [capture]
+  {{- else }}
+  roles: [{{ if not $v.capture.enabled }}capture, {{ end }}aggregate, serve, archive, score]
+  {{- end }}
+  data_dir: /var/lib/clicktally
+  http_listen: 0.0.0.0:8443
+  peer_listen: 0.0.0.0:7080
+  tls_certificate: /etc/clicktally/{{ $public }}/tls.crt
+  tls_key: /etc/clicktally/{{ $public }}/tls.key
+cluster:
+  name: {{ $root.Release.Name | quote }}
+  groups: {{ int $v.groups }}
+  auto_join: true
+  transient: {{ $isCapture }}
+  peers:
+    {{- range until 3 }}
+    "{{ add1 . }}": {{ $root.Release.Name }}-{{ . }}.{{ include "clicktally.podDomain" $root }}:7080
+    {{- end }}
+  tls_ca: /etc/clicktally/node-tls/ca.crt
+  tls_certificate: /etc/clicktally/node-tls/tls.crt
+  tls_key: /etc/clicktally/node-tls/tls.key
+{{- if $v.tls.operatorsCaSecret }}
+admin:
+  listen: 0.0.0.0:9443
+  tls_ca: /etc/clicktally/operators-ca/ca.crt
+  tls_certificate: /etc/clicktally/node-tls/tls.crt
+  tls_key: /etc/clicktally/node-tls/tls.key
+{{- end }}
+access:
+  file: /etc/clicktally/access/access.toml
+  covers_capture: true
+capture:
+  spool_stop_s: {{ int $v.stop.spoolSeconds }}
+log:
+  {{- with $v.kafka }}
+  brokers: {{ .brokers | quote }}
+  replication: {{ int .replication }}
+  topic_prefix: {{ .topicPrefix | quote }}
+  tls: {{ .tls }}
+  {{- if .caSecret }}
+  ca_file: /etc/clicktally/kafka-ca/ca.crt
+  {{- end }}
+  {{- if .user }}
+  user: {{ .user | quote }}
+  sasl_mechanism: {{ .saslMechanism }}
+  password_file: /etc/clicktally/kafka/password
+  {{- end }}
+  {{- end }}
+postgres:
+  url: {{ include "clicktally.postgresUrl" $root | quote }}
+archive:
+  location: {{ $v.archive.location | quote }}
+nightly:
+  schedule: "0 3 * * *"
+{{- end }}
+
+{{/*
+node.toml. Takes (list ROOT COMPONENT). Values are written as JSON, which TOML reads alike: toToml may write a whole
+number of a values file as a float.
+*/}}
+{{- define "clicktally.config" -}}
+{{- $settings := include "clicktally.settings" . | fromYaml -}}
+{{- range $section, $keys := (first .).Values.config }}
+  {{- $_ := set $settings $section (get $settings $section | default dict) }}
+  {{- range $key, $value := $keys }}{{ $_ := set (get $settings $section) $key $value }}{{ end }}
+{{- end }}
+{{- range $section, $keys := $settings -}}
+[{{ $section }}]
+{{- range $key, $value := $keys }}
+  {{- if kindIs "map" $value }}
+    {{- range $name, $item := $value }}
+{{ $key }}.{{ toRawJson $name }} = {{ toRawJson $item }}
+    {{- end }}
+  {{- else }}
+{{ $key }} = {{ toRawJson $value }}
+  {{- end }}
+{{- end }}
+
+{{ end }}
+{{- end }}

@@ -1,0 +1,33 @@
+{{- /* What values.schema.json cannot express. */}}
+{{- $v := .Values }}
+{{- if or (gt (len .Release.Name) 40) (not (regexMatch "^[a-z][a-z0-9-]*$" .Release.Name)) }}
+  {{- fail "the release's name must begin with a letter, and have at most 40 letters, digits and hyphens" }}
+{{- end }}
+{{- if ne (empty $v.kafka.user) (empty $v.kafka.passwordSecret) }}
+  {{- fail "kafka.user and kafka.passwordSecret must both be set, or neither" }}
+{{- end }}
+{{- if and (not $v.kafka.tls) (or $v.kafka.user $v.kafka.caSecret) }}
+  {{- fail "kafka.user and kafka.caSecret need kafka.tls" }}
+{{- end }}
+{{- if and $v.tls.publicSecret (not $v.tls.operatorsCaSecret) }}
+  {{- fail "tls.publicSecret needs tls.operatorsCaSecret: operators call each pod by its own name, on the admin port" }}
+{{- end }}
+{{- if gt (int $v.capture.minReplicas) (int $v.capture.maxReplicas) }}
+  {{- fail "capture.minReplicas must not exceed capture.maxReplicas" }}
+{{- end }}
+{{- range $key, $folder := dict "archive.location" $v.archive.location "backup.location" $v.backup.location }}
+  {{- $isKept := not (hasPrefix "/" $folder) }}
+  {{- range $v.extraVolumeMounts }}
+    {{- if hasPrefix (printf "%s/" (clean .mountPath)) (printf "%s/" $folder) }}{{ $isKept = true }}{{ end }}
+  {{- end }}
+  {{- if not $isKept }}
+    {{- fail (printf "a folder in %s must be in a volume that all pods share: see extraVolumes and extraVolumeMounts" $key) }}
+  {{- end }}
+{{- end }}
+{{- range $section, $keys := dict "node" (list "roles" "data_dir") "cluster" (list "peers" "auto_join" "transient") "capture" (list "spool_stop_s") "log" (list "password") }}
+  {{- range $keys }}
+    {{- if hasKey (get $v.config $section | default dict) . }}
+      {{- fail (printf "config.%s.%s cannot be set: the chart derives it from its other values" $section .) }}
+    {{- end }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,55 @@
+{{- if .Values.networkPolicy.enabled }}
+{{- $policy := .Values.networkPolicy }}
+{{- $labels := include "clicktally.labels" . | fromYaml }}
+{{- $release := list (dict "podSelector" (dict "matchLabels" $labels)) }}
+{{- $members := list (dict "podSelector" (dict "matchLabels" (merge (dict "clicktally/member" "true") $labels))) }}
+{{- $operatorPort := include "clicktally.operatorPort" . }}
+{{- $servicePorts := list (int .Values.postgres.port) }}
+{{- range splitList "," .Values.kafka.brokers }}{{ $servicePorts = append $servicePorts (splitList ":" . | last | int) }}{{ end }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{ toJson $labels }}
+spec:
+  podSelector: {matchLabels: {{ toJson $labels }}}
+  policyTypes: [Ingress, Egress]
+  ingress:
+    - from: {{ toJson $members }}
+      ports: [{port: 7080}]
+    - from: {{ concat $release $policy.operators | toJson }}
+      ports: [{port: {{ $operatorPort }}}]
+  egress:
+    - to: {{ toJson $members }}
+      ports: [{port: 7080}, {port: {{ $operatorPort }}}]
+    # DNS, and HTTPS for S3, identity providers and alerts.
+    - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}, {port: 443}]
+    - ports:
+        {{- range uniq $servicePorts }}
+        - port: {{ . }}
+        {{- end }}
+      {{- with $policy.serviceCidrs }}
+      to:
+        {{- range . }}
+        - ipBlock: {cidr: {{ . | quote }}}
+        {{- end }}
+      {{- end }}
+    {{- with $policy.extraEgress }}{{ toYaml . | nindent 4 }}{{ end }}
+{{- range $callers, $component := dict "clients" "node" "senders" (include "clicktally.captureComponent" .) }}
+{{- /* A rule with an empty list would admit everyone. */}}
+{{- with get $policy $callers }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ $.Release.Name }}-{{ $callers }}
+  labels: {{ toJson $labels }}
+spec:
+  podSelector: {matchLabels: {{ merge (dict "app.kubernetes.io/component" $component) $labels | toJson }}}
+  policyTypes: [Ingress]
+  ingress:
+    - from: {{ toJson . }}
+      ports: [{port: 8443}]
+{{- end }}
+{{- end }}
+{{- end }}

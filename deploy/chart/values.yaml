@@ -1,0 +1,146 @@
+# docs/operating/kubernetes.md explains these values. A key that ends in "Secret" names an existing Secret.
+
+image:
+  # Required. `make image` builds the image; push it to your registry.
+  repository: ""
+  tag: ""
+  digest: ""
+  pullSecrets: []
+
+# Raft groups. Fixed at the first start.
+groups: 1
+
+kafka:
+  # Required: HOST:PORT, separated by commas.
+  brokers: ""
+  tls: true
+  user: ""
+  saslMechanism: scram-sha-512
+  # Key: password.
+  passwordSecret: ""
+  # Key: ca.crt. Empty: the public roots.
+  caSecret: ""
+  replication: 3
+  topicPrefix: ""
+
+postgres:
+  # Required.
+  host: ""
+  port: 5432
+  database: clicktally
+  user: clicktally
+  sslMode: verify-full
+  # Key: password.
+  passwordSecret: ""
+  # Key: ca.crt. Empty: the public roots.
+  caSecret: ""
+
+archive:
+  # Required: s3://BUCKET/PREFIX, or a folder in a shared volume of extraVolumes.
+  location: ""
+  region: ""
+  endpoint: ""
+  # Keys: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty: the role of the service account.
+  keysSecret: ""
+
+tls:
+  # Keys: tls.crt, tls.key and ca.crt.
+  nodeSecret: clicktally-node-tls
+  # Keys: tls.crt and tls.key, for the names that clients call. Empty: the public port uses nodeSecret.
+  publicSecret: ""
+  # Key: ca.crt, which signs operators' client certificates. It turns on the admin port.
+  operatorsCaSecret: ""
+
+# Key: access.toml.
+accessSecret: clicktally-access
+
+serviceAccount:
+  # Empty: the name of the release.
+  name: ""
+  annotations: {}
+
+# Empty: the cluster's default. Fixed at the installation, like the two sizes below.
+storageClass: ""
+clusterDomain: cluster.local
+
+# The pods that count, serve, archive and score. The first three found the cluster.
+nodes:
+  replicas: 3
+  # An upgrade changes only pods from this ordinal on.
+  partition: 0
+  storage: 50Gi
+  resources:
+    requests: {cpu: "2", memory: 8Gi}
+    limits: {memory: 8Gi}
+  spread:
+    kubernetes.io/hostname: DoNotSchedule
+    topology.kubernetes.io/zone: DoNotSchedule
+  service: {type: ClusterIP, annotations: {}}
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+
+# The pods that take clicks. Without them, the nodes above take the clicks.
+capture:
+  enabled: true
+  minReplicas: 2
+  maxReplicas: 10
+  # The autoscaler's target, in percent of the requested CPU.
+  cpuPercent: 60
+  partition: 0
+  storage: 20Gi
+  resources:
+    requests: {cpu: "1", memory: 4Gi}
+    limits: {memory: 4Gi}
+  spread:
+    kubernetes.io/hostname: ScheduleAnyway
+    topology.kubernetes.io/zone: ScheduleAnyway
+  service: {type: ClusterIP, annotations: {}}
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+
+stop:
+  # How long a pod still answers after it has left its Services.
+  delaySeconds: 10
+  # How long it waits for Kafka to take the clicks of its spool.
+  spoolSeconds: 300
+
+networkPolicy:
+  enabled: true
+  # Lists of NetworkPolicyPeer. The default is every pod of this namespace.
+  # The public port of the nodes: reports, budget checks and the dashboard.
+  clients: [{podSelector: {}}]
+  # The public port of the pods that take clicks.
+  senders: [{podSelector: {}}]
+  # The admin port, or without one the public port, of every pod: operators and Prometheus.
+  operators: [{podSelector: {}}]
+  # Where Kafka and PostgreSQL are. Empty: their ports at any address.
+  serviceCidrs: []
+  # More NetworkPolicyEgressRule, for example for an S3 endpoint on a port other than 443.
+  extraEgress: []
+
+# Any key of docs/configuration.md, as SECTION: {KEY: VALUE}. It overrides the chart's own setting.
+config: {}
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# A Job that runs one operator's subcommand inside the cluster. Render it alone; do not set args at an installation.
+command:
+  args: []
+  # Keys: token, and with an admin port client.pem.
+  secret: clicktally-operator
+  resources:
+    requests: {cpu: 500m, memory: 1Gi}
+    limits: {memory: 8Gi}
+
+# A CronJob for `clicktally backup`, with the Secret and the resources of command.
+backup:
+  # s3://BUCKET/PREFIX, or a folder of extraVolumes. Empty: no backups.
+  location: ""
+  # In UTC.
+  schedule: "0 5 * * *"
+  extraArgs: []

@@ -117,7 +117,7 @@ class Release:
         for pod in pods:
             self.specs[pod] = created[pod]["spec"]
             self.pods.start(pod, self.specs[pod])
-        until(f"{pods} are ready", lambda: all([self.is_ready(pod) for pod in pods]))
+        until(f"{pods} are ready", lambda: sum(map(self.is_ready, pods)) == len(pods))
         for pod in pods:
             control_plane.report_ready(pod)
 
@@ -155,7 +155,8 @@ class Release:
     def expect_all_clicks(self, pod: str) -> None:
         now = int(time.time()) // 60 * 60
         path = f"/v1/ads/ad/aggregated_count?from={now - 1800}&to={now + 120}"
-        until(f"{pod} counts {self.clicks}", lambda: (self.answer(pod, 8443, path) or {}).get("click_count") == self.clicks)
+        sent = self.clicks
+        until(f"{pod} counts {sent}", lambda: (self.answer(pod, 8443, path) or {}).get("click_count") == sent)
 
     def kafka(self) -> int:
         started = children(self.services.pid)

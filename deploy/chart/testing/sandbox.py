@@ -43,8 +43,8 @@ class Sandboxes:
         user = str(spec["securityContext"]["runAsUser"])
         command = ["bwrap", "--unshare-all", "--share-net", "--as-pid-1", "--die-with-parent", "--cap-drop", "ALL"]
         command += ["--uid", user, "--gid", user, "--clearenv", "--proc", "/proc", "--dev", "/dev"]
-        for libraries in ("/usr/lib", "/lib", "/lib64"):
-            command += ["--ro-bind-try", libraries, libraries]
+        for of_image in ("/usr/lib", "/lib", "/lib64", "/etc/ssl/certs/ca-certificates.crt"):
+            command += ["--ro-bind-try", of_image, of_image]
         for file in ("hosts", "nsswitch.conf"):
             command += ["--ro-bind", str(self.folder / file), f"/etc/{file}"]
         command += ["--ro-bind", str(self.binary), container["command"][0]]
@@ -63,7 +63,7 @@ class Sandboxes:
             self.running[name] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def volume(self, pod: str, volume: Any) -> Path:
-        folder = self.folder / "volumes" / pod / volume["name"]
+        folder: Path = self.folder / "volumes" / pod / volume["name"]
         files: dict[str, bytes] = {}
         if "persistentVolumeClaim" in volume:
             folder = self.claim(volume["persistentVolumeClaim"]["claimName"])

@@ -1,0 +1,81 @@
+output "helm_values" {
+  description = "The values of deploy/chart. They name Secrets, and hold no secret."
+
+  value = {
+    image        = { repository = aws_ecr_repository.image.repository_url }
+    groups       = local.size.groups
+    storageClass = yamldecode(file("${path.module}/storage-class.yaml")).metadata.name
+
+    kafka = {
+      brokers        = aws_msk_cluster.main.bootstrap_brokers_sasl_scram
+      tls            = true
+      user           = "clicktally"
+      saslMechanism  = "scram-sha-512"
+      passwordSecret = "clicktally-kafka"
+      replication    = 3
+    }
+
+    postgres = {
+      host           = aws_db_instance.main.address
+      port           = local.service_ports.postgres
+      database       = "clicktally"
+      user           = "clicktally"
+      sslMode        = "verify-full"
+      passwordSecret = "clicktally-postgres"
+      caSecret       = "clicktally-postgres-ca"
+    }
+
+    archive       = { location = "s3://${aws_s3_bucket.main["archive"].bucket}/archive", region = var.region }
+    networkPolicy = { serviceCidrs = [for subnet in aws_subnet.data : subnet.cidr_block] }
+
+    serviceAccount = {
+      name        = "clicktally"
+      annotations = { "eks.amazonaws.com/role-arn" = aws_iam_role.pod["nodes"].arn }
+    }
+
+    nodes = {
+      replicas = local.size.nodes
+      storage  = "${local.size.node_disk_gib}Gi"
+      resources = {
+        requests = { cpu = tostring(local.size.node_cores), memory = "${local.node_memory_gib}Gi" }
+        limits   = { memory = "${local.node_memory_gib}Gi" }
+      }
+    }
+
+    capture = {
+      minReplicas = local.size.captures_min
+      maxReplicas = local.size.captures_max
+      storage     = "${local.size.node_disk_gib}Gi"
+      resources = {
+        requests = { cpu = tostring(local.size.capture_cores), memory = "${local.capture_memory_gib}Gi" }
+        limits   = { memory = "${local.capture_memory_gib}Gi" }
+      }
+    }
+
+    config = {
+      node    = { actor_threads = local.size.node_cores }
+      cluster = { state_bytes_max = local.size.group_state_gib * 1024 * 1024 * 1024 }
+      billing = { shards_at_once = local.size.shards_at_once }
+    }
+  }
+}
+
+output "cluster_name" {
+  description = "The name of the EKS cluster, for `aws eks update-kubeconfig`."
+  value       = aws_eks_cluster.main.name
+}
+
+output "kafka_secret_arn" {
+  description = "The secret of Secrets Manager with the nodes' Kafka login."
+  value       = aws_secretsmanager_secret.kafka.arn
+}
+
+output "postgres_admin_secret_arn" {
+  description = "The secret of Secrets Manager with the login of PostgreSQL's administrator."
+  value       = one(aws_db_instance.main.master_user_secret[*].secret_arn)
+}
+
+output "backup_location" {
+  description = "The location for `clicktally backup --to`."
+  value       = "s3://${aws_s3_bucket.main["backups"].bucket}/backups"
+}

@@ -1,0 +1,212 @@
+# The provider is a mock: it checks arguments against the real schema, and calls no cloud.
+
+mock_provider "aws" {
+  mock_data "aws_partition" {
+    defaults = { partition = "aws" }
+  }
+  mock_data "aws_caller_identity" {
+    defaults = { account_id = "111122223333" }
+  }
+  mock_resource "aws_kms_key" {
+    defaults = { arn = "arn:aws:kms:eu-west-1:111122223333:key/data" }
+  }
+  mock_resource "aws_iam_role" {
+    defaults = { arn = "arn:aws:iam::111122223333:role/mock" }
+  }
+  mock_resource "aws_launch_template" {
+    defaults = { id = "lt-0123456789abcdef0" }
+  }
+  mock_resource "aws_eks_cluster" {
+    defaults = { identity = [{ oidc = [{ issuer = "https://issuer.example.com/id/1" }] }] }
+  }
+  mock_resource "aws_ecr_repository" {
+    defaults = { repository_url = "registry.example.com/clicktally" }
+  }
+  mock_resource "aws_msk_configuration" {
+    defaults = { arn = "arn:aws:kafka:eu-west-1:111122223333:configuration/mock/1", latest_revision = 1 }
+  }
+  mock_resource "aws_msk_cluster" {
+    defaults = {
+      arn                          = "arn:aws:kafka:eu-west-1:111122223333:cluster/mock/1"
+      bootstrap_brokers_sasl_scram = "b-1.example.com:9096,b-2.example.com:9096,b-3.example.com:9096"
+    }
+  }
+  mock_resource "aws_secretsmanager_secret" {
+    defaults = { arn = "arn:aws:secretsmanager:eu-west-1:111122223333:secret:mock" }
+  }
+  mock_resource "aws_db_instance" {
+    defaults = { address = "db.example.com" }
+  }
+  mock_resource "aws_s3_bucket" {
+    defaults = { arn = "arn:aws:s3:::mock" }
+  }
+}
+
+variables {
+  region          = "eu-west-1"
+  zones           = ["eu-west-1a", "eu-west-1b", "eu-west-1c"]
+  admin_role_arns = ["arn:aws:iam::111122223333:role/operators"]
+  kafka_password  = "passwordOfTheMockedBrokers"
+}
+
+run "data_is_encrypted" {
+  assert {
+    condition = aws_db_instance.main.storage_encrypted && alltrue([for key in concat(
+      [aws_db_instance.main.kms_key_id, aws_secretsmanager_secret.kafka.kms_key_id],
+      aws_msk_cluster.main.encryption_info[*].encryption_at_rest_kms_key_arn,
+      aws_eks_cluster.main.encryption_config[0].provider[*].key_arn,
+      [for bucket in aws_s3_bucket_server_side_encryption_configuration.main : one(bucket.rule).apply_server_side_encryption_by_default[0].kms_master_key_id],
+    ) : key == aws_kms_key.data.arn])
+    error_message = "A store does not use the cluster's key."
+  }
+
+  assert {
+    condition = alltrue(concat(
+      [aws_msk_cluster.main.encryption_info[0].encryption_in_transit[0].client_broker == "TLS"],
+      [anytrue([for parameter in aws_db_parameter_group.main.parameter : parameter.name == "rds.force_ssl" && parameter.value == "1"])],
+      [for bucket in aws_s3_bucket_policy.main : anytrue([
+        for rule in jsondecode(bucket.policy).Statement : rule.Effect == "Deny" && try(rule.Condition.Bool["aws:SecureTransport"], "") == "false"
+      ])],
+    ))
+    error_message = "A store accepts connections without TLS."
+  }
+}
+
+run "nothing_is_public" {
+  assert {
+    condition     = !aws_eks_cluster.main.vpc_config[0].endpoint_public_access && !aws_db_instance.main.publicly_accessible
+    error_message = "Kubernetes or PostgreSQL has a public address."
+  }
+
+  assert {
+    condition     = alltrue([for rule in aws_vpc_security_group_ingress_rule.service : rule.cidr_ipv4 == null && rule.from_port == rule.to_port])
+    error_message = "Kafka or PostgreSQL admits a range of addresses or ports."
+  }
+
+  assert {
+    condition     = aws_launch_template.machine.metadata_options[0].http_put_response_hop_limit == 1
+    error_message = "A pod can get the credentials of its machine."
+  }
+
+  assert {
+    condition     = jsondecode(aws_eks_addon.network.configuration_values).enableNetworkPolicy == "true"
+    error_message = "The chart's network policies are not enforced."
+  }
+}
+
+run "a_zone_may_fail" {
+  assert {
+    condition = length(setsubtract(
+      ["default.replication.factor=3", "min.insync.replicas=2", "unclean.leader.election.enable=false", "auto.create.topics.enable=false"],
+      split("\n", aws_msk_configuration.main.server_properties),
+    )) == 0
+    error_message = "Kafka may lose an acknowledged click."
+  }
+
+  assert {
+    condition     = aws_db_instance.main.multi_az && aws_db_instance.main.deletion_protection
+    error_message = "PostgreSQL may lose an invoice."
+  }
+
+  assert {
+    condition     = length(aws_eks_node_group.zone) == 3 && aws_msk_cluster.main.number_of_broker_nodes == 3
+    error_message = "A zone lacks a machine or a broker."
+  }
+}
+
+run "audits_keep_their_files" {
+  assert {
+    condition = alltrue([for rule in aws_s3_bucket_lifecycle_configuration.main["archive"].rule :
+      alltrue([for end in rule.expiration : end.date == null && coalesce(end.days, 0) == 0]) &&
+      alltrue([for move in rule.transition : !contains(["GLACIER", "DEEP_ARCHIVE"], move.storage_class)])
+    ])
+    error_message = "A rule expires files of the archive, or makes them unreadable."
+  }
+
+  assert {
+    condition = alltrue(flatten([for rule in aws_s3_bucket_lifecycle_configuration.main["archive"].rule : [
+      for end in rule.noncurrent_version_expiration :
+      end.noncurrent_days > aws_db_instance.main.backup_retention_period && contains(["archive/raw/", "archive/verdicts/"], rule.filter[0].prefix)
+    ]]))
+    error_message = "A rule expires versions that a restored database or an audit needs."
+  }
+
+  assert {
+    condition = alltrue([for folder in ["invoice-numbers", "signed-roots"] : anytrue([
+      for rule in jsondecode(aws_s3_bucket_policy.main["archive"].policy).Statement :
+      rule.Effect == "Deny" && contains(rule.Action, "s3:DeleteObject") && endswith(rule.Resource[0], "/archive/${folder}/*")
+    ])])
+    error_message = "The marks of invoice numbers or signed roots can be deleted."
+  }
+}
+
+run "nodes_have_least_rights" {
+  variables {
+    namespace = "ads"
+  }
+
+  assert {
+    condition = toset(flatten(jsondecode(aws_iam_role_policy.nodes.policy).Statement[*].Action)) == toset([
+      "s3:ListBucket", "s3:GetObject", "s3:PutObject", "s3:AbortMultipartUpload", "s3:DeleteObject", "kms:Decrypt", "kms:GenerateDataKey",
+    ])
+    error_message = "The nodes' rights differ from the calls that they make."
+  }
+
+  assert {
+    condition = alltrue([for rule in jsondecode(aws_iam_role_policy.nodes.policy).Statement :
+      alltrue([for resource in rule.Resource : endswith(resource, "/archive/*")]) if contains(rule.Action, "s3:DeleteObject")
+    ])
+    error_message = "The nodes can delete a backup."
+  }
+
+  assert {
+    condition = (
+      jsondecode(aws_iam_role.pod["nodes"].assume_role_policy).Statement[0].Condition.StringEquals["issuer.example.com/id/1:sub"]
+      == "system:serviceaccount:ads:${output.helm_values.serviceAccount.name}"
+    )
+    error_message = "The role does not trust exactly the chart's service account."
+  }
+}
+
+run "overrides_change_a_size" {
+  variables {
+    clicks_per_s   = 100000
+    size_overrides = { groups = 2, group_state_gib = 3, shards_at_once = 2, database_type = "db.r7g.4xlarge" }
+  }
+
+  assert {
+    condition     = output.helm_values.groups == 2 && aws_db_instance.main.instance_class == "db.r7g.4xlarge"
+    error_message = "An override is ignored."
+  }
+
+  assert {
+    condition     = output.helm_values.nodes.resources.limits.memory == "16Gi"
+    error_message = "The memory does not follow the state."
+  }
+}
+
+run "brokers_grow_evenly" {
+  variables {
+    clicks_per_s = 500000
+  }
+
+  assert {
+    condition     = aws_msk_cluster.main.number_of_broker_nodes > 3 && aws_msk_cluster.main.number_of_broker_nodes % 3 == 0
+    error_message = "The brokers do not grow, or not evenly over the zones."
+  }
+}
+
+run "bad_input_is_refused" {
+  command = plan
+
+  variables {
+    zones            = ["eu-west-1a", "eu-west-1a", "eu-west-1b"]
+    admin_cidrs      = ["0.0.0.0/0"]
+    admin_role_arns  = []
+    clicks_per_s     = 20000
+    size_overrides   = { gruops = 2 }
+    postgres_version = 14
+  }
+
+  expect_failures = [var.zones, var.admin_cidrs, var.admin_role_arns, var.clicks_per_s, var.size_overrides, var.postgres_version]
+}

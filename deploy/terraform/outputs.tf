@@ -26,6 +26,7 @@ output "helm_values" {
     }
 
     archive       = { location = "s3://${aws_s3_bucket.main["archive"].bucket}/archive", region = var.region }
+    backup        = { location = local.backup_location }
     networkPolicy = { serviceCidrs = [for subnet in aws_subnet.data : subnet.cidr_block] }
 
     serviceAccount = {
@@ -77,5 +78,5 @@ output "postgres_admin_secret_arn" {
 
 output "backup_location" {
   description = "The location for `clicktally backup --to`."
-  value       = "s3://${aws_s3_bucket.main["backups"].bucket}/backups"
+  value       = local.backup_location
 }

@@ -3,6 +3,8 @@
 locals {
   # These marks keep invoice numbers and signed roots from being used twice after a restore of PostgreSQL.
   permanent_folders = ["archive/invoice-numbers", "archive/signed-roots"]
+
+  backup_location = "s3://${aws_s3_bucket.main["backups"].bucket}/backups"
 }
 
 resource "aws_s3_bucket" "main" {
@@ -69,7 +71,7 @@ resource "aws_s3_bucket_policy" "main" {
   depends_on = [aws_s3_bucket_public_access_block.main]
 }
 
-# No rule expires a current file, or moves one to a class that needs a restore: runs and audits read them again.
+# No rule expires a current file of the archive, or moves one to a class that needs a restore: audits read them again.
 resource "aws_s3_bucket_lifecycle_configuration" "main" {
   for_each = aws_s3_bucket.main
   bucket   = each.value.id
@@ -108,7 +110,8 @@ resource "aws_s3_bucket_lifecycle_configuration" "main" {
       }
 
       expiration {
-        expired_object_delete_marker = true
+        days                         = each.key == "backups" ? var.backups_kept_days : null
+        expired_object_delete_marker = each.key == "backups" ? null : true
       }
     }
   }

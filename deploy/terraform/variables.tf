@@ -130,6 +130,17 @@ variable "kafka_password_version" {
   default     = 1
 }
 
+variable "backups_kept_days" {
+  description = "The age at which a backup expires. The archive never does."
+  type        = number
+  default     = 366
+
+  validation {
+    condition     = var.backups_kept_days >= 90
+    error_message = "backups_kept_days must be at least 90: backups move to infrequent access after 60 days."
+  }
+}
+
 variable "tags" {
   description = "More tags for every resource."
   type        = map(string)

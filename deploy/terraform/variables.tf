@@ -113,7 +113,7 @@ variable "postgres_version" {
 }
 
 variable "kafka_password" {
-  description = "The nodes' Kafka password. It goes to Secrets Manager, and into neither plan nor state."
+  description = "The nodes' Kafka password. It goes to Secrets Manager, and not into the state."
   type        = string
   sensitive   = true
   ephemeral   = true

@@ -1,10 +1,12 @@
 //! The procedure of docs/operating/upgrades.md, under load: check, canary, rollback and finalising.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::ensure;
 use clicktally_chaos_tests::cluster::{ClusterOptions, binary_beside_this_program};
 use clicktally_chaos_tests::trial::Trial;
+use futures::future::join_all;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
@@ -12,6 +14,8 @@ use crate::programs::{PROJECT, printed};
 
 const CAMPAIGNS: u64 = 4;
 const LOAD: [&str; 2] = ["--rate=1000", "--campaigns=4"];
+/// Between two bursts of the requests that give the canary an error rate.
+const REQUEST_PAUSE: Duration = Duration::from_millis(100);
 
 fn this_build() -> PathBuf {
     binary_beside_this_program().unwrap()
@@ -24,7 +28,8 @@ async fn previous_release() -> PathBuf {
 /// Three nodes with campaigns, on a database that only `binary` has migrated.
 async fn cluster_of(binary: &Path) -> Trial {
     // Each build must read the other's snapshots.
-    let options = ClusterOptions { snapshot_every_entries: Some(300), ..ClusterOptions::default() };
+    let options =
+        ClusterOptions { snapshot_every_entries: Some(300), node_lease_ms: Some(4_000), ..ClusterOptions::default() };
     let mut trial = Trial::prepare(options.clone()).await.unwrap();
     trial.make_topics().await.unwrap();
     trial.forget_all_but_the_log(options).await.unwrap();
@@ -72,27 +77,25 @@ async fn restart(trial: &mut Trial, id: u64, binary: &Path, environment: &[(&str
     trial.cluster.wait_ready().await.unwrap();
 }
 
-/// Repeats the watch until no check is inconclusive. Returns the checks that failed.
+/// Watches for longer and longer, until the canary passes or fails. Returns the checks that failed.
 async fn failed_checks(trial: &Trial, node: u64) -> Vec<String> {
-    let client = &trial.cluster.client;
+    let canary = trial.cluster.nodes.iter().find(|process| process.id == node).unwrap();
     let requests = async {
         loop {
-            for url in &client.urls {
-                drop(client.get_from(url, "/v1/campaigns/1").await);
-            }
+            join_all((0..20).map(|_| trial.cluster.client.get_from(&canary.url, "/v1/session"))).await;
+            tokio::time::sleep(REQUEST_PAUSE).await;
         }
     };
-    let decided = trial.until("every check is decided", async || {
-        let (code, result) =
-            upgrade(trial, &["canary", &node.to_string(), "--watch-s=10", "--tolerance-percent=2"]).await;
-        let with = |outcome: &str| -> Vec<String> {
-            let checks = result["checks"].as_array().unwrap_or_else(|| panic!("{result}")).iter();
-            let checks = checks.filter(|check| check["outcome"] == outcome);
-            checks.map(|check| check["check"].as_str().unwrap().to_owned()).collect()
-        };
-        ensure!(with("inconclusive").is_empty(), "{result}");
-        assert_eq!(code, if with("fail").is_empty() { 0 } else { 2 }, "{result}");
-        Ok(with("fail"))
+    let mut watch_s = 5;
+    let decided = trial.until("the canary passes or fails", async || {
+        watch_s += 5;
+        let (code, result) = upgrade(trial, &["canary", &node.to_string(), &format!("--watch-s={watch_s}")]).await;
+        ensure!(code != 3, "{result}");
+        let checks = result["checks"].as_array().unwrap_or_else(|| panic!("{result}")).iter();
+        let failed = checks.filter(|check| check["outcome"] == "fail");
+        let failed: Vec<String> = failed.map(|check| check["check"].as_str().unwrap().to_owned()).collect();
+        assert_eq!(code, if failed.is_empty() { 0 } else { 2 }, "{result}");
+        Ok(failed)
     });
     tokio::select! {
         () = requests => unreachable!("the requests do not end"),

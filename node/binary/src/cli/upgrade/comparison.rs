@@ -67,7 +67,7 @@ impl Share {
 /// `tolerance` is a difference of shares, from 0 to 1. Others without answers count as free of errors for a pass, and
 /// cannot make the canary fail.
 pub(super) fn error_rate(canary: Share, others: Share, tolerance: f64) -> Finding {
-    let baseline = if others.total == 0 { "the others report no answers".to_owned() } else { others.shown() };
+    let baseline = if others.total == 0 { "no known answers of the others".to_owned() } else { others.shown() };
     let told = format!("answers with status 5xx: {} against {baseline}", canary.shown());
     if canary.exceeds(others, tolerance) {
         (Verdict::Fail, told)

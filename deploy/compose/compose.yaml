@@ -112,6 +112,7 @@ services:
       - -s3.port.iceberg=0
       - -master.telemetry=false
       - -master.volumePreallocate=false
+      - -master.volumeSizeLimitMB=256
     environment: *s3-keys
     volumes: ["s3:/data"]
     healthcheck:

@@ -23,8 +23,8 @@ use tokio::time::{Instant, sleep_until};
 use crate::credits::money;
 
 const CLICKS_PER_REQUEST: u64 = 100;
-const WARM_UP_REQUESTS: u64 = 1_000;
-const MEASURED_REQUESTS: u64 = 5_000;
+const WARM_UP_REQUESTS: u64 = 500;
+const MEASURED_REQUESTS: u64 = 2_500;
 /// Requests in flight at one node. With the first number it has no reason to shed any.
 const POLITE_IN_FLIGHT: usize = CAPTURES_IN_FLIGHT_MAX / 2;
 const OVERLOAD_IN_FLIGHT: usize = CAPTURES_IN_FLIGHT_MAX * 4;

@@ -3,31 +3,58 @@
 locals {
   sizes = {
     10000 = {
-      groups       = 1, group_state_gib = 2, shards_at_once = 1
-      nodes        = 3, node_cores = 2, node_disk_gib = 50
-      captures_min = 2, captures_max = 3, capture_cores = 1
-
-      machine_type  = "m7i.xlarge", machines_per_zone = 1
-      broker_type   = "kafka.m7g.large", brokers_per_zone = 1, broker_disk_gib = 1000
-      database_type = "db.m7g.xlarge", database_disk_gib = 500
+      groups            = 1
+      group_state_gib   = 2
+      shards_at_once    = 1
+      nodes             = 3
+      node_cores        = 2
+      node_disk_gib     = 50
+      captures_min      = 2
+      captures_max      = 3
+      capture_cores     = 1
+      machine_type      = "m7i.2xlarge"
+      machines_per_zone = 1
+      broker_type       = "kafka.m7g.large"
+      brokers_per_zone  = 1
+      broker_disk_gib   = 1000
+      database_type     = "db.m7g.xlarge"
+      database_disk_gib = 2000
     }
     100000 = {
-      groups       = 4, group_state_gib = 4, shards_at_once = 4
-      nodes        = 3, node_cores = 4, node_disk_gib = 200
-      captures_min = 2, captures_max = 3, capture_cores = 2
-
-      machine_type  = "r7i.4xlarge", machines_per_zone = 1
-      broker_type   = "kafka.m7g.2xlarge", brokers_per_zone = 1, broker_disk_gib = 8000
-      database_type = "db.r7g.2xlarge", database_disk_gib = 4000
+      groups            = 4
+      group_state_gib   = 3
+      shards_at_once    = 4
+      nodes             = 3
+      node_cores        = 4
+      node_disk_gib     = 100
+      captures_min      = 2
+      captures_max      = 3
+      capture_cores     = 2
+      machine_type      = "r7i.2xlarge"
+      machines_per_zone = 1
+      broker_type       = "kafka.m7g.2xlarge"
+      brokers_per_zone  = 1
+      broker_disk_gib   = 10000
+      database_type     = "db.r7g.2xlarge"
+      database_disk_gib = 12000
     }
     500000 = {
-      groups       = 16, group_state_gib = 4, shards_at_once = 8
-      nodes        = 3, node_cores = 16, node_disk_gib = 800
-      captures_min = 3, captures_max = 3, capture_cores = 8
-
-      machine_type  = "r7i.12xlarge", machines_per_zone = 1
-      broker_type   = "kafka.m7g.4xlarge", brokers_per_zone = 3, broker_disk_gib = 14000
-      database_type = "db.r7g.8xlarge", database_disk_gib = 16000
+      groups            = 16
+      group_state_gib   = 3
+      shards_at_once    = 8
+      nodes             = 3
+      node_cores        = 16
+      node_disk_gib     = 400
+      captures_min      = 3
+      captures_max      = 3
+      capture_cores     = 8
+      machine_type      = "r7i.8xlarge"
+      machines_per_zone = 1
+      broker_type       = "kafka.m7g.2xlarge"
+      brokers_per_zone  = 4
+      broker_disk_gib   = 12000
+      database_type     = "db.r7g.8xlarge"
+      database_disk_gib = 32000
     }
   }
 

@@ -251,7 +251,6 @@ mod tests {
 
     use super::*;
     use crate::disk_storage::DiskStorage;
-    use crate::peers::introduction::Introduction;
     use crate::peers::messages::{LeaderAnswer, LeaderReply, LeaderRequest};
     use crate::peers::transport::HttpTransport;
     use crate::store::RaftStore;

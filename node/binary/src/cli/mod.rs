@@ -97,7 +97,7 @@ pub enum Verb {
     /// succeeded with warnings.
     #[command(after_help = "Example:\n  \
         clicktally restore --from backups/20261130T031500Z --check\n  \
-        clicktally restore --from backups/20261130T031500Z --config node.toml --by ann --reason 'disks lost'")]
+        clicktally restore --from backups/20261130T031500Z --config node.toml --by \"$USER\" --reason 'disks lost'")]
     Restore(backup::RestoreCommand),
     /// Runs the billing batch, and manages invoices and payments.
     Billing(billing::BillingCommand),

@@ -4,25 +4,35 @@
 //! far it has read, and beside each log the rows that are not counted. *Promises*: every line is sent until it is
 //! acknowledged, or set aside with its reason. A line that is sent again has the identity that it had before, so the
 //! cluster counts it once. *On restart* it goes on behind the last line that it has recorded, also in files that were
-//! renamed or compressed.
+//! renamed, copied, replaced or compressed. Where it cannot know whether lines are new, it reports a doubt.
 //!
 //! A log consists of parts: each rotation begins a new one. The modules follow a line's path: the files of a log are
 //! listed, recognised as parts, read, packed into batches, sent, and recorded as read.
 
 pub mod options;
+mod pipe;
 
 pub mod head;
 pub mod log_names;
+pub mod marks;
+pub mod opening;
 pub mod part_rule;
 
 pub mod positions;
 
 mod listing;
+
+mod comparison;
+mod content;
+mod origin;
+mod recogniser;
+
 mod open_part;
 mod watched_logs;
 
 mod batch;
 mod log_door;
+mod metrics;
 mod sender;
 mod set_aside;
 mod totals;

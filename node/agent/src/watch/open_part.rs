@@ -1,52 +1,59 @@
 //! A part of a log that is held open, and its rows.
 
-use std::fs::File;
-use std::io::{self, BufReader, Read, Seek, SeekFrom};
-use std::os::unix::fs::{FileExt, MetadataExt};
-use std::path::Path;
+use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 use clicktally_foreign_logs::log_place::LogPlace;
-use clicktally_foreign_logs::log_reader::{LogFault, LogReader, LogRules};
-use flate2::read::MultiGzDecoder;
+use clicktally_foreign_logs::log_reader::{LogReader, LogRow, LogRules};
 
 use super::batch::Batch;
-use super::head::{HEAD_BYTES_MAX, Head};
-use super::listing::ListedFile;
-use super::log_names::is_gzip;
-use super::part_rule::{Change, change};
-
-const PIECE_BYTES: usize = 64 << 10;
+use super::comparison::begins_alike;
+use super::content::{Beginning, Content};
+use super::listing::{FileState, ListedFile};
+use super::positions::{LogPart, run_id_of};
 
 /// Why a part is read no further.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum PartEnd {
     /// It was truncated. So many bytes were there before that were not read.
     Replaced { unread_bytes: u64 },
-    /// Its last row was read.
+    /// Its last row was read, and no other is expected.
     Read,
+    /// It is opened again when it has grown.
+    Closed,
+    /// Its last line has no line end, and may be incomplete.
+    Unfinished,
     /// Nothing more of it can be read.
     Faulty(String),
 }
 
-enum Source {
-    Plain(File),
-    Gzip(Box<MultiGzDecoder<BufReader<File>>>),
+/// What becomes of a last line without a line end. A writer with a buffer stops anywhere in a line.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LastLine {
+    Await,
+    /// It is taken if it ends with a closing brace or quote, and is not faulty.
+    TakeIfClosed,
+    /// It is taken if it is not faulty.
+    TakeIfValid,
+    /// Nothing will follow it.
+    Take,
 }
 
 pub(super) struct OpenPart {
     pub(super) id: String,
     /// The path that its log has while it is written.
     pub(super) log: String,
-    source: Source,
+    /// When it was opened.
+    pub(super) state: FileState,
+    content: Content,
+    beginning: Beginning,
     reader: LogReader,
-    /// Bytes that the reader was given, with those before its first place.
-    read_to: u64,
+    /// Everything before it was taken.
+    place: LogPlace,
     /// The largest size seen.
     size: u64,
-    piece: Vec<u8>,
-    /// True if nothing will follow the last byte that is there: the last row needs no line end.
-    is_final: bool,
+    pub(super) last_line: LastLine,
     has_ended: bool,
     pub(super) end: Option<PartEnd>,
     /// Since when everything that is there was read, by the monotonic clock.
@@ -54,185 +61,173 @@ pub(super) struct OpenPart {
 }
 
 impl OpenPart {
-    /// Goes on at a place that was reached before. `log`: the path that the log has while it is written.
+    /// Goes on at the part's place. `None` if the file has other content by now.
     ///
     /// # Errors
-    /// The file cannot be read, or is another one by now.
-    pub(super) fn open(
-        id: &str,
-        log: &Path,
-        file: &ListedFile,
-        place: LogPlace,
-        rules: &LogRules,
-    ) -> io::Result<OpenPart> {
-        let mut rules = rules.clone();
-        rules.clicks.run_id = id.to_owned();
-        let mut reader = LogReader::new(rules).map_err(io::Error::other)?;
-        let is_gzip = is_gzip(&file.path);
-        let file = open_listed(file)?;
-        let mut piece = vec![0; PIECE_BYTES];
-        let mut end = None;
-        if place.offset > 0 && reader.needs_header() {
-            let mut beginning = Source::open(file.try_clone()?, is_gzip, 0)?;
-            end = read_header(&mut beginning, &mut reader, &mut piece)?.map(|fault| PartEnd::Faulty(fault.to_string()));
+    /// The file cannot be read, or its header does not fit the rules.
+    pub(super) fn open(id: &str, part: &LogPart, file: &ListedFile, rules: &LogRules) -> io::Result<Option<OpenPart>> {
+        let (beginning, mut content, place) = (Beginning::of(file)?, Content::open(file)?, part.place);
+        if !(begins_alike(part, &beginning)
+            && content.skip_to(place.offset)?
+            && part.marks.fits(place, content.window(place.offset)))
+        {
+            return Ok(None);
         }
-        reader.go_on_at(place);
-        Ok(OpenPart {
+        let mut rules = rules.clone();
+        rules.clicks.run_id = run_id_of(id).to_owned();
+        let mut reader = LogReader::new(rules).map_err(io::Error::other)?;
+        if place.offset > 0 {
+            read_header(file, place.offset, &mut reader)?;
+            reader.go_on_at(place);
+        }
+        Ok(Some(OpenPart {
             id: id.to_owned(),
-            log: log.display().to_string(),
-            source: Source::open(file, is_gzip, place.offset)?,
+            log: part.log.display().to_string(),
+            state: file.state,
+            last_line: if content.is_compressed() { LastLine::Take } else { LastLine::Await },
+            content,
+            beginning,
             reader,
-            read_to: place.offset,
+            place,
             size: place.offset,
-            piece,
-            is_final: is_gzip,
             has_ended: false,
-            end,
+            end: None,
             idle_since: None,
-        })
+        }))
     }
 
     /// Everything before it was taken.
     pub(super) fn place(&self) -> LogPlace {
-        self.reader.place()
+        self.place
+    }
+
+    /// The window of its place.
+    pub(super) fn window(&self) -> &[u8] {
+        self.content.window(self.place.offset)
     }
 
     /// True if no name leads to the file any longer. Its space is free once it is closed.
     pub(super) fn is_deleted(&self) -> bool {
-        matches!(&self.source, Source::Plain(file) if file.metadata().is_ok_and(|found| found.nlink() == 0))
-    }
-
-    pub(super) fn is_gzip(&self) -> bool {
-        matches!(self.source, Source::Gzip(_))
+        self.content.file().metadata().is_ok_and(|found| found.nlink() == 0)
     }
 
     /// True if nothing was added for so long.
     pub(super) fn is_quiet(&self, now: Duration, length: Duration) -> bool {
-        let Source::Plain(file) = &self.source else { return false };
         self.idle_since.is_some_and(|since| now.saturating_sub(since) >= length)
-            && file.metadata().is_ok_and(|found| found.len() == self.read_to)
+            && self.content.file().metadata().is_ok_and(|found| found.len() == self.content.offset())
     }
 
-    /// Ends the part behind the last byte that is there.
-    pub(super) fn expect_no_more(&mut self) {
-        self.is_final = true;
+    /// The last byte that was read and is in no row yet, apart from blanks and NULs.
+    pub(super) fn last_pending_byte(&self) -> Option<u8> {
+        self.content.since(self.place.offset).iter().copied().rfind(|byte| *byte != 0 && !byte.is_ascii_whitespace())
     }
 
-    /// Moves rows into the batch until it is full or there are none. `head` grows with the file.
-    pub(super) fn take_rows(&mut self, head: &mut Head, batch: &mut Batch, now: Duration) {
+    /// Bytes of it that were read, also those that are in no row yet.
+    pub(super) fn read_bytes(&self) -> u64 {
+        self.content.offset()
+    }
+
+    /// Ends the part for now. Call it when it has no more rows.
+    pub(super) fn close(&mut self) {
+        self.end = Some(if self.last_pending_byte().is_some() { PartEnd::Unfinished } else { PartEnd::Closed });
+    }
+
+    /// Moves rows into the batch until it is full or there are none.
+    pub(super) fn take_rows(&mut self, batch: &mut Batch, now: Duration) {
         while self.end.is_none() && !batch.is_full() {
             match self.reader.next_row() {
-                Ok(Some(row)) => batch.push(&self.log, row, self.reader.newest_bytes()),
-                Ok(None) if self.has_ended => self.end = Some(PartEnd::Read),
-                Ok(None) => match self.read_more(head) {
-                    Ok(true) => self.idle_since = None,
-                    Ok(false) if self.end.is_some() => {}
-                    Ok(false) if self.is_final => {
-                        self.has_ended = true;
-                        self.reader.end();
+                Ok(Some(row)) if self.is_torn(&row) => self.end = Some(PartEnd::Unfinished),
+                Ok(Some(row)) => {
+                    batch.push(&self.log, row, self.reader.newest_bytes());
+                    self.place = self.reader.place();
+                }
+                Ok(None) if self.has_ended && self.last_line == LastLine::Take => {
+                    self.place = LogPlace { offset: self.content.offset(), ..self.reader.place() };
+                    self.end = Some(PartEnd::Read);
+                }
+                Ok(None) if self.has_ended => {
+                    if self.is_at_line_end() {
+                        self.place = LogPlace { offset: self.content.offset(), ..self.reader.place() };
                     }
-                    Ok(false) => {
-                        self.idle_since.get_or_insert(now);
-                        return;
+                    self.close();
+                }
+                Ok(None) => {
+                    // Until a header fits, the lines may be rows that other options can read.
+                    if !self.reader.needs_header() || self.last_pending_byte().is_none() {
+                        self.place = self.reader.place();
                     }
-                    Err(error) => self.end = Some(PartEnd::Faulty(error.to_string())),
-                },
+                    match self.read_more() {
+                        Ok(true) => self.idle_since = None,
+                        Ok(false) if self.end.is_some() || self.finish() => {}
+                        Ok(false) => {
+                            self.idle_since.get_or_insert(now);
+                            return;
+                        }
+                        Err(error) => self.end = Some(PartEnd::Faulty(error.to_string())),
+                    }
+                }
                 Err(fault) => self.end = Some(PartEnd::Faulty(fault.to_string())),
             }
         }
     }
 
-    /// False if there is nothing new.
-    fn read_more(&mut self, head: &mut Head) -> io::Result<bool> {
-        let length = match &mut self.source {
-            Source::Plain(file) => {
-                let length = file.read(&mut self.piece)?;
-                let size = file.metadata()?.len();
-                let beginning = read_beginning(file)?;
-                if change(self.read_to, size, head.begins(&beginning)) == Change::Replaced {
-                    let unread_bytes = self.size.saturating_sub(self.reader.place().offset);
-                    self.end = Some(PartEnd::Replaced { unread_bytes });
-                    return Ok(false);
-                }
-                self.size = size;
-                if !head.is_full() {
-                    *head = Head::of(&beginning);
-                }
-                length
+    /// Decides on what is left at the end of the file. False if more bytes are awaited.
+    fn finish(&mut self) -> bool {
+        let lacks_header = self.reader.needs_header() && self.is_at_line_end();
+        match (self.last_line, self.last_pending_byte()) {
+            (LastLine::Await, _) | (LastLine::TakeIfClosed | LastLine::TakeIfValid, None) => return false,
+            (LastLine::TakeIfClosed, Some(last)) if !lacks_header && !matches!(last, b'}' | b'"') => self.close(),
+            _ => {
+                self.has_ended = true;
+                self.reader.end();
             }
-            Source::Gzip(decoder) => decoder.read(&mut self.piece)?,
-        };
-        self.reader.push(&self.piece[..length]);
-        self.read_to += length as u64;
-        Ok(length > 0)
+        }
+        true
+    }
+
+    fn is_at_line_end(&self) -> bool {
+        matches!(self.content.since(self.place.offset), [.., b'\n' | b'\r'] | [.., b'\n', 0])
+    }
+
+    /// True for a faulty last row whose rest may still be written.
+    fn is_torn(&self, row: &LogRow) -> bool {
+        self.has_ended
+            && self.last_line != LastLine::Take
+            && matches!(row, LogRow::Skipped { reason, .. } if reason.is_fault())
+            && !self.reader.newest_bytes().ends_with(b"\n")
+    }
+
+    /// False if there is nothing new.
+    fn read_more(&mut self) -> io::Result<bool> {
+        self.content.forget_before(self.place.offset);
+        let before = self.content.offset();
+        self.content.read(u64::MAX)?;
+        if !self.content.is_compressed() {
+            // Checked after the read, so that a truncation in between is noticed.
+            let Beginning { sample, opening_end, .. } = &self.beginning;
+            if !(self.content.still_has(self.content.window(before), before)?
+                && self.content.still_has(sample, *opening_end)?)
+            {
+                self.end = Some(PartEnd::Replaced { unread_bytes: self.size.saturating_sub(self.place.offset) });
+                return Ok(false);
+            }
+            self.size = self.size.max(self.content.file().metadata()?.len());
+        }
+        self.reader.push(self.content.since(before));
+        Ok(self.content.offset() > before)
     }
 }
 
-impl Source {
-    /// Its first byte is the one at `offset` of the decompressed log.
-    fn open(mut file: File, is_gzip: bool, offset: u64) -> io::Result<Source> {
-        if !is_gzip {
-            file.seek(SeekFrom::Start(offset))?;
-            return Ok(Source::Plain(file));
-        }
-        file.seek(SeekFrom::Start(0))?;
-        let mut decoder = Box::new(MultiGzDecoder::new(BufReader::new(file)));
-        io::copy(&mut decoder.by_ref().take(offset), &mut io::sink())?;
-        Ok(Source::Gzip(decoder))
-    }
-
-    fn read(&mut self, piece: &mut [u8]) -> io::Result<usize> {
-        match self {
-            Source::Plain(file) => file.read(piece),
-            Source::Gzip(decoder) => decoder.read(piece),
-        }
-    }
-}
-
-/// Reads the names of the columns. Returns what is wrong with them.
-fn read_header(source: &mut Source, reader: &mut LogReader, piece: &mut [u8]) -> io::Result<Option<LogFault>> {
-    while reader.needs_header() {
-        let length = source.read(piece)?;
-        if length == 0 {
+/// Shows the reader what it needs of the bytes before this offset: the format, the encoding and the columns.
+fn read_header(file: &ListedFile, offset: u64, reader: &mut LogReader) -> io::Result<()> {
+    let mut content = Content::open(file)?;
+    while reader.needs_header() && content.offset() < offset {
+        let piece = content.scan(offset - content.offset())?;
+        if piece.is_empty() {
             break;
         }
-        reader.push(&piece[..length]);
-        if let Err(fault) = reader.next_row() {
-            return Ok(Some(fault));
-        }
+        reader.push(piece);
+        while reader.next_row().map_err(io::Error::other)?.is_some() {}
     }
-    Ok(None)
-}
-
-fn read_beginning(file: &File) -> io::Result<Vec<u8>> {
-    let mut beginning = vec![0; HEAD_BYTES_MAX];
-    let mut length = 0;
-    while length < HEAD_BYTES_MAX {
-        match file.read_at(&mut beginning[length..], length as u64)? {
-            0 => break,
-            more => length += more,
-        }
-    }
-    beginning.truncate(length);
-    Ok(beginning)
-}
-
-/// Fails as if the file were gone if its name leads to another one by now.
-fn open_listed(listed: &ListedFile) -> io::Result<File> {
-    let file = File::open(&listed.path)?;
-    if file.metadata()?.ino() == listed.state.inode { Ok(file) } else { Err(io::ErrorKind::NotFound.into()) }
-}
-
-/// The first bytes of a file, decompressed. A file that is still being compressed gives those that are there.
-pub(super) fn beginning_of(listed: &ListedFile) -> io::Result<Vec<u8>> {
-    let file = open_listed(listed)?;
-    if !is_gzip(&listed.path) {
-        return read_beginning(&file);
-    }
-    let mut beginning = Vec::new();
-    let read = MultiGzDecoder::new(BufReader::new(file)).take(HEAD_BYTES_MAX as u64).read_to_end(&mut beginning);
-    match read {
-        Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(error),
-        _ => Ok(beginning),
-    }
+    Ok(())
 }

@@ -1,5 +1,6 @@
 //! The arguments of `clicktally watch`.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
@@ -7,12 +8,11 @@ use clap::Args;
 use clicktally_capture::source_name::ANONYMOUS;
 use clicktally_runtime::whole_file::folder_of;
 
-use super::listing::has_wildcard;
+use super::listing::{has_wildcard, whole_pattern};
+use super::marks::hash_of;
+use super::positions;
 use crate::foreign_log::LogOptions;
 use crate::token::TokenOptions;
-
-/// The name of the file of positions, in the folder of the first log.
-const POSITIONS: &str = ".clicktally-watch.json";
 
 /// Where Linux keeps the name of the machine.
 const HOSTNAME: &str = "/proc/sys/kernel/hostname";
@@ -21,7 +21,8 @@ const HOSTNAME: &str = "/proc/sys/kernel/hostname";
 pub struct WatchOptions {
     /// The log files to follow. Their rotated files are included, such as FILE.1 and FILE-20261222.gz.
     ///
-    /// A pattern in quotes, such as '/var/log/nginx/*.log', also takes logs that appear later.
+    /// A pattern in quotes, such as '/var/log/nginx/*.log', also takes logs that appear later. With --once,
+    /// FILE may be a pipe or -.
     #[arg(value_name = "FILE", required = true)]
     pub from: Vec<String>,
     /// Base URL of a node; repeat it for failover.
@@ -53,6 +54,9 @@ pub struct WatchOptions {
     /// Exits at the end of the logs, instead of waiting for more lines.
     #[arg(long)]
     pub once: bool,
+    /// Serves metrics for Prometheus at /metrics on this address, such as 127.0.0.1:9464.
+    #[arg(long, value_name = "ADDRESS")]
+    pub metrics_listen: Option<SocketAddr>,
     #[command(flatten)]
     pub token: TokenOptions,
     #[command(flatten)]
@@ -60,15 +64,23 @@ pub struct WatchOptions {
 }
 
 impl WatchOptions {
+    /// `None` while no folder of a log exists. If that of the first log is late, the positions are kept for good in
+    /// that of another, under a name that no other watcher has.
+    ///
     /// # Errors
     /// None is given, and the folder of the first log is a pattern.
-    pub(super) fn positions_path(&self) -> anyhow::Result<PathBuf> {
+    pub(super) fn positions_path(&self) -> anyhow::Result<Option<PathBuf>> {
         if let Some(path) = &self.positions {
-            return Ok(path.clone());
+            return Ok(Some(path.clone()));
         }
-        let folder = folder_of(Path::new(self.from.first().context("no log is named")?));
+        let first = self.from.first().context("no log is named")?;
+        let folder = folder_of(Path::new(first));
         ensure!(!has_wildcard(&folder.to_string_lossy()), "name the file of positions by --positions");
-        Ok(folder.join(POSITIONS))
+        let name = format!("{}-{:016x}.json", positions::NAME, hash_of(whole_pattern(first)?.as_bytes()));
+        let mut paths = vec![folder.join(format!("{}.json", positions::NAME))];
+        paths.extend(self.from[1..].iter().map(|log| folder_of(Path::new(log)).join(&name)));
+        let used = paths[1..].iter().find(|path| path.exists());
+        Ok(used.or_else(|| paths.iter().find(|path| folder_of(path).is_dir())).cloned())
     }
 
     /// # Errors

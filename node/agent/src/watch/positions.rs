@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, TryLockError};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clicktally_foreign_logs::log_place::LogPlace;
@@ -12,6 +13,7 @@ use clicktally_runtime::whole_file::{self, folder_of};
 use serde::{Deserialize, Serialize};
 
 use super::head::Head;
+use super::marks::Marks;
 
 /// The format of the file. A watcher refuses a file of another one.
 const FORMAT: u32 = 1;
@@ -19,22 +21,71 @@ const FORMAT: u32 = 1;
 /// How long a part is remembered after its last file has disappeared. A rotation renames files while they are listed.
 const REMEMBERED_MS: u64 = 24 * 60 * 60_000;
 
-/// Parts that are remembered at most. Each has a line in the file, which is written once a second.
+/// The same for an unfinished part of a log that is no longer named.
+const UNWATCHED_REMEMBERED_MS: u64 = 30 * REMEMBERED_MS;
+
+/// The inode of a part whose file has other content now.
+pub const NO_INODE: u64 = 0;
+
+/// How the default names of the file begin.
+pub const NAME: &str = ".clicktally-watch";
+
+/// Parts that are remembered at most. Each has an entry in the file, which is written once a second.
 pub const PARTS_MAX: usize = 10_000;
 
-/// What a log was from one rotation to the next.
+/// What a log was from one rotation to the next, as one file has it. Release 94ddde46 wrote no field that has a default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPart {
     /// The path that the log has while it is written.
     pub log: PathBuf,
+    /// The pattern under which its file was last found.
+    #[serde(default)]
+    pub pattern: Option<String>,
     pub inode: u64,
+    /// When its file was created, since the epoch.
+    #[serde(default)]
+    pub created: Option<Duration>,
     pub head: Head,
+    /// The hash of its opening, once that is complete.
+    #[serde(default)]
+    pub opening: Option<String>,
     /// Everything before it was sent or set aside.
     pub place: LogPlace,
-    /// True once it was read to its end and can no longer grow, because it was compressed or deleted.
+    #[serde(default)]
+    pub marks: Marks,
+    /// True once it was read to its end and is not expected to grow. Its file may then disappear.
     pub is_whole: bool,
+    /// It was rotated before its log was first watched, and is not read.
+    #[serde(default)]
+    pub is_history: bool,
+    /// Its file once had a name that the user gave.
+    #[serde(default)]
+    pub was_named: bool,
+    #[serde(default)]
+    pub is_compressed: bool,
+    /// The size of its compressed file when that was read to its end.
+    #[serde(default)]
+    pub compressed_bytes: Option<u64>,
     /// When a file of it was last seen.
     pub seen_ms: UnixMillis,
+}
+
+impl LogPart {
+    /// True if its file, at this size, has bytes that are still to be read.
+    pub fn has_more(&self, size: u64) -> bool {
+        let has_grown = self.compressed_bytes.is_some_and(|bytes| bytes != size);
+        !self.is_history && if self.is_compressed { !self.is_whole || has_grown } else { size > self.place.offset }
+    }
+
+    pub fn finish(&mut self) {
+        self.is_whole = true;
+        self.marks.keep_newest_window();
+    }
+}
+
+/// What the event ids of a part's lines derive from. A copy has that of its original, and a number behind it.
+pub fn run_id_of(part_id: &str) -> &str {
+    part_id.split_once('-').map_or(part_id, |(run_id, _)| run_id)
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -81,15 +132,25 @@ impl Positions {
     /// # Errors
     /// The old file is still there then.
     pub fn save(&self) -> anyhow::Result<()> {
-        let content = serde_json::to_vec_pretty(&self.content)?;
-        whole_file::replace(&self.path, &content, whole_file::PUBLIC)
-            .with_context(|| format!("cannot write {}", self.path.display()))
+        let content = serde_json::to_vec(&self.content)?;
+        match whole_file::replace(&self.path, &content, whole_file::PUBLIC) {
+            // A rotation may move the whole folder away, and make a new one.
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                tracing::warn!("cannot write {} until its folder exists again", self.path.display());
+                Ok(())
+            }
+            written => written.with_context(|| format!("cannot write {}", self.path.display())),
+        }
     }
 
     /// True for the files that the positions are kept in.
     pub fn is_own_file(&self, path: &Path) -> bool {
         let is_same = |own: &Path| folder_of(path) == folder_of(own) && path.file_name() == own.file_name();
-        is_same(&self.path) || is_same(&lock_of(&self.path)) || is_same(&whole_file::unfinished(&self.path))
+        let has_default_name = path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(NAME));
+        has_default_name
+            || is_same(&self.path)
+            || is_same(&lock_of(&self.path))
+            || is_same(&whole_file::unfinished(&self.path))
     }
 
     pub fn knows_pattern(&self, pattern: &str) -> bool {
@@ -112,27 +173,46 @@ impl Positions {
         self.content.parts.get_mut(id)
     }
 
+    /// Returns the id of the part.
+    ///
     /// # Errors
     /// There are [`PARTS_MAX`] parts already.
-    pub fn add(&mut self, id: String, part: LogPart) -> anyhow::Result<()> {
+    pub fn add(&mut self, run_id: &str, part: LogPart) -> anyhow::Result<String> {
         ensure!(
             self.content.parts.len() < PARTS_MAX,
             "the logs have more than {PARTS_MAX} files: follow fewer of them, or delete old ones"
         );
-        self.content.parts.insert(id, part);
-        Ok(())
+        let (mut id, mut copies) = (run_id.to_owned(), 0);
+        while self.content.parts.contains_key(&id) {
+            copies += 1;
+            id = format!("{run_id}-{copies}");
+        }
+        self.content.parts.insert(id.clone(), part);
+        Ok(id)
     }
 
-    /// Drops the parts that were read as a whole and whose files have been gone for a day.
-    pub fn forget_old(&mut self, now_ms: UnixMillis) {
-        self.content.parts.retain(|_, part| !part.is_whole || part.seen_ms.saturating_add(REMEMBERED_MS) > now_ms);
+    pub fn remove(&mut self, id: &str) {
+        self.content.parts.remove(id);
+    }
+
+    /// Drops the parts that were read as a whole and whose files have been gone for a day, and those that nobody has watched
+    /// for a month.
+    pub fn forget_old(&mut self, now_ms: UnixMillis, is_watched: impl Fn(&LogPart) -> bool) {
+        self.content.parts.retain(|_, part| {
+            let unseen_ms = now_ms.saturating_sub(part.seen_ms);
+            unseen_ms < REMEMBERED_MS || (!part.is_whole && (unseen_ms < UNWATCHED_REMEMBERED_MS || is_watched(part)))
+        });
     }
 }
 
 fn read(bytes: &[u8]) -> anyhow::Result<Content> {
-    let content: Content = serde_json::from_slice(bytes)
+    let mut content: Content = serde_json::from_slice(bytes)
         .context("the file does not hold positions: restore it, or delete it to read all logs from their beginning")?;
     ensure!(content.format == FORMAT, "the file has format {}, and this program reads {FORMAT}", content.format);
+    // Release 94ddde46 recorded history as a whole part of which no line was counted.
+    for part in content.parts.values_mut().filter(|part| part.pattern.is_none()) {
+        part.is_history |= part.is_whole && part.place.line == 1 && part.place.offset > 0;
+    }
     Ok(content)
 }
 
@@ -147,8 +227,11 @@ mod tests {
     use super::*;
 
     fn part(seen_ms: u64, is_whole: bool) -> LogPart {
-        let place = LogPlace { offset: 12, line: 2, is_inside_line: false };
-        LogPart { log: "access.log".into(), inode: 7, head: Head::of(b"one\n"), place, is_whole, seen_ms }
+        let (head, place) = (Head::of(b"one\n"), LogPlace { offset: 12, line: 2, ..LogPlace::START });
+        let part = serde_json::json!({
+            "log": "access.log", "inode": 7, "head": head, "place": place, "is_whole": is_whole, "seen_ms": seen_ms,
+        });
+        serde_json::from_value(part).unwrap()
     }
 
     #[test]
@@ -157,7 +240,7 @@ mod tests {
         let path = folder.path().join("positions");
         let mut positions = Positions::open(&path).unwrap();
         assert!(positions.set_patterns(&["access.log".to_owned()]));
-        positions.add("a".to_owned(), part(1, false)).unwrap();
+        positions.add("a", part(1, false)).unwrap();
         positions.save().unwrap();
         let error = Positions::open(&path).unwrap_err().to_string();
         assert!(error.contains("--positions"), "two watchers cannot share a file: {error}");
@@ -177,9 +260,9 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let mut positions = Positions::open(&folder.path().join("positions")).unwrap();
         for (id, seen_ms, is_whole) in [("old", 1, true), ("unfinished", 1, false), ("new", REMEMBERED_MS, true)] {
-            positions.add(id.to_owned(), part(seen_ms, is_whole)).unwrap();
+            positions.add(id, part(seen_ms, is_whole)).unwrap();
         }
-        positions.forget_old(REMEMBERED_MS + 1);
+        positions.forget_old(REMEMBERED_MS + 1, |_| true);
         assert_eq!(positions.parts().keys().collect::<Vec<_>>(), ["new", "unfinished"]);
     }
 }

@@ -1,8 +1,9 @@
 //! Looks, sends and records, until it is told to stop.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clicktally_foreign_logs::log_reader::LogReader;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_runtime::retry::pause;
@@ -12,7 +13,9 @@ use tokio::sync::watch;
 use super::batch::Batch;
 use super::listing::whole_pattern;
 use super::log_door::LogTarget;
+use super::metrics;
 use super::options::WatchOptions;
+use super::pipe::copy_pipe;
 use super::positions::Positions;
 use super::sender::Sender;
 use super::set_aside::AsideFiles;
@@ -29,7 +32,9 @@ const REPORT_EVERY: Duration = Duration::from_secs(60);
 ///
 /// # Errors
 /// The options do not fit, or a file of the watcher cannot be written. Everything acknowledged is recorded.
-pub async fn run(options: WatchOptions, log: Option<LogTarget>) -> anyhow::Result<WatchTotals> {
+pub async fn run(mut options: WatchOptions, log: Option<LogTarget>) -> anyhow::Result<WatchTotals> {
+    // Before signals are caught, so that Ctrl-C ends the wait for a pipe.
+    let _copy = copy_pipe(&mut options)?;
     let (told, stop) = watch::channel(false);
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
     tokio::spawn(async move {
@@ -55,13 +60,21 @@ pub async fn run_until(
         patterns: options.from.iter().map(|pattern| whole_pattern(pattern)).collect::<Result<_, _>>()?,
         watcher: options.watcher_name()?,
         rules: options.log.rules(None)?,
+        is_once: options.once,
     };
     // Options that fit no log are refused before anything is sent.
     LogReader::new(watched.rules.clone())?;
+    let sender = Sender::new(&options, log)?;
+    let metrics_page = watch::Sender::new(metrics::page(&WatchTotals::default(), 0));
+    if let Some(address) = options.metrics_listen {
+        metrics::serve(address, metrics_page.subscribe()).await?;
+    }
+    let Some(positions) = wait_for_folder(&options, &mut stop).await? else { return Ok(WatchTotals::default()) };
     let mut watcher = Watcher {
-        sender: Sender::new(&options, log)?,
+        sender,
+        metrics_page,
         aside: AsideFiles::new(options.set_aside.clone()),
-        logs: WatchedLogs::new(watched, Positions::open(&options.positions_path()?)?),
+        logs: WatchedLogs::new(watched, Positions::open(&positions)?),
         totals: WatchTotals::default(),
     };
     let watched = watcher.watch(&options, &mut stop).await;
@@ -69,11 +82,29 @@ pub async fn run_until(
     let saved = watcher.logs.save();
     watched.and(saved)?;
     watcher.report();
+    if options.once && watcher.totals.rows == 0 {
+        tracing::warn!("no row was read: the logs are empty, or an earlier run has read them");
+    }
     Ok(watcher.totals)
+}
+
+/// Returns the path of the positions. `None` if stopped before.
+async fn wait_for_folder(options: &WatchOptions, stop: &mut watch::Receiver<bool>) -> anyhow::Result<Option<PathBuf>> {
+    let mut path = options.positions_path()?;
+    if path.is_none() {
+        let logs = options.from.join(", ");
+        ensure!(!options.once, "cannot read {logs}: the folder does not exist");
+        tracing::warn!("waiting for the folder of {logs}");
+    }
+    while path.is_none() && pause(LOOK_EVERY, stop).await.is_some() {
+        path = options.positions_path()?;
+    }
+    Ok(path)
 }
 
 struct Watcher {
     sender: Sender,
+    metrics_page: watch::Sender<String>,
     aside: AsideFiles,
     logs: WatchedLogs,
     totals: WatchTotals,
@@ -90,9 +121,11 @@ impl Watcher {
             let mut batch = Batch::new(options.merge_repeats);
             self.logs.fill(&mut batch, now);
             let (rows, is_full) = (batch.rows, batch.is_full());
-            if !self.send(batch, now, stop).await? {
+            if !self.send(batch, stop).await? {
                 return Ok(());
             }
+            let has_part_ended = self.logs.acknowledge(&mut self.totals);
+            self.metrics_page.send_replace(metrics::page(&self.totals, clock.now_ms()));
             is_saved &= rows == 0;
             if !is_saved && now - saved_at >= SAVE_EVERY {
                 self.logs.save()?;
@@ -102,7 +135,7 @@ impl Watcher {
                 self.report();
                 reported_at = now;
             }
-            if options.once && rows == 0 && self.logs.is_complete() {
+            if options.once && rows == 0 && !has_part_ended && self.logs.is_complete() {
                 return Ok(());
             }
             if !is_full && pause(LOOK_EVERY, stop).await.is_none() {
@@ -113,14 +146,13 @@ impl Watcher {
     }
 
     /// False if stopped before the batch was acknowledged.
-    async fn send(&mut self, batch: Batch, now: Duration, stop: &mut watch::Receiver<bool>) -> anyhow::Result<bool> {
+    async fn send(&mut self, batch: Batch, stop: &mut watch::Receiver<bool>) -> anyhow::Result<bool> {
         let refused = self.sender.deliver(&batch, stop).await;
         self.totals.repeats = self.sender.repeats;
         let Some(refused) = refused else { return Ok(false) };
         let (rows, left_out, merged, clicks) = (batch.rows, batch.left_out, batch.merged, batch.clicks());
         let aside = batch.into_aside(&refused);
         self.aside.write(&aside)?;
-        self.logs.acknowledge(now, &mut self.totals);
         self.totals.rows += rows;
         self.totals.no_clicks += left_out;
         self.totals.merged += merged;

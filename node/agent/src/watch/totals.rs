@@ -27,9 +27,20 @@ pub struct WatchTotals {
     pub lost_bytes: u64,
     /// Parts of logs that do not fit the options, or are damaged. They are tried again after a restart.
     pub unreadable_parts: u64,
+    /// Files of which it cannot be known whether their lines are new. A warning names each, and what was assumed.
+    pub doubts: u64,
+    /// Named logs and patterns that have no file at the moment.
+    pub missing_logs: u64,
+    /// Last lines that are not sent, because they have no line end.
+    pub unfinished_lines: u64,
 }
 
 impl WatchTotals {
+    /// False if a line is known not to be counted, or a log was not found.
+    pub fn is_whole(&self) -> bool {
+        self.set_aside + self.lost_parts + self.unreadable_parts + self.missing_logs + self.unfinished_lines == 0
+    }
+
     /// What an operator should do, a sentence for each matter.
     pub fn advice(&self) -> Vec<String> {
         let mut advice = Vec::new();
@@ -58,6 +69,24 @@ impl WatchTotals {
                 "{} parts of logs cannot be read; the reasons are above. Correct the options, and start again",
                 self.unreadable_parts
             ));
+        }
+        if self.doubts > 0 {
+            advice.push(format!(
+                "lines of {} files may be missing or counted again; the warnings above name the files",
+                self.doubts
+            ));
+        }
+        if self.missing_logs > 0 {
+            advice.push(format!("{} of the named logs have no file: check their names", self.missing_logs));
+        }
+        if self.unfinished_lines > 0 {
+            advice.push(format!(
+                "the last lines of {} files have no line end, and are not sent: add one to each file that is complete",
+                self.unfinished_lines
+            ));
+        }
+        if self.rows > 0 && self.rows == self.no_clicks {
+            advice.push(format!("none of {} rows is a click: check --format, --columns and --where", self.rows));
         }
         advice
     }

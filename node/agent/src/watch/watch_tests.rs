@@ -140,3 +140,48 @@ async fn a_dead_node_is_passed_over_and_a_stop_ends_a_watcher_that_no_node_answe
     let totals = watch_once(&dead, &log, &["--format=combined", "--url", &url]).await.unwrap();
     assert_eq!((totals.sent, totals.repeats), (1, 1));
 }
+
+#[tokio::test]
+async fn a_copy_in_another_folder_has_the_same_event_ids() {
+    let capture = FakeCapture::default();
+    let url = capture.start().await;
+    let mut runs = Vec::new();
+    for name in ["access.log", "moved.log"] {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join(name), format!("{LINE}\n").repeat(2)).unwrap();
+        watch_once(&url, &folder.path().join(name), &["--format=combined"]).await.unwrap();
+        runs.push(event_ids(&std::mem::take(&mut *capture.taken.lock().unwrap())));
+    }
+    assert_eq!((runs[0].len(), &runs[0]), (2, &runs[1]));
+}
+
+#[tokio::test]
+async fn one_run_sends_a_complete_last_line_without_a_line_end_and_reports_a_torn_one() {
+    let capture = FakeCapture::default();
+    let url = capture.start().await;
+    let folder = tempfile::tempdir().unwrap();
+    let log = folder.path().join("access.log");
+    let (half, rest) = LINE.split_at(60);
+    for (text, expected) in [(LINE, (1, 0)), ("\n", (0, 0)), (half, (0, 1)), (rest, (1, 0))] {
+        std::fs::File::options().create(true).append(true).open(&log).unwrap().write_all(text.as_bytes()).unwrap();
+        let totals = watch_once(&url, &log, &["--format=combined"]).await.unwrap();
+        assert_eq!((totals.sent, totals.unfinished_lines), expected, "{text}");
+        assert_eq!(totals.is_whole(), totals.unfinished_lines == 0, "{totals:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_log_whose_folder_is_late_is_reported_and_delays_no_other() {
+    let capture = FakeCapture::default();
+    let url = capture.start().await;
+    let folder = tempfile::tempdir().unwrap();
+    let (late, other) = (folder.path().join("late/access.log"), folder.path().join("access.log"));
+    std::fs::write(&other, format!("{LINE}\n")).unwrap();
+    let more = [other.to_str().unwrap(), "--format=combined"];
+    let totals = watch_once(&url, &late, &more).await.unwrap();
+    assert_eq!((totals.sent, totals.missing_logs, totals.is_whole()), (1, 1, false));
+    std::fs::create_dir(folder.path().join("late")).unwrap();
+    std::fs::write(&late, LINE.replace("ad_id=7", "ad_id=8") + "\n").unwrap();
+    let totals = watch_once(&url, &late, &more).await.unwrap();
+    assert_eq!((totals.sent, totals.is_whole()), (1, true));
+}

@@ -15,8 +15,7 @@ pub(super) async fn run(options: WatchOptions, output: Output) -> anyhow::Result
     let log = options.into_log.as_deref().map(log_target).transpose()?;
     let totals = watch::run(options, log).await?;
     show(&totals, output)?;
-    let is_whole = totals.set_aside + totals.lost_parts + totals.unreadable_parts == 0;
-    Ok(if is_whole || !is_once { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_OPERATOR) })
+    Ok(if totals.is_whole() || !is_once { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_OPERATOR) })
 }
 
 fn log_target(file: &Path) -> anyhow::Result<LogTarget> {

@@ -7,20 +7,17 @@ use clicktally_database::billing::{PastUsage, past_usage};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::money::{Micros, Money, price_of};
 use clicktally_proto::signed_price::click_price;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::error::{BillingError, bigint};
 use crate::period::Period;
 
 /// Other terms for a campaign, from the period's first day on. What is absent stays as it was.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OtherTerms {
     /// As its user writes it.
     pub campaign_id: String,
-    #[serde(default)]
     pub cost_per_click_micros: Option<Micros>,
-    #[serde(default)]
     pub budget_micros: Option<Micros>,
 }
 

@@ -6,6 +6,7 @@ use thiserror::Error;
 
 use crate::combined_row::OWN_FIELDS;
 use crate::fields::{FieldValue, Fields};
+use crate::header::{listed, places};
 use crate::skip::SkipReason;
 
 /// Our fields. The last two are for filters only.
@@ -49,6 +50,8 @@ pub enum ColumnsFault {
     NoneFor(&'static str, String),
 }
 
+const NEEDED: [&str; 2] = ["timestamp", "ad_id"];
+
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Columns {
     theirs: BTreeMap<&'static str, String>,
@@ -83,7 +86,7 @@ impl Columns {
     }
 
     /// The log's name of one of our fields, or of a field that only a filter names.
-    fn theirs<'a>(&'a self, ours: &'a str) -> Option<&'a str> {
+    pub(crate) fn theirs<'a>(&'a self, ours: &'a str) -> Option<&'a str> {
         let theirs = self.theirs.get(ours).map_or(ours, String::as_str);
         (self.is_mapped(ours) || !self.left_out.contains(theirs)).then_some(theirs)
     }
@@ -116,16 +119,28 @@ impl Columns {
         }
     }
 
+    /// The log's names of the fields that every click needs.
+    pub(crate) fn needed(&self) -> Vec<String> {
+        NEEDED.into_iter().map(|ours| self.theirs(ours).unwrap_or(ours).to_owned()).collect()
+    }
+
+    /// The columns with this name in any spelling, unless that spelling is left out.
+    pub(crate) fn places(&self, header: &[String], name: &str) -> Vec<usize> {
+        let mut found = places(header, name);
+        found.retain(|place| header[*place] == name || !self.left_out.contains(&header[*place]));
+        found
+    }
+
     /// Each mapped column is there once, and so are those that every click needs.
     pub fn check_header(&self, header: &[String]) -> Result<(), ColumnsFault> {
-        let times = |name: &str| header.iter().filter(|column| *column == name).count();
+        let times = |name: &str| self.places(header, name).len();
         for (ours, theirs) in &self.theirs {
             if times(theirs) == 0 {
-                let header = header.join(", ");
+                let header = listed(header);
                 return Err(ColumnsFault::NoColumn { ours, theirs: theirs.clone(), header });
             }
         }
-        if let Some((ours, theirs)) = self.doubtful().find(|(ours, _)| times(ours) > 0) {
+        if let Some((ours, theirs)) = self.doubtful().find(|(ours, _)| header.iter().any(|name| name == ours)) {
             return Err(ColumnsFault::BothNames { ours, theirs: theirs.to_owned() });
         }
         for ours in FIELDS {
@@ -133,9 +148,9 @@ impl Columns {
                 return Err(ColumnsFault::TwoColumns(theirs.to_owned()));
             }
         }
-        for needed in ["timestamp", "ad_id"] {
+        for needed in NEEDED {
             if self.theirs(needed).is_none_or(|theirs| times(theirs) == 0) {
-                return Err(ColumnsFault::NoneFor(needed, header.join(", ")));
+                return Err(ColumnsFault::NoneFor(needed, listed(header)));
             }
         }
         Ok(())

@@ -1,108 +1,144 @@
-//! CSV after RFC 4180: a header, then rows with as many fields.
+//! A table of clicks: its header is checked against `--columns` and `--where`, and its rows become fields.
 
 use std::borrow::Cow;
 
-use csv_core::{ReadRecordResult, Reader, ReaderBuilder, Terminator};
 use thiserror::Error;
 
+use crate::cell;
+use crate::columns::{Columns, ColumnsFault, FIELDS};
+use crate::conditions::{ConditionFault, Conditions};
 use crate::fields::{FieldValue, Fields};
-use crate::rows::CsvQuotes;
-use crate::skip::SkipReason;
+use crate::header::{Header, HeaderSearch, NoHeader};
+use crate::rows::{CsvQuotes, RawRow, RowCutter};
+use crate::skip::{FieldFault, Shown, SkipReason};
+
+/// The fields that a spreadsheet may have taken for numbers.
+const ID_FIELDS: [&str; 4] = ["ad_id", "campaign_id", "event_id", "user_id"];
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum HeaderFault {
-    #[error("the CSV file has no header: {0}")]
-    Unreadable(SkipReason),
-    #[error("the header of the CSV file is not UTF-8 text")]
-    NotUtf8,
+    #[error(transparent)]
+    Unreadable(#[from] NoHeader),
+    #[error("line {0}: {1}")]
+    Columns(u64, ColumnsFault),
+    #[error("line {0}: {1}")]
+    Condition(u64, ConditionFault),
 }
 
-/// Takes rows apart that `rows` has cut out, so their quotes are right.
+/// A column under a name by which it is asked for.
+#[derive(Debug)]
+struct Named {
+    name: String,
+    place: usize,
+    is_id: bool,
+}
+
 #[derive(Debug)]
 pub struct CsvRows {
-    reader: Reader,
-    header: Vec<String>,
-    /// The current row: its fields without quotes, and where each ends.
-    plain: Vec<u8>,
-    ends: Vec<usize>,
+    columns: Columns,
+    conditions: Conditions,
+    search: HeaderSearch,
+    header: Option<Header>,
+    named: Vec<Named>,
 }
 
 impl CsvRows {
-    pub fn new(header: &[u8], quotes: CsvQuotes) -> Result<CsvRows, HeaderFault> {
-        let escape = (quotes == CsvQuotes::Backslash).then_some(b'\\');
-        let reader = ReaderBuilder::new()
-            .terminator(Terminator::Any(b'\n'))
-            .escape(escape)
-            .double_quote(quotes == CsvQuotes::Doubled)
-            .build();
-        let mut rows = CsvRows { reader, header: Vec::new(), plain: Vec::new(), ends: Vec::new() };
-        let fields = rows.take_apart(header);
-        let names = (0..fields).map(|field| String::from_utf8(rows.field(field).to_vec()));
-        rows.header = names.collect::<Result<_, _>>().map_err(|_| HeaderFault::NotUtf8)?;
-        Ok(rows)
+    pub fn new(quotes: CsvQuotes, columns: &Columns, conditions: &Conditions) -> CsvRows {
+        let search = HeaderSearch::new(columns.needed(), quotes);
+        CsvRows { columns: columns.clone(), conditions: conditions.clone(), search, header: None, named: Vec::new() }
     }
 
-    pub fn header(&self) -> &[String] {
-        &self.header
+    pub fn has_header(&self) -> bool {
+        self.header.is_some()
+    }
+
+    /// Takes each row until [`CsvRows::has_header`], and then tells the cutter the separator.
+    pub fn read_header(&mut self, row: &RawRow, cutter: &mut RowCutter) -> Result<(), HeaderFault> {
+        let Some(header) = self.search.offer(row)? else { return Ok(()) };
+        cutter.separate_by(header.separator);
+        self.accept(header)
+    }
+
+    /// No more rows follow. Fails if there were rows, but no header.
+    pub fn end(&mut self) -> Result<(), HeaderFault> {
+        self.search.end()?.map_or(Ok(()), |header| self.accept(header))
     }
 
     pub fn parse(&mut self, row: &[u8]) -> Result<Fields<'_>, SkipReason> {
-        let found = self.take_apart(row);
-        if found != self.header.len() {
-            return Err(SkipReason::FieldCount { found, expected: self.header.len() });
-        }
+        let cells = self.header.as_mut().ok_or(SkipReason::Header)?.cells(row)?;
         let mut fields = Fields::default();
-        for (place, name) in self.header.iter().enumerate() {
-            fields.push(Cow::Borrowed(name), FieldValue::of(Cow::Borrowed(self.field(place))));
+        for Named { name, place, is_id } in &self.named {
+            let cell = cells.get(*place).cloned().unwrap_or_default();
+            fields.push(Cow::Borrowed(name), if *is_id { id_value(cell) } else { FieldValue::of(cell) });
         }
         Ok(fields)
     }
 
-    /// Returns the number of fields.
-    fn take_apart(&mut self, row: &[u8]) -> usize {
-        self.reader.reset();
-        // A row with its end holds at most one field more than it has bytes.
-        let with_end = [row, b"\n"].concat();
-        self.plain.resize(with_end.len(), 0);
-        self.ends.resize(with_end.len() + 1, 0);
-        let (result, _, _, fields) = self.reader.read_record(&with_end, &mut self.plain, &mut self.ends);
-        debug_assert!(matches!(result, ReadRecordResult::Record | ReadRecordResult::InputEmpty), "the room suffices");
-        fields
+    fn accept(&mut self, header: Header) -> Result<(), HeaderFault> {
+        let columns = &self.columns;
+        columns.check_header(&header.names).map_err(|fault| HeaderFault::Columns(header.line, fault))?;
+        let mut names: Vec<(String, usize)> = header.names.iter().cloned().zip(0..).collect();
+        // A column that spells its name otherwise is there under both spellings.
+        let filtered = self.conditions.fields().filter(|field| !columns.is_mapped(field));
+        for asked in FIELDS.into_iter().filter_map(|ours| columns.theirs(ours)).chain(filtered) {
+            if let [place] = columns.places(&header.names, asked)[..]
+                && names.iter().all(|(name, _)| name != asked)
+            {
+                names.push((asked.to_owned(), place));
+            }
+        }
+        let spellings: Vec<String> = names.iter().map(|(name, _)| name.clone()).collect();
+        let checked = self.conditions.check_header(&spellings, columns);
+        checked.map_err(|fault| HeaderFault::Condition(header.line, fault))?;
+        let is_id = |name: &str| ID_FIELDS.iter().any(|ours| columns.theirs(ours) == Some(name));
+        self.named = names.into_iter().map(|(name, place)| Named { is_id: is_id(&name), name, place }).collect();
+        self.header = Some(header);
+        Ok(())
     }
+}
 
-    fn field(&self, place: usize) -> &[u8] {
-        let start = place.checked_sub(1).map_or(0, |before| self.ends[before]);
-        &self.plain[start..self.ends[place]]
+fn id_value(bytes: Cow<'_, [u8]>) -> FieldValue<'_> {
+    match str::from_utf8(bytes.trim_ascii()).map_or(Ok(()), cell::check_id) {
+        Ok(()) => FieldValue::of(bytes),
+        Err(fault) => FieldValue::Fault(FieldFault::Cell(Shown::of(&bytes), fault)),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::skip::SkipReason;
+    use crate::log_place::LogPlace;
+    use crate::rows::RowEnd;
 
-    fn texts(fields: &Fields<'_>, names: &[&str]) -> Vec<String> {
-        let text = |name: &&str| match fields.get(name) {
+    /// The values of our fields in one row.
+    fn values(mappings: &[&str], header: &str, row: &str, ours: &[&str]) -> Vec<String> {
+        let columns = Columns::parse(mappings.iter().copied()).unwrap();
+        let mut rows = CsvRows::new(CsvQuotes::Doubled, &columns, &Conditions::default());
+        let mut cutter = RowCutter::new(RowEnd::Csv(CsvQuotes::Doubled), LogPlace::START);
+        rows.read_header(&RawRow { line: 1, bytes: Ok(header.into()) }, &mut cutter).unwrap();
+        let fields = rows.parse(row.as_bytes()).unwrap();
+        let text = |ours: &&str| match columns.value(ours, &fields) {
             FieldValue::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
+            FieldValue::Fault(fault) => fault.to_string(),
             other => format!("{other:?}"),
         };
-        names.iter().map(text).collect()
+        ours.iter().map(text).collect()
     }
 
     #[test]
-    fn quotes_are_taken_off_and_an_empty_field_is_absent() {
-        let mut rows = CsvRows::new(b"a,\"b\",c", CsvQuotes::Doubled).unwrap();
-        let fields = rows.parse(b"\"x \"\"y\"\", z\",,\"\"").unwrap();
-        assert_eq!(texts(&fields, &["a", "b", "c"]), ["x \"y\", z", "Absent", "Absent"]);
-        let mut rows = CsvRows::new(b"a,b", CsvQuotes::Backslash).unwrap();
-        assert_eq!(texts(&rows.parse(br#""x \"y\", z\\",1"#).unwrap(), &["a", "b"]), [r#"x "y", z\"#, "1"]);
+    fn an_exact_name_wins_over_another_spelling_and_a_column_that_is_left_out_stays_out() {
+        let header = "When,AD_ID,Country,country,Region,event_id";
+        let ours = ["timestamp", "ad_id", "country", "region", "event_id"];
+        let read = values(&["timestamp=when", "=Region"], header, "1,7,Germany,DE,north, e1", &ours);
+        assert_eq!(read, ["1", "7", "DE", "Absent", " e1"], "a click's id derives from the event id as it is written");
     }
 
     #[test]
-    fn a_row_of_another_length_is_refused_not_shifted() {
-        let mut rows = CsvRows::new(b"a,b,c", CsvQuotes::Doubled).unwrap();
-        for (row, found) in [(&b"1,2"[..], 2), (b"1,2,3,4", 4), (b"1", 1)] {
-            assert_eq!(rows.parse(row), Err(SkipReason::FieldCount { found, expected: 3 }));
-        }
+    fn an_id_that_a_spreadsheet_has_changed_is_a_fault_of_its_field() {
+        let (header, row) = ("timestamp,ad_id,Campaign_ID,id", "1790000000.0,7,1201.0,1.79860E+15");
+        let read = values(&["event_id=id"], header, row, &["timestamp", "campaign_id", "event_id"]);
+        assert_eq!(read[0], "1790000000.0");
+        assert!(read[1].starts_with("is \"1201.0\", which is an id that was saved as a decimal"), "{read:?}");
+        assert!(read[2].starts_with("is \"1.79860E+15\", which a spreadsheet has rounded"), "{read:?}");
     }
 }

@@ -10,11 +10,21 @@
 //! It cannot do I/O and knows no time, so that playback and a watcher of growing logs can share it. The modules follow
 //! a row's path: cut out of the bytes, taken apart into fields, filtered, checked.
 
+pub mod cell;
+
 pub mod skip;
 
 pub mod log_place;
 
+pub mod text;
+
+mod dialect;
+
 pub mod rows;
+
+pub mod header;
+
+pub mod table_row;
 
 pub mod fields;
 

@@ -2,24 +2,18 @@
 //!
 //! A row of JSON lines or of an access log is one line. A row of CSV may span lines inside quotes. A row whose quotes
 //! are wrong, or that is too long, ends with its first line: a stray quote costs one line, not the rest of the file.
+//! Rows of UTF-16 come as UTF-8, and places count the bytes of the file.
 
+pub use crate::dialect::CsvQuotes;
+use crate::dialect::Dialect;
 use crate::log_place::LogPlace;
-use crate::skip::{CsvFault, SkipReason};
+use crate::skip::SkipReason;
+use crate::text::TextDecoder;
 
 /// The longest row. Servers limit a request line to some kilobytes, and a click to less.
 pub const ROW_BYTES_MAX: usize = 256 << 10;
 
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-
-/// How a quoted field of CSV writes a quote.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum CsvQuotes {
-    /// As two quotes (RFC 4180).
-    #[default]
-    Doubled,
-    /// As a backslash and a quote; two backslashes are one.
-    Backslash,
-}
 
 /// Where a row ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,19 +33,22 @@ pub struct RawRow {
 #[derive(Debug)]
 pub struct RowCutter {
     row_end: RowEnd,
-    /// Bytes of the log before `waiting`.
-    passed: u64,
+    /// Known once the header of a table is found.
+    separator: Option<u8>,
+    decoder: TextDecoder,
     waiting: Vec<u8>,
     /// Bytes of `waiting` that belong to rows already cut.
     taken: usize,
-    /// The line at `taken`, from 1.
-    line: u64,
-    /// `taken` and `line` before the newest row.
-    newest: (usize, u64),
+    /// The place in the file at `taken`.
+    place: LogPlace,
+    /// The offset in the file behind the last byte that was pushed.
+    pushed_to: u64,
+    /// `taken` and `place` before the newest row.
+    newest: (usize, LogPlace),
     is_at_start: bool,
     has_ended: bool,
-    /// The rest of a line that is too long is still to come.
-    is_skipping: bool,
+    /// A log that was truncated under its writer has NUL bytes in front of the next row.
+    passes_nuls: bool,
 }
 
 /// What the waiting bytes begin with.
@@ -64,24 +61,60 @@ enum Found {
 }
 
 impl RowCutter {
-    /// Takes the bytes of a log from `place` on.
+    /// Takes the bytes of a log from `place` on. Behind its first byte, the log is taken to be UTF-8 with LF.
     pub fn new(row_end: RowEnd, place: LogPlace) -> RowCutter {
+        let mut decoder = TextDecoder::new();
+        if place.offset > 0 {
+            decoder.jump();
+        }
         RowCutter {
             row_end,
-            passed: place.offset,
+            separator: None,
+            decoder,
             waiting: Vec::new(),
             taken: 0,
-            line: place.line,
-            newest: (0, place.line),
+            place,
+            pushed_to: place.offset,
+            newest: (0, place),
             is_at_start: place.offset == 0,
             has_ended: false,
-            is_skipping: place.is_inside_line,
+            passes_nuls: true,
         }
+    }
+
+    /// For a file that was saved whole. NUL bytes are damage there, so they stay in their row.
+    pub fn of_saved_file(row_end: RowEnd) -> RowCutter {
+        RowCutter { passes_nuls: false, ..RowCutter::new(row_end, LogPlace::START) }
+    }
+
+    /// Drops what was pushed, and takes the bytes of the same log from `place` on. The form of the log stays known.
+    pub fn go_on_at(&mut self, place: LogPlace) {
+        let previous = std::mem::replace(self, RowCutter::new(self.row_end, place));
+        (self.separator, self.passes_nuls) = (previous.separator, previous.passes_nuls);
+        if place.offset > 0 {
+            self.decoder = previous.decoder;
+            self.decoder.jump();
+        }
+    }
+
+    /// True once the encoding and the line end are known, which is after the first line.
+    pub fn knows_form(&self) -> bool {
+        self.decoder.knows_form()
+    }
+
+    /// Applies from the next row on.
+    pub fn cut_by(&mut self, row_end: RowEnd) {
+        self.row_end = row_end;
+    }
+
+    /// Until this is called, a comma, a semicolon and a tab each separate the fields of CSV.
+    pub fn separate_by(&mut self, separator: u8) {
+        self.separator = Some(separator);
     }
 
     /// Where the next row begins.
     pub fn place(&self) -> LogPlace {
-        LogPlace { offset: self.passed + self.taken as u64, line: self.line, is_inside_line: self.is_skipping }
+        self.place
     }
 
     /// The bytes of the newest row, until more are pushed. A row that is too long has only its beginning here.
@@ -89,105 +122,123 @@ impl RowCutter {
         &self.waiting[self.newest.0..self.taken]
     }
 
+    /// What was pushed and is not cut yet.
+    pub fn waiting_text(&self) -> &[u8] {
+        if self.is_at_start { &[] } else { &self.waiting[self.taken..] }
+    }
+
     /// Takes the next bytes. Take the rows out before the next call, or the bytes pile up.
     pub fn push(&mut self, bytes: &[u8]) {
         self.waiting.drain(..self.taken);
-        self.passed += self.taken as u64;
         self.taken = 0;
-        self.newest = (0, self.line);
-        self.waiting.extend_from_slice(bytes);
+        self.pushed_to += bytes.len() as u64;
+        self.decoder.push(bytes, false, &mut self.waiting);
+        self.pass_filler();
+        self.newest = (self.taken, self.place);
     }
 
     /// No more bytes follow: a last row needs no line end.
     pub fn end(&mut self) {
         self.has_ended = true;
+        self.decoder.push(&[], true, &mut self.waiting);
+        self.pass_filler();
+    }
+
+    pub fn has_ended(&self) -> bool {
+        self.has_ended
     }
 
     /// `None` if the next row is not complete, or after the last one.
     pub fn next_row(&mut self) -> Option<RawRow> {
-        self.skip_mark()?;
         self.skip_rest_of_line()?;
-        let rest = &self.waiting[self.taken..];
+        self.pass_filler();
+        let rest = self.waiting_text();
         if rest.is_empty() {
             return None;
         }
-        let (length, bytes) = match self.find(rest) {
+        let (length, bytes, is_inside_line) = match self.find(rest) {
             Found::NotYet => return None,
-            Found::Row(length) => (length, Ok(without_line_end(&rest[..length]).to_vec())),
+            Found::Row(length) => (length, Ok(without_line_end(&rest[..length]).to_vec()), false),
             Found::Refused(reason) => match line_end(rest) {
-                Some(end) => (end, Err(reason)),
-                None => {
-                    self.is_skipping = !self.has_ended;
-                    (rest.len(), Err(reason))
-                }
+                Some(end) => (end, Err(reason), false),
+                None => (rest.len(), Err(reason), !self.has_ended),
             },
         };
-        self.newest = (self.taken, self.line);
-        let row = RawRow { line: self.line, bytes };
-        self.line += lines_in(&rest[..length]);
-        self.taken += length;
+        self.newest = (self.taken, self.place);
+        let row = RawRow { line: self.place.line, bytes };
+        self.take(length);
+        self.place.is_inside_line = is_inside_line;
         Some(row)
     }
 
     /// Gives back all lines of the newest row but its first: the row made no sense, so perhaps two stray quotes have
     /// joined rows that do. Call it before the next bytes are pushed.
     pub fn give_back_lines(&mut self) {
-        let (start, line) = self.newest;
-        if let Some(first) = line_end(&self.waiting[start..self.taken]) {
-            self.taken = start + first;
-            self.line = line + 1;
+        if let Some(first) = line_end(self.newest_bytes()) {
+            (self.taken, self.place) = self.newest;
+            self.take(first);
         }
     }
 
-    /// Passes a mark that some programs put in front of UTF-8. `None` until enough bytes are there to know.
-    fn skip_mark(&mut self) -> Option<()> {
+    fn take(&mut self, length: usize) {
+        let text = &self.waiting[self.taken..self.taken + length];
+        self.place.line += memchr::memchr_iter(b'\n', text).count() as u64;
+        // UTF-16 may end in half a character.
+        self.place.offset = (self.place.offset + self.decoder.bytes_in_file(text)).min(self.pushed_to);
+        self.taken += length;
+    }
+
+    /// Passes the byte order mark, once enough bytes are there to know it, and NUL bytes.
+    fn pass_filler(&mut self) {
         if self.is_at_start {
-            if self.waiting.len() < BYTE_ORDER_MARK.len() && !self.has_ended {
-                return None;
+            if self.waiting.starts_with(BYTE_ORDER_MARK) {
+                self.take(BYTE_ORDER_MARK.len());
+            } else if BYTE_ORDER_MARK.starts_with(&self.waiting) && !self.has_ended {
+                return;
             }
             self.is_at_start = false;
-            if self.waiting.starts_with(BYTE_ORDER_MARK) {
-                self.taken = BYTE_ORDER_MARK.len();
-            }
         }
-        Some(())
+        if self.passes_nuls {
+            let nuls = self.waiting_text().iter().take_while(|byte| **byte == 0).count();
+            self.take(nuls);
+        }
     }
 
     fn skip_rest_of_line(&mut self) -> Option<()> {
-        if self.is_skipping {
-            let rest = &self.waiting[self.taken..];
-            let Some(end) = line_end(rest) else {
-                self.taken = self.waiting.len();
-                return None;
-            };
-            self.taken += end;
-            self.line += 1;
-            self.is_skipping = false;
+        if self.place.is_inside_line {
+            let rest = self.waiting_text();
+            let (end, all) = (line_end(rest), rest.len());
+            self.take(end.unwrap_or(all));
+            end?;
+            self.place.is_inside_line = false;
         }
         Some(())
     }
 
     fn find(&self, rest: &[u8]) -> Found {
+        let is_cut = rest.len() > ROW_BYTES_MAX;
         let looked_at = &rest[..rest.len().min(ROW_BYTES_MAX)];
-        let found = match self.row_end {
-            RowEnd::Line => line_end(looked_at).map_or(Found::NotYet, Found::Row),
-            RowEnd::Csv(quotes) => csv_row_end(looked_at, quotes, self.has_ended && looked_at.len() == rest.len()),
+        let end = match self.row_end {
+            RowEnd::Line => Ok(line_end(looked_at)),
+            RowEnd::Csv(quotes) => {
+                // If a row that is too long has several lines, the cause is an open quote.
+                let is_all = if is_cut { line_end(looked_at).is_some() } else { self.has_ended };
+                Dialect { separator: self.separator, quotes }.row_end(looked_at, is_all)
+            }
         };
-        match found {
-            Found::NotYet if rest.len() > ROW_BYTES_MAX => Found::Refused(SkipReason::TooLong(ROW_BYTES_MAX)),
-            Found::NotYet if self.has_ended => Found::Row(rest.len()),
-            found => found,
+        match end {
+            Ok(Some(length)) => Found::Row(length),
+            Err(fault) => Found::Refused(SkipReason::NotCsv(fault)),
+            Ok(None) if is_cut => Found::Refused(SkipReason::TooLong(ROW_BYTES_MAX)),
+            Ok(None) if self.has_ended => Found::Row(rest.len()),
+            Ok(None) => Found::NotYet,
         }
     }
 }
 
 /// The length of the first line with its end.
 fn line_end(bytes: &[u8]) -> Option<usize> {
-    bytes.iter().position(|byte| *byte == b'\n').map(|at| at + 1)
-}
-
-fn lines_in(bytes: &[u8]) -> u64 {
-    bytes.iter().map(|byte| u64::from(*byte == b'\n')).sum()
+    memchr::memchr(b'\n', bytes).map(|at| at + 1)
 }
 
 fn without_line_end(row: &[u8]) -> &[u8] {
@@ -195,46 +246,12 @@ fn without_line_end(row: &[u8]) -> &[u8] {
     row.strip_suffix(b"\r").unwrap_or(row)
 }
 
-/// Finds the end of a CSV row, more strictly than RFC 4180's readers: where quotes are wrong, fields would shift.
-fn csv_row_end(bytes: &[u8], quotes: CsvQuotes, is_all: bool) -> Found {
-    enum At {
-        FieldStart,
-        Unquoted,
-        Quoted,
-        Escaped,
-        /// After a quote inside quotes, which closes the field, or is the first of a doubled one.
-        QuoteSeen,
-        /// After `\r` behind a closing quote.
-        Return,
-    }
-    let refuse = |fault| Found::Refused(SkipReason::NotCsv(fault));
-    let mut at = At::FieldStart;
-    for (index, byte) in bytes.iter().enumerate() {
-        at = match (at, *byte) {
-            (At::FieldStart | At::Unquoted | At::QuoteSeen | At::Return, b'\n') => return Found::Row(index + 1),
-            (At::FieldStart | At::Unquoted | At::QuoteSeen, b',') => At::FieldStart,
-            (At::FieldStart, b'"') => At::Quoted,
-            (At::Unquoted, b'"') => return refuse(CsvFault::QuoteInside),
-            (At::FieldStart | At::Unquoted, _) => At::Unquoted,
-            (At::Quoted, b'"') => At::QuoteSeen,
-            (At::Quoted, b'\\') if quotes == CsvQuotes::Backslash => At::Escaped,
-            (At::Quoted | At::Escaped, _) => At::Quoted,
-            (At::QuoteSeen, b'"') if quotes == CsvQuotes::Doubled => At::Quoted,
-            (At::QuoteSeen, b'\r') => At::Return,
-            (At::QuoteSeen | At::Return, _) => return refuse(CsvFault::AfterQuote),
-        };
-    }
-    match at {
-        At::Quoted | At::Escaped if is_all => refuse(CsvFault::Unclosed),
-        _ => Found::NotYet,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::skip::CsvFault;
 
     /// Feeds the bytes in pieces, and returns every row with its line.
     fn cut(bytes: &[u8], row_end: RowEnd, piece: usize) -> Vec<RawRow> {
@@ -253,7 +270,10 @@ mod tests {
     fn cut_anew_for_each_row(bytes: &[u8], row_end: RowEnd) -> Vec<RawRow> {
         let mut place = LogPlace::START;
         std::iter::from_fn(|| {
-            let mut cutter = RowCutter::new(row_end, place);
+            let mut cutter = RowCutter::new(row_end, LogPlace::START);
+            cutter.push(bytes);
+            cutter.end();
+            cutter.go_on_at(place);
             cutter.push(&bytes[usize::try_from(place.offset).unwrap()..]);
             cutter.end();
             let row = cutter.next_row();
@@ -289,10 +309,10 @@ mod tests {
         assert_eq!(
             shown(&rows),
             [
-                (1, Err(&fault(CsvFault::AfterQuote))),
-                (2, Err(&fault(CsvFault::QuoteInside))),
+                (1, Err(&fault(CsvFault::AfterQuote(2)))),
+                (2, Ok("a,5\" screen")),
                 (3, Ok("c,d")),
-                (4, Err(&fault(CsvFault::Unclosed))),
+                (4, Err(&fault(CsvFault::Unclosed(2)))),
                 (5, Ok("f,g")),
             ]
         );
@@ -317,10 +337,33 @@ mod tests {
         }
     }
 
+    #[test]
+    fn an_open_quote_in_a_large_table_is_named_as_such() {
+        let bytes = [&b"a;b;\"open\n"[..], &[&b"x".repeat(999)[..], b"\n"].concat().repeat(300)].concat();
+        let rows = cut(&bytes, CSV, 1 << 16);
+        assert_eq!((rows.len(), &rows[0].bytes), (301, &Err(SkipReason::NotCsv(CsvFault::Unclosed(3)))));
+    }
+
+    #[test]
+    fn nul_bytes_in_front_of_a_row_of_a_log_are_passed() {
+        let bytes = [&vec![0_u8; 2 * ROW_BYTES_MAX][..], b"one\n\0\0two\n\0"].concat();
+        assert_eq!(shown(&cut(&bytes, RowEnd::Line, 1 << 16)), [(1, Ok("one")), (2, Ok("two"))]);
+    }
+
     proptest! {
         #[test]
+        fn utf16_is_cut_as_utf8_is_from_any_place(text in "[a\",\r\né漢😀]{0,60}", piece in 1_usize..20) {
+            let expected = cut(text.as_bytes(), CSV, 1_000);
+            for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+                let bytes: Vec<u8> = format!("\u{feff}{text}").encode_utf16().flat_map(unit).collect();
+                prop_assert_eq!(&cut(&bytes, CSV, piece), &expected);
+                prop_assert_eq!(&cut_anew_for_each_row(&bytes, CSV), &expected);
+            }
+        }
+
+        #[test]
         fn any_bytes_are_cut_the_same_in_any_pieces(
-            bytes in prop::collection::vec(prop::sample::select(b"\"\\,\r\na".to_vec()), 0..200), piece in 1_usize..20,
+            bytes in prop::collection::vec(prop::sample::select(b"\"\\,; \r\na".to_vec()), 0..200), piece in 1_usize..20,
         ) {
             for row_end in [RowEnd::Line, CSV, RowEnd::Csv(CsvQuotes::Backslash)] {
                 let rows = cut(&bytes, row_end, piece);

@@ -5,6 +5,8 @@ use std::fmt;
 use clicktally_proto::identity::id_text::IdTextError;
 use thiserror::Error;
 
+use crate::cell::CellFault;
+
 /// Characters of a field's value that a message shows.
 const SHOWN_CHARACTERS_MAX: usize = 64;
 
@@ -33,12 +35,14 @@ impl fmt::Debug for Shown {
     }
 }
 
-/// Why a row is no click of the play. The first four are as asked; all others are faults of the row
+/// Why a row is no click of the play. The first five are as asked; all others are faults of the row
 /// ([`SkipReason::is_fault`]).
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum SkipReason {
     #[error("the line is blank")]
     Blank,
+    #[error("the line is a header or a comment")]
+    Header,
     #[error("{field} is {}, which --where does not ask for", shown(.value.as_ref()))]
     Filtered { field: String, value: Option<Shown> },
     #[error("{field} is {}, and only {clicks} is a click; --where can ask for others", shown(.value.as_ref()))]
@@ -79,6 +83,8 @@ fn shown(value: Option<&Shown>) -> &dyn fmt::Display {
 pub enum FieldFault {
     #[error("is given more than once")]
     Repeated,
+    #[error("is {0}, which {1}")]
+    Cell(Shown, CellFault),
     #[error("is an object or an array")]
     Nested,
     #[error("is not valid UTF-8 text")]
@@ -100,24 +106,33 @@ pub enum FieldFault {
 /// What is wrong with the quotes of a CSV row. The row ends with its line, so that a stray quote costs one line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum CsvFault {
-    #[error("a quote is inside a field that does not start with one")]
-    QuoteInside,
-    #[error("text follows a closing quote (--csv-quotes backslash, if the file escapes quotes by a backslash)")]
-    AfterQuote,
-    #[error("a quote is not closed")]
-    Unclosed,
+    #[error(
+        "text follows the closing quote in column {0}: a quote inside quotes is written twice \
+             (logs with backslashes need --csv-quotes backslash)"
+    )]
+    AfterQuote(usize),
+    #[error("the quote in column {0} is not closed")]
+    Unclosed(usize),
 }
 
 impl SkipReason {
     /// True if the row should perhaps have been played. False if it was left out as asked.
     pub fn is_fault(&self) -> bool {
-        !matches!(self, SkipReason::Blank | SkipReason::Filtered { .. } | SkipReason::NoClick { .. } | SkipReason::NoAd)
+        !matches!(
+            self,
+            SkipReason::Blank
+                | SkipReason::Header
+                | SkipReason::Filtered { .. }
+                | SkipReason::NoClick { .. }
+                | SkipReason::NoAd
+        )
     }
 
     /// The line of the totals that the row belongs to. Only names of fields vary, so there are few of them.
     pub fn group(&self) -> String {
         match self {
             SkipReason::Blank => "blank line".to_owned(),
+            SkipReason::Header => "header or comment".to_owned(),
             SkipReason::Filtered { .. } => "filtered out by --where".to_owned(),
             SkipReason::NoClick { field, .. } => format!("no click by its {field}"),
             SkipReason::NoAd => "request without an ad_id".to_owned(),

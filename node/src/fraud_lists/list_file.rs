@@ -1,12 +1,13 @@
-//! Reads a list as editors and spreadsheets save it: one entry in each line, in UTF-8 or UTF-16.
+//! Reads a list as editors and spreadsheets save it: one entry in each line. Unlike a table it needs no header, and
+//! may have comments and rows of different lengths.
 
-use std::fs::File;
-use std::io::{BufRead, BufReader, Read};
+use std::path::Path;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
+use clicktally_agent::foreign_log::{Input, LineFile};
+use clicktally_foreign_logs::text;
 
-const LINE_UNITS_MAX: usize = 64 << 10;
-const NOT_TEXT: &str = "this is not text: save the file uncompressed, as UTF-8";
+const NOT_TEXT: &str = "this is not text: save the file as UTF-8";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Entries {
@@ -43,11 +44,12 @@ pub(super) fn read_entries(
     mut take: impl FnMut(&str, Option<&str>) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     for file in files {
-        let mut lines = Lines::open(file).with_context(|| format!("fraud.{key}: cannot read {file}"))?;
+        let mut lines = LineFile::of(Input::open(Path::new(file)).with_context(|| format!("fraud.{key}"))?);
         let (mut column, mut is_empty) = (None, true);
-        let mut read = || -> anyhow::Result<()> {
-            while let Some(line) = lines.read()? {
-                let mut row = cells(&line, entries)?;
+        let mut read = |bytes: &[u8]| -> anyhow::Result<()> {
+            // Files that were joined may differ in their line ends, and a comment may be in any encoding.
+            for line in String::from_utf8_lossy(&text::utf8(bytes)).split('\r') {
+                let mut row = cells(line, entries)?;
                 if row.iter().all(String::is_empty) {
                     continue;
                 }
@@ -69,7 +71,10 @@ pub(super) fn read_entries(
             }
             Ok(())
         };
-        read().with_context(|| format!("fraud.{key}: {file}, line {}", lines.number))?;
+        while let Some(row) = lines.next_line().with_context(|| format!("fraud.{key}"))? {
+            let taken = row.bytes.map_err(anyhow::Error::from).and_then(|bytes| read(&bytes));
+            taken.with_context(|| format!("fraud.{key}: {file}, line {}", row.line))?;
+        }
         if is_empty {
             tracing::warn!(file, "a list of fraud.{key} has no entries");
         }
@@ -108,61 +113,5 @@ fn cells(line: &str, entries: Entries) -> anyhow::Result<Vec<String>> {
             return Ok(row);
         }
         rest = &rest[end + 1..];
-    }
-}
-
-/// Lines that end in LF, CRLF or CR.
-struct Lines {
-    reader: BufReader<File>,
-    /// Decodes a unit, if the file is UTF-16.
-    utf16: Option<fn([u8; 2]) -> u16>,
-    is_after_cr: bool,
-    /// Of the line that was read last, from 1.
-    number: u64,
-}
-
-impl Lines {
-    fn open(file: &str) -> std::io::Result<Lines> {
-        let mut reader = BufReader::new(File::open(file)?);
-        let utf16: Option<fn([u8; 2]) -> u16> = match reader.fill_buf()? {
-            [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => Some(u16::from_le_bytes),
-            [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => Some(u16::from_be_bytes),
-            _ => None,
-        };
-        Ok(Lines { reader, utf16, is_after_cr: false, number: 0 })
-    }
-
-    fn read(&mut self) -> anyhow::Result<Option<String>> {
-        self.number += 1;
-        let mut units = Vec::with_capacity(64);
-        loop {
-            let Some(unit) = self.unit()? else {
-                if units.is_empty() {
-                    return Ok(None);
-                }
-                break;
-            };
-            match (unit, std::mem::replace(&mut self.is_after_cr, unit == 0x0d)) {
-                (0x0a, true) => {}
-                (0x0a | 0x0d, _) => break,
-                _ if units.len() == LINE_UNITS_MAX => bail!("the line is too long: write one entry in each line"),
-                _ => units.push(unit),
-            }
-        }
-        if self.utf16.is_some() {
-            return String::from_utf16(&units).ok().map(Some).context(NOT_TEXT);
-        }
-        // A comment or a further column may be in another encoding.
-        let bytes: Vec<u8> = units.into_iter().map(|unit| unit.to_le_bytes()[0]).collect();
-        Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
-    }
-
-    fn unit(&mut self) -> anyhow::Result<Option<u16>> {
-        let Some(&first) = self.reader.fill_buf()?.first() else { return Ok(None) };
-        self.reader.consume(1);
-        let Some(decode) = self.utf16 else { return Ok(Some(first.into())) };
-        let mut second = [0];
-        self.reader.read_exact(&mut second).context(NOT_TEXT)?;
-        Ok(Some(decode([first, second[0]])))
     }
 }

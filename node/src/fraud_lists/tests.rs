@@ -57,7 +57,7 @@ fn a_bad_list_is_refused_with_its_line() {
         ("# all\n0.0.0.0/0\n", "line 2: expected"),
         ("192.0.2.1\n\"192.0.2.2\n", "line 2: a quote is not closed"),
         ("192.0.2.1,101\n", "line 1: the column after"),
-        ("PK\u{3}\u{4}", "line 1: this is not text"),
+        ("\u{7f}ELF\u{2}", "line 1: this is not text"),
     ] {
         for content in as_saved(text) {
             let error = format!("{:#}", loaded(|section| &mut section.reputation_files, content).err().unwrap());

@@ -1,9 +1,16 @@
-//! Logs that other programs wrote, as files: how their rows are read, for a playback and for an import.
+//! Logs that other programs wrote, as files: how their rows are read, for a playback and for an import. Tables
+//! and lists are opened in the same way.
 
 mod ad_catalogue;
+mod input;
 mod log_file;
 mod log_options;
+#[cfg(test)]
+mod resaved_tests;
+mod table_file;
 
 pub use ad_catalogue::AdCatalogue;
+pub use input::{Compression, Input, Rereadable};
 pub use log_file::LogFile;
 pub use log_options::{CampaignIfNone, LogOptions};
+pub use table_file::{LineFile, TableFile};

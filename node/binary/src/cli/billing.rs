@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use clicktally_billing::archive::ArchiveStore;
 use clicktally_billing::batch::{self, BatchOptions};
 use clicktally_billing::invoice::{FinalizedDay, Override};
-use clicktally_billing::repricing::{OtherTerms, reprice};
+use clicktally_billing::repricing::reprice;
 use clicktally_billing::{BillingError, Day, Period, invoice, issue, proofs, reconcile};
 use clicktally_database::Database;
 use clicktally_database::audit::{Adoption, adopt_database};
@@ -28,7 +28,7 @@ use serde::Serialize;
 use super::billing_days::{run_days, show_days};
 use super::billing_invoices::{InvoiceAction, show_issued};
 use super::result::show;
-use super::{Output, say, until_stopped};
+use super::{Output, say, terms_file, until_stopped};
 
 #[derive(Debug, Args)]
 pub struct BillingCommand {
@@ -119,7 +119,8 @@ enum BooksAction {
         /// A month as YYYY-MM, or two days as YYYY-MM-DD..YYYY-MM-DD.
         #[arg(long)]
         period: String,
-        /// CSV with the columns campaign_id, cost_per_click_micros and budget_micros. An empty amount stays as it was.
+        /// A table with the columns campaign_id, cost_per_click and budget, or cost_per_click_micros and budget_micros.
+        /// An empty amount stays as it was.
         #[arg(long, value_name = "FILE")]
         terms: PathBuf,
     },
@@ -289,9 +290,7 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
         BooksAction::Invoices(action) => action.run(&database, output).await?,
         BooksAction::Simulate { period, terms } => {
             let period = period.parse().map_err(BillingError::NotAPeriod)?;
-            let cannot = || format!("cannot read {}", terms.display());
-            let mut rows = csv::Reader::from_path(&terms).with_context(cannot)?;
-            let terms: Vec<OtherTerms> = rows.deserialize().collect::<Result<_, _>>().with_context(cannot)?;
+            let terms = terms_file::read(&terms)?;
             show(&serde_json::json!({ "campaigns": reprice(&database, period, &terms).await? }), output)?;
         }
         BooksAction::Prove => {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use anyhow::{Context, bail};
-use clap::{Args, Subcommand, ValueEnum};
+use anyhow::{Context, bail, ensure};
+use clap::{Args, Subcommand};
 use clicktally_agent::token::TokenOptions;
 use indicatif::{ProgressBar, ProgressStyle};
 use reqwest::StatusCode;
@@ -12,13 +12,14 @@ use reqwest::header::CONTENT_TYPE;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::catalog_file::{Item, items};
+use super::catalog_file::{CatalogFile, Item, Kind};
 use super::result::show;
 use super::{Output, say};
 
 /// A request has at most 10,000 ads and 1 MiB.
 const LINES_PER_REQUEST: usize = 5_000;
-const BYTES_PER_REQUEST: usize = 900_000;
+/// Leaves room for one more row of the greatest length.
+const BYTES_PER_REQUEST: usize = 750_000;
 /// How many refused lines are printed.
 const REFUSED_SHOWN_MAX: usize = 20;
 
@@ -35,25 +36,17 @@ pub struct CatalogCommand {
 
 #[derive(Debug, Subcommand)]
 enum CatalogAction {
-    /// Imports a file of JSON lines with the fields of the HTTP interface, or a CSV file whose first line names them. A
-    /// column names a nested field with a dot, as budget.amount_micros. A file may be imported again.
+    /// Imports a file of JSON lines with the fields of the HTTP interface, or a table whose header names them. A
+    /// column names a nested field with a dot, as budget.amount_micros. A file may be imported again. Exits with 1 if a
+    /// row is refused, or if there is none.
     #[command(after_help = "Example:\n  clicktally catalog import campaigns.csv --of campaigns")]
     Import {
+        /// Plain, gzip or zstd; - is standard input.
         file: PathBuf,
         /// What the file holds.
         #[arg(long, value_enum, default_value_t = Kind::Ads)]
         of: Kind,
     },
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Kind {
-    /// Sets the campaign of each ad (ad_id, campaign_id). Clicks that name only their ad get it.
-    Ads,
-    /// Creates campaigns. One that exists with other terms is refused, so that no file changes a budget.
-    Campaigns,
-    /// Creates advertisers. One that exists with another name or address is refused.
-    Advertisers,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -80,27 +73,31 @@ struct RefusedItem {
 
 pub(super) async fn run(command: CatalogCommand, output: Output) -> anyhow::Result<bool> {
     let CatalogAction::Import { file, of } = command.action;
-    let (collection, columns) = match of {
-        Kind::Ads => ("ads", Some(&["ad_id", "campaign_id"][..])),
-        Kind::Campaigns => ("campaigns", None),
-        Kind::Advertisers => ("advertisers", None),
+    let collection = match of {
+        Kind::Ads => "ads",
+        Kind::Campaigns => "campaigns",
+        Kind::Advertisers => "advertisers",
     };
+    let mut file = CatalogFile::open(&file, of)?;
     let bar = ProgressBar::new_spinner().with_message(collection);
     bar.set_style(ProgressStyle::with_template("{elapsed_precise} {human_pos} {msg} {per_sec}")?);
     let url = format!("{}/v1/{collection}", command.url.trim_end_matches('/'));
-    let mut import =
-        Import { client: command.token.client()?, url, summary: ImportSummary::default(), warned: BTreeSet::new() };
-    let cannot = || format!("cannot read {}", file.display());
+    let mut import = Import {
+        client: command.token.client()?,
+        url,
+        file: file.name.clone(),
+        summary: ImportSummary::default(),
+        warned: BTreeSet::new(),
+    };
     let (mut ads, mut bytes) = (Vec::new(), 0);
-    for item in items(&file, columns).with_context(cannot)? {
-        let Item { line, json } = item.with_context(cannot)?;
-        match json {
-            Err(reason) => import.refuse(line, &reason),
-            Ok(json) if of == Kind::Ads => {
+    while let Some(item) = file.next_item()? {
+        match item {
+            Err(fault) => import.refuse(fault.line, &fault.cause),
+            Ok(Item { line, json }) if of == Kind::Ads => {
                 bytes += json.len() + 1;
                 ads.push((line, json));
             }
-            Ok(json) => import.create(line, json).await?,
+            Ok(Item { line, json }) => import.create(line, json).await?,
         }
         if ads.len() == LINES_PER_REQUEST || bytes >= BYTES_PER_REQUEST {
             import.set_ads(&std::mem::take(&mut ads)).await?;
@@ -113,12 +110,15 @@ pub(super) async fn run(command: CatalogCommand, output: Output) -> anyhow::Resu
     }
     bar.finish_and_clear();
     show(&import.summary, output)?;
+    ensure!(import.summary.imported + import.summary.refused > 0, "{} has no rows to import", file.name);
     Ok(import.summary.refused == 0)
 }
 
 struct Import {
     client: reqwest::Client,
     url: String,
+    /// For messages.
+    file: String,
     summary: ImportSummary,
     /// Many campaigns may name one unknown advertiser.
     warned: BTreeSet<String>,
@@ -146,12 +146,12 @@ impl Import {
                 self.summary.imported += 1;
                 for warning in answer.warnings {
                     if self.warned.len() < REFUSED_SHOWN_MAX && self.warned.insert(warning.clone()) {
-                        say(&format!("line {line}: {warning}"));
+                        say(&format!("{}, line {line}: {warning}", self.file));
                     }
                 }
             }
             (StatusCode::BAD_REQUEST | StatusCode::CONFLICT, answer) => self.refuse(line, &answer.detail),
-            (status, answer) => bail!("line {line}: {} answers {status}: {}", self.url, answer.detail),
+            (status, answer) => bail!("{}, line {line}: {} answers {status}: {}", self.file, self.url, answer.detail),
         }
         Ok(())
     }
@@ -164,7 +164,7 @@ impl Import {
 
     fn refuse(&mut self, line: u64, reason: &str) {
         if self.summary.refused < REFUSED_SHOWN_MAX {
-            say(&format!("line {line}: {reason}"));
+            say(&format!("{}, line {line}: {reason}", self.file));
         }
         self.summary.refused += 1;
     }

@@ -1,102 +1,272 @@
 //! A file for `clicktally catalog import`, read as the JSON that the HTTP interface takes.
 
-use std::fs::File;
-use std::io::{self, BufRead, BufReader};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::ensure;
-use csv::ByteRecord;
+use clap::ValueEnum;
+use clicktally_agent::foreign_log::{Input, LineFile, TableFile};
+use clicktally_foreign_logs::header::is_same_name;
+use clicktally_foreign_logs::rows::RawRow;
+use clicktally_foreign_logs::table_row::{Column, Row, RowFault};
+use clicktally_foreign_logs::text;
+use clicktally_proto::identity::id_text::id_of;
 use serde_json::{Value, json};
 
-const NOT_UTF8: &str = "the line is not UTF-8";
+/// The fields that hold an amount and its currency.
+const MONEY_FIELDS: [&str; 4] = ["cost_per_click", "budget", "tolerance", "delivery.daily_budget"];
+const ID_FIELDS: [&str; 3] = ["ad_id", "campaign_id", "advertiser_id"];
+/// As in `delivery.daily_budget.currency`.
+const FIELD_DEPTH_MAX: usize = 3;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum Kind {
+    /// Sets the campaign of each ad (ad_id, campaign_id). Clicks that name only their ad get it.
+    Ads,
+    /// Creates campaigns. One that exists with other terms is refused, so that no file changes a budget.
+    Campaigns,
+    /// Creates advertisers. One that exists with another name or address is refused.
+    Advertisers,
+}
+
+impl Kind {
+    /// The columns that a table must have, and the other fields that it may set.
+    fn fields(self) -> [&'static [&'static str]; 2] {
+        match self {
+            Kind::Ads => [&["ad_id", "campaign_id"], &[]],
+            Kind::Campaigns => [
+                &["campaign_id", "advertiser_id"],
+                &["name", "cost_per_click", "budget", "tolerance", "delivery", "effective_from"],
+            ],
+            Kind::Advertisers => [&["advertiser_id", "name"], &["address", "buyer_reference", "tax"]],
+        }
+    }
+
+    /// The field that a column sets, as the HTTP interface spells it.
+    fn field_of(self, column: &str) -> Option<String> {
+        let mut parts = column.splitn(FIELD_DEPTH_MAX, '.');
+        let first = parts.next()?;
+        let outer = self.fields().into_iter().flatten().find(|field| is_same_name(field, first))?;
+        let inner = parts.map(|part| format!(".{}", part.trim().to_lowercase().replace([' ', '-'], "_")));
+        let field = format!("{outer}{}", inner.collect::<String>());
+        (self != Kind::Ads || field == *outer).then_some(field)
+    }
+}
 
 pub(super) struct Item {
     /// Counted from 1.
     pub(super) line: u64,
-    /// Or why the line cannot be read. The lines after it are not affected.
-    pub(super) json: Result<String, String>,
+    pub(super) json: String,
 }
 
-type Items = Box<dyn Iterator<Item = io::Result<Item>> + Send>;
-
-/// A file is CSV unless its name has another ending. `columns`: those that CSV must have; others are left out then.
-pub(super) fn items(path: &Path, columns: Option<&[&str]>) -> anyhow::Result<Items> {
-    let file = File::open(path)?;
-    if path.extension().is_some_and(|ending| ending != "csv") { Ok(json_lines(file)) } else { table(file, columns) }
+enum Rows {
+    JsonLines(Box<LineFile>),
+    Table(Box<Table>),
 }
 
-fn json_lines(file: File) -> Items {
-    let lines = (1..).zip(BufReader::new(file).split(b'\n'));
-    let filled = lines.filter(|(_, bytes)| !bytes.as_ref().is_ok_and(|bytes| bytes.trim_ascii().is_empty()));
-    Box::new(
-        filled.map(|(line, bytes)| Ok(Item { line, json: String::from_utf8(bytes?).map_err(|_| NOT_UTF8.into()) })),
-    )
+pub(super) struct CatalogFile {
+    pub(super) name: String,
+    kind: Kind,
+    rows: Rows,
+    /// The campaign and the first line of each ad so far.
+    ads: BTreeMap<u64, (u64, u64)>,
 }
 
-fn table(file: File, columns: Option<&[&str]>) -> anyhow::Result<Items> {
-    let mut reader = csv::ReaderBuilder::new().flexible(true).trim(csv::Trim::Headers).from_reader(file);
-    let header = reader.headers()?;
-    if let Some(columns) = columns {
-        let has_all = columns.iter().all(|column| header.iter().any(|name| name == *column));
-        ensure!(has_all, "the first line must name the columns {}", columns.join(" and "));
+impl CatalogFile {
+    /// A file holds JSON lines if it begins with `{` or its name says so. Otherwise it is a table.
+    pub(super) fn open(path: &Path, kind: Kind) -> anyhow::Result<CatalogFile> {
+        let input = Input::open(path)?;
+        let name = input.name().to_owned();
+        let first: Vec<u8> = input.first_text().into_iter().filter(|byte| !byte.is_ascii_whitespace()).collect();
+        ensure!(
+            !first.starts_with(b"[{"),
+            "{name} is a JSON array: write one object in each line, as jq -c '.[]' does"
+        );
+        let ending = path.extension().unwrap_or_default();
+        let is_named_json = ["json", "jsonl", "ndjson"].into_iter().any(|json| ending.eq_ignore_ascii_case(json));
+        let rows = if is_named_json || first.starts_with(b"{") {
+            Rows::JsonLines(Box::new(LineFile::of(input)))
+        } else {
+            Rows::Table(Box::new(Table::of(input, kind)?))
+        };
+        Ok(CatalogFile { name, kind, rows, ads: BTreeMap::new() })
     }
-    let taken = |name: &str| columns.is_none_or(|columns| columns.contains(&name)).then(|| name.to_owned());
-    let names: Vec<Option<String>> = header.iter().map(taken).collect();
-    Ok(Box::new(reader.into_byte_records().map(move |record| {
-        let record = record?;
-        Ok(Item { line: record.position().map_or(0, csv::Position::line), json: row_as_json(&names, &record) })
-    })))
+
+    /// `None` after the last row.
+    pub(super) fn next_item(&mut self) -> anyhow::Result<Option<Result<Item, RowFault>>> {
+        let item = match &mut self.rows {
+            Rows::JsonLines(lines) => next_json_line(lines)?,
+            Rows::Table(table) => table.file.next_row()?.map(|row| table.item(&row?)),
+        };
+        Ok(item.map(|item| self.check_ad(item?)))
+    }
+
+    /// An ad has one campaign. The node would take both rows, and the last would win.
+    fn check_ad(&mut self, item: Item) -> Result<Item, RowFault> {
+        if self.kind != Kind::Ads {
+            return Ok(item);
+        }
+        let object: Value = serde_json::from_str(&item.json).unwrap_or_default();
+        let id = |field: &str| match &object[field] {
+            Value::String(text) => id_of(text).ok(),
+            Value::Number(number) => id_of(&number.to_string()).ok(),
+            _ => None,
+        };
+        let Some((ad, campaign)) = id("ad_id").zip(id("campaign_id")) else { return Ok(item) };
+        let (first_campaign, first_line) = *self.ads.entry(ad).or_insert((campaign, item.line));
+        if first_campaign == campaign {
+            return Ok(item);
+        }
+        let cause = format!("ad_id {} has another campaign_id in line {first_line}: remove one row", object["ad_id"]);
+        Err(RowFault { line: item.line, cause })
+    }
 }
 
-/// An empty cell is a field that is left out.
-fn row_as_json(names: &[Option<String>], row: &ByteRecord) -> Result<String, String> {
-    if row.len() != names.len() {
-        return Err(format!("the first line has {} columns, and this one has {}", names.len(), row.len()));
+fn next_json_line(lines: &mut LineFile) -> anyhow::Result<Option<Result<Item, RowFault>>> {
+    while let Some(RawRow { line, bytes }) = lines.next_line()? {
+        let json = bytes.map_err(|reason| reason.to_string()).and_then(|bytes| {
+            String::from_utf8(text::utf8(&bytes).into_owned())
+                .map_err(|_| "the line is neither UTF-8 nor Windows-1252: save the file as UTF-8".to_owned())
+        });
+        match json {
+            Ok(json) if json.trim().is_empty() => {}
+            Ok(json) => return Ok(Some(Ok(Item { line, json }))),
+            Err(cause) => return Ok(Some(Err(RowFault { line, cause }))),
+        }
     }
-    let mut object = json!({});
-    for (name, cell) in names.iter().zip(row).filter(|(_, cell)| !cell.is_empty()) {
-        let Some(name) = name else { continue };
-        let field = name
-            .split('.')
-            .try_fold(&mut object, |outer, part| if outer.is_string() { None } else { Some(&mut outer[part]) });
-        let field = field.filter(|field| field.is_null()).ok_or_else(|| format!("another column sets {name}, too"))?;
-        *field = Value::from(str::from_utf8(cell).map_err(|_| NOT_UTF8)?);
+    Ok(None)
+}
+
+struct Table {
+    file: TableFile,
+    fields: Vec<(String, Column)>,
+    /// The currency of amounts that have no column of their own for it.
+    currency: Option<Column>,
+}
+
+impl Table {
+    fn of(input: Input, kind: Kind) -> anyhow::Result<Table> {
+        let [needed, _] = kind.fields();
+        let file = TableFile::of(input, needed)?;
+        let fields = file.columns().filter_map(|column| Some((kind.field_of(&column.name)?, column))).collect();
+        let currency = if kind == Kind::Campaigns { file.column("currency")? } else { None };
+        // Ads have no optional column that could be misspelt.
+        if kind != Kind::Ads {
+            file.warn_of_others(|column| kind.field_of(&column.name).is_some() || currency.as_ref() == Some(column));
+        }
+        Ok(Table { file, fields, currency })
     }
-    Ok(object.to_string())
+
+    /// An empty cell is a field that is left out.
+    fn item(&self, row: &Row) -> Result<Item, RowFault> {
+        let mut object = json!({});
+        for (field, column) in &self.fields {
+            let Some((field, value)) = value_of(field, column, row)? else { continue };
+            let place = field.splitn(FIELD_DEPTH_MAX, '.').try_fold(&mut object, |outer, part| {
+                if outer.is_object() || outer.is_null() { Some(&mut outer[part]) } else { None }
+            });
+            let twice = || row.fault(column, "sets a field that another column sets, too");
+            *place.filter(|place| place.is_null()).ok_or_else(twice)? = value;
+        }
+        if let Some(currency) = self.currency.as_ref().map_or(Ok(None), |column| row.text(column))? {
+            for field in MONEY_FIELDS {
+                if let Some(Value::Object(money)) = object.pointer_mut(&format!("/{}", field.replace('.', "/"))) {
+                    money.entry("currency").or_insert_with(|| currency.into());
+                }
+            }
+        }
+        Ok(Item { line: row.line, json: object.to_string() })
+    }
+}
+
+/// The value of a cell, and the field that takes it. `None` for an empty cell.
+fn value_of(field: &str, column: &Column, row: &Row) -> Result<Option<(String, Value)>, RowFault> {
+    let Some(text) = row.text(column)? else { return Ok(None) };
+    if MONEY_FIELDS.contains(&field) && text != "none" {
+        return Ok(row.micros(column)?.map(|micros| (format!("{field}.amount_micros"), micros.to_string().into())));
+    }
+    let value: Value = if ID_FIELDS.contains(&field) {
+        row.id(column)?.into()
+    } else if field.ends_with(".amount_micros") {
+        row.whole_micros(column)?.map(|micros| micros.to_string()).into()
+    } else if field == "tax.rate_basis_points" {
+        let not_whole = |_| row.fault(column, "must be a whole number, such as 1900 for 19 percent");
+        text.parse::<u32>().map_err(not_whole)?.into()
+    } else {
+        text.into()
+    };
+    Ok(Some((field.to_owned(), value)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const ADS: Option<&[&str]> = Some(&["ad_id", "campaign_id"]);
-
     /// Each line with its number, as JSON or with the reason why it is none.
-    fn read(name: &str, bytes: &[u8], columns: Option<&[&str]>) -> anyhow::Result<Vec<String>> {
+    fn read(name: &str, text: &str, kind: Kind) -> anyhow::Result<Vec<String>> {
         let folder = tempfile::tempdir()?;
         let path = folder.path().join(name);
-        std::fs::write(&path, bytes)?;
-        let shown = |Item { line, json: Ok(text) | Err(text) }| format!("{line} {text}");
-        Ok(items(&path, columns)?.map(|item| shown(item.unwrap())).collect())
+        std::fs::write(&path, text)?;
+        let mut file = CatalogFile::open(&path, kind)?;
+        let mut read = Vec::new();
+        while let Some(item) = file.next_item()? {
+            read.push(item.map_or_else(|fault| fault.to_string(), |item| format!("{} {}", item.line, item.json)));
+        }
+        Ok(read)
     }
 
     #[test]
-    fn a_table_and_json_lines_name_the_same_ads() {
+    fn the_content_tells_a_table_from_json_lines() {
         let ad = r#"{"ad_id":"ad,1","campaign_id":"7"}"#;
-        assert_eq!(read("ads.csv", b"ad_id,x,campaign_id\n\"ad,1\",y,7\n\n", ADS).unwrap(), [format!("2 {ad}")]);
-        assert_eq!(read("ads.jsonl", format!("\n{ad}\n").as_bytes(), ADS).unwrap(), [format!("2 {ad}")]);
-        assert!(read("ads.csv", b"ad,campaign\n1,2\n", ADS).unwrap_err().to_string().contains("ad_id and campaign_id"));
+        for (name, text) in [
+            ("ADS.CSV", "ad_id,x,campaign_id\n\"ad,1\",y,7\n,,\n"),
+            ("ads.txt", "Ad ID;Campaign ID\nad,1 ;7\n"),
+            ("ads", format!("\u{feff}\r\n{ad}\r\n").as_str()),
+        ] {
+            assert_eq!(read(name, text, Kind::Ads).unwrap(), [format!("2 {ad}")]);
+        }
+        let refusal = |text: &str| read("ads", text, Kind::Ads).unwrap_err().to_string();
+        assert!(refusal("ad,campaign\n1,2\n").contains("line 1: the header has no column ad_id"));
+        assert!(refusal(&format!("[\n {ad}]")).contains("JSON array"));
     }
 
     #[test]
-    fn a_bad_row_is_named_and_the_next_one_is_read() {
-        let table = b"budget,budget.currency\n1\n,\xff\n5,USD\n,USD\n";
-        let expected = [
-            "2 the first line has 2 columns, and this one has 1",
-            "3 the line is not UTF-8",
-            "4 another column sets budget.currency, too",
-            r#"5 {"budget":{"currency":"USD"}}"#,
-        ];
-        assert_eq!(read("campaigns.csv", table, None).unwrap(), expected);
+    fn an_ad_under_two_campaigns_is_refused_with_both_lines() {
+        let table = read("ads.csv", "ad_id,campaign_id\na,1\na,1\na,2\n", Kind::Ads).unwrap();
+        assert!(table[1].starts_with("3 {"), "a repeat is harmless: {table:?}");
+        assert_eq!(table[2], "line 4: ad_id \"a\" has another campaign_id in line 2: remove one row");
+        let lines = "{\"ad_id\":5,\"campaign_id\":1}\n{\"ad_id\":\"5\",\"campaign_id\":2}\n";
+        assert!(read("ads.jsonl", lines, Kind::Ads).unwrap()[1].starts_with("line 2: ad_id \"5\" has another"));
+    }
+
+    #[test]
+    fn prices_are_in_units_or_in_micros() {
+        let table = "Campaign ID;advertiser_id;Cost per click;Budget.Amount Micros;budget;Currency;Remarks\n\
+                     a;b;0,42;5000000;;EUR;x\n\
+                     a;b;1;0.42;;EUR;x\n\
+                     a;b;1;1;1;EUR;x\n";
+        let read = read("campaigns.csv", table, Kind::Campaigns).unwrap();
+        let money = |micros: &str| json!({"amount_micros": micros, "currency": "EUR"});
+        let campaign = json!({
+            "campaign_id": "a", "advertiser_id": "b", "cost_per_click": money("420000"), "budget": money("5000000"),
+        });
+        assert_eq!(read[0], format!("2 {campaign}"));
+        assert!(
+            read[1].starts_with("line 3: column Budget.Amount Micros is \"0.42\", which is not a whole"),
+            "{read:?}"
+        );
+        assert_eq!(read[2], "line 4: column budget sets a field that another column sets, too");
+    }
+
+    #[test]
+    fn a_table_can_set_every_field_of_the_http_interface() {
+        let without_effect = ["planned", "revision", "state", "stream_clicks", "stream_spend", "warnings"];
+        let document = std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/openapi.json")).unwrap();
+        let document: Value = serde_json::from_slice(&document).unwrap();
+        for (kind, schema) in [(Kind::Campaigns, "CampaignInput"), (Kind::Advertisers, "AdvertiserInput")] {
+            for field in document["components"]["schemas"][schema]["properties"].as_object().unwrap().keys() {
+                assert!(kind.field_of(field).is_some() || without_effect.contains(&field.as_str()), "{field}");
+            }
+        }
     }
 }

@@ -25,6 +25,7 @@ mod report;
 mod result;
 mod row_bar;
 mod signature;
+mod terms_file;
 mod upgrade;
 mod watch;
 

@@ -1,0 +1,193 @@
+//! Finds the header of a table below its title rows, and with it the separator.
+//!
+//! The header is the first row that has the columns which the caller needs. Counting separators would be a guess: a
+//! title has none, and prices have commas.
+
+use std::borrow::Cow;
+
+use thiserror::Error;
+
+use crate::dialect::{CsvQuotes, SEPARATORS, Splitter};
+use crate::rows::RawRow;
+use crate::skip::SkipReason;
+use crate::text;
+
+/// The header is among so many rows that are not blank.
+pub const ROWS_SEARCHED_MAX: usize = 20;
+/// Characters of a header that a message shows.
+const LISTED_CHARACTERS_MAX: usize = 400;
+
+/// Compares names without regard to letter case, blanks, `_` and `-`.
+pub fn is_same_name(one: &str, other: &str) -> bool {
+    fn letters(name: &str) -> impl Iterator<Item = char> {
+        name.chars().filter(|c| !c.is_whitespace() && !matches!(c, '_' | '-')).flat_map(char::to_lowercase)
+    }
+    letters(one).eq(letters(other))
+}
+
+/// The columns with exactly this name, from 0. If there are none, those that spell it otherwise.
+pub fn places(names: &[String], name: &str) -> Vec<usize> {
+    let is_exact = names.iter().any(|found| found == name);
+    let is_meant = |place: &usize| if is_exact { names[*place] == name } else { is_same_name(&names[*place], name) };
+    (0..names.len()).filter(is_meant).collect()
+}
+
+/// Names for a message.
+pub fn listed(names: &[String]) -> String {
+    let all = names.join(", ");
+    match all.char_indices().nth(LISTED_CHARACTERS_MAX) {
+        Some((end, _)) => format!("{}…", &all[..end]),
+        None => all,
+    }
+}
+
+/// The row that may have been the header cannot be read.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("there is no header: line {line}: {reason}")]
+pub struct NoHeader {
+    pub line: u64,
+    pub reason: SkipReason,
+}
+
+/// The names of a table's columns, and how its rows are taken apart.
+#[derive(Debug)]
+pub struct Header {
+    pub line: u64,
+    /// Trimmed, and without control characters.
+    pub names: Vec<String>,
+    pub separator: u8,
+    /// True if a blank follows a separator. Then the blanks around cells belong to the dialect.
+    is_padded: bool,
+    splitter: Splitter,
+}
+
+impl Header {
+    fn new(line: u64, row: &[u8], separator: u8, quotes: CsvQuotes) -> Header {
+        let mut splitter = Splitter::new(separator, quotes);
+        let name = |cell| String::from_utf8_lossy(&text::utf8(cell)).replace(char::is_control, " ").trim().to_owned();
+        let names = splitter.cells(row).into_iter().map(name).collect();
+        let is_padded = row.windows(2).any(|pair| pair == [separator, b' ']);
+        Header { line, names, separator, is_padded, splitter }
+    }
+
+    /// The cells of a row, in UTF-8 where their encoding is known. Columns without a name may be missing at the end.
+    ///
+    /// # Errors
+    /// The row is empty, repeats the header as in joined files, or has another number of cells.
+    pub fn cells(&mut self, row: &[u8]) -> Result<Vec<Cow<'_, [u8]>>, SkipReason> {
+        let (names, is_padded) = (&self.names, self.is_padded);
+        let cells = self.splitter.cells(row);
+        if cells.iter().all(|cell| cell.trim_ascii().is_empty()) {
+            return Err(SkipReason::Blank);
+        }
+        if !names.get(cells.len()..).is_some_and(|missing| missing.iter().all(String::is_empty)) {
+            return Err(SkipReason::FieldCount { found: cells.len(), expected: names.len() });
+        }
+        if cells.iter().zip(names).all(|(cell, name)| cell.trim_ascii() == name.as_bytes()) {
+            return Err(SkipReason::Header);
+        }
+        Ok(cells.into_iter().map(|cell| text::utf8(if is_padded { cell.trim_ascii() } else { cell })).collect())
+    }
+}
+
+/// Offer it the first rows of a table until it returns a header.
+#[derive(Debug)]
+pub struct HeaderSearch {
+    needed: Vec<String>,
+    quotes: CsvQuotes,
+    rows: usize,
+    /// The row that is most like a header, with its number of needed names and of all names.
+    best: Option<((usize, usize), Header)>,
+    unreadable: Option<NoHeader>,
+}
+
+impl HeaderSearch {
+    pub fn new(needed: Vec<String>, quotes: CsvQuotes) -> HeaderSearch {
+        HeaderSearch { needed, quotes, rows: 0, best: None, unreadable: None }
+    }
+
+    /// The header may lack needed names: it is then the nearest miss, for the caller's message.
+    ///
+    /// # Errors
+    /// As [`HeaderSearch::end`].
+    pub fn offer(&mut self, row: &RawRow) -> Result<Option<Header>, NoHeader> {
+        match &row.bytes {
+            Ok(bytes) if bytes.iter().all(|byte| byte.is_ascii_whitespace() || SEPARATORS.contains(byte)) => {
+                return Ok(None);
+            }
+            Ok(bytes) => {
+                for separator in SEPARATORS {
+                    self.consider(Header::new(row.line, bytes, separator, self.quotes));
+                }
+            }
+            Err(reason) => {
+                self.unreadable.get_or_insert_with(|| NoHeader { line: row.line, reason: reason.clone() });
+            }
+        }
+        self.rows += 1;
+        if self.rows >= ROWS_SEARCHED_MAX || self.is_decided() { self.end() } else { Ok(None) }
+    }
+
+    /// The nearest miss of a table that has ended. `None` if it has only blank rows.
+    ///
+    /// # Errors
+    /// No row has a needed name, and one could not be read.
+    pub fn end(&mut self) -> Result<Option<Header>, NoHeader> {
+        match (self.best.take(), self.unreadable.take()) {
+            (None | Some(((0, _), _)), Some(fault)) => Err(fault),
+            (best, _) => Ok(best.map(|(_, header)| header)),
+        }
+    }
+
+    fn consider(&mut self, header: Header) {
+        let found = self.needed.iter().filter(|name| !places(&header.names, name).is_empty()).count();
+        let score = (found, header.names.iter().filter(|name| !name.is_empty()).count());
+        if self.best.as_ref().is_none_or(|(best, _)| score > *best) {
+            self.best = Some((score, header));
+        }
+    }
+
+    /// A row of words with only some of the needed names is a wrong header, and a live log must report that at once.
+    /// A row such as `Timestamp,2026-12-01` is a title.
+    fn is_decided(&self) -> bool {
+        self.best.as_ref().is_some_and(|((found, names), header)| {
+            let has_number = header.names.iter().any(|name| name.starts_with(|c: char| c.is_ascii_digit()));
+            *found == self.needed.len() || (*found > 0 && *names > 1 && !has_number)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What the search returns before the table ends.
+    fn header_of(text: &str) -> Option<Header> {
+        let mut search = HeaderSearch::new(vec!["timestamp".into(), "ad_id".into()], CsvQuotes::Doubled);
+        let mut rows = (1..).zip(text.lines()).map(|(line, row)| RawRow { line, bytes: Ok(row.into()) });
+        rows.find_map(|row| search.offer(&row).unwrap())
+    }
+
+    #[test]
+    fn the_header_is_the_first_row_with_the_needed_names() {
+        let header = header_of("sep=;\nClicks, all, of, May\nTimestamp;2026-12-01\n;;\n Ad ID ;TIMESTAMP\n").unwrap();
+        assert_eq!((header.line, header.separator, listed(&header.names)), (5, b';', "Ad ID, TIMESTAMP".to_owned()));
+    }
+
+    #[test]
+    fn a_wrong_header_is_returned_without_waiting_for_the_end() {
+        assert_eq!(header_of("Report\nad_id\ttime\n").unwrap().names, ["ad_id", "time"]);
+        assert_eq!(header_of(&format!("a;b\n{}", "1;2\n".repeat(ROWS_SEARCHED_MAX))).unwrap().names, ["a", "b"]);
+    }
+
+    #[test]
+    fn a_row_of_another_length_is_refused_not_shifted() {
+        let mut header = header_of("timestamp,ad_id,c,").unwrap();
+        for (row, found) in [(&b"1,2"[..], 2), (b"1,2,3,4,", 5), (b"1", 1)] {
+            assert_eq!(header.cells(row), Err(SkipReason::FieldCount { found, expected: 4 }));
+        }
+        assert_eq!(header.cells(b"1,2,3").unwrap().len(), 3);
+        assert_eq!(header.cells(b" ,"), Err(SkipReason::Blank));
+        assert_eq!(header.cells(b"\xef\xbb\xbftimestamp,ad_id,c,"), Err(SkipReason::Header));
+    }
+}

@@ -1,0 +1,73 @@
+//! A row of any table: its cells by column, with faults that name line, column and cause.
+
+use std::borrow::Cow;
+use std::fmt::Display;
+
+use clicktally_proto::money::Micros;
+use thiserror::Error;
+
+use crate::cell::{self, CellFault};
+use crate::skip::Shown;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Column {
+    /// As the header spells it.
+    pub name: String,
+    /// From 0.
+    pub place: usize,
+}
+
+/// Why a row cannot be used. The rows after it are not affected.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("line {line}: {cause}")]
+pub struct RowFault {
+    pub line: u64,
+    pub cause: String,
+}
+
+/// Each getter trims its cell, returns `None` for an empty one, and fails for one that is damaged or ambiguous.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Row {
+    /// The number of its first line, from 1.
+    pub line: u64,
+    cells: Vec<Vec<u8>>,
+}
+
+impl Row {
+    pub fn new(line: u64, cells: Vec<Cow<'_, [u8]>>) -> Row {
+        Row { line, cells: cells.into_iter().map(Cow::into_owned).collect() }
+    }
+
+    pub fn text(&self, column: &Column) -> Result<Option<&str>, RowFault> {
+        let Some(bytes) = self.cells.get(column.place) else { return Ok(None) };
+        let text = str::from_utf8(bytes)
+            .map_err(|_| self.fault(column, "is neither UTF-8 nor Windows-1252: save the file as UTF-8"))?;
+        Ok(Some(text.trim()).filter(|text| !text.is_empty()))
+    }
+
+    pub fn id(&self, column: &Column) -> Result<Option<&str>, RowFault> {
+        self.read(column, cell::check_id)?;
+        self.text(column)
+    }
+
+    /// From an amount in units of its currency.
+    pub fn micros(&self, column: &Column) -> Result<Option<Micros>, RowFault> {
+        self.read(column, cell::micros)
+    }
+
+    /// From an amount in micros.
+    pub fn whole_micros(&self, column: &Column) -> Result<Option<Micros>, RowFault> {
+        self.read(column, cell::whole_micros)
+    }
+
+    /// `cause` continues "column NAME …".
+    pub fn fault(&self, column: &Column, cause: impl Display) -> RowFault {
+        RowFault { line: self.line, cause: format!("column {} {cause}", column.name) }
+    }
+
+    fn read<T>(&self, column: &Column, parse: fn(&str) -> Result<T, CellFault>) -> Result<Option<T>, RowFault> {
+        let Some(text) = self.text(column)? else { return Ok(None) };
+        let rejected = |fault| self.fault(column, format!("is {}, which {fault}", Shown::of(text.as_bytes())));
+        parse(text).map(Some).map_err(rejected)
+    }
+}

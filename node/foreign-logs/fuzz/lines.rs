@@ -29,11 +29,16 @@ fn read(format: LogFormat, log: &[u8], piece: usize) -> Result<Vec<LogRow>, LogF
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
     let [format, piece, log @ ..] = input else { return };
-    let format = match format % 5 {
+    let format = match format % 10 {
         0 => LogFormat::Csv(CsvQuotes::Doubled),
         1 => LogFormat::Csv(CsvQuotes::Backslash),
         2 => LogFormat::Jsonl,
         3 => LogFormat::Combined,
+        5 => LogFormat::W3c,
+        6 => LogFormat::Caddy,
+        7 => LogFormat::Cloudflare,
+        8 => LogFormat::Haproxy,
+        9 => LogFormat::Auto(CsvQuotes::Doubled),
         _ => LogFormat::Nginx(NginxFormat::parse(NGINX).unwrap().into()),
     };
     let whole = read(format.clone(), log, usize::MAX);

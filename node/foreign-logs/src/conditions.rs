@@ -6,6 +6,7 @@ use thiserror::Error;
 
 use crate::columns::Columns;
 use crate::fields::{FieldValue, Fields};
+use crate::header::listed;
 use crate::skip::{Shown, SkipReason};
 
 /// A condition with this value holds for every value that is there.
@@ -39,10 +40,15 @@ impl Conditions {
         Ok(Conditions(wanted))
     }
 
+    /// The fields that a condition names.
+    pub fn fields(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
     pub fn check_header(&self, header: &[String], columns: &Columns) -> Result<(), ConditionFault> {
         let is_there = |field: &String| columns.is_mapped(field) || header.contains(field);
         match self.0.keys().find(|field| !is_there(field)) {
-            Some(field) => Err(ConditionFault::NoColumn { field: field.clone(), header: header.join(", ") }),
+            Some(field) => Err(ConditionFault::NoColumn { field: field.clone(), header: listed(header) }),
             None => Ok(()),
         }
     }

@@ -48,7 +48,7 @@ impl<'de> Visitor<'de> for ObjectVisitor {
     }
 }
 
-fn value_of(raw: &str) -> FieldValue<'static> {
+pub(crate) fn value_of(raw: &str) -> FieldValue<'static> {
     match raw.as_bytes().first() {
         Some(b'n') => FieldValue::Absent,
         Some(b'[' | b'{') => FieldValue::Fault(FieldFault::Nested),

@@ -1,5 +1,5 @@
-//! Reads logs that other programs wrote: CSV, JSON lines, the Combined access log of Apache and nginx, and lines by a
-//! `log_format` of nginx.
+//! Reads logs that other programs wrote: CSV, JSON lines, and the access logs of Apache, nginx, CloudFront, IIS, Caddy,
+//! Cloudflare and HAProxy.
 //!
 //! Reads: bytes, in pieces of any size. Writes: nothing. Promises: each row comes back once and in order, as a click or
 //! as a skipped row with its line number and its reason. No input makes it panic, wait, or hold more than one row of
@@ -30,11 +30,23 @@ pub mod fields;
 
 pub mod combined_row;
 
+mod request_fields;
+
 pub mod nginx_format;
+
+mod w3c_row;
+
+mod haproxy_row;
 
 pub mod csv_row;
 
 pub mod json_row;
+
+mod caddy_row;
+
+mod cloudflare_row;
+
+mod detection;
 
 pub mod columns;
 
@@ -45,3 +57,6 @@ pub mod time_format;
 pub mod click_row;
 
 pub mod log_reader;
+
+#[cfg(test)]
+mod server_log_tests;

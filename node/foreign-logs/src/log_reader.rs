@@ -6,18 +6,21 @@ use thiserror::Error;
 
 use crate::click_row::{ClickRow, ClickRules, NamedFields};
 use crate::columns::{Columns, ColumnsFault};
-use crate::combined_row;
-use crate::conditions::{ConditionFault, Conditions};
+use crate::conditions::Conditions;
 use crate::csv_row::{CsvRows, HeaderFault};
+use crate::detection::Detection;
 use crate::fields::{FieldValue, Fields};
-use crate::json_row;
 use crate::log_place::LogPlace;
 use crate::nginx_format::NginxFormat;
-use crate::rows::{CsvQuotes, RawRow, RowCutter, RowEnd};
+use crate::rows::{CsvQuotes, RowCutter, RowEnd};
 use crate::skip::SkipReason;
+use crate::w3c_row::W3cRows;
+use crate::{caddy_row, cloudflare_row, combined_row, haproxy_row, json_row, text};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LogFormat {
+    /// Whichever of the others the first lines show, except `Nginx`. The quotes are for CSV.
+    Auto(CsvQuotes),
     /// A header, then rows.
     Csv(CsvQuotes),
     /// One JSON object per line.
@@ -26,6 +29,11 @@ pub enum LogFormat {
     Combined,
     /// The lines of a `log_format` of nginx.
     Nginx(Arc<NginxFormat>),
+    /// The W3C extended log of CloudFront and IIS.
+    W3c,
+    Caddy,
+    Cloudflare,
+    Haproxy,
 }
 
 /// How a log is read.
@@ -44,8 +52,11 @@ pub enum LogFault {
     Header(#[from] HeaderFault),
     #[error(transparent)]
     Columns(#[from] ColumnsFault),
-    #[error(transparent)]
-    Condition(#[from] ConditionFault),
+    #[error(
+        "{0}. The file was read as CSV, because no other format fits: name its format by --format, or give nginx's by \
+         --log-format"
+    )]
+    Undetected(HeaderFault),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,27 +70,63 @@ pub enum LogRow {
 pub struct LogReader {
     rules: LogRules,
     cutter: RowCutter,
-    /// Known once the first row of a CSV file is read.
+    /// There until the format is known. Then that format is in `rules`.
+    detection: Option<Detection>,
+    is_format_named: bool,
+    /// There if the format is CSV.
     csv: Option<CsvRows>,
+    w3c: W3cRows,
 }
 
 impl LogReader {
     pub fn new(rules: LogRules) -> Result<LogReader, LogFault> {
-        if rules.format == LogFormat::Combined {
-            rules.columns.check_access_log()?;
+        let format = rules.format.clone();
+        let mut reader = LogReader {
+            rules,
+            cutter: RowCutter::new(RowEnd::Line, LogPlace::START),
+            detection: None,
+            is_format_named: !matches!(format, LogFormat::Auto(_)),
+            csv: None,
+            w3c: W3cRows::default(),
+        };
+        reader.read_as(format)?;
+        Ok(reader)
+    }
+
+    fn read_as(&mut self, format: LogFormat) -> Result<(), LogFault> {
+        let LogRules { columns, conditions, .. } = &self.rules;
+        match format {
+            LogFormat::Combined => columns.check_access_log()?,
+            LogFormat::Csv(quotes) => {
+                self.cutter.cut_by(RowEnd::Csv(quotes));
+                self.csv = Some(CsvRows::new(quotes, columns, conditions));
+            }
+            _ => {}
         }
-        Ok(LogReader { cutter: RowCutter::new(row_end(&rules.format), LogPlace::START), rules, csv: None })
+        self.rules.format = format;
+        self.restart_detection();
+        Ok(())
+    }
+
+    fn restart_detection(&mut self) {
+        self.detection = match self.rules.format {
+            LogFormat::Auto(quotes) => Some(Detection::new(quotes, &self.rules.columns)),
+            _ => None,
+        };
     }
 
     /// Drops what was pushed, and goes on at a place that an earlier reader of the same log has reached. Push the bytes
     /// from there on. Where [`LogReader::needs_header`], push the beginning of the log before, and take its rows.
     pub fn go_on_at(&mut self, place: LogPlace) {
-        self.cutter = RowCutter::new(row_end(&self.rules.format), place);
+        self.cutter.go_on_at(place);
+        self.restart_detection();
     }
 
-    /// True for a CSV log whose header was not read yet.
+    /// True until the encoding, the format and the columns are known. Any line of a W3C log may change its columns.
     pub fn needs_header(&self) -> bool {
-        matches!(self.rules.format, LogFormat::Csv(_)) && self.csv.is_none()
+        matches!(self.rules.format, LogFormat::Auto(_) | LogFormat::W3c)
+            || !self.cutter.knows_form()
+            || self.csv.as_ref().is_some_and(|csv| !csv.has_header())
     }
 
     /// Where the next row begins.
@@ -103,9 +150,16 @@ impl LogReader {
 
     /// `None` if more bytes are needed, or after the last row.
     pub fn next_row(&mut self) -> Result<Option<LogRow>, LogFault> {
+        if let Some(detection) = &mut self.detection {
+            let detected = detection.format(self.cutter.waiting_text(), self.cutter.has_ended(), &self.rules.columns);
+            let Some(format) = detected else { return Ok(None) };
+            self.read_as(format)?;
+        }
+        let no_header: fn(HeaderFault) -> LogFault =
+            if self.is_format_named { LogFault::Header } else { LogFault::Undetected };
         while let Some(row) = self.cutter.next_row() {
-            if let (&LogFormat::Csv(quotes), None) = (&self.rules.format, &self.csv) {
-                self.read_header(row, quotes)?;
+            if let Some(csv) = self.csv.as_mut().filter(|csv| !csv.has_header()) {
+                csv.read_header(&row, &mut self.cutter).map_err(no_header)?;
                 continue;
             }
             let line = row.line;
@@ -118,34 +172,31 @@ impl LogReader {
                 Err(reason) => LogRow::Skipped { line, reason },
             }));
         }
-        Ok(None)
-    }
-
-    fn read_header(&mut self, row: RawRow, quotes: CsvQuotes) -> Result<(), LogFault> {
-        let bytes = row.bytes.map_err(HeaderFault::Unreadable)?;
-        if bytes.is_empty() {
-            return Ok(());
+        if self.cutter.has_ended()
+            && let Some(csv) = self.csv.as_mut().filter(|csv| !csv.has_header())
+        {
+            csv.end().map_err(no_header)?;
         }
-        let rows = CsvRows::new(&bytes, quotes)?;
-        self.rules.columns.check_header(rows.header())?;
-        self.rules.conditions.check_header(rows.header(), &self.rules.columns)?;
-        self.csv = Some(rows);
-        Ok(())
+        Ok(None)
     }
 
     fn read(&mut self, line: u64, bytes: &[u8]) -> Result<ClickRow, SkipReason> {
         if bytes.trim_ascii().is_empty() {
             return Err(SkipReason::Blank);
         }
-        let fields: Fields<'_> = match (&self.rules.format, &mut self.csv) {
-            (LogFormat::Csv(_), Some(rows)) => rows.parse(bytes)?,
-            (LogFormat::Csv(_), None) => unreachable!("a row of CSV is read after its header"),
-            (LogFormat::Jsonl, _) => json_row::parse(bytes)?,
-            (LogFormat::Combined, _) => combined_row::parse(bytes)?,
-            (LogFormat::Nginx(format), _) => format.fields(bytes)?,
-        };
         let LogRules { format, columns, conditions, clicks } = &self.rules;
-        let is_access_log = matches!(format, LogFormat::Combined | LogFormat::Nginx(_));
+        let fields: Fields<'_> = match (format, &mut self.csv) {
+            (_, Some(rows)) => rows.parse(bytes)?,
+            (LogFormat::Auto(_) | LogFormat::Csv(_), None) => unreachable!("rows are cut once the format is known"),
+            (LogFormat::Jsonl, _) => json_row::parse(&text::utf8(bytes))?,
+            (LogFormat::Combined, _) => combined_row::parse(bytes)?,
+            (LogFormat::Nginx(format), _) => format.fields(bytes, columns)?,
+            (LogFormat::W3c, _) => self.w3c.parse(bytes)?,
+            (LogFormat::Caddy, _) => caddy_row::parse(&text::utf8(bytes))?,
+            (LogFormat::Cloudflare, _) => cloudflare_row::parse(&text::utf8(bytes))?,
+            (LogFormat::Haproxy, _) => haproxy_row::parse(bytes)?,
+        };
+        let is_access_log = !matches!(format, LogFormat::Csv(_) | LogFormat::Jsonl);
         conditions.check(&fields, columns, is_access_log)?;
         columns.check_row(&fields)?;
         // An access log has many requests that are no click.
@@ -153,13 +204,6 @@ impl LogReader {
             return Err(SkipReason::NoAd);
         }
         clicks.click(line, bytes, &NamedFields { columns, fields: &fields })
-    }
-}
-
-fn row_end(format: &LogFormat) -> RowEnd {
-    match format {
-        LogFormat::Csv(quotes) => RowEnd::Csv(*quotes),
-        LogFormat::Jsonl | LogFormat::Combined | LogFormat::Nginx(_) => RowEnd::Line,
     }
 }
 

@@ -7,8 +7,10 @@ use std::borrow::Cow;
 
 use thiserror::Error;
 
+use crate::columns::Columns;
 use crate::combined_row::{OWN_FIELDS, Request, parameters, unescaped};
 use crate::fields::{FieldValue, Fields};
+use crate::request_fields::{path_and_query, set};
 use crate::skip::{Shown, SkipReason};
 
 /// Our names of nginx's variables. Others keep their own name, for `--columns` and `--where`.
@@ -45,51 +47,86 @@ pub struct NginxFormat {
 impl NginxFormat {
     /// Parses what stands in quotes after `log_format NAME`. Parts that are quoted one by one must be joined before.
     pub fn parse(format: &str) -> Result<NginxFormat, NginxFormatFault> {
+        let format = format.replace("$uri$is_args$args", "$request_uri");
         let mut pieces = format.split('$');
         let front = pieces.next().unwrap_or_default().to_owned();
         let variables: Vec<(String, String)> = pieces.map(variable).collect();
-        let Some((_, others)) = variables.split_last() else { return Err(NginxFormatFault::NoVariable) };
-        match others.iter().find(|(_, behind)| behind.is_empty()) {
-            Some((name, _)) => Err(NginxFormatFault::NothingBetween(name.clone())),
+        if variables.is_empty() {
+            return Err(NginxFormatFault::NoVariable);
+        }
+        // `$request_uri` begins with a slash, which ends the `$host` in front of it.
+        let is_unclear = |pair: &&[(String, String)]| pair[0].1.is_empty() && pair[1].0 != "request_uri";
+        match variables.windows(2).find(is_unclear) {
+            Some(pair) => Err(NginxFormatFault::NothingBetween(pair[0].0.clone())),
             None => Ok(NginxFormat { front, variables }),
         }
     }
 
     /// Parses one line without its end.
-    pub fn fields(&self, line: &[u8]) -> Result<Fields<'static>, SkipReason> {
-        let not = |text: &str| SkipReason::NotByFormat(Shown::of(text.as_bytes()));
-        let mut rest = line.strip_prefix(self.front.as_bytes()).ok_or_else(|| not(&self.front))?;
+    ///
+    /// The query is that of `$args`, or else of `$request`. Parameters that it lacks come from `$request_uri` or
+    /// `$arg_NAME`, unless `columns` maps their name to another variable.
+    pub fn fields(&self, line: &[u8], columns: &Columns) -> Result<Fields<'static>, SkipReason> {
         let mut fields = Fields::default();
-        let mut query = Vec::new();
-        for (name, behind) in &self.variables {
-            let end = match behind.as_bytes() {
-                [] => rest.len(),
-                text => rest.windows(text.len()).position(|window| window == text).ok_or_else(|| not(behind))?,
-            };
-            let value = unescaped(&rest[..end]);
-            rest = &rest[end + behind.len()..];
+        let (mut args, mut requested, mut target) = (Vec::new(), Vec::new(), None);
+        let mut single_args = Vec::new();
+        for ((name, _), value) in self.variables.iter().zip(self.values(line)?) {
             match name.as_str() {
                 "request" => {
-                    let Request { method, path, query: asked } = Request::of(&value);
+                    let Request { method, path, query } = Request::of(&value);
                     set(&mut fields, "method", method);
                     set(&mut fields, "path", path);
-                    query.extend_from_slice(asked);
+                    requested = query.to_vec();
                 }
-                "args" | "query_string" => query = value,
+                "args" | "query_string" => args = value,
                 name => {
                     let ours = NAMES.iter().find(|(theirs, _)| *theirs == name).map_or(name, |(_, ours)| ours);
                     set(&mut fields, ours, &value);
+                    if name == "request_uri" {
+                        target = Some(value);
+                    } else if let Some(name) = name.strip_prefix("arg_").filter(|_| value != b"-") {
+                        single_args.push([name.as_bytes(), &value[..]].join(&b'='));
+                    }
                 }
             }
         }
-        for (name, value) in parameters(&query) {
-            let is_from_server =
-                OWN_FIELDS.contains(&name.as_str()) || self.variables.iter().any(|(own, _)| *own == name);
-            if !is_from_server {
-                fields.push_once(Cow::Owned(name), FieldValue::of(Cow::Owned(value)));
-            }
+        let query = if args.is_empty() || args == b"-" { requested } else { args };
+        self.add_query(&mut fields, &query, |_| false);
+        if let Some(target) = target {
+            let (path, query) = path_and_query(&target);
+            set(&mut fields, "path", path);
+            self.add_query(&mut fields, query, |name| columns.is_mapped(name));
         }
+        self.add_query(&mut fields, &single_args.join(&b'&'), |name| columns.is_mapped(name));
         Ok(fields)
+    }
+
+    /// One value for each variable.
+    fn values(&self, line: &[u8]) -> Result<Vec<Vec<u8>>, SkipReason> {
+        let not = |text: &str| SkipReason::NotByFormat(Shown::of(text.as_bytes()));
+        let mut rest = line.strip_prefix(self.front.as_bytes()).ok_or_else(|| not(&self.front))?;
+        let mut values = Vec::with_capacity(self.variables.len());
+        for (_, behind) in &self.variables {
+            let end = match behind.as_bytes() {
+                [] if values.len() + 1 == self.variables.len() => rest.len(),
+                [] => memchr::memchr(b'/', rest).ok_or_else(|| not("/"))?,
+                text => memchr::memmem::find(rest, text).ok_or_else(|| not(behind))?,
+            };
+            values.push(unescaped(&rest[..end]));
+            rest = &rest[end + behind.len()..];
+        }
+        Ok(values)
+    }
+
+    /// The client chooses the parameters, so none takes the name of a variable.
+    fn add_query(&self, fields: &mut Fields<'static>, query: &[u8], is_taken: impl Fn(&str) -> bool) {
+        let is_from_server =
+            |name: &str| OWN_FIELDS.contains(&name) || self.variables.iter().any(|(own, _)| own == name);
+        let is_free = |name: &str| !(is_from_server(name) || is_taken(name) || fields.has(name));
+        let free: Vec<_> = parameters(query).filter(|(name, _)| is_free(name)).collect();
+        for (name, value) in free {
+            fields.push_once(Cow::Owned(name), FieldValue::of(Cow::Owned(value)));
+        }
     }
 }
 
@@ -103,14 +140,6 @@ fn variable(piece: &str) -> (String, String) {
     (name.to_owned(), behind.to_owned())
 }
 
-/// The first of two variables with one meaning counts, such as `$time_local` and `$msec`. nginx writes `-` for absence.
-fn set(fields: &mut Fields<'static>, name: &str, value: &[u8]) {
-    if !fields.has(name) {
-        let value = if value == b"-" { &[] } else { value };
-        fields.push(Cow::Owned(name.to_owned()), FieldValue::of(Cow::Owned(value.to_vec())));
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -119,7 +148,7 @@ mod tests {
         r#"$remote_addr [$time_iso8601] "$request" $status ${request_time}s "$http_user_agent" $http_x_country"#;
 
     fn value(format: &str, line: &[u8], name: &str) -> String {
-        match NginxFormat::parse(format).unwrap().fields(line).unwrap().get(name) {
+        match NginxFormat::parse(format).unwrap().fields(line, &Columns::default()).unwrap().get(name) {
             FieldValue::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
             FieldValue::Absent => "absent".to_owned(),
             other => format!("{other:?}"),
@@ -152,7 +181,7 @@ mod tests {
         assert_eq!(NginxFormat::parse("$status$host"), Err(NginxFormatFault::NothingBetween("status".into())));
         let format = NginxFormat::parse(FORMAT).unwrap();
         for line in [&b""[..], b"203.0.113.9", b"203.0.113.9 - - [x] \"y\""] {
-            assert!(matches!(format.fields(line), Err(SkipReason::NotByFormat(_))));
+            assert!(matches!(format.fields(line, &Columns::default()), Err(SkipReason::NotByFormat(_))));
         }
     }
 }

@@ -35,7 +35,7 @@ impl fmt::Debug for Shown {
     }
 }
 
-/// Why a row is no click of the play. The first five are as asked; all others are faults of the row
+/// Why a row is no click of the play. The first six are as asked; all others are faults of the row
 /// ([`SkipReason::is_fault`]).
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum SkipReason {
@@ -49,6 +49,8 @@ pub enum SkipReason {
     NoClick { field: &'static str, value: Option<Shown>, clicks: &'static str },
     #[error("the request names no ad_id")]
     NoAd,
+    #[error("the line is a message of the server, and no request")]
+    NoRequest,
 
     #[error("the row is longer than {0} bytes")]
     TooLong(usize),
@@ -56,6 +58,8 @@ pub enum SkipReason {
     NotCombined(&'static str),
     #[error("the line is not as --log-format says: {0} is missing")]
     NotByFormat(Shown),
+    #[error("the line is not in the {format} format: {cause}")]
+    NotInFormat { format: &'static str, cause: &'static str },
     #[error("the line is not a JSON object: {0}")]
     NotJson(String),
     #[error("the row is not valid CSV: {0}")]
@@ -125,6 +129,7 @@ impl SkipReason {
                 | SkipReason::Filtered { .. }
                 | SkipReason::NoClick { .. }
                 | SkipReason::NoAd
+                | SkipReason::NoRequest
         )
     }
 
@@ -136,6 +141,8 @@ impl SkipReason {
             SkipReason::Filtered { .. } => "filtered out by --where".to_owned(),
             SkipReason::NoClick { field, .. } => format!("no click by its {field}"),
             SkipReason::NoAd => "request without an ad_id".to_owned(),
+            SkipReason::NoRequest => "message of the server".to_owned(),
+            SkipReason::NotInFormat { format, .. } => format!("not in the {format} format"),
             SkipReason::TooLong(_) => "row too long".to_owned(),
             SkipReason::NotCombined(_) => "not in the Combined format".to_owned(),
             SkipReason::NotByFormat(_) => "not as --log-format says".to_owned(),

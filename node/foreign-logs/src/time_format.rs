@@ -37,7 +37,7 @@ pub enum TimeFormat {
     Rfc3339,
     /// The same without a zone; it is UTC.
     Utc,
-    /// `28/Nov/2026:14:00:25 +0100`, as access logs write it.
+    /// `28/Nov/2026:14:00:25 +0100`, as access logs write it; also with a fraction.
     AccessLog,
     /// `20261128140025` (yyyyMMddHHmmss), in UTC.
     Compact,
@@ -117,7 +117,7 @@ impl TimeFormat {
             TimeFormat::Auto => None,
             TimeFormat::Rfc3339 => zoned(text, &["%Y-%m-%dT%H:%M:%S%.f%#z", "%Y-%m-%d %H:%M:%S%.f%#z"]),
             TimeFormat::Utc => unzoned(text, &["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%d %H:%M:%S%.f"]),
-            TimeFormat::AccessLog => zoned(text, &["%d/%b/%Y:%H:%M:%S %z"]),
+            TimeFormat::AccessLog => zoned(text, &["%d/%b/%Y:%H:%M:%S%.f %z"]),
             TimeFormat::Compact => {
                 let is_plain = text.len() == 14 && text.bytes().all(|byte| byte.is_ascii_digit());
                 is_plain.then(|| unzoned(text, &["%Y%m%d%H%M%S"])).flatten()

@@ -24,6 +24,15 @@ pub enum InputFormat {
     Combined,
     /// Lines in the nginx log_format that --log-format gives. Clicks are as in the Combined log.
     Nginx,
+    /// The W3C extended log of CloudFront and IIS, with its #Fields: line.
+    #[value(alias = "cloudfront", alias = "iis")]
+    W3c,
+    /// The JSON access log of Caddy.
+    Caddy,
+    /// HTTP requests from Cloudflare Logpush, as JSON lines.
+    Cloudflare,
+    /// The HTTP log of HAProxy (option httplog).
+    Haproxy,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -37,6 +46,7 @@ pub enum CsvQuotes {
 
 #[derive(Debug, Clone, Args)]
 pub struct LogOptions {
+    /// Default: nginx if --log-format is given, and otherwise detected from the first lines of each file.
     #[arg(long, value_enum, requires = "from")]
     pub format: Option<InputFormat>,
     /// The quoted string after `log_format NAME` in the nginx configuration, as one argument:
@@ -45,8 +55,8 @@ pub struct LogOptions {
     #[arg(long, value_name = "TEXT", requires = "from", required_if_eq("format", "nginx"))]
     pub log_format: Option<String>,
     /// The fields, as ours=theirs,… with ours one of timestamp, ad_id, campaign_id, event_id, user_agent, ip_address,
-    /// country, region, device_type, ad_format, user_id, method, status. Unmapped fields keep their own name. Without
-    /// OURS (=THEIRS) the log's field THEIRS is left out.
+    /// country, region, device_type, ad_format, user_id, cost_per_click, impression_token, publisher, method, status.
+    /// Unmapped fields keep their own name. Without OURS (=THEIRS) the log's field THEIRS is left out.
     #[arg(long, value_delimiter = ',', value_name = "OURS=THEIRS", requires = "from")]
     pub columns: Vec<String>,
     /// Takes only rows whose field has this value, such as click=1. `*` is any value. Given again for another field:
@@ -93,18 +103,7 @@ impl LogOptions {
     /// Checks everything that can be checked without the file. `run_id`: part of the identity of rows that name none.
     pub fn rules(&self, run_id: Option<&str>) -> anyhow::Result<LogRules> {
         Ok(LogRules {
-            format: match self.format.context("--format is missing")? {
-                InputFormat::Csv => LogFormat::Csv(match self.csv_quotes {
-                    CsvQuotes::Doubled => rows::CsvQuotes::Doubled,
-                    CsvQuotes::Backslash => rows::CsvQuotes::Backslash,
-                }),
-                InputFormat::Jsonl => LogFormat::Jsonl,
-                InputFormat::Combined => LogFormat::Combined,
-                InputFormat::Nginx => {
-                    let format = self.log_format.as_deref().context("--log-format is missing")?;
-                    LogFormat::Nginx(Arc::new(NginxFormat::parse(format)?))
-                }
-            },
+            format: self.format()?,
             columns: Columns::parse(self.columns.iter().map(String::as_str))?,
             conditions: Conditions::parse(self.conditions.iter().map(String::as_str))?,
             clicks: ClickRules {
@@ -112,6 +111,27 @@ impl LogOptions {
                 ad_id_offset: self.ad_id_offset,
                 run_id: run_id.unwrap_or_default().to_owned(),
             },
+        })
+    }
+
+    fn format(&self) -> anyhow::Result<LogFormat> {
+        let quotes = match self.csv_quotes {
+            CsvQuotes::Doubled => rows::CsvQuotes::Doubled,
+            CsvQuotes::Backslash => rows::CsvQuotes::Backslash,
+        };
+        Ok(match self.format {
+            None if self.log_format.is_none() => LogFormat::Auto(quotes),
+            None | Some(InputFormat::Nginx) => {
+                let format = self.log_format.as_deref().context("--log-format is missing")?;
+                LogFormat::Nginx(Arc::new(NginxFormat::parse(format)?))
+            }
+            Some(InputFormat::Csv) => LogFormat::Csv(quotes),
+            Some(InputFormat::Jsonl) => LogFormat::Jsonl,
+            Some(InputFormat::Combined) => LogFormat::Combined,
+            Some(InputFormat::W3c) => LogFormat::W3c,
+            Some(InputFormat::Caddy) => LogFormat::Caddy,
+            Some(InputFormat::Cloudflare) => LogFormat::Cloudflare,
+            Some(InputFormat::Haproxy) => LogFormat::Haproxy,
         })
     }
 }

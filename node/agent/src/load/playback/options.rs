@@ -19,7 +19,7 @@ pub struct PlaybackOptions {
     /// A row without an event_id gets one derived from its line and its bytes, so a rerun sends duplicates. Duplicates
     /// are detected within the allowed lateness. To finish a playback that was interrupted longer ago, repeat it with
     /// its --anchor-ms: rows that were played are then too late to be counted again.
-    #[arg(long, value_name = "FILE", requires = "format")]
+    #[arg(long, value_name = "FILE")]
     pub from: Option<PathBuf>,
     /// How many times faster than real time to play it.
     #[arg(long, default_value_t = 1.0, requires = "from")]

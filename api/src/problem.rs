@@ -18,6 +18,9 @@ pub const PROBLEM_TYPE: &str = "application/problem+json";
 /// What a client is told to wait before it tries again, in seconds.
 pub const RETRY_AFTER_S: u64 = 1;
 
+/// A longer detail repeats an input that is far too long.
+const DETAIL_BYTES_MAX: usize = 2_000;
+
 /// The body of every error, `application/problem+json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
 pub struct Problem {
@@ -57,7 +60,12 @@ pub struct ItemError {
 
 impl ItemError {
     pub fn new(index: usize, field: Option<&str>, kind: ProblemKind, detail: impl Into<String>) -> ItemError {
-        ItemError { index, field: field.map(str::to_owned), r#type: kind.uri().to_owned(), detail: detail.into() }
+        ItemError {
+            index,
+            field: field.map(str::to_owned),
+            r#type: kind.uri().to_owned(),
+            detail: bounded(detail.into()),
+        }
     }
 }
 
@@ -67,7 +75,7 @@ impl Problem {
             r#type: kind.uri().to_owned(),
             title: kind.title().to_owned(),
             status: kind.status().as_u16(),
-            detail: detail.into(),
+            detail: bounded(detail.into()),
             errors: Vec::new(),
             quota: None,
         }
@@ -86,6 +94,16 @@ impl Problem {
         self.quota = Some(UsedQuota { clicks_per_s_max, retry_after_s });
         self
     }
+}
+
+/// Cuts out the middle, because a detail begins with the field and ends with the remedy.
+fn bounded(detail: String) -> String {
+    if detail.len() <= DETAIL_BYTES_MAX {
+        return detail;
+    }
+    let kept = DETAIL_BYTES_MAX / 5;
+    let boundary = |from: usize| (from..detail.len()).find(|at| detail.is_char_boundary(*at)).unwrap_or(detail.len());
+    format!("{}…{}", &detail[..boundary(kept)], &detail[boundary(detail.len() - kept)..])
 }
 
 impl From<ProposeError> for Problem {
@@ -152,6 +170,19 @@ mod tests {
             let problem = Problem::new(kind, "detail");
             assert_eq!((problem.r#type.as_str(), problem.status), (kind.uri(), kind.status().as_u16()));
             assert_eq!(problem.into_response().status(), kind.status());
+        }
+    }
+
+    #[test]
+    fn a_detail_repeats_only_the_ends_of_a_long_input() {
+        let long = format!("sort '{}' is unknown: use clicks", "€".repeat(100_000));
+        for detail in
+            [Problem::invalid(&long).detail, ItemError::new(0, None, ProblemKind::InvalidRequest, &long).detail]
+        {
+            assert!(
+                detail.len() < 1_000 && detail.starts_with("sort '€") && detail.ends_with("use clicks"),
+                "{detail}"
+            );
         }
     }
 

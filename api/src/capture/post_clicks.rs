@@ -170,7 +170,9 @@ struct Sorted {
 /// A field may be one that we do not read yet, or a typing error, which its sender must see.
 fn misspelt(ignored: &BTreeSet<String>) -> BTreeMap<String, &'static str> {
     let looks_like = |name: &String| {
-        let meant = IncomingClick::FIELDS.into_iter().find(|field| strsim::osa_distance(field, name) == 1)?;
+        let is_near =
+            |field: &&str| name.len() <= field.len() + size_of::<char>() && strsim::osa_distance(field, name) == 1;
+        let meant = IncomingClick::FIELDS.into_iter().find(is_near)?;
         Some((name.clone(), meant))
     };
     ignored.iter().filter_map(looks_like).collect()

@@ -24,9 +24,17 @@ pub(super) fn own_id(field: &str, path: Option<TextId>, body: Option<Scalar>) ->
     let body = body.map(|id| text_id(field, &id.into_text())).transpose()?;
     match (path, body) {
         (Some(path), Some(body)) if path != body => Err(format!("{field} differs from the path")),
+        (None, Some(id)) if !fits_a_path(field, &id.text) => {
+            Err(format!("{field} '{}' cannot be asked for in the path of a URL: choose another id", id.text))
+        }
         (Some(id), _) | (None, Some(id)) => Ok(id),
         (None, None) => Err(format!("{field} is missing")),
     }
+}
+
+/// HTTP clients remove `.` and `..` from a path, and two paths below `/v1/ads` are other operations.
+fn fits_a_path(field: &str, id: &str) -> bool {
+    !matches!((field, id), (_, "." | "..") | ("ad_id", "top_k" | "popular_ads"))
 }
 
 /// # Errors
@@ -108,6 +116,10 @@ mod tests {
             assert_eq!(of(path, body), Ok("a".to_owned()));
         }
         assert_eq!(of(Some("a"), Some("b")), Err("ad_id differs from the path".to_owned()));
+        for id in [".", "..", "top_k", "popular_ads"] {
+            assert!(of(None, Some(id)).unwrap_err().contains("choose another id"), "{id}");
+            assert_eq!(of(Some(id), Some(id)), Ok(id.to_owned()), "a path has held it");
+        }
         assert_eq!(of(None, None), Err("ad_id is missing".to_owned()));
     }
 }

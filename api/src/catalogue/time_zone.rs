@@ -10,12 +10,19 @@ const DAY_MINUTES: u32 = 1_440;
 const DAYS_BEFORE: u32 = 60;
 /// Offsets are written down for ten years. After that the last one stays, until the terms are set again.
 const DAYS_AHEAD: u32 = 3_660;
+/// Twice the longest name of a zone. The search for a similar name takes time for each byte.
+const ZONE_BYTES_MAX: usize = 64;
 /// A local time has these forms.
 const LOCAL: [&str; 2] = ["%Y-%m-%dT%H:%M:%S", "%Y-%m-%dT%H:%M"];
 
 /// # Errors
 /// Names the zone that may have been meant.
 pub(crate) fn zone_of(name: &str) -> Result<Tz, String> {
+    if name.len() > ZONE_BYTES_MAX {
+        return Err(format!(
+            "time_zone is longer than {ZONE_BYTES_MAX} bytes: give an IANA name, such as Europe/Berlin"
+        ));
+    }
     name.parse().map_err(|_| {
         let nearest = TZ_VARIANTS.iter().min_by_key(|zone| strsim::osa_distance(zone.name(), name));
         let nearest = nearest.map_or("UTC", |zone| zone.name());
@@ -79,6 +86,12 @@ mod tests {
     use clicktally_proto::delivery::LocalDay;
 
     use super::*;
+
+    #[test]
+    fn a_very_long_name_is_refused_without_being_repeated() {
+        assert!(zone_of(&"x".repeat(8_000)).unwrap_err().starts_with("time_zone is longer than 64 bytes"));
+        assert!(TZ_VARIANTS.iter().all(|zone| zone_of(zone.name()).is_ok()));
+    }
 
     #[test]
     fn offsets_are_those_of_the_database_for_years() {

@@ -70,7 +70,7 @@ impl<W: Write + Send> AnswerWriter<W> {
             AnswerWriter::Table { mut out, shown, rows } => {
                 // Clicks hold the text of strangers, and a terminal obeys control characters.
                 let table = pretty_format_batches(&shown)?.to_string();
-                writeln!(out, "{}", table.replace(|letter: char| letter.is_control() && letter != '\n', "\u{fffd}"))?;
+                writeln!(out, "{}", table.replace(is_obeyed, "\u{fffd}"))?;
                 if rows > ROWS_IN_A_TABLE_MAX {
                     writeln!(
                         out,
@@ -88,6 +88,11 @@ impl<W: Write + Send> AnswerWriter<W> {
         }
         Ok(())
     }
+}
+
+/// Control characters, and overrides of the direction of writing.
+fn is_obeyed(letter: char) -> bool {
+    (letter.is_control() && letter != '\n') || matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// The same rows, with no string that a spreadsheet would run.

@@ -6,6 +6,7 @@
 
 mod answer_writer;
 mod bi_tables;
+mod statement_size;
 mod string_ids;
 mod windows_table;
 
@@ -30,6 +31,8 @@ use futures::StreamExt;
 use self::answer_writer::AnswerWriter;
 pub use self::answer_writer::{AnswerForm, ROWS_IN_A_TABLE_MAX};
 use self::bi_tables::register_bi_tables;
+pub use self::statement_size::STACK_BYTES;
+use self::statement_size::check_size;
 use self::string_ids::StringIds;
 use self::windows_table::windows_table;
 use crate::archive::ArchiveStore;
@@ -49,11 +52,11 @@ pub struct QueryOptions {
 }
 
 /// Answers one question, and returns how many rows the answer has. The tables are `clicks`, `verdicts`, `windows`,
-/// and those of docs/reference/views.md.
+/// and those of docs/reference/views.md. A large statement needs threads with [`STACK_BYTES`].
 ///
 /// # Errors
-/// `Query` for a statement that is not valid, would change something, or needs more memory than it has; `Database`;
-/// `Answer` if the answer cannot be written.
+/// `Query` for a statement that is not valid, is too large, would change something, or needs more memory than it has;
+/// `Database`; `Answer` if the answer cannot be written.
 pub async fn answer(
     database: &Database,
     store: &ArchiveStore,
@@ -61,6 +64,7 @@ pub async fn answer(
     options: &QueryOptions,
     (form, out): (AnswerForm, impl Write + Send),
 ) -> Result<u64, BillingError> {
+    check_size(sql)?;
     let span = options.days.start().start_ms()..options.days.end().end_ms();
     let files = files_between(database, span.clone(), 0).await?;
     let mut session = archive_session(store, options.memory_bytes_max)?;

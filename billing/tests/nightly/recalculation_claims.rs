@@ -31,7 +31,8 @@ const MISTAKES: &str =
     "UPDATE reports.ad_minute SET clicks = 2 * clicks, spend_micros = 2 * spend_micros WHERE ad_id = 3;
     DELETE FROM reports.ad_minute WHERE ad_id = 4;
     INSERT INTO reports.ad_minute SELECT minute, 99, 1, 5, 0, 500000, 7, 'final' FROM reports.ad_minute WHERE ad_id = 5
-        ON CONFLICT DO NOTHING";
+        ON CONFLICT DO NOTHING;
+    UPDATE reports.ad_minute SET ad_text = 'ghost' WHERE ad_id = 99";
 
 /// Every row with clicks, but for its revision.
 async fn windows(world: &World) -> Vec<String> {
@@ -115,6 +116,7 @@ pub(crate) async fn a_mistake_of_the_stream_is_counted_again(environment: &Envir
         assert_eq!(windows(&world).await, right);
         let seen = reader.await.unwrap();
         assert!(seen.is_subset(&BTreeSet::from([(2 * after.0, 0), after])), "{seen:?}");
+        assert!(recorded > 1 || done.ads.iter().any(|ad| ad.ad_id == "ghost"), "an ad has its text: {done:?}");
         let third = done.ads.iter().find(|ad| ad.ad_id == "3").unwrap();
         assert_eq!((third.clicks_before, third.clicks_after), (2 * after.0.cast_unsigned(), after.0.cast_unsigned()));
     }

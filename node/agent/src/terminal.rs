@@ -17,3 +17,11 @@ pub fn say(text: &str) {
         assert!(error.kind() == ErrorKind::BrokenPipe, "cannot write the output: {error}");
     }
 }
+
+/// Replaces the characters that a terminal obeys, except line feeds: control characters, and overrides of direction.
+pub fn printable(text: &str) -> String {
+    let is_obeyed = |letter: char| {
+        (letter.is_control() && letter != '\n') || matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    };
+    text.replace('\t', " ").replace(is_obeyed, "\u{fffd}")
+}

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{CommandFactory, Parser, ValueEnum};
-use clicktally_agent::terminal::Output;
+use clicktally_agent::terminal::{Output, printable};
 
 use crate::cli::Verb;
 use crate::log_output::LogFormat;
@@ -75,7 +75,7 @@ fn default_filter(verb: &Verb) -> &'static str {
 #[allow(clippy::print_stderr)] // The command line talks to a person.
 fn complain(error: &anyhow::Error, format: LogFormat) {
     match format {
-        LogFormat::Text => eprintln!("clicktally: {}", with_causes(error)),
+        LogFormat::Text => eprintln!("clicktally: {}", printable(&with_causes(error))),
         // No filter hides this target.
         LogFormat::Json => tracing::error!(target: "clicktally_program::cli", "{}", with_causes(error)),
     }

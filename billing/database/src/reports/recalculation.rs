@@ -238,11 +238,12 @@ async fn difference(t: &mut PgConnection) -> Result<Recalculated, DatabaseError>
     let rows = sqlx::query(
         "WITH ads AS (
             SELECT ad_id, count(*) AS windows, coalesce(sum(stored.clicks), 0)::bigint AS clicks_before,
-                sum(new_minute.clicks)::bigint AS clicks_after
+                sum(new_minute.clicks)::bigint AS clicks_after, nullif(max(new_minute.ad_text), '') AS ad_text
             FROM new_minute LEFT JOIN reports.ad_minute stored
                 USING (minute, ad_id, campaign_id, device_type, country, region, ad_format)
             GROUP BY ad_id)
-         SELECT catalog.written(ad_id), windows, clicks_before, clicks_after, (sum(windows) OVER ())::bigint,
+         SELECT coalesce(ad_text, catalog.written(ad_id)), windows, clicks_before, clicks_after,
+            (sum(windows) OVER ())::bigint,
             (sum(clicks_before) OVER ())::bigint, (sum(clicks_after) OVER ())::bigint
          FROM ads ORDER BY abs(clicks_after - clicks_before) DESC, ad_id LIMIT $1",
     )

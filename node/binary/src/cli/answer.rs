@@ -6,6 +6,9 @@ use serde_json::{Map, Value};
 
 /// The address of what has this path on a node. An id in it may have any character.
 pub(super) fn address(base: &Url, path: &[&str]) -> anyhow::Result<Url> {
+    if let Some(id) = path.iter().find(|part| matches!(**part, "." | "..")) {
+        bail!("a URL drops the id '{id}' from its path: use `clicktally report`, or send each dot as %2E with curl");
+    }
     let mut url = base.clone();
     let parts = url.path_segments_mut();
     parts.map_err(|()| anyhow!("'{base}' cannot have a path"))?.pop_if_empty().extend(path);

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
 use clicktally_billing::Day;
-use clicktally_billing::ad_hoc::{AnswerForm, QueryOptions, answer};
+use clicktally_billing::ad_hoc::{AnswerForm, QueryOptions, STACK_BYTES, answer};
 use clicktally_billing::archive::ArchiveStore;
 use clicktally_billing::batch::RowProgress;
 use clicktally_database::Database;
@@ -52,8 +52,6 @@ pub(super) async fn run(command: QueryCommand, printed: AnswerForm) -> anyhow::R
     let to = command.to.unwrap_or(from);
     ensure!(from <= to, "--from {from} is after --to {to}");
     let config = Config::load(command.config.as_deref())?;
-    let database = Database::connect_to_read(&config.postgres.url).await?;
-    let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;
     let progress = Arc::new(RowProgress::default());
     let memory_bytes_max = command.memory_mib as usize * (1 << 20);
     let options = QueryOptions { days: from..=to, memory_bytes_max, progress: Arc::clone(&progress) };
@@ -61,19 +59,46 @@ pub(super) async fn run(command: QueryCommand, printed: AnswerForm) -> anyhow::R
         Some(path) => (form_of(path)?, Box::new(BufWriter::new(create(path)?))),
         None => (printed, Box::new(std::io::stdout())),
     };
-    let answered = with_row_bar(&progress, answer(&database, &store, &command.sql, &options, (form, out)));
-    let Ok(answered) = tokio::time::timeout(Duration::from_secs(command.seconds_max), answered).await else {
-        bail!("no answer within {} s: ask about fewer days, or raise --seconds-max", command.seconds_max);
-    };
-    let rows = answered?;
-    if let Some(path) = &command.save {
-        say(&format!("{rows} rows are in {}", path.display()));
+    let QueryCommand { sql, save, seconds_max, .. } = command;
+    let answered = on_deep_stacks(move || async move {
+        let database = Database::connect_to_read(&config.postgres.url).await?;
+        let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;
+        anyhow::Ok(answer(&database, &store, &sql, &options, (form, out)).await?)
+    });
+    let late = |_| anyhow!("no answer within {seconds_max} s: ask about fewer days, or raise --seconds-max");
+    let rows = tokio::time::timeout(Duration::from_secs(seconds_max), with_row_bar(&progress, answered)).await;
+    match (rows.map_err(late).and_then(|rows| rows), save) {
+        (Ok(rows), Some(path)) => say(&format!("{rows} rows are in {}", path.display())),
+        (Ok(_), None) => {}
+        (Err(error), save) => {
+            // Half an answer would look like a whole one, and its name would block the next try.
+            if let Some(Err(error)) = save.map(std::fs::remove_file) {
+                tracing::warn!("cannot remove the incomplete file of --save: {error}");
+            }
+            return Err(error);
+        }
     }
     Ok(())
 }
 
+/// Runs a query in a runtime of its own. Planning recurses deeply and never yields, so it would also block a timeout.
+async fn on_deep_stacks<F>(query: impl FnOnce() -> F + Send + 'static) -> anyhow::Result<u64>
+where
+    F: Future<Output = anyhow::Result<u64>>,
+{
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    let work = move || {
+        let runtime = tokio::runtime::Builder::new_multi_thread().thread_stack_size(STACK_BYTES).enable_all().build();
+        let rows = runtime.context("starting the runtime of the query").and_then(|runtime| runtime.block_on(query()));
+        // The receiver is gone after a timeout.
+        drop(sender.send(rows));
+    };
+    std::thread::Builder::new().stack_size(STACK_BYTES).spawn(work).context("starting the thread of the query")?;
+    receiver.await.context("the query stopped unexpectedly")?
+}
+
 fn form_of(path: &Path) -> anyhow::Result<AnswerForm> {
-    match path.extension().and_then(|ending| ending.to_str()) {
+    match path.extension().and_then(|ending| ending.to_str()).map(str::to_ascii_lowercase).as_deref() {
         Some("csv") => Ok(AnswerForm::Csv),
         Some("json" | "jsonl" | "ndjson") => Ok(AnswerForm::Json),
         Some("parquet") => Ok(AnswerForm::Parquet),

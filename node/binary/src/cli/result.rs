@@ -1,5 +1,6 @@
 //! Prints a verb's result: one JSON line, or a table of its fields.
 
+use clicktally_agent::terminal::printable;
 use comfy_table::Table;
 use serde::Serialize;
 use serde_json::Value;
@@ -39,10 +40,24 @@ fn table_of(rows: &[Value]) -> Table {
     table
 }
 
+/// The text of a cell. It may come from a visitor or from a file.
 pub(super) fn plain(value: &Value) -> String {
     match value {
-        Value::String(text) => text.clone(),
+        Value::String(text) => printable(text),
         Value::Null => String::new(),
-        other => other.to_string(),
+        other => printable(&other.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_table_passes_no_escape_to_the_terminal() {
+        let table = table_of(&[json!({ "agent": "\u{1b}[31mJürgen\r\u{202e}", "ids": ["\u{9b}2J"] })]).to_string();
+        assert!(table.contains("[31mJürgen") && !table.contains(['\u{1b}', '\r', '\u{202e}', '\u{9b}']), "{table:?}");
     }
 }

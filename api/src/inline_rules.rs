@@ -25,7 +25,7 @@ pub struct InlineRules {
 impl InlineRules {
     /// For the clicks of one request, whose signed prices are checked already. `client`: the address of a sender that
     /// has no name, and so may claim any address.
-    pub(crate) fn mark_posted(&self, clicks: &mut [Click], source: &str, client: Option<IpAddr>, keys: &LinkKeys) {
+    pub fn mark_posted(&self, clicks: &mut [Click], source: &str, client: Option<IpAddr>, keys: &LinkKeys) {
         let (lists, needs_token) = (self.lists.in_force(), self.token_sources.iter().any(|name| name == source));
         for click in clicks {
             let denied = lists.denies(&click.user_id, click.ip_address.parse::<IpAddr>().ok());

@@ -24,6 +24,8 @@ use crate::error::BillingError;
 
 /// Clicks in memory. They are sorted by shard and day, and written.
 const CLICKS_MAX: usize = 500_000;
+/// Bytes of their long texts: user agents, tokens and ids.
+const TEXT_BYTES_MAX: usize = 128 << 20;
 
 pub struct Importer {
     id: i64,
@@ -33,6 +35,7 @@ pub struct Importer {
     /// The next offset of each shard.
     next: BTreeMap<ShardId, u64>,
     waiting: Vec<Click>,
+    waiting_text_bytes: usize,
     taken: TakenRows,
     days: BTreeSet<Day>,
 }
@@ -61,7 +64,7 @@ impl Importer {
         let next = archived_offsets_of(&mut session, ArchivedStream::Clicks, IMPORTS).await?;
         let id = begin_import(&mut session, log).await?;
         let (taken, days) = (TakenRows::default(), BTreeSet::new());
-        Ok(Importer { id, session, store, partitioner, next, waiting: Vec::new(), taken, days })
+        Ok(Importer { id, session, store, partitioner, next, waiting: Vec::new(), waiting_text_bytes: 0, taken, days })
     }
 
     /// `line`: where the click's row begins in the log.
@@ -73,11 +76,17 @@ impl Importer {
         let lines = &mut self.taken.lines;
         lines.resize(lines.len().max(byte + 1), 0);
         lines[byte] |= 1 << (line % 8);
+        self.waiting_text_bytes +=
+            click.user_agent.len() + click.impression_token.len() + click.event_id.len() + click.user_id.len();
         self.waiting.push(click);
-        if self.waiting.len() >= CLICKS_MAX { self.flush().await } else { Ok(()) }
+        if self.waiting.len() >= CLICKS_MAX || self.waiting_text_bytes >= TEXT_BYTES_MAX {
+            self.flush().await
+        } else {
+            Ok(())
+        }
     }
 
-    /// `lacks_campaigns`: rows were left out that a repeat takes once the catalogue has their ads.
+    /// `lacks_campaigns`: rows were left out that a repeat may take, as when the catalogue has their ads by then.
     ///
     /// # Errors
     /// Nothing of the import counts then.
@@ -93,6 +102,7 @@ impl Importer {
 
     async fn flush(&mut self) -> Result<(), BillingError> {
         let mut clicks = std::mem::take(&mut self.waiting);
+        self.waiting_text_bytes = 0;
         let partitioner = self.partitioner;
         let shard_of = |click: &Click| partitioner.shard(click.campaign_id, click.id());
         clicks.sort_by_cached_key(|click| (shard_of(click), click.event_time_ms));

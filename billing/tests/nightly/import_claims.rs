@@ -3,7 +3,7 @@
 use clicktally_billing::Day;
 use clicktally_billing::archive::{Importer, verify_archive};
 use clicktally_database::AdvisoryLock;
-use clicktally_database::billing::imports::NewImport;
+use clicktally_database::billing::imports::{NewImport, overlapping_imports};
 use clicktally_database::billing::{days_to_bill, statement};
 use clicktally_proto::click::record::Click;
 
@@ -80,6 +80,10 @@ pub(crate) async fn a_corrected_import_replaces_the_wrong_one_even_on_a_final_da
     assert_eq!(import(&world, "log", 1, &clicks(&valid_clicks_of(1, 4, NOON_MS))).await, 0);
     assert_eq!(import(&world, "log", 1, &[]).await, 0, "an import that takes nothing replaces nothing");
     assert_eq!(bill_due_days().await, [400]);
+    let overlaps = async |sha256: &str, times_ms| overlapping_imports(&world.database, sha256, times_ms).await.unwrap();
+    let (at_noon, later) = ((NOON_MS - HOUR_MS, NOON_MS + HOUR_MS), (NOON_MS + 6 * HOUR_MS, NOON_MS + 7 * HOUR_MS));
+    assert_eq!(overlaps("a part of it", at_noon).await, ["old.log"]);
+    assert!(overlaps("the next log", later).await.is_empty() && overlaps("log", at_noon).await.is_empty());
 
     // The same rows have another campaign and another day. Other rows of the log are added.
     assert_eq!(import(&world, "log", 1, &clicks(&valid_clicks_of(5, 4, NOON_MS + 24 * HOUR_MS))).await, 4);

@@ -131,6 +131,8 @@ fn click_of_held_shard() -> PlannedClick {
         device_type: "".into(),
         region: String::new(),
         ad_format: String::new(),
+        impression_token: String::new(),
+        publisher: String::new(),
         ip_address: String::new(),
         user_id: String::new(),
         cost_per_click_micros: 0,

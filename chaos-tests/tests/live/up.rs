@@ -112,8 +112,22 @@ async fn import_history(data: &Path) {
     let imported = command(data, &import).await;
     assert_eq!((&imported[0]["clicks_without_terms"], &imported[0]["replaced_clicks"]), (&2.into(), &2.into()));
     assert_eq!((&imported[0]["clicks"], &imported[0]["days"]), (&2.into(), &"2024-03-01 to 2024-03-02".into()));
+    assert_eq!(imported[0]["clicks_without_event_id"], 2);
     let again = command(data, &import).await;
     assert!(again[0]["clicks"] == 0 && again[0]["was_imported_at"].is_string(), "{again:?}");
+    // A log without a click is no success. Nor is the repeat of an import that left a faulty row out.
+    let (empty, part) = (data.join("empty.csv"), data.join("part.csv"));
+    std::fs::write(&empty, "timestamp,ad_id\n").unwrap();
+    std::fs::write(&part, "timestamp,ad_id\nnever,7\n2024-03-01T10:00:00Z,7\n").unwrap();
+    for (file, said) in [(&empty, "has no rows"), (&part, "history.csv"), (&part, "line 2")] {
+        let mut import = tokio::process::Command::new(binary_beside_this_program().unwrap());
+        import.args(["import", "--format=csv", "--campaign-id=history", "--config"]).arg(data.join("node-1.toml"));
+        let output = import.arg(file).output().await.unwrap();
+        assert!(
+            output.status.code() == Some(2) && String::from_utf8_lossy(&output.stderr).contains(said),
+            "{output:?}"
+        );
+    }
     let billed = command(data, &["billing", "run", "--day=2024-03-02"]).await;
     assert_eq!((&billed[0]["unique_valid_clicks"], &billed[0]["billed_clicks"]), (&1.into(), &0.into()));
     // The stream has never seen it. Its reports get it from the archive.

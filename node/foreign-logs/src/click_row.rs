@@ -5,9 +5,14 @@ use std::net::IpAddr;
 use clicktally_proto::counts::dimensions::OTHER;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
-use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, ID_MAX, LABEL_BYTES_MAX, USER_AGENT_BYTES_MAX, USER_ID_BYTES_MAX};
+use clicktally_proto::limits::{
+    EVENT_ID_BYTES_MAX, ID_MAX, LABEL_BYTES_MAX, PRICE_MICROS_MAX, USER_AGENT_BYTES_MAX, USER_ID_BYTES_MAX,
+};
+use clicktally_proto::money::Micros;
+use clicktally_proto::text::decimal::{Finer, parse_scaled};
 use sha2::{Digest, Sha256};
 
+use crate::cell;
 use crate::columns::Columns;
 use crate::fields::{FieldValue, Fields};
 use crate::skip::{FieldFault, Shown, SkipReason};
@@ -15,6 +20,8 @@ use crate::time_format::{TimeFault, TimeFormat};
 
 /// Bytes of the hash that names a row. The log's click id keeps fewer.
 const ROW_HASH_BYTES: usize = 16;
+/// The same as at capture.
+pub const IMPRESSION_TOKEN_BYTES_MAX: usize = 2_048;
 
 /// A click as its log tells it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,6 +33,7 @@ pub struct ClickRow {
     pub campaign: Option<TextId>,
     /// The log's own id, or one made of the row's line and bytes.
     pub event_id: String,
+    pub has_own_event_id: bool,
     pub user_agent: String,
     /// Empty if the row names none, or something that is no address, such as a host name.
     pub ip_address: String,
@@ -35,6 +43,11 @@ pub struct ClickRow {
     pub device_type: String,
     pub ad_format: String,
     pub user_id: String,
+    /// Informative, and 0 if the row names none.
+    pub cost_per_click_micros: Micros,
+    /// Not verified yet. It may hold a signed price.
+    pub impression_token: String,
+    pub publisher: String,
 }
 
 /// How the fields of a row are read.
@@ -60,24 +73,26 @@ impl ClickRules {
         let ip_address = named.text_bytes("ip_address")?.unwrap_or_default();
         let is_address =
             ip_address.is_empty() || str::from_utf8(ip_address).is_ok_and(|text| text.trim().parse::<IpAddr>().is_ok());
+        let event_id = named.text("event_id", EVENT_ID_BYTES_MAX)?;
         Ok(ClickRow {
             line,
             time_ms: self.time(named)?,
             ad,
             campaign: named.id("campaign_id")?,
-            event_id: match named.text("event_id", EVENT_ID_BYTES_MAX)? {
-                event_id if event_id.is_empty() => row_event_id(&self.run_id, line, bytes),
-                event_id => event_id,
-            },
+            has_own_event_id: !event_id.is_empty(),
+            event_id: if event_id.is_empty() { row_event_id(&self.run_id, line, bytes) } else { event_id },
             user_agent: named.agent()?,
             ip_address: if is_address { String::from_utf8_lossy(ip_address).trim().to_owned() } else { String::new() },
             is_address_left_out: !is_address,
             country: named.text("country", LABEL_BYTES_MAX)?,
             device_type: named.text("device_type", LABEL_BYTES_MAX)?,
-            // A log may use these two names for something else. That must not cost it a click.
+            // A log may use these three names for something else. That must not cost it a click.
             region: named.text("region", LABEL_BYTES_MAX).unwrap_or_else(|_| OTHER.to_owned()),
             ad_format: named.text("ad_format", LABEL_BYTES_MAX).unwrap_or_else(|_| OTHER.to_owned()),
+            publisher: named.text("publisher", LABEL_BYTES_MAX).unwrap_or_else(|_| OTHER.to_owned()),
             user_id: named.text("user_id", USER_ID_BYTES_MAX)?,
+            cost_per_click_micros: named.price("cost_per_click")?,
+            impression_token: named.text("impression_token", IMPRESSION_TOKEN_BYTES_MAX)?.trim().to_owned(),
         })
     }
 
@@ -116,7 +131,29 @@ impl ClickRules {
 
 impl<'b> NamedFields<'_, 'b> {
     fn value(&self, ours: &str) -> &FieldValue<'b> {
-        self.columns.value(ours, self.fields)
+        // A log may use an alias for something else, such as an object `device`. That must not cost it a click.
+        let fits = |value: &&FieldValue<'b>| match value {
+            FieldValue::Bytes(bytes) => bytes.len() <= LABEL_BYTES_MAX && str::from_utf8(bytes).is_ok(),
+            FieldValue::Float(_) => ours == "timestamp",
+            FieldValue::Absent | FieldValue::Fault(_) => false,
+        };
+        let own = self.columns.value(ours, self.fields);
+        let alias = self.columns.alias(ours).filter(|_| *own == FieldValue::Absent);
+        alias.map(|alias| self.columns.value(alias, self.fields)).filter(fits).unwrap_or(own)
+    }
+
+    /// As the API takes it, or else as a spreadsheet writes it.
+    fn price(&self, field: &'static str) -> Result<Micros, SkipReason> {
+        let text = match self.value(field) {
+            FieldValue::Float(text) => text.as_bytes(),
+            _ => self.text_bytes(field)?.unwrap_or_default().trim_ascii(),
+        };
+        if text.is_empty() {
+            return Ok(0);
+        }
+        let read = |text: &str| parse_scaled(text, 6, Finer::Refuse).ok().or_else(|| cell::micros(text).ok());
+        let micros = str::from_utf8(text).ok().and_then(read).filter(|micros| (0..=PRICE_MICROS_MAX).contains(micros));
+        micros.ok_or_else(|| self.refused(field, FieldFault::NotAPrice(Shown::of(text))))
     }
 
     fn refused(&self, field: &str, fault: FieldFault) -> SkipReason {
@@ -236,6 +273,32 @@ mod tests {
         assert_eq!(fault_of(&long), ("user_agent".to_owned(), FieldFault::TooLong(USER_AGENT_BYTES_MAX)));
         let country = format!(r#", "country": "{}""#, "x".repeat(LABEL_BYTES_MAX + 1));
         assert_eq!(fault_of(&country), ("country".to_owned(), FieldFault::TooLong(LABEL_BYTES_MAX)));
+    }
+
+    #[test]
+    fn a_price_is_exact_or_a_fault() {
+        for written in ["0.42", "4.2e-1", r#""0.42""#, r#"" 0,42""#] {
+            assert_eq!(click(&format!(r#", "cost_per_click": {written}"#)).unwrap().cost_per_click_micros, 420_000);
+        }
+        for wrong in ["-1", "1000001", "0.0000001", r#""1,234""#, r#""{price}""#] {
+            let (_, fault) = fault_of(&format!(r#", "cost_per_click": {wrong}"#));
+            assert!(matches!(fault, FieldFault::NotAPrice(_)), "{wrong}: {fault:?}");
+        }
+    }
+
+    #[test]
+    fn the_other_names_of_the_api_are_read_unless_they_mean_something_else() {
+        let json =
+            r#"{"click_timestamp": 1574553612.5, "ad_id": 7, "ip": "192.0.2.1", "device": "tv", "format": "video"}"#;
+        let row = read(&ClickRules::default(), 1, json).unwrap();
+        assert_eq!(row.time_ms, 1_574_553_612_500);
+        assert_eq!([row.ip_address, row.device_type, row.ad_format], ["192.0.2.1", "tv", "video"]);
+        assert_eq!(click(r#", "device": {"id": 1}"#).unwrap().device_type, "");
+        assert_eq!(click(r#", "format": "json", "ad_format": "banner""#).unwrap().ad_format, "banner");
+        let columns = Columns::parse(["user_id=device", "=format"]).unwrap();
+        let named = NamedFields { columns: &columns, fields: &json_row::parse(json.as_bytes()).unwrap() };
+        let row = ClickRules::default().click(1, b"", &named).unwrap();
+        assert_eq!([row.user_id, row.device_type, row.ad_format], ["tv", "", ""]);
     }
 
     #[test]

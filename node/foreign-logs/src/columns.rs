@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use clicktally_proto::click::json_click::ALIASES;
 use thiserror::Error;
 
 use crate::combined_row::OWN_FIELDS;
@@ -10,7 +11,7 @@ use crate::header::{listed, places};
 use crate::skip::SkipReason;
 
 /// Our fields. The last two are for filters only.
-pub const FIELDS: [&str; 13] = [
+pub const FIELDS: [&str; 16] = [
     "timestamp",
     "ad_id",
     "campaign_id",
@@ -22,6 +23,9 @@ pub const FIELDS: [&str; 13] = [
     "device_type",
     "ad_format",
     "user_id",
+    "cost_per_click",
+    "impression_token",
+    "publisher",
     "method",
     "status",
 ];
@@ -93,6 +97,12 @@ impl Columns {
 
     pub fn value<'a, 'b>(&self, ours: &str, fields: &'a Fields<'b>) -> &'a FieldValue<'b> {
         self.theirs(ours).map_or(&FieldValue::Absent, |theirs| fields.get(theirs))
+    }
+
+    /// The API's other name of a field, such as `ip`, unless `--columns` has a use for either name.
+    pub(crate) fn alias(&self, ours: &str) -> Option<&'static str> {
+        let (alias, _) = ALIASES.into_iter().find(|(_, field)| *field == ours)?;
+        (!self.is_mapped(ours) && self.theirs.values().all(|theirs| theirs != alias)).then_some(alias)
     }
 
     /// Mapped fields whose own name the log uses as well, for something that no mapping explains.

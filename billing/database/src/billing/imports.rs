@@ -55,6 +55,27 @@ pub async fn earlier_import(database: &Database, new: NewImport<'_>) -> Result<O
     found.map(|(at, is_replaceable)| Ok(EarlierImport { at_ms: from_timestamp(at)?, is_replaceable })).transpose()
 }
 
+/// Names up to ten logs with other bytes whose imports count, and may have clicks from `first_ms` to `last_ms`.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn overlapping_imports(
+    database: &Database,
+    sha256: &str,
+    (first_ms, last_ms): (UnixMillis, UnixMillis),
+) -> Result<Vec<String>, DatabaseError> {
+    let files = sqlx::query_scalar(
+        "SELECT DISTINCT run.file
+         FROM billing.import_run run JOIN billing.import_file part ON part.import_id = run.id
+            JOIN billing.archive_manifest manifest ON manifest.file = part.file
+         WHERE run.state = 'counted' AND run.sha256 <> $1
+            AND manifest.max_event_time_ms >= $2 AND manifest.min_event_time_ms <= $3
+         ORDER BY 1 LIMIT 10",
+    );
+    let files = files.bind(sha256).bind(to_bigint(first_ms, "first_ms")?).bind(to_bigint(last_ms, "last_ms")?);
+    Ok(files.fetch_all(database.pool()).await?)
+}
+
 /// Returns the id of the import. Its files do not count yet.
 ///
 /// # Errors

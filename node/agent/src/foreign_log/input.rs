@@ -142,6 +142,21 @@ impl Rereadable {
         Input::of(self.name.clone(), Box::new(file.take(self.length)))
     }
 
+    /// At least the first `bytes_min` decompressed bytes, or all of a shorter file.
+    ///
+    /// # Errors
+    /// As [`Input::open`].
+    pub fn beginning(&self, bytes_min: usize) -> anyhow::Result<Vec<u8>> {
+        let (mut input, mut beginning) = (self.input()?, Vec::new());
+        while beginning.len() < bytes_min {
+            match input.next_piece()? {
+                [] => break,
+                piece => beginning.extend_from_slice(piece),
+            }
+        }
+        Ok(beginning)
+    }
+
     /// The hash of the decompressed bytes, so that a log is the same one after logrotate has compressed it.
     ///
     /// # Errors

@@ -7,10 +7,13 @@ mod log_file;
 mod log_options;
 #[cfg(test)]
 mod resaved_tests;
+mod sent_click;
 mod table_file;
 
 pub use ad_catalogue::AdCatalogue;
 pub use input::{Compression, Input, Rereadable};
 pub use log_file::LogFile;
 pub use log_options::{CampaignIfNone, LogOptions};
+pub(crate) use sent_click::CLICK_BYTES_MAX;
+pub use sent_click::click_json;
 pub use table_file::{LineFile, TableFile};

@@ -144,6 +144,8 @@ pub(super) fn write_line(body: &mut String, click: &PlannedClick) {
         ("region", &click.region),
         ("ad_format", &click.ad_format),
         ("user_id", &click.user_id),
+        ("impression_token", &click.impression_token),
+        ("publisher", &click.publisher),
     ] {
         if !value.is_empty() {
             let _ = write!(body, r#""{name}":{},"#, text(value));
@@ -179,6 +181,8 @@ mod tests {
             device_type: "mobile".into(),
             region: String::new(),
             ad_format: String::new(),
+            impression_token: String::new(),
+            publisher: String::new(),
             ip_address: "203.0.113.1".into(),
             user_id: "user-7".into(),
             cost_per_click_micros: 1_020_003,

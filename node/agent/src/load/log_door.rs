@@ -176,6 +176,11 @@ fn wire_form(click: PlannedClick) -> Click {
         cost_per_click_micros: click.cost_per_click_micros,
         ad_text: click.ad_text,
         campaign_text: click.campaign_text,
+        impression_token: click.impression_token.into_bytes(),
+        attributes: match click.publisher.as_str() {
+            "" => String::new(),
+            publisher => serde_json::json!({ "publisher": publisher }).to_string(),
+        },
         ..Click::default()
     }
 }

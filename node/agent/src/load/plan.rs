@@ -81,6 +81,9 @@ pub struct PlannedClick {
     pub user_id: String,
     /// 0 if the click names no cost.
     pub cost_per_click_micros: i64,
+    /// Empty in generated clicks, as is the publisher.
+    pub impression_token: String,
+    pub publisher: String,
 }
 
 impl PlannedClick {
@@ -240,6 +243,8 @@ impl Plan {
             device_type: DEVICES[person / 61 % DEVICES.len()].into(),
             region: String::new(),
             ad_format: String::new(),
+            impression_token: String::new(),
+            publisher: String::new(),
             // Private addresses (RFC 1918), because the ranges for documentation are too small for a crowd.
             ip_address: format!("10.{}.{}.{}", person >> 24, (person >> 16) % 256, person % 254 + 1),
             user_id: user.map_or_else(String::new, |user| format!("user-{user}")),

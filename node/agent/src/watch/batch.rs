@@ -7,47 +7,17 @@ use clicktally_capture::limits::BODY_BYTES_MAX;
 use clicktally_capture::limits::ITEMS_MAX;
 use clicktally_foreign_logs::click_row::ClickRow;
 use clicktally_foreign_logs::log_reader::LogRow;
-use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, LABEL_BYTES_MAX, USER_AGENT_BYTES_MAX, USER_ID_BYTES_MAX};
-use clicktally_proto::text::time::format_time;
-use serde::Serialize;
 
 use super::set_aside::AsideRow;
 use crate::capture_client::RefusedItem;
+use crate::foreign_log::{CLICK_BYTES_MAX, click_json};
 
 /// Rows of one batch, those included that are no clicks. Positions are recorded after each batch.
 const ROWS_MAX: u64 = 20_000;
 /// Faulty rows of one batch. Each is kept with its text.
 const FAULTY_ROWS_MAX: usize = 1_000;
 
-/// The longest click as JSON: a control character takes six bytes, and 1 KiB is for names and numbers.
-const CLICK_BYTES_MAX: usize =
-    6 * (EVENT_ID_BYTES_MAX + USER_AGENT_BYTES_MAX + USER_ID_BYTES_MAX + 6 * LABEL_BYTES_MAX) + 1_024;
 const _: () = assert!(CLICK_BYTES_MAX < BODY_BYTES_MAX);
-
-/// A click as `POST /v1/clicks` takes it.
-#[derive(Serialize)]
-struct SentClick<'a> {
-    event_id: &'a str,
-    timestamp: String,
-    ad_id: String,
-    /// Without one, the cluster takes the campaign that the catalogue has for the ad.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    campaign_id: Option<String>,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    user_agent: &'a str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    ip_address: &'a str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    country: &'a str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    region: &'a str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    device_type: &'a str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    ad_format: &'a str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    user_id: &'a str,
-}
 
 /// Where a click of the batch comes from, and where it is in the body.
 struct Origin {
@@ -95,21 +65,7 @@ impl Batch {
     }
 
     fn push_click(&mut self, log: &str, click: &ClickRow) {
-        let sent = SentClick {
-            event_id: &click.event_id,
-            timestamp: format_time(click.time_ms),
-            ad_id: click.ad.written(),
-            campaign_id: click.campaign.as_ref().map(|campaign| campaign.written()),
-            user_agent: &click.user_agent,
-            ip_address: &click.ip_address,
-            country: &click.country,
-            region: &click.region,
-            device_type: &click.device_type,
-            ad_format: &click.ad_format,
-            user_id: &click.user_id,
-        };
-        // A struct of texts always has a JSON form.
-        let json = serde_json::to_string(&sent).unwrap_or_default();
+        let json = click_json(click);
         if self.distinct.as_mut().is_some_and(|distinct| !distinct.insert(json.clone())) {
             self.merged += 1;
             return;
@@ -144,8 +100,10 @@ impl Batch {
 
 #[cfg(test)]
 mod tests {
+    use clicktally_capture::click_fields::IMPRESSION_TOKEN_BYTES_MAX;
     use clicktally_foreign_logs::skip::SkipReason;
     use clicktally_proto::identity::id_text::TextId;
+    use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, LABEL_BYTES_MAX, USER_AGENT_BYTES_MAX, USER_ID_BYTES_MAX};
     use serde_json::Value;
 
     use super::*;
@@ -165,6 +123,10 @@ mod tests {
             device_type: String::new(),
             ad_format: String::new(),
             user_id: String::new(),
+            has_own_event_id: false,
+            cost_per_click_micros: 0,
+            impression_token: String::new(),
+            publisher: String::new(),
         }
     }
 
@@ -186,6 +148,8 @@ mod tests {
         let mut largest = click(&"\u{1}".repeat(USER_AGENT_BYTES_MAX));
         largest.event_id = "\u{1}".repeat(EVENT_ID_BYTES_MAX);
         largest.user_id = "\u{1}".repeat(USER_ID_BYTES_MAX);
+        largest.impression_token = "\u{1}".repeat(IMPRESSION_TOKEN_BYTES_MAX);
+        largest.publisher = "\u{1}".repeat(LABEL_BYTES_MAX);
         largest.country = "\u{1}".repeat(LABEL_BYTES_MAX);
         largest.region = "\u{1}".repeat(LABEL_BYTES_MAX);
         largest.ad_format = "\u{1}".repeat(LABEL_BYTES_MAX);
@@ -193,7 +157,7 @@ mod tests {
         while !batch.is_full() {
             batch.push("access.log", LogRow::Click(largest.clone()), b"");
         }
-        assert!(batch.body().len() <= BODY_BYTES_MAX && batch.clicks() > 50);
+        assert!(batch.body().len() <= BODY_BYTES_MAX && batch.clicks() > 30);
         let mut batch = Batch::default();
         while !batch.is_full() {
             batch.push("access.log", LogRow::Click(click("")), b"");

@@ -17,12 +17,16 @@ use clicktally_proto::next_move::NextMove;
 
 use crate::capture_client::{Attempt, RefusedItem};
 
+/// The checks of a node that need its keys and lists. They may mark the click.
+type Checks = Box<dyn Fn(Click) -> Result<Click, ClickRefusal> + Send + Sync>;
+
 /// What `--into-log` takes from a node's configuration.
 pub struct LogTarget {
     pub connection: KafkaConnection,
     pub groups: u16,
     pub rules: EventTimeRules,
     pub enrichment: Enrichment,
+    pub checks: Checks,
     /// How old a click may be.
     pub behind_max_ms: u64,
 }
@@ -34,6 +38,7 @@ pub(super) struct LogDoor {
     /// One for each group.
     rules: Vec<EventTimeRules>,
     enrichment: Enrichment,
+    checks: Checks,
     behind_max_ms: u64,
 }
 
@@ -50,6 +55,7 @@ impl LogDoor {
             partitioner: Partitioner::new(target.groups),
             rules: vec![target.rules; usize::from(target.groups)],
             enrichment: target.enrichment,
+            checks: target.checks,
             behind_max_ms: target.behind_max_ms,
         })
     }
@@ -89,7 +95,7 @@ impl LogDoor {
         let mut click = check(incoming, &self.source, 0, arrival, &|_| None)?;
         assert!(!click.event_id.is_empty(), "the reader gives each row an event id, so none is minted here");
         self.enrichment.complete(&mut click);
-        Ok(click)
+        (self.checks)(click)
     }
 }
 
@@ -107,6 +113,9 @@ mod tests {
             groups: 1,
             rules: EventTimeRules::default(),
             enrichment: Enrichment::default(),
+            checks: Box::new(
+                |click| if click.campaign_id == 4 { Err(ClickRefusal::PriceTokenForged) } else { Ok(click) },
+            ),
             behind_max_ms: 300_000,
         }
     }
@@ -117,14 +126,23 @@ mod tests {
         let door = LogDoor::open(target(), "web").unwrap();
         let phone = "Mozilla/5.0 (iPhone; CPU iPhone OS 17_0 like Mac OS X) Version/17.0 Mobile/15E148 Safari/604.1";
         let click = |at_s: u64, campaign: Option<&str>| json!({ "event_id": "e", "timestamp": at_s, "ad_id": "7", "campaign_id": campaign, "user_agent": phone });
-        let sent = [(NOW_S, None), (NOW_S, Some("3")), (NOW_S - 3_600, Some("3")), (NOW_S + 3_600, Some("3"))];
+        let sent = [
+            (NOW_S, None),
+            (NOW_S, Some("3")),
+            (NOW_S - 3_600, Some("3")),
+            (NOW_S + 3_600, Some("3")),
+            (NOW_S, Some("4")),
+        ];
         let body = sent.map(|(at_s, campaign)| format!("{}\n", click(at_s, campaign))).concat();
         let (clicks, refused) = door.judge(&body, NOW_S * 1_000);
         let [click] = &clicks[..] else { panic!("{clicks:?}") };
         assert_eq!((click.id(), click.device_type.as_str()), (ClickId::foreign("web", 3, "e"), "mobile"));
         let refused: Vec<_> = refused.iter().map(|item| (item.index, item.kind())).collect();
         let out_of_time = "click-timestamp-out-of-range";
-        assert_eq!(refused, [(0, "click-field-missing"), (2, out_of_time), (3, out_of_time)]);
+        assert_eq!(
+            refused,
+            [(0, "click-field-missing"), (2, out_of_time), (3, out_of_time), (4, "click-field-invalid")]
+        );
         assert!(LogDoor::open(target(), "").is_err());
     }
 }

@@ -10,7 +10,7 @@ use super::Output;
 use super::billing::NEEDS_OPERATOR;
 use super::billing_days::warn_of_missing_terms;
 use super::result::show;
-use crate::tools::import::{self, ImportOptions, ImportedLog};
+use crate::tools::import::{ImportOptions, ImportedLog, Imports};
 
 #[derive(Debug, Args)]
 pub struct ImportCommand {
@@ -21,22 +21,44 @@ pub struct ImportCommand {
     options: ImportOptions,
 }
 
-/// Exits with 2 if a row could not be read.
+/// Exits with 2 if a row is faulty, or a log has no click.
 pub(super) async fn run(command: ImportCommand, output: Output) -> anyhow::Result<ExitCode> {
-    let imported = import::run(&Config::load(command.config.as_deref())?, &command.options).await?;
-    for log in &imported {
-        show(log, output)?;
-        warn_of_missing_terms(log.clicks_without_terms, &log.campaigns_without_terms);
-        let ImportedLog { file, clicks, replaced_clicks, days, .. } = log;
-        if *replaced_clicks > 0 {
-            tracing::warn!(
-                "these {clicks} clicks replace the {replaced_clicks} of an earlier import of {file}: bill {days} again"
-            );
-        }
-        if *clicks == 0 && log.was_imported_at.is_none() {
-            tracing::warn!("no row of {file} was imported: correct the options and repeat the command");
-        }
+    let options = &command.options;
+    let mut imports = Imports::open(&Config::load(command.config.as_deref())?, options).await?;
+    let mut is_whole = true;
+    for path in &options.from {
+        let log = imports.import(path).await?;
+        show(&log, output)?;
+        warn(&log, options.watched_by.is_some());
+        is_whole &= log.is_whole();
     }
-    let is_whole = imported.iter().all(ImportedLog::is_whole);
     Ok(if is_whole { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_OPERATOR) })
+}
+
+fn warn(log: &ImportedLog, is_watched: bool) {
+    warn_of_missing_terms(log.clicks_without_terms, &log.campaigns_without_terms);
+    let ImportedLog { file, clicks, clicks_without_event_id, replaced_clicks, days, overlaps, .. } = log;
+    if *replaced_clicks > 0 {
+        tracing::warn!(
+            "these {clicks} clicks replace the {replaced_clicks} of an earlier import of {file}: bill {days} again"
+        );
+    }
+    if log.rows == 0 {
+        tracing::warn!("{file} has no rows");
+    } else if log.is_empty() {
+        tracing::warn!("no row of {file} was imported: correct the options and repeat the command");
+    }
+    if *clicks_without_event_id > 0 && !is_watched {
+        tracing::warn!(
+            "{clicks_without_event_id} clicks of {file} have no event_id, so those that a watcher has sent now count \
+             twice: if this log was watched, repeat the command with --watched-by NAME"
+        );
+    }
+    if !overlaps.is_empty() {
+        tracing::warn!(
+            "{file} covers the same time as the imported {}: a row without an event_id that is in both counts twice, \
+             unless it has the same line number in both",
+            overlaps.join(", ")
+        );
+    }
 }

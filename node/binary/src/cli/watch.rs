@@ -8,19 +8,22 @@ use clicktally_node::config::Config;
 
 use super::result::show;
 use super::{Output, billing::NEEDS_OPERATOR};
+use crate::tools::click_checks::ClickChecks;
 
 /// Exits with 2 after `--once` if lines are missing or cannot be read. A watcher that was told to stop has succeeded.
 pub(super) async fn run(options: WatchOptions, output: Output) -> anyhow::Result<ExitCode> {
     let is_once = options.once;
-    let log = options.into_log.as_deref().map(log_target).transpose()?;
+    let log = options.into_log.as_deref().map(|file| log_target(file, &options.source)).transpose()?;
     let totals = watch::run(options, log).await?;
     show(&totals, output)?;
     Ok(if totals.is_whole() || !is_once { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_OPERATOR) })
 }
 
-fn log_target(file: &Path) -> anyhow::Result<LogTarget> {
+fn log_target(file: &Path, source: &str) -> anyhow::Result<LogTarget> {
     let config = Config::load(Some(file))?;
+    let checks = ClickChecks::of(&config, source);
     Ok(LogTarget {
+        checks: Box::new(move |click| checks.pass(click)),
         connection: config.log.connection(),
         groups: config.cluster.groups,
         rules: config.group_settings().event_time,

@@ -1,24 +1,28 @@
 //! `clicktally import`: history from the logs of other programs, for the batch.
 //!
 //! *Reads* the logs, and the catalogue of ads. *Writes* the archive, and which logs were imported. *Promises*: every row
-//! is imported with its own time, or named with its reason. A repeat changes nothing, and a repeat with other options
-//! replaces the import. *On restart* the log begins again: an unfinished import does not count.
+//! passes the gate of capture and is imported with its own time, or is named with its reason. A repeat changes
+//! nothing, and a repeat with other options replaces the import.
+//! *On restart* the log begins again: an unfinished import does not count.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
 use clap::Args;
-use clicktally_agent::foreign_log::{AdCatalogue, CampaignIfNone, LogFile, LogOptions};
-use clicktally_agent::load::playback::totals::{Ledger, RowGroup};
+use clicktally_agent::foreign_log::{AdCatalogue, CampaignIfNone, LogFile, LogOptions, Rereadable, click_json};
+use clicktally_agent::load::playback::totals::{Ledger, RowGroup, create_list};
 use clicktally_agent::token::TokenOptions;
+use clicktally_agent::watch::opening::{BEGINNING_BYTES_MAX, run_id};
 use clicktally_billing::BillingError;
 use clicktally_billing::archive::{ArchiveStore, Importer};
 use clicktally_billing::batch::{CAMPAIGNS_NAMED_MAX, wait_until_terms_exported};
-use clicktally_database::billing::imports::{NewImport, earlier_import};
+use clicktally_capture::arrival::Arrival;
+use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check};
+use clicktally_capture::enrichment::Enrichment;
+use clicktally_database::billing::imports::{NewImport, earlier_import, overlapping_imports};
 use clicktally_database::catalog::{Attributions, all_terms, attribute_clicks};
 use clicktally_database::{AdvisoryLock, Database};
 use clicktally_foreign_logs::click_row::ClickRow;
@@ -27,13 +31,14 @@ use clicktally_node::config::Config;
 use clicktally_node::jobs::cluster_file::require_own_database;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::{Clock, SystemClock};
-use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::event_time::{EventTimeRules, UnixMillis};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::{CampaignId, ClickId};
 use clicktally_proto::identity::shard_key::Partitioner;
 use clicktally_proto::text::time::format_time;
 use serde::Serialize;
-use sha2::{Digest, Sha256};
+
+use super::click_checks::ClickChecks;
 
 /// Rows that get their campaigns from the catalogue at once.
 const ROWS_ATTRIBUTED_MAX: usize = 10_000;
@@ -49,7 +54,11 @@ pub struct ImportOptions {
     /// is billed once.
     #[arg(long, default_value = "anonymous")]
     pub source: String,
-    /// Writes every row that was not imported: a JSON line each, {"line", "reason", "detail"}.
+    /// The --name of the watcher that has read these logs. Rows without an event_id get the ids that it gave them, so
+    /// each counts once. Pass whole files, and the watcher's source as --source.
+    #[arg(long, value_name = "NAME")]
+    pub watched_by: Option<String>,
+    /// Writes every row that was not imported: a JSON line each, {"line", "reason", "detail", "file"}.
     #[arg(long, value_name = "FILE")]
     pub skipped: Option<PathBuf>,
     #[command(flatten)]
@@ -72,6 +81,12 @@ pub struct ImportedLog {
     pub clicks_without_terms: u64,
     /// Some of their campaigns.
     pub campaigns_without_terms: BTreeSet<String>,
+    /// Clicks whose id is made of their line. They count again if they arrive with another id.
+    pub clicks_without_event_id: u64,
+    /// Some other imported logs that have clicks of the same time as those.
+    pub overlaps: Vec<String>,
+    /// Clicks that were imported without their `ip_address`, which is not valid.
+    pub clicks_without_address: u64,
     /// Clicks of earlier imports of the same bytes that no longer count.
     pub replaced_clicks: u64,
     /// The days that `billing run` is to count again.
@@ -82,53 +97,128 @@ pub struct ImportedLog {
 }
 
 impl ImportedLog {
+    /// True if no click of this log counts.
+    pub fn is_empty(&self) -> bool {
+        self.clicks == 0 && self.was_imported_at.is_none()
+    }
+
     pub fn is_whole(&self) -> bool {
-        self.skipped.iter().all(|group| !group.is_fault)
+        !self.is_empty() && self.skipped.iter().all(|group| !group.is_fault)
     }
 }
 
-/// One log after the other.
-///
-/// # Errors
-/// The logs that were imported before an error stay, and a repeat changes nothing of them.
-pub async fn run(config: &Config, options: &ImportOptions) -> anyhow::Result<Vec<ImportedLog>> {
-    let database = Database::connect_and_migrate(&config.postgres.url).await?;
-    require_own_database(&config.node.data_dir, &database).await?;
-    let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;
-    let scheme = if config.node.tls_certificate.is_empty() { "http" } else { "https" };
-    let url = options.url.clone().unwrap_or_else(|| format!("{scheme}://{}", config.node.http_listen));
-    let mut catalogue = AdCatalogue::new(&url, options.token.client()?);
-    let terms_from_ms = first_terms(&database, config.cluster.groups).await?;
-    let how = format!("{:?}", (&options.source, &options.log, &options.campaign));
-    let mut imported = Vec::new();
-    for path in &options.from {
-        let sha256 = sha256_of(path).with_context(|| format!("cannot read {}", path.display()))?;
-        let file = path.display().to_string();
+/// What the imports of one command share.
+pub struct Imports<'a> {
+    options: &'a ImportOptions,
+    database: Database,
+    store: ArchiveStore,
+    catalogue: AdCatalogue,
+    terms_from_ms: BTreeMap<CampaignId, UnixMillis>,
+    gate: Gate,
+    skipped: Option<File>,
+}
+
+impl<'a> Imports<'a> {
+    /// # Errors
+    /// PostgreSQL or the archive cannot be used, or `--skipped` cannot be written.
+    pub async fn open(config: &Config, options: &'a ImportOptions) -> anyhow::Result<Imports<'a>> {
+        let database = Database::connect_and_migrate(&config.postgres.url).await?;
+        require_own_database(&config.node.data_dir, &database).await?;
+        let scheme = if config.node.tls_certificate.is_empty() { "http" } else { "https" };
+        let url = options.url.clone().unwrap_or_else(|| format!("{scheme}://{}", config.node.http_listen));
+        Ok(Imports {
+            options,
+            store: ArchiveStore::open_own(&config.archive_location(), &database).await?,
+            catalogue: AdCatalogue::new(&url, options.token.client()?),
+            terms_from_ms: first_terms(&database, config.cluster.groups).await?,
+            gate: Gate::of(config, &options.source),
+            skipped: options.skipped.as_deref().map(|list| create_list(list, &options.from)).transpose()?,
+            database,
+        })
+    }
+
+    /// # Errors
+    /// Nothing of this log counts then. Logs that were imported before stay.
+    pub async fn import(&mut self, path: &Path) -> anyhow::Result<ImportedLog> {
+        let ImportOptions { source, watched_by, log: reading, campaign, .. } = self.options;
+        let (input, file) = (Rereadable::open(path)?, path.display().to_string());
+        let (sha256, beginning) = (input.sha256()?, input.beginning(BEGINNING_BYTES_MAX)?);
+        let watched = watched_by.as_deref().map(|watcher| run_id(watcher, &beginning));
+        let mut log = LogFile::of(input.input()?, reading.rules(watched.as_deref())?)?;
+        let how = format!("{:?}{}", (source, reading, campaign), watched.unwrap_or_default());
         let new = NewImport { sha256: &sha256, file: &file, options: &how };
-        if let Some(earlier) = earlier_import(&database, new).await? {
+        let ledger = Ledger::new(0, file.clone(), self.skipped.as_ref().map(File::try_clone).transpose()?);
+        if let Some(earlier) = earlier_import(&self.database, new).await? {
             if !earlier.is_replaceable {
                 tracing::warn!("{file} is left as a previous release imported it: withdraw wrong clicks by verdicts");
             }
             let was_imported_at = Some(format_time(earlier.at_ms));
-            imported.push(ImportedLog { file, was_imported_at, ..ImportedLog::default() });
-            continue;
+            return Ok(ImportedLog { file, was_imported_at, ..rows_left_out(log, ledger)? });
         }
-        let log = LogFile::open(path.clone(), options.log.rules(None)?)?;
-        let session = database.try_lock(AdvisoryLock::Importer).await?;
+        log.read_ahead()?;
+        let session = self.database.try_lock(AdvisoryLock::Importer).await?;
         let session = session.context("another import is running: repeat this when it is done")?;
         let import = LogImport {
-            database: &database,
-            source: &options.source,
-            catalogue: &mut catalogue,
-            terms_from_ms: &terms_from_ms,
-            importer: Importer::start(session, store.clone(), Partitioner::new(config.cluster.groups), new).await?,
-            ledger: Ledger::new(0, options.skipped.as_deref())?,
-            lacks_campaigns: false,
+            database: &self.database,
+            gate: &self.gate,
+            catalogue: &mut self.catalogue,
+            terms_from_ms: &self.terms_from_ms,
+            importer: Importer::start(session, self.store.clone(), self.gate.partitioner, new).await?,
+            ledger,
+            is_incomplete: false,
+            times_without_event_id_ms: None,
             result: ImportedLog { file, ..ImportedLog::default() },
         };
-        imported.push(import.run(log, options.campaign.id()?).await?);
+        import.run(log, &sha256, campaign.id()?).await
     }
-    Ok(imported)
+}
+
+/// For a log that was imported before. Its faulty rows are still missing, so a repeat names them again.
+fn rows_left_out(mut log: LogFile, mut ledger: Ledger) -> anyhow::Result<ImportedLog> {
+    while let Some(row) = log.next_row()? {
+        ledger.read_row();
+        match row {
+            LogRow::Click(_) => ledger.played(true, false),
+            LogRow::Skipped { line, reason } => {
+                ledger.skip(line, &reason.group(), &reason.to_string(), reason.is_fault())?
+            }
+        }
+    }
+    let totals = ledger.finish()?;
+    Ok(ImportedLog { rows: totals.rows, skipped: totals.skipped, ..ImportedLog::default() })
+}
+
+/// What a node does with a posted click, except that a click may have any age.
+struct Gate {
+    source: String,
+    partitioner: Partitioner,
+    /// One for each group.
+    rules: Vec<EventTimeRules>,
+    enrichment: Enrichment,
+    checks: ClickChecks,
+}
+
+impl Gate {
+    fn of(config: &Config, source: &str) -> Gate {
+        let enrichment = config.enrichment().inspect_err(|error| tracing::warn!("no place is filled in: {error:#}"));
+        Gate {
+            source: source.to_owned(),
+            partitioner: Partitioner::new(config.cluster.groups),
+            rules: vec![config.group_settings().event_time; usize::from(config.cluster.groups)],
+            enrichment: enrichment.unwrap_or_default(),
+            checks: ClickChecks::of(config, source),
+        }
+    }
+
+    /// `campaign` counts if the row names none. The click arrives when it happened.
+    fn pass(&self, row: &ClickRow, campaign: &TextId, now_ms: UnixMillis) -> Result<Click, ClickRefusal> {
+        let arrival = Arrival { now_ms, partitioner: self.partitioner, rules: &self.rules, behind_max_ms: u64::MAX };
+        let incoming = IncomingClick::read(click_json(row).as_bytes())?;
+        let mut click = check(incoming, &self.source, 0, &arrival, &|_| Some(campaign.clone()))?;
+        click.ingest_time_ms = click.event_time_ms;
+        self.enrichment.complete(&mut click);
+        self.checks.pass(click)
+    }
 }
 
 /// From when each campaign has terms.
@@ -148,18 +238,25 @@ async fn first_terms(database: &Database, groups: u16) -> anyhow::Result<BTreeMa
 /// The import of one log.
 struct LogImport<'a> {
     database: &'a Database,
-    source: &'a str,
+    gate: &'a Gate,
     catalogue: &'a mut AdCatalogue,
     terms_from_ms: &'a BTreeMap<CampaignId, UnixMillis>,
     importer: Importer,
     ledger: Ledger,
-    lacks_campaigns: bool,
+    /// A repeat may take more rows, with another catalogue, other keys or at a later time.
+    is_incomplete: bool,
+    /// The first and the last.
+    times_without_event_id_ms: Option<(UnixMillis, UnixMillis)>,
     result: ImportedLog,
 }
 
 impl LogImport<'_> {
-    async fn run(mut self, mut log: LogFile, campaign_if_none: Option<TextId>) -> anyhow::Result<ImportedLog> {
-        log.read_ahead()?;
+    async fn run(
+        mut self,
+        mut log: LogFile,
+        sha256: &str,
+        campaign_if_none: Option<TextId>,
+    ) -> anyhow::Result<ImportedLog> {
         let mut without_campaign = Vec::new();
         while let Some(row) = log.next_row()? {
             self.ledger.read_row();
@@ -178,11 +275,15 @@ impl LogImport<'_> {
         }
         self.attribute(without_campaign).await?;
         let totals = self.ledger.finish()?;
-        let imported = self.importer.finish(self.lacks_campaigns).await?;
+        if let Some(times_ms) = self.times_without_event_id_ms {
+            self.result.overlaps = overlapping_imports(self.database, sha256, times_ms).await?;
+        }
+        let imported = self.importer.finish(self.is_incomplete).await?;
         let days = imported.days.first().zip(imported.days.last());
         Ok(ImportedLog {
             rows: totals.rows,
             clicks: imported.clicks,
+            clicks_without_address: totals.played_without_address,
             replaced_clicks: imported.replaced_clicks,
             days: days.map(|(first, last)| format!("{first} to {last}")).unwrap_or_default(),
             skipped: totals.skipped,
@@ -192,7 +293,7 @@ impl LogImport<'_> {
 
     /// A row keeps the campaign that the catalogue first gave it, so it is one click even after its ad has moved.
     async fn attribute(&mut self, rows: Vec<ClickRow>) -> anyhow::Result<()> {
-        let source = self.source;
+        let source = self.gate.source.as_str();
         let key = |row: &ClickRow| (ClickId::foreign(source, 0, &row.event_id), row.ad.id);
         let mut offered = Attributions::new();
         for row in &rows {
@@ -205,7 +306,7 @@ impl LogImport<'_> {
             if let Some(campaign) = campaigns.get(&key(&row)) {
                 self.add(row, TextId::of(campaign)?).await?;
             } else {
-                self.lacks_campaigns = true;
+                self.is_incomplete = true;
                 self.ledger.skip_without_campaign(&row)?;
             }
         }
@@ -213,41 +314,70 @@ impl LogImport<'_> {
     }
 
     async fn add(&mut self, row: ClickRow, campaign: TextId) -> anyhow::Result<()> {
+        let click = match self.gate.pass(&row, &campaign, SystemClock.now_ms()) {
+            Ok(click) => click,
+            Err(refusal) => {
+                self.is_incomplete = true;
+                let group = format!("{} unusable", refusal.field().unwrap_or("row"));
+                return self.ledger.skip(row.line, &group, &refusal.to_string(), true);
+            }
+        };
         self.ledger.played(row.campaign.is_some(), row.is_address_left_out);
+        if !row.has_own_event_id {
+            self.result.clicks_without_event_id += 1;
+            let (first_ms, last_ms) = self.times_without_event_id_ms.unwrap_or((row.time_ms, row.time_ms));
+            self.times_without_event_id_ms = Some((first_ms.min(row.time_ms), last_ms.max(row.time_ms)));
+        }
         if self.terms_from_ms.get(&campaign.id).is_none_or(|from_ms| row.time_ms < *from_ms) {
             self.result.clicks_without_terms += 1;
             if self.result.campaigns_without_terms.len() < CAMPAIGNS_NAMED_MAX {
                 self.result.campaigns_without_terms.insert(campaign.written());
             }
         }
-        Ok(self.importer.add(row.line, click_of(row, campaign, self.source)).await?)
+        Ok(self.importer.add(row.line, click).await?)
     }
 }
 
-fn click_of(row: ClickRow, campaign: TextId, source: &str) -> Click {
-    Click {
-        click_id: ClickId::foreign(source, campaign.id, &row.event_id).0,
-        campaign_id: campaign.id,
-        ad_id: row.ad.id,
-        event_time_ms: row.time_ms,
-        ingest_time_ms: row.time_ms,
-        event_id: row.event_id,
-        source: source.to_owned(),
-        user_id: row.user_id,
-        ip_address: row.ip_address,
-        user_agent: row.user_agent,
-        device_type: row.device_type,
-        country: row.country,
-        region: row.region,
-        ad_format: row.ad_format,
-        ad_text: row.ad.text,
-        campaign_text: campaign.text,
-        ..Click::default()
-    }
-}
+#[cfg(test)]
+mod tests {
+    use std::fs;
 
-fn sha256_of(path: &Path) -> io::Result<String> {
-    let mut hasher = Sha256::new();
-    io::copy(&mut File::open(path)?, &mut hasher)?;
-    Ok(hex::encode(hasher.finalize()))
+    use clicktally_api::access::signed_link::{PricedEvent, secret_text};
+    use clicktally_foreign_logs::click_row::{ClickRules, NamedFields};
+    use clicktally_foreign_logs::columns::Columns;
+    use clicktally_foreign_logs::json_row;
+    use clicktally_node::interface::read_link_keys;
+    use clicktally_proto::signed_price::SignedPrice;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_row_of_any_age_passes_the_gate_of_capture_with_its_signed_price() {
+        const TIME_MS: u64 = 1_700_000_000_000;
+        let folder = tempfile::tempdir().unwrap();
+        let (keys, denied) = (folder.path().join("keys.toml"), folder.path().join("denied.txt"));
+        fs::write(&keys, format!("k = '{}'\n", secret_text([7; 32]))).unwrap();
+        fs::write(&denied, "mallory\n").unwrap();
+        let mut config = Config::default();
+        config.capture.link_keys = keys.display().to_string();
+        config.fraud.denied_user_files = vec![denied.display().to_string()];
+        let price = SignedPrice::of_micros(420_000).unwrap();
+        let event = PricedEvent { campaign: "42", event_id: "e1" };
+        let token = read_link_keys(&keys).unwrap().sign_price(event, price, "").unwrap();
+        let gate = Gate::of(&config, "web");
+        let pass = |campaign: &str, user: &str, now_ms: u64| {
+            let row = json!({ "timestamp": TIME_MS, "ad_id": 7, "event_id": "e1", "user_id": user, "impression_token": token });
+            let fields = json_row::parse(row.to_string().as_bytes()).unwrap();
+            let named = NamedFields { columns: &Columns::default(), fields: &fields };
+            gate.pass(&ClickRules::default().click(1, b"", &named).unwrap(), &TextId::of(campaign).unwrap(), now_ms)
+        };
+        let click = pass("42", "ann", 2 * TIME_MS).unwrap();
+        assert_eq!((click.id(), click.ingest_time_ms), (ClickId::foreign("web", 42, "e1"), TIME_MS));
+        assert_eq!(SignedPrice::of_token(&click.impression_token).map(SignedPrice::micros), Some(420_000));
+        assert_eq!(click.attributes, "");
+        assert_ne!(pass("42", "mallory", TIME_MS).unwrap().attributes, "", "a denied user is marked");
+        assert_eq!(pass("43", "ann", TIME_MS), Err(ClickRefusal::PriceTokenForged));
+        assert!(matches!(pass("42", "ann", TIME_MS - 3_600_000), Err(ClickRefusal::Ahead { .. })));
+    }
 }

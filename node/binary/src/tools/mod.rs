@@ -1,5 +1,6 @@
 //! The work behind subcommands that need more than a node's HTTP interface.
 
+pub mod click_checks;
 pub mod import;
 pub mod quarantine;
 

@@ -27,7 +27,7 @@ pub struct PlaybackOptions {
     /// The event time of the first row, in milliseconds since the Unix epoch. Default: now.
     #[arg(long, value_name = "MILLISECONDS", requires = "from")]
     pub anchor_ms: Option<u64>,
-    /// Writes every row that was not played: a JSON line each, {"line", "reason", "detail"}.
+    /// Writes every row that was not played: a JSON line each, {"line", "reason", "detail", "file"}.
     #[arg(long, value_name = "FILE", requires = "from")]
     pub skipped: Option<PathBuf>,
     #[command(flatten)]

@@ -10,6 +10,7 @@ use clicktally_foreign_logs::log_reader::LogRow;
 use clicktally_proto::click::robots::declares_a_robot;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::TextId;
+use clicktally_proto::signed_price::PRICE_TOKEN_PREFIX;
 
 use super::super::plan::{DoorKind, Fate, PlannedClick};
 use super::super::progress::row_spinner;
@@ -17,7 +18,7 @@ use super::super::tally::Tally;
 use super::super::{LoadOptions, LoadWatch};
 use super::pace::Pace;
 use super::row_door::{Answered, PlannedRow, RowDoor};
-use super::totals::{Ledger, PlaybackTotals};
+use super::totals::{Ledger, PlaybackTotals, create_list};
 use crate::foreign_log::{AdCatalogue, LogFile};
 
 /// A pause from here on is shown.
@@ -32,10 +33,11 @@ pub(in super::super) async fn play(
 ) -> anyhow::Result<PlaybackTotals> {
     let input = &options.playback;
     let path = input.from.clone().context("--from is missing")?;
-    let mut file = LogFile::open(path, input.rules(options.run_id.as_deref())?)?;
+    let mut file = LogFile::open(path.clone(), input.rules(options.run_id.as_deref())?)?;
     file.read_ahead()?;
     let anchor_ms = input.anchor_ms.unwrap_or_else(|| clock.now_ms());
-    let mut ledger = Ledger::new(anchor_ms, input.skipped.as_deref())?;
+    let list = input.skipped.as_deref().map(|list| create_list(list, std::slice::from_ref(&path))).transpose()?;
+    let mut ledger = Ledger::new(anchor_ms, path.display().to_string(), list);
     let mut door = RowDoor::open(options, watch)?;
     let is_log_door = door.kind() == DoorKind::Log;
     let client = options.token.client()?;
@@ -82,6 +84,12 @@ impl Player<'_> {
             match row {
                 LogRow::Skipped { line, reason } => {
                     self.ledger.skip(line, &reason.group(), &reason.to_string(), reason.is_fault())?;
+                }
+                LogRow::Click(click)
+                    if door.kind() == DoorKind::Log && click.impression_token.starts_with(PRICE_TOKEN_PREFIX) =>
+                {
+                    let detail = "only a node can verify the signed price in impression_token: use --url";
+                    self.ledger.skip(click.line, "signed price not verified", detail, true)?;
                 }
                 LogRow::Click(click) => match self.pace.event_time(click.time_ms) {
                     Ok(event_time_ms) => {
@@ -162,7 +170,9 @@ fn planned(row: ClickRow, campaign: TextId, door: DoorKind, event_time_ms: u64) 
             ad_format: row.ad_format,
             ip_address: row.ip_address,
             user_id: row.user_id,
-            cost_per_click_micros: 0,
+            cost_per_click_micros: row.cost_per_click_micros,
+            impression_token: row.impression_token,
+            publisher: row.publisher,
         },
     }
 }

@@ -1,10 +1,11 @@
 //! What became of the rows of a playback.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io::{BufWriter, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clicktally_foreign_logs::click_row::ClickRow;
 use clicktally_foreign_logs::skip::{Shown, SkipReason};
 use serde::Serialize;
@@ -65,10 +66,11 @@ impl PlaybackTotals {
 
 /// Collects the totals row by row.
 pub struct Ledger {
+    file: String,
     totals: PlaybackTotals,
     skipped: BTreeMap<String, RowGroup>,
     refused: BTreeMap<String, RowGroup>,
-    list: Option<BufWriter<std::fs::File>>,
+    list: Option<BufWriter<File>>,
 }
 
 /// One line of `--skipped`.
@@ -77,20 +79,29 @@ struct ListedRow<'a> {
     line: u64,
     reason: &'a str,
     detail: &'a str,
+    file: &'a str,
+}
+
+/// Creates the file of `--skipped`.
+///
+/// # Errors
+/// It cannot be written, or is one of the `logs`.
+pub fn create_list(list: &Path, logs: &[PathBuf]) -> anyhow::Result<File> {
+    let is_log = |list: PathBuf| logs.iter().any(|log| log.canonicalize().is_ok_and(|log| log == list));
+    ensure!(!list.canonicalize().is_ok_and(is_log), "--skipped would overwrite {}: name another file", list.display());
+    File::create(list).with_context(|| format!("cannot write {}", list.display()))
 }
 
 impl Ledger {
-    pub fn new(anchor_ms: u64, list: Option<&Path>) -> anyhow::Result<Ledger> {
-        let create = |path: &Path| {
-            let file = std::fs::File::create(path).with_context(|| format!("cannot write {}", path.display()))?;
-            anyhow::Ok(BufWriter::new(file))
-        };
-        Ok(Ledger {
+    /// `file`: the name of the log. `list`: see [`create_list`].
+    pub fn new(anchor_ms: u64, file: String, list: Option<File>) -> Ledger {
+        Ledger {
+            file,
             totals: PlaybackTotals { anchor_ms, ..PlaybackTotals::default() },
             skipped: BTreeMap::new(),
             refused: BTreeMap::new(),
-            list: list.map(create).transpose()?,
-        })
+            list: list.map(BufWriter::new),
+        }
     }
 
     pub fn read_row(&mut self) {
@@ -104,7 +115,7 @@ impl Ledger {
     }
 
     pub fn skip(&mut self, line: u64, reason: &str, detail: &str, is_fault: bool) -> anyhow::Result<()> {
-        Self::add(&mut self.skipped, line, reason, detail, is_fault);
+        Self::add(&mut self.skipped, &self.file, line, reason, detail, is_fault);
         self.list(line, reason, detail)
     }
 
@@ -115,11 +126,11 @@ impl Ledger {
     }
 
     pub fn refuse(&mut self, line: u64, reason: &str, detail: &str) -> anyhow::Result<()> {
-        Self::add(&mut self.refused, line, reason, detail, true);
+        Self::add(&mut self.refused, &self.file, line, reason, detail, true);
         self.list(line, &format!("refused by the server: {reason}"), detail)
     }
 
-    fn add(groups: &mut BTreeMap<String, RowGroup>, line: u64, reason: &str, detail: &str, is_fault: bool) {
+    fn add(groups: &mut BTreeMap<String, RowGroup>, file: &str, line: u64, reason: &str, detail: &str, is_fault: bool) {
         let group = groups.entry(reason.to_owned()).or_insert_with(|| RowGroup {
             reason: reason.to_owned(),
             rows: 0,
@@ -129,7 +140,7 @@ impl Ledger {
         });
         group.rows += 1;
         match group.rows {
-            1..=NAMED_ROWS_MAX if is_fault => tracing::warn!("line {line} is not played: {detail}"),
+            1..=NAMED_ROWS_MAX if is_fault => tracing::warn!("{file}: line {line} is left out: {detail}"),
             rows if is_fault && rows == NAMED_ROWS_MAX + 1 => {
                 tracing::warn!("further rows with '{reason}' are counted only; --skipped FILE lists them");
             }
@@ -139,7 +150,7 @@ impl Ledger {
 
     fn list(&mut self, line: u64, reason: &str, detail: &str) -> anyhow::Result<()> {
         let Some(list) = &mut self.list else { return Ok(()) };
-        serde_json::to_writer(&mut *list, &ListedRow { line, reason, detail })?;
+        serde_json::to_writer(&mut *list, &ListedRow { line, reason, detail, file: &self.file })?;
         list.write_all(b"\n").context("cannot write the list of skipped rows")
     }
 
@@ -177,7 +188,7 @@ mod tests {
     fn the_totals_name_each_kind_once_with_its_first_line_and_add_up() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("skipped.jsonl");
-        let mut ledger = Ledger::new(7, Some(&path)).unwrap();
+        let mut ledger = Ledger::new(7, "a.log".to_owned(), Some(create_list(&path, &[]).unwrap()));
         for _ in 0..5 {
             ledger.read_row();
         }
@@ -193,7 +204,10 @@ mod tests {
         assert_eq!(totals.refused[0].first_line, 5);
         let listed = std::fs::read_to_string(&path).unwrap();
         assert_eq!(listed.lines().count(), 3);
-        assert_eq!(listed.lines().next(), Some(r#"{"line":3,"reason":"ad_id missing","detail":"ad_id is missing"}"#));
+        let first = r#"{"line":3,"reason":"ad_id missing","detail":"ad_id is missing","file":"a.log"}"#;
+        assert_eq!(listed.lines().next(), Some(first));
+        assert!(create_list(&path, &[dir.path().join("./skipped.jsonl")]).is_err());
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), listed);
     }
 
     #[test]

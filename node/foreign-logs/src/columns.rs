@@ -159,7 +159,8 @@ impl Columns {
             }
         }
         for needed in NEEDED {
-            if self.theirs(needed).is_none_or(|theirs| times(theirs) == 0) {
+            let mut names = [Some(needed), self.alias(needed)].into_iter().flatten();
+            if names.all(|name| self.theirs(name).is_none_or(|theirs| times(theirs) == 0)) {
                 return Err(ColumnsFault::NoneFor(needed, listed(header)));
             }
         }
@@ -218,6 +219,7 @@ mod tests {
             Columns::parse(mappings.split_terminator(',')).unwrap().check_header(&header(names))
         };
         assert_eq!(checked("", "timestamp,ad_id,x,x"), Ok(()));
+        assert_eq!(checked("", "Click Timestamp,AD_ID"), Ok(()));
         assert_eq!(checked("", "timestamp,ad_id,ad_id"), Err(ColumnsFault::TwoColumns("ad_id".into())));
         assert!(matches!(checked("", "timestamp,item_id"), Err(ColumnsFault::NoneFor("ad_id", _))));
         assert!(matches!(checked("=ad_id", "timestamp,ad_id"), Err(ColumnsFault::NoneFor("ad_id", _))));

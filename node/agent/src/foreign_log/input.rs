@@ -101,7 +101,7 @@ impl Input {
     }
 
     /// The next bytes; none at the end.
-    pub(super) fn next_piece(&mut self) -> anyhow::Result<&[u8]> {
+    pub(crate) fn next_piece(&mut self) -> anyhow::Result<&[u8]> {
         let length = self.bytes.read(&mut self.piece).with_context(|| cannot_read(&self.name, self.compression))?;
         Ok(&self.piece[..length])
     }

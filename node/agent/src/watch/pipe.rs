@@ -1,6 +1,7 @@
 //! A pipe as the log of `--once`. It is copied to a temporary file, whose lines get the ids that they have in any file.
 
 use std::fs::File;
+use std::io::Write;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
@@ -26,11 +27,13 @@ pub(super) fn copy_pipe(options: &mut WatchOptions) -> anyhow::Result<Option<Tem
     let folder = tempfile::tempdir().context("cannot make a temporary folder: set TMPDIR to another one")?;
     let path = folder.path().join("pipe.log");
     let mut input = Input::open(Path::new(pipe))?;
-    let mut copy = || {
+    let mut copy = || -> anyhow::Result<()> {
         let mut file = File::create(&path)?;
-        std::io::copy(&mut input, &mut file)?;
+        while let piece @ [_, ..] = input.next_piece()? {
+            file.write_all(piece)?;
+        }
         // As an old file that a pattern names, it needs no last line end.
-        file.set_modified(UNIX_EPOCH)
+        Ok(file.set_modified(UNIX_EPOCH)?)
     };
     copy().with_context(|| format!("cannot copy {pipe} to {}", path.display()))?;
     options.from = vec![folder.path().join("*.log").display().to_string()];

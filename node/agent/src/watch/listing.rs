@@ -38,8 +38,8 @@ pub(super) struct ListedFile {
 /// A file whose state is the same was not written in between.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FileState {
-    /// Seconds and nanoseconds since the epoch.
-    pub(super) modified: (i64, i64),
+    /// Since the epoch.
+    pub(super) modified: Duration,
     pub(super) device: u64,
     pub(super) inode: u64,
     /// Since the epoch, if the file system records it. It tells a file from an earlier one with the same inode.
@@ -48,6 +48,10 @@ pub(super) struct FileState {
 }
 
 impl FileState {
+    pub(super) fn modified_ms(&self) -> UnixMillis {
+        self.modified.as_millis().try_into().unwrap_or(UnixMillis::MAX)
+    }
+
     /// The same for all names of a file.
     pub(super) fn key(&self) -> (u64, u64) {
         (self.device, self.inode)
@@ -56,7 +60,7 @@ impl FileState {
 
 impl ListedFile {
     pub(super) fn is_older_than(&self, age: Duration, now_ms: UnixMillis) -> bool {
-        (now_ms / 1_000).saturating_sub(self.state.modified.0.try_into().unwrap_or(0)) >= age.as_secs()
+        Duration::from_millis(now_ms).saturating_sub(self.state.modified) >= age
     }
 
     /// True if no further line is expected.
@@ -189,7 +193,7 @@ pub(super) fn has_wildcard(pattern: &str) -> bool {
 fn file(path: &Path, log: PathBuf, pattern: &str, role: Role) -> Option<ListedFile> {
     let found = std::fs::metadata(path).ok().filter(|found| found.is_file() && !is_set_aside(path))?;
     let state = FileState {
-        modified: (found.mtime(), found.mtime_nsec()),
+        modified: found.modified().ok()?.duration_since(UNIX_EPOCH).unwrap_or_default(),
         device: found.dev(),
         inode: found.ino(),
         created: found.created().ok().and_then(|created| created.duration_since(UNIX_EPOCH).ok()),

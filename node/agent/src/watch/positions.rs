@@ -24,6 +24,9 @@ const REMEMBERED_MS: u64 = 24 * 60 * 60_000;
 /// The same for an unfinished part of a log that is no longer named.
 const UNWATCHED_REMEMBERED_MS: u64 = 30 * REMEMBERED_MS;
 
+/// The kernel dates files by a coarse clock.
+const FILE_TIME_LAG_MS: u64 = 10;
+
 /// The inode of a part whose file has other content now.
 pub const NO_INODE: u64 = 0;
 
@@ -102,6 +105,8 @@ struct Content {
 pub struct Positions {
     path: PathBuf,
     content: Content,
+    /// If a previous release wrote the file: when it last looked at the logs.
+    released_look_ms: Option<UnixMillis>,
     _lock: File,
 }
 
@@ -124,7 +129,9 @@ impl Positions {
             Err(error) if error.kind() == ErrorKind::NotFound => Content { format: FORMAT, ..Content::default() },
             Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
         };
-        Ok(Positions { path: path.to_owned(), content, _lock: lock })
+        let is_released = content.parts.values().all(|part| part.pattern.is_none());
+        let released_look_ms = content.parts.values().map(|part| part.seen_ms).max().filter(|_| is_released);
+        Ok(Positions { path: path.to_owned(), content, released_look_ms, _lock: lock })
     }
 
     /// Replaces the file as a whole. The new one is durable when this returns.
@@ -151,6 +158,12 @@ impl Positions {
             || is_same(&self.path)
             || is_same(&lock_of(&self.path))
             || is_same(&whole_file::unfinished(&self.path))
+    }
+
+    /// True for a time before the last look of a previous release. That release did not list every rotation, such as
+    /// `ads-443.log.1`, although it had sent the lines under the log's own name.
+    pub fn is_before_upgrade(&self, time_ms: UnixMillis) -> bool {
+        self.released_look_ms.is_some_and(|look_ms| time_ms.saturating_add(FILE_TIME_LAG_MS) < look_ms)
     }
 
     pub fn knows_pattern(&self, pattern: &str) -> bool {

@@ -160,7 +160,9 @@ impl Recogniser {
             let Some(part) = self.positions.part_mut(&id) else { continue };
             let is_from_release = part.opening.is_none() && part.marks.is_empty();
             if !begins_alike(part, beginning) || !still_holds(part, file, beginning)? {
-                if file.role == Role::Named && !part.is_whole {
+                // A previous release recorded no time of creation, and a later file may have the same inode.
+                let is_later = part.created.is_none() && file.state.created > Some(Duration::from_millis(part.seen_ms));
+                if file.role == Role::Named && !part.is_whole && !is_later {
                     look.totals.truncated += 1;
                     tracing::warn!(
                         "{} was truncated in place; looking for a copy of its last lines",
@@ -252,7 +254,9 @@ impl Recogniser {
         let decision = decide(Facts {
             role: file.role,
             relative: relatives.relative(),
-            is_history: file.is_history || known.iter().any(is_history),
+            is_history: file.is_history
+                || self.positions.is_before_upgrade(file.state.modified_ms())
+                || known.iter().any(is_history),
             is_steady,
             may_be_unfinished: beginning.is_compressed
                 || !beginning.is_opening_complete

@@ -445,9 +445,13 @@ fn positions_and_event_ids_of_the_previous_release_stay_valid() {
         let mut world = World::new(false);
         let read = line(1) + &line(2);
         world.append(&(read.clone() + &line(3)));
+        // That release knew no such name, so it has no record of the file.
+        let unlisted = world.path("access.log.9.zst");
+        std::fs::write(&unlisted, zstd::encode_all(line(0).as_bytes(), 1).unwrap()).unwrap();
+        File::open(unlisted).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
         let part = json!({
             "log": world.log, "inode": std::fs::metadata(&world.log).unwrap().ino(), "head": Head::of(read.as_bytes()),
-            "place": {"offset": read.len(), "line": 3, "is_inside_line": false}, "is_whole": false, "seen_ms": 1,
+            "place": {"offset": read.len(), "line": 3, "is_inside_line": false}, "is_whole": false, "seen_ms": 1_000,
         });
         let positions = json!({"format": 1, "patterns": [world.log], "parts": {PART: part}});
         std::fs::write(world.path("positions"), positions.to_string()).unwrap();

@@ -1,4 +1,4 @@
-//! The JSON access log of Caddy. Source: <https://caddyserver.com/docs/logging>.
+//! The JSON access log of Caddy.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

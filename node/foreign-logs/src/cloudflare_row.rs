@@ -1,6 +1,4 @@
 //! The data set `http_requests` of Cloudflare Logpush, as JSON lines.
-//!
-//! Source: <https://developers.cloudflare.com/logs/reference/log-fields/zone/http_requests/>.
 
 use std::borrow::Cow;
 

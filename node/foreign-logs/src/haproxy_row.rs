@@ -1,8 +1,7 @@
 //! The HTTP log of HAProxy (`option httplog` and `option httpslog`), with or without the prefix of syslog:
 //! `address:port [time] frontend backend/server timers status … {request headers} {response headers} "request"`.
 //!
-//! Source: <https://docs.haproxy.org/3.0/configuration.html#8.2.3>. The time has no zone. It gets the offset of an
-//! RFC 3339 time in the prefix, and is UTC without one.
+//! The time has no zone. It gets the offset of an RFC 3339 time in the prefix, and is UTC without one.
 
 use chrono::DateTime;
 use memchr::memmem;

@@ -1,7 +1,7 @@
 //! The W3C extended log of CloudFront and IIS. A `#Fields:` line names the values of the lines after it.
 //!
-//! Source: <https://www.w3.org/TR/WD-logfile.html>. CloudFront separates values by tabs and percent-encodes them, also
-//! the `%` of a query. IIS separates them by blanks, and writes a blank in a header as `+`. Times are UTC.
+//! CloudFront separates values by tabs and percent-encodes them, also the `%` of a query.
+//! IIS separates them by blanks, and writes a blank in a header as `+`. Times are UTC.
 
 use percent_encoding::percent_decode;
 

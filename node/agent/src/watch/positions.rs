@@ -204,6 +204,17 @@ impl Positions {
         Ok(id)
     }
 
+    /// True if the part was truncated, and a copy from before that was read at least as far as the part was seen.
+    pub fn has_copy_of_truncated(&self, id: &str, unread_bytes: u64) -> bool {
+        let Some(part) = self.content.parts.get(id).filter(|part| part.inode == NO_INODE) else { return false };
+        self.content.parts.iter().any(|(copy_id, copy)| {
+            run_id_of(copy_id) == run_id_of(id)
+                && copy.inode != NO_INODE
+                && !copy.is_history
+                && copy.place.offset >= part.place.offset + unread_bytes
+        })
+    }
+
     pub fn remove(&mut self, id: &str) {
         self.content.parts.remove(id);
     }

@@ -317,6 +317,11 @@ proptest::proptest! {
 }
 
 #[test]
+fn a_truncated_log_whose_copy_was_read_before_is_not_lost() {
+    run(6_092_011_189_701_826_039);
+}
+
+#[test]
 fn a_log_that_is_replaced_by_a_longer_copy_sends_only_its_new_lines() {
     let mut world = World::with_read(10);
     for is_stopped in [false, true, false] {

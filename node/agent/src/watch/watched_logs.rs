@@ -156,11 +156,12 @@ impl WatchedLogs {
         self.missing = missing.map(|(id, _)| (id.clone(), self.missing.get(id).copied().unwrap_or(look.now))).collect();
         self.unread_bytes.retain(|id, _| self.missing.contains_key(id));
         for (id, _) in self.missing.iter().filter(|(_, since)| !is_waiting && look.now - **since >= MISSING_MAX) {
+            let has_copy = positions.has_copy_of_truncated(id, self.unread_bytes.get(id).copied().unwrap_or(0));
             let Some(part) = positions.part_mut(id) else { continue };
             part.is_whole = true;
             let (log, offset, unread_bytes) = (part.log.display(), part.place.offset, self.unread_bytes.get(id));
             // A truncated part that was read to its end lacks nothing that we know of.
-            if unread_bytes != Some(&0) {
+            if unread_bytes != Some(&0) && !has_copy {
                 look.totals.lost_parts += 1;
                 look.totals.lost_bytes += unread_bytes.copied().unwrap_or(0);
                 tracing::error!(

@@ -6,7 +6,7 @@
 use crate::columns::Columns;
 use crate::fields::FieldValue;
 use crate::header::{HeaderSearch, places};
-use crate::log_reader::LogFormat;
+use crate::log_format::LogFormat;
 use crate::rows::{CsvQuotes, ROW_BYTES_MAX, RawRow};
 use crate::skip::SkipReason;
 use crate::{caddy_row, cloudflare_row, combined_row, haproxy_row, json_row, text, w3c_row};

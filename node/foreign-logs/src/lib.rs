@@ -46,6 +46,8 @@ mod caddy_row;
 
 mod cloudflare_row;
 
+mod log_format;
+
 mod detection;
 
 pub mod columns;

@@ -1,7 +1,5 @@
 //! From bytes to clicks: the one way through this crate.
 
-use std::sync::Arc;
-
 use thiserror::Error;
 
 use crate::click_row::{ClickRow, ClickRules, NamedFields};
@@ -10,31 +8,12 @@ use crate::conditions::Conditions;
 use crate::csv_row::{CsvRows, HeaderFault};
 use crate::detection::Detection;
 use crate::fields::{FieldValue, Fields};
+pub use crate::log_format::LogFormat;
 use crate::log_place::LogPlace;
-use crate::nginx_format::NginxFormat;
-use crate::rows::{CsvQuotes, RowCutter, RowEnd};
+use crate::rows::{RowCutter, RowEnd};
 use crate::skip::SkipReason;
 use crate::w3c_row::W3cRows;
 use crate::{caddy_row, cloudflare_row, combined_row, haproxy_row, json_row, text};
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LogFormat {
-    /// Whichever of the others the first lines show, except `Nginx`. The quotes are for CSV.
-    Auto(CsvQuotes),
-    /// A header, then rows.
-    Csv(CsvQuotes),
-    /// One JSON object per line.
-    Jsonl,
-    /// The Combined log of Apache and nginx.
-    Combined,
-    /// The lines of a `log_format` of nginx.
-    Nginx(Arc<NginxFormat>),
-    /// The W3C extended log of CloudFront and IIS.
-    W3c,
-    Caddy,
-    Cloudflare,
-    Haproxy,
-}
 
 /// How a log is read.
 #[derive(Debug, Clone)]
@@ -60,6 +39,7 @@ pub enum LogFault {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[allow(clippy::large_enum_variant)] // Most rows are clicks, so a box would only add an allocation to each.
 pub enum LogRow {
     Click(ClickRow),
     Skipped { line: u64, reason: SkipReason },

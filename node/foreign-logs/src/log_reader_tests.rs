@@ -7,6 +7,7 @@ use clicktally_proto::identity::id_text::TextId;
 use proptest::prelude::*;
 
 use super::*;
+use crate::rows::CsvQuotes;
 use crate::time_format::{END_MS, FIRST_MS, TimeFormat};
 
 fn rules(format: LogFormat, columns: &[&str], conditions: &[&str]) -> LogRules {

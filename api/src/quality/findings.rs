@@ -1,0 +1,152 @@
+//! Which ratios a click fails, and why. A cause is made of fixed words, never of a sender's text.
+
+use std::collections::BTreeMap;
+
+use clicktally_capture::click_fields::{ClickRefusal, IncomingClick};
+use clicktally_proto::click::json_object::JsonError;
+use clicktally_proto::click::record::Click;
+use clicktally_proto::identity::ids::ClickId;
+
+/// A timely click is dated at most so far from its arrival.
+const TIMELY_MS: u64 = 5 * 60_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Measure {
+    Completeness,
+    Validity,
+    Timeliness,
+    Duplicates,
+}
+
+impl Measure {
+    pub const ALL: [Measure; 4] = [Measure::Completeness, Measure::Validity, Measure::Timeliness, Measure::Duplicates];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Measure::Completeness => "completeness",
+            Measure::Validity => "validity",
+            Measure::Timeliness => "timeliness",
+            Measure::Duplicates => "duplicates",
+        }
+    }
+}
+
+/// A word, and the field that it concerns or nothing. Its name is both together.
+pub(super) type Cause = (&'static str, &'static str);
+
+const CLOCK_AHEAD: Cause = ("clock_ahead", "");
+
+/// What is known of some clicks of one source.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    pub(super) received: u64,
+    pub(super) accepted: u64,
+    pub(super) faults: BTreeMap<(Measure, Cause), u64>,
+    /// Of the accepted clicks that have an event id and are new to this node.
+    pub(super) new_ids: Vec<ClickId>,
+}
+
+impl Findings {
+    /// One refusal without a click that could be checked. An unreadable body has an unknown number of clicks.
+    pub(crate) fn of_unread(cause: &'static str) -> Findings {
+        Findings { received: 1, faults: [((Measure::Validity, (cause, "")), 1)].into(), ..Findings::default() }
+    }
+
+    pub(crate) fn note_refused(&mut self, refusal: &ClickRefusal) {
+        let field = IncomingClick::FIELDS.into_iter().find(|known| refusal.field() == Some(*known)).unwrap_or("field");
+        let (also, cause) = match refusal {
+            ClickRefusal::Missing(_) => (Some(Measure::Completeness), ("missing_", field)),
+            ClickRefusal::UnknownAd(_) => (Some(Measure::Completeness), ("unknown_ad", "")),
+            ClickRefusal::Ahead { .. } => (Some(Measure::Timeliness), CLOCK_AHEAD),
+            ClickRefusal::Behind { .. } => (Some(Measure::Timeliness), ("too_old", "")),
+            ClickRefusal::Malformed(JsonError::NotAnObject(_)) => (None, ("malformed_json", "")),
+            ClickRefusal::Malformed(JsonError::TooMany(_)) | ClickRefusal::TooManyFields(_) => {
+                (None, ("too_many_fields", ""))
+            }
+            ClickRefusal::TooLong { .. } => (None, ("too_long_", field)),
+            _ => (None, ("invalid_", field)),
+        };
+        self.received += 1;
+        for measure in also.into_iter().chain([Measure::Validity]) {
+            self.note(measure, cause, 1);
+        }
+    }
+
+    pub(crate) fn note_accepted(&mut self, click: &Click) {
+        self.received += 1;
+        self.accepted += 1;
+        if click.event_time_ms.abs_diff(click.ingest_time_ms) > TIMELY_MS {
+            let is_ahead = click.event_time_ms > click.ingest_time_ms;
+            self.note(Measure::Timeliness, if is_ahead { CLOCK_AHEAD } else { ("late", "") }, 1);
+        }
+    }
+
+    /// The ids of one request's stored clicks: those that are new to this node, and those that it had seen.
+    pub(crate) fn note_ids(&mut self, new_ids: Vec<ClickId>, mut repeated: Vec<ClickId>) {
+        if !repeated.is_empty() {
+            repeated.sort_unstable_by_key(|id| id.0);
+            let copies_of = |id: &ClickId| {
+                repeated.partition_point(|one| one.0 <= id.0) - repeated.partition_point(|one| one.0 < id.0)
+            };
+            let in_request: usize = new_ids.iter().map(copies_of).sum();
+            self.note(Measure::Duplicates, ("repeated_in_request", ""), in_request as u64);
+            self.note(Measure::Duplicates, ("sent_again", ""), repeated.len().saturating_sub(in_request) as u64);
+        }
+        self.new_ids = new_ids;
+    }
+
+    pub(super) fn note(&mut self, measure: Measure, cause: Cause, clicks: u64) {
+        if clicks > 0 {
+            *self.faults.entry((measure, cause)).or_default() += clicks;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn named(findings: &Findings) -> Vec<String> {
+        let faults = findings.faults.iter();
+        faults
+            .map(|((measure, (word, field)), clicks)| format!("{} {word}{field} {clicks}", measure.as_str()))
+            .collect()
+    }
+
+    #[test]
+    fn a_refused_click_is_invalid_and_a_cause_never_repeats_the_text_of_a_sender() {
+        let mut findings = Findings::default();
+        for refusal in [
+            ClickRefusal::Missing("ad_id"),
+            ClickRefusal::Behind { off_ms: 2, limit_ms: 1 },
+            ClickRefusal::Malformed(JsonError::Twice("<script>".to_owned())),
+        ] {
+            findings.note_refused(&refusal);
+        }
+        let expected = [
+            "completeness missing_ad_id 1",
+            "validity invalid_field 1",
+            "validity missing_ad_id 1",
+            "validity too_old 1",
+            "timeliness too_old 1",
+        ];
+        assert_eq!(named(&findings), expected);
+        assert_eq!((findings.received, findings.accepted), (3, 0));
+    }
+
+    #[test]
+    fn five_minutes_are_timely_in_both_directions() {
+        let mut findings = Findings::default();
+        for event_time_ms in [699_999, 700_000, 1_300_000, 1_300_001] {
+            findings.note_accepted(&Click { event_time_ms, ingest_time_ms: 1_000_000, ..Click::default() });
+        }
+        assert_eq!(named(&findings), ["timeliness clock_ahead 1", "timeliness late 1"]);
+    }
+
+    #[test]
+    fn a_repeat_within_a_request_differs_from_a_retry() {
+        let mut findings = Findings::default();
+        findings.note_ids([1, 2].map(ClickId).into(), [2, 9, 2].map(ClickId).into());
+        assert_eq!(named(&findings), ["duplicates repeated_in_request 2", "duplicates sent_again 1"]);
+    }
+}

@@ -1,0 +1,65 @@
+//! What reports and books hold about one click.
+
+use clicktally_proto::click::record::Click;
+use clicktally_proto::event_time::Minute;
+use sqlx::Row;
+
+use crate::column::{from_bigint, to_timestamp};
+use crate::connection::Database;
+use crate::day::Day;
+use crate::error::DatabaseError;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ClickFacts {
+    /// The offset of the first copy that the stream found late.
+    pub late_offset: Option<u64>,
+    /// The least final state of the ad's rows in the click's minute. `None`: there is no row.
+    pub window_state: Option<String>,
+    /// Reports no longer keep that minute.
+    pub is_expired: bool,
+    /// The final runs of the click's day, in order.
+    pub final_revisions: Vec<i32>,
+    pub has_draft: bool,
+    /// The newest run gave away clicks of the campaign.
+    pub is_capped: bool,
+}
+
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn click_facts(database: &Database, click: &Click, day: Day) -> Result<ClickFacts, DatabaseError> {
+    let row = sqlx::query(
+        "SELECT (SELECT log_offset FROM reports.late_click WHERE click_id = $1 AND campaign_id = $2),
+            (SELECT state FROM reports.ad_minute WHERE minute = $4 AND ad_id = $3 AND campaign_id = $2
+             ORDER BY state = 'final', state LIMIT 1),
+            EXISTS (SELECT 1 FROM reports.kept WHERE since > $4),
+            ARRAY (SELECT revision FROM billing.batch_run WHERE day = $5 AND state = 'final' ORDER BY revision),
+            EXISTS (SELECT 1 FROM billing.batch_run WHERE day = $5 AND state = 'draft'),
+            EXISTS (SELECT 1 FROM billing.batch_campaign_day
+                    WHERE day = $5 AND campaign_id = $2 AND unbilled_cause = 'budget_cap')",
+    )
+    .bind(click.click_id.cast_signed())
+    .bind(click.campaign_id.cast_signed())
+    .bind(click.ad_id.cast_signed())
+    .bind(to_timestamp(Minute::of(click.event_time_ms).start_ms())?)
+    .bind(day.date())
+    .fetch_one(database.pool())
+    .await?;
+    let late_offset: Option<i64> = row.try_get(0)?;
+    Ok(ClickFacts {
+        late_offset: late_offset.map(|offset| from_bigint(offset, "log offset")).transpose()?,
+        window_state: row.try_get(1)?,
+        is_expired: row.try_get(2)?,
+        final_revisions: row.try_get(3)?,
+        has_draft: row.try_get(4)?,
+        is_capped: row.try_get(5)?,
+    })
+}
+
+/// The number under which a daily document is issued. `None`: it is on no invoice, or only on a void one.
+///
+/// # Errors
+/// `Sql`.
+pub async fn number_of_document(database: &Database, invoice_id: &str) -> Result<Option<String>, DatabaseError> {
+    let sql = "SELECT number FROM billing.billed_document WHERE invoice_id = $1";
+    Ok(sqlx::query_scalar(sql).bind(invoice_id).fetch_optional(database.pool()).await?)
+}

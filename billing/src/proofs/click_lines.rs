@@ -1,0 +1,98 @@
+//! The lines that billed one click or took it back. They are counted again from the archive, as for an audit.
+
+use clicktally_database::billing::{FinalLine, final_lines, issued_invoice, issued_lines, number_of_document};
+use clicktally_database::{Database, DatabaseError, Day};
+use clicktally_forms::{Invoice, InvoiceKind};
+use clicktally_proof::ClickRecord;
+use clicktally_proto::click::record::Click;
+use clicktally_proto::identity::shard_key::GroupId;
+use clicktally_proto::money::Money;
+use serde::Serialize;
+
+use super::audit::InvoiceLine;
+use super::billed_clicks::BilledRun;
+use crate::archive::ArchiveStore;
+use crate::batch::BatchOptions;
+use crate::error::BillingError;
+use crate::issue::late_cause;
+
+/// A line of a final daily document.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct ClickLine {
+    /// `false`: the line takes the click back.
+    pub is_charge: bool,
+    pub document: String,
+    pub line: i32,
+    pub revision: i32,
+    pub price: Money,
+    /// The line of the numbered invoice, as `audit` takes it.
+    pub invoice_line: Option<String>,
+}
+
+/// The oldest first. `revisions`: the final runs of the click's day, in order.
+pub(crate) async fn click_lines(
+    database: &Database,
+    store: &ArchiveStore,
+    (click, group): (&Click, GroupId),
+    (day, revisions): (Day, &[i32]),
+    options: &BatchOptions,
+) -> Result<Vec<ClickLine>, BillingError> {
+    let key = |line: &FinalLine| (line.terms_revision, line.price_micros);
+    let (mut found, mut billed_under) = (Vec::new(), None);
+    for &revision in revisions {
+        let mut lines = final_lines(database, day, revision).await?;
+        lines.retain(|line| line.campaign_id == click.campaign_id.cast_signed());
+        if lines.is_empty() {
+            continue;
+        }
+        let mut holder = None;
+        let take = |place: usize, billed: ClickRecord| {
+            if billed.click_id == click.click_id && billed.event_time_ms == click.event_time_ms {
+                holder = Some(place);
+            }
+        };
+        BilledRun::open(database, store, (day, revision), Some(group), options).await?.for_each(&lines, take).await?;
+        let holder = holder.map(|place| &lines[place]);
+        if holder.map(key) == billed_under {
+            continue;
+        }
+        // A revision has a line only for the terms and prices whose sum it changes.
+        if let Some(line) = lines.iter().find(|line| Some(key(line)) == billed_under) {
+            found.push(click_line(database, line, false).await?);
+            billed_under = None;
+        }
+        if let Some(line) = holder {
+            found.push(click_line(database, line, true).await?);
+            billed_under = Some(key(line));
+        }
+    }
+    Ok(found)
+}
+
+async fn click_line(database: &Database, line: &FinalLine, is_charge: bool) -> Result<ClickLine, BillingError> {
+    Ok(ClickLine {
+        is_charge,
+        document: line.invoice_id.clone(),
+        line: line.line,
+        revision: line.revision,
+        price: Money { amount_micros: line.price_micros, currency: line.currency },
+        invoice_line: invoice_line(database, line).await?.map(|line| line.to_string()),
+    })
+}
+
+async fn invoice_line(database: &Database, line: &FinalLine) -> Result<Option<InvoiceLine>, BillingError> {
+    let Some(number) = number_of_document(database, &line.invoice_id).await? else { return Ok(None) };
+    let Some((_, content)) = issued_invoice(database, &number).await? else { return Ok(None) };
+    let invoice: Invoice = serde_json::from_value(content)
+        .map_err(|error| DatabaseError::Damaged { table: "billing.issued_invoice", detail: error.to_string() })?;
+    let issued = issued_lines(database, &number, &line.campaign, line.price_micros).await?;
+    let corrects = issued.into_iter().find(|issued| issued.line == *line).and_then(|issued| issued.corrects);
+    let cause = corrects.as_deref().map(late_cause);
+    let place = invoice.lines.iter().position(|shown| {
+        shown.campaign_id == line.campaign
+            && shown.price_micros == line.price_micros
+            && (shown.from..=shown.to).contains(&line.day.date())
+            && (invoice.kind == InvoiceKind::CreditNote || shown.cause == cause)
+    });
+    Ok(place.map(|place| InvoiceLine { number, line: place + 1 }))
+}

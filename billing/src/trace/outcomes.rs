@@ -1,0 +1,175 @@
+//! What became of a click, concluded from the facts. Pure.
+
+use clicktally_database::billing::{ClickFacts, IMPORTS};
+use clicktally_proto::click::record::Click;
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::identity::shard_key::salt;
+use serde::Serialize;
+
+use super::search::Logged;
+
+/// For so long after its arrival, a late click may be missing from PostgreSQL.
+const LATE_WRITTEN_WITHIN_MS: u64 = 60_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CopyRole {
+    /// The copy that counts.
+    First,
+    Duplicate,
+    /// In the partition of another shard, which forwards it.
+    Misrouted,
+    /// Dated too far ahead of its arrival.
+    Quarantined,
+}
+
+/// `copies`: those of one click, in the order of the log.
+pub(super) fn roles(copies: &[Logged<Click>], max_ahead_ms: u64) -> Vec<CopyRole> {
+    let mut is_seen = false;
+    let role = |copy: &Logged<Click>| {
+        if copy.place.partition.salt() != salt(copy.value.id()) {
+            CopyRole::Misrouted
+        } else if copy.value.event_time_ms > copy.arrival_ms.saturating_add(max_ahead_ms) {
+            CopyRole::Quarantined
+        } else if std::mem::replace(&mut is_seen, true) {
+            CopyRole::Duplicate
+        } else {
+            CopyRole::First
+        }
+    };
+    copies.iter().map(role).collect()
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StreamOutcome {
+    Counted,
+    Pending,
+    Late,
+    Imported,
+    Expired,
+    SetAside,
+}
+
+impl StreamOutcome {
+    /// The stream keeps no record of a counted click, only of a late one.
+    pub(super) fn of(first: &Logged<Click>, facts: &ClickFacts, now_ms: UnixMillis) -> StreamOutcome {
+        let is_fresh = now_ms < first.arrival_ms.saturating_add(LATE_WRITTEN_WITHIN_MS);
+        match facts.window_state.as_deref() {
+            _ if first.place.generation == IMPORTS => StreamOutcome::Imported,
+            _ if facts.late_offset == Some(first.place.offset) => StreamOutcome::Late,
+            Some("final") if is_fresh => StreamOutcome::Pending,
+            Some(_) => StreamOutcome::Counted,
+            None if facts.is_expired => StreamOutcome::Expired,
+            None => StreamOutcome::Pending,
+        }
+    }
+
+    pub fn meaning(self) -> &'static str {
+        match self {
+            StreamOutcome::Counted => "counted: it arrived in time, and its window is in the reports",
+            StreamOutcome::Pending => "pending: the reports do not show it yet; a window appears after its minute ends",
+            StreamOutcome::Late => "late: its window was final, so only the batch counts it",
+            StreamOutcome::Imported => "imported: only the batch counts it",
+            StreamOutcome::Expired => "expired: it was not late, and the reports no longer keep its minute",
+            StreamOutcome::SetAside => "set aside: no copy can be counted",
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BillOutcome {
+    Billed,
+    Invalid,
+    NoTerms,
+    AwaitsRun,
+    Draft,
+    GivenAway,
+    OnNoLine,
+    SetAside,
+}
+
+/// What is known about a click beside [`ClickFacts`].
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Standing {
+    pub(super) is_on_a_line: bool,
+    pub(super) is_valid: bool,
+    pub(super) has_terms: bool,
+    /// The day's newest run read the click, and the verdict in force.
+    pub(super) is_read: bool,
+}
+
+impl BillOutcome {
+    pub(super) fn of(standing: Standing, facts: &ClickFacts) -> BillOutcome {
+        match standing {
+            Standing { is_on_a_line: true, .. } => BillOutcome::Billed,
+            Standing { is_valid: false, .. } => BillOutcome::Invalid,
+            Standing { has_terms: false, .. } => BillOutcome::NoTerms,
+            Standing { is_read: false, .. } => BillOutcome::AwaitsRun,
+            _ if facts.has_draft => BillOutcome::Draft,
+            _ if facts.is_capped => BillOutcome::GivenAway,
+            _ => BillOutcome::OnNoLine,
+        }
+    }
+
+    pub fn meaning(self) -> &'static str {
+        match self {
+            BillOutcome::Billed => "billed",
+            BillOutcome::Invalid => "not billed: it is invalid traffic",
+            BillOutcome::NoTerms => "not billed: its campaign had no terms",
+            BillOutcome::AwaitsRun => "not billed yet: it awaits the next run of its day",
+            BillOutcome::Draft => "not billed yet: the run of its day is a draft",
+            BillOutcome::GivenAway => "given away: the budget was spent",
+            BillOutcome::OnNoLine => "on no line: a correction of its day left the campaign's sum unchanged",
+            BillOutcome::SetAside => "not billed: no copy can be counted",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_proto::identity::shard_key::ShardId;
+
+    use super::super::search::Place;
+    use super::*;
+
+    /// The click's salt is 3.
+    fn copy(partition: u16, offset: u64, arrival_ms: u64) -> Logged<Click> {
+        let place = Place { partition: ShardId(partition), generation: 0, offset, position: 0 };
+        let value = Click { click_id: (1 << 63) + 3, event_time_ms: 1_000, ..Click::default() };
+        Logged { place, arrival_ms, file: None, value }
+    }
+
+    #[test]
+    fn the_first_usable_copy_counts() {
+        let copies = [copy(2, 0, 900), copy(3, 0, 899), copy(3, 1, 900), copy(3, 2, 901)];
+        assert_eq!(
+            roles(&copies, 100),
+            [CopyRole::Misrouted, CopyRole::Quarantined, CopyRole::First, CopyRole::Duplicate]
+        );
+    }
+
+    #[test]
+    fn a_late_duplicate_does_not_make_its_click_late() {
+        let outcome = |late_offset, state: Option<&str>, now_ms| {
+            let facts = ClickFacts { late_offset, window_state: state.map(str::to_owned), ..ClickFacts::default() };
+            StreamOutcome::of(&copy(3, 5, 1_000), &facts, now_ms)
+        };
+        assert_eq!(outcome(Some(9), Some("final"), 100_000), StreamOutcome::Counted);
+        assert_eq!(outcome(Some(5), Some("final"), 100_000), StreamOutcome::Late);
+        assert_eq!(outcome(None, Some("final"), 2_000), StreamOutcome::Pending, "it may turn out to be late");
+        assert_eq!(outcome(None, None, 100_000), StreamOutcome::Pending);
+    }
+
+    #[test]
+    fn a_click_is_given_away_only_by_a_final_run_that_read_it() {
+        let outcome = |is_read, has_draft| {
+            let standing = Standing { is_on_a_line: false, is_valid: true, has_terms: true, is_read };
+            BillOutcome::of(standing, &ClickFacts { has_draft, is_capped: true, ..ClickFacts::default() })
+        };
+        assert_eq!(outcome(false, false), BillOutcome::AwaitsRun);
+        assert_eq!(outcome(true, true), BillOutcome::Draft);
+        assert_eq!(outcome(true, false), BillOutcome::GivenAway);
+    }
+}

@@ -1,0 +1,84 @@
+//! Which campaigns we hold back: those that are paused, outside their flight or hours, paced, or out of budget.
+
+use std::ops::Bound;
+
+use clicktally_budget::DeliveryFacts;
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::money::Micros;
+use clicktally_raft_store::group::Group;
+
+/// Checkpoints wait while a replica is read.
+const CAMPAIGNS_PER_READ: usize = 500;
+/// Budget checks throttle before a budget is spent, so its last thousandth counts as spent.
+const RESERVE_PARTS: Micros = 1_000;
+
+pub(super) async fn held_campaigns(groups: &[Group], now_ms: UnixMillis) -> Vec<CampaignId> {
+    let mut held = Vec::new();
+    for group in groups {
+        let mut after = Bound::Unbounded;
+        while let Some(last) = read_some(group, after, now_ms, &mut held) {
+            after = Bound::Excluded(last);
+            tokio::task::yield_now().await;
+        }
+    }
+    held
+}
+
+/// Returns the last campaign that it has read.
+fn read_some(
+    group: &Group,
+    after: Bound<CampaignId>,
+    now_ms: UnixMillis,
+    held: &mut Vec<CampaignId>,
+) -> Option<CampaignId> {
+    group.read(|state| {
+        let (complete_to_ms, mut last) = (state.complete_to_ms(), None);
+        for (id, campaign) in state.campaigns().range((after, Bound::Unbounded)).take(CAMPAIGNS_PER_READ) {
+            let (terms, facts) = (&campaign.terms, state.delivery_facts(campaign, now_ms, complete_to_ms));
+            let whole = (terms.budget_micros, terms.budget_micros.saturating_sub(campaign.spend_micros));
+            let daily = state.delivered(*id).and_then(|delivered| delivered.delivery.daily_budget_micros);
+            if is_held(&facts, whole, daily, terms.cost_per_click_micros) {
+                held.push(*id);
+            }
+            last = Some(*id);
+        }
+        last
+    })
+}
+
+/// `whole`: the campaign's budget, and what is left of it.
+fn is_held(facts: &DeliveryFacts, whole: (Micros, Micros), daily_micros: Option<Micros>, price_micros: Micros) -> bool {
+    let is_spent = |(budget, left): (Micros, Micros)| left <= price_micros.max(budget / RESERVE_PARTS);
+    let is_paced = facts.serve_ppm < DeliveryFacts::default().serve_ppm;
+    facts.closed.is_some()
+        || is_paced
+        || is_spent(whole)
+        || daily_micros.zip(facts.left_today_micros).is_some_and(is_spent)
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_proto::delivery::Closed;
+
+    use super::*;
+
+    #[test]
+    fn a_campaign_is_held_by_its_state_its_pacing_and_each_budget() {
+        let open = DeliveryFacts::default();
+        assert!(!is_held(
+            &DeliveryFacts { left_today_micros: Some(5_000), ..open },
+            (1_000_000, 90_000),
+            Some(9_000),
+            10
+        ));
+        assert!(is_held(&open, (1_000_000, 500), None, 10));
+        for facts in [
+            DeliveryFacts { closed: Some(Closed::Paused), ..open },
+            DeliveryFacts { serve_ppm: 500_000, ..open },
+            DeliveryFacts { left_today_micros: Some(5), ..open },
+        ] {
+            assert!(is_held(&facts, (1_000_000, 90_000), Some(9_000), 10), "{facts:?}");
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! The detectors of all series, and which counts they may take as evidence. Pure.
+//!
+//! * During an outage of ours, and shortly after it, nothing is judged or learned.
+//! * A campaign that we hold back can have a spike, but no drop.
+//! * A drop of the cluster or a source raises no alarm if held campaigns account for half of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clicktally_anomaly::{Change, Detector, Episode, HISTORY_S, HOUR_S, INTERVAL_S, Kind, Reading};
+use clicktally_database::anomalies::Series;
+use clicktally_database::anomalies::counts::Counts;
+use clicktally_proto::identity::ids::CampaignId;
+
+pub(super) const STEP_S: i64 = INTERVAL_S as i64;
+/// After an outage, senders deliver their backlog and ad servers start again.
+pub(super) const RECOVERY_S: i64 = 15 * 60;
+/// Holds are sampled, and clicks take a while to return after one.
+const HOLD_MARGIN_S: i64 = 10 * 60;
+/// A campaign's usual clicks follow its last hour. While it is held, they fade over some days.
+const USUAL_STEPS: f64 = 12.0;
+const USUAL_STEPS_HELD: f64 = 2_000.0;
+/// The zeros of a longer pause are not learned. Otherwise its end would be a spike.
+const PAUSE_LEARNED_S: i64 = 24 * HOUR_S;
+
+struct Watched {
+    detector: Detector,
+    /// Clicks of an interval in which it is not held.
+    usual: f64,
+    /// Or its first interval, if it has had no click since.
+    last_click_s: Option<i64>,
+}
+
+#[derive(Default)]
+pub(super) struct Watchlist {
+    series: BTreeMap<Series, Watched>,
+    /// When each campaign was last seen held.
+    held_s: BTreeMap<CampaignId, i64>,
+    /// The holds before this time are not known, so every series counts as held.
+    holds_since_s: i64,
+    /// The open episodes of series that have no detector yet.
+    open: BTreeMap<Series, Episode>,
+}
+
+impl Watchlist {
+    pub(super) fn resuming(open: BTreeMap<Series, Episode>, holds_since_s: i64) -> Watchlist {
+        Watchlist { open, holds_since_s, ..Watchlist::default() }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.series.len()
+    }
+
+    pub(super) fn has(&self, series: &Series) -> bool {
+        self.series.contains_key(series)
+    }
+
+    pub(super) fn note_held(&mut self, campaigns: Vec<CampaignId>, now_s: i64) {
+        self.held_s.extend(campaigns.into_iter().map(|campaign| (campaign, now_s)));
+    }
+
+    /// `hours`: those before `before_s` that have clicks, ascending. A series begins with its first click.
+    pub(super) fn add(&mut self, series: Series, hours: &[(i64, u64)], before_s: i64, outages: &BTreeSet<i64>) {
+        let mut detector = Detector::new(INTERVAL_S);
+        let first_s = hours.first().map_or(before_s, |(hour_s, _)| *hour_s);
+        let (mut rest, mut sum, mut clicked_s) = (hours.iter().peekable(), 0.0, first_s);
+        for hour_s in (first_s..before_s).step_by(HOUR_S as usize) {
+            let clicks = rest.next_if(|(begins_s, _)| *begins_s == hour_s).map_or(0, |(_, clicks)| *clicks);
+            sum += clicks as f64;
+            clicked_s = if clicks > 0 { hour_s } else { clicked_s };
+            if hour_s - clicked_s <= PAUSE_LEARNED_S && outages.range(hour_s..hour_s + HOUR_S).next().is_none() {
+                detector.learn_hour(hour_s, clicks);
+            }
+        }
+        if let Some(episode) = self.open.remove(&series) {
+            detector.resume(episode);
+        }
+        let usual = sum / ((before_s - first_s) / STEP_S).max(1) as f64;
+        self.series.insert(series, Watched { detector, usual, last_click_s: None });
+    }
+
+    /// Judges one interval, and returns the episodes that it has begun or extended.
+    pub(super) fn judge(&mut self, begins_s: i64, counts: &Counts, outages: &BTreeSet<i64>) -> Vec<(Series, Episode)> {
+        let is_outage = outages.range(begins_s - RECOVERY_S..begins_s + STEP_S).next().is_some();
+        let is_replay = begins_s < self.holds_since_s;
+        self.held_s.retain(|_, held_s| *held_s + HOLD_MARGIN_S >= begins_s);
+        let (mut changed, mut usual, mut withheld) = (Vec::new(), 0.0, 0.0);
+        // In reverse, campaigns come first, so their sums are complete for the sources and the cluster.
+        for (series, watched) in self.series.iter_mut().rev() {
+            let clicks = counts.get(series).copied().unwrap_or(0);
+            if clicks > 0 || watched.last_click_s.is_none() {
+                watched.last_click_s = Some(begins_s);
+            }
+            let change = match series {
+                _ if is_outage => watched.detector.push(begins_s, Reading::Unknown),
+                Series::Campaign(campaign) => {
+                    let is_held = is_replay || self.held_s.contains_key(campaign);
+                    usual += watched.usual;
+                    withheld += if is_held { (watched.usual - clicks as f64).max(0.0) } else { 0.0 };
+                    watched.push_campaign(begins_s, clicks, is_held)
+                }
+                _ if is_replay => watched.detector.push(begins_s, Reading::Throttled(clicks)),
+                _ => watched.push_sum(begins_s, clicks, withheld / f64::max(usual, 1.0)),
+            };
+            if let Some(Change::Began(episode) | Change::Grew(episode)) = change {
+                changed.push((series.clone(), episode));
+            }
+        }
+        self.series.retain(|_, watched| watched.last_click_s.is_some_and(|last_s| begins_s - last_s < HISTORY_S));
+        changed
+    }
+}
+
+impl Watched {
+    fn push_campaign(&mut self, begins_s: i64, clicks: u64, is_held: bool) -> Option<Change> {
+        self.usual += (clicks as f64 - self.usual) / if is_held { USUAL_STEPS_HELD } else { USUAL_STEPS };
+        let is_long_silent = self.last_click_s.is_some_and(|last_s| begins_s - last_s > PAUSE_LEARNED_S);
+        let reading = match (is_held, is_long_silent) {
+            (false, _) => Reading::Count(clicks),
+            (true, false) => Reading::Throttled(clicks),
+            (true, true) => Reading::Unknown,
+        };
+        self.detector.push(begins_s, reading)
+    }
+
+    /// `withheld_share`: the part of the cluster's usual clicks that held campaigns lack.
+    fn push_sum(&mut self, begins_s: i64, clicks: u64, withheld_share: f64) -> Option<Change> {
+        let before = self.detector.clone();
+        match self.detector.push(begins_s, Reading::Count(clicks)) {
+            Some(Change::Began(Episode { kind: Kind::Drop, expected, observed, .. }))
+                if 2.0 * withheld_share * expected >= expected - observed as f64 =>
+            {
+                self.detector = before;
+                self.detector.push(begins_s, Reading::Throttled(clicks))
+            }
+            change => change,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW_S: i64 = 500_000 * HOUR_S;
+    const LARGE: Series = Series::Campaign(1);
+    const SMALL: Series = Series::Campaign(2);
+
+    /// Five days of 900 and 100 clicks in each interval.
+    fn learned(mut list: Watchlist) -> Watchlist {
+        for (series, clicks) in [(LARGE, 900), (SMALL, 100), (Series::Cluster, 1_000)] {
+            let hours: Vec<(i64, u64)> = (-120..0).map(|hour| (NOW_S + hour * HOUR_S, 12 * clicks)).collect();
+            list.add(series, &hours, NOW_S, &BTreeSet::new());
+        }
+        list
+    }
+
+    /// The episodes of the next three hours, in which the large campaign has these clicks.
+    fn episodes(mut list: Watchlist, large: u64, outages: &BTreeSet<i64>) -> BTreeSet<(Series, Kind, i64)> {
+        let counts = Counts::from([(LARGE, large), (SMALL, 100), (Series::Cluster, large + 100)]);
+        let changed = (0..36).flat_map(|step| list.judge(NOW_S + step * STEP_S, &counts, outages));
+        changed.map(|(series, episode)| (series, episode.kind, episode.start_s)).collect()
+    }
+
+    fn kinds(list: Watchlist, large: u64, outages: &BTreeSet<i64>) -> Vec<(Series, Kind)> {
+        episodes(list, large, outages).into_iter().map(|(series, kind, _)| (series, kind)).collect()
+    }
+
+    fn held(campaign: CampaignId) -> Watchlist {
+        let mut list = learned(Watchlist::default());
+        list.note_held(vec![campaign], NOW_S + 3 * HOUR_S);
+        list
+    }
+
+    #[test]
+    fn a_stop_is_one_drop_unless_we_have_caused_it() {
+        let (none, dropped) = (BTreeSet::new(), vec![(Series::Cluster, Kind::Drop), (LARGE, Kind::Drop)]);
+        assert_eq!(kinds(learned(Watchlist::default()), 900, &none), []);
+        assert_eq!(kinds(learned(Watchlist::default()), 0, &none), dropped);
+        assert_eq!(kinds(held(2), 0, &none), dropped, "another campaign's hold is no excuse");
+        assert_eq!(kinds(held(1), 0, &none), []);
+        let outage = (0..180).map(|minute| NOW_S + minute * 60).collect();
+        assert_eq!(kinds(learned(Watchlist::default()), 0, &outage), []);
+    }
+
+    #[test]
+    fn a_held_campaign_has_spikes_and_a_new_one_has_none() {
+        assert_eq!(kinds(held(1), 9_000, &BTreeSet::new()), [(Series::Cluster, Kind::Spike), (LARGE, Kind::Spike)]);
+        let mut list = Watchlist::default();
+        list.add(LARGE, &[(NOW_S - HOUR_S, 12)], NOW_S, &BTreeSet::new());
+        assert_eq!(kinds(list, 9_000, &BTreeSet::new()), []);
+    }
+
+    #[test]
+    fn the_end_of_a_long_pause_is_no_spike() {
+        let (mut list, pause_s) = (learned(Watchlist::default()), 12 * 24 * HOUR_S);
+        list.note_held(vec![2], NOW_S + pause_s);
+        for step in 0..(pause_s + 2 * HOUR_S) / STEP_S {
+            let small = if step * STEP_S < pause_s { 0 } else { 100 };
+            let counts = Counts::from([(LARGE, 900), (SMALL, small), (Series::Cluster, 900 + small)]);
+            assert_eq!(list.judge(NOW_S + step * STEP_S, &counts, &BTreeSet::new()), [], "step {step}");
+        }
+    }
+
+    #[test]
+    fn the_next_owner_continues_an_open_episode() {
+        let counts = Counts::from([(LARGE, 9_000), (SMALL, 100), (Series::Cluster, 1_000)]);
+        let (_, spike) = learned(Watchlist::default()).judge(NOW_S, &counts, &BTreeSet::new()).remove(0);
+        let open = BTreeMap::from([(LARGE, Episode { start_s: NOW_S - HOUR_S, last_s: NOW_S, ..spike })]);
+        let found = episodes(learned(Watchlist::resuming(open, NOW_S)), 9_000, &BTreeSet::new());
+        let starts: Vec<i64> = found.iter().filter(|found| found.0 == LARGE).map(|found| found.2).collect();
+        assert_eq!(starts, [NOW_S - HOUR_S]);
+    }
+}

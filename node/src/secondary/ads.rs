@@ -1,0 +1,33 @@
+//! Copies the primary's catalogue of ads into a secondary's groups. Each group's leader copies that group.
+
+use clicktally_api::catalogue::ads::{ITEMS_MAX, NewAd, set_in_group};
+use clicktally_api::region_sync::{AdCursor, CopiedAd, SyncQuestion};
+use clicktally_proto::identity::id_text::TextId;
+use clicktally_raft_store::group::Group;
+use clicktally_runtime::job::JobError;
+
+use super::primary::PrimaryClient;
+
+/// Copies one page, and moves the cursor past it. Returns whether more may follow.
+pub(super) async fn copy_page(primary: &PrimaryClient, group: &Group, cursor: &mut AdCursor) -> Result<bool, JobError> {
+    if !group.is_leader() {
+        return Ok(false);
+    }
+    let page = primary.sync(&SyncQuestion { ads_after: Some(*cursor), ..SyncQuestion::default() }).await?;
+    // The next leader may have copied a later change meanwhile.
+    if !group.is_leader() {
+        return Ok(false);
+    }
+    let is_full = page.ads.len() >= ITEMS_MAX;
+    let mut ads = Vec::new();
+    for CopiedAd { ad_id, campaign_id } in page.ads {
+        let [ad, campaign] = [ad_id, campaign_id].map(|text| TextId::of(text).map_err(JobError::halt));
+        ads.push(NewAd { ad: ad?, campaign: campaign? });
+    }
+    ads.retain(|new| group.read(|state| state.ad(new.ad.id)).is_none_or(|ad| ad.campaign_id != new.campaign.id));
+    if !ads.is_empty() {
+        set_in_group(group, &ads, None).await.map_err(|problem| JobError::retry(problem.detail))?;
+    }
+    *cursor = page.next_ads.unwrap_or(*cursor);
+    Ok(is_full)
+}

@@ -1,0 +1,242 @@
+//! Keeps a secondary's node supplied with what capture needs from the primary.
+//!
+//! *Reads* `POST /v1/regions/sync`. *Writes* the folder `primary` of the node's data, and ads into replicated state.
+//! *Promises*: a node that restarts during a cut still has its link keys and opt-outs. *On restart* it compares all ads
+//! again, and continues after its newest opt-out.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use async_trait::async_trait;
+use clicktally_api::access::signed_link::LinkKeys;
+use clicktally_api::region_link::RegionLink;
+use clicktally_api::region_link::fit::RegionFit;
+use clicktally_api::region_sync::{AdCursor, CopiedRequest, SyncQuestion};
+use clicktally_privacy::Hidden;
+use clicktally_raft_store::group::Group;
+use clicktally_runtime::halts::Part;
+use clicktally_runtime::job::{Job, JobError, Plan, Progress};
+use clicktally_runtime::whole_file;
+use serde::{Deserialize, Serialize};
+
+use super::ads::copy_page;
+use super::primary::PrimaryClient;
+use crate::config::Config;
+
+const PART: Part = Part::Job {
+    name: "primary copy",
+    consequence: "this region may lack new ads, link keys and opt-outs, or not fit the primary",
+};
+const INTERVAL: Duration = Duration::from_secs(2);
+const STALLED_AFTER: Duration = Duration::from_secs(60);
+
+/// The content of one file of the folder.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Stored {
+    LinkKeys(BTreeMap<String, String>),
+    Requests(Vec<CopiedRequest>),
+    /// Written once everything else is copied.
+    Primary(RegionFit),
+}
+
+pub(super) struct PrimaryCopy {
+    primary: Arc<PrimaryClient>,
+    link: Arc<RegionLink>,
+    hidden: Hidden,
+    groups: Arc<[Group]>,
+    folder: PathBuf,
+    /// `None`: the node has its own file of keys.
+    link_keys: Option<BTreeMap<String, String>>,
+    newest_request: i64,
+    ads_after: BTreeMap<u16, AdCursor>,
+    succeeded: tokio::time::Instant,
+}
+
+impl PrimaryCopy {
+    pub(super) fn open(
+        config: &Config,
+        primary: Arc<PrimaryClient>,
+        link: Arc<RegionLink>,
+        hidden: Hidden,
+        groups: Arc<[Group]>,
+    ) -> anyhow::Result<PrimaryCopy> {
+        let mut copy = PrimaryCopy {
+            primary,
+            link,
+            hidden,
+            groups,
+            folder: config.node.data_dir.join("primary"),
+            link_keys: config.capture.link_keys.is_empty().then(BTreeMap::new),
+            newest_request: 0,
+            ads_after: BTreeMap::new(),
+            succeeded: tokio::time::Instant::now(),
+        };
+        let loaded = copy.load();
+        loaded.with_context(|| format!("cannot use {}: delete it, and it is copied again", copy.folder.display()))?;
+        Ok(copy)
+    }
+
+    fn load(&mut self) -> anyhow::Result<()> {
+        std::fs::create_dir_all(&self.folder)?;
+        for entry in std::fs::read_dir(&self.folder)? {
+            let path = entry?.path();
+            if path.extension().is_some_and(|extension| extension == "json") {
+                self.apply(serde_json::from_slice(&std::fs::read(path)?)?)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn apply(&mut self, stored: Stored) -> anyhow::Result<()> {
+        match stored {
+            Stored::LinkKeys(_) if self.link_keys.is_none() => {}
+            Stored::LinkKeys(secrets) => {
+                self.link.links.replace(LinkKeys::new(&secrets)?);
+                self.link_keys = Some(secrets);
+            }
+            Stored::Requests(requests) => {
+                for request in requests {
+                    let (key, hashes) = request.subjects()?;
+                    // The numbers of `hidden` are those of this region's PostgreSQL.
+                    self.hidden.add(0, request.kind(), key, &hashes);
+                    self.newest_request = self.newest_request.max(request.number);
+                }
+            }
+            Stored::Primary(fit) => self.link.copy.lock().primary = Some(fit),
+        }
+        Ok(())
+    }
+
+    fn keep(&mut self, name: &str, stored: Stored) -> Result<(), JobError> {
+        let path = self.folder.join(format!("{name}.json"));
+        let failed = |error: &dyn std::fmt::Display| JobError::halt(format!("cannot keep {}: {error}", path.display()));
+        let content = serde_json::to_vec(&stored).map_err(|error| failed(&error))?;
+        whole_file::replace(&path, &content, whole_file::PRIVATE).map_err(|error| failed(&error))?;
+        self.apply(stored).map_err(|error| failed(&error))
+    }
+
+    /// Returns whether more may follow.
+    async fn copy_requests(&mut self) -> Result<bool, JobError> {
+        let question = SyncQuestion { requests_after: Some(self.newest_request), ..SyncQuestion::default() };
+        let requests = self.primary.sync(&question).await?.requests;
+        let Some(number) = requests.last().map(|last| last.number) else { return Ok(false) };
+        self.keep(&format!("requests-{number}"), Stored::Requests(requests)).map(|()| true)
+    }
+
+    /// Returns whether more may follow.
+    async fn copy_ads(&mut self) -> Result<bool, JobError> {
+        let mut is_behind = false;
+        for group in self.groups.iter() {
+            let first = AdCursor { group: group.id().0, ..AdCursor::default() };
+            is_behind |= copy_page(&self.primary, group, self.ads_after.entry(first.group).or_insert(first)).await?;
+        }
+        Ok(is_behind)
+    }
+
+    /// Returns the primary's settings, and whether more may follow.
+    async fn copy(&mut self) -> Result<(RegionFit, bool), JobError> {
+        let question = SyncQuestion { link_keys: self.link_keys.is_some(), ..SyncQuestion::default() };
+        let answer = self.primary.sync(&question).await?;
+        self.link.copy.lock().delivered = answer.delivered.get(&self.link.configured.name).copied();
+        // One node of the primary that lacks the file must not break every link here.
+        if !answer.link_keys.is_empty() && self.link_keys.as_ref().is_some_and(|known| *known != answer.link_keys) {
+            self.keep("link-keys", Stored::LinkKeys(answer.link_keys))?;
+        }
+        // Ads come from Raft and requests from PostgreSQL, so the failure of one must not delay the other.
+        let requests = self.copy_requests().await;
+        let ads = if answer.primary.groups == self.link.configured.groups { self.copy_ads().await } else { Ok(false) };
+        Ok((answer.primary, requests? | ads?))
+    }
+}
+
+#[async_trait]
+impl Job for PrimaryCopy {
+    fn plan(&self) -> Plan {
+        Plan::every(INTERVAL, PART)
+    }
+
+    async fn run(&mut self) -> Result<Progress, JobError> {
+        let copied = self.copy().await;
+        if copied.is_ok() {
+            self.succeeded = tokio::time::Instant::now();
+        }
+        let is_stalled = self.succeeded.elapsed() > STALLED_AFTER;
+        if std::mem::replace(&mut self.link.copy.lock().is_stalled, is_stalled) && !is_stalled {
+            // The primary may have been restored meanwhile, with other revisions.
+            self.ads_after.clear();
+        }
+        let (primary, is_behind) = copied?;
+        if is_behind {
+            return Ok(Progress::Behind);
+        }
+        let misfits = primary.misfits(&self.link.own());
+        if self.link.copy.lock().primary.as_ref() != Some(&primary) {
+            self.keep("primary", Stored::Primary(primary))?;
+        }
+        if misfits.is_empty() { Ok(Progress::Done) } else { Err(JobError::halt(misfits.join("; "))) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::{HeaderMap, StatusCode};
+    use axum::routing::post;
+    use axum::{Json, Router};
+    use clicktally_api::region_sync::SyncAnswer;
+    use clicktally_privacy::{Subject, SubjectKey};
+
+    use super::super::{faults, link_of};
+    use super::*;
+
+    /// A primary with one link key and one opt-out, which does not list the secondary.
+    async fn sync(headers: HeaderMap, body: String) -> Result<Json<SyncAnswer>, StatusCode> {
+        if headers["authorization"] != "Bearer right" {
+            return Err(StatusCode::UNAUTHORIZED);
+        }
+        let question: SyncQuestion = serde_json::from_str(&body).unwrap();
+        let key = SubjectKey([7; 16]);
+        let (hashes, key) = (hex::encode(key.hash(&Subject::user("ann").unwrap()).0), hex::encode(key.0));
+        let request = CopiedRequest { number: 5, id: "a".into(), is_erasure: false, requested_at_ms: 1, key, hashes };
+        let link_keys = BTreeMap::from([("k1".to_owned(), "A".repeat(43))]);
+        let link = link_of(&Config::default(), Arc::default());
+        link.links.replace(LinkKeys::new(&link_keys).unwrap());
+        let requests = (question.requests_after == Some(0)).then_some(request).into_iter().collect();
+        Ok(Json(SyncAnswer { primary: link.own(), link_keys, requests, ..SyncAnswer::default() }))
+    }
+
+    #[tokio::test]
+    async fn a_node_that_restarts_during_a_cut_has_its_link_keys_and_opt_outs() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (folder, mut config) = (tempfile::tempdir().unwrap(), Config::default());
+        config.node.data_dir = folder.path().to_owned();
+        (config.region.name, config.region.primary, config.region.number) = ("us".into(), "eu".into(), 1);
+        config.region.primary_url = format!("http://{}/", listener.local_addr().unwrap());
+        config.region.primary_key_file = folder.path().join("key").display().to_string();
+        tokio::spawn(async move { axum::serve(listener, Router::new().route("/v1/regions/sync", post(sync))).await });
+        let open = || {
+            let primary = Arc::new(PrimaryClient::open(&config.region).unwrap());
+            let link = Arc::new(link_of(&config, Arc::default()));
+            PrimaryCopy::open(&config, primary, link, Hidden::default(), Vec::new().into()).unwrap()
+        };
+
+        let mut copy = open();
+        std::fs::write(&config.region.primary_key_file, "wrong").unwrap();
+        assert!(copy.run().await.unwrap_err().reason.contains("a key of the role region"));
+        std::fs::write(&config.region.primary_key_file, "right\n").unwrap();
+        assert_eq!(copy.run().await, Ok(Progress::Behind));
+        assert!(open().link.copy.lock().primary.is_none(), "more opt-outs may follow");
+        let misfit = copy.run().await.unwrap_err().reason;
+        assert!(misfit.starts_with("region us is not in"), "{misfit}");
+        assert_eq!(faults(&config).await.unwrap(), [misfit]);
+
+        let restarted = open();
+        let primary = restarted.link.copy.lock().primary.clone().unwrap();
+        assert_eq!(restarted.link.own().settings, primary.settings);
+        assert!(restarted.hidden.refused().has_user("ann") && !restarted.hidden.erased().has_user("ann"));
+        assert_eq!(restarted.newest_request, 5);
+    }
+}

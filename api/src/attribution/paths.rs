@@ -1,0 +1,81 @@
+//! `GET /v1/attribution/paths`: the sequences of campaigns that most often led to a conversion.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use clicktally_database::reports::attribution::{CommonPath, common_paths};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::get_attribution::DEADLINE;
+use super::question::{advertiser_of, days_of};
+use crate::access::principal::Tenant;
+use crate::history_error::{configured, unavailable, within};
+use crate::problem::Problem;
+use crate::request::query::QueryParameters;
+use crate::state::ApiState;
+use crate::text_forms::query_parameters::{refuse_unknown, whole_number};
+
+const PATHS_DEFAULT: u32 = 10;
+const PATHS_MAX: u32 = 100;
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct ConversionPaths {
+    /// The most common first.
+    pub items: Vec<ConversionPath>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct ConversionPath {
+    /// Oldest first, and at most the last ten. Clicks in a row on one campaign are one step.
+    pub path: Vec<PathStep>,
+    pub conversions: i64,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct PathStep {
+    pub campaign_id: String,
+    pub campaign_name: Option<String>,
+}
+
+impl From<CommonPath> for ConversionPath {
+    fn from(CommonPath { campaigns, campaign_names, conversions }: CommonPath) -> ConversionPath {
+        let steps = campaigns.into_iter().zip(campaign_names);
+        let path = steps.map(|(campaign_id, campaign_name)| PathStep { campaign_id, campaign_name }).collect();
+        ConversionPath { path, conversions }
+    }
+}
+
+/// List the most common paths to a conversion
+///
+/// Returns the sequences of campaigns that users clicked before they converted. Each day keeps its 100 most common
+/// paths, so rarer ones are counted too low.
+#[utoipa::path(
+    get, path = "/v1/attribution/paths", tag = "attribution",
+    params(
+        ("advertiser_id" = Option<String>, Query, description = "required, except for the role advertiser"),
+        ("from" = String, Query, description = "the first day of conversions, such as 2026-12-01, in UTC"),
+        ("to" = String, Query, description = "a day; exclusive"),
+        ("limit" = Option<u32>, Query, description = "1 to 100, default 10"),
+    ),
+    responses(
+        (status = 200, body = ConversionPaths),
+        (status = 404, description = "The caller is another advertiser", body = Problem),
+        (status = 503, description = "PostgreSQL did not answer", body = Problem),
+    )
+)]
+pub async fn list_conversion_paths(
+    State(state): State<Arc<ApiState>>,
+    tenant: Tenant,
+    QueryParameters(parameters): QueryParameters,
+) -> Result<Json<ConversionPaths>, Problem> {
+    let limit = refuse_unknown(&parameters, &["advertiser_id", "from", "to", "limit"])
+        .and_then(|()| whole_number(&parameters, "limit", PATHS_DEFAULT, PATHS_MAX))
+        .map_err(|error| Problem::invalid(error.to_string()))?;
+    let advertiser = advertiser_of(&state, tenant, parameters.get("advertiser_id"))?;
+    let days = days_of(&parameters).map_err(Problem::invalid)?;
+    let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
+    let paths = within(DEADLINE.max(state.query_deadline), common_paths(database, advertiser.id, days, limit)).await;
+    Ok(Json(ConversionPaths { items: paths.map_err(unavailable)?.into_iter().map(ConversionPath::from).collect() }))
+}

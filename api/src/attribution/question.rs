@@ -1,0 +1,109 @@
+//! The parameters of a question about attribution.
+
+use std::ops::Range;
+
+use clicktally_attribution::Model;
+use clicktally_capture::json_scalar::text_id;
+use clicktally_database::Day;
+use clicktally_database::reports::attribution::AttributionQuestion;
+use clicktally_proto::identity::id_text::TextId;
+
+use crate::access::principal::Tenant;
+use crate::fraud::span::{DAY_MS, bound_of};
+use crate::problem::{Problem, ProblemKind};
+use crate::queries::minute_range::RangeError;
+use crate::state::ApiState;
+use crate::text_forms::query_parameters::{Parameters, whole_number};
+
+pub(super) const ROWS_MAX: u32 = 10_000;
+
+/// An advertiser that names no one means itself. Others look absent to it.
+pub(super) fn advertiser_of(state: &ApiState, tenant: Tenant, named: Option<&String>) -> Result<TextId, Problem> {
+    let advertiser = match (named, tenant.0) {
+        (Some(named), _) => text_id("advertiser_id", named).map_err(Problem::invalid)?,
+        (None, Some(id)) => TextId { id, text: state.written(id) },
+        (None, None) => return Err(Problem::invalid("advertiser_id is missing: GET /v1/advertisers lists them")),
+    };
+    if !tenant.sees(advertiser.id) {
+        return Err(unknown(&advertiser));
+    }
+    state.require_own_id(&advertiser)?;
+    Ok(advertiser)
+}
+
+pub(super) fn unknown(advertiser: &TextId) -> Problem {
+    let detail = format!("there is no advertiser {}: GET /v1/advertisers lists them", advertiser.written());
+    Problem::new(ProblemKind::NotFound, detail)
+}
+
+/// Never empty.
+pub(super) fn days_of(parameters: &Parameters) -> Result<Range<Day>, String> {
+    let day = |name: &str| -> Result<Day, String> {
+        let time_ms = bound_of(parameters, name)?;
+        let day = Day::of(time_ms).filter(|_| time_ms.is_multiple_of(DAY_MS));
+        day.ok_or_else(|| format!("attribution is by whole days in UTC: give {name} as a day, such as 2026-12-01"))
+    };
+    let days = day("from")?..day("to")?;
+    if days.is_empty() { Err(RangeError::Empty.to_string()) } else { Ok(days) }
+}
+
+pub(super) fn question_of(
+    parameters: &Parameters,
+    advertiser_id: u64,
+    rows_default: u32,
+) -> Result<AttributionQuestion, String> {
+    let text = |name: &str, absent: &'static str| parameters.get(name).map_or(absent, String::as_str);
+    let model = text("model", Model::Last.as_str());
+    let models: Vec<&str> =
+        Model::ALL.into_iter().map(Model::as_str).filter(|known| [*known, "all"].contains(&model)).collect();
+    if models.is_empty() {
+        return Err(format!("model must be {} or all", Model::ALL.map(Model::as_str).join(", ")));
+    }
+    let by_ad = match text("dimensions", "campaign") {
+        "campaign" => false,
+        "ad" | "campaign,ad" | "ad,campaign" => true,
+        _ => return Err("dimensions must be campaign, or campaign,ad".to_owned()),
+    };
+    let after: Result<Vec<i64>, _> = text("cursor", "").split_terminator('.').map(str::parse).collect();
+    let after = after.ok().filter(|key| [0, 3].contains(&key.len()));
+    Ok(AttributionQuestion {
+        advertiser_id,
+        days: days_of(parameters)?,
+        models,
+        by_ad,
+        after: after.ok_or("cursor is not valid: send next of the previous page")?,
+        rows_max: whole_number(parameters, "limit", rows_default, ROWS_MAX).map_err(|error| error.to_string())?,
+    })
+}
+
+pub(super) fn cursor_of(key: &[i64]) -> String {
+    key.iter().map(i64::to_string).collect::<Vec<_>>().join(".")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn question(name: &str, value: &str) -> Result<AttributionQuestion, String> {
+        let pairs = [("from", "2026-12-01"), ("to", "2026-12-03"), (name, value)];
+        question_of(&pairs.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(), 7, 5)
+    }
+
+    #[test]
+    fn a_wrong_parameter_is_named() {
+        for (name, value) in [
+            ("from", "2026-12-01T10:00:00Z"),
+            ("to", "2026-12-01"),
+            ("model", "best"),
+            ("dimensions", "country"),
+            ("cursor", "1.2"),
+            ("limit", "10001"),
+        ] {
+            let error = question(name, value).unwrap_err();
+            assert!(error.contains(name), "{error}");
+        }
+        assert_eq!(question("cursor", &cursor_of(&[1, 2, 3])).unwrap().after, [1, 2, 3]);
+        assert_eq!(question("cursor", "").unwrap().models, ["last"]);
+        assert_eq!(question("model", "all").unwrap().models.len(), 5);
+    }
+}

@@ -1,0 +1,17 @@
+//! Attribution: which clicks earned the conversions of a day.
+//!
+//! *Reads* the archived conversions, and the clicks and verdicts of each day's newest billing run. *Writes* files of
+//! touches, and one transaction for each day in `billing.attribution_*`. *Promises*: the same inputs give the same
+//! rows; a revision grows only when the rows change; no path crosses advertisers; the ledger is never touched.
+//! *On restart*: run it again.
+
+mod touch_files;
+
+mod paths;
+
+mod credits;
+
+mod run;
+
+pub use run::{AttributedDay, AttributionOptions, attribute};
+pub use touch_files::{is_file_of_touches, remove_outdated_touches, touches_of_users};

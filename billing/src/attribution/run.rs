@@ -1,0 +1,210 @@
+//! One run: every day whose inputs differ from those of its stored result.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clicktally_attribution::{WINDOW_DAYS_MAX, Window};
+use clicktally_database::billing::attribution::{
+    NewAttribution, attributed_inputs, attribution_windows, replace_attribution,
+};
+use clicktally_database::billing::{archived_days, conversion_days, conversion_files};
+use clicktally_database::{Database, Day, LockSession};
+use clicktally_proto::clock::Clock;
+use clicktally_proto::next_move::NextMove;
+use serde::Serialize;
+
+use super::credits::rows_of;
+use super::paths::{Paths, Windows};
+use super::touch_files::{DayTouches, TouchInputs, remove_outdated_touches};
+use crate::archive::{ArchiveStore, sha256_of};
+use crate::batch::BatchOptions;
+use crate::conversions::{DayConversions, conversions_of_day};
+use crate::error::BillingError;
+use crate::off_thread::off_thread;
+
+const DAY_MS: u64 = 24 * 60 * 60_000;
+/// So long a day is restated whatever has expired, because most late conversions arrive within it.
+const RESTATED_DAYS_MIN: u32 = 7;
+/// Touches of older days are deleted after each run, and made again when a restatement needs them.
+const TOUCHES_KEPT_DAYS: u32 = WINDOW_DAYS_MAX + 15;
+
+#[derive(Debug, Clone, Default)]
+pub struct AttributionOptions {
+    pub batch: BatchOptions,
+    /// After how many days the archive has no user ids. `None`: it keeps them.
+    pub personal_days: Option<u32>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct AttributedDay {
+    pub day: Day,
+    pub revision: i32,
+    /// The stored result was the same already.
+    pub is_unchanged: bool,
+    pub conversions: i64,
+    pub unattributed_conversions: i64,
+    /// Retractions of the day that name no conversion.
+    pub unmatched_retractions: u64,
+    /// Days of the window whose clicks are left out, because they have no billing run.
+    pub unbilled_days: Vec<Day>,
+}
+
+/// Attributes the day `only`, or else every day before today whose inputs have changed, newest first. The session
+/// holds `AdvisoryLock::Attribution`.
+///
+/// # Errors
+/// The first one. After an error that needs an operator, the other days are still attributed.
+pub async fn attribute(
+    database: &Database,
+    session: &mut LockSession,
+    store: &ArchiveStore,
+    options: &AttributionOptions,
+    only: Option<Day>,
+    clock: &dyn Clock,
+) -> Result<Vec<AttributedDay>, BillingError> {
+    let today = Day::of(clock.now_ms()).ok_or(BillingError::Overflow("the time"))?;
+    let mut run = Run::start(database, store, options).await?;
+    let stored = attributed_inputs(database).await?;
+    let mut days: BTreeSet<Day> = conversion_days(database).await?.into_iter().collect();
+    days.retain(|day| *day < today && !(stored.contains_key(day) && is_closed(*day, today, options.personal_days)));
+    let days: Vec<Day> = only.map_or_else(|| days.into_iter().rev().collect(), |day| vec![day]);
+    let (mut attributed, mut first_error) = (Vec::new(), None);
+    for day in days {
+        let inputs_sha256 = run.inputs_sha256(day).await?;
+        if only.is_none() && stored.get(&day) == Some(&inputs_sha256) {
+            continue;
+        }
+        match run.attribute_day(session, day, inputs_sha256, clock).await {
+            Ok(day) => attributed.push(day),
+            Err(error) if error.next_move() == NextMove::Retry => return Err(error),
+            Err(error) => {
+                tracing::error!(%day, %error, "this day is not attributed until an operator acts");
+                first_error = first_error.or(Some(error));
+            }
+        }
+    }
+    remove_outdated_touches(database, store, Some(days_before(today, TOUCHES_KEPT_DAYS))).await?;
+    first_error.map_or(Ok(attributed), Err)
+}
+
+/// Whether the day's window reaches clicks whose user ids may have expired. A restatement would lose their credit.
+fn is_closed(day: Day, today: Day, personal_days: Option<u32>) -> bool {
+    let open_days = |days: u32| days.saturating_sub(WINDOW_DAYS_MAX + 1).max(RESTATED_DAYS_MIN);
+    personal_days.is_some_and(|days| day < days_before(today, open_days(days)))
+}
+
+/// It stops at the first day of 1970.
+fn days_before(day: Day, days: u32) -> Day {
+    Day::of(day.start_ms().saturating_sub(u64::from(days) * DAY_MS)).unwrap_or(day)
+}
+
+/// The day and those that its longest window reaches, newest first.
+fn days_of_window(day: Day) -> Vec<Day> {
+    let mut days: Vec<Day> = (0..=WINDOW_DAYS_MAX).map(|days| days_before(day, days)).collect();
+    days.dedup();
+    days
+}
+
+struct Run<'a> {
+    database: &'a Database,
+    store: &'a ArchiveStore,
+    options: &'a BatchOptions,
+    windows: Windows,
+    days_with_clicks: BTreeSet<Day>,
+    /// The hash of the inputs of each day's touches. `None`: the day has no billing run.
+    touch_inputs: BTreeMap<Day, Option<String>>,
+}
+
+impl<'a> Run<'a> {
+    async fn start(
+        database: &'a Database,
+        store: &'a ArchiveStore,
+        options: &'a AttributionOptions,
+    ) -> Result<Run<'a>, BillingError> {
+        let mut windows = Windows::new();
+        for (advertiser_id, days) in attribution_windows(database).await? {
+            windows.insert(advertiser_id, Window::of_days(days).map_err(|_| BillingError::Overflow("a window"))?);
+        }
+        let days_with_clicks = archived_days(database).await?.into_iter().collect();
+        Ok(Run { database, store, options: &options.batch, windows, days_with_clicks, touch_inputs: BTreeMap::new() })
+    }
+
+    /// It is read before the inputs are. So a day is due again if they change meanwhile.
+    async fn inputs_sha256(&mut self, day: Day) -> Result<String, BillingError> {
+        // An earlier copy of a conversion may claim another day.
+        let files = conversion_files(self.database, days_before(day, WINDOW_DAYS_MAX)..=day).await?;
+        let mut text: String = files.into_iter().map(|file| file.sha256).collect();
+        text.extend(self.windows.iter().map(|(advertiser, window)| format!(" {advertiser}:{}", window.days())));
+        for day in days_of_window(day) {
+            let sha256 = match self.touch_inputs.get(&day) {
+                Some(known) => known.clone(),
+                None => TouchInputs::of(self.database, day).await?.map(|inputs| inputs.sha256),
+            };
+            text += &format!(" {}", sha256.as_deref().unwrap_or_default());
+            self.touch_inputs.insert(day, sha256);
+        }
+        Ok(sha256_of(text.as_bytes()))
+    }
+
+    async fn attribute_day(
+        &self,
+        session: &mut LockSession,
+        day: Day,
+        inputs_sha256: String,
+        clock: &dyn Clock,
+    ) -> Result<AttributedDay, BillingError> {
+        let (database, store) = (self.database, self.store);
+        let held = database.hold_archive_files().await?;
+        let DayConversions { conversions, unmatched_retractions } = conversions_of_day(database, store, day).await?;
+        let (mut touches, mut unbilled_days) = (Vec::new(), Vec::new());
+        for day in days_of_window(day) {
+            touches.push(DayTouches::of(database, store, day, self.options).await?);
+            if self.days_with_clicks.contains(&day) && self.touch_inputs.get(&day) == Some(&None) {
+                unbilled_days.insert(0, day);
+            }
+        }
+        let paths = Paths::find(store, &touches, &conversions, self.windows.clone()).await?;
+        drop(held);
+        let computed_at_ms = clock.now_ms();
+        let new = off_thread(move || {
+            let rows = rows_of(day, &conversions, &paths)?;
+            let result_sha256 = sha256_of(&serde_json::to_vec(&rows).expect("numbers and texts can be serialised"));
+            Ok(NewAttribution { day, inputs_sha256, result_sha256, computed_at_ms, rows })
+        })
+        .await?;
+        let (revision, is_unchanged) = replace_attribution(session, &new).await?;
+        if let Some(first) = unbilled_days.first() {
+            tracing::warn!(%day, %first, days = unbilled_days.len(), "attribution leaves out the clicks of days \
+                without a billing run; run `clicktally billing run`, and the next attribution restates the day");
+        }
+        if unmatched_retractions > 0 {
+            tracing::warn!(%day, unmatched_retractions, "retractions match no conversion: send them with the \
+                advertiser_id, event_id and timestamp of their conversions");
+        }
+        let conversions: i64 = new.rows.totals.iter().map(|total| total.conversions).sum();
+        let unattributed_conversions: i64 = new.rows.totals.iter().map(|total| total.unattributed_conversions).sum();
+        tracing::info!(%day, revision, conversions, unattributed_conversions, "attribution run");
+        Ok(AttributedDay {
+            day,
+            revision,
+            is_unchanged,
+            conversions,
+            unattributed_conversions,
+            unmatched_retractions,
+            unbilled_days,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_day_is_closed_before_its_window_reaches_expired_clicks() {
+        let today: Day = "2026-12-31".parse().unwrap();
+        let closed = |age_days, personal_days| is_closed(days_before(today, age_days), today, personal_days);
+        assert_eq!([closed(59, Some(90)), closed(60, Some(90))], [false, true]);
+        assert_eq!([closed(7, Some(10)), closed(8, Some(10))], [false, true]);
+        assert!(!closed(1_000, None));
+    }
+}

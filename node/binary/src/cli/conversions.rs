@@ -1,0 +1,40 @@
+//! `clicktally conversions import`: many conversions from a file.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use clicktally_agent::token::TokenOptions;
+
+use super::Output;
+use super::catalog::import;
+use super::catalog_file::Kind;
+
+#[derive(Debug, Args)]
+pub struct ConversionsCommand {
+    /// Base URL of a node with the role capture.
+    #[arg(long, global = true, env = "CLICKTALLY_URL", value_name = "URL", default_value = "http://127.0.0.1:8080")]
+    url: String,
+    #[command(flatten)]
+    token: TokenOptions,
+    #[command(subcommand)]
+    action: ConversionsAction,
+}
+
+#[derive(Debug, Subcommand)]
+enum ConversionsAction {
+    /// Imports conversions and retractions from JSON lines, or from a table with the columns event_id, timestamp,
+    /// advertiser_id, user_id, click_id, value, currency, consent and retracted. A file may be imported again. Exits
+    /// with 1 if a row is refused, or if there is none.
+    #[command(after_help = "Example:\n  clicktally conversions import orders.csv")]
+    Import {
+        /// Plain, gzip or zstd; - is standard input.
+        file: PathBuf,
+    },
+}
+
+pub(super) async fn run(command: ConversionsCommand, output: Output) -> anyhow::Result<ExitCode> {
+    let ConversionsAction::Import { file } = command.action;
+    let is_whole = import(&file, Kind::Conversions, &command.url, command.token.client()?, output).await?;
+    Ok(if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}

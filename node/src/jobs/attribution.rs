@@ -1,0 +1,94 @@
+//! Attributes conversions after each nightly run, on one node of the cluster. Billing never waits for it.
+//!
+//! *Reads* `billing.night`. *Writes* what [`attribute`] writes. *Promises*: every finished nightly run is followed by a
+//! complete attribution. *On restart* it continues with the days that are still due.
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use clicktally_billing::BillingError;
+use clicktally_billing::archive::ArchiveStore;
+use clicktally_billing::attribution::{AttributedDay, AttributionOptions, attribute};
+use clicktally_billing::batch::wait_until_terms_exported;
+use clicktally_billing::conversions::wait_for_conversions;
+use clicktally_database::audit::require_owner;
+use clicktally_database::billing::attribution::{newest_attributed_night, note_attributed_night};
+use clicktally_database::billing::newest_done_night;
+use clicktally_database::{AdvisoryLock, Database, Day, LockSession};
+use clicktally_metrics::{FIXED, clamped, registered};
+use clicktally_proto::clock::Clock;
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_runtime::halts::Part;
+use clicktally_runtime::job::{ClusterJob, JobError, Plan, Progress};
+use clicktally_runtime::retry::Backoff;
+use prometheus::IntGauge;
+
+use super::archive::Archiving;
+use crate::config::Config;
+
+const PART: Part = Part::Job { name: "attribution", consequence: "attribution reports lack new conversions" };
+const LOOK_INTERVAL: Duration = Duration::from_secs(15);
+const INPUTS_DEADLINE: Duration = Duration::from_secs(30 * 60);
+const RETRY_MIN: Duration = Duration::from_secs(60);
+const RETRY_MAX: Duration = Duration::from_secs(30 * 60);
+
+static DONE: LazyLock<IntGauge> = LazyLock::new(|| {
+    let help = "When the newest nightly run with a complete attribution was due, in Unix time; 0 before the first";
+    registered(IntGauge::new("clicktally_attribution_done_timestamp_seconds", help).expect(FIXED))
+});
+
+pub struct Attribution(pub Archiving);
+
+#[async_trait]
+impl ClusterJob for Attribution {
+    const LOCK: AdvisoryLock = AdvisoryLock::Attribution;
+
+    fn plan(&self) -> Plan {
+        Plan::every(LOOK_INTERVAL, PART).with_backoff(Backoff::growing(RETRY_MIN, RETRY_MAX))
+    }
+
+    async fn is_due(&mut self, database: &Database) -> Result<bool, JobError> {
+        Ok(due_night(database).await?.is_some())
+    }
+
+    async fn run(&mut self, database: &Database, session: &mut LockSession) -> Result<Progress, JobError> {
+        // Another node may have done it since.
+        let Some(due) = due_night(database).await? else { return Ok(Progress::Done) };
+        let Archiving { config, own, clock, .. } = &self.0;
+        require_owner(database, own()).await?;
+        attribute_archived(config, database, session, None, INPUTS_DEADLINE, clock.as_ref()).await?;
+        note_attributed_night(database, due).await?;
+        Ok(Progress::Done)
+    }
+}
+
+/// The newest finished nightly run, unless it is attributed.
+async fn due_night(database: &Database) -> Result<Option<UnixMillis>, BillingError> {
+    let attributed = newest_attributed_night(database).await?;
+    DONE.set(clamped(attributed.unwrap_or(0) / 1_000));
+    Ok(newest_done_night(database).await?.filter(|done| attributed < Some(*done)))
+}
+
+/// Waits until the archive has the conversions that are in Kafka now, and calls [`attribute`].
+///
+/// # Errors
+/// `ArchiveBehind` after the deadline; those of [`attribute`].
+pub async fn attribute_archived(
+    config: &Config,
+    database: &Database,
+    session: &mut LockSession,
+    only: Option<Day>,
+    deadline: Duration,
+    clock: &dyn Clock,
+) -> Result<Vec<AttributedDay>, BillingError> {
+    let store = ArchiveStore::open_own(&config.archive_location(), database).await?;
+    wait_for_conversions(database, &config.log.connection(), deadline).await?;
+    // Any export tells the rule by which the cluster counts, however old it is.
+    let terms = wait_until_terms_exported(database, config.cluster.groups, 0, deadline).await?;
+    let mut batch = config.batch_options();
+    batch.max_ahead_ms = terms.max_ahead_ms;
+    let limits = [config.privacy.personal_days, config.privacy.archive_days];
+    let options = AttributionOptions { batch, personal_days: limits.into_iter().filter(|days| *days > 0).min() };
+    attribute(database, session, &store, &options, only, clock).await
+}

@@ -1,0 +1,19 @@
+//! Divides conversions and their value among the clicks before them.
+//!
+//! A [`Window`] selects the clicks of a path. A [`Tally`] takes one path after another, and returns the credits of each
+//! [`Model`]. Floats only weigh channels against each other; amounts are integers throughout.
+//! `docs/guides/attribution-models.md` describes the models.
+
+pub mod conversion;
+mod markov;
+mod model;
+mod shares;
+mod tally;
+#[cfg(test)]
+mod tests;
+mod window;
+
+pub use markov::MARKOV_CHANNELS_MAX;
+pub use model::{HALF_LIFE_MS, Model, UnknownModel};
+pub use tally::{CONVERSION_MICROS, Credit, Tally, TallyError, Touch};
+pub use window::{BadWindow, WINDOW_DAYS_MAX, Window};

@@ -1,0 +1,358 @@
+//! Rewrites a file without the personal fields of some people, or of all.
+//!
+//! The successor has the same columns and rows. An erased `user_id` or `ip_address` is null, which tells it from one that
+//! was never sent. What money needs of the other fields stays: see [`clicktally_privacy::strip`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, BinaryBuilder, StringArray, StringBuilder, UInt32Array};
+use arrow::datatypes::UInt32Type;
+use arrow::record_batch::{RecordBatch, RecordBatchReader};
+use bytes::Bytes;
+use clicktally_privacy::strip::{kept_attributes, kept_evidence, kept_token};
+use clicktally_privacy::{SubjectHash, Subjects};
+use clicktally_proto::click::invalid_traffic::is_invalid;
+use clicktally_proto::signed_price::SignedPrice;
+use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+use parquet::arrow::{ArrowWriter, ProjectionMask};
+
+use crate::encode::{ROWS_PER_BATCH, writer_properties};
+use crate::file_error::FileError;
+use crate::merge::rows_of;
+
+/// Stands for a free text that was erased.
+const ERASED: &str = "erased";
+/// The columns that tell whose a row is. The last two are those of verdicts.
+const NAMING: [&str; 5] = ["user_id", "ip_address", "raw", "reason", "judge"];
+/// The others that a rewrite may change.
+const FOLLOWING: [&str; 5] = ["user_agent", "attributes", "impression_token", "evidence", "malformed"];
+
+/// Whose personal fields are erased.
+#[derive(Debug, Clone)]
+pub enum Whose {
+    Subjects(Arc<Subjects>),
+    /// Verdicts keep their judges, and the reasons that are no free text.
+    Everyone {
+        is_code: fn(&str) -> bool,
+    },
+}
+
+impl Whose {
+    /// Whether this text of a verdict is erased.
+    fn erases(&self, column: &str, text: &str) -> bool {
+        match self {
+            _ if text.is_empty() || text == ERASED => false,
+            Whose::Subjects(subjects) => subjects.is_in_bytes(text.as_bytes()),
+            Whose::Everyone { is_code } => column == "reason" && !is_code(text),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub struct ErasedFile {
+    pub content: Bytes,
+    /// Rows of clicks that were erased.
+    pub clicks: u64,
+}
+
+/// Counts the clicks of subjects, file by file.
+#[derive(Debug, Default)]
+pub struct SubjectCount {
+    pub read: u64,
+    pub matched: u64,
+    pub by_subject: BTreeMap<SubjectHash, u64>,
+}
+
+impl SubjectCount {
+    /// # Errors
+    /// `Parquet`; `Columns`; `Mistyped`.
+    pub fn add_file(&mut self, content: &Bytes, subjects: &Subjects) -> Result<(), FileError> {
+        for rows in naming_columns(content)? {
+            let rows = rows?;
+            let Some((users, addresses)) = texts(&rows, "user_id")?.zip(texts(&rows, "ip_address")?) else { continue };
+            self.read += rows.num_rows() as u64;
+            for (user, address) in users.iter().zip(addresses) {
+                let mut is_matched = false;
+                for subject in subjects.found(user.unwrap_or_default(), address.unwrap_or_default()) {
+                    *self.by_subject.entry(subject).or_default() += 1;
+                    is_matched = true;
+                }
+                self.matched += u64::from(is_matched);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// `None`: the file has nothing to erase, which only a few of its columns are decoded for. A result is read again and
+/// compared with the file, because that is deleted afterwards.
+///
+/// # Errors
+/// `Parquet`; `Columns`; `Mistyped`; `RewriteDiffers`.
+pub fn erase(content: &Bytes, whose: &Whose) -> Result<Option<ErasedFile>, FileError> {
+    let mut chosen = Vec::new();
+    for rows in naming_columns(content)? {
+        chosen.extend(choose(&rows?, whose)?);
+    }
+    if !chosen.contains(&true) {
+        return Ok(None);
+    }
+    let reader = rows_of(content)?;
+    let mut writer = ArrowWriter::try_new(Vec::new(), reader.schema(), Some(writer_properties()?))?;
+    let (mut rest, mut clicks) = (&chosen[..], 0);
+    for rows in reader {
+        let rows = rows?;
+        let (chosen, later) = rest.split_at_checked(rows.num_rows()).ok_or(FileError::RewriteDiffers)?;
+        rest = later;
+        if let Some(events) = rows.column_by_name("event_id") {
+            clicks += (0..rows.num_rows()).filter(|row| chosen[*row] && events.is_valid(*row)).count() as u64;
+        }
+        let fields = rows.schema_ref().fields().iter().zip(rows.columns());
+        let columns = fields.map(|(field, column)| {
+            Ok(erased_column(&rows, field.name(), chosen, whose)?.unwrap_or_else(|| Arc::clone(column)))
+        });
+        writer.write(&RecordBatch::try_new(rows.schema(), columns.collect::<Result<_, FileError>>()?)?)?;
+    }
+    let erased = Bytes::from(writer.into_inner()?);
+    require_same_bill(content, &erased)?;
+    Ok(Some(ErasedFile { content: erased, clicks }))
+}
+
+fn naming_columns(content: &Bytes) -> Result<impl RecordBatchReader + use<>, FileError> {
+    let file = ParquetRecordBatchReaderBuilder::try_new(content.clone())?;
+    let columns = ProjectionMask::columns(file.parquet_schema(), NAMING);
+    Ok(file.with_projection(columns).with_batch_size(ROWS_PER_BATCH).build()?)
+}
+
+/// For each row, whether it is erased.
+fn choose(rows: &RecordBatch, whose: &Whose) -> Result<Vec<bool>, FileError> {
+    let (users, addresses) = (texts(rows, "user_id")?, texts(rows, "ip_address")?);
+    let (raw, reasons, judges) = (binaries(rows, "raw")?, texts(rows, "reason")?, texts(rows, "judge")?);
+    let is_chosen = |row: usize| {
+        let raw = raw.filter(|raw| raw.is_valid(row)).map(|raw| raw.value(row));
+        let is_named = match whose {
+            Whose::Everyone { .. } => users.is_some() || raw.is_some(),
+            Whose::Subjects(subjects) => {
+                subjects.covers(text_at(users, row), text_at(addresses, row))
+                    || raw.is_some_and(|raw| subjects.is_in_bytes(raw))
+            }
+        };
+        is_named || whose.erases("reason", text_at(reasons, row)) || whose.erases("judge", text_at(judges, row))
+    };
+    Ok((0..rows.num_rows()).map(is_chosen).collect())
+}
+
+/// `None`: the column stays as it is.
+fn erased_column(
+    rows: &RecordBatch,
+    name: &str,
+    chosen: &[bool],
+    whose: &Whose,
+) -> Result<Option<ArrayRef>, FileError> {
+    let Some(name) = NAMING.into_iter().chain(FOLLOWING).find(|known| *known == name) else { return Ok(None) };
+    let in_texts = |erased: &dyn Fn(&str) -> Option<String>| -> Result<ArrayRef, FileError> {
+        let mut column = StringBuilder::new();
+        for (text, is_chosen) in texts(rows, name)?.ok_or(FileError::Mistyped(name))?.iter().zip(chosen) {
+            match text {
+                Some(text) if *is_chosen && !text.is_empty() => column.append_option(erased(text)),
+                text => column.append_option(text),
+            }
+        }
+        Ok(Arc::new(column.finish()))
+    };
+    let in_binaries = |erased: fn(&[u8]) -> Vec<u8>| -> Result<ArrayRef, FileError> {
+        let mut column = BinaryBuilder::new();
+        for (bytes, is_chosen) in binaries(rows, name)?.ok_or(FileError::Mistyped(name))?.iter().zip(chosen) {
+            match bytes {
+                Some(bytes) if *is_chosen => column.append_value(erased(bytes)),
+                bytes => column.append_option(bytes),
+            }
+        }
+        Ok(Arc::new(column.finish()))
+    };
+    Ok(Some(match name {
+        "user_id" | "ip_address" => in_texts(&|_| None)?,
+        "user_agent" => in_texts(&|_| Some(String::new()))?,
+        "attributes" => in_texts(&|attributes| Some(kept_attributes(attributes)))?,
+        "malformed" => in_texts(&|_| Some(ERASED.to_owned()))?,
+        "reason" | "judge" => in_texts(&|text| Some(if whose.erases(name, text) { ERASED } else { text }.to_owned()))?,
+        "impression_token" => in_binaries(kept_token)?,
+        // An empty record is malformed too.
+        "raw" => in_binaries(|_| Vec::new())?,
+        _ => {
+            let agents = texts(rows, "user_agent")?;
+            let kept = |(row, bits): (usize, Option<u32>)| {
+                bits.map(|bits| if chosen[row] { kept_evidence(bits, text_at(agents, row).as_bytes()) } else { bits })
+            };
+            let evidence = evidence(rows)?.ok_or(FileError::Mistyped(name))?;
+            Arc::new(evidence.iter().enumerate().map(kept).collect::<UInt32Array>())
+        }
+    }))
+}
+
+/// The files must differ only in personal fields, and not in the validity or the price that follows from those.
+fn require_same_bill(before: &Bytes, after: &Bytes) -> Result<(), FileError> {
+    let mut after = rows_of(after)?;
+    for before in rows_of(before)? {
+        let (before, after) = (before?, after.next().ok_or(FileError::RewriteDiffers)??);
+        let is_kept = |place: usize| {
+            let name = before.schema_ref().field(place).name().as_str();
+            NAMING.contains(&name) || FOLLOWING.contains(&name) || before.column(place) == after.column(place)
+        };
+        let is_same = before.schema() == after.schema() && (0..before.num_columns()).all(is_kept);
+        if !is_same || billed_as(&before)? != billed_as(&after)? {
+            return Err(FileError::RewriteDiffers);
+        }
+    }
+    if after.next().is_none() { Ok(()) } else { Err(FileError::RewriteDiffers) }
+}
+
+/// For each click, whether it is invalid, and its signed price.
+fn billed_as(rows: &RecordBatch) -> Result<Vec<(bool, Option<SignedPrice>)>, FileError> {
+    let Some((evidence, tokens)) = evidence(rows)?.zip(binaries(rows, "impression_token")?) else {
+        return Ok(Vec::new());
+    };
+    let agents = texts(rows, "user_agent")?;
+    let of_row = |row: usize| {
+        (is_invalid(evidence.value(row), text_at(agents, row).as_bytes()), SignedPrice::of_token(tokens.value(row)))
+    };
+    Ok((0..rows.num_rows()).filter(|row| evidence.is_valid(*row)).map(of_row).collect())
+}
+
+/// `None`: the file has no such column. It holds verdicts, or is of an earlier release.
+fn texts<'a>(rows: &'a RecordBatch, name: &'static str) -> Result<Option<&'a StringArray>, FileError> {
+    rows.column_by_name(name).map(|column| column.as_string_opt().ok_or(FileError::Mistyped(name))).transpose()
+}
+
+fn binaries<'a>(rows: &'a RecordBatch, name: &'static str) -> Result<Option<&'a BinaryArray>, FileError> {
+    rows.column_by_name(name).map(|column| column.as_binary_opt().ok_or(FileError::Mistyped(name))).transpose()
+}
+
+fn evidence(rows: &RecordBatch) -> Result<Option<&UInt32Array>, FileError> {
+    let column = rows.column_by_name("evidence");
+    column.map(|column| column.as_primitive_opt::<UInt32Type>().ok_or(FileError::Mistyped("evidence"))).transpose()
+}
+
+fn text_at(column: Option<&StringArray>, row: usize) -> &str {
+    column.filter(|column| column.is_valid(row)).map_or("", |column| column.value(row))
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_privacy::Subject;
+    use clicktally_proto::click::encode::encode_record;
+    use clicktally_proto::click::record::Click;
+    use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
+    use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
+    use prost::Message;
+
+    use super::*;
+    use crate::{RawRecord, encode, encode_verdicts, schema};
+
+    const EVERYONE: Whose = Whose::Everyone { is_code: |reason| reason == "burst" };
+
+    fn records(values: impl IntoIterator<Item = Vec<u8>>) -> Vec<RawRecord> {
+        (0..).zip(values).map(|(offset, value)| RawRecord { offset, arrival_ms: 9, value }).collect()
+    }
+
+    fn click(name: &str, ip_address: &str) -> Click {
+        Click {
+            click_id: 1 << 20,
+            campaign_id: 1,
+            ad_id: 2,
+            event_time_ms: 9,
+            user_id: name.to_owned(),
+            ip_address: ip_address.to_owned(),
+            user_agent: format!("Googlebot of {name}"),
+            impression_token: if name == "bert" { "price1.20000.key.signature" } else { name }.into(),
+            attributes: format!(r#"{{"mail":"{name}"}}"#),
+            ..Click::default()
+        }
+    }
+
+    fn file(clicks: &[Click]) -> Bytes {
+        let malformed = ["anna", "carl"].map(|name| format!(r#"{{"user_id": "{name}", "#).into_bytes());
+        let values = clicks.iter().map(|click| encode_record(std::slice::from_ref(click))).chain(malformed);
+        encode(ShardId(0), &records(values), Partitioner::new(1)).unwrap().content.into()
+    }
+
+    fn people() -> [Click; 3] {
+        [click("anna", "192.0.2.1"), click("bert", "192.0.2.2"), click("carl", "192.0.2.3")]
+    }
+
+    fn anna_and_bert() -> Whose {
+        let subjects = [Subject::user("anna").unwrap(), Subject::address("192.0.2.2").unwrap()];
+        Whose::Subjects(Arc::new(Subjects::of(&subjects)))
+    }
+
+    /// How many values of the file hold the text.
+    fn mentions(content: &Bytes, text: &str) -> usize {
+        let rows = rows_of(content).unwrap().next().unwrap().unwrap();
+        let of_column = |column: &ArrayRef| {
+            let column = arrow::compute::cast(column, &arrow::datatypes::DataType::Utf8).unwrap();
+            column.as_string::<i32>().iter().flatten().filter(|value| value.contains(text)).count()
+        };
+        rows.columns().iter().map(of_column).sum()
+    }
+
+    #[test]
+    fn subjects_are_erased_once_and_their_neighbour_stays_also_in_files_of_earlier_releases() {
+        let present = file(&people());
+        let rows = rows_of(&present).unwrap().next().unwrap().unwrap();
+        let rows = rows.project(&(0..schema().index_of("ad_text").unwrap()).collect::<Vec<_>>()).unwrap();
+        let mut earlier = ArrowWriter::try_new(Vec::new(), rows.schema(), None).unwrap();
+        earlier.write(&rows).unwrap();
+        for before in [present, earlier.into_inner().unwrap().into()] {
+            let ErasedFile { content, clicks } = erase(&before, &anna_and_bert()).unwrap().unwrap();
+            assert_eq!(clicks, 2);
+            for value in ["anna", "bert", "192.0.2.1", "192.0.2.2"] {
+                assert!(mentions(&before, value) > 0 && mentions(&content, value) == 0, "{value}");
+            }
+            assert_eq!(mentions(&content, "carl"), mentions(&before, "carl"));
+            assert!(erase(&content, &anna_and_bert()).unwrap().is_none());
+            assert_eq!(mentions(&erase(&content, &EVERYONE).unwrap().unwrap().content, "carl"), 0);
+        }
+    }
+
+    #[test]
+    fn a_verdict_loses_a_reason_that_names_a_subject() {
+        let verdict = |reason: &str| Verdict {
+            click_id: 1 << 20,
+            event_time_ms: 9,
+            traffic: TrafficClass::GeneralInvalid.into(),
+            tier: VerdictTier::Review.into(),
+            reason: reason.to_owned(),
+            judge: "finance".to_owned(),
+            ..Verdict::default()
+        };
+        let values = ["anna clicks for money", "carl too", "burst"].map(|reason| verdict(reason).encode_to_vec());
+        let before = encode_verdicts(0, &records(values)).unwrap().content.into();
+        let after = erase(&before, &anna_and_bert()).unwrap().unwrap().content;
+        assert_eq!(["anna", "carl", "finance"].map(|text| mentions(&after, text)), [0, 1, 3]);
+        let after = erase(&after, &EVERYONE).unwrap().unwrap().content;
+        assert_eq!(["carl", "burst", "finance"].map(|text| mentions(&after, text)), [0, 1, 3]);
+    }
+
+    #[test]
+    fn a_successor_that_would_change_a_bill_is_noticed() {
+        let changes: [fn(&mut Click); 3] =
+            [|click| click.user_agent.clear(), |click| click.impression_token.clear(), |click| click.ad_id += 1];
+        for change in changes {
+            let mut changed = people();
+            change(&mut changed[1]);
+            assert!(matches!(require_same_bill(&file(&people()), &file(&changed)), Err(FileError::RewriteDiffers)));
+        }
+    }
+
+    #[test]
+    fn every_personal_column_is_rewritten() {
+        let classes = include_str!("../../../proto/schema/classes.txt").lines();
+        let personal = classes.filter_map(|line| line.split_once(" personal: "));
+        let of_files =
+            personal.filter(|(stores, _)| stores.contains("archive.clicks") || stores.contains("archive.verdicts"));
+        let columns: Vec<&str> = of_files.flat_map(|(_, columns)| columns.split(' ')).collect();
+        assert!(columns.contains(&"user_id"));
+        assert!(columns.iter().all(|name| NAMING.contains(name) || FOLLOWING.contains(name)), "{columns:?}");
+    }
+}

@@ -1,0 +1,186 @@
+//! `audit.privacy_request` and `audit.privacy_key`: erasures and opt-outs, with the hashes of their subjects.
+//!
+//! Every function fails with `Sql` or `OutOfRange`.
+
+use chrono::{DateTime, Utc};
+use clicktally_privacy::request::{Request, RequestKind};
+use clicktally_privacy::{Hidden, SubjectHash, SubjectKey};
+use futures::TryStreamExt;
+use sqlx::postgres::PgRow;
+use sqlx::{AssertSqlSafe, Row};
+
+use crate::column::{from_bigint, from_timestamp, to_text, to_timestamp};
+use crate::connection::Database;
+use crate::error::DatabaseError;
+
+const REQUESTS: &str = "SELECT id, kind, requested_at, length(subjects)::bigint / 16 AS subjects, is_open, erased_at,
+    last_copy_gone_at, receipt, receipt_key FROM audit.privacy_request";
+
+/// The key of the hashes, then the seed of the key that signs receipts.
+#[derive(Clone, Copy)]
+pub struct Secret(pub [u8; 48]);
+
+impl Secret {
+    pub fn subject_key(&self) -> SubjectKey {
+        SubjectKey(std::array::from_fn(|at| self.0[at]))
+    }
+
+    pub fn signing_seed(&self) -> [u8; 32] {
+        std::array::from_fn(|at| self.0[16 + at])
+    }
+
+    fn of(bytes: Vec<u8>) -> Result<Secret, DatabaseError> {
+        bytes.try_into().map(Secret).map_err(|_| DatabaseError::OutOfRange("privacy key"))
+    }
+}
+
+/// Stores the secret unless there is one. Returns the stored one.
+pub async fn keep_secret(database: &Database, offered: Secret) -> Result<Secret, DatabaseError> {
+    let sql = "INSERT INTO audit.privacy_key (secret) VALUES ($1)
+        ON CONFLICT (is_only) DO UPDATE SET is_only = true RETURNING secret";
+    Secret::of(sqlx::query_scalar(sql).bind(&offered.0[..]).fetch_one(database.pool()).await?)
+}
+
+/// Adds a request, or updates its state. Call [`keep_secret`] first.
+pub async fn save_request(database: &Database, request: &Request, hashes: &[SubjectHash]) -> Result<(), DatabaseError> {
+    let mut transaction = database.pool().begin().await?;
+    // The lock orders the numbers by commit. The clock keeps them growing after PostgreSQL has lost commits.
+    sqlx::query("SELECT FROM audit.privacy_key FOR UPDATE").execute(&mut *transaction).await?;
+    sqlx::query(
+        "INSERT INTO audit.privacy_request
+         SELECT greatest(max(number) + 1, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint),
+             $1::text, $2::text, $3::timestamptz, $4::bytea, $5::boolean, $6::timestamptz, $7::timestamptz, $8::text,
+             $9::text
+         FROM audit.privacy_request
+         ON CONFLICT (id) DO UPDATE
+         SET is_open = $5, erased_at = $6, last_copy_gone_at = $7, receipt = $8, receipt_key = $9",
+    )
+    .bind(request.id.as_str())
+    .bind(request.kind.as_str())
+    .bind(to_timestamp(request.requested_at_ms)?)
+    .bind(hashes.iter().flat_map(|hash| hash.0).collect::<Vec<u8>>())
+    .bind(request.is_open)
+    .bind(request.erased_at_ms.map(to_timestamp).transpose()?)
+    .bind(request.last_copy_gone_at_ms.map(to_timestamp).transpose()?)
+    .bind(request.receipt.as_deref())
+    .bind(request.receipt_key.as_deref())
+    .execute(&mut *transaction)
+    .await?;
+    Ok(transaction.commit().await?)
+}
+
+pub async fn find_request(database: &Database, id: &str) -> Result<Option<Request>, DatabaseError> {
+    let found = sqlx::query(AssertSqlSafe(format!("{REQUESTS} WHERE id = $1"))).bind(to_text(id));
+    found.fetch_optional(database.pool()).await?.as_ref().map(request_of).transpose()
+}
+
+/// The newest first. `after`: the id that the previous page ended with.
+pub async fn list_erasures(
+    database: &Database,
+    after: Option<&str>,
+    limit: u32,
+) -> Result<Vec<Request>, DatabaseError> {
+    let sql = format!(
+        "{REQUESTS} WHERE kind = 'erasure'
+             AND ($1::text IS NULL OR number < (SELECT number FROM audit.privacy_request WHERE id = $1))
+         ORDER BY number DESC LIMIT $2"
+    );
+    let page = sqlx::query(AssertSqlSafe(sql)).bind(after.map(to_text)).bind(i64::from(limit));
+    page.fetch_all(database.pool()).await?.iter().map(request_of).collect()
+}
+
+pub async fn request_ids(database: &Database) -> Result<Vec<String>, DatabaseError> {
+    Ok(sqlx::query_scalar("SELECT id FROM audit.privacy_request").fetch_all(database.pool()).await?)
+}
+
+pub async fn open_erasures(database: &Database) -> Result<Vec<(Request, Vec<SubjectHash>)>, DatabaseError> {
+    let sql = format!("{} WHERE is_open", REQUESTS.replace(" FROM", ", subjects AS hashes FROM"));
+    let rows = sqlx::query(AssertSqlSafe(sql)).fetch_all(database.pool()).await?;
+    rows.iter().map(|row| Ok((request_of(row)?, hashes_of(row.try_get::<&[u8], _>("hashes")?)))).collect()
+}
+
+/// The age of the oldest open erasure; `None` if none is open. One that a restore has opened again has the age 0.
+pub async fn oldest_open_erasure_s(database: &Database) -> Result<Option<i64>, DatabaseError> {
+    let sql = "SELECT max(CASE WHEN erased_at IS NULL THEN extract(epoch FROM now() - requested_at)::bigint ELSE 0 END)
+        FROM audit.privacy_request WHERE is_open";
+    Ok(sqlx::query_scalar(sql).fetch_one(database.pool()).await?)
+}
+
+/// Has the archive searched again for every erased subject.
+pub async fn reopen_erasures(database: &Database) -> Result<(), DatabaseError> {
+    let sql = "UPDATE audit.privacy_request SET is_open = true WHERE kind = 'erasure'";
+    sqlx::query(sql).execute(database.pool()).await?;
+    Ok(())
+}
+
+/// Adds the requests that `hidden` lacks.
+pub async fn refresh_hidden(database: &Database, hidden: &Hidden) -> Result<(), DatabaseError> {
+    let sql = "SELECT number, kind, subjects, secret FROM audit.privacy_request, audit.privacy_key
+        WHERE number > $1 ORDER BY number";
+    let mut rows = sqlx::query(sql).bind(hidden.newest()).fetch(database.pool());
+    while let Some(row) = rows.try_next().await? {
+        let key = Secret::of(row.try_get("secret")?)?.subject_key();
+        hidden.add(row.try_get("number")?, kind_of(&row)?, key, &hashes_of(row.try_get::<&[u8], _>("subjects")?));
+    }
+    Ok(())
+}
+
+/// A request as a secondary region copies it.
+pub struct NumberedRequest {
+    pub number: i64,
+    pub request: Request,
+    pub key: SubjectKey,
+    /// For [`hashes_of`].
+    pub hashes: Vec<u8>,
+}
+
+/// The next requests in order: at most 1,000, and none that begins beyond 1 MiB of hashes.
+pub async fn requests_after(database: &Database, number: i64) -> Result<Vec<NumberedRequest>, DatabaseError> {
+    let sql = "SELECT number, id, kind, requested_at, length(subjects)::bigint / 16 AS subjects, subjects AS hashes,
+            is_open, erased_at, last_copy_gone_at, receipt, receipt_key, secret
+        FROM audit.privacy_key, (
+            SELECT *, sum(length(subjects)) OVER (ORDER BY number) - length(subjects) AS bytes_before
+            FROM audit.privacy_request WHERE number > $1 ORDER BY number LIMIT 1000) AS page
+        WHERE bytes_before < 1048576 ORDER BY number";
+    let numbered = |row: &PgRow| -> Result<NumberedRequest, DatabaseError> {
+        let (request, key) = (request_of(row)?, Secret::of(row.try_get("secret")?)?.subject_key());
+        Ok(NumberedRequest { number: row.try_get("number")?, request, key, hashes: row.try_get("hashes")? })
+    };
+    sqlx::query(sql).bind(number).fetch_all(database.pool()).await?.iter().map(numbered).collect()
+}
+
+/// Empty for the schema of a release without requests.
+pub async fn load_hidden(database: &Database) -> Result<Hidden, DatabaseError> {
+    let hidden = Hidden::default();
+    if database.has_table("audit.privacy_request").await? {
+        refresh_hidden(database, &hidden).await?;
+    }
+    Ok(hidden)
+}
+
+/// Hashes that are stored one behind the other.
+pub fn hashes_of(bytes: &[u8]) -> Vec<SubjectHash> {
+    bytes.as_chunks::<16>().0.iter().copied().map(SubjectHash).collect()
+}
+
+fn kind_of(row: &PgRow) -> Result<RequestKind, DatabaseError> {
+    let is_erasure = row.try_get::<&str, _>("kind")? == RequestKind::Erasure.as_str();
+    Ok(if is_erasure { RequestKind::Erasure } else { RequestKind::OptOut })
+}
+
+fn request_of(row: &PgRow) -> Result<Request, DatabaseError> {
+    let time = |name: &str| -> Result<Option<u64>, DatabaseError> {
+        row.try_get::<Option<DateTime<Utc>>, _>(name)?.map(from_timestamp).transpose()
+    };
+    Ok(Request {
+        id: row.try_get("id")?,
+        kind: kind_of(row)?,
+        requested_at_ms: from_timestamp(row.try_get("requested_at")?)?,
+        subjects: from_bigint(row.try_get("subjects")?, "subjects")?,
+        is_open: row.try_get("is_open")?,
+        erased_at_ms: time("erased_at")?,
+        last_copy_gone_at_ms: time("last_copy_gone_at")?,
+        receipt: row.try_get("receipt")?,
+        receipt_key: row.try_get("receipt_key")?,
+    })
+}

@@ -1,0 +1,177 @@
+//! `clicktally privacy`: erasures and opt-outs, exports and scans.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow};
+use clap::{Args, Subcommand};
+use clicktally_agent::foreign_log::{Input, TableFile};
+use clicktally_api::erasures::PrivacyRequest;
+use clicktally_database::Database;
+use clicktally_database::privacy::{find_request, list_erasures};
+use clicktally_node::config::Config;
+use clicktally_node::privacy::{Intake, audit};
+use clicktally_ports::{IntakeError, PrivacyIntake};
+use clicktally_privacy::Subject;
+use clicktally_privacy::request::{Request, RequestKind};
+use serde_json::json;
+
+use super::result::show;
+use super::{Output, privacy_access, say};
+
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const LISTED_MAX: u32 = 100;
+
+#[derive(Debug, Subcommand)]
+pub enum PrivacyCommand {
+    /// Erases the personal fields of people's clicks. Counts and bills stay. It cannot be undone.
+    #[command(after_help = "Example:\n  clicktally privacy erase --user-id user-42 --wait --config node.toml")]
+    Erase {
+        #[command(flatten)]
+        people: People,
+        /// Waits until a node with the role archive has removed them, and shows the receipt.
+        #[arg(long, conflicts_with = "dry_run")]
+        wait: bool,
+        /// The timeout of --wait. The erasure continues after it.
+        #[arg(long, value_name = "SECONDS", default_value_t = 3_600)]
+        seconds_max: u64,
+    },
+    /// Stores the later clicks of people without personal fields. It cannot be undone.
+    OptOut(People),
+    /// Shows a request with its receipt, or lists the newest 100 erasures.
+    Status {
+        /// The id that `privacy erase` printed.
+        id: Option<String>,
+        /// A node's configuration file, which names PostgreSQL.
+        #[arg(long, value_name = "FILE")]
+        config: Option<PathBuf>,
+    },
+    /// Prints all that is stored about a person, as JSON or with --output csv as CSV.
+    Export(privacy_access::ExportCommand),
+    /// Searches every store for values, and counts where they are.
+    Scan(privacy_access::ScanCommand),
+}
+
+#[derive(Debug, Args)]
+pub struct People {
+    /// A user id. May be repeated.
+    #[arg(long, value_name = "ID", required_unless_present_any = ["ip_address", "file"])]
+    user_id: Vec<String>,
+    /// An IPv4 or IPv6 address. May be repeated.
+    #[arg(long, value_name = "ADDRESS")]
+    ip_address: Vec<String>,
+    /// A CSV file with the column user_id, ip_address or both.
+    #[arg(long, value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// Counts their stored clicks, and changes nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Accepts a subject that matches a large share of all clicks.
+    #[arg(long)]
+    force: bool,
+    /// Who asks. It is recorded in the audit log.
+    #[arg(long, value_name = "WHO", env = "USER", hide_env_values = true, default_value = "unknown")]
+    by: String,
+    /// A node's configuration file, which names Kafka, PostgreSQL and the archive.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+}
+
+pub(super) async fn run(command: PrivacyCommand, output: Output) -> anyhow::Result<ExitCode> {
+    match command {
+        PrivacyCommand::Erase { people, wait, seconds_max } => {
+            submit(RequestKind::Erasure, people, wait.then_some(seconds_max), output).await?;
+        }
+        PrivacyCommand::OptOut(people) => submit(RequestKind::OptOut, people, None, output).await?,
+        PrivacyCommand::Status { id, config } => status(id.as_deref(), config.as_deref(), output).await?,
+        PrivacyCommand::Export(command) => return privacy_access::export(command, Some(output)).await,
+        PrivacyCommand::Scan(command) => return privacy_access::scan(command, output).await,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn submit(kind: RequestKind, people: People, wait_s: Option<u64>, output: Output) -> anyhow::Result<()> {
+    let users = people.user_id.iter().map(|id| Subject::user(id));
+    let named = users.chain(people.ip_address.iter().map(|address| Subject::address(address)));
+    let mut subjects = named.collect::<Result<Vec<_>, _>>().map_err(anyhow::Error::msg)?;
+    if let Some(file) = &people.file {
+        subjects.extend(subjects_in(file).with_context(|| file.display().to_string())?);
+    }
+    let config = Config::load(people.config.as_deref())?;
+    let database = Database::connect_to_read(&config.postgres.url).await?;
+    let what = if people.dry_run { "dry run" } else { kind.as_str() };
+    audit(&database, &people.by, &format!("privacy {what} of {} subjects", subjects.len())).await?;
+    let intake = Intake::new(config, database.clone());
+    let failed = |(IntakeError::Refused(reason) | IntakeError::Unavailable(reason)): IntakeError| anyhow!(reason);
+    if people.dry_run {
+        return show(&intake.count(&subjects).await.map_err(failed)?, output);
+    }
+    let mut request = intake.submit(kind, &subjects, people.force).await.map_err(failed)?;
+    if let Some(wait_s) = wait_s {
+        let id = request.id;
+        let later = format!("erasure {id} is recorded and continues: see `clicktally privacy status {id}`");
+        tracing::info!("erasure {id} is hidden; waiting for a node with the role archive");
+        let closed = tokio::time::timeout(Duration::from_secs(wait_s), until_closed(&database, &id)).await;
+        request = closed.unwrap_or_else(|_| Err(anyhow!("it is not finished after {wait_s} s"))).context(later)?;
+    }
+    show_request(request, output)
+}
+
+async fn until_closed(database: &Database, id: &str) -> anyhow::Result<Request> {
+    loop {
+        if let Some(request) = find_request(database, id).await?.filter(|request| !request.is_open) {
+            return Ok(request);
+        }
+        tokio::time::sleep(LOOK_INTERVAL).await;
+    }
+}
+
+async fn status(id: Option<&str>, config: Option<&Path>, output: Output) -> anyhow::Result<()> {
+    let database = Database::connect_to_read(&Config::load(config)?.postgres.url).await?;
+    if let Some(id) = id {
+        let found = find_request(&database, id).await?;
+        return show_request(found.context("there is no such request: leave the id out for a list")?, output);
+    }
+    let row = |request: Request| {
+        let PrivacyRequest { id, state, subjects, requested_at, last_copy_gone_on, .. } = request.into();
+        json!({ "id": id, "state": state, "subjects": subjects, "requested_at": requested_at,
+            "last_copy_gone_on": last_copy_gone_on })
+    };
+    let items: Vec<_> = list_erasures(&database, None, LISTED_MAX).await?.into_iter().map(row).collect();
+    show(&json!({ "items": items }), output)
+}
+
+/// A receipt verifies only with its line breaks, so it follows the table.
+fn show_request(request: Request, output: Output) -> anyhow::Result<()> {
+    let mut request = PrivacyRequest::from(request);
+    let receipt = request.receipt.take_if(|_| output == Output::Table);
+    let mut fields = serde_json::to_value(request)?;
+    if let (Output::Table, Some(fields)) = (output, fields.as_object_mut()) {
+        fields.retain(|_, value| !value.is_null());
+    }
+    show(&fields, output)?;
+    receipt.iter().for_each(|receipt| say(receipt.trim_end()));
+    Ok(())
+}
+
+fn subjects_in(path: &Path) -> anyhow::Result<Vec<Subject>> {
+    // The table's own error lists the first row, which holds subjects if the header is missing.
+    let mut table = TableFile::of(Input::open(path)?, &["user_id"])
+        .or_else(|_| TableFile::open(path, &["ip_address"]))
+        .map_err(|_| anyhow!("its first line must name the column user_id or ip_address, each at most once"))?;
+    let read: [fn(&str) -> _; 2] = [Subject::user, Subject::address];
+    let columns = [table.column("user_id")?, table.column("ip_address")?];
+    let mut subjects = Vec::new();
+    while let Some(row) = table.next_row()? {
+        let row = row?;
+        for (column, read) in columns.iter().zip(read) {
+            if let Some(column) = column
+                && let Some(text) = row.text(column)?
+            {
+                subjects.push(read(text).map_err(|reason| anyhow!("line {}: {reason}", row.line))?);
+            }
+        }
+    }
+    Ok(subjects)
+}

@@ -1,0 +1,123 @@
+//! `clicktally privacy export` and `clicktally privacy scan`.
+
+use std::io::{IsTerminal, Write};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use anyhow::{anyhow, bail};
+use clap::Args;
+use clicktally_agent::terminal::printable;
+use clicktally_api::exports::export_csv;
+use clicktally_database::Database;
+use clicktally_kafka::{KafkaLog, KafkaLogSettings};
+use clicktally_node::config::Config;
+use clicktally_node::personal_data::{self, Exporter, Sought};
+use clicktally_node::privacy::audit;
+use clicktally_ports::personal_data::{PersonalData, Unexported};
+use clicktally_privacy::Subject;
+use clicktally_proto::identity::shard_key::Partitioner;
+
+use super::billing::NEEDS_OPERATOR;
+use super::result::show;
+use super::{Output, say};
+
+#[derive(Debug, Args)]
+struct Services {
+    /// A node's configuration file, which names Kafka, PostgreSQL and the archive.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Who asks. It is recorded, without the subject.
+    #[arg(long, value_name = "WHO", env = "USER", hide_env_values = true, default_value = "unknown")]
+    by: String,
+}
+
+impl Services {
+    /// What cannot be recorded is not done.
+    async fn open(&self, command: &str) -> anyhow::Result<(Config, Database, KafkaLog)> {
+        let config = Config::load(self.config.as_deref())?;
+        let database = Database::connect_to_read(&config.postgres.url).await?;
+        audit(&database, &self.by, command).await?;
+        let log = KafkaLog::connect(KafkaLogSettings {
+            connection: config.log.connection(),
+            partitioner: Partitioner::new(config.cluster.groups),
+            replication: None,
+            fetch: config.log.fetch,
+        })?;
+        Ok((config, database, log))
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct ExportCommand {
+    /// The user id, as senders write it.
+    #[arg(long, value_name = "ID", required_unless_present = "ip_address", conflicts_with = "ip_address")]
+    user_id: Option<String>,
+    /// An IPv4 or IPv6 address. Several people may share it.
+    #[arg(long, value_name = "ADDRESS")]
+    ip_address: Option<String>,
+    #[command(flatten)]
+    services: Services,
+}
+
+#[derive(Debug, Args)]
+pub struct ScanCommand {
+    /// A user id to search for. May be repeated, like the next three options.
+    #[arg(long, value_name = "ID")]
+    user_id: Vec<String>,
+    /// An address to search for.
+    #[arg(long, value_name = "ADDRESS")]
+    ip_address: Vec<String>,
+    /// Any other text, such as a user agent or an email address. It also matches within a longer word.
+    #[arg(long, value_name = "TEXT")]
+    text: Vec<String>,
+    /// A further file or folder to search, such as a backup, logs or the watcher's set-aside files.
+    #[arg(long, value_name = "PATH")]
+    path: Vec<PathBuf>,
+    #[command(flatten)]
+    services: Services,
+}
+
+/// `output`: `None` for CSV.
+pub(super) async fn export(command: ExportCommand, output: Option<Output>) -> anyhow::Result<ExitCode> {
+    let ExportCommand { user_id, ip_address, services } = command;
+    let subject = Subject::of(user_id.as_deref(), ip_address.as_deref()).map_err(|error| anyhow!(error))?;
+    let (config, database, log) = services.open("privacy export").await?;
+    let export = match Exporter::new(config, Arc::new(log), database).export(&subject).await {
+        Ok(export) => export,
+        Err(Unexported::TooLarge(reason) | Unexported::Unavailable(reason)) => bail!(reason),
+    };
+    let text = match output {
+        None => String::from_utf8(export_csv(export)?)?,
+        Some(Output::Json) => serde_json::to_string(&export)? + "\n",
+        Some(Output::Table) => serde_json::to_string_pretty(&export)? + "\n",
+    };
+    // A file gets the stored values exactly.
+    let mut out = std::io::stdout();
+    let text = if out.is_terminal() { printable(&text) } else { text };
+    out.write_all(text.as_bytes())?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Exits with 2 if a value is found, or else with 1 if a store cannot be read.
+pub(super) async fn scan(command: ScanCommand, output: Output) -> anyhow::Result<ExitCode> {
+    let sought = Sought::of(&command.user_id, &command.ip_address, &command.text).map_err(|error| anyhow!(error))?;
+    let (config, database, log) = command.services.open("privacy scan").await?;
+    let scan = personal_data::scan(&config, &database, &log, &sought, &command.path).await;
+    if output == Output::Json {
+        show(&scan, output)?;
+    } else {
+        for store in &scan.stores {
+            let places = Vec::from_iter(store.places.iter().map(String::as_str)).join(", ");
+            let places = if places.is_empty() { places } else { format!(", in {places}") };
+            say(&printable(&format!("{}: {} of {} records{places}", store.store, store.found, store.records)));
+        }
+        scan.unread.iter().for_each(|unread| say(&printable(&format!("NOT READ: {unread}"))));
+        say(&format!("{} records hold a value", scan.found));
+    }
+    Ok(match (scan.found, scan.unread.len()) {
+        (0, 0) => ExitCode::SUCCESS,
+        (0, _) => ExitCode::FAILURE,
+        _ => ExitCode::from(NEEDS_OPERATOR),
+    })
+}

@@ -1,0 +1,50 @@
+//! Lets personal fields and files of the archive expire, on one node of the cluster.
+//!
+//! *Reads*, *writes* and *promises* what [`expire`] does. *On restart* it goes on with the files that are left.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use clicktally_billing::archive::{Periods, expire};
+use clicktally_billing::attribution::remove_outdated_touches;
+use clicktally_database::audit::require_owner;
+use clicktally_database::{AdvisoryLock, Database, LockSession};
+use clicktally_runtime::halts::Part;
+use clicktally_runtime::job::{ClusterJob, JobError, Plan, Progress};
+
+use super::archive::Archiving;
+
+const PART: Part =
+    Part::Job { name: "archive_expiry", consequence: "the archive keeps personal data longer than [privacy] allows" };
+
+pub(super) struct ArchiveExpiry(pub(super) Archiving);
+
+#[async_trait]
+impl ClusterJob for ArchiveExpiry {
+    const LOCK: AdvisoryLock = AdvisoryLock::Compactor;
+    const WAITS_FOR_LOCK: bool = true;
+
+    fn plan(&self) -> Plan {
+        Plan::every(Duration::from_secs(60 * 60), PART)
+    }
+
+    async fn is_due(&mut self, _: &Database) -> Result<bool, JobError> {
+        let privacy = &self.0.config.privacy;
+        Ok(privacy.personal_days > 0 || privacy.archive_days > 0)
+    }
+
+    async fn run(&mut self, database: &Database, session: &mut LockSession) -> Result<Progress, JobError> {
+        let Archiving { config, own, clock, .. } = &self.0;
+        require_owner(database, own()).await?;
+        let periods = Periods {
+            personal_days: config.privacy.personal_days,
+            archive_days: config.privacy.archive_days,
+            is_never_billed: config.region.is_secondary(),
+        };
+        let store = self.0.store().await?;
+        let expired = expire(database, session, &store, periods, clock.now_ms()).await;
+        remove_outdated_touches(database, &store, None).await?;
+        let is_behind = expired?;
+        Ok(if is_behind { Progress::Behind } else { Progress::Done })
+    }
+}

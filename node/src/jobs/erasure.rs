@@ -1,0 +1,106 @@
+//! Carries erasures and opt-outs out: every node follows their subjects, and one removes them from the archive.
+//!
+//! *Reads* `audit.privacy_request`. *Writes* what [`erase`] writes, and receipts. *Promises*: an erasure is closed only
+//! after its subjects have left every file. *On restart* it repeats the open erasures.
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use clicktally_billing::archive::erase;
+use clicktally_billing::attribution::remove_outdated_touches;
+use clicktally_billing::privacy_requests::PrivacyRequests;
+use clicktally_database::audit::require_owner;
+use clicktally_database::privacy::{oldest_open_erasure_s, open_erasures, refresh_hidden};
+use clicktally_database::{AdvisoryLock, Database, LockSession};
+use clicktally_metrics::{FIXED, registered};
+use clicktally_privacy::{Hidden, Subjects};
+use clicktally_runtime::halts::Part;
+use clicktally_runtime::job::{ClusterJob, Job, JobError, Plan, Progress};
+use clicktally_runtime::retry::Backoff;
+use prometheus::IntGauge;
+
+use super::archive::Archiving;
+use crate::privacy::Intake;
+
+const WATCH: Part = Part::Job { name: "opt-outs", consequence: "new opt-outs and erasures are applied late" };
+const PART: Part = Part::Job { name: "erasure", consequence: "the archive keeps the data of erased people" };
+
+static OLDEST: LazyLock<IntGauge> = LazyLock::new(|| {
+    let help = "Age of the oldest erasure whose subjects may still be in the archive";
+    registered(IntGauge::new("clicktally_erasure_oldest_pending_seconds", help).expect(FIXED))
+});
+
+/// Keeps a node's subjects current. While PostgreSQL is away, the node goes by those that it has.
+pub struct HiddenWatch {
+    pub database: Database,
+    pub hidden: Hidden,
+}
+
+#[async_trait]
+impl Job for HiddenWatch {
+    fn plan(&self) -> Plan {
+        LazyLock::force(&OLDEST);
+        Plan::every(Duration::from_secs(1), WATCH)
+    }
+
+    /// Other parts halt if PostgreSQL needs an operator.
+    async fn run(&mut self) -> Result<Progress, JobError> {
+        refresh_hidden(&self.database, &self.hidden).await.map_err(JobError::retry)?;
+        // Here, so that the age grows also while a rewrite hangs, or no node has the role `archive`.
+        OLDEST.set(oldest_open_erasure_s(&self.database).await.map_err(JobError::retry)?.unwrap_or(0));
+        Ok(Progress::Done)
+    }
+}
+
+pub struct Eraser {
+    pub archiving: Archiving,
+    /// PostgreSQL has every request of the archive.
+    pub is_reloaded: bool,
+}
+
+#[async_trait]
+impl ClusterJob for Eraser {
+    const LOCK: AdvisoryLock = AdvisoryLock::Compactor;
+    const WAITS_FOR_LOCK: bool = true;
+
+    fn plan(&self) -> Plan {
+        let backoff = Backoff::growing(Duration::from_secs(2), Duration::from_secs(60));
+        Plan::every(Duration::from_secs(2), PART).with_backoff(backoff)
+    }
+
+    async fn is_due(&mut self, database: &Database) -> Result<bool, JobError> {
+        if !self.is_reloaded {
+            // The archiver halts if this is another archive.
+            let store = self.archiving.store().await.map_err(JobError::retry)?;
+            PrivacyRequests { database, store: &store }.reload().await?;
+            self.is_reloaded = true;
+        }
+        Ok(oldest_open_erasure_s(database).await?.is_some())
+    }
+
+    async fn run(&mut self, database: &Database, session: &mut LockSession) -> Result<Progress, JobError> {
+        let Archiving { config, own, clock, .. } = &self.archiving;
+        require_owner(database, own()).await?;
+        let open = open_erasures(database).await?;
+        if open.is_empty() {
+            return Ok(Progress::Done);
+        }
+        let (store, intake) = (self.archiving.store().await?, Intake::new(config.clone(), database.clone()));
+        let requests = PrivacyRequests { database, store: &store };
+        let signer = requests.signer(&config.invoices.key_file).await?;
+        let key = requests.secret().await?.subject_key();
+        let subjects = Subjects::new(key, open.iter().flat_map(|(_, hashes)| hashes.iter().copied()));
+        // The archiver reads the requests before each file. So only a file that it has begun by now may hold a subject.
+        intake.archive_log().await?;
+        let erased = erase(database, session, &store, &subjects).await?;
+        remove_outdated_touches(database, &store, None).await?;
+        let now_ms = clock.now_ms();
+        let last_copy_ms = intake.last_copy_gone_at_ms(now_ms).await?;
+        tracing::info!(requests = open.len(), files = erased.files, clicks = erased.clicks, "erased from the archive");
+        for erasure in open {
+            requests.close(erasure, &signer, now_ms, last_copy_ms).await?;
+        }
+        Ok(Progress::Done)
+    }
+}

@@ -177,7 +177,7 @@ bench-flame: deps ## Draws where the CPU time of the shard path goes: docs/flame
 	$(RELEASE) $(WITH_LINES)
 	bench/flame "$$CARGO_TARGET_DIR/release/clicktally" docs/flamegraph-shard-path.svg
 
-bench-budget: deps ## Measures the cost and the time of budget checks, beside Redis and bare HTTP.
+bench-budget: deps ## Measures the cost and the time of budget checks and the feed for DSPs, beside Redis and bare HTTP.
 	@deploy/install-deps redis-server
 	$(RELEASE_REQUEST_COST)
 	"$$CARGO_TARGET_DIR/release/request_cost" budget
@@ -197,10 +197,18 @@ bench-batch: deps ## Counts a day of 20 million clicks as the nightly run does, 
 	@python3 -m pip install --quiet --target "$(BATCH_FOLDER)/engines" duckdb polars datafusion chdb pyspark
 	PYTHONPATH="$(BATCH_FOLDER)/engines" bench/batch-peers "$(BATCH_FOLDER)/$(or $(BENCH_CLICKS),20000000)"
 
+bench-erase: deps ## Erases 100,000 users from the day of bench-batch, and compares that with one rewrite of its files.
+	$(CARGO) bench --locked -p clicktally-archive-file --bench batch_day -- --folder "$(BATCH_FOLDER)" --erase 100000 \
+		$(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS))
+
 bench-run: deps ## Bills the day that bench-batch has made, with PostgreSQL, and says what the whole run took.
 	$(RELEASE)
 	PYTHONPATH="$(BATCH_FOLDER)/engines" bench/batch-run "$$CARGO_TARGET_DIR/release/clicktally" \
 		"$(BATCH_FOLDER)/$(or $(BENCH_CLICKS),20000000)"
+
+bench-attribution: deps ## Measures a day's attribution beside its billing run; BENCH_CLICKS=… a day.
+	$(RELEASE)
+	bench/attribution-run "$$CARGO_TARGET_DIR/release/clicktally" $(BENCH_CLICKS)
 
 bench-serve: deps ## Measures reports over five million rows under load, beside DuckDB: target/bench/serve.json.
 	$(RELEASE_REQUEST_COST)

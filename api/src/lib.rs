@@ -16,19 +16,31 @@ pub mod access;
 pub mod group_rules;
 pub mod id_minter;
 pub mod inline_rules;
+pub mod quality;
 pub mod recent_clicks;
+pub mod recent_counts;
+pub mod region_link;
+pub mod region_rates;
 
 pub mod capture;
 
 pub mod queries;
 pub mod reports;
 
+pub mod anomalies;
+pub mod attribution;
 pub mod budget;
 
 pub mod catalogue;
 pub mod cluster;
+pub mod conversions;
+pub mod dsp;
+pub mod erasures;
+pub mod exports;
 pub mod finance;
 pub mod fraud;
+pub mod region_sync;
+pub mod regions;
 pub mod verdicts;
 
 pub mod links;

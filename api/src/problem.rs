@@ -39,10 +39,10 @@ pub struct Problem {
     pub quota: Option<UsedQuota>,
 }
 
-/// A limit of clicks a second that is used up.
+/// A limit of clicks or requests a second that is used up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct UsedQuota {
-    pub clicks_per_s_max: u32,
+    pub per_s_max: u32,
     pub retry_after_s: u32,
 }
 
@@ -90,8 +90,8 @@ impl Problem {
         self
     }
 
-    pub fn with_quota(mut self, clicks_per_s_max: u32, retry_after_s: u32) -> Problem {
-        self.quota = Some(UsedQuota { clicks_per_s_max, retry_after_s });
+    pub fn with_quota(mut self, per_s_max: u32, retry_after_s: u32) -> Problem {
+        self.quota = Some(UsedQuota { per_s_max, retry_after_s });
         self
     }
 }
@@ -117,15 +117,15 @@ impl From<ProposeError> for Problem {
 }
 
 impl UsedQuota {
-    /// In the form of draft-ietf-httpapi-ratelimit-headers-10: `q` clicks in `w` seconds, of which `r` are left until
+    /// In the form of draft-ietf-httpapi-ratelimit-headers-10: `q` units in `w` seconds, of which `r` are left until
     /// `t` seconds have passed.
-    fn headers(self) -> [(HeaderName, HeaderValue); 3] {
-        let UsedQuota { clicks_per_s_max, retry_after_s } = self;
+    fn headers(self, unit: &str) -> [(HeaderName, HeaderValue); 3] {
+        let UsedQuota { per_s_max, retry_after_s } = self;
         let text = |text: String| HeaderValue::from_str(&text).expect("digits and signs are a header");
         [
             (header::RETRY_AFTER, HeaderValue::from(retry_after_s)),
-            (HeaderName::from_static("ratelimit-policy"), text(format!("\"clicks\";q={clicks_per_s_max};w=1"))),
-            (HeaderName::from_static("ratelimit"), text(format!("\"clicks\";r=0;t={retry_after_s}"))),
+            (HeaderName::from_static("ratelimit-policy"), text(format!("\"{unit}\";q={per_s_max};w=1"))),
+            (HeaderName::from_static("ratelimit"), text(format!("\"{unit}\";r=0;t={retry_after_s}"))),
         ]
     }
 }
@@ -140,7 +140,8 @@ impl IntoResponse for Problem {
             headers.insert(header::RETRY_AFTER, HeaderValue::from(RETRY_AFTER_S));
         }
         if let Some(quota) = self.quota {
-            headers.extend(quota.headers());
+            let unit = if self.r#type == ProblemKind::TooManyRequests.uri() { "requests" } else { "clicks" };
+            headers.extend(quota.headers(unit));
         }
         if status == StatusCode::UNSUPPORTED_MEDIA_TYPE {
             headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static(ENCODING_ACCEPTED));

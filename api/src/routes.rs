@@ -11,17 +11,25 @@ use axum::routing::{MethodFilter, MethodRouter, on};
 use utoipa::OpenApi;
 
 use crate::access::role::Caller;
+use crate::anomalies;
+use crate::attribution::{get_attribution, paths, window};
 use crate::budget::{campaign_budgets, leases, post_check, status, top_risk};
 use crate::capture::post_clicks;
 use crate::catalogue::{ads, advertisers, campaign_states, campaigns, orders, planned_terms};
 use crate::cluster::{cluster_view, drain, group_copy, hot_keys, log_repair, members, state_hash, upgrade};
+use crate::conversions::post_conversions;
 use crate::dashboard::{self, session};
+use crate::dsp::post_signals;
+use crate::erasures;
+use crate::exports;
 use crate::finance::{invoices, proofs, reconciliation, runs};
 use crate::fraud::{invalid_clicks, rates};
 use crate::links::follow_link;
 use crate::live::stream;
-use crate::operations::{health, metrics_page};
+use crate::operations::{health, metrics_page, source_quality};
 use crate::queries::{aggregated_count, short_forms, top_k};
+use crate::region_sync;
+use crate::regions;
 use crate::reports::{get_report, restatements};
 use crate::state::{ApiState, Roles};
 use crate::verdicts::post_verdicts;
@@ -117,6 +125,8 @@ macro_rules! routes {
 routes! {
     POST "/v1/clicks", Capture, Source, Unaudited => post_clicks::post_clicks;
     GET "/v1/click", Capture, Anyone, Unaudited => follow_link::follow_link;
+    POST "/v1/conversions", Capture, Source, Unaudited => post_conversions::post_conversions;
+    GET "/v1/quality", Serve, Finance, Read => source_quality::show_quality;
 
     POST "/v1/verdicts", Any, Finance, EachRequest => post_verdicts::post_verdicts;
 
@@ -127,14 +137,21 @@ routes! {
     GET "/ads/popular_ads", Serve, Reader, Read => short_forms::short_popular_ads;
 
     GET "/v1/reports", Serve, Reader, Read => get_report::get_report;
+    GET "/v1/anomalies", Serve, Reader, Read => anomalies::list_anomalies;
     GET "/v1/restatements", Serve, Reader, Read => restatements::list_restatements;
     GET "/v1/ads/{ad_id}/revisions", Serve, Reader, Read => restatements::list_revisions;
+
+    GET "/v1/attribution", Serve, Reader, Read => get_attribution::get_attribution;
+    GET "/v1/attribution/paths", Serve, Reader, Read => paths::list_conversion_paths;
+    GET "/v1/advertisers/{advertiser_id}/attribution", Any, Reader, Read => window::get_attribution_window;
+    PUT "/v1/advertisers/{advertiser_id}/attribution", Any, Owner, EachRequest => window::put_attribution_window;
 
     GET "/v1/invalid_clicks", Serve, Reader, Read => invalid_clicks::list_invalid_clicks;
     GET "/v1/fraud/rates", Serve, Finance, Read => rates::show_fraud_rates;
     POST "/v1/budget/check", Serve, AdServer, Unaudited => post_check::check_budget;
     POST "/v1/budget/leases", Serve, AdServer, Unaudited => leases::draw_lease;
     POST "/v1/budget/leases/{lease_id}/settle", Serve, AdServer, Unaudited => leases::settle_lease;
+    POST "/v1/dsp/signals", Serve, Dsp, Unaudited => post_signals::read_dsp_signals;
 
     GET "/v1/stream", Serve, Finance, Read => stream::follow;
 
@@ -172,6 +189,13 @@ routes! {
     GET "/v1/billing/runs", Any, Finance, Read => runs::list_billing_runs;
     GET "/v1/reconciliation", Any, Finance, Read => reconciliation::show_reconciliation;
 
+    POST "/v1/privacy/erasures", Any, Privacy, EachRequest => erasures::post_erasure;
+    GET "/v1/privacy/erasures", Any, Privacy, Read => erasures::list_erasures;
+    GET "/v1/privacy/erasures/{id}", Any, Privacy, Read => erasures::get_erasure;
+    POST "/v1/privacy/exports", Any, Privacy, EachRequest => exports::export_personal_data;
+    POST "/v1/privacy/opt_outs", Any, Privacy, EachRequest => erasures::post_opt_out;
+
+    GET "/v1/regions", Any, Operator, Read => regions::show_regions;
     GET "/v1/cluster", Any, Operator, Read => cluster_view::show_cluster;
     GET "/v1/cluster/hot_keys", Any, Operator, Read => hot_keys::show_hot_keys;
     POST "/v1/cluster/members", Any, Operator, EachRequest => members::add_member;
@@ -186,6 +210,7 @@ routes! {
     GET "/v1/cluster/groups/{group}/state_hash", Any, Operator, Read => state_hash::show_state_hash;
     GET "/v1/cluster/groups/{group}/state", Any, Operator, Read => group_copy::download_group_state;
 
+    POST "/v1/regions/sync", Any, Region, Unaudited => region_sync::sync_region;
     GET "/v1/session", Any, Anyone, Unaudited => session::get_session;
     POST "/v1/session", Any, Reader, EachRequest => session::sign_in;
     DELETE "/v1/session", Any, Anyone, Unaudited => session::sign_out;
@@ -228,8 +253,15 @@ mod tests {
     }
 
     /// A method other than GET changes something that an auditor asks about, unless it is for one of these.
-    const CHANGES_NO_SETTING: [&str; 4] =
-        ["/v1/clicks", "/v1/budget/check", "/v1/budget/leases", "/v1/budget/leases/{lease_id}/settle"];
+    const CHANGES_NO_SETTING: [&str; 7] = [
+        "/v1/regions/sync",
+        "/v1/conversions",
+        "/v1/clicks",
+        "/v1/dsp/signals",
+        "/v1/budget/check",
+        "/v1/budget/leases",
+        "/v1/budget/leases/{lease_id}/settle",
+    ];
 
     #[test]
     fn each_request_that_changes_a_setting_or_shows_data_is_marked_for_the_audit() {
@@ -248,8 +280,10 @@ mod tests {
     fn what_changes_a_setting_is_for_operators_and_verdicts_are_for_finance() {
         for route in ROUTES.iter().filter(|route| route.audit == Audit::EachRequest && route.operation != "sign_in") {
             let expected = if route.path == "/v1/verdicts" { Caller::Finance } else { Caller::Operator };
-            let sets_state = ["/pause", "/resume", "/archive"].iter().any(|verb| route.path.ends_with(verb));
+            let sets_state =
+                ["/pause", "/resume", "/archive", "/attribution"].iter().any(|verb| route.path.ends_with(verb));
             let expected = if sets_state { Caller::Owner } else { expected };
+            let expected = if route.path.starts_with("/v1/privacy/") { Caller::Privacy } else { expected };
             assert_eq!(route.caller, expected, "{} {}", route.method, route.path);
         }
     }

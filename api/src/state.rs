@@ -7,7 +7,10 @@ use clicktally_capture::arrival::AgeLimits;
 use clicktally_capture::enrichment::Enrichment;
 use clicktally_database::Database;
 use clicktally_forms::pdf::Fonts;
+use clicktally_ports::PrivacyIntake;
+use clicktally_ports::personal_data::PersonalData;
 use clicktally_ports::{BudgetLane, ClickSpool, HaltedParts, InvalidClicks, LineProofs, OwnShards, RawClicks};
+use clicktally_privacy::Hidden;
 use clicktally_proto::click_log::{ClickLog, LogError, OutRecord};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::command::Rejection;
@@ -22,6 +25,7 @@ use tokio::sync::watch;
 
 use crate::access::address_rates::AddressRates;
 use crate::access::capture_slots::CaptureSlots;
+use crate::access::dsp_quotas::DspQuotas;
 use crate::access::gate::Gate;
 use crate::access::heavy_reads::HeavyReads;
 use crate::access::principal::Tenant;
@@ -32,7 +36,11 @@ use crate::group_rules::GroupRules;
 use crate::id_minter::IdMinter;
 use crate::inline_rules::InlineRules;
 use crate::problem::{Problem, ProblemKind};
+use crate::quality::tally::QualityTally;
 use crate::recent_clicks::RecentClicks;
+use crate::recent_counts::RecentCounts;
+use crate::region_link::RegionLink;
+use crate::region_rates::RegionRates;
 
 /// Those roles of this node that have routes of their own. Every node answers the other routes: health, metrics,
 /// members, campaigns.
@@ -57,6 +65,10 @@ pub struct ApiState {
     pub log: Arc<dyn ClickLog>,
     pub spool: Arc<dyn ClickSpool>,
     pub recent_clicks: Mutex<RecentClicks>,
+    pub recent_counts: RecentCounts,
+    pub region_rates: Arc<RegionRates>,
+    pub dsp_quotas: DspQuotas,
+    pub quality: Arc<QualityTally>,
     /// Armed once a worker id is leased. Until then clicks without an `event_id` are refused.
     pub minter: IdMinter,
     pub budget: Arc<dyn BudgetLane>,
@@ -64,11 +76,15 @@ pub struct ApiState {
     pub halted: Arc<dyn HaltedParts>,
     pub raw_clicks: Arc<dyn RawClicks>,
     pub invalid_clicks: Arc<dyn InvalidClicks>,
+    pub personal_data: Arc<dyn PersonalData>,
     pub line_proofs: Arc<dyn LineProofs>,
     /// Connects on first use. Without it, only minutes that the replicas hold can be queried.
     pub postgres: Option<Database>,
     /// How long a request waits for a short query of PostgreSQL.
     pub query_deadline: Duration,
+    pub privacy: Arc<dyn PrivacyIntake>,
+    /// The subjects that are erased or have opted out; about a second old.
+    pub hidden: Hidden,
     pub sources: Sources,
     pub age_limits: AgeLimits,
     /// The origins whose pages may send clicks.
@@ -81,7 +97,9 @@ pub struct ApiState {
     pub insecure_listeners: Vec<&'static str>,
     pub request_log: RequestLog,
     pub enrichment: Enrichment,
+    pub truncates_addresses: bool,
     pub links: Arc<Links>,
+    pub region_link: Arc<RegionLink>,
     pub inline_rules: InlineRules,
     pub address_rates: AddressRates,
     pub capture_slots: CaptureSlots,

@@ -43,6 +43,8 @@ pub enum BillingError {
         "no executor can take part ({0}): start `clicktally billing executor` at each address of [billing] executors"
     )]
     NoExecutor(String),
+    #[error("{0} in the archive is missing or damaged; run attribution again, which writes it anew")]
+    TouchesLost(String),
 
     // Reject.
     #[error(transparent)]
@@ -112,6 +114,8 @@ pub enum BillingError {
     OtherArchive { location: String, detail: String },
     #[error("the archive has read shard {shard} up to offset {due}, and its reader delivers offset {found} again")]
     OffsetRepeated { shard: u16, due: u64, found: u64 },
+    #[error("the archive's file {file} cannot be used: {detail}; restore it from a copy of the archive")]
+    PrivacyFile { file: String, detail: String },
     #[error("the archive lacks offsets {from} to {to} of shard {shard}")]
     NotArchived { shard: u16, from: u64, to: u64 },
     #[error("archive file {file} is not the one in the manifest (sha256 {found}, not {expected}); restore it")]
@@ -182,6 +186,7 @@ impl BillingError {
             | E::TemporaryFile(_)
             | E::ArchiveBehind { .. }
             | E::TermsBehind { .. }
+            | E::TouchesLost(_)
             | E::NoExecutor(_) => NextMove::Retry,
             E::OtherGroups { .. } | E::RulesDiffer(_) => NextMove::Reject,
             E::NotADay(_) | E::StoreLocation { .. } | E::NotRun(_) | E::NotReady { .. } => NextMove::Reject,
@@ -195,6 +200,7 @@ impl BillingError {
             | E::OffsetRepeated { .. }
             | E::FileChanged { .. }
             | E::RowsMissing { .. }
+            | E::PrivacyFile { .. }
             | E::NotArchived { .. }
             | E::ArchiveFile(_)
             | E::Parquet(_)

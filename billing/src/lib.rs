@@ -17,21 +17,27 @@ mod archive_session;
 
 pub mod batch;
 pub mod bill;
+mod hidden_rows;
 pub mod invoice;
 pub mod issue;
 pub mod ledger;
+pub mod privacy_requests;
 pub mod proofs;
 
 pub mod recalculation;
 pub mod reconcile;
 
+pub mod conversions;
 pub mod fraud;
 pub mod nights;
+
+pub mod attribution;
 pub mod repricing;
 
 pub mod ad_hoc;
 pub mod listed_clicks;
 pub mod search;
+pub mod trace;
 
 pub use clicktally_database::Day;
 pub use error::BillingError;

@@ -48,7 +48,7 @@ pub enum ListedFiles {
 fn partitions_of(stream: ArchivedStream, group: GroupId) -> RangeInclusive<ShardId> {
     match stream {
         ArchivedStream::Clicks => ShardId::new(group, 0)..=ShardId::new(group, SALTS - 1),
-        ArchivedStream::Verdicts => ShardId(0)..=ShardId(VERDICT_PARTITIONS - 1),
+        ArchivedStream::Verdicts | ArchivedStream::Conversions => ShardId(0)..=ShardId(VERDICT_PARTITIONS - 1),
     }
 }
 

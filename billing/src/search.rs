@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use clicktally_database::Database;
 use clicktally_database::billing::files_between;
 use clicktally_database::catalog::texts_without_id;
+use clicktally_database::privacy::load_hidden;
 use clicktally_proto::click::click_rule::RawQuestion;
 use clicktally_proto::identity::ids::AdId;
 
@@ -33,11 +34,14 @@ pub async fn count_chosen(
         ..BatchOptions::default()
     };
     let span = question.from_ms..question.to_ms;
+    let _held = database.hold_archive_files().await?;
     let files = RunFiles::of(files_between(database, span.clone(), options.margin_ms).await?);
     let verdicts = files.read_verdicts(store, &options).await?;
+    let erased = load_hidden(database).await?.erased();
     let mut by_text: BTreeMap<(AdId, String), u64> = BTreeMap::new();
     for (_, files) in by_shard(&files.clicks) {
         let mut query = ShardQuery::open(store, &files, span.clone(), &options).await?;
+        query.hide(&erased).await?;
         query.judge_by(&verdicts).await?;
         for (ad, found) in query.chosen(question.ad_id, &question.rule).await? {
             *by_text.entry(ad).or_default() += found;

@@ -102,6 +102,35 @@ capture:
   tolerations: []
   priorityClassName: ""
 
+# docs/operating/mirror.md explains these two.
+region:
+  # Empty: the only region.
+  name: ""
+  # 0 in the primary. Each secondary has its own, from 1 to 7.
+  number: 0
+  # In a secondary: the name of the primary, and the URL of its nodes.
+  primary: ""
+  primaryUrl: ""
+  # Key: token, a key of the primary with the role region.
+  primaryKeySecret: ""
+  # Key: ca.crt. Empty: the public roots.
+  primaryCaSecret: ""
+  # In the primary: the Kafka of each secondary, as NAME: {brokers, tls, user, saslMechanism, passwordSecret, caSecret}.
+  secondaries: {}
+
+# The primary runs one MirrorMaker 2 for each secondary.
+mirror:
+  enabled: true
+  image: docker.io/apache/kafka:4.1.0
+  # Its login to the primary's Kafka. Empty: that of the nodes.
+  user: ""
+  passwordSecret: ""
+  # More lines of mirror.properties. They override the others.
+  properties: ""
+  resources:
+    requests: {cpu: 500m, memory: 2Gi}
+    limits: {memory: 2Gi}
+
 stop:
   # How long a pod still answers after it has left its Services.
   delaySeconds: 10

@@ -274,6 +274,74 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: clicktally_quality_completeness_ratio{job="clicktally", instance="node1", source="web"}
+        values: 0.99x29 0.98x30
+      - series: clicktally_quality_cause_clicks{job="clicktally", source="web", measure="completeness", cause="missing_ad_id"}
+        values: 50x60
+    alert_rule_test:
+      - {alertname: ClicktallySourceIncomplete, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallySourceIncomplete
+        eval_time: 41m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally, source: web}
+            exp_annotations:
+              summary: Over 1 % of the clicks of the source web lack a required field.
+              description: The most common cause is missing_ad_id.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/data-quality.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_quality_validity_ratio{job="clicktally", instance="node1", source="web"}
+        values: 0.98x29 0.97x30
+      - series: clicktally_quality_cause_clicks{job="clicktally", source="web", measure="validity", cause="malformed_json"}
+        values: 50x60
+    alert_rule_test:
+      - {alertname: ClicktallySourceInvalid, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallySourceInvalid
+        eval_time: 41m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally, source: web}
+            exp_annotations:
+              summary: Over 2 % of the clicks of the source web are refused.
+              description: The most common cause is malformed_json.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/data-quality.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_quality_timeliness_ratio{job="clicktally", instance="node1", source="web"}
+        values: 0.95x29 0.94x30
+      - series: clicktally_quality_cause_clicks{job="clicktally", source="web", measure="timeliness", cause="clock_ahead"}
+        values: 50x60
+    alert_rule_test:
+      - {alertname: ClicktallySourceUntimely, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallySourceUntimely
+        eval_time: 41m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally, source: web}
+            exp_annotations:
+              summary: Over 5 % of the clicks of the source web are late or dated ahead.
+              description: The most common cause is clock_ahead.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/data-quality.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_quality_duplicates_ratio{job="clicktally", instance="node1", source="web"}
+        values: 0.01x29 0.02x30
+      - series: clicktally_quality_cause_clicks{job="clicktally", source="web", measure="duplicates", cause="sent_again"}
+        values: 50x60
+    alert_rule_test:
+      - {alertname: ClicktallySourceDuplicates, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallySourceDuplicates
+        eval_time: 41m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally, source: web}
+            exp_annotations:
+              summary: Over 1 % of the clicks of the source web are duplicates.
+              description: The most common cause is sent_again.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/data-quality.md
+
+  - interval: 1m
+    input_series:
       - series: clicktally_fraud_rate{job="clicktally", instance="node1", source="web"}
         values: 0.15x29 0.25x30
     alert_rule_test:
@@ -446,6 +514,22 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: clicktally_billing_night_done_timestamp_seconds{job="clicktally", instance="node1"}
+        values: 100x399 200x400
+      - series: clicktally_attribution_done_timestamp_seconds{job="clicktally", instance="node1"}
+        values: 0x99 100x700
+    alert_rule_test:
+      - {alertname: ClicktallyAttributionLate, eval_time: 390m, exp_alerts: []}
+      - alertname: ClicktallyAttributionLate
+        eval_time: 770m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally}
+            exp_annotations:
+              summary: Attribution has not finished six hours after the nightly run.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/attribution-late.md
+
+  - interval: 1m
+    input_series:
       - series: clicktally_catalog_terms_refused{job="clicktally", instance="node1"}
         values: 0x29 1x30
     alert_rule_test:
@@ -531,3 +615,67 @@ tests:
             exp_annotations:
               summary: PostgreSQL has lost commits that it had acknowledged.
               runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/postgres-older-copy.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_anomalies_open{job="clicktally", instance="node1", scope="campaign", kind="drop"}
+        values: 9x60
+      - series: clicktally_anomalies_open{job="clicktally", instance="node1", scope="source", kind="drop"}
+        values: 0x29 1x30
+      - series: clicktally_anomaly_lag_seconds{job="clicktally", instance="node1"}
+        values: 0+60x60
+    alert_rule_test:
+      - {alertname: ClicktallyTrafficAnomaly, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyTrafficAnomaly
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally, scope: source, kind: drop}
+            exp_annotations:
+              summary: A source or the cluster has a spike or a drop of clicks.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/anomaly.md
+      - {alertname: ClicktallyAnomalyChecksBehind, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallyAnomalyChecksBehind
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally}
+            exp_annotations:
+              summary: The checks for anomalies are more than 30 minutes behind.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/anomaly.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_erasure_oldest_pending_seconds{job="clicktally", instance="node1"}
+        values: 82800+60x130
+    alert_rule_test:
+      - {alertname: ClicktallyErasureStuck, eval_time: 119m, exp_alerts: []}
+      - alertname: ClicktallyErasureStuck
+        eval_time: 125m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally}
+            exp_annotations:
+              summary: The archive still holds a person whose erasure was requested over a day ago.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/erasure-stuck.md
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_region_lag_seconds{job="clicktally", instance="node1", region="us"}
+        values: 2x5 62+60x5
+      - series: clicktally_region_gap_timestamp_seconds{job="clicktally", instance="node1", region="us"}
+        values: 0x70 4260x5
+    alert_rule_test:
+      - {alertname: ClicktallyRegionBehind, eval_time: 5m, exp_alerts: []}
+      - alertname: ClicktallyRegionBehind
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: clicktally, region: us}
+            exp_annotations:
+              summary: The clicks of region us do not reach the primary, and budgets pause.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/region-cut.md
+      - {alertname: ClicktallyRegionGap, eval_time: 70m, exp_alerts: []}
+      - alertname: ClicktallyRegionGap
+        eval_time: 72m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: clicktally, region: us}
+            exp_annotations:
+              summary: The mirror of region us has skipped records.
+              runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/region-lost.md

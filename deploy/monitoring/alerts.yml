@@ -158,6 +158,50 @@ groups:
           summary: One ad gets more than 30 % of the clicks.
           runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/hot-ad.md
 
+      - alert: ClicktallySourceIncomplete
+        expr: min by (job, source) (clicktally_quality_completeness_ratio) < 0.99
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Over 1 % of the clicks of the source {{ $labels.source }} lack a required field.
+          description: >-
+            {{ with printf "topk(1, clicktally_quality_cause_clicks{job=%q, source=%q, measure='completeness'})"
+            $labels.job $labels.source | query }}The most common cause is {{ first . | label "cause" }}.{{ end }}
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/data-quality.md
+
+      - alert: ClicktallySourceInvalid
+        expr: min by (job, source) (clicktally_quality_validity_ratio) < 0.98
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Over 2 % of the clicks of the source {{ $labels.source }} are refused.
+          description: >-
+            {{ with printf "topk(1, clicktally_quality_cause_clicks{job=%q, source=%q, measure='validity'})"
+            $labels.job $labels.source | query }}The most common cause is {{ first . | label "cause" }}.{{ end }}
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/data-quality.md
+
+      - alert: ClicktallySourceUntimely
+        expr: min by (job, source) (clicktally_quality_timeliness_ratio) < 0.95
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Over 5 % of the clicks of the source {{ $labels.source }} are late or dated ahead.
+          description: >-
+            {{ with printf "topk(1, clicktally_quality_cause_clicks{job=%q, source=%q, measure='timeliness'})"
+            $labels.job $labels.source | query }}The most common cause is {{ first . | label "cause" }}.{{ end }}
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/data-quality.md
+
+      - alert: ClicktallySourceDuplicates
+        expr: max by (job, source) (clicktally_quality_duplicates_ratio) > 0.01
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Over 1 % of the clicks of the source {{ $labels.source }} are duplicates.
+          description: >-
+            {{ with printf "topk(1, clicktally_quality_cause_clicks{job=%q, source=%q, measure='duplicates'})"
+            $labels.job $labels.source | query }}The most common cause is {{ first . | label "cause" }}.{{ end }}
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/data-quality.md
+
       - alert: ClicktallyFraudRateHigh
         expr: max by (job, source) (clicktally_fraud_rate) > 0.2
         for: 15m
@@ -254,6 +298,16 @@ groups:
           summary: The nightly run has not finished two hours after it was due.
           runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/nightly-run-late.md
 
+      - alert: ClicktallyAttributionLate
+        expr: |
+          max by (job) (clicktally_billing_night_done_timestamp_seconds)
+            > max by (job) (clicktally_attribution_done_timestamp_seconds)
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: Attribution has not finished six hours after the nightly run.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/attribution-late.md
+
       - alert: ClicktallyTermsRefused
         expr: max by (job) (clicktally_catalog_terms_refused) > 0
         for: 5m
@@ -303,3 +357,41 @@ groups:
         annotations:
           summary: PostgreSQL has lost commits that it had acknowledged.
           runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/postgres-older-copy.md
+
+      - alert: ClicktallyTrafficAnomaly
+        expr: max by (job, scope, kind) (clicktally_anomalies_open{scope!="campaign"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A source or the cluster has a spike or a drop of clicks.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/anomaly.md
+
+      - alert: ClicktallyAnomalyChecksBehind
+        expr: max by (job) (clicktally_anomaly_lag_seconds) > 1800
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The checks for anomalies are more than 30 minutes behind.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/anomaly.md
+
+      - alert: ClicktallyErasureStuck
+        expr: max by (job) (clicktally_erasure_oldest_pending_seconds) > 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: The archive still holds a person whose erasure was requested over a day ago.
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/erasure-stuck.md
+
+      - alert: ClicktallyRegionBehind
+        expr: min by (job, region) (clicktally_region_lag_seconds) > 10
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The clicks of region {{ $labels.region }} do not reach the primary, and budgets pause.'
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/region-cut.md
+
+      - alert: ClicktallyRegionGap
+        expr: time() - max by (job, region) (clicktally_region_gap_timestamp_seconds) < 3600
+        labels: {severity: critical}
+        annotations:
+          summary: 'The mirror of region {{ $labels.region }} has skipped records.'
+          runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/region-lost.md

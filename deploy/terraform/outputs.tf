@@ -4,6 +4,7 @@ output "helm_values" {
   value = {
     image        = { repository = aws_ecr_repository.image.repository_url }
     groups       = local.size.groups
+    region       = local.region_values
     storageClass = yamldecode(file("${path.module}/storage-class.yaml")).metadata.name
 
     kafka = {

@@ -88,7 +88,7 @@ resource "aws_s3_bucket_lifecycle_configuration" "main" {
   }
 
   dynamic "rule" {
-    for_each = each.key == "archive" ? ["archive/raw/", "archive/verdicts/"] : ["backups/"]
+    for_each = each.key == "archive" ? ["archive/raw/", "archive/verdicts/", "archive/conversions/"] : ["backups/"]
 
     content {
       id     = rule.value

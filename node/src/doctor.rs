@@ -16,8 +16,8 @@ use futures::future::{LocalBoxFuture, join_all};
 use serde::Serialize;
 
 use crate::config::{Config, Role, is_loopback};
-use crate::fraud_lists;
 use crate::interface::{AccessPaths, AccessWatch, CertificateWatch, IssuerKeys, LinkKeysWatch, PeerInterface};
+use crate::{fraud_lists, log_lifetime, secondary};
 
 /// For each service. Their clients would retry for minutes.
 const CHECK_DEADLINE: Duration = Duration::from_secs(30);
@@ -25,7 +25,7 @@ const PEER_DEADLINE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Serialize)]
 pub struct Fault {
-    /// `files`, `access`, `kafka`, `postgres`, `archive` or `peers`.
+    /// `files`, `access`, `kafka`, `postgres`, `archive`, `peers` or `region`.
     pub check: &'static str,
     /// What is wrong, and its remedy.
     pub fault: String,
@@ -49,11 +49,12 @@ pub fn examine(config: &Config) -> LocalBoxFuture<'_, Vec<Fault>> {
             run("kafka", kafka(config)),
             storage,
             run("peers", peers(config)),
+            run("region", secondary::faults(config)),
         );
         // After the others, because a large list takes longer than their deadline.
         let lists = fraud_lists::load(&config.fraud).err();
         let lists = lists.map(|error| Fault { check: "files", fault: format!("{error:#}") });
-        <[Vec<Fault>; 5]>::from(found).into_iter().flatten().chain(lists).collect()
+        <[Vec<Fault>; 6]>::from(found).into_iter().flatten().chain(lists).collect()
     })
 }
 
@@ -102,7 +103,13 @@ async fn access(config: &Config) -> Found {
 
 async fn kafka(config: &Config) -> Found {
     let admin = TopicAdmin::new(config.log.connection(), Partitioner::new(config.cluster.groups), config.log.copies());
-    admin.examine().await.map_err(|error| anyhow::anyhow!("{error}; see [log] in the configuration"))
+    let mut faults =
+        admin.examine().await.map_err(|error| anyhow::anyhow!("{error}; see [log] in the configuration"))?;
+    // Before the first start there are no topics, and new ones are within every bound.
+    if let Ok(settings) = admin.settings().await {
+        faults.extend(log_lifetime::faults(&settings, config.privacy.log_days_max, &config.log.connection()));
+    }
+    Ok(faults)
 }
 
 async fn postgres(config: &Config, connected: &mut Option<Database>) -> Found {

@@ -3,32 +3,24 @@
 //! *Reads* the archive, and what the log has beyond it. *Writes* nothing, and does not ask the archiver for files.
 //! *Promises*: a node makes one page at a time, in bounded memory.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use clicktally_billing::archive::ArchiveStore;
 use clicktally_billing::listed_clicks::{
     ListedCampaign, ListedFiles, ROWS_READ_MAX, listed_files, read_clicks, read_verdicts,
 };
 use clicktally_database::Database;
-use clicktally_database::billing::{ArchivedStream, archived_offsets, log_generations};
+use clicktally_database::billing::ArchivedStream;
 use clicktally_fraud::listing::{ListPage, ListQuestion, Listing, LoggedCopy};
 use clicktally_kafka::{KafkaLog, TopicReaders};
 use clicktally_ports::{InvalidClicks, Unlisted};
 use clicktally_proto::click::view::decode_record_owned;
 use clicktally_proto::click_log::{LogRecord, RAW_CLICKS, VERDICT_PARTITIONS, VERDICTS};
-use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use clicktally_proto::verdict::Verdict;
 use tokio::sync::Mutex;
 
-/// One page reads at most so much of a topic. The archive is normally less than a minute behind.
-const TAIL_BYTES_MAX: usize = 1 << 30;
-/// Other tasks run after so many records.
-const RECORDS_PER_DRAIN: usize = 64;
-/// How often a reader looks for records that are on their way.
-const READ_PAUSE: Duration = Duration::from_millis(2);
+use crate::log_tail::Tail;
 
 pub struct LoggedInvalidClicks {
     log: Arc<KafkaLog>,
@@ -121,50 +113,5 @@ fn see_record(listing: &mut Listing, shard: ShardId, record: LogRecord<'_>) {
             attributes: &click.attributes,
         };
         listing.see(shard, &copy);
-    }
-}
-
-/// What a topic has beyond the archive.
-struct Tail<'a> {
-    readers: &'a TopicReaders,
-    topic: Option<LogId>,
-    archived: BTreeMap<ShardId, u64>,
-    read_bytes: usize,
-}
-
-impl<'a> Tail<'a> {
-    async fn of(readers: &'a TopicReaders, database: &Database, stream: ArchivedStream) -> anyhow::Result<Tail<'a>> {
-        let topic = readers.topic_id().await?;
-        let generations = log_generations(database, stream).await?;
-        let is_begun = generations.of(topic) == Some(generations.newest());
-        let archived = if is_begun { archived_offsets(database, stream).await? } else { BTreeMap::new() };
-        Ok(Tail { readers, topic, archived, read_bytes: 0 })
-    }
-
-    async fn read(&mut self, partition: ShardId, take: &mut (dyn FnMut(LogRecord<'_>) + Send)) -> anyhow::Result<()> {
-        let archived = self.archived.get(&partition).copied().unwrap_or(0);
-        let end = self.readers.end_offset(partition).await?;
-        if archived >= end {
-            return Ok(());
-        }
-        let from = archived.max(self.readers.start_offset(partition).await?);
-        let mut reader = self.readers.open(partition, from, self.topic)?;
-        while reader.position() < end {
-            let taken = reader.drain(RECORDS_PER_DRAIN, &mut |record| {
-                self.read_bytes += record.value.len();
-                take(record);
-            })?;
-            anyhow::ensure!(
-                self.read_bytes <= TAIL_BYTES_MAX,
-                "the archive is more than {} MiB behind the log: check that the archiver runs",
-                TAIL_BYTES_MAX >> 20
-            );
-            if taken == 0 {
-                tokio::time::sleep(READ_PAUSE).await;
-            } else {
-                tokio::task::yield_now().await;
-            }
-        }
-        Ok(())
     }
 }

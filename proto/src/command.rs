@@ -3,6 +3,8 @@
 //! Variants are appended, never reordered or reused, because new builds replay old logs. A command is not proposed
 //! while a member runs an older build that does not know it ([`Command::level`]; docs/decisions/017-mixed-versions.md).
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::checkpoint::{Checkpoint, Epoch};
@@ -20,6 +22,7 @@ use crate::judged_clicks::{JudgedClick, JudgedClicks};
 use crate::lease::{DrawLease, LeaseCharge, LeaseId, SettleLease};
 use crate::limits::{REASON_BYTES_MAX, WHO_BYTES_MAX};
 use crate::money::{Currency, Micros};
+use crate::region::{HeartbeatRun, LateClicks};
 use crate::signed_price::{SignedClicks, SignedPrice};
 use crate::verdict::VerdictTier;
 
@@ -144,6 +147,20 @@ pub enum Command {
         prices: Vec<Option<SignedPrice>>,
         judged_max: u64,
     },
+    /// Replaces the secondary regions that a registered node lists. The group waits for those of all its nodes.
+    ExpectRegions {
+        node: NodeId,
+        secondaries: BTreeSet<String>,
+    },
+    /// As `CompactCheckpoint`, with cells in either form, and with the heartbeats of regions that the shard has read.
+    RegionalCheckpoint {
+        checkpoint: Checkpoint,
+        charges: Vec<LeaseCharge>,
+        signed: SignedClicks,
+        heartbeats: Vec<HeartbeatRun>,
+        /// Budgets pay for them, and no window counts them.
+        late: Vec<LateClicks>,
+    },
 }
 
 impl Command {
@@ -167,6 +184,24 @@ impl Command {
         }
     }
 
+    /// Adds heartbeats and the late clicks of regions to a command of [`Command::count`].
+    #[must_use]
+    pub fn with_regions(self, heartbeats: Vec<HeartbeatRun>, late: Vec<LateClicks>) -> Command {
+        if heartbeats.is_empty() && late.is_empty() {
+            return self;
+        }
+        let (checkpoint, charges, signed) = match self {
+            Command::Checkpoint(checkpoint) | Command::DetailedCheckpoint(checkpoint) => {
+                (checkpoint, Vec::new(), SignedClicks::default())
+            }
+            Command::ChargedCheckpoint { checkpoint, charges } => (checkpoint, charges, SignedClicks::default()),
+            Command::PricedCheckpoint { checkpoint, charges, signed }
+            | Command::CompactCheckpoint { checkpoint, charges, signed } => (checkpoint, charges, signed),
+            _ => unreachable!("only a checkpoint carries heartbeats"),
+        };
+        Command::RegionalCheckpoint { checkpoint, charges, signed, heartbeats, late }
+    }
+
     /// The oldest command that says all of it. `prices`: one for each click.
     pub fn judge(judged: JudgedClicks, prices: Vec<Option<SignedPrice>>) -> Command {
         assert_eq!(judged.clicks.len(), prices.len(), "each judged click has a signed price, or none");
@@ -180,7 +215,8 @@ impl Command {
             | Command::DetailedCheckpoint(checkpoint)
             | Command::ChargedCheckpoint { checkpoint, .. }
             | Command::PricedCheckpoint { checkpoint, .. }
-            | Command::CompactCheckpoint { checkpoint, .. } => Some(checkpoint),
+            | Command::CompactCheckpoint { checkpoint, .. }
+            | Command::RegionalCheckpoint { checkpoint, .. } => Some(checkpoint),
             _ => None,
         }
     }
@@ -206,7 +242,8 @@ impl Command {
                 let charges = charges.iter().chain(signed.charges.iter().map(|(charge, _)| charge)).copied().collect();
                 Some(Command::ChargedCheckpoint { checkpoint: checkpoint.clone(), charges })
             }
-            Command::CompactCheckpoint { checkpoint, charges, signed } => {
+            Command::CompactCheckpoint { checkpoint, charges, signed }
+            | Command::RegionalCheckpoint { checkpoint, charges, signed, .. } => {
                 let windows = checkpoint.cells.unpack_windows().ok()?;
                 let has_dimensions = windows.iter().any(WindowCells::has_dimensions);
                 let plain = Checkpoint { cells: CellBlock::pack_windows(&windows), ..checkpoint.clone() };
@@ -263,7 +300,11 @@ impl Command {
             | Command::JudgeClicks(_) => 3,
             Command::PricedCheckpoint { .. } | Command::JudgePricedClicks { .. } => 4,
             Command::CompactCheckpoint { .. } => 5,
-            Command::SetCampaignState { .. } | Command::DrawLeaseOnce(_) | Command::JudgeManyClicks { .. } => 6,
+            Command::SetCampaignState { .. }
+            | Command::DrawLeaseOnce(_)
+            | Command::JudgeManyClicks { .. }
+            | Command::ExpectRegions { .. }
+            | Command::RegionalCheckpoint { .. } => 6,
         }
     }
 }

@@ -10,6 +10,7 @@ pub mod event_time;
 pub mod click;
 pub mod identity;
 pub mod judged_clicks;
+pub mod region;
 pub mod verdict;
 
 pub mod checkpoint;

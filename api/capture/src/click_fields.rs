@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use clicktally_privacy::consent::consent_of;
 use clicktally_proto::click::json_click::ALIASES;
 use clicktally_proto::click::json_object::{JsonError, JsonObject, OTHER_BYTES_MAX, OTHER_FIELDS_MAX, OtherFields};
 use clicktally_proto::click::publisher::publisher_of;
@@ -63,14 +64,17 @@ pub struct IncomingClick {
     /// Any other value is archived, and the answer names it under `ignored_fields`.
     #[schema(value_type = Option<Scalar>)]
     pub publisher: Option<String>,
-    /// Also stores the publisher. At most 16 fields, of 1,024 bytes together.
+    /// With `false` the click is counted and billed, and its user id, address, agent and unknown fields are not stored
+    /// (docs/guides/consent.md). A value that means neither true nor false is treated as an unknown field.
+    pub consent: Option<bool>,
+    /// Also stores the publisher and the consent. At most 16 fields, of 1,024 bytes together.
     #[schema(ignore)]
     pub others: OtherFields,
 }
 
 impl IncomingClick {
     /// The names of the fields above, to recognise a misspelt one.
-    pub const FIELDS: [&str; 14] = [
+    pub const FIELDS: [&str; 15] = [
         "event_id",
         "timestamp",
         "campaign_id",
@@ -85,6 +89,7 @@ impl IncomingClick {
         "cost_per_click",
         "impression_token",
         "publisher",
+        "consent",
     ];
 
     /// # Errors
@@ -109,12 +114,17 @@ impl IncomingClick {
             cost_per_click: fields.measure("cost_per_click")?,
             impression_token: fields.text("impression_token")?,
             publisher: None,
+            consent: None,
             others: OtherFields::default(),
         };
         incoming.others = fields.others();
         incoming.publisher = Some(publisher_of(&incoming.others.json).into_owned()).filter(|name| !name.is_empty());
         if incoming.publisher.is_some() {
             incoming.others.names.retain(|name| name != "publisher");
+        }
+        incoming.consent = consent_of(&incoming.others.json);
+        if incoming.consent.is_some() {
+            incoming.others.names.retain(|name| name != "consent");
         }
         Ok(incoming)
     }

@@ -50,6 +50,7 @@ problem_kinds! {
     NotFound = "not-found", NOT_FOUND, "The resource does not exist";
     MethodNotAllowed = "method-not-allowed", METHOD_NOT_ALLOWED, "This path does not support the method";
     RoleAbsent = "role-absent", MISDIRECTED_REQUEST, "This node does not have the required role";
+    NotPrimary = "not-primary", MISDIRECTED_REQUEST, "Only the primary region takes this request";
     UnsupportedEncoding = "unsupported-encoding", UNSUPPORTED_MEDIA_TYPE, "The content encoding is not supported";
     BodyTooSlow = "body-too-slow", REQUEST_TIMEOUT, "The body did not arrive in time";
     BodyTooLarge = "body-too-large", PAYLOAD_TOO_LARGE, "The request is too large";
@@ -67,10 +68,12 @@ problem_kinds! {
     NotProven = "not-proven", CONFLICT, "The invoice line has no proof";
     LimitReached = "limit-reached", CONFLICT, "A limit is reached";
     TooManyClicks = "too-many-clicks", TOO_MANY_REQUESTS, "This address sends too many clicks";
+    TooManyRequests = "too-many-requests", TOO_MANY_REQUESTS, "This caller sends too many requests";
     Overloaded = "overloaded", SERVICE_UNAVAILABLE, "Too many requests are in flight";
     LogUnavailable = "log-unavailable", SERVICE_UNAVAILABLE, "The click log cannot be written";
     HistoryUnavailable = "history-unavailable", SERVICE_UNAVAILABLE, "Older counts cannot be read";
     DatabaseUnavailable = "database-unavailable", SERVICE_UNAVAILABLE, "PostgreSQL did not answer";
     Undecided = "undecided", SERVICE_UNAVAILABLE, "The cluster did not commit the request in time";
+    PrimaryUnreachable = "primary-unreachable", SERVICE_UNAVAILABLE, "The primary region did not answer";
     NotReady = "not-ready", SERVICE_UNAVAILABLE, "This node is not ready";
 }

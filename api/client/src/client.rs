@@ -60,7 +60,7 @@ impl BudgetClient {
     /// # Panics
     /// Panics outside a tokio runtime.
     pub fn new(urls: impl IntoIterator<Item = impl Into<String>>) -> Result<BudgetClient, ClientError> {
-        BudgetClient::open(urls, None)
+        BudgetClient::with_deadline(urls, None, CHECK_DEADLINE)
     }
 
     /// The same for nodes that ask for a key. It needs the role `ad_server`.
@@ -71,27 +71,40 @@ impl BudgetClient {
     /// # Panics
     /// Panics outside a tokio runtime.
     pub fn with_key(urls: impl IntoIterator<Item = impl Into<String>>, key: &str) -> Result<BudgetClient, ClientError> {
-        let mut header = HeaderValue::from_str(&format!("Bearer {}", key.trim())).map_err(|_| ClientError::Key)?;
-        header.set_sensitive(true);
-        BudgetClient::open(urls, Some(header))
+        BudgetClient::with_deadline(urls, Some(key), CHECK_DEADLINE)
     }
 
-    fn open(
+    /// The same for a secondary region, where a check includes a round trip to the primary. The other constructors
+    /// wait for a tenth of a second.
+    ///
+    /// # Errors
+    /// As [`BudgetClient::with_key`].
+    ///
+    /// # Panics
+    /// Panics outside a tokio runtime.
+    pub fn with_deadline(
         urls: impl IntoIterator<Item = impl Into<String>>,
-        key: Option<HeaderValue>,
+        key: Option<&str>,
+        deadline: Duration,
     ) -> Result<BudgetClient, ClientError> {
+        let key = key.map(|key| HeaderValue::from_str(&format!("Bearer {}", key.trim())));
+        let mut key = key.transpose().map_err(|_| ClientError::Key)?;
+        key.iter_mut().for_each(|key| key.set_sensitive(true));
         let urls: Vec<String> = urls.into_iter().map(|url| url.into().trim_end_matches('/').to_owned()).collect();
         if urls.is_empty() {
             return Err(ClientError::NoNode);
         }
-        let shared =
-            Arc::new(Shared { nodes: Nodes::new(urls, key)?, answers: Answers::default(), begun: Instant::now() });
+        let shared = Arc::new(Shared {
+            nodes: Nodes::new(urls, key, deadline)?,
+            answers: Answers::default(),
+            begun: Instant::now(),
+        });
         let (questions, waiting) = mpsc::channel(WAITING_MAX);
         tokio::spawn(ask_together(waiting, Arc::clone(&shared)));
         Ok(BudgetClient { shared, questions })
     }
 
-    /// Whether this campaign may be shown now. Answers within a tenth of a second.
+    /// Whether this campaign may be shown now. Answers within the client's deadline.
     ///
     /// # Errors
     /// The text cannot name a campaign.
@@ -103,7 +116,8 @@ impl BudgetClient {
         }
         let (answer, answered) = oneshot::channel();
         let is_asked = self.questions.try_send(Question { campaign, answer }).is_ok();
-        let answer = if is_asked { timeout(CHECK_DEADLINE, answered).await.ok().and_then(Result::ok) } else { None };
+        let answer =
+            if is_asked { timeout(self.shared.nodes.deadline, answered).await.ok().and_then(Result::ok) } else { None };
         Ok(KeptAnswer::decide(last, answer, self.shared.now()))
     }
 }

@@ -15,12 +15,17 @@
 //! *Promises*: no answer is used after its end. If no node answers in time, the answer is *pause*, except for as long
 //! as the campaign's own tolerance covers a part. Questions that come together travel together, and an answer serves
 //! all questions until its end, so an ad server may ask before every impression.
+//!
+//! [`ConversionClient`] sends conversions.
 
 mod answers;
 mod client;
+mod conversions;
 mod nodes;
 
 pub use clicktally_budget::BudgetDecision;
 pub use clicktally_proto::identity::id_text::IdTextError;
 
+pub use clicktally_proto::money::{Currency, Money};
 pub use client::{BudgetClient, ClientError};
+pub use conversions::{Conversion, ConversionClient, RefusedConversion, SendError};

@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use clicktally_budget::CHECK_DEADLINE;
 use clicktally_budget::compact::{COMPACT_TYPE, CompactAnswer, CompactQuestion};
 use clicktally_proto::identity::ids::CampaignId;
 use futures::StreamExt;
@@ -13,23 +12,24 @@ use prost::Message;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use tokio::time::timeout;
 
-/// A node in reach answers within a millisecond.
-const HEDGE_AFTER: Duration = Duration::from_millis(10);
+/// A node in reach answers within this part of the deadline.
+const HEDGE_PART: u32 = 10;
 
 #[derive(Debug)]
 pub(crate) struct Nodes {
     http: reqwest::Client,
     urls: Vec<String>,
+    pub(crate) deadline: Duration,
     /// Where the next question goes first.
     preferred: AtomicUsize,
 }
 
 impl Nodes {
     /// `key`: goes with every question.
-    pub(crate) fn new(urls: Vec<String>, key: Option<HeaderValue>) -> reqwest::Result<Nodes> {
-        let http = reqwest::Client::builder().no_proxy().tcp_nodelay(true).timeout(CHECK_DEADLINE);
+    pub(crate) fn new(urls: Vec<String>, key: Option<HeaderValue>, deadline: Duration) -> reqwest::Result<Nodes> {
+        let http = reqwest::Client::builder().no_proxy().tcp_nodelay(true).timeout(deadline);
         let http = http.default_headers(key.map(|key| (AUTHORIZATION, key)).into_iter().collect()).build()?;
-        Ok(Nodes { http, urls, preferred: AtomicUsize::new(0) })
+        Ok(Nodes { http, urls, deadline, preferred: AtomicUsize::new(0) })
     }
 
     /// The first answer of any node. `None` if no node has one.
@@ -40,7 +40,7 @@ impl Nodes {
         for turn in 0..self.urls.len() {
             asked.push(self.ask_one((first + turn) % self.urls.len(), question.clone()));
             let is_last = turn + 1 == self.urls.len();
-            let patience = if is_last { CHECK_DEADLINE } else { HEDGE_AFTER };
+            let patience = if is_last { self.deadline } else { self.deadline / HEDGE_PART };
             let answered = async {
                 while let Some(answer) = asked.next().await {
                     if answer.is_some() {

@@ -88,6 +88,20 @@ async fn an_answer_serves_every_question_until_its_end() {
 }
 
 #[tokio::test]
+async fn a_longer_deadline_waits_for_a_far_node() {
+    let far = async || {
+        tokio::time::sleep(Duration::from_millis(150)).await;
+        let (serve_permille, valid_for_ms) = (vec![1_000], vec![LONG_MS]);
+        CompactAnswer { serve_permille, valid_for_ms, grace_ms: vec![0], remaining_micros: vec![0] }.encode_to_vec()
+    };
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move { axum::serve(listener, Router::new().route("/v1/budget/check", post(far))).await });
+    let client = BudgetClient::with_deadline([url], None, HANG_MAX).unwrap();
+    assert_eq!(client.check("spring").await, Ok(BudgetDecision::Serve));
+}
+
+#[tokio::test]
 async fn a_silent_node_is_passed_by() {
     let (silent, node) = (Node::silent().await, Node::start(1_000, LONG_MS, 0).await);
     let client = BudgetClient::new([&silent.url, &node.url]).unwrap();

@@ -26,6 +26,9 @@ pub struct KeyRecord {
     pub role: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub advertiser_id: Option<String>,
+    /// The advertisers that a DSP sees.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub advertiser_ids: Vec<String>,
     pub created_at: String,
     pub secret_sha256: String,
 }
@@ -111,7 +114,7 @@ impl AccessRules {
             let secret_sha256 =
                 hash.ok_or_else(|| wrong("secret_sha256 must have 64 hexadecimal digits".to_owned()))?;
             let grant = Grant::of(&record.role, record.advertiser_id.as_deref()).map_err(wrong)?;
-            let principal = Principal { name: record.name.clone(), grant };
+            let principal = Principal::new(record.name.clone(), grant, &record.advertiser_ids).map_err(wrong)?;
             if keys.insert(record.id.clone(), KnownKey { secret_sha256, principal }).is_some() {
                 return Err(wrong("it is listed twice: remove one entry".to_owned()));
             }
@@ -154,9 +157,13 @@ pub(crate) mod tests {
     fn record(number: u8, role: &str) -> (KeyRecord, String) {
         let key = NewKey::new([number; 8], [number; 32]);
         let advertiser_id = (role == "advertiser").then(|| "7".to_owned());
+        let advertiser_ids = if role == "dsp" { vec!["7".to_owned()] } else { Vec::new() };
         let (name, role) = (format!("{role} {number}"), role.to_owned());
         let (id, secret_sha256) = (key.id(), key.secret_sha256());
-        (KeyRecord { id, name, role, advertiser_id, created_at: String::new(), secret_sha256 }, key.reveal())
+        (
+            KeyRecord { id, name, role, advertiser_id, advertiser_ids, created_at: String::new(), secret_sha256 },
+            key.reveal(),
+        )
     }
 
     /// A key for each role, in the order of [`Grant::ROLES`]. The advertiser is 7.
@@ -184,6 +191,9 @@ pub(crate) mod tests {
         let good = record(1, "finance").0;
         assert!(refused(vec![good.clone(), good.clone()]).contains("it is listed twice"));
         assert!(refused(vec![KeyRecord { role: "root".to_owned(), ..good.clone() }]).contains("no such role"));
+        assert!(refused(vec![KeyRecord { role: "dsp".to_owned(), ..good.clone() }]).contains("needs advertiser_ids"));
+        let listing = KeyRecord { advertiser_ids: vec!["7".to_owned()], ..good.clone() };
+        assert!(refused(vec![listing]).contains("only the role dsp"));
         assert!(refused(vec![KeyRecord { secret_sha256: "12".to_owned(), ..good }]).contains("64 hexadecimal digits"));
     }
 }

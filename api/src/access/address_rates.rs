@@ -16,7 +16,7 @@ use crate::problem::{Problem, ProblemKind};
 const PLACES: usize = 1 << 18;
 
 /// An address may send the clicks of one second at once.
-const BURST_NS: u64 = 1_000_000_000;
+pub(super) const BURST_NS: u64 = 1_000_000_000;
 
 #[derive(Debug)]
 pub struct AddressRates {
@@ -69,7 +69,7 @@ impl AddressRates {
 
 /// The new time until which the limit is used up, or how many nanoseconds to wait. A request that alone exceeds the
 /// limit is taken once nothing is used: otherwise it could never be sent.
-fn used_after(used_until_ns: u64, cost_ns: u64, now_ns: u64) -> Result<u64, u64> {
+pub(super) fn used_after(used_until_ns: u64, cost_ns: u64, now_ns: u64) -> Result<u64, u64> {
     let used_ns = used_until_ns.saturating_sub(now_ns);
     let wait_ns = used_ns.saturating_add(cost_ns.min(BURST_NS)).saturating_sub(BURST_NS);
     if wait_ns == 0 { Ok(now_ns.saturating_add(used_ns).saturating_add(cost_ns)) } else { Err(wait_ns) }

@@ -24,7 +24,7 @@ use crate::problem::{Problem, ProblemKind};
 const TOKENS_REMEMBERED_MAX: usize = 10_000;
 
 /// Requests that each of [`Grant::ROLES`] may have in flight, so that no role takes the node from the others.
-pub(crate) const IN_FLIGHT_MAX: [usize; Grant::ROLES.len()] = [256, 4_096, 256, 256];
+pub(crate) const IN_FLIGHT_MAX: [usize; Grant::ROLES.len()] = [256, 4_096, 256, 256, 4_096, 256, 256];
 
 const HOW: &str =
     "send 'Authorization: Bearer KEY' with a key of `clicktally access create` or a token of a known issuer";
@@ -160,7 +160,7 @@ pub(crate) async fn admit(State(door): State<Door>, mut request: Request, next: 
         }
     };
     if !door.caller.admits(principal.grant) {
-        let Principal { name, grant } = &principal;
+        let Principal { name, grant, .. } = &principal;
         let detail = format!("'{name}' has the role {}, which may not do this", grant.role());
         return named(Problem::new(ProblemKind::Forbidden, detail).into_response(), principal);
     }

@@ -87,7 +87,13 @@ impl Issuer {
         let advertiser = advertiser.map_err(|error| format!("the claim {}: {error}", self.advertiser_claim))?;
         let grant = Grant::of(role, advertiser.map(Scalar::into_text).as_deref())?;
         let name = claims.get("sub").and_then(Value::as_str).unwrap_or(UNNAMED).to_owned();
-        Ok((Principal { name, grant }, valid_until_s))
+        let listed = claim_at(claims, &self.advertiser_claim).filter(|_| grant == Grant::Dsp);
+        let listed = listed.map(|claim| claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice));
+        let text = |id: &Value| serde_json::from_value::<Scalar>(id.clone()).map(Scalar::into_text);
+        let listed = listed.unwrap_or_default().iter().map(text).collect::<Result<Vec<_>, _>>();
+        let wrong = |detail: String| format!("the claim {}: {detail}", self.advertiser_claim);
+        let listed = listed.map_err(|error| wrong(error.to_string()))?;
+        Ok((Principal::new(name, grant, &listed).map_err(wrong)?, valid_until_s))
     }
 }
 
@@ -97,10 +103,14 @@ fn claim_at<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value>
     claims.get(path).or_else(|| path.match_indices('.').find_map(below))
 }
 
-/// Of a list, the role that comes last in [`Grant::ROLES`]. The roles of other applications are ignored.
+/// Of a list, the role that comes last in [`Grant::ROLES`], but `dsp`, `privacy` or `region` only if there is no other.
+/// The roles of other applications are ignored.
 fn role_in(claim: &Value) -> Option<&str> {
     match claim {
-        Value::Array(roles) => Grant::ROLES.into_iter().rev().find(|ours| roles.iter().any(|role| role == ours)),
+        Value::Array(roles) => {
+            let named = Grant::ROLES.into_iter().rev().filter(|ours| roles.iter().any(|role| role == ours));
+            named.min_by_key(|role| (*role == "region", *role == "privacy", *role == "dsp"))
+        }
         _ => claim.as_str(),
     }
 }
@@ -188,17 +198,22 @@ mod tests {
         let issuer = Issuer::new(&record("EdDSA"), Some(&own_key_set())).unwrap();
         let (header, claims) = parts();
         let read = |claims: &Value| issuer.read(&signed(&header, claims), NOW_S).unwrap();
-        let ada = |grant| Principal { name: "ada".to_owned(), grant };
+        let ada = |grant| Principal { name: "ada".to_owned(), grant, advertisers: None };
         assert_eq!(read(&claims), Ok((ada(Grant::Advertiser(7)), NOW_S + 60 + LEEWAY_S)));
         let finance = with(&claims, "role", json!("finance"));
         assert_eq!(read(&finance).map(|(principal, _)| principal), Ok(ada(Grant::Finance)));
+        let dsp = with(&claims, "role", json!("dsp"));
+        let listed = |ids: Value| read(&with(&dsp, "advertiser_id", ids)).map(|(principal, _)| principal.advertisers);
+        assert_eq!(listed(json!(["9", 7])), Ok(Some(vec![7, 9].into())));
+        assert_eq!(listed(json!(7)), Ok(Some(vec![7].into())));
+        assert!(listed(json!([])).unwrap_err().contains("the claim advertiser_id"));
     }
 
     #[test]
     fn roles_are_read_from_lists_and_from_nested_claims() {
         let (header, claims) = parts();
         for (role_claim, field, value, grant) in [
-            ("roles", "roles", json!(["Task.Read", "finance", "advertiser"]), Grant::Finance),
+            ("roles", "roles", json!(["Task.Read", "finance", "advertiser", "dsp"]), Grant::Finance),
             ("realm_access.roles", "realm_access", json!({"roles": ["offline_access", "operator"]}), Grant::Operator),
             ("access.my.app.roles", "access", json!({"my.app": {"roles": ["advertiser"]}}), Grant::Advertiser(7)),
             ("https://example.com/role", "https://example.com/role", json!("ad_server"), Grant::AdServer),

@@ -2,7 +2,8 @@
 //!
 //! *Reads* the headers of a request. *Promises*: with an access file, a request reaches its handler only if the route
 //! admits the caller's role, and an advertiser sees nothing of others. One source cannot use another's event ids.
-//! Captures in flight are limited, and so are reads that take long, and the clicks of each address.
+//! Captures in flight are limited, and so are reads that take long, the clicks of each address, and the
+//! requests of each DSP.
 
 pub mod access_file;
 pub mod api_key;
@@ -18,5 +19,6 @@ pub mod signed_link;
 pub mod address_rates;
 pub mod capture_slots;
 pub mod client_address;
+pub mod dsp_quotas;
 pub mod heavy_reads;
 pub mod source;

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use axum::extract::{Request, State};
+use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use clicktally_database::audit::AuditedRequest;
@@ -74,19 +74,26 @@ pub(crate) async fn record(State(log): State<RequestLog>, request: Request, next
             "the audit queue is full because PostgreSQL is not accepting writes: nothing was changed, retry later";
         return Problem::new(ProblemKind::DatabaseUnavailable, detail).into_response();
     };
+    let path: String = request.uri().path().chars().take(PATH_CHARS_MAX).collect();
+    // A caller may put a subject where the id of a privacy request belongs, so such a path is kept only on success.
+    let route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
+    let route = route.filter(|route| route.starts_with("/v1/privacy/"));
     let mut pending = Pending {
         room: Some(room),
         request: AuditedRequest {
             at_ms: log.clock.now_ms(),
             caller: String::new(),
             method: request.method().to_string(),
-            path: request.uri().path().chars().take(PATH_CHARS_MAX).collect(),
+            path: route.unwrap_or(&path).to_owned(),
             status: 0,
         },
     };
     let response = next.run(request).await;
     if let Some(principal) = response.extensions().get::<Principal>() {
         pending.request.caller.clone_from(&principal.name);
+    }
+    if response.status().is_success() {
+        pending.request.path = path;
     }
     pending.request.status = response.status().as_u16();
     response
@@ -99,6 +106,16 @@ mod tests {
     use tower::ServiceExt;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_subject_in_the_path_of_a_privacy_request_is_not_recorded() {
+        const ROUTE: &str = "/v1/privacy/erasures/{id}";
+        let (log, mut recorded) = RequestLog::open(Arc::new(SystemClock));
+        let unknown = axum::routing::get(async || axum::http::StatusCode::NOT_FOUND);
+        let node = Router::new().route(ROUTE, unknown.route_layer(middleware::from_fn_with_state(log, record)));
+        node.oneshot(Request::get("/v1/privacy/erasures/ann").body(Body::empty()).unwrap()).await.unwrap();
+        assert_eq!(recorded.recv().await.unwrap().path, ROUTE);
+    }
 
     #[tokio::test]
     async fn a_flood_of_reads_is_answered_and_leaves_room_for_changes() {

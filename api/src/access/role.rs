@@ -12,12 +12,18 @@ pub enum Grant {
     AdServer,
     /// Reads every count, invoice and nightly run, and says which clicks were invalid.
     Finance,
-    /// May do everything.
+    /// May do everything, except what is for [`Grant::Privacy`] and [`Grant::Region`].
     Operator,
+    /// Reads the recent clicks of the advertisers that its key or token lists.
+    Dsp,
+    /// Erases, exports and opts out people.
+    Privacy,
+    /// Copies link keys, ads, opt-outs and erasures into a secondary region.
+    Region,
 }
 
 impl Grant {
-    pub const ROLES: [&str; 4] = ["advertiser", "ad_server", "finance", "operator"];
+    pub const ROLES: [&str; 7] = ["advertiser", "ad_server", "finance", "operator", "dsp", "privacy", "region"];
 
     /// `advertiser_id`: only with the role `advertiser`, which needs it.
     ///
@@ -30,6 +36,10 @@ impl Grant {
             ("ad_server", None) => Grant::AdServer,
             ("finance", None) => Grant::Finance,
             ("operator", None) => Grant::Operator,
+            ("dsp", None) => Grant::Dsp,
+            ("privacy", None) => Grant::Privacy,
+            ("region", None) => Grant::Region,
+            ("dsp", Some(_)) => return Err("the role dsp has a list, advertiser_ids, not advertiser_id".to_owned()),
             (role, Some(_)) if Grant::ROLES.contains(&role) => {
                 return Err(format!("the role {role} sees every advertiser: leave advertiser_id out"));
             }
@@ -49,6 +59,9 @@ impl Grant {
             Grant::AdServer => 1,
             Grant::Finance => 2,
             Grant::Operator => 3,
+            Grant::Dsp => 4,
+            Grant::Privacy => 5,
+            Grant::Region => 6,
         }
     }
 }
@@ -61,11 +74,15 @@ pub enum Caller {
     /// A producer of clicks, with a configured bearer token. Without any configured tokens, all callers are one
     /// anonymous source.
     Source,
+    /// A source of conversions with a key: an ad server, or an advertiser for itself.
+    Shop,
     /// An ad server that asks before it shows an ad.
     AdServer,
+    /// A demand-side platform that bids by recent clicks.
+    Dsp,
     /// A person or system that reads counts, campaigns and invoices. An advertiser gets its own alone.
     Reader,
-    /// An advertiser that acts on its own campaign, or an operator.
+    /// An advertiser that acts on its own campaign or window, or an operator.
     Owner,
     /// The same on a port that refuses operators.
     Advertiser,
@@ -73,17 +90,25 @@ pub enum Caller {
     Finance,
     /// Runs the cluster, and sets campaigns, terms and budgets.
     Operator,
+    /// Handles the requests of people about their data.
+    Privacy,
+    /// A node of a secondary region.
+    Region,
 }
 
 impl Caller {
     pub fn admits(self, grant: Grant) -> bool {
         match grant {
-            Grant::Operator => self != Caller::Advertiser,
+            Grant::Advertiser(_) | Grant::AdServer if self == Caller::Shop => true,
+            Grant::Operator => !matches!(self, Caller::Advertiser | Caller::Privacy | Caller::Region),
+            Grant::Region => matches!(self, Caller::Anyone | Caller::Source | Caller::Region),
+            Grant::Privacy => matches!(self, Caller::Anyone | Caller::Source | Caller::Privacy),
             Grant::Finance => matches!(self, Caller::Anyone | Caller::Source | Caller::Reader | Caller::Finance),
             Grant::Advertiser(_) => {
                 matches!(self, Caller::Anyone | Caller::Source | Caller::Reader | Caller::Owner | Caller::Advertiser)
             }
             Grant::AdServer => matches!(self, Caller::Anyone | Caller::Source | Caller::AdServer),
+            Grant::Dsp => matches!(self, Caller::Anyone | Caller::Source | Caller::Dsp),
         }
     }
 
@@ -119,5 +144,11 @@ mod tests {
         assert_eq!(admitted(Caller::Reader), [true, false, true, true]);
         assert_eq!(admitted(Caller::Owner), [true, false, false, true]);
         assert_eq!(admitted(Caller::AdServer), [false, true, false, true]);
+        assert_eq!(admitted(Caller::Dsp), [false, false, false, true]);
+        assert_eq!(admitted(Caller::Privacy), [false; 4]);
+        assert_eq!(admitted(Caller::Region), [false; 4]);
+        for caller in [Caller::AdServer, Caller::Reader, Caller::Owner, Caller::Finance, Caller::Operator] {
+            assert!(!caller.admits(Grant::Dsp) && !caller.admits(Grant::Privacy), "{caller:?}");
+        }
     }
 }

@@ -60,6 +60,7 @@ pub enum LinkKeyError {
 #[derive(Clone, Default)]
 pub struct LinkKeys {
     by_name: BTreeMap<String, hmac::Key>,
+    secrets: BTreeMap<String, String>,
 }
 
 impl fmt::Debug for LinkKeys {
@@ -84,7 +85,12 @@ impl LinkKeys {
             let secret = secret.ok_or_else(|| LinkKeyError::Secret(name.clone()))?;
             by_name.insert(name.clone(), hmac::Key::new(hmac::HMAC_SHA256, &secret));
         }
-        Ok(LinkKeys { by_name })
+        Ok(LinkKeys { by_name, secrets: secrets.clone() })
+    }
+
+    /// As [`LinkKeys::new`] takes them, for secondary regions.
+    pub(crate) fn secrets(&self) -> &BTreeMap<String, String> {
+        &self.secrets
     }
 
     /// Signs with the key whose name is the last in order. `None`: there is no key.

@@ -158,7 +158,7 @@ pub async fn settle_lease(
 /// Each caller has keys of its own. Without an access file, all callers are one. Two keys meet once in 2^128 pairs.
 fn key_of(caller: Option<&Principal>, text: &str) -> u128 {
     // Neither a role nor a header has a line break, so no two callers give the same bytes.
-    let caller = caller.map(|Principal { name, grant }| format!("{}\n{name}\n", grant.role()));
+    let caller = caller.map(|Principal { name, grant, .. }| format!("{}\n{name}\n", grant.role()));
     let digest = Sha256::digest(caller.unwrap_or_default() + text);
     let mut head = [0; 16];
     head.copy_from_slice(&digest[..16]);

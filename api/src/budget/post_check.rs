@@ -9,7 +9,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use clicktally_budget::compact::{CAMPAIGNS_MAX, COMPACT_TYPE, CompactAnswer, CompactQuestion};
-use clicktally_budget::{BudgetAnswer, BudgetDecision, close_missing};
+use clicktally_budget::{BudgetAnswer, BudgetDecision, LaneFailure, close, close_missing};
 use clicktally_capture::json_scalar::Scalar;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
@@ -123,7 +123,16 @@ fn check_compactly(state: &ApiState, body: &[u8]) -> Result<Response, Problem> {
 }
 
 /// One answer for each campaign, and the time at which they are given.
-pub(super) fn check_closed(state: &ApiState, campaigns: &[CampaignId]) -> (Vec<BudgetAnswer>, UnixMillis) {
+pub(crate) fn check_closed(state: &ApiState, campaigns: &[CampaignId]) -> (Vec<BudgetAnswer>, UnixMillis) {
+    // Only the primary knows a campaign's spend. A secondary gets here if the primary has not answered.
+    if state.region_link.primary.is_some() {
+        let now_ms = state.clock.now_ms();
+        let pause = |id: &CampaignId| BudgetAnswer {
+            reason: "primary_unreachable",
+            ..close(*id, LaneFailure::Timeout, now_ms)
+        };
+        return (campaigns.iter().map(pause).collect(), now_ms);
+    }
     let answers = state.budget.check(campaigns);
     let now_ms = state.clock.now_ms();
     (close_missing(campaigns, answers, now_ms), now_ms)

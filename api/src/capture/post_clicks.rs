@@ -12,6 +12,8 @@ use clicktally_capture::arrival::Arrival;
 use clicktally_capture::click_fields::{CampaignOf, ClickRefusal, IncomingClick, check};
 use clicktally_capture::records::pack;
 use clicktally_capture::source_name::ANONYMOUS;
+use clicktally_privacy::consent::Collection;
+use clicktally_privacy::strip::strip;
 use clicktally_proto::click::invalid_traffic::EVIDENCE_AUTOMATED;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::ids::ClickId;
@@ -29,6 +31,7 @@ use crate::access::signed_link::LinkKeys;
 use crate::access::source::source_of;
 use crate::id_minter::IdMinter;
 use crate::problem::{ItemError, Problem, ProblemKind};
+use crate::quality::findings::Findings;
 use crate::request::body_bytes::BodyBytes;
 use crate::request::idempotency::idempotency_key;
 use crate::request::json_items::is_ndjson;
@@ -75,6 +78,7 @@ pub struct CapturedClick {
     params(
         ("ack" = Option<Ack>, Query, description = "where the clicks are stored before the response is sent; default durable"),
         ("Idempotency-Key" = Option<String>, Header, description = "if the same caller repeats the same clicks with the same key, they count once"),
+        ("Sec-GPC" = Option<String>, Header, description = "1: the personal fields of these clicks are not stored"),
     ),
     request_body(content = Vec<IncomingClick>, description = "One click, an array of up to 1,000, or one per line (application/x-ndjson)"),
     responses(
@@ -104,10 +108,15 @@ pub async fn post_clicks(
     let key = idempotency_key(&headers)?;
     drop(ack.free_slot(&state)?);
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|ConnectInfo(peer)| peer.ip());
-    let BodyBytes(body) = BodyBytes::from_request(request, &state).await?;
+    let note_unreadable = || state.quality.add(source, state.clock.now_ms(), Findings::of_unread("unreadable_body"));
+    let BodyBytes(body) = BodyBytes::from_request(request, &state).await.inspect_err(|problem| {
+        if problem.status < 500 {
+            note_unreadable();
+        }
+    })?;
     // Only now, because a client that sends slowly must not hold the slot of another.
     let _slot = ack.free_slot(&state)?;
-    let mut items = read_items(&body, is_ndjson(&headers))?;
+    let mut items = read_items(&body, is_ndjson(&headers)).inspect_err(|_| note_unreadable())?;
     if let Some(key) = key {
         name_clicks(&mut items, key);
     }
@@ -129,34 +138,45 @@ pub async fn post_clicks(
         sort_items(items, source, evidence, &arrival, &|ad| state.campaign_of_ad(ad), &keys, &state.minter)?;
     sorted.clicks.iter_mut().for_each(|click| state.enrichment.complete(click));
     state.inline_rules.mark_posted(&mut sorted.clicks, source, client, &keys);
+    minimise(&state, &headers, &mut sorted.clicks);
     let (accepted, refused) = (sorted.clicks.len(), sorted.errors.len());
     let misspelt_fields = misspelt(&sorted.ignored_fields);
     count("invalid", refused);
     if accepted == 0 {
+        state.quality.add(source, arrival.now_ms, sorted.findings);
         let detail = "every item was refused: errors has the reason for each";
         return Err(Problem::new(ProblemKind::NoValidClick, detail).with_errors(sorted.errors));
     }
-    let Sorted { clicks, ids, errors, ignored_fields } = sorted;
+    let Sorted { clicks, ids, errors, ignored_fields, mut findings } = sorted;
     let began = state.clock.monotonic();
     let stored = ack.store(&state, pack(clicks, state.partitioner)).await;
     CAPTURE_SECONDS.observe(state.clock.monotonic().saturating_sub(began).as_secs_f64());
     let ack = stored.inspect_err(|_| count("unavailable", accepted))?;
     count("accepted", accepted);
-    let captured = Captured { accepted, ack, results: results(&state, ids), errors, ignored_fields, misspelt_fields };
+    let results = results(&state, ids, &mut findings);
+    state.quality.add(source, arrival.now_ms, findings);
+    let captured = Captured { accepted, ack, results, errors, ignored_fields, misspelt_fields };
     Ok((StatusCode::ACCEPTED, Json(captured)))
 }
 
 /// Only for clicks that are stored: the repeat of a request that failed is no duplicate to its sender.
-fn results(state: &ApiState, ids: Vec<(usize, ClickId)>) -> Vec<CapturedClick> {
+fn results(state: &ApiState, ids: Vec<(usize, ClickId)>, findings: &mut Findings) -> Vec<CapturedClick> {
+    let (mut new_ids, mut repeated) = (Vec::with_capacity(ids.len()), Vec::new());
     let (now, mut recent) = (state.clock.monotonic(), state.recent_clicks.lock());
     let result = |(index, id): (usize, ClickId)| {
         let duplicate = id.is_foreign() && recent.note(id, now);
         if duplicate {
             CAPTURE_DUPLICATES.inc();
+            repeated.push(id);
+        } else if id.is_foreign() {
+            new_ids.push(id);
         }
         CapturedClick { index, click_id: id.0.to_string(), duplicate }
     };
-    ids.into_iter().map(result).collect()
+    let results = ids.into_iter().map(result).collect();
+    drop(recent);
+    findings.note_ids(new_ids, repeated);
+    results
 }
 
 struct Sorted {
@@ -165,6 +185,7 @@ struct Sorted {
     ids: Vec<(usize, ClickId)>,
     errors: Vec<ItemError>,
     ignored_fields: BTreeSet<String>,
+    findings: Findings,
 }
 
 /// A field may be one that we do not read yet, or a typing error, which its sender must see.
@@ -193,6 +214,7 @@ fn sort_items(
         ids: Vec::with_capacity(items.len()),
         errors: Vec::new(),
         ignored_fields: BTreeSet::new(),
+        findings: Findings::default(),
     };
     for (index, mut item) in items.into_iter().enumerate() {
         let ignored = item.as_mut().map(|incoming| std::mem::take(&mut incoming.others.names)).unwrap_or_default();
@@ -203,6 +225,7 @@ fn sort_items(
         let mut click = match checked {
             Ok(click) => click,
             Err(refusal) => {
+                sorted.findings.note_refused(&refusal);
                 sorted.errors.push(ItemError::new(index, refusal.field(), refusal.problem_kind(), refusal.to_string()));
                 continue;
             }
@@ -213,9 +236,19 @@ fn sort_items(
         }
         sorted.ignored_fields.extend(ignored);
         sorted.ids.push((index, click.id()));
+        sorted.findings.note_accepted(&click);
         sorted.clicks.push(click);
     }
     Ok(sorted)
+}
+
+/// Drops the personal fields that must not be stored. Call it after everything that reads them.
+pub(crate) fn minimise(state: &ApiState, headers: &HeaderMap, clicks: &mut [Click]) {
+    if headers.get_all("sec-gpc").iter().any(|value| value == "1") {
+        return clicks.iter_mut().for_each(strip);
+    }
+    let collection = Collection { refused: state.hidden.refused(), truncates_addresses: state.truncates_addresses };
+    clicks.iter_mut().for_each(|click| collection.apply(click));
 }
 
 fn evidence_of(headers: &HeaderMap) -> u32 {

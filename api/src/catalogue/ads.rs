@@ -67,9 +67,9 @@ pub struct ImportedAds {
 }
 
 /// An ad, and the campaign it is to have.
-struct NewAd {
-    ad: TextId,
-    campaign: TextId,
+pub struct NewAd {
+    pub ad: TextId,
+    pub campaign: TextId,
 }
 
 /// Assign an ad to a campaign
@@ -242,6 +242,14 @@ async fn set(state: &ApiState, group: GroupId, ads: &[NewAd], expected_revision:
         .groups
         .get(usize::from(group.0))
         .ok_or_else(|| Problem::new(ProblemKind::NotReady, "this node has no replica of the ads' group"))?;
+    set_in_group(group, ads, expected_revision).await
+}
+
+/// The same for ads of this group. It does not require that their campaigns exist.
+///
+/// # Errors
+/// The change was rejected, or is undecided.
+pub async fn set_in_group(group: &Group, ads: &[NewAd], expected_revision: Option<u64>) -> Result<u64, Problem> {
     let texts = ads.iter().flat_map(|new| [&new.ad, &new.campaign]).filter(|id| !id.text.is_empty());
     let texts: BTreeMap<u64, TextId> = texts.map(|id| (id.id, id.clone())).collect();
     let texts: Vec<TextId> = texts.into_values().collect();

@@ -26,7 +26,7 @@ pub struct Session {
     pub needs_key: bool,
     /// The name of the key, or the subject of the token.
     pub name: Option<String>,
-    /// `advertiser`, `ad_server`, `finance` or `operator`. Null if the caller is not signed in.
+    /// `advertiser`, `ad_server`, `dsp`, `finance`, `operator` or `privacy`. Null if the caller is not signed in.
     pub role: Option<&'static str>,
     /// Null for other roles than `advertiser`.
     pub advertiser_id: Option<String>,

@@ -25,18 +25,23 @@ use super::followed::FollowedLink;
 use crate::access::client_address::client_address;
 use crate::access::signed_link::SignedLink;
 use crate::access::source::{ROBOT_ON_LINK, SIGNED_LINK};
-use crate::capture::post_clicks::{count, is_prefetch};
+use crate::capture::post_clicks::{count, is_prefetch, minimise};
 use crate::capture::price_token::with_checked_price;
 use crate::problem::{Problem, ProblemKind};
+use crate::quality::findings::Findings;
 use crate::state::ApiState;
 
 /// How long a browser waits for the log.
 const PATIENCE: Duration = Duration::from_millis(500);
+/// Stands for the id of the click in a destination.
+const CLICK_ID: &str = "{click_id}";
 
 /// Follow a signed click link
 ///
 /// Counts the click once and redirects the browser to the destination that is signed in the token. `HEAD` requests and
-/// browser prefetches are not counted, and a robot does not use the link up. Other parameters are ignored.
+/// browser prefetches are not counted, and a robot does not use the link up. Other parameters are ignored. With the
+/// header `Sec-GPC: 1` the click is stored without its personal fields.
+/// `{click_id}` in the destination is replaced by the id of the click, for `POST /v1/conversions`.
 #[utoipa::path(
     get, path = "/v1/click", tag = "capture", params(("t" = String, Query, description = "The token of `clicktally link make`, or your own: docs/guides/links.md")),
     responses(
@@ -53,11 +58,18 @@ pub async fn follow_link(
 ) -> Result<Response, Problem> {
     let keys = state.links.keys();
     let link = keys.read_query(&query.unwrap_or_default()).map_err(|error| Problem::invalid(error.to_string()))?;
-    let location = HeaderValue::from_str(&link.to)
-        .map_err(|_| Problem::new(ProblemKind::InvalidRequest, "the destination is not a URL"))?;
+    let location_with = |click_id: &str| {
+        HeaderValue::from_str(&link.to.replace(CLICK_ID, click_id))
+            .map_err(|_| Problem::new(ProblemKind::InvalidRequest, "the destination is not a URL"))
+    };
+    let mut location = location_with("")?;
     let is_expired = state.clock.now_ms() / 1_000 >= link.until;
     if is_expired {
         count("expired", 1);
+        // Robots keep fetching old links, and no click is lost by that.
+        if method == Method::GET && !is_prefetch(&headers) && robot_agent(&headers).is_none() {
+            state.quality.add(SIGNED_LINK, state.clock.now_ms(), Findings::of_unread("link_expired"));
+        }
     } else if method == Method::GET && !is_prefetch(&headers) {
         let address = client
             .and_then(|Extension(ConnectInfo(peer))| client_address(peer.ip(), &headers, state.links.trusted_proxies));
@@ -65,9 +77,20 @@ pub async fn follow_link(
         match click_of(&state, &link, &headers, address) {
             // No person follows so many links. If it is one after all, the way to the destination is open.
             Ok(_) if address.is_some_and(is_limited) => count("limited", 1),
-            Ok((click, followed)) => write_once(&state, click, followed).await,
+            Ok((click, followed)) => {
+                // A click without consent has lost both, and its person must not be followed to a conversion.
+                if !(click.user_agent.is_empty() && click.ip_address.is_empty()) {
+                    location = location_with(&click.click_id.to_string())?;
+                }
+                write_once(&state, click, followed).await;
+            }
             Err(refusal) => {
                 count("invalid", 1);
+                let mut findings = Findings::default();
+                findings.note_refused(&refusal);
+                state.quality.add(SIGNED_LINK, state.clock.now_ms(), findings);
+                // Only the refusal of a whole click repeats its text, which may name a person.
+                let refusal = refusal.field().map_or("click is not a JSON object".to_owned(), |_| refusal.to_string());
                 tracing::warn!(%refusal, "a signed link has no valid click, so following it counts nothing");
             }
         }
@@ -93,7 +116,7 @@ fn click_of(
     let followed = FollowedLink::of(&incoming, link.until);
     // A robot is one whatever agent was signed, and also if its name is in the part that is cut off.
     let agents = headers.get_all(header::USER_AGENT);
-    let robot = agents.iter().find(|agent| is_invalid(0, agent.as_bytes()));
+    let robot = robot_agent(headers);
     let evidence = if robot.is_some() { EVIDENCE_AUTOMATED } else { 0 };
     incoming.user_agent =
         robot.map(agent_text).or(incoming.user_agent).or_else(|| agents.iter().next().map(agent_text));
@@ -111,7 +134,12 @@ fn click_of(
     if let Some(reason) = denied {
         mark(&mut click, reason, state.inline_rules.mode);
     }
+    minimise(state, headers, std::slice::from_mut(&mut click));
     Ok((click, followed))
+}
+
+fn robot_agent(headers: &HeaderMap) -> Option<&HeaderValue> {
+    headers.get_all(header::USER_AGENT).into_iter().find(|agent| is_invalid(0, agent.as_bytes()))
 }
 
 /// As much of the header as a click holds. A header may have any bytes.
@@ -144,20 +172,24 @@ async fn write_once(state: &Arc<ApiState>, click: Click, link: FollowedLink) {
 
 /// Returns whether the click is stored.
 async fn write(state: &ApiState, click: Click) -> bool {
+    let (mut findings, arrival_ms) = (Findings::default(), click.ingest_time_ms);
+    findings.note_accepted(&click);
     let records = pack(vec![click], state.partitioner);
     let written = match state.publish_clicks(records.clone()).await {
         Err(of_log) => state.spool.keep(&records).await.map_err(|of_spool| format!("{of_log}; {of_spool}")),
         published => published,
     };
     count(if written.is_ok() { "accepted" } else { "unavailable" }, 1);
-    if let Err(error) = &written {
-        tracing::warn!(error, "a click by a signed link was not written, so it is not counted");
+    match &written {
+        Ok(()) => state.quality.add(SIGNED_LINK, arrival_ms, findings),
+        Err(error) => tracing::warn!(error, "a click by a signed link was not written, so it is not counted"),
     }
     written.is_ok()
 }
 
 #[cfg(test)]
 mod tests {
+    use clicktally_privacy::{Hidden, Subject};
     use serde_json::json;
     use serde_json::value::to_raw_value;
 
@@ -190,6 +222,28 @@ mod tests {
             follow(Some(PERSON), &["Googlebot/2.1"]),
         ] {
             assert!(is_robot && id != own_id);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_click_without_consent_keeps_its_identity_its_device_and_its_mark_of_fraud() {
+        let roles = Roles { capture: true, serve: false };
+        let (inline_rules, hidden) = (rules(Mode::Observe), Hidden::of(&[Subject::user("erased").unwrap()]));
+        let state = ApiState { inline_rules, hidden, ..state_of(roles, Default::default()) };
+        let follow = |user: &str, consent: bool, gpc: &'static str| {
+            let click = json!({"ad_id": 1, "campaign_id": 1, "event_id": "e", "user_id": user, "consent": consent});
+            let link = SignedLink { to: String::new(), until: 0, click: to_raw_value(&click).unwrap() };
+            let mut headers = HeaderMap::new();
+            headers.insert(header::USER_AGENT, HeaderValue::from_static(PERSON));
+            headers.insert("sec-gpc", HeaderValue::from_static(gpc));
+            click_of(&state, &link, &headers, Some([192, 0, 2, 1].into())).unwrap().0
+        };
+        let whole = follow("ann", true, "0");
+        assert_eq!([&whole.user_id, &whole.ip_address, &whole.user_agent], ["ann", "192.0.2.1", PERSON]);
+        for click in [follow("ann", true, "1"), follow("ann", false, "0"), follow("erased", true, "0")] {
+            assert_eq!([&click.user_id, &click.ip_address, &click.user_agent], [""; 3]);
+            assert_eq!((click.click_id, click.device_type.as_str()), (whole.click_id, "desktop"));
+            assert!(clicktally_fraud::evidence::observed(&click.attributes).is_some());
         }
     }
 

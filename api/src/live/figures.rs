@@ -22,6 +22,7 @@ use crate::problem::Problem;
 use crate::queries::finality::greatest_staleness_ms;
 use crate::queries::group_view::GroupView;
 use crate::queries::top_k::{TopAds, top_k};
+use crate::regions::{RegionStatus, region_statuses};
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
@@ -55,6 +56,9 @@ pub struct LiveFigures {
     /// Up to 8 campaigns: those with the most at risk, then those that have spent the most of their budgets.
     pub budgets: Vec<LiveBudget>,
     pub cluster: ClusterHealth,
+    /// As `GET /v1/regions` lists them. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub regions: Vec<RegionStatus>,
     /// What this event lacks, and why.
     pub missing: Vec<String>,
 }
@@ -102,6 +106,7 @@ impl LiveFigures {
             top_ads,
             budgets,
             cluster: cluster.into(),
+            regions: region_statuses(state),
             missing,
         };
         (figures, totals)

@@ -47,7 +47,7 @@ pub async fn show_health() -> Json<Health> {
 /// load balancer.
 #[utoipa::path(
     get, path = "/readyz", tag = "operations",
-    params(("scope" = Option<String>, Query, description = "`all` (default); `replica` ignores Kafka; `capture` ignores the replicas, and accepts a spool with room in place of Kafka")),
+    params(("scope" = Option<String>, Query, description = "`all` (default); `replica` ignores Kafka; `capture` ignores the replicas, and accepts a spool with room in place of Kafka; `region` says whether DNS should send clicks to this region, and stays 200 while the primary is away")),
     responses((status = 200, body = Health), (status = 503, description = "Names what is missing", body = Problem))
 )]
 pub async fn show_readiness(
@@ -58,7 +58,8 @@ pub async fn show_readiness(
         "all" => stale_replicas(&state).into_iter().chain(log_fault(&state).await).collect(),
         "replica" => stale_replicas(&state),
         "capture" => capture_fault(&state).await.into_iter().collect(),
-        _ => return Err(Problem::invalid("scope must be all, replica or capture")),
+        "region" => region_faults(&state).await,
+        _ => return Err(Problem::invalid("scope must be all, replica, capture or region")),
     };
     if !state.minter.is_armed() {
         missing.push("no worker id has been leased yet".to_owned());
@@ -87,6 +88,12 @@ fn stale_replicas(state: &ApiState) -> Vec<String> {
 
 async fn log_fault(state: &ApiState) -> Option<String> {
     state.log_end(ShardId(0)).await.err()
+}
+
+/// A spool does not count, because another region can store a click durably.
+async fn region_faults(state: &ApiState) -> Vec<String> {
+    let (capture, log) = tokio::join!(capture_fault(state), log_fault(state));
+    capture.or(log).into_iter().chain(state.region_link.reasons_to_avoid()).collect()
 }
 
 /// A node takes clicks without a Raft leader, and with `ack=fast` also without the log.

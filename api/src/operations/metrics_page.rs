@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use prometheus::{Encoder, TextEncoder};
 use tokio::sync::Mutex;
 
-use super::{cluster_metrics, member_metrics, process_metrics, zero_series};
+use super::{cluster_metrics, member_metrics, process_metrics, region_metrics, zero_series};
 use crate::budget::check_metrics::BUDGET_CHECK;
 use crate::capture::capture_metrics::{CAPTURE_CLICKS, CAPTURE_DUPLICATES, CAPTURE_SECONDS};
 use crate::state::ApiState;
@@ -33,6 +33,7 @@ pub async fn show_metrics(State(state): State<Arc<ApiState>>) -> Response {
         let _alone = SCRAPE.lock().await;
         cluster_metrics::refresh(&state).await;
         member_metrics::refresh(&state);
+        region_metrics::refresh(&state);
         prometheus::gather()
     };
     let mut page = Vec::new();

@@ -5,4 +5,6 @@ pub mod health;
 mod member_metrics;
 pub mod metrics_page;
 mod process_metrics;
+mod region_metrics;
+pub mod source_quality;
 mod zero_series;

@@ -16,7 +16,9 @@ use utoipa::ToSchema;
 
 use super::chosen_clicks::count_chosen;
 use super::filter::{filter_of, written_filter};
-use super::finality::{Counted, Finality, Source, complete_to_ms, least_final, only_complete, require_final};
+use super::finality::{
+    Counted, Finality, Source, complete_to_ms, least_final, only_complete, require_final, within_regions,
+};
 use super::minute_range::parse_range;
 use super::planned_rows::{campaigns_of, plan_of, planned_rows, source_of, subject_of};
 use crate::access::principal::Tenant;
@@ -133,7 +135,7 @@ pub async fn aggregated_count(
         unique_users: counts.unique_users(),
         cost: currency_of(&state, &counts.paying).and_then(|currency| cost_of(counts.costs, currency)),
         filter: written_filter(filter),
-        as_of: format_time(as_of_ms),
+        as_of: format_time(within_regions(as_of_ms, views)),
         finality: Finality::of(views, range, counted, state.clock.now_ms().saturating_sub(now_ms)),
     }))
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use clicktally_proto::counts::window_count::WindowState;
+use clicktally_proto::region::RegionProgress;
 use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -31,6 +32,31 @@ pub struct Finality {
     pub final_at: String,
     pub source: Source,
     pub statistics: Statistics,
+    /// The secondary regions whose clicks this cluster counts. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub regions: Vec<RegionCompleteness>,
+}
+
+#[derive(Debug, Clone, Serialize, ToSchema)]
+pub struct RegionCompleteness {
+    pub name: String,
+    /// The region has delivered the clicks that it accepted before this time. Null if it was never heard.
+    pub complete_to: Option<String>,
+    /// It has delivered the whole range, and its mirror skipped nothing there. Clicks that arrived beyond the allowed
+    /// lateness are counted only once the day is restated.
+    pub is_complete: bool,
+}
+
+impl RegionCompleteness {
+    fn of(region: RegionProgress, range: MinuteRange) -> RegionCompleteness {
+        let (from_ms, to_ms) = (range.from.start_ms(), range.to.start_ms());
+        let has_gap = region.gaps.iter().any(|gap| gap.from_ms < to_ms && gap.to_ms >= from_ms);
+        RegionCompleteness {
+            complete_to: (region.complete_to_ms > 0).then(|| format_time(region.complete_to_ms)),
+            is_complete: region.complete_to_ms >= to_ms && !has_gap,
+            name: region.name,
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
@@ -92,8 +118,18 @@ impl Finality {
             final_at: final_at(views, range),
             source: counted.source,
             statistics: Statistics { elapsed_ms, rows_read: counted.rows_read },
+            regions: regions(views).into_iter().map(|region| RegionCompleteness::of(region, range)).collect(),
         }
     }
+}
+
+fn regions(views: &[GroupView]) -> Vec<RegionProgress> {
+    RegionProgress::of_groups(&views.iter().map(|view| view.regions.clone()).collect::<Vec<_>>())
+}
+
+/// A time of the archive, or that of the slowest region if it is earlier.
+pub fn within_regions(as_of_ms: u64, views: &[GroupView]) -> u64 {
+    views.iter().flat_map(|view| &view.regions).map(|region| region.complete_to_ms).fold(as_of_ms, u64::min)
 }
 
 fn final_at(views: &[GroupView], range: MinuteRange) -> String {
@@ -130,11 +166,49 @@ pub fn only_complete(parameters: &Parameters) -> Result<bool, String> {
 }
 
 /// # Errors
-/// The range is not final; names when it will be.
+/// The range is not final, or a region has not delivered it; names what it waits for.
 pub fn require_final(state: WindowState, views: &[GroupView], range: MinuteRange) -> Result<(), Problem> {
+    if let Some(region) = regions(views).iter().find(|region| region.complete_to_ms < range.to.start_ms()) {
+        let (name, complete_to) = (&region.name, format_time(region.complete_to_ms));
+        let detail = format!("region '{name}' has delivered its clicks only up to {complete_to}: ask again later");
+        return Err(Problem::new(ProblemKind::NotFinal, detail));
+    }
     if state == WindowState::Final {
         return Ok(());
     }
     let detail = format!("the range is {} and final at {} at the earliest", state.as_str(), final_at(views, range));
     Err(Problem::new(ProblemKind::NotFinal, detail))
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_proto::event_time::{EventTimeRules, Minute, WINDOW_MS};
+    use clicktally_proto::identity::shard_key::GroupId;
+    use clicktally_proto::region::Gap;
+
+    use super::*;
+
+    #[test]
+    fn an_answer_is_complete_once_every_group_has_the_range_of_each_region() {
+        let range = MinuteRange { from: Minute(1), to: Minute(2) };
+        let view = |complete_to_ms, gaps: &[Gap]| GroupView {
+            group: GroupId(0),
+            applied: 0,
+            rules: EventTimeRules::default(),
+            watermark_ms: 0,
+            complete_to_ms,
+            regions: vec![RegionProgress { complete_to_ms, gaps: gaps.to_vec(), ..RegionProgress::default() }],
+            staleness: None,
+            windows: BTreeMap::new(),
+        };
+        let told = |views: &[GroupView]| {
+            let counted = Counted { state: WindowState::Final, revision: 0, source: Source::Stream, rows_read: 0 };
+            let is_complete = Finality::of(views, range, counted, 0).regions[0].is_complete;
+            (is_complete, require_final(WindowState::Final, views, range).is_ok())
+        };
+        let (end_ms, gap) = (2 * WINDOW_MS, Gap { from_ms: 0, to_ms: WINDOW_MS, noticed_ms: 0 });
+        assert_eq!(told(&[view(end_ms, &[]), view(end_ms, &[])]), (true, true));
+        assert_eq!(told(&[view(end_ms, &[]), view(end_ms - 1, &[])]), (false, false));
+        assert_eq!(told(&[view(end_ms, &[gap])]), (false, true));
+    }
 }

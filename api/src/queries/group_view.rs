@@ -7,6 +7,7 @@ use std::time::Duration;
 use clicktally_proto::counts::window_count::WindowState;
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::identity::shard_key::GroupId;
+use clicktally_proto::region::RegionProgress;
 use clicktally_raft_store::group::Group;
 use clicktally_state::windows::Window;
 
@@ -20,6 +21,8 @@ pub struct GroupView {
     pub rules: EventTimeRules,
     pub watermark_ms: UnixMillis,
     pub complete_to_ms: UnixMillis,
+    /// The secondaries that the group waits for. `complete_to_ms` includes them.
+    pub regions: Vec<RegionProgress>,
     pub staleness: Option<Duration>,
     pub windows: BTreeMap<Minute, Arc<Window>>,
 }
@@ -33,7 +36,8 @@ impl GroupView {
             applied,
             rules: state.settings().map(|settings| settings.event_time).unwrap_or_default(),
             watermark_ms: state.watermark_ms(),
-            complete_to_ms: state.complete_to_ms(),
+            complete_to_ms: state.complete_to_everywhere_ms(),
+            regions: state.regions().into_iter().filter(|region| region.is_expected).collect(),
             staleness,
             windows: state
                 .windows()

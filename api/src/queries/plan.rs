@@ -170,6 +170,7 @@ pub(super) mod tests {
             rules: EventTimeRules::default(),
             watermark_ms: u64::from(watermark_minute) * WINDOW_MS,
             complete_to_ms: 0,
+            regions: Vec::new(),
             staleness: None,
             windows: held
                 .iter()

@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 
 use super::chosen_clicks::count_chosen;
 use super::filter::{ClickFilter, FILTERS, filter_of, written_filter};
-use super::finality::{Counted, Finality, Source, complete_to_ms, least_final};
+use super::finality::{Counted, Finality, Source, complete_to_ms, least_final, within_regions};
 use super::minute_range::MinuteRange;
 use super::plan::Plan;
 use super::planned_rows::{campaigns_of, plan_of, source_of, subject_of, written_rows};
@@ -164,7 +164,7 @@ async fn answer(
         approximate: question.is_approximate,
         error_bound,
         filter: written_filter(question.filter),
-        as_of: format_time(as_of_ms.unwrap_or_else(|| complete_to_ms(views))),
+        as_of: format_time(within_regions(as_of_ms.unwrap_or_else(|| complete_to_ms(views)), views)),
         ads: ads.collect(),
         finality: Finality::of(views, range, counted, state.clock.now_ms().saturating_sub(started_ms)),
     }))

@@ -141,6 +141,7 @@ mod tests {
                 watermark: String::new(),
                 staleness_ms: None,
                 final_at: String::new(),
+                regions: Vec::new(),
                 group_revisions: Default::default(),
                 source: Source::Batch,
                 statistics: Statistics::default(),

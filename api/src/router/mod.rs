@@ -1,5 +1,7 @@
 //! The table of routes as a service of HTTP.
 
+mod secondary;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +16,7 @@ use tower_http::compression::{CompressionLayer, CompressionLevel};
 use tower_http::cors::{AllowOrigin, CorsLayer};
 use utoipa_swagger_ui::{Config, SwaggerUi};
 
+use self::secondary::in_region;
 use crate::access::gate::{Door, admit};
 use crate::access::request_log::record;
 use crate::access::role::Caller;
@@ -73,13 +76,15 @@ fn operations_of(state: &ApiState, operators: Operators) -> PortOperations {
 /// Whether only the admin port answers the route, and this is the other port.
 fn is_elsewhere(route: &Route, state: &ApiState, operators: Operators) -> bool {
     // Without an access file every caller is an operator.
-    let is_for_operators = route.caller == Caller::Operator || (route.caller == Caller::Owner && state.gate.is_none());
+    let is_for_operators = route.caller == Caller::Operator
+        || (matches!(route.caller, Caller::Owner | Caller::Privacy | Caller::Region) && state.gate.is_none());
     is_for_operators && operators == Operators::OnAdminPort
 }
 
 /// Whom the route admits at this port.
 fn caller_of(route: &Route, state: &ApiState, operators: Operators) -> Caller {
     match route.caller {
+        Caller::Source if state.gate_covers_capture && route.path == "/v1/conversions" => Caller::Shop,
         Caller::Source if state.gate_covers_capture => Caller::AdServer,
         Caller::Owner if operators == Operators::OnAdminPort => Caller::Advertiser,
         caller => caller,
@@ -151,12 +156,13 @@ fn recorded(route: &Route, state: &ApiState, operators: Operators) -> MethodRout
 /// The handler behind its gate. Without an access file there are no gates, and requests pay nothing for them.
 fn guarded(route: &Route, state: &ApiState, operators: Operators) -> MethodRouter<Arc<ApiState>> {
     let caller = caller_of(route, state, operators);
+    let handler = in_region(compressed(route), route, state);
     match state.gate.as_ref().filter(|_| caller.needs_a_role()) {
         Some(gate) => {
             let door = Door { gate: Arc::clone(gate), caller };
-            compressed(route).route_layer(middleware::from_fn_with_state(door, admit))
+            handler.route_layer(middleware::from_fn_with_state(door, admit))
         }
-        None => compressed(route),
+        None => handler,
     }
 }
 

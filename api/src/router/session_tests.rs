@@ -79,6 +79,7 @@ async fn a_session_and_its_open_stream_end_with_the_key() {
         name: String::new(),
         role: "finance".to_owned(),
         advertiser_id: None,
+        advertiser_ids: Vec::new(),
         created_at: String::new(),
         secret_sha256: "0".repeat(64),
     };

@@ -14,10 +14,14 @@ use clicktally_budget::{BudgetAnswer, LastDecision};
 use clicktally_capture::arrival::AgeLimits;
 use clicktally_capture::enrichment::Enrichment;
 use clicktally_fraud::listing::{ListPage, ListQuestion};
+use clicktally_ports::personal_data::{Export, PersonalData, Unexported};
 use clicktally_ports::{
     AtRisk, BudgetLane, ClickSpool, HaltedPart, HaltedParts, InvalidClicks, LineProofs, OwnShard, OwnShards, RawClicks,
     RawCounts, Unlisted, Unproven,
 };
+use clicktally_ports::{ErasureCount, IntakeError, PrivacyIntake};
+use clicktally_privacy::Subject;
+use clicktally_privacy::request::{Request as Recorded, RequestKind};
 use clicktally_proto::click::click_rule::RawQuestion;
 use clicktally_proto::click_log::{ClickLog, LogError, OutRecord, ShardReader};
 use clicktally_proto::clock::SystemClock;
@@ -35,6 +39,7 @@ use super::*;
 use crate::access::access_file::tests::one_key_each;
 use crate::access::address_rates::AddressRates;
 use crate::access::capture_slots::{CAPTURES_IN_FLIGHT_MAX, CaptureSlots};
+use crate::access::dsp_quotas::DspQuotas;
 use crate::access::gate::Gate;
 use crate::access::heavy_reads::HeavyReads;
 use crate::access::request_log::RequestLog;
@@ -117,12 +122,29 @@ impl InvalidClicks for Nothing {
 }
 
 #[async_trait]
+impl PersonalData for Nothing {
+    async fn export(&self, _: &Subject) -> Result<Export, Unexported> {
+        Err(Unexported::Unavailable("there is no archive".to_owned()))
+    }
+}
+
+#[async_trait]
 impl LineProofs for Nothing {
     async fn public_key(&self) -> Option<String> {
         None
     }
     async fn proof(&self, _: &str, _: usize) -> Result<String, Unproven> {
         Err(Unproven::Unavailable("there is no archive".to_owned()))
+    }
+}
+
+#[async_trait]
+impl PrivacyIntake for Nothing {
+    async fn count(&self, subjects: &[Subject]) -> Result<ErasureCount, IntakeError> {
+        Err(IntakeError::Refused(format!("counted {subjects:?}")))
+    }
+    async fn submit(&self, kind: RequestKind, subjects: &[Subject], is_forced: bool) -> Result<Recorded, IntakeError> {
+        Err(IntakeError::Refused(format!("{kind:?} {subjects:?} {is_forced}")))
     }
 }
 
@@ -153,13 +175,20 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         log: Arc::new(Nothing),
         spool: Arc::new(Nothing),
         recent_clicks: Default::default(),
+        recent_counts: Default::default(),
+        region_rates: Arc::default(),
+        dsp_quotas: DspQuotas::new(10_000),
+        quality: Arc::default(),
         minter,
         budget: Arc::new(Nothing),
         shards: Arc::new(Nothing),
         halted: Arc::new(Nothing),
         raw_clicks: Arc::new(Nothing),
         invalid_clicks: Arc::new(Nothing),
+        personal_data: Arc::new(Nothing),
         line_proofs: Arc::new(Nothing),
+        privacy: Arc::new(Nothing),
+        hidden: Default::default(),
         postgres: None,
         query_deadline: Duration::from_secs(2),
         sources,
@@ -170,7 +199,9 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         insecure_listeners: Vec::new(),
         request_log,
         enrichment: Enrichment::default(),
+        truncates_addresses: false,
         links: Arc::default(),
+        region_link: Arc::default(),
         inline_rules: Default::default(),
         address_rates: AddressRates::new(1_000),
         capture_slots: CaptureSlots::default(),
@@ -276,7 +307,15 @@ async fn with_an_access_file_a_route_admits_the_roles_of_its_row_alone() {
     let mut state = state_of(Roles { capture: true, serve: true }, Sources::default());
     state.gate = Some(Arc::new(Gate::new(rules, Arc::new(SystemClock))));
     let node = router(state);
-    let grants = [Grant::Advertiser(7), Grant::AdServer, Grant::Finance, Grant::Operator];
+    let grants = [
+        Grant::Advertiser(7),
+        Grant::AdServer,
+        Grant::Finance,
+        Grant::Operator,
+        Grant::Dsp,
+        Grant::Privacy,
+        Grant::Region,
+    ];
     for route in ROUTES {
         let told = format!("{} {}", route.method, route.path);
         let is_open = !route.caller.needs_a_role();
@@ -295,6 +334,22 @@ async fn with_an_access_file_a_route_admits_the_roles_of_its_row_alone() {
             let is_refused = !is_open && route.method != Method::GET;
             assert_eq!(status == StatusCode::UNAUTHORIZED, is_refused, "{told} as {grant:?}");
         }
+    }
+}
+
+#[tokio::test]
+async fn an_erasure_is_submitted_only_whole_and_no_answer_repeats_its_subject() {
+    let node = node_with(Roles { capture: true, serve: true });
+    for (body, told) in [
+        (r#"{"user_ids": [7], "ip_address": "::1", "force": true}"#, "[Subject(user_id), Subject(ip_address)] true"),
+        (r#"{"user_id": "carol", "dry_run": true}"#, "counted"),
+        (r#"{"user_id": "carol", "dryrun": true}"#, "the body is not valid"),
+        (r#"{"user_ids": "carol"}"#, "the body is not valid"),
+        (r#"{"user_ids": ["carol", ""]}"#, "subject 2: user_id is empty"),
+        (r#"{"ip_address": "carol"}"#, "IPv4"),
+    ] {
+        let (_, _, answer) = send(&node, "POST", "/v1/privacy/erasures", body.as_bytes()).await;
+        assert!(answer.contains(told) && !answer.contains("carol"), "{answer}");
     }
 }
 
@@ -499,7 +554,7 @@ async fn beside_an_admin_port_the_public_one_refuses_every_route_of_operators_an
         let found = (is_refused(&public).await, is_refused(&admin).await);
         assert_eq!(
             found,
-            (matches!(route.caller, Caller::Operator | Caller::Owner), false),
+            (matches!(route.caller, Caller::Operator | Caller::Region | Caller::Owner | Caller::Privacy), false),
             "{} {}",
             route.method,
             route.path

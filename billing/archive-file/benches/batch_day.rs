@@ -1,5 +1,5 @@
 //! `make bench-batch`: makes the archive of a day, counts its clicks as the nightly run does, and says what that cost.
-//! `bench/batch-peers` asks other engines the same about the same files.
+//! `bench/batch-peers` asks other engines the same about the same files. `make bench-erase` erases users from them.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)] // A measurement that fails has no figure to give.
 
@@ -9,12 +9,14 @@ use std::ops::Range;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Parser;
 use clicktally_archive_file::scan::{Allowed, IdentityPart, ScanMemory, ShardScan};
-use clicktally_archive_file::{RawRecord, encode};
+use clicktally_archive_file::{RawRecord, Whose, encode, erase, merge};
+use clicktally_privacy::{Subject, Subjects};
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::{Clock, SystemClock};
@@ -47,6 +49,9 @@ struct Arguments {
     clicks: u64,
     #[arg(long, default_value_t = 512)]
     memory_mib: usize,
+    /// Erases so many users instead of counting.
+    #[arg(long)]
+    erase: Option<u64>,
     /// Cargo adds this to every bench.
     #[arg(long, hide = true)]
     bench: bool,
@@ -62,6 +67,9 @@ fn main() {
         panic!("cannot begin again: {error}");
     }
     println!("archive: {}", archive.display());
+    if let Some(users) = arguments.erase {
+        return compare_erasure(&archive, users);
+    }
     let mut tally = Tally::default();
     let (began, cpu) = (SystemClock.monotonic(), cpu_time());
     let mut hashing = Duration::ZERO;
@@ -83,6 +91,33 @@ fn main() {
     println!(
         "totals: rows={} clicks={} invalid={} duplicates={} spend_micros={} cells={}",
         tally.rows, tally.clicks, tally.invalid, tally.duplicates, tally.spend_micros, tally.cells
+    );
+}
+
+/// Erases users in one batch, and rewrites the same files as compaction does. Neither result is stored.
+fn compare_erasure(archive: &Path, users: u64) {
+    let began = cpu_time();
+    let subjects: Vec<Subject> = (0..users).map(|user| Subject::user(&format!("{user:016x}")).unwrap()).collect();
+    let whose = Whose::Subjects(Arc::new(Subjects::of(&subjects)));
+    let empty = Bytes::from(encode(ShardId(0), &[], Partitioner::new(1)).unwrap().content);
+    let (mut erasing, mut rewriting, mut files, mut clicks) = (cpu_time() - began, Duration::ZERO, 0, 0);
+    for (shard, hour) in (0..SHARDS).flat_map(|shard| (0..24).map(move |hour| (shard, hour))) {
+        let content = Bytes::from(fs::read(file_of(archive, shard, hour)).unwrap());
+        let began = cpu_time();
+        let erased = erase(&content, &whose).unwrap();
+        erasing += cpu_time() - began;
+        let Some(erased) = erased else { continue };
+        (files, clicks) = (files + 1, clicks + erased.clicks);
+        let began = cpu_time();
+        assert_eq!(merge(&[content, empty.clone()]).unwrap().len(), 1);
+        rewriting += cpu_time() - began;
+    }
+    let (erasing, rewriting) = (erasing.as_secs_f64(), rewriting.as_secs_f64());
+    println!(
+        "{users} users, {clicks} clicks, {files} files: {erasing:.1} CPU-s, {:.2} times one rewrite ({rewriting:.1} CPU-s); \
+         at most {} MiB",
+        erasing / rewriting,
+        peak_mib()
     );
 }
 

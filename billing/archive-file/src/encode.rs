@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, BinaryBuilder, Int64Builder, StringBuilder, UInt16Builder, UInt32Builder, UInt64Builder};
 use arrow::record_batch::RecordBatch;
+use clicktally_privacy::consent::Collection;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click::view::decode_record_owned;
 use clicktally_proto::event_time::UnixMillis;
@@ -41,10 +42,23 @@ pub struct EncodedFile {
 /// # Errors
 /// `Parquet`; `Columns`.
 pub fn encode(shard: ShardId, records: &[RawRecord], partitioner: Partitioner) -> Result<EncodedFile, FileError> {
+    encode_collected(shard, records, partitioner, &Collection::default())
+}
+
+/// Like [`encode`], with the cluster's opt-outs and truncation. Other producers of the log bypass capture.
+///
+/// # Errors
+/// `Parquet`; `Columns`.
+pub fn encode_collected(
+    shard: ShardId,
+    records: &[RawRecord],
+    partitioner: Partitioner,
+    collection: &Collection,
+) -> Result<EncodedFile, FileError> {
     let mut writer = ArrowWriter::try_new(Vec::new(), schema(), Some(writer_properties()?))?;
     let mut columns = Columns::new(shard, partitioner);
     for record in records {
-        columns.push_record(record);
+        columns.push_record(record, collection);
         if columns.pending_rows >= ROWS_PER_BATCH {
             writer.write(&columns.take_batch()?)?;
         }
@@ -146,17 +160,19 @@ impl Columns {
         }
     }
 
-    fn push_record(&mut self, record: &RawRecord) {
+    fn push_record(&mut self, record: &RawRecord, collection: &Collection) {
         match decode_record_owned(&record.value) {
-            Ok(clicks) => {
-                for (position, click) in (0_u32..).zip(&clicks) {
+            Ok(mut clicks) => {
+                for (position, click) in (0_u32..).zip(&mut clicks) {
+                    collection.apply(click);
                     self.push_place(record, position);
                     self.push_click(click);
                 }
             }
             Err(reason) => {
                 self.push_place(record, 0);
-                self.push_malformed(&reason.to_string(), &record.value);
+                let raw: &[u8] = if collection.withholds(&record.value) { &[] } else { &record.value };
+                self.push_malformed(&reason.to_string(), raw);
             }
         }
     }
@@ -291,6 +307,16 @@ mod tests {
             .iter()
             .collect();
         assert_eq!(ids, [Some(1), Some(2), None, Some(3)]);
+    }
+
+    #[test]
+    fn a_record_without_consent_gives_the_file_of_one_without_personal_fields() {
+        let json = r#"{"click_id":1,"campaign_id":1,"ad_id":2,"event_time_ms":1700000000001,"consent":false,
+            "user_id":"ann","ip":"192.0.2.1","user_agent":"Googlebot/2.1","email":"ann@example.com"}"#;
+        let stripped = encode_record(&[Click { evidence: 1, ..click(1) }]);
+        assert!(file_of(vec![json.into()]).content == file_of(vec![stripped]).content);
+        let malformed = |user: &str| file_of(vec![format!(r#"{{"consent":false,"user_id":"{user}"}}"#).into()]).content;
+        assert!(malformed("ann") == malformed("bob"));
     }
 
     #[test]

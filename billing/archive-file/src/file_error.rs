@@ -14,6 +14,8 @@ pub enum FileError {
     Mistyped(&'static str),
     #[error("a merged file's rows differ from its input files, so the inputs are kept: report this defect")]
     MergeDiffers,
+    #[error("a file without its personal fields would be billed differently, so it is kept: report this defect")]
+    RewriteDiffers,
     /// Count a smaller [`crate::scan::IdentityPart`].
     #[error("the clicks need {needed_bytes} bytes of memory, and {allowed_bytes} are allowed")]
     MemoryFull { needed_bytes: usize, allowed_bytes: usize },

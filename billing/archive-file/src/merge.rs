@@ -41,7 +41,7 @@ pub fn merge(files: &[Bytes]) -> Result<Vec<MergedFile>, FileError> {
     Ok(merged)
 }
 
-fn rows_of(file: &Bytes) -> Result<ParquetRecordBatchReader, FileError> {
+pub(crate) fn rows_of(file: &Bytes) -> Result<ParquetRecordBatchReader, FileError> {
     Ok(ParquetRecordBatchReaderBuilder::try_new(file.clone())?.with_batch_size(ROWS_PER_BATCH).build()?)
 }
 

@@ -34,6 +34,11 @@ pub enum DatabaseError {
     // Reject.
     #[error("{what} from before {} are no longer kept", format_time(.since.start_ms()))]
     Expired { what: &'static str, since: Minute },
+    #[error(
+        "the archive files of {0} have expired ([privacy] archive_days), so that day cannot be counted or proven again; its \
+         invoices stay as they are"
+    )]
+    DayExpired(chrono::NaiveDate),
     #[error("the database URL cannot be used: {0}")]
     Url(String),
     #[error(
@@ -119,6 +124,7 @@ impl DatabaseError {
             | DatabaseError::OwnerChanged
             | DatabaseError::FilesDeleted => NextMove::Retry,
             DatabaseError::Expired { .. }
+            | DatabaseError::DayExpired(_)
             | DatabaseError::Url(_)
             | DatabaseError::AccessRefused { .. }
             | DatabaseError::TransactionPooler { .. }

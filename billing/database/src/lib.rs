@@ -11,10 +11,13 @@ pub mod locks;
 pub mod notifications;
 pub mod schema;
 
+pub mod anomalies;
 pub mod audit;
 pub mod billing;
 pub mod catalog;
 pub mod fraud;
+pub mod privacy;
+pub mod quality;
 pub mod reports;
 
 pub mod dump;

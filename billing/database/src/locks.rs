@@ -29,18 +29,30 @@ pub enum AdvisoryLock {
     Archiver = 0x6172_6368,
     /// Writes the archive of verdicts: "verd" in ASCII.
     VerdictArchiver = 0x7665_7264,
+    /// Writes the archive of conversions: "conv" in ASCII.
+    ConversionArchiver = 0x636f_6e76,
     /// Writes imported clicks into the archive: "impo" in ASCII.
     Importer = 0x696d_706f,
-    /// Merges files of the archive, or deletes those that the manifest lacks: "comp" in ASCII.
+    /// Merges or rewrites files of the archive, or deletes those that the manifest lacks: "comp" in ASCII.
     Compactor = 0x636f_6d70,
+    /// Shared by long readers of the archive: "read" in ASCII.
+    ArchiveReaders = 0x7265_6164,
     /// Serialises everything that changes documents, because budgets are compared over all days: "bill" in ASCII.
     Billing = 0x6269_6c6c,
     /// Bills a scheduled night: "nigh" in ASCII.
     Nights = 0x6e69_6768,
+    /// Attributes conversions: "attr" in ASCII.
+    Attribution = 0x6174_7472,
     /// Sends alerts to the webhook: "alrt" in ASCII.
     Alerts = 0x616c_7274,
+    /// Looks for anomalies: "anom" in ASCII.
+    Anomalies = 0x616e_6f6d,
+    /// Posts anomalies to the webhook: "hook" in ASCII.
+    AnomalyWebhook = 0x686f_6f6b,
     /// Rolls up final minutes, or replaces them: "roll" in ASCII.
     RollUps = 0x726f_6c6c,
+    /// Appends the record of a subcommand to the audit log: "audi" in ASCII.
+    CommandAudit = 0x6175_6469,
     /// Gives the archive its id: "arid" in ASCII.
     ArchiveIdentity = 0x6172_6964,
     /// Brings the schema up to date: "migr" in ASCII.
@@ -122,6 +134,41 @@ impl Database {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
         Ok(LockSession { lock, connection, epoch: self.lifeline().epoch() })
+    }
+}
+
+impl Database {
+    /// While the session lives, no erasure or expiry deletes a file of the archive that is listed from now on. It never
+    /// waits, because the lock is only shared.
+    ///
+    /// # Errors
+    /// `Sql` when PostgreSQL does not answer.
+    pub async fn hold_archive_files(&self) -> Result<LockSession, DatabaseError> {
+        let (lock, mut connection) = (AdvisoryLock::ArchiveReaders, self.detached().await?);
+        is_true("SELECT pg_try_advisory_lock_shared($1)", &mut connection, lock).await?;
+        Ok(LockSession { lock, connection, epoch: self.lifeline().epoch() })
+    }
+
+    /// Waits until the present sessions of [`Database::hold_archive_files`] have ended. Later ones do not delay it.
+    ///
+    /// # Errors
+    /// `Sql` when PostgreSQL does not answer.
+    pub async fn wait_for_archive_readers(&self) -> Result<(), DatabaseError> {
+        let mut waited_for: Option<Vec<i32>> = None;
+        loop {
+            let holders = sqlx::query_scalar(
+                "SELECT pid FROM pg_locks JOIN pg_database ON oid = database
+                 WHERE locktype = 'advisory' AND datname = current_database() AND objsubid = 1
+                    AND (classid::bigint << 32 | objid::bigint) = $1 AND ($2::int[] IS NULL OR pid = ANY ($2))",
+            );
+            let holders = holders.bind(AdvisoryLock::ArchiveReaders as i64).bind(waited_for.take());
+            let holders: Vec<i32> = holders.fetch_all(self.pool()).await?;
+            if holders.is_empty() {
+                return Ok(());
+            }
+            waited_for = Some(holders);
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
     }
 }
 

@@ -218,6 +218,14 @@ mod tests {
             (52, "b325ac1b3ec9ce39"),
             (53, "ee7cd201c814cfab"),
             (54, "6198233e28e42ed2"),
+            (55, "8755466198c00414"),
+            (56, "4b890a5f487eeeed"),
+            (57, "8a74b64405e05867"),
+            (58, "440c2a6526ffe871"),
+            (59, "17979c51678371ba"),
+            (60, "6eabb1662de3e9ca"),
+            (61, "ee8381288b1eb1c5"),
+            (62, "1ab04bbdb3a737a7"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray, TimestampMillisecondArray};
+use arrow::array::{ArrayRef, Float64Array, Int64Array, RecordBatch, StringArray, TimestampMillisecondArray};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::text::time::format_time;
 use parquet::arrow::ArrowWriter;
@@ -14,6 +14,8 @@ use crate::table;
 pub enum Cells<R> {
     Text(fn(&R) -> Option<String>),
     Whole(fn(&R) -> Option<i64>),
+    /// A ratio or a share; never money.
+    Fraction(fn(&R) -> Option<f64>),
     Time(fn(&R) -> Option<UnixMillis>),
 }
 
@@ -24,6 +26,7 @@ pub fn to_csv<R>(columns: &[(&str, Cells<R>)], rows: &[R]) -> io::Result<Vec<u8>
         let cell = match cells {
             Cells::Text(of) => of(row).as_deref().map(table::text),
             Cells::Whole(of) => of(row).map(|number| number.to_string()),
+            Cells::Fraction(of) => of(row).map(|number| number.to_string()),
             Cells::Time(of) => of(row).map(format_time),
         };
         cell.unwrap_or_default()
@@ -39,6 +42,7 @@ pub fn to_parquet<R>(columns: &[(&str, Cells<R>)], rows: &[R]) -> io::Result<Vec
         match cells {
             Cells::Text(of) => Arc::new(StringArray::from_iter(rows.iter().map(of))),
             Cells::Whole(of) => Arc::new(Int64Array::from_iter(rows.iter().map(of))),
+            Cells::Fraction(of) => Arc::new(Float64Array::from_iter(rows.iter().map(of))),
             Cells::Time(of) => {
                 let times = rows.iter().map(|row| of(row).map(u64::cast_signed));
                 Arc::new(TimestampMillisecondArray::from_iter(times).with_timezone("UTC"))

@@ -20,6 +20,7 @@ use arrow::datatypes::{DataType, SchemaRef, TimeUnit};
 use arrow::record_batch::RecordBatch;
 use clicktally_archive_file::{schema, verdict_schema};
 use clicktally_database::billing::{ArchivedStream, ManifestFile, files_between};
+use clicktally_database::privacy::load_hidden;
 use clicktally_database::{Database, Day};
 use datafusion::datasource::MemTable;
 use datafusion::execution::FunctionRegistry;
@@ -39,6 +40,7 @@ use crate::archive::ArchiveStore;
 use crate::archive_session::{archive_session, archived_rows};
 use crate::batch::RowProgress;
 use crate::error::BillingError;
+use crate::hidden_rows::hide;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -66,11 +68,13 @@ pub async fn answer(
 ) -> Result<u64, BillingError> {
     check_size(sql)?;
     let span = options.days.start().start_ms()..options.days.end().end_ms();
+    let _held = database.hold_archive_files().await?;
     let files = files_between(database, span.clone(), 0).await?;
     let mut session = archive_session(store, options.memory_bytes_max)?;
     session.register_function_rewrite(Arc::new(StringIds))?;
     let of = |stream| files.iter().filter(|file| file.stream == stream).collect::<Vec<&ManifestFile>>();
     register(&session, store, "clicks", &of(ArchivedStream::Clicks), &schema()).await?;
+    hide(&session, "clicks", &load_hidden(database).await?.erased()).await?;
     register(&session, store, "verdicts", &of(ArchivedStream::Verdicts), &verdict_schema()).await?;
     session.register_table("windows", Arc::new(windows_table(database, span.clone())?))?;
     register_bi_tables(&session, database, span).await?;

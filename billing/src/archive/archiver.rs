@@ -22,7 +22,7 @@ use super::gap::gap_at;
 use super::offsets::{end_offsets, log_start_offset};
 use super::options::ArchiveOptions;
 use super::store::ArchiveStore;
-use super::write_file::{Place, write_file};
+use super::write_file::{Place, Withheld, write_file};
 use crate::error::BillingError;
 use crate::metrics::BillingMetrics;
 
@@ -37,6 +37,7 @@ pub struct Archiver {
     /// Holds the lock for as long as it lives; every commit goes through it.
     session: LockSession,
     database: Database,
+    withheld: Withheld,
     requests: Listener,
     fetcher: Fetcher,
     /// Which generation of the topic is read.
@@ -78,6 +79,7 @@ impl Archiver {
             "the archiver acquired the lock and resumes from the manifest"
         );
         Ok(Archiver {
+            withheld: Withheld::new(database, options.truncates_addresses),
             options,
             store,
             session,
@@ -160,12 +162,12 @@ impl Archiver {
     }
 
     /// Goes on where the log begins now, after it has lost records. Clicks without their verdicts are billed as the
-    /// rules at capture say, so this is for verdicts alone, and it says what is to be sent again.
+    /// rules at capture say, so this is for verdicts and conversions, and it logs what is to be sent again.
     ///
     /// # Errors
     /// `Log` while the log does not answer.
-    pub async fn pass_lost_verdicts(&mut self, shard: ShardId) -> Result<(), BillingError> {
-        assert_eq!(self.options.stream, ArchivedStream::Verdicts, "clicks are passed only by an operator's word");
+    pub async fn pass_lost_records(&mut self, shard: ShardId) -> Result<(), BillingError> {
+        assert_ne!(self.options.stream, ArchivedStream::Clicks, "clicks are passed only by an operator's word");
         let log_start = log_start_offset(&self.options.log, &self.options.topic, shard).await?;
         let Some(buffer) = self.buffers.get_mut(&shard) else { return Ok(()) };
         let (partition, lost_from) = (shard.0, buffer.next());
@@ -176,7 +178,8 @@ impl Archiver {
             partition,
             lost_from,
             log_start,
-            "the log has lost verdicts before they were archived: send them again, or their clicks are billed without them"
+            "the log has lost {} before they were archived: send them again, or the nightly run goes on without them",
+            self.options.stream.as_str()
         );
         let from = self.buffers.iter().map(|(&shard, buffer)| (shard, buffer.next())).collect();
         self.fetcher = Fetcher::start(&self.options, from)?;
@@ -257,7 +260,7 @@ impl Archiver {
         let records = segment.records.len() as u64;
         let ArchiveOptions { stream, partitioner, .. } = self.options;
         let place = Place { stream, log_generation: self.log_generation, partitioner };
-        write_file(&mut self.session, &self.store, place, segment).await?;
+        write_file(&mut self.session, &self.store, place, &self.withheld, segment).await?;
         self.metrics.archived_records.inc_by(records);
         self.metrics.archive_files.inc();
         Ok(())

@@ -44,6 +44,7 @@ impl Segment {
 pub(super) fn folder_of(stream: ArchivedStream) -> &'static str {
     match stream {
         ArchivedStream::Clicks => "raw",
+        ArchivedStream::Conversions => "conversions",
         ArchivedStream::Verdicts => "verdicts",
     }
 }
@@ -52,8 +53,7 @@ pub(super) fn folder_of(stream: ArchivedStream) -> &'static str {
 /// has this name.
 pub(super) fn place_in_log(file_name: &str) -> Option<(ArchivedStream, u32, ShardId, u64)> {
     let (folder, _) = file_name.split_once('/')?;
-    let streams = [ArchivedStream::Clicks, ArchivedStream::Verdicts];
-    let stream = streams.into_iter().find(|stream| folder_of(*stream) == folder)?;
+    let stream = ArchivedStream::ALL.into_iter().find(|stream| folder_of(*stream) == folder)?;
     let part = |key: &str| file_name.split('/').find_map(|part| part.strip_prefix(key));
     let log_generation = part("log=").map_or(Some(0), |log| log.parse().ok())?;
     let (_, offsets) = file_name.rsplit_once('/')?;

@@ -12,14 +12,14 @@ use clicktally_database::billing::imports::{
 };
 use clicktally_database::billing::manifest::archived_offsets_of;
 use clicktally_database::billing::{ArchivedStream, IMPORTS};
-use clicktally_database::{Day, LockSession};
+use clicktally_database::{Database, Day, LockSession};
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 
 use super::buffer::{Segment, hour_of};
 use super::store::ArchiveStore;
-use super::write_file::{Place, write_file};
+use super::write_file::{Place, Withheld, write_file};
 use crate::error::BillingError;
 
 /// Clicks in memory. They are sorted by shard and day, and written.
@@ -31,6 +31,7 @@ pub struct Importer {
     id: i64,
     session: LockSession,
     store: ArchiveStore,
+    withheld: Withheld,
     partitioner: Partitioner,
     /// The next offset of each shard.
     next: BTreeMap<ShardId, u64>,
@@ -57,6 +58,7 @@ impl Importer {
     /// `Database`.
     pub async fn start(
         mut session: LockSession,
+        database: &Database,
         store: ArchiveStore,
         partitioner: Partitioner,
         log: NewImport<'_>,
@@ -64,7 +66,20 @@ impl Importer {
         let next = archived_offsets_of(&mut session, ArchivedStream::Clicks, IMPORTS).await?;
         let id = begin_import(&mut session, log).await?;
         let (taken, days) = (TakenRows::default(), BTreeSet::new());
-        Ok(Importer { id, session, store, partitioner, next, waiting: Vec::new(), waiting_text_bytes: 0, taken, days })
+        // The caller has truncated the addresses. An erasure may still be requested while the import runs.
+        let withheld = Withheld::new(database, false);
+        Ok(Importer {
+            id,
+            session,
+            store,
+            withheld,
+            partitioner,
+            next,
+            waiting: Vec::new(),
+            waiting_text_bytes: 0,
+            taken,
+            days,
+        })
     }
 
     /// `line`: where the click's row begins in the log.
@@ -131,7 +146,7 @@ impl Importer {
         let segment = Segment { shard, hour, offset_from, offset_to, records };
         let place = Place { stream: ArchivedStream::Clicks, log_generation: IMPORTS, partitioner: self.partitioner };
         claim_file(&mut self.session, self.id, &segment.file_name(place.stream, IMPORTS)).await?;
-        write_file(&mut self.session, &self.store, place, segment).await?;
+        write_file(&mut self.session, &self.store, place, &self.withheld, segment).await?;
         *next = offset_to;
         Ok(())
     }

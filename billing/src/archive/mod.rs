@@ -1,6 +1,6 @@
 //! The archive: every record of the raw log, as Parquet in an object store, named by a manifest in PostgreSQL.
 //!
-//! Reads: the topics of clicks and of verdicts, each partition from the offset its manifest ends at; and logs that are
+//! Reads: the topics of clicks, verdicts and conversions, each partition from the offset its manifest ends at; and logs that are
 //! imported. Writes: files, then manifest rows. Promises: the manifest's ranges of a partition follow each other from
 //! offset 0 without gap or overlap, in each generation of the topic, and each file has all readable records of its
 //! range. Offsets of clicks that the log does not give are passed only if an operator gave them up, and are named in
@@ -12,6 +12,7 @@ mod archived_records;
 mod archiver;
 mod buffer;
 mod compaction;
+mod erasure;
 mod fetcher;
 mod gap;
 mod identity;
@@ -23,13 +24,16 @@ mod relink;
 pub(crate) mod sample_file;
 mod store;
 mod stored_file;
+mod successors;
 mod verify;
 mod write_file;
 
 pub use archived_records::ArchivedRecords;
 pub use archiver::Archiver;
 pub use compaction::{Compaction, compact_next, remove_replaced};
+pub use erasure::{Erased, Matches, Periods, count_matches, erase, expire};
 pub use importer::{Imported, Importer};
+pub(crate) use offsets::end_offsets;
 pub use offsets::{log_end_offsets, lost_offsets, show_lag, verdict_end_offsets, wait_until_archived};
 pub use options::ArchiveOptions;
 pub use relink::{Relinked, relink};

@@ -33,7 +33,7 @@ pub async fn verdict_end_offsets(log: &KafkaConnection) -> Result<BTreeMap<Shard
     end_offsets(log, VERDICTS, VERDICT_PARTITIONS).await
 }
 
-pub(super) async fn end_offsets(
+pub(crate) async fn end_offsets(
     log: &KafkaConnection,
     topic: &str,
     partitions: u16,

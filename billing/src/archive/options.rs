@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use clicktally_attribution::conversion;
 use clicktally_database::billing::{ArchivedStream, CountedTopic};
-use clicktally_kafka::{FetchBy, KafkaConnection};
+use clicktally_kafka::{CONVERSION_PARTITIONS, FetchBy, KafkaConnection};
 use clicktally_proto::click_log::{RAW_CLICKS, VERDICT_PARTITIONS, VERDICTS};
 use clicktally_proto::identity::shard_key::Partitioner;
 
@@ -20,6 +21,7 @@ pub struct ArchiveOptions {
     /// the topic that it finds.
     pub counted: Option<CountedTopic>,
     pub partitioner: Partitioner,
+    pub truncates_addresses: bool,
     /// A shard's buffer becomes a file at this many records,
     pub file_records_max: usize,
     /// this many bytes of records,
@@ -39,6 +41,7 @@ impl ArchiveOptions {
             fetch: FetchBy::default(),
             counted: None,
             partitioner,
+            truncates_addresses: false,
             file_records_max: 250_000,
             file_bytes_max: 64 << 20,
             file_age_max: Duration::from_secs(60),
@@ -56,11 +59,17 @@ impl ArchiveOptions {
         }
     }
 
+    pub fn of_conversions(log: KafkaConnection, partitioner: Partitioner) -> ArchiveOptions {
+        let (stream, topic) = (ArchivedStream::Conversions, conversion::TOPIC.to_owned());
+        ArchiveOptions { stream, topic, ..ArchiveOptions::of_verdicts(log, partitioner) }
+    }
+
     pub(super) fn partitions(&self) -> Result<u16, BillingError> {
         match self.stream {
             ArchivedStream::Clicks => {
                 u16::try_from(self.partitioner.partitions()).map_err(|_| BillingError::Overflow("partitions"))
             }
+            ArchivedStream::Conversions => Ok(CONVERSION_PARTITIONS),
             ArchivedStream::Verdicts => Ok(VERDICT_PARTITIONS),
         }
     }

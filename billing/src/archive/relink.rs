@@ -1,5 +1,5 @@
 //! Brings an older manifest up to the archive's files. The archiver has written more files since, and the compactor
-//! has merged and deleted some.
+//! has merged and deleted some. Erasures have rewritten others.
 //!
 //! Reads: the listing of the archive, and each file that the manifest lacks. Writes: the manifest. Promises: a shard's
 //! files follow each other from offset 0. A file's name tells its offsets, and it has every record of them, so any such
@@ -12,6 +12,7 @@ use arrow::array::AsArray;
 use arrow::datatypes::UInt64Type;
 use arrow::error::ArrowError;
 use chrono::{DateTime, NaiveDateTime, Utc};
+use clicktally_database::billing::expired_files::expired_files;
 use clicktally_database::billing::{ArchivedStream, IMPORTS, NewFile, all_files};
 use clicktally_database::restoration::{name_generation, relink_files};
 use clicktally_database::{Database, Day, LockSession};
@@ -20,8 +21,9 @@ use clicktally_proto::identity::shard_key::ShardId;
 use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 
-use super::buffer::{folder_of, place_in_log};
+use super::buffer::place_in_log;
 use super::store::{ArchiveStore, sha256_of};
+use super::successors::{follow_successors, record_files, stem_of};
 use crate::error::BillingError;
 
 /// A stream, a generation of its topic, and a partition.
@@ -68,6 +70,7 @@ pub async fn relink(
 ) -> Result<Relinked, BillingError> {
     let mut relinked = Relinked::default();
     name_generation(database, ArchivedStream::Clicks, 0, first_log).await?;
+    follow_successors(database, session, store).await?;
     for (partition, mut spans) in spans_by_partition(database, store).await? {
         let (stream, generation, _) = partition;
         if generation == IMPORTS {
@@ -108,13 +111,12 @@ async fn spans_by_partition(
     database: &Database,
     store: &ArchiveStore,
 ) -> Result<BTreeMap<Partition, Vec<Span>>, BillingError> {
-    let mut stored = BTreeSet::new();
-    for stream in [ArchivedStream::Clicks, ArchivedStream::Verdicts] {
-        stored.extend(store.files(folder_of(stream)).await?);
-    }
+    let mut stored = record_files(store).await?;
+    let expired = expired_files(database).await?;
     let mut spans: BTreeMap<Partition, Vec<Span>> = BTreeMap::new();
     for file in all_files(database).await? {
-        let standing = if stored.remove(&file.file) { Standing::Listed } else { Standing::Gone };
+        let standing =
+            if stored.remove(&file.file) || expired.contains(&file.file) { Standing::Listed } else { Standing::Gone };
         let span = Span { file: file.file, from: file.offset_from, to: file.offset_to, hour: file.hour, standing };
         spans.entry((file.stream, file.log_generation, file.shard)).or_default().push(span);
     }
@@ -127,7 +129,7 @@ async fn spans_by_partition(
 /// `None`: no archiver writes such a name.
 fn unlisted(file: String) -> Option<(Partition, Span)> {
     let (stream, generation, shard, from) = place_in_log(&file)?;
-    let to: u64 = file.strip_suffix(".parquet")?.rsplit_once('-')?.1.parse().ok().filter(|to| *to > from)?;
+    let to: u64 = stem_of(&file)?.0.rsplit_once('-')?.1.parse().ok().filter(|to| *to > from)?;
     let hour = file.split('/').find_map(|part| part.strip_prefix("hour="))?;
     let hour = NaiveDateTime::parse_from_str(&format!("{hour}:00"), "%Y-%m-%dT%H:%M").ok()?.and_utc();
     Some(((stream, generation, shard), Span { file, from, to, hour, standing: Standing::Unlisted }))

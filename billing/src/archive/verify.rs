@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_archive_file::{FileFacts, inspect};
 use clicktally_database::billing::compaction::{replaced_files_of_runs, stored_files};
-use clicktally_database::billing::{ArchivedStream, ManifestFile, all_files};
-use clicktally_database::{AdvisoryLock, Database};
+use clicktally_database::billing::expired_files::expired_files;
+use clicktally_database::billing::{ArchivedStream, IMPORTS, ManifestFile, all_files};
+use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_proto::identity::shard_key::ShardId;
 use serde::Serialize;
 
-use super::buffer::{folder_of, place_in_log};
+use super::buffer::place_in_log;
 use super::store::{ArchiveStore, require_hash, sha256_of};
+use super::successors::record_files;
 use crate::error::BillingError;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -36,8 +38,13 @@ pub struct ArchiveFault {
 /// `Database`; `Store`, unless a single file is absent, which is a fault.
 pub async fn verify_archive(database: &Database, store: &ArchiveStore) -> Result<VerifiedArchive, BillingError> {
     let mut found = VerifiedArchive::default();
+    let _held = database.hold_archive_files().await?;
     let files = all_files(database).await?;
+    let expired = expired_files(database).await?;
     for (place, file) in files.iter().enumerate() {
+        if expired.contains(&file.file) {
+            continue;
+        }
         let before = place.checked_sub(1).map(|before| &files[before]);
         let faults = gap_between(before, file).into_iter().chain(fault_of(store, file).await?);
         found.faults.extend(faults.map(|fault| ArchiveFault { file: file.file.clone(), fault }));
@@ -47,7 +54,7 @@ pub async fn verify_archive(database: &Database, store: &ArchiveStore) -> Result
     for file in replaced_files_of_runs(database).await? {
         found.faults.extend(fault_of(store, &file).await?.map(|fault| ArchiveFault { file: file.file, fault }));
     }
-    found.orphans = orphans(database, store).await?;
+    found.orphans = Unnamed::find(database, store).await?.orphans;
     Ok(found)
 }
 
@@ -57,33 +64,73 @@ pub async fn verify_archive(database: &Database, store: &ArchiveStore) -> Result
 /// `Database`; `Store`.
 pub async fn remove_orphans(database: &Database, store: &ArchiveStore) -> Result<(), BillingError> {
     let mut session = database.lock(AdvisoryLock::Compactor).await?;
-    for orphan in orphans(database, store).await? {
+    delete_orphans(database, &mut session, store).await
+}
+
+/// `session` is the compactor's.
+pub(super) async fn delete_orphans(
+    database: &Database,
+    session: &mut LockSession,
+    store: &ArchiveStore,
+) -> Result<(), BillingError> {
+    let (mut unnamed, mut importer) = (Unnamed::find(database, store).await?, None);
+    if unnamed.orphans.is_empty() && unnamed.of_imports.is_empty() {
+        return Ok(());
+    }
+    // They may have listed a file before it was rewritten.
+    database.wait_for_archive_readers().await?;
+    if !unnamed.of_imports.is_empty() {
+        importer = database.try_lock(AdvisoryLock::Importer).await?;
+    }
+    if importer.is_some() {
+        // An import may have ended meanwhile.
+        unnamed = Unnamed::find(database, store).await?;
+        unnamed.orphans.append(&mut unnamed.of_imports);
+    }
+    for orphan in unnamed.orphans {
         session.require_held().await?;
         store.remove(&orphan).await?;
     }
     Ok(())
 }
 
-async fn orphans(database: &Database, store: &ArchiveStore) -> Result<Vec<String>, BillingError> {
-    let files = stored_files(database).await?;
-    let known: BTreeSet<&str> = files.iter().map(|file| file.file.as_str()).collect();
-    let mut ends: BTreeMap<(ArchivedStream, u32, ShardId), u64> = BTreeMap::new();
-    for file in &files {
-        let end = ends.entry((file.stream, file.log_generation, file.shard)).or_default();
-        *end = file.offset_to.max(*end);
+/// Files of the store that PostgreSQL does not name.
+#[derive(Default)]
+struct Unnamed {
+    orphans: Vec<String>,
+    /// They are orphans unless an import is running.
+    of_imports: Vec<String>,
+}
+
+impl Unnamed {
+    async fn find(database: &Database, store: &ArchiveStore) -> Result<Unnamed, BillingError> {
+        // The ends are read first, so that every file before them is known.
+        let mut ends: BTreeMap<(ArchivedStream, u32, ShardId), u64> = BTreeMap::new();
+        for file in all_files(database).await? {
+            ends.insert((file.stream, file.log_generation, file.shard), file.offset_to);
+        }
+        let known: BTreeSet<String> = stored_files(database).await?.into_iter().map(|file| file.file).collect();
+        let found = record_files(store).await?;
+        // An older copy of PostgreSQL names files that were merged or rewritten since. A file beside one that is gone may
+        // be the only copy of its records.
+        let incomplete: BTreeSet<&str> = known.difference(&found).map(|file| folder_in(file)).collect();
+        let mut unnamed = Unnamed::default();
+        for file in found.difference(&known).filter(|file| !incomplete.contains(folder_in(file))) {
+            let Some((stream, log, shard, from)) = place_in_log(file) else { continue };
+            // The archiver continues where the manifest ends, and names files by their offsets. So it never writes a
+            // name from before that end again. Any other file may get its row at any moment.
+            if ends.get(&(stream, log, shard)).is_some_and(|end| from < *end) {
+                unnamed.orphans.push(file.clone());
+            } else if log == IMPORTS {
+                unnamed.of_imports.push(file.clone());
+            }
+        }
+        Ok(unnamed)
     }
-    // The archiver continues where the manifest ends, and names files by their offsets. So it never writes a name from
-    // before that end again. Any other file may get its row at any moment.
-    let is_passed = |file: &String| {
-        place_in_log(file)
-            .is_some_and(|(stream, log, shard, from)| ends.get(&(stream, log, shard)).is_some_and(|end| from < *end))
-    };
-    let mut orphans = Vec::new();
-    for stream in [ArchivedStream::Clicks, ArchivedStream::Verdicts] {
-        let stored = store.files(folder_of(stream)).await?.into_iter();
-        orphans.extend(stored.filter(|file| !known.contains(file.as_str()) && is_passed(file)));
-    }
-    Ok(orphans)
+}
+
+fn folder_in(file: &str) -> &str {
+    file.rsplit_once('/').map_or("", |(folder, _)| folder)
 }
 
 fn gap_between(before: Option<&ManifestFile>, file: &ManifestFile) -> Option<String> {

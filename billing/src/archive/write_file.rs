@@ -1,8 +1,11 @@
 //! One file of the archive, from its records to its row in the manifest.
 
-use clicktally_archive_file::{encode, encode_verdicts};
+use clicktally_archive_file::{encode_collected, encode_conversions, encode_verdicts};
 use clicktally_database::billing::{ArchivedStream, NewFile, manifest};
-use clicktally_database::{Day, LockSession};
+use clicktally_database::privacy::refresh_hidden;
+use clicktally_database::{Database, Day, LockSession};
+use clicktally_privacy::Hidden;
+use clicktally_privacy::consent::Collection;
 use clicktally_proto::fault;
 use clicktally_proto::identity::shard_key::Partitioner;
 
@@ -18,12 +21,32 @@ pub(super) struct Place {
     pub(super) partitioner: Partitioner,
 }
 
+/// Which personal fields a writer leaves out.
+pub(super) struct Withheld {
+    database: Database,
+    hidden: Hidden,
+    truncates_addresses: bool,
+}
+
+impl Withheld {
+    pub(super) fn new(database: &Database, truncates_addresses: bool) -> Withheld {
+        Withheld { database: database.clone(), hidden: Hidden::default(), truncates_addresses }
+    }
+
+    /// Asks PostgreSQL each time. An erasure relies on it: a file that is begun after the request lacks the subject.
+    async fn now(&self) -> Result<Collection, BillingError> {
+        refresh_hidden(&self.database, &self.hidden).await?;
+        Ok(Collection { refused: self.hidden.refused(), truncates_addresses: self.truncates_addresses })
+    }
+}
+
 /// 1. Encode, off this thread. 2. The file, durably. 3. The manifest row. A crash after 2 leaves an orphan that no
 ///    query reads.
 pub(super) async fn write_file(
     session: &mut LockSession,
     store: &ArchiveStore,
     place: Place,
+    withheld: &Withheld,
     segment: Segment,
 ) -> Result<(), BillingError> {
     let Segment { offset_from, offset_to, .. } = segment;
@@ -34,9 +57,11 @@ pub(super) async fn write_file(
     );
     let Place { stream, log_generation, partitioner } = place;
     let (file, shard, hour) = (segment.file_name(stream, log_generation), segment.shard, segment.hour);
+    let collection = withheld.now().await?;
     let (encoded, sha256) = tokio::task::spawn_blocking(move || {
         let encoded = match stream {
-            ArchivedStream::Clicks => encode(segment.shard, &segment.records, partitioner)?,
+            ArchivedStream::Clicks => encode_collected(segment.shard, &segment.records, partitioner, &collection)?,
+            ArchivedStream::Conversions => encode_conversions(segment.shard.0, &segment.records, &collection.refused)?,
             ArchivedStream::Verdicts => encode_verdicts(segment.shard.0, &segment.records)?,
         };
         let sha256 = sha256_of(&encoded.content);

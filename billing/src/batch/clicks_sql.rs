@@ -13,6 +13,7 @@ use arrow::record_batch::RecordBatch;
 use clicktally_archive_file::scan::{ArchivedText, SetAside};
 use clicktally_archive_file::schema;
 use clicktally_database::billing::ManifestFile;
+use clicktally_privacy::Subjects;
 use clicktally_proto::click::click_rule::ClickRule;
 use clicktally_proto::event_time::{UnixMillis, WINDOW_MS};
 use clicktally_proto::identity::ids::AdId;
@@ -118,6 +119,11 @@ impl ShardQuery {
         Ok(ShardQuery { session, is_distributed, shards, span, usable: usable_sql(options.max_ahead_ms), judging })
     }
 
+    /// Later questions see no personal field of these subjects.
+    pub(crate) async fn hide(&self, erased: &Arc<Subjects>) -> Result<(), BillingError> {
+        crate::hidden_rows::hide(&self.session, "archived", erased).await
+    }
+
     /// The shard's cells of the day, in pieces: see [`super::cell_columns::cells_of`].
     pub(crate) async fn cells(&self, terms: &[TermsInterval]) -> Result<SendableRecordBatchStream, BillingError> {
         self.register("terms", terms_batch(terms)?)?;
@@ -197,7 +203,7 @@ impl ShardQuery {
             "WITH {copies}
              SELECT arrow_cast(minute, 'UInt32') AS minute, ad_id, campaign_id, dimensions,
                 coalesce({PRICE}, 0) AS price_micros, is_valid, traffic = 2 AS is_sophisticated,
-                coalesce(user_id, '') AS user_id,
+                coalesce(user_id, '') AS user_id, user_id IS NULL AS is_erased,
                 coalesce(cost_per_click_micros, 0) AS cost_per_click_micros, coalesce(ad_text, '') AS ad_text,
                 coalesce(campaign_text, '') AS campaign_text
              FROM copies LEFT JOIN terms ON {HAS_TERMS}

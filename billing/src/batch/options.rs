@@ -4,6 +4,7 @@ use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
 
+use clicktally_database::billing::RegionTimes;
 use clicktally_proto::event_time::EventTimeRules;
 
 use super::executors::Executors;
@@ -38,6 +39,8 @@ pub struct BatchOptions {
     /// A click that is dated further ahead of its arrival is not billed. This must be the bound of the stream:
     /// [`super::wait_until_terms_exported`] tells it.
     pub max_ahead_ms: u64,
+    /// How far the archive has the clicks of each secondary region. The run records it.
+    pub regions_complete_to: RegionTimes,
     /// Told by a scan. SQL tells nothing.
     pub progress: Arc<RowProgress>,
 }
@@ -53,6 +56,7 @@ impl Default for BatchOptions {
             counting: Counting::default(),
             executors: None,
             max_ahead_ms: EventTimeRules::default().max_ahead_ms,
+            regions_complete_to: RegionTimes::new(),
             progress: Arc::default(),
         }
     }

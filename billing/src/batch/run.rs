@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use clicktally_database::billing::rewrites::as_first_written;
 use clicktally_database::billing::{ManifestFile, NewRun};
 use clicktally_database::catalog::{all_terms, written};
 use clicktally_database::{Database, Day};
@@ -76,6 +77,7 @@ pub async fn run(
     clock: &dyn Clock,
 ) -> Result<BatchSummary, BillingError> {
     let span = day.start_ms()..day.end_ms();
+    let _held = database.hold_archive_files().await?;
     let files = RunFiles::of_day(database, store, day, options).await?;
     let verdicts = files.read_verdicts(store, options).await?;
     let claimed_clicks = verdicts.within(span).await?;
@@ -89,7 +91,8 @@ pub async fn run(
     };
     let CountedDay { mut stage, totals, set_aside } = counted;
 
-    let files: Vec<ManifestFile> = files.clicks.into_iter().chain(files.verdicts).collect();
+    let mut files: Vec<ManifestFile> = files.clicks.into_iter().chain(files.verdicts).collect();
+    as_first_written(database, &mut files).await?;
     let record = NewRun {
         day,
         manifest_sha256: manifest_hash(&files),
@@ -104,6 +107,7 @@ pub async fn run(
         misrouted: set_aside.misrouted,
         malformed: set_aside.malformed,
         computed_at_ms: clock.now_ms(),
+        regions_complete_to: options.regions_complete_to.clone(),
     };
     let committed = write_results(&mut stage, &record, &terms).await?;
     if totals.conflicts > 0 {

@@ -107,16 +107,14 @@ impl DayFiles {
                 require_hash(&file, sha256_of(&content))?;
                 let names = match file.stream {
                     ArchivedStream::Clicks => [&CLICK_NUMBERS[..], &CLICK_TEXTS[..], &CLICK_OTHERS[..]].concat(),
-                    ArchivedStream::Verdicts => {
-                        [&VERDICT_NUMBERS[..], &VERDICT_TEXTS[..], &VERDICT_OTHERS[..]].concat()
-                    }
+                    _ => [&VERDICT_NUMBERS[..], &VERDICT_TEXTS[..], &VERDICT_OTHERS[..]].concat(),
                 };
                 let reader = ParquetRecordBatchReaderBuilder::try_new(content)?;
                 let columns = ProjectionMask::columns(reader.parquet_schema(), names);
                 for rows in reader.with_projection(columns).with_batch_size(ROWS_PER_BATCH).build()? {
                     match file.stream {
                         ArchivedStream::Clicks => show_clicks(&rows?, &file, &span, max_ahead_ms, &mut visitor)?,
-                        ArchivedStream::Verdicts => show_verdicts(&rows?, &mut visitor)?,
+                        _ => show_verdicts(&rows?, &mut visitor)?,
                     }
                 }
                 Ok(visitor)

@@ -143,6 +143,7 @@ impl Reviewer {
         };
         // A wave that crosses midnight must look as it did to the scorers.
         let span = day.start_ms().saturating_sub(WARM_UP_MS)..day.end_ms() + WARM_UP_MS;
+        let _held = database.hold_archive_files().await?;
         let files = DayFiles::of(database, store, span, options).await?;
         if files.clicks.iter().all(|file| billed.get(&place_of(file)).is_some_and(|end| file.offset_to <= *end)) {
             return Ok(None);
@@ -380,7 +381,10 @@ impl Visitor for Cases {
         let captured = self.captured(sighting);
         let billed_to = self.billed.get(&(click.log_generation, sighting.shard));
         let is_billed = billed_to.is_some_and(|end| sighting.offset < *end);
-        let ruling = if is_billed { Ruling::Keep } else { case.rule(captured, self.mode, self.may_clear) };
+        // An erasure may have removed what the click was found by.
+        let is_anonymous = sighting.user_id.is_empty() && sighting.ip_address.is_empty();
+        let may_clear = self.may_clear && !is_anonymous;
+        let ruling = if is_billed { Ruling::Keep } else { case.rule(captured, self.mode, may_clear) };
         self.outcome.count(sighting, case.mark(captured, ruling));
         let found = match ruling {
             Ruling::Keep => return,

@@ -1,6 +1,6 @@
 //! Finalising a day: from here on its documents never change, and the ledger holds them.
 
-use clicktally_database::billing::{Finalisation, NewEntry, OverriddenChecks};
+use clicktally_database::billing::{Finalisation, NewEntry, OverriddenChecks, delivering_regions};
 use clicktally_database::reports::allocate_day;
 use clicktally_database::{Database, Day};
 use clicktally_proto::clock::Clock;
@@ -50,6 +50,7 @@ pub async fn finalize(
     overriding: Option<&Override>,
     clock: &dyn Clock,
 ) -> Result<FinalizedDay, BillingError> {
+    let regions = delivering_regions(database).await?;
     let mut finalisation = Finalisation::begin(database, day).await?;
     let run = finalisation.newest_run().await?.ok_or(BillingError::NotRun(day))?;
     let mut finalized = FinalizedDay { day, documents: 0, overridden: Vec::new(), not_ready: Vec::new() };
@@ -58,7 +59,7 @@ pub async fn finalize(
     }
     let now_ms = clock.now_ms();
     let reconciled = finalisation.reconciled_run().await?;
-    let facts = DayFacts { day, lateness_ms, now_ms, run: &run, reconciled: reconciled.as_ref() };
+    let facts = DayFacts { day, lateness_ms, now_ms, run: &run, reconciled: reconciled.as_ref(), regions: &regions };
     let finalising = Finalising::decide(&facts, finalisation.drafts().await?, overriding.is_some())?;
     for Posting { document, entries } in &finalising.postings {
         let rows: Vec<NewEntry> = entries.iter().map(NewEntry::from).collect();

@@ -3,9 +3,11 @@
 use std::fmt;
 
 use clicktally_database::Day;
-use clicktally_database::billing::{NewestRun, ReconciledRun};
+use clicktally_database::billing::{DeliveringRegion, NewestRun, ReconciledRun};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault::is_broken;
+use clicktally_proto::region::Gap;
+use clicktally_proto::text::time::format_time;
 
 /// What is known of a day that is to become final.
 #[derive(Debug, Clone, Copy)]
@@ -17,10 +19,11 @@ pub struct DayFacts<'a> {
     /// The newest run; a draft.
     pub run: &'a NewestRun,
     pub reconciled: Option<&'a ReconciledRun>,
+    pub regions: &'a [DeliveringRegion],
 }
 
 /// Why a day should not become final yet.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NotReady {
     /// Clicks of the day may still come.
     NotOver { wait_s: u64 },
@@ -32,17 +35,26 @@ pub enum NotReady {
     ReconciledTooEarly,
     /// The reconciliation found too much without a cause.
     Unexplained { clicks: u64, of: u64, amounts: u64 },
+    /// A secondary region may still hold clicks of the day.
+    RegionBehind { region: String, complete_to_ms: UnixMillis },
+    /// The region has delivered the day, but the run may lack some of its clicks.
+    RunBeforeRegion { region: String },
+    /// The region's mirror has skipped records that may be clicks of the day.
+    RegionGap { region: String, gap: Gap },
 }
 
 impl NotReady {
     /// As recorded in `billing.finalisation`.
-    pub fn name(self) -> &'static str {
+    pub fn name(&self) -> &'static str {
         match self {
             NotReady::NotOver { .. } => "not_over",
             NotReady::RunTooEarly => "run_too_early",
             NotReady::NotReconciled => "not_reconciled",
             NotReady::ReconciledTooEarly => "reconciled_too_early",
             NotReady::Unexplained { .. } => "unexplained",
+            NotReady::RegionBehind { .. } => "region_behind",
+            NotReady::RunBeforeRegion { .. } => "run_before_regions",
+            NotReady::RegionGap { .. } => "region_gap",
         }
     }
 }
@@ -69,6 +81,22 @@ impl fmt::Display for NotReady {
                 f,
                 "its reconciliation has no cause for {clicks} of {of} clicks, and for the amounts of {amounts} campaigns: \
                  compare billing.reconciliation and billing.reconciled_amount with the archive and the terms"
+            ),
+            NotReady::RegionBehind { region, complete_to_ms } => write!(
+                f,
+                "region '{region}' has delivered its clicks only up to {}: wait for its mirror, or finalise with \
+                 --override (docs/runbooks/region-cut.md)",
+                format_time(*complete_to_ms)
+            ),
+            NotReady::RunBeforeRegion { region } => {
+                write!(f, "its run began before region '{region}' had delivered the day: run and reconcile it again")
+            }
+            NotReady::RegionGap { region, gap } => write!(
+                f,
+                "the mirror of region '{region}' skipped records from {} to {}: mirror them again if they exist, then \
+                 finalise with --override (docs/runbooks/region-lost.md)",
+                format_time(gap.from_ms),
+                format_time(gap.to_ms)
             ),
         }
     }
@@ -105,7 +133,29 @@ pub fn missing(facts: &DayFacts<'_>) -> Vec<NotReady> {
             }
         }
     }
+    // A later revision is a memo on a final day. Further clicks of a region are another memo.
+    if facts.run.revision == 1 && !is_broken("region-not-awaited") {
+        missing.extend(facts.regions.iter().flat_map(|region| owed_by(region, facts, complete_at_ms)));
+    }
     missing
+}
+
+fn owed_by(region: &DeliveringRegion, facts: &DayFacts<'_>, complete_at_ms: UnixMillis) -> Vec<NotReady> {
+    // A click may be dated a little ahead of its arrival.
+    let begins_ms = facts.day.start_ms().saturating_sub(facts.lateness_ms);
+    let due_ms = complete_at_ms.min(region.unlisted_at_ms.unwrap_or(UnixMillis::MAX));
+    if due_ms < begins_ms {
+        return Vec::new();
+    }
+    let (name, complete_to_ms) = (&region.name, region.complete_to_ms);
+    let gaps = region.gaps.iter().filter(|gap| gap.from_ms < due_ms && gap.to_ms >= begins_ms);
+    let mut owed: Vec<NotReady> = gaps.map(|&gap| NotReady::RegionGap { region: name.clone(), gap }).collect();
+    if complete_to_ms < due_ms {
+        owed.push(NotReady::RegionBehind { region: name.clone(), complete_to_ms });
+    } else if facts.run.regions_complete_to.get(name).is_none_or(|read_to_ms| *read_to_ms < due_ms) {
+        owed.push(NotReady::RunBeforeRegion { region: name.clone() });
+    }
+    owed
 }
 
 #[cfg(test)]
@@ -116,7 +166,7 @@ mod tests {
 
     fn found(now_ms: UnixMillis, computed_at_ms: UnixMillis, change: fn(&mut Option<ReconciledRun>)) -> Vec<NotReady> {
         let bill_sha256 = Some("a".repeat(64));
-        let run = NewestRun { revision: 1, is_final: false, computed_at_ms, bill_sha256: bill_sha256.clone() };
+        let run = NewestRun { bill_sha256: bill_sha256.clone(), ..draft(1, computed_at_ms) };
         let mut reconciled = Some(ReconciledRun {
             revision: 1,
             bill_sha256,
@@ -128,7 +178,12 @@ mod tests {
         });
         change(&mut reconciled);
         let reconciled = reconciled.as_ref();
-        missing(&DayFacts { day: day(), lateness_ms: LATENESS_MS, now_ms, run: &run, reconciled })
+        missing(&DayFacts { day: day(), lateness_ms: LATENESS_MS, now_ms, run: &run, reconciled, regions: &[] })
+    }
+
+    fn draft(revision: i32, computed_at_ms: UnixMillis) -> NewestRun {
+        let regions_complete_to = [("us".to_owned(), computed_at_ms)].into();
+        NewestRun { revision, is_final: false, computed_at_ms, bill_sha256: None, regions_complete_to }
     }
 
     fn day() -> Day {
@@ -162,5 +217,28 @@ mod tests {
         let early = |reconciled: &mut Option<ReconciledRun>| reconciled.as_mut().unwrap().reconciled_at_ms -= 1;
         assert_eq!(reconciled(early), [NotReady::ReconciledTooEarly]);
         assert_eq!(reconciled(pages), [NotReady::Unexplained { clicks: 7, of: 100, amounts: 2 }]);
+    }
+
+    #[test]
+    fn a_day_waits_for_each_region_that_may_hold_its_clicks() {
+        let (begins_ms, due_ms) = (day().start_ms() - LATENESS_MS, day().end_ms() + LATENESS_MS);
+        let owed = |run: NewestRun, complete_to_ms, unlisted_at_ms, gaps: &[(UnixMillis, UnixMillis)]| {
+            let gaps = gaps.iter().map(|&(from_ms, to_ms)| Gap { from_ms, to_ms, noticed_ms: 0 }).collect();
+            let regions = &[DeliveringRegion { name: "us".to_owned(), complete_to_ms, unlisted_at_ms, gaps }];
+            let (lateness_ms, run) = (LATENESS_MS, &run);
+            let facts = DayFacts { day: day(), lateness_ms, now_ms: due_ms, run, reconciled: None, regions };
+            let names: Vec<&str> =
+                missing(&facts).iter().map(NotReady::name).filter(|name| name.contains("region")).collect();
+            names.join(" ")
+        };
+        assert_eq!(owed(draft(1, due_ms), due_ms, None, &[(0, begins_ms - 1), (due_ms, due_ms)]), "");
+        assert_eq!(owed(draft(1, due_ms), due_ms, None, &[(0, begins_ms)]), "region_gap");
+        assert_eq!(owed(draft(1, due_ms), due_ms - 1, None, &[]), "region_behind");
+        assert_eq!(owed(draft(1, due_ms - 1), due_ms, None, &[]), "run_before_regions");
+        assert_eq!(owed(draft(2, due_ms), 0, None, &[]), "", "a memo does not wait");
+        let noon_ms = begins_ms.midpoint(due_ms);
+        assert_eq!(owed(draft(1, noon_ms), noon_ms, Some(noon_ms), &[]), "", "it was retired");
+        assert_eq!(owed(draft(1, noon_ms), noon_ms - 1, Some(noon_ms), &[]), "region_behind", "it was lost");
+        assert_eq!(owed(draft(1, 0), 0, Some(begins_ms - 1), &[]), "", "it was lost before the day");
     }
 }

@@ -38,6 +38,7 @@ fn range_of(((stream, generation, shard), offsets): (LogPartition, Range<u64>)) 
         (ArchivedStream::Clicks, IMPORTS) => ("imports", 0),
         (ArchivedStream::Clicks, _) => (RAW_CLICKS, generation),
         (ArchivedStream::Verdicts, _) => (VERDICTS, generation),
+        (ArchivedStream::Conversions, _) => unreachable!("a billing run reads no conversions"),
     };
     let (first_offset, last_offset) = (offsets.start, offsets.end - 1);
     LogRange { topic: topic.to_owned(), generation, partition: shard.0.into(), first_offset, last_offset }

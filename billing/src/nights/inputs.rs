@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use clicktally_database::Database;
-use clicktally_database::billing::ArchivedStream;
+use clicktally_database::billing::{ArchivedStream, delivering_regions};
 use clicktally_kafka::{KafkaConnection, topic_id};
 use clicktally_proto::click_log::{RAW_CLICKS, VERDICTS};
 use clicktally_proto::clock::Clock;
@@ -14,7 +14,7 @@ use crate::archive::{log_end_offsets, verdict_end_offsets, wait_until_archived};
 use crate::batch::{BatchOptions, wait_until_terms_exported};
 use crate::error::BillingError;
 
-/// Returns the options with the rules by which the cluster counts.
+/// Returns the options with the rules by which the cluster counts, and how far the archive has each region.
 ///
 /// # Errors
 /// `ArchiveBehind`; `TermsBehind`; `RulesDiffer`; `OtherGroups`.
@@ -26,6 +26,9 @@ pub async fn wait_for_inputs(
     options: BatchOptions,
     clock: &dyn Clock,
 ) -> Result<BatchOptions, BillingError> {
+    // Read before the end offsets, so that those cover all that the regions have delivered.
+    let regions = delivering_regions(database).await?;
+    let regions_complete_to = regions.into_iter().map(|region| (region.name, region.complete_to_ms)).collect();
     let log_id = topic_id(log, RAW_CLICKS).await?;
     let ends = log_end_offsets(log, RAW_CLICKS, Partitioner::new(groups)).await?;
     let asked_at_ms = clock.now_ms();
@@ -33,5 +36,5 @@ pub async fn wait_for_inputs(
     wait_until_archived(database, ArchivedStream::Clicks, log_id, &ends, deadline).await?;
     wait_until_archived(database, ArchivedStream::Verdicts, verdicts_id, &verdict_ends, deadline).await?;
     let terms = wait_until_terms_exported(database, groups, asked_at_ms, deadline).await?;
-    Ok(BatchOptions { max_ahead_ms: terms.max_ahead_ms, ..options })
+    Ok(BatchOptions { max_ahead_ms: terms.max_ahead_ms, regions_complete_to, ..options })
 }

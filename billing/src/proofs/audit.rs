@@ -101,6 +101,7 @@ pub async fn audit(
     options: &BatchOptions,
     partitioner: Partitioner,
 ) -> Result<AuditedLine, BillingError> {
+    let _held = database.hold_archive_files().await?;
     let none = || BillingError::NoInvoiceLine(wanted.to_string());
     let (_, content) = issued_invoice(database, &wanted.number).await?.ok_or_else(none)?;
     let damaged = |detail: String| DatabaseError::Damaged { table: "billing.issued_invoice", detail };

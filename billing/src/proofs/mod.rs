@@ -6,6 +6,7 @@
 
 mod audit;
 mod billed_clicks;
+mod click_lines;
 mod consistency;
 mod key_file;
 mod prove;
@@ -14,6 +15,8 @@ mod sample;
 mod stored_tree;
 
 pub use audit::{AuditedClick, AuditedDay, AuditedLine, InvoiceLine, audit};
+pub use click_lines::ClickLine;
+pub(crate) use click_lines::click_lines;
 pub use consistency::{checkpoint_in, consistency};
 pub use key_file::{make_key, read_key};
 pub use prove::{ProofRun, ProvenRun, UnprovenRun, prove};

@@ -76,6 +76,7 @@ async fn prove_run(
     let lines = final_lines(database, day, revision).await?;
     let mut roots = LineRoots::new(lines.len());
     if !lines.is_empty() {
+        let _held = database.hold_archive_files().await?;
         let billed = BilledRun::open(database, store, (day, revision), None, options).await?;
         billed.for_each(&lines, |line, click| roots.add(line, &click)).await?;
     }

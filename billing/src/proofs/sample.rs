@@ -73,6 +73,7 @@ pub async fn sample(
     (seed, size): (&str, u64),
     options: &BatchOptions,
 ) -> Result<Sample, BillingError> {
+    let _held = database.hold_archive_files().await?;
     let mut all = 0;
     let mut numbered: Vec<(u64, BilledLine)> = Vec::new();
     for billed in newest_lines(database, period.first(), period.last()).await? {

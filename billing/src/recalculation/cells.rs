@@ -25,6 +25,7 @@ struct OpenCell {
     key: CellKey,
     counts: Counts,
     sophisticated_clicks: u64,
+    has_erased_users: bool,
     spend_micros: Micros,
     ad_text: String,
     campaign_text: String,
@@ -42,6 +43,7 @@ impl CellCounter {
             (texts(clicks, "user_id")?, texts(clicks, "ad_text")?, texts(clicks, "campaign_text")?);
         let flags = |name| column(clicks, name)?.as_boolean_opt().ok_or_else(|| mistyped(name));
         let (are_valid, are_sophisticated) = (flags("is_valid")?, flags("is_sophisticated")?);
+        let are_erased = flags("is_erased")?;
 
         let mut ended = Vec::new();
         for row in 0..clicks.num_rows() {
@@ -55,6 +57,7 @@ impl CellCounter {
                 key,
                 counts: Counts::default(),
                 sophisticated_clicks: 0,
+                has_erased_users: false,
                 spend_micros: 0,
                 ad_text: ad_texts.value(row).to_owned(),
                 campaign_text: campaign_texts.value(row).to_owned(),
@@ -66,6 +69,7 @@ impl CellCounter {
             }
             cell.spend_micros = cell.spend_micros.saturating_add(prices.value(row));
             cell.counts.clicks += 1;
+            cell.has_erased_users |= are_erased.value(row);
             cell.counts.costs.add(costs.value(row));
             if let Some(user) = UserMark::of(users.value(row).as_bytes()) {
                 cell.counts.users.insert(user);
@@ -76,9 +80,10 @@ impl CellCounter {
 
     /// The cell that is open.
     pub(super) fn end(&mut self) -> Option<RecountedWindow> {
-        let OpenCell { key, counts, sophisticated_clicks, spend_micros, ad_text, campaign_text } = self.open.take()?;
+        let OpenCell { key, counts, sophisticated_clicks, has_erased_users, spend_micros, ad_text, campaign_text } =
+            self.open.take()?;
         let state = WindowState::Final.into();
         let window = WindowCount { spend_micros, state, ad_text, campaign_text, ..WindowCount::of(key, &counts) };
-        Some(RecountedWindow { window, sophisticated_clicks })
+        Some(RecountedWindow { window, sophisticated_clicks, has_erased_users })
     }
 }

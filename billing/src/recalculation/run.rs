@@ -41,6 +41,7 @@ pub async fn recalculate(
     assert!(days.len() == 1 || !matches!(purpose, Purpose::FollowRun(_)), "a run is of one day");
     let (Some(first), Some(last)) = (days.first(), days.last()) else { return Ok(Recalculated::default()) };
     let minutes = Minute::of(first.start_ms())..Minute::of(last.end_ms());
+    let _held = database.hold_archive_files().await?;
     let archived = archived_days(database).await?;
     // A day without clicks may lie between others. One that only the reports have must not lose its counts.
     let is_any_archived = days.iter().any(|day| archived.contains(day));

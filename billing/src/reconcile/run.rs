@@ -26,6 +26,7 @@ pub async fn reconcile(
     options: &BatchOptions,
     partitioner: Partitioner,
 ) -> Result<ReconciliationSummary, BillingError> {
+    let _held = database.hold_archive_files().await?;
     let evidence = DayEvidence::open(database, store, day, options).await?;
     let one_sided = one_sided(&evidence, may_have_counted_copies(database, day).await?).await?;
     let mut reconciliation = Reconciliation::begin(database, day).await?;

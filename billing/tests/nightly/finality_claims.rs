@@ -25,7 +25,7 @@ pub(crate) async fn stream_counts(world: &World, minute_ms: u64) {
     .unwrap();
 }
 
-fn refusal(outcome: Result<impl std::fmt::Debug, BillingError>) -> String {
+pub(crate) fn refusal(outcome: Result<impl std::fmt::Debug, BillingError>) -> String {
     match outcome {
         Err(error @ BillingError::NotReady { .. }) => error.to_string(),
         other => panic!("{other:?}"),

@@ -140,7 +140,8 @@ pub(crate) async fn a_review_writes_only_what_changes_and_never_over_a_person(en
     let rate = "SELECT sum(clicks)::bigint FROM reports.fraud_rate WHERE dimension = 'source' AND enforced";
     assert_eq!(count(&world, rate).await, found.cast_signed());
 
-    let denied = Click { evidence: 16, ..valid_clicks(1, NOON_MS + 1).remove(0).clicks.remove(0) };
+    let denied =
+        Click { evidence: 16, user_id: "denied".to_owned(), ..valid_clicks(1, NOON_MS + 1).remove(0).clicks.remove(0) };
     produce(&world, &[record(partitioner().shard(1, denied.id()), vec![denied])]);
     world.archive_all().await;
     assert_eq!(review(&world, &enforcing, day).await.unwrap().unwrap().verdicts, 0);
@@ -184,6 +185,20 @@ pub(crate) async fn a_final_day_changes_only_by_a_rescore_and_its_memos_match_th
         assert_eq!(count(&world, memo).await, expected.3);
         finalize_by_override(&world, day).await;
     }
+    verdicts.stop().await;
+}
+
+pub(crate) async fn a_rescore_does_not_bill_the_clicks_of_an_erased_fraudster(environment: &Environment) {
+    let world = environment.world().await;
+    let verdicts = VerdictLog::start(&world).await;
+    let ((day, _), enforcing) = (day_with_a_drip(&world).await, reviewer(&world, Mode::Enforce));
+    assert_eq!(change(&review(&world, &enforcing, day).await.unwrap().unwrap()).0, DRIP_CLICKS);
+    let (database, store) = (&world.database, &world.store);
+    let dripper = clicktally_privacy::Subjects::of(&[clicktally_privacy::Subject::user("dripper").unwrap()]);
+    let mut session = hold(database, AdvisoryLock::Compactor).await;
+    clicktally_billing::archive::erase(database, &mut session, store, &dripper).await.unwrap();
+    let rescored = enforcing.rescore(database, store, day, true, &BatchOptions::default(), &SystemClock).await;
+    assert_eq!(rescored.unwrap().verdicts, 0);
     verdicts.stop().await;
 }
 

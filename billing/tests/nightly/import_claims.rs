@@ -16,7 +16,8 @@ use crate::finality_claims::stream_counts;
 async fn start(world: &World, sha256: &str, first_line: u64, clicks: &[Click]) -> Importer {
     let session = hold(&world.database, AdvisoryLock::Importer).await;
     let log = NewImport { sha256, file: "old.log", options: "" };
-    let mut importer = Importer::start(session, world.store.clone(), partitioner(), log).await.unwrap();
+    let mut importer =
+        Importer::start(session, &world.database, world.store.clone(), partitioner(), log).await.unwrap();
     for (line, click) in (first_line..).zip(clicks) {
         importer.add(line, click.clone()).await.unwrap();
     }

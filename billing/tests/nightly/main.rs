@@ -7,10 +7,13 @@ mod advertiser_claims;
 mod amounts_claims;
 mod archive_claims;
 mod archive_identity_claims;
+mod attribution_claims;
+mod attribution_report_claims;
 mod audit_claims;
 mod billed_claims;
 mod billing_claims;
 mod bounds_claims;
+mod class_claims;
 mod clicks;
 mod compaction_claims;
 mod correction_claims;
@@ -18,12 +21,14 @@ mod crash_claims;
 mod cube_claims;
 mod currency_claims;
 mod environment;
+mod erasure_claims;
 mod executor_claims;
 mod figures_claims;
 mod finality_claims;
 mod fraud_claims;
 mod gap_claims;
 mod generation_claims;
+mod hiding_claims;
 mod identity_claims;
 mod import_claims;
 mod issue_claims;
@@ -38,6 +43,7 @@ mod query_claims;
 mod reader_claims;
 mod recalculation_claims;
 mod recount;
+mod region_claims;
 mod report_claims;
 mod restatement_claims;
 mod retention_claims;
@@ -58,6 +64,7 @@ use std::process::ExitCode;
 use compaction_claims::compact_as_child;
 use crash_claims::bill_as_child;
 use environment::archive_as_child;
+use erasure_claims::erase_as_child;
 use report_claims::roll_up_as_child;
 use runner::{Claim, runtime};
 use s3_claims::use_bucket_as_child;
@@ -116,11 +123,13 @@ const CLAIMS: &[Claim] = claims![
     billing_claims::a_table_changed_by_hand_is_an_error_that_names_it,
     currency_claims::a_currency_that_changes_refunds_nothing_and_mixes_nothing,
     finality_claims::a_day_is_not_finalised_before_it_is_over_and_reconciled,
+    region_claims::a_day_is_not_finalised_while_a_region_owes_clicks,
     bounds_claims::terms_that_postgresql_refuses_are_named_and_the_others_arrive,
     bounds_claims::a_price_beyond_all_bounds_does_not_stop_the_bills_of_others,
     bounds_claims::a_nul_in_a_name_holds_up_neither_the_audit_nor_the_gaps,
     bounds_claims::costs_without_a_sum_do_not_hide_the_history_of_their_ad,
     advertiser_claims::an_advertiser_is_created_once_and_loses_no_change,
+    attribution_report_claims::an_advertiser_reads_its_own_credits_beside_the_cost_of_attributed_days,
     query_claims::a_question_in_sql_reads_clicks_and_windows_and_changes_nothing,
     advertiser_claims::history_has_the_campaigns_of_one_advertiser_alone,
     issue_claims::a_month_is_invoiced_once_and_late_clicks_follow,
@@ -134,6 +143,7 @@ const CLAIMS: &[Claim] = claims![
     price_claims::clicks_are_billed_proven_and_reconciled_at_their_signed_prices,
     month_claims::a_month_is_billed_as_another_engine_says,
     night_claims::a_night_closes_what_is_over_and_names_what_stays_open,
+    attribution_claims::conversions_follow_the_billed_clicks_and_every_late_input,
     night_claims::a_night_that_broke_off_is_begun_again,
     fraud_claims::a_review_writes_only_what_changes_and_never_over_a_person,
     fraud_claims::a_final_day_changes_only_by_a_rescore_and_its_memos_match_the_dry_run,
@@ -144,6 +154,8 @@ const CLAIMS: &[Claim] = claims![
     listing_claims::rates_count_each_click_once_however_often_they_are_written,
     listing_claims::a_verdict_that_names_another_campaign_or_shard_lists_no_click,
     listing_claims::a_list_that_would_read_too_much_is_told_a_range_that_fits,
+    hiding_claims::an_erasure_hides_at_once_and_returns_from_the_archive_with_its_receipt,
+    fraud_claims::a_rescore_does_not_bill_the_clicks_of_an_erased_fraudster,
     search_claims::chosen_clicks_are_those_of_a_naive_recount,
     terms_claims::terms_of_another_cluster_are_refused_and_our_own_may_come_twice,
     terms_claims::first_terms_are_dated_back_and_never_into_a_final_day,
@@ -168,6 +180,9 @@ const CLAIMS: &[Claim] = claims![
     compaction_claims::a_run_keeps_the_files_that_it_has_read,
     compaction_claims::the_manifest_takes_no_successor_that_loses_a_record,
     compaction_claims::a_run_whose_files_are_gone_commits_nothing,
+    #[long]
+    erasure_claims::an_issued_month_stays_the_same_when_a_tenth_of_its_users_are_erased,
+    erasure_claims::an_erasure_survives_kills_and_an_older_manifest_and_waits_for_readers,
     s3_claims::a_day_is_archived_merged_and_billed_in_a_bucket,
     restatement_claims::reports_follow_the_books_and_reconciliation_still_sees_the_stream,
     restatement_claims::each_correction_is_recorded_once_and_no_read_is_torn,
@@ -176,6 +191,7 @@ const CLAIMS: &[Claim] = claims![
     retention_claims::a_day_of_kolkata_and_its_billed_amount_outlast_their_minutes,
     retention_claims::a_week_of_minutes_is_dropped_whole,
     retention_claims::an_expired_day_gets_its_sums_from_the_batch,
+    class_claims::every_stored_field_has_one_class,
     top_ads_claims::the_lists_of_a_day_are_within_their_bound,
     proof_claims::lost_leaves_are_signed_again_and_no_others_in_their_place,
     proof_claims::more_groups_leave_old_proofs_and_sign_no_wrong_one,
@@ -186,7 +202,8 @@ const CLAIMS: &[Claim] = claims![
 
 fn main() -> ExitCode {
     let runtime = runtime();
-    let children = [archive_as_child, roll_up_as_child, compact_as_child, use_bucket_as_child, bill_as_child];
+    let children =
+        [archive_as_child, roll_up_as_child, compact_as_child, use_bucket_as_child, bill_as_child, erase_as_child];
     if children.iter().any(|child| child(&runtime)) {
         return ExitCode::SUCCESS;
     }

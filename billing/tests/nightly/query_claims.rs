@@ -23,7 +23,7 @@ async fn ask(world: &World, sql: &str, form: AnswerForm) -> Result<Vec<u8>, Bill
     Ok(out)
 }
 
-async fn objects(world: &World, sql: &str) -> Vec<Value> {
+pub(crate) async fn objects(world: &World, sql: &str) -> Vec<Value> {
     let text = String::from_utf8(ask(world, sql, AnswerForm::Json).await.unwrap()).unwrap();
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }

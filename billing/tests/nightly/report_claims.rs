@@ -210,7 +210,7 @@ pub(crate) async fn a_recalculated_day_is_right_at_every_level_at_once(environme
     let mut recalculation = Recalculation::begin(&world.database, minutes.clone()).await.unwrap();
     let rows: Vec<RecountedWindow> = (minutes.start.0..minutes.end.0)
         .map(|minute| WindowCount { minute, ad_id: 10, campaign_id: 1, clicks: 3, ..WindowCount::default() })
-        .map(|window| RecountedWindow { window, sophisticated_clicks: 0 })
+        .map(|window| RecountedWindow { window, ..RecountedWindow::default() })
         .collect();
     recalculation.add(&rows).await.unwrap();
     let decision = Decision { by: "ann", reason: "a device was counted twice" };

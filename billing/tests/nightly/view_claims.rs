@@ -10,7 +10,7 @@ use crate::environment::Environment;
 use crate::reader_claims::{assert_denied, new_login, run};
 
 /// Above 2^62, as the id of a string is.
-const ACME: u64 = 4_611_686_018_427_387_911;
+pub(crate) const ACME: u64 = 4_611_686_018_427_387_911;
 
 /// Acme has the campaign `spring`, and advertiser 8 has campaign 2. Of three days, the first is billed, the second has
 /// sums, and the third has one hour and one minute. An invoice and a credit note give what the first day bills.
@@ -39,7 +39,7 @@ pub(crate) const ROWS: &str = r#"
             ('C', 'credit_note', 4611686018427387911, 'acme', 1, 'A')) new (number, kind, advertiser, account, clicks, corrects);
     INSERT INTO reports.billed_day VALUES ('2026-01-01', 1)"#;
 
-async fn lines(reader: &PgPool, columns: &str, view: &str) -> Vec<String> {
+pub(crate) async fn lines(reader: &PgPool, columns: &str, view: &str) -> Vec<String> {
     let question = format!("SELECT concat_ws(' ', {columns}) FROM reports.{view} ORDER BY 1");
     sqlx::query_scalar(AssertSqlSafe(question)).fetch_all(reader).await.unwrap()
 }
@@ -61,6 +61,7 @@ async fn assert_sees_acme_alone(reader: &PgPool) {
     let invoices = ["A open acme 4.800000", "C open acme -0.800000"];
     assert_eq!(lines(reader, "number, state, advertiser_id, net", "bi_invoices").await, invoices);
     assert_eq!(lines(reader, "number, state, advertiser_id, amount", "bi_invoice_lines").await, invoices);
+    assert_eq!(lines(reader, "day", "bi_attribution").await, [""; 0], "no day is attributed");
     // An error would tell that the other advertiser has this amount open.
     run(reader, "SELECT FROM reports.bi_invoices WHERE 1 / (outstanding - 4) = 0").await.unwrap();
     assert_denied(reader, "TABLE billing.issued_invoice").await;

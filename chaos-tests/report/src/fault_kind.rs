@@ -12,6 +12,8 @@ pub enum FaultTarget {
     Postgres,
     Kafka,
     RawLog,
+    /// The fault needs a second region.
+    Regions,
     /// The fault only sends clicks or records.
     Traffic,
 }
@@ -26,6 +28,7 @@ impl FaultTarget {
             FaultTarget::Links => "all links",
             FaultTarget::Postgres => "PostgreSQL",
             FaultTarget::Kafka => "Kafka",
+            FaultTarget::Regions => "two regions",
             FaultTarget::RawLog | FaultTarget::Traffic => "the raw log",
         }
     }
@@ -254,6 +257,18 @@ fault_kinds! {
         does "Gives the raw log a second in-sync replica, and freezes its broker."
         shows "Clicks are not acknowledged, and clicktally_unwritten_clicks_age_seconds grows. The watermark stalls."
         asks "Why do budgets count these clicks as at risk?"
+    MirrorKilled "mirror-killed" Regions "region-cut.md"
+        does "Kills MirrorMaker with SIGKILL, and starts it again."
+        shows "clicktally region status shows a growing lag. After 10 seconds, both regions pause every campaign."
+        asks "Why do the repeated records count only once?"
+    RegionCut "region-cut" Regions "region-cut.md"
+        does "Cuts all links between two regions for longer than the allowed lateness."
+        shows "The secondary takes clicks, and pauses every campaign. Its clicks reach the primary late, and are billed."
+        asks "How many clicks are at risk?"
+    PrimaryDown "primary-down" Regions "primary-away.md"
+        does "Stops the nodes and the Kafka broker of the primary region, and starts them again."
+        shows "The secondary takes clicks, and pauses every campaign. The mirror resumes by itself."
+        asks "Where must the load balancer send the clicks?"
 }
 
 impl FaultKind {

@@ -51,4 +51,6 @@ commands! {
     SetCampaignState
     DrawLeaseOnce
     JudgeManyClicks
+    ExpectRegions
+    RegionalCheckpoint
 }

@@ -82,8 +82,10 @@ impl Edition {
     pub const CAMPAIGN_STATES: Edition = Edition(27);
     /// Verdicts name their click's campaign and position, are nightly or only observed, and fill their group.
     pub const FRAUD: Edition = Edition(28);
+    /// A second region takes clicks, and its mirror stops, repeats and skips records.
+    pub const REGIONS: Edition = Edition(29);
     /// What fresh seeds are run with.
-    pub const NEWEST: Edition = Edition::FRAUD;
+    pub const NEWEST: Edition = Edition::REGIONS;
 
     /// `None` for an edition that this build does not know.
     pub fn of(number: u16) -> Option<Edition> {

@@ -137,6 +137,10 @@ mutants! {
         NoAdSkipped = "no-ad-skipped": "a compact window is read as if it had every ad of its dictionary",
         DimensionsShared = "dimensions-shared": "all cells of a compact window get the dimensions of the first",
         CopyMovesCredit = "copy-moves-credit": "a verdict on a copy takes a judged click to the copy's minute (this happened once)",
+        RegionWorkersShared = "region-workers-shared": "all regions mint click ids with the same worker ids (this happened once)",
+        RegionLagIgnored = "region-lag-ignored": "budgets ignore clicks that wait in another region",
+        RegionLateUncharged = "region-late-uncharged": "budgets do not pay for the late clicks of a region that was cut off",
+        RegionGapUnnoticed = "region-gap-unnoticed": "a region counts as complete although its mirror skipped records",
     }
     Nodes {
         AckBeforeFsync = "ack-before-fsync": "an entry is acknowledged to the leader before it is on disk",
@@ -181,6 +185,7 @@ mutants! {
         RerunRepeats = "rerun-repeats": "a rerun of a final day with equal inputs is another revision (this happened once)",
         DraftPosted = "draft-posted": "a draft is posted to the ledger (this happened once)",
         FinalTooEarly = "final-too-early": "a day becomes final at its end, while its clicks may still come (this happened once)",
+        RegionNotAwaited = "region-not-awaited": "a day becomes final while another region holds some of its clicks",
         ReconciledUnchecked = "reconciled-unchecked": "a day becomes final by the reconciliation of an earlier run",
         ReconciledEarly = "reconciled-early": "a day becomes final by a reconciliation from before its end (this happened once)",
         PageIgnored = "page-ignored": "a day becomes final although its reconciliation pages",

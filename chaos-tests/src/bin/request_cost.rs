@@ -4,12 +4,12 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use clicktally_chaos_tests::request_cost::{
-    CostOptions, bare_server, budget_costs, capture_costs, serve_costs, serve_table, table,
+    CostOptions, bare_server, budget_costs, capture_costs, feed_ratios, serve_costs, serve_table, table,
 };
 
 #[derive(Debug, Parser)]
 enum Subject {
-    /// Budget checks, beside Redis.
+    /// Budget checks, beside Redis and the feed for DSPs.
     Budget(CostOptions),
     /// Taking clicks, beside nginx.
     Capture(CostOptions),
@@ -24,7 +24,7 @@ enum Subject {
 async fn main() -> ExitCode {
     let done = match Subject::parse() {
         Subject::Budget(options) => {
-            budget_costs(&options).await.map(|costs| println!("{}", table(&costs, "campaigns")))
+            budget_costs(&options).await.map(|costs| print!("{}\n{}", table(&costs, "campaigns"), feed_ratios(&costs)))
         }
         Subject::Capture(options) => capture_costs(&options).await.map(|costs| println!("{}", table(&costs, "clicks"))),
         Subject::Serve(options) => serve_costs(&options).await.map(|served| println!("{}", serve_table(&served))),

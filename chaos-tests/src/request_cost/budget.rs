@@ -8,6 +8,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message;
 use serde_json::json;
 
+use super::dsp::feed_costs;
 use super::load::{Questions, ask, http_post, redis_len};
 use super::measure::{CostOptions, Pace, as_in_production};
 use super::report::Cost;
@@ -32,7 +33,9 @@ pub async fn budget_costs(options: &CostOptions) -> anyhow::Result<Vec<Cost>> {
     let (echo, redis) = (start_bare_server(dir.path()).await?, start_redis(dir.path()).await?);
     let mut services = Services::serving(dir.path()).await?;
     let mut cluster = Cluster::prepare(dir.path(), &binary_beside_this_program()?, &services, as_in_production())?;
-    cluster.start().await?;
+    // The feed for DSPs is asked as often as budgets are.
+    cluster.start_nodes(&[("CLICKTALLY_ACCESS__DSP_REQUESTS_PER_S_MAX", "1000000")]).await?;
+    cluster.wait_ready().await?;
     set_campaigns(&cluster, 1..CAMPAIGNS + 1).await?;
 
     let node = cluster.nodes.first().context("there is no node")?;
@@ -70,6 +73,8 @@ pub async fn budget_costs(options: &CostOptions) -> anyhow::Result<Vec<Cost>> {
     let texts = vec![http_post("/", ("Content-Type", "application/json"), br#"{"campaign_id":"1"}"#)];
     let questions = Questions::by_http(echo.address, 1, texts);
     costs.push(options.measure("http_echo", &questions, steady, &cpu_of_echo)?);
+
+    costs.extend(feed_costs(options, &cluster, CAMPAIGNS, address, &cpu_of_node).await?);
 
     // The others were measured beside it, so that all had the same machine.
     cluster.stop().await?;

@@ -5,6 +5,7 @@
 
 mod budget;
 mod capture;
+mod dsp;
 mod load;
 mod measure;
 mod month;
@@ -14,6 +15,7 @@ mod servers;
 
 pub use budget::budget_costs;
 pub use capture::capture_costs;
+pub use dsp::feed_ratios;
 pub use measure::CostOptions;
 pub use report::{Cost, table};
 pub use serve::{Served, serve_costs, serve_table};

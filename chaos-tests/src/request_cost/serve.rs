@@ -95,7 +95,8 @@ pub async fn serve_costs(options: &CostOptions) -> anyhow::Result<BTreeMap<Strin
     let mut served = BTreeMap::new();
     for kind in kinds(&month) {
         let cold = first_answer(&mut services, &cluster, &kind.paths[0], month.end).await?;
-        served.insert(kind.name.to_owned(), measure(&cluster, &kind, options.seconds, cold)?);
+        let measured = measure(&cluster, &kind, options.seconds, cold).context(kind.name)?;
+        served.insert(kind.name.to_owned(), measured);
     }
     for (name, of_peer) in ask_peers(&file).await? {
         let ours = served.get(&name).with_context(|| format!("{PEERS} answers another question, {name}"))?;

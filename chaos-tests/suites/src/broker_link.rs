@@ -53,7 +53,6 @@ impl BrokerLink {
 }
 
 async fn relay(mut node: TcpStream, mut broker: TcpStream, refusals: Arc<AtomicU64>) -> io::Result<()> {
-    let listed = |port: u16| [b"127.0.0.1".as_slice(), &u32::from(port).to_be_bytes()].concat();
     let (of_broker, of_proxy) = (listed(broker.peer_addr()?.port()), listed(node.local_addr()?.port()));
     let ((mut from_node, mut to_node), (mut from_broker, mut to_broker)) = (node.split(), broker.split());
     // Kafka answers in the order of the requests.
@@ -110,6 +109,11 @@ fn error_code_of_write(answer: &mut [u8]) -> Option<&mut [u8; 2]> {
     answer.get_mut(at..)?.first_chunk_mut()
 }
 
-fn find(bytes: &[u8], part: &[u8]) -> Option<usize> {
+/// A broker on this port, as metadata lists it.
+pub(crate) fn listed(port: u16) -> Vec<u8> {
+    [b"127.0.0.1".as_slice(), &u32::from(port).to_be_bytes()].concat()
+}
+
+pub(crate) fn find(bytes: &[u8], part: &[u8]) -> Option<usize> {
     bytes.windows(part.len()).position(|window| window == part)
 }

@@ -27,7 +27,7 @@ use crate::workload::Workload;
 /// The campaign that the ad server shows, with its only ad.
 pub const SHOWN: u64 = 9_000_001;
 /// The campaign that every node is asked about.
-const ENDLESS: u64 = 9_000_002;
+pub(crate) const ENDLESS: u64 = 9_000_002;
 /// All campaigns of a run are this one's.
 pub const ADVERTISER: u64 = 1;
 pub const PRICE_MICROS: i64 = 100_000;
@@ -40,7 +40,7 @@ const CLICKS_PER_TICK: u64 = CLICKS_PER_S / 10;
 const TOLERATED_S: u64 = 3;
 const ASK_EVERY: Duration = Duration::from_millis(200);
 /// A frozen node must not keep the others from being asked.
-const ANSWER_DEADLINE: Duration = Duration::from_secs(1);
+pub(crate) const ANSWER_DEADLINE: Duration = Duration::from_secs(1);
 /// A replica that has not proven to be current for so long must say no (`BudgetRules::staleness_max`).
 const STALE_AFTER: Duration = Duration::from_secs(2);
 
@@ -128,6 +128,14 @@ pub struct Shown {
     pub sent: Sent,
 }
 
+/// Where the ad server asks and clicks.
+pub(crate) struct AdServer {
+    pub(crate) client: ClusterClient,
+    /// How far its event times are behind the wall clock.
+    pub(crate) behind_s: u64,
+    pub(crate) gate: Gate,
+}
+
 /// What a run asks and clicks, until it ends.
 pub struct BudgetWatch {
     limit: BudgetLimit,
@@ -140,18 +148,28 @@ pub struct BudgetWatch {
 impl BudgetWatch {
     /// Makes both campaigns, and begins. The first one's budget lasts for half of `length`.
     pub async fn start(cluster: &Cluster, length: Duration, gate: Gate) -> anyhow::Result<BudgetWatch> {
-        let client = &cluster.client;
-        let nodes: Vec<_> = cluster.nodes.iter().map(|node| (node.id, node.url.clone())).collect();
+        let nodes = cluster.nodes.iter().map(|node| (node.id, node.url.clone())).collect();
+        let ad_server = AdServer { client: cluster.client.clone(), behind_s: BEHIND_S, gate };
+        BudgetWatch::start_with(&cluster.client, nodes, length / 2, ad_server).await
+    }
+
+    /// Makes both campaigns through `client`. `nodes`: the id and the URL of each node that is asked.
+    pub(crate) async fn start_with(
+        client: &ClusterClient,
+        nodes: Vec<(u64, String)>,
+        budget_lasts: Duration,
+        ad_server: AdServer,
+    ) -> anyhow::Result<BudgetWatch> {
         let micros = |seconds: u64| i64::try_from(seconds * CLICKS_PER_S).map(|clicks| clicks * PRICE_MICROS);
         let limit = BudgetLimit {
             currency: "USD".to_owned(),
-            budget_micros: micros(length.as_secs() / 2)?,
+            budget_micros: micros(budget_lasts.as_secs())?,
             tolerance_micros: micros(TOLERATED_S)?,
         };
         set_terms(client, SHOWN, limit.budget_micros, limit.tolerance_micros).await?;
         set_terms(client, ENDLESS, ENDLESS_MICROS, 0).await?;
         let (stop, answers) = (watch::Sender::new(false), Answers::default());
-        let ad_server = spawn_local(show(client.clone(), answers.clone(), gate, stop.subscribe()));
+        let ad_server = spawn_local(show(ad_server, answers.clone(), stop.subscribe()));
         let (client, heard) = (client.clone(), answers.clone());
         let questions = Workload::repeat(ASK_EVERY, async move |()| ask_every_node(&client, &nodes, &heard).await);
         Ok(BudgetWatch { limit, answers, stop, ad_server, questions })
@@ -196,9 +214,8 @@ pub async fn set_terms(client: &ClusterClient, campaign_id: u64, budget: i64, to
 
 /// Every impression is clicked.
 async fn show(
-    client: ClusterClient,
+    AdServer { client, behind_s, gate }: AdServer,
     answers: Answers,
-    gate: Gate,
     stop: watch::Receiver<bool>,
 ) -> anyhow::Result<Sent> {
     let (mut sent, mut number) = (Sent::default(), 0);
@@ -219,7 +236,7 @@ async fn show(
             }
         }
         owed += CLICKS_PER_TICK * permille;
-        let clicks: Vec<Value> = (0..owed / 1_000).map(|_| click(&mut number, &mut sent)).collect();
+        let clicks: Vec<Value> = (0..owed / 1_000).map(|_| click(&mut number, behind_s, &mut sent)).collect();
         owed %= 1_000;
         if !clicks.is_empty() {
             // A repeat carries the same ids.
@@ -230,10 +247,10 @@ async fn show(
     Ok(sent)
 }
 
-fn click(number: &mut u64, sent: &mut Sent) -> Value {
+fn click(number: &mut u64, behind_s: u64, sent: &mut Sent) -> Value {
     *number += 1;
     let event_id = format!("shown-{number}");
-    let clicked_s = SystemClock.now_ms() / 1_000 - BEHIND_S;
+    let clicked_s = SystemClock.now_ms() / 1_000 - behind_s;
     sent.add_click(SHOWN, event_id.clone(), SHOWN, clicked_s / 60);
     // The loads have no country that lacks a row of its own. Rows are told apart by their users.
     json!({

@@ -18,6 +18,7 @@ use crate::game_day::hold;
 use crate::other_cluster::OtherCluster;
 use crate::own_cluster::this_program;
 use crate::pieces::Pieces;
+use crate::regions;
 use crate::run::{RunPlan, run as run_suite};
 use crate::suite::Suite;
 use crate::traffic::RATE;
@@ -199,7 +200,11 @@ async fn run_and_report(options: RunOptions, output: Output) -> anyhow::Result<E
         }
     };
     // The tasks of a run stay on one thread.
-    let record = LocalSet::new().run_until(run_suite(&plan, &report, &tell)).await?;
+    let record = if suite.has_two_regions() {
+        LocalSet::new().run_until(Box::pin(regions::run(&plan, &report, &tell))).await?
+    } else {
+        LocalSet::new().run_until(run_suite(&plan, &report, &tell)).await?
+    };
     write_report(&report, &record)?;
     show(&record, &report, output)
 }

@@ -76,7 +76,7 @@ impl ClickAudit {
         tokio::task::spawn_blocking(recount).await?
     }
 
-    async fn until_archived(&self, ends: &[u64]) -> anyhow::Result<()> {
+    pub(crate) async fn until_archived(&self, ends: &[u64]) -> anyhow::Result<()> {
         while_it_progresses("the archive reaches the end of the log", self.patience, async || {
             let archived = self.database.archived_to().await?;
             let missing = (0_u16..).zip(ends).filter(|(shard, end)| archived.get(shard).unwrap_or(&0) < end).count();
@@ -86,7 +86,7 @@ impl ClickAudit {
         .await
     }
 
-    async fn until_read(&self, ends: &[u64]) -> anyhow::Result<()> {
+    pub(crate) async fn until_read(&self, ends: &[u64]) -> anyhow::Result<()> {
         while_it_progresses("all shards have read to the end of the log", self.patience, async || {
             let view = self.client.cluster().await?;
             if self.shared_from.is_some() {

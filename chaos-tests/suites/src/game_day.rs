@@ -27,6 +27,7 @@ const LINES_AHEAD_MAX: usize = 16;
 /// # Errors
 /// Fails if there is no cluster, or if the notes cannot be written.
 pub async fn hold(suite: &'static Suite, seed: u64, notes: &Path) -> anyhow::Result<()> {
+    anyhow::ensure!(!suite.has_two_regions(), "a game day has one region: practise on `clicktally up --regions 2`");
     let Ground { own, target: load, first, audit } = Ground::own(suite, None, &say).await?;
     let mut stage = Stage { own, traffic: Traffic::start(load, first, seed, RATE)?, audit };
     say(&look_around(&stage)?);

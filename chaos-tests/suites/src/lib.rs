@@ -55,5 +55,6 @@ pub mod run;
 
 pub mod game_day;
 pub mod pieces;
+pub mod regions;
 
 pub mod cli;

@@ -246,7 +246,7 @@ impl Ground {
     }
 }
 
-fn audit_of(client: ClusterClient, database: Database, kafka: String) -> ClickAudit {
+pub(crate) fn audit_of(client: ClusterClient, database: Database, kafka: String) -> ClickAudit {
     ClickAudit { client, database, kafka, patience: PATIENCE, shared_from: None, deleted: DeletedRecords::default() }
 }
 

@@ -56,7 +56,7 @@ enum Lane {
 fn lane(kind: FaultKind) -> Lane {
     match kind.target() {
         FaultTarget::OneNode | FaultTarget::FourthNode | FaultTarget::AllNodes => Lane::Nodes,
-        FaultTarget::Links => Lane::Network,
+        FaultTarget::Links | FaultTarget::Regions => Lane::Network,
         FaultTarget::Kafka | FaultTarget::RawLog => Lane::Log,
         FaultTarget::Postgres => Lane::Database,
         FaultTarget::Traffic => Lane::Traffic,
@@ -79,6 +79,8 @@ fn lasts_ms(kind: FaultKind) -> RangeInclusive<u64> {
     match kind {
         // They end when the nodes run again.
         Restart | Upgrade | RestartAll | CrashWriters | PoisonRecords => 500..=1_000,
+        // Only the suite `regions` injects them, by its own schedule.
+        MirrorKilled | RegionCut | PrimaryDown => 500..=1_000,
         ShortPause => 100..=900,
         LongPause => 30_000..=60_000,
         // They begin with a wait for the next holder of a lock.

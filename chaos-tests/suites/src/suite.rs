@@ -1,6 +1,6 @@
 //! The suites that `clicktally chaos run` offers.
 
-use clicktally_chaos_report::FaultKind;
+use clicktally_chaos_report::{FaultKind, FaultTarget};
 
 use FaultKind::*;
 
@@ -143,8 +143,17 @@ impl Suite {
             needs_former_build: true,
         },
         Suite {
+            name: "regions",
+            does: "Two regions, 80 ms apart: a long cut, a killed mirror and a stopped primary. Then the nightly batch.",
+            length_s: 100,
+            faults: &[RegionCut, MirrorKilled, PrimaryDown],
+            is_billed: true,
+            draws_leases: true,
+            needs_former_build: false,
+        },
+        Suite {
             name: "soak",
-            does: "Every fault but an upgrade, and every workload, then the nightly batch. Give it more time with --minutes.",
+            does: "Every fault of one region but an upgrade, every workload, then the nightly batch. Give it more time with --minutes.",
             length_s: 420,
             faults: FaultKind::ALL,
             is_billed: true,
@@ -152,6 +161,11 @@ impl Suite {
             needs_former_build: false,
         },
     ];
+
+    /// Such a suite is run by [`crate::regions`].
+    pub fn has_two_regions(&self) -> bool {
+        self.faults.iter().all(|kind| kind.target() == FaultTarget::Regions)
+    }
 
     pub fn of_name(name: &str) -> Option<&'static Suite> {
         Suite::ALL.iter().find(|suite| suite.name == name)

@@ -26,6 +26,10 @@ const LOADS_MAX: u64 = 1_000;
 pub struct Acknowledged(Arc<Mutex<Vec<Arc<LoadWatch>>>>);
 
 impl Acknowledged {
+    pub fn add(&self, load: Arc<LoadWatch>) {
+        self.0.lock().push(load);
+    }
+
     pub fn clicks(&self) -> u64 {
         self.0.lock().iter().map(|watch| watch.acknowledged()).sum()
     }
@@ -148,7 +152,7 @@ impl Traffic {
         ];
         let arguments: Vec<&str> = ads.iter().map(String::as_str).chain(arguments.iter().copied()).collect();
         let load = TrialLoad::start(&self.target, &arguments)?;
-        self.acknowledged.0.lock().push(load.watch());
+        self.acknowledged.add(load.watch());
         self.loads += 1;
         Ok(load)
     }

@@ -84,7 +84,7 @@ impl Evidence<'_> {
         });
         if let Some(shown) = self.shown {
             verdicts.push(self.check_spend(shown).await?);
-            verdicts.push(self.check_fail_closed(shown));
+            verdicts.push(check_fail_closed(shown, self.isolations));
         }
         verdicts.push(match self.leases {
             Some(leases) => of_checked(leases.check(&self.audit.client, self.audit.patience).await),
@@ -155,19 +155,18 @@ impl Evidence<'_> {
         let compared = format!("{clicks} clicks at their price with {spent} micros spent, and with the budget");
         Ok(of_invariant(Invariant::Budget, compared, details))
     }
+}
 
-    fn check_fail_closed(&self, shown: &Shown) -> Verdict {
-        if self.isolations.is_empty() {
-            return not_checked(Invariant::FailClosed, "no node was cut off from the others, or had a wrong clock");
-        }
-        let late = shown.answers.wrong(self.isolations);
-        let details = late
-            .iter()
-            .map(|yes| format!("node {} said yes without a majority or a right clock, {:?}", yes.node, yes.asked_at));
-        let compared =
-            format!("{} answers; times that a node had to say no: {}", shown.answers.total(), self.isolations.len());
-        of_invariant(Invariant::FailClosed, compared, details.collect())
+pub(crate) fn check_fail_closed(shown: &Shown, isolations: &[Isolation]) -> Verdict {
+    if isolations.is_empty() {
+        return not_checked(Invariant::FailClosed, "no node was cut off from the others, or had a wrong clock");
     }
+    let late = shown.answers.wrong(isolations);
+    let details = late
+        .iter()
+        .map(|yes| format!("node {} said yes without a majority or a right clock, {:?}", yes.node, yes.asked_at));
+    let compared = format!("{} answers; times that a node had to say no: {}", shown.answers.total(), isolations.len());
+    of_invariant(Invariant::FailClosed, compared, details.collect())
 }
 
 pub fn of_checked(checked: Checked) -> Verdict {
@@ -175,7 +174,7 @@ pub fn of_checked(checked: Checked) -> Verdict {
     of_invariant(checked.invariant, checked.compared, details)
 }
 
-fn of_invariant(invariant: Invariant, compared: String, details: Vec<String>) -> Verdict {
+pub(crate) fn of_invariant(invariant: Invariant, compared: String, details: Vec<String>) -> Verdict {
     verdict(invariant, finding(compared, details))
 }
 
@@ -183,7 +182,7 @@ fn not_checked(invariant: Invariant, reason: &str) -> Verdict {
     verdict(invariant, Finding::NotChecked { reason: reason.to_owned() })
 }
 
-fn of_promise(title: &str, (compared, details): Found) -> Verdict {
+pub(crate) fn of_promise(title: &str, (compared, details): Found) -> Verdict {
     Verdict { invariant: None, title: title.to_owned(), finding: finding(compared, details) }
 }
 

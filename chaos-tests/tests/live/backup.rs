@@ -25,7 +25,7 @@ const BOOKS: &str = "SELECT jsonb_build_array(
     (SELECT jsonb_agg(t ORDER BY file) FROM billing.archive_manifest t WHERE stream = 'clicks'))::text";
 
 /// Runs a subcommand on the first node's configuration. Returns its exit code, and all that it has printed.
-async fn run(trial: &Trial, arguments: &[&str]) -> (i32, Value, String) {
+pub(crate) async fn run(trial: &Trial, arguments: &[&str]) -> (i32, Value, String) {
     let node = &trial.cluster.nodes[0];
     let mut command = tokio::process::Command::new(node.binary());
     command.args(arguments).args(["--output=json", "--config"]).arg(node.config()).env("CLICKTALLY_URL", &node.url);
@@ -36,7 +36,7 @@ async fn run(trial: &Trial, arguments: &[&str]) -> (i32, Value, String) {
     (output.status.code().unwrap(), result, said)
 }
 
-async fn succeed(trial: &Trial, arguments: &[&str]) -> Value {
+pub(crate) async fn succeed(trial: &Trial, arguments: &[&str]) -> Value {
     let (code, result, said) = run(trial, arguments).await;
     assert_eq!(code, 0, "{arguments:?}: {said}");
     result
@@ -46,7 +46,7 @@ fn key_file(trial: &Trial) -> PathBuf {
     trial.folder().join("signing.key")
 }
 
-async fn start(nodes: u64) -> Trial {
+pub(crate) async fn start(nodes: u64) -> Trial {
     let mut trial = Trial::prepare(ClusterOptions { nodes, groups: 2, ..ClusterOptions::default() }).await.unwrap();
     trial.cluster.start().await.unwrap();
     succeed(&trial, &["billing", "make-key", key_file(&trial).to_str().unwrap(), "--name", "example.com/ads"]).await;
@@ -98,7 +98,7 @@ async fn until_reported(trial: &Trial, clicks: u64) {
 }
 
 /// Returns when all counted clicks are archived.
-async fn back_up(trial: &Trial, folder: &str) -> String {
+pub(crate) async fn back_up(trial: &Trial, folder: &str) -> String {
     let to = trial.folder().join(folder);
     let taken = async || {
         let (code, taken, said) = run(trial, &["backup", "--to", to.to_str().unwrap()]).await;
@@ -108,18 +108,18 @@ async fn back_up(trial: &Trial, folder: &str) -> String {
     trial.until("a backup is taken", taken).await.unwrap()
 }
 
-async fn restore(trial: &Trial, backup: &str, more: &[&str]) -> (i32, Value, String) {
+pub(crate) async fn restore(trial: &Trial, backup: &str, more: &[&str]) -> (i32, Value, String) {
     run(trial, &[&["restore", "--from", backup][..], &SIGNED[..], more].concat()).await
 }
 
-async fn start_restored(trial: &mut Trial, restored: &Value) {
+pub(crate) async fn start_restored(trial: &mut Trial, restored: &Value) {
     let key = [("CLICKTALLY_CLUSTER__RESTORE", restored["restore"].as_str().unwrap())];
     trial.cluster.start_nodes(&key).await.unwrap();
     trial.cluster.wait_ready().await.unwrap();
 }
 
 /// Leaves the archive and the backups.
-async fn lose_every_disk(trial: &mut Trial, services: &str) {
+pub(crate) async fn lose_every_disk(trial: &mut Trial, services: &str) {
     trial.cluster.kill().await;
     trial.cluster.found_anew().await.unwrap();
     trial.services.kafka.kill().await;

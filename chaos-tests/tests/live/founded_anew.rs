@@ -47,8 +47,11 @@ async fn a_cluster_founded_anew_halts_until_it_adopts_the_database_and_bills_on(
     // Every window must come from the new cluster, although the former one's revisions are higher.
     trial.database.forget_clicks().await.unwrap();
     trial.cluster.start().await.unwrap();
-    until_said_everywhere(&trial, &["window writer", "catalogue writer", "archive", "verdict archive", "roll-ups"])
-        .await;
+    until_said_everywhere(
+        &trial,
+        &["window writer", "catalogue writer", "archive", "verdict archive", "conversion archive", "roll-ups"],
+    )
+    .await;
     let ready = format!("{}/readyz", trial.cluster.nodes[0].url);
     let health: Value = reqwest::get(ready).await.unwrap().json().await.unwrap();
     for part in health["halted"].as_array().unwrap() {

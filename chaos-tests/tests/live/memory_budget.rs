@@ -133,6 +133,7 @@ fn click_of_held_shard() -> PlannedClick {
         ad_format: String::new(),
         impression_token: String::new(),
         publisher: String::new(),
+        consent: String::new(),
         ip_address: String::new(),
         user_id: String::new(),
         cost_per_click_micros: 0,

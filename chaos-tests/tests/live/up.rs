@@ -216,3 +216,21 @@ async fn a_local_system_prints_its_addresses_takes_a_click_and_goes_on_where_it_
     import_history(&data).await;
     stop(up).await;
 }
+
+#[tokio::test]
+#[ignore = "long"]
+async fn two_local_regions_count_a_click_of_the_secondary_once_also_after_a_restart() {
+    let folder = folder();
+    let (data, log) = (folder.path().join("data"), folder.path().join("up.log"));
+    for (clicks, event) in [(1, "one"), (2, "two")] {
+        let (up, environment) = start(&data, &log, &["--regions=2", "--nodes=1"]).await;
+        let client = |name: &str| ClusterClient::new(vec![environment[name].clone()]).unwrap();
+        send_click(&client("CLICKTALLY_SECONDARY_URL"), event).await;
+        until_counted(&client("CLICKTALLY_URL"), clicks).await;
+        stop(up).await;
+    }
+    let mut alone = tokio::process::Command::new(binary_beside_this_program().unwrap());
+    let refused = alone.args(["up", "--nodes=1", "--data-dir"]).arg(&data).kill_on_drop(true).output();
+    let refused = tokio::time::timeout(HANG_MAX, refused).await.expect("it starts without its secondary").unwrap();
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("give --regions 2"), "{refused:?}");
+}

@@ -64,8 +64,24 @@ postgres:
   url: {{ include "clicktally.postgresUrl" $root | quote }}
 archive:
   location: {{ $v.archive.location | quote }}
+{{- if not $v.region.primary }}
 nightly:
   schedule: "0 3 * * *"
+{{- end }}
+{{- with $v.region }}{{ if .name }}
+region:
+  name: {{ .name | quote }}
+  number: {{ int .number }}
+  primary: {{ .primary | quote }}
+  secondaries: {{ keys .secondaries | sortAlpha | toJson }}
+  {{- if .primary }}
+  primary_url: {{ .primaryUrl | quote }}
+  primary_key_file: /etc/clicktally/primary/token
+  {{- end }}
+  {{- if .primaryCaSecret }}
+  primary_ca: /etc/clicktally/primary-ca/ca.crt
+  {{- end }}
+{{- end }}{{ end }}
 {{- end }}
 
 {{/*

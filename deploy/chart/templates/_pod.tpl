@@ -39,7 +39,8 @@ securityContext:
 {{- $v := .Values -}}
 {{- $secrets := dict "access" $v.accessSecret "node-tls" $v.tls.nodeSecret "public-tls" $v.tls.publicSecret
       "operators-ca" $v.tls.operatorsCaSecret "kafka" $v.kafka.passwordSecret "kafka-ca" $v.kafka.caSecret
-      "postgres" $v.postgres.passwordSecret "postgres-ca" $v.postgres.caSecret -}}
+      "postgres" $v.postgres.passwordSecret "postgres-ca" $v.postgres.caSecret
+      "primary" $v.region.primaryKeySecret "primary-ca" $v.region.primaryCaSecret -}}
 {{- range $folder, $secret := $secrets }}{{ if not $secret }}{{ $_ := unset $secrets $folder }}{{ end }}{{ end -}}
 {{ toJson $secrets }}
 {{- end }}

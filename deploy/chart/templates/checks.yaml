@@ -15,6 +15,17 @@
 {{- if gt (int $v.capture.minReplicas) (int $v.capture.maxReplicas) }}
   {{- fail "capture.minReplicas must not exceed capture.maxReplicas" }}
 {{- end }}
+{{- with $v.region }}
+  {{- if and (or .primary .secondaries) (or (not .name) (eq .name .primary) (hasKey .secondaries .name)) }}
+    {{- fail "region.name must be set, and differ from region.primary and from the secondaries" }}
+  {{- end }}
+  {{- if and (or .primary .number .primaryUrl) (or .secondaries (not (and .primary .number .primaryUrl .primaryKeySecret))) }}
+    {{- fail "a secondary needs region.primary, number, primaryUrl and primaryKeySecret, and has no secondaries" }}
+  {{- end }}
+  {{- if hasKey .secondaries "primary" }}
+    {{- fail "a secondary cannot be named primary: MirrorMaker's settings use that name" }}
+  {{- end }}
+{{- end }}
 {{- range $key, $folder := dict "archive.location" $v.archive.location "backup.location" $v.backup.location }}
   {{- $isKept := not (hasPrefix "/" $folder) }}
   {{- range $v.extraVolumeMounts }}

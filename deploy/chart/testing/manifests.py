@@ -9,12 +9,17 @@ from processes import attempt, run
 
 CHART = Path(__file__).parent.parent
 CLOUD = ["-f", str(CHART / "testing/cloud-values.yaml")]
+PRIMARY = "region.primaryUrl=https://eu.example.com,region.primaryKeySecret=key,region.primaryCaSecret=ca"
 VARIANTS = [
     CLOUD,
     [*CLOUD, "--set", "command.args={cluster,drain,3}"],
     [*CLOUD, "--set", "capture.enabled=false,tls.publicSecret=,tls.operatorsCaSecret=,nodes.replicas=5"],
+    [*CLOUD, "--set", "region.name=eu,region.secondaries.us.brokers=kafka.us.example.com:9096"],
+    [*CLOUD, "--set", "region.name=us,region.number=1,region.primary=eu", "--set", PRIMARY],
 ]
 REFUSED = {
+    "region.name=us,region.primary=eu": "a secondary needs",
+    "region.secondaries.us.brokers=kafka:9096": "region.name must be set",
     "nodes.replicas=2": "replicas",
     "nodes.replica=5": "replica",
     "kafka.brokers=kafka": "brokers",
@@ -44,7 +49,7 @@ def check_admission() -> None:
     run("helm", "lint", "--strict", CHART, *CLOUD)
     for values in VARIANTS:
         objects = admitted(*values)
-        sets = [found for found in objects if found["kind"] == "StatefulSet"]
+        sets = [found for found in objects if found["kind"] in ("StatefulSet", "Deployment")]
         labels = [found["spec"]["template"]["metadata"]["labels"].items() for found in sets]
         for found in objects:
             selector = found.get("spec", {}).get("podSelector") or found.get("spec", {}).get("selector")
@@ -62,7 +67,7 @@ def check_admission() -> None:
 def check_configurations(binary: Path, folder: Path) -> None:
     """`config check` reads no other file, and calls no service."""
     file = folder / "node.toml"
-    for found in admitted(*VARIANTS[0]) + admitted(*VARIANTS[2]):
-        if found["kind"] == "ConfigMap":
+    for found in (found for values in VARIANTS for found in admitted(*values)):
+        if "node.toml" in found.get("data", {}):
             file.write_text(found["data"]["node.toml"])
             run("env", "CLICKTALLY_NODE__PEER_ADVERTISE=pod:7080", binary, "config", "check", file)

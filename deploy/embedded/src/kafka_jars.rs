@@ -13,6 +13,13 @@ use crate::error::EmbeddedError;
 pub(crate) const KAFKA_VERSION: &str = "4.1.0";
 const SLF4J_VERSION: &str = "1.7.36";
 
+/// Artifacts of `org.apache.kafka`, and whether each comes with its dependencies.
+type Artifacts = [(&'static str, bool); 2];
+
+/// The tools that write clicks need nothing beside the broker's jars; the others need Kafka Connect, which is large.
+const BROKER: Artifacts = [("kafka_2.13", true), ("kafka-tools", false)];
+const MIRROR: Artifacts = [("connect-mirror", true), ("connect-runtime", true)];
+
 const JAVA_REMEDY: &str = "install Java 17 or newer (Debian: apt-get install openjdk-17-jre-headless)";
 const MAVEN_REMEDY: &str = "install Maven, which fetches Apache Kafka once (Debian: apt-get install maven), or put Kafka's jars into the cache folder";
 
@@ -48,18 +55,27 @@ pub(crate) fn ensure() -> Result<Installation, EmbeddedError> {
 
 fn find_or_fetch() -> Result<Installation, EmbeddedError> {
     let java = need("java", "-version", JAVA_REMEDY)?;
-    let parent = cache().join("kafka");
-    let folder = parent.join(KAFKA_VERSION);
-    if !is_complete(&folder) {
-        let _lock = lock_cache()?;
-        if !is_complete(&folder) {
-            fetch(&parent, &folder)?;
-        }
-    }
+    let folder = provide(KAFKA_VERSION, BROKER)?;
     let mut java_build = DefaultHasher::new();
     java.hash(&mut java_build);
-    let quick_start = parent.join(format!("{KAFKA_VERSION}-java-{:016x}", java_build.finish()));
+    let quick_start = folder.with_file_name(format!("{KAFKA_VERSION}-java-{:016x}", java_build.finish()));
     Ok(Installation { jars: folder, quick_start })
+}
+
+/// The folder of MirrorMaker's jars, which only regions need. Fetches them if they are missing.
+pub(crate) fn ensure_mirror() -> Result<PathBuf, EmbeddedError> {
+    provide(&format!("{KAFKA_VERSION}-mirror"), MIRROR)
+}
+
+fn provide(name: &str, artifacts: Artifacts) -> Result<PathBuf, EmbeddedError> {
+    let folder = cache().join("kafka").join(name);
+    if !is_complete(&folder, artifacts) {
+        let _lock = lock_cache()?;
+        if !is_complete(&folder, artifacts) {
+            fetch(&folder, artifacts)?;
+        }
+    }
+    Ok(folder)
 }
 
 pub(crate) async fn ensure_in_background() -> Result<Installation, EmbeddedError> {
@@ -75,20 +91,19 @@ pub(crate) fn lock_cache() -> Result<Flock<File>, EmbeddedError> {
     Flock::lock(lock, FlockArg::LockExclusive).map_err(|(_, errno)| EmbeddedError::io("lock", &path)(errno.into()))
 }
 
-fn is_complete(folder: &Path) -> bool {
-    folder.join(format!("kafka_2.13-{KAFKA_VERSION}.jar")).is_file()
-        && folder.join(format!("kafka-tools-{KAFKA_VERSION}.jar")).is_file()
+fn is_complete(folder: &Path, artifacts: Artifacts) -> bool {
+    artifacts.iter().all(|(artifact, _)| folder.join(format!("{artifact}-{KAFKA_VERSION}.jar")).is_file())
         && folder.join(format!("slf4j-simple-{SLF4J_VERSION}.jar")).is_file()
 }
 
-fn fetch(parent: &Path, folder: &Path) -> Result<(), EmbeddedError> {
+fn fetch(folder: &Path, artifacts: Artifacts) -> Result<(), EmbeddedError> {
     need("mvn", "--version", MAVEN_REMEDY)?;
     tracing::info!(version = KAFKA_VERSION, to = %folder.display(), "fetching Apache Kafka from Maven Central");
-    let partial = parent.join("partial");
+    let partial = folder.with_file_name("partial");
     let _ = std::fs::remove_dir_all(&partial);
     std::fs::create_dir_all(&partial).map_err(EmbeddedError::io("create", &partial))?;
     let project = partial.join("pom.xml");
-    std::fs::write(&project, project_file()).map_err(EmbeddedError::io("write", &project))?;
+    std::fs::write(&project, project_file(artifacts)).map_err(EmbeddedError::io("write", &project))?;
     let jars = partial.join("jars");
     let output = Command::new("mvn")
         .args(["-q", "-B", "-f"])
@@ -97,7 +112,7 @@ fn fetch(parent: &Path, folder: &Path) -> Result<(), EmbeddedError> {
         .arg(format!("-DoutputDirectory={}", jars.display()))
         .output()
         .map_err(|source| EmbeddedError::Spawn { program: "mvn".to_owned(), source })?;
-    if !output.status.success() || !is_complete(&jars) {
+    if !output.status.success() || !is_complete(&jars, artifacts) {
         let text = [output.stdout, output.stderr].concat();
         return Err(EmbeddedError::Fetch { output: String::from_utf8_lossy(&text).into_owned() });
     }
@@ -108,15 +123,20 @@ fn fetch(parent: &Path, folder: &Path) -> Result<(), EmbeddedError> {
     Ok(())
 }
 
-fn project_file() -> String {
-    // Without slf4j-simple (or another binding) Kafka logs nothing, and we could not explain a failed start. The tools
-    // that write clicks need nothing beside the broker's jars; the others need Kafka Connect, which is large.
+fn project_file(artifacts: Artifacts) -> String {
+    let dependency = |(artifact, has_dependencies): (&str, bool)| {
+        let alone = "<exclusions><exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion></exclusions>";
+        format!(
+            "<dependency><groupId>org.apache.kafka</groupId><artifactId>{artifact}</artifactId>\
+             <version>{KAFKA_VERSION}</version>{}</dependency>",
+            if has_dependencies { "" } else { alone }
+        )
+    };
+    let of_kafka = artifacts.map(dependency).concat();
+    // Without slf4j-simple (or another binding) Kafka logs nothing, and we could not explain a failed start.
     format!(
         "<project><modelVersion>4.0.0</modelVersion><groupId>clicktally</groupId><artifactId>embedded-kafka</artifactId>\
-         <version>1</version><packaging>pom</packaging><dependencies>\
-         <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId><version>{KAFKA_VERSION}</version></dependency>\
-         <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-tools</artifactId><version>{KAFKA_VERSION}</version>\
-         <exclusions><exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion></exclusions></dependency>\
+         <version>1</version><packaging>pom</packaging><dependencies>{of_kafka}\
          <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>{SLF4J_VERSION}</version></dependency>\
          </dependencies></project>"
     )

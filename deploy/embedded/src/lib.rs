@@ -1,7 +1,7 @@
 //! Runs real Apache Kafka and real PostgreSQL as child processes in a data directory, and restarts them where they
 //! stopped. `clicktally up` and every integration test use these services. Nothing is simulated here.
 //!
-//! The modules follow the order of a start: fetch the jars, choose a port, run a child, start quickly, and the two
+//! The modules follow the order of a start: fetch the jars, choose a port, run a child, start quickly, and the
 //! services.
 
 pub mod error;
@@ -15,9 +15,11 @@ pub mod child;
 mod quick_start;
 
 pub mod kafka;
+pub mod mirror;
 pub mod postgres;
 
 pub use child::{Child, ChildSpec};
 pub use error::EmbeddedError;
 pub use kafka::{Kafka, KafkaOptions, SecureListener};
+pub use mirror::Mirror;
 pub use postgres::{Postgres, PostgresOptions};

@@ -126,7 +126,7 @@ run "audits_keep_their_files" {
   assert {
     condition = alltrue(flatten([for rule in aws_s3_bucket_lifecycle_configuration.main["archive"].rule : [
       for end in rule.noncurrent_version_expiration :
-      end.noncurrent_days > aws_db_instance.main.backup_retention_period && contains(["archive/raw/", "archive/verdicts/"], rule.filter[0].prefix)
+      end.noncurrent_days > aws_db_instance.main.backup_retention_period && contains(["archive/raw/", "archive/verdicts/", "archive/conversions/"], rule.filter[0].prefix)
     ]]))
     error_message = "A rule expires versions that a restored database or an audit needs."
   }
@@ -193,6 +193,35 @@ run "brokers_grow_evenly" {
   assert {
     condition     = aws_msk_cluster.main.number_of_broker_nodes > 3 && aws_msk_cluster.main.number_of_broker_nodes % 3 == 0
     error_message = "The brokers do not grow, or not evenly over the zones."
+  }
+}
+
+run "a_primary_reaches_its_secondary" {
+  variables {
+    secondaries = { us-east-1 = {
+      brokers = "b-1.us.example.com:9096", vpc = "vpc-1", cidr = "10.81.0.0/16", route_tables = ["rtb-1", "rtb-2"], security_group = "sg-1"
+    } }
+  }
+
+  assert {
+    condition     = length(aws_route.to_secondary) == 3 && [for route in aws_route.from_secondary : route.region] == ["us-east-1", "us-east-1"]
+    error_message = "A route between the regions is missing."
+  }
+
+  assert {
+    condition     = toset(values(aws_vpc_security_group_ingress_rule.mirror)[*].cidr_ipv4) == toset(values(aws_subnet.private)[*].cidr_block)
+    error_message = "The secondary's Kafka does not admit exactly the primary's pods."
+  }
+}
+
+run "a_secondary_names_its_primary" {
+  variables {
+    primary = { region = "us-east-1", url = "https://clicktally.us.example.com", number = 2 }
+  }
+
+  assert {
+    condition     = output.helm_values.region.name == "eu-west-1" && output.helm_values.region.number == 2
+    error_message = "The secondary lacks its name or its number."
   }
 }
 

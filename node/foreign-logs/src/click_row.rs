@@ -48,6 +48,8 @@ pub struct ClickRow {
     /// Not verified yet. It may hold a signed price.
     pub impression_token: String,
     pub publisher: String,
+    /// As the log writes it. Capture decides what it means.
+    pub consent: String,
 }
 
 /// How the fields of a row are read.
@@ -90,6 +92,7 @@ impl ClickRules {
             region: named.text("region", LABEL_BYTES_MAX).unwrap_or_else(|_| OTHER.to_owned()),
             ad_format: named.text("ad_format", LABEL_BYTES_MAX).unwrap_or_else(|_| OTHER.to_owned()),
             publisher: named.text("publisher", LABEL_BYTES_MAX).unwrap_or_else(|_| OTHER.to_owned()),
+            consent: named.text("consent", LABEL_BYTES_MAX).unwrap_or_default(),
             user_id: named.text("user_id", USER_ID_BYTES_MAX)?,
             cost_per_click_micros: named.price("cost_per_click")?,
             impression_token: named.text("impression_token", IMPRESSION_TOKEN_BYTES_MAX)?.trim().to_owned(),
@@ -157,6 +160,12 @@ impl<'b> NamedFields<'_, 'b> {
     }
 
     fn refused(&self, field: &str, fault: FieldFault) -> SkipReason {
+        // A reason is logged, so it never repeats a user id.
+        let fault = match fault {
+            FieldFault::Cell(_, why) if field == "user_id" => FieldFault::Cell(Shown::of("…".as_bytes()), why),
+            FieldFault::NotExact(_) if field == "user_id" => FieldFault::NotExact("…".to_owned()),
+            fault => fault,
+        };
         SkipReason::Field { field: field.to_owned(), fault }
     }
 
@@ -259,6 +268,7 @@ mod tests {
             let (named, fault) = fault_of(&format!(r#", "{field}": 1.8e19"#));
             assert_eq!(named, field);
             assert!(matches!(fault, FieldFault::NotExact(_)));
+            assert_eq!(fault.to_string().contains("18"), field != "user_id", "a user id is not repeated");
         }
         assert_eq!(click(r#", "event_id": 18446744073709551617"#).unwrap().event_id, "18446744073709551617");
     }

@@ -11,7 +11,7 @@ use crate::header::{listed, places};
 use crate::skip::SkipReason;
 
 /// Our fields. The last two are for filters only.
-pub const FIELDS: [&str; 16] = [
+pub const FIELDS: [&str; 17] = [
     "timestamp",
     "ad_id",
     "campaign_id",
@@ -26,6 +26,7 @@ pub const FIELDS: [&str; 16] = [
     "cost_per_click",
     "impression_token",
     "publisher",
+    "consent",
     "method",
     "status",
 ];

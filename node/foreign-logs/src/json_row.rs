@@ -17,6 +17,10 @@ const NUMBER_CHARACTERS_SHOWN: usize = 40;
 const FIELDS_MAX: usize = 256;
 
 pub fn parse(line: &[u8]) -> Result<Fields<'static>, SkipReason> {
+    // The parser's message would repeat a string, which may be a whole click.
+    if line.trim_ascii_start().starts_with(b"\"") {
+        return Err(SkipReason::NotJson("it begins with a string".to_owned()));
+    }
     let mut json = serde_json::Deserializer::from_slice(line);
     let refuse = |error: serde_json::Error| SkipReason::NotJson(error.to_string());
     let fields = json.deserialize_map(ObjectVisitor).map_err(refuse)?;

@@ -194,6 +194,7 @@ fn click_rows() -> impl Strategy<Value = ClickRow> {
             cost_per_click_micros: 0,
             impression_token: String::new(),
             publisher: String::new(),
+            consent: String::new(),
             country,
             region,
             device_type,

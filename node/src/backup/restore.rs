@@ -13,8 +13,10 @@ use anyhow::{Context, ensure};
 use clicktally_billing::archive::{ArchiveStore, Relinked, relink};
 use clicktally_billing::error::BillingError;
 use clicktally_billing::issue::require_no_lost_invoices;
+use clicktally_billing::privacy_requests::PrivacyRequests;
 use clicktally_database::audit::{AuditedRequest, add_requests};
 use clicktally_database::dump::{Load, knows_schema};
+use clicktally_database::privacy::reopen_erasures;
 use clicktally_database::{AdvisoryLock, Database, LockSession, restoration};
 use clicktally_kafka::{KafkaLog, KafkaLogSettings};
 use clicktally_proto::click_log::ClickLog;
@@ -101,6 +103,9 @@ pub async fn restore(config: &Config, from: &str, scope: Scope, decision: &Decis
     }
     let database = Database::connect_and_migrate(&config.postgres.url).await?;
     note_files(relink(&database, &mut locks[0], &archive, first_log).await?, &mut restored);
+    // The archive may be an older copy too, so it is searched again.
+    PrivacyRequests { database: &database, store: &archive }.reload().await?;
+    reopen_erasures(&database).await?;
     if present_log != counted_log {
         restoration::forget_sink_progress(&database).await?;
     }
@@ -151,9 +156,9 @@ async fn open_archive(config: &Config, backup: &Backup) -> anyhow::Result<Archiv
 
 /// The first lock is the compactor's.
 async fn exclude_nodes(database: &Database) -> anyhow::Result<Vec<LockSession>> {
-    use AdvisoryLock::{Archiver, CatalogWriter, Compactor, VerdictArchiver, WindowWriter};
+    use AdvisoryLock::{Archiver, CatalogWriter, Compactor, ConversionArchiver, VerdictArchiver, WindowWriter};
     let mut locks = Vec::new();
-    for lock in [Compactor, Archiver, VerdictArchiver, WindowWriter, CatalogWriter] {
+    for lock in [Compactor, Archiver, ConversionArchiver, VerdictArchiver, WindowWriter, CatalogWriter] {
         let taken = "a node or another restore is using this database: stop all nodes, wait 30 s, and try again";
         locks.push(database.try_lock(lock).await?.context(taken)?);
     }

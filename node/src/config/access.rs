@@ -18,6 +18,8 @@ section! {
         /// Senders of clicks need a key or a token of the role `ad_server`, instead of one of `[[sources]]`. Its name
         /// is their source.
         pub covers_capture: bool = false, in Switch;
+        /// How many requests a second each caller of `POST /v1/dsp/signals` may send to this node.
+        pub dsp_requests_per_s_max: u32 = 10_000, in 1..=1_000_000;
     }
 }
 

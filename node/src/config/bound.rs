@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use clicktally_billing::nights::Schedule;
 use clicktally_capture::source_name::is_source_name;
 use clicktally_forms::codes;
+use clicktally_proto::region::{REGION_NUMBER_MAX, is_region_name};
 use url::{Host, Url};
 
 use super::error::{ConfigError, invalid};
@@ -147,6 +148,13 @@ pub(super) const TOKEN_URL: Text = Text {
     is_secret: true,
 };
 
+/// Paths are appended to it.
+pub(super) const BASE_URL: Text = Text {
+    allowed: "an http(s):// URL without a user or a query, or empty",
+    allows: |text| text.is_empty() || is_base_url(text),
+    is_secret: true,
+};
+
 /// The address of PostgreSQL, which may hold a password.
 pub(super) const POSTGRES_URL: Text =
     Text { allowed: "postgres://USER:PASSWORD@HOST:PORT/DATABASE", allows: is_postgres_url, is_secret: true };
@@ -236,6 +244,10 @@ pub(super) const PASSWORD: Text = Text { is_secret: true, ..USER };
 pub(super) const TOKEN: Text =
     Text { allowed: "16 to 512 visible ASCII characters", allows: is_token, is_secret: true };
 
+fn is_base_url(text: &str) -> bool {
+    !text.contains(['@', '?', '#', ' ']) && Url::parse(text).is_ok_and(|url| matches!(url.scheme(), "http" | "https"))
+}
+
 fn is_token(text: &str) -> bool {
     (16..=512).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
 }
@@ -285,6 +297,29 @@ fn is_archive_location(text: &str) -> bool {
                     .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-.".contains(&byte))
         }
         Some(_) => false,
+    }
+}
+
+pub(super) const REGION_NAME: Text = Text {
+    allowed: "a name of up to 32 lowercase letters, digits, hyphens and underscores, or empty",
+    allows: |text| text.is_empty() || is_region_name(text),
+    is_secret: false,
+};
+
+pub(super) struct RegionNames;
+
+impl Bound<Vec<String>> for RegionNames {
+    fn allowed(&self) -> String {
+        format!("a list of up to {REGION_NUMBER_MAX} different names of regions")
+    }
+
+    fn allows(&self, value: &Vec<String>) -> bool {
+        let is_new_name = |(place, name): (usize, &String)| is_region_name(name) && !value[..place].contains(name);
+        value.len() <= usize::from(REGION_NUMBER_MAX) && value.iter().enumerate().all(is_new_name)
+    }
+
+    fn shown(&self, value: &Vec<String>) -> Option<String> {
+        Some(format!("{value:?}"))
     }
 }
 

@@ -14,7 +14,7 @@ section! {
         pub places_file: String = String::new(), in OPTIONAL_FILE;
         /// The key file for signed links (`GET /v1/click`, docs/guides/links.md), the same on every node.
         /// `clicktally link add-key` creates it, and a change takes effect within seconds. Empty: signed links and
-        /// signed prices (docs/guides/prices.md) are not accepted.
+        /// signed prices (docs/guides/prices.md) are not accepted; a secondary region then copies the primary's keys.
         pub link_keys: String = String::new(), in OPTIONAL_FILE;
         /// The number of trusted proxies in front of this node. The client address is the one that the first of them
         /// added to `X-Forwarded-For`.

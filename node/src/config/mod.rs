@@ -7,6 +7,7 @@
 
 mod access;
 mod admin;
+mod anomalies;
 mod archive;
 mod billing;
 mod bound;
@@ -21,6 +22,8 @@ mod log;
 mod nightly;
 mod node;
 mod postgres;
+mod privacy;
+mod region;
 mod reports;
 mod section;
 mod source;
@@ -45,6 +48,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::access::AccessSection;
 pub use self::admin::AdminSection;
+pub use self::anomalies::AnomaliesSection;
 pub use self::archive::ArchiveSection;
 pub use self::billing::BillingSection;
 pub(crate) use self::bound::is_protected;
@@ -61,6 +65,8 @@ pub use self::nightly::NightlySection;
 pub use self::node::{NodeSection, Role};
 pub use self::postgres::PostgresSection;
 use self::postgres::{MASK, masked_url};
+pub use self::privacy::PrivacySection;
+pub use self::region::RegionSection;
 pub use self::reports::ReportsSection;
 pub use self::source::SourceSection;
 use self::source::check_all;
@@ -81,6 +87,8 @@ pub struct Config {
     pub budget: BudgetSection,
     pub capture: CaptureSection,
     pub fraud: FraudSection,
+    pub anomalies: AnomaliesSection,
+    pub privacy: PrivacySection,
     pub access: AccessSection,
     pub admin: AdminSection,
     pub archive: ArchiveSection,
@@ -88,6 +96,7 @@ pub struct Config {
     pub invoices: InvoicesSection,
     pub nightly: NightlySection,
     pub reports: ReportsSection,
+    pub region: RegionSection,
     /// The sources that may send clicks, by bearer token. If empty, every sender is accepted as source "anonymous".
     pub sources: Vec<SourceSection>,
 }
@@ -122,6 +131,8 @@ impl Config {
         self.budget.check()?;
         self.capture.check()?;
         self.fraud.check()?;
+        self.anomalies.check()?;
+        self.privacy.check()?;
         self.access.check()?;
         self.admin.check()?;
         self.archive.check()?;
@@ -129,6 +140,7 @@ impl Config {
         self.invoices.check()?;
         self.nightly.check()?;
         self.reports.check()?;
+        self.region.check()?;
         if self.budget.counting_lag_max_ms < self.stream.checkpoint_ms.saturating_mul(2) {
             return invalid(
                 "budget.counting_lag_max_ms must be at least twice stream.checkpoint_ms: counts are that far behind in \
@@ -140,6 +152,10 @@ impl Config {
                 "other hosts can reach {key} without TLS: set the tls_ keys ([node] for HTTP, [cluster] for peers), \
                  listen on 127.0.0.1, or accept it with node.insecure = true"
             ));
+        }
+        let primary_url = &self.region.primary_url;
+        if !primary_url.is_empty() && !is_protected(primary_url) && !self.node.insecure {
+            return invalid("region.primary_url carries keys: use https://, or accept it with node.insecure = true");
         }
         if self.access.covers_capture && (self.access.file.is_empty() || !self.sources.is_empty()) {
             return invalid("access.covers_capture needs access.file, and no [[sources]]: give each a key of its name");
@@ -153,7 +169,7 @@ impl Config {
         if self.fraud.token_sources.is_empty() || !self.has(Role::Capture) {
             return Ok(());
         }
-        if self.capture.link_keys.is_empty() {
+        if self.capture.link_keys.is_empty() && !self.region.is_secondary() {
             return invalid(
                 "fraud.token_sources needs capture.link_keys, which verify the tokens: see `clicktally link add-key`",
             );
@@ -324,6 +340,7 @@ mod tests {
             ("[fraud]\nallowed_addresses = ['10.0.0.0/8', '10.0.0']", "a list with '10.0.0'"),
             ("[fraud]\ntoken_sources = ['anonymous']", "needs capture.link_keys"),
             ("[fraud]\ntoken_sources = ['shop']\n[capture]\nlink_keys = 'k'", "no source is named 'shop'"),
+            ("[privacy]\nlog_days_max = 7", "privacy.log_days_max must be at least 8"),
             ("[node]\nid = 0", "node.id"),
             ("[node]\nhttp_listen = \"nowhere\"", "IP:PORT"),
             ("[access]\ncovers_capture = true", "needs access.file"),
@@ -382,6 +399,12 @@ mod tests {
             ("[nightly]\ntime_zone = \"Mars\"", "nightly.time_zone"),
             ("[[sources]]\nname = \"\"\ntoken = \"0123456789abcdef\"", "sources.name"),
             ("[[sources]]\nname = \"shop\"\ntoken = \"short\"", "sources.token"),
+            ("[region]\nname = 'US East'", "region.name must be"),
+            ("[region]\nnumber = 1", "needs region.name"),
+            ("[region]\nname = 'us'\nnumber = 8", "region.number must be 0 to 7"),
+            ("[region]\nname = 'us'\nprimary = 'eu'", "region.number must be 1 to 7"),
+            ("[region]\nname = 'eu'\nsecondaries = ['eu']", "which is the primary"),
+            ("[region]\nname = 'eu'\nsecondaries = ['us', 'us']", "different names"),
             ("not toml at all", "line 1 is not TOML"),
         ] {
             let error = load(text).unwrap_err().to_string();
@@ -414,6 +437,8 @@ mod tests {
         assert!(config.insecure_listeners().is_empty() && config.access.covers_capture);
         assert_eq!((config.log.copies(), Config::default().log.copies()), (Some(3), None));
         assert_eq!([&config, &load("").unwrap()].map(|config| config.fraud.mode().as_str()), ["enforce", "observe"]);
+        let periods = |config: &Config| (config.privacy.personal_days, config.privacy.archive_days);
+        assert_eq!([&config, &load("").unwrap()].map(periods), [(90, 1_096), (0, 0)]);
         assert_eq!(config.fraud.thresholds(), Default::default());
     }
 
@@ -466,7 +491,7 @@ mod tests {
     type Key = (&'static str, String, &'static str);
 
     /// The keys by section.
-    fn sections() -> [(&'static str, Vec<Key>); 16] {
+    fn sections() -> [(&'static str, Vec<Key>); 19] {
         [
             ("node", NodeSection::keys()),
             ("cluster", ClusterSection::keys()),
@@ -477,6 +502,8 @@ mod tests {
             ("budget", BudgetSection::keys()),
             ("capture", CaptureSection::keys()),
             ("fraud", FraudSection::keys()),
+            ("anomalies", AnomaliesSection::keys()),
+            ("privacy", PrivacySection::keys()),
             ("access", AccessSection::keys()),
             ("admin", AdminSection::keys()),
             ("archive", ArchiveSection::keys()),
@@ -484,6 +511,7 @@ mod tests {
             ("invoices", InvoicesSection::keys()),
             ("nightly", NightlySection::keys()),
             ("reports", ReportsSection::keys()),
+            ("region", RegionSection::keys()),
         ]
     }
 

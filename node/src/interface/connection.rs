@@ -15,6 +15,7 @@ use axum::Router;
 use axum::extract::ConnectInfo;
 use axum::http::Request;
 use clicktally_api::response_counters::ResponseCounters;
+use clicktally_privacy::consent::network_of;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -65,12 +66,12 @@ pub(super) async fn answer_client<S>(
         tokio::select! {
             ended = connection.as_mut() => {
                 if let Err(error) = ended {
-                    tracing::debug!(%address, %error, "a connection ended early");
+                    tracing::debug!(network = %network_of(address.ip()), %error, "a connection ended early");
                 }
                 return;
             }
             () = &mut silence => {
-                tracing::debug!(%address, "a client timed out");
+                tracing::debug!(network = %network_of(address.ip()), "a client timed out");
                 return;
             }
             // An error means that the node is gone, so stop as well.

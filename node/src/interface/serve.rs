@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::serve::Listener;
+use clicktally_privacy::consent::network_of;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
@@ -67,7 +68,7 @@ where
         };
         let place = places.take(address.ip());
         if place.is_none() && !limits.is_behind_proxies {
-            tracing::debug!(%address, "an address has too many connections; this one is closed");
+            tracing::debug!(network = %network_of(address.ip()), "an address has too many connections; this one is closed");
             continue;
         }
         let (router, stop, open) = (router.clone(), stop.clone(), open.clone());

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::serve::Listener;
+use clicktally_privacy::consent::network_of;
 use clicktally_raft_store::FailStopOnPanic;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
@@ -51,8 +52,10 @@ async fn accept_all(mut listener: TcpListener, certificate: Certificate, ready: 
             match timeout(HANDSHAKE_DEADLINE, acceptor.accept(stream)).await {
                 // The node is stopping if nothing takes the connection.
                 Ok(Ok(stream)) => drop(ready.send((stream, address)).await),
-                Ok(Err(error)) => tracing::debug!(%address, %error, "a TLS handshake failed"),
-                Err(_) => tracing::debug!(%address, "a TLS handshake timed out"),
+                Ok(Err(error)) => {
+                    tracing::debug!(network = %network_of(address.ip()), %error, "a TLS handshake failed")
+                }
+                Err(_) => tracing::debug!(network = %network_of(address.ip()), "a TLS handshake timed out"),
             }
         });
     }

@@ -37,8 +37,9 @@ impl ClusterJob for Alerts {
 
     async fn run(&mut self, database: &Database, _: &mut LockSession) -> Result<Progress, JobError> {
         let url = url_in(&self.url_file).map_err(halt)?;
+        let client = client().map_err(halt)?;
         for day in days_to_alert(database).await? {
-            post(url.clone(), &alert_of(&day)).await.map_err(halt)?;
+            send(client.post(url.clone()).json(&alert_of(&day))).await.map_err(halt)?;
             note_alerted(database, &day).await?;
         }
         Ok(Progress::Done)
@@ -50,15 +51,18 @@ fn halt(error: anyhow::Error) -> JobError {
     JobError::halt(format!("billing.alert_url_file: {error:#}"))
 }
 
-fn url_in(file: &str) -> anyhow::Result<url::Url> {
+pub(super) fn url_in(file: &str) -> anyhow::Result<url::Url> {
     let text = std::fs::read_to_string(file).with_context(|| format!("cannot read {file}"))?;
     text.trim().parse().with_context(|| format!("{file} must hold one URL"))
 }
 
+pub(super) fn client() -> anyhow::Result<reqwest::Client> {
+    Ok(reqwest::Client::builder().timeout(POST_DEADLINE).redirect(reqwest::redirect::Policy::none()).build()?)
+}
+
 /// The URL of a chat's webhook is its password, so no error names it.
-async fn post(url: url::Url, alert: &Value) -> anyhow::Result<()> {
-    let client = reqwest::Client::builder().timeout(POST_DEADLINE).redirect(reqwest::redirect::Policy::none());
-    let answer = client.build()?.post(url).json(alert).send().await.map_err(reqwest::Error::without_url);
+pub(super) async fn send(request: reqwest::RequestBuilder) -> anyhow::Result<()> {
+    let answer = request.send().await.map_err(reqwest::Error::without_url);
     let status = answer.context("the webhook does not answer")?.status();
     ensure!(status.is_success(), "the webhook answers {status}");
     Ok(())

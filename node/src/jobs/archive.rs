@@ -1,4 +1,4 @@
-//! The archivers: one in the whole cluster for clicks, and one for verdicts.
+//! The archivers: one in the whole cluster for each of clicks, verdicts and conversions.
 //!
 //! *Reads* the topics, and what operators let the shards skip. *Writes* what [`Archiver`] writes. *Promises*: a stream
 //! has one archiver at a time. *On restart* it reads on from the manifest.
@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use clicktally_attribution::conversion;
 use clicktally_billing::archive::{ArchiveOptions, ArchiveStore, Archiver};
 use clicktally_billing::error::BillingError;
 use clicktally_billing::metrics::BillingMetrics;
@@ -47,6 +48,10 @@ pub struct Archiving {
 pub fn part_of(stream: ArchivedStream) -> Part {
     match stream {
         ArchivedStream::Clicks => Part::Archive,
+        ArchivedStream::Conversions => Part::Job {
+            name: "conversion archive",
+            consequence: "attribution and erasures wait, and Kafka deletes old conversions when its retention ends",
+        },
         ArchivedStream::Verdicts => Part::VerdictArchive,
     }
 }
@@ -121,11 +126,11 @@ impl Archiving {
                     self.export_skips().await?;
                     archiver.pass_gap(error, &log_gaps(&self.database).await?).await?
                 }
-                (ArchivedStream::Verdicts, LogError::OffsetLost { shard, .. }) => {
-                    archiver.pass_lost_verdicts(*shard).await?;
+                (_, LogError::OffsetLost { shard, .. }) => {
+                    archiver.pass_lost_records(*shard).await?;
                     true
                 }
-                (ArchivedStream::Verdicts, _) => false,
+                _ => false,
             };
             if !is_passed {
                 return ended;
@@ -140,6 +145,10 @@ impl Archiving {
             ArchivedStream::Clicks => {
                 (recognise_log(&self.groups, self.click_log.as_ref()).await?, ArchiveOptions::new(log, partitioner))
             }
+            ArchivedStream::Conversions => {
+                let topic = topic_id(&log, conversion::TOPIC).await?.map(|id| CountedTopic { id, first: id });
+                (topic, ArchiveOptions::of_conversions(log, partitioner))
+            }
             ArchivedStream::Verdicts => {
                 // Verdicts name their clicks, so a topic that was made again just goes on.
                 let topic = topic_id(&log, VERDICTS).await?.map(|id| CountedTopic { id, first: id });
@@ -149,6 +158,7 @@ impl Archiving {
         Ok(ArchiveOptions {
             fetch: config.log.fetch,
             counted,
+            truncates_addresses: config.privacy.truncate_addresses,
             file_records_max: config.archive.flush_rows,
             file_age_max: Duration::from_millis(config.archive.flush_ms),
             ..options

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use clicktally_api::quality::tally::QualityTally;
 use clicktally_billing::metrics::BillingMetrics;
 use clicktally_billing::reconcile::ReconciliationFigures;
 use clicktally_database::audit::AuditedRequest;
@@ -23,30 +24,42 @@ use tokio::task::JoinSet;
 
 use super::alerts::Alerts;
 use super::archive::{self, Archiving};
+use super::archive_expiry::ArchiveExpiry;
 use super::archive_lag::ArchiveLag;
+use super::attribution::Attribution;
 use super::compaction::Compactor;
+use super::erasure::Eraser;
 use super::heartbeat::PostgresHeartbeat;
 use super::nights::Nights;
+use super::quality::{DataQuality, QualityGauges};
 use super::reconciliation::{self, ReconciliationMetrics};
+use super::region_progress::RegionExport;
 use super::request_expiry::RequestExpiry;
 use super::retention::Retention;
 use super::roll_ups::RollUps;
 use super::scoring::ScoringJobs;
-use super::{cluster_file, requests, scoring_watch};
+use super::{anomalies, cluster_file, requests, scoring_watch};
 use crate::config::{Config, Role};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs until stopped. `changes`: the requests that this node records.
 pub async fn run(
-    config: Config,
+    mut config: Config,
     groups: Arc<[Group]>,
     click_log: Arc<dyn ClickLog>,
     changes: mpsc::Receiver<AuditedRequest>,
+    quality: Arc<QualityTally>,
     scoring: ScoringJobs,
     jobs: Jobs,
 ) {
+    if config.region.is_secondary() {
+        // The primary bills this region's clicks.
+        config.nightly.schedule.clear();
+    }
     scoring_watch::register_metrics(&config);
+    let quality_gauges = QualityGauges::register();
+    anomalies::register_metrics();
     let Jobs { halts, clock, mut stop, .. } = jobs.clone();
     let mut tasks = JoinSet::new();
     let (folder, first, stopped) = (config.node.data_dir.clone(), groups.first().cloned(), stop.clone());
@@ -59,7 +72,13 @@ pub async fn run(
     let Some(database) = connect(&config, &halts, &mut stop).await else { return };
     let own = own_cluster(&groups);
     start_jobs(&jobs, &config, &database, &own);
+    if !config.region.is_secondary() {
+        let (groups, own, clock) = (Arc::clone(&groups), Arc::clone(&own), Arc::clone(&clock));
+        jobs.start(RegionExport { database: database.clone(), groups, own, clock, is_idle: false });
+    }
     scoring.start(&jobs, &config, &database);
+    jobs.start(DataQuality::new(database.clone(), config.node.id, Arc::clone(&clock), quality, quality_gauges));
+    anomalies::start(&jobs, &config, &database, &groups, &own);
     let recorded = requests::run(database.clone(), config.node.id, changes, Arc::clone(&halts), stop.clone());
     tasks.spawn(supervised(Part::RequestLog, &halts, recorded));
     if config.has(Role::Serve) {
@@ -74,10 +93,15 @@ pub async fn run(
     if config.has(Role::Archive) {
         let archiving = Archiving { config, groups, click_log, database, own, clock };
         jobs.start_locked(&archiving.database, Compactor(archiving.clone()));
+        if archiving.config.nightly.schedule().is_some() {
+            jobs.start_locked(&archiving.database, Attribution(archiving.clone()));
+        }
+        jobs.start_locked(&archiving.database, Eraser { archiving: archiving.clone(), is_reloaded: false });
+        jobs.start_locked(&archiving.database, ArchiveExpiry(archiving.clone()));
         match BillingMetrics::register(prometheus::default_registry()) {
             Ok(metrics) => {
                 jobs.start(ArchiveLag { archiving: archiving.clone(), metrics: metrics.clone() });
-                for stream in [ArchivedStream::Clicks, ArchivedStream::Verdicts] {
+                for stream in ArchivedStream::ALL {
                     let archive = archiving.clone().run(stream, metrics.clone(), Arc::clone(&halts), stop.clone());
                     tasks.spawn(supervised(archive::part_of(stream), &halts, archive));
                 }

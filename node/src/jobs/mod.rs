@@ -5,12 +5,21 @@
 pub mod database;
 
 pub mod alerts;
+mod anomalies;
+mod archive_expiry;
 pub mod archive_lag;
+pub mod attribution;
 pub mod compaction;
+pub mod erasure;
+pub mod expected_regions;
 pub mod heartbeat;
+pub mod log_retention;
 pub mod log_topics;
 pub mod nights;
+mod quality;
 pub mod reconciliation;
+pub mod region_heartbeats;
+pub mod region_progress;
 pub mod request_expiry;
 pub mod retention;
 pub mod roll_ups;

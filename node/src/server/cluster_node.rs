@@ -7,17 +7,20 @@ use std::time::Duration;
 use anyhow::Context;
 use clicktally_api::access::address_rates::AddressRates;
 use clicktally_api::access::capture_slots::CaptureSlots;
+use clicktally_api::access::dsp_quotas::DspQuotas;
 use clicktally_api::access::heavy_reads::HeavyReads;
 use clicktally_api::access::request_log::RequestLog;
 use clicktally_api::access::source::Sources;
 use clicktally_api::group_rules::GroupRules;
 use clicktally_api::id_minter::IdMinter;
 use clicktally_api::inline_rules::InlineRules;
+use clicktally_api::quality::tally::QualityTally;
 use clicktally_api::{ApiState, Roles};
 use clicktally_budget::BudgetRules;
 use clicktally_database::{Database, PoolLimits};
 use clicktally_forms::pdf::Fonts;
 use clicktally_kafka::{KafkaLog, KafkaLogSettings};
+use clicktally_privacy::Hidden;
 use clicktally_proto::click_log::{ClickLog, LogError};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::command::{COMMAND_LEVEL, NodeRecord};
@@ -42,12 +45,20 @@ use tokio::task::JoinSet;
 
 use crate::archived_clicks::ArchivedClicks;
 use crate::archived_log::ArchivedLog;
-use crate::config::{Config, Role};
+use crate::config::{Config, RegionSection, Role};
 use crate::fraud_lists::{self, ListsWatch};
 use crate::interface::{LinkKeysWatch, PeerInterface};
 use crate::invalid_clicks::LoggedInvalidClicks;
+use crate::jobs::erasure::HiddenWatch;
+use crate::jobs::expected_regions::ExpectedRegions;
+use crate::jobs::log_retention::LogRetention;
+use crate::jobs::region_heartbeats::{RegionHeartbeats, RegionSettings};
+use crate::jobs::region_progress::RegionSampler;
 use crate::jobs::{database, log_topics::LogTopics, scoring::ScoringJobs, unwritten::UnwrittenWatch};
 use crate::line_proofs::ArchivedProofs;
+use crate::personal_data::Exporter;
+use crate::privacy::Intake;
+use crate::secondary;
 use crate::server::auto_join::AutoJoin;
 use crate::server::http_ports::{HttpPorts, bind, follow_files, open_gate};
 use crate::spool::{Spool, drain};
@@ -98,7 +109,8 @@ impl ClusterNode {
         // The spool's folder has the configured id, so that its clicks survive a change of the running id.
         let folder = config.spool_folder();
         let spool = Spool::open(&folder, config.capture.spool_bytes_max);
-        let spool = Arc::new(spool.with_context(|| format!("cannot read the spool {}", folder.display()))?);
+        let spool = spool.with_context(|| format!("cannot read the spool {}", folder.display()))?;
+        let spool = Arc::new(spool.keeping_damaged_files(config.privacy.set_aside_days));
 
         let between_nodes = PeerInterface::open(&config.cluster)?;
         let auto_join = match config.cluster.auto_join {
@@ -153,9 +165,12 @@ impl ClusterNode {
             "start the other members, and check that every node has the same [cluster.peers]"
         };
         let worker = tokio::select! {
-            joined = join(member, self.auto_join.as_ref()) => joined?,
+            joined = join(member, self.auto_join.as_ref(), &config.region) => joined?,
             () = join_deadline(&groups) => anyhow::bail!("no leader after {} s: {cure}", JOIN_DEADLINE.as_secs()),
         };
+        if let Some(expected) = ExpectedRegions::new(&config.region, &groups) {
+            member.jobs().start(expected);
+        }
         let shared_log = Arc::<KafkaLog>::clone(&log);
         let (request_log, changes) = RequestLog::open(Arc::clone(&clock));
         let settings = Sha256::digest(toml::to_string(&config.masked())?);
@@ -166,7 +181,9 @@ impl ClusterNode {
         let lists = lists_watch.lists();
         follow_files(member, fraud_lists::PART, lists_watch, &request_log);
         let scoring = ScoringJobs { log: Arc::clone(&log), log_clock: member.log_clock(), lists: lists.clone() };
-        let on_database = database::run(config.clone(), groups, shared_log, changes, scoring, member.jobs());
+        let quality = Arc::new(QualityTally::default());
+        let on_database =
+            database::run(config.clone(), groups, shared_log, changes, Arc::clone(&quality), scoring, member.jobs());
         member.spawn(Part::PostgreSql, on_database);
         let credits = CreditKeeper::new(Arc::clone(member.groups()), &log, Arc::clone(&clock))?;
         member.spawn(Part::Credits, credits.run(member.halts(), member.stopped()));
@@ -175,8 +192,11 @@ impl ClusterNode {
         let raw_clicks = ArchivedClicks::new(raw_log, partitioner, database.clone(), config.archive_location());
         let invalid_clicks =
             LoggedInvalidClicks::new(Arc::clone(&log), partitioner, database.clone(), config.archive_location());
+        let hidden = Hidden::default();
+        member.jobs().start(HiddenWatch { database: database.clone(), hidden: hidden.clone() });
         let minter = IdMinter::default();
         minter.arm(worker);
+        member.jobs().start(LogRetention { config: config.clone(), log: Arc::clone(&log), hidden: hidden.clone() });
         let enrichment = config.enrichment()?;
         let fonts = open_fonts(&config.invoices.font_folder)?;
         let gate = open_gate(member, &config, &clock, &request_log).await?;
@@ -188,6 +208,13 @@ impl ClusterNode {
         let budget = member.budget_desk();
         let announcer = member.store().announcer().clone();
         member.jobs().start(UnwrittenWatch::new(budget.unwritten(), Arc::clone(&spool), announcer));
+        let region_link = secondary::start(&config, member, &links, &hidden, &database)?;
+        let reported = Arc::clone(&region_link);
+        let region_settings: RegionSettings = Arc::new(move || reported.heartbeat_settings());
+        if config.region.is_secondary() {
+            let (region, log) = (config.region.clone(), Arc::<KafkaLog>::clone(&log));
+            member.jobs().start(RegionHeartbeats::new(region, region_settings, member, log, budget.unwritten()));
+        }
         let state = ApiState {
             node: config.node.id,
             roles: Roles { capture: config.has(Role::Capture), serve: config.has(Role::Serve) },
@@ -199,13 +226,20 @@ impl ClusterNode {
             log: Arc::clone(&log) as _,
             spool: Arc::clone(&spool) as _,
             recent_clicks: Default::default(),
+            recent_counts: Default::default(),
+            region_rates: Arc::default(),
+            dsp_quotas: DspQuotas::new(config.access.dsp_requests_per_s_max),
+            quality,
             minter,
             budget: Arc::new(budget),
             shards: member.meters().unwrap_or_default(),
             halted: member.halts(),
             raw_clicks: Arc::new(raw_clicks),
             invalid_clicks: Arc::new(invalid_clicks),
+            personal_data: Arc::new(Exporter::new(config.clone(), Arc::clone(&log), database.clone())),
             line_proofs: Arc::new(ArchivedProofs::new(config.clone(), database.clone())),
+            privacy: Arc::new(Intake::new(config.clone(), database.clone())),
+            hidden,
             postgres: Some(database),
             query_deadline: Duration::from_millis(config.reports.deadline_ms),
             sources: Sources::new(sources),
@@ -216,7 +250,9 @@ impl ClusterNode {
             insecure_listeners: config.insecure_listeners(),
             request_log,
             enrichment,
+            truncates_addresses: config.privacy.truncate_addresses,
             links,
+            region_link,
             inline_rules: InlineRules {
                 mode: config.fraud.mode(),
                 token_sources: config.fraud.token_sources.clone(),
@@ -229,6 +265,10 @@ impl ClusterNode {
             fonts,
             stopping: member.stopped(),
         };
+        if config.region.is_primary() {
+            let (groups, rates) = (Arc::clone(member.groups()), Arc::clone(&state.region_rates));
+            member.jobs().start(RegionSampler { groups, rates });
+        }
         // The requests that are answered while the node stops may still add to the spool.
         let after_last_answer = http.serve(member, state);
         let (halts, patience) = (member.halts(), Duration::from_secs(config.capture.spool_stop_s));
@@ -255,12 +295,18 @@ impl ClusterNode {
 }
 
 /// Returns the worker id.
-async fn join(member: &mut Member, auto_join: Option<&AutoJoin>) -> anyhow::Result<u16> {
-    let Some(auto_join) = auto_join else { return Ok(member.join().await?) };
-    auto_join.enter().await?;
+async fn join(member: &mut Member, auto_join: Option<&AutoJoin>, region: &RegionSection) -> anyhow::Result<u16> {
+    if let Some(auto_join) = auto_join {
+        auto_join.enter().await?;
+    }
     let worker = member.join().await?;
-    auto_join.drain_if_transient(member.groups()).await?;
-    Ok(worker)
+    if let Some(auto_join) = auto_join {
+        auto_join.drain_if_transient(member.groups()).await?;
+    }
+    if !region.is_set() {
+        return Ok(worker);
+    }
+    Ok(membership::join_region(&member.groups()[0], region.number, worker, &SystemClock, member.stopped()).await?)
 }
 
 fn open_fonts(folder: &str) -> anyhow::Result<Fonts> {

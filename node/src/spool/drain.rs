@@ -82,7 +82,8 @@ impl Drain {
             due = due.saturating_sub(bytes.len() as u64);
         }
         *self.spool.waiting_since.lock() = None;
-        match self.spool.files(|files| Ok(files.damaged())).await? {
+        let kept = self.spool.damaged_kept;
+        match self.spool.files(move |files| files.damaged(kept)).await? {
             None => self.halts.works(Part::Spool),
             Some(file) => {
                 let advice = "its readable clicks are in Kafka; check the disk, and move the file away";

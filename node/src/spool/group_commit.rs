@@ -27,6 +27,8 @@ pub struct Spool {
     appends: mpsc::Sender<Append>,
     /// No click in the files is older. `None`: the log keeps up.
     pub(super) waiting_since: Mutex<Option<Instant>>,
+    /// `None`: for ever.
+    pub(super) damaged_kept: Option<Duration>,
 }
 
 impl Spool {
@@ -39,7 +41,13 @@ impl Spool {
         let (appends, waiting) = mpsc::channel(GROUP_MAX);
         let written = Arc::clone(&segments);
         std::thread::Builder::new().name("spool".into()).spawn(move || write_groups(waiting, &written))?;
-        Ok(Spool { segments, appends, waiting_since: Mutex::default() })
+        Ok(Spool { segments, appends, waiting_since: Mutex::default(), damaged_kept: None })
+    }
+
+    /// 0 days: for ever. A file whose clicks wait for the log never expires.
+    #[must_use]
+    pub fn keeping_damaged_files(self, days: u32) -> Spool {
+        Spool { damaged_kept: (days > 0).then(|| Duration::from_secs(u64::from(days) * 24 * 60 * 60)), ..self }
     }
 
     /// How long the oldest click has waited for the log, at most.

@@ -7,6 +7,7 @@
 mod drain;
 mod frames;
 mod group_commit;
+mod reading;
 mod segments;
 
 #[cfg(test)]
@@ -14,3 +15,4 @@ mod tests;
 
 pub use drain::drain;
 pub use group_commit::Spool;
+pub(crate) use reading::records_of;

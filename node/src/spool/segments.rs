@@ -6,8 +6,10 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
+use std::time::{Duration, UNIX_EPOCH};
 
 use clicktally_metrics::{FIXED, clamped, registered};
+use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_runtime::whole_file::folder_of;
 use prometheus::IntGauge;
 
@@ -130,10 +132,20 @@ impl Segments {
         Ok(())
     }
 
-    /// A damaged file that the operator has not moved away yet.
-    pub(super) fn damaged(&mut self) -> Option<PathBuf> {
+    /// A damaged file that the operator has not moved away yet. Those that are older than `kept` are deleted first,
+    /// because they hold personal data.
+    pub(super) fn damaged(&mut self, kept: Option<Duration>) -> io::Result<Option<PathBuf>> {
+        let now = UNIX_EPOCH + Duration::from_millis(SystemClock.now_ms());
+        for path in &self.damaged {
+            let age =
+                path.metadata().and_then(|found| found.modified()).ok().and_then(|at| now.duration_since(at).ok());
+            if age.zip(kept).is_some_and(|(age, kept)| age > kept) {
+                fs::remove_file(path)?;
+                tracing::warn!(file = %path.display(), "deleted a damaged file after privacy.set_aside_days");
+            }
+        }
         self.damaged.retain(|path| path.exists());
-        self.damaged.first().cloned()
+        Ok(self.damaged.first().cloned())
     }
 
     pub(super) fn bytes(&self) -> u64 {

@@ -103,3 +103,23 @@ async fn a_damaged_file_gives_what_it_can_holds_up_no_other_and_is_shown_until_i
     std::fs::remove_file(file.with_extension("damaged")).unwrap();
     assert_eq!(drained(folder, None).await, (vec![], false));
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_damaged_file_expires_and_only_if_a_period_is_set() {
+    let folder = tempfile::tempdir().unwrap();
+    keep(folder.path(), &[1]).await.unwrap();
+    let waiting = std::fs::read_dir(folder.path()).unwrap().next().unwrap().unwrap().path();
+    let [old, new] = ["7.damaged", "8.damaged"].map(|name| folder.path().join(name));
+    for path in [&waiting, &old, &new] {
+        let file = std::fs::File::options().create(true).append(true).open(path).unwrap();
+        if *path != new {
+            file.set_modified(std::time::UNIX_EPOCH).unwrap();
+        }
+    }
+    for (days, is_kept) in [(0, true), (30, false)] {
+        let spool = Spool::open(folder.path(), 0).unwrap().keeping_damaged_files(days);
+        let kept = spool.damaged_kept;
+        assert!(spool.files(move |files| files.damaged(kept)).await.unwrap().is_some());
+        assert_eq!([old.exists(), new.exists(), waiting.exists()], [is_kept, true, true]);
+    }
+}

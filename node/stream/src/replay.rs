@@ -163,12 +163,12 @@ impl Replay {
 
     fn commit(&mut self, salt: usize) -> Result<(), ReplayError> {
         let Some(cut) = self.shards[salt].cut() else { return Ok(()) };
-        let Cut { checkpoint, has_dimensions, charges, signed, out_records, .. } = cut;
+        let Cut { checkpoint, has_dimensions, charges, signed, out_records, heartbeats, .. } = cut;
         let (noted, texts) = self.shards[salt].texts().unsent();
         self.shards[salt].texts().note_kept(noted);
         texts.into_iter().for_each(|texts| self.keep(texts));
         self.out_records.extend(out_records);
-        self.apply(&Command::count(checkpoint, has_dimensions, charges, signed))
+        self.apply(&Command::count(checkpoint, has_dimensions, charges, signed).with_regions(heartbeats, Vec::new()))
     }
 
     /// Each keeps its revision, because bills name it.

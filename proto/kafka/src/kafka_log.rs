@@ -96,6 +96,11 @@ impl KafkaLog {
         self.admin.settings().await
     }
 
+    /// Every partition of every topic; `None` while a topic is missing.
+    pub async fn partitions(&self) -> Result<Option<Vec<(&'static str, i32)>>, LogError> {
+        self.admin.partitions().await
+    }
+
     /// The first offset that the shard's partition still has.
     pub async fn start_offset(&self, shard: ShardId) -> Result<u64, LogError> {
         self.offsets.start((RAW_CLICKS, shard.partition())).await

@@ -42,3 +42,4 @@ pub use partition_readers::{FetchBy, PartitionReaders};
 pub use record_limits::WRITTEN_RECORD_BYTES_MAX;
 pub use topic_admin::{FoundSettings, TopicAdmin};
 pub use topic_readers::TopicReaders;
+pub use topics::CONVERSION_PARTITIONS;

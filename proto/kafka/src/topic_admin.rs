@@ -121,7 +121,7 @@ impl TopicAdmin {
         Ok((described.topics.len() == names.len()).then(|| all.collect()))
     }
 
-    fn names(&self) -> [&'static str; 6] {
+    fn names(&self) -> [&'static str; 7] {
         topics::all(self.partitioner, None).map(|spec| spec.name)
     }
 

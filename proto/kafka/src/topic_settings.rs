@@ -22,6 +22,8 @@ pub(crate) enum Needed {
     Exactly(&'static str),
     /// `-1` is Kafka's word for no limit.
     AtLeast(u64),
+    /// A new topic gets this value, and any other is accepted.
+    Initially(u64),
 }
 
 impl Needed {
@@ -29,7 +31,7 @@ impl Needed {
     pub(crate) fn value(&self) -> String {
         match self {
             Needed::Exactly(value) => (*value).to_owned(),
-            Needed::AtLeast(least) => least.to_string(),
+            Needed::AtLeast(number) | Needed::Initially(number) => number.to_string(),
         }
     }
 
@@ -37,6 +39,7 @@ impl Needed {
         match self {
             Needed::Exactly(value) => found == *value,
             Needed::AtLeast(least) => found == "-1" || found.parse().is_ok_and(|found: u64| found >= *least),
+            Needed::Initially(_) => true,
         }
     }
 }

@@ -15,6 +15,9 @@ const WINDOW_COUNTS_PARTITIONS: i32 = 4;
 const LATE_CLICKS_PARTITIONS: i32 = 4;
 const QUARANTINE_PARTITIONS: i32 = 1;
 const LOG_CLOCK_PARTITIONS: i32 = 1;
+const CONVERSIONS: &str = "conversions";
+/// Conversions are few beside clicks, and one partition gives them one order.
+pub const CONVERSION_PARTITIONS: u16 = 1;
 
 pub(super) struct TopicSpec {
     pub(super) name: &'static str,
@@ -45,7 +48,7 @@ pub(super) struct TopicFault {
 }
 
 /// `replication`: copies of each partition that this node makes topics with. `None`: the brokers' default.
-pub(super) fn all(partitioner: Partitioner, replication: Option<i32>) -> [TopicSpec; 6] {
+pub(super) fn all(partitioner: Partitioner, replication: Option<i32>) -> [TopicSpec; 7] {
     const HOUR_MS: u64 = 60 * 60 * 1_000;
     const WEEK_MS: u64 = 7 * 24 * HOUR_MS;
     let record_max = (WRITTEN_RECORD_BYTES_MAX + ENVELOPE_BYTES_MAX) as u64;
@@ -55,6 +58,8 @@ pub(super) fn all(partitioner: Partitioner, replication: Option<i32>) -> [TopicS
         let mut settings = vec![
             ("cleanup.policy", Needed::Exactly("delete")),
             ("retention.ms", Needed::AtLeast(WEEK_MS)),
+            // Kafka deletes whole segments, so personal data stays this much longer than the retention.
+            ("segment.ms", Needed::Initially(24 * HOUR_MS)),
             ("max.message.bytes", Needed::AtLeast(record_max)),
         ];
         settings.extend(in_sync.clone());
@@ -79,6 +84,7 @@ pub(super) fn all(partitioner: Partitioner, replication: Option<i32>) -> [TopicS
     [
         TopicSpec { name: RAW_CLICKS, partitions: partitioner.partitions(), settings: archived() },
         TopicSpec { name: VERDICTS, partitions: VERDICT_PARTITIONS.into(), settings: archived() },
+        TopicSpec { name: CONVERSIONS, partitions: CONVERSION_PARTITIONS.into(), settings: archived() },
         TopicSpec { name: WINDOW_COUNTS, partitions: WINDOW_COUNTS_PARTITIONS, settings: compacted },
         TopicSpec { name: LATE_CLICKS, partitions: LATE_CLICKS_PARTITIONS, settings: kept_a_week() },
         TopicSpec { name: QUARANTINE, partitions: QUARANTINE_PARTITIONS, settings: kept_a_week() },
@@ -133,7 +139,7 @@ impl TopicSpec {
         faults(stopping, true).chain(faults(reported, false)).collect()
     }
 
-    /// Each partition of the raw topic is a shard, and the archive knows how many the verdicts have. Other topics may
+    /// Each partition of the raw topic is a shard, and the archive knows how many verdicts and conversions have. Other topics may
     /// have any number.
     fn wrong_partitions(&self, name: &str, found: usize) -> Option<String> {
         let partitions = self.partitions;
@@ -143,7 +149,7 @@ impl TopicSpec {
                 "topic {name} has {found} partitions, but cluster.groups × 16 is {partitions}. Each partition is a shard: set \
                  cluster.groups to the number that the topic was made for, or give the new cluster a [log] topic_prefix"
             )),
-            VERDICTS => Some(format!(
+            VERDICTS | CONVERSIONS => Some(format!(
                 "topic {name} has {found} partitions, and the archive reads {partitions}: copy its records, delete \
                  it, and a node recreates it"
             )),

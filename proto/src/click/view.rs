@@ -26,6 +26,7 @@ use crate::identity::id_key::IdKey;
 use crate::identity::ids::ClickId;
 use crate::limits::PRICE_MICROS_MAX;
 use crate::money::Micros;
+use crate::region::{HEARTBEAT_FIELD, Heartbeat};
 use crate::text::ascii;
 use crate::varint::{self, zigzag};
 
@@ -50,9 +51,10 @@ pub struct ClickView {
 
 const ROWS: u64 = ROWS_FIELD as u64;
 const COLUMNS: u64 = COLUMNS_FIELD as u64;
+const HEARTBEAT: u64 = HEARTBEAT_FIELD as u64;
 
 /// Appends the clicks of one raw record (a `Click`, a `ClickBatch` or a JSON click) to `into`. On error `into` is
-/// unchanged.
+/// unchanged. The heartbeat of a region is a record without clicks.
 pub fn decode_record(record: &[u8], into: &mut Vec<ClickView>) -> Result<(), Malformed> {
     decode_record_with(record, into, |_| ())
 }
@@ -113,6 +115,7 @@ fn decode_into<'a>(
                 decode_columns(&columns, into)?;
             }
             (field @ (ROWS | COLUMNS), _) => return Err(Malformed::WireType(field)),
+            (HEARTBEAT, _) if Heartbeat::of_record(record).is_some() => {}
             // An unknown field may hold clicks, so it must not be skipped.
             (field, _) => return Err(Malformed::UnknownBatchField(field)),
         }
@@ -206,6 +209,7 @@ pub fn decode_record_owned(record: &[u8]) -> Result<Vec<Click>, Malformed> {
         match read_field(record, &mut at)? {
             (ROWS, Value::Bytes(click)) => clicks.push(owned(click)?),
             (COLUMNS, Value::Bytes(columns)) => clicks.extend(FoundColumns::find(columns)?.to_clicks()?),
+            (HEARTBEAT, _) => {}
             (field, _) => return Err(Malformed::UnknownBatchField(field)),
         }
     }
@@ -460,6 +464,19 @@ mod tests {
             let at = at % record.len();
             record[at] = value;
             let _ = decode_record(&record, &mut Vec::new());
+        }
+    }
+
+    #[test]
+    fn a_heartbeat_is_a_record_without_clicks_and_only_when_it_is_alone_and_valid() {
+        let heartbeat = Heartbeat { region: "us".to_owned(), written_ms: 5, ..Heartbeat::default() };
+        let record = heartbeat.to_record();
+        assert_eq!(hex::encode(&record), "b206060a0275733005");
+        assert_eq!(Heartbeat::of_record(&record), Some(heartbeat));
+        assert_eq!(decode_record_owned(&record), Ok(Vec::new()));
+        let nameless = Heartbeat { region: "u s".to_owned(), ..Heartbeat::default() }.to_record();
+        for refused in [record.repeat(2), nameless] {
+            assert_eq!(decode_record_owned(&refused), Err(Malformed::UnknownBatchField(HEARTBEAT)));
         }
     }
 }

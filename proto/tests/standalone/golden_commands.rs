@@ -24,6 +24,7 @@ use clicktally_proto::identity::shard_key::{Place, ShardId};
 use clicktally_proto::judged_clicks::{JudgedClick, JudgedClicks};
 use clicktally_proto::lease::{DrawLease, LeaseCharge, LeaseId, LeaseToken, SettleLease};
 use clicktally_proto::money::Currency;
+use clicktally_proto::region::{Heartbeat, HeartbeatRun, LateClicks};
 use clicktally_proto::signed_price::{SignedCell, SignedClicks, SignedPrice};
 use clicktally_proto::verdict::VerdictTier;
 
@@ -113,6 +114,18 @@ fn commands() -> Vec<(Command, &'static str)> {
     let texts = KeepTexts { span: Some(TextSpan(300)), texts: [TextId::of("ad_456").unwrap()][..].into() };
     let mut nightly = judged.clone();
     nightly.clicks[0].tier = VerdictTier::Nightly;
+    let newest = Heartbeat {
+        region: "us".to_owned(),
+        number: 1,
+        groups: 4,
+        settings: "k".to_owned(),
+        topic: 9,
+        written_ms: 6,
+        previous_ms: 5,
+        complete_to_ms: 3,
+        clicks: 7,
+    };
+    let heartbeats = vec![HeartbeatRun { previous_ms: 1, first_ms: 2, arrived_ms: 8, newest }];
     vec![
         (
             Command::Configure(GroupSettings::new(1, EventTimeRules::default())),
@@ -187,6 +200,13 @@ fn commands() -> Vec<(Command, &'static str)> {
         (
             Command::JudgeManyClicks { judged: nightly, prices: vec![Some(price)], judged_max: 300 },
             "2101303132333435363738396162636465660204090001fb2c0107fca66dc101032a0003fb2c0101012afb2c01",
+        ),
+        (Command::ExpectRegions { node: 2, secondaries: ["us".to_owned()].into() }, "220201027573"),
+        (
+            Command::Checkpoint(checkpoint())
+                .with_regions(heartbeats, vec![LateClicks { campaign_id: 7, minute: Minute(2), clicks: 3 }]),
+            "2303056468fd40dac2769b010000fd28dec2769b010000040200010100000fa6db850e010e2a000200010100010001fca66dc1010d01008080808080808080800101\
+             000000010102080275730104016b090605030701070203",
         ),
     ]
 }

@@ -13,6 +13,7 @@ use clicktally_proto::checkpoint::OutcomeCounts;
 use clicktally_proto::command::{CampaignTerms, Command, GroupSettings, NodeRecord, PlannedTerms};
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::id_text::is_of_text;
 use clicktally_proto::identity::ids::{AdId, CampaignId, NodeId};
@@ -21,6 +22,7 @@ use clicktally_proto::identity::seen_ids::SeenBlock;
 use clicktally_proto::identity::shard_key::{GroupId, ShardId};
 use clicktally_proto::lease::LeaseId;
 use clicktally_proto::money::Micros;
+use clicktally_proto::region::RegionProgress;
 
 use crate::adoption::Adoption;
 use crate::ads::{Ad, Ads};
@@ -31,6 +33,7 @@ use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
 use crate::id_texts::IdTexts;
 use crate::limits::HeldState;
 use crate::publication::Publication;
+use crate::regions::Regions;
 use crate::roster::Roster;
 use crate::seen::SeenIds;
 use crate::shards::skips::ShardSkips;
@@ -62,6 +65,7 @@ pub struct GroupState {
     pub(crate) ads: Ads,
     pub(crate) escrow: Escrow,
     pub(crate) credits: Credits,
+    pub(crate) regions: Regions,
 }
 
 impl GroupState {
@@ -82,6 +86,7 @@ impl GroupState {
             ads: Ads::default(),
             escrow: Escrow::default(),
             credits: Credits::default(),
+            regions: Regions::default(),
         }
     }
 
@@ -296,6 +301,45 @@ impl GroupState {
         self.shards.complete_to_ms()
     }
 
+    /// The same, and every click that an expected region accepted before it has arrived. Budgets and leases use this.
+    pub fn complete_to_everywhere_ms(&self) -> UnixMillis {
+        let of_regions = self.regions_complete_to_ms().filter(|_| !is_broken("region-lag-ignored"));
+        self.complete_to_ms().min(of_regions.unwrap_or(UnixMillis::MAX))
+    }
+
+    /// How complete the slowest expected region is. `None`: the group expects none.
+    pub fn regions_complete_to_ms(&self) -> Option<UnixMillis> {
+        self.regions.complete_to_ms()
+    }
+
+    /// The time from which an expected region may owe clicks to the shard. `None`: the group expects none.
+    ///
+    /// A mirror sends everything again into a topic that was adopted. Budgets have paid for that before.
+    pub fn owed_from_ms(&self, shard: ShardId) -> Option<UnixMillis> {
+        let adopted_ms = self.adoptions.last().map_or(0, |adoption| adoption.decision.at_ms);
+        self.regions.complete_in_shard_ms(shard).map(|complete_ms| complete_ms.max(adopted_ms))
+    }
+
+    /// The regions that are expected or were heard, in the order of their names.
+    pub fn regions(&self) -> Vec<RegionProgress> {
+        self.regions.progress()
+    }
+
+    /// The `[region] secondaries` that a node has announced.
+    pub fn secondaries_of(&self, node: NodeId) -> BTreeSet<String> {
+        self.regions.listed_by(node)
+    }
+
+    /// The `written_ms` of a region's newest heartbeat that the shard has read, or 0.
+    pub fn heartbeat_ms(&self, region: &str, shard: ShardId) -> UnixMillis {
+        self.regions.written_ms(region, shard)
+    }
+
+    /// Whether this worker id and another node's are one id in the range of a region.
+    pub fn shares_region_worker(&self, worker: u16) -> bool {
+        self.roster.shares_region_worker(worker)
+    }
+
     /// Windows that have revisions which the topic lacks. Pointers only, for use outside the lock.
     pub fn unpublished_windows(&self) -> Vec<(Minute, Arc<Window>)> {
         let published = self.published_revision();
@@ -360,6 +404,7 @@ impl GroupState {
             ads,
             escrow,
             credits,
+            regions,
         } = self;
         head.put(&GROUP, group)?;
         head.put(&SETTINGS, settings)?;
@@ -374,7 +419,8 @@ impl GroupState {
         id_texts.put(head)?;
         ads.put(head)?;
         escrow.put(head)?;
-        credits.put(head)
+        credits.put(head)?;
+        regions.put(head)
     }
 
     /// A state whose campaigns, leases, judged clicks, ads, seen ids, windows and texts are still missing.
@@ -395,6 +441,7 @@ impl GroupState {
             ads: Ads::take(head)?,
             escrow: Escrow::take(head)?,
             credits: Credits::take(head)?,
+            regions: Regions::take(head)?,
         })
     }
 }

@@ -46,6 +46,7 @@ pub(crate) enum Tag {
     Credits = 25,
     CampaignStates = 26,
     CreditBound = 27,
+    Regions = 28,
 }
 
 impl Tag {
@@ -77,7 +78,7 @@ impl Tag {
             | Tag::ReplacedDeliveries
             | Tag::PlannedDeliveries
             | Tag::Credits => 4,
-            Tag::CampaignStates | Tag::CreditBound => 5,
+            Tag::CampaignStates | Tag::CreditBound | Tag::Regions => 5,
         }
     }
 }
@@ -128,6 +129,15 @@ impl HeadWriter {
         Ok(())
     }
 
+    /// For a field that most states do not use. Read it with [`HeadReader::take_if_set`].
+    pub(crate) fn put_if_set<T: Serialize + PartialEq>(
+        &mut self,
+        field: &Field<T>,
+        value: &T,
+    ) -> Result<(), HeadError> {
+        if *value == (field.before)() { Ok(()) } else { self.put(field, value) }
+    }
+
     /// The format, and the fields that it has.
     pub(crate) fn finish(self) -> (u16, Frames) {
         let is_in = |tag: &Tag| tag.since() <= self.format;
@@ -156,6 +166,10 @@ impl HeadReader {
             None if tag.since() > self.format => Ok(before()),
             None => Err(HeadError::Missing(*tag)),
         }
+    }
+
+    pub(crate) fn take_if_set<T: DeserializeOwned>(&mut self, field: &Field<T>) -> Result<T, HeadError> {
+        if self.fields.contains_key(&(field.tag as u16)) { self.take(field) } else { Ok((field.before)()) }
     }
 
     /// Every field must have been taken: a field that is left over would be lost.

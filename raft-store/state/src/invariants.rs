@@ -29,6 +29,7 @@ impl GroupState {
 
     fn check_small_parts(&self) -> Result<(), BrokenInvariant> {
         self.roster.check()?;
+        self.regions.check(|node| self.roster.contains(node))?;
         self.shards.check(self.group)?;
         for (shard, entry) in self.shards() {
             let told = || format!("shard {}: {entry:?}", shard.0);

@@ -20,6 +20,7 @@ pub mod limits;
 pub mod liveness;
 pub mod placement;
 mod publication;
+mod regions;
 mod room;
 pub mod roster;
 mod seen;

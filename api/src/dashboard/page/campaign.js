@@ -37,19 +37,22 @@ async function showCampaign() {
   });
   say(at("campaign-says"), "Counting.");
   try {
-    const [all, split] = await Promise.all(
-      [ask(`/v1/reports?${question}`), ask(`/v1/reports?${question}&dimensions=${dimension.value}`)]);
+    const episodes = new URLSearchParams(["campaign_id", "from", "to"].map((name) => [name, question.get(name)]));
+    const [all, split, anomalies] = await Promise.all([
+      ask(`/v1/reports?${question}`), ask(`/v1/reports?${question}&dimensions=${dimension.value}`),
+      ask(`/v1/anomalies?${episodes}`).catch((error) => ({items: [], note: ` Spikes and drops are not shown: ${error.message}`})),
+    ]);
     const starts = Array.from({length: (to - from) / width}, (_, index) => from + index * width);
-    showTimes(all, campaign.value, granularity, starts);
+    showTimes(all, campaign.value, granularity, starts, anomalies.items);
     showSplit(split, dimension.selectedOptions[0].text, dimension.value);
-    say(at("campaign-says"), finality(all));
+    say(at("campaign-says"), finality(all) + (anomalies.note ?? anomalies.items.map(({summary}) => ` ${summary}`).join("")));
   } catch (error) {
     say(at("campaign-says"), `No answer: ${error.message}`);
   }
 }
 
 // A time without clicks has no row, and keeps its place in the chart.
-function showTimes({rows}, campaign, granularity, starts) {
+function showTimes({rows}, campaign, granularity, starts, anomalies) {
   draw ??= barChart(at("campaign-chart"), ["From", "Clicks", "Invalid", "Users", "Spend", "State"]);
   const label = (start) => (granularity === "day" ? start.slice(5, 10) : hour(start));
   const known = new Map(rows.map((row) => [Date.parse(row.start), row]));
@@ -57,6 +60,7 @@ function showTimes({rows}, campaign, granularity, starts) {
     const row = known.get(start);
     return {
       label: label(new Date(start).toISOString()), clicks: row?.clicks ?? 0, state: row?.state ?? "open",
+      anomaly: anomalies.find((one) => Math.floor((Date.parse(one.start) + one.span_s * 1000 - 1 - start) / WIDTH_MS[granularity]) === 0),
       row: row && [
         row.start.slice(0, 16).replace("T", " "), count(row.clicks), count(row.invalid_clicks), count(row.unique_users),
         row.spend ? money(row.spend) : "unknown", row.state,

@@ -21,8 +21,8 @@ function step(most) {
   return Math.max(1, [0.2, 0.5, 1, 2].map((part) => part * power).find((size) => most / size <= 4) ?? 5 * power);
 }
 
-// Puts a chart into `place`. Returns the function that draws points {label, clicks, state, row} under a title. A point
-// without a row is not in the table.
+// Puts a chart into `place`. Returns the function that draws points {label, clicks, state, row, anomaly} under a title.
+// A point without a row is not in the table.
 export function barChart(place, heads) {
   const figure = element("figure");
   const caption = element("figcaption");
@@ -84,6 +84,11 @@ function bars(points, width) {
     });
     bar.append(shape("title", {}, `${point.label}: ${count(point.clicks)} clicks`));
     made.push(bar);
+    if (point.anomaly) {
+      const mark = shape("text", {x: x + room * 0.38, y: TOP - 6, "text-anchor": "middle"}, point.anomaly.kind === "spike" ? "▲" : "▼");
+      mark.append(shape("title", {}, point.anomaly.summary));
+      made.push(mark);
+    }
     if ((points.length - 1 - index) % labelled === 0) {
       made.push(shape("text", {x: x + room * 0.38, y: HEIGHT - 5, "text-anchor": "middle"}, point.label));
     }

@@ -1,7 +1,7 @@
 // Nodes, who owns which shard, and what stands still.
 
 import {fill} from "./table.js";
-import {at, clock, count, element, short} from "./words.js";
+import {at, clock, count, element, short, words} from "./words.js";
 
 // More than a second of a busy shard.
 const BEHIND_RECORDS = 10_000;
@@ -22,6 +22,17 @@ export function showCluster({nodes, groups, shards, shards_in_all, halted}) {
   at("shards").closest("table").caption.textContent = `Shards, their owners and how far they have read${rest}`;
   fill(at("shards"), shards.map((shard) => [
     String(shard.shard), owner(shard), count(shard.epoch), count(shard.lag_records), clock(shard.watermark),
+  ]));
+}
+
+export function showRegions(regions = []) {
+  at("regions").closest("table").hidden = !regions.length;
+  fill(at("regions"), regions.map(({name, state, lag_ms, clicks_at_risk, gaps, misfits}) => [
+    name,
+    {text: [words(state), ...misfits].join("; "), kind: state === "current" && !misfits.length ? "" : state === "not_listed" ? "warn" : "bad"},
+    lag_ms == null ? "unknown" : `${count(Math.round(lag_ms / 1_000))} s`,
+    count(clicks_at_risk),
+    {text: count(gaps.length), kind: gaps.length ? "warn" : ""},
   ]));
 }
 

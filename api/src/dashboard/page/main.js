@@ -12,7 +12,7 @@ function use(id) {
 async function begin() {
   /** @type {import("./types.js").Session} */
   const session = await ask("/v1/session");
-  if (!session.role || session.role === "ad_server") {
+  if (!session.role || ["ad_server", "dsp"].includes(session.role)) {
     const {beginSignIn} = await import("./sign_in.js");
     use("sign-in-page");
     beginSignIn();

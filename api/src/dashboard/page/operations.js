@@ -2,10 +2,11 @@
 
 import {showBudgets} from "./budgets.js";
 import {listenForCampaign, offerCampaigns} from "./campaign.js";
-import {showCluster} from "./cluster.js";
+import {showCluster, showRegions} from "./cluster.js";
 import {beginFraud} from "./fraud.js";
 import {listInvoices} from "./invoices.js";
 import {showLive} from "./live.js";
+import {beginQuality} from "./quality.js";
 import {beginReconciliation} from "./reconciliation.js";
 import {follow} from "./stream.js";
 import {at, say} from "./words.js";
@@ -15,7 +16,9 @@ export function beginOperations() {
     follow((/** @type {any} */ figures) => {
       showLive(figures);
       showBudgets(figures.budgets);
-      if (at("cluster")) showCluster(figures.cluster);
+      if (!at("cluster")) return;
+      showCluster(figures.cluster);
+      showRegions(figures.regions);
     });
   }
   if (at("campaign")) {
@@ -23,6 +26,7 @@ export function beginOperations() {
     offerCampaigns().catch((error) => say(at("campaign-says"), error.message));
   }
   if (at("fraud")) beginFraud();
+  if (at("quality")) beginQuality();
   if (at("reconciliation")) beginReconciliation();
   listInvoices();
 }

@@ -1,6 +1,7 @@
 // The six figures of a period with their changes, and the chart of one of them.
 
 import {changed, choice, link} from "./address.js";
+import {anomaliesOf} from "./anomalies.js";
 import {periodBefore, stepsOf} from "./calendar.js";
 import {grid, h, problem} from "./dom.js";
 import {mayChange, METRICS, NONE, percent, textOf, units} from "./metrics.js";
@@ -71,7 +72,8 @@ async function chartOf({period, metric, compared, subject, report}, names, daily
     names, Promise.all(subjects.map((whose) => report({granularity: period.step}, whose))),
     Promise.all(compared.map((campaign_id) => report({}, {campaign_id}))),
   ]);
-  if (!reports.some(({rows}) => rows.length)) return [h("p.nothing", {}, "No clicks in this period. Choose another one, or fewer filters.")];
+  const anomalies = await anomaliesOf(subjects, reports[0], period, nameOf);
+  if (!reports.some(({rows}) => rows.length)) return [h("p.nothing", {}, "No clicks in this period. Choose another one, or fewer filters."), ...anomalies.list];
   const {steps, keyOf} = stepsOf(period, reports[0]);
   const present = steps.filter((step) => !step.isAhead).length - 1;
   const series = reports.map((/** @type {Report} */ {rows}, number) => {
@@ -88,7 +90,7 @@ async function chartOf({period, metric, compared, subject, report}, names, daily
   const limit = hasLimit ? {name: `Daily budget ${money(dailyBudget)}`, value: units(dailyBudget) ?? 0} : undefined;
   const all = Object.values(METRICS);
   return [
-    trend(`${metric.title} by ${period.step}`, steps, series, metric.tick, limit),
+    trend(`${metric.title} by ${period.step}`, anomalies.marked(steps), series, metric.tick, limit), ...anomalies.list,
     compared.length > 0 && h("div", {id: "comparison"},
       grid("Comparison", ["Compared", ...all.map(({title}) => `#${title}`)], compared.map((id, number) =>
         [h(`span.key.s${number}`, {}, nameOf(id)), ...all.map((one) => textOf(one, totals[number].rows[0]))])),

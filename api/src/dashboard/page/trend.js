@@ -7,10 +7,11 @@ import {grid, h} from "./dom.js";
 /** @typedef {{name: string, points: Point[]}} Series */
 
 const LABELS_MAX = 8;
+const MARKS_MAX = 5;
 
 /**
  * @param {string} title
- * @param {{label: string, title: string}[]} steps
+ * @param {{label: string, title: string, marks?: {kind: string, text: string}[]}[]} steps
  * @param {Series[]} all each with a point for every step
  * @param {(value: number) => string} tick
  * @param {{name: string, value: number}} [limit] a level to draw across
@@ -33,7 +34,8 @@ export function trend(title, steps, all, tick, limit) {
       h("div.steps", {}, steps.map((step, index) => h(index < steps.length / 2 ? "div" : "div.late", {},
         index % every === 0 && h(index % (2 * every) ? "span.when.odd" : "span.when", {}, step.label),
         all.map(({points}, number) => points[index].value != null && h(`i.s${number}`, {style: `top: ${y(points[index].value)}%`})),
-        h("p.tip", {}, h("b", {}, step.title), all.map(({name, points}, number) =>
+        step.marks?.[0] && h("span.anomaly", {}, [...new Set(step.marks.map(({kind}) => (kind === "spike" ? "▲" : "▼")))].join("")),
+        h("p.tip", {}, h("b", {}, step.title), step.marks?.slice(0, MARKS_MAX).map(({text}) => h("span.worse", {}, text)), all.map(({name, points}, number) =>
           h(`span.key.s${number}`, {}, `${name}: ${points[index].text}`))))))),
     h("ul.legend", {},
       all.length > 1 && all.map(({name}, number) => h(`li.key.s${number}`, {}, name)),

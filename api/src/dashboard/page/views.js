@@ -1,6 +1,7 @@
 // Shows the view that the URL names, and refreshes it while its figures can move.
 
 import {address, link, opened} from "./address.js";
+import {attribution} from "./attribution.js";
 import {campaignView} from "./campaign_view.js";
 import {h, notify, patch, problem, reasonOf} from "./dom.js";
 import {invoiceList} from "./invoice_list.js";
@@ -14,6 +15,7 @@ import {REFRESH_MS} from "./requests.js";
 const VIEWS = {
   overview: {show: overview, needs: "get_report", title: "Overview"},
   campaign: {show: campaignView, needs: "budget_status", under: "overview"},
+  conversions: {show: attribution, needs: "get_attribution", title: "Conversions"},
   invoices: {show: invoiceList, needs: "list_invoices", title: "Invoices"},
   invoice: {show: invoiceView, needs: "get_invoice", under: "invoices"},
 };

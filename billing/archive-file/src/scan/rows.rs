@@ -26,6 +26,7 @@ use super::identity_part::IdentityPart;
 use super::labels::Labels;
 use super::texts::{ArchivedText, NamedId, Texts};
 use crate::file_error::FileError;
+use crate::touches::{Touch, user_key_of_click};
 use crate::verdicts::Verdicts;
 
 /// Rows decoded at once. Their columns stay in the processor's cache.
@@ -39,6 +40,8 @@ const TEXTS: [&str; 8] =
 const EVENT_ID: &str = "event_id";
 /// It is decoded only where it may have a price.
 const TOKEN: &str = "impression_token";
+/// It is decoded only for touches.
+const USER: &str = "user_id";
 /// Places of records and counts of cells have 32 bits, and the memory is checked only after a batch of rows.
 const RECORDS_MAX: usize = 1 << 31;
 
@@ -102,6 +105,8 @@ pub struct ShardScan<R> {
     texts: Texts,
     aside: SetAside,
     labels: RowLabels,
+    /// The click id and the user key of each record. `None`: the scan is for cells.
+    users: Option<Vec<(u64, u64)>>,
 }
 
 /// The judgements about the texts of the row group that is read.
@@ -141,6 +146,7 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
             texts: Texts::default(),
             aside: SetAside::default(),
             labels: RowLabels::default(),
+            users: None,
         })
     }
 
@@ -153,7 +159,8 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
         // A batch over two row groups would need a dictionary of its own.
         for row_group in 0..metadata.metadata().num_row_groups() {
             let token = may_have_prices(metadata.metadata().row_group(row_group)).then_some(TOKEN);
-            let columns = NUMBERS.into_iter().chain(TEXTS).chain([EVENT_ID]).chain(token);
+            let user = self.users.is_some().then_some(USER);
+            let columns = NUMBERS.into_iter().chain(TEXTS).chain([EVENT_ID]).chain(token).chain(user);
             let rows = ParquetRecordBatchReaderBuilder::new_with_metadata(content.clone(), metadata.clone())
                 .with_projection(ProjectionMask::columns(metadata.parquet_schema(), columns))
                 .with_row_groups(vec![row_group])
@@ -191,6 +198,7 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
         let text = |name| rows.column_by_name(name).and_then(|column| column.as_dictionary_opt::<Int32Type>());
         let event_ids = rows.column_by_name(EVENT_ID).and_then(|column| column.as_string_view_opt());
         let event_ids = event_ids.ok_or(FileError::Mistyped(EVENT_ID))?;
+        let user_ids = rows.column_by_name(USER).and_then(|column| column.as_string_opt::<i32>());
         let RowLabels { sources, is_robot, dimensions, ads, campaigns } = &mut self.labels;
         let mut sources = sources.of(text("source"), "source", |source| {
             let next = u32::try_from(self.sources.len()).unwrap_or(u32::MAX);
@@ -264,6 +272,10 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
             let identity =
                 Identity { click_id: id, source: *sources.at(row), event_id: event_ids.value(row).as_bytes() };
             let place = self.memory.push(hash, identity, copy);
+            if let Some(users) = &mut self.users {
+                let user_id = user_ids.filter(|column| column.is_valid(row)).map_or("", |column| column.value(row));
+                users.push((id, user_key_of_click(user_id, id)));
+            }
             if is_within {
                 self.minutes.push(time_ms, place);
             }
@@ -283,6 +295,38 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
     pub fn finish(mut self) -> (CountedCells, Vec<ArchivedText>) {
         self.memory.find_copies();
         (CountedCells { memory: self.memory, minutes: self.minutes }, self.texts.into_texts())
+    }
+}
+
+/// Touches have no terms.
+type NoTerms = fn(CampaignId, UnixMillis, UnixMillis) -> i64;
+
+impl ShardScan<NoTerms> {
+    /// As [`ShardScan::new`], for [`ShardScan::into_touches`].
+    ///
+    /// # Errors
+    /// `MemoryFull`: scan a smaller part.
+    pub fn of_touches(allowed: Allowed, part: (IdentityPart, usize)) -> Result<Self, FileError> {
+        let no_terms: NoTerms = |_, _, _| 0;
+        Ok(ShardScan { users: Some(Vec::new()), ..ShardScan::new(allowed, part, no_terms, ScanMemory::default())? })
+    }
+
+    /// The distinct valid clicks of the span whose campaigns have an advertiser, and the texts as from
+    /// [`ShardScan::finish`].
+    pub fn into_touches(mut self, advertisers: &BTreeMap<CampaignId, u64>) -> (Vec<Touch>, Vec<ArchivedText>) {
+        self.memory.find_copies();
+        let mut touches = Vec::new();
+        for (copy, (click_id, user_key)) in self.memory.copies.iter().zip(self.users.unwrap_or_default()) {
+            let Copy { campaign_id, ad_id, event_time_ms, validity, finding, .. } = *copy;
+            if finding < Finding::Duplicate
+                && validity == Validity::Valid
+                && self.allowed.span.contains(&event_time_ms)
+                && let Some(&advertiser_id) = advertisers.get(&campaign_id)
+            {
+                touches.push(Touch { advertiser_id, user_key, event_time_ms, click_id, campaign_id, ad_id });
+            }
+        }
+        (touches, self.texts.into_texts())
     }
 }
 

@@ -7,15 +7,21 @@ use crate::locks::AdvisoryLock;
 pub enum ArchivedStream {
     /// The raw log. Its partitions are the shards.
     Clicks,
+    /// Conversions and their retractions. Billing never reads them.
+    Conversions,
     /// What examinations found of clicks.
     Verdicts,
 }
 
 impl ArchivedStream {
+    pub const ALL: [ArchivedStream; 3] =
+        [ArchivedStream::Clicks, ArchivedStream::Conversions, ArchivedStream::Verdicts];
+
     /// As the column `stream` has it. It sorts like the enum.
     pub fn as_str(self) -> &'static str {
         match self {
             ArchivedStream::Clicks => "clicks",
+            ArchivedStream::Conversions => "conversions",
             ArchivedStream::Verdicts => "verdicts",
         }
     }
@@ -24,12 +30,15 @@ impl ArchivedStream {
     pub fn lock(self) -> AdvisoryLock {
         match self {
             ArchivedStream::Clicks => AdvisoryLock::Archiver,
+            ArchivedStream::Conversions => AdvisoryLock::ConversionArchiver,
             ArchivedStream::Verdicts => AdvisoryLock::VerdictArchiver,
         }
     }
 
     pub(crate) fn from_text(text: &str) -> Result<ArchivedStream, DatabaseError> {
-        let known = [ArchivedStream::Clicks, ArchivedStream::Verdicts];
-        known.into_iter().find(|stream| stream.as_str() == text).ok_or(DatabaseError::OutOfRange("stream"))
+        ArchivedStream::ALL
+            .into_iter()
+            .find(|stream| stream.as_str() == text)
+            .ok_or(DatabaseError::OutOfRange("stream"))
     }
 }

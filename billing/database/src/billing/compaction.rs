@@ -14,7 +14,7 @@ use crate::connection::Database;
 use crate::error::{DatabaseError, require_count};
 use crate::locks::{AdvisoryLock, LockSession, lock_in_transaction};
 
-/// A merged file that is in the object store.
+/// A merged or rewritten file that is in the object store.
 #[derive(Debug, Clone, Copy)]
 pub struct Successor<'a> {
     pub file: &'a str,
@@ -34,9 +34,8 @@ pub async fn mergeable_files(
     let rows = sqlx::query(select_files!(
         "WHERE hour >= $1 AND hour < $2
             AND NOT EXISTS (SELECT FROM billing.replaced_file WHERE replaced_by = archive_manifest.file)
-            AND NOT EXISTS (
-                SELECT FROM (SELECT unnest(files) AS name FROM billing.batch_run WHERE computed_at >= $1) named
-                WHERE name = file)
+            AND NOT EXISTS (SELECT FROM billing.expired_file expired WHERE expired.file = archive_manifest.file)
+            AND NOT EXISTS (SELECT FROM billing.run_file WHERE computed_at >= $1 AND first_file = billing.first_name(file))
          ORDER BY stream, shard, log_generation, offset_from"
     ))
     .bind(hours.start)
@@ -93,7 +92,7 @@ pub async fn forget_replaced(session: &mut LockSession, after: Duration) -> Resu
     lock_in_transaction(&mut transaction, AdvisoryLock::Billing).await?;
     let forgotten = sqlx::query_scalar(
         "DELETE FROM billing.replaced_file WHERE replaced_at <= now() - make_interval(secs => $1)
-            AND NOT EXISTS (SELECT FROM (SELECT unnest(files) AS name FROM billing.batch_run) named WHERE name = file)
+            AND NOT EXISTS (SELECT FROM billing.run_file WHERE first_file = billing.first_name(file))
          RETURNING file",
     )
     .bind(after.as_secs_f64())
@@ -109,13 +108,13 @@ pub async fn forget_replaced(session: &mut LockSession, after: Duration) -> Resu
 /// `Sql`; `OutOfRange`.
 pub async fn replaced_files_of_runs(database: &Database) -> Result<Vec<ManifestFile>, DatabaseError> {
     let named = select_files!(
-        "billing.replaced_file",
-        "WHERE file IN (SELECT unnest(files) FROM billing.batch_run) ORDER BY file"
+        "billing.stored_file",
+        "WHERE is_replaced AND billing.first_name(file) IN (SELECT first_file FROM billing.run_file) ORDER BY file"
     );
     files_of(&sqlx::query(named).fetch_all(database.pool()).await?)
 }
 
-/// The files of the manifest, and the replaced ones that are still kept.
+/// The files of the manifest, and the replaced ones that are still kept. None of them has expired.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -125,7 +124,8 @@ pub async fn stored_files(database: &Database) -> Result<Vec<ManifestFile>, Data
 
 /// A run that named a deleted file could never be proven. The transaction holds the lock of billing.
 pub(super) async fn require_stored(t: &mut PgConnection, files: &[String]) -> Result<(), DatabaseError> {
-    let all = "SELECT count(*) = cardinality($1) FROM billing.stored_file WHERE file = ANY ($1::text[])";
+    let all =
+        "SELECT count(*) = cardinality($1) FROM billing.stored_file WHERE billing.first_name(file) = ANY ($1::text[])";
     let are_stored: bool = sqlx::query_scalar(all).bind(files).fetch_one(t).await?;
     if are_stored { Ok(()) } else { Err(DatabaseError::FilesDeleted) }
 }

@@ -10,10 +10,12 @@ use clicktally_proto::delivery::LocalDay;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::money::{Currency, Micros};
 use clicktally_proto::signed_price::SignedPrice;
+use sqlx::types::Json;
 use sqlx::{Connection, Postgres, Row, Transaction};
 
 use super::compaction::require_stored;
 use super::documents::{NewDocument, insert_document};
+use super::regions::RegionTimes;
 use super::stage::Stage;
 use crate::column::{from_bigint, to_bigint, to_currency, to_signed_price, to_timestamp};
 use crate::day::Day;
@@ -36,6 +38,7 @@ pub struct NewRun {
     pub misrouted: u64,
     pub malformed: u64,
     pub computed_at_ms: UnixMillis,
+    pub regions_complete_to: RegionTimes,
 }
 
 /// A campaign's distinct clicks of a day at one price, under one revision of its terms; revision 0 for none.
@@ -365,8 +368,9 @@ async fn insert_run(
     require_stored(t, &run.files).await?;
     sqlx::query(
         "INSERT INTO billing.batch_run (day, revision, state, manifest_sha256, files, rows_read, unique_valid_clicks,
-            invalid_clicks, duplicates, conflicts, quarantined, misrouted, malformed, computed_at, bill_sha256, collisions)
-         VALUES ($1, $2, 'draft', $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15)",
+            invalid_clicks, duplicates, conflicts, quarantined, misrouted, malformed, computed_at, bill_sha256, collisions,
+            regions_complete_to)
+         VALUES ($1, $2, 'draft', $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16)",
     )
     .bind(run.day.date())
     .bind(revision)
@@ -383,6 +387,7 @@ async fn insert_run(
     .bind(to_timestamp(run.computed_at_ms)?)
     .bind(bill_sha256)
     .bind(to_bigint(run.collisions, "clicks")?)
+    .bind(Json(&run.regions_complete_to))
     .execute(&mut **t)
     .await?;
     Ok(())

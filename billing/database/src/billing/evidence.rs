@@ -49,8 +49,8 @@ impl Issuing<'_> {
         let mut days: BTreeMap<Day, DayEvidence> = proven.into_iter().map(of_day).collect();
         let spans: Vec<(NaiveDate, String, i32, i32, i64, i64)> = sqlx::query_as(
             "SELECT day, stream, log_generation, shard, min(offset_from), max(offset_to)
-             FROM (SELECT day, unnest(files) AS file FROM billing.batch_run WHERE state = 'final' AND day = ANY ($1)) named
-             JOIN billing.stored_file USING (file) GROUP BY 1, 2, 3, 4",
+             FROM billing.run_file JOIN billing.stored_file ON billing.first_name(file) = first_file
+             WHERE state = 'final' AND day = ANY ($1) GROUP BY 1, 2, 3, 4",
         )
         .bind(&dates)
         .fetch_all(self.connection())

@@ -8,8 +8,10 @@ use std::collections::BTreeMap;
 
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::money::{Currency, Micros};
+use sqlx::types::Json;
 use sqlx::{Postgres, Row, Transaction};
 
+use super::regions::RegionTimes;
 use crate::column::{from_bigint, from_timestamp, to_bigint, to_currency, to_timestamp};
 use crate::connection::Database;
 use crate::day::Day;
@@ -24,6 +26,8 @@ pub struct NewestRun {
     pub computed_at_ms: UnixMillis,
     /// The hash of its files, clicks and bill; `None` for a run of an earlier build.
     pub bill_sha256: Option<String>,
+    /// How far it has read the clicks of each secondary region.
+    pub regions_complete_to: RegionTimes,
 }
 
 /// The last reconciliation of a day, and the run that it compared.
@@ -89,7 +93,8 @@ impl Finalisation<'_> {
     /// `Sql`; `OutOfRange`; `Damaged` for more than one draft run.
     pub async fn newest_run(&mut self) -> Result<Option<NewestRun>, DatabaseError> {
         let rows = sqlx::query(
-            "SELECT revision, state = 'final' AS is_final, computed_at, bill_sha256::text AS bill_sha256
+            "SELECT revision, state = 'final' AS is_final, computed_at, bill_sha256::text AS bill_sha256,
+                regions_complete_to
              FROM billing.batch_run WHERE day = $1 ORDER BY revision DESC",
         )
         .bind(self.day.date())
@@ -103,6 +108,7 @@ impl Finalisation<'_> {
                     is_final: row.try_get("is_final")?,
                     computed_at_ms: from_timestamp(row.try_get("computed_at")?)?,
                     bill_sha256: row.try_get("bill_sha256")?,
+                    regions_complete_to: row.try_get::<Json<RegionTimes>, _>("regions_complete_to")?.0,
                 })
             })
             .collect::<Result<_, DatabaseError>>()?;

@@ -1,5 +1,5 @@
-//! `billing.archive_manifest`: which file holds which offsets of which shard. A row never changes, and leaves only
-//! when its file is merged ([`super::compaction`]).
+//! `billing.archive_manifest`: which file holds which offsets of which shard. A row changes only when its file is
+//! rewritten ([`super::rewrites`]), and leaves only when it is merged ([`super::compaction`]).
 //!
 //! Searches by time leave out the files of imports that are unfinished or replaced ([`super::imports`]).
 
@@ -13,6 +13,7 @@ use sqlx::postgres::PgRow;
 use sqlx::{Connection, PgConnection, Row};
 
 use super::archived_stream::ArchivedStream;
+use super::expired_files::require_unexpired;
 use super::log_generation::{IMPORTS, log_generations};
 use crate::column::{from_bigint, generation_from_integer, generation_to_integer, to_bigint, to_shard};
 use crate::connection::Database;
@@ -181,14 +182,15 @@ async fn offsets_in(
 pub async fn archived_days(database: &Database) -> Result<Vec<Day>, DatabaseError> {
     let days: Vec<NaiveDate> = sqlx::query_scalar(
         "SELECT DISTINCT archived.day FROM billing.archive_manifest, unnest(event_days) AS archived (day)
-         WHERE stream = 'clicks' OR archived.day <= (hour AT TIME ZONE 'UTC')::date + 1 ORDER BY archived.day",
+         WHERE (stream = 'clicks' OR archived.day <= (hour AT TIME ZONE 'UTC')::date + 1)
+            AND stream <> 'conversions' AND archived.day NOT IN (TABLE billing.expired_day) ORDER BY archived.day",
     )
     .fetch_all(database.pool())
     .await?;
     Ok(days.into_iter().map(Day::from).collect())
 }
 
-/// Every file, ordered by stream, shard, generation and offset.
+/// Every file, also those that have expired. Ordered by stream, shard, generation and offset.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -202,7 +204,7 @@ pub async fn all_files(database: &Database) -> Result<Vec<ManifestFile>, Databas
 /// Ordered by stream, shard, generation and offset.
 ///
 /// # Errors
-/// `Sql`; `OutOfRange`.
+/// `DayExpired`; `Sql`; `OutOfRange`.
 pub async fn files_for_day(database: &Database, day: Day, margin_ms: u64) -> Result<Vec<ManifestFile>, DatabaseError> {
     let from = day.start_ms().saturating_sub(margin_ms);
     let to = day.end_ms().saturating_add(margin_ms);
@@ -217,6 +219,7 @@ pub async fn files_for_day(database: &Database, day: Day, margin_ms: u64) -> Res
     .bind(day.start())
     .fetch_all(database.pool())
     .await?;
+    require_unexpired(database, day).await?;
     files_of(&rows)
 }
 
@@ -272,6 +275,7 @@ pub async fn files_of_range(
 ) -> Result<Vec<ManifestFile>, DatabaseError> {
     let rows = sqlx::query(select_files!(
         "WHERE stream = 'clicks' AND log_generation = $1 AND shard = $2 AND offset_to > $3 AND offset_from < $4
+            AND NOT EXISTS (SELECT FROM billing.expired_file expired WHERE expired.file = archive_manifest.file)
          ORDER BY offset_from"
     ))
     .bind(generation_to_integer(log_generation)?)
@@ -300,17 +304,18 @@ pub async fn files_of_newest_run(database: &Database, day: Day) -> Result<Option
 /// The same of one run of the day. They may have left the manifest since.
 ///
 /// # Errors
-/// `Sql`; `OutOfRange`.
+/// `DayExpired`; `Sql`; `OutOfRange`.
 pub async fn files_of_run(database: &Database, day: Day, revision: i32) -> Result<Vec<ManifestFile>, DatabaseError> {
     let rows = sqlx::query(select_files!(
         "billing.stored_file",
-        "WHERE file = ANY (SELECT unnest(files) FROM billing.batch_run WHERE day = $1 AND revision = $2)
+        "WHERE billing.first_name(file) IN (SELECT first_file FROM billing.run_file WHERE day = $1 AND revision = $2)
          ORDER BY stream, shard, log_generation, offset_from"
     ))
     .bind(day.date())
     .bind(revision)
     .fetch_all(database.pool())
     .await?;
+    require_unexpired(database, day).await?;
     files_of(&rows)
 }
 

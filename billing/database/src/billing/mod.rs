@@ -10,12 +10,17 @@ pub mod imports;
 pub mod log_gap;
 pub mod log_generation;
 pub mod manifest;
+pub mod regions;
 
 pub mod compaction;
+pub mod conversion_files;
+pub mod expired_files;
+pub mod rewrites;
 
 pub mod stage;
 
 mod activity;
+pub mod click_facts;
 pub mod closing;
 pub mod day_results;
 pub mod documents;
@@ -35,9 +40,13 @@ pub mod reconciled_days;
 pub mod reconciliation;
 pub mod statement;
 
+pub mod attribution;
+
 pub use amounts::{Amounts, CampaignAmounts, CurrencyAmounts};
 pub use archived_stream::ArchivedStream;
+pub use click_facts::{ClickFacts, click_facts, number_of_document};
 pub use closing::{ClosedState, Decision};
+pub use conversion_files::{conversion_days, conversion_files};
 pub use day_results::{
     BilledByCampaign, BilledElsewhere, CampaignDay, DayReplacement, LineKey, NewRun, SettledLine, Usage,
 };
@@ -68,6 +77,7 @@ pub use reconciliation::{
     CauseTotals, DayTotals, DayVerdict, DifferingWindow, NewDifference, Reconciliation, differences_by_cause,
     may_have_counted_copies,
 };
+pub use regions::{DeliveringRegion, RegionTimes, delivering_regions, note_regions};
 pub use stage::{Stage, StagedCell};
 pub use statement::{
     CampaignRow, DifferenceRow, DocumentRow, LineRow, RunRow, Statement, days_run, has_collisions, statement,

@@ -1,6 +1,7 @@
 //! Schema `catalog`: who the advertisers are, and what they agreed to.
 
 pub mod advertiser;
+pub mod attribution_window;
 pub mod campaign_order;
 pub mod campaign_terms;
 pub mod terms_export;

@@ -18,7 +18,7 @@ use crate::error::DatabaseError;
 pub async fn days_to_restate(database: &Database) -> Result<Vec<(Day, i32)>, DatabaseError> {
     let days: Vec<(NaiveDate, i32)> = sqlx::query_as(
         "SELECT day, max(run.revision) FROM billing.batch_run run LEFT JOIN reports.batch_day shown USING (day)
-         WHERE state = 'final' AND run.revision > coalesce(shown.revision, 0)
+         WHERE state = 'final' AND run.revision > coalesce(shown.revision, 0) AND day NOT IN (TABLE billing.expired_day)
             AND day >= (SELECT since AT TIME ZONE 'UTC' FROM reports.kept WHERE level = 'sums')
          GROUP BY day ORDER BY day",
     )

@@ -1,5 +1,6 @@
 //! Schema `reports`: what the stream said of each window, how far its writer has come, and sums for reports.
 
+pub mod attribution;
 pub mod batch_day;
 mod bi_views;
 pub mod billed;

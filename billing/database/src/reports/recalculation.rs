@@ -25,8 +25,8 @@ use crate::day::Day;
 use crate::error::{DatabaseError, require_count};
 use crate::locks::AdvisoryLock;
 
-/// Takes the columns of `reports.classed_minute`.
-const RECALCULATED: CopyTarget = CopyTarget { table: "pg_temp.recalculated", columns: MINUTE_COLUMNS + 1 };
+/// Takes the columns of `reports.classed_minute`, and `has_erased_users`.
+const RECALCULATED: CopyTarget = CopyTarget { table: "pg_temp.recalculated", columns: MINUTE_COLUMNS + 2 };
 /// The ads that a result names, those that changed most.
 const ADS_NAMED: i64 = 50;
 
@@ -55,6 +55,8 @@ pub struct RecountedWindow {
     pub window: WindowCount,
     /// Those of its invalid clicks that an analysis found, and not a rule.
     pub sophisticated_clicks: u64,
+    /// The users of some valid clicks are erased, and are missing from its sketch.
+    pub has_erased_users: bool,
 }
 
 /// What the rows of an ad that change have before and after.
@@ -93,7 +95,7 @@ impl Recalculation {
     pub async fn begin(database: &Database, minutes: Range<Minute>) -> Result<Recalculation, DatabaseError> {
         assert!(minutes.start < minutes.end, "a recalculation has at least one minute");
         let mut connection = database.detached().await?;
-        let create = "CREATE TEMPORARY TABLE recalculated (LIKE reports.ad_minute, sophisticated_clicks bigint)";
+        let create = "CREATE TEMPORARY TABLE recalculated (LIKE reports.ad_minute, sophisticated_clicks bigint, has_erased_users boolean)";
         sqlx::raw_sql(create).execute(&mut connection).await?;
         Ok(Recalculation { database: database.clone(), connection, minutes })
     }
@@ -107,11 +109,12 @@ impl Recalculation {
             &mut self.connection,
             RECALCULATED,
             rows,
-            |fields, RecountedWindow { window, sophisticated_clicks }| {
+            |fields, RecountedWindow { window, sophisticated_clicks, has_erased_users }| {
                 assert!(self.minutes.contains(&Minute(window.minute)), "only the named minutes are counted again");
                 assert!(*sophisticated_clicks <= window.invalid_clicks, "an analysis finds some of the invalid clicks");
                 encode_minute(fields, window, 0)?;
                 fields.int8(sophisticated_clicks.cast_signed());
+                fields.bool(*has_erased_users);
                 Ok(())
             },
         )
@@ -141,6 +144,7 @@ impl Recalculation {
         .bind(to)
         .fetch_one(&mut *t)
         .await?;
+        sqlx::query(KEEP_ERASED_USERS).bind(from).bind(to).execute(&mut *t).await?;
         let changed = sqlx::query(CHANGED).bind(from).bind(to).bind(revision).execute(&mut *t).await?.rows_affected();
         let difference = difference(t).await?;
         assert_eq!(difference.changed_windows, changed, "every row that changes belongs to an ad");
@@ -214,6 +218,14 @@ const FORGET_SOPHISTICATED: &str = "DELETE FROM reports.sophisticated_minute WHE
 const KEEP_SOPHISTICATED: &str = "INSERT INTO reports.sophisticated_minute
     SELECT minute, ad_id, campaign_id, device_type, country, region, ad_format, sophisticated_clicks FROM recalculated
     WHERE minute >= $1 AND minute < $2 AND sophisticated_clicks > 0";
+
+/// Only the stored sketch still counts the users that are erased.
+const KEEP_ERASED_USERS: &str = "UPDATE recalculated counted
+    SET unique_users = stored.unique_users, user_sketch = stored.user_sketch FROM reports.ad_minute stored
+    WHERE has_erased_users AND stored.minute >= $1 AND stored.minute < $2 AND stored.unique_users >= counted.unique_users
+        AND (stored.minute, stored.ad_id, stored.campaign_id, stored.device_type, stored.country, stored.region,
+            stored.ad_format) = (counted.minute, counted.ad_id, counted.campaign_id, counted.device_type,
+            counted.country, counted.region, counted.ad_format)";
 
 /// Collects the rows that differ. One that has nothing any more stays, with zeros.
 const CHANGED: &str = "INSERT INTO new_minute

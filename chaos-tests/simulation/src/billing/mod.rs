@@ -16,6 +16,7 @@ mod faults;
 mod issuer;
 mod judges;
 mod operator;
+mod second_region;
 mod traffic;
 mod world;
 

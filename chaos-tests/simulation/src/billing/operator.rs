@@ -360,6 +360,7 @@ impl World {
             now_ms: self.now_ms,
             run: &run,
             reconciled: reconciled.as_ref(),
+            regions: &self.tables.regions,
         };
         let finalising = match Finalising::decide(&facts, self.tables.drafts(day), is_overridden) {
             Ok(finalising) => finalising,
@@ -375,6 +376,9 @@ impl World {
         self.tables.make_final(day);
         self.note(format_args!("{day} is final, overridden {:?}", finalising.overridden));
         self.check_finalisation(day, run.computed_at_ms, !finalising.overridden.is_empty())?;
+        if run.revision == 1 && finalising.overridden.is_empty() {
+            self.check_second_region(day)?;
+        }
         Ok(true)
     }
 

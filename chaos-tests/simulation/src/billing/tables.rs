@@ -7,7 +7,9 @@ use clicktally_billing::batch::DayBill;
 use clicktally_billing::bill::{BilledByCampaign, BilledUsage, Terms};
 use clicktally_billing::invoice::{Document, DraftDocument, NewestRun, ReconciledRun, SettledLine};
 use clicktally_billing::ledger::Entry;
-use clicktally_database::billing::{BatchAmounts, ClicksAtPrice, LineKey, LocalDayAmount, NewInvoice};
+use clicktally_database::billing::{
+    BatchAmounts, ClicksAtPrice, DeliveringRegion, LineKey, LocalDayAmount, NewInvoice,
+};
 use clicktally_database::catalog::TermsExport;
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::shard_key::GroupId;
@@ -59,6 +61,7 @@ pub(super) struct Tables {
     /// `catalog.campaign_terms`, by campaign and revision.
     pub(super) terms: BTreeMap<(i64, i64), Terms>,
     pub(super) exports: BTreeMap<GroupId, TermsExport>,
+    pub(super) regions: Vec<DeliveringRegion>,
     /// `billing.batch_run`, oldest first.
     pub(super) runs: BTreeMap<Day, Vec<NewestRun>>,
     pub(super) results: BTreeMap<Day, DayResults>,
@@ -93,7 +96,9 @@ impl Tables {
 
     pub(super) fn record_run(&mut self, day: Day, revision: i32, computed_at_ms: UnixMillis, bill: &DayBill) {
         let bill_sha256 = Some(bill.sha256.clone());
-        self.runs.entry(day).or_default().push(NewestRun { revision, is_final: false, computed_at_ms, bill_sha256 });
+        let regions_complete_to = self.regions.iter().map(|of| (of.name.clone(), of.complete_to_ms)).collect();
+        let run = NewestRun { revision, is_final: false, computed_at_ms, bill_sha256, regions_complete_to };
+        self.runs.entry(day).or_default().push(run);
         let drafts = bill.documents.iter().cloned();
         self.documents.extend(drafts.map(|document| StoredDocument { document, is_final: false }));
     }

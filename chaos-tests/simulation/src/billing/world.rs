@@ -1,7 +1,10 @@
 //! A story: what happens in which order, and how it is brought to its end.
 
+use std::collections::BTreeMap;
+
 use clicktally_billing::Day;
 use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::verdict::Verdict;
 use clicktally_stream::sink::terms_news::Offered;
 
@@ -35,6 +38,17 @@ pub(super) struct Draws {
     /// `None`: each click has an id of its own.
     pub(super) collisions: Option<random::Stream>,
     pub(super) auction: Auction,
+    /// `None`: there is one region.
+    pub(super) region: Option<random::Stream>,
+}
+
+#[derive(Default)]
+pub(super) struct SecondRegion {
+    pub(super) is_cut: bool,
+    /// Clicks that it has accepted and not delivered, with their times.
+    pub(super) waiting: Vec<(CampaignId, UnixMillis)>,
+    /// The offset of its last delivered click of each day.
+    pub(super) newest_offsets: BTreeMap<Day, usize>,
 }
 
 pub(super) struct World {
@@ -43,6 +57,7 @@ pub(super) struct World {
     pub(super) draws: Draws,
     pub(super) now_ms: UnixMillis,
     pub(super) stream: Stream,
+    pub(super) region: SecondRegion,
     /// In the order of the log.
     pub(super) verdicts: Vec<Verdict>,
     /// What the catalogue writer of this life has offered to PostgreSQL.
@@ -89,11 +104,13 @@ impl World {
             verdicts: stream("verdicts"),
             fraud: (story.edition >= Edition::FRAUD).then(|| stream("fraud")),
             collisions: (story.edition >= Edition::COLLISIONS).then(|| stream("collisions")),
+            region: (story.edition >= Edition::REGIONS && stream("regions").permille(500)).then(|| stream("mirror")),
         };
         World {
             story,
             now_ms: plan.begins_ms(),
             stream: Stream::new(plan.groups, plan.rules),
+            region: SecondRegion::default(),
             verdicts: Vec::new(),
             plan,
             draws,
@@ -109,8 +126,10 @@ impl World {
     pub(super) fn run(&mut self) -> Result<(), Violation> {
         // The first report: from here on, the state keeps terms that are replaced.
         self.terms_are_exported()?;
+        self.the_mirror_delivers(true);
         for _ in 0..self.plan.steps {
             self.pass_time();
+            self.the_second_region_works();
             let mut drawn = self.draws.steps.below(HAPPENINGS.iter().map(|(weight, _)| weight).sum());
             for (weight, happen) in HAPPENINGS {
                 if drawn < weight {
@@ -175,6 +194,7 @@ impl World {
         self.now_ms = self.now_ms.max(all_over_ms) + 1;
         self.stream.resume_all();
         self.stream.enact(self.now_ms);
+        self.the_mirror_delivers(true);
         self.terms_are_exported()?;
         let mut days = self.plan.days.clone();
         for day in days.clone() {

@@ -43,7 +43,7 @@ impl World {
         }
     }
 
-    /// How long the oldest uncounted click has been waiting in a partition that lost nothing.
+    /// How long the oldest uncounted click has been waiting in a partition that lost nothing, or for the mirror.
     fn uncounted_for_ms(&self) -> u64 {
         let now_ms = self.log_ms();
         let waiting = self.consensus.state.shards().iter().filter_map(|(&shard, entry)| {
@@ -51,7 +51,7 @@ impl World {
             let is_whole = !self.log.is_lost(shard);
             self.log.held(shard).get(next).filter(|_| is_whole).map(|record| now_ms - record.arrival_ms)
         });
-        waiting.max().unwrap_or(0)
+        waiting.chain(self.region.waiting_ms().map(|accepted_ms| now_ms - accepted_ms)).max().unwrap_or(0)
     }
 
     pub(super) fn ask_budget(&mut self, life: Life) {
@@ -74,7 +74,7 @@ impl World {
         let (state, applied) = (&node.memory.replica.state, node.memory.replica.applied);
         let campaign = state.campaign(campaign_id)?;
         let staleness = node.memory.fresh.map(|(at_ms, _)| Duration::from_millis(monotonic_ms - at_ms));
-        let complete_to_ms = state.complete_to_ms();
+        let complete_to_ms = state.complete_to_everywhere_ms();
         let velocity = node.memory.velocities.entry(campaign_id).or_default();
         let recent = state.windows().values().rev().take(RECENT_MINUTES);
         velocity.look_back(recent.map(|window| window.spend_of_campaign(campaign_id)));
@@ -82,7 +82,7 @@ impl World {
         let velocity_micros = velocity.micros_per_second();
         let rules = BudgetRules::default();
         let at_ms = log_now_ms.map_or(wall_ms, |reached| reached.0);
-        let delivery = state.delivery_facts(campaign, at_ms, complete_to_ms);
+        let delivery = state.delivery_facts(campaign, at_ms, state.complete_to_ms());
         let verdict = rules.decide(&BudgetFacts {
             budget_micros: campaign.terms.budget_micros,
             cost_per_click_micros: campaign.terms.cost_per_click_micros,

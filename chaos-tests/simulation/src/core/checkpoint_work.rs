@@ -8,6 +8,7 @@ use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::log_time::LogMillis;
+use clicktally_proto::region::LateClicks;
 use clicktally_raft_store::group::ProposeError;
 use clicktally_stream::shard::commit_answer::{BACKOFF_MAX, BACKOFF_MIN, CommitAttempts, CommitEnd, NextStep};
 
@@ -65,6 +66,7 @@ impl World {
     }
 
     fn cut(&mut self, life: Life, shard: ShardId, attempt: AttemptId) {
+        let owed_from_ms = self.consensus.state.owed_from_ms(shard);
         let may_be_compact = self.report.edition >= Edition::COMPACT_CELLS;
         let Some(counting) = self.counting(life, shard, attempt) else { return };
         let Some(mut cut) = counting.state.cut() else {
@@ -81,7 +83,8 @@ impl World {
         }
         let texts = Arc::clone(counting.state.texts());
         counting.checkpoint = CheckpointStep::Publishing(Box::new(Cutting {
-            command: Command::count(cut.checkpoint, cut.has_dimensions, cut.charges, cut.signed),
+            command: Command::count(cut.checkpoint, cut.has_dimensions, cut.charges, cut.signed)
+                .with_regions(cut.heartbeats, LateClicks::owed(cut.late, owed_from_ms)),
             out_records: cut.out_records,
             attempts: CommitAttempts::default(),
             tries: 0,

@@ -17,7 +17,7 @@ use clicktally_state::group_state::GroupState;
 
 use super::event::Event;
 use super::world::World;
-use super::{ad_server, campaign_life, unseen_clicks, verdict_work};
+use super::{ad_server, campaign_life, second_region, unseen_clicks, verdict_work};
 use crate::edition::{Edition, Story};
 use crate::random::Stream;
 
@@ -193,6 +193,13 @@ pub(super) const KINDS: &[Kind] = &[
         seeds_permille: 400,
         every_ms: (300, 6_000),
         happen: verdict_work::judge_many,
+    },
+    Kind {
+        name: "SecondRegion",
+        since: Edition::REGIONS,
+        seeds_permille: 250,
+        every_ms: (500, 1_500),
+        happen: second_region::step,
     },
 ];
 

@@ -25,6 +25,7 @@ mod sink_work;
 
 mod faults;
 mod happenings;
+mod second_region;
 mod settle;
 mod unseen_clicks;
 mod verdict_work;

@@ -144,7 +144,14 @@ impl World {
             .proven_by_another
             .iter()
             .map(|shard| (*shard, declared.iter().filter(|instance| instance.shard == *shard).copied().collect()));
-        let expected = self.watch.oracle.expect(&told.collect(), &ends);
+        let mut expected = self.watch.oracle.expect(&told.collect(), &ends);
+        for late in &self.watch.paid_late {
+            expected
+                .counted_by_campaign
+                .entry(late.campaign_id)
+                .or_default()
+                .extend((0..late.clicks).map(|_| None::<i64>));
+        }
         self.report.clicks = expected.clicks_in_log;
         // A halted shard may have sent clicks ahead of a checkpoint that never came. Those of a topic that was replaced
         // have the offsets of others.

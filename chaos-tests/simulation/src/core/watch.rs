@@ -7,6 +7,7 @@ use clicktally_proto::counts::window_count::WindowCount;
 use clicktally_proto::event_time::{EventTimeRules, UnixMillis};
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
+use clicktally_proto::region::LateClicks;
 use clicktally_state::group_state::GroupState;
 use clicktally_state::shards::ShardEntry;
 
@@ -53,6 +54,8 @@ pub(super) struct Watch {
     pub(super) proven_by_another: BTreeSet<ShardId>,
     pub(super) halted: BTreeMap<ShardId, String>,
     pub(super) positive_answers: u64,
+    /// The late clicks of regions that budgets have paid for.
+    pub(super) paid_late: Vec<LateClicks>,
     violations: Vec<Violation>,
 }
 
@@ -72,6 +75,7 @@ impl Watch {
             proven_by_another: BTreeSet::new(),
             halted: BTreeMap::new(),
             positive_answers: 0,
+            paid_late: Vec::new(),
             violations: Vec::new(),
         }
     }
@@ -140,6 +144,9 @@ impl Watch {
         self.chain.observe_shard(shard.0, &shard_view(shard, entry));
         if *outcome != Outcome::Done {
             return;
+        }
+        if let Command::RegionalCheckpoint { late, .. } = &proposal.command {
+            self.paid_late.extend(late);
         }
         if let Command::SkipOffsets(skip) = &proposal.command {
             return self.skipped(skip);

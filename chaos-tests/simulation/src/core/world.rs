@@ -20,6 +20,7 @@ use super::happenings::{Happening, Kind};
 use super::node::SimNode;
 use super::node_clock::NodeClock;
 use super::plan::{LEADER_DEADLINE_MS, Plan, START_MS};
+use super::second_region::SecondRegion;
 use super::sink_work::Sink;
 use super::watch::Watch;
 use crate::auction::Auction;
@@ -64,6 +65,7 @@ pub(super) struct World {
     pub(super) budget: Stream,
     pub(super) happenings: Vec<Happening>,
     pub(super) ad_server: AdServer,
+    pub(super) region: SecondRegion,
     /// The partitions of the topic `verdicts`.
     pub(super) verdicts: BTreeMap<u16, Vec<Verdict>>,
     pub(super) ids: u64,
@@ -107,6 +109,7 @@ impl World {
             budget: seed.stream("budget"),
             happenings: Happening::draw(story, kinds),
             ad_server: AdServer::new(),
+            region: SecondRegion::default(),
             verdicts: BTreeMap::new(),
             ids: 0,
             plan,

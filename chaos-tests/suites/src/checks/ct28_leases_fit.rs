@@ -57,7 +57,7 @@ fn whole_second(ms: u64) -> u64 {
 impl LeasesFit {
     /// `state` is that after the entry.
     pub fn committed(&mut self, state: &GroupState, command: &Command, outcome: &Outcome) -> Option<Violation> {
-        let counted_ms = state.complete_to_ms();
+        let counted_ms = state.complete_to_everywhere_ms();
         self.held.retain(|held| held.until_ms > counted_ms);
         self.granted.retain(|_, granted| granted.until_ms > counted_ms);
         self.keys.retain(|_, lease| self.granted.contains_key(lease));
@@ -74,13 +74,15 @@ impl LeasesFit {
             (Command::DrawLease(draw), Outcome::LeaseDrawn { lease, secret }) => {
                 self.drawn(state, draw, *lease, *secret)
             }
-            (Command::SettleLease(settlement), Outcome::Done) => self.settled(settlement, counted_ms),
+            (Command::SettleLease(settlement), Outcome::Done) => self.settled(settlement, state.complete_to_ms()),
             (Command::ChargedCheckpoint { charges, .. }, Outcome::Done) => {
                 charges.iter().for_each(|charge| self.charged(state, charge, None));
                 None
             }
             (
-                Command::PricedCheckpoint { charges, signed, .. } | Command::CompactCheckpoint { charges, signed, .. },
+                Command::PricedCheckpoint { charges, signed, .. }
+                | Command::CompactCheckpoint { charges, signed, .. }
+                | Command::RegionalCheckpoint { charges, signed, .. },
                 Outcome::Done,
             ) => {
                 charges.iter().for_each(|charge| self.charged(state, charge, None));

@@ -42,13 +42,25 @@ impl DaysCharged {
             self.begins.entry(*campaign_id).or_insert_with(offsets);
         }
         credited.iter().for_each(|credited| self.credited(state, credited));
+        if let (Command::RegionalCheckpoint { late, .. }, Outcome::Done) = (command, outcome) {
+            for late in late {
+                if let Some((delivered, campaign)) =
+                    state.delivered(late.campaign_id).zip(state.campaign(late.campaign_id))
+                {
+                    let day = (late.campaign_id, delivered.delivery.day_at(late.minute.start_ms()));
+                    *self.spent.entry(day).or_default() +=
+                        campaign.terms.cost_per_click_micros * late.clicks.cast_signed();
+                }
+            }
+        }
         match (command, outcome) {
             (Command::DrawLease(draw) | Command::DrawLeaseOnce(draw), Outcome::LeaseDrawn { lease, .. }) => {
                 self.drawn(state, draw, *lease)
             }
             (
                 Command::PricedCheckpoint { checkpoint, signed, .. }
-                | Command::CompactCheckpoint { checkpoint, signed, .. },
+                | Command::CompactCheckpoint { checkpoint, signed, .. }
+                | Command::RegionalCheckpoint { checkpoint, signed, .. },
                 Outcome::Done,
             ) => self.counted(state, checkpoint, &signed.cells),
             (_, Outcome::Done) => self.counted(state, command.checkpoint()?, &[]),

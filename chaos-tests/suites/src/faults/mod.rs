@@ -143,6 +143,7 @@ pub async fn inject(stage: &mut Stage, fault: PlannedFault) -> anyhow::Result<In
         ReplicationStalled => replication_stalled::inject(stage.own()?).await?,
         Bandwidth => bandwidth::inject(stage.own()?),
         ForeignProducer => foreign_producer::inject(stage.own()?, fault.draw).await?,
+        MirrorKilled | RegionCut | PrimaryDown => return Err(Impossible("there is only one region".to_owned()).into()),
     }
     Ok(Injected { fault, node, member })
 }
@@ -170,7 +171,7 @@ pub async fn undo(stage: &mut Stage, injected: Injected) -> anyhow::Result<()> {
         PostgresFrozen => postgres_frozen::undo(stage.own()?),
         BrokerDown => Ok(stage.own()?.services.kafka.restart().await?),
         BrokerFrozen => broker_frozen::undo(stage.own()?),
-        PoisonRecords => Ok(()),
+        PoisonRecords | MirrorKilled | RegionCut | PrimaryDown => Ok(()),
         TornWrite | BitRot => stage.own()?.start_again(target, &[]).await,
         SlowDisk => bad_disk::undo(stage.own()?).await,
         FailingDisk | FullDisk => bad_disk::undo_after_stop(stage.own()?, target).await,

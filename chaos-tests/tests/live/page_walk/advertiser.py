@@ -11,7 +11,7 @@ import subprocess
 import sys
 
 from browser import PATIENCE_MS, Browser, check_accessible, check_width, require
-from playwright.sync_api import expect, sync_playwright
+from playwright.sync_api import Page, expect, sync_playwright
 
 FOLDER, (URL, KEY, FINANCE_KEY, INVOICE) = pathlib.Path(sys.argv[1]), sys.argv[2:]
 SPRING, AUTUMN = "<b>Frühling</b>", "Autumn"
@@ -88,6 +88,26 @@ def check_pause(page):
     check_view(page, "campaign")
 
 
+def check_conversions(page: Page) -> None:
+    click(page, named(page, "link", "Conversions"))
+    expect(page.locator("#matched strong")).to_have_text("66.7%")
+    spring = page.locator("#models tbody tr", has_text=SPRING).locator("td")
+    expect(spring).to_contain_text(["12.80", "2.00", "1.00", "1.50"])
+    expect(page.locator("#paths")).to_contain_text(f"{SPRING} → {AUTUMN}")
+    check_view(page, "conversions")
+    named(page, "combobox", "Figure").select_option(label="Return on spend")
+    expect(spring).to_contain_text(["12.80", "10.00", "2.50", "6.25"])
+    named(page, "combobox", "Rows").select_option(label="By ad")
+    expect(page.locator("#models")).to_contain_text("spring-ad")
+
+    text = download(page, named(page, "link", "Download CSV")).read_text()
+    value = sum(int(row["value_micros"]) for row in csv.DictReader(text.splitlines()) if row["model"] == "markov")
+    require(value == 158_000_000, f"the CSV has all value: {text}")
+    page.get_by_label("Days of the window").fill("7")
+    named(page, "button", "Save").click()
+    expect(page.locator("#window strong")).to_have_text("7")
+
+
 def check_invoice(page):
     click(page, named(page, "link", "Invoices"))
     check_view(page, "invoices")
@@ -127,9 +147,10 @@ def main():
         sign_in(page, KEY)
         expect(page.locator("#caller")).to_contain_text("Acme marketing")
         page.wait_for_selector("main[aria-busy=false]")
-        expect(page.locator("#live, #fraud, #cluster, #reconciliation")).to_have_count(0)
+        expect(page.locator("#live, #fraud, #quality, #cluster, #reconciliation")).to_have_count(0)
         check_analysis(page)
         check_pause(page)
+        check_conversions(page)
         check_invoice(page)
         check_sign_out(page)
 

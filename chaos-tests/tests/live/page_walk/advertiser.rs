@@ -8,9 +8,11 @@ use clicktally_chaos_tests::cluster_client::ClusterClient;
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_proto::clock::{Clock, SystemClock};
 use serde_json::json;
+use tokio::process::Command;
 
 use super::walk;
 use crate::access::create;
+use crate::programs::printed;
 
 /// Advertiser, campaign, name, and how often it has each click of [`CLICKS`] on each of two days. A click costs 0.80 EUR.
 const CAMPAIGNS: [(&str, &str, &str, usize); 3] = [
@@ -24,7 +26,7 @@ const CLICKS: [&str; 4] = ["DE,mobile", "DE,desktop", "DE,desktop", "FR,mobile"]
 async fn set_up(operator: &ClusterClient, month: &str) -> String {
     let money = |amount_micros: i64| json!({"amount_micros": amount_micros, "currency": "EUR"});
     let address = json!({"street": "Hauptstrasse 1", "city": "Berlin", "postal_code": "10115", "country": "DE"});
-    let mut log = "event_id,timestamp,campaign_id,ad_id,country,device_type\n".to_owned();
+    let mut log = "event_id,timestamp,campaign_id,ad_id,country,device_type,user_id\n".to_owned();
     for (advertiser, campaign, name, times) in CAMPAIGNS {
         let buyer = json!({"name": advertiser, "address": address});
         operator.put(&format!("/v1/advertisers/{advertiser}"), &buyer).await.unwrap();
@@ -36,7 +38,12 @@ async fn set_up(operator: &ClusterClient, month: &str) -> String {
         for day in [10, 11] {
             for (minute, click) in CLICKS.repeat(times).into_iter().enumerate() {
                 let time = format!("{month}-{day}T12:{minute:02}:00Z");
-                writeln!(log, "{campaign}-{day}-{minute},{time},{campaign},{campaign}-ad,{click}").unwrap();
+                let user = match (campaign, day, minute) {
+                    ("spring", 10, 0) | ("autumn", 11, 0) | ("rival-1", 11, 5) => "user-1",
+                    ("spring", 11, 1) => "user-2",
+                    _ => "",
+                };
+                writeln!(log, "{campaign}-{day}-{minute},{time},{campaign},{campaign}-ad,{click},{user}").unwrap();
             }
         }
     }
@@ -65,6 +72,19 @@ async fn invoice(trial: &Trial, month: &str, log: &str, key_file: &str) {
     run("billing", &["issue", "--period", month]).await;
 }
 
+/// The third user has not clicked.
+async fn attribute(trial: &Trial, month: &str) {
+    let orders = [("user-1", 96), ("user-2", 32), ("user-3", 30)].map(|(user, euros)| {
+        json!({
+            "event_id": user, "timestamp": format!("{month}-11T18:00:00Z"), "advertiser_id": "acme", "user_id": user,
+            "value": {"amount_micros": euros * 1_000_000, "currency": "EUR"},
+        })
+    });
+    trial.cluster.client.post("/v1/conversions", &json!(orders)).await.unwrap();
+    let mut command = Command::new(trial.cluster.binary().unwrap());
+    printed(command.args(["attribution", "run", "--config"]).arg(trial.cluster.nodes[0].config())).await;
+}
+
 #[tokio::test]
 async fn an_advertiser_analyses_last_month_pauses_a_campaign_and_checks_its_invoice_alone() {
     let mut trial = Trial::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::default() }).await.unwrap();
@@ -87,6 +107,12 @@ async fn an_advertiser_analyses_last_month_pauses_a_campaign_and_checks_its_invo
     let last_month = today - Months::new(1);
     let month = format!("{}-{:02}", last_month.year(), last_month.month());
     invoice(&trial, &month, &set_up(&operator, &month).await, key_file).await;
+    attribute(&trial, &month).await;
+    for path in ["/v1/attribution", "/v1/attribution/paths"] {
+        let path = format!("{path}?advertiser_id=acme&from={month}-01&to={month}-28");
+        assert_eq!(rival.get_form(&path).await.unwrap().status(), 404, "{path}");
+    }
+    rival.put("/v1/advertisers/acme/attribution", &json!({"window_days": 1})).await.unwrap_err();
 
     let invoices = acme.get("/v1/invoices").await.unwrap();
     let number = invoices["items"][0]["number"].as_str().unwrap();

@@ -55,8 +55,8 @@ pub struct LogOptions {
     #[arg(long, value_name = "TEXT", requires = "from", required_if_eq("format", "nginx"))]
     pub log_format: Option<String>,
     /// The fields, as ours=theirs,… with ours one of timestamp, ad_id, campaign_id, event_id, user_agent, ip_address,
-    /// country, region, device_type, ad_format, user_id, cost_per_click, impression_token, publisher, method, status.
-    /// Unmapped fields keep their own name. Without OURS (=THEIRS) the log's field THEIRS is left out.
+    /// country, region, device_type, ad_format, user_id, cost_per_click, impression_token, publisher, consent, method,
+    /// status. Unmapped fields keep their own name. Without OURS (=THEIRS) the log's field THEIRS is left out.
     #[arg(long, value_delimiter = ',', value_name = "OURS=THEIRS", requires = "from")]
     pub columns: Vec<String>,
     /// Takes only rows whose field has this value, such as click=1. `*` is any value. Given again for another field:

@@ -8,7 +8,7 @@ use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 
 const TEXT_BYTES_MAX: usize =
-    EVENT_ID_BYTES_MAX + USER_AGENT_BYTES_MAX + USER_ID_BYTES_MAX + IMPRESSION_TOKEN_BYTES_MAX + 7 * LABEL_BYTES_MAX;
+    EVENT_ID_BYTES_MAX + USER_AGENT_BYTES_MAX + USER_ID_BYTES_MAX + IMPRESSION_TOKEN_BYTES_MAX + 8 * LABEL_BYTES_MAX;
 /// The longest click as JSON: a control character takes six bytes, and 1 KiB is for names and numbers.
 pub(crate) const CLICK_BYTES_MAX: usize = 6 * TEXT_BYTES_MAX + 1_024;
 const _: () = assert!(click_row::IMPRESSION_TOKEN_BYTES_MAX == IMPRESSION_TOKEN_BYTES_MAX);
@@ -39,6 +39,8 @@ struct SentClick<'a> {
     impression_token: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
     publisher: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    consent: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     cost_per_click: Option<String>,
 }
@@ -60,6 +62,7 @@ pub fn click_json(row: &ClickRow) -> String {
         user_id: &row.user_id,
         impression_token: &row.impression_token,
         publisher: &row.publisher,
+        consent: &row.consent,
         cost_per_click: (cost > 0).then(|| format!("{}.{:06}", cost / 1_000_000, cost % 1_000_000)),
     };
     // A struct of texts always has a JSON form.

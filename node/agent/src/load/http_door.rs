@@ -146,6 +146,7 @@ pub(super) fn write_line(body: &mut String, click: &PlannedClick) {
         ("user_id", &click.user_id),
         ("impression_token", &click.impression_token),
         ("publisher", &click.publisher),
+        ("consent", &click.consent),
     ] {
         if !value.is_empty() {
             let _ = write!(body, r#""{name}":{},"#, text(value));
@@ -183,6 +184,7 @@ mod tests {
             ad_format: String::new(),
             impression_token: String::new(),
             publisher: String::new(),
+            consent: String::new(),
             ip_address: "203.0.113.1".into(),
             user_id: "user-7".into(),
             cost_per_click_micros: 1_020_003,

@@ -11,6 +11,8 @@ use std::time::Duration;
 use anyhow::Context;
 use clicktally_kafka::KafkaConnection;
 use clicktally_kafka::connection::{DurableProducer, Lane};
+use clicktally_privacy::consent::consent_word;
+use clicktally_privacy::strip::strip;
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click_log::{LogError, OutRecord, RAW_CLICKS};
@@ -158,7 +160,8 @@ impl Packer {
 }
 
 fn wire_form(click: PlannedClick) -> Click {
-    Click {
+    let is_refused = consent_word(&click.consent) == Some(false);
+    let mut click = Click {
         click_id: click.log_click_id().0,
         campaign_id: click.campaign_id,
         ad_id: click.ad_id,
@@ -182,5 +185,9 @@ fn wire_form(click: PlannedClick) -> Click {
             publisher => serde_json::json!({ "publisher": publisher }).to_string(),
         },
         ..Click::default()
+    };
+    if is_refused {
+        strip(&mut click);
     }
+    click
 }

@@ -81,9 +81,10 @@ pub struct PlannedClick {
     pub user_id: String,
     /// 0 if the click names no cost.
     pub cost_per_click_micros: i64,
-    /// Empty in generated clicks, as is the publisher.
+    /// Empty in generated clicks, as are the publisher and the consent.
     pub impression_token: String,
     pub publisher: String,
+    pub consent: String,
 }
 
 impl PlannedClick {
@@ -245,6 +246,7 @@ impl Plan {
             ad_format: String::new(),
             impression_token: String::new(),
             publisher: String::new(),
+            consent: String::new(),
             // Private addresses (RFC 1918), because the ranges for documentation are too small for a crowd.
             ip_address: format!("10.{}.{}.{}", person >> 24, (person >> 16) % 256, person % 254 + 1),
             user_id: user.map_or_else(String::new, |user| format!("user-{user}")),

@@ -127,6 +127,7 @@ mod tests {
             cost_per_click_micros: 0,
             impression_token: String::new(),
             publisher: String::new(),
+            consent: String::new(),
         }
     }
 
@@ -150,6 +151,7 @@ mod tests {
         largest.user_id = "\u{1}".repeat(USER_ID_BYTES_MAX);
         largest.impression_token = "\u{1}".repeat(IMPRESSION_TOKEN_BYTES_MAX);
         largest.publisher = "\u{1}".repeat(LABEL_BYTES_MAX);
+        largest.consent = "\u{1}".repeat(LABEL_BYTES_MAX);
         largest.country = "\u{1}".repeat(LABEL_BYTES_MAX);
         largest.region = "\u{1}".repeat(LABEL_BYTES_MAX);
         largest.ad_format = "\u{1}".repeat(LABEL_BYTES_MAX);

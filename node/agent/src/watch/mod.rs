@@ -30,6 +30,7 @@ mod recogniser;
 mod open_part;
 mod watched_logs;
 
+mod aside_expiry;
 mod batch;
 mod log_door;
 mod metrics;

@@ -43,6 +43,9 @@ pub struct WatchOptions {
     /// there, with a JSON line for each row: {"log", "line", "reason", "detail", …}.
     #[arg(long, value_name = "FOLDER")]
     pub set_aside: Option<PathBuf>,
+    /// Deletes set-aside rows after this many days, because they hold personal data. Default: they are kept.
+    #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..))]
+    pub set_aside_days: Option<u32>,
     /// Distinguishes this ad server from others that use the same token. It is part of the click id of lines without an
     /// event_id. Default: the host name.
     #[arg(long)]

@@ -10,6 +10,7 @@ use clicktally_runtime::retry::pause;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
+use super::aside_expiry::AsideExpiry;
 use super::batch::Batch;
 use super::listing::whole_pattern;
 use super::log_door::LogTarget;
@@ -26,6 +27,7 @@ use super::watched_logs::{Watched, WatchedLogs};
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// How often positions are written while lines arrive. What a crash loses of them is sent again.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
+const EXPIRE_EVERY: Duration = Duration::from_secs(60 * 60);
 const REPORT_EVERY: Duration = Duration::from_secs(60);
 
 /// Watches until SIGTERM or Ctrl-C. `log`: the settings in the file of `--into-log`.
@@ -74,6 +76,9 @@ pub async fn run_until(
         sender,
         metrics_page,
         aside: AsideFiles::new(options.set_aside.clone()),
+        expiry: options
+            .set_aside_days
+            .map(|days| AsideExpiry::new(&watched.patterns, options.set_aside.as_deref(), days)),
         logs: WatchedLogs::new(watched, Positions::open(&positions)?),
         totals: WatchTotals::default(),
     };
@@ -106,6 +111,7 @@ struct Watcher {
     sender: Sender,
     metrics_page: watch::Sender<String>,
     aside: AsideFiles,
+    expiry: Option<AsideExpiry>,
     logs: WatchedLogs,
     totals: WatchTotals,
 }
@@ -114,9 +120,13 @@ impl Watcher {
     async fn watch(&mut self, options: &WatchOptions, stop: &mut watch::Receiver<bool>) -> anyhow::Result<()> {
         let clock = SystemClock;
         let (mut saved_at, mut reported_at) = (clock.monotonic(), clock.monotonic());
-        let mut is_saved = true;
+        let (mut is_saved, mut expire_at) = (true, Duration::ZERO);
         while !*stop.borrow() {
             let now = clock.monotonic();
+            if let Some(expiry) = self.expiry.as_ref().filter(|_| now >= expire_at) {
+                expiry.run(clock.now_ms());
+                expire_at = now + EXPIRE_EVERY;
+            }
             self.logs.look(now, clock.now_ms(), &mut self.totals)?;
             let mut batch = Batch::new(options.merge_repeats);
             self.logs.fill(&mut batch, now);
@@ -152,7 +162,7 @@ impl Watcher {
         let Some(refused) = refused else { return Ok(false) };
         let (rows, left_out, merged, clicks) = (batch.rows, batch.left_out, batch.merged, batch.clicks());
         let aside = batch.into_aside(&refused);
-        self.aside.write(&aside)?;
+        self.aside.write(&aside, SystemClock.now_ms())?;
         self.totals.rows += rows;
         self.totals.no_clicks += left_out;
         self.totals.merged += merged;

@@ -10,9 +10,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clicktally_capture::problem_kind::ProblemKind;
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::text::time::format_time;
 use serde_json::{Map, Value};
 
-const ENDING: &str = ".set-aside.jsonl";
+pub(super) const ENDING: &str = ".set-aside.jsonl";
+/// When a row was written.
+pub(super) const TIME_FIELD: &str = "set_aside_at";
 
 /// Bytes that are kept of a row that cannot be read. The log has the rest.
 const TEXT_BYTES_MAX: usize = 4 << 10;
@@ -74,11 +78,13 @@ impl AsideFiles {
     ///
     /// # Errors
     /// A file cannot be written. The rows are read again after a restart.
-    pub(super) fn write(&self, rows: &[AsideRow]) -> anyhow::Result<()> {
+    pub(super) fn write(&self, rows: &[AsideRow], now_ms: UnixMillis) -> anyhow::Result<()> {
         let mut texts: BTreeMap<PathBuf, Vec<u8>> = BTreeMap::new();
         for row in rows {
             let text = texts.entry(self.path_for(&row.log)).or_default();
-            serde_json::to_writer(&mut *text, &row.fields)?;
+            let mut fields = row.fields.clone();
+            fields.insert(TIME_FIELD.to_owned(), format_time(now_ms).into());
+            serde_json::to_writer(&mut *text, &fields)?;
             text.push(b'\n');
         }
         for (path, text) in texts {
@@ -94,7 +100,7 @@ impl AsideFiles {
         Ok(())
     }
 
-    fn path_for(&self, log: &Path) -> PathBuf {
+    pub(super) fn path_for(&self, log: &Path) -> PathBuf {
         let mut name = log.file_name().unwrap_or_default().to_owned();
         name.push(ENDING);
         match &self.folder {
@@ -120,7 +126,7 @@ mod tests {
         ];
         assert_eq!(rows.each_ref().map(|row| row.is_out_of_time), [false, true]);
         for files in [AsideFiles::new(None), AsideFiles::new(Some(folder.path().to_owned()))] {
-            files.write(&rows).unwrap();
+            files.write(&rows, 0).unwrap();
         }
         let text = std::fs::read_to_string(folder.path().join("access.log.set-aside.jsonl")).unwrap();
         let lines: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
@@ -128,6 +134,8 @@ mod tests {
         assert_eq!((&lines[0]["line"], &lines[0]["is_cut"]), (&3.into(), &true.into()));
         assert!(lines[0]["text"].as_str().unwrap().starts_with("\u{fffd}\"x\" yy"));
         assert_eq!((&lines[1]["reason"], &lines[1]["event_id"]), (&out_of_time.into(), &"e".into()));
-        assert!(AsideFiles::new(Some("/nowhere".into())).write(&rows).unwrap_err().to_string().contains("--set-aside"));
+        assert!(
+            AsideFiles::new(Some("/nowhere".into())).write(&rows, 0).unwrap_err().to_string().contains("--set-aside")
+        );
     }
 }

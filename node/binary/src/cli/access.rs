@@ -8,6 +8,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use clicktally_api::access::access_file::{AccessFile, KeyRecord};
 use clicktally_api::access::api_key::NewKey;
+use clicktally_api::access::principal::Principal;
 use clicktally_api::access::role::Grant;
 use clicktally_database::Database;
 use clicktally_database::catalog::{grant_reports, revoke_reports};
@@ -17,7 +18,7 @@ use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::text::time::format_time;
 use clicktally_runtime::whole_file;
 use serde::Serialize;
-use toml_edit::{ArrayOfTables, DocumentMut, Item, Table, value};
+use toml_edit::{Array, ArrayOfTables, DocumentMut, Item, Table, value};
 
 use super::result::show;
 use super::{Output, say};
@@ -40,12 +41,14 @@ enum AccessAction {
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
         /// advertiser reads its own campaigns, counts and invoices; ad_server asks about budgets; finance reads
-        /// everything and reports invalid clicks; operator may do everything.
+        /// everything and reports invalid clicks; operator may do everything; dsp reads the recent clicks of its
+        /// advertisers.
         #[arg(long, value_parser = Grant::ROLES)]
         role: String,
-        /// The advertiser that the key belongs to, with --role advertiser.
+        /// The advertiser that the key belongs to, with --role advertiser. With --role dsp, repeat it for each
+        /// advertiser that the DSP may see.
         #[arg(long, value_name = "ID")]
-        advertiser: Option<String>,
+        advertiser: Vec<String>,
     },
     /// Lists the keys, with their names and roles.
     List,
@@ -98,6 +101,7 @@ struct ListedKey {
     name: String,
     role: String,
     advertiser_id: Option<String>,
+    advertiser_ids: Vec<String>,
     created_at: String,
 }
 
@@ -105,19 +109,28 @@ pub(super) async fn run(command: AccessCommand, output: Output) -> anyhow::Resul
     let path = &command.file;
     match command.action {
         AccessAction::Create { name, role, advertiser } => {
-            Grant::of(&role, advertiser.as_deref()).map_err(anyhow::Error::msg)?;
+            ensure!(
+                role != "dsp" || !advertiser.is_empty(),
+                "give --advertiser for each advertiser that the DSP may see"
+            );
+            ensure!(role == "dsp" || advertiser.len() <= 1, "only the role dsp takes --advertiser more than once");
+            let (advertiser_id, advertiser_ids) =
+                if role == "dsp" { (None, advertiser) } else { (advertiser.into_iter().next(), Vec::new()) };
+            let grant = Grant::of(&role, advertiser_id.as_deref()).map_err(anyhow::Error::msg)?;
+            Principal::new(name.clone(), grant, &advertiser_ids).map_err(anyhow::Error::msg)?;
             let new = draw_key();
             let created_at = format_time(SystemClock.now_ms());
             let (id, secret_sha256) = (new.id(), new.secret_sha256());
-            let record = KeyRecord { id: id.clone(), name, role, advertiser_id: advertiser, created_at, secret_sha256 };
+            let record =
+                KeyRecord { id: id.clone(), name, role, advertiser_id, advertiser_ids, created_at, secret_sha256 };
             edit(path, |document| add(document, &record))?;
             show(&CreatedKey { id, key: new.reveal() }, output)
         }
         AccessAction::List => {
             let file: AccessFile = toml::from_str(&text_of(path)?).with_context(|| path.display().to_string())?;
             let listed = |key: KeyRecord| {
-                let KeyRecord { id, name, role, advertiser_id, created_at, secret_sha256: _ } = key;
-                ListedKey { id, name, role, advertiser_id, created_at }
+                let KeyRecord { id, name, role, advertiser_id, advertiser_ids, created_at, secret_sha256: _ } = key;
+                ListedKey { id, name, role, advertiser_id, advertiser_ids, created_at }
             };
             show(&KeyList { keys: file.keys.into_iter().map(listed).collect() }, output)
         }
@@ -167,11 +180,14 @@ fn edit(path: &Path, change: impl FnOnce(&mut DocumentMut) -> anyhow::Result<()>
 
 fn add(document: &mut DocumentMut, record: &KeyRecord) -> anyhow::Result<()> {
     let mut table = Table::new();
-    let KeyRecord { id, name, role, advertiser_id, created_at, secret_sha256 } = record;
+    let KeyRecord { id, name, role, advertiser_id, advertiser_ids, created_at, secret_sha256 } = record;
     let texts =
         [("id", id), ("name", name), ("role", role), ("created_at", created_at), ("secret_sha256", secret_sha256)];
     let texts = texts.into_iter().chain(advertiser_id.as_ref().map(|id| ("advertiser_id", id)));
     texts.for_each(|(field, text)| table[field] = value(text));
+    if !advertiser_ids.is_empty() {
+        table["advertiser_ids"] = value(advertiser_ids.iter().map(String::as_str).collect::<Array>());
+    }
     let keys = document.entry("keys").or_insert(Item::ArrayOfTables(ArrayOfTables::new()));
     keys.as_array_of_tables_mut().context("'keys' must be a list of tables, [[keys]]")?.push(table);
     Ok(())
@@ -198,7 +214,11 @@ mod tests {
     }
 
     fn create(role: &str, advertiser: Option<&str>) -> AccessAction {
-        AccessAction::Create { name: "x".to_owned(), role: role.to_owned(), advertiser: advertiser.map(str::to_owned) }
+        AccessAction::Create {
+            name: "x".to_owned(),
+            role: role.to_owned(),
+            advertiser: advertiser.map(str::to_owned).into_iter().collect(),
+        }
     }
 
     #[test]
@@ -216,7 +236,7 @@ mod tests {
         run_on(&file, AccessAction::Revoke { id: found[1].id.clone() }).unwrap();
         assert_eq!((keys().len(), keys()[0].id.as_str()), (1, found[0].id.as_str()));
         assert!(text_of(&file).unwrap().starts_with("# Ours."));
-        for refused in [create("advertiser", None), AccessAction::Revoke { id: "7".to_owned() }] {
+        for refused in [create("advertiser", None), create("dsp", None), AccessAction::Revoke { id: "7".to_owned() }] {
             assert!(run_on(&file, refused).is_err());
         }
     }

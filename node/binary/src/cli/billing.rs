@@ -215,6 +215,9 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
         BillingAction::Books(action) => action,
     };
     let config = Config::load(command.config.as_deref())?;
+    if !matches!(action, BooksAction::AdoptDatabase { .. }) {
+        config.region.require_primary("bills")?;
+    }
     let data_dir = &config.node.data_dir;
     let only_reads = matches!(
         action,

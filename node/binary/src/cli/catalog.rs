@@ -1,7 +1,8 @@
 //! `clicktally catalog import`: many ads, campaigns or advertisers from a file.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
@@ -18,6 +19,9 @@ use super::{Output, say};
 
 /// A request has at most 10,000 ads and 1 MiB.
 const LINES_PER_REQUEST: usize = 5_000;
+const CONVERSIONS_PER_REQUEST: usize = 1_000;
+/// How many seconds a request waits for the rate limit of a caller without a key.
+const LIMITED_S_MAX: u32 = 120;
 /// Leaves room for one more row of the greatest length.
 const BYTES_PER_REQUEST: usize = 750_000;
 /// How many refused lines are printed.
@@ -73,40 +77,48 @@ struct RefusedItem {
 
 pub(super) async fn run(command: CatalogCommand, output: Output) -> anyhow::Result<bool> {
     let CatalogAction::Import { file, of } = command.action;
+    import(&file, of, &command.url, command.token.client()?, output).await
+}
+
+/// Returns whether every row was taken.
+pub(super) async fn import(
+    file: &Path,
+    of: Kind,
+    url: &str,
+    client: reqwest::Client,
+    output: Output,
+) -> anyhow::Result<bool> {
+    let lines_max = if of == Kind::Conversions { CONVERSIONS_PER_REQUEST } else { LINES_PER_REQUEST };
     let collection = match of {
+        Kind::Conversions => "conversions",
         Kind::Ads => "ads",
         Kind::Campaigns => "campaigns",
         Kind::Advertisers => "advertisers",
     };
-    let mut file = CatalogFile::open(&file, of)?;
+    let mut file = CatalogFile::open(file, of)?;
     let bar = ProgressBar::new_spinner().with_message(collection);
     bar.set_style(ProgressStyle::with_template("{elapsed_precise} {human_pos} {msg} {per_sec}")?);
-    let url = format!("{}/v1/{collection}", command.url.trim_end_matches('/'));
-    let mut import = Import {
-        client: command.token.client()?,
-        url,
-        file: file.name.clone(),
-        summary: ImportSummary::default(),
-        warned: BTreeSet::new(),
-    };
-    let (mut ads, mut bytes) = (Vec::new(), 0);
+    let url = format!("{}/v1/{collection}", url.trim_end_matches('/'));
+    let mut import =
+        Import { client, url, file: file.name.clone(), summary: ImportSummary::default(), warned: BTreeSet::new() };
+    let (mut batch, mut bytes) = (Vec::new(), 0);
     while let Some(item) = file.next_item()? {
         match item {
             Err(fault) => import.refuse(fault.line, &fault.cause),
-            Ok(Item { line, json }) if of == Kind::Ads => {
+            Ok(Item { line, json }) if matches!(of, Kind::Ads | Kind::Conversions) => {
                 bytes += json.len() + 1;
-                ads.push((line, json));
+                batch.push((line, json));
             }
             Ok(Item { line, json }) => import.create(line, json).await?,
         }
-        if ads.len() == LINES_PER_REQUEST || bytes >= BYTES_PER_REQUEST {
-            import.set_ads(&std::mem::take(&mut ads)).await?;
+        if batch.len() == lines_max || bytes >= BYTES_PER_REQUEST {
+            import.send_batch(&std::mem::take(&mut batch)).await?;
             bytes = 0;
         }
         bar.set_position(import.summary.imported as u64);
     }
-    if !ads.is_empty() {
-        import.set_ads(&ads).await?;
+    if !batch.is_empty() {
+        import.send_batch(&batch).await?;
     }
     bar.finish_and_clear();
     show(&import.summary, output)?;
@@ -125,17 +137,17 @@ struct Import {
 }
 
 impl Import {
-    async fn set_ads(&mut self, ads: &[(u64, String)]) -> anyhow::Result<()> {
-        let body = ads.iter().map(|(_, json)| json.as_str()).collect::<Vec<_>>().join("\n");
+    async fn send_batch(&mut self, batch: &[(u64, String)]) -> anyhow::Result<()> {
+        let body = batch.iter().map(|(_, json)| json.as_str()).collect::<Vec<_>>().join("\n");
         let (status, answer) = self.post((CONTENT_TYPE.as_str(), "application/x-ndjson"), body).await?;
         // A request in which every item is refused names them, too.
-        if !status.is_success() && answer.errors.len() != ads.len() {
+        if !status.is_success() && answer.errors.len() != batch.len() {
             bail!("{} answers {status}: {}", self.url, answer.detail);
         }
         for RefusedItem { index, detail } in &answer.errors {
-            self.refuse(ads.get(*index).map_or(0, |(line, _)| *line), detail);
+            self.refuse(batch.get(*index).map_or(0, |(line, _)| *line), detail);
         }
-        self.summary.imported += ads.len() - answer.errors.len();
+        self.summary.imported += batch.len() - answer.errors.len();
         Ok(())
     }
 
@@ -157,7 +169,15 @@ impl Import {
     }
 
     async fn post(&self, (header, value): (&str, &str), body: String) -> anyhow::Result<(StatusCode, Answer)> {
-        let response = self.client.post(&self.url).header(header, value).body(body).send().await?;
+        let mut waited_s = 0;
+        let response = loop {
+            let response = self.client.post(&self.url).header(header, value).body(body.clone()).send().await?;
+            if response.status() != StatusCode::TOO_MANY_REQUESTS || waited_s == LIMITED_S_MAX {
+                break response;
+            }
+            waited_s += 1;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        };
         let (status, text) = (response.status(), response.text().await?);
         Ok((status, serde_json::from_str(&text).with_context(|| format!("{} answers {status}: {text}", self.url))?))
     }

@@ -1,4 +1,4 @@
-//! A file for `clicktally catalog import`, read as the JSON that the HTTP interface takes.
+//! A file for `clicktally catalog import` or `conversions import`, read as the JSON that the HTTP interface takes.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,8 +14,8 @@ use clicktally_proto::identity::id_text::id_of;
 use serde_json::{Value, json};
 
 /// The fields that hold an amount and its currency.
-const MONEY_FIELDS: [&str; 4] = ["cost_per_click", "budget", "tolerance", "delivery.daily_budget"];
-const ID_FIELDS: [&str; 3] = ["ad_id", "campaign_id", "advertiser_id"];
+const MONEY_FIELDS: [&str; 5] = ["value", "cost_per_click", "budget", "tolerance", "delivery.daily_budget"];
+const ID_FIELDS: [&str; 6] = ["event_id", "user_id", "click_id", "ad_id", "campaign_id", "advertiser_id"];
 /// As in `delivery.daily_budget.currency`.
 const FIELD_DEPTH_MAX: usize = 3;
 
@@ -27,6 +27,9 @@ pub(super) enum Kind {
     Campaigns,
     /// Creates advertisers. One that exists with another name or address is refused.
     Advertisers,
+    /// They have a subcommand of their own.
+    #[value(skip)]
+    Conversions,
 }
 
 impl Kind {
@@ -38,6 +41,9 @@ impl Kind {
                 &["campaign_id", "advertiser_id"],
                 &["name", "cost_per_click", "budget", "tolerance", "delivery", "effective_from"],
             ],
+            Kind::Conversions => {
+                [&["event_id", "timestamp", "advertiser_id"], &["user_id", "click_id", "value", "consent", "retracted"]]
+            }
             Kind::Advertisers => [&["advertiser_id", "name"], &["address", "buyer_reference", "tax"]],
         }
     }
@@ -149,7 +155,8 @@ impl Table {
         let [needed, _] = kind.fields();
         let file = TableFile::of(input, needed)?;
         let fields = file.columns().filter_map(|column| Some((kind.field_of(&column.name)?, column))).collect();
-        let currency = if kind == Kind::Campaigns { file.column("currency")? } else { None };
+        let currency =
+            if matches!(kind, Kind::Campaigns | Kind::Conversions) { file.column("currency")? } else { None };
         // Ads have no optional column that could be misspelt.
         if kind != Kind::Ads {
             file.warn_of_others(|column| kind.field_of(&column.name).is_some() || currency.as_ref() == Some(column));

@@ -24,7 +24,9 @@ pub struct ImportCommand {
 /// Exits with 2 if a row is faulty, or a log has no click.
 pub(super) async fn run(command: ImportCommand, output: Output) -> anyhow::Result<ExitCode> {
     let options = &command.options;
-    let mut imports = Imports::open(&Config::load(command.config.as_deref())?, options).await?;
+    let config = Config::load(command.config.as_deref())?;
+    config.region.require_primary("bills imported clicks")?;
+    let mut imports = Imports::open(&config, options).await?;
     let mut is_whole = true;
     for path in &options.from {
         let log = imports.import(path).await?;

@@ -47,7 +47,7 @@ enum LinkAction {
     #[command(after_help = "Example:\n  \
         clicktally link make --campaign spring --ad ad_1 --to https://shop.example/shoes")]
     Make {
-        /// The destination of the redirect.
+        /// The destination of the redirect. {click_id} in its query is replaced by the id of the click.
         #[arg(long, value_name = "URL")]
         to: String,
         #[arg(long, value_name = "ID")]

@@ -1,8 +1,12 @@
 //! The command line: one binary, and one file for each verb that needs one.
 
 mod access;
+mod anomaly;
 mod answer;
 mod archive;
+mod attribution;
+mod attribution_paths;
+mod attribution_run;
 mod audit;
 mod backup;
 mod billing;
@@ -13,19 +17,24 @@ mod catalog;
 mod catalog_file;
 mod cluster;
 mod completions;
+mod conversions;
 mod doctor;
 mod fraud;
 mod import;
 mod link;
 mod load;
+mod privacy;
+mod privacy_access;
 mod quarantine;
 mod query;
 mod recalc;
+mod region;
 mod report;
 mod result;
 mod row_bar;
 mod signature;
 mod terms_file;
+mod trace;
 mod upgrade;
 mod watch;
 
@@ -70,6 +79,8 @@ pub enum Verb {
     Bench(crate::tools::bench::BenchOptions),
     /// Shows the state of the cluster, and manages its nodes and shards.
     Cluster(cluster::ClusterCommand),
+    /// Shows how far the clicks of each region have reached the primary.
+    Region(region::RegionCommand),
     /// Shows the spend and budgets of campaigns.
     Budget(budget::BudgetCommand),
     /// Reports clicks, users and spend over time, by country, device and more.
@@ -78,6 +89,8 @@ pub enum Verb {
     Report(report::ReportCommand),
     /// Imports ads, campaigns and advertisers from files.
     Catalog(catalog::CatalogCommand),
+    /// Imports conversions from files.
+    Conversions(conversions::ConversionsCommand),
     /// Manages API keys and their roles, and access to reports in PostgreSQL.
     Access(access::AccessCommand),
     /// Creates signed click links and signed prices.
@@ -88,6 +101,15 @@ pub enum Verb {
     #[command(after_help = "Example:\n  \
         clicktally query 'SELECT country, count(*) FROM clicks GROUP BY 1' --config node.toml")]
     Query(query::QueryCommand),
+    /// Shows the way of one click: its arrival, its place in Kafka and in the archive, how the stream counted it, its
+    /// verdicts and its invoice line. Exits with 2 if the click is not found.
+    #[command(after_help = "Example:\n  \
+        clicktally trace 11529215046068469763 --config node.toml\n  \
+        clicktally trace --source shop --event-id order-4711 --config node.toml")]
+    Trace(trace::TraceCommand),
+    /// Erases, opts out or exports the data of people.
+    #[command(subcommand)]
+    Privacy(privacy::PrivacyCommand),
     /// Verifies the archive of raw clicks, or resumes it after a gap.
     Archive(archive::ArchiveCommand),
     /// Backs up PostgreSQL, the campaigns with their spend, and the key files, while the cluster runs. Exits with 2 if
@@ -104,6 +126,10 @@ pub enum Verb {
     Billing(billing::BillingCommand),
     /// Evaluates the detection of fraud, manages its models, and judges past days again.
     Fraud(fraud::FraudCommand),
+    /// Finds spikes and drops in a file of counts.
+    Anomaly(anomaly::AnomalyCommand),
+    /// Credits conversions to the clicks before them.
+    Attribution(attribution::AttributionCommand),
     /// Imports historical clicks from log files into the archive, with their original event times. The batch counts
     /// them, and the stream does not.
     #[command(after_help = "Example:\n  clicktally import old.log --format combined --config node.toml")]
@@ -167,22 +193,28 @@ pub async fn run(verb: Verb, output: Output, program: fn() -> clap::Command) -> 
             crate::tools::bench::run(options, form).await?;
         }
         Verb::Cluster(command) => return cluster::run(command, output).await,
+        Verb::Region(command) => return region::run(command, output).await,
         Verb::Budget(command) => budget::run(command, output).await?,
         Verb::Report(command) => report::run(command, output).await?,
         Verb::Catalog(command) => {
             let is_whole = catalog::run(command, output).await?;
             return Ok(if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
+        Verb::Conversions(command) => return conversions::run(command, output).await,
         Verb::Access(command) => access::run(command, output).await?,
         Verb::Quarantine(command) => quarantine::run(command, output).await?,
         Verb::Query(command) if output == Output::Json => query::run(command, AnswerForm::Json).await?,
         Verb::Query(command) => query::run(command, AnswerForm::Table).await?,
         Verb::Completions { shell } => completions::run(shell, program(), output)?,
+        Verb::Trace(command) => return trace::run(command, output).await,
+        Verb::Privacy(command) => return privacy::run(command, output).await,
         Verb::Archive(command) => return archive::run(command, output).await,
         Verb::Backup(command) => return backup::take(command, output).await,
         Verb::Restore(command) => return backup::restore(command, output).await,
         Verb::Billing(command) => return billing::run(command, output).await,
         Verb::Fraud(command) => fraud::run(command, output).await?,
+        Verb::Anomaly(command) => anomaly::run(command, output)?,
+        Verb::Attribution(command) => attribution::run(command, output).await?,
         Verb::Import(command) => return import::run(command, output).await,
         Verb::Recalc(command) => recalc::run(command, output).await?,
         Verb::Audit(options) => audit::run(options, output).await?,
@@ -209,7 +241,8 @@ pub async fn run_for_csv(verb: Verb) -> anyhow::Result<ExitCode> {
     match verb {
         Verb::Report(command) => report::print_csv(command).await?,
         Verb::Query(command) => query::run(command, AnswerForm::Csv).await?,
-        _ => anyhow::bail!("only report and query print CSV: use --output json or --output table"),
+        Verb::Privacy(privacy::PrivacyCommand::Export(command)) => return privacy_access::export(command, None).await,
+        _ => anyhow::bail!("only report, query and privacy export print CSV: use --output json or --output table"),
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -23,7 +23,8 @@ use super::say;
 pub struct QueryCommand {
     /// One SELECT. The tables are clicks (every logged record), verdicts and windows (what the stream counted);
     /// `DESCRIBE clicks` shows the columns of one. String ids, names and billed amounts are in bi_clicks, bi_campaigns,
-    /// bi_campaign_days, bi_ad_days, bi_ad_hours, bi_invoices and bi_invoice_lines; bi_columns explains their columns.
+    /// bi_campaign_days, bi_ad_days, bi_ad_hours, bi_invoices and bi_invoice_lines, and conversions in bi_attribution and
+    /// bi_conversion_days; bi_columns explains their columns.
     sql: String,
     /// A node's configuration file, which names PostgreSQL and the archive.
     #[arg(long, value_name = "FILE")]

@@ -8,20 +8,23 @@ use clicktally_node::config::Config;
 
 use super::result::show;
 use super::{Output, billing::NEEDS_OPERATOR};
-use crate::tools::click_checks::ClickChecks;
+use crate::tools::click_checks::{ClickChecks, follow_opt_outs};
 
 /// Exits with 2 after `--once` if lines are missing or cannot be read. A watcher that was told to stop has succeeded.
 pub(super) async fn run(options: WatchOptions, output: Output) -> anyhow::Result<ExitCode> {
     let is_once = options.once;
-    let log = options.into_log.as_deref().map(|file| log_target(file, &options.source)).transpose()?;
+    let log = match &options.into_log {
+        Some(file) => Some(log_target(file, &options.source).await?),
+        None => None,
+    };
     let totals = watch::run(options, log).await?;
     show(&totals, output)?;
     Ok(if totals.is_whole() || !is_once { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_OPERATOR) })
 }
 
-fn log_target(file: &Path, source: &str) -> anyhow::Result<LogTarget> {
+async fn log_target(file: &Path, source: &str) -> anyhow::Result<LogTarget> {
     let config = Config::load(Some(file))?;
-    let checks = ClickChecks::of(&config, source);
+    let checks = ClickChecks::of(&config, source, follow_opt_outs(config.postgres.url.clone()).await);
     Ok(LogTarget {
         checks: Box::new(move |click| checks.pass(click)),
         connection: config.log.connection(),

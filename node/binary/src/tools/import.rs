@@ -24,11 +24,13 @@ use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check};
 use clicktally_capture::enrichment::Enrichment;
 use clicktally_database::billing::imports::{NewImport, earlier_import, overlapping_imports};
 use clicktally_database::catalog::{Attributions, all_terms, attribute_clicks};
+use clicktally_database::privacy::load_hidden;
 use clicktally_database::{AdvisoryLock, Database};
 use clicktally_foreign_logs::click_row::ClickRow;
 use clicktally_foreign_logs::log_reader::LogRow;
 use clicktally_node::config::Config;
 use clicktally_node::jobs::cluster_file::require_own_database;
+use clicktally_privacy::Hidden;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::event_time::{EventTimeRules, UnixMillis};
@@ -131,7 +133,7 @@ impl<'a> Imports<'a> {
             store: ArchiveStore::open_own(&config.archive_location(), &database).await?,
             catalogue: AdCatalogue::new(&url, options.token.client()?),
             terms_from_ms: first_terms(&database, config.cluster.groups).await?,
-            gate: Gate::of(config, &options.source),
+            gate: Gate::of(config, &options.source, load_hidden(&database).await?),
             skipped: options.skipped.as_deref().map(|list| create_list(list, &options.from)).transpose()?,
             database,
         })
@@ -163,7 +165,7 @@ impl<'a> Imports<'a> {
             gate: &self.gate,
             catalogue: &mut self.catalogue,
             terms_from_ms: &self.terms_from_ms,
-            importer: Importer::start(session, self.store.clone(), self.gate.partitioner, new).await?,
+            importer: Importer::start(session, &self.database, self.store.clone(), self.gate.partitioner, new).await?,
             ledger,
             is_incomplete: false,
             times_without_event_id_ms: None,
@@ -199,14 +201,14 @@ struct Gate {
 }
 
 impl Gate {
-    fn of(config: &Config, source: &str) -> Gate {
+    fn of(config: &Config, source: &str, hidden: Hidden) -> Gate {
         let enrichment = config.enrichment().inspect_err(|error| tracing::warn!("no place is filled in: {error:#}"));
         Gate {
             source: source.to_owned(),
             partitioner: Partitioner::new(config.cluster.groups),
             rules: vec![config.group_settings().event_time; usize::from(config.cluster.groups)],
             enrichment: enrichment.unwrap_or_default(),
-            checks: ClickChecks::of(config, source),
+            checks: ClickChecks::of(config, source, hidden),
         }
     }
 
@@ -365,7 +367,7 @@ mod tests {
         let price = SignedPrice::of_micros(420_000).unwrap();
         let event = PricedEvent { campaign: "42", event_id: "e1" };
         let token = read_link_keys(&keys).unwrap().sign_price(event, price, "").unwrap();
-        let gate = Gate::of(&config, "web");
+        let gate = Gate::of(&config, "web", Hidden::of(&[clicktally_privacy::Subject::user("erased").unwrap()]));
         let pass = |campaign: &str, user: &str, now_ms: u64| {
             let row = json!({ "timestamp": TIME_MS, "ad_id": 7, "event_id": "e1", "user_id": user, "impression_token": token });
             let fields = json_row::parse(row.to_string().as_bytes()).unwrap();
@@ -376,6 +378,7 @@ mod tests {
         assert_eq!((click.id(), click.ingest_time_ms), (ClickId::foreign("web", 42, "e1"), TIME_MS));
         assert_eq!(SignedPrice::of_token(&click.impression_token).map(SignedPrice::micros), Some(420_000));
         assert_eq!(click.attributes, "");
+        assert_eq!(pass("42", "erased", 2 * TIME_MS), Ok(Click { user_id: String::new(), ..click }));
         assert_ne!(pass("42", "mallory", TIME_MS).unwrap().attributes, "", "a denied user is marked");
         assert_eq!(pass("43", "ann", TIME_MS), Err(ClickRefusal::PriceTokenForged));
         assert!(matches!(pass("42", "ann", TIME_MS - 3_600_000), Err(ClickRefusal::Ahead { .. })));

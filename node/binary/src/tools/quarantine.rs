@@ -9,8 +9,10 @@ use clicktally_agent::foreign_log::AdCatalogue;
 use clicktally_capture::records::pack;
 use clicktally_database::Database;
 use clicktally_database::catalog::{Attributions, attribute_clicks};
+use clicktally_database::privacy::load_hidden;
 use clicktally_kafka::{KafkaConnection, KafkaLog, KafkaLogSettings};
 use clicktally_node::config::Config;
+use clicktally_privacy::strip::strip;
 use clicktally_proto::click::record::{CLICKS_PER_RECORD_MAX, Click};
 use clicktally_proto::click::set_aside::read_again;
 use clicktally_proto::click_log::{ClickLog, QUARANTINE};
@@ -79,6 +81,7 @@ pub async fn replay(config: &Config, url: &str, client: reqwest::Client) -> anyh
     let log = KafkaLog::connect(settings)?;
     let database = Database::connect_and_migrate(&config.postgres.url).await?;
     let mut catalogue = AdCatalogue::new(url, client);
+    let refused = load_hidden(&database).await?.refused();
     let mut summary = ReplaySummary::default();
     let mut left = Reasons::default();
     let mut reader = QuarantineReader::open(config.log.connection()).await?;
@@ -96,6 +99,7 @@ pub async fn replay(config: &Config, url: &str, client: reqwest::Client) -> anyh
                 Err(malformed) => left.add(record, &malformed.to_string()),
             }
         }
+        clicks.iter_mut().filter(|click| refused.covers(&click.user_id, &click.ip_address)).for_each(strip);
         summary.clicks_replayed += clicks.len() as u64;
         for clicks in clicks.chunks(CLICKS_PER_RECORD_MAX) {
             log.publish(pack(clicks.to_vec(), partitioner)).await?;

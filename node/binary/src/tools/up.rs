@@ -11,10 +11,11 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use clap::Args;
 use clicktally_database::Database;
-use clicktally_embedded::{Child, ChildSpec, Kafka, KafkaOptions, Postgres, PostgresOptions, port};
+use clicktally_embedded::{Child, ChildSpec, Kafka, KafkaOptions, Mirror, Postgres, PostgresOptions, port};
 use clicktally_node::config::Config;
 use clicktally_node::server::READY_LINE;
 use clicktally_runtime::whole_file;
+use futures::future::OptionFuture;
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +25,9 @@ use crate::tools::sample::{self, Sample};
 const NODE_READY_DEADLINE: Duration = Duration::from_secs(60);
 /// Longer than a node may take to hand over its shards and end its tasks.
 const NODE_STOP_DEADLINE: Duration = Duration::from_secs(30);
+/// The names of the two regions. The second one has a folder of its name.
+const PRIMARY: &str = "primary";
+const SECONDARY: &str = "secondary";
 
 #[derive(Debug, Clone, Args)]
 pub struct UpOptions {
@@ -51,6 +55,10 @@ pub struct UpOptions {
     /// clicks. Prints a key for each role.
     #[arg(long, conflicts_with_all = ["secure", "settings"])]
     pub sample: bool,
+    /// With 2, a secondary region runs too: as many nodes on the next ports, with their own Kafka and PostgreSQL.
+    /// MirrorMaker 2 carries its clicks to the primary.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=2), conflicts_with_all = ["secure", "sample"])]
+    pub regions: u8,
 }
 
 /// The ports, chosen at the first start and kept from then on.
@@ -87,7 +95,8 @@ struct LocalNode {
 }
 
 impl LocalSystem {
-    pub async fn start(options: &UpOptions, sample: Option<&Sample>) -> anyhow::Result<LocalSystem> {
+    /// `configure` has the last word on the settings of each node.
+    pub async fn start(options: &UpOptions, configure: impl Fn(&mut Config)) -> anyhow::Result<LocalSystem> {
         let folder = &options.data_dir;
         std::fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
         let folder = folder.canonicalize().with_context(|| format!("opening {}", folder.display()))?;
@@ -110,7 +119,7 @@ impl LocalSystem {
         )?;
         let mut system = LocalSystem { kafka, postgres, certificates, nodes: Vec::new() };
         for number in 0..layout.nodes.len() {
-            let node = system.prepare_node(&folder, &layout, number, options, sample)?;
+            let node = system.prepare_node(&folder, &layout, number, options, &configure)?;
             system.nodes.push(node);
         }
         for node in &mut system.nodes {
@@ -128,7 +137,7 @@ impl LocalSystem {
         layout: &Layout,
         number: usize,
         options: &UpOptions,
-        sample: Option<&Sample>,
+        configure: impl Fn(&mut Config),
     ) -> anyhow::Result<LocalNode> {
         let id = number as u64 + 1;
         let ports = layout.nodes[number];
@@ -153,9 +162,7 @@ impl LocalSystem {
             certificates.secure(&mut config);
             config.admin.listen = format!("127.0.0.1:{admin}");
         }
-        if let Some(sample) = sample {
-            sample.configure(&mut config);
-        }
+        configure(&mut config);
         let path = folder.join(format!("node-{id}.toml"));
         std::fs::write(&path, toml::to_string(&config)?).with_context(|| format!("writing {}", path.display()))?;
         let program = std::env::current_exe().context("finding this program's own file")?;
@@ -200,6 +207,64 @@ impl LocalSystem {
         self.postgres.stop().await?;
         self.kafka.stop().await?;
         Ok(())
+    }
+}
+
+/// The second region, and the mirror that carries its clicks.
+struct Secondary {
+    system: LocalSystem,
+    mirror: Mirror,
+}
+
+impl Secondary {
+    async fn start(options: &UpOptions, primary: &LocalSystem) -> anyhow::Result<Secondary> {
+        let folder = options.data_dir.canonicalize().context("opening the data folder")?;
+        let http_port = match options.http_port {
+            0 => 0,
+            first => first.saturating_add(u16::try_from(options.nodes)?),
+        };
+        let own = UpOptions { data_dir: folder.join(SECONDARY), http_port, ..options.clone() };
+        let configure = |config: &mut Config| {
+            config.archive.location = own.data_dir.join("archive").display().to_string();
+            let region = &mut config.region;
+            (region.name, region.number, region.primary) = (SECONDARY.to_owned(), 1, PRIMARY.to_owned());
+            region.primary_url.clone_from(&primary.nodes[0].http);
+        };
+        let system = LocalSystem::start(&own, configure).await?;
+        let (from, to) = (system.kafka.bootstrap(), primary.kafka.bootstrap());
+        let mirror = Mirror::start(&folder.join("mirror"), SECONDARY, &from, &to).await?;
+        Ok(Secondary { system, mirror })
+    }
+
+    /// Like [`LocalSystem::supervise`], and for the mirror too.
+    async fn supervise(&mut self) -> anyhow::Result<()> {
+        let restart_mirror = async {
+            loop {
+                let status = self.mirror.exited().await;
+                tracing::warn!(?status, "MirrorMaker exited; restarting it");
+                if let Err(error) = self.mirror.restart().await {
+                    return error;
+                }
+            }
+        };
+        tokio::select! {
+            ended = self.system.supervise() => ended,
+            error = restart_mirror => Err(error.into()),
+        }
+    }
+
+    fn ready_line(&self, options: &UpOptions) -> String {
+        let urls = self.system.urls();
+        if options.print_env {
+            format!("CLICKTALLY_SECONDARY_URL={}", urls[0])
+        } else {
+            format!("  secondary   {}", urls.join("  "))
+        }
+    }
+
+    async fn stop(mut self) -> anyhow::Result<()> {
+        self.mirror.stop().await?;
+        self.system.stop().await
     }
 }
 
@@ -326,14 +391,29 @@ fn ready_lines(system: &LocalSystem, options: &UpOptions, sample: Option<&Sample
 
 /// The verb: starts the system, waits for Ctrl-C, and ends the system in order.
 pub async fn run(options: UpOptions, tell: impl Fn(&str)) -> anyhow::Result<()> {
+    if options.regions == 1 && options.data_dir.join(SECONDARY).exists() {
+        bail!("{} holds two regions: give --regions 2, or another --data-dir", options.data_dir.display());
+    }
     let mut sample = if options.sample {
         Some(Sample::open(&options.data_dir).await?)
     } else {
         Sample::require_absent(&options.data_dir)?;
         None
     };
-    let mut system = LocalSystem::start(&options, sample.as_ref()).await?;
-    let (lines, url) = (ready_lines(&system, &options, sample.as_ref())?, system.nodes[0].http.clone());
+    let configure = |config: &mut Config| {
+        if let Some(sample) = &sample {
+            sample.configure(config);
+        }
+        if options.regions == 2 {
+            (config.region.name, config.region.secondaries) = (PRIMARY.to_owned(), vec![SECONDARY.to_owned()]);
+        }
+    };
+    let mut system = LocalSystem::start(&options, configure).await?;
+    let (mut lines, url) = (ready_lines(&system, &options, sample.as_ref())?, system.nodes[0].http.clone());
+    let mut secondary = if options.regions == 2 { Some(Secondary::start(&options, &system).await?) } else { None };
+    if let Some(secondary) = &secondary {
+        lines.insert(lines.len() - 1, secondary.ready_line(&options));
+    }
     let work = async {
         if let Some(sample) = &mut sample {
             sample::load(sample, &url).await?;
@@ -351,8 +431,12 @@ pub async fn run(options: UpOptions, tell: impl Fn(&str)) -> anyhow::Result<()> 
         _ = tokio::signal::ctrl_c() => Ok(()),
         _ = terminate.recv() => Ok(()),
         ended = system.supervise() => ended,
+        Some(ended) = OptionFuture::from(secondary.as_mut().map(Secondary::supervise)) => ended,
         ended = work => ended,
     };
+    if let Some(secondary) = secondary {
+        secondary.stop().await?;
+    }
     system.stop().await?;
     outcome
 }
@@ -372,6 +456,7 @@ mod tests {
             print_env: false,
             secure: false,
             sample: false,
+            regions: 1,
         }
     }
 

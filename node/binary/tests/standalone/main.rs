@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
+mod anomaly_scan;
+mod attribution_paths;
 mod command_line;
 mod compatibility;
 mod documents;

@@ -36,7 +36,10 @@ pub(super) struct Moment {
     pub(super) hears_majority: bool,
     /// The index of the last log entry that the replica has applied.
     pub(super) applied: u64,
+    /// The spend has every click that any region accepted before this time.
     pub(super) complete_to_ms: UnixMillis,
+    /// The same for the clicks in this cluster's own log. Pacing follows this time.
+    pub(super) counted_to_ms: UnixMillis,
     pub(super) unwritten_for: Duration,
     pub(super) log_now_ms: Option<LogMillis>,
     pub(super) clock_difference_ms: u64,
@@ -72,7 +75,7 @@ impl Known {
             spend_micros: campaign.spend_micros,
             given_back_micros: state.given_back(campaign_id).micros,
             leased_micros: state.leased_micros(campaign_id),
-            delivery: state.delivery_facts(campaign, at_ms, moment.complete_to_ms),
+            delivery: state.delivery_facts(campaign, at_ms, moment.counted_to_ms),
         })
     }
 }

@@ -99,6 +99,7 @@ impl BudgetDesk {
             hears_majority: staleness.is_some_and(|age| age <= lately) || group.hears_majority(lately),
             applied: 0,
             complete_to_ms: 0,
+            counted_to_ms: 0,
             unwritten_for: self.unwritten.longest(),
             log_now_ms: self.log_clock.reached(),
             clock_difference_ms: self.log_clock.difference_ms().unwrap_or(0).unsigned_abs(),
@@ -160,7 +161,8 @@ impl BudgetLane for BudgetDesk {
             let group = &self.groups[usize::from(asked[0].0.0)];
             let before = self.moment(group);
             group.read_at(|state, applied| {
-                let moment = Moment { applied, complete_to_ms: state.complete_to_ms(), ..before };
+                let (complete_to_ms, counted_to_ms) = (state.complete_to_everywhere_ms(), state.complete_to_ms());
+                let moment = Moment { applied, complete_to_ms, counted_to_ms, ..before };
                 for &(_, place) in asked {
                     answers[place] = self.ask(campaigns[place], state, &moment);
                 }

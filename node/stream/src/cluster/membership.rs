@@ -5,6 +5,7 @@ use std::time::Duration;
 use clicktally_proto::clock::Clock;
 use clicktally_proto::command::{Command, GroupSettings, NodeRecord, Outcome};
 use clicktally_proto::next_move::NextMove;
+use clicktally_proto::region::{REGION_WORKERS, worker_in_region};
 use clicktally_raft_store::group::{Group, ProposeError};
 use clicktally_runtime::retry;
 use clicktally_state::group_state::GroupState;
@@ -127,6 +128,32 @@ pub async fn join(
         }
     }
     worker.ok_or_else(|| JoinError::Refused("there is no group 0".into()))
+}
+
+/// Maps the worker id from [`join`] into the range of a region. `group` is group 0.
+///
+/// Of two nodes whose leases map to one id, the later one sees the other's lease, and leases again.
+pub async fn join_region(
+    group: &Group,
+    number: u8,
+    mut leased: u16,
+    clock: &dyn Clock,
+    mut stop: watch::Receiver<bool>,
+) -> Result<u16, JoinError> {
+    for attempt in 1..=u64::from(REGION_WORKERS) {
+        // Its read barrier brings every earlier lease to this replica.
+        is_member(group, &mut stop).await?;
+        if !group.read(|state| state.shares_region_worker(leased)) {
+            return Ok(worker_in_region(number, leased));
+        }
+        let lease = Command::LeaseWorker { node: group.node(), incarnation: new_incarnation(clock) + attempt };
+        if let Outcome::WorkerLeased { worker } = propose_until_decided(group, &lease, &mut stop).await? {
+            leased = worker;
+        }
+    }
+    Err(JoinError::Refused(format!(
+        "all {REGION_WORKERS} worker ids of the region are leased: remove nodes that are gone"
+    )))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault;
 use clicktally_proto::identity::seen_ids::SeenBlock;
 use clicktally_proto::next_move::NextMove;
+use clicktally_proto::region::LateClicks;
 use clicktally_raft_store::group::Group;
 use clicktally_runtime::retry::Backoff;
 use tokio::time::Instant;
@@ -38,8 +39,19 @@ pub(super) async fn commit(
     memory: Arc<GroupMemory>,
     cut: Cut,
 ) -> (CommitEnd, Committed) {
-    let Cut { checkpoint, records, has_dimensions, partials, oldest_arrival_ms, out_records, texts, charges, signed } =
-        cut;
+    let Cut {
+        checkpoint,
+        records,
+        has_dimensions,
+        partials,
+        oldest_arrival_ms,
+        out_records,
+        texts,
+        charges,
+        signed,
+        heartbeats,
+        late,
+    } = cut;
     let shard_id = checkpoint.shard;
     let shard = shard_id.0;
     let committed = Committed {
@@ -76,7 +88,8 @@ pub(super) async fn commit(
     }
     fault::point("checkpoint.before_propose");
     // 3. Propose offsets and counts in one entry.
-    let mut command = Command::count(checkpoint, has_dimensions, charges, signed);
+    let late = LateClicks::owed(late, group.read(|state| state.owed_from_ms(shard_id)));
+    let mut command = Command::count(checkpoint, has_dimensions, charges, signed).with_regions(heartbeats, late);
     let mut attempts = CommitAttempts::default();
     let mut is_waiting_for_room = false;
     loop {
@@ -106,8 +119,9 @@ pub(super) async fn commit(
                         tracing::warn!(
                             shard,
                             node,
-                            "clicks may be counted without their dimensions or signed prices until this node runs, and \
-                             has this build: start or upgrade it, or remove it from the cluster"
+                            "clicks may be counted without their dimensions or signed prices, and regions may seem \
+                             behind, until this node runs and has this build: start or upgrade it, or remove it \
+                             from the cluster"
                         );
                     }
                     METRICS.plain_checkpoints.inc();

@@ -14,6 +14,7 @@ pub mod commit_answer;
 pub mod dedup;
 pub mod group_memory;
 pub mod group_texts;
+mod heartbeats;
 pub mod log_identity;
 mod mailbox;
 pub mod meters;

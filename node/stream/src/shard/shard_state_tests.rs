@@ -11,6 +11,7 @@ use clicktally_proto::identity::id_text::{TWINS, id_of};
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use clicktally_proto::log_time::LogMillis;
+use clicktally_proto::region::Heartbeat;
 use clicktally_state::shards::ShardEntry;
 use prost::Message;
 
@@ -174,4 +175,34 @@ fn the_first_text_of_an_id_is_counted_however_its_clicks_are_packed() {
         assert!(cells.len() == 3 && cells.iter().all(|cell| cell.counts.clicks == 50));
         assert!(cells.iter().any(|cell| Ok(cell.key.id.ad_id) == id_of(TWINS[0])));
     }
+}
+
+#[test]
+fn a_heartbeat_is_no_click_and_goes_into_the_checkpoint_that_passes_it() {
+    let mut state = ShardState::restore(terms(), &ShardEntry::default(), &[]).unwrap();
+    let heartbeat = Heartbeat { region: "us".to_owned(), written_ms: 7, complete_to_ms: 7, ..Heartbeat::default() };
+    state.take(LogRecord { offset: 0, arrival_ms: 9, value: &heartbeat.to_record() });
+    let cut = state.cut().unwrap();
+    assert_eq!((cut.checkpoint.to, cut.checkpoint.outcomes.read, cut.out_records.len()), (1, 0, 0));
+    assert_eq!(cut.heartbeats[0].newest, heartbeat);
+    assert!(state.is_first_cut());
+}
+
+#[test]
+fn a_cut_sums_its_valid_late_clicks_for_the_budgets() {
+    let entry = ShardEntry { watermark_ms: 100 * WINDOW_MS, ..ShardEntry::default() };
+    let mut state = ShardState::restore(terms(), &entry, &[]).unwrap();
+    let own = (1..).filter(|id| terms().partitioner.shard(7, ClickId(*id)) == terms().shard);
+    let click = |(click_id, evidence)| Click {
+        click_id,
+        campaign_id: 7,
+        ad_id: 1,
+        event_time_ms: WINDOW_MS,
+        evidence,
+        ..Click::default()
+    };
+    let clicks: Vec<Click> = own.zip([0, 0, 1]).map(click).collect();
+    state.take(LogRecord { offset: 0, arrival_ms: 100 * WINDOW_MS, value: &encode_record(&clicks) });
+    let late = state.cut().unwrap().late;
+    assert_eq!(late.iter().map(|late| (late.campaign_id, late.minute.0, late.clicks)).collect::<Vec<_>>(), [(7, 1, 2)]);
 }

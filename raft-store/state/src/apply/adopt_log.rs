@@ -25,6 +25,7 @@ impl GroupState {
         }
         self.log_id = Some(log);
         self.shards.begin_log();
+        self.regions.begin_log();
         self.forget_prices();
         if self.adoptions.len() == ADOPTIONS_KEPT_MAX {
             self.adoptions.remove(0);

@@ -65,7 +65,7 @@ impl GroupState {
         }
         self.remember(shard, checkpoint.seen);
         self.advance_watermark(index);
-        self.escrow.end_leases(self.complete_to_ms());
+        self.escrow.end_leases(self.complete_to_everywhere_ms());
         Ok(Outcome::Done)
     }
 

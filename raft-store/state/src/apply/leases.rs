@@ -35,7 +35,7 @@ impl GroupState {
                 Err(Rejection::KeyReused { asked_micros })
             };
         }
-        let behind_ms = log_now_ms.saturating_sub(self.complete_to_ms());
+        let behind_ms = log_now_ms.saturating_sub(self.complete_to_everywhere_ms());
         if behind_ms > BEHIND_MS_MAX {
             return Err(Rejection::CountingBehind { behind_ms });
         }

@@ -18,6 +18,7 @@ mod lease_worker;
 mod leases;
 mod plan_move;
 mod priced_runs;
+mod regions;
 mod register_node;
 mod remove_node;
 mod set_ads;
@@ -95,6 +96,15 @@ impl GroupState {
             | Command::CompactCheckpoint { checkpoint, charges, signed } => {
                 self.apply_checkpoint(index, checkpoint, &charges, &signed)
             }
+            Command::RegionalCheckpoint { checkpoint, charges, signed, heartbeats, late } => {
+                let shard = checkpoint.shard;
+                let outcome = self.apply_checkpoint(index, checkpoint, &charges, &signed);
+                if matches!(outcome, Ok(Outcome::Done)) {
+                    self.note_regions(shard, &heartbeats, &late);
+                }
+                outcome
+            }
+            Command::ExpectRegions { node, secondaries } => self.expect_regions(node, secondaries),
             Command::SetCampaign(terms) => self.set_campaign(index, terms),
             Command::SetDelivery(agreed) => self.agree(index, agreed.terms, Some(agreed.delivery)),
             Command::SinkProgress { published_revision } => self.sink_progress(published_revision),

@@ -1,5 +1,7 @@
 //! Forgets a node. Its shards lose their owner under a new epoch, so it can commit nothing any more.
 
+use std::collections::BTreeSet;
+
 use clicktally_proto::command::{Outcome, Rejection};
 use clicktally_proto::identity::ids::NodeId;
 
@@ -11,6 +13,7 @@ impl GroupState {
             return Err(Rejection::UnknownNode(node));
         }
         self.shards.disown(node);
+        self.list_regions(node, BTreeSet::new());
         Ok(Outcome::Done)
     }
 }

@@ -104,6 +104,10 @@ impl Roster {
         self.levels.insert(node, level) != Some(level)
     }
 
+    pub(crate) fn shares_region_worker(&self, worker: u16) -> bool {
+        self.workers.shares_region_worker(worker)
+    }
+
     pub(crate) fn workers(&mut self) -> &mut WorkerLeases {
         &mut self.workers
     }

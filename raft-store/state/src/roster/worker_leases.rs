@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_proto::identity::ids::{NodeId, WORKERS_MAX};
+use clicktally_proto::region::REGION_WORKERS;
 use serde::{Deserialize, Serialize};
 
 use crate::check::{BrokenInvariant, require};
@@ -30,6 +31,10 @@ impl WorkerLeases {
         self.held.insert(worker, (node, incarnation));
         self.next = (worker + 1) % WORKERS_MAX;
         Some(worker)
+    }
+
+    pub(crate) fn shares_region_worker(&self, worker: u16) -> bool {
+        self.held.keys().any(|other| *other != worker && other % REGION_WORKERS == worker % REGION_WORKERS)
     }
 
     pub(crate) fn release(&mut self, node: NodeId) {
@@ -77,5 +82,14 @@ mod tests {
         assert_breaks(twice.check(), "a node holds one worker id at most");
         let beyond = WorkerLeases { next: 0, held: BTreeMap::from([(WORKERS_MAX, (1, 7))]) };
         assert_breaks(beyond.check(), "a worker id fits its bits of a click id");
+    }
+
+    #[test]
+    fn a_node_that_restarts_often_learns_when_it_meets_another_in_the_range_of_a_region() {
+        let mut leases = WorkerLeases::default();
+        assert_eq!(leases.lease(1, 0), Some(0));
+        let shared =
+            (0..300).filter_map(|life| leases.lease(2, life).filter(|worker| leases.shares_region_worker(*worker)));
+        assert_eq!(shared.collect::<Vec<_>>(), [128, 256]);
     }
 }

@@ -19,7 +19,7 @@ const FORMATS: [Format; 3] = [
     Format { number: 3, level: 1 },
     // The head has tagged fields.
     Format { number: 4, level: 3 },
-    // The head names the campaigns that are paused or archived, and the bound of judged clicks.
+    // The head names the campaigns that are paused or archived, the bound of judged clicks, and regions.
     Format { number: 5, level: 6 },
 ];
 

@@ -173,6 +173,7 @@ fn planned(row: ClickRow, campaign: TextId, door: DoorKind, event_time_ms: u64) 
             cost_per_click_micros: row.cost_per_click_micros,
             impression_token: row.impression_token,
             publisher: row.publisher,
+            consent: row.consent,
         },
     }
 }

@@ -24,7 +24,7 @@ pub(super) struct Advertiser {
     pub(super) id: String,
     pub(super) name: String,
     pub(super) address: Value,
-    currency: String,
+    pub(super) currency: String,
     time_zone: String,
     /// Only shifts the daily rhythm, so it ignores summer time.
     pub(super) utc_offset_minutes: i64,

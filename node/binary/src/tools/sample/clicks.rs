@@ -40,11 +40,11 @@ const DELIVERED_PERCENT_MAX: u64 = 110;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Click<'a> {
     pub(super) event_id: String,
-    timestamp: String,
-    campaign_id: &'a str,
+    pub(super) timestamp: String,
+    pub(super) campaign_id: &'a str,
     ad_id: &'a str,
     ad_format: &'a str,
-    user_id: String,
+    pub(super) user_id: String,
     ip_address: String,
     user_agent: &'a str,
     device_type: &'a str,

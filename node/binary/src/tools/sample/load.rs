@@ -12,10 +12,12 @@ use serde_json::{Value, json};
 
 use super::cast::{Calendar, Life};
 use super::clicks::{SOURCE, history};
+use super::conversions::conversions;
 use super::folder::Sample;
 use super::program::run;
 
 const HISTORY_FILE: &str = "history.csv";
+const CONVERSIONS_PER_REQUEST: usize = 1_000;
 const TICK: Duration = Duration::from_millis(200);
 
 /// Each step is safe to repeat. `sample.toml` lists those that are done by their names.
@@ -23,19 +25,23 @@ const TICK: Duration = Duration::from_millis(200);
 enum Step {
     Catalogue,
     Import,
+    Convert,
     Bill,
     Finalise,
     Issue,
     Pay,
+    Attribute,
 }
 
-const STEPS: [(Step, &str); 6] = [
+const STEPS: [(Step, &str); 8] = [
     (Step::Catalogue, "creating advertisers, campaigns and ads"),
     (Step::Import, "importing the history"),
+    (Step::Convert, "sending conversions"),
     (Step::Bill, "finding fraud and billing each day"),
     (Step::Finalise, "reconciling and finalising each day"),
     (Step::Issue, "issuing invoices with proofs, and filling the reports"),
     (Step::Pay, "recording payments"),
+    (Step::Attribute, "attributing conversions to clicks"),
 ];
 
 /// Does the steps that are not done yet. `url` is that of the first node.
@@ -76,10 +82,12 @@ impl Loader<'_> {
         match step {
             Step::Catalogue => self.create_catalogue().await,
             Step::Import => self.import().await,
+            Step::Convert => self.convert().await,
             Step::Bill => self.command("billing run --day=all").await.map(drop),
             Step::Finalise => self.finalise().await,
             Step::Issue => self.issue().await,
             Step::Pay => self.pay().await,
+            Step::Attribute => self.command("attribution run").await.map(drop),
         }
     }
 
@@ -114,6 +122,15 @@ impl Loader<'_> {
         }
         file.flush()?;
         self.command(&format!("import {HISTORY_FILE} --format=csv --source={SOURCE}")).await.map(drop)
+    }
+
+    async fn convert(&self) -> anyhow::Result<()> {
+        let operator = self.sample.caller(self.url, "operator")?;
+        for items in conversions(&self.sample.cast, self.calendar)?.chunks(CONVERSIONS_PER_REQUEST) {
+            let answer = operator.call(Method::POST, "/v1/conversions", &json!(items)).await?;
+            ensure!(answer["errors"] == json!([]), "conversions were refused: {answer}");
+        }
+        Ok(())
     }
 
     async fn finalise(&self) -> anyhow::Result<()> {

@@ -6,6 +6,7 @@
 
 mod cast;
 mod clicks;
+mod conversions;
 mod folder;
 mod load;
 mod program;

@@ -16,7 +16,16 @@ use crate::project::root;
 
 /// Crates that may not see a library of [`IO_CRATES`], directly or through anything they depend on, because it could
 /// do I/O or tell the time.
-const FREE_OF_IO: [&str; 5] = ["raft-store/state", "proto/budget", "proto/fraud", "proto", "node/foreign-logs"];
+const FREE_OF_IO: [&str; 8] = [
+    "proto/attribution",
+    "proto/anomaly",
+    "raft-store/state",
+    "proto/budget",
+    "proto/fraud",
+    "proto/privacy",
+    "proto",
+    "node/foreign-logs",
+];
 
 const IO_CRATES: &[&str] = &[
     "tokio",

@@ -30,10 +30,12 @@ use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::window_cells::WindowCells;
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
+use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::identity::seen_ids::{DamagedBlock, SeenBlock};
 use clicktally_proto::identity::shard_key::{Partitioner, Place, ShardId};
 use clicktally_proto::lease::LeaseCharge;
 use clicktally_proto::log_time::LogMillis;
+use clicktally_proto::region::{Heartbeat, HeartbeatRun, LateClicks};
 use clicktally_proto::signed_price::SignedClicks;
 use clicktally_state::shards::ShardEntry;
 
@@ -41,6 +43,7 @@ use super::ad_table::AdTables;
 use super::aggregator::{Aggregators, FreshClick};
 use super::dedup::{FreshIds, Horizon, SeenIds};
 use super::group_texts::{GroupTexts, TextsUsed};
+use super::heartbeats::Heartbeats;
 use super::out_records;
 use super::token_book::TokenBook;
 use super::waiting_clicks::{Source, WaitingClicks};
@@ -84,6 +87,8 @@ pub struct Cut {
     /// Which leases pay for some of its clicks.
     pub charges: Vec<LeaseCharge>,
     pub signed: SignedClicks,
+    pub heartbeats: Vec<HeartbeatRun>,
+    pub late: Vec<LateClicks>,
 }
 
 /// Why a click leaves the counting path.
@@ -110,6 +115,9 @@ pub struct ShardState {
     records: u64,
     oldest_arrival_ms: Option<UnixMillis>,
     tokens: TokenBook,
+    heartbeats: Heartbeats,
+    /// Valid late clicks. Each also adds to `out_bytes`, which bounds them.
+    late: BTreeMap<(CampaignId, Minute), u64>,
     out_records: Vec<OutRecord>,
     out_bytes: usize,
     /// `None` after the first cut that had a record.
@@ -146,6 +154,8 @@ impl ShardState {
             records: 0,
             oldest_arrival_ms: None,
             tokens: TokenBook::default(),
+            heartbeats: Heartbeats::default(),
+            late: BTreeMap::new(),
             out_records: Vec::new(),
             out_bytes: 0,
             first_clicks_max: Some(FIRST_CLICKS_MAX),
@@ -205,7 +215,7 @@ impl ShardState {
     /// The shard must not read more before the next cut is taken.
     pub fn is_full(&self) -> bool {
         let clicks_max = self.first_clicks_max.unwrap_or(PENDING_CLICKS_MAX);
-        self.outcomes.read >= clicks_max || self.out_bytes >= PENDING_OUT_BYTES_MAX
+        self.outcomes.read >= clicks_max || self.out_bytes >= PENDING_OUT_BYTES_MAX || self.heartbeats.is_full()
     }
 
     /// Folds the next record. Records must come in log order, from [`ShardState::position`] on.
@@ -220,6 +230,7 @@ impl ShardState {
         let first = waiting.clicks.len();
         let mut texts = LazyTexts::of_record(record.value);
         match texts.decode(&mut waiting.clicks) {
+            Ok(()) if waiting.clicks.len() == first => self.take_heartbeat(record),
             Ok(()) => {
                 self.take_clicks(record, first, &mut waiting, &mut texts);
                 let source = Source { offset: record.offset, value: record.value, clicks: first..waiting.clicks.len() };
@@ -239,6 +250,15 @@ impl ShardState {
             }
         }
         self.waiting = Some(waiting);
+    }
+
+    #[cold]
+    fn take_heartbeat(&mut self, record: LogRecord<'_>) {
+        if let Some(heartbeat) = Heartbeat::of_record(record.value) {
+            // The first cut that has clicks must still be small.
+            self.records -= 1;
+            self.heartbeats.note(heartbeat, record.arrival_ms);
+        }
     }
 
     /// Notes how far the reader has come. It may have passed offsets that hold no readable record: the markers of
@@ -328,6 +348,9 @@ impl ShardState {
             return;
         }
         self.outcomes.late += 1;
+        if !click.is_invalid {
+            *self.late.entry((texts.campaign_id(index, click), Minute::of(click.event_time_ms))).or_default() += 1;
+        }
         if !is_broken("late-dropped") {
             let named = if click.has_texts() { texts.of(index) } else { None };
             self.send(out_records::late(self.terms.shard, offset, horizon.watermark_ms, click, named));
@@ -442,6 +465,7 @@ impl ShardState {
         let out_records = std::mem::take(&mut self.out_records);
         let texts = self.texts().used(self.first_texts);
         let (charges, signed) = self.tokens.cut(&cells);
+        let late = std::mem::take(&mut self.late).into_iter();
         Some(Cut {
             checkpoint,
             records,
@@ -452,6 +476,8 @@ impl ShardState {
             texts,
             charges,
             signed,
+            heartbeats: self.heartbeats.cut(),
+            late: late.map(|((campaign_id, minute), clicks)| LateClicks { campaign_id, minute, clicks }).collect(),
         })
     }
 }

@@ -178,12 +178,12 @@ mod tests {
         for (primary, path, status, told) in [
             (201, "/v1/budget/leases", 201, "Bearer mine"),
             (409, "/v1/budget/leases/7/settle", 409, "/leases/7/settle"),
-            (0, "/v1/budget/leases", 503, "/problems/primary-unreachable"),
-            (0, "/v1/conversions", 503, "/problems/primary-unreachable"),
-            (200, "/v1/campaigns", 421, "/problems/not-primary"),
-            (200, "/v1/verdicts", 421, "/problems/not-primary"),
-            (200, "/v1/privacy/erasures", 421, "/problems/not-primary"),
-            (200, "/v1/clicks", 400, "/problems/no-valid-click"),
+            (0, "/v1/budget/leases", 503, ProblemKind::PrimaryUnreachable.uri()),
+            (0, "/v1/conversions", 503, ProblemKind::PrimaryUnreachable.uri()),
+            (200, "/v1/campaigns", 421, ProblemKind::NotPrimary.uri()),
+            (200, "/v1/verdicts", 421, ProblemKind::NotPrimary.uri()),
+            (200, "/v1/privacy/erasures", 421, ProblemKind::NotPrimary.uri()),
+            (200, "/v1/clicks", 400, ProblemKind::NoValidClick.uri()),
         ] {
             let answer = ask(secondary(Echo(primary, PROBLEM_TYPE, 0)), "POST", path, "{}").await;
             assert!(answer.0 == status && answer.1.contains(told), "{path}: {answer:?}");

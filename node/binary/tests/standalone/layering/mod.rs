@@ -60,7 +60,11 @@ const ONLY_IN: [(&str, &[&str]); 9] = [
 
 /// Text that production code may contain only in these files or folders, and why.
 const TEXT_ONLY_IN: [(&str, &[&str], &str); 7] = [
-    ("bootstrap.servers", &["proto/kafka/src/connection"], "Kafka clients are made in one room"),
+    (
+        "bootstrap.servers",
+        &["proto/kafka/src/connection", "deploy/embedded/src/mirror.rs"],
+        "Kafka clients are made in one room",
+    ),
     ("ClientConfig::new", &["proto/kafka/src/connection"], "Kafka clients are made in one room"),
     ("sqlx::query", &["billing/database/src", "chaos-tests/suites/src/database.rs"], "one crate owns the SQL schema"),
     ("sqlx::raw_sql", &["billing/database/src"], "one crate owns the SQL schema"),

@@ -117,7 +117,8 @@ async fn an_erased_person_is_in_no_store_also_after_a_restore_and_a_neighbour_is
     let counts = ["clicks", "malformed_records"].map(|list| own[list].as_array().unwrap().len());
     assert_eq!((counts, &own["clicks"][2]["verdicts"][0]["class"]), ([3, 1], &json!("sivt")), "{own}");
     assert!(ERASED.iter().all(|value| own["clicks"][0].to_string().contains(value)), "{own}");
-    assert_eq!(own["purposes"][5]["retention_days"], 8, "a week, and a segment of a day: {own}");
+    let of_log = own["purposes"].as_array().unwrap().iter().find(|one| one["fields"] == "a second copy of all fields");
+    assert_eq!(of_log.unwrap()["retention_days"], 8, "a week, and a segment of a day: {own}");
 
     let in_log = [("kafka raw_clicks", 4), ("kafka quarantine", 1), ("kafka verdicts", 1)];
     let is_everywhere = async || {

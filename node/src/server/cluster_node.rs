@@ -61,6 +61,7 @@ use crate::privacy::Intake;
 use crate::secondary;
 use crate::server::auto_join::AutoJoin;
 use crate::server::http_ports::{HttpPorts, bind, follow_files, open_gate};
+use crate::server::raft_threads::RaftThreads;
 use crate::spool::{Spool, drain};
 
 /// The line that a node logs once it serves. Programs that start a node wait for it.
@@ -82,6 +83,8 @@ pub struct ClusterNode {
     spool: Arc<Spool>,
     /// Has one task once the node serves. It outlasts the member's own tasks.
     spool_drain: JoinSet<()>,
+    /// Last, because it must outlive the member.
+    _raft_threads: RaftThreads,
 }
 
 impl ClusterNode {
@@ -112,7 +115,8 @@ impl ClusterNode {
         let spool = spool.with_context(|| format!("cannot read the spool {}", folder.display()))?;
         let spool = Arc::new(spool.keeping_damaged_files(config.privacy.set_aside_days));
 
-        let between_nodes = PeerInterface::open(&config.cluster)?;
+        let raft = RaftThreads::start(config.cluster.groups).context("starting the threads of Raft")?;
+        let between_nodes = PeerInterface::open(&config.cluster, raft.handle.clone())?;
         let auto_join = match config.cluster.auto_join {
             true => Some(AutoJoin::prepare(&mut config, between_nodes.transport()).await?),
             false => None,
@@ -132,7 +136,7 @@ impl ClusterNode {
         };
         let own = member_config(&config, clock.as_ref())?;
         crate::backup::plant_seeds(&config, &own.store, seams.storage.as_ref(), &seams.transport).await?;
-        let member = Member::open(own, seams).await;
+        let member = raft.handle.spawn(Member::open(own, seams)).await?;
         if let (Some(auto_join), Err(OpenError::Wiped { .. })) = (&auto_join, &member) {
             auto_join.set_folder_aside()?;
             anyhow::bail!("node {} has lost its disk: start it again, and it joins under a new id", config.node.id);
@@ -140,7 +144,14 @@ impl ClusterNode {
         let member = member?;
         between_nodes.serve(member.store(), peers)?;
         member.jobs().start(LogTopics::new(Arc::clone(&log), is_log_checked));
-        let mut node = ClusterNode { id: config.node.id, member, auto_join, spool, spool_drain: JoinSet::new() };
+        let mut node = ClusterNode {
+            id: config.node.id,
+            member,
+            auto_join,
+            spool,
+            spool_drain: JoinSet::new(),
+            _raft_threads: raft,
+        };
         if let Err(error) = node.run(config, http, between_nodes, log, clock, database).await {
             node.stop().await;
             return Err(error);

@@ -3,5 +3,6 @@
 mod auto_join;
 mod cluster_node;
 mod http_ports;
+mod raft_threads;
 
 pub use cluster_node::{ClusterNode, READY_LINE};

@@ -19,6 +19,7 @@ use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
 use openraft::{RaftMetrics, ReadPolicy, ServerState};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::blocking::{self, Unfinished};
 use crate::group::errors::ProposeError;
 use crate::group::replica::Replica;
 use crate::group::state_machine::Raft;
@@ -39,6 +40,8 @@ pub(super) const MEMBERS_DEADLINE: Duration = Duration::from_secs(120);
 const LEVEL_DEADLINE: Duration = Duration::from_millis(300);
 /// Pause before the next search for a leader.
 const SEARCH_PAUSE: Duration = Duration::from_millis(50);
+/// A larger command is checked on a blocking thread, so that no heartbeat waits for it.
+const CHECKED_INLINE_BYTES_MAX: usize = 64 * 1024;
 /// Value of `fresh_as_of` for a replica that was never proven fresh.
 const NEVER: u64 = u64::MAX;
 
@@ -199,10 +202,19 @@ impl GroupCore {
     pub(crate) async fn lead_for_peer(&self, request: &LeaderRequest) -> LeaderReply {
         if let LeaderRequest::Propose { command, level } = request
             && *level <= self.command_level
-            && let Err(error) = read_command(command, self.command_level)
         {
-            tracing::error!(group = self.id.0, %error, "refused a command that cannot be read");
-            return LeaderReply::Refused(format!("the command cannot be read: {error}"));
+            let (frame, level) = (command.clone(), self.command_level);
+            let check = move || read_command(&frame, level).err();
+            let checked =
+                if command.len() > CHECKED_INLINE_BYTES_MAX { blocking::run(check).await } else { Ok(check()) };
+            match checked {
+                Ok(None) => {}
+                Ok(Some(error)) => {
+                    tracing::error!(group = self.id.0, %error, "refused a command that cannot be read");
+                    return LeaderReply::Refused(format!("the command cannot be read: {error}"));
+                }
+                Err(error) => return LeaderReply::Refused(error.to_string()),
+            }
         }
         self.lead(request).await
     }
@@ -230,12 +242,15 @@ impl GroupCore {
                 command.len()
             ));
         }
-        if level > COMMAND_LEVEL_MIN
-            && self.is_leader()
-            && let Some(node) = self.below_level(level).await
-        {
-            let rejection = Rejection::NeedsUpgrade { node };
-            return LeaderReply::Done(LeaderAnswer::Outcome(Outcome::Rejected(rejection)));
+        if level > COMMAND_LEVEL_MIN && self.is_leader() {
+            match self.below_level(level).await {
+                Ok(None) => {}
+                Ok(Some(node)) => {
+                    let rejection = Rejection::NeedsUpgrade { node };
+                    return LeaderReply::Done(LeaderAnswer::Outcome(Outcome::Rejected(rejection)));
+                }
+                Err(error) => return LeaderReply::Refused(error.to_string()),
+            }
         }
         if is_broken("answered-uncommitted") && self.is_leader() {
             let raft = self.raft.clone();
@@ -250,21 +265,21 @@ impl GroupCore {
     }
 
     /// A member that would stop at a command of this level.
-    async fn below_level(&self, level: u16) -> Option<NodeId> {
+    async fn below_level(&self, level: u16) -> Result<Option<NodeId>, Unfinished> {
         if is_broken("level-unchecked") {
-            return None;
+            return Ok(None);
         }
         let members = self.metrics().membership_config;
-        let below: Vec<(NodeId, bool)> = self.replica.read(|state| {
+        let below = self.replica.read_unblocked(move |state| -> Vec<(NodeId, bool)> {
             let nodes = members.membership().nodes().map(|(node, _)| *node);
             let below = nodes.filter(|node| state.command_level(*node) < level);
             below.map(|node| (node, state.has_announced_level(node))).collect()
         });
-        let asked = below.into_iter().map(|(node, has_announced)| async move {
+        let asked = below.await?.into_iter().map(|(node, has_announced)| async move {
             let applies = !has_announced && self.ask_level(node).await.is_some_and(|told| told >= level);
             (!applies).then_some(node)
         });
-        join_all(asked).await.into_iter().flatten().next()
+        Ok(join_all(asked).await.into_iter().flatten().next())
     }
 
     /// Asks a member that has not announced its level. It does that only once it holds every entry, which may take

@@ -15,6 +15,7 @@ use openraft::EntryPayload;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{oneshot, watch};
 
+use crate::blocking::{self, Unfinished};
 use crate::raft_metrics::METRICS;
 use crate::type_config::{Entry, LogId, SnapshotMeta, StoredMembership};
 use clicktally_state::apply::NewerCommand;
@@ -49,6 +50,18 @@ impl Replica {
 
     pub(crate) fn read<R>(&self, look: impl FnOnce(&GroupState) -> R) -> R {
         look(&self.applied_state.read().state)
+    }
+
+    /// For the threads that answer heartbeats: while an entry is applied, a blocking thread waits for the lock.
+    pub(crate) async fn read_unblocked<R: Send + 'static>(
+        self: &Arc<Replica>,
+        look: impl FnOnce(&GroupState) -> R + Send + 'static,
+    ) -> Result<R, Unfinished> {
+        if let Some(applied) = self.applied_state.try_read() {
+            return Ok(look(&applied.state));
+        }
+        let replica = Arc::clone(self);
+        blocking::run(move || replica.read(look)).await
     }
 
     /// With the index of the last applied entry; 0 before the first one.

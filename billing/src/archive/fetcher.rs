@@ -26,8 +26,10 @@ const READ_RECORDS_MAX: usize = 1_000;
 const QUEUE_READS_MAX: usize = 16;
 /// Answers of the log that the thread has not taken apart yet.
 const HELD_BYTES_MAX: usize = 32 << 20;
-/// The pause of the thread when no shard has news. Also how long it takes to notice that its fetcher was dropped.
-const IDLE_PAUSE: Duration = Duration::from_millis(20);
+/// The pause of the thread when no shard has news. It doubles from the shortest to the longest, which is also how long
+/// the thread takes to notice that its fetcher was dropped.
+const IDLE_PAUSE_MIN: Duration = Duration::from_millis(20);
+const IDLE_PAUSE_MAX: Duration = Duration::from_millis(320);
 const BROKER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What was read of one shard since the read before.
@@ -89,6 +91,7 @@ fn fetch_all(
 ) -> Result<(), LogError> {
     let open = |(shard, from): (&ShardId, &u64)| Ok((*shard, readers.open(*shard, *from, log)?));
     let mut shards = from.iter().map(open).collect::<Result<Vec<_>, LogError>>()?;
+    let mut pause = IDLE_PAUSE_MIN;
     while !stop.load(Ordering::Relaxed) {
         let mut is_idle = true;
         for (shard, reader) in &mut shards {
@@ -99,8 +102,9 @@ fn fetch_all(
             }
         }
         if is_idle {
-            std::thread::sleep(IDLE_PAUSE);
+            std::thread::sleep(pause);
         }
+        pause = if is_idle { (pause * 2).min(IDLE_PAUSE_MAX) } else { IDLE_PAUSE_MIN };
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use clicktally_proto::identity::shard_key::ShardId;
 
 use crate::partition_readers::Reading;
 
-/// Each read asks the broker anew. A shard looks every ten milliseconds, so this takes a tenth of a second at least.
+/// Each read asks the broker anew. A shard pauses between two reads, so this takes a tenth of a second at least.
 const READS_MAX: u32 = 10;
 
 /// How often damage was met at one offset.

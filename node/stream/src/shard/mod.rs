@@ -22,6 +22,7 @@ pub mod out_records;
 pub mod shard_state;
 mod token_book;
 mod waiting_clicks;
+mod wake_ups;
 pub mod watermark;
 
 #[cfg(test)]

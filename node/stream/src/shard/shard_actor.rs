@@ -24,10 +24,9 @@ use super::meters::ShardMeters;
 use super::metrics::METRICS;
 use super::shard_life::Arrival;
 use super::shard_state::ShardState;
+use super::wake_ups::{BUSY_PAUSE, drain_pause, until_checkpoint};
 use crate::log_clock::LogClock;
 
-/// Each wake-up costs as much as the work it does. Ten milliseconds keep latency low and wake-ups rare.
-const DRAIN_EVERY: Duration = Duration::from_millis(10);
 /// Records requested from the reader at a time. After a start it is one at a time, because the first checkpoint must be
 /// small. After `CLICKS_PER_TURN_MAX` clicks, the other shards of the thread get their turn.
 const RECORDS_PER_DRAIN: usize = 128;
@@ -78,6 +77,10 @@ pub(super) struct ShardActor {
     is_finishing: bool,
     /// Another turn of draining is already queued.
     has_turn: bool,
+    /// Clicks read since the last pause between drains began.
+    drained_clicks: u64,
+    /// The next drain, and the pause before it.
+    next_drain: (SpawnHandle, Duration),
     ended: Option<oneshot::Sender<ShardEnd>>,
 }
 
@@ -106,9 +109,29 @@ impl ShardActor {
             awaits_first: true,
             is_finishing: false,
             has_turn: false,
+            drained_clicks: 0,
+            next_drain: (SpawnHandle::default(), BUSY_PAUSE),
             ended: Some(sender),
         };
         (actor, receiver)
+    }
+
+    fn plan_drain(&mut self, ctx: &mut Context<ShardActor>) {
+        let clicks = std::mem::take(&mut self.drained_clicks);
+        let pause = if self.awaits_first { BUSY_PAUSE } else { drain_pause(self.next_drain.1, clicks) };
+        let planned = ctx.run_later(pause, |actor, ctx| {
+            actor.drain(ctx);
+            actor.plan_drain(ctx);
+        });
+        self.next_drain = (planned, pause);
+    }
+
+    fn plan_checkpoint(pause: Duration, ctx: &mut Context<ShardActor>) {
+        ctx.run_later(pause, |actor, ctx| {
+            let ShardParts { group, clock, checkpoint_interval, .. } = &actor.parts;
+            ShardActor::plan_checkpoint(until_checkpoint(group.id(), *checkpoint_interval, clock.now_ms()), ctx);
+            actor.checkpoint(ctx);
+        });
     }
 
     fn drain(&mut self, ctx: &mut Context<ShardActor>) {
@@ -162,6 +185,7 @@ impl ShardActor {
                 }
             }
         };
+        self.drained_clicks += self.parts.state.outcomes().read - read_before;
         let has_first = self.awaits_first && self.parts.state.outcomes().read > 0 && !self.is_committing;
         if has_first || self.parts.state.is_full() {
             self.checkpoint(ctx);
@@ -192,6 +216,13 @@ impl ShardActor {
         ctx.spawn(question.into_actor(self).map(move |end, actor, ctx| {
             let is_stamped_late = is_broken("proof-after-answer");
             let proven_at_ms = if is_stamped_late { actor.parts.log_clock.reached() } else { asked_at_ms };
+            actor.drain(ctx);
+            if actor.ended.is_none() {
+                return;
+            }
+            // This drain replaces the planned one, so an idle shard wakes only for its checkpoints.
+            ctx.cancel_future(actor.next_drain.0);
+            actor.plan_drain(ctx);
             actor.note_end(proven_at_ms, end);
             actor.propose(ctx);
         }));
@@ -296,10 +327,10 @@ impl Actor for ShardActor {
     type Context = Context<ShardActor>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        ctx.run_interval(DRAIN_EVERY, |actor, ctx| actor.drain(ctx));
+        self.plan_drain(ctx);
         // Proves an idle shard complete at once. A shard with waiting clicks commits its first drain.
         self.checkpoint(ctx);
-        ctx.run_interval(self.parts.checkpoint_interval, |actor, ctx| actor.checkpoint(ctx));
+        ShardActor::plan_checkpoint(self.parts.checkpoint_interval, ctx);
     }
 }
 

@@ -24,9 +24,12 @@ const _: () = assert!(ANSWER_BYTES + WRITTEN_RECORD_BYTES_MAX + ENVELOPE_BYTES_M
 const WAIT_MAX: Duration = Duration::from_millis(100);
 /// The same while a partition is left out, which may have room again long before the others have news.
 const WAIT_MAX_LEFT_OUT: Duration = Duration::from_millis(10);
+/// The same after so many answers in a row without a record. A partition that gets a reader interrupts this wait.
+pub(super) const WAIT_MAX_IDLE: Duration = Duration::from_secs(2);
+const IDLE_ANSWERS: u32 = 20;
 
 /// After an answer smaller than this, the next Fetch waits for [`TRICKLE_PAUSE`]. A Fetch costs broker and fetcher the
-/// same whether it brings one click or a thousand, and readers look only every ten milliseconds.
+/// same whether it brings one click or a thousand, and readers look at most every ten milliseconds.
 const TRICKLE_BYTES: usize = 64 * 1024;
 const TRICKLE_PAUSE: Duration = Duration::from_millis(5);
 
@@ -51,8 +54,12 @@ pub(super) fn put_in_order<T>(asked: &mut [(FetchPosition, T)]) {
     asked.sort_by_key(|(position, _)| position.served);
 }
 
-pub(super) fn wait_max(is_any_left_out: bool) -> Duration {
-    if is_any_left_out { WAIT_MAX_LEFT_OUT } else { WAIT_MAX }
+pub(super) fn wait_max(is_any_left_out: bool, empty_answers: u32) -> Duration {
+    match (is_any_left_out, empty_answers) {
+        (true, _) => WAIT_MAX_LEFT_OUT,
+        (false, ..IDLE_ANSWERS) => WAIT_MAX,
+        (false, _) => WAIT_MAX_IDLE,
+    }
 }
 
 /// How long to wait between two questions, by the size of the last answer.

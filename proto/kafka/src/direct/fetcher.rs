@@ -246,7 +246,7 @@ impl Shared {
 
     async fn ask_until_lost(&self, broker: BrokerId, address: &str) -> Result<(), BrokerError> {
         let mut connection: Option<BrokerConnection> = None;
-        let mut answers = 0;
+        let (mut answers, mut empty_answers) = (0, 0_u32);
         loop {
             if self.leaders.lock().brokers.get(&broker).is_none_or(|known| known != address) {
                 return Ok(());
@@ -261,15 +261,26 @@ impl Shared {
                 }
                 chosen => chosen,
             };
-            let connection = match &mut connection {
+            let open = match &mut connection {
                 Some(connection) => connection,
                 none => none.insert(BrokerConnection::open(&self.connection, address).await?),
             };
-            let version = connection.version(ApiKey::Fetch, FETCH_VERSIONS)?;
-            let wait = fetch_plan::wait_max(left_out > 0);
+            let version = open.version(ApiKey::Fetch, FETCH_VERSIONS)?;
+            let wait = fetch_plan::wait_max(left_out > 0, empty_answers);
             let question = question(&self.topic, &asked, version, wait);
             let sent = Instant::now();
-            let answer: Answer<FetchResponse> = connection.ask(ApiKey::Fetch, version, &question, wait).await?;
+            let answer: Answer<FetchResponse> = tokio::select! {
+                biased;
+                answer = open.ask(ApiKey::Fetch, version, &question, wait) => answer?,
+                () = self.wait_for_other_reader(broker, &asked), if wait == fetch_plan::WAIT_MAX_IDLE => {
+                    // A broker answers in order, so only a new connection can overtake the question.
+                    (connection, empty_answers) = (None, 0);
+                    continue;
+                }
+            };
+            let mut parts = answer.message.responses.iter().flat_map(|topic| &topic.partitions);
+            let is_empty = parts.all(|part| part.records.as_ref().is_none_or(|records| records.is_empty()));
+            empty_answers = if is_empty { empty_answers.saturating_add(1) } else { 0 };
             hold.resize(answer.bytes);
             // The answer is smaller than what was counted for it, so another broker may be asked now.
             self.memory.tell();
@@ -292,6 +303,20 @@ impl Shared {
         drop(hold);
         if is_full {
             room.await;
+        }
+    }
+
+    /// Waits until the broker leads the partition of a reader that is not among those asked for.
+    async fn wait_for_other_reader(&self, broker: BrokerId, asked: &Asked) {
+        loop {
+            // It hears every notification from here on.
+            let changed = self.memory.room.notified();
+            self.memory.want_room();
+            let is_asked = |feed: &Arc<Feed>| asked.iter().any(|(_, (known, _))| Arc::ptr_eq(known, feed));
+            if !self.choose(broker).0.iter().all(|(_, (feed, _))| is_asked(feed)) {
+                return;
+            }
+            changed.await;
         }
     }
 

@@ -1,0 +1,51 @@
+//! When a shard's actor wakes up. A wake-up costs as much as a hundred clicks, and a round of Raft as thousands. Pure.
+
+use std::time::Duration;
+
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::identity::shard_key::GroupId;
+
+/// The pauses between two drains. They delay no click, because a shard also drains before each checkpoint.
+pub(super) const BUSY_PAUSE: Duration = Duration::from_millis(10);
+const TRICKLE_PAUSE: Duration = Duration::from_millis(50);
+const IDLE_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// With so many clicks in one pause, a longer pause could fill the reader's queue.
+const BUSY_CLICKS: u64 = 200;
+/// From the checkpoints of one group to those of the next. It spreads any number of groups over the default interval.
+const GROUP_STEP_MS: u64 = 309;
+
+/// `clicks`: how many were read since the `last` pause began.
+pub(super) fn drain_pause(last: Duration, clicks: u64) -> Duration {
+    match clicks {
+        0 => (last * 2).min(IDLE_PAUSE_MAX),
+        1..BUSY_CLICKS => (last * 2).min(TRICKLE_PAUSE),
+        _ => BUSY_PAUSE,
+    }
+}
+
+/// All shards of a group cut at the same moments, so that their entries share appends and fsyncs. Clocks that differ
+/// only lose that saving.
+pub(super) fn until_checkpoint(group: GroupId, interval: Duration, now_ms: UnixMillis) -> Duration {
+    let interval_ms = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX).max(1);
+    Duration::from_millis(interval_ms - now_ms.wrapping_add(u64::from(group.0) * GROUP_STEP_MS) % interval_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_idle_shard_wakes_rarely_and_a_backlog_ends_that_at_once() {
+        let idle = (0..10).fold(BUSY_PAUSE, |last, _| drain_pause(last, 0));
+        assert_eq!([0, 1, 5_000].map(|clicks| drain_pause(idle, clicks).as_millis()), [1_000, 50, 10]);
+    }
+
+    #[test]
+    fn the_shards_of_a_group_cut_together_within_one_interval() {
+        let at = |group, now_ms: u64| {
+            u128::from(now_ms) + until_checkpoint(GroupId(group), Duration::from_millis(500), now_ms).as_millis()
+        };
+        assert_eq!([1_000, 1_001, 1_499, 1_500].map(|now_ms| at(0, now_ms)), [1_500, 1_500, 1_500, 2_000]);
+        assert_ne!(at(1, 1_000), at(0, 1_000));
+    }
+}

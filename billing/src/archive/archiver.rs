@@ -3,6 +3,7 @@
 //! records held; what the log does not give is passed only by an operator's word. On restart: nothing to recover; it
 //! reads on from the manifest.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +23,7 @@ use super::gap::gap_at;
 use super::offsets::{end_offsets, log_start_offset};
 use super::options::ArchiveOptions;
 use super::store::ArchiveStore;
-use super::write_file::{Place, Withheld, write_file};
+use super::write_file::{Place, Withheld, write_files};
 use crate::error::BillingError;
 use crate::metrics::BillingMetrics;
 
@@ -212,14 +213,12 @@ impl Archiver {
         let limits = self.options.limits();
         let due: Vec<ShardId> =
             self.buffers.iter().filter(|(_, buffer)| buffer.is_due(&limits, now)).map(|(shard, _)| *shard).collect();
-        for shard in due {
-            self.flush(shard).await?;
-        }
+        self.flush(&due).await?;
         while self.buffers.values().map(ShardBuffer::bytes).sum::<usize>() > self.options.buffered_bytes_max {
-            let Some(largest) = self.buffers.iter().max_by_key(|(_, b)| b.bytes()).map(|(shard, _)| *shard) else {
-                break;
-            };
-            self.flush(largest).await?;
+            let mut largest: Vec<ShardId> = self.buffers.keys().copied().collect();
+            largest.sort_by_key(|shard| Reverse(self.buffers[shard].bytes()));
+            largest.truncate(self.options.shards_at_once);
+            self.flush(&largest).await?;
         }
         let oldest = self.buffers.values().map(|buffer| buffer.age(now)).max().unwrap_or_default();
         if let Some(backlog) = &self.metrics.archive_backlog_seconds {
@@ -241,28 +240,25 @@ impl Archiver {
     async fn flush_all(&mut self) -> Result<(), BillingError> {
         let filled: Vec<ShardId> =
             self.buffers.iter().filter(|(_, b)| !b.is_empty()).map(|(shard, _)| *shard).collect();
-        for shard in filled {
-            self.flush(shard).await?;
-        }
-        Ok(())
+        self.flush(&filled).await
     }
 
-    async fn flush(&mut self, shard: ShardId) -> Result<(), BillingError> {
-        let now_ms = self.clock.now_ms();
-        let segments = self.buffers.get_mut(&shard).map(|buffer| buffer.take(now_ms)).unwrap_or_default();
-        for segment in segments {
-            self.archive(segment).await?;
-        }
-        Ok(())
-    }
-
-    async fn archive(&mut self, segment: Segment) -> Result<(), BillingError> {
-        let records = segment.records.len() as u64;
-        let ArchiveOptions { stream, partitioner, .. } = self.options;
+    async fn flush(&mut self, shards: &[ShardId]) -> Result<(), BillingError> {
+        let ArchiveOptions { stream, partitioner, shards_at_once, .. } = self.options;
         let place = Place { stream, log_generation: self.log_generation, partitioner };
-        write_file(&mut self.session, &self.store, place, &self.withheld, segment).await?;
-        self.metrics.archived_records.inc_by(records);
-        self.metrics.archive_files.inc();
+        let now_ms = self.clock.now_ms();
+        let mut waiting: Vec<Segment> = Vec::new();
+        for shard in shards {
+            waiting.extend(self.buffers.get_mut(shard).map(|buffer| buffer.take(now_ms)).unwrap_or_default());
+        }
+        while !waiting.is_empty() {
+            let segments: Vec<Segment> = waiting.drain(..shards_at_once.min(waiting.len())).collect();
+            let (files, records) =
+                (segments.len(), segments.iter().map(|segment| segment.records.len()).sum::<usize>());
+            write_files(&mut self.session, &self.store, place, &self.withheld, segments).await?;
+            self.metrics.archived_records.inc_by(records as u64);
+            self.metrics.archive_files.inc_by(files as u64);
+        }
         Ok(())
     }
 }

@@ -19,7 +19,7 @@ use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 
 use super::buffer::{Segment, hour_of};
 use super::store::ArchiveStore;
-use super::write_file::{Place, Withheld, write_file};
+use super::write_file::{Place, Withheld, write_files};
 use crate::error::BillingError;
 
 /// Clicks in memory. They are sorted by shard and day, and written.
@@ -146,7 +146,7 @@ impl Importer {
         let segment = Segment { shard, hour, offset_from, offset_to, records };
         let place = Place { stream: ArchivedStream::Clicks, log_generation: IMPORTS, partitioner: self.partitioner };
         claim_file(&mut self.session, self.id, &segment.file_name(place.stream, IMPORTS)).await?;
-        write_file(&mut self.session, &self.store, place, &self.withheld, segment).await?;
+        write_files(&mut self.session, &self.store, place, &self.withheld, vec![segment]).await?;
         *next = offset_to;
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! What an archiver reads, and when it writes a file.
 
+use std::num::NonZero;
 use std::time::Duration;
 
 use clicktally_attribution::conversion;
@@ -30,6 +31,8 @@ pub struct ArchiveOptions {
     pub file_age_max: Duration,
     /// Over all shards; the largest buffer goes first. At least `file_bytes_max`.
     pub buffered_bytes_max: usize,
+    /// How many shards are encoded and uploaded at once; at least one.
+    pub shards_at_once: usize,
 }
 
 impl ArchiveOptions {
@@ -46,6 +49,8 @@ impl ArchiveOptions {
             file_bytes_max: 64 << 20,
             file_age_max: Duration::from_secs(60),
             buffered_bytes_max: 256 << 20,
+            // The other cores are for capture and counting.
+            shards_at_once: std::thread::available_parallelism().map_or(1, NonZero::get).div_ceil(2),
         }
     }
 

@@ -1,4 +1,4 @@
-//! One file of the archive, from its records to its row in the manifest.
+//! Files of the archive, from their records to their rows in the manifest.
 
 use clicktally_archive_file::{encode_collected, encode_conversions, encode_verdicts};
 use clicktally_database::billing::{ArchivedStream, NewFile, manifest};
@@ -8,6 +8,7 @@ use clicktally_privacy::Hidden;
 use clicktally_privacy::consent::Collection;
 use clicktally_proto::fault;
 use clicktally_proto::identity::shard_key::Partitioner;
+use futures::future::try_join_all;
 
 use super::buffer::Segment;
 use super::store::{ArchiveStore, sha256_of};
@@ -40,15 +41,30 @@ impl Withheld {
     }
 }
 
-/// 1. Encode, off this thread. 2. The file, durably. 3. The manifest row. A crash after 2 leaves an orphan that no
-///    query reads.
-pub(super) async fn write_file(
+/// 1. Encode, each on a thread of its own. 2. The files, durably. 3. The manifest rows, in order. A crash after 2 leaves
+///    orphans that no query reads.
+pub(super) async fn write_files(
     session: &mut LockSession,
     store: &ArchiveStore,
     place: Place,
     withheld: &Withheld,
-    segment: Segment,
+    segments: Vec<Segment>,
 ) -> Result<(), BillingError> {
+    let collection = withheld.now().await?;
+    let encoded = try_join_all(segments.into_iter().map(|segment| encode(place, collection.clone(), segment))).await?;
+    // A dead session has lost the lock: another one may be writing a file of this name already.
+    session.require_held().await?;
+    let upload = |(new, content): (NewFile, Vec<u8>)| async move { store.put(&new.file, content).await.map(|_| new) };
+    for new in try_join_all(encoded.into_iter().map(upload)).await? {
+        fault::point("archive.after_upload");
+        manifest::add_file(session, &new).await?;
+        fault::point("archive.after_manifest");
+        tracing::debug!(file = new.file, rows = new.rows, "archived");
+    }
+    Ok(())
+}
+
+async fn encode(place: Place, collection: Collection, segment: Segment) -> Result<(NewFile, Vec<u8>), BillingError> {
     let Segment { offset_from, offset_to, .. } = segment;
     assert!(
         segment.records.is_sorted_by(|a, b| a.offset < b.offset)
@@ -57,7 +73,6 @@ pub(super) async fn write_file(
     );
     let Place { stream, log_generation, partitioner } = place;
     let (file, shard, hour) = (segment.file_name(stream, log_generation), segment.shard, segment.hour);
-    let collection = withheld.now().await?;
     let (encoded, sha256) = tokio::task::spawn_blocking(move || {
         let encoded = match stream {
             ArchivedStream::Clicks => encode_collected(segment.shard, &segment.records, partitioner, &collection)?,
@@ -72,10 +87,6 @@ pub(super) async fn write_file(
     let bytes = u64::try_from(encoded.content.len()).map_err(|_| BillingError::Overflow("bytes"))?;
     // Checked before anything is written: an id of the log that PostgreSQL cannot hold would only fail at the row.
     bigint(offset_to, "log offset")?;
-    // A dead session has lost the lock: another one may be writing a file of this name already.
-    session.require_held().await?;
-    store.put(&file, encoded.content).await?;
-    fault::point("archive.after_upload");
     let new = NewFile {
         file,
         stream,
@@ -91,8 +102,5 @@ pub(super) async fn write_file(
         event_times_ms: encoded.event_times_ms,
         days: encoded.days.into_iter().filter_map(Day::of).collect(),
     };
-    manifest::add_file(session, &new).await?;
-    fault::point("archive.after_manifest");
-    tracing::debug!(file = new.file, rows = new.rows, "archived");
-    Ok(())
+    Ok((new, encoded.content))
 }

@@ -25,8 +25,7 @@ pub enum BillingError {
     )]
     Folder { folder: String, source: std::io::Error },
     #[error(
-        "the verdicts exceed [billing] memory_mib, and their temporary file failed: {0}; set TMPDIR to a writable \
-         folder with free space"
+        "the temporary file of a day's cells or verdicts failed: {0}; set TMPDIR to a writable folder with free space"
     )]
     TemporaryFile(std::io::Error),
     #[error(

@@ -19,7 +19,7 @@ const EPOCH_2000_MS: i64 = 946_684_800_000;
 /// Bytes sent in one message: large enough that the cost of a message does not show, small enough to stay in the cache.
 const CHUNK_BYTES: usize = 64 * 1024;
 
-/// A table that rows are copied into, all columns in order.
+/// A table that rows are copied into: all columns in order, or those that follow its name.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CopyTarget {
     pub(crate) table: &'static str,

@@ -3,15 +3,15 @@
 use arrow::array::{Array, ArrowPrimitiveType, AsArray, PrimitiveArray, StringArray};
 use arrow::datatypes::{Int64Type, UInt32Type};
 use arrow::record_batch::RecordBatch;
-use clicktally_database::billing::StagedCell;
+use clicktally_archive_file::scan::{CellDetails, ScannedCell};
 use clicktally_proto::counts::dimensions::Dimensions;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::signed_price::SignedPrice;
 
-use crate::error::BillingError;
+use crate::error::{BillingError, unsigned};
 
-/// Cells of a query result whose columns are named as the fields of [`StagedCell`], with `signed_micros` as the price.
-pub(crate) fn cells_of(batch: &RecordBatch) -> Result<Vec<StagedCell>, BillingError> {
+/// Cells of a query result whose columns are named as the fields of [`ScannedCell`], with `signed_micros` as the price.
+pub(crate) fn cells_of(batch: &RecordBatch) -> Result<Vec<ScannedCell>, BillingError> {
     let (minutes, dimensions) = (numbers::<UInt32Type>(batch, "minute")?, numbers::<UInt32Type>(batch, "dimensions")?);
     let bigints = |name| numbers::<Int64Type>(batch, name);
     let (campaigns, ads, revisions) = (bigints("campaign_id")?, bigints("ad_id")?, bigints("terms_revision")?);
@@ -19,23 +19,25 @@ pub(crate) fn cells_of(batch: &RecordBatch) -> Result<Vec<StagedCell>, BillingEr
     let (sophisticated, judged) = (bigints("sophisticated_clicks")?, bigints("judged_clicks")?);
     let (conflicts, strayed) = (bigints("conflicts")?, bigints("strayed_copies")?);
     let (signed_micros, collisions) = (bigints("signed_micros")?, bigints("collisions")?);
+    let count = |clicks: i64| u32::try_from(clicks).map_err(|_| BillingError::Overflow("the clicks of a cell"));
     (0..batch.num_rows())
         .map(|row| {
-            Ok(StagedCell {
-                campaign_id: campaigns.value(row),
-                ad_id: ads.value(row),
+            Ok(ScannedCell {
+                campaign_id: unsigned(campaigns.value(row), "campaign id")?,
+                ad_id: unsigned(ads.value(row), "ad id")?,
                 minute: Minute(minutes.value(row)),
                 dimensions: Dimensions::from_number(dimensions.value(row)).ok_or_else(|| mistyped("dimensions"))?,
                 terms_revision: revisions.value(row),
                 signed_price: SignedPrice::of_micros(signed_micros.value(row)),
-                clicks: clicks.value(row),
-                invalid_clicks: invalid.value(row),
-                sophisticated_clicks: sophisticated.value(row),
-                judged_clicks: judged.value(row),
-                collisions: collisions.value(row),
-                duplicates: duplicates.value(row),
-                conflicts: conflicts.value(row),
-                strayed_copies: strayed.value(row),
+                clicks: count(clicks.value(row))?,
+                invalid_clicks: count(invalid.value(row))?,
+                sophisticated_clicks: count(sophisticated.value(row))?,
+                judged_clicks: count(judged.value(row))?,
+                collisions: count(collisions.value(row))?,
+                duplicates: count(duplicates.value(row))?,
+                conflicts: count(conflicts.value(row))?,
+                strayed_copies: count(strayed.value(row))?,
+                details: CellDetails::default(),
             })
         })
         .collect()

@@ -145,7 +145,7 @@ impl ShardQuery {
              FROM copies
              LEFT JOIN terms ON {HAS_TERMS}
              WHERE event_time_ms >= {from} AND event_time_ms < {to}
-             GROUP BY 1, 2, 3, 4, 5, 6"
+             GROUP BY 1, 2, 3, 4, 5, 6 ORDER BY 3"
         );
         Ok(self.session.sql(&sql).await?.execute_stream().await?)
     }
@@ -187,28 +187,6 @@ impl ShardQuery {
                 JOIN billed ON campaign_id = billed_campaign_id AND revision = billed_revision AND ({PRICE}) = billed_micros
                 WHERE copy = 1 AND is_valid AND event_time_ms >= {from} AND event_time_ms < {to})
              SELECT * FROM paid WHERE number <= billed_clicks ORDER BY campaign_id, terms_revision, billed_micros, number"
-        );
-        Ok(self.session.sql(&sql).await?.execute_stream().await?)
-    }
-
-    /// Every click of the span, cell after cell, and what it costs.
-    pub(crate) async fn clicks_by_cell(
-        &self,
-        terms: &[TermsInterval],
-    ) -> Result<SendableRecordBatchStream, BillingError> {
-        self.register("terms", terms_batch(terms)?)?;
-        let (from, to) = (unsigned_sql(self.span.start), unsigned_sql(self.span.end));
-        let copies = copies_sql(&self.usable, &self.judging);
-        let sql = format!(
-            "WITH {copies}
-             SELECT arrow_cast(minute, 'UInt32') AS minute, ad_id, campaign_id, dimensions,
-                coalesce({PRICE}, 0) AS price_micros, is_valid, traffic = 2 AS is_sophisticated,
-                coalesce(user_id, '') AS user_id, user_id IS NULL AS is_erased,
-                coalesce(cost_per_click_micros, 0) AS cost_per_click_micros, coalesce(ad_text, '') AS ad_text,
-                coalesce(campaign_text, '') AS campaign_text
-             FROM copies LEFT JOIN terms ON {HAS_TERMS}
-             WHERE copy = 1 AND event_time_ms >= {from} AND event_time_ms < {to}
-             ORDER BY minute, ad_id, campaign_id, dimensions"
         );
         Ok(self.session.sql(&sql).await?.execute_stream().await?)
     }

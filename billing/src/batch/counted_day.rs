@@ -1,44 +1,44 @@
-//! A day's clicks before they are counted, and when they are staged in PostgreSQL.
+//! A day's clicks before they are counted, and after.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use clicktally_archive_file::scan::SetAside;
-use clicktally_database::billing::{ManifestFile, Stage, StagedCell};
+use clicktally_database::billing::ManifestFile;
 use clicktally_database::{Database, Day};
 
+use super::day_cells::DayCells;
 use super::day_verdicts::DayVerdicts;
 use super::options::BatchOptions;
-use super::totals::StagedTotals;
 use crate::archive::ArchiveStore;
 use crate::bill::TermsInterval;
-use crate::error::BillingError;
 
 /// What both ways of counting are given.
 #[derive(Clone, Copy)]
-pub(super) struct UncountedDay<'a> {
-    pub(super) database: &'a Database,
-    pub(super) store: &'a ArchiveStore,
-    pub(super) day: Day,
-    pub(super) files: &'a [ManifestFile],
-    pub(super) verdicts: &'a Arc<DayVerdicts>,
-    pub(super) terms: &'a [TermsInterval],
-    pub(super) options: &'a BatchOptions,
+pub(crate) struct UncountedDay<'a> {
+    pub(crate) database: &'a Database,
+    pub(crate) store: &'a ArchiveStore,
+    pub(crate) day: Day,
+    pub(crate) files: &'a [ManifestFile],
+    pub(crate) verdicts: &'a Arc<DayVerdicts>,
+    pub(crate) terms: &'a [TermsInterval],
+    pub(crate) options: &'a BatchOptions,
 }
 
-pub(super) struct CountedDay {
-    pub(super) stage: Stage,
-    pub(super) totals: StagedTotals,
+#[derive(Default)]
+pub(crate) struct CountedDay {
+    pub(crate) cells: DayCells,
     pub(super) set_aside: SetAside,
+    /// The string of each id that has one. Only a scan fills it.
+    pub(crate) texts: BTreeMap<u64, String>,
 }
 
-impl CountedDay {
-    pub(super) async fn begin(database: &Database) -> Result<CountedDay, BillingError> {
-        let stage = Stage::create(database).await?;
-        Ok(CountedDay { stage, totals: StagedTotals::default(), set_aside: SetAside::default() })
-    }
-
-    pub(super) async fn add(&mut self, cells: &[StagedCell]) -> Result<(), BillingError> {
-        self.totals.add(cells)?;
-        Ok(self.stage.add(cells).await?)
-    }
+/// What the cells are for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CountedFor {
+    /// New string ids join the catalogue.
+    Bill,
+    /// The cells have users and costs.
+    Reports,
+    BillAndReports,
 }

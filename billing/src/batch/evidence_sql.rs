@@ -5,7 +5,8 @@ use std::sync::Arc;
 use arrow::array::UInt64Array;
 use arrow::datatypes::{DataType, Field, Schema, UInt16Type, UInt64Type};
 use arrow::record_batch::RecordBatch;
-use clicktally_database::billing::{IMPORTS, LogGap, StagedCell};
+use clicktally_archive_file::scan::ScannedCell;
+use clicktally_database::billing::{IMPORTS, LogGap};
 use clicktally_database::reports::LateRecord;
 use clicktally_proto::event_time::{UnixMillis, WINDOW_MS};
 
@@ -85,7 +86,7 @@ type Selection = (String, String);
 
 impl ShardQuery {
     /// The clicks that the evidence is about, by window.
-    pub(crate) async fn evident_cells(&self, evidence: FurtherEvidence<'_>) -> Result<Vec<StagedCell>, BillingError> {
+    pub(crate) async fn evident_cells(&self, evidence: FurtherEvidence<'_>) -> Result<Vec<ScannedCell>, BillingError> {
         let columns = "arrow_cast(campaign_id, 'Int64') AS campaign_id, arrow_cast(ad_id, 'Int64') AS ad_id,
             arrow_cast(minute, 'UInt32') AS minute, arrow_cast(0, 'UInt32') AS dimensions,
             0::bigint AS terms_revision, 0::bigint AS signed_micros, count(*) AS clicks,

@@ -15,6 +15,7 @@ use super::texts::ArrivedTexts;
 use super::totals::StagedTotals;
 use crate::archive::{ArchiveStore, require_hash};
 use crate::error::BillingError;
+use crate::off_thread::off_thread;
 
 /// How often a day is begun if executors fail. Each time, those that do not answer are left out.
 const ATTEMPTS: u32 = 3;
@@ -34,13 +35,13 @@ pub(super) async fn query_day(uncounted: UncountedDay<'_>) -> Result<CountedDay,
     }
 }
 
-/// Has a stage of its own, so nothing is left of an attempt that failed.
+/// Has cells of its own, so nothing is left of an attempt that failed.
 async fn count_day(uncounted: UncountedDay<'_>) -> Result<CountedDay, BillingError> {
     let UncountedDay { database, store, day, files, verdicts, terms, options } = uncounted;
     let texts = ArrivedTexts::read(store, day, files, options).await?;
     texts.keep(database).await?;
     let without_id = texts.without_id(database).await?;
-    let mut counted = CountedDay::begin(database).await?;
+    let mut counted = CountedDay::default();
     let mut rows_in_cells = 0;
     for (_, files) in by_shard(files) {
         let mut query = ShardQuery::open(store, &files, day.start_ms()..day.end_ms(), options).await?;
@@ -51,11 +52,12 @@ async fn count_day(uncounted: UncountedDay<'_>) -> Result<CountedDay, BillingErr
         rows_in_cells += in_cells;
         let mut pieces = query.cells(terms).await?;
         while let Some(piece) = pieces.next().await {
-            counted.add(&cells_of(&piece?)?).await?;
+            let cells = counted.cells.clone();
+            off_thread(move || cells.add(&cells_of(&piece?)?)).await?;
         }
     }
     // An engine that loses a part of a plan, or carries one out twice, must not change a bill.
-    let StagedTotals { clicks, invalid_clicks, duplicates, .. } = counted.totals;
+    let StagedTotals { clicks, invalid_clicks, duplicates, .. } = counted.cells.totals();
     let rows_in_files = files.iter().map(|file| file.rows).sum();
     for (found, expected) in
         [(counted.set_aside.rows_read, rows_in_files), (clicks + invalid_clicks + duplicates, rows_in_cells)]

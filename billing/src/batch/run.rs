@@ -11,7 +11,7 @@ use clicktally_proto::money::{Currency, Micros, Money};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-use super::counted_day::{CountedDay, UncountedDay};
+use super::counted_day::{CountedDay, CountedFor, UncountedDay};
 use super::options::{BatchOptions, Counting};
 use super::queried_day::query_day;
 use super::scanned_day::scan_day;
@@ -76,6 +76,18 @@ pub async fn run(
     options: &BatchOptions,
     clock: &dyn Clock,
 ) -> Result<BatchSummary, BillingError> {
+    Ok(run_for(CountedFor::Bill, database, store, day, options, clock).await?.0)
+}
+
+/// As [`run`], and returns the cells if reports can be made of them.
+pub(crate) async fn run_for(
+    purpose: CountedFor,
+    database: &Database,
+    store: &ArchiveStore,
+    day: Day,
+    options: &BatchOptions,
+    clock: &dyn Clock,
+) -> Result<(BatchSummary, Option<CountedDay>), BillingError> {
     let span = day.start_ms()..day.end_ms();
     let _held = database.hold_archive_files().await?;
     let files = RunFiles::of_day(database, store, day, options).await?;
@@ -86,10 +98,10 @@ pub async fn run(
     let uncounted =
         UncountedDay { database, store, day, files: &files.clicks, verdicts: &verdicts, terms: &intervals, options };
     let counted = match options.counting {
-        Counting::Scan => scan_day(uncounted).await?,
+        Counting::Scan => scan_day(uncounted, purpose).await?,
         Counting::Sql => query_day(uncounted).await?,
     };
-    let CountedDay { mut stage, totals, set_aside } = counted;
+    let (totals, set_aside) = (counted.cells.totals(), counted.set_aside);
 
     let mut files: Vec<ManifestFile> = files.clicks.into_iter().chain(files.verdicts).collect();
     as_first_written(database, &mut files).await?;
@@ -109,7 +121,7 @@ pub async fn run(
         computed_at_ms: clock.now_ms(),
         regions_complete_to: options.regions_complete_to.clone(),
     };
-    let committed = write_results(&mut stage, &record, &terms).await?;
+    let committed = write_results(database, &counted.cells, &record, &terms).await?;
     if totals.conflicts > 0 {
         tracing::warn!(%day, conflicts = totals.conflicts, "duplicates of one click disagree; the first log offset \
             was billed, and `clicktally billing conflicts` names the others");
@@ -155,7 +167,8 @@ pub async fn run(
         documents: committed.bill.documents.len(),
     };
     tracing::info!(%day, revision = summary.revision, clicks = summary.unique_valid_clicks, billed_clicks, "batch run");
-    Ok(summary)
+    let has_details = purpose != CountedFor::Bill && options.counting == Counting::Scan;
+    Ok((summary, has_details.then_some(counted)))
 }
 
 /// The sums saturate: they are only shown, and the run is committed.

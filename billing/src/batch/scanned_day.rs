@@ -1,45 +1,34 @@
 //! Counts a day in one pass over the columns of each file (`clicktally_archive_file::scan`).
 //!
-//! Workers take shard after shard, and PostgreSQL takes their cells meanwhile. Nothing that is made of the cells
-//! depends on their order.
+//! Workers take shard after shard. Nothing that is made of the cells depends on their order.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use clicktally_archive_file::FileError;
-use clicktally_archive_file::scan::{
-    Allowed, ArchivedText, IdentityPart, ScanMemory, ScannedCell, SetAside, ShardScan,
-};
-use clicktally_database::billing::{ManifestFile, StagedCell};
+use clicktally_archive_file::scan::{Allowed, IdentityPart, ScanMemory, SetAside, ShardScan};
+use clicktally_database::billing::ManifestFile;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::CampaignId;
 use foldhash::fast::FixedState;
 use futures::future::try_join_all;
-use tokio::sync::mpsc;
+use parking_lot::Mutex;
 
 use super::clicks_sql::by_shard;
-use super::counted_day::{CountedDay, UncountedDay};
+use super::counted_day::{CountedDay, CountedFor, UncountedDay};
+use super::day_cells::DayCells;
 use super::day_verdicts::DayVerdicts;
 use super::row_progress::RowProgress;
 use super::texts::ArrivedTexts;
 use crate::archive::{ArchiveStore, require_hash, sha256_of};
 use crate::bill::TermsInterval;
-use crate::error::{BillingError, bigint, unsigned};
-
-/// Cells sent to PostgreSQL in one statement.
-const CELLS_PER_COPY: usize = 65_536;
+use crate::error::{BillingError, unsigned};
+use crate::off_thread::off_thread;
 
 type RevisionOf = Box<dyn Fn(CampaignId, UnixMillis, UnixMillis) -> i64 + Send>;
 
-/// What a worker hands over.
-enum Found {
-    Cells(Vec<StagedCell>),
-    /// What a part of a shard has besides its cells.
-    Rest(SetAside, Vec<ArchivedText>),
-}
-
-pub(super) async fn scan_day(uncounted: UncountedDay<'_>) -> Result<CountedDay, BillingError> {
+pub(crate) async fn scan_day(uncounted: UncountedDay<'_>, purpose: CountedFor) -> Result<CountedDay, BillingError> {
     let UncountedDay { database, store, day, files, verdicts, terms, options } = uncounted;
     let terms = Arc::new(TermsOfCampaigns::new(terms)?);
     let mut allowed = Allowed {
@@ -52,7 +41,6 @@ pub(super) async fn scan_day(uncounted: UncountedDay<'_>) -> Result<CountedDay, 
     let shards: Vec<Vec<&ManifestFile>> = by_shard(files).map(|(_, files)| files).collect();
     loop {
         options.progress.begin(files.iter().map(|file| file.rows).sum());
-        let mut counted = CountedDay::begin(database).await?;
         let scanner = Scanner {
             store,
             allowed: &allowed,
@@ -61,37 +49,24 @@ pub(super) async fn scan_day(uncounted: UncountedDay<'_>) -> Result<CountedDay, 
             progress: &options.progress,
             shards: &shards,
             taken: AtomicUsize::new(0),
+            purpose,
+            cells: DayCells::default(),
+            rest: Mutex::default(),
         };
-        let (to_stage, found) = mpsc::channel(1);
-        // The channel closes when the last worker has ended.
-        let workers = std::iter::repeat_n(to_stage, options.shards_at_once.get());
-        let workers = try_join_all(workers.map(|to_stage| scanner.work(to_stage)));
-        let (_, texts) = tokio::try_join!(workers, stage(found, &mut counted))?;
-        texts.keep(database).await?;
+        try_join_all((0..options.shards_at_once.get()).map(|_| scanner.work())).await?;
+        let (cells, (set_aside, texts)) = (scanner.cells, scanner.rest.into_inner());
+        if purpose != CountedFor::Reports {
+            texts.keep(database).await?;
+        }
         let without_id = texts.without_id(database).await?;
         let without_id = without_id.into_iter().map(|(id, text)| Ok((unsigned(id, "the id of a text")?, text)));
         let without_id = without_id.collect::<Result<_, BillingError>>()?;
         // Two texts share an id once in 2^62 pairs. So the clicks are counted first, and counted again if it happened.
         if allowed.texts_without_id == without_id {
-            return Ok(counted);
+            return Ok(CountedDay { cells, set_aside, texts: texts.by_id(&without_id) });
         }
         allowed.texts_without_id = without_id;
     }
-}
-
-/// Returns the texts of all shards.
-async fn stage(mut found: mpsc::Receiver<Found>, counted: &mut CountedDay) -> Result<ArrivedTexts, BillingError> {
-    let mut texts = ArrivedTexts::default();
-    while let Some(found) = found.recv().await {
-        match found {
-            Found::Cells(cells) => counted.add(&cells).await?,
-            Found::Rest(set_aside, named) => {
-                counted.set_aside += set_aside;
-                texts.add(named)?;
-            }
-        }
-    }
-    Ok(texts)
 }
 
 /// What the workers of a day share.
@@ -106,10 +81,14 @@ struct Scanner<'a> {
     shards: &'a [Vec<&'a ManifestFile>],
     /// How many of them a worker has begun.
     taken: AtomicUsize,
+    purpose: CountedFor,
+    cells: DayCells,
+    /// What the shards have besides their cells.
+    rest: Mutex<(SetAside, ArrivedTexts)>,
 }
 
 impl Scanner<'_> {
-    async fn work(&self, to_stage: mpsc::Sender<Found>) -> Result<(), BillingError> {
+    async fn work(&self) -> Result<(), BillingError> {
         let mut memory = ScanMemory::default();
         while let Some(files) = self.shards.get(self.taken.fetch_add(1, Ordering::Relaxed)) {
             let mut parts = vec![IdentityPart::default()];
@@ -120,15 +99,26 @@ impl Scanner<'_> {
                         parts.extend(part.halves().ok_or(full)?);
                         self.progress.add_expected(files.iter().map(|file| file.rows).sum::<u64>() + rows_read);
                     }
-                    scan => {
-                        let (scan, to_stage) = (scan?, to_stage.clone());
-                        let handed = tokio::task::spawn_blocking(move || hand_over(scan, &to_stage)).await;
-                        memory = handed.map_err(|error| BillingError::Worker(error.to_string()))??;
-                    }
+                    scan => memory = self.collect(scan?).await?,
                 }
             }
         }
         Ok(())
+    }
+
+    /// Returns the memory for the next scan.
+    async fn collect(&self, scan: ShardScan<RevisionOf>) -> Result<ScanMemory, BillingError> {
+        let (of_day, set_aside) = (self.cells.clone(), scan.aside());
+        let (memory, named) = off_thread(move || {
+            let (cells, named) = scan.finish();
+            cells.by_minute().try_for_each(|cells| of_day.add(&cells))?;
+            Ok((cells.into_memory(), named))
+        })
+        .await?;
+        let (all_aside, texts) = &mut *self.rest.lock();
+        *all_aside += set_aside;
+        texts.add(named)?;
+        Ok(memory)
     }
 
     /// Reads the next file while it counts the one before.
@@ -150,6 +140,9 @@ impl Scanner<'_> {
             allowed.verdicts = Arc::new(verdicts.of_shard(first.shard, part).await?);
         }
         let mut scan = ShardScan::new(allowed, (part, rows), revision_of, memory)?;
+        if self.purpose != CountedFor::Bill {
+            scan = scan.for_reports();
+        }
         let Some(first) = files.first() else { return Ok(scan) };
         let mut content = store.read(&first.file).await?;
         for (place, file) in (1..).zip(files) {
@@ -174,42 +167,6 @@ impl Scanner<'_> {
         }
         Ok(scan)
     }
-}
-
-/// Finds the cells, and waits until the stage has room for them. Returns the memory for the next scan.
-fn hand_over(scan: ShardScan<RevisionOf>, to_stage: &mpsc::Sender<Found>) -> Result<ScanMemory, BillingError> {
-    let send = |found| to_stage.blocking_send(found).map_err(|_| BillingError::Worker("the run has ended".to_owned()));
-    let set_aside = scan.aside();
-    let (cells, named) = scan.finish();
-    send(Found::Rest(set_aside, named))?;
-    let mut pending = Vec::with_capacity(CELLS_PER_COPY);
-    for cell in cells.by_minute().flatten() {
-        pending.push(staged(cell)?);
-        if pending.len() == CELLS_PER_COPY {
-            send(Found::Cells(std::mem::replace(&mut pending, Vec::with_capacity(CELLS_PER_COPY))))?;
-        }
-    }
-    send(Found::Cells(pending))?;
-    Ok(cells.into_memory())
-}
-
-fn staged(cell: ScannedCell) -> Result<StagedCell, BillingError> {
-    Ok(StagedCell {
-        campaign_id: bigint(cell.campaign_id, "campaign id")?,
-        ad_id: bigint(cell.ad_id, "ad id")?,
-        minute: cell.minute,
-        dimensions: cell.dimensions,
-        terms_revision: cell.terms_revision,
-        signed_price: cell.signed_price,
-        clicks: cell.clicks.into(),
-        invalid_clicks: cell.invalid_clicks.into(),
-        sophisticated_clicks: cell.sophisticated_clicks.into(),
-        judged_clicks: cell.judged_clicks.into(),
-        collisions: cell.collisions.into(),
-        duplicates: cell.duplicates.into(),
-        conflicts: cell.conflicts.into(),
-        strayed_copies: cell.strayed_copies.into(),
-    })
 }
 
 struct TermsOfCampaigns(HashMap<CampaignId, Vec<TermsInterval>, FixedState>);

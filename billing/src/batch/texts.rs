@@ -1,7 +1,7 @@
 //! The texts that name ads and campaigns. Of two texts with one id, the one that arrived first has it, whatever shard
 //! it came to.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_archive_file::scan::ArchivedText;
 use clicktally_database::billing::ManifestFile;
@@ -64,6 +64,12 @@ impl ArrivedTexts {
             );
         }
         Ok(without_id)
+    }
+
+    /// Each text by its id, except those that have none.
+    pub(super) fn by_id(self, without_id: &BTreeSet<(u64, String)>) -> BTreeMap<u64, String> {
+        let named = self.0.into_keys().map(|(id, text)| (id.cast_unsigned(), text));
+        named.filter(|named| !without_id.contains(named)).collect()
     }
 
     fn by_arrival(&self) -> Vec<(i64, String)> {

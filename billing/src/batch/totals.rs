@@ -1,8 +1,6 @@
 //! What the staged cells of a run sum to.
 
-use clicktally_database::billing::StagedCell;
-
-use crate::error::{BillingError, unsigned};
+use clicktally_archive_file::scan::ScannedCell;
 
 /// Clicks over all shards, for the run's row.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -17,17 +15,16 @@ pub(super) struct StagedTotals {
 }
 
 impl StagedTotals {
-    pub(super) fn add(&mut self, cells: &[StagedCell]) -> Result<(), BillingError> {
+    pub(super) fn add(&mut self, cells: &[ScannedCell]) {
         for cell in cells {
-            self.clicks += unsigned(cell.clicks, "clicks")?;
-            self.invalid_clicks += unsigned(cell.invalid_clicks, "clicks")?;
-            self.sophisticated_clicks += unsigned(cell.sophisticated_clicks, "clicks")?;
-            self.judged_clicks += unsigned(cell.judged_clicks, "clicks")?;
-            self.collisions += unsigned(cell.collisions, "clicks")?;
-            self.duplicates += unsigned(cell.duplicates, "clicks")?;
-            self.conflicts += unsigned(cell.conflicts, "clicks")?;
+            self.clicks += u64::from(cell.clicks);
+            self.invalid_clicks += u64::from(cell.invalid_clicks);
+            self.sophisticated_clicks += u64::from(cell.sophisticated_clicks);
+            self.judged_clicks += u64::from(cell.judged_clicks);
+            self.collisions += u64::from(cell.collisions);
+            self.duplicates += u64::from(cell.duplicates);
+            self.conflicts += u64::from(cell.conflicts);
         }
         assert!(self.conflicts <= self.duplicates, "only a duplicate can conflict with the first copy");
-        Ok(())
     }
 }

@@ -1,10 +1,12 @@
-//! Turns what was staged into bills and documents, inside the one transaction that replaces the day.
+//! Turns a day's cells into bills and documents, inside the one transaction that replaces the day.
 
 use clicktally_database::billing::{CampaignDay, NewDocument, NewLine, NewRun, Stage};
-use clicktally_database::require_count;
+use clicktally_database::{Database, require_count};
 use clicktally_proto::signed_price::click_price;
+use futures::TryStreamExt;
 
 use super::day_bill::{DayBill, UnbilledDay};
+use super::day_cells::DayCells;
 use crate::bill::{BilledUsage, Terms, TermsTimeline};
 use crate::error::BillingError;
 use crate::invoice::Document;
@@ -16,17 +18,24 @@ pub(super) struct Committed {
     pub(super) bill: DayBill,
 }
 
-/// Replaces the day's drafts by what was staged. All or nothing.
+/// Replaces the day's drafts by what was counted. All or nothing.
 ///
 /// 1. Bill the usage against what other days left of the budgets. 2. Record each campaign's result. 3. Unless the day
 ///    is final with the same files and the same bill, record the run, and write the difference to finalised documents
 ///    as documents and lines. 4. Commit.
 pub(super) async fn write_results(
-    stage: &mut Stage,
+    database: &Database,
+    cells: &DayCells,
     run: &NewRun,
     terms: &TermsTimeline,
 ) -> Result<Committed, BillingError> {
+    let mut stage = Stage::create(database).await?;
     let mut replacement = stage.replace_day(run).await?;
+    let mut pieces = cells.pieces();
+    while let Some(piece) = pieces.try_next().await? {
+        replacement.add_cells(&piece).await?;
+    }
+    replacement.record_signed_prices().await?;
     let revision = replacement.revision();
     let usages = replacement.usage(&terms.local_days(run.day)).await?;
     let counted: u64 = usages.iter().map(|usage| usage.clicks).sum();

@@ -1,7 +1,7 @@
 //! One night: every day that has clicks beyond its final books.
 
 use clicktally_database::billing::{NightlyDay, days_to_bill};
-use clicktally_database::reports::{Purpose, days_to_restate};
+use clicktally_database::reports::{Purpose, days_to_restate, has_read};
 use clicktally_database::{Database, Day};
 use clicktally_proof::SigningKey;
 use clicktally_proto::clock::Clock;
@@ -9,12 +9,12 @@ use clicktally_proto::identity::shard_key::Partitioner;
 use clicktally_proto::next_move::NextMove;
 
 use crate::archive::ArchiveStore;
-use crate::batch::{BatchOptions, run};
+use crate::batch::{BatchOptions, BatchSummary, CountedDay, CountedFor, run_for};
 use crate::error::BillingError;
 use crate::fraud::{Reviewer, train_if_due};
 use crate::invoice::finalize;
 use crate::proofs::prove;
-use crate::recalculation::{RecalculationOptions, recalculate, require_released};
+use crate::recalculation::{RecalculationOptions, follow_run, recalculate, require_released};
 use crate::reconcile::reconcile;
 
 /// What a night needs besides PostgreSQL and the archive.
@@ -32,8 +32,8 @@ pub struct Nightly {
     pub reviewer: Reviewer,
 }
 
-/// Reviews, runs, reconciles and finalises the days, then proves them, restates their reports and trains the weekly
-/// model. Repeating it is harmless, whatever it did before. [`super::wait_for_inputs`] comes first, and has the options.
+/// Reviews, runs, reconciles, finalises and restates each day, then proves the days and trains the weekly model.
+/// Repeating it is harmless, whatever it did before. [`super::wait_for_inputs`] comes first, and has the options.
 ///
 /// # Errors
 /// Only what may pass by itself. A day that needs an operator is named with its reason, and the others go on.
@@ -103,7 +103,9 @@ async fn bill_day(
 ) -> Result<(), BillingError> {
     let day = of_night.day;
     nightly.reviewer.before_billing(database, store, day, options, clock).await?;
-    of_night.clicks = run(database, store, day, options, clock).await?.unique_valid_clicks;
+    let purpose = if nightly.restates_reports { CountedFor::BillAndReports } else { CountedFor::Bill };
+    let (summary, counted) = run_for(purpose, database, store, day, options, clock).await?;
+    of_night.clicks = summary.unique_valid_clicks;
     let found = reconcile(database, store, day, options, Partitioner::new(nightly.groups)).await?;
     if !found.is_whole() {
         let reasons = format!(
@@ -113,5 +115,25 @@ async fn bill_day(
         return Err(BillingError::NotReady { day, reasons });
     }
     finalize(database, day, nightly.lateness_ms, None, clock).await?;
+    if let Some(counted) = counted
+        && let Err(error) = restate_from(counted, database, &summary, nightly).await
+    {
+        tracing::warn!(%day, %error, "reports did not get the cells of the run; the day will be counted again for them");
+    }
+    Ok(())
+}
+
+/// Spares [`restate`] a second scan of the day, unless an operator's run has become final in the place of this one.
+async fn restate_from(
+    counted: CountedDay,
+    database: &Database,
+    summary: &BatchSummary,
+    nightly: &Nightly,
+) -> Result<(), BillingError> {
+    let run = (summary.day, summary.revision);
+    if days_to_restate(database).await?.contains(&run) && has_read(database, run, &summary.manifest_sha256).await? {
+        require_released(database, summary.day, nightly.groups, nightly.retain_final_ms).await?;
+        follow_run(database, run, counted).await?;
+    }
     Ok(())
 }

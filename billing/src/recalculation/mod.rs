@@ -9,4 +9,5 @@ mod released;
 mod run;
 
 pub use released::require_released;
+pub(crate) use run::follow_run;
 pub use run::{RecalculationOptions, recalculate};

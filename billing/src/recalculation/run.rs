@@ -2,21 +2,18 @@
 
 use clicktally_database::billing::{archived_days, files_of_run, log_gaps};
 use clicktally_database::catalog::all_terms;
-use clicktally_database::reports::{Purpose, Recalculated, Recalculation, RecountedWindow, reports_have_clicks};
+use clicktally_database::reports::{Purpose, Recalculated, Recalculation, reports_have_clicks};
 use clicktally_database::{Database, Day};
 use clicktally_proto::event_time::Minute;
+use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
-use tokio::sync::Mutex;
 
-use super::cells::CellCounter;
+use super::cells::rows_of;
 use crate::archive::ArchiveStore;
-use crate::batch::{BatchOptions, RunFiles, query_as_billed, verify_files};
+use crate::batch::{BatchOptions, CountedDay, CountedFor, RunFiles, UncountedDay, scan_day};
 use crate::bill::{TermsInterval, TermsTimeline};
 use crate::error::BillingError;
 use crate::reconcile::gaps_in;
-
-/// Rows that are sent to PostgreSQL at once.
-const ROWS_SENT: usize = 10_000;
 
 #[derive(Debug, Clone)]
 pub struct RecalculationOptions {
@@ -40,7 +37,6 @@ pub async fn recalculate(
     assert!(days.windows(2).all(|pair| pair[0].end_ms() == pair[1].start_ms()), "the days follow each other");
     assert!(days.len() == 1 || !matches!(purpose, Purpose::FollowRun(_)), "a run is of one day");
     let (Some(first), Some(last)) = (days.first(), days.last()) else { return Ok(Recalculated::default()) };
-    let minutes = Minute::of(first.start_ms())..Minute::of(last.end_ms());
     let _held = database.hold_archive_files().await?;
     let archived = archived_days(database).await?;
     // A day without clicks may lie between others. One that only the reports have must not lose its counts.
@@ -51,20 +47,41 @@ pub async fn recalculate(
         }
     }
     let terms = TermsTimeline::new(all_terms(database).await?);
-    let recount = Recount {
-        database,
-        store,
-        options: &options.batch,
-        purpose,
-        intervals: terms.intervals(),
-        counted: Mutex::new(Recalculation::begin(database, minutes).await?),
-    };
-    futures::stream::iter(days.to_vec())
-        .map(|day| recount.count(day))
-        .buffer_unordered(options.workers.max(1))
-        .try_collect::<()>()
-        .await?;
-    let difference = recount.counted.into_inner().finish(purpose).await?;
+    let recount = Recount { database, store, options: &options.batch, purpose, intervals: terms.intervals() };
+    let counted = futures::stream::iter(days.to_vec()).map(|day| recount.count(day)).buffered(options.workers.max(1));
+    replace_rows(database, (*first, *last), counted.boxed(), &terms, purpose).await
+}
+
+/// Gives reports the cells that the final run of this revision has counted. [`super::require_released`] holds.
+pub(crate) async fn follow_run(
+    database: &Database,
+    (day, revision): (Day, i32),
+    counted: CountedDay,
+) -> Result<Recalculated, BillingError> {
+    let terms = TermsTimeline::new(all_terms(database).await?);
+    let counted = futures::stream::iter([Ok(counted)]).boxed();
+    replace_rows(database, (day, day), counted, &terms, Purpose::FollowRun(revision)).await
+}
+
+async fn replace_rows(
+    database: &Database,
+    (first, last): (Day, Day),
+    mut days: BoxStream<'_, Result<CountedDay, BillingError>>,
+    terms: &TermsTimeline,
+    purpose: Purpose<'_>,
+) -> Result<Recalculated, BillingError> {
+    // Roll-ups need not wait while the first day is counted.
+    let mut next = days.try_next().await?;
+    let minutes = Minute::of(first.start_ms())..Minute::of(last.end_ms());
+    let mut recalculation = Recalculation::begin(database, minutes, purpose).await?;
+    while let Some(day) = next {
+        let mut pieces = day.cells.pieces();
+        while let Some(cells) = pieces.try_next().await? {
+            recalculation.add(&rows_of(&cells, terms, &day.texts)).await?;
+        }
+        next = days.try_next().await?;
+    }
+    let difference = recalculation.finish().await?;
     let Recalculated { changed_windows, clicks_before, clicks_after, .. } = difference;
     tracing::info!(%first, %last, changed_windows, clicks_before, clicks_after, "counted again");
     Ok(difference)
@@ -77,7 +94,6 @@ struct Recount<'a> {
     options: &'a BatchOptions,
     purpose: Purpose<'a>,
     intervals: Vec<TermsInterval>,
-    counted: Mutex<Recalculation>,
 }
 
 impl Recount<'_> {
@@ -99,26 +115,11 @@ impl Recount<'_> {
         Ok(files)
     }
 
-    async fn count(&self, day: Day) -> Result<(), BillingError> {
+    async fn count(&self, day: Day) -> Result<CountedDay, BillingError> {
+        let Recount { database, store, options, .. } = *self;
         let files = self.files(day).await?;
-        if files.clicks.is_empty() {
-            return Ok(());
-        }
-        verify_files(self.store, &files.clicks).await?;
-        let verdicts = files.read_verdicts(self.store, self.options).await?;
-        let clicks: Vec<_> = files.clicks.iter().collect();
-        let query = query_as_billed(self.database, self.store, (day, &clicks), &verdicts, self.options).await?;
-        let mut clicks = query.clicks_by_cell(&self.intervals).await?;
-        let mut counter = CellCounter::default();
-        let mut rows: Vec<RecountedWindow> = Vec::new();
-        while let Some(some) = clicks.next().await {
-            rows.extend(counter.add(&some?)?);
-            if rows.len() >= ROWS_SENT {
-                self.counted.lock().await.add(&rows).await?;
-                rows.clear();
-            }
-        }
-        rows.extend(counter.end());
-        Ok(self.counted.lock().await.add(&rows).await?)
+        let verdicts = &files.read_verdicts(store, options).await?;
+        let (files, terms) = (&files.clicks, &self.intervals);
+        scan_day(UncountedDay { database, store, day, files, verdicts, terms, options }, CountedFor::Reports).await
     }
 }

@@ -78,7 +78,8 @@ async fn one_sided(evidence: &DayEvidence<'_>, asks_for_copies: bool) -> Result<
                 Evidence::Strayed => &mut found.strayed_copies,
             };
             for cell in query.evident_cells(further).await? {
-                *clicks.entry((cell.campaign_id, cell.ad_id, cell.minute)).or_insert(0) += cell.clicks;
+                let window = (cell.campaign_id.cast_signed(), cell.ad_id.cast_signed(), cell.minute);
+                *clicks.entry(window).or_insert(0) += i64::from(cell.clicks);
             }
         }
     }

@@ -184,6 +184,7 @@ const CLAIMS: &[Claim] = claims![
     erasure_claims::an_issued_month_stays_the_same_when_a_tenth_of_its_users_are_erased,
     erasure_claims::an_erasure_survives_kills_and_an_older_manifest_and_waits_for_readers,
     s3_claims::a_day_is_archived_merged_and_billed_in_a_bucket,
+    restatement_claims::one_scan_serves_the_bill_and_the_reports,
     restatement_claims::reports_follow_the_books_and_reconciliation_still_sees_the_stream,
     restatement_claims::each_correction_is_recorded_once_and_no_read_is_torn,
     #[long]

@@ -14,18 +14,14 @@ use crate::environment::{Environment, World, partitioner};
 use crate::finality_claims::stream_counts;
 use crate::fraud_claims::reviewer;
 
+pub(crate) fn nightly(world: &World, key: Option<SigningKey>) -> Nightly {
+    let (groups, reviewer) = (partitioner().groups(), reviewer(world, Mode::Off));
+    Nightly { groups, lateness_ms: 0, key, retain_final_ms: 0, restates_reports: true, reviewer }
+}
+
 /// Each day with the reason for which it is open.
 pub(crate) async fn bill(world: &World) -> Vec<(Day, Option<String>)> {
-    let key = SigningKey::of_seed("clicktally.example", &[7; 32]);
-    let reviewer = reviewer(world, Mode::Off);
-    let nightly = Nightly {
-        groups: partitioner().groups(),
-        lateness_ms: 0,
-        key,
-        retain_final_ms: 0,
-        restates_reports: true,
-        reviewer,
-    };
+    let nightly = nightly(world, SigningKey::of_seed("clicktally.example", &[7; 32]));
     let options = BatchOptions::default();
     let days = run_night(&world.database, &world.store, &nightly, &options, &SystemClock).await.unwrap();
     assert!(days.iter().all(|day| day.is_final == day.reason.is_none()), "{days:?}");

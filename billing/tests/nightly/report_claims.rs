@@ -207,15 +207,15 @@ pub(crate) async fn a_recalculated_day_is_right_at_every_level_at_once(environme
 
     // Each minute of the two days gets three clicks of one device instead.
     let minutes = Minute(FIRST)..Minute(FIRST + 2 * DAY);
-    let mut recalculation = Recalculation::begin(&world.database, minutes.clone()).await.unwrap();
+    let purpose = Purpose::Mend(Decision { by: "ann", reason: "a device was counted twice" });
+    let mut recalculation = Recalculation::begin(&world.database, minutes.clone(), purpose).await.unwrap();
     let rows: Vec<RecountedWindow> = (minutes.start.0..minutes.end.0)
         .map(|minute| WindowCount { minute, ad_id: 10, campaign_id: 1, clicks: 3, ..WindowCount::default() })
         .map(|window| RecountedWindow { window, ..RecountedWindow::default() })
         .collect();
     recalculation.add(&rows).await.unwrap();
-    let decision = Decision { by: "ann", reason: "a device was counted twice" };
     let mut seen = BTreeSet::new();
-    let replace = recalculation.finish(Purpose::Mend(decision));
+    let replace = recalculation.finish();
     let read_until_replaced = async {
         while count(&world, "SELECT count(*) FROM reports.recalculation").await == 0 {
             let page = ask(&world, (to - from) as usize, from, to).await;

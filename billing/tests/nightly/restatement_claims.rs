@@ -3,21 +3,24 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use clicktally_billing::Day;
+use clicktally_billing::batch::BatchOptions;
+use clicktally_billing::nights::run_night;
 use clicktally_database::reports::RestatementCause::{Batch, Correction};
 use clicktally_database::reports::{
     BatchOutcome, RestatementCause, WindowBatch, days_to_restate, movements, restatements_of_window, write_batch,
 };
 use clicktally_database::{AdvisoryLock, RowFilter};
+use clicktally_proto::clock::SystemClock;
 use clicktally_proto::counts::window_count::{WindowCount, WindowState};
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::verdict::TrafficClass::{GeneralInvalid, SophisticatedInvalid, Valid};
 use clicktally_proto::verdict::VerdictTier::Review;
 
 use crate::billing_claims::{count, reconcile_day, run_day, set_terms, valid_clicks};
-use crate::clicks::{NOON_MS, produce};
+use crate::clicks::{HANG_MAX, NOON_MS, produce};
 use crate::environment::{Environment, World, hold};
 use crate::finality_claims::stream_counts;
-use crate::night_claims::bill;
+use crate::night_claims::{bill, nightly};
 use crate::report_claims::{DAY, FIRST, HOUR, ask, clicks, complete_before, roll_up_all};
 use crate::verdict_claims::Judges;
 
@@ -37,6 +40,28 @@ pub(crate) async fn a_counted_day(world: &World) -> Vec<u64> {
     run_day(world, Day::of(NOON_MS).unwrap()).await;
     stream_counts(world, NOON_MS).await;
     records.iter().map(|record| record.clicks[0].click_id).collect()
+}
+
+/// The files disappear after the first scan, while the run waits for its lock.
+pub(crate) async fn one_scan_serves_the_bill_and_the_reports(environment: &Environment) {
+    let world = environment.world().await;
+    a_counted_day(&world).await;
+    complete_before(&world, Minute::of(NOON_MS).0 + 2 * DAY).await;
+    sqlx::query("UPDATE reports.ad_minute SET cost_count = 999").execute(&world.pool).await.unwrap();
+    let (nightly, options) = (nightly(&world, None), BatchOptions::default());
+    let billing = hold(&world.database, AdvisoryLock::Billing).await;
+    let remove_files = async {
+        while options.progress.read() < 20 {
+            count(&world, "SELECT 1::bigint").await;
+        }
+        std::fs::remove_dir_all(world.folder.path().join("raw")).unwrap();
+        drop(billing);
+    };
+    let night = run_night(&world.database, &world.store, &nightly, &options, &SystemClock);
+    let (days, ()) = tokio::time::timeout(HANG_MAX, async { tokio::join!(night, remove_files) }).await.unwrap();
+    assert_eq!(days.unwrap()[0].reason, None);
+    assert_eq!(days_to_restate(&world.database).await.unwrap(), []);
+    assert_eq!(count(&world, "SELECT sum(clicks)::bigint FROM reports.ad_minute WHERE cost_count < 999").await, 20);
 }
 
 pub(crate) async fn reports_follow_the_books_and_reconciliation_still_sees_the_stream(environment: &Environment) {

@@ -13,6 +13,10 @@ use clicktally_agent::terminal::{Output, printable};
 use crate::cli::Verb;
 use crate::log_output::LogFormat;
 
+/// A click is a dozen short strings, and many are freed by another thread. glibc's allocator is slow at both.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Ad clicks, counted twice: exactly once for dashboards and budgets, and again from the raw log for invoices.
 #[derive(Debug, Parser)]
 #[command(name = "clicktally", version, propagate_version = true)]

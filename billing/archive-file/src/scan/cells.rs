@@ -3,9 +3,13 @@
 use std::hash::BuildHasher;
 use std::ops::Range;
 
+use clicktally_proto::counts::cell_counts::CostSum;
 use clicktally_proto::counts::dimensions::Dimensions;
+use clicktally_proto::counts::user_mark::UserMark;
+use clicktally_proto::counts::user_sketch::UserSketch;
 use clicktally_proto::event_time::{Minute, UnixMillis, WINDOW_MS};
 use clicktally_proto::identity::ids::{AdId, CampaignId};
+use clicktally_proto::money::Micros;
 use clicktally_proto::signed_price::SignedPrice;
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
@@ -13,7 +17,7 @@ use hashbrown::HashTable;
 use super::copies::{Copy, Finding, ScanMemory, Validity};
 
 /// The clicks of one campaign, ad, minute, combination of dimensions, revision of terms and signed price.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScannedCell {
     pub campaign_id: CampaignId,
     pub ad_id: AdId,
@@ -37,6 +41,25 @@ pub struct ScannedCell {
     pub conflicts: u32,
     /// Valid duplicates of a first copy in another cell of the stream.
     pub strayed_copies: u32,
+    /// Empty unless the scan is [`super::ShardScan::for_reports`].
+    pub details: CellDetails,
+}
+
+/// What only reports show of a cell's valid clicks.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CellDetails {
+    pub costs: CostSum,
+    pub users: UserSketch,
+    /// The users of some clicks are erased, and are missing from the sketch.
+    pub has_erased_users: bool,
+}
+
+/// What one record adds to [`CellDetails`].
+#[derive(Debug, Clone, Copy)]
+pub(super) struct RecordDetails {
+    pub(super) cost_micros: Micros,
+    pub(super) user: Option<UserMark>,
+    pub(super) is_erased: bool,
 }
 
 /// What a cell of the minute at hand takes: here, in the table that finds it, and in the form of its reader.
@@ -70,6 +93,7 @@ impl ScannedCell {
             duplicates: 0,
             conflicts: 0,
             strayed_copies: 0,
+            details: CellDetails::default(),
         }
     }
 
@@ -77,8 +101,13 @@ impl ScannedCell {
         (self.campaign_id, self.ad_id, self.dimensions, self.terms_revision, self.signed_price)
     }
 
-    fn add(&mut self, copy: &Copy) {
+    fn add(&mut self, copy: &Copy, details: Option<&RecordDetails>) {
         if copy.finding < Finding::Duplicate {
+            if let Some(record) = details.filter(|_| copy.validity == Validity::Valid) {
+                self.details.costs.add(record.cost_micros);
+                self.details.has_erased_users |= record.is_erased;
+                record.user.into_iter().for_each(|user| self.details.users.insert(user));
+            }
             self.clicks += u32::from(copy.validity == Validity::Valid);
             self.invalid_clicks += u32::from(copy.validity != Validity::Valid);
             self.sophisticated_clicks += u32::from(copy.validity == Validity::SophisticatedInvalid);
@@ -129,6 +158,8 @@ impl Minutes {
 pub struct CountedCells {
     pub(super) memory: ScanMemory,
     pub(super) minutes: Minutes,
+    /// One for each record, or none.
+    pub(super) details: Vec<RecordDetails>,
 }
 
 impl CountedCells {
@@ -136,7 +167,7 @@ impl CountedCells {
     pub fn by_minute(&self) -> impl Iterator<Item = Vec<ScannedCell>> {
         let mut table = HashTable::new();
         let minutes = self.minutes.places.iter().filter(|places| !places.is_empty());
-        minutes.map(move |places| cells_of(&self.memory.copies, places, &mut table))
+        minutes.map(move |places| cells_of(&self.memory.copies, &self.details, places, &mut table))
     }
 
     pub fn into_memory(self) -> ScanMemory {
@@ -145,7 +176,12 @@ impl CountedCells {
 }
 
 /// `places`: some records of one minute.
-fn cells_of(copies: &[Copy], places: &[u32], table: &mut HashTable<usize>) -> Vec<ScannedCell> {
+fn cells_of(
+    copies: &[Copy],
+    details: &[RecordDetails],
+    places: &[u32],
+    table: &mut HashTable<usize>,
+) -> Vec<ScannedCell> {
     let minute = Minute::of(copies[places[0] as usize].event_time_ms);
     let mut cells: Vec<ScannedCell> = Vec::with_capacity(places.len());
     table.clear();
@@ -157,7 +193,7 @@ fn cells_of(copies: &[Copy], places: &[u32], table: &mut HashTable<usize>) -> Ve
         if cell == cells.len() {
             cells.push(ScannedCell::empty(minute, key));
         }
-        cells[cell].add(copy);
+        cells[cell].add(copy, details.get(*place as usize));
     }
     cells
 }

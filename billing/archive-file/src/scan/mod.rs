@@ -23,7 +23,7 @@ mod labels;
 mod rows;
 mod texts;
 
-pub use cells::{CountedCells, ScannedCell};
+pub use cells::{CellDetails, CountedCells, ScannedCell};
 pub use copies::ScanMemory;
 pub use identity_part::IdentityPart;
 pub use rows::{Allowed, SetAside, ShardScan};

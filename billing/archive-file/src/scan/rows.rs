@@ -5,10 +5,11 @@ use std::ops::{AddAssign, Range};
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrowPrimitiveType, AsArray, PrimitiveArray};
-use arrow::datatypes::{DataType, Field, Int32Type, Schema, UInt16Type, UInt32Type, UInt64Type};
+use arrow::datatypes::{DataType, Field, Int32Type, Int64Type, Schema, UInt16Type, UInt32Type, UInt64Type};
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use clicktally_proto::counts::dimensions::{Dimension, Dimensions};
+use clicktally_proto::counts::user_mark::UserMark;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::identity::shard_key::ShardId;
@@ -20,7 +21,7 @@ use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, Parq
 use parquet::file::metadata::RowGroupMetaData;
 
 use super::agents::Agents;
-use super::cells::{CELL_BYTES, CountedCells, Minutes};
+use super::cells::{CELL_BYTES, CountedCells, Minutes, RecordDetails};
 use super::copies::{Copy, Finding, Identity, RECORD_BYTES, ScanMemory, Validity};
 use super::identity_part::IdentityPart;
 use super::labels::Labels;
@@ -40,8 +41,10 @@ const TEXTS: [&str; 8] =
 const EVENT_ID: &str = "event_id";
 /// It is decoded only where it may have a price.
 const TOKEN: &str = "impression_token";
-/// It is decoded only for touches.
+/// It is decoded only for touches and reports.
 const USER: &str = "user_id";
+/// It is decoded only for reports.
+const COST: &str = "cost_per_click_micros";
 /// Places of records and counts of cells have 32 bits, and the memory is checked only after a batch of rows.
 const RECORDS_MAX: usize = 1 << 31;
 
@@ -107,6 +110,8 @@ pub struct ShardScan<R> {
     labels: RowLabels,
     /// The click id and the user key of each record. `None`: the scan is for cells.
     users: Option<Vec<(u64, u64)>>,
+    /// One for each record. `None`: the cells need none.
+    details: Option<Vec<RecordDetails>>,
 }
 
 /// The judgements about the texts of the row group that is read.
@@ -147,7 +152,15 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
             aside: SetAside::default(),
             labels: RowLabels::default(),
             users: None,
+            details: None,
         })
+    }
+
+    /// Also counts the users and costs of each cell. Call it before the first file.
+    #[must_use]
+    pub fn for_reports(self) -> ShardScan<R> {
+        assert!(self.memory.copies.is_empty(), "every record has its details");
+        ShardScan { details: Some(Vec::with_capacity(self.expected_records)), ..self }
     }
 
     /// Counts the next file. Files must come in the order of the log.
@@ -159,8 +172,9 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
         // A batch over two row groups would need a dictionary of its own.
         for row_group in 0..metadata.metadata().num_row_groups() {
             let token = may_have_prices(metadata.metadata().row_group(row_group)).then_some(TOKEN);
-            let user = self.users.is_some().then_some(USER);
-            let columns = NUMBERS.into_iter().chain(TEXTS).chain([EVENT_ID]).chain(token).chain(user);
+            let user = (self.users.is_some() || self.details.is_some()).then_some(USER);
+            let cost = self.details.is_some().then_some(COST);
+            let columns = NUMBERS.into_iter().chain(TEXTS).chain([EVENT_ID]).chain(token).chain(user).chain(cost);
             let rows = ParquetRecordBatchReaderBuilder::new_with_metadata(content.clone(), metadata.clone())
                 .with_projection(ProjectionMask::columns(metadata.parquet_schema(), columns))
                 .with_row_groups(vec![row_group])
@@ -178,8 +192,9 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
     fn require_memory(&self) -> Result<(), FileError> {
         let held = self.memory.copies.len();
         let records = held.max(self.expected_records);
-        let event_bytes = self.memory.event_bytes().div_ceil(held.max(1)).saturating_mul(records);
-        self.allowed.require_memory(records, event_bytes.saturating_add(self.minutes.records_max() * CELL_BYTES))
+        let details_bytes = if self.details.is_some() { size_of::<RecordDetails>() } else { 0 };
+        let more_bytes = (self.memory.event_bytes().div_ceil(held.max(1)) + details_bytes).saturating_mul(records);
+        self.allowed.require_memory(records, more_bytes.saturating_add(self.minutes.records_max() * CELL_BYTES))
     }
 
     fn add_rows(&mut self, rows: &RecordBatch) -> Result<(), FileError> {
@@ -199,6 +214,8 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
         let event_ids = rows.column_by_name(EVENT_ID).and_then(|column| column.as_string_view_opt());
         let event_ids = event_ids.ok_or(FileError::Mistyped(EVENT_ID))?;
         let user_ids = rows.column_by_name(USER).and_then(|column| column.as_string_opt::<i32>());
+        let user_id = |row| user_ids.filter(|column| column.is_valid(row)).map(|column| column.value(row));
+        let costs = numbers::<Int64Type>(rows, COST).ok();
         let RowLabels { sources, is_robot, dimensions, ads, campaigns } = &mut self.labels;
         let mut sources = sources.of(text("source"), "source", |source| {
             let next = u32::try_from(self.sources.len()).unwrap_or(u32::MAX);
@@ -273,8 +290,14 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
                 Identity { click_id: id, source: *sources.at(row), event_id: event_ids.value(row).as_bytes() };
             let place = self.memory.push(hash, identity, copy);
             if let Some(users) = &mut self.users {
-                let user_id = user_ids.filter(|column| column.is_valid(row)).map_or("", |column| column.value(row));
-                users.push((id, user_key_of_click(user_id, id)));
+                users.push((id, user_key_of_click(user_id(row).unwrap_or_default(), id)));
+            }
+            if let Some(details) = &mut self.details {
+                details.push(RecordDetails {
+                    cost_micros: costs.filter(|column| column.is_valid(row)).map_or(0, |column| column.value(row)),
+                    user: user_id(row).and_then(|user| UserMark::of(user.as_bytes())),
+                    is_erased: user_id(row).is_none(),
+                });
             }
             if is_within {
                 self.minutes.push(time_ms, place);
@@ -294,7 +317,8 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
     /// The cells of the span. The first part also has every text that names an ad or a campaign in the files.
     pub fn finish(mut self) -> (CountedCells, Vec<ArchivedText>) {
         self.memory.find_copies();
-        (CountedCells { memory: self.memory, minutes: self.minutes }, self.texts.into_texts())
+        let details = self.details.unwrap_or_default();
+        (CountedCells { memory: self.memory, minutes: self.minutes, details }, self.texts.into_texts())
     }
 }
 

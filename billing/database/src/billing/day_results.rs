@@ -16,7 +16,7 @@ use sqlx::{Connection, Postgres, Row, Transaction};
 use super::compaction::require_stored;
 use super::documents::{NewDocument, insert_document};
 use super::regions::RegionTimes;
-use super::stage::Stage;
+use super::stage::{Stage, StagedCell, write_cells};
 use crate::column::{from_bigint, to_bigint, to_currency, to_signed_price, to_timestamp};
 use crate::day::Day;
 use crate::error::DatabaseError;
@@ -112,14 +112,12 @@ pub struct DayReplacement<'a> {
 }
 
 impl Stage {
-    /// 1. Lock, so that nothing else bills the same budgets meanwhile. 2. Delete the day's drafts. 3. Replace its
-    ///    windows by the staged ones.
+    /// 1. Lock, so that nothing else bills the same budgets meanwhile. 2. Delete the day's drafts and windows.
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`; `Damaged` for a revision that no run of ours has.
     pub async fn replace_day(&mut self, run: &NewRun) -> Result<DayReplacement<'_>, DatabaseError> {
         assert!(run.conflicts <= run.duplicates, "only a duplicate can conflict with the first copy");
-        let has_signed_prices = self.has_signed_prices;
         let mut t = self.connection().begin().await?;
         lock_in_transaction(&mut t, AdvisoryLock::Billing).await?;
         let date = run.day.date();
@@ -134,30 +132,6 @@ impl Stage {
              WHERE minute >= $1::timestamp AT TIME ZONE 'UTC' AND minute < ($1 + 1)::timestamp AT TIME ZONE 'UTC'",
         ] {
             sqlx::query(statement).bind(date).execute(&mut *t).await?;
-        }
-        // Few cells share a row, and the rows are sorted anyway. To add them up in a hash table first takes longer.
-        sqlx::raw_sql(
-            "SET LOCAL enable_hashagg = off;
-             INSERT INTO billing.batch_ad_minute
-                (minute, ad_id, campaign_id, device_type, country, region, ad_format,
-                clicks, invalid_clicks, sophisticated_clicks, duplicates, strayed_copies)
-             SELECT minute, ad_id, campaign_id, device_type, country, region, ad_format,
-                sum(clicks), sum(invalid_clicks), sum(sophisticated_clicks), sum(duplicates), sum(strayed_copies)
-             FROM pg_temp.batch_stage GROUP BY 1, 2, 3, 4, 5, 6, 7 ORDER BY 1, 2, 3, 4, 5, 6, 7;
-             SET LOCAL enable_hashagg TO DEFAULT",
-        )
-        .execute(&mut *t)
-        .await?;
-        if has_signed_prices {
-            sqlx::query(
-                "INSERT INTO billing.batch_signed_price (minute, campaign_id, signed_micros, clicks, disputed_clicks)
-                 SELECT minute, campaign_id, signed_micros, sum(clicks), sum(least(invalid_clicks, judged_clicks) + strayed_copies)
-                 FROM pg_temp.batch_stage
-                 WHERE campaign_id IN (SELECT campaign_id FROM pg_temp.batch_stage WHERE signed_micros > 0)
-                 GROUP BY 1, 2, 3",
-            )
-            .execute(&mut *t)
-            .await?;
         }
         let revision: i32 = sqlx::query_scalar(
             "SELECT coalesce(max(revision), 0) + 1 FROM billing.batch_run WHERE day = $1 AND state = 'final'",
@@ -190,6 +164,30 @@ impl DayReplacement<'_> {
     /// The bill of the newest final run, as a hash. `None`: there is no such run, or an earlier build ran it.
     pub fn settled_bill(&self) -> Option<&str> {
         self.settled_bill.as_deref()
+    }
+
+    /// Adds all cells of some minutes, before anything is billed. Cells with one key follow each other.
+    ///
+    /// # Errors
+    /// `Sql`; `OutOfRange`; `Miscounted`.
+    pub async fn add_cells(&mut self, cells: &[StagedCell]) -> Result<(), DatabaseError> {
+        write_cells(&mut self.t, cells).await
+    }
+
+    /// Records the clicks at each price of the campaigns that have signed prices, once all cells are added.
+    ///
+    /// # Errors
+    /// `Sql`.
+    pub async fn record_signed_prices(&mut self) -> Result<(), DatabaseError> {
+        sqlx::query(
+            "INSERT INTO billing.batch_signed_price (minute, campaign_id, signed_micros, clicks, disputed_clicks)
+             SELECT minute, campaign_id, signed_micros, sum(clicks), sum(disputed_clicks) FROM pg_temp.batch_stage
+             WHERE campaign_id IN (SELECT campaign_id FROM pg_temp.batch_stage WHERE signed_micros > 0)
+             GROUP BY 1, 2, 3",
+        )
+        .execute(&mut *self.t)
+        .await?;
+        Ok(())
     }
 
     /// Records the run, before its documents.

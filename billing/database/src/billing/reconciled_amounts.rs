@@ -77,14 +77,12 @@ impl Reconciliation<'_> {
         let mut by_price = self.clicks_by_price().await?;
         // Sums saturate: an amount beyond all bounds differs from every other, and must not hide them.
         let mut rows = sqlx::query(with_repriced!(
-            "SELECT campaign_id, max(minute) AS minute, coalesce(sum(batch.clicks), 0)::bigint AS batch_clicks,
-                coalesce(sum(stream.clicks), 0)::bigint AS stream_clicks,
-                least(coalesce(sum(stream.spend_micros), 0), 9223372036854775807)::bigint AS stream_micros,
-                coalesce(max(stream.revision), 0) AS newest_revision,
+            "SELECT campaign_id, max(minute) AS minute, sum(batch_clicks)::bigint AS batch_clicks,
+                sum(stream_clicks)::bigint AS stream_clicks,
+                least(sum(stream_micros), 9223372036854775807)::bigint AS stream_micros,
+                coalesce(max(compared.revision), 0) AS newest_revision,
                 coalesce(max(backdating.accepted_at), 'epoch') AS backdated_at
-             FROM (SELECT * FROM billing.batch_ad_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') batch
-             FULL JOIN (SELECT * FROM reports.stream_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') stream
-                USING (minute, ad_id, campaign_id)
+             FROM pg_temp.compared
              LEFT JOIN repriced USING (campaign_id)
              LEFT JOIN catalog.backdating USING (campaign_id)
              GROUP BY campaign_id, CASE WHEN repriced.campaign_id IS NOT NULL THEN minute END

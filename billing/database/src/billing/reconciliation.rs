@@ -25,6 +25,14 @@ const BOTH_SIDES: &str = "
     FULL JOIN (SELECT * FROM reports.stream_minute_total WHERE minute >= $1 AND minute < $1 + interval '1 day') stream
         USING (minute, ad_id, campaign_id)";
 
+/// Sums [`BOTH_SIDES`] by campaign and minute. A window whose sides differ has a row of its own, with its ad.
+const COMPARED: &str = "CREATE TEMPORARY TABLE compared ON COMMIT DROP AS
+    SELECT minute, campaign_id, CASE WHEN coalesce(batch.clicks, 0) <> coalesce(stream.clicks, 0) THEN ad_id END AS ad_id,
+        coalesce(sum(batch.clicks), 0)::bigint AS batch_clicks, coalesce(sum(batch.invalid_clicks), 0)::bigint AS batch_invalid,
+        coalesce(sum(stream.clicks), 0)::bigint AS stream_clicks, coalesce(sum(stream.invalid_clicks), 0)::bigint AS stream_invalid,
+        coalesce(sum(stream.spend_micros), 0) AS stream_micros, max(stream.revision) AS revision,
+        bool_and(stream.is_final) AS is_final";
+
 /// A window of one ad and campaign in which stream and batch count differently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DifferingWindow {
@@ -99,7 +107,9 @@ impl Reconciliation<'_> {
     /// # Errors
     /// `Sql`.
     pub async fn begin(database: &Database, day: Day) -> Result<Reconciliation<'static>, DatabaseError> {
-        let t = database.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ").await?;
+        let mut t = database.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ").await?;
+        let compare = AssertSqlSafe(format!("{COMPARED} FROM {BOTH_SIDES} GROUP BY 1, 2, 3"));
+        sqlx::query(compare).bind(day.start()).execute(&mut *t).await?;
         Ok(Reconciliation { t, day })
     }
 
@@ -108,16 +118,8 @@ impl Reconciliation<'_> {
     /// # Errors
     /// `Sql`; `OutOfRange`.
     pub async fn differing_windows(&mut self) -> Result<Vec<DifferingWindow>, DatabaseError> {
-        let mut rows = sqlx::query(AssertSqlSafe(format!(
-            "SELECT minute, ad_id, campaign_id, stream.is_final,
-                coalesce(batch.clicks, 0) AS batch_clicks, coalesce(batch.invalid_clicks, 0) AS batch_invalid,
-                coalesce(stream.clicks, 0) AS stream_clicks, coalesce(stream.invalid_clicks, 0) AS stream_invalid
-             FROM {BOTH_SIDES}
-             WHERE coalesce(batch.clicks, 0) <> coalesce(stream.clicks, 0)
-             ORDER BY minute, ad_id, campaign_id"
-        )))
-        .bind(self.day.start())
-        .fetch(&mut *self.t);
+        let differing = "SELECT * FROM pg_temp.compared WHERE ad_id IS NOT NULL ORDER BY minute, ad_id, campaign_id";
+        let mut rows = sqlx::query(differing).fetch(&mut *self.t);
         let mut windows = Vec::new();
         while let Some(row) = rows.try_next().await? {
             let start: DateTime<Utc> = row.try_get("minute")?;
@@ -172,15 +174,14 @@ impl Reconciliation<'_> {
     pub async fn campaign_totals(&mut self, campaigns: &[i64]) -> Result<HashMap<i64, (i64, i64)>, DatabaseError> {
         assert!(campaigns.windows(2).all(|pair| pair[0] < pair[1]), "each campaign is asked for once");
         let rows: Vec<(i64, i64, i64)> = sqlx::query_as(
-            "SELECT campaign_id,
-                coalesce((SELECT sum(clicks) FROM reports.stream_minute_total
-                    WHERE campaign_id = c AND minute >= $2 AND minute < $2 + interval '1 day'), 0)::bigint AS stream_clicks,
+            "SELECT campaign_id, coalesce(stream.clicks, 0)::bigint,
                 coalesce((SELECT sum(billed_clicks) FROM billing.batch_campaign_day
-                    WHERE campaign_id = c AND day = $3), 0)::bigint AS billed_clicks
-             FROM unnest($1::bigint[]) AS c, LATERAL (SELECT c AS campaign_id) named",
+                    WHERE campaign_id = named.campaign_id AND day = $2), 0)::bigint
+             FROM unnest($1::bigint[]) AS named (campaign_id)
+             LEFT JOIN (SELECT campaign_id, sum(stream_clicks) AS clicks FROM pg_temp.compared GROUP BY 1) stream
+                USING (campaign_id)",
         )
         .bind(campaigns)
-        .bind(self.day.start())
         .bind(self.day.date())
         .fetch_all(&mut *self.t)
         .await?;
@@ -193,13 +194,10 @@ impl Reconciliation<'_> {
     /// `Sql`; `OutOfRange`.
     pub async fn day_totals(&mut self) -> Result<DayTotals, DatabaseError> {
         let row = sqlx::query(
-            "SELECT (SELECT coalesce(sum(clicks), 0)::bigint FROM billing.batch_ad_minute
-                    WHERE minute >= $1 AND minute < $1 + interval '1 day') AS batch_clicks,
-                (SELECT coalesce(sum(clicks), 0)::bigint FROM reports.stream_minute_total
-                    WHERE minute >= $1 AND minute < $1 + interval '1 day') AS stream_clicks,
-                (SELECT coalesce(sum(billed_clicks), 0)::bigint FROM billing.batch_campaign_day WHERE day = $2) AS billed_clicks",
+            "SELECT coalesce(sum(batch_clicks), 0)::bigint AS batch_clicks, coalesce(sum(stream_clicks), 0)::bigint AS stream_clicks,
+                (SELECT coalesce(sum(billed_clicks), 0)::bigint FROM billing.batch_campaign_day WHERE day = $1) AS billed_clicks
+             FROM pg_temp.compared",
         )
-        .bind(self.day.start())
         .bind(self.day.date())
         .fetch_one(&mut *self.t)
         .await?;

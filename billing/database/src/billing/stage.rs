@@ -1,47 +1,67 @@
-//! A temporary table that collects the cells of every shard, so that memory holds one shard at a time and the
-//! transaction that replaces results stays short.
+//! The cells of a run in PostgreSQL: `billing.batch_ad_minute`, and a temporary table with their sums by campaign,
+//! from which the day is billed.
 
-use clicktally_proto::counts::dimensions::{Dimension, Dimensions};
-use clicktally_proto::event_time::Minute;
+use std::collections::BTreeMap;
+
+use clicktally_proto::counts::cell_counts::{CellKey, Counts};
+use clicktally_proto::counts::dimensions::Dimension;
 use clicktally_proto::signed_price::SignedPrice;
 use sqlx::PgConnection;
 
 use crate::binary_copy::{CopyTarget, copy_rows};
+use crate::column::to_bigint;
 use crate::connection::Database;
 use crate::error::DatabaseError;
 
-const STAGE: CopyTarget = CopyTarget { table: "pg_temp.batch_stage", columns: 16 };
+const STAGE: CopyTarget = CopyTarget { table: "pg_temp.batch_stage", columns: 9 };
+const AD_MINUTE: CopyTarget = CopyTarget {
+    table: "billing.batch_ad_minute (minute, ad_id, campaign_id, device_type, country, region, ad_format,
+        clicks, invalid_clicks, sophisticated_clicks, duplicates, strayed_copies)",
+    columns: 12,
+};
 
-/// One (campaign, ad, minute, dimensions, terms revision, signed price) of one shard.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// One (minute, ad, campaign, dimensions, terms revision, signed price), over all shards.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StagedCell {
-    pub campaign_id: i64,
-    pub ad_id: i64,
-    pub minute: Minute,
-    pub dimensions: Dimensions,
+    pub key: CellKey,
     /// 0: the catalogue has no terms.
     pub terms_revision: i64,
     /// As it was signed, also above the campaign's price.
     pub signed_price: Option<SignedPrice>,
-    pub clicks: i64,
-    pub invalid_clicks: i64,
-    /// Those of them that an analysis found.
-    pub sophisticated_clicks: i64,
-    /// Distinct clicks that have a verdict.
-    pub judged_clicks: i64,
-    /// Distinct clicks that have the click id of an earlier one. Only their sum is stored.
-    pub collisions: i64,
-    pub duplicates: i64,
-    pub conflicts: i64,
-    pub strayed_copies: i64,
+    pub counts: Counts,
+    /// The users of some valid clicks are erased, and are missing from the sketch.
+    pub has_erased_users: bool,
+    /// The invalid clicks that an analysis found.
+    pub sophisticated_clicks: u64,
+    pub duplicates: u64,
+    /// Valid duplicates of a first copy in another cell.
+    pub strayed_copies: u64,
+    /// The stream may have counted so many more valid clicks.
+    pub disputed_clicks: u64,
 }
 
-/// The session of one batch run. The stage ends with it.
+impl StagedCell {
+    /// Adds the counts of the other cell.
+    pub fn merge(&mut self, other: &StagedCell) {
+        self.counts.merge(&other.counts);
+        self.has_erased_users |= other.has_erased_users;
+        self.sophisticated_clicks += other.sophisticated_clicks;
+        self.duplicates += other.duplicates;
+        self.strayed_copies += other.strayed_copies;
+        self.disputed_clicks += other.disputed_clicks;
+    }
+
+    /// Adds the four counts that both tables have, and the `last` one in which they differ.
+    fn add_to(&self, sums: &mut [u64; 5], last: u64) {
+        let own = [self.counts.clicks, self.counts.invalid_clicks, self.sophisticated_clicks, self.duplicates, last];
+        sums.iter_mut().zip(own).for_each(|(sum, count)| *sum += count);
+    }
+}
+
+/// The session of one batch run. The temporary table ends with it.
 #[derive(Debug)]
 pub struct Stage {
     connection: PgConnection,
-    cells: u64,
-    pub(super) has_signed_prices: bool,
 }
 
 impl Stage {
@@ -51,57 +71,47 @@ impl Stage {
         let mut connection = database.detached().await?;
         sqlx::raw_sql(
             "CREATE TEMPORARY TABLE batch_stage (
-                campaign_id bigint NOT NULL, ad_id bigint NOT NULL, minute timestamptz NOT NULL,
-                terms_revision bigint NOT NULL, clicks bigint NOT NULL, invalid_clicks bigint NOT NULL,
-                sophisticated_clicks bigint NOT NULL, duplicates bigint NOT NULL, conflicts bigint NOT NULL,
-                strayed_copies bigint NOT NULL, judged_clicks bigint NOT NULL, signed_micros bigint NOT NULL,
-                device_type text COLLATE \"C\" NOT NULL, country text COLLATE \"C\" NOT NULL,
-                region text COLLATE \"C\" NOT NULL, ad_format text COLLATE \"C\" NOT NULL)",
+                minute timestamptz NOT NULL, campaign_id bigint NOT NULL, terms_revision bigint NOT NULL,
+                signed_micros bigint NOT NULL, clicks bigint NOT NULL, invalid_clicks bigint NOT NULL,
+                sophisticated_clicks bigint NOT NULL, duplicates bigint NOT NULL, disputed_clicks bigint NOT NULL)",
         )
         .execute(&mut connection)
         .await?;
-        Ok(Stage { connection, cells: 0, has_signed_prices: false })
-    }
-
-    /// Adds cells of one shard.
-    ///
-    /// # Errors
-    /// `Sql`; `OutOfRange`; `Miscounted`.
-    pub async fn add(&mut self, cells: &[StagedCell]) -> Result<(), DatabaseError> {
-        if cells.is_empty() {
-            return Ok(());
-        }
-        copy_rows(&mut self.connection, STAGE, cells, |fields, cell| {
-            assert!(cell.clicks >= 0 && cell.invalid_clicks >= 0, "a shard counts clicks, it never takes one back");
-            assert!(cell.sophisticated_clicks <= cell.invalid_clicks, "an analysis finds clicks invalid");
-            assert!(cell.conflicts <= cell.duplicates, "only a duplicate can conflict with the first copy");
-            fields.int8(cell.campaign_id);
-            fields.int8(cell.ad_id);
-            fields.timestamptz(cell.minute.start_ms())?;
-            fields.int8(cell.terms_revision);
-            fields.int8(cell.clicks);
-            fields.int8(cell.invalid_clicks);
-            fields.int8(cell.sophisticated_clicks);
-            fields.int8(cell.duplicates);
-            fields.int8(cell.conflicts);
-            fields.int8(cell.strayed_copies);
-            fields.int8(cell.judged_clicks);
-            fields.int8(cell.signed_price.map_or(0, SignedPrice::micros));
-            Dimension::ALL.into_iter().for_each(|dimension| fields.text(&cell.dimensions.text(dimension)));
-            Ok(())
-        })
-        .await?;
-        self.cells += cells.len() as u64;
-        self.has_signed_prices |= cells.iter().any(|cell| cell.signed_price.is_some());
-        Ok(())
-    }
-
-    /// Cells added so far, over all shards.
-    pub fn cells(&self) -> u64 {
-        self.cells
+        Ok(Stage { connection })
     }
 
     pub(super) fn connection(&mut self) -> &mut PgConnection {
         &mut self.connection
     }
+}
+
+/// Writes all cells of some minutes into both tables. Cells with one key follow each other.
+pub(super) async fn write_cells(t: &mut PgConnection, cells: &[StagedCell]) -> Result<(), DatabaseError> {
+    let rows: Vec<&[StagedCell]> = cells.chunk_by(|one, next| one.key == next.key).collect();
+    copy_rows(t, AD_MINUTE, &rows, |fields, cells| {
+        let CellKey { minute, id } = cells[0].key;
+        fields.timestamptz(minute.start_ms())?;
+        fields.int8(to_bigint(id.ad_id, "ad id")?);
+        fields.int8(to_bigint(id.campaign_id, "campaign id")?);
+        Dimension::ALL.into_iter().for_each(|dimension| fields.text(&id.dimensions.text(dimension)));
+        let mut sums = [0; 5];
+        cells.iter().for_each(|cell| cell.add_to(&mut sums, cell.strayed_copies));
+        sums.into_iter().try_for_each(|sum| to_bigint(sum, "clicks").map(|sum| fields.int8(sum)))
+    })
+    .await?;
+
+    let mut by_price = BTreeMap::new();
+    for cell in cells {
+        assert!(cell.sophisticated_clicks <= cell.counts.invalid_clicks, "an analysis finds clicks invalid");
+        let key = (cell.key.minute, cell.key.id.campaign_id, cell.terms_revision, cell.signed_price);
+        cell.add_to(by_price.entry(key).or_default(), cell.disputed_clicks);
+    }
+    copy_rows(t, STAGE, &Vec::from_iter(by_price), |fields, &((minute, campaign_id, revision, price), sums)| {
+        fields.timestamptz(minute.start_ms())?;
+        fields.int8(to_bigint(campaign_id, "campaign id")?);
+        fields.int8(revision);
+        fields.int8(price.map_or(0, SignedPrice::micros));
+        sums.into_iter().try_for_each(|sum| to_bigint(sum, "clicks").map(|sum| fields.int8(sum)))
+    })
+    .await
 }

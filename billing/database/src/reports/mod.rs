@@ -6,6 +6,7 @@ mod bi_views;
 pub mod billed;
 pub mod complete_before;
 mod cube;
+mod differing_rows;
 pub mod kept;
 pub mod late_click;
 pub mod quarters;
@@ -23,15 +24,14 @@ pub mod top_ads;
 pub mod window_batch;
 pub mod window_row;
 
-pub use batch_day::days_to_restate;
+pub use batch_day::{days_to_restate, has_read};
 pub use bi_views::{BiRows, BiView, bi_views};
 pub use billed::{allocate_day, allocate_next};
 pub use complete_before::{CompleteBefore, complete_before, note_complete};
+pub use differing_rows::RecountedWindow;
 pub use kept::{Kept, kept};
 pub use late_click::{LateRecord, late_records};
-pub use recalculation::{
-    ChangedAd, Decision, Purpose, Recalculated, Recalculation, RecountedWindow, reports_have_clicks,
-};
+pub use recalculation::{ChangedAd, Decision, Purpose, Recalculated, Recalculation, reports_have_clicks};
 pub use report::{Breakdown, ReportPage, ReportQuestion, ReportSubject, WrittenMinutes, report_page};
 pub use report_counts::{Billed, ReportCounts, ReportKey, Users};
 pub use report_snapshot::ReportSnapshot;
@@ -39,5 +39,7 @@ pub use restatement::{DayMovement, Restatement, RestatementCause, movements, res
 pub use retention::{RetentionDays, delete_expired, expire};
 pub use roll_up::roll_up_next;
 pub use stream_rows::RefusedRow;
-pub use window_batch::{BatchOutcome, TopicRange, WindowBatch, WriterProgress, write_batch, writer_progress};
+pub use window_batch::{
+    BatchOutcome, TopicRange, WindowBatch, WriterProgress, write_batch, writer_progress,
+};
 pub use window_row::{WindowRow, windows_of_minute};

@@ -3,16 +3,17 @@
 //! Promises: the new rows of all minutes replace the old ones in one transaction, and so do the sums over them. A row
 //! that is the same stays, and one that changes gets a higher revision.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use chrono::{DateTime, Utc};
-use clicktally_proto::counts::window_count::WindowCount;
 use clicktally_proto::event_time::Minute;
 use serde::Serialize;
-use sqlx::{Connection, PgConnection, Row};
+use sqlx::{PgConnection, Row};
 
 use super::batch_day::note_batch_days;
 use super::billed::allocate_within;
+use super::differing_rows::{RecountedWindow, differing_rows};
 use super::kept::kept_in;
 use super::restatement::RestatementCause;
 use super::roll_up::renew;
@@ -23,10 +24,10 @@ use crate::column::{from_bigint, to_bigint, to_minute, to_timestamp};
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::{DatabaseError, require_count};
-use crate::locks::AdvisoryLock;
+use crate::locks::{AdvisoryLock, LockSession};
 
-/// Takes the columns of `reports.classed_minute`, and `has_erased_users`.
-const RECALCULATED: CopyTarget = CopyTarget { table: "pg_temp.recalculated", columns: MINUTE_COLUMNS + 2 };
+/// The rows that differ, with the columns of `reports.classed_minute`.
+const RECALCULATED: CopyTarget = CopyTarget { table: "pg_temp.recalculated", columns: MINUTE_COLUMNS + 1 };
 /// The ads that a result names, those that changed most.
 const ADS_NAMED: i64 = 50;
 
@@ -47,16 +48,6 @@ pub enum Purpose<'a> {
     Mend(Decision<'a>),
     /// Reports follow the final run of this revision. Reconciliation still compares what the stream said.
     FollowRun(i32),
-}
-
-/// A row as the batch counts it.
-#[derive(Debug, Clone, Default)]
-pub struct RecountedWindow {
-    pub window: WindowCount,
-    /// Those of its invalid clicks that an analysis found, and not a rule.
-    pub sophisticated_clicks: u64,
-    /// The users of some valid clicks are erased, and are missing from its sketch.
-    pub has_erased_users: bool,
 }
 
 /// What the rows of an ad that change have before and after.
@@ -81,74 +72,72 @@ pub struct Recalculated {
     pub ads: Vec<ChangedAd>,
 }
 
-/// The session that collects what was counted again. Until it is finished, no other session sees any of it.
+/// The transaction that replaces what was counted again. Dropping it changes nothing.
 #[derive(Debug)]
-pub struct Recalculation {
-    database: Database,
+pub struct Recalculation<'a> {
     connection: PgConnection,
+    _roll_ups: Option<LockSession>,
+    purpose: Purpose<'a>,
     minutes: Range<Minute>,
+    compared: BTreeSet<Minute>,
 }
 
-impl Recalculation {
+impl<'a> Recalculation<'a> {
+    /// Roll-ups wait until it ends, unless it only shows.
+    ///
     /// # Errors
     /// `Sql`.
-    pub async fn begin(database: &Database, minutes: Range<Minute>) -> Result<Recalculation, DatabaseError> {
+    pub async fn begin(
+        database: &Database,
+        minutes: Range<Minute>,
+        purpose: Purpose<'a>,
+    ) -> Result<Recalculation<'a>, DatabaseError> {
         assert!(minutes.start < minutes.end, "a recalculation has at least one minute");
+        // Before the transaction sees anything: what is rolled up meanwhile would make it fail.
+        let roll_ups = match purpose {
+            Purpose::Show => None,
+            Purpose::Mend(_) | Purpose::FollowRun(_) => Some(database.lock(AdvisoryLock::RollUps).await?),
+        };
         let mut connection = database.detached().await?;
-        let create = "CREATE TEMPORARY TABLE recalculated (LIKE reports.ad_minute, sophisticated_clicks bigint, has_erased_users boolean)";
-        sqlx::raw_sql(create).execute(&mut connection).await?;
-        Ok(Recalculation { database: database.clone(), connection, minutes })
+        sqlx::raw_sql(BEGIN).execute(&mut connection).await?;
+        Ok(Recalculation { connection, _roll_ups: roll_ups, purpose, minutes, compared: BTreeSet::new() })
     }
 
-    /// Adds rows of the minutes. Each cell comes once.
+    /// Takes all rows of some minutes, and sends those that differ from the stored ones.
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`; `Miscounted`.
     pub async fn add(&mut self, rows: &[RecountedWindow]) -> Result<(), DatabaseError> {
-        copy_rows(
-            &mut self.connection,
-            RECALCULATED,
-            rows,
-            |fields, RecountedWindow { window, sophisticated_clicks, has_erased_users }| {
-                assert!(self.minutes.contains(&Minute(window.minute)), "only the named minutes are counted again");
-                assert!(*sophisticated_clicks <= window.invalid_clicks, "an analysis finds some of the invalid clicks");
-                encode_minute(fields, window, 0)?;
-                fields.int8(sophisticated_clicks.cast_signed());
-                fields.bool(*has_erased_users);
-                Ok(())
-            },
-        )
+        let minutes: BTreeSet<Minute> = rows.iter().map(|row| Minute(row.window.minute)).collect();
+        assert!(minutes.iter().all(|minute| self.minutes.contains(minute)), "only the named minutes are counted again");
+        assert!(minutes.is_disjoint(&self.compared), "the rows of a minute come together");
+        self.compared.extend(&minutes);
+        let differing = differing_rows(&mut self.connection, &timestamps(minutes)?, rows).await?;
+        copy_rows(&mut self.connection, RECALCULATED, &differing, |fields, row| {
+            let RecountedWindow { window, sophisticated_clicks, .. } = row;
+            assert!(*sophisticated_clicks <= window.invalid_clicks, "an analysis finds some of the invalid clicks");
+            encode_minute(fields, window, 0)?;
+            fields.int8(sophisticated_clicks.cast_signed());
+            Ok(())
+        })
         .await
     }
 
-    /// Replaces the rows that differ.
+    /// Replaces the rows that differ. A minute that was not added has no clicks.
     ///
     /// # Errors
     /// `Sql`, also if one of the rows was written meanwhile. Then nothing has changed.
-    pub async fn finish(mut self, purpose: Purpose<'_>) -> Result<Recalculated, DatabaseError> {
+    pub async fn finish(mut self) -> Result<Recalculated, DatabaseError> {
         let (from, to) = (to_timestamp(self.minutes.start.start_ms())?, to_timestamp(self.minutes.end.start_ms())?);
-        // Before the transaction sees anything: what is rolled up meanwhile would make it fail.
-        let _duty = match purpose {
-            Purpose::Show => None,
-            Purpose::Mend(_) | Purpose::FollowRun(_) => Some(self.database.lock(AdvisoryLock::RollUps).await?),
-        };
-        let mut transaction = self.connection.begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ").await?;
-        let t = &mut *transaction;
-        sqlx::raw_sql("CREATE TEMPORARY TABLE new_minute (LIKE reports.ad_minute)").execute(&mut *t).await?;
-        // Prices have revisions, too. A row must know those that it was counted by.
-        let revision: i64 = sqlx::query_scalar(
-            "SELECT greatest((SELECT max(revision) FROM reports.ad_minute WHERE minute >= $1 AND minute < $2),
-                (SELECT max(revision) FROM catalog.campaign_terms), 0) + 1",
-        )
-        .bind(from)
-        .bind(to)
-        .fetch_one(&mut *t)
-        .await?;
-        sqlx::query(KEEP_ERASED_USERS).bind(from).bind(to).execute(&mut *t).await?;
-        let changed = sqlx::query(CHANGED).bind(from).bind(to).bind(revision).execute(&mut *t).await?.rows_affected();
+        let t = &mut self.connection;
+        let all = (self.minutes.start.0..self.minutes.end.0).map(Minute);
+        let empty = timestamps(all.filter(|minute| !self.compared.contains(minute)))?;
+        sqlx::query(EMPTIED).bind(empty).execute(&mut *t).await?;
+        let revision: i64 = sqlx::query_scalar(NEXT_REVISION).bind(from).bind(to).fetch_one(&mut *t).await?;
+        let changed = sqlx::query(CHANGED).bind(revision).execute(&mut *t).await?.rows_affected();
         let difference = difference(t).await?;
         assert_eq!(difference.changed_windows, changed, "every row that changes belongs to an ad");
-        let (cause, decision, run) = match purpose {
+        let (cause, decision, run) = match self.purpose {
             Purpose::Show => return Ok(difference),
             Purpose::Mend(decision) => (RestatementCause::Recalculation, decision, 0),
             Purpose::FollowRun(run) => (RestatementCause::Batch, BY_THE_NIGHT, run),
@@ -174,10 +163,20 @@ impl Recalculation {
         renew(t, &stale).await?;
         allocate_within(t, &self.minutes).await?;
         note_batch_days(t, &self.minutes, run).await?;
-        transaction.commit().await?;
+        sqlx::raw_sql("COMMIT").execute(t).await?;
         Ok(difference)
     }
 }
+
+fn timestamps(minutes: impl IntoIterator<Item = Minute>) -> Result<Vec<DateTime<Utc>>, DatabaseError> {
+    minutes.into_iter().map(|minute| to_timestamp(minute.start_ms())).collect()
+}
+
+/// The transaction is idle while a day is counted. Compiling the many short queries would take longer than they do.
+const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ;
+    SET LOCAL idle_in_transaction_session_timeout = 0; SET LOCAL jit = off;
+    CREATE TEMPORARY TABLE recalculated (LIKE reports.ad_minute, sophisticated_clicks bigint);
+    CREATE TEMPORARY TABLE new_minute (LIKE reports.ad_minute)";
 
 const BY_THE_NIGHT: Decision<'static> = Decision { by: "nightly billing", reason: "reports show what was billed" };
 
@@ -214,36 +213,29 @@ const KEEP_STREAM: &str = "INSERT INTO reports.overruled_minute
         USING (minute, ad_id, campaign_id, device_type, country, region, ad_format)
     ON CONFLICT DO NOTHING";
 const FORGET_STREAM: &str = "DELETE FROM reports.overruled_minute WHERE minute >= $1 AND minute < $2";
-const FORGET_SOPHISTICATED: &str = "DELETE FROM reports.sophisticated_minute WHERE minute >= $1 AND minute < $2";
+const FORGET_SOPHISTICATED: &str = "DELETE FROM reports.sophisticated_minute WHERE minute >= $1 AND minute < $2
+    AND (minute, ad_id, campaign_id, device_type, country, region, ad_format)
+        IN (SELECT minute, ad_id, campaign_id, device_type, country, region, ad_format FROM recalculated)";
 const KEEP_SOPHISTICATED: &str = "INSERT INTO reports.sophisticated_minute
     SELECT minute, ad_id, campaign_id, device_type, country, region, ad_format, sophisticated_clicks FROM recalculated
     WHERE minute >= $1 AND minute < $2 AND sophisticated_clicks > 0";
 
-/// Only the stored sketch still counts the users that are erased.
-const KEEP_ERASED_USERS: &str = "UPDATE recalculated counted
-    SET unique_users = stored.unique_users, user_sketch = stored.user_sketch FROM reports.ad_minute stored
-    WHERE has_erased_users AND stored.minute >= $1 AND stored.minute < $2 AND stored.unique_users >= counted.unique_users
-        AND (stored.minute, stored.ad_id, stored.campaign_id, stored.device_type, stored.country, stored.region,
-            stored.ad_format) = (counted.minute, counted.ad_id, counted.campaign_id, counted.device_type,
-            counted.country, counted.region, counted.ad_format)";
+/// The rows of minutes without clicks stay, with zeros.
+const EMPTIED: &str = "INSERT INTO recalculated
+    SELECT minute, ad_id, campaign_id, 0, 0, 0, 0, 'final', 0, '', 0, 0, ad_text, campaign_text,
+        device_type, country, region, ad_format, 0
+    FROM reports.ad_minute WHERE minute = ANY($1)
+        AND (clicks, invalid_clicks, spend_micros, coalesce(user_sketch, ''), cost_sum_micros, cost_count) <> (0, 0, 0, '', 0, 0)";
 
-/// Collects the rows that differ. One that has nothing any more stays, with zeros.
+/// Prices have revisions, too. A row must know those that it was counted by.
+const NEXT_REVISION: &str = "SELECT 1 + greatest(0, (SELECT max(revision) FROM catalog.campaign_terms),
+    (SELECT max(revision) FROM reports.ad_minute WHERE minute >= $1 AND minute < $2 AND EXISTS (TABLE recalculated)))";
+
+/// Gives the rows their revision.
 const CHANGED: &str = "INSERT INTO new_minute
-    SELECT minute, ad_id, campaign_id, coalesce(counted.clicks, 0), coalesce(counted.invalid_clicks, 0),
-        coalesce(counted.spend_micros, 0), $3, 'final', coalesce(counted.unique_users, 0),
-        coalesce(counted.user_sketch, ''), coalesce(counted.cost_sum_micros, 0), coalesce(counted.cost_count, 0),
-        coalesce(nullif(counted.ad_text, ''), stored.ad_text, ''),
-        coalesce(nullif(counted.campaign_text, ''), stored.campaign_text, ''), device_type, country, region, ad_format
-    FROM recalculated counted
-    FULL JOIN (SELECT * FROM reports.classed_minute WHERE minute >= $1 AND minute < $2) stored
-        USING (minute, ad_id, campaign_id, device_type, country, region, ad_format)
-    WHERE (coalesce(counted.clicks, 0), coalesce(counted.invalid_clicks, 0), coalesce(counted.spend_micros, 0),
-            coalesce(counted.user_sketch, ''), coalesce(counted.cost_sum_micros, 0), coalesce(counted.cost_count, 0),
-            coalesce(counted.sophisticated_clicks, 0))
-        IS DISTINCT FROM
-        (coalesce(stored.clicks, 0), coalesce(stored.invalid_clicks, 0), coalesce(stored.spend_micros, 0),
-            coalesce(stored.user_sketch, ''), coalesce(stored.cost_sum_micros, 0), coalesce(stored.cost_count, 0),
-            coalesce(stored.sophisticated_clicks, 0))";
+    SELECT minute, ad_id, campaign_id, clicks, invalid_clicks, spend_micros, $1, 'final', unique_users, user_sketch,
+        cost_sum_micros, cost_count, ad_text, campaign_text, device_type, country, region, ad_format
+    FROM recalculated";
 
 /// What the rows of `new_minute` change.
 async fn difference(t: &mut PgConnection) -> Result<Recalculated, DatabaseError> {

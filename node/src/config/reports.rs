@@ -14,9 +14,11 @@ const KEPT_DAYS_MAX: u16 = 36_500;
 section! {
     #[derive(Debug)]
     ["reports"] pub struct ReportsSection {
-        /// Each nightly run recounts its days, so that reports show late clicks and verdicts as invoices do. That takes
-        /// many times as long as the billing itself.
+        /// Each nightly run gives reports its counts, so that they show late clicks and verdicts as invoices do.
         pub follows_batch: bool = true, in Switch;
+        /// PostgreSQL gets each row once, when it is final. SQL readers then see a minute only after the allowed lateness,
+        /// and restatements do not list the stream's corrections. Give every node the same value.
+        pub final_rows_only: bool = false, in Switch;
         /// How long a request waits for PostgreSQL before it answers 503. Reports over long ranges get at least 30 s.
         pub deadline_ms: u64 = 2_000, in 100..=600_000;
         /// Retention of counts by minute, which are deleted a week at a time. Give every node the same value: the

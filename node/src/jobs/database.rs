@@ -82,7 +82,8 @@ pub async fn run(
     let recorded = requests::run(database.clone(), config.node.id, changes, Arc::clone(&halts), stop.clone());
     tasks.spawn(supervised(Part::RequestLog, &halts, recorded));
     if config.has(Role::Serve) {
-        let tables = Arc::new(PostgresTables::new(database.clone(), Arc::clone(&own), Arc::clone(&halts)));
+        let tables = PostgresTables::new(database.clone(), Arc::clone(&own), Arc::clone(&halts));
+        let tables = Arc::new(tables.final_only(config.reports.final_rows_only));
         let topics = Arc::new(KafkaOutTopics::new(config.log.connection(), Arc::clone(&clock)));
         let windows = window_writer::run(tables, topics, Arc::clone(&groups), Arc::clone(&halts), stop.clone());
         tasks.spawn(supervised(Part::WindowWriter, &halts, windows));

@@ -40,6 +40,6 @@ pub use retention::{RetentionDays, delete_expired, expire};
 pub use roll_up::roll_up_next;
 pub use stream_rows::RefusedRow;
 pub use window_batch::{
-    BatchOutcome, TopicRange, WindowBatch, WriterProgress, write_batch, writer_progress,
+    BatchOutcome, TopicRange, WindowBatch, WriterProgress, write_batch, write_shared, writer_progress,
 };
 pub use window_row::{WindowRow, windows_of_minute};

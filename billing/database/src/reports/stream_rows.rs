@@ -79,6 +79,8 @@ pub(super) async fn write_rows<R: StreamRow>(
 pub(super) struct StoredWindow<'a> {
     generation: Generation,
     window: &'a WindowCount,
+    /// The table lacks it, unless the topic delivers it again.
+    is_new: bool,
 }
 
 pub(super) struct StoredWindows<'a> {
@@ -88,10 +90,11 @@ pub(super) struct StoredWindows<'a> {
 }
 
 impl<'a> StoredWindows<'a> {
-    pub(super) fn of(owners: &Owners, windows: &[&'a WindowCount]) -> StoredWindows<'a> {
+    /// `first`: the state in which rows reach the table.
+    pub(super) fn of(owners: &Owners, windows: &[&'a WindowCount], first: WindowState) -> StoredWindows<'a> {
         let with_generation = |&window: &&'a WindowCount| {
             let generation = owners.generation_of(ClusterId::from_bytes(&window.cluster))?;
-            Some(StoredWindow { generation, window })
+            Some(StoredWindow { generation, window, is_new: window.state == i32::from(first) })
         };
         let rows: Vec<StoredWindow<'a>> = windows.iter().filter_map(with_generation).collect();
         let strays = windows.len() - rows.len();
@@ -122,9 +125,8 @@ impl StreamRow for StoredWindow<'_> {
     const TOPIC: &'static str = WINDOW_COUNTS;
 
     async fn write(t: &mut PgConnection, rows: &[Self]) -> Result<(), DatabaseError> {
-        let (fired, mut others): (Vec<&Self>, Vec<&Self>) =
-            rows.iter().partition(|row| row.window.state == i32::from(WindowState::Fired));
-        if !add_if_new(t, &fired).await? {
+        let (new, mut others): (Vec<&Self>, Vec<&Self>) = rows.iter().partition(|row| row.is_new);
+        if !add_if_new(t, &new).await? {
             others = rows.iter().collect();
         }
         if others.is_empty() {
@@ -149,8 +151,7 @@ impl StreamRow for StoredWindow<'_> {
     }
 }
 
-/// Rows that have just fired are new, unless the topic delivers them again. COPY takes new rows at half the cost of an
-/// upsert. Returns `false`, and has written nothing, if PostgreSQL refuses it.
+/// COPY takes new rows at half the cost of an upsert. Returns `false`, and has written nothing, if PostgreSQL refuses it.
 async fn add_if_new(t: &mut PgConnection, rows: &[&StoredWindow<'_>]) -> Result<bool, DatabaseError> {
     if rows.is_empty() {
         return Ok(true);
@@ -264,7 +265,7 @@ mod tests {
         let (former, present) = (window(7, 1, 90_000), window(7, 2, 3));
         let (stranger, unnamed) = (window(8, 3, 4), WindowCount { cluster: Vec::new(), ..window(9, 0, 5) });
         for [one, other] in [[&former, &present], [&present, &former]] {
-            let stored = StoredWindows::of(&owners, &[one, other, &stranger, &unnamed]).newest();
+            let stored = StoredWindows::of(&owners, &[one, other, &stranger, &unnamed], WindowState::Fired).newest();
             let kept: Vec<(u64, u64)> = stored.rows.iter().map(|row| (row.window.ad_id, row.window.revision)).collect();
             assert_eq!((kept, stored.strays), (vec![(7, 3), (9, 5)], 1));
             assert_eq!(stored.rows[1].generation, Generation::default(), "a build without ids was here first");

@@ -1,19 +1,26 @@
 //! Writes: `reports.ad_minute`, `reports.late_click`, `reports.sink_progress`.
 //!
-//! Promises: a row only ever moves to a higher revision, or to that of a later cluster ([`crate::audit`]); rows and the
-//! offsets they came from commit together. A row that PostgreSQL refuses is set aside, and the others are written. If
+//! Promises: a row only ever moves to a higher revision, or to that of a later cluster ([`crate::audit`]); offsets commit
+//! with their rows or later. A row that PostgreSQL refuses is set aside, and the others are written. If
 //! PostgreSQL was restored to an older state, its offsets say so.
 
-use clicktally_proto::counts::window_count::{LateClick, WindowCount};
+use clicktally_proto::counts::window_count::{LateClick, WindowCount, WindowState};
 use clicktally_proto::fault;
 use clicktally_proto::identity::cluster_id::ClusterId;
-use sqlx::Connection;
+use futures::future::join_all;
+use sqlx::{Connection, PgConnection};
 
 use super::stream_rows::{RefusedRow, StoredWindows, write_rows};
 use crate::audit::Generation;
 use crate::audit::cluster::claim;
+use crate::connection::Database;
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, LockSession};
+
+/// The sessions that share a large batch. Each can keep one core of PostgreSQL busy.
+const SESSIONS: u64 = 4;
+/// A smaller batch takes less time than the further transactions save.
+const SHARED_ROWS_MIN: usize = 10_000;
 
 /// One transaction's worth of the outbound topics.
 #[derive(Debug, Default)]
@@ -31,6 +38,8 @@ pub struct WindowBatch<'a> {
     pub doubtful: Vec<&'a WindowCount>,
     pub late: Vec<&'a LateClick>,
     pub progress: Vec<TopicRange>,
+    /// Rows were not written before they were final.
+    pub is_final_only: bool,
 }
 
 /// Offsets `[first, next)` of one partition. Compaction and transactions leave holes in it.
@@ -51,7 +60,7 @@ pub enum BatchOutcome {
         /// `reports.refused_row` has them.
         refused: Vec<RefusedRow>,
     },
-    /// Another writer committed past the beginning of this range: nothing of the batch was written.
+    /// Another writer committed past the beginning of this range: the offsets have not moved.
     Overtaken { range: TopicRange, found: i64 },
 }
 
@@ -90,15 +99,7 @@ pub async fn write_batch(session: &mut LockSession, batch: &WindowBatch<'_>) -> 
     assert_eq!(session.lock(), AdvisoryLock::WindowWriter, "only the window writer's session writes reports");
     let mut transaction = session.connection().begin().await?;
     let t = &mut *transaction;
-    let owners = claim(t, batch.cluster).await?;
-    if owners.generation() != batch.generation {
-        return Err(DatabaseError::OwnerChanged);
-    }
-    let StoredWindows { rows, strays } = StoredWindows::of(&owners, &batch.windows).newest();
-    let mut refused = write_rows(t, &StoredWindows::of(&owners, &batch.superseded).newest().rows).await?;
-    refused.extend(write_rows(t, &rows).await?);
-    refused.extend(write_rows(t, &StoredWindows::of(&owners, &batch.doubtful).rows).await?);
-    refused.extend(write_rows(t, &batch.late).await?);
+    let (strays, refused) = write_all_rows(t, batch).await?;
     for range in &batch.progress {
         assert!(range.first < range.next, "a range that was read holds at least one offset");
         let found: i64 = sqlx::query_scalar(PROGRESS)
@@ -117,6 +118,62 @@ pub async fn write_batch(session: &mut LockSession, batch: &WindowBatch<'_>) -> 
     transaction.commit().await?;
     fault::point("writer.after_commit");
     Ok(BatchOutcome::Committed { strays, refused })
+}
+
+/// Like [`write_batch`], but several sessions write the windows of a large batch, each those of its own ads. They commit
+/// before the offsets do. After a failure in between the rows come again, and their revisions make that harmless.
+///
+/// # Errors
+/// Those of [`write_batch`].
+pub async fn write_shared(
+    database: &Database,
+    session: &mut LockSession,
+    batch: WindowBatch<'_>,
+) -> Result<BatchOutcome, DatabaseError> {
+    if batch.windows.len() < SHARED_ROWS_MIN {
+        return write_batch(session, &batch).await;
+    }
+    session.require_held().await?;
+    // No transaction is dropped halfway, because its connection returns to the pool.
+    let shares = join_all((0..SESSIONS).map(|number| write_share(database, &batch, number))).await;
+    let shares = shares.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let mut outcome =
+        write_batch(session, &WindowBatch { windows: Vec::new(), superseded: Vec::new(), ..batch }).await?;
+    if let BatchOutcome::Committed { strays, refused } = &mut outcome {
+        for (more_strays, more_refused) in shares {
+            *strays += more_strays;
+            refused.extend(more_refused);
+        }
+    }
+    Ok(outcome)
+}
+
+async fn write_share<'a>(database: &Database, batch: &WindowBatch<'a>, number: u64) -> Result<LeftOut, DatabaseError> {
+    let own = |rows: &[&'a WindowCount]| rows.iter().copied().filter(|row| row.ad_id % SESSIONS == number).collect();
+    let (windows, superseded) = (own(&batch.windows), own(&batch.superseded));
+    let share =
+        WindowBatch { windows, superseded, doubtful: Vec::new(), late: Vec::new(), progress: Vec::new(), ..*batch };
+    let mut transaction = database.pool().begin().await?;
+    let left_out = write_all_rows(&mut transaction, &share).await?;
+    transaction.commit().await?;
+    Ok(left_out)
+}
+
+/// The fields of [`BatchOutcome::Committed`].
+type LeftOut = (usize, Vec<RefusedRow>);
+
+async fn write_all_rows(t: &mut PgConnection, batch: &WindowBatch<'_>) -> Result<LeftOut, DatabaseError> {
+    let owners = claim(t, batch.cluster).await?;
+    if owners.generation() != batch.generation {
+        return Err(DatabaseError::OwnerChanged);
+    }
+    let first = if batch.is_final_only { WindowState::Final } else { WindowState::Fired };
+    let StoredWindows { rows, strays } = StoredWindows::of(&owners, &batch.windows, first).newest();
+    let mut refused = write_rows(t, &StoredWindows::of(&owners, &batch.superseded, first).newest().rows).await?;
+    refused.extend(write_rows(t, &rows).await?);
+    refused.extend(write_rows(t, &StoredWindows::of(&owners, &batch.doubtful, first).rows).await?);
+    refused.extend(write_rows(t, &batch.late).await?);
+    Ok((strays, refused))
 }
 
 /// Moves the progress row and returns its offset before; 0 where there was none.

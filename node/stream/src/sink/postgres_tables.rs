@@ -11,6 +11,7 @@ use clicktally_database::reports::{self, BatchOutcome, CompleteBefore, RefusedRo
 use clicktally_database::{AdvisoryLock, Database, DatabaseError, LockSession};
 use clicktally_metrics::{FIXED, registered};
 use clicktally_proto::click_log::{LATE_CLICKS, WINDOW_COUNTS};
+use clicktally_proto::counts::window_count::{WindowCount, WindowState};
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_runtime::halts::{Halts, Part};
 use prometheus::IntCounter;
@@ -28,15 +29,23 @@ static REFUSED: LazyLock<IntCounter> = LazyLock::new(|| {
 /// Returns the id of the writer's cluster, once it has one.
 pub type OwnCluster = Arc<dyn Fn() -> Option<ClusterId> + Send + Sync>;
 
+#[derive(Clone)]
 pub struct PostgresTables {
     database: Database,
     cluster: OwnCluster,
     halts: Arc<Halts>,
+    is_final_only: bool,
 }
 
 impl PostgresTables {
     pub fn new(database: Database, cluster: OwnCluster, halts: Arc<Halts>) -> PostgresTables {
-        PostgresTables { database, cluster, halts }
+        PostgresTables { database, cluster, halts, is_final_only: false }
+    }
+
+    /// With `true`, each row is written once, when it is final.
+    #[must_use]
+    pub fn final_only(self, is_final_only: bool) -> PostgresTables {
+        PostgresTables { is_final_only, ..self }
     }
 }
 
@@ -52,15 +61,14 @@ impl WindowTables for PostgresTables {
         let session =
             singleton::obtain(&self.database, AdvisoryLock::WindowWriter, Part::WindowWriter, &self.halts, stop)
                 .await?;
-        let cluster = Arc::clone(&self.cluster);
-        Some(Box::new(PostgresSession { session, cluster, generation: Generation::default() }))
+        Some(Box::new(PostgresSession { session, tables: self.clone(), generation: Generation::default() }))
     }
 }
 
-/// Holds the lock, and carries every row: a writer that lost its lock cannot write.
+/// Holds the lock, and commits the offsets: a writer that lost its lock cannot move them.
 struct PostgresSession {
     session: LockSession,
-    cluster: OwnCluster,
+    tables: PostgresTables,
     /// As it was when the progress was read.
     generation: Generation,
 }
@@ -69,7 +77,7 @@ struct PostgresSession {
 impl WriterSession for PostgresSession {
     async fn progress(&mut self) -> Result<OutProgress, SinkError> {
         let known = |name: &str| [WINDOW_COUNTS, LATE_CLICKS].into_iter().find(|topic| *topic == name);
-        let progress = reports::writer_progress(&mut self.session, (self.cluster)()).await?;
+        let progress = reports::writer_progress(&mut self.session, (self.tables.cluster)()).await?;
         self.generation = progress.generation;
         let rows = progress
             .offsets
@@ -84,16 +92,19 @@ impl WriterSession for PostgresSession {
             .iter()
             .map(|(&(topic, partition), &(first, next))| TopicRange { topic, partition, first, next })
             .collect();
+        let is_final_only = self.tables.is_final_only;
+        let is_wanted = |row: &&WindowCount| !is_final_only || row.state() == WindowState::Final;
         let batch = WindowBatch {
-            cluster: (self.cluster)(),
+            cluster: (self.tables.cluster)(),
             generation: self.generation,
-            windows: rows.windows.values().collect(),
-            superseded: rows.superseded.values().collect(),
+            windows: rows.windows.values().filter(is_wanted).collect(),
+            superseded: rows.superseded.values().filter(is_wanted).collect(),
             doubtful: rows.doubtful.iter().collect(),
             late: rows.late.values().collect(),
             progress,
+            is_final_only,
         };
-        match reports::write_batch(&mut self.session, &batch).await? {
+        match reports::write_shared(&self.tables.database, &mut self.session, batch).await? {
             BatchOutcome::Committed { strays, refused } => {
                 for RefusedRow { topic, subject, reason } in &refused {
                     tracing::error!(topic, subject, reason, "PostgreSQL refuses a row: it is in reports.refused_row");
@@ -111,7 +122,7 @@ impl WriterSession for PostgresSession {
     }
 
     async fn note_complete(&mut self, complete: &CompleteBefore) -> Result<(), SinkError> {
-        Ok(reports::note_complete(&mut self.session, (self.cluster)(), self.generation, complete).await?)
+        Ok(reports::note_complete(&mut self.session, (self.tables.cluster)(), self.generation, complete).await?)
     }
 
     async fn is_held(&mut self) -> bool {

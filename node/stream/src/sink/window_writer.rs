@@ -1,6 +1,6 @@
 //! Carries the outbound topics into tables: one node at a time, batch by batch, from the tables' progress.
 //!
-//! Reads: an [`OutTopics`]. Writes: a [`WindowTables`]. Promises: every row is committed together with the offsets it
+//! Reads: an [`OutTopics`]. Writes: a [`WindowTables`]. Promises: every row is committed no later than the offsets it
 //! came from. After any error the writer begins again from those offsets, so no row is missed. The tables recognise
 //! rows that come twice.
 
@@ -71,7 +71,7 @@ pub trait WriterSession: Send {
     /// Reads the tables' progress.
     async fn progress(&mut self) -> Result<OutProgress, SinkError>;
 
-    /// Writes rows and offsets in one transaction. They are committed when this returns, and may be committed after an
+    /// Writes the rows, and their offsets with them or later. They are committed when this returns, and may be committed after an
     /// error.
     async fn write(&mut self, rows: &WindowRows) -> Result<(), SinkError>;
 

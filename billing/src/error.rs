@@ -24,9 +24,7 @@ pub enum BillingError {
          meanwhile: what is not archived is read again from the log, for as long as the log keeps it"
     )]
     Folder { folder: String, source: std::io::Error },
-    #[error(
-        "the temporary file of a day's cells or verdicts failed: {0}; set TMPDIR to a writable folder with free space"
-    )]
+    #[error("a temporary file of the batch failed: {0}; set TMPDIR to a writable folder with free space")]
     TemporaryFile(std::io::Error),
     #[error(
         "the archive did not reach the offsets asked for within {waited_ms} ms: {missing} shards are behind; is a node with the archive role running?"

@@ -17,6 +17,7 @@ mod archive_session;
 
 pub mod batch;
 pub mod bill;
+mod block_file;
 mod hidden_rows;
 pub mod invoice;
 pub mod issue;

@@ -12,7 +12,7 @@ use crate::error::BillingError;
 /// The file has no name, so it ends with the process. A finding takes ten bytes.
 pub(super) struct FindingsFile {
     file: File,
-    findings: usize,
+    pub(super) findings: usize,
 }
 
 impl FindingsFile {

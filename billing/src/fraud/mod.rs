@@ -10,6 +10,7 @@ pub mod models;
 mod outcome;
 mod review;
 mod ruling;
+mod search;
 mod training;
 
 pub use outcome::{CampaignChange, ReviewedDay};

@@ -1,13 +1,12 @@
 //! One review of one day, from the manifest to the archived verdicts.
 //!
-//! 1. The rules and models see the day, in as many passes as memory needs. Their findings go to a temporary file.
+//! 1. The rules and models see the day. Their findings go to a temporary file.
 //! 2. Click ids are divided into parts that fit into memory. In each part, findings meet the archived verdicts, and a
 //!    pass over the clicks writes what changes.
 //! 3. The review waits until its verdicts are archived, so that the batch reads them.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::BuildHasher;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,12 +16,11 @@ use clicktally_database::billing::{
 use clicktally_database::catalog::all_terms;
 use clicktally_database::fraud::write_day_rates;
 use clicktally_database::{Database, Day};
-use clicktally_fraud::evidence::{BITS, of_evidence};
+use clicktally_fraud::evidence::of_evidence;
 use clicktally_fraud::finding::Finding;
 use clicktally_fraud::judges::Judges;
 use clicktally_fraud::lists::Lists;
 use clicktally_fraud::reason::Reason;
-use clicktally_fraud::review::DayReview;
 use clicktally_fraud::scorer::WARM_UP_MS;
 use clicktally_fraud::settings::{Mode, Thresholds};
 use clicktally_fraud::sighting::Sighting;
@@ -40,14 +38,16 @@ use super::findings_file::FindingsFile;
 use super::models;
 use super::outcome::{Outcome, ReviewedDay};
 use super::ruling::{Captured, Case, Found, NIGHTLY_JUDGE, RESCORE_JUDGE, Ruling};
+use super::search::{denial, evidence_today, find, is_of_lists};
 use crate::archive::{ArchiveStore, verdict_end_offsets, wait_until_archived};
 use crate::batch::BatchOptions;
 use crate::bill::TermsTimeline;
 use crate::error::BillingError;
 use crate::off_thread::off_thread;
 
-/// What a click takes in a table that is about to grow.
-const CASE_BYTES: u64 = 4 * size_of::<(u64, Case)>() as u64;
+/// What a click, a finding and a verdict take in a table that is about to grow.
+const CLICK_BYTES: u64 = 4 * size_of::<u64>() as u64;
+const FOUND_BYTES: u64 = 4 * size_of::<(u64, Found)>() as u64;
 const VERDICT_BYTES: u64 = 4 * size_of::<(NamedClick, Case)>() as u64;
 const VERDICTS_PER_WRITE: usize = 10_000;
 
@@ -152,14 +152,15 @@ impl Reviewer {
         let judges = Judges { model: models.in_force, candidate: models.observing, ..self.judges()? };
         let lists = Arc::clone(&judges.lists);
         let todays_lists = is_rescore.then(|| Arc::clone(&lists));
-        let (mut findings, unjudged_clicks) = find(&files, judges, todays_lists, options).await?;
+        let (mut findings, unjudged_clicks) = find(&files, judges, todays_lists, options.memory_bytes_max).await?;
         if unjudged_clicks > 0 {
             tracing::warn!(%day, unjudged_clicks, "some clicks were not reviewed for fraud, so none is called valid \
                 again; raise [billing] memory_mib");
         }
 
         let rows = |files: &[ManifestFile]| files.iter().map(|file| file.rows).sum::<u64>();
-        let bytes = rows(&files.clicks).saturating_mul(CASE_BYTES);
+        let shard_rows = files.clicks.chunk_by(|one, next| one.shard == next.shard).map(rows).max().unwrap_or(0);
+        let bytes = shard_rows.saturating_mul(CLICK_BYTES).saturating_add(findings.findings as u64 * FOUND_BYTES);
         let bytes = bytes.saturating_add(rows(&files.verdicts).saturating_mul(VERDICT_BYTES));
         let parts = bytes.div_ceil(options.memory_bytes_max.max(1) as u64).max(1);
         let mut cases = Cases {
@@ -172,7 +173,9 @@ impl Reviewer {
             log_generation: log_generations(database, ArchivedStream::Clicks).await?.newest(),
             now_ms: clock.now_ms(),
             part: (0, parts),
-            cases: HashMap::default(),
+            found: HashMap::default(),
+            shard: None,
+            ruled: HashSet::default(),
             verdicts: HashMap::default(),
             verdicts_seen: 0,
             unwritten: Vec::new(),
@@ -228,57 +231,6 @@ async fn billed_offsets(database: &Database, day: Day) -> Result<BilledOffsets, 
     Ok(billed)
 }
 
-fn denial(click: &Sighting<'_>, lists: &Lists) -> Option<Reason> {
-    lists.denies(click.user_id, click.ip_address.parse::<IpAddr>().ok())
-}
-
-fn is_of_lists(reason: Reason) -> bool {
-    matches!(reason, Reason::DeniedAddress | Reason::DeniedUser)
-}
-
-/// The evidence of capture, without that of lists which no longer deny the click.
-fn evidence_today(click: &Sighting<'_>, todays_lists: Option<&Lists>) -> u32 {
-    let Some(lists) = todays_lists.filter(|_| click.evidence != 0) else { return click.evidence };
-    if denial(click, lists).is_some() {
-        return click.evidence;
-    }
-    let of_lists = BITS.into_iter().filter(|(reason, _)| is_of_lists(*reason));
-    of_lists.fold(click.evidence, |evidence, (_, bit)| evidence & !bit)
-}
-
-struct Search {
-    review: DayReview,
-    todays_lists: Option<Arc<Lists>>,
-}
-
-impl Visitor for Search {
-    fn see_click(&mut self, click: &ArchivedClick<'_>) {
-        let evidence = evidence_today(&click.sighting, self.todays_lists.as_deref());
-        self.review.see(&Sighting { evidence, ..click.sighting });
-    }
-}
-
-/// Also returns how many clicks were not judged.
-async fn find(
-    files: &DayFiles,
-    judges: Judges,
-    todays_lists: Option<Arc<Lists>>,
-    options: &BatchOptions,
-) -> Result<(FindingsFile, u64), BillingError> {
-    let mut search = Search { review: DayReview::new(judges, options.memory_bytes_max), todays_lists };
-    let (mut findings, mut unjudged_clicks) = (FindingsFile::create()?, 0);
-    while search.review.needs_pass() {
-        search = files.show(&files.clicks, search).await?;
-        (search, findings, unjudged_clicks) = off_thread(move || {
-            let judged = search.review.end_pass();
-            findings.write(&judged.findings)?;
-            Ok((search, findings, unjudged_clicks + judged.dropped))
-        })
-        .await?;
-    }
-    Ok((findings, unjudged_clicks))
-}
-
 /// Rules on the clicks of one part at a time.
 struct Cases {
     day: Day,
@@ -292,7 +244,11 @@ struct Cases {
     now_ms: UnixMillis,
     /// Which of how many.
     part: (u64, u64),
-    cases: HashMap<u64, Case, FixedState>,
+    /// By click id. The first click with the id takes it.
+    found: HashMap<u64, Found, FixedState>,
+    /// The shard that is read, and its click ids so far. All copies of a click are in one shard.
+    shard: Option<u32>,
+    ruled: HashSet<u64, FixedState>,
     /// Only the click itself shows which of them are about it.
     verdicts: HashMap<NamedClick, Case, FixedState>,
     verdicts_seen: u64,
@@ -303,11 +259,12 @@ struct Cases {
 impl Cases {
     fn open_part(&mut self, part: u64, findings: &mut FindingsFile) -> Result<(), BillingError> {
         self.part.0 = part;
-        self.cases.clear();
+        self.shard = None;
+        self.found.clear();
         self.verdicts.clear();
         findings.read(|click_id, found| {
-            if let Some(case) = self.case_of(click_id) {
-                case.found = Some(found);
+            if self.is_in_part(click_id) {
+                self.found.insert(click_id, found);
             }
         })
     }
@@ -315,10 +272,6 @@ impl Cases {
     fn is_in_part(&self, click_id: u64) -> bool {
         // Another seed than the table's, or the ids of a part would crowd some of its buckets.
         foldhash::quality::FixedState::with_seed(1).hash_one(click_id) % self.part.1 == self.part.0
-    }
-
-    fn case_of(&mut self, click_id: u64) -> Option<&mut Case> {
-        if self.is_in_part(click_id) { Some(self.cases.entry(click_id).or_default()) } else { None }
     }
 
     fn captured(&self, click: &Sighting<'_>) -> Captured {
@@ -365,9 +318,14 @@ impl Visitor for Cases {
 
     fn see_click(&mut self, click: &ArchivedClick<'_>) {
         let sighting = &click.sighting;
-        let Some(open) = self.case_of(sighting.click_id).filter(|case| !case.is_closed) else { return };
-        open.is_closed = true;
-        let mut case = *open;
+        if self.shard.replace(sighting.shard) != Some(sighting.shard) {
+            self.ruled.clear();
+        }
+        if !self.is_in_part(sighting.click_id) || !self.ruled.insert(sighting.click_id) {
+            return;
+        }
+        let mut case = Case::default();
+        case.found = self.found.remove(&sighting.click_id);
         if !(self.day.start_ms()..self.day.end_ms()).contains(&sighting.event_time_ms) {
             return;
         }

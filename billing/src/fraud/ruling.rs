@@ -60,8 +60,6 @@ pub(super) struct Case {
     in_force: Option<InForce>,
     /// The click has an observed mark.
     pub(super) is_marked: bool,
-    /// A copy of the click was ruled on.
-    pub(super) is_closed: bool,
 }
 
 impl Case {

@@ -128,13 +128,15 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    pub(crate) fn read(&mut self, click: &Sighting<'_>, subject: u64, lists: &Lists) -> Seen {
+    pub(crate) fn origin(&mut self, source: &str, publisher: &str) -> Arc<Origin> {
         if self.origins.len() >= ORIGINS_MAX {
             self.origins.clear();
         }
-        let origin = self.origins.entry(hash(hash(0, click.source), click.publisher)).or_insert_with(|| {
-            Arc::new(Origin { source: Name::of(click.source), publisher: Name::of(click.publisher) })
-        });
+        let new = || Arc::new(Origin { source: Name::of(source), publisher: Name::of(publisher) });
+        Arc::clone(self.origins.entry(hash(hash(0, source), publisher)).or_insert_with(new))
+    }
+
+    pub(crate) fn read(&mut self, click: &Sighting<'_>, subject: u64, lists: &Lists) -> Seen {
         let ip = click.ip_address.parse().ok().map(|ip: IpAddr| ip.to_canonical());
         let standing = if is_invalid(click.evidence, click.user_agent.as_bytes()) {
             Standing::Captured(of_evidence(click.evidence).unwrap_or(Reason::Robot))
@@ -150,7 +152,7 @@ impl Reader {
             campaign_id: click.campaign_id,
             offset: click.offset,
             network: ip.map_or(0, network_of),
-            origin: Arc::clone(origin),
+            origin: self.origin(click.source, click.publisher),
             shard: click.shard,
             ad: (click.ad_id ^ (click.ad_id >> 32)) as u32,
             address: hash_or_zero(click.ip_address) as u32,

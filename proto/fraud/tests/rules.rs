@@ -9,7 +9,7 @@ use clicktally_fraud::judges::{Judged, Judges};
 use clicktally_fraud::lists::{Lists, Range};
 use clicktally_fraud::model::Model;
 use clicktally_fraud::reason::Reason;
-use clicktally_fraud::review::DayReview;
+use clicktally_fraud::review::{BUCKETS, DayReview};
 use clicktally_fraud::scorer::Scorer;
 use clicktally_fraud::settings::Mode;
 use clicktally_fraud::sighting::{SLICES, Sighting, publisher_of};
@@ -72,6 +72,25 @@ fn review(memory_bytes: usize, clicks: &[Sighting<'_>]) -> Judged {
     let (mut review, mut all) = (DayReview::new(judges(), memory_bytes).with_rows(1), Judged::default());
     while review.needs_pass() {
         clicks.iter().for_each(|click| review.see(click));
+        all.append(review.end_pass());
+    }
+    all.findings.sort();
+    let packed = review_packed(memory_bytes, clicks);
+    assert_eq!((&packed.findings, &packed.tallies, packed.dropped), (&all.findings, &all.tallies, all.dropped));
+    assert!(packed.rows.iter().map(|row| row.features).eq(all.rows.iter().map(|row| row.features)));
+    all
+}
+
+fn review_packed(memory_bytes: usize, clicks: &[Sighting<'_>]) -> Judged {
+    let (mut review, mut all) = (DayReview::new(judges(), memory_bytes).with_rows(1), Judged::default());
+    let mut buckets = vec![Vec::new(); BUCKETS];
+    clicks.iter().for_each(|click| review.pack(click, &mut buckets));
+    while review.needs_pass() {
+        for bucket in review.buckets_due() {
+            if review.buckets_due().contains(&bucket) {
+                review.see_packed(&buckets[bucket]);
+            }
+        }
         all.append(review.end_pass());
     }
     all.findings.sort();

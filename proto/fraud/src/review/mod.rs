@@ -6,8 +6,11 @@
 //!   subject or a network that fills the memory alone loses clicks.
 
 mod networks;
+mod packed;
 mod share;
 mod subjects;
+
+use std::ops::Range;
 
 use clicktally_proto::event_time::WINDOW_MS;
 
@@ -28,9 +31,21 @@ const CLICK_BYTES: usize = 2 * size_of::<Seen>() + size_of::<crate::finding::Fin
 /// The networks that were found may take a twentieth of the memory.
 const MEMORY_BYTES_PER_NETWORK: usize = 1_024;
 const NETWORKS_MIN: usize = 1_000;
+/// So many of the highest bits of a key select its bucket.
+const BUCKET_BITS: u32 = 10;
+const FIRST_SUBJECT_BUCKET: usize = 1 << BUCKET_BITS;
+/// Those of networks, then those of subjects.
+pub const BUCKETS: usize = 2 * FIRST_SUBJECT_BUCKET;
+
+fn bucket_of(key: u64) -> usize {
+    (key >> (u64::BITS - BUCKET_BITS)) as usize
+}
 
 /// While [`DayReview::needs_pass`], the caller shows it every click of the day, in any order, and ends the pass. A day
 /// that fits into memory takes one pass.
+///
+/// For a larger day, the caller may instead [`DayReview::pack`] every click once. In each pass it then shows only the
+/// buckets that are due, in order, so the work grows with the day and not with its square.
 pub struct DayReview {
     reader: Reader,
     by_network: Share,
@@ -94,6 +109,41 @@ impl DayReview {
         }
         if needs_subject {
             self.by_subject.push(seen);
+        }
+    }
+
+    pub fn fits(&self, clicks: u64) -> bool {
+        clicks < self.rows_max as u64
+    }
+
+    /// Appends the click to one or two of the buckets.
+    pub fn pack(&mut self, click: &Sighting<'_>, buckets: &mut [Vec<u8>]) {
+        self.is_first_pass = false;
+        if self.bench.judges.mode == Mode::Off {
+            return;
+        }
+        let seen = self.reader.read(click, click.subject(), &self.bench.judges.lists);
+        if seen.is_judged() {
+            self.bench.networks.count(&seen);
+            if seen.network != 0 {
+                packed::pack(&seen, &mut buckets[bucket_of(seen.network)]);
+            }
+        }
+        packed::pack(&seen, &mut buckets[FIRST_SUBJECT_BUCKET + bucket_of(seen.subject)]);
+    }
+
+    /// The buckets of this pass. The end moves down when memory is full.
+    pub fn buckets_due(&self) -> Range<usize> {
+        let of = |base, (first, last)| base + bucket_of(first)..base + bucket_of(last) + 1;
+        let subjects = self.by_subject.range().map_or(0..0, |keys| of(FIRST_SUBJECT_BUCKET, keys));
+        self.by_network.range().map_or(subjects, |keys| of(0, keys))
+    }
+
+    /// Takes whole clicks of a bucket that is due.
+    pub fn see_packed(&mut self, mut clicks: &[u8]) {
+        let share = if self.by_network.next_key().is_some() { &mut self.by_network } else { &mut self.by_subject };
+        while !clicks.is_empty() {
+            share.offer(packed::unpack(&mut clicks, &mut self.reader).expect("this review has packed these bytes"));
         }
     }
 

@@ -29,6 +29,18 @@ impl Share {
         self.range.map(|(first, _)| first)
     }
 
+    /// The first and the last key of this pass so far.
+    pub(super) fn range(&self) -> Option<(u64, u64)> {
+        self.range
+    }
+
+    /// Takes the row if it wants its key.
+    pub(super) fn offer(&mut self, row: Seen) {
+        if self.wants((self.key)(&row)) {
+            self.push(row);
+        }
+    }
+
     pub(super) fn wants(&self, key: u64) -> bool {
         self.range.is_some_and(|(first, last)| (first..=last).contains(&key))
     }

@@ -8,7 +8,8 @@ use clicktally_runtime::halts::{Halts, Part};
 use clicktally_runtime::retry::{self, Backoff};
 use tokio::sync::watch;
 
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// Every standby asks for each of its duties at this interval, all day.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Waits for the duty that the lock stands for; `None` when stopped meanwhile.
 pub async fn obtain(

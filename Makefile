@@ -22,7 +22,7 @@ FILTER = $(if $(findstring command,$(origin NAME)),$(NAME))
 PACKAGE = $(or $(shell grep -m1 '^name = ' $(CRATE)/Cargo.toml | cut -d'"' -f2),$(error CRATE must be the folder of a crate, such as api))
 PREFIX ?= $(HOME)/.local
 BIN = $(abspath $(patsubst ~/%,$(HOME)/%,$(PREFIX)))/bin
-# `package` and `image` build the optimised binary, unless BINARY names one.
+# `package`, `image` and `bench-system` build the optimised binary, unless BINARY names one.
 PACKED = $(or $(BINARY),$(CARGO_TARGET_DIR)/release/clicktally)
 DIST = target/dist
 # The C parts (librdkafka) and the embedded services need these packages. `deps` installs only those that are absent.
@@ -164,6 +164,11 @@ bench: deps ## Measures the shard path and bare reading; BENCH_CLICKS=…, IDS=n
 	$(RELEASE)
 	"$$CARGO_TARGET_DIR/release/clicktally" bench $(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS)) $(if $(IDS),--ids $(IDS)) \
 		$(if $(DIMENSIONS),--dimensions)
+
+bench-system: deps ## Measures a click's whole cost on real processes: target/bench/system.json; BASELINE=… is another binary.
+	@deploy/install-deps procps
+	$(if $(BINARY),,$(RELEASE))
+	bench/system "$(PACKED)" $(if $(BASELINE),--baseline "$(BASELINE)") $(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS))
 
 bench-peers: deps ## Measures the same for Apache Flink and Kafka Streams, in one run; DIMENSIONS=1 keys Flink by them.
 	@deploy/install-deps $(PEER_PACKAGES)

@@ -8,6 +8,9 @@ use clicktally_proto::identity::shard_key::GROUPS_MAX;
 use openraft::{Config, SnapshotPolicy};
 use thiserror::Error;
 
+/// How long a leader waits for further proposals. Its shards cut together, so they then share one append and fsync.
+const PROPOSAL_LINGER_MS: u64 = 2;
+
 /// Trades fast detection of a dead leader against tolerance for a slow one. A failover takes at most about `2 ×
 /// election_max_ms`, because the old lease must expire first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,6 +30,13 @@ impl Default for RaftTiming {
 impl RaftTiming {
     /// A failover takes about half a second. For machines with spare cores.
     pub const FAST: RaftTiming = RaftTiming { heartbeat_ms: 50, election_min_ms: 150, election_max_ms: 300 };
+
+    /// A follower that has acknowledged a call within this time needs no heartbeat. The longest silence, with one tick
+    /// of openraft, stays below an election timeout.
+    fn heartbeat_spared_ms(self) -> u64 {
+        let interval_and_tick_ms = self.heartbeat_ms + self.heartbeat_ms.div_ceil(4);
+        self.election_min_ms.saturating_sub(interval_and_tick_ms + 1).min(self.heartbeat_ms)
+    }
 }
 
 /// When to build a snapshot: at the first limit that is reached. The log holds at most two such intervals.
@@ -96,6 +106,8 @@ impl StoreConfig {
         let config = Config {
             cluster_name: self.cluster.clone(),
             heartbeat_interval: self.timing.heartbeat_ms,
+            heartbeat_min_interval: Some(self.timing.heartbeat_spared_ms()),
+            api_batch_linger_ms: PROPOSAL_LINGER_MS,
             election_timeout_min: self.timing.election_min_ms,
             election_timeout_max: self.timing.election_max_ms,
             // A node that returns from a partition must not depose a working leader.
@@ -143,6 +155,11 @@ mod tests {
         assert!(StoreConfig { groups: GROUPS_MAX + 1, ..config() }.check().is_err());
         assert!(config().raft_config().is_ok());
         assert!(StoreConfig { timing: RaftTiming::FAST, ..config() }.raft_config().is_ok());
+        for heartbeat_ms in 1..200 {
+            let (election_min_ms, election_max_ms) = (2 * heartbeat_ms, 2 * heartbeat_ms + 1);
+            let timing = RaftTiming { heartbeat_ms, election_min_ms, election_max_ms };
+            assert_eq!(StoreConfig { timing, ..config() }.raft_config().err(), None, "{timing:?}");
+        }
         let absurd = RaftTiming { heartbeat_ms: 500, election_min_ms: 300, election_max_ms: 600 };
         assert!(StoreConfig { timing: absurd, ..config() }.raft_config().is_err());
     }

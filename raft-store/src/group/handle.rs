@@ -12,9 +12,12 @@ use clicktally_proto::command::{Command, Outcome, Rejection};
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_state::limits::COMMAND_BYTES_MAX;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use openraft::async_runtime::WatchReceiver;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::group::errors::{MemberError, ProposeError};
 use crate::group::group_core::{GroupCore, propose_error};
@@ -27,6 +30,7 @@ use clicktally_state::voters::VoterChange;
 
 /// A change of voters is over after this long, where the network is well.
 const MEMBERS_PAUSE: Duration = Duration::from_millis(200);
+const FOLLOWER_SLEEP_MAX: Duration = Duration::from_secs(1);
 
 /// The local replica of one group. Clones share it. It can be used from any thread and any runtime.
 #[derive(Clone)]
@@ -281,6 +285,16 @@ impl Group {
         work: impl Future<Output = T> + Send + 'static,
     ) -> Result<T, ProposeError> {
         self.runtime.spawn(work).await.map_err(|_| ProposeError::Halt("the node is shutting down".to_owned()))
+    }
+}
+
+/// For a loop that has work only on a leader. Returns at once if this node leads one of the groups. Otherwise it waits
+/// until a leader, a term or the members change, and at most a second.
+pub async fn sleep_while_following(groups: &[Group]) {
+    let mut roles: Vec<_> = groups.iter().map(|group| group.core.raft.server_metrics()).collect();
+    if !roles.iter_mut().any(|role| role.borrow_and_update().state.is_leader()) {
+        let mut changes: FuturesUnordered<_> = roles.iter_mut().map(WatchReceiver::changed).collect();
+        let _ = timeout(FOLLOWER_SLEEP_MAX, changes.next()).await;
     }
 }
 

@@ -11,5 +11,5 @@ mod members;
 mod status;
 
 pub use errors::{MemberError, ProposeError};
-pub use handle::Group;
+pub use handle::{Group, sleep_while_following};
 pub use status::GroupStatus;

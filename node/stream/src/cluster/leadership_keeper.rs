@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use clicktally_proto::clock::Clock;
 use clicktally_proto::identity::ids::NodeId;
-use clicktally_raft_store::group::Group;
+use clicktally_raft_store::group::{Group, sleep_while_following};
 use clicktally_state::leadership::{GroupReign, HandOver, LeadershipFacts, LeadershipRules};
+use futures::FutureExt;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -50,9 +51,10 @@ impl LeadershipKeeper {
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
         let mut ticks = interval(ROUND);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        self.note_leaders(self.clock.monotonic());
         loop {
             tokio::select! {
-                _ = ticks.tick() => {}
+                _ = sleep_while_following(&self.groups).then(|()| ticks.tick()) => {}
                 _ = stop.wait_for(|stop| *stop) => return,
             }
             let Some(HandOver { group, to }) = self.look() else { continue };

@@ -13,7 +13,7 @@ use clicktally_proto::command::{Command, Outcome, Rejection};
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_raft_store::FailStopOnPanic;
-use clicktally_raft_store::group::Group;
+use clicktally_raft_store::group::{Group, sleep_while_following};
 use clicktally_state::placement::{Decision, PlacementFacts, PlacementRules, Seat, seats};
 use futures::future::join_all;
 
@@ -61,6 +61,18 @@ impl PlacementActor {
             actor.is_deciding = false;
             // A barrier that fails is tried again in the next round.
             actor.caught_up_in = caught_up.ok().map(|()| term);
+        }));
+    }
+
+    fn plan_round(&self, context: &mut Context<Self>) {
+        let group = [self.group.clone()];
+        let due = async move {
+            tokio::time::sleep(ROUND).await;
+            sleep_while_following(&group).await;
+        };
+        context.spawn(due.into_actor(self).map(|(), actor, context| {
+            actor.round(context);
+            actor.plan_round(context);
         }));
     }
 
@@ -121,6 +133,6 @@ impl Actor for PlacementActor {
     type Context = Context<Self>;
 
     fn started(&mut self, context: &mut Context<Self>) {
-        context.run_interval(ROUND, Self::round);
+        self.plan_round(context);
     }
 }

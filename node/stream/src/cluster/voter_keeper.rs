@@ -12,10 +12,11 @@ use std::time::Duration;
 use clicktally_proto::clock::Clock;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_raft_store::MembersSeen;
-use clicktally_raft_store::group::Group;
+use clicktally_raft_store::group::{Group, sleep_while_following};
 use clicktally_runtime::retry;
 use clicktally_state::leadership::GroupReign;
 use clicktally_state::voters::{VoterChange, VoterFacts, VoterRules, every_build_replaces_voters};
+use futures::FutureExt;
 use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
@@ -66,7 +67,7 @@ impl VoterKeeper {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                _ = ticks.tick() => {}
+                _ = sleep_while_following(&self.groups).then(|()| ticks.tick()) => {}
                 _ = stop.wait_for(|stop| *stop) => return,
             }
             let decided = self.look();

@@ -10,10 +10,11 @@ use clicktally_proto::click_log::{ClickLog, LogError};
 use clicktally_proto::command::Command;
 use clicktally_proto::fault::{self, is_broken};
 use clicktally_proto::next_move::NextMove;
-use clicktally_raft_store::group::{Group, ProposeError};
+use clicktally_raft_store::group::{Group, ProposeError, sleep_while_following};
 use clicktally_runtime::halts::{Halts, Part};
 use clicktally_runtime::retry::{self, HALT_PAUSE};
 use clicktally_state::group_state::GroupState;
+use futures::FutureExt;
 use tokio::sync::watch;
 
 use super::window_news::WindowNews;
@@ -53,7 +54,7 @@ pub async fn run(group: Group, log: Arc<dyn ClickLog>, halts: Arc<Halts>, mut st
     let mut unnamed_rounds = 0;
     loop {
         tokio::select! {
-            _ = ticks.tick() => {}
+            _ = sleep_while_following(std::slice::from_ref(&group)).then(|()| ticks.tick()) => {}
             _ = stop.wait_for(|stop| *stop) => return,
         }
         if !group.is_leader() {

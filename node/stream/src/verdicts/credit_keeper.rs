@@ -15,7 +15,7 @@ use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_proto::judged_clicks::{JUDGED_PER_COMMAND_MAX, JudgedClick, JudgedClicks};
 use clicktally_proto::next_move::NextMove;
-use clicktally_raft_store::group::Group;
+use clicktally_raft_store::group::{Group, sleep_while_following};
 use clicktally_runtime::halts::{Halts, Part};
 use clicktally_runtime::retry::{self, Backoff};
 use clicktally_state::credits::CREDIT_MS_MAX;
@@ -147,6 +147,7 @@ impl CreditKeeper {
         self.early.retain(|id, _| led.iter().any(|group| group.id() == *id));
         if led.is_empty() {
             self.reader.close();
+            sleep_while_following(&self.groups).await;
             return Ok(ROUND);
         }
         for group in &led {

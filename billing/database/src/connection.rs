@@ -30,12 +30,20 @@ pub struct PoolLimits {
     pub acquire_timeout: Duration,
 }
 
+/// The advisory locks that any session held at one look.
+#[derive(Debug)]
+pub(crate) struct TakenLocks {
+    pub(crate) numbers: Vec<i64>,
+    pub(crate) seen_at: tokio::time::Instant,
+}
+
 /// A pool of connections. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Database {
     pool: PgPool,
     lifeline: Arc<Lifeline>,
     password_file: Option<Arc<PasswordFile>>,
+    pub(crate) taken_locks: Arc<tokio::sync::Mutex<Option<TakenLocks>>>,
 }
 
 impl Database {
@@ -70,7 +78,12 @@ impl Database {
             let lifeline = Arc::clone(&enrolling);
             Box::pin(async move { lifeline.enrol(connection).await })
         });
-        Ok(Database { pool: pool.connect_lazy_with(lifeline.options()), lifeline, password_file })
+        Ok(Database {
+            pool: pool.connect_lazy_with(lifeline.options()),
+            lifeline,
+            password_file,
+            taken_locks: Arc::default(),
+        })
     }
 
     /// Advisory locks, `LISTEN` and temporary tables belong to a session. A pooler in transaction mode moves a client

@@ -12,8 +12,9 @@ use std::time::Duration;
 
 use sqlx::{Connection, PgConnection};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
-use crate::connection::Database;
+use crate::connection::{Database, TakenLocks};
 use crate::error::DatabaseError;
 
 /// Advisory locks share one namespace per database. The numbers are arbitrary, but never change: builds of before and
@@ -96,19 +97,47 @@ impl LockSession {
     }
 }
 
-/// PostgreSQL lists the number of a lock in two halves.
-const IS_TAKEN: &str = "SELECT EXISTS (SELECT FROM pg_locks JOIN pg_database ON oid = database
-    WHERE locktype = 'advisory' AND granted AND datname = current_database() AND objsubid = 1
-        AND (classid::bigint << 32 | objid::bigint) = $1)";
+/// How often standbys look whether their locks are free.
+const STANDBY_PAUSE: Duration = Duration::from_secs(1);
 
 impl Database {
+    async fn look_at_locks(&self) -> Result<TakenLocks, DatabaseError> {
+        // PostgreSQL lists the number of a lock in two halves.
+        let numbers = sqlx::query_scalar(
+            "SELECT classid::bigint << 32 | objid::bigint FROM pg_locks JOIN pg_database ON oid = database
+             WHERE locktype = 'advisory' AND granted AND datname = current_database() AND objsubid = 1",
+        );
+        Ok(TakenLocks { numbers: numbers.fetch_all(self.pool()).await?, seen_at: Instant::now() })
+    }
+
+    /// Waits until the lock was seen free. All standbys of a pool share one query a second.
+    ///
+    /// # Errors
+    /// `Sql` when PostgreSQL does not answer.
+    pub async fn wait_until_free(&self, lock: AdvisoryLock) -> Result<(), DatabaseError> {
+        loop {
+            let asked_at = Instant::now();
+            let mut shared = self.taken_locks.lock().await;
+            let taken = match &mut *shared {
+                Some(taken) if taken.seen_at > asked_at => taken,
+                outdated => {
+                    tokio::time::sleep_until(asked_at + STANDBY_PAUSE).await;
+                    outdated.insert(self.look_at_locks().await?)
+                }
+            };
+            if !taken.numbers.contains(&(lock as i64)) {
+                return Ok(());
+            }
+        }
+    }
+
     /// Takes the lock if it is free; `None` if another session holds it.
     ///
     /// # Errors
     /// `Sql` when PostgreSQL does not answer.
     pub async fn try_lock(&self, lock: AdvisoryLock) -> Result<Option<LockSession>, DatabaseError> {
         // Standbys ask all day, and a session of their own would cost both sides a login each time.
-        if is_true(IS_TAKEN, &mut *self.pool().acquire().await?, lock).await? {
+        if self.look_at_locks().await?.numbers.contains(&(lock as i64)) {
             return Ok(None);
         }
         let mut connection = self.detached().await?;

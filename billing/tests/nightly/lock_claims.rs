@@ -94,3 +94,19 @@ pub(crate) async fn a_standby_does_not_log_in_again_for_each_try(environment: &E
     assert!(standby.try_lock(AdvisoryLock::Nights).await.unwrap().is_none());
     assert!(standby.try_lock(AdvisoryLock::Importer).await.unwrap().is_some());
 }
+
+pub(crate) async fn standbys_that_share_a_query_each_wait_for_their_own_lock(environment: &Environment) {
+    let world = environment.world().await;
+    let (database, first, second) = (&world.database, AdvisoryLock::Archiver, AdvisoryLock::WindowWriter);
+    let (held_first, held_second) = (database.lock(first).await.unwrap(), database.lock(second).await.unwrap());
+    let mut first_is_free = std::pin::pin!(database.wait_until_free(first));
+    drop(held_second);
+    tokio::select! {
+        biased;
+        _ = &mut first_is_free => panic!("the first lock is still held"),
+        freed = database.wait_until_free(second) => freed.unwrap(),
+    }
+    drop(held_first);
+    first_is_free.await.unwrap();
+    assert!(database.try_lock(first).await.unwrap().is_some());
+}

@@ -103,6 +103,7 @@ const CLAIMS: &[Claim] = claims![
     rollback_claims::the_previous_release_accepts_migrations_until_they_are_finalised,
     #[long]
     rollback_claims::the_previous_release_issues_and_pays_an_invoice_on_the_new_schema,
+    lock_claims::standbys_that_share_a_query_each_wait_for_their_own_lock,
     lock_claims::a_standby_does_not_log_in_again_for_each_try,
     lock_claims::a_standby_keeps_no_snapshot_so_an_index_can_be_built,
     lock_claims::a_node_that_waits_for_migrations_keeps_no_snapshot,

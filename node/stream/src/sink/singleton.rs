@@ -8,7 +8,6 @@ use clicktally_runtime::halts::{Halts, Part};
 use clicktally_runtime::retry::{self, Backoff};
 use tokio::sync::watch;
 
-/// Every standby asks for each of its duties at this interval, all day.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Waits for the duty that the lock stands for; `None` when stopped meanwhile.
@@ -21,22 +20,24 @@ pub async fn obtain(
 ) -> Option<LockSession> {
     let mut backoff = Backoff::steady(RETRY_PAUSE);
     loop {
-        let pause = match database.try_lock(duty).await {
+        let error = match database.try_lock(duty).await {
             Ok(Some(session)) => return Some(session),
             Ok(None) => {
                 // Another node has the duty.
                 halts.works(part);
-                RETRY_PAUSE
-            }
-            Err(error) => {
-                if error.next_move() == NextMove::Retry {
-                    tracing::debug!(?duty, %error, "PostgreSQL does not answer");
-                } else {
-                    halts.halted(part, &error);
+                tokio::select! {
+                    // The next attempt reports an error.
+                    _ = database.wait_until_free(duty) => continue,
+                    _ = stop.wait_for(|stop| *stop) => return None,
                 }
-                backoff.after(error.next_move())
             }
+            Err(error) => error,
         };
-        retry::pause(pause, stop).await?;
+        if error.next_move() == NextMove::Retry {
+            tracing::debug!(?duty, %error, "PostgreSQL does not answer");
+        } else {
+            halts.halted(part, &error);
+        }
+        retry::pause(backoff.after(error.next_move()), stop).await?;
     }
 }

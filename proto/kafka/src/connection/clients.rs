@@ -14,6 +14,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::{FutureProducer, Producer};
 
+use super::polled_producer::PolledProducer;
 use super::{DurableProducer, KafkaConnection, QueryClient, TokenFeed};
 use crate::client_error::log_error;
 use crate::record_limits::{ENVELOPE_BYTES_MAX, WRITTEN_RECORD_BYTES_MAX};
@@ -48,7 +49,7 @@ impl KafkaConnection {
     /// Writes the records whose loss would be a lost click or a lost count.
     pub fn durable_producer(&self) -> Result<DurableProducer, KafkaError> {
         DurableProducer::new(self, |connection| {
-            connection.producer(connection.idempotent_producer().set("delivery.timeout.ms", DELIVERY_TIMEOUT_MS))
+            connection.polled_producer(connection.idempotent_producer().set("delivery.timeout.ms", DELIVERY_TIMEOUT_MS))
         })
     }
 
@@ -56,7 +57,8 @@ impl KafkaConnection {
     /// is: its caller gives up all of them, and writes them again in their order.
     pub fn load_producer(&self) -> Result<DurableProducer, KafkaError> {
         DurableProducer::new(self, |connection| {
-            connection.producer(connection.idempotent_producer().set("delivery.timeout.ms", "0").set("linger.ms", "5"))
+            connection
+                .polled_producer(connection.idempotent_producer().set("delivery.timeout.ms", "0").set("linger.ms", "5"))
         })
     }
 
@@ -118,6 +120,10 @@ impl KafkaConnection {
 
     fn producer(&self, config: &ClientConfig) -> Result<FutureProducer, KafkaError> {
         config.create::<FutureProducer>().inspect(|producer| TokenFeed::default().feed(self, producer.client()))
+    }
+
+    fn polled_producer(&self, config: &ClientConfig) -> Result<PolledProducer, KafkaError> {
+        PolledProducer::start(config).inspect(|producer| TokenFeed::default().feed(self, producer.client()))
     }
 
     fn client(&self) -> ClientConfig {

@@ -9,35 +9,32 @@ use std::time::Duration;
 use clicktally_proto::click_log::{LogError, OutRecord};
 use clicktally_proto::event_time::UnixMillis;
 use futures::future::join_all;
+use rdkafka::Timestamp;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::producer::future_producer::Delivery;
-use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
-use rdkafka::util::Timeout;
-use rdkafka::{Message, Timestamp};
 
 use super::lasting_client::LastingClient;
+use super::polled_producer::PolledProducer;
 use super::{Destination, KafkaConnection, require_offset};
 use crate::rights::{Right, denied};
 
-/// How long a record may wait for room in the producer; its acknowledgement has a limit of its own.
-const ENQUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A stamp that takes longer proves little. The next one may go to another client.
 const STAMP_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub struct DurableProducer {
-    client: LastingClient<FutureProducer>,
+    client: LastingClient<PolledProducer>,
 }
 
 /// One client of a producer. Records of a partition arrive in the order in which they were written through the same
 /// one, unless one of them fails.
 #[derive(Clone)]
-pub struct Lane(Arc<FutureProducer>);
+pub struct Lane(Arc<PolledProducer>);
 
 impl DurableProducer {
     /// Connects in the background.
     pub(super) fn new(
         connection: &KafkaConnection,
-        make: fn(&KafkaConnection) -> Result<FutureProducer, KafkaError>,
+        make: fn(&KafkaConnection) -> Result<PolledProducer, KafkaError>,
     ) -> Result<DurableProducer, KafkaError> {
         Ok(DurableProducer { client: LastingClient::new(connection, make)? })
     }
@@ -83,11 +80,9 @@ impl DurableProducer {
         let mut question = self.client.ask_through(Arc::clone(&lane.0), destination);
         self.client.feed_token(lane.0.client());
         let topic = self.client.connection().topic(out.topic);
-        let mut record = FutureRecord::to(&topic).key(&out.key).payload(&out.value);
-        record.partition = out.partition;
-        let sent = question.client.send(record, Timeout::After(ENQUEUE_TIMEOUT)).await;
+        let sent = question.client.send(&topic, out).await;
         // By now the key's hash has decided on a partition.
-        let partition = sent.as_ref().map_or_else(|(_, record)| record.partition(), |delivery| delivery.partition);
+        let partition = sent.as_ref().map_or_else(|(_, partition)| *partition, |delivery| delivery.partition);
         question.destination = Destination::Partition(out.topic, partition);
         // One sequence number out of order makes an idempotent producer fail for good: it refuses every later record.
         let fatal = sent.as_ref().err().and_then(|_| question.client.client().fatal_error());

@@ -9,6 +9,7 @@ mod acknowledgement;
 mod clients;
 mod durable_producer;
 mod lasting_client;
+mod polled_producer;
 mod query_client;
 mod replacement_rule;
 pub(crate) mod scram;

@@ -13,9 +13,9 @@ use clicktally_agent::terminal::{Output, printable};
 use crate::cli::Verb;
 use crate::log_output::LogFormat;
 
-/// A click is a dozen short strings, and many are freed by another thread. glibc's allocator is slow at both.
+/// A click is a dozen short strings. jemalloc saves a tenth of a busy node's time; so does mimalloc, with more memory.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Ad clicks, counted twice: exactly once for dashboards and budgets, and again from the raw log for invoices.
 #[derive(Debug, Parser)]

@@ -44,7 +44,7 @@ pub fn cut_items(body: &[u8], declared_ndjson: bool, items_max: usize) -> Result
         None => Err(BodyError::Empty),
         Some(b'[') if !declared_ndjson => array_items(body, items_max),
         // One object may be spread over several lines.
-        Some(_) if !declared_ndjson && value_end(body) == Some(body.len()) => Ok(vec![body]),
+        Some(b'{') if !declared_ndjson && value_end(body) == Some(body.len()) => Ok(vec![body]),
         Some(_) => lines(body, items_max),
     }
 }
@@ -60,11 +60,9 @@ fn lines(body: &[u8], items_max: usize) -> Result<Vec<&[u8]>, BodyError> {
 /// What is between the commas of an array, whether it is JSON or not.
 fn array_items(array: &[u8], items_max: usize) -> Result<Vec<&[u8]>, BodyError> {
     let mut items: Vec<&[u8]> = Vec::new();
-    let mut nesting = Nesting::default();
-    let mut start = 1;
-    for (at, &byte) in array.iter().enumerate().skip(1) {
-        let is_outside = nesting.is_outside();
-        if is_outside && matches!(byte, b',' | b']') {
+    let (mut start, mut at) = (1, 1);
+    while let Some(&byte) = array.get(at) {
+        if matches!(byte, b',' | b']') {
             let item = array[start..at].trim_ascii();
             let is_empty_array = byte == b']' && items.is_empty() && item.is_empty();
             if is_empty_array {
@@ -78,48 +76,30 @@ fn array_items(array: &[u8], items_max: usize) -> Result<Vec<&[u8]>, BodyError> 
             if byte == b']' {
                 return if start == array.len() { Ok(items) } else { Err(BodyError::BehindArray) };
             }
-        } else {
-            nesting.pass(byte);
         }
+        let Some(length) = value_end(&array[at..]) else { break };
+        at += length;
     }
     Err(BodyError::Unclosed(items.len()))
 }
 
-/// Where the object at the beginning of `text` ends. `None`: it is not closed, or there is none.
+/// Where the string, object or array at the beginning of `text` ends; behind any other byte. `None`: it is not closed.
+/// Only ASCII bytes matter, and no byte of a longer UTF-8 character is one.
 fn value_end(text: &[u8]) -> Option<usize> {
-    let mut nesting = Nesting::default();
-    let is_end = |byte: &u8| {
-        nesting.pass(*byte);
-        nesting.is_outside()
-    };
-    text.iter().position(is_end).map(|last| last + 1).filter(|_| text.first() == Some(&b'{'))
-}
-
-/// Whether a byte of JSON is inside a string, an object or an array. Only ASCII bytes matter, and no byte of a longer
-/// UTF-8 character is one.
-#[derive(Debug, Default)]
-struct Nesting {
-    depth: usize,
-    is_in_string: bool,
-    is_escaped: bool,
-}
-
-impl Nesting {
-    fn is_outside(&self) -> bool {
-        self.depth == 0 && !self.is_in_string
-    }
-
-    fn pass(&mut self, byte: u8) {
-        if self.is_in_string {
-            self.is_in_string = self.is_escaped || byte != b'"';
-            self.is_escaped = !self.is_escaped && byte == b'\\';
-            return;
-        }
-        match byte {
-            b'"' => self.is_in_string = true,
-            b'{' | b'[' => self.depth += 1,
-            b'}' | b']' => self.depth = self.depth.saturating_sub(1),
+    let (mut bytes, mut depth) = (text.iter(), 0_usize);
+    loop {
+        match bytes.next()? {
+            b'"' => {
+                while bytes.find(|byte| matches!(byte, b'"' | b'\\'))? == &b'\\' {
+                    bytes.next()?;
+                }
+            }
+            b'{' | b'[' => depth += 1,
+            b'}' | b']' => depth = depth.saturating_sub(1),
             _ => {}
+        }
+        if depth == 0 {
+            return Some(text.len() - bytes.len());
         }
     }
 }

@@ -11,16 +11,18 @@ const WITHOUT_OFFSET: [&str; 4] = ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%dT%H:%M", "%Y
 
 /// Milliseconds since the epoch; `None` if `text` is no time, or one before the epoch.
 pub fn parse_time(text: &str) -> Option<UnixMillis> {
-    let millis = match parse_scaled(text, 3, Finer::Truncate) {
-        Ok(millis) => millis,
-        Err(_) => moment(text)?.timestamp_millis(),
+    let millis = if text.contains(':') {
+        moment(text)?.timestamp_millis()
+    } else {
+        parse_scaled(text, 3, Finer::Truncate).ok()?
     };
     u64::try_from(millis).ok()
 }
 
 fn moment(text: &str) -> Option<DateTime<Utc>> {
     // An unescaped '+' in a query string arrives as a space.
-    if let Ok(moment) = DateTime::parse_from_rfc3339(&text.replace(' ', "+")) {
+    let restored = text.contains(' ').then(|| text.replace(' ', "+"));
+    if let Ok(moment) = DateTime::parse_from_rfc3339(restored.as_deref().unwrap_or(text)) {
         return Some(moment.to_utc());
     }
     let without_offset = |form| NaiveDateTime::parse_from_str(text, form).ok();

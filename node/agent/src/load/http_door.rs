@@ -1,12 +1,12 @@
 //! Sends clicks through `POST /v1/clicks`, as NDJSON. A batch whose outcome is unclear is sent again to the next node
 //! with the same `event_id`s. A retry is a duplicate, never a second click.
 
-use std::fmt::Write;
+use std::fmt::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use chrono::DateTime;
+use chrono::{DateTime, SecondsFormat};
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::Instant;
 
@@ -126,13 +126,24 @@ fn body_of(batch: &[PlannedClick]) -> String {
     body
 }
 
+/// As a JSON string. Most need no escape, and so no copy.
+fn quoted(text: &str) -> impl fmt::Display {
+    fmt::from_fn(move |f| {
+        if text.bytes().any(|byte| matches!(byte, ..b' ' | b'"' | b'\\')) {
+            write!(f, "{}", serde_json::Value::from(text))
+        } else {
+            write!(f, "\"{text}\"")
+        }
+    })
+}
+
 pub(super) fn write_line(body: &mut String, click: &PlannedClick) {
     let millis = i64::try_from(click.event_time_ms).unwrap_or(i64::MAX);
-    let timestamp = DateTime::from_timestamp_millis(millis).unwrap_or_default().format("%Y-%m-%dT%H:%M:%S%.3fZ");
-    let text = |value: &str| serde_json::Value::from(value).to_string();
-    let id = |id: u64, written: &str| if written.is_empty() { id.to_string() } else { text(written) };
+    let timestamp =
+        DateTime::from_timestamp_millis(millis).unwrap_or_default().to_rfc3339_opts(SecondsFormat::Millis, true);
+    let id = |id: u64, written: &str| if written.is_empty() { id.to_string() } else { quoted(written).to_string() };
     // Writing to a string cannot fail. A malformed click lacks its ad.
-    let _ = write!(body, r#"{{"event_id":{},"timestamp":"{timestamp}","#, text(&click.event_id));
+    let _ = write!(body, r#"{{"event_id":{},"timestamp":"{timestamp}","#, quoted(&click.event_id));
     if click.fate != Fate::Malformed {
         let _ = write!(body, r#""ad_id":{},"#, id(click.ad_id, &click.ad_text));
     }
@@ -149,7 +160,7 @@ pub(super) fn write_line(body: &mut String, click: &PlannedClick) {
         ("consent", &click.consent),
     ] {
         if !value.is_empty() {
-            let _ = write!(body, r#""{name}":{},"#, text(value));
+            let _ = write!(body, r#""{name}":{},"#, quoted(value));
         }
     }
     if click.cost_per_click_micros > 0 {

@@ -35,7 +35,7 @@ use crate::access::source::Sources;
 use crate::group_rules::GroupRules;
 use crate::id_minter::IdMinter;
 use crate::inline_rules::InlineRules;
-use crate::problem::{Problem, ProblemKind};
+use crate::problem::{ItemError, Problem, ProblemKind};
 use crate::quality::tally::QualityTally;
 use crate::recent_clicks::RecentClicks;
 use crate::recent_counts::RecentCounts;
@@ -135,9 +135,21 @@ impl ApiState {
     /// Writes records, and returns once all are durable.
     ///
     /// # Errors
-    /// Why they may not be, for people.
-    pub(crate) async fn publish(&self, records: Vec<OutRecord>) -> Result<(), String> {
-        published_in_time(self.log.publish(records)).await
+    /// The request has only `refused` items, or the log has not acknowledged. `item` names one in the answer.
+    pub(crate) async fn publish(
+        &self,
+        item: &str,
+        records: Vec<OutRecord>,
+        refused: &[ItemError],
+    ) -> Result<(), Problem> {
+        if records.is_empty() {
+            let detail = "every item was refused: errors has the reason for each";
+            return Err(Problem::new(ProblemKind::InvalidRequest, detail).with_errors(refused.to_vec()));
+        }
+        published_in_time(self.log.publish(records)).await.map_err(|detail| {
+            let detail = format!("{detail}; no {item} is acknowledged: the request is safe to retry");
+            Problem::new(ProblemKind::LogUnavailable, detail)
+        })
     }
 
     /// The same for records of clicks. Until they are acknowledged, budgets count them as unseen spend.

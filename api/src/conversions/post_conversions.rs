@@ -87,14 +87,7 @@ pub async fn post_conversions(
         }
     }
     let accepted = records.len();
-    if accepted == 0 {
-        let detail = "every item was refused: errors has the reason for each";
-        return Err(Problem::new(ProblemKind::InvalidRequest, detail).with_errors(errors));
-    }
-    state.publish(records).await.map_err(|detail| {
-        let detail = format!("{detail}; no conversion is acknowledged: the request is safe to retry");
-        Problem::new(ProblemKind::LogUnavailable, detail)
-    })?;
+    state.publish("conversion", records, &errors).await?;
     Ok((StatusCode::ACCEPTED, Json(AcceptedConversions { accepted, errors })))
 }
 

@@ -86,14 +86,7 @@ pub async fn post_verdicts(
         }
     }
     let accepted = records.len();
-    if accepted == 0 {
-        let detail = "every item was refused: errors has the reason for each";
-        return Err(Problem::new(ProblemKind::InvalidRequest, detail).with_errors(errors));
-    }
-    state.publish(records).await.map_err(|detail| {
-        let detail = format!("{detail}; no verdict is acknowledged: the request is safe to retry");
-        Problem::new(ProblemKind::LogUnavailable, detail)
-    })?;
+    state.publish("verdict", records, &errors).await?;
     Ok((StatusCode::ACCEPTED, Json(AcceptedVerdicts { accepted, errors })))
 }
 

@@ -64,7 +64,7 @@ async fn summed_world(environment: &Environment) -> (World, Day) {
 
 async fn recount(world: &World, day: Day) {
     let options = RecalculationOptions { batch: BatchOptions::default(), workers: 1 };
-    let purpose = Purpose::Mend(Decision { by: "ann", reason: "a test" });
+    let purpose = Purpose::Restate(Decision { by: "ann", reason: "a test" });
     recalculate(&world.database, &world.store, &[day], &options, purpose).await.unwrap();
 }
 

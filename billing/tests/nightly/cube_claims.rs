@@ -44,7 +44,7 @@ pub(crate) async fn the_cube_has_one_row_for_all_campaigns_and_is_never_out_of_d
         assert_eq!((&page.rows[..], page.has_more), (&by_cube.rows[..rows_max], rows_max < 60));
     }
 
-    let purpose = Purpose::Mend(Decision { by: "ann", reason: "a test sent these" });
+    let purpose = Purpose::Restate(Decision { by: "ann", reason: "a test sent these" });
     let recalculation = Recalculation::begin(&world.database, Minute(FIRST)..Minute(FIRST + DAY), purpose);
     recalculation.await.unwrap().finish().await.unwrap();
     let without_a_day = clicks(&by_minute) - u64::from(4 * DAY);

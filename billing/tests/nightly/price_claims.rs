@@ -70,7 +70,7 @@ pub(crate) async fn clicks_are_billed_proven_and_reconciled_at_their_signed_pric
     sqlx::query(charge).execute(&world.pool).await.unwrap();
     let wrong = reconcile_day(&world, day).await;
     assert_eq!((wrong.unexplained, wrong.amounts[0].amounts.unexplained_micros), (0, 200 * CENT));
-    count_again(&world, &[day], 1, Purpose::Mend(Decision { by: "ann", reason: "the prices were ignored" })).await;
+    count_again(&world, &[day], 1, Purpose::Restate(Decision { by: "ann", reason: "the prices were ignored" })).await;
     assert_eq!(count(&world, "SELECT sum(spend_micros)::bigint FROM reports.ad_minute").await, 300 * CENT);
     assert_eq!(reconcile_day(&world, day).await.unexplained_amounts, 0);
 

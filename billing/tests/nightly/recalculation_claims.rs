@@ -111,7 +111,7 @@ pub(crate) async fn a_mistake_of_the_stream_is_counted_again(environment: &Envir
         let shown = count_again(&world, &days, workers, Purpose::Show).await;
         assert_eq!(windows(&world).await, wrong, "to show the difference changes nothing");
         let reader = tokio::spawn(read_meanwhile(world.pool.clone(), recorded));
-        let done = count_again(&world, &days, workers, Purpose::Mend(decision)).await;
+        let done = count_again(&world, &days, workers, Purpose::Restate(decision)).await;
         assert_eq!(done, shown);
         assert_eq!(windows(&world).await, right);
         let seen = reader.await.unwrap();
@@ -134,7 +134,7 @@ pub(crate) async fn a_mistake_of_the_stream_is_counted_again(environment: &Envir
         assert_eq!(summary.batch_clicks, summary.stream_clicks);
     }
     // A repeat finds nothing, and is not recorded.
-    assert_eq!(count_again(&world, &days, 2, Purpose::Mend(decision)).await, Recalculated::default());
+    assert_eq!(count_again(&world, &days, 2, Purpose::Restate(decision)).await, Recalculated::default());
     assert_eq!(count(&world, "SELECT count(*) FROM reports.recalculation WHERE decided_by = 'ann'").await, 3);
     refuses_what_it_cannot_count(&world, days).await;
 }

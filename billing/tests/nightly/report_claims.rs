@@ -207,7 +207,7 @@ pub(crate) async fn a_recalculated_day_is_right_at_every_level_at_once(environme
 
     // Each minute of the two days gets three clicks of one device instead.
     let minutes = Minute(FIRST)..Minute(FIRST + 2 * DAY);
-    let purpose = Purpose::Mend(Decision { by: "ann", reason: "a device was counted twice" });
+    let purpose = Purpose::Restate(Decision { by: "ann", reason: "a device was counted twice" });
     let mut recalculation = Recalculation::begin(&world.database, minutes.clone(), purpose).await.unwrap();
     let rows: Vec<RecountedWindow> = (minutes.start.0..minutes.end.0)
         .map(|minute| WindowCount { minute, ad_id: 10, campaign_id: 1, clicks: 3, ..WindowCount::default() })

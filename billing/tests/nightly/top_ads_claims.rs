@@ -41,7 +41,7 @@ pub(crate) async fn the_lists_of_a_day_are_within_their_bound(environment: &Envi
     assert_eq!((stored.left_out_clicks, stored.ads.len()), (listed.left_out_clicks, listed.ads.len()));
     assert!(stored.ads.iter().all(|(ad_id, (clicks, _))| listed.ads[ad_id].0 == *clicks));
 
-    let purpose = Purpose::Mend(Decision { by: "ann", reason: "a test ran in production" });
+    let purpose = Purpose::Restate(Decision { by: "ann", reason: "a test ran in production" });
     let nothing_is_left = Recalculation::begin(database, Minute(FIRST)..Minute(FIRST + 20), purpose).await.unwrap();
     nothing_is_left.finish().await.unwrap();
     assert_eq!(listed_ads(database, &minutes).await.unwrap(), Default::default());

@@ -45,7 +45,7 @@ pub enum Purpose<'a> {
     /// Only shows what would change.
     Show,
     /// The stream was wrong. Reconciliation compares the new rows from now on.
-    Mend(Decision<'a>),
+    Restate(Decision<'a>),
     /// Reports follow the final run of this revision. Reconciliation still compares what the stream said.
     FollowRun(i32),
 }
@@ -96,7 +96,7 @@ impl<'a> Recalculation<'a> {
         // Before the transaction sees anything: what is rolled up meanwhile would make it fail.
         let roll_ups = match purpose {
             Purpose::Show => None,
-            Purpose::Mend(_) | Purpose::FollowRun(_) => Some(database.lock(AdvisoryLock::RollUps).await?),
+            Purpose::Restate(_) | Purpose::FollowRun(_) => Some(database.lock(AdvisoryLock::RollUps).await?),
         };
         let mut connection = database.detached().await?;
         sqlx::raw_sql(BEGIN).execute(&mut connection).await?;
@@ -139,7 +139,7 @@ impl<'a> Recalculation<'a> {
         assert_eq!(difference.changed_windows, changed, "every row that changes belongs to an ad");
         let (cause, decision, run) = match self.purpose {
             Purpose::Show => return Ok(difference),
-            Purpose::Mend(decision) => (RestatementCause::Recalculation, decision, 0),
+            Purpose::Restate(decision) => (RestatementCause::Recalculation, decision, 0),
             Purpose::FollowRun(run) => (RestatementCause::Batch, BY_THE_NIGHT, run),
         };
         if changed > 0 {

@@ -66,6 +66,6 @@ pub(super) async fn run(command: RecalcCommand, output: Output) -> anyhow::Resul
     let batch = wait_for_inputs(&database, &log, groups, deadline, config.batch_options(), &SystemClock).await?;
     let options = RecalculationOptions { batch, workers: usize::from(command.workers) };
     let decision = command.by.as_deref().zip(command.reason.as_deref()).map(|(by, reason)| Decision { by, reason });
-    let purpose = decision.filter(|_| !command.dry_run).map_or(Purpose::Show, Purpose::Mend);
+    let purpose = decision.filter(|_| !command.dry_run).map_or(Purpose::Show, Purpose::Restate);
     show(&recalculate(&database, &store, &days, &options, purpose).await?, output)
 }

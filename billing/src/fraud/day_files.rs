@@ -1,5 +1,6 @@
 //! Reads the clicks and verdicts of a span from the archive, one file at a time and off the threads that serve.
 
+use std::num::NonZero;
 use std::ops::Range;
 
 use arrow::array::{Array, ArrowPrimitiveType, AsArray, PrimitiveArray};
@@ -96,6 +97,13 @@ impl DayFiles {
         let mut verdicts = files_between(database, span.clone(), options.margin_ms).await?;
         verdicts.retain(|file| file.stream == ArchivedStream::Verdicts);
         Ok(DayFiles { store: store.clone(), span, max_ahead_ms: options.max_ahead_ms, clicks, verdicts })
+    }
+
+    /// The files of clicks, dealt to at most so many workers. Each gets whole shards, in the order of the log.
+    pub(super) fn dealt(&self, workers: NonZero<usize>) -> Vec<Vec<ManifestFile>> {
+        let shards = || self.clicks.chunk_by(|one, next| one.shard == next.shard);
+        let of_worker = |worker| shards().skip(worker).step_by(workers.get()).flatten().cloned().collect();
+        (0..workers.get().min(shards().count())).map(of_worker).collect()
     }
 
     /// Compares each file with its hash, and shows its rows. Clicks that the batch sets aside are left out.

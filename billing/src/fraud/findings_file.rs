@@ -1,52 +1,42 @@
 //! The findings of a day in a temporary file, because a wave of fraud has more of them than fit into memory.
 
-use std::fs::File;
-use std::io::{BufReader, BufWriter, Read, Seek, Write};
-
-use clicktally_fraud::finding::Finding;
+use clicktally_fraud::judges::Judged;
 use clicktally_fraud::reason::Reason;
 
 use super::ruling::Found;
+use crate::block_file::BlockFile;
 use crate::error::BillingError;
 
-/// The file has no name, so it ends with the process. A finding takes ten bytes.
+#[derive(Default)]
 pub(super) struct FindingsFile {
-    file: File,
+    file: BlockFile<()>,
     pub(super) findings: usize,
+    /// They did not fit into memory.
+    pub(super) unjudged_clicks: u64,
 }
 
 impl FindingsFile {
-    pub(super) fn create() -> Result<FindingsFile, BillingError> {
-        Ok(FindingsFile { file: tempfile::tempfile().map_err(failed)?, findings: 0 })
-    }
-
-    /// All writes come before the first read.
-    pub(super) fn write(&mut self, findings: &[Finding]) -> Result<(), BillingError> {
-        let mut writer = BufWriter::new(&self.file);
-        for finding in findings {
+    pub(super) fn write(&mut self, judged: &Judged) -> Result<(), BillingError> {
+        let mut block = Vec::new();
+        for finding in &judged.findings {
             let reason = Reason::ALL.iter().take_while(|reason| **reason != finding.reason).count() as u8;
-            writer.write_all(&[reason, finding.is_candidate.into()]).map_err(failed)?;
-            writer.write_all(&finding.click_id.to_le_bytes()).map_err(failed)?;
+            block.extend([reason, finding.is_candidate.into()]);
+            block.extend(finding.shard.to_le_bytes());
+            block.extend(finding.click_id.to_le_bytes());
         }
-        self.findings += findings.len();
-        writer.flush().map_err(failed)
+        self.findings += judged.findings.len();
+        self.unjudged_clicks += judged.dropped;
+        if block.is_empty() { Ok(()) } else { self.file.add((), &block) }
     }
 
-    /// Shows each finding with the id of its click.
-    pub(super) fn read(&mut self, mut see: impl FnMut(u64, Found)) -> Result<(), BillingError> {
-        self.file.rewind().map_err(failed)?;
-        let (mut reader, mut bytes) = (BufReader::new(&self.file), [0; 10]);
-        for _ in 0..self.findings {
-            reader.read_exact(&mut bytes).map_err(failed)?;
-            let [reason, is_candidate, click_id @ ..] = bytes;
-            let found = Found { reason: Reason::ALL[usize::from(reason)], is_candidate: is_candidate != 0 };
-            see(u64::from_le_bytes(click_id), found);
+    /// Shows each finding with the shard and the id of its click.
+    pub(super) fn read(&mut self, mut see: impl FnMut(u32, u64, Found)) -> Result<(), BillingError> {
+        for block in self.file.read(()) {
+            for &[reason, is_candidate, a, b, c, d, click_id @ ..] in block?.as_chunks::<14>().0 {
+                let found = Found { reason: Reason::ALL[usize::from(reason)], is_candidate: is_candidate != 0 };
+                see(u32::from_le_bytes([a, b, c, d]), u64::from_le_bytes(click_id), found);
+            }
         }
         Ok(())
     }
-}
-
-fn failed(error: std::io::Error) -> BillingError {
-    let folder = std::env::temp_dir();
-    BillingError::Limit(format!("the review needs a file in {}: {error}; free space or set TMPDIR", folder.display()))
 }

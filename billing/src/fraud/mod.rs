@@ -4,6 +4,7 @@
 //! day's rates, and models. *Promises*: a verdict is written only if it changes something, and never over a person's.
 //! Clicks that a final run has billed are judged again only by a rescore. *On restart*: run it again.
 
+mod cases;
 mod day_files;
 mod findings_file;
 pub mod models;

@@ -1,6 +1,8 @@
 //! What a review changes, by campaign, and the rates of its day.
 
 use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::sync::Arc;
 
 use clicktally_database::catalog::written;
 use clicktally_database::{Database, Day};
@@ -10,6 +12,7 @@ use clicktally_fraud::sighting::Sighting;
 use clicktally_fraud::tally::{Dimension, OTHER_NAME, Tally};
 use clicktally_proto::money::{Currency, Money};
 use clicktally_proto::signed_price::click_price;
+use foldhash::HashMap;
 use serde::Serialize;
 
 use super::day_files::ArchivedClick;
@@ -52,36 +55,55 @@ pub struct CampaignChange {
 /// Clicks by their reason, and by whether they are off the bill.
 type Marks = BTreeMap<Option<(Reason, bool)>, u64>;
 
+#[derive(Clone, Default)]
 pub(super) struct Outcome {
-    terms: TermsTimeline,
+    terms: Arc<TermsTimeline>,
     /// In order of campaign.
-    intervals: Vec<TermsInterval>,
+    intervals: Arc<[TermsInterval]>,
     changes: BTreeMap<(i64, Option<Currency>), CampaignChange>,
     /// In the order of [`Dimension::ALL`].
-    rates: [BTreeMap<String, Marks>; 3],
+    rates: [HashMap<String, Marks>; 3],
+    /// Room for the digits of a campaign.
+    digits: String,
     pub(super) clicks: u64,
 }
 
 impl Outcome {
     pub(super) fn new(terms: TermsTimeline) -> Outcome {
-        Outcome { intervals: terms.intervals(), terms, changes: BTreeMap::new(), rates: Default::default(), clicks: 0 }
+        Outcome { intervals: terms.intervals().into(), terms: Arc::new(terms), ..Outcome::default() }
     }
 
     pub(super) fn count(&mut self, click: &Sighting<'_>, mark: Option<(Reason, bool)>) {
         self.clicks += 1;
-        let campaign = click.campaign_id.to_string();
+        self.digits.clear();
+        let _infallible = write!(self.digits, "{}", click.campaign_id);
         for (dimension, names) in Dimension::ALL.into_iter().zip(&mut self.rates) {
             let name = match dimension {
                 Dimension::Source => click.source,
-                Dimension::Campaign => campaign.as_str(),
+                Dimension::Campaign => self.digits.as_str(),
                 Dimension::Publisher if click.publisher.is_empty() => continue,
                 Dimension::Publisher => click.publisher,
             };
-            let name = if names.len() < DAY_NAMES_MAX || names.contains_key(name) { name } else { OTHER_NAME };
-            match names.get_mut(name) {
-                Some(marks) => *marks.entry(mark).or_default() += 1,
-                None => drop(names.insert(name.to_owned(), Marks::from([(mark, 1)]))),
+            add_rate(names, name, mark, 1);
+        }
+    }
+
+    /// Adds the outcome of other clicks.
+    pub(super) fn merge(&mut self, other: Outcome) {
+        self.clicks += other.clicks;
+        for (names, others) in self.rates.iter_mut().zip(other.rates) {
+            for (name, marks) in BTreeMap::from_iter(others) {
+                marks.into_iter().for_each(|(mark, clicks)| add_rate(names, &name, mark, clicks));
             }
+        }
+        for (campaign, other) in other.changes {
+            let own = self.changes.entry(campaign).or_default();
+            own.now_invalid += other.now_invalid;
+            own.now_valid += other.now_valid;
+            own.now_suspected += other.now_suspected;
+            let own_micros = own.change.map_or(0, |sum| sum.amount_micros);
+            own.change =
+                other.change.map(|sum| Money { amount_micros: sum.amount_micros.saturating_add(own_micros), ..sum });
         }
     }
 
@@ -109,7 +131,7 @@ impl Outcome {
     pub(super) fn tallies(&self, day: Day) -> Vec<Tally> {
         let mut tallies = Vec::new();
         for (dimension, names) in Dimension::ALL.into_iter().zip(&self.rates) {
-            for (name, marks) in names {
+            for (name, marks) in BTreeMap::from_iter(names) {
                 tallies.extend(marks.iter().map(|(mark, clicks)| Tally {
                     minute_ms: day.start_ms(),
                     slice: 0,
@@ -130,5 +152,13 @@ impl Outcome {
             changes.push(CampaignChange { campaign_id: written(database, campaign).await?, ..change });
         }
         Ok(changes)
+    }
+}
+
+fn add_rate(names: &mut HashMap<String, Marks>, name: &str, mark: Option<(Reason, bool)>, clicks: u64) {
+    let name = if names.len() < DAY_NAMES_MAX || names.contains_key(name) { name } else { OTHER_NAME };
+    match names.get_mut(name) {
+        Some(marks) => *marks.entry(mark).or_default() += clicks,
+        None => drop(names.insert(name.to_owned(), Marks::from([(mark, clicks)]))),
     }
 }

@@ -1,4 +1,5 @@
-//! Shows a day to the rules and models. It reads the archive once: a day beyond the memory goes to a temporary file.
+//! Shows a day to the rules and models. It reads the archive once: a day beyond the memory goes to temporary files,
+//! and several workers share it.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,9 +10,12 @@ use clicktally_fraud::lists::Lists;
 use clicktally_fraud::reason::Reason;
 use clicktally_fraud::review::{BUCKETS, DayReview};
 use clicktally_fraud::sighting::Sighting;
+use futures::future::try_join_all;
+use parking_lot::Mutex;
 
 use super::day_files::{ArchivedClick, DayFiles, Visitor};
 use super::findings_file::FindingsFile;
+use crate::batch::BatchOptions;
 use crate::block_file::BlockFile;
 use crate::error::BillingError;
 use crate::off_thread::off_thread;
@@ -83,35 +87,73 @@ impl Visitor for Search {
     }
 }
 
-/// Also returns how many clicks were not judged.
 pub(super) async fn find(
     files: &DayFiles,
     judges: Judges,
     todays_lists: Option<Arc<Lists>>,
-    memory_bytes: usize,
-) -> Result<(FindingsFile, u64), BillingError> {
-    let review = DayReview::new(judges, memory_bytes);
-    let spill = (!review.fits(files.clicks.iter().map(|file| file.rows).sum())).then(|| Spill {
-        buckets: vec![Vec::new(); BUCKETS],
-        clicks: 0,
-        clicks_per_write: memory_bytes.div_ceil(BUFFERED_CLICK_BYTES),
-        file: Ok(BlockFile::default()),
-    });
-    let Search { mut review, spill, .. } = files.show(&files.clicks, Search { review, todays_lists, spill }).await?;
-    let mut spilled = off_thread(move || spill.map(Spill::finish).transpose()).await?.unwrap_or_default();
-    let (mut findings, mut unjudged_clicks) = (FindingsFile::create()?, 0);
-    while review.needs_pass() {
-        (review, spilled, findings, unjudged_clicks) = off_thread(move || {
-            let mut bucket = review.buckets_due().start;
-            while review.buckets_due().contains(&bucket) {
-                spilled.read(bucket).try_for_each(|block| block.map(|block| review.see_packed(&block)))?;
-                bucket += 1;
-            }
-            let judged = review.end_pass();
-            findings.write(&judged.findings)?;
-            Ok((review, spilled, findings, unjudged_clicks + judged.dropped))
-        })
-        .await?;
+    options: &BatchOptions,
+) -> Result<FindingsFile, BillingError> {
+    let (memory_bytes, mut passes) = (options.memory_bytes_max, Passes::default());
+    let review = DayReview::new(judges.clone(), memory_bytes);
+    if review.fits(files.clicks.iter().map(|file| file.rows).sum()) {
+        let mut search = files.show(&files.clicks, Search { review, todays_lists, spill: None }).await?;
+        let mut findings = FindingsFile::default();
+        return off_thread(move || findings.write(&search.review.end_pass()).map(|()| findings)).await;
     }
-    Ok((findings, unjudged_clicks))
+    let dealt = files.dealt(options.shards_at_once);
+    let pack = |part: usize| {
+        let review = DayReview::part(judges.clone(), memory_bytes, part, dealt.len());
+        let spill = Spill {
+            buckets: vec![Vec::new(); BUCKETS],
+            clicks: 0,
+            clicks_per_write: memory_bytes.div_ceil(BUFFERED_CLICK_BYTES),
+            file: Ok(BlockFile::default()),
+        };
+        files.show(&dealt[part], Search { review, todays_lists: todays_lists.clone(), spill: Some(spill) })
+    };
+    let mut parts = Vec::new();
+    for Search { review, spill, .. } in try_join_all((0..dealt.len()).map(pack)).await? {
+        passes.spilled.extend(off_thread(move || spill.map(Spill::finish).transpose()).await?.map(Mutex::new));
+        parts.push(review);
+    }
+    let passes = Arc::new(passes);
+    DayReview::pool_counts(&mut parts);
+    parts = passes.run_while(parts, DayReview::needs_networks).await?;
+    DayReview::pool_networks(&mut parts);
+    passes.run_while(parts, DayReview::needs_pass).await?;
+    Ok(std::mem::take(&mut passes.findings.lock()))
+}
+
+/// What the workers of a large day share.
+#[derive(Default)]
+struct Passes {
+    /// What each has packed.
+    spilled: Vec<Mutex<BlockFile<usize>>>,
+    findings: Mutex<FindingsFile>,
+}
+
+impl Passes {
+    async fn run_while(
+        self: &Arc<Passes>,
+        parts: Vec<DayReview>,
+        is_due: fn(&DayReview) -> bool,
+    ) -> Result<Vec<DayReview>, BillingError> {
+        let work = |mut part: DayReview| async move {
+            while is_due(&part) {
+                let passes = Arc::clone(self);
+                part = off_thread(move || passes.run_one(&mut part).map(|()| part)).await?;
+            }
+            Ok(part)
+        };
+        try_join_all(parts.into_iter().map(work)).await
+    }
+
+    fn run_one(&self, part: &mut DayReview) -> Result<(), BillingError> {
+        let bucket = part.begin_bucket();
+        for file in &self.spilled {
+            file.lock().read(bucket).try_for_each(|block| block.map(|block| part.see_packed(&block)))?;
+        }
+        let judged = part.end_pass();
+        self.findings.lock().write(&judged)
+    }
 }

@@ -98,7 +98,8 @@ async fn day_with_a_drip(world: &World) -> (Day, Vec<Click>) {
 
 async fn review(world: &World, reviewer: &Reviewer, day: Day) -> Result<Option<ReviewedDay>, BillingError> {
     // The ids are divided into parts.
-    let options = BatchOptions { memory_bytes_max: 4_096, ..BatchOptions::default() };
+    let options =
+        BatchOptions { memory_bytes_max: 4_096, shards_at_once: 3.try_into().unwrap(), ..BatchOptions::default() };
     reviewer.before_billing(&world.database, &world.store, day, &options, &SystemClock).await
 }
 

@@ -75,24 +75,33 @@ fn review(memory_bytes: usize, clicks: &[Sighting<'_>]) -> Judged {
         all.append(review.end_pass());
     }
     all.findings.sort();
-    let packed = review_packed(memory_bytes, clicks);
+    let packed = review_packed(memory_bytes, clicks, 4);
     assert_eq!((&packed.findings, &packed.tallies, packed.dropped), (&all.findings, &all.tallies, all.dropped));
+    assert_eq!(review_packed(memory_bytes, clicks, 7).findings, all.findings);
     assert!(packed.rows.iter().map(|row| row.features).eq(all.rows.iter().map(|row| row.features)));
     all
 }
 
-fn review_packed(memory_bytes: usize, clicks: &[Sighting<'_>]) -> Judged {
-    let (mut review, mut all) = (DayReview::new(judges(), memory_bytes).with_rows(1), Judged::default());
+fn review_packed(memory_bytes: usize, clicks: &[Sighting<'_>], count: usize) -> Judged {
+    let part = |part| DayReview::part(judges(), memory_bytes, part, count).with_rows(1);
+    let (mut parts, mut all) = (Vec::from_iter((0..count).map(part)), Judged::default());
     let mut buckets = vec![Vec::new(); BUCKETS];
-    clicks.iter().for_each(|click| review.pack(click, &mut buckets));
-    while review.needs_pass() {
-        for bucket in review.buckets_due() {
-            if review.buckets_due().contains(&bucket) {
-                review.see_packed(&buckets[bucket]);
+    for (part, clicks) in parts.iter_mut().zip(clicks.chunks(clicks.len() / count + 1)) {
+        clicks.iter().for_each(|click| part.pack(click, &mut buckets));
+    }
+    let mut pass_while = |parts: &mut [DayReview], is_due: fn(&DayReview) -> bool| {
+        for part in parts {
+            while is_due(part) {
+                let bucket = part.begin_bucket();
+                part.see_packed(&buckets[bucket]);
+                all.append(part.end_pass());
             }
         }
-        all.append(review.end_pass());
-    }
+    };
+    DayReview::pool_counts(&mut parts);
+    pass_while(&mut parts, DayReview::needs_networks);
+    DayReview::pool_networks(&mut parts);
+    pass_while(&mut parts, DayReview::needs_pass);
     all.findings.sort();
     all
 }

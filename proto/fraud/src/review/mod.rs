@@ -10,8 +10,6 @@ mod packed;
 mod share;
 mod subjects;
 
-use std::ops::Range;
-
 use clicktally_proto::event_time::WINDOW_MS;
 
 use self::networks::Networks;
@@ -45,7 +43,11 @@ fn bucket_of(key: u64) -> usize {
 /// that fits into memory takes one pass.
 ///
 /// For a larger day, the caller may instead [`DayReview::pack`] every click once. In each pass it then shows only the
-/// buckets that are due, in order, so the work grows with the day and not with its square.
+/// bucket that is due, so the work grows with the day and not with its square. Parts can do that side by side:
+///
+/// 1. Each packs some of the clicks. Then [`DayReview::pool_counts`].
+/// 2. Each makes passes while it [`DayReview::needs_networks`]. Then [`DayReview::pool_networks`].
+/// 3. Each makes its other passes.
 pub struct DayReview {
     reader: Reader,
     by_network: Share,
@@ -69,13 +71,24 @@ struct Bench {
 impl DayReview {
     /// `memory_bytes` bounds the clicks and findings of a pass. Tallies and feature rows come on top.
     pub fn new(judges: Judges, memory_bytes: usize) -> DayReview {
+        DayReview::part(judges, memory_bytes, 0, 1)
+    }
+
+    /// Judges the buckets of one part. Parts that share a slice each have tallies of it.
+    ///
+    /// # Panics
+    /// Unless `part < parts <= 1024`.
+    pub fn part(judges: Judges, memory_bytes: usize, part: usize, parts: usize) -> DayReview {
+        assert!(part < parts && parts <= FIRST_SUBJECT_BUCKET, "each part has a bucket");
+        let first_key = |part| ((part * FIRST_SUBJECT_BUCKET / parts) as u64) << (u64::BITS - BUCKET_BITS);
+        let keys = (first_key(part), first_key(part + 1).wrapping_sub(1));
         let rows_max = memory_bytes / CLICK_BYTES;
         let networks = Networks::new((memory_bytes / MEMORY_BYTES_PER_NETWORK).max(NETWORKS_MIN));
         let (rules, risks, tallier) = Default::default();
         DayReview {
             reader: Reader::default(),
-            by_network: Share::new(|click| click.network, rows_max),
-            by_subject: Share::new(|click| click.subject, rows_max),
+            by_network: Share::new(|click| click.network, keys, rows_max),
+            by_subject: Share::new(|click| click.subject, keys, rows_max),
             rows_max,
             is_first_pass: true,
             bench: Bench { judges, networks, rules, risks, tallier, slice: 0, rows_one_in: 0 },
@@ -93,9 +106,29 @@ impl DayReview {
         self.by_subject.next_key().is_some()
     }
 
+    pub fn needs_networks(&self) -> bool {
+        self.by_network.next_key().is_some()
+    }
+
+    /// Gives each part the popularity of campaigns and publishers in the whole day.
+    pub fn pool_counts(parts: &mut [DayReview]) {
+        DayReview::pool(parts, Networks::add_counts);
+    }
+
+    /// Gives each part the networks that any has found.
+    pub fn pool_networks(parts: &mut [DayReview]) {
+        DayReview::pool(parts, Networks::add_found);
+    }
+
+    fn pool(parts: &mut [DayReview], add: fn(&mut Networks, &Networks)) {
+        let Some((first, others)) = parts.split_first_mut() else { return };
+        others.iter().for_each(|other| add(&mut first.bench.networks, &other.bench.networks));
+        others.iter_mut().for_each(|other| other.bench.networks.clone_from(&first.bench.networks));
+    }
+
     pub fn see(&mut self, click: &Sighting<'_>) {
         let subject = click.subject();
-        let needs_networks = self.by_network.next_key().is_some();
+        let needs_networks = self.needs_networks();
         let needs_subject = (self.is_first_pass || !needs_networks) && self.by_subject.wants(subject);
         if self.bench.judges.mode == Mode::Off || !(needs_networks || needs_subject) {
             return;
@@ -118,7 +151,6 @@ impl DayReview {
 
     /// Appends the click to one or two of the buckets.
     pub fn pack(&mut self, click: &Sighting<'_>, buckets: &mut [Vec<u8>]) {
-        self.is_first_pass = false;
         if self.bench.judges.mode == Mode::Off {
             return;
         }
@@ -132,16 +164,21 @@ impl DayReview {
         packed::pack(&seen, &mut buckets[FIRST_SUBJECT_BUCKET + bucket_of(seen.subject)]);
     }
 
-    /// The buckets of this pass. The end moves down when memory is full.
-    pub fn buckets_due(&self) -> Range<usize> {
-        let of = |base, (first, last)| base + bucket_of(first)..base + bucket_of(last) + 1;
-        let subjects = self.by_subject.range().map_or(0..0, |keys| of(FIRST_SUBJECT_BUCKET, keys));
-        self.by_network.range().map_or(subjects, |keys| of(0, keys))
+    /// Begins a pass over packed clicks, and returns its bucket. One that exceeds the memory takes several passes.
+    pub fn begin_bucket(&mut self) -> usize {
+        self.is_first_pass = false;
+        let (share, base) = if self.needs_networks() {
+            (&mut self.by_network, 0)
+        } else {
+            (&mut self.by_subject, FIRST_SUBJECT_BUCKET)
+        };
+        share.limit_pass(u64::MAX >> BUCKET_BITS);
+        base + share.next_key().map_or(0, bucket_of)
     }
 
-    /// Takes whole clicks of a bucket that is due.
+    /// Takes whole clicks of that bucket.
     pub fn see_packed(&mut self, mut clicks: &[u8]) {
-        let share = if self.by_network.next_key().is_some() { &mut self.by_network } else { &mut self.by_subject };
+        let share = if self.needs_networks() { &mut self.by_network } else { &mut self.by_subject };
         while !clicks.is_empty() {
             share.offer(packed::unpack(&mut clicks, &mut self.reader).expect("this review has packed these bytes"));
         }

@@ -20,6 +20,7 @@ const LIFT_MIN: u128 = 4;
 type Target = fn(&Seen) -> u64;
 const TARGETS: [Target; 2] = [|click| click.campaign_id, |click| click.origin.publisher.hash];
 
+#[derive(Clone)]
 pub(super) struct Networks {
     /// The day's clicks by the hash of their target. A collision makes a target look more popular, which marks less.
     popularity: Vec<[u64; TARGETS.len()]>,
@@ -44,6 +45,16 @@ impl Networks {
         for (kind, target) in TARGETS.iter().enumerate() {
             self.popularity[counter(target(click))][kind] += 1;
         }
+    }
+
+    pub(super) fn add_counts(&mut self, other: &Networks) {
+        self.clicks += other.clicks;
+        let pairs = self.popularity.as_flattened_mut().iter_mut().zip(other.popularity.as_flattened());
+        pairs.for_each(|(own, other)| *own += other);
+    }
+
+    pub(super) fn add_found(&mut self, other: &Networks) {
+        self.found.extend(&other.found);
     }
 
     /// Judges the day of one network. Returns the number of clicks whose finding had no room.

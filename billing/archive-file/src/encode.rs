@@ -6,13 +6,14 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, BinaryBuilder, Int64Builder, StringBuilder, UInt16Builder, UInt32Builder, UInt64Builder};
 use arrow::record_batch::RecordBatch;
 use clicktally_privacy::consent::Collection;
-use clicktally_proto::click::record::Click;
-use clicktally_proto::click::view::decode_record_owned;
+use clicktally_proto::click::borrowed::BorrowedClick;
+use clicktally_proto::click::view::each_click;
 use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use parquet::arrow::ArrowWriter;
 use parquet::basic::{Compression, Encoding, ZstdLevel};
-use parquet::file::properties::WriterProperties;
+use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
 
 use crate::file_error::FileError;
@@ -87,6 +88,11 @@ pub fn encode_collected(
 /// near-sorted integers pack as deltas.
 const DISTINCT_INTEGERS: [&str; 6] =
     ["log_offset", "arrival_ms", "click_id", "event_time_ms", "ingest_time_ms", "decided_at_ms"];
+/// Texts that hardly repeat within a file.
+const DISTINCT_TEXTS: [&str; 3] = ["event_id", "user_id", "ip_address"];
+/// Every page has the whole range of these, so a minimum and a maximum would let no query skip one.
+const UNORDERED_TEXTS: [&str; 9] =
+    ["user_id", "ip_address", "user_agent", "device_type", "country", "region", "ad_format", "ad_text", "attributes"];
 
 pub(crate) fn writer_properties() -> Result<WriterProperties, FileError> {
     let zstd = Compression::ZSTD(ZstdLevel::try_new(3)?);
@@ -96,6 +102,12 @@ pub(crate) fn writer_properties() -> Result<WriterProperties, FileError> {
         properties = properties
             .set_column_dictionary_enabled(ColumnPath::from(column), false)
             .set_column_encoding(ColumnPath::from(column), Encoding::DELTA_BINARY_PACKED);
+    }
+    for column in DISTINCT_TEXTS {
+        properties = properties.set_column_dictionary_enabled(column.into(), false);
+    }
+    for column in UNORDERED_TEXTS {
+        properties = properties.set_column_statistics_enabled(column.into(), EnabledStatistics::None);
     }
     Ok(properties.build())
 }
@@ -161,19 +173,19 @@ impl Columns {
     }
 
     fn push_record(&mut self, record: &RawRecord, collection: &Collection) {
-        match decode_record_owned(&record.value) {
-            Ok(mut clicks) => {
-                for (position, click) in (0_u32..).zip(&mut clicks) {
-                    collection.apply(click);
-                    self.push_place(record, position);
-                    self.push_click(click);
-                }
+        let mut position = 0;
+        let decoded = each_click(&record.value, |click| {
+            self.push_place(record, position);
+            position += 1;
+            match collection.applied_to(click) {
+                Some(changed) => self.push_click(&BorrowedClick::of(&changed)),
+                None => self.push_click(click),
             }
-            Err(reason) => {
-                self.push_place(record, 0);
-                let raw: &[u8] = if collection.withholds(&record.value) { &[] } else { &record.value };
-                self.push_malformed(&reason.to_string(), raw);
-            }
+        });
+        if let Err(reason) = decoded {
+            self.push_place(record, 0);
+            let raw: &[u8] = if collection.withholds(&record.value) { &[] } else { &record.value };
+            self.push_malformed(&reason.to_string(), raw);
         }
     }
 
@@ -186,38 +198,39 @@ impl Columns {
         self.arrival_ms.append_value(record.arrival_ms);
     }
 
-    fn push_click(&mut self, click: &Click) {
+    fn push_click(&mut self, click: &BorrowedClick<'_>) {
+        let ((campaign_id, campaign_text), (ad_id, ad_text)) = (click.campaign.resolve(), click.ad.resolve());
         let time = click.event_time_ms;
         let (earliest, latest) = self.event_times_ms.unwrap_or((time, time));
         self.event_times_ms = Some((earliest.min(time), latest.max(time)));
         self.days.insert(time - time % DAY_MS);
 
-        self.home_shard.append_value(self.partitioner.shard(click.campaign_id, click.id()).0);
+        self.home_shard.append_value(self.partitioner.shard(campaign_id, ClickId(click.click_id)).0);
         self.click_id.append_value(click.click_id);
-        self.campaign_id.append_value(click.campaign_id);
-        self.ad_id.append_value(click.ad_id);
+        self.campaign_id.append_value(campaign_id);
+        self.ad_id.append_value(ad_id);
         self.event_time_ms.append_value(time);
         self.ingest_time_ms.append_value(click.ingest_time_ms);
         let texts = [
-            &click.event_id,
-            &click.source,
-            &click.user_id,
-            &click.ip_address,
-            &click.user_agent,
-            &click.device_type,
-            &click.country,
-            &click.region,
-            &click.ad_format,
+            click.event_id,
+            click.source,
+            click.user_id,
+            click.ip_address,
+            click.user_agent,
+            click.device_type,
+            click.country,
+            click.region,
+            click.ad_format,
         ];
         for (column, text) in self.texts.iter_mut().zip(texts) {
             column.append_value(text);
         }
         self.cost_per_click_micros.append_value(click.cost_per_click_micros);
-        self.impression_token.append_value(&click.impression_token);
+        self.impression_token.append_value(click.impression_token);
         self.evidence.append_value(click.evidence);
         self.malformed.append_null();
         self.raw.append_null();
-        let later = [&click.ad_text, &click.campaign_text, &click.attributes];
+        let later = [ad_text, campaign_text, click.attributes];
         for (column, text) in self.later_texts.iter_mut().zip(later) {
             column.append_value(text);
         }
@@ -277,6 +290,7 @@ impl Columns {
 #[cfg(test)]
 mod tests {
     use clicktally_proto::click::encode::encode_record;
+    use clicktally_proto::click::record::Click;
     use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 
     use super::*;

@@ -217,7 +217,7 @@ impl Archiver {
         while self.buffers.values().map(ShardBuffer::bytes).sum::<usize>() > self.options.buffered_bytes_max {
             let mut largest: Vec<ShardId> = self.buffers.keys().copied().collect();
             largest.sort_by_key(|shard| Reverse(self.buffers[shard].bytes()));
-            largest.truncate(self.options.shards_at_once);
+            largest.truncate(self.options.files_at_once);
             self.flush(&largest).await?;
         }
         let oldest = self.buffers.values().map(|buffer| buffer.age(now)).max().unwrap_or_default();
@@ -244,7 +244,7 @@ impl Archiver {
     }
 
     async fn flush(&mut self, shards: &[ShardId]) -> Result<(), BillingError> {
-        let ArchiveOptions { stream, partitioner, shards_at_once, .. } = self.options;
+        let ArchiveOptions { stream, partitioner, files_at_once, .. } = self.options;
         let place = Place { stream, log_generation: self.log_generation, partitioner };
         let now_ms = self.clock.now_ms();
         let mut waiting: Vec<Segment> = Vec::new();
@@ -252,7 +252,7 @@ impl Archiver {
             waiting.extend(self.buffers.get_mut(shard).map(|buffer| buffer.take(now_ms)).unwrap_or_default());
         }
         while !waiting.is_empty() {
-            let segments: Vec<Segment> = waiting.drain(..shards_at_once.min(waiting.len())).collect();
+            let segments: Vec<Segment> = waiting.drain(..files_at_once.min(waiting.len())).collect();
             let (files, records) =
                 (segments.len(), segments.iter().map(|segment| segment.records.len()).sum::<usize>());
             write_files(&mut self.session, &self.store, place, &self.withheld, segments).await?;

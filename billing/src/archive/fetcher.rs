@@ -51,7 +51,7 @@ pub(super) struct Fetcher {
 impl Fetcher {
     /// Reads every shard of `from` at its offset, in the topic that the options name.
     pub(super) fn start(options: &ArchiveOptions, from: BTreeMap<ShardId, u64>) -> Result<Fetcher, BillingError> {
-        let readers = PartitionReaders::start(&options.log, &options.topic, options.fetch, HELD_BYTES_MAX)?;
+        let readers = PartitionReaders::start(&options.log, &options.topic, options.fetch, HELD_BYTES_MAX)?.in_bulk();
         let log = options.counted.map(|topic| topic.id);
         let (sender, reads) = mpsc::channel(QUEUE_READS_MAX);
         let is_dropped = Arc::new(AtomicBool::new(false));

@@ -12,6 +12,10 @@ use clicktally_proto::identity::shard_key::Partitioner;
 use super::buffer::FlushLimits;
 use crate::error::BillingError;
 
+/// The largest of a group's 16 buffers then has about 50,000 clicks.
+const BUFFERED_BYTES_PER_GROUP: usize = 64 << 20;
+const BUFFERED_BYTES_MAX: usize = 256 << 20;
+
 #[derive(Debug, Clone)]
 pub struct ArchiveOptions {
     pub log: KafkaConnection,
@@ -31,8 +35,8 @@ pub struct ArchiveOptions {
     pub file_age_max: Duration,
     /// Over all shards; the largest buffer goes first. At least `file_bytes_max`.
     pub buffered_bytes_max: usize,
-    /// How many shards are encoded and uploaded at once; at least one.
-    pub shards_at_once: usize,
+    /// How many files are encoded and uploaded at once; at least one.
+    pub files_at_once: usize,
 }
 
 impl ArchiveOptions {
@@ -48,9 +52,9 @@ impl ArchiveOptions {
             file_records_max: 250_000,
             file_bytes_max: 64 << 20,
             file_age_max: Duration::from_secs(60),
-            buffered_bytes_max: 256 << 20,
+            buffered_bytes_max: (usize::from(partitioner.groups()) * BUFFERED_BYTES_PER_GROUP).min(BUFFERED_BYTES_MAX),
             // The other cores are for capture and counting.
-            shards_at_once: std::thread::available_parallelism().map_or(1, NonZero::get).div_ceil(2),
+            files_at_once: std::thread::available_parallelism().map_or(1, NonZero::get).div_ceil(2),
         }
     }
 

@@ -168,7 +168,7 @@ pub(crate) async fn eventually<T, F: Future<Output = Option<T>>>(
 
 fn archive_options(brokers: &str, topic: &str, file_records_max: usize) -> ArchiveOptions {
     ArchiveOptions {
-        shards_at_once: 3,
+        files_at_once: 3,
         topic: topic.to_owned(),
         file_records_max,
         ..ArchiveOptions::new(KafkaConnection::plaintext(brokers), partitioner())

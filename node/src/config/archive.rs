@@ -16,7 +16,7 @@ section! {
         /// A folder, or `s3://bucket/prefix`; the same archive on every node. Empty: `archive` below the node's data
         /// folder, which suits a single node.
         pub location: String = String::new(), in ARCHIVE_LOCATION;
-        /// A file is written once it has this many rows.
+        /// A file is written once it has this many rows, or earlier if the buffers are full: 64 MiB a group, 256 at most.
         pub flush_rows: usize = 1_000_000, in 1..=FLUSH_ROWS_MAX;
         /// A file is written at the latest this long after its first row.
         pub flush_ms: u64 = 60_000, in 100..=DAY_MS;

@@ -23,7 +23,7 @@ section! {
         /// A run's memory limit for the clicks of one shard, and separately for verdicts. A larger shard is counted in
         /// parts, and further verdicts go to a temporary file.
         pub memory_mib: usize = 512, in 16..=MEMORY_MIB_MAX;
-        /// How many shards a run counts at once. Each takes a core, and `memory_mib`.
+        /// How many shards a run reviews and counts at once. Each takes a core, and `memory_mib`.
         pub shards_at_once: usize = 1, in 1..=SHARDS_AT_ONCE_MAX;
         /// The addresses of `clicktally billing executor` processes. If set, a run counts with SQL, and they execute
         /// all billing SQL. They are called with the certificates of `[cluster]`. Empty: one machine does all the work.

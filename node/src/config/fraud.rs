@@ -2,6 +2,7 @@
 
 use clicktally_capture::source_name::is_source_name;
 use clicktally_fraud::lists::Range;
+use clicktally_fraud::scorer::SLICE_CLICKS_MAX;
 use clicktally_fraud::settings::{Mode, Thresholds};
 use clicktally_proto::limits::USER_ID_BYTES_MAX;
 
@@ -15,6 +16,9 @@ section! {
         /// `observe` marks invalid clicks and changes no money. `enforce` takes them off budget and bill. Declared
         /// robots are never billed. All of `[fraud]` should be the same on every node.
         pub mode: Mode = Mode::Observe, in Modes;
+        /// How many clicks of a minute the scorers judge in each of the 16 slices. The nightly run judges the rest.
+        /// Take four times your clicks a second. The scorers together hold 20 KB for each click a second that they judge.
+        pub slice_clicks_max: usize = SLICE_CLICKS_MAX, in 1_000..=10_000_000;
         /// The most clicks of one subject in any minute. A subject is a user id, or else an address with its agent. 0
         /// turns this rule off, as it does each of the following.
         pub clicks_per_minute: u32 = usual().clicks_per_minute, in 0..=10_000;

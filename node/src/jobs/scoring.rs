@@ -61,6 +61,7 @@ impl ScoringJobs {
             clock: Arc::clone(&jobs.clock),
             log_clock,
             out_of_orderness_ms: config.event_time.out_of_orderness_ms,
+            slice_clicks_max: config.fraud.slice_clicks_max,
             judges: Box::new(judges),
         }));
     }

@@ -15,9 +15,10 @@ use clicktally_fraud::scorer::{SLICE_CLICKS_MAX, Scorer};
 use clicktally_fraud::sighting::{SLICES, Sighting};
 use clicktally_fraud::traffic::{self, GeneratedClick};
 use clicktally_proto::checkpoint::Epoch;
-use clicktally_proto::click::borrowed::{BorrowedClick, each_click};
+use clicktally_proto::click::borrowed::BorrowedClick;
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
+use clicktally_proto::click::view::each_click;
 use clicktally_proto::click_log::LogRecord;
 use clicktally_proto::event_time::{EventTimeRules, WINDOW_MS};
 use clicktally_proto::identity::ids::{ClickId, SNOWFLAKE_EPOCH_MS};
@@ -111,8 +112,8 @@ fn sighting<'a>(click: &BorrowedClick<'a>) -> Sighting<'a> {
         click_id: click.click_id,
         event_time_ms: click.event_time_ms,
         ingest_time_ms: click.ingest_time_ms,
-        campaign_id: click.campaign_id,
-        ad_id: click.ad_id,
+        campaign_id: click.campaign.resolve().0,
+        ad_id: click.ad.resolve().0,
         user_id: click.user_id,
         ip_address: click.ip_address,
         user_agent: click.user_agent,

@@ -25,7 +25,7 @@ use crate::tally::Tallier;
 /// A scorer needs the clicks of so much event time before its `from_ms`: one minute for the rules, and one more to
 /// recognise the copies in that minute.
 pub const WARM_UP_MS: u64 = 2 * WINDOW_MS;
-/// A bound for [`Scorer::new`]. A slice holds up to four times as many clicks, of about 170 bytes each.
+/// The default bound for [`Scorer::new`]. A slice holds up to four times as many clicks, of about 170 bytes each.
 pub const SLICE_CLICKS_MAX: usize = 250_000;
 /// A click that is dated further ahead of its arrival is left to the review, so that it cannot occupy memory.
 pub const AHEAD_MS_MAX: u64 = WINDOW_MS;
@@ -72,6 +72,11 @@ impl Scorer {
     pub fn set_judges(&mut self, judges: Judges) {
         self.bench.judges = judges;
         self.bench.risks = Risks::default();
+    }
+
+    /// Whether the click's subject is in one of its slices.
+    pub fn wants(&self, click: &Sighting<'_>) -> bool {
+        self.slices[usize::from(click.slice())].is_some()
     }
 
     /// Takes any click of any partition, in any order. It ignores those of other slices.

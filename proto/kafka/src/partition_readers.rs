@@ -78,6 +78,15 @@ impl PartitionReaders {
         Ok(PartitionReaders { reading: Arc::new(reading), is_stopping })
     }
 
+    /// Makes fewer and larger requests once it has caught up. A record may then arrive a fifth of a second later.
+    #[must_use]
+    pub fn in_bulk(self) -> PartitionReaders {
+        if let Reading::Direct(fetcher) = &*self.reading {
+            fetcher.fetch_in_bulk();
+        }
+        self
+    }
+
     /// One reader of a partition at a time. `log`: as in [`clicktally_proto::click_log::ClickLog::open`].
     pub fn open(&self, shard: ShardId, from: u64, log: Option<LogId>) -> Result<Box<dyn ShardReader>, LogError> {
         Ok(Box::new(RereadingShardReader::open(Arc::clone(&self.reading), shard, from, log)?))

@@ -33,6 +33,12 @@ impl TopicReaders {
         Ok(TopicReaders { connection: connection.clone(), topic, readers, offsets })
     }
 
+    /// As [`PartitionReaders::in_bulk`].
+    #[must_use]
+    pub fn in_bulk(self) -> TopicReaders {
+        TopicReaders { readers: self.readers.in_bulk(), ..self }
+    }
+
     /// `None`: the brokers give topics no ids.
     pub async fn topic_id(&self) -> Result<Option<LogId>, LogError> {
         direct::topic_id(&self.connection, self.topic).await

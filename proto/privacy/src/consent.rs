@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
+use clicktally_proto::click::borrowed::BorrowedClick;
 use clicktally_proto::click::record::Click;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -24,12 +25,23 @@ pub struct Collection {
 impl Collection {
     /// Call it last: enrichment and the deny lists need the whole click. Idempotent.
     pub fn apply(&self, click: &mut Click) {
-        if consent_of(&click.attributes) == Some(false) || self.refused.covers(&click.user_id, &click.ip_address) {
+        if self.strips(&BorrowedClick::of(click)) {
             strip(click);
         } else if self.truncates_addresses && !click.ip_address.is_empty() {
             // A producer in Kafka may write any text, such as an address with its port.
             click.ip_address = click.ip_address.parse().map(|whole| network_of(whole).to_string()).unwrap_or_default();
         }
+    }
+
+    /// The same for a borrowed click. `None`: it stays as it is.
+    pub fn applied_to(&self, click: &BorrowedClick<'_>) -> Option<Click> {
+        let mut owned = (self.truncates_addresses || self.strips(click)).then(|| click.to_click())?;
+        self.apply(&mut owned);
+        Some(owned)
+    }
+
+    fn strips(&self, click: &BorrowedClick<'_>) -> bool {
+        consent_of(click.attributes) == Some(false) || self.refused.covers(click.user_id, click.ip_address)
     }
 
     /// Whether the bytes of a record that is no click must not be stored.

@@ -1,17 +1,16 @@
 //! The columns of a packed record as a reader finds them: borrowed, and checked as a whole before any click is
 //! assembled.
 //!
-//! Both readers start here: `view` for counting, and owned [`Click`]s for all others. So both refuse the same records.
+//! Both readers start here: `view` for counting, and `borrowed` for all others. So both refuse the same records.
 
 use crate::click::column_values::{FoundBytes, FoundNumbers};
 use crate::click::columns::CLICKS_FIELD;
 use crate::click::fields::{
-    AD_FORMAT, AD_ID, AD_TEXT, ATTRIBUTES, CAMPAIGN_ID, CAMPAIGN_TEXT, CLICK_ID, COST, COUNTRY, DEVICE_TYPE, EVENT_ID,
-    EVENT_TIME, EVIDENCE, IMPRESSION_TOKEN, INGEST_TIME, IP_ADDRESS, REGION, SOURCE, USER_AGENT, USER_ID, Value,
+    AD_FORMAT, AD_TEXT, ATTRIBUTES, CLICK_ID, EVENT_ID, EVENT_TIME, EVIDENCE, IMPRESSION_TOKEN, INGEST_TIME, Value,
     evidence_of, read_field,
 };
 use crate::click::malformed::Malformed;
-use crate::click::record::{CLICKS_PER_RECORD_MAX, COLUMN_BYTES_MAX, Click};
+use crate::click::record::{CLICKS_PER_RECORD_MAX, COLUMN_BYTES_MAX};
 use crate::varint::zigzag;
 
 /// The columns of one record. Every column has no value, one, or as many as there are clicks. Every text is UTF-8, and
@@ -25,8 +24,6 @@ pub(crate) struct FoundColumns<'a> {
     /// The columns of bytes, by field.
     bytes: [FoundBytes<'a>; FIELDS],
 }
-
-type TextOf = fn(&mut Click) -> &mut String;
 
 /// One more than the highest field of a `Click`.
 const FIELDS: usize = ATTRIBUTES as usize + 1;
@@ -142,39 +139,21 @@ impl<'a> FoundColumns<'a> {
         })
     }
 
-    /// Every field of every click.
-    pub(crate) fn to_clicks(&self) -> Result<Vec<Click>, Malformed> {
-        let click = |index| Click { click_id: self.click_id(index), ..Click::default() };
-        let mut clicks: Vec<Click> = (0..self.clicks).map(click).collect();
-        self.deal_event_times(&mut clicks, |click, time_ms| {
-            (click.event_time_ms, click.ingest_time_ms) = (time_ms, time_ms)
-        })?;
-        self.numbers(INGEST_TIME).deal(&mut clicks, |click, delay| {
-            click.ingest_time_ms = click.event_time_ms.wrapping_add_signed(zigzag(delay));
-        })?;
-        self.numbers(CAMPAIGN_ID).deal(&mut clicks, |click, id| click.campaign_id = id)?;
-        self.numbers(AD_ID).deal(&mut clicks, |click, id| click.ad_id = id)?;
-        self.numbers(COST).deal(&mut clicks, |click, cost| click.cost_per_click_micros = zigzag(cost))?;
-        self.numbers(EVIDENCE).deal(&mut clicks, |click, evidence| click.evidence = evidence as u32)?;
-        let texts: [(u64, TextOf); 12] = [
-            (EVENT_ID, |click| &mut click.event_id),
-            (SOURCE, |click| &mut click.source),
-            (USER_ID, |click| &mut click.user_id),
-            (IP_ADDRESS, |click| &mut click.ip_address),
-            (USER_AGENT, |click| &mut click.user_agent),
-            (DEVICE_TYPE, |click| &mut click.device_type),
-            (COUNTRY, |click| &mut click.country),
-            (REGION, |click| &mut click.region),
-            (AD_FORMAT, |click| &mut click.ad_format),
-            (AD_TEXT, |click| &mut click.ad_text),
-            (CAMPAIGN_TEXT, |click| &mut click.campaign_text),
-            (ATTRIBUTES, |click| &mut click.attributes),
-        ];
-        for (field, text_of) in texts {
-            let read = |value| std::str::from_utf8(value).map_err(|_| Malformed::Text(field));
-            self.bytes(field).deal(&mut clicks, read, |click, text| text_of(click).push_str(text))?;
-        }
-        self.bytes(IMPRESSION_TOKEN).deal(&mut clicks, Ok, |click, token| click.impression_token = token.to_vec())?;
-        clicks.into_iter().map(Click::identified).collect()
+    /// Gives each item its text of this field. Checking the column once is cheaper than checking each value.
+    #[inline]
+    pub(super) fn deal_texts<T>(
+        &self,
+        field: u64,
+        items: &mut [T],
+        put: impl Fn(&mut T, &'a str),
+    ) -> Result<(), Malformed> {
+        let column = self.bytes(field);
+        let mut rest = std::str::from_utf8(column.bytes).map_err(|_| Malformed::Text(field))?;
+        let read = |value: &[u8]| {
+            let Some((text, later)) = rest.split_at_checked(value.len()) else { return Err(Malformed::Text(field)) };
+            rest = later;
+            Ok(text)
+        };
+        column.deal(items, read, put)
     }
 }

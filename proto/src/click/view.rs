@@ -6,6 +6,7 @@
 //! The counting path needs twelve fields of a click. Parsing just those, borrowed, costs a fraction of building the
 //! owned message. Unknown fields are skipped, so that newer producers work.
 
+use crate::click::borrowed::{BorrowedClick, clicks_of};
 use crate::click::column_values::{FoundBytes, FoundNumbers};
 use crate::click::columns::{COLUMNS_FIELD, ROWS_FIELD};
 use crate::click::fields::{
@@ -190,7 +191,21 @@ fn deal_keys(
     refusal
 }
 
-/// The owned clicks of a record, for readers that need every field (the archive, tests).
+/// Hands over the clicks of one raw record in their order.
+///
+/// # Errors
+/// The record is one that counting refuses. No click of it is handed over.
+pub fn each_click(record: &[u8], mut take: impl FnMut(&BorrowedClick<'_>)) -> Result<(), Malformed> {
+    let mut in_columns = None;
+    decode_record_with(record, &mut Vec::new(), |columns| in_columns = Some(clicks_of(columns)))?;
+    match in_columns {
+        Some(clicks) => clicks?.iter().for_each(take),
+        None => decode_record_owned(record)?.iter().for_each(|click| take(&BorrowedClick::of(click))),
+    }
+    Ok(())
+}
+
+/// The owned clicks of a record. [`each_click`] is cheaper.
 pub fn decode_record_owned(record: &[u8]) -> Result<Vec<Click>, Malformed> {
     // Decode by the counting path's rules first, so that both paths refuse the same records.
     decode_record(record, &mut Vec::new())?;
@@ -208,7 +223,9 @@ pub fn decode_record_owned(record: &[u8]) -> Result<Vec<Click>, Malformed> {
     while at < record.len() {
         match read_field(record, &mut at)? {
             (ROWS, Value::Bytes(click)) => clicks.push(owned(click)?),
-            (COLUMNS, Value::Bytes(columns)) => clicks.extend(FoundColumns::find(columns)?.to_clicks()?),
+            (COLUMNS, Value::Bytes(columns)) => {
+                clicks.extend(clicks_of(&FoundColumns::find(columns)?)?.iter().map(BorrowedClick::to_click))
+            }
             (HEARTBEAT, _) => {}
             (field, _) => return Err(Malformed::UnknownBatchField(field)),
         }

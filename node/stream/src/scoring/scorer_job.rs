@@ -10,7 +10,7 @@ use clicktally_database::fraud::write_minute_rates;
 use clicktally_fraud::finding::Finding;
 use clicktally_fraud::judges::{Judged, Judges, RULES_JUDGE, model_judge};
 use clicktally_fraud::reason::Reason;
-use clicktally_fraud::scorer::{SLICE_CLICKS_MAX, Scorer, WARM_UP_MS};
+use clicktally_fraud::scorer::{Scorer, WARM_UP_MS};
 use clicktally_fraud::sighting::SLICES;
 use clicktally_kafka::KafkaLog;
 use clicktally_metrics::clamped;
@@ -54,6 +54,8 @@ pub struct Scoring {
     pub clock: Arc<dyn Clock>,
     pub log_clock: Arc<LogClock>,
     pub out_of_orderness_ms: u64,
+    /// How many clicks of a minute each slice judges.
+    pub slice_clicks_max: usize,
     pub judges: JudgesInForce,
 }
 
@@ -139,9 +141,9 @@ impl Scoring {
         // One more minute has the clicks that arrived before their event time.
         let arrival_ms = from_ms.saturating_sub(WARM_UP_MS + WINDOW_MS);
         let held_bytes_max = usize::from(self.shards()) * HELD_BYTES_PER_PARTITION;
-        let readers = self.log.topic_readers_holding(RAW_CLICKS, held_bytes_max)?;
+        let readers = self.log.topic_readers_holding(RAW_CLICKS, held_bytes_max)?.in_bulk();
         let log = OrderedLog::open(readers, self.shards(), arrival_ms).await?;
-        let scorer = Scorer::new(judges, &slices, from_ms, SLICE_CLICKS_MAX);
+        let scorer = Scorer::new(judges, &slices, from_ms, self.slice_clicks_max);
         let delay_ms = self.out_of_orderness_ms.min(WINDOW_MS);
         Ok(Sweep { slices, log, scorer, partitioner: self.partitioner, delay_ms })
     }
@@ -156,7 +158,10 @@ impl Scoring {
         METRICS.untimely.inc_by(judged.untimely);
         METRICS.dropped.inc_by(judged.dropped);
         if judged.dropped > 0 {
-            tracing::warn!(clicks = judged.dropped, "a scorer's table is full; the clicks are left to the nightly run");
+            tracing::warn!(
+                clicks = judged.dropped,
+                "a scorer's table is full; the clicks are left to the nightly run: raise [fraud] slice_clicks_max"
+            );
         }
         Ok(())
     }

@@ -6,7 +6,8 @@ use clicktally_fraud::evidence::observed;
 use clicktally_fraud::judges::Judged;
 use clicktally_fraud::scorer::Scorer;
 use clicktally_fraud::sighting::{Sighting, publisher_of};
-use clicktally_proto::click::borrowed::each_click;
+use clicktally_proto::click::borrowed::BorrowedClick;
+use clicktally_proto::click::view::each_click;
 use clicktally_proto::click_log::{LogError, LogRecord};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::identity::ids::ClickId;
@@ -50,28 +51,30 @@ impl Sweep {
 /// Shards quarantine malformed records and misrouted clicks, so no budget has paid for them.
 fn show(scorer: &mut Scorer, partitioner: Partitioner, shard: ShardId, record: LogRecord<'_>) {
     let _malformed = each_click(record.value, |click| {
-        if partitioner.shard(click.campaign_id, ClickId(click.click_id)) != shard {
+        let BorrowedClick { click_id, source, user_id, ip_address, user_agent, .. } = *click;
+        let sender = Sighting { click_id, source, user_id, ip_address, user_agent, ..Sighting::default() };
+        if !scorer.wants(&sender) {
+            return;
+        }
+        let (campaign_id, _) = click.campaign.resolve();
+        if partitioner.shard(campaign_id, ClickId(click_id)) != shard {
             return;
         }
         // A producer in Kafka may leave out the ingest time, or date it ahead.
         let is_plausible = (1..=record.arrival_ms).contains(&click.ingest_time_ms);
         let publisher = publisher_of(click.attributes);
         scorer.see(&Sighting {
-            click_id: click.click_id,
             event_time_ms: click.event_time_ms,
             ingest_time_ms: if is_plausible { click.ingest_time_ms } else { record.arrival_ms },
-            campaign_id: click.campaign_id,
-            ad_id: click.ad_id,
+            campaign_id,
+            ad_id: click.ad.resolve().0,
             shard: shard.0.into(),
             offset: record.offset,
             evidence: click.evidence,
             suspected: observed(click.attributes),
-            source: click.source,
             publisher: &publisher,
-            user_id: click.user_id,
-            ip_address: click.ip_address,
-            user_agent: click.user_agent,
             country: click.country,
+            ..sender
         });
     });
 }

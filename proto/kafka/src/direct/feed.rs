@@ -18,6 +18,8 @@ use super::aborted_transactions::AbortedTransactions;
 pub(super) struct NodeMemory {
     pub(super) held_bytes_max: usize,
     held_bytes: AtomicUsize,
+    /// The readers look seldom, and no budget waits for them.
+    is_bulk: AtomicBool,
     /// Whether a task waits for [`NodeMemory::room`]. If none does, readers save the notification.
     is_awaited: AtomicBool,
     pub(super) room: Notify,
@@ -28,9 +30,18 @@ impl NodeMemory {
         NodeMemory {
             held_bytes_max,
             held_bytes: AtomicUsize::default(),
+            is_bulk: AtomicBool::default(),
             is_awaited: AtomicBool::default(),
             room: Notify::new(),
         }
+    }
+
+    pub(super) fn set_bulk(&self) {
+        self.is_bulk.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_bulk(&self) -> bool {
+        self.is_bulk.load(Ordering::Relaxed)
     }
 
     pub(super) fn held_bytes(&self) -> usize {

@@ -14,6 +14,8 @@ pub(super) const ANSWER_BYTES: usize = 1024 * 1024;
 pub(super) const ANSWER_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// A partition whose chunks pin this many bytes of answers is left out until its reader has read some.
 const PARTITION_PINNED_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// The same for readers that look once a second.
+const BULK_PINNED_BYTES_MAX: usize = 12 * 1024 * 1024;
 /// The least that all partitions together may hold, including an answer on its way.
 pub(super) const HELD_BYTES_MAX_MIN: usize = 2 * ANSWER_BYTES;
 
@@ -32,6 +34,8 @@ const IDLE_ANSWERS: u32 = 20;
 /// same whether it brings one click or a thousand, and readers look at most every ten milliseconds.
 const TRICKLE_BYTES: usize = 64 * 1024;
 const TRICKLE_PAUSE: Duration = Duration::from_millis(5);
+/// The same for readers that no budget waits for.
+const BULK_PAUSE: Duration = Duration::from_millis(200);
 
 /// Whether a partition is asked for. `memory`: what all partitions hold, including the answer to come. Above half of
 /// its limit, only partitions that hold nothing are asked for. So partitions whose readers stand still (their
@@ -43,7 +47,7 @@ pub(super) fn has_room(partition: &FetchPosition, memory: &NodeMemory) -> bool {
     } else if held_bytes > held_bytes_max / 2 {
         partition.pinned_bytes == 0
     } else {
-        partition.pinned_bytes < PARTITION_PINNED_BYTES_MAX
+        partition.pinned_bytes < if memory.is_bulk() { BULK_PINNED_BYTES_MAX } else { PARTITION_PINNED_BYTES_MAX }
     }
 }
 
@@ -63,8 +67,12 @@ pub(super) fn wait_max(is_any_left_out: bool, empty_answers: u32) -> Duration {
 }
 
 /// How long to wait between two questions, by the size of the last answer.
-pub(super) fn pause(answer_bytes: usize) -> Duration {
-    if answer_bytes < TRICKLE_BYTES { TRICKLE_PAUSE } else { Duration::ZERO }
+pub(super) fn pause(answer_bytes: usize, is_bulk: bool) -> Duration {
+    match answer_bytes {
+        TRICKLE_BYTES.. => Duration::ZERO,
+        _ if is_bulk => BULK_PAUSE,
+        _ => TRICKLE_PAUSE,
+    }
 }
 
 #[cfg(test)]
@@ -84,6 +92,8 @@ mod tests {
         let mut held = memory.hold(ANSWER_BYTES);
         assert!(has_room(&partition(PARTITION_PINNED_BYTES_MAX - 1, 0), &memory));
         assert!(!has_room(&partition(PARTITION_PINNED_BYTES_MAX, 0), &memory));
+        memory.set_bulk();
+        assert!(has_room(&partition(PARTITION_PINNED_BYTES_MAX, 0), &memory));
         held.resize(HELD_BYTES_MAX / 2 + 1);
         assert!(!has_room(&partition(1, 0), &memory) && has_room(&partition(0, 0), &memory));
         held.resize(HELD_BYTES_MAX + 1);

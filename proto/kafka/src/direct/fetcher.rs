@@ -93,6 +93,10 @@ impl Fetcher {
         Ok(Fetcher { shared, stop, thread: Some(thread) })
     }
 
+    pub(crate) fn fetch_in_bulk(&self) {
+        self.shared.memory.set_bulk();
+    }
+
     /// `log`: the topic that the reader must find. `None` is returned while an earlier reader of the shard is still
     /// open.
     pub(super) fn open(&self, shard: ShardId, from: u64, log: Option<LogId>) -> Option<OpenFeed> {
@@ -278,16 +282,25 @@ impl Shared {
                     continue;
                 }
             };
-            let mut parts = answer.message.responses.iter().flat_map(|topic| &topic.partitions);
-            let is_empty = parts.all(|part| part.records.as_ref().is_none_or(|records| records.is_empty()));
+            let parts = || answer.message.responses.iter().flat_map(|topic| &topic.partitions);
+            let is_empty = parts().all(|part| part.records.as_ref().is_none_or(|records| records.is_empty()));
             empty_answers = if is_empty { empty_answers.saturating_add(1) } else { 0 };
             hold.resize(answer.bytes);
             // The answer is smaller than what was counted for it, so another broker may be asked now.
             self.memory.tell();
             answers += 1;
+            let ends: BTreeMap<i32, i64> = parts().map(|part| (part.partition_index, part.high_watermark)).collect();
             self.hand_out(asked, answer.message, &Arc::new(hold), answers)?;
-            tokio::time::sleep_until(sent + fetch_plan::pause(answer.bytes)).await;
+            let is_bulk = self.memory.is_bulk() && left_out == 0 && self.has_reached(&ends);
+            tokio::time::sleep_until(sent + fetch_plan::pause(answer.bytes, is_bulk)).await;
         }
+    }
+
+    /// A small answer alone does not prove it: the next batch of a partition may be too large for its share.
+    fn has_reached(&self, ends: &BTreeMap<i32, i64>) -> bool {
+        let feeds = self.feeds.lock();
+        let offset_of = |partition| feeds.get(partition)?.position().map(|position| position.offset.cast_signed());
+        ends.iter().all(|(partition, end)| offset_of(partition).is_none_or(|offset| offset >= *end))
     }
 
     /// Waits until some partition of the broker may be asked for again, or something else has changed.

@@ -33,8 +33,9 @@ pub fn tier(mutant: Mutant) -> Tier {
 pub fn seeds_max(mutant: Mutant) -> u64 {
     match mutant {
         Mutant::LostTailProves | Mutant::GapTakenForSuccess => 1_000,
+        Mutant::VoteNotDurable => 300,
         // The command of the newest level must meet a build of a level below.
-        Mutant::VoteNotDurable | Mutant::NewerRejected | Mutant::NewcomerVotes => 100,
+        Mutant::NewerRejected | Mutant::NewcomerVotes => 100,
         _ => match tier(mutant) {
             Tier::Core | Tier::Billing | Tier::Fraud => SEEDS_MAX,
             Tier::Nodes => NODES_SEEDS_MAX,

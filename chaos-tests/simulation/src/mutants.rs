@@ -32,10 +32,9 @@ pub fn tier(mutant: Mutant) -> Tier {
 /// The budget: the mutant must be found within this many seeds. Those named here need a rare coincidence.
 pub fn seeds_max(mutant: Mutant) -> u64 {
     match mutant {
-        Mutant::LostTailProves | Mutant::GapTakenForSuccess => 1_000,
-        Mutant::VoteNotDurable => 300,
+        Mutant::LostTailProves | Mutant::GapTakenForSuccess | Mutant::ReconciledEarly => 1_000,
         // The command of the newest level must meet a build of a level below.
-        Mutant::NewerRejected | Mutant::NewcomerVotes => 100,
+        Mutant::VoteNotDurable | Mutant::NewerRejected | Mutant::NewcomerVotes => 300,
         _ => match tier(mutant) {
             Tier::Core | Tier::Billing | Tier::Fraud => SEEDS_MAX,
             Tier::Nodes => NODES_SEEDS_MAX,

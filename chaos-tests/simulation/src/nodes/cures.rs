@@ -9,7 +9,7 @@ use clicktally_proto::identity::shard_key::ShardId;
 pub(super) enum Cure {
     Start(NodeId),
     Thaw(NodeId),
-    Restate(Vec<(NodeId, NodeId)>),
+    Reconnect(Vec<(NodeId, NodeId)>),
     Calm(NodeId, NodeId),
     FastDisk(NodeId),
     LogAnswers,

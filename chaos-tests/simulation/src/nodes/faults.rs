@@ -158,7 +158,7 @@ impl Faults {
             match cure {
                 Cure::Start(node) => actions.push(Action::Start(node)),
                 Cure::Thaw(node) => actions.push(Action::Thaw(node)),
-                Cure::Restate(ways) => world.wire.lock().cut.retain(|way| !ways.contains(way)),
+                Cure::Reconnect(ways) => world.wire.lock().cut.retain(|way| !ways.contains(way)),
                 Cure::Calm(from, to) => drop(world.wire.lock().links.remove(&(from, to))),
                 Cure::FastDisk(node) => world.disk(node).set_sync(None),
                 Cure::LogAnswers => {
@@ -282,7 +282,7 @@ impl Faults {
         };
         let ways: Vec<(NodeId, NodeId)> = ways;
         world.wire.lock().cut.extend(ways.iter().copied());
-        self.cures.at(until_ms, Cure::Restate(ways));
+        self.cures.at(until_ms, Cure::Reconnect(ways));
         kind
     }
 

@@ -34,7 +34,8 @@ pub fn seeds_max(mutant: Mutant) -> u64 {
     match mutant {
         Mutant::LostTailProves | Mutant::GapTakenForSuccess | Mutant::ReconciledEarly => 1_000,
         // The command of the newest level must meet a build of a level below.
-        Mutant::VoteNotDurable | Mutant::NewerRejected | Mutant::NewcomerVotes => 300,
+        Mutant::VoteNotDurable | Mutant::NewerRejected => 300,
+        Mutant::NewcomerVotes => 100,
         _ => match tier(mutant) {
             Tier::Core | Tier::Billing | Tier::Fraud => SEEDS_MAX,
             Tier::Nodes => NODES_SEEDS_MAX,

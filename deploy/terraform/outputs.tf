@@ -58,6 +58,7 @@ output "helm_values" {
       node    = { actor_threads = local.size.node_cores }
       cluster = { state_bytes_max = local.size.group_state_gib * 1024 * 1024 * 1024 }
       billing = { shards_at_once = local.size.shards_at_once }
+      fraud   = { slice_clicks_max = local.size.slice_clicks_max }
     }
   }
 }

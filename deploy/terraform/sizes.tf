@@ -6,6 +6,7 @@ locals {
       groups            = 1
       group_state_gib   = 2
       shards_at_once    = 1
+      slice_clicks_max  = 250000
       nodes             = 3
       node_cores        = 2
       node_disk_gib     = 50
@@ -24,6 +25,7 @@ locals {
       groups            = 4
       group_state_gib   = 3
       shards_at_once    = 4
+      slice_clicks_max  = 400000
       nodes             = 3
       node_cores        = 4
       node_disk_gib     = 100
@@ -42,6 +44,7 @@ locals {
       groups            = 16
       group_state_gib   = 3
       shards_at_once    = 8
+      slice_clicks_max  = 2000000
       nodes             = 3
       node_cores        = 16
       node_disk_gib     = 400
@@ -61,7 +64,10 @@ locals {
   # Overrides arrive as strings.
   size = { for key, value in merge(local.sizes[var.clicks_per_s], var.size_overrides) : key => try(tonumber(value), value) }
 
+  # The scorers together hold 5 KB for each unit of `slice_clicks_max`. The others take over the share of a lost node.
+  scorer_memory_gib = ceil(local.size.slice_clicks_max * 5000 / pow(1024, 3) / max(local.size.nodes - 1, 1))
+
   # Every pod has a replica of every group, and two copies of one that arrives as a snapshot.
   capture_memory_gib = 2 * local.size.groups * local.size.group_state_gib + 1
-  node_memory_gib    = local.capture_memory_gib + local.size.shards_at_once + 1
+  node_memory_gib    = local.capture_memory_gib + local.size.shards_at_once + local.scorer_memory_gib + 1
 }

@@ -180,7 +180,7 @@ run "overrides_change_a_size" {
   }
 
   assert {
-    condition     = output.helm_values.nodes.resources.limits.memory == "16Gi"
+    condition     = output.helm_values.nodes.resources.limits.memory == "17Gi"
     error_message = "The memory does not follow the state."
   }
 }
@@ -193,6 +193,22 @@ run "brokers_grow_evenly" {
   assert {
     condition     = aws_msk_cluster.main.number_of_broker_nodes > 3 && aws_msk_cluster.main.number_of_broker_nodes % 3 == 0
     error_message = "The brokers do not grow, or not evenly over the zones."
+  }
+}
+
+run "scorers_grow_with_the_rate" {
+  variables {
+    clicks_per_s = 500000
+  }
+
+  assert {
+    condition     = output.helm_values.config.fraud.slice_clicks_max * 16 >= var.clicks_per_s * 60
+    error_message = "The 16 slices do not judge all clicks of a minute."
+  }
+
+  assert {
+    condition     = output.helm_values.nodes.resources.limits.memory == "111Gi"
+    error_message = "The memory leaves no room for the scorers."
   }
 }
 

@@ -24,10 +24,10 @@ pub(crate) fn folder() -> tempfile::TempDir {
     tempfile::Builder::new().prefix("clicktally-up-").tempdir().unwrap()
 }
 
-/// This build, with a night of billing each minute.
+/// This build, without a schedule: a nightly run would race with what a test imports, bills and recalculates.
 pub(crate) async fn start(data: &Path, log_path: &Path, more: &[&str]) -> (Child, BTreeMap<String, String>) {
     let mut program = tokio::process::Command::new(binary_beside_this_program().unwrap());
-    program.env("CLICKTALLY_NIGHTLY__SCHEDULE", "* * * * *").env("CLICKTALLY_LOG", "warn");
+    program.env("CLICKTALLY_LOG", "warn");
     start_program(program, data, log_path, more).await
 }
 
@@ -159,16 +159,28 @@ async fn until_counted(client: &ClusterClient, clicks: u64) {
     .unwrap();
 }
 
-/// The schedule has a night each minute. There is no day that is over.
-async fn until_a_night_is_done(client: &ClusterClient) {
-    eventually("a night of billing is done", HANG_MAX, async || {
-        let runs = client.get("/v1/billing/runs?limit=2").await?;
-        let mut items = runs["items"].as_array().context("no runs")?.iter();
-        anyhow::ensure!(items.any(|run| run["state"] == "done" && run["days"] == serde_json::json!([])), "{runs}");
+/// With a schedule, the system finalises the imported days by itself. Reports get the day that was not recalculated.
+async fn bill_by_schedule(data: &Path, log_path: &Path, client: &ClusterClient) {
+    let mut program = tokio::process::Command::new(binary_beside_this_program().unwrap());
+    program.env("CLICKTALLY_NIGHTLY__SCHEDULE", "* * * * *").env("CLICKTALLY_LOG", "warn");
+    let (up, _) = start_program(program, data, log_path, &[]).await;
+    eventually("nightly runs have finalised the imported days", HANG_MAX, async || {
+        let runs = client.get("/v1/billing/runs").await?;
+        let done = runs["items"].as_array().context("no runs")?.iter().filter(|run| run["state"] == "done");
+        let days: Vec<_> = done.filter_map(|run| run["days"].as_array()).flatten().collect();
+        let is_final = |date: &str| days.iter().any(|day| day["day"] == date && day["is_final"] == true);
+        anyhow::ensure!(is_final("2024-03-01") && is_final("2024-03-02"), "{runs}");
         anyhow::Ok(())
     })
     .await
     .unwrap();
+    assert_eq!(outdated_windows(data).await, 0);
+    stop(up).await;
+}
+
+/// How many rows of the imported days differ between the reports and the archive.
+async fn outdated_windows(data: &Path) -> serde_json::Value {
+    command(data, &["recalc", "--from=2024-03-01", "--to=2024-03-02", "--dry-run"]).await[0]["changed_windows"].take()
 }
 
 /// Each shard's lag is known to its owner alone; the command asks every node.
@@ -212,9 +224,11 @@ async fn a_local_system_prints_its_addresses_takes_a_click_and_goes_on_where_it_
     let two = send_click(&client, "two").await;
     until_counted(&client, 2).await;
     judge_and_bill(&data, &client, &two).await;
-    until_a_night_is_done(&client).await;
     import_history(&data).await;
+    assert_eq!(outdated_windows(&data).await, 1);
     stop(up).await;
+
+    bill_by_schedule(&data, &log, &client).await;
 }
 
 #[tokio::test]

@@ -27,17 +27,20 @@ impl Collection {
     pub fn apply(&self, click: &mut Click) {
         if self.strips(&BorrowedClick::of(click)) {
             strip(click);
-        } else if self.truncates_addresses && !click.ip_address.is_empty() {
-            // A producer in Kafka may write any text, such as an address with its port.
-            click.ip_address = click.ip_address.parse().map(|whole| network_of(whole).to_string()).unwrap_or_default();
+        } else if self.truncates_addresses {
+            truncate_address(click);
         }
     }
 
     /// The same for a borrowed click. `None`: it stays as it is.
     pub fn applied_to(&self, click: &BorrowedClick<'_>) -> Option<Click> {
-        let mut owned = (self.truncates_addresses || self.strips(click)).then(|| click.to_click())?;
-        self.apply(&mut owned);
-        Some(owned)
+        let mut owned = None;
+        if self.strips(click) {
+            strip(owned.insert(click.to_click()));
+        } else if self.truncates_addresses {
+            truncate_address(owned.insert(click.to_click()));
+        }
+        owned
     }
 
     fn strips(&self, click: &BorrowedClick<'_>) -> bool {
@@ -67,6 +70,11 @@ pub fn consent_of(object: &str) -> Option<bool> {
 pub fn consent_word(word: &str) -> Option<bool> {
     let is_in = |words: [&str; 4]| words.iter().any(|known| known.eq_ignore_ascii_case(word.trim()));
     if is_in(REFUSED) { Some(false) } else { is_in(GIVEN).then_some(true) }
+}
+
+fn truncate_address(click: &mut Click) {
+    // A producer in Kafka may write any text, such as an address with its port.
+    click.ip_address = click.ip_address.parse().map(|whole| network_of(whole).to_string()).unwrap_or_default();
 }
 
 /// The first address of the /24 (IPv4) or /48 (IPv6). Fraud detection uses the same networks.

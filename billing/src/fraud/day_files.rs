@@ -19,7 +19,7 @@ use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 
 use crate::archive::{ArchiveStore, require_hash, sha256_of};
-use crate::batch::BatchOptions;
+use crate::batch::{BatchOptions, by_shard};
 use crate::error::BillingError;
 use crate::off_thread::off_thread;
 
@@ -101,7 +101,7 @@ impl DayFiles {
 
     /// The files of clicks, dealt to at most so many workers. Each gets whole shards, in the order of the log.
     pub(super) fn dealt(&self, workers: NonZero<usize>) -> Vec<Vec<ManifestFile>> {
-        let shards = || self.clicks.chunk_by(|one, next| one.shard == next.shard);
+        let shards = || by_shard(&self.clicks).map(|(_, files)| files);
         let of_worker = |worker| shards().skip(worker).step_by(workers.get()).flatten().cloned().collect();
         (0..workers.get().min(shards().count())).map(of_worker).collect()
     }

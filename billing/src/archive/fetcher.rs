@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clicktally_archive_file::RawRecord;
-use clicktally_kafka::{KafkaConnection, PartitionReaders, log_error};
+use clicktally_kafka::{KafkaConnection, Pace, PartitionReaders, log_error};
 use clicktally_proto::click_log::{LogError, ShardReader};
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::ShardId;
@@ -51,7 +51,7 @@ pub(super) struct Fetcher {
 impl Fetcher {
     /// Reads every shard of `from` at its offset, in the topic that the options name.
     pub(super) fn start(options: &ArchiveOptions, from: BTreeMap<ShardId, u64>) -> Result<Fetcher, BillingError> {
-        let readers = PartitionReaders::start(&options.log, &options.topic, options.fetch, HELD_BYTES_MAX)?.in_bulk();
+        let readers = PartitionReaders::start(&options.log, &options.topic, options.fetch, HELD_BYTES_MAX, Pace::Bulk)?;
         let log = options.counted.map(|topic| topic.id);
         let (sender, reads) = mpsc::channel(QUEUE_READS_MAX);
         let is_dropped = Arc::new(AtomicBool::new(false));

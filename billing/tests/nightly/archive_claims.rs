@@ -8,7 +8,7 @@ use clicktally_billing::archive::{
 };
 use clicktally_database::AdvisoryLock;
 use clicktally_database::billing::{ArchivedStream, all_files, archived_offsets};
-use clicktally_kafka::{FetchBy, KafkaConnection, PartitionReaders};
+use clicktally_kafka::{FetchBy, KafkaConnection, Pace, PartitionReaders};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click::view::decode_record_owned;
 use clicktally_proto::click_log::ShardReader;
@@ -173,7 +173,7 @@ pub(crate) async fn what_is_read_back_is_what_the_log_delivered(environment: &En
     produce(&world, &generate(10, 2_000));
     world.archive_all().await;
     let log = KafkaConnection::plaintext(&world.brokers);
-    let readers = PartitionReaders::start(&log, &world.topic, FetchBy::default(), 64 << 20).unwrap();
+    let readers = PartitionReaders::start(&log, &world.topic, FetchBy::default(), 64 << 20, Pace::Prompt).unwrap();
     for (shard, end) in world.log_ends().await {
         // The log may begin within a file, and a shard may have counted some of it.
         let range = end / 5..end - end / 7;

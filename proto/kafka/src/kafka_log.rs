@@ -11,7 +11,7 @@ use rdkafka::Offset;
 
 use super::client_error::log_error;
 use super::connection::{DurableProducer, KafkaConnection, QueryClient};
-use super::direct::{self, DirectProducer, SharedTopicId, WrittenEnds};
+use super::direct::{self, DirectProducer, Pace, SharedTopicId, WrittenEnds};
 use super::offsets::{Offsets, WrittenOffsets, list_offsets};
 use super::partition_readers::{FetchBy, PartitionReaders};
 use super::topic_admin::{FoundSettings, TopicAdmin};
@@ -52,7 +52,8 @@ impl KafkaLog {
     /// Prepares the clients. They connect in the background, so a log that is down now is not an error here.
     pub fn connect(settings: KafkaLogSettings) -> Result<KafkaLog, LogError> {
         let connection = &settings.connection;
-        let readers = PartitionReaders::start(connection, RAW_CLICKS, settings.fetch, NODE_HELD_BYTES_MAX)?;
+        let readers =
+            PartitionReaders::start(connection, RAW_CLICKS, settings.fetch, NODE_HELD_BYTES_MAX, Pace::Prompt)?;
         let queries = Arc::new(connection.query_client().map_err(log_error)?);
         let producer = connection.durable_producer().map_err(log_error)?;
         let direct_producer =
@@ -108,13 +109,18 @@ impl KafkaLog {
 
     /// Readers of a topic that do not get in the way of the shards' own.
     pub fn topic_readers(&self, topic: &'static str) -> Result<TopicReaders, LogError> {
-        self.topic_readers_holding(topic, 0)
+        self.topic_readers_holding(topic, 0, Pace::Prompt)
     }
 
     /// The same with room for more fetched bytes, for a caller whose readers wait for one another.
-    pub fn topic_readers_holding(&self, topic: &'static str, held_bytes_max: usize) -> Result<TopicReaders, LogError> {
+    pub fn topic_readers_holding(
+        &self,
+        topic: &'static str,
+        held_bytes_max: usize,
+        pace: Pace,
+    ) -> Result<TopicReaders, LogError> {
         let KafkaLogSettings { connection, fetch, .. } = &self.settings;
-        TopicReaders::start(connection, topic, *fetch, self.offsets.clone(), held_bytes_max)
+        TopicReaders::start(connection, topic, *fetch, self.offsets.clone(), held_bytes_max, pace)
     }
 
     /// A broker may not know yet what its controller has just created, and a known partition may have no leader yet.

@@ -36,7 +36,7 @@ mod topic_readers;
 
 pub use client_error::log_error;
 pub use connection::KafkaConnection;
-pub use direct::{DirectProducer, topic_id};
+pub use direct::{DirectProducer, Pace, topic_id};
 pub use kafka_log::{KafkaLog, KafkaLogSettings};
 pub use partition_readers::{FetchBy, PartitionReaders};
 pub use record_limits::WRITTEN_RECORD_BYTES_MAX;

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::client_error::log_error;
 use super::connection::{KafkaConnection, TokenFeed};
-use super::direct::{DirectShardReader, Fetcher};
+use super::direct::{DirectShardReader, Fetcher, Pace};
 use super::librdkafka_reader::LibrdkafkaShardReader;
 use super::rereading::RereadingShardReader;
 
@@ -55,18 +55,19 @@ impl Reading {
 
 impl PartitionReaders {
     /// Connects in the background. `held_bytes_max`: answers in memory that no reader has taken apart yet. The client
-    /// library has limits of its own.
+    /// library has limits and a pace of its own.
     pub fn start(
         connection: &KafkaConnection,
         topic: &str,
         fetch: FetchBy,
         held_bytes_max: usize,
+        pace: Pace,
     ) -> Result<PartitionReaders, LogError> {
         let is_stopping = Arc::new(AtomicBool::new(false));
         let fatal = |error: std::io::Error| LogError::Fatal(error.to_string());
         let reading = match fetch {
             FetchBy::Direct => {
-                let fetcher = Fetcher::start(connection.clone(), topic, held_bytes_max);
+                let fetcher = Fetcher::start(connection.clone(), topic, held_bytes_max, pace);
                 Reading::Direct(fetcher.map_err(fatal)?)
             }
             FetchBy::Librdkafka => {
@@ -76,15 +77,6 @@ impl PartitionReaders {
             }
         };
         Ok(PartitionReaders { reading: Arc::new(reading), is_stopping })
-    }
-
-    /// Makes fewer and larger requests once it has caught up. A record may then arrive a fifth of a second later.
-    #[must_use]
-    pub fn in_bulk(self) -> PartitionReaders {
-        if let Reading::Direct(fetcher) = &*self.reading {
-            fetcher.fetch_in_bulk();
-        }
-        self
     }
 
     /// One reader of a partition at a time. `log`: as in [`clicktally_proto::click_log::ClickLog::open`].

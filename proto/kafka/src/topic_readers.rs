@@ -6,7 +6,7 @@ use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::ShardId;
 
 use crate::connection::KafkaConnection;
-use crate::direct;
+use crate::direct::{self, Pace};
 use crate::offsets::Offsets;
 use crate::partition_readers::{FetchBy, PartitionReaders};
 
@@ -28,15 +28,10 @@ impl TopicReaders {
         fetch: FetchBy,
         offsets: Offsets,
         held_bytes_max: usize,
+        pace: Pace,
     ) -> Result<TopicReaders, LogError> {
-        let readers = PartitionReaders::start(connection, topic, fetch, held_bytes_max.max(HELD_BYTES_MAX))?;
+        let readers = PartitionReaders::start(connection, topic, fetch, held_bytes_max.max(HELD_BYTES_MAX), pace)?;
         Ok(TopicReaders { connection: connection.clone(), topic, readers, offsets })
-    }
-
-    /// As [`PartitionReaders::in_bulk`].
-    #[must_use]
-    pub fn in_bulk(self) -> TopicReaders {
-        TopicReaders { readers: self.readers.in_bulk(), ..self }
     }
 
     /// `None`: the brokers give topics no ids.

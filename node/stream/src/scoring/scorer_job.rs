@@ -12,7 +12,7 @@ use clicktally_fraud::judges::{Judged, Judges, RULES_JUDGE, model_judge};
 use clicktally_fraud::reason::Reason;
 use clicktally_fraud::scorer::{Scorer, WARM_UP_MS};
 use clicktally_fraud::sighting::SLICES;
-use clicktally_kafka::KafkaLog;
+use clicktally_kafka::{KafkaLog, Pace};
 use clicktally_metrics::clamped;
 use clicktally_proto::click_log::{ClickLog, OutRecord, RAW_CLICKS, VERDICTS};
 use clicktally_proto::clock::Clock;
@@ -141,7 +141,7 @@ impl Scoring {
         // One more minute has the clicks that arrived before their event time.
         let arrival_ms = from_ms.saturating_sub(WARM_UP_MS + WINDOW_MS);
         let held_bytes_max = usize::from(self.shards()) * HELD_BYTES_PER_PARTITION;
-        let readers = self.log.topic_readers_holding(RAW_CLICKS, held_bytes_max)?.in_bulk();
+        let readers = self.log.topic_readers_holding(RAW_CLICKS, held_bytes_max, Pace::Bulk)?;
         let log = OrderedLog::open(readers, self.shards(), arrival_ms).await?;
         let scorer = Scorer::new(judges, &slices, from_ms, self.slice_clicks_max);
         let delay_ms = self.out_of_orderness_ms.min(WINDOW_MS);

@@ -13,35 +13,35 @@ use tokio::sync::Notify;
 
 use super::aborted_transactions::AbortedTransactions;
 
+/// How soon readers need a new record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Pace {
+    /// At once, because a budget may wait for it.
+    Prompt,
+    /// Requests are fewer and larger once the readers have caught up. A record may arrive a fifth of a second later.
+    Bulk,
+}
+
 /// Bytes of answers in memory. An answer on its way counts at its largest size.
 #[derive(Debug)]
 pub(super) struct NodeMemory {
     pub(super) held_bytes_max: usize,
     held_bytes: AtomicUsize,
-    /// The readers look seldom, and no budget waits for them.
-    is_bulk: AtomicBool,
+    pub(super) pace: Pace,
     /// Whether a task waits for [`NodeMemory::room`]. If none does, readers save the notification.
     is_awaited: AtomicBool,
     pub(super) room: Notify,
 }
 
 impl NodeMemory {
-    pub(super) fn new(held_bytes_max: usize) -> NodeMemory {
+    pub(super) fn new(held_bytes_max: usize, pace: Pace) -> NodeMemory {
         NodeMemory {
             held_bytes_max,
             held_bytes: AtomicUsize::default(),
-            is_bulk: AtomicBool::default(),
+            pace,
             is_awaited: AtomicBool::default(),
             room: Notify::new(),
         }
-    }
-
-    pub(super) fn set_bulk(&self) {
-        self.is_bulk.store(true, Ordering::Relaxed);
-    }
-
-    pub(super) fn is_bulk(&self) -> bool {
-        self.is_bulk.load(Ordering::Relaxed)
     }
 
     pub(super) fn held_bytes(&self) -> usize {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::feed::{FetchPosition, NodeMemory};
+use super::feed::{FetchPosition, NodeMemory, Pace};
 use crate::record_limits::{ENVELOPE_BYTES_MAX, WRITTEN_RECORD_BYTES_MAX};
 
 /// Bytes asked for of one partition, and of a whole Fetch. Both are soft: a broker sends at least one whole batch,
@@ -47,7 +47,10 @@ pub(super) fn has_room(partition: &FetchPosition, memory: &NodeMemory) -> bool {
     } else if held_bytes > held_bytes_max / 2 {
         partition.pinned_bytes == 0
     } else {
-        partition.pinned_bytes < if memory.is_bulk() { BULK_PINNED_BYTES_MAX } else { PARTITION_PINNED_BYTES_MAX }
+        match memory.pace {
+            Pace::Prompt => partition.pinned_bytes < PARTITION_PINNED_BYTES_MAX,
+            Pace::Bulk => partition.pinned_bytes < BULK_PINNED_BYTES_MAX,
+        }
     }
 }
 
@@ -88,16 +91,16 @@ mod tests {
     #[test]
     fn a_partition_without_a_reader_is_left_out_and_does_not_starve_the_rest() {
         const HELD_BYTES_MAX: usize = 256 * 1024 * 1024;
-        let memory = Arc::new(NodeMemory::new(HELD_BYTES_MAX));
-        let mut held = memory.hold(ANSWER_BYTES);
-        assert!(has_room(&partition(PARTITION_PINNED_BYTES_MAX - 1, 0), &memory));
-        assert!(!has_room(&partition(PARTITION_PINNED_BYTES_MAX, 0), &memory));
-        memory.set_bulk();
-        assert!(has_room(&partition(PARTITION_PINNED_BYTES_MAX, 0), &memory));
-        held.resize(HELD_BYTES_MAX / 2 + 1);
-        assert!(!has_room(&partition(1, 0), &memory) && has_room(&partition(0, 0), &memory));
-        held.resize(HELD_BYTES_MAX + 1);
-        assert!(!has_room(&partition(0, 0), &memory));
+        for (pace, pinned_max) in [(Pace::Prompt, PARTITION_PINNED_BYTES_MAX), (Pace::Bulk, BULK_PINNED_BYTES_MAX)] {
+            let memory = Arc::new(NodeMemory::new(HELD_BYTES_MAX, pace));
+            let mut held = memory.hold(ANSWER_BYTES);
+            assert!(has_room(&partition(pinned_max - 1, 0), &memory));
+            assert!(!has_room(&partition(pinned_max, 0), &memory));
+            held.resize(HELD_BYTES_MAX / 2 + 1);
+            assert!(!has_room(&partition(1, 0), &memory) && has_room(&partition(0, 0), &memory));
+            held.resize(HELD_BYTES_MAX + 1);
+            assert!(!has_room(&partition(0, 0), &memory));
+        }
     }
 
     #[test]

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::broker_connection::{Answer, BrokerConnection, BrokerError};
-use super::feed::{Chunk, Feed, FetchPosition, Hold, NodeMemory};
+use super::feed::{Chunk, Feed, FetchPosition, Hold, NodeMemory, Pace};
 use super::fetch_answer::FetchAnswer;
 use super::fetch_plan::{self, ANSWER_BYTES, HELD_BYTES_MAX_MIN, PARTITION_BYTES};
 use super::leaders::{BrokerId, Leader, Leaders, topic_name};
@@ -68,12 +68,17 @@ struct Shared {
 
 impl Fetcher {
     /// Connects when the first reader is opened.
-    pub(crate) fn start(connection: KafkaConnection, topic: &str, held_bytes_max: usize) -> std::io::Result<Fetcher> {
+    pub(crate) fn start(
+        connection: KafkaConnection,
+        topic: &str,
+        held_bytes_max: usize,
+        pace: Pace,
+    ) -> std::io::Result<Fetcher> {
         assert!(held_bytes_max >= HELD_BYTES_MAX_MIN, "an answer on its way has room");
         let shared = Arc::new(Shared {
             topic: topic_name(&connection, topic),
             connection,
-            memory: Arc::new(NodeMemory::new(held_bytes_max)),
+            memory: Arc::new(NodeMemory::new(held_bytes_max, pace)),
             feeds: Mutex::default(),
             leaders: Mutex::default(),
             first_log: Mutex::default(),
@@ -91,10 +96,6 @@ impl Fetcher {
             });
         })?;
         Ok(Fetcher { shared, stop, thread: Some(thread) })
-    }
-
-    pub(crate) fn fetch_in_bulk(&self) {
-        self.shared.memory.set_bulk();
     }
 
     /// `log`: the topic that the reader must find. `None` is returned while an earlier reader of the shard is still
@@ -289,9 +290,10 @@ impl Shared {
             // The answer is smaller than what was counted for it, so another broker may be asked now.
             self.memory.tell();
             answers += 1;
-            let ends: BTreeMap<i32, i64> = parts().map(|part| (part.partition_index, part.high_watermark)).collect();
+            let may_rest = self.memory.pace == Pace::Bulk && left_out == 0;
+            let ends = may_rest.then(|| parts().map(|part| (part.partition_index, part.high_watermark)).collect());
             self.hand_out(asked, answer.message, &Arc::new(hold), answers)?;
-            let is_bulk = self.memory.is_bulk() && left_out == 0 && self.has_reached(&ends);
+            let is_bulk = ends.is_some_and(|ends| self.has_reached(&ends));
             tokio::time::sleep_until(sent + fetch_plan::pause(answer.bytes, is_bulk)).await;
         }
     }

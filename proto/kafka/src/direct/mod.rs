@@ -36,6 +36,7 @@ mod topic_id;
 mod written_ends;
 
 pub(super) use describe::{Described, Describer, FoundTopic, Settings};
+pub use feed::Pace;
 pub(super) use fetcher::Fetcher;
 pub use producer::DirectProducer;
 pub(super) use shard_reader::DirectShardReader;

@@ -1,13 +1,15 @@
 //! How fast a campaign spends.
 //!
-//! The measure is the spend that the replica showed over the last seconds, or its busiest recent minute if that is
-//! more. A campaign that has become quiet may get its traffic back at any moment, and nothing would show it before the
-//! first checkpoint. The recent minutes are replicated state, so a node that has never been asked about a campaign
-//! knows them as well.
+//! The measure is the highest average that the replica showed over the last two to ten seconds, so that a pause before
+//! does not dilute it. The busiest recent minute counts if that is more: a campaign that has become quiet may get its
+//! traffic back at any moment, and nothing would show it before the first checkpoint. The recent minutes are replicated
+//! state, so a node that has never been asked about a campaign knows them as well.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use clicktally_proto::event_time::{UnixMillis, WINDOW_MS};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::money::Micros;
 
 /// How many of the newest minutes count as recent. Replicas keep them for at least the allowed lateness.
@@ -45,7 +47,11 @@ impl SpendVelocity {
         self.busiest_micros = busiest.map_or(0, |spent| spent / SECONDS_PER_WINDOW + 1);
     }
 
-    pub fn observe(&mut self, complete_to_ms: UnixMillis, spend_micros: Micros) {
+    /// `unwritten_for`: how long clicks have waited outside the log. That time only seems quiet, so it is left out.
+    pub fn observe(&mut self, complete_to_ms: UnixMillis, unwritten_for: Duration, spend_micros: Micros) {
+        let unwritten_for = if is_broken("spool-lowers-rate") { Duration::ZERO } else { unwritten_for };
+        let unwritten_ms = u64::try_from(unwritten_for.as_millis()).unwrap_or(u64::MAX);
+        let complete_to_ms = complete_to_ms.saturating_sub(unwritten_ms);
         match self.samples.back_mut() {
             // Spend may grow while the slowest shard holds the time back: the newest value belongs to that time.
             Some(last) if complete_to_ms <= last.0 => {
@@ -95,7 +101,13 @@ impl SpendVelocity {
 
     /// `None` until the campaign was watched long enough.
     fn measured(&self) -> Option<Rate> {
-        let (first, last) = (self.samples.front()?, self.samples.back()?);
+        let beginnings = self.samples.iter().take(if is_broken("pause-lowers-rate") { 1 } else { SAMPLES_MAX });
+        let rates = beginnings.filter_map(|first| self.measured_since(*first));
+        rates.max_by_key(|rate| (rate.micros_per_second, rate.span_ms))
+    }
+
+    fn measured_since(&self, first: (UnixMillis, Micros)) -> Option<Rate> {
+        let last = self.samples.back()?;
         assert!(first.0 <= last.0, "samples ascend in time");
         let span_ms = last.0 - first.0;
         if span_ms < SPAN_MIN_MS {
@@ -116,12 +128,12 @@ mod tests {
     fn the_busiest_recent_minute_counts_until_more_is_measured() {
         let mut velocity = SpendVelocity::default();
         velocity.look_back([0, 60 * 77, 60 * 3].into_iter());
-        velocity.observe(10_000, 0);
-        velocity.observe(11_000, 500);
+        velocity.observe(10_000, Duration::ZERO, 0);
+        velocity.observe(11_000, Duration::ZERO, 500);
         assert_eq!(velocity.micros_per_second(), 78);
-        velocity.observe(12_000, 1_000);
+        velocity.observe(12_000, Duration::ZERO, 1_000);
         assert_eq!(velocity.micros_per_second(), 500);
-        (13..60).for_each(|second| velocity.observe(second * 1_000, 1_000));
+        (13..60).for_each(|second| velocity.observe(second * 1_000, Duration::ZERO, 1_000));
         assert_eq!(velocity.micros_per_second(), 78, "it is quiet now, and was not a minute ago");
         velocity.look_back([0, 0].into_iter());
         assert_eq!(velocity.micros_per_second(), 0);
@@ -131,21 +143,43 @@ mod tests {
     fn only_the_last_seconds_count_and_memory_is_bounded() {
         let mut velocity = SpendVelocity::default();
         for second in 0..1_000 {
-            velocity.observe(second * 1_000, if second < 900 { 0 } else { 1_000_000 });
+            velocity.observe(second * 1_000, Duration::ZERO, if second < 900 { 0 } else { 1_000_000 });
         }
         assert_eq!(velocity.micros_per_second(), 0);
         for step in 0..10_000 {
-            velocity.observe(2_000_000 + step, 2_000_000);
+            velocity.observe(2_000_000 + step, Duration::ZERO, 2_000_000);
         }
         assert!(velocity.samples.len() <= SAMPLES_MAX);
     }
 
     #[test]
+    fn a_pause_does_not_lower_the_rate_after_it() {
+        for asked_every_s in [1, 100] {
+            let mut velocity = SpendVelocity::default();
+            (0..100).step_by(asked_every_s).for_each(|second| velocity.observe(second * 1_000, Duration::ZERO, 0));
+            for (time_ms, spend) in [(100_000, 0), (101_000, 400), (102_000, 800)] {
+                velocity.observe(time_ms, Duration::ZERO, spend);
+            }
+            assert_eq!(velocity.micros_per_second(), 400);
+        }
+    }
+
+    #[test]
+    fn clicks_that_wait_outside_the_log_do_not_lower_the_rate() {
+        let mut velocity = SpendVelocity::default();
+        velocity.observe(10_000, Duration::ZERO, 0);
+        for second in 0..20 {
+            velocity.observe(15_000 + second * 1_000, Duration::from_secs(second), 2_000);
+            assert_eq!(velocity.micros_per_second(), 400);
+        }
+    }
+
+    #[test]
     fn spend_that_comes_before_its_time_is_not_lost() {
         let mut velocity = SpendVelocity::default();
-        velocity.observe(10_000, 0);
-        velocity.observe(14_000, 100);
-        velocity.observe(14_000, 4_000);
+        velocity.observe(10_000, Duration::ZERO, 0);
+        velocity.observe(14_000, Duration::ZERO, 100);
+        velocity.observe(14_000, Duration::ZERO, 4_000);
         assert_eq!(velocity.micros_per_second(), 1_000);
     }
 
@@ -158,8 +192,8 @@ mod tests {
         velocity.look_back([900 * PRICE].into_iter());
         assert_eq!(velocity.error_micros(PRICE), PRICE);
         // 400 clicks in four seconds are 400 ± 40: ten clicks a second.
-        velocity.observe(10_000, 0);
-        velocity.observe(14_000, 400 * PRICE);
+        velocity.observe(10_000, Duration::ZERO, 0);
+        velocity.observe(14_000, Duration::ZERO, 400 * PRICE);
         assert_eq!((velocity.micros_per_second(), velocity.error_micros(PRICE)), (100 * PRICE, 10 * PRICE));
     }
 }

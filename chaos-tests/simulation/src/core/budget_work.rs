@@ -75,11 +75,15 @@ impl World {
         let campaign = state.campaign(campaign_id)?;
         let staleness = node.memory.fresh.map(|(at_ms, _)| Duration::from_millis(monotonic_ms - at_ms));
         let complete_to_ms = state.complete_to_everywhere_ms();
-        let velocity = node.memory.velocities.entry(campaign_id).or_default();
+        let (velocity, seen) = node.memory.velocities.entry(campaign_id).or_default();
         let recent = state.windows().values().rev().take(RECENT_MINUTES);
         velocity.look_back(recent.map(|window| window.spend_of_campaign(campaign_id)));
-        velocity.observe(complete_to_ms, campaign.spend_micros + state.given_back(campaign_id).micros);
+        let unwritten_for = Duration::from_millis(spooled_for_ms);
+        let charged_micros = campaign.spend_micros + state.given_back(campaign_id).micros;
+        velocity.observe(complete_to_ms, unwritten_for, charged_micros);
         let velocity_micros = velocity.micros_per_second();
+        let seen_to_ms = complete_to_ms.saturating_sub(spooled_for_ms);
+        self.watch.found(seen.check_rate(campaign_id, seen_to_ms, charged_micros, velocity_micros));
         let rules = BudgetRules::default();
         let at_ms = log_now_ms.map_or(wall_ms, |reached| reached.0);
         let delivery = state.delivery_facts(campaign, at_ms, state.complete_to_ms());
@@ -93,7 +97,7 @@ impl World {
             staleness,
             hears_majority: node.memory.heartbeats.view(now).hears_majority(&voters, rules.cut_off_max),
             complete_to_ms,
-            unwritten_for: Duration::from_millis(spooled_for_ms),
+            unwritten_for,
             log_now_ms,
             clock_difference_ms: difference_ms.unsigned_abs(),
             velocity_micros,

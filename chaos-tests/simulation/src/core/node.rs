@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_budget::SpendVelocity;
+use clicktally_chaos::checks::ct5_budget::SeenSpend;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::{CampaignId, NodeId};
 use clicktally_proto::identity::shard_key::ShardId;
@@ -52,7 +53,7 @@ pub(super) struct Memory {
     pub(super) awaited: Vec<(u64, IndexFor)>,
     /// When the replica was last proven current (monotonic milliseconds), and the group's committed index at that time.
     pub(super) fresh: Option<(u64, u64)>,
-    pub(super) velocities: BTreeMap<CampaignId, SpendVelocity>,
+    pub(super) velocities: BTreeMap<CampaignId, (SpendVelocity, SeenSpend)>,
     /// The log's newest answer to the question for its time.
     pub(super) log_time: Option<LogTime>,
 }

@@ -1,6 +1,8 @@
 //! CT-5: the stream's spend of a campaign is its counted clicks at their prices, each once, without those that verdicts
 //! have given back. No positive answer about a budget outlives its expiry, or risks more than what remains plus the
-//! tolerance.
+//! tolerance, at the rate of its last seconds.
+
+use std::collections::BTreeMap;
 
 use super::{Invariant, Violation};
 
@@ -8,6 +10,10 @@ use super::{Invariant, Violation};
 pub const ANSWER_LIFE_MS_MAX: u64 = 1_000;
 /// Any campaign may begin to spend as if its whole budget were for this long.
 const FASTEST_FLIGHT_S: i128 = 3_600;
+/// The assumed spend rate is at least the average of each such span that ends now.
+const RATE_SPANS_MS: std::ops::RangeInclusive<u64> = 2_000..=10_000;
+/// A node keeps one sample a second, so its span may be so much longer.
+const SAMPLING_MS: u64 = 1_000;
 
 fn violation(detail: String) -> Violation {
     Violation { invariant: Invariant::Budget, detail }
@@ -23,6 +29,25 @@ pub fn check_spend(campaign: u64, cost: i64, given_back: i64, spend: i64) -> Opt
     let told =
         || format!("campaign {campaign}: {spend} micros spent; its clicks cost {cost}, and {given_back} came back");
     (cost - given_back != spend).then(|| violation(told()))
+}
+
+/// Every spend of one campaign that a node has seen, by the time up to which it had all clicks.
+#[derive(Debug, Default)]
+pub struct SeenSpend(BTreeMap<u64, i64>);
+
+impl SeenSpend {
+    /// Notes the spend, and compares the rate that the node assumes with those of the last seconds.
+    pub fn check_rate(&mut self, campaign: u64, at_ms: u64, spend: i64, micros_per_s: i64) -> Option<Violation> {
+        let at_ms = self.0.last_key_value().map_or(at_ms, |(newest_ms, _)| at_ms.max(*newest_ms));
+        self.0.insert(at_ms, spend);
+        self.0.retain(|then_ms, _| at_ms - then_ms <= *RATE_SPANS_MS.end());
+        let mut spans = self.0.iter().map(|(then_ms, before)| (at_ms - then_ms, spend - before));
+        let (span_ms, spent) = spans.find(|(span_ms, spent)| {
+            let assumed = i128::from(micros_per_s) * i128::from(span_ms + SAMPLING_MS) / 1_000;
+            RATE_SPANS_MS.contains(span_ms) && i128::from(*spent) > assumed
+        })?;
+        Some(violation(format!("campaign {campaign}: {spent} micros in {span_ms} ms count as {micros_per_s} a second")))
+    }
 }
 
 /// A positive answer, and the facts at its time.

@@ -127,7 +127,7 @@ impl BudgetActor {
         rules: &BudgetRules,
     ) -> BudgetAnswer {
         let charged_micros = known.spend_micros.saturating_add(known.given_back_micros);
-        self.velocity.observe(moment.complete_to_ms, charged_micros);
+        self.velocity.observe(moment.complete_to_ms, moment.unwritten_for, charged_micros);
         let verdict = rules.decide(&BudgetFacts {
             budget_micros: known.budget_micros,
             cost_per_click_micros: known.cost_per_click_micros,

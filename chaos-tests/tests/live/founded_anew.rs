@@ -46,7 +46,9 @@ async fn a_cluster_founded_anew_halts_until_it_adopts_the_database_and_bills_on(
     trial.cluster.found_anew().await.unwrap();
     // Every window must come from the new cluster, although the former one's revisions are higher.
     trial.database.forget_clicks().await.unwrap();
-    trial.cluster.start().await.unwrap();
+    // Whether the search for anomalies has something to write, and halts too, depends on the minute of the hour.
+    trial.cluster.start_nodes(&[("CLICKTALLY_ANOMALIES__ENABLED", "false")]).await.unwrap();
+    trial.cluster.wait_ready().await.unwrap();
     until_said_everywhere(
         &trial,
         &["window writer", "catalogue writer", "archive", "verdict archive", "conversion archive", "roll-ups"],
@@ -60,6 +62,10 @@ async fn a_cluster_founded_anew_halts_until_it_adopts_the_database_and_bills_on(
     let day = trial.database.archived_days().await.unwrap().remove(0);
     let refused = trial.cluster.bill("run", &day, &[]).await.unwrap_err();
     assert!(format!("{refused:#}").contains("billing adopt-database"), "{refused:#}");
+
+    // Long enough for every part to try again.
+    tokio::time::sleep(std::time::Duration::from_secs(25)).await;
+    assert!(!trial.cluster.nodes[0].has_logged("no longer halted").unwrap(), "{}", trial.cluster.log_tails());
 
     trial.cluster.billing(&["adopt-database", "--by", "trial", "--reason", "the disks are gone"]).await.unwrap();
     until_said_everywhere(&trial, &[]).await;

@@ -6,6 +6,7 @@ use std::fmt::Display;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use clicktally_metrics::{FIXED, registered};
 use clicktally_ports::{HaltedPart, HaltedParts};
@@ -16,6 +17,11 @@ use clicktally_proto::text::time::format_time;
 use futures::FutureExt;
 use parking_lot::Mutex;
 use prometheus::{IntGaugeVec, Opts};
+
+use crate::retry::HALT_PAUSE;
+
+/// The pause after an error, and as long again for the part to meet the error once more.
+const QUIET_MIN: Duration = HALT_PAUSE.saturating_mul(2);
 
 static HALTED: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     let options = Opts::new(
@@ -140,6 +146,8 @@ impl Part {
 struct Halt {
     reason: String,
     since_ms: UnixMillis,
+    /// When it was last noted, in monotonic time.
+    noted_at: Duration,
 }
 
 /// The halted parts of one node.
@@ -156,13 +164,18 @@ impl Halts {
     /// Notes that `part` does not go on before an operator acts. A part that looks again from time to time may note the
     /// same again: the log gets it once.
     pub fn halted(&self, part: Part, reason: &dyn Display) {
-        let reason = reason.to_string();
+        let (reason, noted_at) = (reason.to_string(), self.clock.monotonic());
         let mut parts = self.parts.lock();
         match parts.get_mut(&part) {
-            Some(halt) if halt.reason == reason => return,
-            Some(halt) => halt.reason.clone_from(&reason),
+            Some(halt) => {
+                halt.noted_at = noted_at;
+                if halt.reason == reason {
+                    return;
+                }
+                halt.reason.clone_from(&reason);
+            }
             None => {
-                parts.insert(part, Halt { reason: reason.clone(), since_ms: self.clock.now_ms() });
+                parts.insert(part, Halt { reason: reason.clone(), since_ms: self.clock.now_ms(), noted_at });
                 gauge(part).inc();
             }
         }
@@ -176,6 +189,15 @@ impl Halts {
         if self.parts.lock().remove(&part).is_some() {
             gauge(part).dec();
             tracing::info!(part = part.name(), number = part.number(), "no longer halted");
+        }
+    }
+
+    /// The same after a round that may have had nothing to do. The halt ends only once its error has stayed away for
+    /// a while: every gap would restart the waiting time of the alert.
+    pub fn seems_to_work(&self, part: Part) {
+        let noted_at = self.parts.lock().get(&part).map(|halt| halt.noted_at);
+        if noted_at.is_some_and(|at| self.clock.monotonic() >= at + QUIET_MIN) {
+            self.works(part);
         }
     }
 
@@ -235,6 +257,35 @@ mod tests {
         assert_eq!(shown(&halts), [lost]);
         halts.works(shard);
         assert_eq!((shown(&halts), gauge(shard).get()), (vec![], 0));
+    }
+
+    #[derive(Debug, Default)]
+    struct SetClock(Mutex<Duration>);
+
+    impl Clock for SetClock {
+        fn now_ms(&self) -> UnixMillis {
+            0
+        }
+
+        fn monotonic(&self) -> Duration {
+            *self.0.lock()
+        }
+    }
+
+    #[test]
+    fn idle_rounds_between_two_errors_do_not_end_a_halt() {
+        let clock = Arc::new(SetClock::default());
+        let halts = Halts::new(clock.clone());
+        let is_halted_after_a_pause = || {
+            *clock.0.lock() += HALT_PAUSE;
+            halts.seems_to_work(Part::Credits);
+            !shown(&halts).is_empty()
+        };
+        for _ in 0..3 {
+            halts.halted(Part::Credits, &"a batch is damaged");
+            assert!(is_halted_after_a_pause());
+        }
+        assert!(!is_halted_after_a_pause());
     }
 
     #[tokio::test]

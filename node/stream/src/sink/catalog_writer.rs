@@ -60,7 +60,7 @@ pub async fn run(
             }
             pause = match round(&groups, &database, clock.as_ref(), &mut offered).await {
                 Ok(()) => {
-                    halts.works(Part::CatalogueWriter);
+                    halts.seems_to_work(Part::CatalogueWriter);
                     ROUND
                 }
                 Err(error) => {

@@ -104,7 +104,7 @@ impl CreditKeeper {
             };
             let pause = match turn {
                 Ok(pause) => {
-                    halts.works(Part::Credits);
+                    halts.seems_to_work(Part::Credits);
                     pause
                 }
                 Err(error) => {

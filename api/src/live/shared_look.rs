@@ -109,10 +109,7 @@ impl Look {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicU64, Ordering};
-
-    use clicktally_proto::clock::Clock;
-    use clicktally_proto::event_time::UnixMillis;
+    use clicktally_proto::clock::ManualClock;
 
     use super::*;
     use crate::access::source::Sources;
@@ -130,29 +127,15 @@ mod tests {
         assert_eq!(next(newest, Some(7), at(6_000)), Next::Make);
     }
 
-    /// Its time goes on when a test says so.
-    #[derive(Default)]
-    struct ToldClock(AtomicU64);
-
-    impl Clock for ToldClock {
-        fn now_ms(&self) -> UnixMillis {
-            self.0.load(Ordering::Relaxed)
-        }
-
-        fn monotonic(&self) -> Duration {
-            Duration::from_millis(self.now_ms())
-        }
-    }
-
     #[tokio::test]
     async fn listeners_share_a_look_and_the_next_one_has_a_higher_revision() {
-        let clock = Arc::new(ToldClock::default());
+        let clock = Arc::new(ManualClock::default());
         let mut state = state_of(Roles { capture: false, serve: true }, Sources::default());
-        state.clock = Arc::<ToldClock>::clone(&clock);
+        state.clock = Arc::<ManualClock>::clone(&clock);
         let (state, shared) = (Arc::new(state), SharedLook::default());
         let (one, other) = tokio::join!(shared.after(&state, None), shared.after(&state, None));
         assert!(Arc::ptr_eq(&one, &other));
-        clock.0.store(1_000, Ordering::Relaxed);
+        clock.advance(Duration::from_secs(1));
         let later = shared.after(&state, Some(one.figures.revision)).await;
         assert!(later.figures.revision > one.figures.revision);
     }

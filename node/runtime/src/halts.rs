@@ -234,7 +234,7 @@ impl HaltedParts for Halts {
 
 #[cfg(test)]
 mod tests {
-    use clicktally_proto::clock::SystemClock;
+    use clicktally_proto::clock::{ManualClock, SystemClock};
 
     use super::*;
 
@@ -259,25 +259,12 @@ mod tests {
         assert_eq!((shown(&halts), gauge(shard).get()), (vec![], 0));
     }
 
-    #[derive(Debug, Default)]
-    struct SetClock(Mutex<Duration>);
-
-    impl Clock for SetClock {
-        fn now_ms(&self) -> UnixMillis {
-            0
-        }
-
-        fn monotonic(&self) -> Duration {
-            *self.0.lock()
-        }
-    }
-
     #[test]
     fn idle_rounds_between_two_errors_do_not_end_a_halt() {
-        let clock = Arc::new(SetClock::default());
+        let clock = Arc::new(ManualClock::default());
         let halts = Halts::new(clock.clone());
         let is_halted_after_a_pause = || {
-            *clock.0.lock() += HALT_PAUSE;
+            clock.advance(HALT_PAUSE);
             halts.seems_to_work(Part::Credits);
             !shown(&halts).is_empty()
         };

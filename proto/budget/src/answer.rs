@@ -46,7 +46,7 @@ impl BudgetDecision {
 pub struct RiskInputs {
     /// What the campaign spends in a second, or may begin to spend at any moment.
     pub velocity_micros: Micros,
-    /// See [`SpendVelocity::error_micros`](crate::SpendVelocity::error_micros).
+    /// See [`Rate::error_micros`](crate::velocity::Rate::error_micros).
     pub velocity_error_micros: Micros,
     /// From the newest click that is certainly counted to the end of the answer. `None` if that is not known.
     pub blind_ms: Option<u32>,

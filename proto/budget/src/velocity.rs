@@ -34,9 +34,22 @@ pub struct SpendVelocity {
 }
 
 /// A velocity, and for how long it was watched.
-struct Rate {
-    micros_per_second: Micros,
+#[derive(Debug, Clone, Copy)]
+pub struct Rate {
+    /// Rounded up.
+    pub micros_per_second: Micros,
     span_ms: u64,
+}
+
+impl Rate {
+    /// Two standard errors of the rate, if clicks of this price come independently of each other: `n` counted clicks
+    /// are then off by `√n`. It says nothing of a burst that has not begun.
+    pub fn error_micros(self, cost_per_click_micros: Micros) -> Micros {
+        let Rate { micros_per_second, span_ms } = self;
+        let product = u128::from(micros_per_second.unsigned_abs()) * u128::from(cost_per_click_micros.unsigned_abs());
+        let variance = product.saturating_mul(1_000) / u128::from(span_ms);
+        Micros::try_from(2 * variance.isqrt()).unwrap_or(Micros::MAX)
+    }
 }
 
 impl SpendVelocity {
@@ -76,25 +89,11 @@ impl SpendVelocity {
         assert!((1..=SAMPLES_MAX).contains(&self.samples.len()), "the newest sample is kept, and memory is bounded");
     }
 
-    /// Micros per second, rounded up.
-    pub fn micros_per_second(&self) -> Micros {
-        self.estimate().micros_per_second
-    }
-
-    /// Two standard errors of [`Self::micros_per_second`], if clicks of this price come independently of each other:
-    /// `n` counted clicks are then off by `√n`. It says nothing of a burst that has not begun.
-    pub fn error_micros(&self, cost_per_click_micros: Micros) -> Micros {
-        let Rate { micros_per_second, span_ms } = self.estimate();
-        let product = u128::from(micros_per_second.unsigned_abs()) * u128::from(cost_per_click_micros.unsigned_abs());
-        let variance = product.saturating_mul(1_000) / u128::from(span_ms);
-        Micros::try_from(2 * variance.isqrt()).unwrap_or(Micros::MAX)
-    }
-
     pub fn heap_bytes(&self) -> usize {
         self.samples.capacity() * size_of::<(UnixMillis, Micros)>()
     }
 
-    fn estimate(&self) -> Rate {
+    pub fn rate(&self) -> Rate {
         let busiest = Rate { micros_per_second: self.busiest_micros, span_ms: WINDOW_MS };
         self.measured().filter(|rate| rate.micros_per_second > busiest.micros_per_second).unwrap_or(busiest)
     }
@@ -130,13 +129,13 @@ mod tests {
         velocity.look_back([0, 60 * 77, 60 * 3].into_iter());
         velocity.observe(10_000, Duration::ZERO, 0);
         velocity.observe(11_000, Duration::ZERO, 500);
-        assert_eq!(velocity.micros_per_second(), 78);
+        assert_eq!(velocity.rate().micros_per_second, 78);
         velocity.observe(12_000, Duration::ZERO, 1_000);
-        assert_eq!(velocity.micros_per_second(), 500);
+        assert_eq!(velocity.rate().micros_per_second, 500);
         (13..60).for_each(|second| velocity.observe(second * 1_000, Duration::ZERO, 1_000));
-        assert_eq!(velocity.micros_per_second(), 78, "it is quiet now, and was not a minute ago");
+        assert_eq!(velocity.rate().micros_per_second, 78, "it is quiet now, and was not a minute ago");
         velocity.look_back([0, 0].into_iter());
-        assert_eq!(velocity.micros_per_second(), 0);
+        assert_eq!(velocity.rate().micros_per_second, 0);
     }
 
     #[test]
@@ -145,7 +144,7 @@ mod tests {
         for second in 0..1_000 {
             velocity.observe(second * 1_000, Duration::ZERO, if second < 900 { 0 } else { 1_000_000 });
         }
-        assert_eq!(velocity.micros_per_second(), 0);
+        assert_eq!(velocity.rate().micros_per_second, 0);
         for step in 0..10_000 {
             velocity.observe(2_000_000 + step, Duration::ZERO, 2_000_000);
         }
@@ -160,7 +159,7 @@ mod tests {
             for (time_ms, spend) in [(100_000, 0), (101_000, 400), (102_000, 800)] {
                 velocity.observe(time_ms, Duration::ZERO, spend);
             }
-            assert_eq!(velocity.micros_per_second(), 400);
+            assert_eq!(velocity.rate().micros_per_second, 400);
         }
     }
 
@@ -170,7 +169,7 @@ mod tests {
         velocity.observe(10_000, Duration::ZERO, 0);
         for second in 0..20 {
             velocity.observe(15_000 + second * 1_000, Duration::from_secs(second), 2_000);
-            assert_eq!(velocity.micros_per_second(), 400);
+            assert_eq!(velocity.rate().micros_per_second, 400);
         }
     }
 
@@ -180,20 +179,20 @@ mod tests {
         velocity.observe(10_000, Duration::ZERO, 0);
         velocity.observe(14_000, Duration::ZERO, 100);
         velocity.observe(14_000, Duration::ZERO, 4_000);
-        assert_eq!(velocity.micros_per_second(), 1_000);
+        assert_eq!(velocity.rate().micros_per_second, 1_000);
     }
 
     #[test]
     fn the_error_is_that_of_the_clicks_that_were_counted() {
         const PRICE: Micros = 1_000;
         let mut velocity = SpendVelocity::default();
-        assert_eq!(velocity.error_micros(PRICE), 0);
+        assert_eq!(velocity.rate().error_micros(PRICE), 0);
         // 900 clicks in a minute are 900 ± 60: one click a second.
         velocity.look_back([900 * PRICE].into_iter());
-        assert_eq!(velocity.error_micros(PRICE), PRICE);
+        assert_eq!(velocity.rate().error_micros(PRICE), PRICE);
         // 400 clicks in four seconds are 400 ± 40: ten clicks a second.
         velocity.observe(10_000, Duration::ZERO, 0);
         velocity.observe(14_000, Duration::ZERO, 400 * PRICE);
-        assert_eq!((velocity.micros_per_second(), velocity.error_micros(PRICE)), (100 * PRICE, 10 * PRICE));
+        assert_eq!((velocity.rate().micros_per_second, velocity.rate().error_micros(PRICE)), (100 * PRICE, 10 * PRICE));
     }
 }

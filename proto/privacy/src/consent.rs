@@ -25,26 +25,24 @@ pub struct Collection {
 impl Collection {
     /// Call it last: enrichment and the deny lists need the whole click. Idempotent.
     pub fn apply(&self, click: &mut Click) {
-        if self.strips(&BorrowedClick::of(click)) {
-            strip(click);
-        } else if self.truncates_addresses {
-            truncate_address(click);
+        if let Some(change) = self.change_of(&BorrowedClick::of(click)) {
+            change(click);
         }
     }
 
     /// The same for a borrowed click. `None`: it stays as it is.
     pub fn applied_to(&self, click: &BorrowedClick<'_>) -> Option<Click> {
-        let mut owned = None;
-        if self.strips(click) {
-            strip(owned.insert(click.to_click()));
-        } else if self.truncates_addresses {
-            truncate_address(owned.insert(click.to_click()));
-        }
-        owned
+        let change = self.change_of(click)?;
+        let mut owned = click.to_click();
+        change(&mut owned);
+        Some(owned)
     }
 
-    fn strips(&self, click: &BorrowedClick<'_>) -> bool {
-        consent_of(click.attributes) == Some(false) || self.refused.covers(click.user_id, click.ip_address)
+    fn change_of(&self, click: &BorrowedClick<'_>) -> Option<fn(&mut Click)> {
+        if consent_of(click.attributes) == Some(false) || self.refused.covers(click.user_id, click.ip_address) {
+            return Some(strip);
+        }
+        self.truncates_addresses.then_some(truncate_address)
     }
 
     /// Whether the bytes of a record that is no click must not be stored.

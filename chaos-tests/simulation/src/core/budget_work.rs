@@ -81,7 +81,7 @@ impl World {
         let unwritten_for = Duration::from_millis(spooled_for_ms);
         let charged_micros = campaign.spend_micros + state.given_back(campaign_id).micros;
         velocity.observe(complete_to_ms, unwritten_for, charged_micros);
-        let velocity_micros = velocity.micros_per_second();
+        let velocity_micros = velocity.rate().micros_per_second;
         let seen_to_ms = complete_to_ms.saturating_sub(spooled_for_ms);
         self.watch.found(seen.check_rate(campaign_id, seen_to_ms, charged_micros, velocity_micros));
         let rules = BudgetRules::default();

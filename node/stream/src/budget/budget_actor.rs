@@ -128,6 +128,7 @@ impl BudgetActor {
     ) -> BudgetAnswer {
         let charged_micros = known.spend_micros.saturating_add(known.given_back_micros);
         self.velocity.observe(moment.complete_to_ms, moment.unwritten_for, charged_micros);
+        let rate = self.velocity.rate();
         let verdict = rules.decide(&BudgetFacts {
             budget_micros: known.budget_micros,
             cost_per_click_micros: known.cost_per_click_micros,
@@ -141,7 +142,7 @@ impl BudgetActor {
             unwritten_for: moment.unwritten_for,
             log_now_ms: moment.log_now_ms,
             clock_difference_ms: moment.clock_difference_ms,
-            velocity_micros: self.velocity.micros_per_second(),
+            velocity_micros: rate.micros_per_second,
             now_ms: moment.now_ms,
         });
         let money = |amount_micros| Some(Money { amount_micros, currency: known.currency });
@@ -153,7 +154,7 @@ impl BudgetActor {
             at_risk: money(at_risk_micros),
             risk_inputs: RiskInputs {
                 velocity_micros: verdict.velocity_micros,
-                velocity_error_micros: self.velocity.error_micros(known.cost_per_click_micros),
+                velocity_error_micros: rate.error_micros(known.cost_per_click_micros),
                 blind_ms: u32::try_from(verdict.blind.as_millis()).ok(),
                 leased_micros: known.leased_micros,
                 cost_per_click_micros: known.cost_per_click_micros,

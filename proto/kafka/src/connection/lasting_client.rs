@@ -154,9 +154,7 @@ fn retire<C: Send + Sync + 'static>(client: Arc<C>) {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicU64, Ordering};
-
-    use clicktally_proto::event_time::UnixMillis;
+    use clicktally_proto::clock::ManualClock;
     use rdkafka::consumer::BaseConsumer;
 
     use super::*;
@@ -164,23 +162,9 @@ mod tests {
 
     const CLUSTER: Destination = Destination::Cluster;
 
-    /// Moves when it is told to.
-    #[derive(Default)]
-    struct ToldClock(AtomicU64);
-
-    impl Clock for ToldClock {
-        fn now_ms(&self) -> UnixMillis {
-            self.0.load(Ordering::Relaxed)
-        }
-
-        fn monotonic(&self) -> Duration {
-            Duration::from_millis(self.now_ms())
-        }
-    }
-
-    fn lasting() -> (LastingClient<BaseConsumer>, Arc<ToldClock>) {
+    fn lasting() -> (LastingClient<BaseConsumer>, Arc<ManualClock>) {
         let connection = KafkaConnection::plaintext("127.0.0.1:1");
-        let clock = Arc::new(ToldClock::default());
+        let clock = Arc::new(ManualClock::default());
         let lasting = LastingClient::new(&connection, KafkaConnection::metadata_reader).unwrap();
         (LastingClient { clock: Arc::clone(&clock) as _, ..lasting }, clock)
     }
@@ -201,7 +185,7 @@ mod tests {
         let (lasting, clock) = lasting();
         let [given_up, late] = [lasting.ask(CLUSTER), lasting.ask(CLUSTER)];
         let first = Arc::clone(&given_up.client);
-        clock.0.fetch_add(u64::try_from(SILENCE_MIN.as_millis()).unwrap(), Ordering::Relaxed);
+        clock.advance(SILENCE_MIN);
         drop(given_up);
         let second = lasting.client();
         assert!(!Arc::ptr_eq(&first, &second));
@@ -214,7 +198,7 @@ mod tests {
         let (lasting, clock) = lasting();
         let question = lasting.ask(CLUSTER);
         let first = Arc::clone(&question.client);
-        clock.0.fetch_add(3_600_000, Ordering::Relaxed);
+        clock.advance(Duration::from_secs(3_600));
         let refused = KafkaError::MetadataFetch(rdkafka::error::RDKafkaErrorCode::TopicAuthorizationFailed);
         assert!(matches!(question.settle::<()>(Err(refused)), Err(LogError::Fatal(_))));
         assert!(Arc::ptr_eq(&first, &lasting.client()));

@@ -3,10 +3,10 @@
 
 use std::net::IpAddr;
 
-use clicktally_fraud::evidence::mark;
-use clicktally_fraud::lists::SharedLists;
-use clicktally_fraud::reason::Reason;
-use clicktally_fraud::settings::Mode;
+use clicktally_fraud_marks::evidence::mark;
+use clicktally_fraud_marks::lists::SharedLists;
+use clicktally_fraud_marks::mode::Mode;
+use clicktally_fraud_marks::reason::Reason;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::impression_token::ImpressionToken;
@@ -61,8 +61,8 @@ fn token_fault(click: &Click, keys: &LinkKeys) -> Option<Reason> {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use clicktally_fraud::evidence::{InlineMark, of_click};
-    use clicktally_fraud::lists::{ActorKey, Lists, Range};
+    use clicktally_fraud_marks::evidence::{InlineMark, of_click};
+    use clicktally_fraud_marks::lists::{ActorKey, Lists, Range};
 
     use super::*;
     use crate::access::signed_link::secret_text;

@@ -84,7 +84,7 @@ groups:
           runbook_url: https://github.com/clicktally/clicktally/blob/main/docs/runbooks/open-files.md
 
       - alert: ClicktallyVersionsDiffer
-        expr: count by (job) (count by (job, version, command_level) (clicktally_build_info)) > 1
+        expr: count by (job) (count by (job, version, commit, command_level) (clicktally_build_info)) > 1
         for: 1d
         labels: {severity: warning}
         annotations:

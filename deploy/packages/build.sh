@@ -9,7 +9,7 @@ umask 022
 command -v dpkg >/dev/null || { echo "Packages and the image can be built only on Debian or Ubuntu." >&2; exit 1; }
 [ -f "$1" ] || { echo "There is no file $1. Name a clicktally binary, or leave out BINARY to build one." >&2; exit 1; }
 binary=$(realpath "$1")
-read -r name release < <("$binary" --version) || true
+read -r name release _ < <("$binary" --version) || true
 [ "${name:-}" = clicktally ] || { echo "$1 is not a clicktally binary that runs on this machine." >&2; exit 1; }
 mkdir -p "$2"
 out=$(realpath "$2")
@@ -22,7 +22,7 @@ else
     commit=unknown
 fi
 export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:?"outside a git clone, set it to the time of the sources in seconds since 1970"}
-# A release is named by its commit. The time comes first, so that apt sorts the versions.
+# The time comes before the commit, so that apt sorts the versions.
 version=$release-$(date -d "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S).${commit:0:8}
 architecture=$(dpkg --print-architecture)
 homepage=$(sed -n 's/^repository = "\(.*\)"/\1/p' Cargo.toml)

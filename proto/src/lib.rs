@@ -13,6 +13,7 @@ pub mod judged_clicks;
 pub mod region;
 pub mod verdict;
 
+pub mod anomaly;
 pub mod checkpoint;
 pub mod counts;
 

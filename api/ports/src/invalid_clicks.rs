@@ -1,6 +1,6 @@
 //! The invalid clicks of a campaign, one by one.
 
-use clicktally_fraud::listing::{ListPage, ListQuestion};
+use clicktally_fraud_marks::listing::{ListPage, ListQuestion};
 use clicktally_proto::event_time::UnixMillis;
 
 /// Why there is no page.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::State;
 use clicktally_capture::json_scalar::text_id;
-use clicktally_fraud::listing::{ListPlace, ListQuestion, ListedClick};
+use clicktally_fraud_marks::listing::{ListPlace, ListQuestion, ListedClick};
 use clicktally_ports::Unlisted;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::text::time::format_time;
@@ -158,7 +158,7 @@ fn problem_of(unlisted: Unlisted, tenant: Tenant) -> Problem {
 
 #[cfg(test)]
 mod tests {
-    use clicktally_fraud::listing::Mark;
+    use clicktally_fraud_marks::listing::Mark;
     use clicktally_proto::verdict::TrafficClass;
     use serde_json::json;
 

@@ -15,8 +15,8 @@ use axum::response::{IntoResponse, Response};
 use clicktally_capture::arrival::Arrival;
 use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check};
 use clicktally_capture::records::pack;
-use clicktally_fraud::evidence::mark;
-use clicktally_fraud::settings::Mode;
+use clicktally_fraud_marks::evidence::mark;
+use clicktally_fraud_marks::mode::Mode;
 use clicktally_proto::click::invalid_traffic::{EVIDENCE_AUTOMATED, is_invalid};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::limits::USER_AGENT_BYTES_MAX;
@@ -243,7 +243,7 @@ mod tests {
         for click in [follow("ann", true, "1"), follow("ann", false, "0"), follow("erased", true, "0")] {
             assert_eq!([&click.user_id, &click.ip_address, &click.user_agent], [""; 3]);
             assert_eq!((click.click_id, click.device_type.as_str()), (whole.click_id, "desktop"));
-            assert!(clicktally_fraud::evidence::observed(&click.attributes).is_some());
+            assert!(clicktally_fraud_marks::evidence::observed(&click.attributes).is_some());
         }
     }
 
@@ -255,7 +255,7 @@ mod tests {
             let click = json!({"ad_id": 1, "campaign_id": 1, "event_id": "e", "ip_address": "203.0.113.1"});
             let link = SignedLink { to: String::new(), until: 0, click: to_raw_value(&click).unwrap() };
             let (click, _) = click_of(&state, &link, &HeaderMap::new(), Some(address.into())).unwrap();
-            let found = clicktally_fraud::evidence::of_click(click.evidence, "", &click.attributes);
+            let found = clicktally_fraud_marks::evidence::of_click(click.evidence, "", &click.attributes);
             (found.map(|found| found.is_enforced), click.click_id)
         };
         let (found, own_id) = follow(Mode::Enforce, [203, 0, 113, 1]);

@@ -30,8 +30,10 @@ static GAUGES: LazyLock<Gauges> = LazyLock::new(|| {
         registered(GaugeVec::new(Opts::new(name, help), labels).expect(FIXED))
     };
     let by_group = |name: &str, help: &str| by(&["group"], name, help);
-    let build = by(&["version", "command_level"], "clicktally_build_info", "Always 1; the labels name the build");
-    build.with_label_values(&[env!("CARGO_PKG_VERSION"), COMMAND_LEVEL.to_string().as_str()]).set(1.0);
+    let build =
+        by(&["version", "commit", "command_level"], "clicktally_build_info", "Always 1; the labels name the build");
+    let commit = clicktally_metrics::COMMIT.get().copied().unwrap_or_default();
+    build.with_label_values(&[env!("CARGO_PKG_VERSION"), commit, COMMAND_LEVEL.to_string().as_str()]).set(1.0);
     Gauges {
         node_id: registered(Gauge::new("clicktally_node_id", "This node's id in the cluster").expect(FIXED)),
         peer_absent: by(&["peer"], "clicktally_peer_absent", "1 for each member that is silent beyond its lease"),

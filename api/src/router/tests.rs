@@ -13,7 +13,7 @@ use base64::engine::general_purpose::STANDARD;
 use clicktally_budget::{BudgetAnswer, LastDecision};
 use clicktally_capture::arrival::AgeLimits;
 use clicktally_capture::enrichment::Enrichment;
-use clicktally_fraud::listing::{ListPage, ListQuestion};
+use clicktally_fraud_marks::listing::{ListPage, ListQuestion};
 use clicktally_ports::personal_data::{Export, PersonalData, Unexported};
 use clicktally_ports::{
     AtRisk, BudgetLane, ClickSpool, HaltedPart, HaltedParts, InvalidClicks, LineProofs, OwnShard, OwnShards, RawClicks,

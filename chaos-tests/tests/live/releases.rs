@@ -131,6 +131,12 @@ async fn upgrade_from(release: &str, keeps_ids: bool) {
 
 #[tokio::test]
 #[ignore = "long"]
+async fn what_8859a04f_stored_opens_and_a_click_repeated_across_the_upgrade_counts_once() {
+    upgrade_from("8859a04f", true).await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
 async fn what_94ddde46_stored_opens_and_a_click_repeated_across_the_upgrade_counts_once() {
     upgrade_from("94ddde46", true).await;
 }

@@ -7,7 +7,7 @@ pub mod tools;
 use std::process::ExitCode;
 
 use anyhow::Context;
-use clap::{CommandFactory, Parser, ValueEnum};
+use clap::{CommandFactory, FromArgMatches, Parser, ValueEnum};
 use clicktally_agent::terminal::{Output, printable};
 
 use crate::cli::Verb;
@@ -38,9 +38,12 @@ enum OutputFormat {
     Csv,
 }
 
-/// Runs the program: this is a binary's whole `main`.
-pub fn main() -> ExitCode {
-    let cli = Cli::parse();
+/// Runs the program: this is a binary's whole `main`. `commit` is the one that the binary is built from.
+pub fn main(commit: &'static str) -> ExitCode {
+    clicktally_metrics::COMMIT.get_or_init(|| commit);
+    let version: &str = format!("{} ({commit})", env!("CARGO_PKG_VERSION")).leak();
+    let cli =
+        Cli::from_arg_matches(&Cli::command().version(version).get_matches()).unwrap_or_else(|error| error.exit());
     let format = cli.log_output;
     log_output::start(format, default_filter(&cli.verb));
     match run(cli) {

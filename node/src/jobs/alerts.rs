@@ -11,8 +11,10 @@ use clicktally_database::billing::{ReconciledDay, days_to_alert, note_alerted};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_proto::text::time::format_time;
 use clicktally_runtime::halts::Part;
-use clicktally_runtime::job::{ClusterJob, JobError, Plan, Progress};
+use clicktally_runtime::job::{JobError, Plan, Progress};
 use serde_json::{Value, json};
+
+use super::cluster_job::ClusterJob;
 
 const PART: Part = Part::Job { name: "alerts", consequence: "reconciliation alerts are not sent to the webhook" };
 const POST_DEADLINE: Duration = Duration::from_secs(10);

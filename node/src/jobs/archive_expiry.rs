@@ -10,9 +10,10 @@ use clicktally_billing::attribution::remove_outdated_touches;
 use clicktally_database::audit::require_owner;
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_runtime::halts::Part;
-use clicktally_runtime::job::{ClusterJob, JobError, Plan, Progress};
+use clicktally_runtime::job::{JobError, Plan, Progress};
 
 use super::archive::Archiving;
+use super::cluster_job::ClusterJob;
 
 const PART: Part =
     Part::Job { name: "archive_expiry", consequence: "the archive keeps personal data longer than [privacy] allows" };

@@ -20,11 +20,12 @@ use clicktally_metrics::{FIXED, clamped, registered};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_runtime::halts::Part;
-use clicktally_runtime::job::{ClusterJob, JobError, Plan, Progress};
+use clicktally_runtime::job::{JobError, Plan, Progress};
 use clicktally_runtime::retry::Backoff;
 use prometheus::IntGauge;
 
 use super::archive::Archiving;
+use super::cluster_job::ClusterJob;
 use crate::config::Config;
 
 const PART: Part = Part::Job { name: "attribution", consequence: "attribution reports lack new conversions" };

@@ -9,9 +9,10 @@ use clicktally_billing::archive::{Compaction, compact_next, remove_replaced};
 use clicktally_database::audit::require_owner;
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_runtime::halts::Part;
-use clicktally_runtime::job::{ClusterJob, JobError, Plan, Progress};
+use clicktally_runtime::job::{JobError, Plan, Progress};
 
 use super::archive::Archiving;
+use super::cluster_job::ClusterJob;
 
 const PART: Part =
     Part::Job { name: "compaction", consequence: "the archive keeps its small files, and billing runs take longer" };

@@ -27,6 +27,7 @@ use super::archive::{self, Archiving};
 use super::archive_expiry::ArchiveExpiry;
 use super::archive_lag::ArchiveLag;
 use super::attribution::Attribution;
+use super::cluster_job::start_locked;
 use super::compaction::Compactor;
 use super::erasure::Eraser;
 use super::heartbeat::PostgresHeartbeat;
@@ -93,12 +94,12 @@ pub async fn run(
     }
     if config.has(Role::Archive) {
         let archiving = Archiving { config, groups, click_log, database, own, clock };
-        jobs.start_locked(&archiving.database, Compactor(archiving.clone()));
+        start_locked(&jobs, &archiving.database, Compactor(archiving.clone()));
         if archiving.config.nightly.schedule().is_some() {
-            jobs.start_locked(&archiving.database, Attribution(archiving.clone()));
+            start_locked(&jobs, &archiving.database, Attribution(archiving.clone()));
         }
-        jobs.start_locked(&archiving.database, Eraser { archiving: archiving.clone(), is_reloaded: false });
-        jobs.start_locked(&archiving.database, ArchiveExpiry(archiving.clone()));
+        start_locked(&jobs, &archiving.database, Eraser { archiving: archiving.clone(), is_reloaded: false });
+        start_locked(&jobs, &archiving.database, ArchiveExpiry(archiving.clone()));
         match BillingMetrics::register(prometheus::default_registry()) {
             Ok(metrics) => {
                 jobs.start(ArchiveLag { archiving: archiving.clone(), metrics: metrics.clone() });
@@ -124,15 +125,15 @@ fn start_jobs(jobs: &Jobs, config: &Config, database: &Database, own: &OwnCluste
         Err(error) => jobs.halts.halted(reconciliation::PART, &error),
     }
     if !config.billing.alert_url_file.is_empty() {
-        jobs.start_locked(database, Alerts { url_file: config.billing.alert_url_file.clone() });
+        start_locked(jobs, database, Alerts { url_file: config.billing.alert_url_file.clone() });
     }
     if config.has(Role::Serve) {
-        jobs.start_locked(database, RollUps { own: Arc::clone(own), groups: config.cluster.groups });
-        jobs.start_locked(database, Retention { own: Arc::clone(own), days: config.reports.retention() });
+        start_locked(jobs, database, RollUps { own: Arc::clone(own), groups: config.cluster.groups });
+        start_locked(jobs, database, Retention { own: Arc::clone(own), days: config.reports.retention() });
     }
     if let Some(schedule) = config.nightly.schedule().filter(|_| config.has(Role::Archive)) {
         let (config, own, clock) = (config.clone(), Arc::clone(own), Arc::clone(clock));
-        jobs.start_locked(database, Nights { config, schedule, own, clock });
+        start_locked(jobs, database, Nights { config, schedule, own, clock });
     }
 }
 

@@ -16,11 +16,12 @@ use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_metrics::{FIXED, registered};
 use clicktally_privacy::{Hidden, Subjects};
 use clicktally_runtime::halts::Part;
-use clicktally_runtime::job::{ClusterJob, Job, JobError, Plan, Progress};
+use clicktally_runtime::job::{Job, JobError, Plan, Progress};
 use clicktally_runtime::retry::Backoff;
 use prometheus::IntGauge;
 
 use super::archive::Archiving;
+use super::cluster_job::ClusterJob;
 use crate::privacy::Intake;
 
 const WATCH: Part = Part::Job { name: "opt-outs", consequence: "new opt-outs and erasures are applied late" };

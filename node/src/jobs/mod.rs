@@ -2,6 +2,7 @@
 //!
 //! The archivers, the request log and the file of the cluster's id follow a stream of events instead of an interval.
 
+pub mod cluster_job;
 pub mod database;
 
 pub mod alerts;

@@ -18,11 +18,12 @@ use clicktally_metrics::{FIXED, registered};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_runtime::halts::Part;
-use clicktally_runtime::job::{ClusterJob, JobError, Plan, Progress};
+use clicktally_runtime::job::{JobError, Plan, Progress};
 use clicktally_runtime::retry::Backoff;
 use clicktally_stream::sink::postgres_tables::OwnCluster;
 use prometheus::Gauge;
 
+use super::cluster_job::ClusterJob;
 use crate::config::Config;
 use crate::fraud_lists;
 

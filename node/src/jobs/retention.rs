@@ -9,8 +9,10 @@ use async_trait::async_trait;
 use clicktally_database::reports::{RetentionDays, delete_expired, expire};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_runtime::halts::Part;
-use clicktally_runtime::job::{ClusterJob, JobError, Plan, Progress};
+use clicktally_runtime::job::{JobError, Plan, Progress};
 use clicktally_stream::sink::postgres_tables::OwnCluster;
+
+use super::cluster_job::ClusterJob;
 
 const PART: Part = Part::Job { name: "retention", consequence: "old reports are not deleted, and PostgreSQL grows" };
 /// Each step deletes an hour of each table. After a run, the roll-ups get the lock.

@@ -10,8 +10,10 @@ use async_trait::async_trait;
 use clicktally_database::reports::{allocate_next, roll_up_next};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_runtime::halts::Part;
-use clicktally_runtime::job::{ClusterJob, JobError, Plan, Progress};
+use clicktally_runtime::job::{JobError, Plan, Progress};
 use clicktally_stream::sink::postgres_tables::OwnCluster;
+
+use super::cluster_job::ClusterJob;
 
 const PART: Part = Part::Job { name: "roll-ups", consequence: "reports over long ranges get slower" };
 /// Hours or days that one run sums up. After a run, a recalculation that waits for the lock gets it.

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use crate::episode::{Change, Episode};
+use crate::episode::{self, Change, Episode};
 use crate::seasonal_rule::SeasonalRule;
 use crate::spike_rule::SpikeRule;
 use crate::thresholds::{HOUR_S, QUIET_S};
@@ -69,7 +69,7 @@ impl Detector {
         };
         match (found, &mut self.episode) {
             (Some(found), Some(open)) if begins_s < open.last_s + QUIET_S => {
-                open.join(found);
+                episode::prolong(open, found);
                 Some(Change::Grew(*open))
             }
             (Some(found), episode) => Some(Change::Began(*episode.insert(found))),

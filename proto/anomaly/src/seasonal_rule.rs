@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::episode::Episode;
+use crate::episode::{self, Episode};
 use crate::rolling::Rolling;
 use crate::season::Season;
 use crate::thresholds::{CRITICAL_FACTOR, DAY_S, HISTORY_S, HOUR_S, Z_MIN, is_chance};
@@ -49,7 +49,7 @@ impl SeasonalRule {
             && is_outside(observed, self.season.range(begins_s), factor);
         let z = if is_unexpected { self.z_if_extreme(residual, expected) } else { None };
         self.residuals.add(residual, step_s);
-        z.map(|z| Episode::new(end_s - i64::from(span_s), span_s, expected * hours, clicks, z))
+        z.map(|z| episode::begin(end_s - i64::from(span_s), span_s, expected * hours, clicks, z))
     }
 
     fn z_if_extreme(&self, residual: f64, expected: f64) -> Option<f64> {

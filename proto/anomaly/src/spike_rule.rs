@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::episode::Episode;
+use crate::episode::{self, Episode};
 use crate::rolling::Rolling;
 use crate::thresholds::{CRITICAL_FACTOR, DAY_S, HISTORY_S, HOUR_S, WEEK_S, Z_MIN, is_chance};
 
@@ -64,6 +64,6 @@ impl SpikeRule {
         let margin = if self.peaks.total().seconds() >= WEEK_S { RECORD_MARGIN } else { FIRST_WEEK_RECORD_MARGIN };
         // The second bound keeps one large spike from hiding all others for 14 days.
         let bound = (margin * peaks.record).min(CRITICAL_FACTOR * peaks.usual);
-        (observed > bound).then(|| Episode::new(begins_s, interval_s, expected, clicks, z))
+        (observed > bound).then(|| episode::begin(begins_s, interval_s, expected, clicks, z))
     }
 }

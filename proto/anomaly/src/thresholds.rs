@@ -1,15 +1,13 @@
 //! The spans and thresholds that the rules share.
 
+pub use clicktally_proto::anomaly::{HISTORY_S, QUIET_S};
+
 pub const HOUR_S: i64 = 3_600;
 pub(crate) const DAY_S: i64 = 24 * HOUR_S;
 pub(crate) const WEEK_S: i64 = 7 * DAY_S;
 
 /// The interval of live counts.
 pub const INTERVAL_S: u32 = 300;
-/// An episode ends after so long without an anomaly.
-pub const QUIET_S: i64 = 6 * HOUR_S;
-/// How far back a detector remembers.
-pub const HISTORY_S: i64 = 14 * DAY_S;
 
 /// An anomaly is more than so many standard deviations from the mean.
 pub(crate) const Z_MIN: f64 = 3.0;

@@ -2,12 +2,10 @@
 //!
 //! This crate does no I/O and reads no clock. The modules are in data-path order.
 
-pub mod reason;
+pub use clicktally_fraud_marks::{evidence, listing, lists, reason};
+
 pub mod settings;
 pub mod sighting;
-
-pub mod evidence;
-pub mod lists;
 
 pub mod features;
 pub mod model;
@@ -15,7 +13,6 @@ mod seen;
 
 pub mod finding;
 pub mod judges;
-pub mod listing;
 pub mod tally;
 
 mod risks;

@@ -1,28 +1,6 @@
 //! What an operator decides: whether findings change money, and where the rules begin.
 
-use serde::{Deserialize, Serialize};
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Mode {
-    /// Nothing is judged.
-    Off,
-    /// Clicks are marked, and money stays as it is.
-    #[default]
-    Observe,
-    /// Invalid clicks leave budget and bill.
-    Enforce,
-}
-
-impl Mode {
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Mode::Off => "off",
-            Mode::Observe => "observe",
-            Mode::Enforce => "enforce",
-        }
-    }
-}
+pub use clicktally_fraud_marks::mode::Mode;
 
 /// The most that is still honest. A rule fires above its threshold, and 0 turns the rule off.
 #[derive(Debug, Clone, Copy, PartialEq)]

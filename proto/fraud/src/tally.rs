@@ -1,5 +1,6 @@
-//! How many clicks of a minute were invalid, by source, campaign and publisher.
+//! Counts the invalid clicks of a minute by source, campaign and publisher.
 
+pub use clicktally_fraud_marks::tally::{Dimension, OTHER_NAME, Tally};
 use clicktally_proto::event_time::UnixMillis;
 use foldhash::HashMap;
 
@@ -9,43 +10,6 @@ use crate::settings::Mode;
 
 /// A minute of a slice has so many names in each dimension. Further ones are counted under [`OTHER_NAME`].
 pub const NAMES_MAX: usize = 200;
-pub const OTHER_NAME: &str = "(other)";
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Dimension {
-    Source,
-    Campaign,
-    Publisher,
-}
-
-impl Dimension {
-    pub const ALL: [Dimension; 3] = [Dimension::Source, Dimension::Campaign, Dimension::Publisher];
-
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Dimension::Source => "source",
-            Dimension::Campaign => "campaign",
-            Dimension::Publisher => "publisher",
-        }
-    }
-}
-
-/// Each click is in one row of each dimension, except that a click without a publisher has no row there. All rows of a
-/// minute and slice come together, and replace earlier ones.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Tally {
-    /// The start of the minute, in event time.
-    pub minute_ms: UnixMillis,
-    pub slice: u16,
-    pub dimension: Dimension,
-    /// A campaign's name is its id in digits.
-    pub name: String,
-    /// `None`: nothing was found.
-    pub reason: Option<Reason>,
-    /// The clicks are off the bill.
-    pub enforced: bool,
-    pub clicks: u64,
-}
 
 /// Counts the clicks of one slice. The first names get rows of their own, so clicks must come in a fixed order.
 #[derive(Default)]
@@ -105,5 +69,23 @@ impl Tallier {
         self.names.clear();
         self.name_counts.clear();
         into.extend(self.rows.drain(..).map(|(tally, _)| Tally { slice, ..tally }));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::judges::Judges;
+    use crate::review::DayReview;
+    use crate::sighting::Sighting;
+
+    #[test]
+    fn an_observed_mark_is_in_the_rates_and_never_becomes_a_verdict() {
+        let mut review = DayReview::new(Judges { mode: Mode::Enforce, ..Judges::default() }, 64 << 20);
+        let suspected = Some(Reason::MissingToken);
+        review.see(&Sighting { click_id: 1, campaign_id: 1, event_time_ms: 60_000, suspected, ..Sighting::default() });
+        let judged = review.end_pass();
+        assert!(judged.findings.is_empty() && !judged.tallies.is_empty());
+        assert!(judged.tallies.iter().all(|tally| (tally.reason, tally.enforced) == (suspected, false)));
     }
 }

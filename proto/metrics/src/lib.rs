@@ -1,6 +1,11 @@
 //! Registers metrics in the Prometheus registry of the process.
 
+use std::sync::OnceLock;
+
 use prometheus::core::Collector;
+
+/// The commit that this program is built from. Its `main` sets it, so that a new commit rebuilds no library.
+pub static COMMIT: OnceLock<&str> = OnceLock::new();
 
 /// The reason why the constructors of metrics may be unwrapped.
 pub const FIXED: &str = "the name and labels of a metric are constants";

@@ -3,7 +3,7 @@
 //! Promises: an interval's episodes are committed with the progress. An episode has one row, however often it is
 //! written.
 
-use clicktally_anomaly::{Episode, Kind, QUIET_S, Severity};
+use clicktally_proto::anomaly::{Episode, Kind, QUIET_S, Severity};
 use clicktally_proto::identity::cluster_id::ClusterId;
 use sqlx::postgres::PgRow;
 use sqlx::{Connection, Row};

@@ -4,7 +4,7 @@
 //! the difference. Among those, the one whose share exceeds its usual share most is chosen. So a campaign's only ad
 //! does not hide the country from which a spike came.
 
-use clicktally_anomaly::Episode;
+use clicktally_proto::anomaly::Episode;
 use sqlx::PgConnection;
 
 use super::series::Series;

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use clicktally_anomaly::HISTORY_S;
+use clicktally_proto::anomaly::HISTORY_S;
 use clicktally_proto::identity::ids::{AdvertiserId, CampaignId};
 
 use super::episodes::{StoredEpisode, select_episodes, stored};

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use clicktally_fraud::reason::Reason;
-use clicktally_fraud::tally::{Dimension, Tally};
+use clicktally_fraud_marks::reason::Reason;
+use clicktally_fraud_marks::tally::{Dimension, Tally};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::verdict::VerdictTier;
 

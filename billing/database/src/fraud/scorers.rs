@@ -3,7 +3,7 @@
 //! Ages are measured by the clock of PostgreSQL alone.
 
 use chrono::{DateTime, Utc};
-use clicktally_fraud::tally::OTHER_NAME;
+use clicktally_fraud_marks::tally::OTHER_NAME;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::NodeId;
 

@@ -9,7 +9,6 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use actix::{Actor, ActorContext, ActorFutureExt, AsyncContext, Context, WrapFuture};
-use clicktally_database::Database;
 use clicktally_metrics::{FIXED, clamped, registered};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::next_move::NextMove;
@@ -18,7 +17,6 @@ use tokio::runtime::Handle;
 use tokio::sync::{Mutex, watch};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::lock::{ClusterJob, Locked};
 use super::plan::{BEHIND_PAUSE, Plan};
 use super::work::{Job, JobError, Progress};
 use crate::actor_threads::ActorThreads;
@@ -68,11 +66,6 @@ impl Jobs {
         if let Err(error) = self.threads.post(0, || drop(actor.start())) {
             self.halts.halted(plan.part, &format!("it was not started: {error}; restart this node"));
         }
-    }
-
-    /// Runs the job whenever this node gets its lock.
-    pub fn start_locked(&self, database: &Database, job: impl ClusterJob) {
-        self.start(Locked { database: database.clone(), job });
     }
 }
 

@@ -13,6 +13,7 @@ use clicktally_raft_store::group::Group;
 use clicktally_runtime::job::Jobs;
 use clicktally_stream::sink::postgres_tables::OwnCluster;
 
+use super::cluster_job::start_locked;
 use crate::config::{Config, Role};
 
 pub(super) use self::watch::register_metrics;
@@ -35,6 +36,6 @@ pub(super) fn start(jobs: &Jobs, config: &Config, database: &Database, groups: &
         Arc::clone(&jobs.clock),
     ));
     if !settings.webhook_url_file.is_empty() {
-        jobs.start_locked(database, webhook::Webhook { settings: settings.clone(), clock: Arc::clone(&jobs.clock) });
+        start_locked(jobs, database, webhook::Webhook { settings: settings.clone(), clock: Arc::clone(&jobs.clock) });
     }
 }

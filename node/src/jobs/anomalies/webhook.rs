@@ -17,12 +17,13 @@ use clicktally_database::anomalies::posts::{due_posts, give_up_posts, note_post,
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_proto::clock::Clock;
 use clicktally_runtime::halts::Part;
-use clicktally_runtime::job::{ClusterJob, JobError, Plan, Progress};
+use clicktally_runtime::job::{JobError, Plan, Progress};
 use ring::hmac;
 use serde_json::json;
 
 use crate::config::AnomaliesSection;
 use crate::jobs::alerts::{client, send, url_in};
+use crate::jobs::cluster_job::ClusterJob;
 
 const PART: Part = Part::Job { name: "anomaly webhook", consequence: "episodes are not sent to the webhook" };
 const POSTS_PER_RUN: u32 = 100;

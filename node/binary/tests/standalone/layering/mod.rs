@@ -216,13 +216,14 @@ fn no_two_files_or_folders_of_a_crate_import_each_other() {
     assert!(circles.is_empty(), "import circles:\n{}", circles.join("\n"));
 }
 
-/// A change to the query engine's crate or to the routes must not rebuild these, and the agent stays small.
+/// A change of a query, a route or a threshold rebuilds few crates, and the agent stays small.
 #[test]
-fn the_stream_and_the_agent_are_built_without_what_they_do_not_need() {
+fn stream_agent_and_routes_are_built_without_what_they_do_not_need() {
     let workspace = workspace();
     for (folder, absent) in [
         ("node/stream", ["clicktally-api", "clicktally-billing", "datafusion"]),
-        ("node/agent", ["clicktally-api", "openraft", "datafusion"]),
+        ("node/agent", ["clicktally-database", "openraft", "datafusion"]),
+        ("api", ["clicktally-fraud", "clicktally-anomaly", "datafusion"]),
     ] {
         let closure = workspace.closure(folder);
         let found: Vec<&str> = absent.into_iter().filter(|name| closure.contains(name)).collect();

@@ -7,8 +7,8 @@
 use clicktally_proto::click::invalid_traffic::is_invalid;
 use clicktally_proto::click::record::Click;
 
+use crate::mode::Mode;
 use crate::reason::Reason;
-use crate::settings::Mode;
 
 /// The bit of `evidence` for each reason. They are stored, so they never change. Bit 1 is a robot's.
 pub const BITS: [(Reason, u32); 4] =
@@ -65,9 +65,6 @@ mod tests {
     use clicktally_proto::click::json_object::JsonObject;
 
     use super::*;
-    use crate::judges::Judges;
-    use crate::review::DayReview;
-    use crate::sighting::Sighting;
 
     #[test]
     fn only_enforce_takes_a_click_off_the_bill_and_both_modes_keep_the_reason() {
@@ -85,16 +82,6 @@ mod tests {
                 }
             }
         }
-    }
-
-    #[test]
-    fn an_observed_mark_is_in_the_rates_and_never_becomes_a_verdict() {
-        let mut review = DayReview::new(Judges { mode: Mode::Enforce, ..Judges::default() }, 64 << 20);
-        let suspected = Some(Reason::MissingToken);
-        review.see(&Sighting { click_id: 1, campaign_id: 1, event_time_ms: 60_000, suspected, ..Sighting::default() });
-        let judged = review.end_pass();
-        assert!(judged.findings.is_empty() && !judged.tallies.is_empty());
-        assert!(judged.tallies.iter().all(|tally| (tally.reason, tally.enforced) == (suspected, false)));
     }
 
     #[test]

@@ -2,9 +2,7 @@
 
 use async_trait::async_trait;
 use clicktally_database::{AdvisoryLock, Database, LockSession};
-
-use super::plan::Plan;
-use super::work::{Job, JobError, Progress};
+use clicktally_runtime::job::{Job, JobError, Jobs, Plan, Progress};
 
 /// Work that one node does for the whole cluster. Every node may start it: each run takes the lock anew.
 #[async_trait]
@@ -24,9 +22,14 @@ pub trait ClusterJob: Send + 'static {
     async fn run(&mut self, database: &Database, session: &mut LockSession) -> Result<Progress, JobError>;
 }
 
-pub(super) struct Locked<J> {
-    pub(super) database: Database,
-    pub(super) job: J,
+/// Runs the job whenever this node gets its lock.
+pub fn start_locked(jobs: &Jobs, database: &Database, job: impl ClusterJob) {
+    jobs.start(Locked { database: database.clone(), job });
+}
+
+struct Locked<J> {
+    database: Database,
+    job: J,
 }
 
 #[async_trait]

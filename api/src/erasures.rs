@@ -129,7 +129,7 @@ async fn submit(state: &ApiState, kind: RequestKind, body: &BodyBytes) -> Result
     let subjects = users.chain(addresses).zip(1..).map(numbered).collect::<Result<Vec<Subject>, Problem>>()?;
     let problem = |error: IntakeError| match error {
         IntakeError::Refused(detail) => Problem::invalid(detail),
-        IntakeError::Unavailable(detail) => Problem::new(ProblemKind::HistoryUnavailable, detail),
+        IntakeError::Unavailable(cause) => Problem::new(ProblemKind::HistoryUnavailable, cause.to_string()),
     };
     if body.dry_run {
         return Ok(Json(state.privacy.count(&subjects).await.map_err(problem)?).into_response());

@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use clicktally_capture::json_scalar::Scalar;
 use clicktally_forms::typed_table::Cells::{self, Text};
 use clicktally_forms::typed_table::to_csv;
-use clicktally_ports::personal_data::{Export, ExportedClick, ExportedConversion, Purpose, Unexported};
+use clicktally_ports::privacy::{Export, ExportedClick, ExportedConversion, Purpose, Unexported};
 use clicktally_privacy::Subject;
 use serde::Deserialize;
 use utoipa::ToSchema;
@@ -66,10 +66,12 @@ pub async fn export_personal_data(
     let user_id = request.user_id.map(Scalar::into_text);
     let subject = Subject::of(user_id.as_deref(), request.ip_address.as_deref()).map_err(Problem::invalid)?;
     let late = format!("the search took longer than {} s: run `clicktally privacy export`", DEADLINE.as_secs());
-    let export = tokio::time::timeout(DEADLINE, state.personal_data.export(&subject)).await;
-    let export = export.unwrap_or(Err(Unexported::Unavailable(late))).map_err(|error| match error {
+    let export = tokio::time::timeout(DEADLINE, state.privacy_export.export(&subject)).await;
+    let export = export.unwrap_or(Err(Unexported::Unavailable(late.into()))).map_err(|error| match error {
         Unexported::TooLarge(detail) => Problem::new(ProblemKind::LimitReached, detail),
-        Unexported::Unavailable(detail) => Problem::new(ProblemKind::HistoryUnavailable, detail),
+        Unexported::Unavailable(cause) => {
+            Problem::new(ProblemKind::HistoryUnavailable, format!("the clicks cannot be read: {cause}"))
+        }
     })?;
     let uncached = [(header::CACHE_CONTROL, "no-store")];
     if !is_csv {

@@ -8,7 +8,7 @@ use clicktally_capture::enrichment::Enrichment;
 use clicktally_database::Database;
 use clicktally_forms::pdf::Fonts;
 use clicktally_ports::PrivacyIntake;
-use clicktally_ports::personal_data::PersonalData;
+use clicktally_ports::privacy::PrivacyExport;
 use clicktally_ports::{BudgetLane, ClickSpool, HaltedParts, InvalidClicks, LineProofs, OwnShards, RawClicks};
 use clicktally_privacy::Hidden;
 use clicktally_proto::click_log::{ClickLog, LogError, OutRecord};
@@ -76,7 +76,7 @@ pub struct ApiState {
     pub halted: Arc<dyn HaltedParts>,
     pub raw_clicks: Arc<dyn RawClicks>,
     pub invalid_clicks: Arc<dyn InvalidClicks>,
-    pub personal_data: Arc<dyn PersonalData>,
+    pub privacy_export: Arc<dyn PrivacyExport>,
     pub line_proofs: Arc<dyn LineProofs>,
     /// Connects on first use. Without it, only minutes that the replicas hold can be queried.
     pub postgres: Option<Database>,

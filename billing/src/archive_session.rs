@@ -10,8 +10,8 @@ use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::prelude::{DataFrame, ParquetReadOptions, SessionConfig, SessionContext, lit};
 use url::Url;
 
-use crate::archive::ArchiveStore;
 use crate::error::BillingError;
+use clicktally_archive::ArchiveStore;
 
 const STORE_URL: &str = "archive://store";
 /// Threads of one query: no answer has a deadline, and others share the machine.

@@ -1,6 +1,8 @@
 //! What can go wrong between the log and an invoice, sorted by the caller's next move.
 
+use clicktally_archive::ArchiveError;
 use clicktally_archive_file::FileError;
+use clicktally_billing_fraud::FraudError;
 use clicktally_database::{DatabaseError, Day, NotADay};
 use clicktally_proto::click_log::LogError;
 use clicktally_proto::next_move::{Failure, NextMove};
@@ -13,23 +15,20 @@ pub enum BillingError {
     /// Knows its own next move.
     #[error(transparent)]
     Database(#[from] DatabaseError),
+    #[error(transparent)]
+    Archive(ArchiveError),
+    #[error(transparent)]
+    Fraud(#[from] FraudError),
     #[error("the archive cannot read the log: {0}")]
     Log(#[from] LogError),
+    #[error("click {click_id} was found; --no-billing traces it without a recount: {cause}")]
+    Untraced {
+        click_id: u64,
+        #[source]
+        cause: Box<BillingError>,
+    },
 
     // Retry.
-    #[error("object store: {0}")]
-    Store(#[from] object_store::Error),
-    #[error(
-        "the archive cannot write in {folder}: {source}; free space on that disk, or fix it. Nothing is lost \
-         meanwhile: what is not archived is read again from the log, for as long as the log keeps it"
-    )]
-    Folder { folder: String, source: std::io::Error },
-    #[error("a temporary file of the batch failed: {0}; set TMPDIR to a writable folder with free space")]
-    TemporaryFile(std::io::Error),
-    #[error(
-        "the archive did not reach the offsets asked for within {waited_ms} ms: {missing} shards are behind; is a node with the archive role running?"
-    )]
-    ArchiveBehind { waited_ms: u64, missing: usize },
     #[error(
         "PostgreSQL did not get all changes of terms within {waited_ms} ms ({}); is a node with the serve role running, and \
          does its /readyz name a halted catalogue writer?",
@@ -46,8 +45,6 @@ pub enum BillingError {
     // Reject.
     #[error(transparent)]
     NotADay(#[from] NotADay),
-    #[error("'{url}' is not an archive location: {detail}; give a folder or s3://bucket/prefix")]
-    StoreLocation { url: String, detail: String },
     #[error(
         "PostgreSQL has the terms of {found} groups, and [cluster] groups is {configured}: use the configuration file of a \
          node of this cluster"
@@ -87,36 +84,8 @@ pub enum BillingError {
 
     #[error("the answer cannot be written: {0}")]
     Answer(String),
-    #[error("{found} models have a hash that begins with {named:?}: name one from `clicktally fraud models`")]
-    UnknownModel { named: String, found: usize },
-    #[error(
-        "the model {file} in the archive cannot be used: {detail}; restore the file, or choose another model with \
-         `clicktally fraud promote`"
-    )]
-    BadModel { file: String, detail: String },
-    #[error("no model is trained: {0}")]
-    NotTrained(String),
-    #[error("the lists of [fraud] cannot be used: {0}")]
-    BadLists(String),
-    #[error("day {day} is not judged again: {reason}")]
-    NotRescored { day: Day, reason: &'static str },
-    #[error("day {day} is not billed, because its review for fraud failed and [fraud] mode is enforce: {source}")]
-    NotReviewed { day: Day, source: Box<BillingError> },
 
     // Halt.
-    #[error(
-        "{location} is not this cluster's archive: {detail}; set [archive] location to the same bucket or shared folder \
-         on every node, and move all files there, archive-id too"
-    )]
-    OtherArchive { location: String, detail: String },
-    #[error("the archive has read shard {shard} up to offset {due}, and its reader delivers offset {found} again")]
-    OffsetRepeated { shard: u16, due: u64, found: u64 },
-    #[error("the archive's file {file} cannot be used: {detail}; restore it from a copy of the archive")]
-    PrivacyFile { file: String, detail: String },
-    #[error("the archive lacks offsets {from} to {to} of shard {shard}")]
-    NotArchived { shard: u16, from: u64, to: u64 },
-    #[error("archive file {file} is not the one in the manifest (sha256 {found}, not {expected}); restore it")]
-    FileChanged { file: String, expected: String, found: String },
     #[error(
         "a query finds {found} rows where there must be {expected}; `clicktally archive verify` names what is \
          missing"
@@ -165,6 +134,18 @@ pub enum BillingError {
     Worker(String),
 }
 
+/// An error has one variant, through whichever crate it comes.
+impl From<ArchiveError> for BillingError {
+    fn from(error: ArchiveError) -> BillingError {
+        match error {
+            ArchiveError::Database(error) => BillingError::Database(error),
+            ArchiveError::Log(error) => BillingError::Log(error),
+            ArchiveError::File(error) => BillingError::ArchiveFile(error),
+            error => BillingError::Archive(error),
+        }
+    }
+}
+
 impl Failure for BillingError {
     fn next_move(&self) -> NextMove {
         BillingError::next_move(self)
@@ -177,28 +158,17 @@ impl BillingError {
         match self {
             E::Database(error) => error.next_move(),
             E::Log(error) => error.next_move(),
-            E::NotReviewed { source, .. } => source.next_move(),
-            E::Store(error) => next_move_of_store(error),
-            E::Folder { .. }
-            | E::TemporaryFile(_)
-            | E::ArchiveBehind { .. }
-            | E::TermsBehind { .. }
-            | E::TouchesLost(_)
-            | E::NoExecutor(_) => NextMove::Retry,
+            E::Archive(error) => error.next_move(),
+            E::Untraced { cause, .. } => cause.next_move(),
+            E::Fraud(error) => error.next_move(),
+            E::TermsBehind { .. } | E::TouchesLost(_) | E::NoExecutor(_) => NextMove::Retry,
             E::OtherGroups { .. } | E::RulesDiffer(_) => NextMove::Reject,
-            E::NotADay(_) | E::StoreLocation { .. } | E::NotRun(_) | E::NotReady { .. } => NextMove::Reject,
+            E::NotADay(_) | E::NotRun(_) | E::NotReady { .. } => NextMove::Reject,
             E::NotRecalculable { .. } | E::StreamExpired(_) => NextMove::Reject,
             E::NotAPeriod(_) | E::NotClosed { .. } | E::PeriodOpen { .. } | E::NoSeller(_) => NextMove::Reject,
             E::NoInvoiceLine(_) | E::OtherTerms(..) | E::NotProven(_) | E::KeyFile { .. } => NextMove::Reject,
             E::Answer(_) | E::WrongSeller { .. } => NextMove::Reject,
-            E::UnknownModel { .. } | E::BadModel { .. } | E::NotTrained(_) => NextMove::Reject,
-            E::BadLists(_) | E::NotRescored { .. } => NextMove::Reject,
-            E::OtherArchive { .. }
-            | E::OffsetRepeated { .. }
-            | E::FileChanged { .. }
-            | E::RowsMissing { .. }
-            | E::PrivacyFile { .. }
-            | E::NotArchived { .. }
+            E::RowsMissing { .. }
             | E::ArchiveFile(_)
             | E::Parquet(_)
             | E::Columns(_)
@@ -213,20 +183,6 @@ impl BillingError {
             | E::TermsRewritten { .. }
             | E::Worker(_) => NextMove::Halt,
         }
-    }
-}
-
-/// The client has retried what passes already; what names the request or the credentials does not pass.
-fn next_move_of_store(error: &object_store::Error) -> NextMove {
-    use object_store::Error as E;
-    match error {
-        E::PermissionDenied { .. }
-        | E::Unauthenticated { .. }
-        | E::UnknownConfigurationKey { .. }
-        | E::InvalidPath { .. } => NextMove::Reject,
-        // A file of the manifest is gone.
-        E::NotFound { .. } => NextMove::Halt,
-        _ => NextMove::Retry,
     }
 }
 

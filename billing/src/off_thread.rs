@@ -7,5 +7,5 @@ use crate::error::BillingError;
 pub(crate) async fn off_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, BillingError> + Send + 'static,
 ) -> Result<T, BillingError> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| BillingError::Worker(error.to_string()))?
+    clicktally_archive::off_thread(|| Ok(work())).await?
 }

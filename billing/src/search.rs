@@ -12,9 +12,9 @@ use clicktally_database::privacy::load_hidden;
 use clicktally_proto::click::click_rule::RawQuestion;
 use clicktally_proto::identity::ids::AdId;
 
-use crate::archive::ArchiveStore;
 use crate::batch::{BatchOptions, RunFiles, ShardQuery, by_shard};
 use crate::error::BillingError;
+use clicktally_archive::ArchiveStore;
 
 /// A node that answers questions has other work as well. Sorting beyond this goes to disk.
 const MEMORY_BYTES_MAX: usize = 128 << 20;

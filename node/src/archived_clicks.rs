@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clicktally_billing::archive::{ArchiveStore, wait_until_archived};
+use clicktally_archive::{ArchiveStore, wait_until_archived};
 use clicktally_billing::search::count_chosen;
 use clicktally_database::Database;
 use clicktally_database::billing::ArchivedStream;

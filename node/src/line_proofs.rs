@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
+use clicktally_archive::ArchiveStore;
 use clicktally_billing::BillingError;
-use clicktally_billing::archive::ArchiveStore;
 use clicktally_billing::batch::exported_terms;
 use clicktally_billing::proofs::{InvoiceLine, audit, read_key};
 use clicktally_database::Database;

@@ -5,8 +5,7 @@ pub mod halted;
 pub mod invalid_clicks;
 pub mod line_proofs;
 pub mod own_shards;
-pub mod personal_data;
-pub mod privacy_intake;
+pub mod privacy;
 pub mod raw_clicks;
 pub mod spool;
 
@@ -15,6 +14,6 @@ pub use halted::{HaltedPart, HaltedParts};
 pub use invalid_clicks::{InvalidClicks, Unlisted};
 pub use line_proofs::{LineProofs, Unproven};
 pub use own_shards::{OwnShard, OwnShards};
-pub use privacy_intake::{ErasureCount, IntakeError, PrivacyIntake};
+pub use privacy::{ErasureCount, IntakeError, PrivacyIntake};
 pub use raw_clicks::{RawClicks, RawCounts};
 pub use spool::ClickSpool;

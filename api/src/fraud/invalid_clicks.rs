@@ -6,8 +6,8 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::State;
 use clicktally_capture::json_scalar::text_id;
-use clicktally_fraud_marks::listing::{ListPlace, ListQuestion, ListedClick};
 use clicktally_ports::Unlisted;
+use clicktally_ports::invalid_clicks::{ListPlace, ListQuery, ListedClick};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::text::time::format_time;
 use clicktally_proto::verdict::VerdictTier;
@@ -91,7 +91,7 @@ pub async fn list_invalid_clicks(
     // A caller may give the number that a text is stored as.
     let is_number = question.campaign_text.is_empty();
     let campaign_text = if is_number { state.written(question.campaign_id) } else { question.campaign_text.clone() };
-    let listing = state.invalid_clicks.page(ListQuestion { campaign_text, ..question });
+    let listing = state.invalid_clicks.page(ListQuery { campaign_text, ..question });
     let page = tokio::time::timeout(DEADLINE, listing).await.map_err(|_| {
         let detail = format!("reading the clicks took longer than {} s: ask for a shorter range", DEADLINE.as_secs());
         Problem::new(ProblemKind::HistoryUnavailable, detail)
@@ -103,7 +103,7 @@ pub async fn list_invalid_clicks(
     }))
 }
 
-fn question_of(parameters: &Parameters, max_ahead_ms: u64) -> Result<ListQuestion, String> {
+fn question_of(parameters: &Parameters, max_ahead_ms: u64) -> Result<ListQuery, String> {
     refuse_unknown(parameters, &["campaign_id", "from", "to", "limit", "cursor"]).map_err(|error| error.to_string())?;
     let campaign = parameters.get("campaign_id").ok_or("campaign_id is required: the list is of one campaign")?;
     let (campaign, span) = (text_id("campaign_id", campaign)?, span_of(parameters)?);
@@ -114,8 +114,8 @@ fn question_of(parameters: &Parameters, max_ahead_ms: u64) -> Result<ListQuestio
             .filter(|(time_ms, _)| span.contains(time_ms))
             .ok_or("cursor is not of this range: send next of the previous page, with the same from and to")?,
     };
-    let (campaign_id, campaign_text, items_max) = (campaign.id, campaign.text, limit as usize);
-    Ok(ListQuestion { campaign_id, campaign_text, from, to_ms: span.end, max_ahead_ms, items_max })
+    let (campaign_id, items_max) = (campaign.id, limit as usize);
+    Ok(ListQuery { campaign_id, from, to_ms: span.end, max_ahead_ms, items_max })
 }
 
 fn parse_cursor(text: &str) -> Option<ListPlace> {
@@ -150,7 +150,7 @@ fn problem_of(unlisted: Unlisted, tenant: Tenant) -> Problem {
         Unlisted::Unavailable(cause) => {
             tracing::warn!(%cause, "invalid clicks cannot be listed");
             // The cause may name hosts and files.
-            let cause = if tenant.0.is_none() { cause.as_str() } else { "try again later" };
+            let cause = if tenant.0.is_none() { cause.to_string() } else { "try again later".to_owned() };
             Problem::new(ProblemKind::HistoryUnavailable, format!("the raw clicks cannot be read: {cause}"))
         }
     }
@@ -158,13 +158,13 @@ fn problem_of(unlisted: Unlisted, tenant: Tenant) -> Problem {
 
 #[cfg(test)]
 mod tests {
-    use clicktally_fraud_marks::listing::Mark;
+    use clicktally_ports::invalid_clicks::Mark;
     use clicktally_proto::verdict::TrafficClass;
     use serde_json::json;
 
     use super::*;
 
-    fn asked(query: &str) -> Result<ListQuestion, String> {
+    fn asked(query: &str) -> Result<ListQuery, String> {
         let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
         question_of(&pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(), 0)
     }

@@ -13,8 +13,8 @@ use base64::engine::general_purpose::STANDARD;
 use clicktally_budget::{BudgetAnswer, LastDecision};
 use clicktally_capture::arrival::AgeLimits;
 use clicktally_capture::enrichment::Enrichment;
-use clicktally_fraud_marks::listing::{ListPage, ListQuestion};
-use clicktally_ports::personal_data::{Export, PersonalData, Unexported};
+use clicktally_ports::invalid_clicks::{ListPage, ListQuery};
+use clicktally_ports::privacy::{Export, PrivacyExport, Unexported};
 use clicktally_ports::{
     AtRisk, BudgetLane, ClickSpool, HaltedPart, HaltedParts, InvalidClicks, LineProofs, OwnShard, OwnShards, RawClicks,
     RawCounts, Unlisted, Unproven,
@@ -116,15 +116,15 @@ impl RawClicks for Nothing {
 
 #[async_trait]
 impl InvalidClicks for Nothing {
-    async fn page(&self, _: ListQuestion) -> Result<ListPage, Unlisted> {
+    async fn page(&self, _: ListQuery) -> Result<ListPage, Unlisted> {
         Err(Unlisted::TooLarge { fitting_to_ms: Some(60_000) })
     }
 }
 
 #[async_trait]
-impl PersonalData for Nothing {
+impl PrivacyExport for Nothing {
     async fn export(&self, _: &Subject) -> Result<Export, Unexported> {
-        Err(Unexported::Unavailable("there is no archive".to_owned()))
+        Err(Unexported::Unavailable("there is no archive".into()))
     }
 }
 
@@ -185,7 +185,7 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         halted: Arc::new(Nothing),
         raw_clicks: Arc::new(Nothing),
         invalid_clicks: Arc::new(Nothing),
-        personal_data: Arc::new(Nothing),
+        privacy_export: Arc::new(Nothing),
         line_proofs: Arc::new(Nothing),
         privacy: Arc::new(Nothing),
         hidden: Default::default(),

@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Parser;
 use clicktally_archive_file::scan::{Allowed, IdentityPart, ScanMemory, ShardScan};
-use clicktally_archive_file::{RawRecord, Whose, encode, erase, merge};
+use clicktally_archive_file::{CopyRules, RawRecord, Whose, encode, erase, merge};
 use clicktally_privacy::{Subject, Subjects};
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
@@ -143,8 +143,7 @@ impl Tally {
     ) {
         let allowed = Allowed {
             span: DAY_START_MS..DAY_START_MS + 24 * HOUR_MS,
-            max_ahead_ms: 300_000,
-            texts_without_id: Default::default(),
+            copies: CopyRules { max_ahead_ms: 300_000, ..CopyRules::default() },
             verdicts: Default::default(),
             memory_bytes_max,
         };

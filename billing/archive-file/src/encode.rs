@@ -84,6 +84,16 @@ pub fn encode_collected(
     })
 }
 
+/// The rows that a file of these records would have.
+///
+/// # Errors
+/// `Columns`.
+pub fn click_batch(shard: ShardId, records: &[RawRecord], partitioner: Partitioner) -> Result<RecordBatch, FileError> {
+    let (mut columns, collection) = (Columns::new(shard, partitioner), Collection::default());
+    records.iter().for_each(|record| columns.push_record(record, &collection));
+    columns.take_batch()
+}
+
 /// Columns of clicks and of verdicts whose values do not repeat. A dictionary would only be tried and thrown away;
 /// near-sorted integers pack as deltas.
 const DISTINCT_INTEGERS: [&str; 6] =

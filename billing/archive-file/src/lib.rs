@@ -1,24 +1,29 @@
 //! The files of the archive: clicks, verdicts and conversions as Parquet, and the batch's counting of clicks. Bytes go
-//! in; bytes or counts come out. This crate does no I/O.
+//! in; bytes or counts come out. This crate does no I/O. Only it and the batch's SQL name a column.
 
 mod conversions;
+mod copy_rules;
 mod encode;
 mod erase;
 mod file_error;
 mod inspect;
 mod merge;
+mod ranked_verdict;
 mod raw_record;
+pub mod rows;
 pub mod scan;
 mod schema;
 pub mod touches;
 mod verdicts;
 
-pub use conversions::{ConversionsInForce, DayConversions, conversion_schema, conversions_in, encode_conversions};
-pub use encode::{EncodedFile, encode, encode_collected};
+pub use conversions::{ConversionsInForce, DayConversions, conversion_batch, conversion_schema, encode_conversions};
+pub use copy_rules::{CopyRole, CopyRules, FirstCopies};
+pub use encode::{EncodedFile, click_batch, encode, encode_collected};
 pub use erase::{ErasedFile, SubjectCount, Whose, erase};
 pub use file_error::FileError;
 pub use inspect::{FileFacts, inspect};
 pub use merge::{MergedFile, merge};
+pub use ranked_verdict::RankedVerdict;
 pub use raw_record::RawRecord;
 pub use schema::schema;
-pub use verdicts::{RankedVerdict, Verdicts, encode_verdicts, ranked_verdicts, verdict_schema};
+pub use verdicts::{Verdicts, encode_verdicts, verdict_batch, verdict_schema};

@@ -19,6 +19,7 @@ use crate::file_error::FileError;
 
 /// In the order of the fields of [`Touch`].
 pub const TOUCH_COLUMNS: [&str; 6] = ["advertiser_id", "user_key", "event_time_ms", "click_id", "campaign_id", "ad_id"];
+pub const TOUCHES_FOLDER: &str = "touches";
 const ROWS_PER_BATCH: usize = 8_192;
 
 /// Touches sort into paths: by advertiser and user, then by time.
@@ -106,4 +107,18 @@ impl TouchSearch {
         }
         Ok(found)
     }
+}
+
+/// Whether a file of the archive holds touches.
+pub fn is_file_of_touches(name: &str) -> bool {
+    name.split('/').next() == Some(TOUCHES_FOLDER) && name.ends_with(".parquet")
+}
+
+/// How many touches of a file belong to these users. A search for text misses them, because they hold a hash.
+///
+/// # Errors
+/// `Parquet`; `Mistyped`.
+pub fn touches_of_users(content: Bytes, user_ids: &[String]) -> Result<u64, FileError> {
+    let user_keys = user_ids.iter().map(|user_id| user_key(user_id)).collect();
+    Ok(TouchSearch { user_keys, ..TouchSearch::default() }.find_in(content)?.len() as u64)
 }

@@ -14,4 +14,4 @@ mod credits;
 mod run;
 
 pub use run::{AttributedDay, AttributionOptions, attribute};
-pub use touch_files::{is_file_of_touches, remove_outdated_touches, touches_of_users};
+pub use touch_files::remove_outdated_touches;

@@ -11,8 +11,8 @@ use clicktally_attribution::Window;
 use clicktally_attribution::conversion::Conversion;
 
 use super::touch_files::DayTouches;
-use crate::archive::ArchiveStore;
 use crate::error::BillingError;
+use clicktally_archive::ArchiveStore;
 
 /// The newest touches of a user that are kept, for each advertiser.
 const USER_TOUCHES_MAX: usize = 500;

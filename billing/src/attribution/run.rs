@@ -15,11 +15,12 @@ use serde::Serialize;
 use super::credits::rows_of;
 use super::paths::{Paths, Windows};
 use super::touch_files::{DayTouches, TouchInputs, remove_outdated_touches};
-use crate::archive::{ArchiveStore, sha256_of};
 use crate::batch::BatchOptions;
-use crate::conversions::{DayConversions, conversions_of_day};
 use crate::error::BillingError;
 use crate::off_thread::off_thread;
+use clicktally_archive::conversions_of_day;
+use clicktally_archive::{ArchiveStore, sha256_of};
+use clicktally_archive_file::DayConversions;
 
 const DAY_MS: u64 = 24 * 60 * 60_000;
 /// So long a day is restated whatever has expired, because most late conversions arrive within it.

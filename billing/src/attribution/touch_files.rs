@@ -6,18 +6,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use clicktally_archive_file::touches::{Touch, TouchSearch, encode_touches, user_key};
+use clicktally_archive_file::touches::{TOUCHES_FOLDER, Touch, TouchSearch, encode_touches};
 use clicktally_database::billing::attribution::advertisers_of_day;
 use clicktally_database::billing::{ManifestFile, files_of_newest_run};
 use clicktally_database::{Database, DatabaseError, Day};
 use serde::{Deserialize, Serialize};
 
-use crate::archive::{ArchiveStore, sha256_of};
 use crate::batch::{BatchOptions, TouchScan};
 use crate::error::BillingError;
 use crate::off_thread::off_thread;
+use clicktally_archive::{ArchiveStore, sha256_of};
 
-const TOUCHES_FOLDER: &str = "touches";
 /// It sorts before the names of the files.
 const INDEX: &str = "0-index.json";
 /// A file is read whole, and has about 6 MiB then.
@@ -72,10 +71,8 @@ impl DayTouches {
         let Some(inputs) = TouchInputs::of(database, day).await? else { return Ok(DayTouches::default()) };
         let folder = inputs.folder();
         let index = format!("{folder}/{INDEX}");
-        let stored: Option<DayTouches> = match store.read(&index).await {
-            Err(BillingError::Store(object_store::Error::NotFound { .. })) => None,
-            content => serde_json::from_slice(&content?).ok(),
-        };
+        let stored = store.read_if_present(&index).await?;
+        let stored: Option<DayTouches> = stored.and_then(|content| serde_json::from_slice(&content).ok());
         if let Some(stored) = stored {
             return Ok(DayTouches { folder, ..stored });
         }
@@ -97,7 +94,7 @@ impl DayTouches {
         self.touches += touches.len() as u64;
         let content = off_thread(move || Ok(encode_touches(&touches)?)).await?;
         self.checksums.push(crc32c::crc32c(&content));
-        store.put(&self.file(self.checksums.len()), content).await
+        Ok(store.put(&self.file(self.checksums.len()), content).await?)
     }
 
     /// Files count from 1.
@@ -120,10 +117,9 @@ impl DayTouches {
         search: &Arc<TouchSearch>,
     ) -> Result<Vec<Touch>, BillingError> {
         let (file, checksum, search) = (self.file(place + 1), self.checksums[place], Arc::clone(search));
-        let found = match store.read(&file).await {
-            Err(BillingError::Store(object_store::Error::NotFound { .. })) => None,
-            content => {
-                let content = content?;
+        let found = match store.read_if_present(&file).await? {
+            None => None,
+            Some(content) => {
                 let is_whole = move |content: &[u8]| crc32c::crc32c(content) == checksum;
                 off_thread(move || Ok(is_whole(&content).then(|| search.find_in(content)).transpose()?)).await?
             }
@@ -163,18 +159,4 @@ pub async fn remove_outdated_touches(
         folders.insert(day, current);
     }
     Ok(())
-}
-
-/// Whether a file of the archive holds touches.
-pub fn is_file_of_touches(name: &str) -> bool {
-    name.split('/').next() == Some(TOUCHES_FOLDER) && name.ends_with(".parquet")
-}
-
-/// How many touches of a file belong to these users. A search for text misses them, because they hold a hash.
-///
-/// # Errors
-/// `ArchiveFile`.
-pub fn touches_of_users(content: Vec<u8>, user_ids: &[String]) -> Result<u64, BillingError> {
-    let user_keys = user_ids.iter().map(|user_id| user_key(user_id)).collect();
-    Ok(TouchSearch { user_keys, ..TouchSearch::default() }.find_in(content.into())?.len() as u64)
 }

@@ -26,10 +26,10 @@ use datafusion::prelude::SessionContext;
 use super::cell_columns::{mistyped, numbers, texts};
 use super::functions::{CHOSEN, DECLARES_A_ROBOT, DIMENSIONS, SIGNED_MICROS, chosen_function, counting_functions};
 use super::options::BatchOptions;
-use crate::archive::ArchiveStore;
 use crate::archive_session::{archive_session, archived_rows};
 use crate::bill::TermsInterval;
 use crate::error::{BillingError, unsigned};
+use clicktally_archive::ArchiveStore;
 
 /// The condition under which a copy of a click falls under terms: [`TermsInterval::holds`], restated.
 const HAS_TERMS: &str = "copies.campaign_id = terms.terms_campaign_id

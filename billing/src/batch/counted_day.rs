@@ -10,8 +10,8 @@ use clicktally_database::{Database, Day};
 use super::day_cells::DayCells;
 use super::day_verdicts::DayVerdicts;
 use super::options::BatchOptions;
-use crate::archive::ArchiveStore;
 use crate::bill::TermsInterval;
+use clicktally_archive::ArchiveStore;
 
 /// What both ways of counting are given.
 #[derive(Clone, Copy)]

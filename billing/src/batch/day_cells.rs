@@ -11,9 +11,9 @@ use parking_lot::Mutex;
 
 use super::cell_block;
 use super::totals::StagedTotals;
-use crate::block_file::BlockFile;
 use crate::error::BillingError;
 use crate::off_thread::off_thread;
+use clicktally_archive::spill::BlockFile;
 
 /// A piece takes no further minute once it has so many packed bytes, about 50,000 cells of shards.
 const PIECE_BYTES: usize = 1 << 20;

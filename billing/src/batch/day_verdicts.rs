@@ -2,17 +2,14 @@
 //!
 //! Each archive file is read once. A verdict goes to the bucket of the shard that it names. Without a shard it goes to
 //! the bucket of its click id's salt, which one shard of each group reads. Buckets that outgrow their memory move to a
-//! temporary file, which the system deletes when it is closed.
+//! temporary file.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::{Seek, Write};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use clicktally_archive_file::scan::IdentityPart;
-use clicktally_archive_file::{FileError, RankedVerdict, Verdicts, ranked_verdicts};
+use clicktally_archive_file::{FileError, RankedVerdict, Verdicts};
 use clicktally_database::billing::ManifestFile;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::ClickId;
@@ -20,9 +17,11 @@ use clicktally_proto::identity::shard_key::{SALTS, ShardId, salt};
 
 use super::options::BatchOptions;
 use super::verdict_index::{VerdictIndex, VerdictPages};
-use crate::archive::{ArchiveStore, require_hash, sha256_of};
 use crate::error::BillingError;
 use crate::off_thread::off_thread;
+use clicktally_archive::ArchiveStore;
+use clicktally_archive::spill::BlockFile;
+use clicktally_archive_file::rows::{Fields, Filter, Origin, Rows, Selection};
 
 /// The salt of the click ids, and the shard that their verdicts name.
 type BucketKey = (u16, Option<u16>);
@@ -30,8 +29,6 @@ type BucketKey = (u16, Option<u16>);
 #[derive(Debug, Default)]
 struct Bucket {
     verdicts: usize,
-    /// Offsets and lengths in the temporary file.
-    spilled: Vec<(u64, usize)>,
     held: Vec<u8>,
 }
 
@@ -44,7 +41,7 @@ pub(crate) struct DayVerdicts {
     pub(super) memory_bytes_max: usize,
     buckets: BTreeMap<BucketKey, Bucket>,
     held_bytes: usize,
-    temporary: Option<File>,
+    spilled: BlockFile<BucketKey>,
 }
 
 impl DayVerdicts {
@@ -59,42 +56,40 @@ impl DayVerdicts {
             memory_bytes_max: options.verdict_bytes_max.unwrap_or(options.memory_bytes_max),
             buckets: BTreeMap::new(),
             held_bytes: 0,
-            temporary: None,
+            spilled: BlockFile::default(),
         };
         let mut rows_before = 0;
         for file in files {
-            let (content, rows, file) = (store.read(&file.file).await?, file.rows, file.clone());
-            verdicts = off_thread(move || {
-                require_hash(&file, sha256_of(&content))?;
-                for some in ranked_verdicts(content, rows_before)? {
-                    verdicts.add(&some?).map_err(BillingError::TemporaryFile)?;
+            let content = store.read_verified(file).await?;
+            (verdicts, rows_before) = off_thread(move || {
+                for batch in (Selection { filter: Filter::All, fields: Fields::Ranking }).of_file(content)? {
+                    let mut rows = Rows::new(Origin::default(), batch?);
+                    rows.rows_before = rows_before;
+                    rows_before += rows.count() as u64;
+                    verdicts.add(&rows)?;
                 }
-                Ok(verdicts)
+                Ok((verdicts, rows_before))
             })
             .await?;
-            rows_before += rows;
         }
         Ok(verdicts)
     }
 
-    fn add(&mut self, verdicts: &[RankedVerdict]) -> std::io::Result<()> {
-        for verdict in verdicts {
+    fn add(&mut self, rows: &Rows) -> Result<(), BillingError> {
+        for verdict in rows.verdicts()?.map(|verdict| verdict.value.ranked).filter(RankedVerdict::decides) {
             // No cluster has the last shard, so it takes the numbers beyond it.
             let shard = verdict.shard.map(|shard| u16::try_from(shard).unwrap_or(u16::MAX));
             let bucket = self.buckets.entry((salt(ClickId(verdict.click_id)), shard)).or_default();
             bucket.verdicts += 1;
             verdict.put(&mut bucket.held);
+            self.held_bytes += RankedVerdict::BYTES;
         }
-        self.held_bytes += verdicts.len() * RankedVerdict::BYTES;
-        if self.held_bytes <= self.memory_bytes_max / 4 {
-            return Ok(());
+        if self.held_bytes > self.memory_bytes_max / 4 {
+            for (key, bucket) in self.buckets.iter_mut().filter(|(_, bucket)| !bucket.held.is_empty()) {
+                self.spilled.add(*key, &std::mem::take(&mut bucket.held))?;
+            }
+            self.held_bytes = 0;
         }
-        let mut file = self.temporary.take().map_or_else(tempfile::tempfile, Ok)?;
-        for bucket in self.buckets.values_mut().filter(|bucket| !bucket.held.is_empty()) {
-            bucket.spilled.push((file.stream_position()?, bucket.held.len()));
-            file.write_all(&std::mem::take(&mut bucket.held))?;
-        }
-        (self.temporary, self.held_bytes) = (Some(file), 0);
         Ok(())
     }
 
@@ -149,8 +144,8 @@ impl DayVerdicts {
         let (this, keys) = (Arc::clone(self), keys_of(shards));
         off_thread(move || match this.in_force(&keys, IdentityPart::default()) {
             Err(BillingError::ArchiveFile(FileError::MemoryFull { .. })) => {
-                let mut pages = VerdictPages::create().map_err(BillingError::TemporaryFile)?;
-                this.in_parts(&keys, |part, verdicts| pages.add(part, verdicts).map_err(BillingError::TemporaryFile))?;
+                let mut pages = VerdictPages::new();
+                this.in_parts(&keys, |part, verdicts| Ok(pages.add(part, verdicts)?))?;
                 Ok(VerdictIndex::OnDisk(pages))
             }
             verdicts => Ok(VerdictIndex::Held(verdicts?)),
@@ -199,13 +194,9 @@ impl DayVerdicts {
         keys: &BTreeSet<BucketKey>,
         mut take: impl FnMut(RankedVerdict) -> Result<(), BillingError>,
     ) -> Result<(), BillingError> {
-        let mut bytes = Vec::new();
-        for bucket in keys.iter().filter_map(|key| self.buckets.get(key)) {
-            for &(offset, length) in &bucket.spilled {
-                let file = self.temporary.as_ref().expect("a bucket has spilled, so the file exists");
-                bytes.resize(length, 0);
-                file.read_exact_at(&mut bytes, offset).map_err(BillingError::TemporaryFile)?;
-                RankedVerdict::all_in(&bytes).try_for_each(&mut take)?;
+        for (key, bucket) in keys.iter().filter_map(|key| self.buckets.get_key_value(key)) {
+            for block in self.spilled.read(*key) {
+                RankedVerdict::all_in(&block?).try_for_each(&mut take)?;
             }
             RankedVerdict::all_in(&bucket.held).try_for_each(&mut take)?;
         }

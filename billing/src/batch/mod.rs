@@ -18,7 +18,6 @@ mod executors;
 mod functions;
 mod options;
 mod queried_day;
-mod repeats;
 mod row_progress;
 mod run;
 mod scanned_day;

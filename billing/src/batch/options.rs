@@ -4,6 +4,7 @@ use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
 
+use clicktally_archive::ReadOptions;
 use clicktally_database::billing::RegionTimes;
 use clicktally_proto::event_time::EventTimeRules;
 
@@ -43,6 +44,13 @@ pub struct BatchOptions {
     pub regions_complete_to: RegionTimes,
     /// Told by a scan. SQL tells nothing.
     pub progress: Arc<RowProgress>,
+}
+
+impl BatchOptions {
+    pub fn reading(&self) -> ReadOptions {
+        let BatchOptions { margin_ms, repeats_within, max_ahead_ms, memory_bytes_max, shards_at_once, .. } = *self;
+        ReadOptions { margin_ms, repeats_within, max_ahead_ms, memory_bytes_max, shards_at_once }
+    }
 }
 
 impl Default for BatchOptions {

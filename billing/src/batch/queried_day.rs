@@ -13,9 +13,9 @@ use super::day_verdicts::DayVerdicts;
 use super::options::BatchOptions;
 use super::texts::ArrivedTexts;
 use super::totals::StagedTotals;
-use crate::archive::{ArchiveStore, require_hash};
 use crate::error::BillingError;
 use crate::off_thread::off_thread;
+use clicktally_archive::{ArchiveStore, require_hash};
 
 /// How often a day is begun if executors fail. Each time, those that do not answer are left out.
 const ATTEMPTS: u32 = 3;

@@ -17,9 +17,9 @@ use super::queried_day::query_day;
 use super::scanned_day::scan_day;
 use super::verdicts::RunFiles;
 use super::write_results::write_results;
-use crate::archive::ArchiveStore;
 use crate::bill::{BilledUsage, TermsTimeline, UnbilledCause};
 use crate::error::BillingError;
+use clicktally_archive::ArchiveStore;
 
 /// How many of the campaigns without terms are named.
 pub const CAMPAIGNS_NAMED_MAX: usize = 10;
@@ -65,7 +65,7 @@ pub struct BatchSummary {
 /// Computes a day and replaces its draft results. A rerun over the same files and terms gives the same rows; a run of a
 /// finalised day writes memos of the difference, and nothing if neither its files nor its bill have changed.
 ///
-/// The archive must be complete for the day before: see [`crate::archive::wait_until_archived`].
+/// The archive must be complete for the day before: see [`clicktally_archive::wait_until_archived`].
 ///
 /// # Errors
 /// `FileChanged` when a file is not the one in the manifest; any error leaves the earlier results as they were.

@@ -6,8 +6,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use clicktally_archive_file::FileError;
 use clicktally_archive_file::scan::{Allowed, IdentityPart, ScanMemory, SetAside, ShardScan};
+use clicktally_archive_file::{CopyRules, FileError};
 use clicktally_database::billing::ManifestFile;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::CampaignId;
@@ -21,10 +21,10 @@ use super::day_cells::DayCells;
 use super::day_verdicts::DayVerdicts;
 use super::row_progress::RowProgress;
 use super::texts::ArrivedTexts;
-use crate::archive::{ArchiveStore, require_hash, sha256_of};
 use crate::bill::TermsInterval;
 use crate::error::{BillingError, unsigned};
 use crate::off_thread::off_thread;
+use clicktally_archive::ArchiveStore;
 
 type RevisionOf = Box<dyn Fn(CampaignId, UnixMillis, UnixMillis) -> i64 + Send>;
 
@@ -33,8 +33,7 @@ pub(crate) async fn scan_day(uncounted: UncountedDay<'_>, purpose: CountedFor) -
     let terms = Arc::new(TermsOfCampaigns::new(terms)?);
     let mut allowed = Allowed {
         span: day.start_ms()..day.end_ms(),
-        max_ahead_ms: options.max_ahead_ms,
-        texts_without_id: Default::default(),
+        copies: CopyRules { max_ahead_ms: options.max_ahead_ms, ..CopyRules::default() },
         verdicts: Arc::default(),
         memory_bytes_max: options.memory_bytes_max,
     };
@@ -62,10 +61,10 @@ pub(crate) async fn scan_day(uncounted: UncountedDay<'_>, purpose: CountedFor) -
         let without_id = without_id.into_iter().map(|(id, text)| Ok((unsigned(id, "the id of a text")?, text)));
         let without_id = without_id.collect::<Result<_, BillingError>>()?;
         // Two texts share an id once in 2^62 pairs. So the clicks are counted first, and counted again if it happened.
-        if allowed.texts_without_id == without_id {
+        if allowed.copies.texts_without_id == without_id {
             return Ok(CountedDay { cells, set_aside, texts: texts.by_id(&without_id) });
         }
-        allowed.texts_without_id = without_id;
+        allowed.copies.texts_without_id = without_id;
     }
 }
 
@@ -144,23 +143,18 @@ impl Scanner<'_> {
             scan = scan.for_reports();
         }
         let Some(first) = files.first() else { return Ok(scan) };
-        let mut content = store.read(&first.file).await?;
+        let mut content = store.read_verified(first).await?;
         for (place, file) in (1..).zip(files) {
-            let file = ManifestFile::clone(file);
             let rows = file.rows;
-            let counting = tokio::task::spawn_blocking(move || {
-                require_hash(&file, sha256_of(&content))?;
-                scan.add_file(&content)?;
-                Ok::<_, BillingError>(scan)
-            });
+            let counting = off_thread(move || Ok(scan.add_file(&content).map(|()| scan)?));
             let reading = async {
                 match files.get(place) {
-                    Some(next) => store.read(&next.file).await,
+                    Some(next) => store.read_verified(next).await,
                     None => Ok(bytes::Bytes::new()),
                 }
             };
             let (counted, next) = tokio::join!(counting, reading);
-            scan = counted.map_err(|error| BillingError::Worker(error.to_string()))??;
+            scan = counted?;
             content = next?;
             progress.add_read(rows);
             *rows_read += rows;

@@ -11,8 +11,8 @@ use clicktally_proto::event_time::UnixMillis;
 
 use super::clicks_sql::{ShardQuery, by_shard};
 use super::options::BatchOptions;
-use crate::archive::ArchiveStore;
 use crate::error::{BillingError, bigint};
+use clicktally_archive::ArchiveStore;
 
 /// Texts with their ids, and when each first arrived.
 #[derive(Debug, Default)]

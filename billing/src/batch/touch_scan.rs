@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use clicktally_archive_file::FileError;
 use clicktally_archive_file::scan::{Allowed, ArchivedText, IdentityPart, ShardScan};
 use clicktally_archive_file::touches::Touch;
+use clicktally_archive_file::{CopyRules, FileError};
 use clicktally_database::billing::ManifestFile;
 use clicktally_database::{Database, Day};
 use clicktally_proto::identity::shard_key::ShardId;
@@ -15,9 +15,9 @@ use super::day_verdicts::DayVerdicts;
 use super::options::BatchOptions;
 use super::texts::ArrivedTexts;
 use super::verdicts::RunFiles;
-use crate::archive::{ArchiveStore, require_hash, sha256_of};
 use crate::error::BillingError;
 use crate::off_thread::off_thread;
+use clicktally_archive::ArchiveStore;
 
 pub(crate) struct TouchScan {
     store: ArchiveStore,
@@ -42,8 +42,7 @@ impl TouchScan {
         let verdicts = files.read_verdicts(store, options).await?;
         let allowed = Allowed {
             span: day.start_ms()..day.end_ms(),
-            max_ahead_ms: options.max_ahead_ms,
-            texts_without_id: Default::default(),
+            copies: CopyRules { max_ahead_ms: options.max_ahead_ms, ..CopyRules::default() },
             verdicts: Arc::default(),
             // The other half is for the touches.
             memory_bytes_max: options.memory_bytes_max / 2,
@@ -65,11 +64,11 @@ impl TouchScan {
                 }
                 scanned => scanned?,
             };
-            let known = self.allowed.texts_without_id.len();
+            let known = self.allowed.copies.texts_without_id.len();
             for (id, text) in ArrivedTexts::of(texts)?.without_id(database).await? {
-                self.allowed.texts_without_id.insert((id.cast_unsigned(), text));
+                self.allowed.copies.texts_without_id.insert((id.cast_unsigned(), text));
             }
-            if self.allowed.texts_without_id.len() == known {
+            if self.allowed.copies.texts_without_id.len() == known {
                 return Ok(Some(touches));
             }
             self.parts.push((shard, part));
@@ -85,9 +84,8 @@ impl TouchScan {
         let allowed = Allowed { verdicts, ..self.allowed.clone() };
         let mut scan = ShardScan::of_touches(allowed, (part, rows))?;
         for file in files {
-            let content = self.store.read(&file.file).await?;
+            let content = self.store.read_verified(&file).await?;
             scan = off_thread(move || {
-                require_hash(&file, sha256_of(&content))?;
                 scan.add_file(&content)?;
                 Ok(scan)
             })

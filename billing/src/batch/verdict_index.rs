@@ -1,12 +1,11 @@
 //! Verdicts that SQL looks up click by click. A join would compete with the query's sorts for their memory.
 
-use std::fs::File;
-use std::io::{Seek, Write};
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Int64Array};
 use arrow::datatypes::DataType;
+use clicktally_archive::ArchiveError;
+use clicktally_archive::spill::PageFile;
 use clicktally_archive_file::scan::IdentityPart;
 use clicktally_archive_file::{RankedVerdict, Verdicts};
 use clicktally_proto::identity::ids::{CampaignId, ClickId};
@@ -16,7 +15,7 @@ use datafusion::common::cast::{as_uint16_array, as_uint64_array};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ColumnarValue, ScalarUDF, Volatility, create_udf};
 
-/// A look-up reads about so many verdicts from the disk. Memory holds 24 bytes for them.
+/// A look-up reads about so many verdicts from the disk. Memory holds 32 bytes for them.
 const VERDICTS_PER_PAGE: usize = 64;
 
 /// The verdicts in force on the clicks of some shards.
@@ -29,46 +28,36 @@ pub(super) enum VerdictIndex {
 /// A temporary file. Each part of the click ids is sorted, and all verdicts with one id are in one page.
 #[derive(Debug)]
 pub(super) struct VerdictPages {
-    file: File,
-    /// The salt and the part, and their pages.
-    parts: Vec<((u16, IdentityPart), Vec<Page>)>,
-}
-
-#[derive(Debug)]
-struct Page {
-    last_click_id: u64,
-    offset: u64,
-    bytes: usize,
+    /// By the place of a part, and the click id.
+    file: PageFile<(usize, u64)>,
+    /// Each with its salt.
+    parts: Vec<(u16, IdentityPart)>,
 }
 
 impl VerdictPages {
-    pub(super) fn create() -> std::io::Result<VerdictPages> {
-        Ok(VerdictPages { file: tempfile::tempfile()?, parts: Vec::new() })
+    pub(super) fn new() -> VerdictPages {
+        VerdictPages { file: PageFile::in_folder(std::env::temp_dir()), parts: Vec::new() }
     }
 
-    pub(super) fn add(&mut self, part: (u16, IdentityPart), verdicts: Verdicts) -> std::io::Result<()> {
-        let (sorted, mut pages, mut bytes) = (verdicts.into_sorted(), Vec::new(), Vec::new());
+    pub(super) fn add(&mut self, part: (u16, IdentityPart), verdicts: Verdicts) -> Result<(), ArchiveError> {
+        let (sorted, mut bytes) = (verdicts.into_sorted(), Vec::new());
         let mut ids = sorted.chunk_by(|one, next| one.click_id == next.click_id).peekable();
         while let Some(alike) = ids.next() {
             alike.iter().for_each(|verdict| verdict.put(&mut bytes));
             if bytes.len() >= VERDICTS_PER_PAGE * RankedVerdict::BYTES || ids.peek().is_none() {
-                let offset = self.file.stream_position()?;
-                pages.push(Page { last_click_id: alike[0].click_id, offset, bytes: bytes.len() });
-                self.file.write_all(&bytes)?;
+                self.file.add((self.parts.len(), alike[0].click_id), &bytes)?;
                 bytes.clear();
             }
         }
-        self.parts.push((part, pages));
+        self.parts.push(part);
         Ok(())
     }
 
-    fn of(&self, click_id: u64, campaign_id: CampaignId, shard: ShardId) -> std::io::Result<Option<TrafficClass>> {
+    fn of(&self, click_id: u64, campaign_id: CampaignId, shard: ShardId) -> Result<Option<TrafficClass>, ArchiveError> {
         let salt = salt(ClickId(click_id));
-        let part = self.parts.iter().find(|((of_salt, part), _)| *of_salt == salt && part.holds(click_id));
-        let page = part.and_then(|(_, pages)| pages.get(pages.partition_point(|page| page.last_click_id < click_id)));
-        let Some(page) = page else { return Ok(None) };
-        let mut bytes = vec![0; page.bytes];
-        self.file.read_exact_at(&mut bytes, page.offset)?;
+        let part = self.parts.iter().position(|(of_salt, part)| *of_salt == salt && part.holds(click_id));
+        let Some(part) = part else { return Ok(None) };
+        let bytes = self.file.page_of(&(part, click_id))?;
         let candidates = RankedVerdict::all_in(&bytes).filter(|verdict| verdict.click_id == click_id);
         Ok(RankedVerdict::in_force(candidates, campaign_id, shard).map(|verdict| verdict.traffic))
     }
@@ -89,7 +78,7 @@ impl VerdictIndex {
             return Err(DataFusionError::Internal("verdict_on takes three columns".to_owned()));
         };
         let (ids, campaigns, shards) = (as_uint64_array(ids)?, as_uint64_array(campaigns)?, as_uint16_array(shards)?);
-        let of_row = |row: usize| -> std::io::Result<Option<i64>> {
+        let of_row = |row: usize| -> Result<Option<i64>, ArchiveError> {
             let (id, campaign_id, shard) = (ids.value(row), campaigns.value(row), ShardId(shards.value(row)));
             let class = match self {
                 VerdictIndex::Held(verdicts) => verdicts.of(id, campaign_id, shard),
@@ -101,7 +90,8 @@ impl VerdictIndex {
                 _ => 1,
             }))
         };
-        Ok(Arc::new((0..ids.len()).map(of_row).collect::<std::io::Result<Int64Array>>()?))
+        let classes: Result<Int64Array, _> = (0..ids.len()).map(of_row).collect();
+        Ok(Arc::new(classes.map_err(|error| DataFusionError::External(error.into()))?))
     }
 }
 
@@ -120,12 +110,12 @@ mod tests {
             for (campaign_id, traffic) in (1..).zip(TrafficClass::ALL) {
                 let (traffic, tier) = (traffic.into(), VerdictTier::Scoring.into());
                 let verdict = Verdict { click_id: id(number), campaign_id, traffic, tier, ..Verdict::default() };
-                verdicts.note(RankedVerdict::of(&verdict, number + campaign_id).unwrap());
+                verdicts.note(RankedVerdict::of(&verdict, number + campaign_id));
             }
         }
-        let mut pages = VerdictPages::create().unwrap();
+        let mut pages = VerdictPages::new();
         pages.add((0, IdentityPart::default()), verdicts.clone()).unwrap();
-        assert!(pages.parts[0].1.len() > 5);
+        assert!(pages.file.page_of(&(0, 0)).unwrap().len() * 5 < verdicts.len() * RankedVerdict::BYTES);
         for (id, campaign_id) in (0..402).flat_map(|number| (1..=4).map(move |campaign| (id(number), campaign))) {
             assert_eq!(pages.of(id, campaign_id, ShardId(0)).unwrap(), verdicts.of(id, campaign_id, ShardId(0)));
         }

@@ -7,9 +7,8 @@ use clicktally_database::{Database, Day};
 
 use super::day_verdicts::DayVerdicts;
 use super::options::BatchOptions;
-use super::repeats::with_repeats;
-use crate::archive::ArchiveStore;
 use crate::error::BillingError;
+use clicktally_archive::{ArchiveStore, Reader};
 
 /// Files by what they hold.
 #[derive(Debug)]
@@ -35,7 +34,8 @@ impl RunFiles {
         options: &BatchOptions,
     ) -> Result<RunFiles, BillingError> {
         let mut files = RunFiles::of(files_for_day(database, day, options.margin_ms).await?);
-        files.clicks = with_repeats(database, store, files.clicks, day.start_ms()..day.end_ms(), options).await?;
+        let reader = Reader::open(database, store).await?;
+        files.clicks = reader.with_repeats(files.clicks, day.start_ms()..day.end_ms(), &options.reading()).await?;
         Ok(files)
     }
 

@@ -1,12 +1,10 @@
 //! Which clicks of a day are billed, at which terms, and within which budget. Pure.
 
 mod rules;
-mod terms;
 
-pub use clicktally_database::billing::{BilledByCampaign, BilledElsewhere, Usage};
+pub use clicktally_database::billing::{BilledByCampaign, BilledElsewhere, TermsInterval, TermsTimeline, Usage};
 pub use clicktally_database::catalog::Terms;
 pub use rules::{Bill, BilledUsage, UnbilledCause, bill};
-pub use terms::{TermsInterval, TermsTimeline};
 
 /// The edition of `docs/guides/billing.md`. Raise it when the same clicks and terms would be billed differently.
 pub(crate) const METHODOLOGY: &str = "4";

@@ -27,8 +27,8 @@ use clicktally_proto::limits::BUDGET_MICROS_MAX;
 use clicktally_proto::money::{Currency, Micros, price_of};
 use clicktally_proto::signed_price::{SignedPrice, click_price};
 
-use super::terms::TermsTimeline;
 use crate::error::BillingError;
+use clicktally_database::billing::TermsTimeline;
 
 /// Why valid clicks are not billed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

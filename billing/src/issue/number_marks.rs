@@ -4,8 +4,8 @@
 use clicktally_database::Database;
 use clicktally_database::restoration::last_invoice_number;
 
-use crate::archive::ArchiveStore;
 use crate::error::BillingError;
+use clicktally_archive::ArchiveStore;
 
 /// # Errors
 /// `InvoicesLost` if the series has come further than PostgreSQL knows; `Store`; `Database`.

@@ -12,10 +12,10 @@ use serde::Serialize;
 use super::number_marks::NumberMarks;
 use super::numbered::{Numbering, OpenAccounts};
 use super::parties::InvoiceRules;
-use crate::archive::ArchiveStore;
 use crate::error::BillingError;
 use crate::ledger::Account;
 use crate::period::Period;
+use clicktally_archive::ArchiveStore;
 
 /// So many debtors get their invoices in one transaction. Others that bill or finalise wait for its end.
 const DEBTORS_AT_ONCE: u32 = 200;

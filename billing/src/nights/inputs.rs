@@ -10,9 +10,9 @@ use clicktally_proto::click_log::{RAW_CLICKS, VERDICTS};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::identity::shard_key::Partitioner;
 
-use crate::archive::{log_end_offsets, verdict_end_offsets, wait_until_archived};
 use crate::batch::{BatchOptions, wait_until_terms_exported};
 use crate::error::BillingError;
+use clicktally_archive::{log_end_offsets, verdict_end_offsets, wait_until_archived};
 
 /// Returns the options with the rules by which the cluster counts, and how far the archive has each region.
 ///

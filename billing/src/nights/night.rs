@@ -8,14 +8,14 @@ use clicktally_proto::clock::Clock;
 use clicktally_proto::identity::shard_key::Partitioner;
 use clicktally_proto::next_move::NextMove;
 
-use crate::archive::ArchiveStore;
 use crate::batch::{BatchOptions, BatchSummary, CountedDay, CountedFor, run_for};
 use crate::error::BillingError;
-use crate::fraud::{Reviewer, train_if_due};
 use crate::invoice::finalize;
 use crate::proofs::prove;
 use crate::recalculation::{RecalculationOptions, follow_run, recalculate, require_released};
 use crate::reconcile::reconcile;
+use clicktally_archive::ArchiveStore;
+use clicktally_billing_fraud::{Reviewer, train_if_due};
 
 /// What a night needs besides PostgreSQL and the archive.
 pub struct Nightly {
@@ -64,7 +64,7 @@ pub async fn run_night(
     if nightly.restates_reports {
         restate(database, store, nightly, options).await?;
     }
-    if let Err(error) = train_if_due(database, store, &nightly.reviewer, options, clock).await {
+    if let Err(error) = train_if_due(database, store, &nightly.reviewer, &options.reading(), clock).await {
         tracing::error!(%error, "no fraud model was trained; the next nightly run tries again");
     }
     Ok(days)
@@ -102,7 +102,7 @@ async fn bill_day(
     clock: &dyn Clock,
 ) -> Result<(), BillingError> {
     let day = of_night.day;
-    nightly.reviewer.before_billing(database, store, day, options, clock).await?;
+    nightly.reviewer.before_billing(database, store, day, &options.reading(), clock).await?;
     let purpose = if nightly.restates_reports { CountedFor::BillAndReports } else { CountedFor::Bill };
     let (summary, counted) = run_for(purpose, database, store, day, options, clock).await?;
     of_night.clicks = summary.unique_valid_clicks;

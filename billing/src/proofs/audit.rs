@@ -16,10 +16,10 @@ use serde::Serialize;
 
 use super::billed_clicks::{BilledRun, record_of};
 use super::stored_tree::inclusion_proofs;
-use crate::archive::ArchiveStore;
 use crate::batch::BatchOptions;
 use crate::error::{BillingError, unsigned};
 use crate::issue::late_cause;
+use clicktally_archive::ArchiveStore;
 
 /// Written as `CT-000001/1`.
 #[derive(Debug, Clone, PartialEq, Eq)]

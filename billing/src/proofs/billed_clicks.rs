@@ -15,12 +15,12 @@ use clicktally_proto::money::Micros;
 use futures::StreamExt;
 use sha2::{Digest, Sha256};
 
-use crate::archive::ArchiveStore;
 use crate::batch::{
     ArrivedTexts, BatchOptions, BilledCount, DayVerdicts, RunFiles, ShardQuery, mistyped, numbers, texts, verify_files,
 };
 use crate::bill::{TermsInterval, TermsTimeline};
 use crate::error::{BillingError, bigint, unsigned};
+use clicktally_archive::ArchiveStore;
 
 /// All clicks of the line's day, terms and price that are billed, as of its revision.
 pub(super) fn billed_clicks(line: &FinalLine) -> Result<u64, BillingError> {

@@ -11,10 +11,10 @@ use serde::Serialize;
 
 use super::audit::InvoiceLine;
 use super::billed_clicks::BilledRun;
-use crate::archive::ArchiveStore;
 use crate::batch::BatchOptions;
 use crate::error::BillingError;
 use crate::issue::late_cause;
+use clicktally_archive::ArchiveStore;
 
 /// A line of a final daily document.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

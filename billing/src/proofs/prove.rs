@@ -8,9 +8,9 @@ use serde::Serialize;
 use super::billed_clicks::{BilledRun, record_of};
 use super::root_marks::RootMarks;
 use super::stored_tree::read_tree;
-use crate::archive::ArchiveStore;
 use crate::batch::BatchOptions;
 use crate::error::BillingError;
+use clicktally_archive::ArchiveStore;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct ProofRun {

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use clicktally_proof::{BlockTree, SigningKey};
 use sha2::{Digest, Sha256};
 
-use crate::archive::ArchiveStore;
 use crate::error::BillingError;
+use clicktally_archive::ArchiveStore;
 
 pub(super) struct RootMarks<'a> {
     store: &'a ArchiveStore,

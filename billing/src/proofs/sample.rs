@@ -15,10 +15,10 @@ use sha2::{Digest, Sha256};
 
 use super::audit::{AuditedClick, require_leaf};
 use super::billed_clicks::{BilledRun, billed_clicks};
-use crate::archive::ArchiveStore;
 use crate::batch::BatchOptions;
 use crate::error::BillingError;
 use crate::period::Period;
+use clicktally_archive::ArchiveStore;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Sample {

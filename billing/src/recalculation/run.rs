@@ -9,11 +9,11 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 
 use super::cells::rows_of;
-use crate::archive::ArchiveStore;
 use crate::batch::{BatchOptions, CountedDay, CountedFor, RunFiles, UncountedDay, scan_day};
 use crate::bill::{TermsInterval, TermsTimeline};
 use crate::error::BillingError;
 use crate::reconcile::gaps_in;
+use clicktally_archive::ArchiveStore;
 
 #[derive(Debug, Clone)]
 pub struct RecalculationOptions {

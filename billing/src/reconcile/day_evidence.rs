@@ -8,9 +8,9 @@ use clicktally_database::reports::{LateRecord, late_records};
 use clicktally_database::{Database, Day};
 use clicktally_proto::identity::shard_key::ShardId;
 
-use crate::archive::ArchiveStore;
 use crate::batch::{BatchOptions, DayVerdicts, Evidence, RunFiles, ShardQuery, query_as_billed};
 use crate::error::BillingError;
+use clicktally_archive::ArchiveStore;
 
 /// What the newest batch run of a day has read.
 pub(super) struct DayEvidence<'a> {

@@ -6,9 +6,9 @@ use serde::Serialize;
 
 use super::day_evidence::DayEvidence;
 use super::explain::Cause;
-use crate::archive::ArchiveStore;
 use crate::batch::{BatchOptions, Evidence, EvidentClick, FurtherEvidence, by_shard};
 use crate::error::BillingError;
+use clicktally_archive::ArchiveStore;
 
 /// A click, or a copy of one, that only one side counts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -10,9 +10,9 @@ use super::compare::{OneSided, campaigns_that_differ};
 use super::day_evidence::DayEvidence;
 use super::judgement::ComparedDay;
 use super::summary::{ReconciliationSummary, report};
-use crate::archive::ArchiveStore;
 use crate::batch::{BatchOptions, Evidence, FurtherEvidence, by_shard};
 use crate::error::BillingError;
+use clicktally_archive::ArchiveStore;
 
 /// Compares the newest batch run of a day with what the stream reported of it, and replaces the day's differences.
 /// `partitioner` is the cluster's.

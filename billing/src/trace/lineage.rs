@@ -1,24 +1,39 @@
 //! Joins the copies of a click and the verdicts on it with reports and books.
 
-use clicktally_database::billing::{ArchivedStream, ClickFacts, IMPORTS, click_facts, files_of_newest_run};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use clicktally_archive::{ArchiveError, Reader};
+use clicktally_archive_file::rows::{Logged, Place};
+use clicktally_archive_file::{CopyRole, RankedVerdict};
+use clicktally_database::billing::{
+    ArchivedStream, ClickFacts, IMPORTS, ManifestFile, click_facts, files_of_newest_run,
+};
 use clicktally_database::catalog::all_terms;
 use clicktally_database::{Database, Day};
+use clicktally_kafka::KafkaLog;
 use clicktally_proto::click::invalid_traffic::is_invalid;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::text::time::format_time;
-use clicktally_proto::verdict::{TrafficClass, Verdict};
+use clicktally_proto::verdict::TrafficClass;
 use serde::Serialize;
 
-use super::outcomes::{BillOutcome, CopyRole, Standing, StreamOutcome, roles};
-use super::search::Logged;
-use crate::archive::ArchiveStore;
+use super::outcomes::{BillOutcome, Standing, StreamOutcome};
+use super::search::{FOUND_MAX, FoundClick, FoundCopy, FoundVerdict, TraceTarget, search};
 use crate::batch::BatchOptions;
 use crate::bill::TermsTimeline;
 use crate::error::BillingError;
-use crate::listed_clicks::ListedCampaign;
 use crate::proofs::{ClickLine, click_lines};
+use clicktally_archive::ArchiveStore;
+
+#[derive(Debug, Default, Serialize)]
+pub struct Trace {
+    pub clicks: Vec<Lineage>,
+    /// Why the answer may be incomplete.
+    pub warnings: Vec<String>,
+}
 
 /// It has no personal data.
 #[derive(Debug, Clone, Serialize)]
@@ -90,27 +105,55 @@ pub struct Tracer<'a> {
 }
 
 impl Tracer<'_> {
-    /// `copies`: those of one click, at least one. They and the verdicts are in the order of the log.
+    /// `days`: those of event time whose archive files are searched.
     ///
     /// # Errors
-    /// `Database`; those of an audit.
-    pub async fn lineage(
+    /// PostgreSQL or the archive cannot be read; `Untraced`.
+    pub async fn trace(
         &self,
-        copies: &[Logged<Click>],
-        mut verdicts: Vec<Logged<Verdict>>,
-    ) -> Result<Lineage, BillingError> {
-        let roles = roles(copies, self.options.max_ahead_ms);
-        let first = roles.iter().position(|role| *role == CopyRole::First).map(|place| &copies[place]);
-        let shown = first.unwrap_or(&copies[0]);
-        let click = &shown.value;
-        let campaign = ListedCampaign { campaign_id: click.campaign_id, group: shown.place.partition.group() };
-        verdicts.retain(|verdict| verdict.value.check().is_ok() && campaign.is_judged_by(&verdict.value));
-        verdicts.sort_by_key(|verdict| verdict.value.decided_at_ms);
-        let enforced = verdicts.iter().filter(|verdict| !verdict.value.is_observed());
-        let in_force = enforced.max_by_key(|verdict| Verdict::rank(verdict.value.tier(), verdict.value.decided_at_ms));
+        log: Option<Arc<KafkaLog>>,
+        target: &TraceTarget,
+        days: RangeInclusive<Day>,
+    ) -> Result<Trace, BillingError> {
+        let (span_ms, options) = (days.start().start_ms()..days.end().end_ms(), self.options.reading());
+        let mut reader = Reader::open(self.database, self.store).await?.continuing_in(log);
+        let mut trace = Trace::default();
+        let found = match search(&reader, target, span_ms.clone(), &options).await {
+            Err(cause @ (ArchiveError::Log(_) | ArchiveError::FarBehind { .. })) => {
+                trace
+                    .warnings
+                    .push(format!("records that are not archived yet may be missing: cannot read Kafka: {cause}"));
+                reader = reader.continuing_in(None);
+                search(&reader, target, span_ms, &options).await?
+            }
+            found => found?,
+        };
+        if found.iter().map(|click| click.copies.len()).sum::<usize>() >= FOUND_MAX {
+            trace.warnings.push(format!("the search ended after {FOUND_MAX} copies"));
+        }
+        for click in &found {
+            let untraced = |cause| BillingError::Untraced {
+                click_id: click.shown().logged.value.click_id,
+                cause: Box::new(cause),
+            };
+            trace.clicks.push(self.lineage(click).await.map_err(untraced)?);
+        }
+        Ok(trace)
+    }
+
+    async fn lineage(&self, found: &FoundClick) -> Result<Lineage, BillingError> {
+        let shown = found.shown();
+        let first = (shown.role == CopyRole::First).then_some(&shown.logged);
+        let (click, shard) = (&shown.logged.value, shown.logged.place.partition);
+        let applies = |verdict: &&FoundVerdict| verdict.logged.value.applies_to(click.campaign_id, shard);
+        let mut verdicts: Vec<&FoundVerdict> = found.verdicts.iter().filter(applies).collect();
+        verdicts.sort_by_key(|verdict| verdict.logged.value.decided_at_ms);
+        let ranked =
+            RankedVerdict::in_force(verdicts.iter().map(|verdict| verdict.logged.value), click.campaign_id, shard);
+        let in_force = verdicts.iter().map(|verdict| &verdict.logged).find(|verdict| Some(verdict.value) == ranked);
         let is_invalid = is_invalid(click.evidence, click.user_agent.as_bytes());
         let by_rules = if is_invalid { TrafficClass::GeneralInvalid } else { TrafficClass::Valid };
-        let class = in_force.map_or(by_rules, |verdict| verdict.value.traffic());
+        let class = ranked.map_or(by_rules, |verdict| verdict.traffic);
 
         let window = format_time(Minute::of(click.event_time_ms).start_ms());
         let mut stream = TracedStream { outcome: StreamOutcome::SetAside, window, window_state: None, is_invalid };
@@ -123,7 +166,6 @@ impl Tracer<'_> {
             }
             stream.window_state = facts.window_state;
         }
-        let is_in_force = |verdict: &Logged<Verdict>| in_force.is_some_and(|other| other.place == verdict.place);
         Ok(Lineage {
             click_id: click.click_id.to_string(),
             source: click.source.clone(),
@@ -131,9 +173,12 @@ impl Tracer<'_> {
             campaign_id: TextId { id: click.campaign_id, text: click.campaign_text.clone() }.written(),
             ad_id: TextId { id: click.ad_id, text: click.ad_text.clone() }.written(),
             event_time: format_time(click.event_time_ms),
-            copies: copies.iter().zip(roles).map(|(copy, role)| TracedCopy::of(copy, role)).collect(),
+            copies: found.copies.iter().map(TracedCopy::of).collect(),
             stream,
-            verdicts: verdicts.iter().map(|verdict| TracedVerdict::of(&verdict.value, is_in_force(verdict))).collect(),
+            verdicts: verdicts
+                .iter()
+                .map(|verdict| TracedVerdict::of(verdict, Some(verdict.logged.value) == ranked))
+                .collect(),
             class: class.as_str(),
             billing: self.has_billing.then_some(billing),
         })
@@ -143,7 +188,7 @@ impl Tracer<'_> {
         &self,
         first: &Logged<Click>,
         day: Day,
-        (class, in_force): (TrafficClass, Option<&Logged<Verdict>>),
+        (class, in_force): (TrafficClass, Option<&Logged<RankedVerdict>>),
         facts: &ClickFacts,
     ) -> Result<TracedBill, BillingError> {
         let (click, group) = (&first.value, first.place.partition.group());
@@ -157,36 +202,43 @@ impl Tracer<'_> {
             is_on_a_line: lines.last().is_some_and(|line| line.is_charge),
             is_valid: class == TrafficClass::Valid,
             has_terms: intervals.iter().any(|terms| terms.holds(click.event_time_ms, first.arrival_ms)),
-            is_read: first.place.is_in(ArchivedStream::Clicks, &files)
-                && in_force.is_none_or(|verdict| verdict.place.is_in(ArchivedStream::Verdicts, &files)),
+            is_read: is_in(first.place, ArchivedStream::Clicks, &files)
+                && in_force.is_none_or(|verdict| is_in(verdict.place, ArchivedStream::Verdicts, &files)),
         };
         Ok(TracedBill { outcome: BillOutcome::of(standing, facts), day: Some(day), lines })
     }
 }
 
+fn is_in(place: Place, stream: ArchivedStream, files: &[ManifestFile]) -> bool {
+    files.iter().any(|file| {
+        (file.stream, file.shard, file.log_generation) == (stream, place.partition, place.generation)
+            && (file.offset_from..file.offset_to).contains(&place.offset)
+    })
+}
+
 impl TracedCopy {
-    fn of(copy: &Logged<Click>, role: CopyRole) -> TracedCopy {
+    fn of(FoundCopy { logged: copy, role, file }: &FoundCopy) -> TracedCopy {
         TracedCopy {
-            role,
+            role: *role,
             captured_at: (copy.value.ingest_time_ms > 0).then(|| format_time(copy.value.ingest_time_ms)),
             logged_at: format_time(copy.arrival_ms),
             is_imported: copy.place.generation == IMPORTS,
             partition: copy.place.partition.0,
             offset: copy.place.offset,
             place: copy.place.position,
-            archive_file: copy.file.clone(),
+            archive_file: file.clone(),
         }
     }
 }
 
 impl TracedVerdict {
-    fn of(verdict: &Verdict, is_in_force: bool) -> TracedVerdict {
+    fn of(verdict: &FoundVerdict, is_in_force: bool) -> TracedVerdict {
         TracedVerdict {
-            class: verdict.traffic().as_str(),
-            tier: verdict.tier().as_str(),
+            class: verdict.logged.value.traffic.as_str(),
+            tier: verdict.logged.value.tier.as_str(),
             reason: verdict.reason.clone(),
             judge: verdict.judge.clone(),
-            decided_at: format_time(verdict.decided_at_ms),
+            decided_at: format_time(verdict.logged.value.decided_at_ms),
             is_in_force,
         }
     }

@@ -1,16 +1,13 @@
 //! The lineage of one click: its copies, its window, its verdicts and its invoice line.
 //!
-//! *Reads* one column of the archive's files that can hold the click, the matching rows, reports and books. *Writes*
-//! nothing. *Promises*: a click is called billed only if an audit of its line lists it.
+//! *Reads* the archive, what Kafka has beyond it, reports and books. *Writes* nothing, and asks no node. *Promises*: a
+//! click is called billed only if an audit of its line lists it. Without Kafka it answers from the archive, and warns.
 
 mod lineage;
 mod outcomes;
 mod search;
-mod stored;
 
-pub use lineage::{Lineage, TracedBill, TracedCopy, TracedStream, TracedVerdict, Tracer};
-pub use outcomes::{BillOutcome, CopyRole, StreamOutcome};
-pub use search::{FOUND_MAX, Logged, Place, Sought, archived_copies, archived_verdicts};
-pub use stored::{
-    Fields, Held, archived_about, archived_conversions_of, archived_verdicts_on, each_row, every_file, read_if_present,
-};
+pub use clicktally_archive_file::CopyRole;
+pub use lineage::{Lineage, Trace, TracedBill, TracedCopy, TracedStream, TracedVerdict, Tracer};
+pub use outcomes::{BillOutcome, StreamOutcome};
+pub use search::TraceTarget;

@@ -1,44 +1,13 @@
 //! What became of a click, concluded from the facts. Pure.
 
+use clicktally_archive_file::rows::Logged;
 use clicktally_database::billing::{ClickFacts, IMPORTS};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::event_time::UnixMillis;
-use clicktally_proto::identity::shard_key::salt;
 use serde::Serialize;
-
-use super::search::Logged;
 
 /// For so long after its arrival, a late click may be missing from PostgreSQL.
 const LATE_WRITTEN_WITHIN_MS: u64 = 60_000;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum CopyRole {
-    /// The copy that counts.
-    First,
-    Duplicate,
-    /// In the partition of another shard, which forwards it.
-    Misrouted,
-    /// Dated too far ahead of its arrival.
-    Quarantined,
-}
-
-/// `copies`: those of one click, in the order of the log.
-pub(super) fn roles(copies: &[Logged<Click>], max_ahead_ms: u64) -> Vec<CopyRole> {
-    let mut is_seen = false;
-    let role = |copy: &Logged<Click>| {
-        if copy.place.partition.salt() != salt(copy.value.id()) {
-            CopyRole::Misrouted
-        } else if copy.value.event_time_ms > copy.arrival_ms.saturating_add(max_ahead_ms) {
-            CopyRole::Quarantined
-        } else if std::mem::replace(&mut is_seen, true) {
-            CopyRole::Duplicate
-        } else {
-            CopyRole::First
-        }
-    };
-    copies.iter().map(role).collect()
-}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -129,25 +98,15 @@ impl BillOutcome {
 
 #[cfg(test)]
 mod tests {
+    use clicktally_archive_file::rows::Place;
     use clicktally_proto::identity::shard_key::ShardId;
 
-    use super::super::search::Place;
     use super::*;
 
-    /// The click's salt is 3.
     fn copy(partition: u16, offset: u64, arrival_ms: u64) -> Logged<Click> {
         let place = Place { partition: ShardId(partition), generation: 0, offset, position: 0 };
         let value = Click { click_id: (1 << 63) + 3, event_time_ms: 1_000, ..Click::default() };
-        Logged { place, arrival_ms, file: None, value }
-    }
-
-    #[test]
-    fn the_first_usable_copy_counts() {
-        let copies = [copy(2, 0, 900), copy(3, 0, 899), copy(3, 1, 900), copy(3, 2, 901)];
-        assert_eq!(
-            roles(&copies, 100),
-            [CopyRole::Misrouted, CopyRole::Quarantined, CopyRole::First, CopyRole::Duplicate]
-        );
+        Logged { place, arrival_ms, value }
     }
 
     #[test]

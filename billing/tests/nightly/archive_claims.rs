@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use clicktally_billing::BillingError;
-use clicktally_billing::archive::{
-    ArchiveOptions, ArchivedRecords, remove_orphans, verify_archive, wait_until_archived,
-};
+use clicktally_archive::ArchiveError;
+use clicktally_archive::{ArchiveOptions, ArchivedRecords, remove_orphans, verify_archive, wait_until_archived};
 use clicktally_database::AdvisoryLock;
 use clicktally_database::billing::{ArchivedStream, all_files, archived_offsets};
 use clicktally_kafka::{FetchBy, KafkaConnection, Pace, PartitionReaders};
@@ -144,7 +142,7 @@ pub(crate) async fn waiting_for_the_archive_does_not_wait_for_its_age(environmen
     let beyond = ends.into_iter().map(|(shard, end)| (shard, end + 1)).collect();
     let behind =
         wait_until_archived(&world.database, ArchivedStream::Clicks, None, &beyond, Duration::from_millis(100)).await;
-    assert!(matches!(behind, Err(BillingError::ArchiveBehind { missing: 16, .. })));
+    assert!(matches!(behind, Err(ArchiveError::ArchiveBehind { missing: 16, .. })));
     stop.send(true).unwrap();
     running.await.unwrap().unwrap();
 }
@@ -188,6 +186,6 @@ pub(crate) async fn what_is_read_back_is_what_the_log_delivered(environment: &En
         expected.retain(|(offset, ..)| *offset < end - end / 7);
         assert!(found.len() > 20 && found == expected, "shard {}: {} records", shard.0, found.len());
         let beyond = ArchivedRecords::open(&world.database, world.store.clone(), None, shard, 3..end + 4).await;
-        assert!(matches!(beyond, Err(BillingError::NotArchived { from, to, .. }) if (from, to) == (end, end + 4)));
+        assert!(matches!(beyond, Err(ArchiveError::NotArchived { from, to, .. }) if (from, to) == (end, end + 4)));
     }
 }

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use clicktally_billing::BillingError;
-use clicktally_billing::archive::ArchiveStore;
+use clicktally_archive::ArchiveError;
+use clicktally_archive::ArchiveStore;
 
 use crate::compaction_claims::archive_in_pieces;
 use crate::environment::{Environment, World};
 
-async fn open(world: &World, folder: &Path) -> Result<ArchiveStore, BillingError> {
+async fn open(world: &World, folder: &Path) -> Result<ArchiveStore, ArchiveError> {
     let location = folder.to_str().unwrap();
     let examined = ArchiveStore::examine(location, Some(&world.database)).await;
     let opened = ArchiveStore::open_own(location, &world.database).await;
@@ -18,7 +18,7 @@ async fn open(world: &World, folder: &Path) -> Result<ArchiveStore, BillingError
 
 async fn assert_refused(world: &World, folder: &Path) {
     let error = open(world, folder).await.unwrap_err();
-    assert!(matches!(error, BillingError::OtherArchive { .. }) && error.to_string().contains("[archive] location"));
+    assert!(matches!(error, ArchiveError::OtherArchive { .. }) && error.to_string().contains("[archive] location"));
     assert_eq!(std::fs::read_dir(folder).unwrap().count(), 0, "nothing is written there");
 }
 
@@ -40,6 +40,6 @@ pub(crate) async fn an_archive_without_an_id_is_known_by_its_files_and_may_be_mo
     // What remains is as an empty mount point.
     std::fs::rename(world.folder.path(), other.path()).unwrap();
     std::fs::create_dir(world.folder.path()).unwrap();
-    assert!(matches!(store.put("raw/late", Vec::new()).await, Err(BillingError::OtherArchive { .. })));
+    assert!(matches!(store.put("raw/late", Vec::new()).await, Err(ArchiveError::OtherArchive { .. })));
     open(&world, other.path()).await.unwrap();
 }

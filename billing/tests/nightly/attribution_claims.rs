@@ -3,12 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clicktally_archive::{ArchiveOptions, Archiver, erase};
 use clicktally_attribution::conversion::Conversion;
-use clicktally_billing::archive::{ArchiveOptions, Archiver, erase};
 use clicktally_billing::attribution::{
     AttributedDay, AttributionOptions, attribute, is_file_of_touches, remove_outdated_touches, touches_of_users,
 };
-use clicktally_billing::trace::every_file;
 use clicktally_billing::{BillingError, Day};
 use clicktally_database::AdvisoryLock;
 use clicktally_database::billing::{ArchivedStream, archived_days};
@@ -96,7 +95,7 @@ async fn credits(world: &World, model: &str) -> Vec<(i64, i64)> {
 }
 
 async fn files_of_touches(world: &World) -> Vec<PathBuf> {
-    let names = every_file(&world.store).await.unwrap().into_iter().filter(|name| is_file_of_touches(name));
+    let names = world.store.files("").await.unwrap().into_iter().filter(|name| is_file_of_touches(name));
     names.map(|name| world.folder.path().join(name)).collect()
 }
 

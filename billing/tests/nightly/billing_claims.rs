@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::DateTime;
-use clicktally_billing::archive::ArchiveStore;
+use clicktally_archive::ArchiveStore;
 use clicktally_billing::batch::{BatchOptions, BatchSummary, Counting, run};
 use clicktally_billing::invoice::{FinalizedDay, Override, finalize};
 use clicktally_billing::reconcile::{ReconciliationSummary, differing_clicks, reconcile};
@@ -477,7 +477,7 @@ pub(crate) async fn a_file_that_changed_stops_the_batch(environment: &Environmen
     std::fs::write(&path, content).unwrap();
     let store = ArchiveStore::open(world.folder.path().to_str().unwrap()).unwrap();
     let outcome = run(&world.database, &store, day, &BatchOptions::default(), &SystemClock).await.unwrap_err();
-    assert!(matches!(outcome, BillingError::FileChanged { .. }));
+    assert!(matches!(outcome, BillingError::Archive(clicktally_archive::ArchiveError::FileChanged { .. })));
     assert_eq!(outcome.next_move(), NextMove::Halt);
     assert_eq!(dump(&world).await, before);
 }

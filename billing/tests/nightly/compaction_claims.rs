@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
+use clicktally_archive::{ArchiveStore, Compaction, compact_next, remove_orphans, remove_replaced, verify_archive};
 use clicktally_billing::Day;
-use clicktally_billing::archive::{
-    ArchiveStore, Compaction, compact_next, remove_orphans, remove_replaced, verify_archive,
-};
 use clicktally_billing::batch::{BatchOptions, run};
 use clicktally_database::billing::compaction::stored_files;
 use clicktally_database::billing::{all_files, files_of_newest_run};

@@ -5,8 +5,8 @@
 
 use std::process::Stdio;
 
+use clicktally_archive::{ArchiveStore, verify_archive};
 use clicktally_billing::Day;
-use clicktally_billing::archive::{ArchiveStore, verify_archive};
 use clicktally_billing::batch::{BatchOptions, run};
 use clicktally_billing::invoice::{Override, finalize};
 use clicktally_database::Database;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use clicktally_billing::BillingError;
-use clicktally_billing::archive::{ArchiveOptions, ArchiveStore, Archiver, log_end_offsets};
-use clicktally_billing::metrics::BillingMetrics;
+use clicktally_archive::ArchiveError;
+use clicktally_archive::metrics::ArchiveMetrics;
+use clicktally_archive::{ArchiveOptions, ArchiveStore, Archiver, log_end_offsets};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_embedded::{Kafka, KafkaOptions, Postgres, PostgresOptions};
 use clicktally_kafka::KafkaConnection;
@@ -52,7 +52,7 @@ pub(crate) struct World {
     pub(crate) pool: PgPool,
     pub(crate) folder: tempfile::TempDir,
     pub(crate) store: ArchiveStore,
-    pub(crate) metrics: BillingMetrics,
+    pub(crate) metrics: ArchiveMetrics,
 }
 
 pub(crate) fn partitioner() -> Partitioner {
@@ -93,7 +93,7 @@ impl World {
             database_url,
             store: ArchiveStore::open(folder.path().to_str().unwrap()).unwrap(),
             folder,
-            metrics: BillingMetrics::register(&prometheus::Registry::new()).unwrap(),
+            metrics: ArchiveMetrics::register(&prometheus::Registry::new()).unwrap(),
         }
     }
 
@@ -105,7 +105,7 @@ impl World {
         self.archiver_with(self.archive_options(file_records_max)).await.unwrap()
     }
 
-    pub(crate) async fn archiver_with(&self, options: ArchiveOptions) -> Result<Archiver, BillingError> {
+    pub(crate) async fn archiver_with(&self, options: ArchiveOptions) -> Result<Archiver, ArchiveError> {
         let (session, clock) = (duty(&self.database).await, Arc::new(SystemClock));
         Archiver::start(options, session, &self.database, self.store.clone(), clock, self.metrics.clone()).await
     }
@@ -184,7 +184,7 @@ pub(crate) fn archive_as_child(runtime: &tokio::runtime::Runtime) -> bool {
     runtime.block_on(async {
         let database = Database::connect_and_migrate(database_url).await.unwrap();
         let options = archive_options(brokers, topic, file_records_max.parse().unwrap());
-        let metrics = BillingMetrics::register(&prometheus::Registry::new()).unwrap();
+        let metrics = ArchiveMetrics::register(&prometheus::Registry::new()).unwrap();
         let store = ArchiveStore::open(folder).unwrap();
         let ends = log_end_offsets(&KafkaConnection::plaintext(brokers), topic, partitioner()).await.unwrap();
         let session = duty(&database).await;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use clicktally_archive::{ArchiveStore, Periods, count_matches, erase, expire, relink};
 use clicktally_billing::Day;
-use clicktally_billing::archive::{ArchiveStore, Periods, count_matches, erase, expire, relink};
 use clicktally_billing::batch::{BatchOptions, run};
 use clicktally_database::billing::compaction::stored_files;
 use clicktally_database::billing::days_to_bill;

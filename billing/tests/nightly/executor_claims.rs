@@ -9,7 +9,7 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn, map_request};
 use axum::response::IntoResponse;
 use axum::serve::ListenerExt;
-use clicktally_billing::archive::ArchiveStore;
+use clicktally_archive::ArchiveStore;
 use clicktally_billing::batch::{BatchOptions, Counting, Executors, executor_service, run};
 use clicktally_billing::proofs::{prove, sample};
 use clicktally_billing::{BillingError, Day};

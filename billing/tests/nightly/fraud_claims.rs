@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use clicktally_billing::archive::{ArchiveOptions, Archiver, verdict_end_offsets, wait_until_archived};
+use clicktally_archive::ArchiveError;
+use clicktally_archive::{ArchiveOptions, Archiver, verdict_end_offsets, wait_until_archived};
+use clicktally_billing::Day;
 use clicktally_billing::batch::BatchOptions;
-use clicktally_billing::fraud::{ReviewedDay, Reviewer, models, train, train_if_due};
-use clicktally_billing::{BillingError, Day};
+use clicktally_billing_fraud::FraudError;
+use clicktally_billing_fraud::{ReviewedDay, Reviewer, models, train, train_if_due};
 use clicktally_database::AdvisoryLock;
 use clicktally_database::billing::{ArchivedStream, days_to_bill};
 use clicktally_database::fraud::models::{Promotion, all_promotions};
@@ -38,7 +40,7 @@ pub(crate) fn reviewer(world: &World, mode: Mode) -> Reviewer {
 struct VerdictLog {
     log: KafkaConnection,
     stop: watch::Sender<bool>,
-    archiving: JoinHandle<Result<(), BillingError>>,
+    archiving: JoinHandle<Result<(), ArchiveError>>,
 }
 
 impl VerdictLog {
@@ -96,11 +98,11 @@ async fn day_with_a_drip(world: &World) -> (Day, Vec<Click>) {
     (Day::of(NOON_MS).unwrap(), drip(world, DRIP_CLICKS, NOON_MS).await)
 }
 
-async fn review(world: &World, reviewer: &Reviewer, day: Day) -> Result<Option<ReviewedDay>, BillingError> {
+async fn review(world: &World, reviewer: &Reviewer, day: Day) -> Result<Option<ReviewedDay>, FraudError> {
     // The ids are divided into parts.
     let options =
         BatchOptions { memory_bytes_max: 4_096, shards_at_once: 3.try_into().unwrap(), ..BatchOptions::default() };
-    reviewer.before_billing(&world.database, &world.store, day, &options, &SystemClock).await
+    reviewer.before_billing(&world.database, &world.store, day, &options.reading(), &SystemClock).await
 }
 
 /// Clicks that become invalid, valid and suspected, and the change in money.
@@ -147,7 +149,8 @@ pub(crate) async fn a_review_writes_only_what_changes_and_never_over_a_person(en
     world.archive_all().await;
     assert_eq!(review(&world, &enforcing, day).await.unwrap().unwrap().verdicts, 0);
     let options = BatchOptions::default();
-    let delisted = enforcing.rescore(&world.database, &world.store, day, true, &options, &SystemClock).await.unwrap();
+    let delisted =
+        enforcing.rescore(&world.database, &world.store, day, true, &options.reading(), &SystemClock).await.unwrap();
     assert_eq!(change(&delisted), (0, 1, 0, PRICE_MICROS), "no list denies the user any more");
     verdicts.stop().await;
 }
@@ -174,7 +177,7 @@ pub(crate) async fn a_final_day_changes_only_by_a_rescore_and_its_memos_match_th
         (&enforcing, (DRIP_CLICKS, 0, 0, -drip_micros)),
         (&lenient, (0, DRIP_CLICKS + 1, 0, drip_micros + PRICE_MICROS)),
     ] {
-        let rescore = |is_dry_run| reviewer.rescore(database, store, day, is_dry_run, &options, &SystemClock);
+        let rescore = |is_dry_run| reviewer.rescore(database, store, day, is_dry_run, &options.reading(), &SystemClock);
         assert_eq!(change(&rescore(true).await.unwrap()), expected);
         assert!(days_to_bill(database, today).await.unwrap().is_empty(), "a dry run writes nothing");
         assert_eq!(change(&rescore(false).await.unwrap()), expected);
@@ -197,8 +200,9 @@ pub(crate) async fn a_rescore_does_not_bill_the_clicks_of_an_erased_fraudster(en
     let (database, store) = (&world.database, &world.store);
     let dripper = clicktally_privacy::Subjects::of(&[clicktally_privacy::Subject::user("dripper").unwrap()]);
     let mut session = hold(database, AdvisoryLock::Compactor).await;
-    clicktally_billing::archive::erase(database, &mut session, store, &dripper).await.unwrap();
-    let rescored = enforcing.rescore(database, store, day, true, &BatchOptions::default(), &SystemClock).await;
+    clicktally_archive::erase(database, &mut session, store, &dripper).await.unwrap();
+    let rescored =
+        enforcing.rescore(database, store, day, true, &BatchOptions::default().reading(), &SystemClock).await;
     assert_eq!(rescored.unwrap().verdicts, 0);
     verdicts.stop().await;
 }
@@ -212,9 +216,9 @@ pub(crate) async fn a_model_learns_from_people_alone_and_observes_until_it_is_pr
     verdicts.stop().await;
     let (database, store, options) = (&world.database, &world.store, BatchOptions::default());
     let reviewer = reviewer(&world, Mode::Enforce);
-    let model = train(database, store, &reviewer, &options, &SystemClock).await.unwrap();
+    let model = train(database, store, &reviewer, &options.reading(), &SystemClock).await.unwrap();
     assert_eq!(model.reviewed_rows, 1);
-    assert_eq!(train_if_due(database, store, &reviewer, &options, &SystemClock).await.unwrap(), None);
+    assert_eq!(train_if_due(database, store, &reviewer, &options.reading(), &SystemClock).await.unwrap(), None);
 
     let chosen = async || {
         let loaded = models::load(store, &models::chosen(database).await.unwrap()).await.unwrap();
@@ -225,7 +229,7 @@ pub(crate) async fn a_model_learns_from_people_alone_and_observes_until_it_is_pr
         models::promote(database, store, Promotion { model, promoted_at_ms: NOON_MS, by, reason })
     };
     assert_eq!(chosen().await, [None, Some(model.hash.clone())]);
-    assert!(matches!(promote(Some("xyz")).await, Err(BillingError::UnknownModel { found: 0, .. })));
+    assert!(matches!(promote(Some("xyz")).await, Err(FraudError::UnknownModel { found: 0, .. })));
     promote(Some(&model.hash[..8])).await.unwrap();
     assert_eq!(chosen().await, [Some(model.hash.clone()), None]);
     promote(None).await.unwrap();

@@ -1,8 +1,8 @@
 //! Where the log has lost records, the archive goes on by the word of an operator and not by itself. The reconciliation
 //! names what is missing.
 
-use clicktally_billing::BillingError;
-use clicktally_billing::archive::lost_offsets;
+use clicktally_archive::ArchiveError;
+use clicktally_archive::lost_offsets;
 use clicktally_database::billing::{ArchivedStream, LogGap, add_gaps, archived_days, archived_offsets, log_gaps};
 use clicktally_kafka::KafkaConnection;
 use clicktally_proto::click_log::LogError;
@@ -51,7 +51,7 @@ pub(crate) async fn offsets_that_an_operator_gave_up_are_passed_and_named(enviro
     let mut archiver = world.archiver(200).await;
     let mut passed = 0;
     while let Err(error) = archiver.archive_until(&ends).await {
-        let BillingError::Log(error @ LogError::OffsetLost { .. }) = &error else { panic!("{error}") };
+        let ArchiveError::Log(error @ LogError::OffsetLost { .. }) = &error else { panic!("{error}") };
         assert!(!archiver.pass_gap(error, &[]).await.unwrap(), "without an operator's word");
         assert!(archiver.pass_gap(error, &skips).await.unwrap(), "{error}");
         passed += 1;

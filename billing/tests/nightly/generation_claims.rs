@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use clicktally_billing::BillingError;
-use clicktally_billing::archive::ArchiveOptions;
+use clicktally_archive::ArchiveError;
+use clicktally_archive::ArchiveOptions;
 use clicktally_database::billing::{ArchivedStream, CountedTopic, archived_days, archived_offsets};
 use clicktally_kafka::{KafkaConnection, topic_id};
 use clicktally_proto::click_log::LogError;
@@ -21,7 +21,7 @@ async fn id_of_topic(world: &World) -> LogId {
 }
 
 /// Archives everything that is in the log now, as a node does whose groups count this topic.
-async fn archive_counted(world: &World, counted: CountedTopic) -> Result<(), BillingError> {
+async fn archive_counted(world: &World, counted: CountedTopic) -> Result<(), ArchiveError> {
     let options = ArchiveOptions { counted: Some(counted), ..world.archive_options(200) };
     world.archiver_with(options).await?.archive_until(&world.log_ends().await).await
 }
@@ -42,7 +42,7 @@ pub(crate) async fn a_topic_that_was_made_again_is_archived_beside_the_former_on
     let again: Vec<Logged> = before.iter().step_by(2).cloned().chain(generate(22, 1_500)).collect();
     produce(&world, &again);
     let refused = archive_counted(&world, CountedTopic { id: first, first }).await;
-    assert!(matches!(refused, Err(BillingError::Log(LogError::OtherLog { .. }))), "{refused:?}");
+    assert!(matches!(refused, Err(ArchiveError::Log(LogError::OtherLog { .. }))), "{refused:?}");
 
     let id = id_of_topic(&world).await;
     assert_ne!(id, first);

@@ -1,7 +1,7 @@
 //! An erasure hides its subjects before any file is rewritten, and PostgreSQL cannot forget it.
 
-use clicktally_billing::privacy_requests::PrivacyRequests;
 use clicktally_billing::search::count_chosen;
+use clicktally_billing_privacy::PrivacyRequests;
 use clicktally_database::privacy::{
     find_request, hashes_of, list_erasures, load_hidden, open_erasures, requests_after,
 };

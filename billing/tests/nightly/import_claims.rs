@@ -1,7 +1,7 @@
 //! History that is imported is billed as of its own time, once.
 
+use clicktally_archive::{Importer, verify_archive};
 use clicktally_billing::Day;
-use clicktally_billing::archive::{Importer, verify_archive};
 use clicktally_database::AdvisoryLock;
 use clicktally_database::billing::imports::{NewImport, overlapping_imports};
 use clicktally_database::billing::{days_to_bill, statement};

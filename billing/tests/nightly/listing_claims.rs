@@ -1,22 +1,19 @@
 //! What people are shown of fraud: the rates, and how much of the archive a list of invalid clicks may read.
 
 use clicktally_billing::Day;
-use clicktally_billing::listed_clicks::{ListedCampaign, ListedFiles, listed_files, read_clicks, read_verdicts};
-use clicktally_database::billing::{ArchivedStream, files_between};
 use clicktally_database::fraud::{RateDimension, fraud_rates, write_day_rates, write_minute_rates};
 use clicktally_database::reports::delete_expired;
 use clicktally_database::{AdvisoryLock, DatabaseError};
-use clicktally_fraud::listing::{ListQuestion, Listing};
 use clicktally_fraud::reason::Reason;
 use clicktally_fraud::tally::{Dimension, OTHER_NAME, Tally};
+use clicktally_ports::Unlisted;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::ids::ClickId;
-use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
 
-use crate::billing_claims::{count, valid_clicks};
+use crate::billing_claims::count;
 use crate::clicks::{HOUR_MS, NOON_MS, produce, record};
 use crate::environment::{Environment, hold, partitioner};
-use crate::verdict_claims::Judges;
+use crate::reading_claims::list;
 
 fn tally(minute_ms: u64, slice: u16, name: &str, reason: Option<Reason>, clicks: u64) -> Tally {
     Tally { minute_ms, slice, dimension: Dimension::Source, name: name.to_owned(), reason, enforced: true, clicks }
@@ -67,52 +64,15 @@ pub(crate) async fn rates_count_each_click_once_however_often_they_are_written(e
 pub(crate) async fn a_list_that_would_read_too_much_is_told_a_range_that_fits(environment: &Environment) {
     let world = environment.world().await;
     let shard = partitioner().shard(7, ClickId(1));
-    for event_time_ms in [NOON_MS, NOON_MS + 3 * HOUR_MS] {
-        let click = Click { click_id: 1, campaign_id: 7, ad_id: 9, event_time_ms, ..Click::default() };
+    for event_time_ms in [NOON_MS + 3 * HOUR_MS, NOON_MS] {
+        let click = Click { click_id: 1, campaign_id: 7, ad_id: 9, event_time_ms, evidence: 1, ..Click::default() };
         produce(&world, &[record(shard, vec![click])]);
         world.archive_all().await;
     }
-    let files = async |hours: u64, rows_max| {
-        listed_files(&world.database, shard.group(), NOON_MS..NOON_MS + hours * HOUR_MS, rows_max).await.unwrap()
-    };
-    assert_eq!(files(4, 15_000).await, ListedFiles::TooMany { fitting_to_ms: Some(NOON_MS + 2 * HOUR_MS) });
-    assert!(matches!(files(2, 15_000).await, ListedFiles::Files(files) if files.len() == 1));
-    assert!(matches!(files(2, 1_000_000).await, ListedFiles::Files(files) if files.len() == 2), "a wider margin");
-    assert_eq!(files(4, 1).await, ListedFiles::TooMany { fitting_to_ms: None });
-}
-
-pub(crate) async fn a_verdict_that_names_another_campaign_or_shard_lists_no_click(environment: &Environment) {
-    let world = environment.world().await;
-    let records = valid_clicks(3, NOON_MS);
-    produce(&world, &records);
-    world.archive_all().await;
-    let invalid = |place: usize, campaign_id: u64, shards_off: u32| Verdict {
-        click_id: records[place].clicks[0].click_id,
-        event_time_ms: NOON_MS,
-        traffic: TrafficClass::GeneralInvalid.into(),
-        tier: VerdictTier::Review.into(),
-        campaign_id,
-        shard: Some(u32::from(records[place].shard.0) + shards_off),
-        ..Verdict::default()
-    };
-    Judges::of(&world).await.send(&world, &[invalid(0, 1, 0), invalid(1, 2, 0), invalid(2, 1, 1)]).await;
-
-    let files = files_between(&world.database, NOON_MS..NOON_MS + HOUR_MS, 0).await.unwrap();
-    let mut listing = Listing::new(ListQuestion {
-        campaign_id: 1,
-        campaign_text: String::new(),
-        from: (NOON_MS, 0),
-        to_ms: NOON_MS + HOUR_MS,
-        max_ahead_ms: 0,
-        items_max: 10,
-    });
-    for file in files.iter().filter(|file| file.stream == ArchivedStream::Clicks) {
-        read_clicks(&world.store, file, &mut listing).await.unwrap();
-    }
-    let (mut listing, campaign) = (listing.judge(), ListedCampaign { campaign_id: 1, group: partitioner().group(1) });
-    for file in files.iter().filter(|file| file.stream == ArchivedStream::Verdicts) {
-        read_verdicts(&world.store, file, campaign, &mut listing).await.unwrap();
-    }
-    let listed: Vec<u64> = listing.page().items.iter().map(|item| item.click_id).collect();
-    assert_eq!(listed, [records[0].clicks[0].click_id]);
+    let page = async |hours, rows_max| list(&world, 7, hours, rows_max).await;
+    let fitting = Some(NOON_MS + 2 * HOUR_MS);
+    assert!(matches!(page(4, 15_000).await, Err(Unlisted::TooLarge { fitting_to_ms }) if fitting_to_ms == fitting));
+    assert_eq!(page(2, 15_000).await.unwrap().items.len(), 1);
+    assert_eq!(page(2, 1_000_000).await.unwrap().items, [], "a wider margin finds the first copy");
+    assert!(matches!(page(4, 1).await, Err(Unlisted::TooLarge { fitting_to_ms: None })));
 }

@@ -41,6 +41,7 @@ mod price_claims;
 mod proof_claims;
 mod query_claims;
 mod reader_claims;
+mod reading_claims;
 mod recalculation_claims;
 mod recount;
 mod region_claims;
@@ -153,7 +154,8 @@ const CLAIMS: &[Claim] = claims![
     search_claims::the_rows_of_the_batch_can_be_read_in_the_words_of_users,
     search_claims::two_texts_with_one_id_are_not_billed_together,
     listing_claims::rates_count_each_click_once_however_often_they_are_written,
-    listing_claims::a_verdict_that_names_another_campaign_or_shard_lists_no_click,
+    reading_claims::trace_list_and_review_agree_with_the_bill_on_every_click,
+    reading_claims::an_erasure_deletes_no_file_under_a_trace_or_a_list,
     listing_claims::a_list_that_would_read_too_much_is_told_a_range_that_fits,
     hiding_claims::an_erasure_hides_at_once_and_returns_from_the_archive_with_its_receipt,
     fraud_claims::a_rescore_does_not_bill_the_clicks_of_an_erased_fraudster,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use clicktally_billing::archive::{ArchiveOptions, log_end_offsets};
+use clicktally_archive::{ArchiveOptions, log_end_offsets};
 use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::proofs::{
     AuditedLine, InvoiceLine, ProofRun, audit, checkpoint_in, consistency, prove, sample,

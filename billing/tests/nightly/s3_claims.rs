@@ -4,8 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use clicktally_archive::ArchiveStore;
 use clicktally_billing::Day;
-use clicktally_billing::archive::ArchiveStore;
 use clicktally_billing::batch::{BatchOptions, Counting, run};
 use clicktally_proto::clock::SystemClock;
 

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use clicktally_archive::{ArchiveOptions, Archiver, verify_archive};
 use clicktally_billing::Day;
-use clicktally_billing::archive::{ArchiveOptions, Archiver, verify_archive};
 use clicktally_billing::batch::{BatchOptions, BatchSummary, Counting, run};
 use clicktally_database::AdvisoryLock;
 use clicktally_database::billing::followed_links::{note_followed, was_followed};

@@ -1,7 +1,7 @@
 //! Conversions by every way in reach the archive once, and exports and erasures cover them.
 
-use clicktally_billing::archive::ArchiveStore;
-use clicktally_billing::conversions::{conversions_of_day, wait_for_conversions};
+use clicktally_archive::ArchiveStore;
+use clicktally_archive::{conversions_of_day, wait_for_conversions};
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::HANG_MAX;
 use clicktally_chaos_tests::trial::Trial;

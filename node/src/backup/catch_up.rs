@@ -7,8 +7,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
-use clicktally_billing::archive::{ArchiveStore, ArchivedRecords};
+use anyhow::Context;
+use clicktally_archive::{ArchiveStore, ArchivedRecords, RecordsToEnd};
+use clicktally_archive_file::RawRecord;
 use clicktally_database::billing::{ArchivedStream, files_of_range, log_generations};
 use clicktally_database::catalog::exports;
 use clicktally_database::reports::complete_before;
@@ -27,9 +28,8 @@ use clicktally_stream::replay::{Exported, Replay};
 /// so revisions go on above all that the lost cluster has published.
 const ENTRIES_PER_MS_MAX: u64 = 32;
 const RECORDS_PER_PUBLISH: usize = 4_000;
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(1);
-/// Some minutes without a record.
-const LOOKS_MAX: u32 = 120_000;
+/// A reader of the archive fetches a whole file before its first record.
+const SILENCE_MAX: Duration = Duration::from_secs(240);
 /// Progress is logged once for each hour of the log.
 const REPORT_EVERY_MS: u64 = 3_600_000;
 
@@ -79,7 +79,7 @@ impl CatchUp<'_> {
     }
 
     async fn open(&self, log: LogId, shard: ShardId, from: u64) -> anyhow::Result<Tail> {
-        let mut tail = Tail { shard, readers: VecDeque::new(), end: from, next: None };
+        let mut tail = Tail { shard, readers: VecDeque::new(), end: from, records: VecDeque::new() };
         if let Some(generation) = log_generations(self.database, ArchivedStream::Clicks).await?.of(Some(log))
             && let Some(last) =
                 files_of_range(self.database, generation, shard, from..i64::MAX.unsigned_abs()).await?.pop()
@@ -114,7 +114,7 @@ impl CatchUp<'_> {
             let until_ms = replay.begin_round(at_ms)?;
             for tail in tails.iter_mut() {
                 while tail.next_arrival_ms().await?.is_some_and(|arrival_ms| arrival_ms < until_ms)
-                    && let Some((offset, arrival_ms, value)) = tail.next.take()
+                    && let Some(RawRecord { offset, arrival_ms, value }) = tail.records.pop_front()
                 {
                     replay.take(tail.shard, LogRecord { offset, arrival_ms, value: &value })?;
                 }
@@ -136,36 +136,28 @@ impl CatchUp<'_> {
 /// The records of one shard that a state has not counted.
 struct Tail {
     shard: ShardId,
-    /// Each with the offset at which it ends.
-    readers: VecDeque<(Box<dyn ShardReader>, u64)>,
+    readers: VecDeque<RecordsToEnd>,
     end: u64,
-    /// Offset, arrival and value.
-    next: Option<(u64, UnixMillis, Vec<u8>)>,
+    /// Those that are read ahead.
+    records: VecDeque<RawRecord>,
 }
 
 impl Tail {
     fn add(&mut self, reader: Box<dyn ShardReader>, end: u64) {
-        self.readers.push_back((reader, end));
+        self.readers.push_back(RecordsToEnd { partition: self.shard, reader, end, silence_max: SILENCE_MAX });
         self.end = end;
     }
 
-    /// Reads one record ahead. `None` after the last one.
+    /// `None` after the last record.
     async fn next_arrival_ms(&mut self) -> anyhow::Result<Option<UnixMillis>> {
-        let mut looks = 0;
-        while self.next.is_none() {
-            let Some((reader, end)) = self.readers.front_mut() else { break };
-            if reader.position() >= *end {
-                self.readers.pop_front();
-                continue;
-            }
-            let next = &mut self.next;
-            reader.drain(1, &mut |record| *next = Some((record.offset, record.arrival_ms, record.value.to_vec())))?;
-            if self.next.is_none() {
-                looks += 1;
-                ensure!(looks < LOOKS_MAX, "no record of shard {} arrives: check Kafka and the archive", self.shard.0);
-                tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+        while self.records.is_empty()
+            && let Some(reader) = self.readers.front_mut()
+        {
+            match reader.next_records().await? {
+                Some(records) => self.records = records.into(),
+                None => drop(self.readers.pop_front()),
             }
         }
-        Ok(self.next.as_ref().map(|(_, arrival_ms, _)| *arrival_ms))
+        Ok(self.records.front().map(|record| record.arrival_ms))
     }
 }

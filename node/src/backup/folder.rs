@@ -7,7 +7,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use anyhow::{Context, ensure};
-use clicktally_billing::archive::ArchiveStore;
+use clicktally_archive::ArchiveStore;
 use clicktally_database::dump::Table;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::shard_key::GroupId;

@@ -10,10 +10,10 @@
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
-use clicktally_billing::archive::{ArchiveStore, Relinked, relink};
+use clicktally_archive::{ArchiveStore, Relinked, relink};
 use clicktally_billing::error::BillingError;
 use clicktally_billing::issue::require_no_lost_invoices;
-use clicktally_billing::privacy_requests::PrivacyRequests;
+use clicktally_billing_privacy::PrivacyRequests;
 use clicktally_database::audit::{AuditedRequest, add_requests};
 use clicktally_database::dump::{Load, knows_schema};
 use clicktally_database::privacy::reopen_erasures;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::Context;
-use clicktally_billing::archive::ArchiveStore;
+use clicktally_archive::ArchiveStore;
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_raft_store::peers::transport::PeerTransport;
 use clicktally_raft_store::seed;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use clicktally_billing::archive::wait_until_archived;
+use clicktally_archive::wait_until_archived;
 use clicktally_database::billing::archive_identity::archive_identity;
 use clicktally_database::billing::{ArchivedStream, log_generations};
 use clicktally_database::catalog::exports;

@@ -36,11 +36,15 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clicktally_billing::batch::{BatchOptions, ExecutorTls};
+use clicktally_billing_privacy::PrivacySettings;
 use clicktally_capture::arrival::AgeLimits;
 use clicktally_capture::enrichment::Enrichment;
 use clicktally_capture::source_name::ANONYMOUS;
+use clicktally_kafka::{KafkaLog, KafkaLogSettings};
+use clicktally_proto::click_log::LogError;
 use clicktally_proto::command::GroupSettings;
 use clicktally_proto::identity::ids::NodeId;
+use clicktally_proto::identity::shard_key::Partitioner;
 use figment::Figment;
 use figment::providers::{Env, Format, Serialized, Toml};
 use figment::value::Value;
@@ -270,6 +274,30 @@ impl Config {
         } else {
             self.archive.location.clone()
         }
+    }
+
+    pub fn privacy_settings(&self) -> PrivacySettings {
+        PrivacySettings {
+            archive_location: self.archive_location(),
+            log: self.log.connection(),
+            partitioner: Partitioner::new(self.cluster.groups),
+            personal_days: self.privacy.personal_days,
+            archive_days: self.privacy.archive_days,
+            refusal: self
+                .region
+                .require_primary("takes erasures and opt-outs")
+                .err()
+                .map(|refusal| refusal.to_string()),
+        }
+    }
+
+    /// A client for a subcommand that reads Kafka, and creates no topic.
+    ///
+    /// # Errors
+    /// Kafka's client refuses a setting of `[log]`.
+    pub fn kafka_reader(&self) -> Result<KafkaLog, LogError> {
+        let (connection, partitioner) = (self.log.connection(), Partitioner::new(self.cluster.groups));
+        KafkaLog::connect(KafkaLogSettings { connection, partitioner, replication: None, fetch: self.log.fetch })
     }
 
     /// It has the id of the node in its name, because two nodes must never share one.

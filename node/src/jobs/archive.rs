@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use clicktally_archive::ArchiveError;
+use clicktally_archive::metrics::ArchiveMetrics;
+use clicktally_archive::{ArchiveOptions, ArchiveStore, Archiver};
 use clicktally_attribution::conversion;
-use clicktally_billing::archive::{ArchiveOptions, ArchiveStore, Archiver};
-use clicktally_billing::error::BillingError;
-use clicktally_billing::metrics::BillingMetrics;
 use clicktally_database::audit::require_owner;
 use clicktally_database::billing::{
     ArchivedStream, CountedTopic, LogGap, LogGenerations, add_gaps, log_gaps, log_generations,
@@ -61,7 +61,7 @@ impl Archiving {
     pub async fn run(
         self,
         stream: ArchivedStream,
-        metrics: BillingMetrics,
+        metrics: ArchiveMetrics,
         halts: Arc<Halts>,
         mut stop: watch::Receiver<bool>,
     ) {
@@ -97,7 +97,7 @@ impl Archiving {
         }
     }
 
-    pub(super) async fn store(&self) -> Result<ArchiveStore, BillingError> {
+    pub(super) async fn store(&self) -> Result<ArchiveStore, ArchiveError> {
         ArchiveStore::open_own(&self.config.archive_location(), &self.database).await
     }
 
@@ -107,9 +107,9 @@ impl Archiving {
         stream: ArchivedStream,
         session: LockSession,
         store: ArchiveStore,
-        metrics: BillingMetrics,
+        metrics: ArchiveMetrics,
         mut stop: watch::Receiver<bool>,
-    ) -> Result<(), BillingError> {
+    ) -> Result<(), ArchiveError> {
         // The manifest has no revisions. Two clusters over one log would write the same into it.
         require_owner(&self.database, (self.own)()).await?;
         let options = self.options(stream).await?;
@@ -119,7 +119,7 @@ impl Archiving {
         };
         loop {
             let ended = archiver.run(stop.clone()).await;
-            let Err(BillingError::Log(error)) = &ended else { return ended };
+            let Err(ArchiveError::Log(error)) = &ended else { return ended };
             let is_passed = match (stream, error) {
                 // Where an operator has let the stream, or the archive alone, skip what the log does not give.
                 (ArchivedStream::Clicks, _) => {
@@ -138,7 +138,7 @@ impl Archiving {
         }
     }
 
-    async fn options(&self, stream: ArchivedStream) -> Result<ArchiveOptions, BillingError> {
+    async fn options(&self, stream: ArchivedStream) -> Result<ArchiveOptions, ArchiveError> {
         let (config, log) = (&self.config, self.config.log.connection());
         let partitioner = Partitioner::new(config.cluster.groups);
         let (counted, options) = match stream {
@@ -178,7 +178,7 @@ impl Archiving {
 
 /// The manifest goes by offsets, too, so the archive reads the topic that the shards count, and no other. A group that
 /// has not named its log yet does not hold the archive back. Until all groups count one topic, no generation begins.
-async fn recognise_log(groups: &[Group], click_log: &dyn ClickLog) -> Result<Option<CountedTopic>, BillingError> {
+async fn recognise_log(groups: &[Group], click_log: &dyn ClickLog) -> Result<Option<CountedTopic>, ArchiveError> {
     let found = click_log.log_id().await?;
     let (mut is_named, mut first) = (true, found);
     for group in groups {

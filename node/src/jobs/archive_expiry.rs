@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clicktally_billing::archive::{Periods, expire};
+use clicktally_archive::{Periods, expire};
 use clicktally_billing::attribution::remove_outdated_touches;
 use clicktally_database::audit::require_owner;
 use clicktally_database::{AdvisoryLock, Database, LockSession};

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clicktally_billing::archive::show_lag;
-use clicktally_billing::metrics::BillingMetrics;
+use clicktally_archive::metrics::ArchiveMetrics;
+use clicktally_archive::show_lag;
 use clicktally_proto::click_log::RAW_CLICKS;
 use clicktally_proto::identity::shard_key::Partitioner;
 use clicktally_runtime::halts::Part;
@@ -19,7 +19,7 @@ const PART: Part = Part::Job { name: "archive lag", consequence: "/metrics shows
 
 pub struct ArchiveLag {
     pub archiving: Archiving,
-    pub metrics: BillingMetrics,
+    pub metrics: ArchiveMetrics,
 }
 
 #[async_trait]

@@ -7,11 +7,11 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use clicktally_archive::ArchiveStore;
+use clicktally_archive::wait_for_conversions;
 use clicktally_billing::BillingError;
-use clicktally_billing::archive::ArchiveStore;
 use clicktally_billing::attribution::{AttributedDay, AttributionOptions, attribute};
 use clicktally_billing::batch::wait_until_terms_exported;
-use clicktally_billing::conversions::wait_for_conversions;
 use clicktally_database::audit::require_owner;
 use clicktally_database::billing::attribution::{newest_attributed_night, note_attributed_night};
 use clicktally_database::billing::newest_done_night;

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clicktally_billing::archive::{Compaction, compact_next, remove_replaced};
+use clicktally_archive::{Compaction, compact_next, remove_replaced};
 use clicktally_database::audit::require_owner;
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_runtime::halts::Part;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_api::quality::tally::QualityTally;
-use clicktally_billing::metrics::BillingMetrics;
+use clicktally_archive::metrics::ArchiveMetrics;
 use clicktally_billing::reconcile::ReconciliationFigures;
 use clicktally_database::audit::AuditedRequest;
 use clicktally_database::billing::ArchivedStream;
@@ -100,7 +100,7 @@ pub async fn run(
         }
         start_locked(&jobs, &archiving.database, Eraser { archiving: archiving.clone(), is_reloaded: false });
         start_locked(&jobs, &archiving.database, ArchiveExpiry(archiving.clone()));
-        match BillingMetrics::register(prometheus::default_registry()) {
+        match ArchiveMetrics::register(prometheus::default_registry()) {
             Ok(metrics) => {
                 jobs.start(ArchiveLag { archiving: archiving.clone(), metrics: metrics.clone() });
                 for stream in ArchivedStream::ALL {

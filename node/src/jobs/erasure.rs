@@ -7,9 +7,10 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clicktally_billing::archive::erase;
+use clicktally_archive::erase;
 use clicktally_billing::attribution::remove_outdated_touches;
-use clicktally_billing::privacy_requests::PrivacyRequests;
+use clicktally_billing::proofs::read_key;
+use clicktally_billing_privacy::PrivacyRequests;
 use clicktally_database::audit::require_owner;
 use clicktally_database::privacy::{oldest_open_erasure_s, open_erasures, refresh_hidden};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
@@ -22,7 +23,7 @@ use prometheus::IntGauge;
 
 use super::archive::Archiving;
 use super::cluster_job::ClusterJob;
-use crate::privacy::Intake;
+use clicktally_billing_privacy::Intake;
 
 const WATCH: Part = Part::Job { name: "opt-outs", consequence: "new opt-outs and erasures are applied late" };
 const PART: Part = Part::Job { name: "erasure", consequence: "the archive keeps the data of erased people" };
@@ -87,9 +88,12 @@ impl ClusterJob for Eraser {
         if open.is_empty() {
             return Ok(Progress::Done);
         }
-        let (store, intake) = (self.archiving.store().await?, Intake::new(config.clone(), database.clone()));
+        let (store, intake) = (self.archiving.store().await?, Intake::new(config.privacy_settings(), database.clone()));
         let requests = PrivacyRequests { database, store: &store };
-        let signer = requests.signer(&config.invoices.key_file).await?;
+        let signer = match config.invoices.key_file.as_str() {
+            "" => requests.own_signer().await?,
+            key_file => read_key(key_file.as_ref())?,
+        };
         let key = requests.secret().await?.subject_key();
         let subjects = Subjects::new(key, open.iter().flat_map(|(_, hashes)| hashes.iter().copied()));
         // The archiver reads the requests before each file. So only a file that it has begun by now may hold a subject.

@@ -13,7 +13,7 @@ use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{Job, JobError, Plan, Progress};
 
 use crate::config::Config;
-use crate::log_lifetime::faults;
+use clicktally_billing_privacy::log_lifetime::faults;
 
 const PART: Part = Part::Job { name: "log retention", consequence: "erased personal data stays in Kafka for too long" };
 const INTERVAL: Duration = Duration::from_secs(10);

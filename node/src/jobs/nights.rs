@@ -7,10 +7,10 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clicktally_billing::archive::ArchiveStore;
-use clicktally_billing::fraud::Reviewer;
+use clicktally_archive::ArchiveStore;
 use clicktally_billing::nights::{Nightly, Schedule, run_night, wait_for_inputs};
 use clicktally_billing::{BillingError, proofs};
+use clicktally_billing_fraud::Reviewer;
 use clicktally_database::audit::require_owner;
 use clicktally_database::billing::{NightlyDay, begin_night, end_night, newest_done_night};
 use clicktally_database::{AdvisoryLock, Database, LockSession};

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clicktally_billing::archive::ArchiveStore;
-use clicktally_billing::error::BillingError;
-use clicktally_billing::fraud::models::{self, ChosenModels, Models};
+use clicktally_archive::ArchiveStore;
+use clicktally_billing_fraud::FraudError;
+use clicktally_billing_fraud::models::{self, ChosenModels, Models};
 use clicktally_database::Database;
 use clicktally_fraud::judges::Judges;
 use clicktally_fraud::lists::SharedLists;
@@ -77,7 +77,7 @@ struct ModelFollower {
 }
 
 impl ModelFollower {
-    async fn follow(&mut self, chosen: ChosenModels) -> Result<(), BillingError> {
+    async fn follow(&mut self, chosen: ChosenModels) -> Result<(), FraudError> {
         if chosen != self.chosen {
             let store = ArchiveStore::open_own(&self.config.archive_location(), &self.database).await?;
             let models = models::load(&store, &chosen).await?;

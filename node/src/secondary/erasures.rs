@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use clicktally_api::region_sync::SyncQuestion;
-use clicktally_billing::archive::ArchiveStore;
-use clicktally_billing::privacy_requests::PrivacyRequests;
+use clicktally_archive::ArchiveStore;
+use clicktally_billing_privacy::PrivacyRequests;
 use clicktally_database::Database;
 use clicktally_database::privacy::find_request;
 use clicktally_runtime::halts::Part;

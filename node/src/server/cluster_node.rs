@@ -44,11 +44,9 @@ use sha2::{Digest, Sha256};
 use tokio::task::JoinSet;
 
 use crate::archived_clicks::ArchivedClicks;
-use crate::archived_log::ArchivedLog;
 use crate::config::{Config, RegionSection, Role};
 use crate::fraud_lists::{self, ListsWatch};
 use crate::interface::{LinkKeysWatch, PeerInterface};
-use crate::invalid_clicks::LoggedInvalidClicks;
 use crate::jobs::erasure::HiddenWatch;
 use crate::jobs::expected_regions::ExpectedRegions;
 use crate::jobs::log_retention::LogRetention;
@@ -56,13 +54,15 @@ use crate::jobs::region_heartbeats::{RegionHeartbeats, RegionSettings};
 use crate::jobs::region_progress::RegionSampler;
 use crate::jobs::{database, log_topics::LogTopics, scoring::ScoringJobs, unwritten::UnwrittenWatch};
 use crate::line_proofs::ArchivedProofs;
-use crate::personal_data::Exporter;
-use crate::privacy::Intake;
 use crate::secondary;
 use crate::server::auto_join::AutoJoin;
 use crate::server::http_ports::{HttpPorts, bind, follow_files, open_gate};
 use crate::server::raft_threads::RaftThreads;
 use crate::spool::{Spool, drain};
+use clicktally_archive::ArchivedLog;
+use clicktally_billing_fraud::InvalidClickList;
+use clicktally_billing_privacy::Exporter;
+use clicktally_billing_privacy::Intake;
 
 /// The line that a node logs once it serves. Programs that start a node wait for it.
 pub const READY_LINE: &str = "clicktally node is ready";
@@ -201,8 +201,7 @@ impl ClusterNode {
         let partitioner = Partitioner::new(config.cluster.groups);
         let raw_log = Arc::<KafkaLog>::clone(&log);
         let raw_clicks = ArchivedClicks::new(raw_log, partitioner, database.clone(), config.archive_location());
-        let invalid_clicks =
-            LoggedInvalidClicks::new(Arc::clone(&log), partitioner, database.clone(), config.archive_location());
+        let invalid_clicks = InvalidClickList::new(Arc::clone(&log), database.clone(), config.archive_location());
         let hidden = Hidden::default();
         member.jobs().start(HiddenWatch { database: database.clone(), hidden: hidden.clone() });
         let minter = IdMinter::default();
@@ -247,9 +246,9 @@ impl ClusterNode {
             halted: member.halts(),
             raw_clicks: Arc::new(raw_clicks),
             invalid_clicks: Arc::new(invalid_clicks),
-            personal_data: Arc::new(Exporter::new(config.clone(), Arc::clone(&log), database.clone())),
+            privacy_export: Arc::new(Exporter::new(config.privacy_settings(), Arc::clone(&log), database.clone())),
             line_proofs: Arc::new(ArchivedProofs::new(config.clone(), database.clone())),
-            privacy: Arc::new(Intake::new(config.clone(), database.clone())),
+            privacy: Arc::new(Intake::new(config.privacy_settings(), database.clone())),
             hidden,
             postgres: Some(database),
             query_deadline: Duration::from_millis(config.reports.deadline_ms),

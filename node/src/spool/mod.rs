@@ -15,4 +15,4 @@ mod tests;
 
 pub use drain::drain;
 pub use group_commit::Spool;
-pub(crate) use reading::records_of;
+pub use reading::records_of;

@@ -3,6 +3,6 @@
 use super::frames::decode;
 
 /// The records of the raw log that can be read from the file.
-pub(crate) fn records_of(file: &[u8]) -> Vec<Vec<u8>> {
+pub fn records_of(file: &[u8]) -> Vec<Vec<u8>> {
     decode(file).records.into_iter().map(|record| record.value).collect()
 }

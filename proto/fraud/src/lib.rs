@@ -2,7 +2,7 @@
 //!
 //! This crate does no I/O and reads no clock. The modules are in data-path order.
 
-pub use clicktally_fraud_marks::{evidence, listing, lists, reason};
+pub use clicktally_fraud_marks::{evidence, lists, reason};
 
 pub mod settings;
 pub mod sighting;

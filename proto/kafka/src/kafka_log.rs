@@ -112,6 +112,10 @@ impl KafkaLog {
         self.topic_readers_holding(topic, 0, Pace::Prompt)
     }
 
+    pub fn partitioner(&self) -> Partitioner {
+        self.settings.partitioner
+    }
+
     /// The same with room for more fetched bytes, for a caller whose readers wait for one another.
     pub fn topic_readers_holding(
         &self,

@@ -16,7 +16,7 @@ pub const SALTS: u16 = 1 << SALT_BITS;
 pub struct GroupId(pub u16);
 
 /// The unit of work, and the partition of the raw topic: `group * 16 + salt`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ShardId(pub u16);
 
 impl ShardId {

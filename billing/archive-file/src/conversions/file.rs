@@ -19,6 +19,7 @@ use crate::encode::{DAY_MS, EncodedFile, ROWS_PER_BATCH, writer_properties};
 use crate::file_error::FileError;
 use crate::merge::rows_of;
 use crate::raw_record::RawRecord;
+use crate::rows::{Logged, Rows};
 
 static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
     let conversion = |name: &str, kind: DataType| Field::new(name, kind, true);
@@ -76,6 +77,14 @@ pub fn encode_conversions(partition: u16, records: &[RawRecord], refused: &Subje
     Ok(file)
 }
 
+/// The rows that a file of these records would have.
+///
+/// # Errors
+/// `Columns`.
+pub fn conversion_batch(partition: u16, records: &[RawRecord]) -> Result<RecordBatch, FileError> {
+    batch(partition, records, &records.iter().map(|record| Conversion::read(&record.value)).collect::<Vec<_>>())
+}
+
 fn batch(partition: u16, records: &[RawRecord], read: &[Option<Conversion>]) -> Result<RecordBatch, FileError> {
     let all = || read.iter().map(Option::as_ref);
     let numbers = |value: fn(&Conversion) -> Option<u64>| -> ArrayRef {
@@ -113,16 +122,21 @@ pub(super) fn column<'a, T: 'static>(rows: &'a RecordBatch, name: &'static str) 
 pub(super) fn read_conversions(content: &Bytes) -> Result<Vec<Conversion>, FileError> {
     let mut conversions = Vec::new();
     for rows in rows_of(content)? {
-        conversions.extend(conversions_in(&rows?)?);
+        conversions.extend(conversions_in(&rows?)?.into_iter().flatten());
     }
     Ok(conversions)
 }
 
-/// The same of some rows of a file.
-///
-/// # Errors
-/// `Mistyped`.
-pub fn conversions_in(rows: &RecordBatch) -> Result<Vec<Conversion>, FileError> {
+impl Rows {
+    /// Every conversion and retraction, copies too.
+    pub fn conversions(&self) -> Result<impl Iterator<Item = Logged<Conversion>>, FileError> {
+        let conversions = conversions_in(&self.batch)?;
+        self.logged(move |row| conversions[row].clone())
+    }
+}
+
+/// One for each row. `None`: the record is malformed.
+fn conversions_in(rows: &RecordBatch) -> Result<Vec<Option<Conversion>>, FileError> {
     let (numbers, texts) = (|name| column::<UInt64Array>(rows, name), |name| column::<StringArray>(rows, name));
     let (advertisers, times, clicks) = (numbers("advertiser_id")?, numbers("event_time_ms")?, numbers("click_id")?);
     let (names, events, users) = (texts("advertiser_text")?, texts("event_id")?, texts("user_id")?);
@@ -142,5 +156,5 @@ pub fn conversions_in(rows: &RecordBatch) -> Result<Vec<Conversion>, FileError> 
             retracted: retracted.value(row),
         })
     };
-    (0..rows.num_rows()).filter(|row| times.is_valid(*row)).map(conversion).collect()
+    (0..rows.num_rows()).map(|row| times.is_valid(row).then(|| conversion(row)).transpose()).collect()
 }

@@ -3,5 +3,5 @@
 mod file;
 mod in_force;
 
-pub use file::{conversion_schema, conversions_in, encode_conversions};
+pub use file::{conversion_batch, conversion_schema, encode_conversions};
 pub use in_force::{ConversionsInForce, DayConversions};

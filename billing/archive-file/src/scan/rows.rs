@@ -1,6 +1,6 @@
 //! The pass over the rows.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::{AddAssign, Range};
 use std::sync::Arc;
 
@@ -26,6 +26,7 @@ use super::copies::{Copy, Finding, Identity, RECORD_BYTES, ScanMemory, Validity}
 use super::identity_part::IdentityPart;
 use super::labels::Labels;
 use super::texts::{ArchivedText, NamedId, Texts};
+use crate::copy_rules::{CopyFacts, CopyRole, CopyRules};
 use crate::file_error::FileError;
 use crate::touches::{Touch, user_key_of_click};
 use crate::verdicts::Verdicts;
@@ -53,10 +54,7 @@ const RECORDS_MAX: usize = 1 << 31;
 pub struct Allowed {
     /// Whole minutes of event time. Cells are made of clicks within it; all other clicks only tell which copy is first.
     pub span: Range<UnixMillis>,
-    /// A click that is dated further ahead of its arrival is not counted.
-    pub max_ahead_ms: u64,
-    /// Texts whose ids belong to other texts: clicks of these ads and campaigns are not counted.
-    pub texts_without_id: BTreeSet<(u64, String)>,
+    pub copies: CopyRules,
     /// Each decides about its click, whatever the rules at capture say.
     pub verdicts: Arc<Verdicts>,
     pub memory_bytes_max: usize,
@@ -230,7 +228,7 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
         let mut ads = ads.of(text("ad_text"), "ad_text", NamedId::new)?;
         let mut campaigns = campaigns.of(text("campaign_text"), "campaign_text", NamedId::new)?;
 
-        let Allowed { span, max_ahead_ms, texts_without_id, verdicts, .. } = &self.allowed;
+        let Allowed { span, copies, verdicts, .. } = &self.allowed;
         let counts_aside = self.part.is_first();
         let mut aside = SetAside { rows_read: rows.num_rows() as u64, ..SetAside::default() };
         for row in 0..rows.num_rows() {
@@ -247,18 +245,14 @@ impl<R: Fn(CampaignId, UnixMillis, UnixMillis) -> i64> ShardScan<R> {
                     }
                 }
             }
-            if home_shard.value(row) != shard.value(row) {
-                aside.misrouted += 1;
-                continue;
-            }
-            let has_no_id = |id: u64, named: &NamedId| texts_without_id.contains(&(id, named.text().to_owned()));
-            let is_usable = time_ms <= arrival_ms.saturating_add(*max_ahead_ms)
-                && campaign <= ID_MAX
-                && ad <= ID_MAX
-                && (texts_without_id.is_empty()
-                    || !(has_no_id(ad, ads.at(row)) || has_no_id(campaign, campaigns.at(row))));
-            if !is_usable {
-                aside.quarantined += 1;
+            let facts = CopyFacts {
+                is_in_home_shard: home_shard.value(row) == shard.value(row),
+                event_time_ms: time_ms,
+                arrival_ms,
+                names: [(campaign, campaigns.at(row).text()), (ad, ads.at(row).text())],
+            };
+            if let Some(role) = copies.sets_aside_by(facts) {
+                *(if role == CopyRole::Misrouted { &mut aside.misrouted } else { &mut aside.quarantined }) += 1;
                 continue;
             }
             let id = click_id.value(row);
@@ -419,13 +413,7 @@ mod tests {
     /// Counts all of it, in as many parts as the memory asks for: the parts, the clicks, the duplicates, the conflicts.
     fn count(memory_bytes_max: usize) -> (u64, [u64; 4]) {
         let span = DAY_MS..2 * DAY_MS;
-        let allowed = Allowed {
-            span,
-            max_ahead_ms: 0,
-            texts_without_id: BTreeSet::new(),
-            verdicts: Arc::default(),
-            memory_bytes_max,
-        };
+        let allowed = Allowed { span, copies: CopyRules::default(), verdicts: Arc::default(), memory_bytes_max };
         let (mut unread, mut parts, mut sums) = (vec![IdentityPart::default()], 0, [0; 4]);
         while let Some(part) = unread.pop() {
             let scan = ShardScan::new(allowed.clone(), (part, 2_000), |_, _, _| 1, ScanMemory::default());

@@ -79,6 +79,14 @@ pub fn encode_verdicts(partition: u16, records: &[RawRecord]) -> Result<EncodedF
     Ok(file)
 }
 
+/// The rows that a file of these records would have.
+///
+/// # Errors
+/// `Columns`.
+pub fn verdict_batch(partition: u16, records: &[RawRecord]) -> Result<RecordBatch, FileError> {
+    batch(partition, records, &records.iter().map(|record| Verdict::read(&record.value)).collect::<Vec<_>>())
+}
+
 fn batch(partition: u16, records: &[RawRecord], read: &[ReadVerdict]) -> Result<RecordBatch, FileError> {
     let verdicts = || read.iter().map(|read| read.as_ref().ok());
     let numbers = |value: fn(&Verdict) -> u64| -> ArrayRef {

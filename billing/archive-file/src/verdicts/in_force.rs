@@ -11,30 +11,41 @@ use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 
-use super::ranked::RankedVerdict;
+use crate::ranked_verdict::RankedVerdict;
 
-/// The highest verdict for each click id and each campaign and shard that verdicts name with it.
-#[derive(Debug, Clone, Default)]
-pub struct Verdicts {
+/// The highest verdict and the highest observed mark for each click id, and each campaign and shard that verdicts name
+/// with it. `T` is what the reader keeps of a verdict's texts.
+#[derive(Debug, Clone)]
+pub struct Verdicts<T = ()> {
     /// Hashed by the click id alone, so that one look-up finds all verdicts with an id.
-    highest: HashTable<RankedVerdict>,
+    highest: HashTable<(RankedVerdict, T)>,
+}
+
+impl<T> Default for Verdicts<T> {
+    fn default() -> Verdicts<T> {
+        Verdicts { highest: HashTable::new() }
+    }
 }
 
 fn hash_of(click_id: u64) -> u64 {
     FixedState::default().hash_one(click_id)
 }
 
-impl Verdicts {
+impl<T> Verdicts<T> {
     /// Takes a verdict. The order of the calls does not matter.
-    pub fn note(&mut self, verdict: RankedVerdict) {
-        let named = |verdict: &RankedVerdict| (verdict.click_id, verdict.campaign_id, verdict.shard);
-        let is_alike = |known: &RankedVerdict| named(known) == named(&verdict);
-        match self.highest.entry(hash_of(verdict.click_id), is_alike, |known| hash_of(known.click_id)) {
-            Entry::Occupied(known) if known.get().rank() > verdict.rank() => {}
+    pub fn note_with(&mut self, verdict: RankedVerdict, kept: T) {
+        let named = |verdict: &RankedVerdict| (verdict.click_id, verdict.campaign_id, verdict.shard, verdict.decides());
+        let is_alike = |(known, _): &(RankedVerdict, T)| named(known) == named(&verdict);
+        match self.highest.entry(hash_of(verdict.click_id), is_alike, |(known, _)| hash_of(known.click_id)) {
+            Entry::Occupied(known) if known.get().0.rank() > verdict.rank() => {}
             entry => {
-                entry.insert(verdict);
+                entry.insert((verdict, kept));
             }
         }
+    }
+
+    pub fn len(&self) -> usize {
+        self.highest.len()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -45,18 +56,40 @@ impl Verdicts {
         self.highest.allocation_size()
     }
 
-    fn with_id(&self, click_id: u64) -> impl Iterator<Item = &RankedVerdict> {
-        self.highest.iter_hash(hash_of(click_id)).filter(move |verdict| verdict.click_id == click_id)
+    fn with_id(&self, click_id: u64) -> impl Iterator<Item = &(RankedVerdict, T)> {
+        self.highest.iter_hash(hash_of(click_id)).filter(move |(verdict, _)| verdict.click_id == click_id)
     }
 
-    /// The class of the verdict that counts for a click of this campaign and shard. It is never an observed mark.
+    /// The verdict that counts for a click of this campaign and shard. It is never an observed mark.
+    pub fn in_force(&self, click_id: u64, campaign_id: CampaignId, shard: ShardId) -> Option<&(RankedVerdict, T)> {
+        let found = RankedVerdict::in_force(self.with_id(click_id).map(|(verdict, _)| *verdict), campaign_id, shard)?;
+        self.with_id(click_id).find(|(verdict, _)| *verdict == found)
+    }
+
+    /// The highest observed mark on such a click.
+    pub fn observed(&self, click_id: u64, campaign_id: CampaignId, shard: ShardId) -> Option<&(RankedVerdict, T)> {
+        let marks = self.with_id(click_id).filter(|(mark, _)| !mark.decides() && mark.applies_to(campaign_id, shard));
+        marks.max_by_key(|(mark, _)| mark.rank())
+    }
+}
+
+impl Verdicts {
+    /// Takes a verdict, unless it is an observed mark.
+    pub fn note(&mut self, verdict: RankedVerdict) {
+        if verdict.decides() {
+            self.note_with(verdict, ());
+        }
+    }
+
+    /// The class of the verdict in force.
     pub fn of(&self, click_id: u64, campaign_id: CampaignId, shard: ShardId) -> Option<TrafficClass> {
-        RankedVerdict::in_force(self.with_id(click_id).copied(), campaign_id, shard).map(|verdict| verdict.traffic)
+        let candidates = self.with_id(click_id).map(|(verdict, ())| *verdict);
+        RankedVerdict::in_force(candidates, campaign_id, shard).map(|verdict| verdict.traffic)
     }
 
     /// In the order of their click ids.
     pub fn into_sorted(self) -> Vec<RankedVerdict> {
-        let mut sorted: Vec<RankedVerdict> = self.highest.into_iter().collect();
+        let mut sorted: Vec<RankedVerdict> = self.highest.into_iter().map(|(verdict, ())| verdict).collect();
         sorted.sort_unstable_by_key(|verdict| verdict.click_id);
         sorted
     }
@@ -65,8 +98,8 @@ impl Verdicts {
     /// two shards, is two clicks.
     pub fn within(&self, span: &Range<UnixMillis>) -> u64 {
         let mut clicks = 0;
-        for verdict in self.highest.iter().filter(|verdict| span.contains(&verdict.event_time_ms)) {
-            let alike = || self.with_id(verdict.click_id);
+        for (verdict, ()) in self.highest.iter().filter(|(verdict, ())| span.contains(&verdict.event_time_ms)) {
+            let alike = || self.with_id(verdict.click_id).map(|(other, ())| other);
             if alike().any(|other| other.rank() > verdict.rank()) {
                 continue;
             }
@@ -91,7 +124,8 @@ mod tests {
     use prost::Message;
 
     use super::*;
-    use crate::{EncodedFile, FileFacts, RawRecord, encode_verdicts, inspect, ranked_verdicts};
+    use crate::rows::{Origin, Rows, Selection};
+    use crate::{EncodedFile, FileFacts, RawRecord, encode_verdicts, inspect};
 
     fn verdict(click_id: u64, traffic: Class, tier: Tier, decided_at_ms: u64) -> Verdict {
         let event_time_ms = 86_400_000 + click_id;
@@ -108,7 +142,9 @@ mod tests {
 
     /// By way of the temporary form, and in reverse order.
     fn read(content: Vec<u8>) -> Verdicts {
-        let ranked: Vec<RankedVerdict> = ranked_verdicts(content.into(), 0).unwrap().flat_map(Result::unwrap).collect();
+        let rows =
+            Rows::new(Origin::default(), Selection::ALL.of_file(content.into()).unwrap().next().unwrap().unwrap());
+        let ranked: Vec<RankedVerdict> = rows.verdicts().unwrap().map(|verdict| verdict.value.ranked).collect();
         let mut bytes = Vec::new();
         ranked.iter().rev().for_each(|verdict| verdict.put(&mut bytes));
         assert!(RankedVerdict::all_in(&bytes).eq(ranked.into_iter().rev()));

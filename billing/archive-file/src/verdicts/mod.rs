@@ -2,8 +2,6 @@
 
 mod encode;
 mod in_force;
-mod ranked;
 
-pub use encode::{encode_verdicts, verdict_schema};
+pub use encode::{encode_verdicts, verdict_batch, verdict_schema};
 pub use in_force::Verdicts;
-pub use ranked::{RankedVerdict, ranked_verdicts};

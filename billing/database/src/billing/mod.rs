@@ -33,6 +33,7 @@ pub mod nights;
 pub mod past_usage;
 pub mod payments;
 pub mod proofs;
+mod terms_timeline;
 
 pub mod amounts;
 pub mod reconciled_amounts;
@@ -82,3 +83,4 @@ pub use stage::{Stage, StagedCell};
 pub use statement::{
     CampaignRow, DifferenceRow, DocumentRow, LineRow, RunRow, Statement, days_run, has_collisions, statement,
 };
+pub use terms_timeline::{TermsInterval, TermsTimeline};

@@ -114,7 +114,7 @@ impl World {
     /// As a run reads them from the archive.
     pub(super) fn archived_verdicts(&self) -> Verdicts {
         let mut verdicts = Verdicts::default();
-        let ranked = self.verdicts.iter().zip(0..).filter_map(|(verdict, place)| RankedVerdict::of(verdict, place));
+        let ranked = self.verdicts.iter().zip(0..).map(|(verdict, place)| RankedVerdict::of(verdict, place));
         ranked.for_each(|verdict| verdicts.note(verdict));
         verdicts
     }

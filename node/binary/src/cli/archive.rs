@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use clicktally_billing::archive::{self, ArchiveStore, lost_offsets, verify_archive};
+use clicktally_archive::{self as archive, ArchiveStore, lost_offsets, verify_archive};
 use clicktally_database::Database;
 use clicktally_database::billing::{ArchivedStream, LogGap, add_gaps, log_generations};
 use clicktally_node::config::Config;

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use clicktally_billing::archive::ArchiveStore;
+use clicktally_archive::ArchiveStore;
 use clicktally_billing::batch::{self, BatchOptions};
 use clicktally_billing::invoice::{FinalizedDay, Override};
 use clicktally_billing::repricing::reprice;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use clicktally_billing::archive::ArchiveStore;
+use clicktally_archive::ArchiveStore;
 use clicktally_billing::batch::{self, BatchSummary, CAMPAIGNS_NAMED_MAX, Counting};
 use clicktally_billing::bill::TermsTimeline;
 use clicktally_billing::nights::wait_for_inputs;
@@ -52,7 +52,7 @@ pub(super) async fn run_days(
     let reviewer = reviewer(config, deadline).await;
     let mut runs = Vec::new();
     for day in days {
-        reviewer.before_billing(database, &store, day, &options, &SystemClock).await?;
+        reviewer.before_billing(database, &store, day, &options.reading(), &SystemClock).await?;
         let run = batch::run(database, &store, day, &options, &SystemClock);
         let run = with_row_bar(&options.progress, run).await?;
         match output {

@@ -8,10 +8,10 @@ use anyhow::{Context, anyhow};
 use clap::{Args, Subcommand};
 use clicktally_agent::foreign_log::{Input, TableFile};
 use clicktally_api::erasures::PrivacyRequest;
+use clicktally_billing_privacy::{Intake, audit};
 use clicktally_database::Database;
 use clicktally_database::privacy::{find_request, list_erasures};
 use clicktally_node::config::Config;
-use clicktally_node::privacy::{Intake, audit};
 use clicktally_ports::{IntakeError, PrivacyIntake};
 use clicktally_privacy::Subject;
 use clicktally_privacy::request::{Request, RequestKind};
@@ -102,8 +102,11 @@ async fn submit(kind: RequestKind, people: People, wait_s: Option<u64>, output: 
     let database = Database::connect_to_read(&config.postgres.url).await?;
     let what = if people.dry_run { "dry run" } else { kind.as_str() };
     audit(&database, &people.by, &format!("privacy {what} of {} subjects", subjects.len())).await?;
-    let intake = Intake::new(config, database.clone());
-    let failed = |(IntakeError::Refused(reason) | IntakeError::Unavailable(reason)): IntakeError| anyhow!(reason);
+    let intake = Intake::new(config.privacy_settings(), database.clone());
+    let failed = |error| match error {
+        IntakeError::Refused(reason) => anyhow!(reason),
+        IntakeError::Unavailable(cause) => anyhow!(cause),
+    };
     if people.dry_run {
         return show(&intake.count(&subjects).await.map_err(failed)?, output);
     }

@@ -9,14 +9,14 @@ use anyhow::{anyhow, bail};
 use clap::Args;
 use clicktally_agent::terminal::printable;
 use clicktally_api::exports::export_csv;
+use clicktally_billing_privacy::audit;
+use clicktally_billing_privacy::{Exporter, ScanTargets, ScannedFiles};
 use clicktally_database::Database;
-use clicktally_kafka::{KafkaLog, KafkaLogSettings};
+use clicktally_kafka::KafkaLog;
 use clicktally_node::config::Config;
-use clicktally_node::personal_data::{self, Exporter, Sought};
-use clicktally_node::privacy::audit;
-use clicktally_ports::personal_data::{PersonalData, Unexported};
+use clicktally_node::spool::records_of;
+use clicktally_ports::privacy::{PrivacyExport, Unexported};
 use clicktally_privacy::Subject;
-use clicktally_proto::identity::shard_key::Partitioner;
 
 use super::billing::NEEDS_OPERATOR;
 use super::result::show;
@@ -38,12 +38,7 @@ impl Services {
         let config = Config::load(self.config.as_deref())?;
         let database = Database::connect_to_read(&config.postgres.url).await?;
         audit(&database, &self.by, command).await?;
-        let log = KafkaLog::connect(KafkaLogSettings {
-            connection: config.log.connection(),
-            partitioner: Partitioner::new(config.cluster.groups),
-            replication: None,
-            fetch: config.log.fetch,
-        })?;
+        let log = config.kafka_reader()?;
         Ok((config, database, log))
     }
 }
@@ -83,9 +78,10 @@ pub(super) async fn export(command: ExportCommand, output: Option<Output>) -> an
     let ExportCommand { user_id, ip_address, services } = command;
     let subject = Subject::of(user_id.as_deref(), ip_address.as_deref()).map_err(|error| anyhow!(error))?;
     let (config, database, log) = services.open("privacy export").await?;
-    let export = match Exporter::new(config, Arc::new(log), database).export(&subject).await {
+    let export = match Exporter::new(config.privacy_settings(), Arc::new(log), database).export(&subject).await {
         Ok(export) => export,
-        Err(Unexported::TooLarge(reason) | Unexported::Unavailable(reason)) => bail!(reason),
+        Err(Unexported::TooLarge(reason)) => bail!(reason),
+        Err(Unexported::Unavailable(cause)) => bail!("the clicks cannot be read: {cause}"),
     };
     let text = match output {
         None => String::from_utf8(export_csv(export)?)?,
@@ -101,9 +97,17 @@ pub(super) async fn export(command: ExportCommand, output: Option<Output>) -> an
 
 /// Exits with 2 if a value is found, or else with 1 if a store cannot be read.
 pub(super) async fn scan(command: ScanCommand, output: Output) -> anyhow::Result<ExitCode> {
-    let sought = Sought::of(&command.user_id, &command.ip_address, &command.text).map_err(|error| anyhow!(error))?;
+    let targets =
+        ScanTargets::of(&command.user_id, &command.ip_address, &command.text).map_err(|error| anyhow!(error))?;
     let (config, database, log) = command.services.open("privacy scan").await?;
-    let scan = personal_data::scan(&config, &database, &log, &sought, &command.path).await;
+    let own_spool = Some(PathBuf::from(&config.capture.spool_dir)).filter(|folder| folder.exists());
+    let files = ScannedFiles {
+        archive_location: config.archive_location(),
+        data_dir: config.node.data_dir.clone(),
+        paths: own_spool.into_iter().chain(config.fraud.list_files().map(PathBuf::from)).chain(command.path).collect(),
+        records_of_spool: records_of,
+    };
+    let scan = clicktally_billing_privacy::scan(&files, &database, &log, &targets).await;
     if output == Output::Json {
         show(&scan, output)?;
     } else {

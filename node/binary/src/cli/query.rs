@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
+use clicktally_archive::ArchiveStore;
 use clicktally_billing::Day;
 use clicktally_billing::ad_hoc::{AnswerForm, QueryOptions, STACK_BYTES, answer};
-use clicktally_billing::archive::ArchiveStore;
 use clicktally_billing::batch::RowProgress;
 use clicktally_database::Database;
 use clicktally_node::config::Config;

@@ -2,17 +2,17 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use clicktally_agent::terminal::printable;
+use clicktally_archive::ArchiveStore;
 use clicktally_billing::Day;
-use clicktally_billing::archive::ArchiveStore;
-use clicktally_billing::trace::{BillOutcome, CopyRole, Lineage, Sought, TracedCopy, Tracer};
+use clicktally_billing::trace::{BillOutcome, CopyRole, Lineage, TraceTarget, TracedCopy, Tracer};
 use clicktally_database::Database;
 use clicktally_node::config::Config;
-use clicktally_node::trace::trace;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::id_of;
 use clicktally_proto::identity::ids::{ClickId, SNOWFLAKE_EPOCH_MS};
@@ -56,15 +56,15 @@ pub struct TraceCommand {
 }
 
 impl TraceCommand {
-    fn sought(&self) -> anyhow::Result<Sought> {
+    fn target(&self) -> anyhow::Result<TraceTarget> {
         Ok(match (self.click_id, &self.source, &self.event_id, &self.campaign) {
-            (Some(id), ..) => Sought::Click(ClickId(id)),
+            (Some(id), ..) => TraceTarget::Click(ClickId(id)),
             (None, Some(source), Some(event_id), Some(campaign)) => {
                 let campaign = id_of(campaign).map_err(|fault| anyhow!("--campaign {fault}"))?;
-                Sought::Click(ClickId::foreign(source, campaign, event_id))
+                TraceTarget::Click(ClickId::foreign(source, campaign, event_id))
             }
             (None, Some(source), Some(event_id), None) => {
-                Sought::Event { source: source.clone(), event_id: event_id.clone() }
+                TraceTarget::Event { source: source.clone(), event_id: event_id.clone() }
             }
             _ => bail!("give a click id, or --source and --event-id"),
         })
@@ -84,7 +84,7 @@ impl TraceCommand {
 
 pub(super) async fn run(command: TraceCommand, output: Output) -> anyhow::Result<ExitCode> {
     let now_ms = SystemClock.now_ms();
-    let (sought, (from, to)) = (command.sought()?, command.days(now_ms)?);
+    let (target, (from, to)) = (command.target()?, command.days(now_ms)?);
     let config = Config::load(command.config.as_deref())?;
     let database = Database::connect_to_read(&config.postgres.url).await?;
     let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;
@@ -92,7 +92,7 @@ pub(super) async fn run(command: TraceCommand, output: Output) -> anyhow::Result
     use_exported_rules(&mut options, &database, &config).await?;
     let tracer =
         Tracer { database: &database, store: &store, options: &options, now_ms, has_billing: !command.no_billing };
-    let mut trace = trace(&config, &tracer, &sought, from..=to).await?;
+    let mut trace = tracer.trace(Some(Arc::new(config.kafka_reader()?)), &target, from..=to).await?;
     if trace.clicks.is_empty() {
         trace.warnings.push(format!(
             "no such click is stored with an event time from {from} to {to}. Search other days with --from and --to, \

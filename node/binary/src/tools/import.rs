@@ -16,8 +16,8 @@ use clicktally_agent::foreign_log::{AdCatalogue, CampaignIfNone, LogFile, LogOpt
 use clicktally_agent::load::playback::totals::{Ledger, RowGroup, create_list};
 use clicktally_agent::token::TokenOptions;
 use clicktally_agent::watch::opening::{BEGINNING_BYTES_MAX, run_id};
+use clicktally_archive::{ArchiveStore, Importer};
 use clicktally_billing::BillingError;
-use clicktally_billing::archive::{ArchiveStore, Importer};
 use clicktally_billing::batch::{CAMPAIGNS_NAMED_MAX, wait_until_terms_exported};
 use clicktally_capture::arrival::Arrival;
 use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check};

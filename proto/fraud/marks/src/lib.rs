@@ -8,5 +8,4 @@ pub mod reason;
 pub mod evidence;
 pub mod lists;
 
-pub mod listing;
 pub mod tally;

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
+use clicktally_archive::ArchiveStore;
 use clicktally_billing::Day;
-use clicktally_billing::archive::ArchiveStore;
-use clicktally_billing::fraud::train;
 use clicktally_billing::nights::wait_for_inputs;
+use clicktally_billing_fraud::train;
 use clicktally_database::Database;
 use clicktally_database::fraud::models::Promotion;
 use clicktally_fraud::settings::Mode;
@@ -100,7 +100,7 @@ pub(super) async fn run(command: FraudCommand, output: Output) -> anyhow::Result
             use_exported_rules(&mut options, &database, &config).await?;
             // Training writes no verdicts, so it waits for none.
             let reviewer = reviewer(&config, Duration::ZERO).await;
-            let model = train(&database, &store, &reviewer, &options, &SystemClock).await?;
+            let model = train(&database, &store, &reviewer, &options.reading(), &SystemClock).await?;
             models::show_trained(&database, &model, output).await
         }
         FraudAction::Promote { file, model, by, reason } => {
@@ -135,7 +135,7 @@ async fn rescore(
     let (reviewer, groups) = (reviewer(config, deadline).await, config.cluster.groups);
     let options =
         wait_for_inputs(&database, &reviewer.log, groups, deadline, config.batch_options(), &SystemClock).await?;
-    let reviewed = reviewer.rescore(&database, &store, day, is_dry_run, &options, &SystemClock).await?;
+    let reviewed = reviewer.rescore(&database, &store, day, is_dry_run, &options.reading(), &SystemClock).await?;
     if output == Output::Json {
         return show(&reviewed, output);
     }

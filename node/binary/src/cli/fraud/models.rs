@@ -1,7 +1,7 @@
 //! `clicktally fraud models` and `fraud promote`: the models and their promotions, as people read them.
 
-use clicktally_billing::archive::ArchiveStore;
-use clicktally_billing::fraud::models::{self, ChosenModels};
+use clicktally_archive::ArchiveStore;
+use clicktally_billing_fraud::models::{self, ChosenModels};
 use clicktally_database::Database;
 use clicktally_database::fraud::models::{Promotion, StoredModel, all_models, all_promotions};
 use clicktally_proto::text::time::format_time;

@@ -54,12 +54,12 @@ const ONLY_IN: [(&str, &[&str]); 9] = [
     ("kafka-protocol", &["clicktally-kafka"]),
     ("datafusion", &["clicktally-billing"]),
     ("datafusion-distributed", &["clicktally-billing"]),
-    ("parquet", &["clicktally-billing", "clicktally-archive-file", "clicktally-forms"]),
+    ("parquet", &["clicktally-billing", "clicktally-archive", "clicktally-archive-file", "clicktally-forms"]),
     ("actix", &["clicktally-runtime", "clicktally-stream"]),
 ];
 
 /// Text that production code may contain only in these files or folders, and why.
-const TEXT_ONLY_IN: [(&str, &[&str], &str); 7] = [
+const TEXT_ONLY_IN: [(&str, &[&str], &str); 9] = [
     (
         "bootstrap.servers",
         &["proto/kafka/src/connection", "deploy/embedded/src/mirror.rs"],
@@ -68,6 +68,12 @@ const TEXT_ONLY_IN: [(&str, &[&str], &str); 7] = [
     ("ClientConfig::new", &["proto/kafka/src/connection"], "Kafka clients are made in one room"),
     ("sqlx::query", &["billing/database/src", "chaos-tests/suites/src/database.rs"], "one crate owns the SQL schema"),
     ("sqlx::raw_sql", &["billing/database/src"], "one crate owns the SQL schema"),
+    ("ProjectionMask", &["billing/archive-file/src"], "one crate names the archive's columns"),
+    (
+        "column_by_name",
+        &["billing/archive-file/src", "billing/src/batch/cell_columns.rs"],
+        "the second reads results of SQL",
+    ),
     ("bincode::", &["proto/src/codec.rs"], "one codec"),
     (
         "std::fs::",
@@ -218,11 +224,13 @@ fn no_two_files_or_folders_of_a_crate_import_each_other() {
 
 /// A change of a query, a route or a threshold rebuilds few crates, and the agent stays small.
 #[test]
-fn stream_agent_and_routes_are_built_without_what_they_do_not_need() {
+fn crates_are_built_without_what_they_do_not_need() {
     let workspace = workspace();
     for (folder, absent) in [
         ("node/stream", ["clicktally-api", "clicktally-billing", "datafusion"]),
         ("node/agent", ["clicktally-database", "openraft", "datafusion"]),
+        ("billing/fraud", ["clicktally-billing", "openraft", "datafusion"]),
+        ("billing/privacy", ["clicktally-billing", "clicktally-fraud", "datafusion"]),
         ("api", ["clicktally-fraud", "clicktally-anomaly", "datafusion"]),
     ] {
         let closure = workspace.closure(folder);

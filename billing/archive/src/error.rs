@@ -1,0 +1,128 @@
+//! What can go wrong with the archive, sorted by the caller's next move.
+
+use std::path::PathBuf;
+
+use arrow::error::ArrowError;
+use clicktally_archive_file::FileError;
+use clicktally_database::DatabaseError;
+use clicktally_proto::click_log::LogError;
+use clicktally_proto::next_move::{Failure, NextMove};
+use parquet::errors::ParquetError;
+use thiserror::Error;
+use tokio::task::JoinError;
+
+#[derive(Debug, Error)]
+pub enum ArchiveError {
+    // These know their own next move.
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+    #[error("the archive cannot read the log: {0}")]
+    Log(#[from] LogError),
+
+    // Retry.
+    #[error("object store: {0}")]
+    Store(#[from] object_store::Error),
+    #[error(
+        "the archive cannot write in {folder}: {source}; free space on that disk, or fix it. Nothing is lost \
+         meanwhile: what is not archived is read again from the log, for as long as the log keeps it"
+    )]
+    Folder { folder: String, source: std::io::Error },
+    #[error("a temporary file in {folder} failed: {source}; free space there, or set TMPDIR to another folder")]
+    TemporaryFile { folder: PathBuf, source: std::io::Error },
+    #[error(
+        "the archive did not reach the offsets asked for within {waited_ms} ms: {missing} shards are behind; is a node with the archive role running?"
+    )]
+    ArchiveBehind { waited_ms: u64, missing: usize },
+    #[error("the archive is more than {mib} MiB behind Kafka: check that the archiver runs")]
+    FarBehind { mib: usize },
+
+    // Reject.
+    #[error("'{url}' is not an archive location: {detail}; give a folder or s3://bucket/prefix")]
+    StoreLocation { url: String, detail: String },
+
+    // Halt.
+    #[error(
+        "{location} is not this cluster's archive: {detail}; set [archive] location to the same bucket or shared folder \
+         on every node, and move all files there, archive-id too"
+    )]
+    OtherArchive { location: String, detail: String },
+    #[error("the archive has read shard {shard} up to offset {due}, and its reader delivers offset {found} again")]
+    OffsetRepeated { shard: u16, due: u64, found: u64 },
+    #[error("the archive lacks offsets {from} to {to} of shard {shard}")]
+    NotArchived { shard: u16, from: u64, to: u64 },
+    #[error("archive file {file} is not the one in the manifest (sha256 {found}, not {expected}); restore it")]
+    FileChanged { file: String, expected: String, found: String },
+    #[error(transparent)]
+    File(#[from] FileError),
+    #[error("an amount or a count overflows: {0}")]
+    Overflow(&'static str),
+    #[error("a worker thread ended early: {0}")]
+    Worker(#[from] JoinError),
+    #[error("the archive's fetcher ended early")]
+    FetcherEnded,
+}
+
+/// A read of a range fails as a read of the whole file would.
+impl From<ParquetError> for ArchiveError {
+    fn from(error: ParquetError) -> ArchiveError {
+        let ParquetError::External(cause) = error else { return FileError::from(error).into() };
+        match cause.downcast::<object_store::Error>() {
+            Ok(cause) => ArchiveError::Store(*cause),
+            Err(cause) => FileError::from(ParquetError::External(cause)).into(),
+        }
+    }
+}
+
+impl From<ArrowError> for ArchiveError {
+    fn from(error: ArrowError) -> ArchiveError {
+        FileError::from(error).into()
+    }
+}
+
+impl Failure for ArchiveError {
+    fn next_move(&self) -> NextMove {
+        ArchiveError::next_move(self)
+    }
+}
+
+impl ArchiveError {
+    pub fn next_move(&self) -> NextMove {
+        use ArchiveError as E;
+        match self {
+            E::Database(error) => error.next_move(),
+            E::Log(error) => error.next_move(),
+            E::Store(error) => next_move_of_store(error),
+            E::Folder { .. } | E::TemporaryFile { .. } | E::ArchiveBehind { .. } | E::FarBehind { .. } => {
+                NextMove::Retry
+            }
+            E::StoreLocation { .. } => NextMove::Reject,
+            E::OtherArchive { .. }
+            | E::OffsetRepeated { .. }
+            | E::NotArchived { .. }
+            | E::FileChanged { .. }
+            | E::File(_)
+            | E::Overflow(_)
+            | E::Worker(_)
+            | E::FetcherEnded => NextMove::Halt,
+        }
+    }
+}
+
+/// The client has retried what passes already; what names the request or the credentials does not pass.
+fn next_move_of_store(error: &object_store::Error) -> NextMove {
+    use object_store::Error as E;
+    match error {
+        E::PermissionDenied { .. }
+        | E::Unauthenticated { .. }
+        | E::UnknownConfigurationKey { .. }
+        | E::InvalidPath { .. } => NextMove::Reject,
+        // A file of the manifest is gone.
+        E::NotFound { .. } => NextMove::Halt,
+        _ => NextMove::Retry,
+    }
+}
+
+/// Integers cross into PostgreSQL as `bigint`.
+pub(crate) fn bigint(value: u64, what: &'static str) -> Result<i64, ArchiveError> {
+    i64::try_from(value).map_err(|_| ArchiveError::Overflow(what))
+}

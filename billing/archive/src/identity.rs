@@ -1,0 +1,86 @@
+//! One database describes one archive. Both hold the same id, and every opener compares them.
+//!
+//! Without it, nodes with different locations would each write a part of the manifest's files, and none could bill.
+
+use clicktally_database::billing::archive_identity::{
+    ArchiveIdentity, archive_identity, draw_archive_id, name_archive, newest_archived_file,
+};
+use clicktally_database::{AdvisoryLock, Database};
+
+use crate::error::ArchiveError;
+use crate::store::{ArchiveStore, ID_FILE};
+
+/// Written and deleted again by [`ArchiveStore::examine`].
+const PROBE_FILE: &str = "doctor-probe";
+
+impl ArchiveStore {
+    /// Opens the archive that the database describes. The first opener gives both their id. Each later write checks
+    /// the id again, so that a lost mount gets no file.
+    ///
+    /// # Errors
+    /// `OtherArchive`; as [`ArchiveStore::open`]; `Store`; `Database`.
+    pub async fn open_own(location: &str, database: &Database) -> Result<ArchiveStore, ArchiveError> {
+        let store = ArchiveStore::open(location)?;
+        let identity = match archive_identity(database).await? {
+            Some(identity) => identity,
+            None => store.adopt(database).await?,
+        };
+        let store = store.with_identity(identity);
+        store.require_identity().await?;
+        Ok(store)
+    }
+
+    /// Fails where [`ArchiveStore::open_own`] or a write would. Creates no folder, and gives no id.
+    ///
+    /// # Errors
+    /// As [`ArchiveStore::open_own`]; `Folder`.
+    pub async fn examine(location: &str, database: Option<&Database>) -> Result<(), ArchiveError> {
+        let (identity, newest) = match database {
+            Some(database) => (archive_identity(database).await?, newest_archived_file(database).await?),
+            None => (None, None),
+        };
+        if ArchiveStore::is_absent_folder(location) {
+            let detail = "the folder does not exist, and PostgreSQL describes an archive".to_owned();
+            let is_new = identity.is_none() && newest.is_none();
+            return if is_new { Ok(()) } else { Err(ArchiveError::OtherArchive { location: location.into(), detail }) };
+        }
+        let mut store = ArchiveStore::open(location)?;
+        match identity {
+            Some(identity) => store = store.with_identity(identity),
+            None => store.require_file(newest).await?,
+        }
+        store.put(PROBE_FILE, Vec::new()).await?;
+        store.remove(PROBE_FILE).await?;
+        store.files(PROBE_FILE).await.map(drop)
+    }
+
+    /// An archive from before there were ids is recognised by its newest file. One that has an id keeps it, because
+    /// the database may be new or an older copy.
+    async fn adopt(&self, database: &Database) -> Result<ArchiveIdentity, ArchiveError> {
+        let mut session = database.lock(AdvisoryLock::ArchiveIdentity).await?;
+        if let Some(identity) = archive_identity(database).await? {
+            return Ok(identity);
+        }
+        self.require_file(newest_archived_file(database).await?).await?;
+        let id = match self.found_id().await? {
+            Some(id) => id,
+            None => {
+                let id = draw_archive_id(&mut session).await?;
+                self.put(ID_FILE, format!("{id}\n").into_bytes()).await?;
+                id
+            }
+        };
+        let identity = ArchiveIdentity { id, location: self.location().to_owned() };
+        name_archive(&mut session, &identity).await?;
+        Ok(identity)
+    }
+
+    async fn require_file(&self, file: Option<String>) -> Result<(), ArchiveError> {
+        match file {
+            Some(file) if !self.has(&file).await? => {
+                Err(self.other_archive(format!("it lacks {file}, the newest file of the manifest")))
+            }
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,19 @@
+//! Reads the archive back: as typed rows ([`Reader`]), or as the records that Kafka delivered ([`ArchivedRecords`]).
+
+mod records_to_end;
+mod stored_file;
+mod tail;
+
+mod reader;
+
+mod conversions;
+mod repeats;
+
+mod archived_log;
+mod archived_records;
+
+pub use archived_log::ArchivedLog;
+pub use archived_records::ArchivedRecords;
+pub use conversions::{conversions_of_day, wait_for_conversions};
+pub use reader::{ReadOptions, Reader, RowStream, Scope};
+pub use records_to_end::RecordsToEnd;

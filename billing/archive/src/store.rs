@@ -1,0 +1,279 @@
+//! Where archive files live: a local folder or an S3 bucket, behind one durable write.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use clicktally_database::billing::ManifestFile;
+use clicktally_database::billing::archive_identity::ArchiveIdentity;
+use futures::{StreamExt, TryStreamExt};
+use object_store::aws::AmazonS3Builder;
+use object_store::local::LocalFileSystem;
+use object_store::path::Path as ObjectPath;
+use object_store::{ObjectStore, ObjectStoreExt};
+use ring::digest;
+
+use crate::error::ArchiveError;
+use crate::off_thread::off_thread;
+
+/// In hexadecimal. This implementation takes half the time of `sha2` on processors that have no instructions for it.
+pub fn sha256_of(content: &[u8]) -> String {
+    hex::encode(digest::digest(&digest::SHA256, content))
+}
+
+/// Refuses a file whose SHA-256, in hexadecimal, is not the one in the manifest.
+pub fn require_hash(file: &ManifestFile, found: String) -> Result<(), ArchiveError> {
+    if found == file.sha256 {
+        return Ok(());
+    }
+    Err(ArchiveError::FileChanged { file: file.file.clone(), expected: file.sha256.clone(), found })
+}
+
+/// In the root of the archive.
+pub(crate) const ID_FILE: &str = "archive-id";
+/// A larger file goes to a bucket in parts of this size. Each request has a deadline and retries of its own.
+const PART_BYTES: usize = 8 << 20;
+const PARTS_AT_ONCE: usize = 4;
+
+/// Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct ArchiveStore {
+    objects: Arc<dyn ObjectStore>,
+    /// Where the archive is within them. `PrefixStore` of `object_store` 0.13 leaves its prefix in the answer to a
+    /// HEAD. DataFusion then takes the file for another one, and reads no row of it.
+    prefix: ObjectPath,
+    /// For a folder: where it is, because `object_store` does not sync what it writes.
+    folder: Option<PathBuf>,
+    /// As configured, for messages.
+    location: Arc<str>,
+    /// What PostgreSQL knows the archive by. `None`: it is not compared.
+    identity: Option<Arc<ArchiveIdentity>>,
+}
+
+impl ArchiveStore {
+    /// A folder (created if absent), or `s3://bucket/prefix` with the usual `AWS_…` environment. Compares nothing: see
+    /// [`ArchiveStore::open_own`].
+    ///
+    /// # Errors
+    /// `StoreLocation`, naming what is wrong with it.
+    pub fn open(location: &str) -> Result<ArchiveStore, ArchiveError> {
+        let refused = |detail: String| ArchiveError::StoreLocation { url: location.to_owned(), detail };
+        let Some(rest) = location.strip_prefix("s3://") else {
+            return Self::open_folder(folder_at(location)).map_err(refused);
+        };
+        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+        if bucket.is_empty() {
+            return Err(refused("the bucket's name is missing".to_owned()));
+        }
+        let bucket =
+            AmazonS3Builder::from_env().with_bucket_name(bucket).build().map_err(|e| refused(e.to_string()))?;
+        Ok(ArchiveStore {
+            objects: Arc::new(bucket),
+            prefix: prefix.into(),
+            folder: None,
+            location: location.into(),
+            identity: None,
+        })
+    }
+
+    fn open_folder(folder: &Path) -> Result<ArchiveStore, String> {
+        std::fs::create_dir_all(folder).map_err(|e| e.to_string())?;
+        let folder = folder.canonicalize().map_err(|e| e.to_string())?;
+        let objects = LocalFileSystem::new_with_prefix(&folder).map_err(|e| e.to_string())?;
+        let (prefix, location) = (ObjectPath::default(), folder.display().to_string().into());
+        Ok(ArchiveStore { objects: Arc::new(objects), prefix, folder: Some(folder), location, identity: None })
+    }
+
+    pub(crate) fn is_absent_folder(location: &str) -> bool {
+        !location.starts_with("s3://") && !folder_at(location).exists()
+    }
+
+    pub(crate) fn location(&self) -> &str {
+        &self.location
+    }
+
+    pub(crate) fn with_identity(self, identity: ArchiveIdentity) -> ArchiveStore {
+        ArchiveStore { identity: Some(Arc::new(identity)), ..self }
+    }
+
+    /// The id that this location holds now.
+    pub async fn found_id(&self) -> Result<Option<String>, ArchiveError> {
+        let text = self.read_if_present(ID_FILE).await?;
+        Ok(text.map(|text| String::from_utf8_lossy(&text).trim().to_owned()).filter(|id| !id.is_empty()))
+    }
+
+    pub(crate) async fn require_identity(&self) -> Result<(), ArchiveError> {
+        let Some(ArchiveIdentity { id, location }) = self.identity.as_deref() else { return Ok(()) };
+        let found = match self.found_id().await? {
+            Some(found) if found == *id => return Ok(()),
+            Some(found) => format!("its file {ID_FILE} holds {}", found.escape_debug()),
+            None => format!("it has no file {ID_FILE}"),
+        };
+        Err(self.other_archive(format!("{found}, and PostgreSQL describes the archive {id}, first seen at {location}")))
+    }
+
+    pub(crate) fn other_archive(&self, detail: String) -> ArchiveError {
+        ArchiveError::OtherArchive { location: self.location.to_string(), detail }
+    }
+
+    pub(crate) async fn has(&self, name: &str) -> Result<bool, ArchiveError> {
+        match self.objects.head(&self.path(name)).await {
+            Err(object_store::Error::NotFound { .. }) => Ok(false),
+            found => Ok(found.map(|_| true)?),
+        }
+    }
+
+    async fn upload(&self, path: &ObjectPath, content: Bytes) -> object_store::Result<()> {
+        if content.len() <= PART_BYTES {
+            return self.objects.put(path, content.into()).await.map(drop);
+        }
+        let mut upload = self.objects.put_multipart(path).await?;
+        let parts: Vec<_> =
+            content.chunks(PART_BYTES).map(|part| upload.put_part(content.slice_ref(part).into())).collect();
+        let mut sent = futures::stream::iter(parts).buffer_unordered(PARTS_AT_ONCE).try_collect::<()>().await;
+        if sent.is_ok() {
+            sent = upload.complete().await.map(drop);
+        }
+        if sent.is_err() {
+            // A lifecycle rule of the bucket removes the parts if this fails too.
+            let _ = upload.abort().await;
+        }
+        sent
+    }
+
+    /// Writes a file whole and durably, replacing one of the same name.
+    ///
+    /// Callers name files by what they hold, and hold the lock of their writer: what is replaced can only be an orphan.
+    pub async fn put(&self, name: &str, content: Vec<u8>) -> Result<(), ArchiveError> {
+        self.require_identity().await?;
+        let Some(folder) = &self.folder else { return Ok(self.upload(&self.path(name), content.into()).await?) };
+        let path = folder.join(name);
+        let root = folder.clone();
+        tokio::task::spawn_blocking(move || write_synced(&root, &path, &content))
+            .await?
+            .map_err(|source| ArchiveError::Folder { folder: folder.display().to_string(), source })
+    }
+
+    /// SHA-256 of a file as it is stored now, in hexadecimal; reads it in pieces.
+    pub async fn sha256(&self, name: &str) -> Result<String, ArchiveError> {
+        let mut pieces = self.objects.get(&self.path(name)).await?.into_stream();
+        let mut hasher = digest::Context::new(&digest::SHA256);
+        while let Some(piece) = pieces.next().await {
+            hasher.update(&piece?);
+        }
+        Ok(hex::encode(hasher.finish()))
+    }
+
+    /// The names of all files in a folder, and in those below it.
+    pub async fn files(&self, folder: &str) -> Result<Vec<String>, ArchiveError> {
+        let name =
+            |path: ObjectPath| path.parts().skip(self.prefix.parts().count()).collect::<ObjectPath>().to_string();
+        let files = self.objects.list(Some(&self.path(folder))).map_ok(|file| name(file.location));
+        Ok(files.try_collect().await?)
+    }
+
+    /// A file that is gone already is no error.
+    ///
+    /// # Errors
+    /// `Store`.
+    pub async fn remove(&self, name: &str) -> Result<(), ArchiveError> {
+        match self.objects.delete(&self.path(name)).await {
+            Err(object_store::Error::NotFound { .. }) => Ok(()),
+            deleted => Ok(deleted?),
+        }
+    }
+
+    /// A whole file, as it is stored now.
+    pub async fn read(&self, name: &str) -> Result<Bytes, ArchiveError> {
+        Ok(self.objects.get(&self.path(name)).await?.bytes().await?)
+    }
+
+    /// `None`: the store has no such file.
+    pub async fn read_if_present(&self, name: &str) -> Result<Option<Bytes>, ArchiveError> {
+        match self.read(name).await {
+            Err(ArchiveError::Store(object_store::Error::NotFound { .. })) => Ok(None),
+            read => read.map(Some),
+        }
+    }
+
+    /// A whole file of the manifest. Fails with `FileChanged` unless it has the manifest's hash.
+    pub async fn read_verified(&self, file: &ManifestFile) -> Result<Bytes, ArchiveError> {
+        let (content, file) = (self.read(&file.file).await?, file.clone());
+        off_thread(move || require_hash(&file, sha256_of(&content)).map(|()| content)).await
+    }
+
+    /// Where a file is within [`ArchiveStore::objects`].
+    pub fn path(&self, name: &str) -> ObjectPath {
+        self.prefix.parts().chain(ObjectPath::from(name).parts()).collect()
+    }
+
+    pub fn objects(&self) -> Arc<dyn ObjectStore> {
+        self.objects.clone()
+    }
+}
+
+fn folder_at(location: &str) -> &Path {
+    Path::new(location.strip_prefix("file://").unwrap_or(location))
+}
+
+/// 1. Content under a temporary name, synced; 2. renamed; 3. every folder above it synced, up to the root: after a
+///    power cut the file is there whole or not at all.
+fn write_synced(root: &Path, path: &Path, content: &[u8]) -> std::io::Result<()> {
+    let parent = path.parent().unwrap_or(root);
+    std::fs::create_dir_all(parent)?;
+    // Not ending in .parquet: nothing that lists the folder mistakes it for a file.
+    let temporary = path.with_extension("partial");
+    let write = || {
+        let mut file = std::fs::File::create(&temporary)?;
+        file.write_all(content)?;
+        file.sync_all()?;
+        std::fs::rename(&temporary, path)
+    };
+    if let Err(error) = write() {
+        // The next attempt may have another name: on a full disk, halves of files must not pile up.
+        let _ = std::fs::remove_file(&temporary);
+        return Err(error);
+    }
+    for folder in parent.ancestors().take_while(|folder| folder.starts_with(root)) {
+        std::fs::File::open(folder)?.sync_all()?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_proto::next_move::NextMove;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_file_written_is_the_file_hashed_and_a_second_write_replaces_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = ArchiveStore::open(folder.path().to_str().unwrap()).unwrap();
+        for content in ["one", "two"] {
+            store.put("raw/hour=x/a.parquet", content.into()).await.unwrap();
+            assert_eq!(store.sha256("raw/hour=x/a.parquet").await.unwrap(), sha256_of(content.as_bytes()));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_file_that_cannot_be_written_leaves_nothing_and_names_the_folder_and_the_remedy() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = ArchiveStore::open(folder.path().to_str().unwrap()).unwrap();
+        // As the last step of a write, the rename fails like any other.
+        std::fs::create_dir_all(folder.path().join("raw/a.parquet/in the way")).unwrap();
+        let error = store.put("raw/a.parquet", "content".into()).await.unwrap_err();
+        assert_eq!(error.next_move(), NextMove::Retry);
+        assert!(error.to_string().contains("free space"), "{error}");
+        assert!(error.to_string().contains(store.folder.as_ref().unwrap().to_str().unwrap()), "{error}");
+        let left: Vec<_> =
+            std::fs::read_dir(folder.path().join("raw")).unwrap().map(|e| e.unwrap().file_name()).collect();
+        assert_eq!(left, ["a.parquet"]);
+    }
+
+    #[test]
+    fn a_bucket_without_a_name_is_refused() {
+        assert!(matches!(ArchiveStore::open("s3:///x"), Err(ArchiveError::StoreLocation { .. })));
+    }
+}

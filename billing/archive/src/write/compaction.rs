@@ -1,0 +1,162 @@
+//! Merges the small files of an hour that is over (docs/decisions/068-compaction.md).
+//!
+//! Reads: the manifest, and files, each compared with its hash. Writes: the merged file, then its row in the place of
+//! its parts. Promises: every query finds each record once, and a run finds the files that it was computed from. On
+//! restart: a merged file without a row is an orphan, and is written again.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use clicktally_archive_file::{MergedFile, merge};
+use clicktally_database::billing::compaction::{Successor, forget_replaced, mergeable_files, replace_files};
+use clicktally_database::billing::{IMPORTS, ManifestFile};
+use clicktally_database::{Database, LockSession};
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::fault;
+
+use super::buffer::Segment;
+use crate::error::{ArchiveError, bigint};
+use crate::store::{ArchiveStore, sha256_of};
+
+/// An hour is merged so long after its begin. The archiver has written its last file by then.
+const HOUR_CLOSED: TimeDelta = TimeDelta::minutes(70);
+const _: () = assert!(HOUR_CLOSED.num_minutes() > 60, "only hours that are over are merged");
+/// Older files are those of runs, or were left while compaction was off.
+const HOURS_SEARCHED: TimeDelta = TimeDelta::days(7);
+
+/// What is left to merge.
+#[derive(Debug)]
+pub struct Compaction {
+    groups: std::vec::IntoIter<Vec<ManifestFile>>,
+}
+
+impl Compaction {
+    /// `bytes_max`: the most that the parts of one file have together. Merging takes twice as much memory.
+    ///
+    /// # Errors
+    /// `Database`.
+    pub async fn plan(database: &Database, bytes_max: u64, now_ms: UnixMillis) -> Result<Compaction, ArchiveError> {
+        let files = mergeable_files(database, closed_hours(now_ms)?).await?;
+        Ok(Compaction { groups: groups(files, bytes_max).into_iter() })
+    }
+}
+
+fn closed_hours(now_ms: UnixMillis) -> Result<Range<DateTime<Utc>>, ArchiveError> {
+    let now = DateTime::from_timestamp_millis(bigint(now_ms, "the time")?).ok_or(ArchiveError::Overflow("the time"))?;
+    Ok(now - HOURS_SEARCHED..now - HOUR_CLOSED)
+}
+
+/// Files that follow each other within one hour of one shard; at least two in each group. `files` are in the order of
+/// the manifest. An import writes large files.
+fn groups(files: Vec<ManifestFile>, bytes_max: u64) -> Vec<Vec<ManifestFile>> {
+    let place = |file: &ManifestFile| (file.stream, file.log_generation, file.shard, file.hour);
+    let (mut groups, mut bytes) = (Vec::<Vec<ManifestFile>>::new(), 0_u64);
+    for file in files.into_iter().filter(|file| file.log_generation != IMPORTS) {
+        bytes = bytes.saturating_add(file.bytes);
+        let continues = |last: &ManifestFile| place(last) == place(&file) && last.offset_to == file.offset_from;
+        match groups.last_mut() {
+            Some(group) if bytes <= bytes_max && group.last().is_some_and(continues) => group.push(file),
+            _ => {
+                bytes = file.bytes;
+                groups.push(vec![file]);
+            }
+        }
+    }
+    groups.retain(|group| group.len() > 1);
+    groups
+}
+
+/// Merges the next group of files. Returns `false` if there is none. The session was the compactor's already when the
+/// compaction was planned.
+///
+/// # Errors
+/// `FileChanged`; `File`; `Store`; `Database`. The manifest has the parts or the merged file then.
+pub async fn compact_next(
+    session: &mut LockSession,
+    store: &ArchiveStore,
+    compaction: &mut Compaction,
+) -> Result<bool, ArchiveError> {
+    let Some(files) = compaction.groups.next() else { return Ok(false) };
+    let mut contents = Vec::new();
+    for file in &files {
+        contents.push(store.read_verified(file).await?);
+    }
+    let merging = tokio::task::spawn_blocking(move || {
+        let hashed = |merged: MergedFile| (sha256_of(&merged.content), merged);
+        Ok::<_, ArchiveError>((merge(&contents)?.into_iter().map(hashed).collect::<Vec<_>>(), files))
+    });
+    let (merged, files) = merging.await??;
+    for (sha256, MergedFile { parts, content }) in merged {
+        let parts = &files[parts];
+        let (file, bytes) = (name_of(parts), content.len() as u64);
+        assert!(parts.iter().all(|part| part.file != file), "a merged file never overwrites one of its parts");
+        // A dead session has lost the lock: another one may be writing a file of this name already.
+        session.require_held().await?;
+        store.put(&file, content.into()).await?;
+        fault::point("compaction.after_upload");
+        // The parts will be the only other copy for a day.
+        let found = store.sha256(&file).await?;
+        if found != sha256 {
+            return Err(ArchiveError::FileChanged { file, expected: sha256, found });
+        }
+        replace_files(session, parts, Successor { file: &file, bytes, sha256: &sha256 }).await?;
+        fault::point("compaction.after_manifest");
+        tracing::debug!(file, parts = parts.len(), bytes, "merged");
+    }
+    Ok(true)
+}
+
+/// As if the archiver had written the records at once.
+fn name_of(parts: &[ManifestFile]) -> String {
+    let [first, .., last] = parts else { unreachable!("a merged file has at least two parts") };
+    assert!(parts.windows(2).all(|pair| pair[0].offset_to == pair[1].offset_from), "the name claims every offset");
+    let (offset_from, offset_to) = (first.offset_from, last.offset_to);
+    let segment = Segment { shard: first.shard, hour: first.hour, offset_from, offset_to, records: Vec::new() };
+    segment.file_name(first.stream, first.log_generation)
+}
+
+/// Deletes the files that were replaced at least so long ago, unless a run names them. Until then, a reader that has
+/// listed them can go on. A file that is left by an error is an orphan.
+///
+/// # Errors
+/// `Database`; `Store`.
+pub async fn remove_replaced(
+    session: &mut LockSession,
+    store: &ArchiveStore,
+    after: Duration,
+) -> Result<(), ArchiveError> {
+    for file in forget_replaced(session, after).await? {
+        store.remove(&file).await?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample_file::sample_file;
+
+    /// Each file has 100 bytes.
+    fn spans(files: &[(u16, Range<u64>, i64)], bytes_max: u64) -> Vec<(u64, u64)> {
+        let files = files.iter().map(|(shard, offsets, hour)| sample_file(*shard, offsets.clone(), *hour)).collect();
+        groups(files, bytes_max).iter().map(|group| (group[0].offset_from, group[group.len() - 1].offset_to)).collect()
+    }
+
+    #[test]
+    fn a_group_ends_with_its_hour_its_shard_its_size_and_at_a_file_that_a_run_has_read() {
+        let five: Vec<_> = (0..5).map(|offset| (0, offset..offset + 1, 7)).collect();
+        assert_eq!(spans(&five, 500), [(0, 5)]);
+        assert_eq!(spans(&five, 299), [(0, 2), (2, 4)]);
+        assert_eq!(spans(&five, 199), []);
+        assert_eq!(spans(&[(0, 0..1, 7), (0, 1..2, 8), (0, 2..3, 8), (1, 3..4, 8)], 500), [(1, 3)]);
+        assert_eq!(spans(&[(0, 0..1, 7), (0, 2..3, 7), (0, 3..4, 7)], 500), [(2, 4)]);
+    }
+
+    #[test]
+    fn an_hour_is_merged_ten_minutes_after_its_end() {
+        let hour = sample_file(0, 0..1, 500_000).hour;
+        let is_merged = |minutes: u64| closed_hours((500_000 * 60 + minutes) * 60_000).unwrap().contains(&hour);
+        assert_eq!([59, 70, 71].map(is_merged), [false, false, true]);
+    }
+}

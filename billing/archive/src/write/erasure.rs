@@ -1,0 +1,202 @@
+//! Erases personal data from the archive, by subject or by age (docs/decisions/090-erasure-by-rewrite.md).
+//!
+//! Reads: every stored file, one at a time. Writes: 1. a file's successor; 2. its row; 3. once the readers of that time
+//! have ended, it deletes all orphans, among them the files that were rewritten. Promises: no count, bill or proof
+//! changes. On restart: repeat it. A successor without a row is an orphan, and is written again.
+
+use std::sync::Arc;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use clicktally_archive_file::{ErasedFile, SubjectCount, Whose};
+use clicktally_database::billing::compaction::Successor;
+use clicktally_database::billing::expired_files::expire_files;
+use clicktally_database::billing::rewrites::{RewritableFile, record_rewrite, rewritable_files};
+use clicktally_database::billing::{ArchivedStream, ManifestFile, days_to_bill};
+use clicktally_database::{Database, Day, LockSession};
+use clicktally_fraud_marks::reason::Reason;
+use clicktally_privacy::Subjects;
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::fault;
+use clicktally_proto::next_move::NextMove;
+
+use super::buffer::hour_of;
+use super::successors::{follow_successors, successor_name};
+use super::verify::delete_orphans;
+use crate::error::ArchiveError;
+use crate::off_thread::off_thread;
+use crate::store::{ArchiveStore, require_hash, sha256_of};
+
+/// Files that one call of [`expire`] rewrites. Erasures and compaction wait for its lock meanwhile.
+const EXPIRING_FILES_MAX: usize = 1_000;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Matches {
+    /// Rows of clicks, copies too.
+    pub read: u64,
+    pub matched: u64,
+    /// Those of the most frequent subject.
+    pub largest: u64,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Erased {
+    pub files: u64,
+    /// As [`Matches::matched`].
+    pub clicks: u64,
+}
+
+/// For how many days after their arrival records are kept. 0: for ever.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Periods {
+    pub personal_days: u32,
+    pub archive_days: u32,
+    /// The archive of a secondary region is never billed, so no file waits for that.
+    pub is_never_billed: bool,
+}
+
+/// Counts the clicks that [`erase`] would change. Reads the newest files first, and stops after about `rows_max` rows.
+///
+/// # Errors
+/// `Database`; `Store`; `File`.
+pub async fn count_matches(
+    database: &Database,
+    store: &ArchiveStore,
+    subjects: &Subjects,
+    rows_max: u64,
+) -> Result<Matches, ArchiveError> {
+    let _held = database.hold_archive_files().await?;
+    let (mut count, subjects) = (SubjectCount::default(), Arc::new(subjects.clone()));
+    for RewritableFile { file, is_replaced, is_anonymous } in rewritable_files(database, None).await? {
+        if count.read >= rows_max {
+            break;
+        }
+        if file.stream == ArchivedStream::Clicks && !is_replaced && !is_anonymous {
+            let (content, subjects) = (store.read(&file.file).await?, Arc::clone(&subjects));
+            count = off_thread(move || Ok(count.add_file(&content, &subjects).map(|()| count)?)).await?;
+        }
+    }
+    let largest = count.by_subject.into_values().max().unwrap_or(0);
+    Ok(Matches { read: count.read, matched: count.matched, largest })
+}
+
+/// When this returns, no file that was archived before the call holds a subject. `session` is the compactor's.
+///
+/// # Errors
+/// `Database`; `Store`; `FileChanged`; `File`. A damaged or missing file fails the call after all others are
+/// erased.
+pub async fn erase(
+    database: &Database,
+    session: &mut LockSession,
+    store: &ArchiveStore,
+    subjects: &Subjects,
+) -> Result<Erased, ArchiveError> {
+    follow_successors(database, session, store).await?;
+    let mut files = rewritable_files(database, None).await?;
+    files.retain(|file| !file.is_anonymous || file.file.stream != ArchivedStream::Clicks);
+    rewrite_all(database, session, store, &files, &Whose::Subjects(Arc::new(subjects.clone()))).await
+}
+
+/// Deletes the files that are too old, and erases the personal fields that are. Returns whether more of those are left.
+/// `session` is the compactor's.
+///
+/// # Errors
+/// As [`erase`].
+pub async fn expire(
+    database: &Database,
+    session: &mut LockSession,
+    store: &ArchiveStore,
+    periods: Periods,
+    now_ms: UnixMillis,
+) -> Result<bool, ArchiveError> {
+    follow_successors(database, session, store).await?;
+    if let Some(before) = first_hour_kept(periods.archive_days, now_ms) {
+        // Today and tomorrow are unbilled too.
+        let end = Day::of(now_ms + 2 * 86_400_000).ok_or(ArchiveError::Overflow("the time"))?;
+        let to_bill = if periods.is_never_billed { Vec::new() } else { days_to_bill(database, end).await? };
+        let (files, unbilled) = expire_files(database, before, &to_bill).await?;
+        if files > 0 {
+            tracing::info!(files, %before, "archive files have expired");
+        }
+        if let Some(first) = unbilled.first() {
+            tracing::warn!(%first, days = unbilled.len(), "archive files are older than [privacy] archive_days, and are \
+                kept because their days are not billed: run and finalise those days");
+        }
+    }
+    let mut files = match first_hour_kept(periods.personal_days, now_ms) {
+        Some(before) => rewritable_files(database, Some(before)).await?,
+        None => Vec::new(),
+    };
+    let oldest = files.split_off(files.len().saturating_sub(EXPIRING_FILES_MAX));
+    let everyone = Whose::Everyone { is_code: |reason| Reason::parse(reason).is_some() };
+    let Erased { files: rewritten, clicks } = rewrite_all(database, session, store, &oldest, &everyone).await?;
+    if rewritten > 0 {
+        tracing::info!(files = rewritten, clicks, "personal fields have expired");
+    }
+    Ok(!files.is_empty())
+}
+
+fn first_hour_kept(days: u32, now_ms: UnixMillis) -> Option<DateTime<Utc>> {
+    hour_of(now_ms).checked_sub_signed(TimeDelta::days(days.into())).filter(|hour| days > 0 && hour.timestamp() > 0)
+}
+
+async fn rewrite_all(
+    database: &Database,
+    session: &mut LockSession,
+    store: &ArchiveStore,
+    files: &[RewritableFile],
+    whose: &Whose,
+) -> Result<Erased, ArchiveError> {
+    let (mut erased, mut failure) = (Erased::default(), None);
+    for RewritableFile { file, is_replaced, .. } in files {
+        match rewrite(session, store, file, whose.clone()).await {
+            Ok(None) => {}
+            Ok(Some(clicks)) => {
+                erased.files += 1;
+                erased.clicks += if *is_replaced || file.stream != ArchivedStream::Clicks { 0 } else { clicks };
+            }
+            Err(error) if error.next_move() == NextMove::Retry => return Err(error),
+            Err(error) => {
+                tracing::error!(file = file.file, %error, "this file keeps its personal data: restore it from a copy");
+                failure.get_or_insert(error);
+            }
+        }
+    }
+    fault::point("erasure.before_deletion");
+    delete_orphans(database, session, store).await?;
+    failure.map_or(Ok(erased), Err)
+}
+
+/// Returns the clicks that were erased. `None`: the file has nothing to erase.
+async fn rewrite(
+    session: &mut LockSession,
+    store: &ArchiveStore,
+    file: &ManifestFile,
+    whose: Whose,
+) -> Result<Option<u64>, ArchiveError> {
+    let is_anonymous = matches!(whose, Whose::Everyone { .. });
+    let (content, listed) = (store.read(&file.file).await?, file.clone());
+    let erased = off_thread(move || {
+        let Some(erased) = clicktally_archive_file::erase(&content, &whose)? else { return Ok(None) };
+        // A file that somebody has changed must not get a valid hash.
+        require_hash(&listed, sha256_of(&content))?;
+        Ok(Some((sha256_of(&erased.content), erased)))
+    });
+    let Some((sha256, ErasedFile { content, clicks })) = erased.await? else {
+        if is_anonymous {
+            record_rewrite(session, file, None, true).await?;
+        }
+        return Ok(None);
+    };
+    let (name, bytes) = (successor_name(&file.file), content.len() as u64);
+    // A dead session has lost the lock: another one may be writing a file of this name already.
+    session.require_held().await?;
+    store.put(&name, content.into()).await?;
+    fault::point("erasure.after_upload");
+    let found = store.sha256(&name).await?;
+    if found != sha256 {
+        return Err(ArchiveError::FileChanged { file: name, expected: sha256, found });
+    }
+    record_rewrite(session, file, Some(Successor { file: &name, bytes, sha256: &sha256 }), is_anonymous).await?;
+    fault::point("erasure.after_manifest");
+    Ok(Some(clicks))
+}

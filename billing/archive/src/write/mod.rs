@@ -1,0 +1,33 @@
+//! Writes the archive, and changes its files.
+//!
+//! Reads: the topics of clicks, verdicts and conversions, each partition from the offset its manifest ends at; and logs that are
+//! imported. Writes: files, then manifest rows. Promises: the manifest's ranges of a partition follow each other from
+//! offset 0 without gap or overlap, in each generation of the topic, and each file has all readable records of its
+//! range. Offsets of clicks that the log does not give are passed only if an operator gave them up, and are named in
+//! `billing.log_gap`. A file is durable before its row is. A record that cannot be decoded is archived as its bytes. On
+//! restart: reads on from the manifest. A file without a row is an orphan that no query reads; it is overwritten or
+//! left. Small files are merged once their hour is over.
+
+mod archiver;
+mod buffer;
+mod compaction;
+mod erasure;
+mod fetcher;
+mod gap;
+mod importer;
+mod offsets;
+mod options;
+mod relink;
+mod successors;
+mod verify;
+mod write_file;
+
+pub use archiver::Archiver;
+pub use compaction::{Compaction, compact_next, remove_replaced};
+pub use erasure::{Erased, Matches, Periods, count_matches, erase, expire};
+pub use importer::{Imported, Importer};
+pub(crate) use offsets::end_offsets;
+pub use offsets::{log_end_offsets, lost_offsets, show_lag, verdict_end_offsets, wait_until_archived};
+pub use options::ArchiveOptions;
+pub use relink::{Relinked, relink};
+pub use verify::{ArchiveFault, VerifiedArchive, remove_orphans, verify_archive};

@@ -1,0 +1,143 @@
+//! How far the log reaches, and waiting until the archive has come as far.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use clicktally_database::Database;
+use clicktally_database::billing::{ArchivedStream, archived_offsets, log_generations};
+use clicktally_database::notifications::Channel;
+use clicktally_kafka::{KafkaConnection, topic_id};
+use clicktally_proto::click_log::{VERDICT_PARTITIONS, VERDICTS};
+use clicktally_proto::identity::log_id::LogId;
+use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
+
+use super::fetcher;
+use crate::error::ArchiveError;
+use crate::metrics::ArchiveMetrics;
+
+const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
+
+/// The end of what is readable in each shard, asked of the broker now.
+pub async fn log_end_offsets(
+    log: &KafkaConnection,
+    topic: &str,
+    partitioner: Partitioner,
+) -> Result<BTreeMap<ShardId, u64>, ArchiveError> {
+    end_offsets(log, topic, u16::try_from(partitioner.partitions()).map_err(|_| ArchiveError::Overflow("partitions"))?)
+        .await
+}
+
+/// The same of the verdicts.
+pub async fn verdict_end_offsets(log: &KafkaConnection) -> Result<BTreeMap<ShardId, u64>, ArchiveError> {
+    end_offsets(log, VERDICTS, VERDICT_PARTITIONS).await
+}
+
+pub(crate) async fn end_offsets(
+    log: &KafkaConnection,
+    topic: &str,
+    partitions: u16,
+) -> Result<BTreeMap<ShardId, u64>, ArchiveError> {
+    let (log, topic) = (log.clone(), topic.to_owned());
+    tokio::task::spawn_blocking(move || fetcher::end_offsets(&log, &topic, (0..partitions).map(ShardId))).await?
+}
+
+/// The first offset that a shard's partition still has, asked of the broker now.
+pub(super) async fn log_start_offset(log: &KafkaConnection, topic: &str, shard: ShardId) -> Result<u64, ArchiveError> {
+    let (log, topic) = (log.clone(), topic.to_owned());
+    tokio::task::spawn_blocking(move || fetcher::start_offset(&log, &topic, shard)).await?
+}
+
+/// How far the archive has come in the topic with this id: nowhere, if the archiver has not begun with it.
+async fn archived_of(
+    database: &Database,
+    stream: ArchivedStream,
+    log: Option<LogId>,
+) -> Result<BTreeMap<ShardId, u64>, ArchiveError> {
+    let generations = log_generations(database, stream).await?;
+    let is_read = generations.of(log) == Some(generations.newest());
+    Ok(if is_read { archived_offsets(database, stream).await? } else { BTreeMap::new() })
+}
+
+/// The offsets of each shard that the log has deleted before they were archived. The archive stands still there.
+pub async fn lost_offsets(
+    log: &KafkaConnection,
+    topic: &str,
+    partitioner: Partitioner,
+    database: &Database,
+) -> Result<BTreeMap<ShardId, Range<u64>>, ArchiveError> {
+    let archived = archived_of(database, ArchivedStream::Clicks, topic_id(log, topic).await?).await?;
+    let mut lost = BTreeMap::new();
+    for shard in log_end_offsets(log, topic, partitioner).await?.into_keys() {
+        let due = archived.get(&shard).copied().unwrap_or(0);
+        let log_start = log_start_offset(log, topic, shard).await?;
+        if due < log_start {
+            lost.insert(shard, due..log_start);
+        }
+    }
+    Ok(lost)
+}
+
+/// Shows how far the archive is behind the log. It asks both, so the answer is right also while no archiver runs.
+pub async fn show_lag(
+    log: &KafkaConnection,
+    topic: &str,
+    partitioner: Partitioner,
+    database: &Database,
+    metrics: &ArchiveMetrics,
+) -> Result<(), ArchiveError> {
+    // In this order, a lag that has just been made up for still shows: the archive never leads the log.
+    let archived = archived_of(database, ArchivedStream::Clicks, topic_id(log, topic).await?).await?;
+    let ends = log_end_offsets(log, topic, partitioner).await?;
+    let behind = |(shard, end): (&ShardId, &u64)| end.saturating_sub(archived.get(shard).copied().unwrap_or(0));
+    let lag: u64 = ends.iter().map(behind).sum();
+    metrics.archive_lag_offsets.set(i64::try_from(lag).unwrap_or(i64::MAX));
+    Ok(())
+}
+
+/// Asks the archiver, wherever it runs, to write out what it holds, and returns once the manifest covers `ends`
+/// (exclusive) of the topic with the id `log`.
+///
+/// # Errors
+/// `ArchiveBehind` when that takes longer than `deadline`.
+pub async fn wait_until_archived(
+    database: &Database,
+    stream: ArchivedStream,
+    log: Option<LogId>,
+    ends: &BTreeMap<ShardId, u64>,
+    deadline: Duration,
+) -> Result<(), ArchiveError> {
+    // 1. Listen. 2. Look. 3. Ask. So a file that is committed at any moment from here is seen or announced.
+    let mut announcements = database.listen(Channel::Archived).await?;
+    let waiting = async {
+        loop {
+            if missing(database, stream, log, ends).await? == 0 {
+                return Ok(());
+            }
+            // Ask again now and then: an archiver that starts later did not hear the first request.
+            database.notify(Channel::FlushArchive).await?;
+            let mut announced = tokio::time::timeout(ASK_AGAIN_AFTER, announcements.next()).await;
+            while announced.is_ok() && missing(database, stream, log, ends).await? > 0 {
+                announced.unwrap_or(Ok(()))?;
+                announced = tokio::time::timeout(ASK_AGAIN_AFTER, announcements.next()).await;
+            }
+        }
+    };
+    match tokio::time::timeout(deadline, waiting).await {
+        Ok(outcome) => outcome,
+        Err(_) => Err(ArchiveError::ArchiveBehind {
+            waited_ms: u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX),
+            missing: missing(database, stream, log, ends).await?,
+        }),
+    }
+}
+
+async fn missing(
+    database: &Database,
+    stream: ArchivedStream,
+    log: Option<LogId>,
+    ends: &BTreeMap<ShardId, u64>,
+) -> Result<usize, ArchiveError> {
+    let archived = archived_of(database, stream, log).await?;
+    Ok(ends.iter().filter(|(shard, end)| archived.get(shard).copied().unwrap_or(0) < **end).count())
+}

@@ -1,0 +1,93 @@
+//! What an archiver reads, and when it writes a file.
+
+use std::num::NonZero;
+use std::time::Duration;
+
+use clicktally_attribution::conversion;
+use clicktally_database::billing::{ArchivedStream, CountedTopic};
+use clicktally_kafka::{CONVERSION_PARTITIONS, FetchBy, KafkaConnection};
+use clicktally_proto::click_log::{RAW_CLICKS, VERDICT_PARTITIONS, VERDICTS};
+use clicktally_proto::identity::shard_key::Partitioner;
+
+use super::buffer::FlushLimits;
+use crate::error::ArchiveError;
+
+/// The largest of a group's 16 buffers then has about 50,000 clicks.
+const BUFFERED_BYTES_PER_GROUP: usize = 64 << 20;
+const BUFFERED_BYTES_MAX: usize = 256 << 20;
+
+#[derive(Debug, Clone)]
+pub struct ArchiveOptions {
+    pub log: KafkaConnection,
+    pub stream: ArchivedStream,
+    pub topic: String,
+    pub fetch: FetchBy,
+    /// `None`: the brokers give topics no ids, or the groups have not named theirs yet. Then the archive reads on in
+    /// the topic that it finds.
+    pub counted: Option<CountedTopic>,
+    pub partitioner: Partitioner,
+    pub truncates_addresses: bool,
+    /// A shard's buffer becomes a file at this many records,
+    pub file_records_max: usize,
+    /// this many bytes of records,
+    pub file_bytes_max: usize,
+    /// or this long after its first record was read: what a lost machine makes us read again, and what a query may lag.
+    pub file_age_max: Duration,
+    /// Over all shards; the largest buffer goes first. At least `file_bytes_max`.
+    pub buffered_bytes_max: usize,
+    /// How many files are encoded and uploaded at once; at least one.
+    pub files_at_once: usize,
+}
+
+impl ArchiveOptions {
+    pub fn new(log: KafkaConnection, partitioner: Partitioner) -> ArchiveOptions {
+        ArchiveOptions {
+            log,
+            stream: ArchivedStream::Clicks,
+            topic: RAW_CLICKS.to_owned(),
+            fetch: FetchBy::default(),
+            counted: None,
+            partitioner,
+            truncates_addresses: false,
+            file_records_max: 250_000,
+            file_bytes_max: 64 << 20,
+            file_age_max: Duration::from_secs(60),
+            buffered_bytes_max: (usize::from(partitioner.groups()) * BUFFERED_BYTES_PER_GROUP).min(BUFFERED_BYTES_MAX),
+            // The other cores are for capture and counting.
+            files_at_once: std::thread::available_parallelism().map_or(1, NonZero::get).div_ceil(2),
+        }
+    }
+
+    pub fn of_verdicts(log: KafkaConnection, partitioner: Partitioner) -> ArchiveOptions {
+        ArchiveOptions {
+            stream: ArchivedStream::Verdicts,
+            topic: VERDICTS.to_owned(),
+            file_bytes_max: 16 << 20,
+            buffered_bytes_max: 32 << 20,
+            ..ArchiveOptions::new(log, partitioner)
+        }
+    }
+
+    pub fn of_conversions(log: KafkaConnection, partitioner: Partitioner) -> ArchiveOptions {
+        let (stream, topic) = (ArchivedStream::Conversions, conversion::TOPIC.to_owned());
+        ArchiveOptions { stream, topic, ..ArchiveOptions::of_verdicts(log, partitioner) }
+    }
+
+    pub(super) fn partitions(&self) -> Result<u16, ArchiveError> {
+        match self.stream {
+            ArchivedStream::Clicks => {
+                u16::try_from(self.partitioner.partitions()).map_err(|_| ArchiveError::Overflow("partitions"))
+            }
+            ArchivedStream::Conversions => Ok(CONVERSION_PARTITIONS),
+            ArchivedStream::Verdicts => Ok(VERDICT_PARTITIONS),
+        }
+    }
+
+    pub(super) fn limits(&self) -> FlushLimits {
+        FlushLimits {
+            records_max: self.file_records_max,
+            bytes_max: self.file_bytes_max.min(self.buffered_bytes_max),
+            age_max: self.file_age_max,
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Files of the archive, from their records to their rows in the manifest.
+
+use clicktally_archive_file::{encode_collected, encode_conversions, encode_verdicts};
+use clicktally_database::billing::{ArchivedStream, NewFile, manifest};
+use clicktally_database::privacy::refresh_hidden;
+use clicktally_database::{Database, Day, LockSession};
+use clicktally_privacy::Hidden;
+use clicktally_privacy::consent::Collection;
+use clicktally_proto::fault;
+use clicktally_proto::identity::shard_key::Partitioner;
+use futures::future::try_join_all;
+
+use super::buffer::Segment;
+use crate::error::{ArchiveError, bigint};
+use crate::store::{ArchiveStore, sha256_of};
+
+/// What the offsets of a file belong to.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Place {
+    pub(super) stream: ArchivedStream,
+    pub(super) log_generation: u32,
+    pub(super) partitioner: Partitioner,
+}
+
+/// Which personal fields a writer leaves out.
+pub(super) struct Withheld {
+    database: Database,
+    hidden: Hidden,
+    truncates_addresses: bool,
+}
+
+impl Withheld {
+    pub(super) fn new(database: &Database, truncates_addresses: bool) -> Withheld {
+        Withheld { database: database.clone(), hidden: Hidden::default(), truncates_addresses }
+    }
+
+    /// Asks PostgreSQL each time. An erasure relies on it: a file that is begun after the request lacks the subject.
+    async fn now(&self) -> Result<Collection, ArchiveError> {
+        refresh_hidden(&self.database, &self.hidden).await?;
+        Ok(Collection { refused: self.hidden.refused(), truncates_addresses: self.truncates_addresses })
+    }
+}
+
+/// 1. Encode, each on a thread of its own. 2. The files, durably. 3. The manifest rows, in order. A crash after 2 leaves
+///    orphans that no query reads.
+pub(super) async fn write_files(
+    session: &mut LockSession,
+    store: &ArchiveStore,
+    place: Place,
+    withheld: &Withheld,
+    segments: Vec<Segment>,
+) -> Result<(), ArchiveError> {
+    let collection = withheld.now().await?;
+    let encoded = try_join_all(segments.into_iter().map(|segment| encode(place, collection.clone(), segment))).await?;
+    // A dead session has lost the lock: another one may be writing a file of this name already.
+    session.require_held().await?;
+    let upload = |(new, content): (NewFile, Vec<u8>)| async move { store.put(&new.file, content).await.map(|_| new) };
+    for new in try_join_all(encoded.into_iter().map(upload)).await? {
+        fault::point("archive.after_upload");
+        manifest::add_file(session, &new).await?;
+        fault::point("archive.after_manifest");
+        tracing::debug!(file = new.file, rows = new.rows, "archived");
+    }
+    Ok(())
+}
+
+async fn encode(place: Place, collection: Collection, segment: Segment) -> Result<(NewFile, Vec<u8>), ArchiveError> {
+    let Segment { offset_from, offset_to, .. } = segment;
+    assert!(
+        segment.records.is_sorted_by(|a, b| a.offset < b.offset)
+            && segment.records.iter().all(|record| (offset_from..offset_to).contains(&record.offset)),
+        "the records of a file lie in its span, in order"
+    );
+    let Place { stream, log_generation, partitioner } = place;
+    let (file, shard, hour) = (segment.file_name(stream, log_generation), segment.shard, segment.hour);
+    let (encoded, sha256) = tokio::task::spawn_blocking(move || {
+        let encoded = match stream {
+            ArchivedStream::Clicks => encode_collected(segment.shard, &segment.records, partitioner, &collection)?,
+            ArchivedStream::Conversions => encode_conversions(segment.shard.0, &segment.records, &collection.refused)?,
+            ArchivedStream::Verdicts => encode_verdicts(segment.shard.0, &segment.records)?,
+        };
+        let sha256 = sha256_of(&encoded.content);
+        Ok::<_, ArchiveError>((encoded, sha256))
+    })
+    .await??;
+    let bytes = u64::try_from(encoded.content.len()).map_err(|_| ArchiveError::Overflow("bytes"))?;
+    // Checked before anything is written: an id of the log that PostgreSQL cannot hold would only fail at the row.
+    bigint(offset_to, "log offset")?;
+    let new = NewFile {
+        file,
+        stream,
+        log_generation,
+        shard,
+        offset_from,
+        offset_to,
+        rows: encoded.rows,
+        malformed_rows: encoded.malformed_rows,
+        bytes,
+        sha256,
+        hour,
+        event_times_ms: encoded.event_times_ms,
+        days: encoded.days.into_iter().filter_map(Day::of).collect(),
+    };
+    Ok((new, encoded.content))
+}

@@ -1,0 +1,24 @@
+//! The review of a whole day for fraud, the models that help with it, and the list of invalid clicks.
+//!
+//! *Reads* the day's clicks and verdicts in the archive. *Writes* verdicts of the tier `nightly` to their topic, the
+//! day's rates, and models. *Promises*: a verdict is written only if it changes something, and never over a person's.
+//! Clicks that a final run has billed are judged again only by a rescore. *On restart*: run it again.
+
+mod cases;
+mod day_files;
+mod error;
+mod findings_file;
+mod invalid_clicks;
+mod listing;
+pub mod models;
+mod outcome;
+mod review;
+mod ruling;
+mod search;
+mod training;
+
+pub use error::FraudError;
+pub use invalid_clicks::{InvalidClickList, list_page};
+pub use outcome::{CampaignChange, ReviewedDay};
+pub use review::Reviewer;
+pub use training::{train, train_if_due};

@@ -1,0 +1,142 @@
+//! Takes erasures and opt-outs, from HTTP and from the command line.
+//!
+//! *Reads* the archive, to count the clicks of subjects. *Writes* what [`PrivacyRequests`] writes.
+
+use std::time::Duration;
+
+use crate::error::PrivacyError;
+use crate::requests::PrivacyRequests;
+use async_trait::async_trait;
+use clicktally_archive::wait_for_conversions;
+use clicktally_archive::{ArchiveStore, count_matches, log_end_offsets, wait_until_archived};
+use clicktally_database::audit::{AuditedRequest, add_requests};
+use clicktally_database::billing::ArchivedStream;
+use clicktally_database::{AdvisoryLock, Database};
+use clicktally_kafka::{TopicAdmin, topic_id};
+use clicktally_ports::{ErasureCount, IntakeError, PrivacyIntake};
+use clicktally_privacy::request::{Request, RequestKind, SUBJECTS_MAX, is_broad};
+use clicktally_privacy::{Subject, Subjects};
+use clicktally_proto::click_log::{LogError, RAW_CLICKS};
+use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::event_time::UnixMillis;
+use tokio::sync::Mutex;
+
+use crate::log_lifetime::log_lifetime_ms;
+use crate::settings::PrivacySettings;
+
+/// The newest clicks show whether a subject is broad.
+const SAMPLE_ROWS: u64 = 1_000_000;
+/// A request does not wait longer for Kafka or the archiver.
+const PATIENCE: Duration = Duration::from_secs(5);
+const ARCHIVE_DEADLINE: Duration = Duration::from_secs(30);
+/// Brokers look for expired segments every five minutes by default.
+const DELETION_MS: u64 = 60 * 60 * 1_000;
+
+pub struct Intake {
+    settings: PrivacySettings,
+    database: Database,
+    /// One sample and one dry run at a time, because each holds a file in memory.
+    counting: [Mutex<()>; 2],
+}
+
+impl Intake {
+    pub fn new(settings: PrivacySettings, database: Database) -> Intake {
+        Intake { settings, database, counting: Default::default() }
+    }
+
+    /// Returns once the archive has every click that is in Kafka now.
+    pub async fn archive_log(&self) -> Result<(), PrivacyError> {
+        let log = self.settings.log.clone();
+        let id = topic_id(&log, RAW_CLICKS).await?;
+        let ends = log_end_offsets(&log, RAW_CLICKS, self.settings.partitioner).await?;
+        wait_until_archived(&self.database, ArchivedStream::Clicks, id, &ends, ARCHIVE_DEADLINE).await?;
+        Ok(wait_for_conversions(&self.database, &log, ARCHIVE_DEADLINE).await?)
+    }
+
+    /// When Kafka has deleted what it holds now. `None`: its retention has no limit.
+    pub async fn last_copy_gone_at_ms(&self, now_ms: UnixMillis) -> Result<Option<UnixMillis>, LogError> {
+        let admin = TopicAdmin::new(self.settings.log.clone(), self.settings.partitioner, None);
+        Ok(log_lifetime_ms(&admin.settings().await?).map(|kept_ms| kept_ms.saturating_add(now_ms + DELETION_MS)))
+    }
+
+    async fn store(&self) -> Result<ArchiveStore, IntakeError> {
+        ArchiveStore::open_own(&self.settings.archive_location, &self.database).await.map_err(unavailable)
+    }
+
+    async fn count_newest(&self, subjects: &[Subject], rows_max: u64) -> Result<ErasureCount, IntakeError> {
+        let _alone = self.counting[usize::from(rows_max > SAMPLE_ROWS)].lock().await;
+        let (store, subjects) = (self.store().await?, Subjects::of(subjects));
+        let found = count_matches(&self.database, &store, &subjects, rows_max).await.map_err(unavailable)?;
+        Ok(ErasureCount {
+            subjects: subjects.len() as u64,
+            clicks: found.matched,
+            clicks_read: found.read,
+            largest_subject_clicks: found.largest,
+        })
+    }
+
+    async fn refuse_broad(&self, subjects: &[Subject]) -> Result<(), IntakeError> {
+        // Older clicks show it as well, so a stalled archiver delays no erasure.
+        let _ = tokio::time::timeout(PATIENCE, self.archive_log()).await;
+        let ErasureCount { largest_subject_clicks: clicks, clicks_read, .. } =
+            self.count_newest(subjects, SAMPLE_ROWS).await?;
+        if !is_broad(clicks, clicks_read) {
+            return Ok(());
+        }
+        Err(IntakeError::Refused(format!(
+            "one subject matches {clicks} of the newest {clicks_read} clicks, so it may be a placeholder or a proxy \
+             that many people share; nothing was changed: leave it out, or repeat with force (--force)"
+        )))
+    }
+}
+
+#[async_trait]
+impl PrivacyIntake for Intake {
+    async fn count(&self, subjects: &[Subject]) -> Result<ErasureCount, IntakeError> {
+        check_size(subjects)?;
+        self.archive_log().await.map_err(unavailable)?;
+        self.count_newest(subjects, u64::MAX).await
+    }
+
+    async fn submit(&self, kind: RequestKind, subjects: &[Subject], is_forced: bool) -> Result<Request, IntakeError> {
+        if let Some(refusal) = &self.settings.refusal {
+            return Err(IntakeError::Refused(refusal.clone()));
+        }
+        check_size(subjects)?;
+        if !is_forced {
+            self.refuse_broad(subjects).await?;
+        }
+        let (now_ms, mut last_copy_ms) = (SystemClock.now_ms(), None);
+        if kind == RequestKind::Erasure {
+            // An estimate, which the job replaces.
+            let asked = tokio::time::timeout(PATIENCE, self.last_copy_gone_at_ms(now_ms)).await;
+            last_copy_ms = asked.ok().and_then(Result::ok).flatten();
+        }
+        let requests = PrivacyRequests { database: &self.database, store: &self.store().await? };
+        requests.add(kind, subjects, now_ms, last_copy_ms).await.map_err(unavailable)
+    }
+}
+
+fn check_size(subjects: &[Subject]) -> Result<(), IntakeError> {
+    match subjects.len() {
+        0 => Err(IntakeError::Refused("the request names no person: give a user_id or an ip_address".to_owned())),
+        1..=SUBJECTS_MAX => Ok(()),
+        _ => Err(IntakeError::Refused(format!("a request may name {SUBJECTS_MAX} subjects: split it"))),
+    }
+}
+
+fn unavailable(error: impl Into<PrivacyError>) -> IntakeError {
+    IntakeError::Unavailable(Box::new(error.into()))
+}
+
+/// Records in the audit log that a subcommand begins. `what` must not hold a subject.
+///
+/// # Errors
+/// PostgreSQL does not answer.
+pub async fn audit(database: &Database, by: &str, what: &str) -> Result<(), PrivacyError> {
+    let (at_ms, method) = (SystemClock.now_ms(), "COMMAND".to_owned());
+    let record = AuditedRequest { at_ms, caller: by.to_owned(), method, path: what.to_owned(), status: 0 };
+    // No node has the id 0, so subcommands share its chain.
+    let _alone = database.lock(AdvisoryLock::CommandAudit).await?;
+    Ok(add_requests(database, 0, &[record]).await?)
+}

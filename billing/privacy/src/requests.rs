@@ -1,0 +1,159 @@
+//! Keeps erasures and opt-outs in PostgreSQL and in the archive, so that no restore of either forgets one.
+//!
+//! *Writes* `privacy/key` and `privacy/requests/ID.json`, and then the same into PostgreSQL. *Promises*: neither holds
+//! a subject, only its keyed hash.
+
+use std::collections::BTreeSet;
+
+use clicktally_database::Database;
+use clicktally_database::privacy::{Secret, hashes_of, keep_secret, request_ids, save_request};
+use clicktally_privacy::request::{Request, RequestKind};
+use clicktally_privacy::{Subject, SubjectHash, SubjectKey};
+use clicktally_proof::SigningKey;
+use clicktally_proto::event_time::UnixMillis;
+use serde::{Deserialize, Serialize};
+
+use crate::error::PrivacyError;
+use clicktally_archive::ArchiveStore;
+
+const KEY_FILE: &str = "privacy/key";
+const FOLDER: &str = "privacy/requests";
+const SIGNER: &str = "clicktally/erasures";
+
+#[derive(Serialize, Deserialize)]
+struct RequestFile {
+    request: Request,
+    /// In hexadecimal.
+    hashes: String,
+}
+
+/// Every method fails with `Database`, `Archive` or `DamagedFile`.
+pub struct PrivacyRequests<'a> {
+    pub database: &'a Database,
+    pub store: &'a ArchiveStore,
+}
+
+impl PrivacyRequests<'_> {
+    /// The first call draws it.
+    #[allow(clippy::disallowed_methods)] // A secret key must not be one that can be drawn again.
+    pub async fn secret(&self) -> Result<Secret, PrivacyError> {
+        self.secret_or(rand::random()).await
+    }
+
+    /// Makes the primary region's key this installation's. Returns false if it already has another.
+    #[allow(clippy::disallowed_methods)] // The region signs its receipts with a seed of its own.
+    pub async fn adopt_key(&self, key: SubjectKey) -> Result<bool, PrivacyError> {
+        let mut offered: [u8; 48] = rand::random();
+        offered[..key.0.len()].copy_from_slice(&key.0);
+        Ok(self.secret_or(offered).await?.subject_key() == key)
+    }
+
+    async fn secret_or(&self, offered: [u8; 48]) -> Result<Secret, PrivacyError> {
+        let archived = self.store.read_if_present(KEY_FILE).await?.map(|content| <[u8; 48]>::try_from(&content[..]));
+        let archived = archived.transpose().map_err(|_| damaged(KEY_FILE, "it is not a key"))?;
+        let secret = keep_secret(self.database, Secret(archived.unwrap_or(offered))).await?;
+        match archived {
+            None => self.store.put(KEY_FILE, secret.0.to_vec()).await?,
+            Some(other) if other != secret.0 => return Err(damaged(KEY_FILE, "it differs from audit.privacy_key")),
+            Some(_) => {}
+        }
+        Ok(secret)
+    }
+
+    /// Records a new request. Every node knows its subjects a second later.
+    #[allow(clippy::disallowed_methods)] // An id must differ from those of requests that a restore has yet to bring back.
+    pub async fn add(
+        &self,
+        kind: RequestKind,
+        subjects: &[Subject],
+        now_ms: UnixMillis,
+        last_copy_gone_at_ms: Option<UnixMillis>,
+    ) -> Result<Request, PrivacyError> {
+        let key = self.secret().await?.subject_key();
+        let hashes = Vec::from_iter(subjects.iter().map(|subject| key.hash(subject)).collect::<BTreeSet<_>>());
+        let id = hex::encode(rand::random::<[u8; 12]>());
+        self.add_hashed(id, kind, &hashes, now_ms, last_copy_gone_at_ms).await
+    }
+
+    /// The same for hashes under this installation's key.
+    pub async fn add_hashed(
+        &self,
+        id: String,
+        kind: RequestKind,
+        hashes: &[SubjectHash],
+        requested_at_ms: UnixMillis,
+        last_copy_gone_at_ms: Option<UnixMillis>,
+    ) -> Result<Request, PrivacyError> {
+        let request = Request {
+            id,
+            kind,
+            requested_at_ms,
+            subjects: hashes.len() as u64,
+            is_open: kind == RequestKind::Erasure,
+            erased_at_ms: None,
+            last_copy_gone_at_ms,
+            receipt: None,
+            receipt_key: None,
+        };
+        self.save(&request, hashes).await?;
+        Ok(request)
+    }
+
+    /// The installation's own key for receipts, where there is none for invoices.
+    pub async fn own_signer(&self) -> Result<SigningKey, PrivacyError> {
+        let seed = self.secret().await?.signing_seed();
+        SigningKey::of_seed(SIGNER, &seed).ok_or_else(|| damaged(KEY_FILE, "it cannot sign"))
+    }
+
+    /// Closes an erasure whose subjects have left the archive. One that was closed before keeps its receipt.
+    pub async fn close(
+        &self,
+        (mut request, hashes): (Request, Vec<SubjectHash>),
+        signer: &SigningKey,
+        now_ms: UnixMillis,
+        last_copy_gone_at_ms: Option<UnixMillis>,
+    ) -> Result<(), PrivacyError> {
+        if request.receipt.is_none() {
+            (request.erased_at_ms, request.last_copy_gone_at_ms) = (Some(now_ms), last_copy_gone_at_ms);
+            request.receipt = Some(signer.sign(&request.receipt_text(now_ms)));
+            request.receipt_key = Some(signer.public().to_string());
+        }
+        self.save(&Request { is_open: false, ..request }, &hashes).await
+    }
+
+    /// Adds the archive's requests that PostgreSQL lacks. Such erasures are open again.
+    pub async fn reload(&self) -> Result<(), PrivacyError> {
+        let known: BTreeSet<String> = request_ids(self.database).await?.iter().map(|id| file_of(id)).collect();
+        let mut files = self.store.files(FOLDER).await?;
+        files.retain(|file| file.ends_with(".json") && !known.contains(file));
+        if !files.is_empty() {
+            // Without this file, a new key would be drawn, under which the hashes match no subject.
+            self.store.read(KEY_FILE).await.map_err(|error| damaged(KEY_FILE, error))?;
+            self.secret().await?;
+        }
+        for file in files {
+            let content = self.store.read(&file).await?;
+            let RequestFile { request, hashes } = serde_json::from_slice(&content).map_err(|e| damaged(&file, e))?;
+            let hashes = hashes_of(&hex::decode(hashes).map_err(|error| damaged(&file, error))?);
+            let request = Request { is_open: request.kind == RequestKind::Erasure, ..request };
+            save_request(self.database, &request, &hashes).await?;
+        }
+        Ok(())
+    }
+
+    async fn save(&self, request: &Request, hashes: &[SubjectHash]) -> Result<(), PrivacyError> {
+        let (file, bytes) = (file_of(&request.id), hashes.iter().flat_map(|hash| hash.0).collect::<Vec<u8>>());
+        let content = serde_json::to_vec(&RequestFile { request: request.clone(), hashes: hex::encode(bytes) });
+        let content = content.map_err(|error| damaged(&file, error))?;
+        self.store.put(&file, content).await?;
+        Ok(save_request(self.database, request, hashes).await?)
+    }
+}
+
+fn file_of(id: &str) -> String {
+    format!("{FOLDER}/{id}.json")
+}
+
+fn damaged(file: &str, cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> PrivacyError {
+    PrivacyError::DamagedFile { file: file.to_owned(), source: cause.into() }
+}

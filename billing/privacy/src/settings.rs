@@ -1,0 +1,18 @@
+//! What this crate needs of a node's configuration.
+
+use clicktally_kafka::KafkaConnection;
+use clicktally_proto::identity::shard_key::Partitioner;
+
+#[derive(Clone)]
+pub struct PrivacySettings {
+    /// A folder or a bucket. It is opened when it is needed.
+    pub archive_location: String,
+    pub log: KafkaConnection,
+    pub partitioner: Partitioner,
+    /// For how many days personal fields are kept. 0: for ever.
+    pub personal_days: u32,
+    /// The same for whole files.
+    pub archive_days: u32,
+    /// Why this node takes no request, if it is in a secondary region.
+    pub refusal: Option<String>,
+}

@@ -36,6 +36,7 @@ pub struct RepricedCampaign {
 
 /// # Errors
 /// `OtherTerms` for a campaign that is named twice, has no such id, or an amount below zero; `Overflow`.
+#[clicktally_proto::boxed]
 pub async fn reprice(
     database: &Database,
     period: Period,

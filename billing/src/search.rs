@@ -23,6 +23,7 @@ const MEMORY_BYTES_MAX: usize = 128 << 20;
 ///
 /// # Errors
 /// A file cannot be read, or PostgreSQL does not answer.
+#[clicktally_proto::boxed]
 pub async fn count_chosen(
     database: &Database,
     store: &ArchiveStore,

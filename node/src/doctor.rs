@@ -131,7 +131,9 @@ async fn archive(config: &Config, database: Option<&Database>) -> Found {
 
 /// Before this node's first start, the others need not run yet.
 async fn peers(config: &Config) -> Found {
-    let transport = PeerInterface::open(&config.cluster, tokio::runtime::Handle::current())?.transport();
+    let transport =
+        PeerInterface::open(&config.cluster.name, config.cluster.certificates()?, tokio::runtime::Handle::current())?
+            .transport();
     let has_run = config.raft_folder().exists();
     let ask = async |(node, address): (u64, String)| {
         if let Err(error) = tokio::net::lookup_host(&address).await {

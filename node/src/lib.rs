@@ -4,7 +4,6 @@ pub mod config;
 
 pub mod fraud_lists;
 pub mod interface;
-pub mod spool;
 
 pub mod archived_clicks;
 pub mod line_proofs;

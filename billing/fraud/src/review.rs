@@ -67,6 +67,7 @@ impl Reviewer {
     ///
     /// # Errors
     /// `NotReviewed`, only in the mode `enforce`. The day must not be billed then.
+    #[clicktally_proto::boxed]
     pub async fn before_billing(
         &self,
         database: &Database,
@@ -95,6 +96,7 @@ impl Reviewer {
     ///
     /// # Errors
     /// `NotRescored`; any error of the archive, the log or the models. Repeating the call completes it.
+    #[clicktally_proto::boxed]
     pub async fn rescore(
         &self,
         database: &Database,

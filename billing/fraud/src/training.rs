@@ -41,6 +41,7 @@ const GENERATOR_SEED: u64 = 1;
 ///
 /// # Errors
 /// `NotTrained`; `BadLists`; any error of the archive.
+#[clicktally_proto::boxed]
 pub async fn train(
     database: &Database,
     store: &ArchiveStore,

@@ -54,6 +54,7 @@ pub struct AttributedDay {
 ///
 /// # Errors
 /// The first one. After an error that needs an operator, the other days are still attributed.
+#[clicktally_proto::boxed]
 pub async fn attribute(
     database: &Database,
     session: &mut LockSession,

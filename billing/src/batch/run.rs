@@ -80,6 +80,7 @@ pub async fn run(
 }
 
 /// As [`run`], and returns the cells if reports can be made of them.
+#[clicktally_proto::boxed]
 pub(crate) async fn run_for(
     purpose: CountedFor,
     database: &Database,

@@ -37,6 +37,7 @@ pub struct Nightly {
 ///
 /// # Errors
 /// Only what may pass by itself. A day that needs an operator is named with its reason, and the others go on.
+#[clicktally_proto::boxed]
 pub async fn run_night(
     database: &Database,
     store: &ArchiveStore,

@@ -94,6 +94,7 @@ struct LeafClicks {
 /// # Errors
 /// `NoInvoiceLine`; `ClicksMissing`, `FileChanged` and `ProofDiffers` for an archive that is not as it was;
 /// `Regrouped`.
+#[clicktally_proto::boxed]
 pub async fn audit(
     database: &Database,
     store: &ArchiveStore,

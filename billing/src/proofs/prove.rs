@@ -41,6 +41,7 @@ pub struct UnprovenRun {
 ///
 /// # Errors
 /// `ProofsLost`. A run whose clicks cannot be read back as they were billed is no error: it is named and left out.
+#[clicktally_proto::boxed]
 pub async fn prove(
     database: &Database,
     store: &ArchiveStore,

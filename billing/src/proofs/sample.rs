@@ -66,6 +66,7 @@ fn draw(seed: &str, size: u64, all: u64) -> BTreeSet<u64> {
 ///
 /// # Errors
 /// `ClicksMissing`, `FileChanged` and `ProofDiffers` for an archive that is not as it was; `Regrouped`.
+#[clicktally_proto::boxed]
 pub async fn sample(
     database: &Database,
     store: &ArchiveStore,

@@ -27,6 +27,7 @@ pub struct RecalculationOptions {
 ///
 /// # Errors
 /// `NotRecalculable`, and whatever a batch run fails with. Nothing has changed then.
+#[clicktally_proto::boxed]
 pub async fn recalculate(
     database: &Database,
     store: &ArchiveStore,

@@ -19,6 +19,7 @@ use clicktally_archive::ArchiveStore;
 ///
 /// # Errors
 /// `NotRun` before the first batch run of the day; `StreamExpired`.
+#[clicktally_proto::boxed]
 pub async fn reconcile(
     database: &Database,
     store: &ArchiveStore,

@@ -109,6 +109,7 @@ impl Tracer<'_> {
     ///
     /// # Errors
     /// PostgreSQL or the archive cannot be read; `Untraced`.
+    #[clicktally_proto::boxed]
     pub async fn trace(
         &self,
         log: Option<Arc<KafkaLog>>,

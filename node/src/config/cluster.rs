@@ -1,5 +1,7 @@
 //! `[cluster]`: what all nodes of one cluster share.
 
+use anyhow::Context;
+use clicktally_listener::CertificateWatch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
@@ -99,6 +101,13 @@ section! {
 }
 
 impl ClusterSection {
+    /// The certificates for what only members of the cluster may call. `None` if it has none.
+    pub fn certificates(&self) -> anyhow::Result<Option<CertificateWatch>> {
+        let files = (!self.tls_ca.is_empty())
+            .then(|| CertificateWatch::mutual(&self.tls_certificate, &self.tls_key, &self.tls_ca));
+        files.transpose().context("[cluster] tls_ca")
+    }
+
     pub(super) fn check(&self) -> Result<(), ConfigError> {
         self.check_keys()?;
         let files = [&self.tls_ca, &self.tls_certificate, &self.tls_key];

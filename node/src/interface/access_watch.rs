@@ -9,8 +9,8 @@ use clicktally_api::access::access_file::{AccessFile, AccessRules};
 use clicktally_api::access::gate::Gate;
 use clicktally_proto::clock::Clock;
 
-use super::followed_files::{FollowedFiles, text_of};
 use super::issuer_keys::AccessPaths;
+use clicktally_listener::{FollowedFiles, text_of};
 
 /// What the rules come from.
 #[derive(Debug, PartialEq, Eq)]

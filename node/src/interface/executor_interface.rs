@@ -7,10 +7,10 @@ use axum::Router;
 use axum::serve::ListenerExt;
 use tokio::net::{TcpListener, TcpStream};
 
-use super::certificate::CertificateWatch;
-use super::followed_files::{FollowedFiles, LOOK};
-use super::tls_listener::TlsListener;
 use crate::config::{Config, is_loopback};
+use clicktally_listener::CertificateWatch;
+use clicktally_listener::TlsListener;
+use clicktally_listener::{FollowedFiles, LOOK};
 
 pub struct ExecutorInterface {
     listener: TcpListener,
@@ -21,7 +21,7 @@ impl ExecutorInterface {
     /// # Errors
     /// The address is taken, other hosts could reach it without TLS, or a certificate cannot be used.
     pub async fn open(address: SocketAddr, config: &Config) -> anyhow::Result<ExecutorInterface> {
-        let files = CertificateWatch::of_cluster(&config.cluster)?;
+        let files = config.cluster.certificates()?;
         if files.is_none() && !is_loopback(address) {
             anyhow::ensure!(
                 config.node.insecure,

@@ -16,8 +16,8 @@ use clicktally_runtime::job::{Job, JobError, Plan, Progress};
 use clicktally_runtime::whole_file;
 use sha2::{Digest, Sha256};
 
-use super::followed_files::{LOOK, text_of};
 use crate::config::is_protected;
+use clicktally_listener::{LOOK, text_of};
 
 const FETCH_DEADLINE: Duration = Duration::from_secs(4);
 const KEY_SET_BYTES_MAX: usize = 1024 * 1024;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use clicktally_api::access::signed_link::{LinkKeys, Links};
 
-use super::followed_files::{FollowedFiles, text_of};
+use clicktally_listener::{FollowedFiles, text_of};
 
 /// Reads a file of keys: `NAME = "SECRET"` in each line.
 pub fn read_link_keys(path: &Path) -> anyhow::Result<LinkKeys> {

@@ -15,7 +15,7 @@ use clicktally_runtime::job::{Job, JobError, Plan, Progress};
 use clicktally_stream::budget::UnwrittenClicks;
 use prometheus::Gauge;
 
-use crate::spool::Spool;
+use clicktally_spool::Spool;
 
 const PART: Part = Part::Job { name: "unwritten clicks", consequence: "budgets ignore clicks that wait for Kafka" };
 /// A shorter wait is regular operation, and within the lag of counting.

@@ -58,11 +58,11 @@ use crate::secondary;
 use crate::server::auto_join::AutoJoin;
 use crate::server::http_ports::{HttpPorts, bind, follow_files, open_gate};
 use crate::server::raft_threads::RaftThreads;
-use crate::spool::{Spool, drain};
 use clicktally_archive::ArchivedLog;
 use clicktally_billing_fraud::InvalidClickList;
 use clicktally_billing_privacy::Exporter;
 use clicktally_billing_privacy::Intake;
+use clicktally_spool::{Spool, drain};
 
 /// The line that a node logs once it serves. Programs that start a node wait for it.
 pub const READY_LINE: &str = "clicktally node is ready";
@@ -116,7 +116,8 @@ impl ClusterNode {
         let spool = Arc::new(spool.keeping_damaged_files(config.privacy.set_aside_days));
 
         let raft = RaftThreads::start(config.cluster.groups).context("starting the threads of Raft")?;
-        let between_nodes = PeerInterface::open(&config.cluster, raft.handle.clone())?;
+        let between_nodes =
+            PeerInterface::open(&config.cluster.name, config.cluster.certificates()?, raft.handle.clone())?;
         let auto_join = match config.cluster.auto_join {
             true => Some(AutoJoin::prepare(&mut config, between_nodes.transport()).await?),
             false => None,

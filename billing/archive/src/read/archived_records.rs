@@ -51,6 +51,7 @@ impl ArchivedRecords {
     ///
     /// # Errors
     /// `NotArchived`, naming the offsets that the archive lacks.
+    #[clicktally_proto::boxed]
     pub async fn open(
         database: &Database,
         store: ArchiveStore,

@@ -54,6 +54,7 @@ impl Archiver {
     /// Reads on from the manifest. The session holds the lock of the stream, so no other archiver of it lives.
     ///
     /// Dropping the archiver releases the lock; nothing buffered is lost, it is read again.
+    #[clicktally_proto::boxed]
     pub async fn start(
         options: ArchiveOptions,
         mut session: LockSession,
@@ -99,6 +100,7 @@ impl Archiver {
     ///
     /// # Errors Any: the archiver is used up then, unless [`Archiver::pass_gap`] lets it go on. After a `Retry` error
     /// start another one.
+    #[clicktally_proto::boxed]
     pub async fn run(&mut self, mut stop: watch::Receiver<bool>) -> Result<(), ArchiveError> {
         let mut age_check = tokio::time::interval(AGE_CHECK_EVERY);
         age_check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

@@ -72,6 +72,7 @@ fn groups(files: Vec<ManifestFile>, bytes_max: u64) -> Vec<Vec<ManifestFile>> {
 ///
 /// # Errors
 /// `FileChanged`; `File`; `Store`; `Database`. The manifest has the parts or the merged file then.
+#[clicktally_proto::boxed]
 pub async fn compact_next(
     session: &mut LockSession,
     store: &ArchiveStore,

@@ -58,6 +58,7 @@ pub struct Periods {
 ///
 /// # Errors
 /// `Database`; `Store`; `File`.
+#[clicktally_proto::boxed]
 pub async fn count_matches(
     database: &Database,
     store: &ArchiveStore,
@@ -84,6 +85,7 @@ pub async fn count_matches(
 /// # Errors
 /// `Database`; `Store`; `FileChanged`; `File`. A damaged or missing file fails the call after all others are
 /// erased.
+#[clicktally_proto::boxed]
 pub async fn erase(
     database: &Database,
     session: &mut LockSession,
@@ -101,6 +103,7 @@ pub async fn erase(
 ///
 /// # Errors
 /// As [`erase`].
+#[clicktally_proto::boxed]
 pub async fn expire(
     database: &Database,
     session: &mut LockSession,

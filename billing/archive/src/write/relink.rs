@@ -58,6 +58,7 @@ struct Span {
 ///
 /// # Errors
 /// `Database`; `Store`; `Parquet`.
+#[clicktally_proto::boxed]
 pub async fn relink(
     database: &Database,
     session: &mut LockSession,

@@ -36,6 +36,7 @@ pub struct ArchiveFault {
 ///
 /// # Errors
 /// `Database`; `Store`, unless a single file is absent, which is a fault.
+#[clicktally_proto::boxed]
 pub async fn verify_archive(database: &Database, store: &ArchiveStore) -> Result<VerifiedArchive, ArchiveError> {
     let mut found = VerifiedArchive::default();
     let _held = database.hold_archive_files().await?;

@@ -14,9 +14,9 @@ use clicktally_billing_privacy::{Exporter, ScanTargets, ScannedFiles};
 use clicktally_database::Database;
 use clicktally_kafka::KafkaLog;
 use clicktally_node::config::Config;
-use clicktally_node::spool::records_of;
 use clicktally_ports::privacy::{PrivacyExport, Unexported};
 use clicktally_privacy::Subject;
+use clicktally_spool::records_of;
 
 use super::billing::NEEDS_OPERATOR;
 use super::result::show;

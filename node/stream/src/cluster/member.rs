@@ -100,6 +100,7 @@ pub struct Member {
 
 impl Member {
     /// Opens the replicas. Serve [`RaftStore::peer_service`] of [`Member::store`] right after, then [`Member::join`].
+    #[clicktally_proto::boxed]
     pub async fn open(config: MemberConfig, seams: Seams) -> Result<Member, OpenError> {
         let Seams { clock, log, storage, transport, shard_threads, actor_threads } = seams;
         let store = RaftStore::open(config.store.clone(), storage, transport, Arc::clone(&clock)).await?;

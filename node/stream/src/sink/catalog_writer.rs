@@ -38,6 +38,7 @@ static REFUSED: LazyLock<IntGauge> = LazyLock::new(|| {
 });
 
 /// Runs on every node that serves. One of them writes.
+#[clicktally_proto::boxed]
 pub async fn run(
     groups: Arc<[Group]>,
     database: Database,

@@ -99,6 +99,7 @@ pub trait OutReader: Send {
 }
 
 /// Runs on every node that serves. One of them writes.
+#[clicktally_proto::boxed]
 pub async fn run(
     tables: Arc<dyn WindowTables>,
     topics: Arc<dyn OutTopics>,

@@ -95,6 +95,7 @@ impl CreditKeeper {
     }
 
     /// Runs on every node until it stops.
+    #[clicktally_proto::boxed]
     pub async fn run(mut self, halts: Arc<Halts>, mut stop: watch::Receiver<bool>) {
         let mut backoff = Backoff::steady(RETRY_PAUSE);
         loop {

@@ -26,7 +26,7 @@ use tower::ServiceExt;
 
 /// Longer than the 60 seconds for which load balancers keep idle connections. If the node closed first, it could meet a
 /// request that is on its way.
-pub(super) const SILENCE_MAX: Duration = Duration::from_secs(75);
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(75);
 
 /// The first line and the headers of a request. Keys, tokens and cookies are a few KiB.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
@@ -34,7 +34,7 @@ const HEAD_BYTES_MAX: usize = 64 * 1024;
 /// Answers until the client leaves, is silent for `silence_max`, or the node stops. The head of a request must be
 /// complete `silence_max` after the answer before it; a connection that only waits is closed after twice that at the
 /// latest.
-pub(super) async fn answer_client<S>(
+pub(crate) async fn answer_client<S>(
     stream: S,
     address: SocketAddr,
     router: Router,

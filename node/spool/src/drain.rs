@@ -13,9 +13,9 @@ use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::frames::{self, Decoded};
-use super::group_commit::Spool;
-use super::segments::Segments;
+use crate::frames::{self, Decoded};
+use crate::group_commit::Spool;
+use crate::segments::Segments;
 
 /// How long clicks gather in one file while the log keeps up.
 const GATHER: Duration = Duration::from_millis(100);

@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::frames;
-use super::segments::Segments;
+use crate::frames;
+use crate::segments::Segments;
 
 /// Requests that one write takes. As many may wait for the next.
 const GROUP_MAX: usize = 128;
@@ -26,9 +26,9 @@ pub struct Spool {
     segments: Arc<Mutex<Segments>>,
     appends: mpsc::Sender<Append>,
     /// No click in the files is older. `None`: the log keeps up.
-    pub(super) waiting_since: Mutex<Option<Instant>>,
+    pub(crate) waiting_since: Mutex<Option<Instant>>,
     /// `None`: for ever.
-    pub(super) damaged_kept: Option<Duration>,
+    pub(crate) damaged_kept: Option<Duration>,
 }
 
 impl Spool {
@@ -61,7 +61,7 @@ impl Spool {
     }
 
     /// Works on the files, off the threads that answer requests.
-    pub(super) async fn files<T: Send + 'static>(
+    pub(crate) async fn files<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Segments) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {

@@ -13,12 +13,12 @@ use clicktally_runtime::halts::Halts;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::{Spool, drain};
+use crate::{Spool, drain};
 
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Odd numbers are in partition 1.
-pub(super) fn record(number: u8) -> OutRecord {
+pub(crate) fn record(number: u8) -> OutRecord {
     OutRecord { topic: RAW_CLICKS, partition: Some((number % 2).into()), key: vec![number], value: vec![number; 80] }
 }
 

@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use super::{CertificateWatch, ClientLimits, FollowedFiles, serve};
+use crate::{CertificateWatch, ClientLimits, FollowedFiles, serve};
 
 /// Writes a new certificate for this machine, and its key, with the program of another make.
 fn make_certificate(folder: &Path) {

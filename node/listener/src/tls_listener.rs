@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::certificate::Certificate;
+use crate::certificate::Certificate;
 
 /// More connections wait in the system's queue.
 const HANDSHAKES_MAX: usize = 256;
@@ -23,13 +23,13 @@ const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(10);
 
 type Connection = (TlsStream<TcpStream>, SocketAddr);
 
-pub(super) struct TlsListener {
+pub struct TlsListener {
     ready: mpsc::Receiver<Connection>,
     address: SocketAddr,
 }
 
 impl TlsListener {
-    pub(super) fn start(listener: TcpListener, certificate: Certificate) -> io::Result<TlsListener> {
+    pub fn start(listener: TcpListener, certificate: Certificate) -> io::Result<TlsListener> {
         let address = listener.local_addr()?;
         let (sender, ready) = mpsc::channel(HANDSHAKES_MAX);
         tokio::spawn(accept_all(listener, certificate, sender));

@@ -13,15 +13,14 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::version::TLS13;
 use rustls::{RootCertStore, ServerConfig};
 
-use super::followed_files::{FollowedFiles, text_of};
-use crate::config::ClusterSection;
+use crate::followed_files::{FollowedFiles, text_of};
 
 /// What new connections are answered with.
 #[derive(Debug, Clone)]
 pub struct Certificate(Arc<RwLock<Arc<ServerConfig>>>);
 
 impl Certificate {
-    pub(super) fn current(&self) -> Arc<ServerConfig> {
+    pub(crate) fn current(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.0.read())
     }
 }
@@ -71,13 +70,6 @@ impl CertificateWatch {
         CertificateWatch::read(chain.into(), key.into(), Some(client_ca.into()))
     }
 
-    /// The same for what only members of the cluster may call. `None` if it has no certificates.
-    pub(super) fn of_cluster(cluster: &ClusterSection) -> anyhow::Result<Option<CertificateWatch>> {
-        let ClusterSection { tls_ca, tls_certificate, tls_key, .. } = cluster;
-        let files = (!tls_ca.is_empty()).then(|| CertificateWatch::mutual(tls_certificate, tls_key, tls_ca));
-        files.transpose().context("[cluster] tls_ca")
-    }
-
     fn read(chain: PathBuf, key: PathBuf, client_ca: Option<PathBuf>) -> anyhow::Result<CertificateWatch> {
         let contents = Contents::read(&chain, &key, client_ca.as_deref())?;
         let certificate = Certificate(Arc::new(RwLock::new(config_of(&contents)?)));
@@ -85,7 +77,7 @@ impl CertificateWatch {
     }
 
     /// The same files, for calls to nodes that ask for them. `None` unless it is [`CertificateWatch::mutual`].
-    pub(super) fn as_client(&self) -> Option<PeerTls> {
+    pub(crate) fn as_client(&self) -> Option<PeerTls> {
         let Contents { chain, key, client_ca } = &self.contents;
         Some(PeerTls { ca: client_ca.clone()?.into(), identity: format!("{key}\n{chain}").into() })
     }

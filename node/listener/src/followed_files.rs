@@ -9,7 +9,7 @@ use clicktally_api::access::request_log::RequestLog;
 use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{Job, JobError, Plan, Progress};
 
-pub(super) const LOOK: Duration = Duration::from_secs(1);
+pub const LOOK: Duration = Duration::from_secs(1);
 
 /// Files that may change while the node runs.
 pub trait FollowedFiles: Send {
@@ -39,6 +39,6 @@ impl Job for FileFollower {
     }
 }
 
-pub(super) fn text_of(path: &Path) -> anyhow::Result<String> {
+pub fn text_of(path: &Path) -> anyhow::Result<String> {
     std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
 }

@@ -11,10 +11,10 @@ use clicktally_privacy::consent::network_of;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
-use super::certificate::Certificate;
-use super::connection::{SILENCE_MAX, answer_client};
-use super::connection_places::ConnectionPlaces;
-use super::tls_listener::TlsListener;
+use crate::certificate::Certificate;
+use crate::connection::{SILENCE_MAX, answer_client};
+use crate::connection_places::ConnectionPlaces;
+use crate::tls_listener::TlsListener;
 
 /// What clients may take.
 #[derive(Debug, Clone, Copy)]
@@ -37,6 +37,7 @@ impl ClientLimits {
 ///
 /// # Errors
 /// The port cannot be used any more.
+#[clicktally_proto::boxed]
 pub async fn serve(
     listener: TcpListener,
     certificate: Option<Certificate>,

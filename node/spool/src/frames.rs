@@ -9,7 +9,7 @@ use serde_bytes::{ByteBuf, Bytes};
 
 const HEADER_BYTES: usize = 8;
 
-pub(super) fn encode(records: &[OutRecord]) -> Result<Vec<u8>, CodecError> {
+pub(crate) fn encode(records: &[OutRecord]) -> Result<Vec<u8>, CodecError> {
     let mut bytes = Vec::new();
     for OutRecord { topic, partition, key, value } in records {
         assert_eq!(*topic, RAW_CLICKS, "only clicks wait in the spool");
@@ -23,14 +23,14 @@ pub(super) fn encode(records: &[OutRecord]) -> Result<Vec<u8>, CodecError> {
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Decoded {
-    pub(super) records: Vec<OutRecord>,
+pub(crate) struct Decoded {
+    pub(crate) records: Vec<OutRecord>,
     /// Some bytes are no record, and no cut-off end either. They may have been acknowledged.
-    pub(super) is_damaged: bool,
+    pub(crate) is_damaged: bool,
 }
 
 /// Every record that can be read, in order.
-pub(super) fn decode(mut bytes: &[u8]) -> Decoded {
+pub(crate) fn decode(mut bytes: &[u8]) -> Decoded {
     let mut decoded = Decoded::default();
     while let Some((&[a, b, c, d, ref check @ ..], rest)) = bytes.split_first_chunk::<HEADER_BYTES>() {
         let length = u32::from_le_bytes([a, b, c, d]);

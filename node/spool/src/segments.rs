@@ -23,7 +23,7 @@ static SPOOL_BYTES: LazyLock<IntGauge> = LazyLock::new(|| {
     registered(IntGauge::new("clicktally_spool_bytes", help).expect(FIXED))
 });
 
-pub(super) struct Segments {
+pub(crate) struct Segments {
     folder: PathBuf,
     bytes_max: u64,
     /// The size of each file that waits, by its number.
@@ -39,7 +39,7 @@ pub(super) struct Segments {
 
 impl Segments {
     /// The folder is made with the first write.
-    pub(super) fn open(folder: &Path, bytes_max: u64) -> io::Result<Segments> {
+    pub(crate) fn open(folder: &Path, bytes_max: u64) -> io::Result<Segments> {
         let (mut waiting, mut damaged, mut newest) = (BTreeMap::new(), Vec::new(), 0);
         if folder.try_exists()? {
             for entry in fs::read_dir(folder)? {
@@ -60,14 +60,14 @@ impl Segments {
     }
 
     /// Returns once the bytes are synced. After an error any beginning of them may be in the file.
-    pub(super) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         let written = self.write(bytes);
         self.is_refusing = written.is_err();
         written
     }
 
     /// Whether the next write is expected to succeed.
-    pub(super) fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         !self.is_refusing && self.bytes() < self.bytes_max
     }
 
@@ -106,7 +106,7 @@ impl Segments {
     }
 
     /// The number and the bytes of the oldest file, which takes no more writes from now on.
-    pub(super) fn oldest(&mut self) -> io::Result<Option<(u64, Vec<u8>)>> {
+    pub(crate) fn oldest(&mut self) -> io::Result<Option<(u64, Vec<u8>)>> {
         let Some(&number) = self.waiting.keys().next() else { return Ok(None) };
         if number == self.newest {
             self.open = None;
@@ -117,7 +117,7 @@ impl Segments {
     }
 
     /// The log has every record that can be read of this file. A damaged one is kept for the operator.
-    pub(super) fn release(&mut self, number: u64, is_damaged: bool) -> io::Result<()> {
+    pub(crate) fn release(&mut self, number: u64, is_damaged: bool) -> io::Result<()> {
         assert!(number < self.newest || self.open.is_none(), "a file that takes writes has clicks that the log lacks");
         let path = self.path(number);
         if is_damaged {
@@ -134,7 +134,7 @@ impl Segments {
 
     /// A damaged file that the operator has not moved away yet. Those that are older than `kept` are deleted first,
     /// because they hold personal data.
-    pub(super) fn damaged(&mut self, kept: Option<Duration>) -> io::Result<Option<PathBuf>> {
+    pub(crate) fn damaged(&mut self, kept: Option<Duration>) -> io::Result<Option<PathBuf>> {
         let now = UNIX_EPOCH + Duration::from_millis(SystemClock.now_ms());
         for path in &self.damaged {
             let age =
@@ -148,7 +148,7 @@ impl Segments {
         Ok(self.damaged.first().cloned())
     }
 
-    pub(super) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.waiting.values().sum()
     }
 

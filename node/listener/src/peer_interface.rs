@@ -13,10 +13,9 @@ use parking_lot::RwLock;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 
-use super::certificate::CertificateWatch;
-use super::followed_files::FollowedFiles;
-use super::tls_listener::TlsListener;
-use crate::config::ClusterSection;
+use crate::certificate::CertificateWatch;
+use crate::followed_files::FollowedFiles;
+use crate::tls_listener::TlsListener;
 
 /// With TLS both sides show a certificate, so only nodes take part.
 pub struct PeerInterface {
@@ -47,15 +46,14 @@ impl PeerTransport for NewestTransport {
 }
 
 impl PeerInterface {
-    /// `runtime` drives all connections.
+    /// `name` is the cluster's. `runtime` drives all connections.
     ///
     /// # Errors
     /// A file cannot be used.
-    pub fn open(cluster: &ClusterSection, runtime: Handle) -> anyhow::Result<PeerInterface> {
-        let (name, files) = (&cluster.name, CertificateWatch::of_cluster(cluster)?);
+    pub fn open(name: &str, files: Option<CertificateWatch>, runtime: Handle) -> anyhow::Result<PeerInterface> {
         let first = HttpTransport::with_tls(name, files.as_ref().and_then(CertificateWatch::as_client).as_ref())?;
         let transport = Arc::new(NewestTransport { newest: RwLock::new(Arc::new(first)), runtime });
-        Ok(PeerInterface { cluster: name.clone(), transport, files })
+        Ok(PeerInterface { cluster: name.to_owned(), transport, files })
     }
 
     pub fn transport(&self) -> Arc<dyn PeerTransport> {

@@ -1,0 +1,21 @@
+//! The connections of clients and peers, with their certificates. Every request passes here, so unlike the rest of the
+//! server this crate is fully optimised.
+
+mod certificate;
+mod followed_files;
+
+mod connection;
+mod connection_places;
+mod tls_listener;
+
+mod peer_interface;
+mod serve;
+
+#[cfg(test)]
+mod tests;
+
+pub use certificate::{Certificate, CertificateWatch};
+pub use followed_files::{FileFollower, FollowedFiles, LOOK, text_of};
+pub use peer_interface::PeerInterface;
+pub use serve::{ClientLimits, serve};
+pub use tls_listener::TlsListener;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use arrow::datatypes::SchemaRef;
+use clicktally_archive::ArchiveStore;
 use clicktally_database::billing::ManifestFile;
 use datafusion::execution::memory_pool::FairSpillPool;
 use datafusion::execution::object_store::ObjectStoreUrl;
@@ -11,7 +12,6 @@ use datafusion::prelude::{DataFrame, ParquetReadOptions, SessionConfig, SessionC
 use url::Url;
 
 use crate::error::BillingError;
-use clicktally_archive::ArchiveStore;
 
 const STORE_URL: &str = "archive://store";
 /// Threads of one query: no answer has a deadline, and others share the machine.

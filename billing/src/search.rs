@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use clicktally_archive::ArchiveStore;
 use clicktally_database::Database;
 use clicktally_database::billing::files_between;
 use clicktally_database::catalog::texts_without_id;
@@ -14,7 +15,6 @@ use clicktally_proto::identity::ids::AdId;
 
 use crate::batch::{BatchOptions, RunFiles, ShardQuery, by_shard};
 use crate::error::BillingError;
-use clicktally_archive::ArchiveStore;
 
 /// A node that answers questions has other work as well. Sorting beyond this goes to disk.
 const MEMORY_BYTES_MAX: usize = 128 << 20;

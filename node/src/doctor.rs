@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_archive::ArchiveStore;
+use clicktally_billing_privacy::log_lifetime;
 use clicktally_database::Database;
 use clicktally_kafka::TopicAdmin;
 use clicktally_proto::clock::SystemClock;
@@ -18,7 +19,6 @@ use serde::Serialize;
 use crate::config::{Config, Role, is_loopback};
 use crate::interface::{AccessPaths, AccessWatch, CertificateWatch, IssuerKeys, LinkKeysWatch, PeerInterface};
 use crate::{fraud_lists, secondary};
-use clicktally_billing_privacy::log_lifetime;
 
 /// For each service. Their clients would retry for minutes.
 const CHECK_DEADLINE: Duration = Duration::from_secs(30);

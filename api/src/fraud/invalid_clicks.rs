@@ -83,15 +83,12 @@ pub async fn list_invalid_clicks(
     QueryParameters(parameters): QueryParameters,
 ) -> Result<Json<InvalidClickPage>, Problem> {
     let rules = state.group_rules.of(&state.groups).and_then(<[_]>::first).copied().unwrap_or_default();
-    let question = question_of(&parameters, rules.max_ahead_ms).map_err(Problem::invalid)?;
+    let (campaign, question) = question_of(&parameters, rules.max_ahead_ms).map_err(Problem::invalid)?;
     if !state.shows(tenant, question.campaign_id) {
         return Err(Problem::new(ProblemKind::NotFound, "there is no such campaign: GET /v1/campaigns lists yours"));
     }
-    state.require_own_id(&TextId { id: question.campaign_id, text: question.campaign_text.clone() })?;
-    // A caller may give the number that a text is stored as.
-    let is_number = question.campaign_text.is_empty();
-    let campaign_text = if is_number { state.written(question.campaign_id) } else { question.campaign_text.clone() };
-    let listing = state.invalid_clicks.page(ListQuery { campaign_text, ..question });
+    state.require_own_id(&campaign)?;
+    let listing = state.invalid_clicks.page(question);
     let page = tokio::time::timeout(DEADLINE, listing).await.map_err(|_| {
         let detail = format!("reading the clicks took longer than {} s: ask for a shorter range", DEADLINE.as_secs());
         Problem::new(ProblemKind::HistoryUnavailable, detail)
@@ -103,7 +100,7 @@ pub async fn list_invalid_clicks(
     }))
 }
 
-fn question_of(parameters: &Parameters, max_ahead_ms: u64) -> Result<ListQuery, String> {
+fn question_of(parameters: &Parameters, max_ahead_ms: u64) -> Result<(TextId, ListQuery), String> {
     refuse_unknown(parameters, &["campaign_id", "from", "to", "limit", "cursor"]).map_err(|error| error.to_string())?;
     let campaign = parameters.get("campaign_id").ok_or("campaign_id is required: the list is of one campaign")?;
     let (campaign, span) = (text_id("campaign_id", campaign)?, span_of(parameters)?);
@@ -115,7 +112,7 @@ fn question_of(parameters: &Parameters, max_ahead_ms: u64) -> Result<ListQuery, 
             .ok_or("cursor is not of this range: send next of the previous page, with the same from and to")?,
     };
     let (campaign_id, items_max) = (campaign.id, limit as usize);
-    Ok(ListQuery { campaign_id, from, to_ms: span.end, max_ahead_ms, items_max })
+    Ok((campaign, ListQuery { campaign_id, from, to_ms: span.end, max_ahead_ms, items_max }))
 }
 
 fn parse_cursor(text: &str) -> Option<ListPlace> {
@@ -167,6 +164,7 @@ mod tests {
     fn asked(query: &str) -> Result<ListQuery, String> {
         let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
         question_of(&pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(), 0)
+            .map(|(_, query)| query)
     }
 
     #[test]

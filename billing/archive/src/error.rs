@@ -60,6 +60,8 @@ pub enum ArchiveError {
     Worker(#[from] JoinError),
     #[error("the archive's fetcher ended early")]
     FetcherEnded,
+    #[error("the thread of the archive's fetcher cannot start: {0}")]
+    FetcherThread(#[source] std::io::Error),
 }
 
 /// A read of a range fails as a read of the whole file would.
@@ -103,7 +105,8 @@ impl ArchiveError {
             | E::File(_)
             | E::Overflow(_)
             | E::Worker(_)
-            | E::FetcherEnded => NextMove::Halt,
+            | E::FetcherEnded
+            | E::FetcherThread(_) => NextMove::Halt,
         }
     }
 }

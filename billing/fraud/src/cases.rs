@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
+use clicktally_archive::ArchiveError;
+use clicktally_archive_file::rows::{ArchivedClick, ArchivedVerdict, Logged};
+use clicktally_archive_file::{FirstCopies, Verdicts};
 use clicktally_database::Day;
 use clicktally_fraud::evidence::of_evidence;
 use clicktally_fraud::finding::Finding;
@@ -23,9 +26,6 @@ use crate::findings_file::{FindingsFile, FoundClick};
 use crate::outcome::Outcome;
 use crate::ruling::{Captured, Case, Found, Grounds, NIGHTLY_JUDGE, RESCORE_JUDGE, Ruling};
 use crate::search::{denial, evidence_today, is_of_lists};
-use clicktally_archive::ArchiveError;
-use clicktally_archive_file::rows::{ArchivedClick, ArchivedVerdict, Logged};
-use clicktally_archive_file::{FirstCopies, Verdicts};
 
 /// For each generation and shard, the offset below which a final run has billed the clicks.
 pub(crate) type BilledOffsets = BTreeMap<(u32, u32), u64>;

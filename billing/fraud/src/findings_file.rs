@@ -1,13 +1,13 @@
 //! The findings of a day in a temporary file, because a wave of fraud has more of them than fit into memory.
 
-use clicktally_fraud::judges::Judged;
-use clicktally_fraud::reason::Reason;
-
-use crate::ruling::Found;
 use bytes::{Buf, BufMut};
 use clicktally_archive::ArchiveError;
 use clicktally_archive::spill::BlockFile;
+use clicktally_fraud::judges::Judged;
+use clicktally_fraud::reason::Reason;
 use clicktally_proto::identity::ids::CampaignId;
+
+use crate::ruling::Found;
 
 /// A finding is about the clicks that its verdict would apply to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use clicktally_archive::{ArchiveStore, sha256_of};
 use clicktally_database::Database;
 use clicktally_database::fraud::models::{
     Promotion, StoredModel, add_model, add_promotion, all_models, all_promotions,
@@ -12,7 +13,6 @@ use clicktally_fraud::model::Model;
 use clicktally_proto::event_time::UnixMillis;
 
 use crate::error::FraudError;
-use clicktally_archive::{ArchiveStore, sha256_of};
 
 /// The hashes of the models that judge. It is cheap to ask for, so that a caller loads files only after a change.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

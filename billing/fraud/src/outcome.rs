@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::Arc;
 
+use clicktally_archive_file::rows::{ArchivedClick, Logged};
+use clicktally_database::billing::{TermsInterval, TermsTimeline};
 use clicktally_database::catalog::written;
 use clicktally_database::{Database, Day};
 use clicktally_fraud::reason::Reason;
@@ -17,8 +19,6 @@ use serde::Serialize;
 
 use crate::error::FraudError;
 use crate::ruling::Ruling;
-use clicktally_archive_file::rows::{ArchivedClick, Logged};
-use clicktally_database::billing::{TermsInterval, TermsTimeline};
 
 /// Senders choose the names of a dimension. Further ones are counted under [`OTHER_NAME`].
 const DAY_NAMES_MAX: usize = 100_000;

@@ -8,6 +8,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use clicktally_archive::ReadOptions;
+use clicktally_archive::off_thread;
+use clicktally_archive::{ArchiveStore, Reader, verdict_end_offsets, wait_until_archived};
+use clicktally_archive_file::RankedVerdict;
+use clicktally_database::billing::TermsTimeline;
 use clicktally_database::billing::{
     ArchivedStream, ManifestFile, files_of_run, log_generations, newest_final_revision,
 };
@@ -32,11 +37,6 @@ use crate::models;
 use crate::outcome::{Outcome, ReviewedDay};
 use crate::ruling::{Found, Grounds};
 use crate::search::find;
-use clicktally_archive::ReadOptions;
-use clicktally_archive::off_thread;
-use clicktally_archive::{ArchiveStore, Reader, verdict_end_offsets, wait_until_archived};
-use clicktally_archive_file::RankedVerdict;
-use clicktally_database::billing::TermsTimeline;
 
 /// What a click, a finding and a verdict take in a table that is about to grow.
 const CLICK_BYTES: u64 = 4 * size_of::<u64>() as u64;

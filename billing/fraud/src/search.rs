@@ -4,6 +4,11 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use clicktally_archive::ArchiveError;
+use clicktally_archive::ReadOptions;
+use clicktally_archive::off_thread;
+use clicktally_archive::spill::BlockFile;
+use clicktally_archive_file::rows::{ArchivedClick, Logged};
 use clicktally_fraud::evidence::BITS;
 use clicktally_fraud::judges::Judges;
 use clicktally_fraud::lists::Lists;
@@ -15,11 +20,6 @@ use parking_lot::Mutex;
 
 use crate::day_files::{DayFiles, Visitor};
 use crate::findings_file::FindingsFile;
-use clicktally_archive::ArchiveError;
-use clicktally_archive::ReadOptions;
-use clicktally_archive::off_thread;
-use clicktally_archive::spill::BlockFile;
-use clicktally_archive_file::rows::{ArchivedClick, Logged};
 
 /// A packed click in both of its buckets, with their room to grow.
 const BUFFERED_CLICK_BYTES: usize = 512;

@@ -3,6 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use clicktally_archive::ArchiveStore;
+use clicktally_archive::ReadOptions;
+use clicktally_archive::Reader;
+use clicktally_archive::off_thread;
+use clicktally_archive_file::Verdicts;
+use clicktally_archive_file::rows::{ArchivedClick, ArchivedVerdict, Logged};
 use clicktally_database::fraud::models::{StoredModel, all_models};
 use clicktally_database::{Database, Day};
 use clicktally_fraud::evaluation::{TRAINING_DAYS, labelled_rows};
@@ -11,6 +17,7 @@ use clicktally_fraud::judges::Judges;
 use clicktally_fraud::model::Model;
 use clicktally_fraud::review::DayReview;
 use clicktally_fraud::settings::Mode;
+use clicktally_fraud::sighting::Sighting;
 use clicktally_proto::clock::Clock;
 use clicktally_proto::event_time::WINDOW_MS;
 use clicktally_proto::verdict::{TrafficClass, VerdictTier};
@@ -19,13 +26,6 @@ use crate::day_files::{DayFiles, Visitor};
 use crate::error::FraudError;
 use crate::models;
 use crate::review::Reviewer;
-use clicktally_archive::ArchiveStore;
-use clicktally_archive::ReadOptions;
-use clicktally_archive::Reader;
-use clicktally_archive::off_thread;
-use clicktally_archive_file::Verdicts;
-use clicktally_archive_file::rows::{ArchivedClick, ArchivedVerdict, Logged};
-use clicktally_fraud::sighting::Sighting;
 
 const DAY_MS: u64 = 24 * 60 * WINDOW_MS;
 /// Half a day short of a week, because nightly runs take different times.

@@ -4,9 +4,6 @@
 
 use std::time::Duration;
 
-use crate::error::PrivacyError;
-use crate::requests::PrivacyRequests;
-use async_trait::async_trait;
 use clicktally_archive::wait_for_conversions;
 use clicktally_archive::{ArchiveStore, count_matches, log_end_offsets, wait_until_archived};
 use clicktally_database::audit::{AuditedRequest, add_requests};
@@ -19,6 +16,10 @@ use clicktally_privacy::{Subject, Subjects};
 use clicktally_proto::click_log::{LogError, RAW_CLICKS};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::event_time::UnixMillis;
+
+use crate::error::PrivacyError;
+use crate::requests::PrivacyRequests;
+use async_trait::async_trait;
 use tokio::sync::Mutex;
 
 use crate::log_lifetime::log_lifetime_ms;

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use clicktally_archive::ArchiveStore;
 use clicktally_database::Database;
 use clicktally_database::privacy::{Secret, hashes_of, keep_secret, request_ids, save_request};
 use clicktally_privacy::request::{Request, RequestKind};
@@ -14,7 +15,6 @@ use clicktally_proto::event_time::UnixMillis;
 use serde::{Deserialize, Serialize};
 
 use crate::error::PrivacyError;
-use clicktally_archive::ArchiveStore;
 
 const KEY_FILE: &str = "privacy/key";
 const FOLDER: &str = "privacy/requests";

@@ -36,11 +36,12 @@ pub use self::statement_size::STACK_BYTES;
 use self::statement_size::check_size;
 use self::string_ids::StringIds;
 use self::windows_table::windows_table;
+use clicktally_archive::ArchiveStore;
+
 use crate::archive_session::{archive_session, archived_rows};
 use crate::batch::RowProgress;
 use crate::error::BillingError;
 use crate::hidden_rows::hide;
-use clicktally_archive::ArchiveStore;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 

@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use clicktally_archive::ArchiveStore;
 use clicktally_archive_file::touches::{Touch, TouchSearch, user_key};
 use clicktally_attribution::Window;
 use clicktally_attribution::conversion::Conversion;
 
 use super::touch_files::DayTouches;
 use crate::error::BillingError;
-use clicktally_archive::ArchiveStore;
 
 /// The newest touches of a user that are kept, for each advertiser.
 const USER_TOUCHES_MAX: usize = 500;

@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use clicktally_archive::conversions_of_day;
+use clicktally_archive::{ArchiveStore, sha256_of};
+use clicktally_archive_file::DayConversions;
 use clicktally_attribution::{WINDOW_DAYS_MAX, Window};
 use clicktally_database::billing::attribution::{
     NewAttribution, attributed_inputs, attribution_windows, replace_attribution,
@@ -18,9 +21,6 @@ use super::touch_files::{DayTouches, TouchInputs, remove_outdated_touches};
 use crate::batch::BatchOptions;
 use crate::error::BillingError;
 use crate::off_thread::off_thread;
-use clicktally_archive::conversions_of_day;
-use clicktally_archive::{ArchiveStore, sha256_of};
-use clicktally_archive_file::DayConversions;
 
 const DAY_MS: u64 = 24 * 60 * 60_000;
 /// So long a day is restated whatever has expired, because most late conversions arrive within it.

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use clicktally_archive::{ArchiveStore, sha256_of};
 use clicktally_archive_file::touches::{TOUCHES_FOLDER, Touch, TouchSearch, encode_touches};
 use clicktally_database::billing::attribution::advertisers_of_day;
 use clicktally_database::billing::{ManifestFile, files_of_newest_run};
@@ -15,7 +16,6 @@ use serde::{Deserialize, Serialize};
 use crate::batch::{BatchOptions, TouchScan};
 use crate::error::BillingError;
 use crate::off_thread::off_thread;
-use clicktally_archive::{ArchiveStore, sha256_of};
 
 /// It sorts before the names of the files.
 const INDEX: &str = "0-index.json";

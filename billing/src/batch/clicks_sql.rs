@@ -10,6 +10,7 @@ use std::sync::Arc;
 use arrow::array::{Int64Array, UInt64Array};
 use arrow::datatypes::{DataType, Field, Int64Type, Schema, UInt64Type};
 use arrow::record_batch::RecordBatch;
+use clicktally_archive::ArchiveStore;
 use clicktally_archive_file::scan::{ArchivedText, SetAside};
 use clicktally_archive_file::schema;
 use clicktally_database::billing::ManifestFile;
@@ -29,7 +30,6 @@ use super::options::BatchOptions;
 use crate::archive_session::{archive_session, archived_rows};
 use crate::bill::TermsInterval;
 use crate::error::{BillingError, unsigned};
-use clicktally_archive::ArchiveStore;
 
 /// The condition under which a copy of a click falls under terms: [`TermsInterval::holds`], restated.
 const HAS_TERMS: &str = "copies.campaign_id = terms.terms_campaign_id

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use clicktally_archive::ArchiveStore;
 use clicktally_archive_file::scan::SetAside;
 use clicktally_database::billing::ManifestFile;
 use clicktally_database::{Database, Day};
@@ -11,7 +12,6 @@ use super::day_cells::DayCells;
 use super::day_verdicts::DayVerdicts;
 use super::options::BatchOptions;
 use crate::bill::TermsInterval;
-use clicktally_archive::ArchiveStore;
 
 /// What both ways of counting are given.
 #[derive(Clone, Copy)]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use clicktally_archive::spill::BlockFile;
 use clicktally_archive_file::scan::ScannedCell;
 use clicktally_database::billing::StagedCell;
 use clicktally_proto::event_time::Minute;
@@ -13,7 +14,6 @@ use super::cell_block;
 use super::totals::StagedTotals;
 use crate::error::BillingError;
 use crate::off_thread::off_thread;
-use clicktally_archive::spill::BlockFile;
 
 /// A piece takes no further minute once it has so many packed bytes, about 50,000 cells of shards.
 const PIECE_BYTES: usize = 1 << 20;

@@ -8,6 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use clicktally_archive::ArchiveStore;
+use clicktally_archive::spill::BlockFile;
+use clicktally_archive_file::rows::{Fields, Filter, Origin, Rows, Selection};
 use clicktally_archive_file::scan::IdentityPart;
 use clicktally_archive_file::{FileError, RankedVerdict, Verdicts};
 use clicktally_database::billing::ManifestFile;
@@ -19,9 +22,6 @@ use super::options::BatchOptions;
 use super::verdict_index::{VerdictIndex, VerdictPages};
 use crate::error::BillingError;
 use crate::off_thread::off_thread;
-use clicktally_archive::ArchiveStore;
-use clicktally_archive::spill::BlockFile;
-use clicktally_archive_file::rows::{Fields, Filter, Origin, Rows, Selection};
 
 /// The salt of the click ids, and the shard that their verdicts name.
 type BucketKey = (u16, Option<u16>);

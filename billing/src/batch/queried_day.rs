@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use clicktally_archive::{ArchiveStore, require_hash};
 use clicktally_database::billing::ManifestFile;
 use clicktally_database::{Database, Day};
 use futures::StreamExt;
@@ -15,7 +16,6 @@ use super::texts::ArrivedTexts;
 use super::totals::StagedTotals;
 use crate::error::BillingError;
 use crate::off_thread::off_thread;
-use clicktally_archive::{ArchiveStore, require_hash};
 
 /// How often a day is begun if executors fail. Each time, those that do not answer are left out.
 const ATTEMPTS: u32 = 3;

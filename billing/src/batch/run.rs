@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use clicktally_archive::ArchiveStore;
 use clicktally_database::billing::rewrites::as_first_written;
 use clicktally_database::billing::{ManifestFile, NewRun};
 use clicktally_database::catalog::{all_terms, written};
@@ -19,7 +20,6 @@ use super::verdicts::RunFiles;
 use super::write_results::write_results;
 use crate::bill::{BilledUsage, TermsTimeline, UnbilledCause};
 use crate::error::BillingError;
-use clicktally_archive::ArchiveStore;
 
 /// How many of the campaigns without terms are named.
 pub const CAMPAIGNS_NAMED_MAX: usize = 10;

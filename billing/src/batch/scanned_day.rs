@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use clicktally_archive::ArchiveStore;
 use clicktally_archive_file::scan::{Allowed, IdentityPart, ScanMemory, SetAside, ShardScan};
 use clicktally_archive_file::{CopyRules, FileError};
 use clicktally_database::billing::ManifestFile;
@@ -24,7 +25,6 @@ use super::texts::ArrivedTexts;
 use crate::bill::TermsInterval;
 use crate::error::{BillingError, unsigned};
 use crate::off_thread::off_thread;
-use clicktally_archive::ArchiveStore;
 
 type RevisionOf = Box<dyn Fn(CampaignId, UnixMillis, UnixMillis) -> i64 + Send>;
 

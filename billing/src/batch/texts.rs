@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use clicktally_archive::ArchiveStore;
 use clicktally_archive_file::scan::ArchivedText;
 use clicktally_database::billing::ManifestFile;
 use clicktally_database::catalog::{keep_texts, texts_without_id};
@@ -12,7 +13,6 @@ use clicktally_proto::event_time::UnixMillis;
 use super::clicks_sql::{ShardQuery, by_shard};
 use super::options::BatchOptions;
 use crate::error::{BillingError, bigint};
-use clicktally_archive::ArchiveStore;
 
 /// Texts with their ids, and when each first arrived.
 #[derive(Debug, Default)]

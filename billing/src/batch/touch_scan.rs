@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use clicktally_archive::ArchiveStore;
 use clicktally_archive_file::scan::{Allowed, ArchivedText, IdentityPart, ShardScan};
 use clicktally_archive_file::touches::Touch;
 use clicktally_archive_file::{CopyRules, FileError};
@@ -17,7 +18,6 @@ use super::texts::ArrivedTexts;
 use super::verdicts::RunFiles;
 use crate::error::BillingError;
 use crate::off_thread::off_thread;
-use clicktally_archive::ArchiveStore;
 
 pub(crate) struct TouchScan {
     store: ArchiveStore,

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use clicktally_archive::{ArchiveStore, Reader};
 use clicktally_database::billing::{ArchivedStream, ManifestFile, files_for_day};
 use clicktally_database::{Database, Day};
 
 use super::day_verdicts::DayVerdicts;
 use super::options::BatchOptions;
 use crate::error::BillingError;
-use clicktally_archive::{ArchiveStore, Reader};
 
 /// Files by what they hold.
 #[derive(Debug)]

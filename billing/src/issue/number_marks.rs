@@ -1,11 +1,11 @@
 //! The archive remembers how far each series of invoices has come: an empty file is named after the last number of each
 //! transaction. PostgreSQL may fail over to a copy that lacks its newest invoices, and would not know that itself.
 
+use clicktally_archive::ArchiveStore;
 use clicktally_database::Database;
 use clicktally_database::restoration::last_invoice_number;
 
 use crate::error::BillingError;
-use clicktally_archive::ArchiveStore;
 
 /// # Errors
 /// `InvoicesLost` if the series has come further than PostgreSQL knows; `Store`; `Database`.

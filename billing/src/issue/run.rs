@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use clicktally_archive::ArchiveStore;
 use clicktally_database::billing::{Debtor, Issuing, NewInvoice};
 use clicktally_database::catalog::written;
 use clicktally_database::{Database, Day};
@@ -15,7 +16,6 @@ use super::parties::InvoiceRules;
 use crate::error::BillingError;
 use crate::ledger::Account;
 use crate::period::Period;
-use clicktally_archive::ArchiveStore;
 
 /// So many debtors get their invoices in one transaction. Others that bill or finalise wait for its end.
 const DEBTORS_AT_ONCE: u32 = 200;

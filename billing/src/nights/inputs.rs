@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use clicktally_archive::{log_end_offsets, verdict_end_offsets, wait_until_archived};
 use clicktally_database::Database;
 use clicktally_database::billing::{ArchivedStream, delivering_regions};
 use clicktally_kafka::{KafkaConnection, topic_id};
@@ -12,7 +13,6 @@ use clicktally_proto::identity::shard_key::Partitioner;
 
 use crate::batch::{BatchOptions, wait_until_terms_exported};
 use crate::error::BillingError;
-use clicktally_archive::{log_end_offsets, verdict_end_offsets, wait_until_archived};
 
 /// Returns the options with the rules by which the cluster counts, and how far the archive has each region.
 ///

@@ -1,5 +1,7 @@
 //! One night: every day that has clicks beyond its final books.
 
+use clicktally_archive::ArchiveStore;
+use clicktally_billing_fraud::{Reviewer, train_if_due};
 use clicktally_database::billing::{NightlyDay, days_to_bill};
 use clicktally_database::reports::{Purpose, days_to_restate, has_read};
 use clicktally_database::{Database, Day};
@@ -14,8 +16,6 @@ use crate::invoice::finalize;
 use crate::proofs::prove;
 use crate::recalculation::{RecalculationOptions, follow_run, recalculate, require_released};
 use crate::reconcile::reconcile;
-use clicktally_archive::ArchiveStore;
-use clicktally_billing_fraud::{Reviewer, train_if_due};
 
 /// What a night needs besides PostgreSQL and the archive.
 pub struct Nightly {

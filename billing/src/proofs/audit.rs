@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
+use clicktally_archive::ArchiveStore;
 use clicktally_database::billing::{FinalLine, IssuedLine, ProofTree, issued_invoice, issued_lines};
 use clicktally_database::{Database, DatabaseError, Day};
 use clicktally_forms::{Invoice, InvoiceKind, Line};
@@ -19,7 +20,6 @@ use super::stored_tree::inclusion_proofs;
 use crate::batch::BatchOptions;
 use crate::error::{BillingError, unsigned};
 use crate::issue::late_cause;
-use clicktally_archive::ArchiveStore;
 
 /// Written as `CT-000001/1`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use arrow::array::Array;
 use arrow::datatypes::{Int64Type, UInt16Type, UInt32Type, UInt64Type};
 use arrow::record_batch::RecordBatch;
+use clicktally_archive::ArchiveStore;
 use clicktally_database::billing::{FinalLine, ManifestFile, files_of_run};
 use clicktally_database::catalog::all_terms;
 use clicktally_database::{Database, Day};
@@ -20,7 +21,6 @@ use crate::batch::{
 };
 use crate::bill::{TermsInterval, TermsTimeline};
 use crate::error::{BillingError, bigint, unsigned};
-use clicktally_archive::ArchiveStore;
 
 /// All clicks of the line's day, terms and price that are billed, as of its revision.
 pub(super) fn billed_clicks(line: &FinalLine) -> Result<u64, BillingError> {

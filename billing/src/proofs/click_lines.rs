@@ -1,5 +1,6 @@
 //! The lines that billed one click or took it back. They are counted again from the archive, as for an audit.
 
+use clicktally_archive::ArchiveStore;
 use clicktally_database::billing::{FinalLine, final_lines, issued_invoice, issued_lines, number_of_document};
 use clicktally_database::{Database, DatabaseError, Day};
 use clicktally_forms::{Invoice, InvoiceKind};
@@ -14,7 +15,6 @@ use super::billed_clicks::BilledRun;
 use crate::batch::BatchOptions;
 use crate::error::BillingError;
 use crate::issue::late_cause;
-use clicktally_archive::ArchiveStore;
 
 /// A line of a final daily document.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -1,5 +1,6 @@
 //! Adds the documents of final runs to the tree of proofs, and signs its root after each run.
 
+use clicktally_archive::{ArchiveError, ArchiveStore};
 use clicktally_database::billing::{FinalLine, Leaf, ProofTree, final_lines, unproven_runs};
 use clicktally_database::{Database, DatabaseError, Day};
 use clicktally_proof::{BLOCK, BlockTree, Checkpoint, ClickRecord, Hash, RootBuilder, SigningKey, leaf_hash};
@@ -10,7 +11,6 @@ use super::root_marks::RootMarks;
 use super::stored_tree::read_tree;
 use crate::batch::BatchOptions;
 use crate::error::BillingError;
-use clicktally_archive::ArchiveStore;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct ProofRun {
@@ -54,7 +54,7 @@ pub async fn prove(
             Ok(proven) => run.proven.extend(proven),
             Err(
                 error @ (BillingError::ClicksMissing { .. }
-                | BillingError::FileChanged { .. }
+                | BillingError::Archive(ArchiveError::FileChanged { .. })
                 | BillingError::Regrouped { .. }),
             ) => {
                 tracing::error!(%day, revision, %error, "the documents of this run cannot be proven");

@@ -4,11 +4,11 @@
 
 use std::collections::BTreeSet;
 
+use clicktally_archive::ArchiveStore;
 use clicktally_proof::{BlockTree, SigningKey};
 use sha2::{Digest, Sha256};
 
 use crate::error::BillingError;
-use clicktally_archive::ArchiveStore;
 
 pub(super) struct RootMarks<'a> {
     store: &'a ArchiveStore,
@@ -41,7 +41,7 @@ impl<'a> RootMarks<'a> {
     /// Call it once the root is committed: one that was never published may be given up.
     pub(super) async fn add(&self, tree: &BlockTree) -> Result<(), BillingError> {
         let (size, root) = mark_of(tree);
-        self.store.put(&format!("{}/{size}-{root}", self.folder), Vec::new()).await
+        Ok(self.store.put(&format!("{}/{size}-{root}", self.folder), Vec::new()).await?)
     }
 }
 

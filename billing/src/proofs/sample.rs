@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use clicktally_archive::ArchiveStore;
 use clicktally_database::billing::{BilledLine, FinalLine, newest_lines};
 use clicktally_database::{Database, Day};
 use clicktally_proof::RootBuilder;
@@ -18,7 +19,6 @@ use super::billed_clicks::{BilledRun, billed_clicks};
 use crate::batch::BatchOptions;
 use crate::error::BillingError;
 use crate::period::Period;
-use clicktally_archive::ArchiveStore;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Sample {

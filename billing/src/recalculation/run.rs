@@ -1,5 +1,6 @@
 //! One recalculation of some days.
 
+use clicktally_archive::ArchiveStore;
 use clicktally_database::billing::{archived_days, files_of_run, log_gaps};
 use clicktally_database::catalog::all_terms;
 use clicktally_database::reports::{Purpose, Recalculated, Recalculation, reports_have_clicks};
@@ -13,7 +14,6 @@ use crate::batch::{BatchOptions, CountedDay, CountedFor, RunFiles, UncountedDay,
 use crate::bill::{TermsInterval, TermsTimeline};
 use crate::error::BillingError;
 use crate::reconcile::gaps_in;
-use clicktally_archive::ArchiveStore;
 
 #[derive(Debug, Clone)]
 pub struct RecalculationOptions {
@@ -28,12 +28,12 @@ pub struct RecalculationOptions {
 /// # Errors
 /// `NotRecalculable`, and whatever a batch run fails with. Nothing has changed then.
 #[clicktally_proto::boxed]
-pub async fn recalculate(
-    database: &Database,
+pub async fn recalculate<'a>(
+    database: &'a Database,
     store: &ArchiveStore,
     days: &[Day],
     options: &RecalculationOptions,
-    purpose: Purpose<'_>,
+    purpose: Purpose<'a>,
 ) -> Result<Recalculated, BillingError> {
     assert!(days.windows(2).all(|pair| pair[0].end_ms() == pair[1].start_ms()), "the days follow each other");
     assert!(days.len() == 1 || !matches!(purpose, Purpose::FollowRun(_)), "a run is of one day");

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use clicktally_archive::ArchiveStore;
 use clicktally_database::billing::{IMPORTS, LogGap, ManifestFile, files_of_newest_run, has_collisions, log_gaps};
 use clicktally_database::catalog::exports;
 use clicktally_database::reports::{LateRecord, late_records};
@@ -10,7 +11,6 @@ use clicktally_proto::identity::shard_key::ShardId;
 
 use crate::batch::{BatchOptions, DayVerdicts, Evidence, RunFiles, ShardQuery, query_as_billed};
 use crate::error::BillingError;
-use clicktally_archive::ArchiveStore;
 
 /// What the newest batch run of a day has read.
 pub(super) struct DayEvidence<'a> {

@@ -1,5 +1,6 @@
 //! The clicks behind the differences and the conflicts of a day, one by one.
 
+use clicktally_archive::ArchiveStore;
 use clicktally_database::{Database, Day};
 use clicktally_proto::text::time::format_time;
 use serde::Serialize;
@@ -8,7 +9,6 @@ use super::day_evidence::DayEvidence;
 use super::explain::Cause;
 use crate::batch::{BatchOptions, Evidence, EvidentClick, FurtherEvidence, by_shard};
 use crate::error::BillingError;
-use clicktally_archive::ArchiveStore;
 
 /// A click, or a copy of one, that only one side counts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

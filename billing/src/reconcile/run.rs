@@ -1,5 +1,6 @@
 //! One reconciliation of one day.
 
+use clicktally_archive::ArchiveStore;
 use clicktally_database::billing::{Reconciliation, may_have_counted_copies};
 use clicktally_database::catalog::all_terms;
 use clicktally_database::reports::kept;
@@ -12,7 +13,6 @@ use super::judgement::ComparedDay;
 use super::summary::{ReconciliationSummary, report};
 use crate::batch::{BatchOptions, Evidence, FurtherEvidence, by_shard};
 use crate::error::BillingError;
-use clicktally_archive::ArchiveStore;
 
 /// Compares the newest batch run of a day with what the stream reported of it, and replaces the day's differences.
 /// `partitioner` is the cluster's.

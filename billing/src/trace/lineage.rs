@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use clicktally_archive::ArchiveStore;
 use clicktally_archive::{ArchiveError, Reader};
 use clicktally_archive_file::rows::{Logged, Place};
 use clicktally_archive_file::{CopyRole, RankedVerdict};
@@ -26,7 +27,6 @@ use crate::batch::BatchOptions;
 use crate::bill::TermsTimeline;
 use crate::error::BillingError;
 use crate::proofs::{ClickLine, click_lines};
-use clicktally_archive::ArchiveStore;
 
 #[derive(Debug, Default, Serialize)]
 pub struct Trace {

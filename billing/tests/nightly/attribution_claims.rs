@@ -4,10 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clicktally_archive::{ArchiveOptions, Archiver, erase};
+use clicktally_archive_file::touches::{is_file_of_touches, touches_of_users};
 use clicktally_attribution::conversion::Conversion;
-use clicktally_billing::attribution::{
-    AttributedDay, AttributionOptions, attribute, is_file_of_touches, remove_outdated_touches, touches_of_users,
-};
+use clicktally_billing::attribution::{AttributedDay, AttributionOptions, attribute, remove_outdated_touches};
 use clicktally_billing::{BillingError, Day};
 use clicktally_database::AdvisoryLock;
 use clicktally_database::billing::{ArchivedStream, archived_days};
@@ -101,7 +100,7 @@ async fn files_of_touches(world: &World) -> Vec<PathBuf> {
 
 async fn touches_of(world: &World, user_id: &str) -> u64 {
     let contents = files_of_touches(world).await.into_iter().map(|file| std::fs::read(file).unwrap());
-    contents.map(|content| touches_of_users(content, &[user_id.to_owned()]).unwrap()).sum()
+    contents.map(|content| touches_of_users(content.into(), &[user_id.to_owned()]).unwrap()).sum()
 }
 
 pub(crate) async fn conversions_follow_the_billed_clicks_and_every_late_input(environment: &Environment) {

@@ -171,13 +171,13 @@ pub(crate) async fn a_final_day_changes_only_by_a_rescore_and_its_memos_match_th
 
     let lenient = Thresholds { campaign_minutes_per_day: 0, ..Thresholds::default() };
     let lenient = Reviewer { thresholds: lenient, ..enforcing.clone() };
-    let (options, drip_micros) = (BatchOptions::default(), DRIP_CLICKS.cast_signed() * PRICE_MICROS);
+    let (options, drip_micros) = (BatchOptions::default().reading(), DRIP_CLICKS.cast_signed() * PRICE_MICROS);
     let (database, store, today) = (&world.database, &world.store, Day::of(SystemClock.now_ms()).unwrap());
     for (reviewer, expected) in [
         (&enforcing, (DRIP_CLICKS, 0, 0, -drip_micros)),
         (&lenient, (0, DRIP_CLICKS + 1, 0, drip_micros + PRICE_MICROS)),
     ] {
-        let rescore = |is_dry_run| reviewer.rescore(database, store, day, is_dry_run, &options.reading(), &SystemClock);
+        let rescore = |is_dry_run| reviewer.rescore(database, store, day, is_dry_run, &options, &SystemClock);
         assert_eq!(change(&rescore(true).await.unwrap()), expected);
         assert!(days_to_bill(database, today).await.unwrap().is_empty(), "a dry run writes nothing");
         assert_eq!(change(&rescore(false).await.unwrap()), expected);

@@ -46,7 +46,7 @@ pub(crate) async fn an_erasure_hides_at_once_and_returns_from_the_archive_with_i
 
     let close = async |now_ms| {
         let open = open_erasures(database).await.unwrap().remove(0);
-        requests.close(open, &requests.signer("").await.unwrap(), now_ms, Some(now_ms)).await.unwrap();
+        requests.close(open, &requests.own_signer().await.unwrap(), now_ms, Some(now_ms)).await.unwrap();
         find_request(database, &id).await.unwrap().unwrap()
     };
     let closed = close(NOON_MS).await;

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use anyhow::Context;
 use clicktally_api::access::access_file::{AccessFile, AccessRules};
 use clicktally_api::access::gate::Gate;
+use clicktally_listener::{FollowedFiles, text_of};
 use clicktally_proto::clock::Clock;
 
 use super::issuer_keys::AccessPaths;
-use clicktally_listener::{FollowedFiles, text_of};
 
 /// What the rules come from.
 #[derive(Debug, PartialEq, Eq)]

@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use anyhow::Context;
 use axum::Router;
 use axum::serve::ListenerExt;
-use tokio::net::{TcpListener, TcpStream};
-
-use crate::config::{Config, is_loopback};
 use clicktally_listener::CertificateWatch;
 use clicktally_listener::TlsListener;
 use clicktally_listener::{FollowedFiles, LOOK};
+use tokio::net::{TcpListener, TcpStream};
+
+use crate::config::{Config, is_loopback};
 
 pub struct ExecutorInterface {
     listener: TcpListener,

@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use async_trait::async_trait;
 use clicktally_api::access::access_file::{AccessFile, AccessRules, IssuerRecord};
+use clicktally_listener::{LOOK, text_of};
 use clicktally_proto::clock::Clock;
 use clicktally_runtime::halts::{Halts, Part};
 use clicktally_runtime::job::{Job, JobError, Plan, Progress};
@@ -17,7 +18,6 @@ use clicktally_runtime::whole_file;
 use sha2::{Digest, Sha256};
 
 use crate::config::is_protected;
-use clicktally_listener::{LOOK, text_of};
 
 const FETCH_DEADLINE: Duration = Duration::from_secs(4);
 const KEY_SET_BYTES_MAX: usize = 1024 * 1024;

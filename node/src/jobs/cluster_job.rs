@@ -6,7 +6,7 @@ use clicktally_runtime::job::{Job, JobError, Jobs, Plan, Progress};
 
 /// Work that one node does for the whole cluster. Every node may start it: each run takes the lock anew.
 #[async_trait]
-pub trait ClusterJob: Send + 'static {
+pub(crate) trait ClusterJob: Send + 'static {
     const LOCK: AdvisoryLock;
     /// A run waits for the lock. Otherwise it leaves the work to the holder.
     const WAITS_FOR_LOCK: bool = false;
@@ -23,7 +23,7 @@ pub trait ClusterJob: Send + 'static {
 }
 
 /// Runs the job whenever this node gets its lock.
-pub fn start_locked(jobs: &Jobs, database: &Database, job: impl ClusterJob) {
+pub(crate) fn start_locked(jobs: &Jobs, database: &Database, job: impl ClusterJob) {
     jobs.start(Locked { database: database.clone(), job });
 }
 

@@ -4,10 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_api::quality::tally::QualityTally;
-use clicktally_archive::metrics::ArchiveMetrics;
-use clicktally_billing::reconcile::ReconciliationFigures;
 use clicktally_database::audit::AuditedRequest;
-use clicktally_database::billing::ArchivedStream;
 use clicktally_database::{Database, DatabaseError};
 use clicktally_proto::click_log::ClickLog;
 use clicktally_proto::next_move::NextMove;
@@ -22,24 +19,14 @@ use clicktally_stream::sink::{catalog_writer, window_writer};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::alerts::Alerts;
-use super::archive::{self, Archiving};
-use super::archive_expiry::ArchiveExpiry;
-use super::archive_lag::ArchiveLag;
+use super::archive::Archiving;
 use super::attribution::Attribution;
+use super::audit::requests;
 use super::cluster_job::start_locked;
-use super::compaction::Compactor;
-use super::erasure::Eraser;
-use super::heartbeat::PostgresHeartbeat;
-use super::nights::Nights;
+use super::fraud::ScoringJobs;
 use super::quality::{DataQuality, QualityGauges};
-use super::reconciliation::{self, ReconciliationMetrics};
-use super::region_progress::RegionExport;
-use super::request_expiry::RequestExpiry;
-use super::retention::Retention;
-use super::roll_ups::RollUps;
-use super::scoring::ScoringJobs;
-use super::{anomalies, cluster_file, requests, scoring_watch};
+use super::regions::progress::RegionExport;
+use super::{anomalies, archive, audit, billing, cluster_file, fraud, privacy, reports};
 use crate::config::{Config, Role};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -58,7 +45,7 @@ pub async fn run(
         // The primary bills this region's clicks.
         config.nightly.schedule.clear();
     }
-    scoring_watch::register_metrics(&config);
+    fraud::register_metrics(&config);
     let quality_gauges = QualityGauges::register();
     anomalies::register_metrics();
     let Jobs { halts, clock, mut stop, .. } = jobs.clone();
@@ -72,7 +59,8 @@ pub async fn run(
     tasks.spawn(supervised(Part::Founding, &halts, named));
     let Some(database) = connect(&config, &halts, &mut stop).await else { return };
     let own = own_cluster(&groups);
-    start_jobs(&jobs, &config, &database, &own);
+    audit::start(&jobs, &config, &database);
+    billing::start(&jobs, &config, &database, &own);
     if !config.region.is_secondary() {
         let (groups, own, clock) = (Arc::clone(&groups), Arc::clone(&own), Arc::clone(&clock));
         jobs.start(RegionExport { database: database.clone(), groups, own, clock, is_idle: false });
@@ -83,6 +71,7 @@ pub async fn run(
     let recorded = requests::run(database.clone(), config.node.id, changes, Arc::clone(&halts), stop.clone());
     tasks.spawn(supervised(Part::RequestLog, &halts, recorded));
     if config.has(Role::Serve) {
+        reports::start(&jobs, &config, &database, &own);
         let tables = PostgresTables::new(database.clone(), Arc::clone(&own), Arc::clone(&halts));
         let tables = Arc::new(tables.final_only(config.reports.final_rows_only));
         let topics = Arc::new(KafkaOutTopics::new(config.log.connection(), Arc::clone(&clock)));
@@ -94,47 +83,13 @@ pub async fn run(
     }
     if config.has(Role::Archive) {
         let archiving = Archiving { config, groups, click_log, database, own, clock };
-        start_locked(&jobs, &archiving.database, Compactor(archiving.clone()));
+        archive::start(&jobs, &archiving, &mut tasks);
+        privacy::start(&jobs, &archiving);
         if archiving.config.nightly.schedule().is_some() {
             start_locked(&jobs, &archiving.database, Attribution(archiving.clone()));
         }
-        start_locked(&jobs, &archiving.database, Eraser { archiving: archiving.clone(), is_reloaded: false });
-        start_locked(&jobs, &archiving.database, ArchiveExpiry(archiving.clone()));
-        match ArchiveMetrics::register(prometheus::default_registry()) {
-            Ok(metrics) => {
-                jobs.start(ArchiveLag { archiving: archiving.clone(), metrics: metrics.clone() });
-                for stream in ArchivedStream::ALL {
-                    let archive = archiving.clone().run(stream, metrics.clone(), Arc::clone(&halts), stop.clone());
-                    tasks.spawn(supervised(archive::part_of(stream), &halts, archive));
-                }
-            }
-            Err(error) => halts.halted(Part::Archive, &error),
-        }
     }
     while tasks.join_next().await.is_some() {}
-}
-
-fn start_jobs(jobs: &Jobs, config: &Config, database: &Database, own: &OwnCluster) {
-    let clock = &jobs.clock;
-    jobs.start(PostgresHeartbeat::new(database.clone(), config.node.id));
-    jobs.start(RequestExpiry { database: database.clone(), access: config.access.clone() });
-    match ReconciliationFigures::register(prometheus::default_registry()) {
-        Ok(figures) => {
-            jobs.start(ReconciliationMetrics { database: database.clone(), clock: Arc::clone(clock), figures })
-        }
-        Err(error) => jobs.halts.halted(reconciliation::PART, &error),
-    }
-    if !config.billing.alert_url_file.is_empty() {
-        start_locked(jobs, database, Alerts { url_file: config.billing.alert_url_file.clone() });
-    }
-    if config.has(Role::Serve) {
-        start_locked(jobs, database, RollUps { own: Arc::clone(own), groups: config.cluster.groups });
-        start_locked(jobs, database, Retention { own: Arc::clone(own), days: config.reports.retention() });
-    }
-    if let Some(schedule) = config.nightly.schedule().filter(|_| config.has(Role::Archive)) {
-        let (config, own, clock) = (config.clone(), Arc::clone(own), Arc::clone(clock));
-        start_locked(jobs, database, Nights { config, schedule, own, clock });
-    }
 }
 
 /// The id is in replicated state from some moment on.

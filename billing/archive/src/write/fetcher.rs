@@ -56,12 +56,15 @@ impl Fetcher {
         let (sender, reads) = mpsc::channel(QUEUE_READS_MAX);
         let is_dropped = Arc::new(AtomicBool::new(false));
         let stop = is_dropped.clone();
-        std::thread::Builder::new().name("archive-fetch".to_owned()).spawn(move || {
-            if let Err(error) = fetch_all(&readers, &from, log, &sender, &stop) {
-                // The archiver may be gone already. Then no error reaches it.
-                let _ = sender.blocking_send(Err(error));
-            }
-        })?;
+        std::thread::Builder::new()
+            .name("archive-fetch".to_owned())
+            .spawn(move || {
+                if let Err(error) = fetch_all(&readers, &from, log, &sender, &stop) {
+                    // The archiver may be gone already. Then no error reaches it.
+                    let _ = sender.blocking_send(Err(error));
+                }
+            })
+            .map_err(ArchiveError::FetcherThread)?;
         Ok(Fetcher { reads, is_dropped })
     }
 

@@ -1,6 +1,7 @@
 //! The side that answers.
 
 use axum::Router;
+use clicktally_archive::ArchiveStore;
 use datafusion::common::exec_err;
 use datafusion::error::DataFusionError;
 use datafusion::execution::{FunctionRegistry, SessionState};
@@ -11,7 +12,6 @@ use crate::archive_session::archive_runtime;
 use crate::batch::functions::counting_functions;
 use crate::batch::verdicts_sql::MERGE_BYTES;
 use crate::error::BillingError;
-use clicktally_archive::ArchiveStore;
 
 /// An executor, as a service of gRPC. It carries out any plan over the archive, so only schedulers and other executors
 /// may reach it. `tls` is for its own calls to the others. All its queries together have `memory_bytes_max`.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_budget::BudgetDecision;
+use clicktally_chaos::checks::Invariant;
 use clicktally_ports::BudgetLane;
 use clicktally_proto::command::{CampaignTerms, Command, Outcome};
 use clicktally_proto::identity::ids::CampaignId;
@@ -19,7 +20,6 @@ use parking_lot::Mutex;
 use super::lease_book::{LeaseBook, lives};
 use super::watch::breach;
 use super::world::World;
-use clicktally_chaos::checks::Invariant;
 
 const PAUSE: Duration = Duration::from_millis(700);
 const FIRST_CAMPAIGN: CampaignId = 8_000;

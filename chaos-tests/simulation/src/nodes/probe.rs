@@ -5,6 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_budget::{BudgetDecision, BudgetRules, CLOCK_DIFFERENCE_MAX};
+use clicktally_chaos::checks::Invariant;
+use clicktally_chaos::checks::ct5_budget::ANSWER_LIFE_MS_MAX;
+use clicktally_chaos::checks::ct6_fail_closed::{self, Allowed, AnswerSight};
+use clicktally_chaos::checks::ct17_answers_hold::{self, FreshRead};
 use clicktally_ports::BudgetLane;
 use clicktally_proto::clock::Clock;
 use clicktally_proto::command::{CampaignTerms, Command, Outcome};
@@ -14,10 +18,6 @@ use clicktally_stream::budget::BudgetDesk;
 
 use super::watch::breach;
 use super::world::{World, millis};
-use clicktally_chaos::checks::Invariant;
-use clicktally_chaos::checks::ct5_budget::ANSWER_LIFE_MS_MAX;
-use clicktally_chaos::checks::ct6_fail_closed::{self, Allowed, AnswerSight};
-use clicktally_chaos::checks::ct17_answers_hold::{self, FreshRead};
 
 /// A node knows its difference only to within the time that the log takes to answer.
 const CLOCK_SLACK_MS: u64 = 1_000;

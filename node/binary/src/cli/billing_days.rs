@@ -12,7 +12,7 @@ use clicktally_database::Database;
 use clicktally_database::billing::{Statement, archived_days, statement};
 use clicktally_database::catalog::all_terms;
 use clicktally_node::config::Config;
-use clicktally_node::jobs::nights::reviewer;
+use clicktally_node::jobs::billing::nights::reviewer;
 use clicktally_proto::clock::SystemClock;
 use clicktally_proto::identity::id_text::id_of;
 use clicktally_proto::money::{Currency, Micros, Money};

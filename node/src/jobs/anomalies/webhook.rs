@@ -22,7 +22,7 @@ use ring::hmac;
 use serde_json::json;
 
 use crate::config::AnomaliesSection;
-use crate::jobs::alerts::{client, send, url_in};
+use crate::jobs::billing::alerts::{client, send, url_in};
 use crate::jobs::cluster_job::ClusterJob;
 
 const PART: Part = Part::Job { name: "anomaly webhook", consequence: "episodes are not sent to the webhook" };

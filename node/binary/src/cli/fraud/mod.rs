@@ -16,8 +16,8 @@ use clicktally_database::Database;
 use clicktally_database::fraud::models::Promotion;
 use clicktally_fraud::settings::Mode;
 use clicktally_node::config::Config;
+use clicktally_node::jobs::billing::nights::reviewer;
 use clicktally_node::jobs::cluster_file::require_own_database;
-use clicktally_node::jobs::nights::reviewer;
 use clicktally_proto::clock::{Clock, SystemClock};
 
 use crate::cli::answer::readable;

@@ -23,9 +23,9 @@ use clicktally_runtime::retry::Backoff;
 use clicktally_stream::sink::postgres_tables::OwnCluster;
 use prometheus::Gauge;
 
-use super::cluster_job::ClusterJob;
 use crate::config::Config;
 use crate::fraud_lists;
+use crate::jobs::cluster_job::ClusterJob;
 
 const PART: Part = Part::Job { name: "nightly billing", consequence: "past days are not billed or finalised" };
 /// How often it looks whether a night is due.

@@ -14,7 +14,7 @@ use crate::config::AccessSection;
 
 const PART: Part = Part::Job { name: "request expiry", consequence: "old records of requests are not deleted" };
 
-pub struct RequestExpiry {
+pub(crate) struct RequestExpiry {
     pub database: Database,
     pub access: AccessSection,
 }

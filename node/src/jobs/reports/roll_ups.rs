@@ -13,13 +13,13 @@ use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{JobError, Plan, Progress};
 use clicktally_stream::sink::postgres_tables::OwnCluster;
 
-use super::cluster_job::ClusterJob;
+use crate::jobs::cluster_job::ClusterJob;
 
 const PART: Part = Part::Job { name: "roll-ups", consequence: "reports over long ranges get slower" };
 /// Hours or days that one run sums up. After a run, a recalculation that waits for the lock gets it.
 const STEPS_PER_RUN: usize = 24;
 
-pub struct RollUps {
+pub(crate) struct RollUps {
     pub own: OwnCluster,
     /// How many groups the cluster has.
     pub groups: u16,

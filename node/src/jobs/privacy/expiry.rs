@@ -12,8 +12,8 @@ use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{JobError, Plan, Progress};
 
-use super::archive::Archiving;
-use super::cluster_job::ClusterJob;
+use crate::jobs::archive::Archiving;
+use crate::jobs::cluster_job::ClusterJob;
 
 const PART: Part =
     Part::Job { name: "archive_expiry", consequence: "the archive keeps personal data longer than [privacy] allows" };

@@ -36,7 +36,7 @@ pub struct ScoringJobs {
 }
 
 impl ScoringJobs {
-    pub(super) fn start(self, jobs: &Jobs, config: &Config, database: &Database) {
+    pub(crate) fn start(self, jobs: &Jobs, config: &Config, database: &Database) {
         let ScoringJobs { log, log_clock, lists } = self;
         let (mode, thresholds) = (config.fraud.mode(), config.fraud.thresholds());
         if mode == Mode::Off {

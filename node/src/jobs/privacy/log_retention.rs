@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use clicktally_billing_privacy::log_lifetime::faults;
 use clicktally_kafka::KafkaLog;
 use clicktally_privacy::Hidden;
 use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{Job, JobError, Plan, Progress};
 
 use crate::config::Config;
-use clicktally_billing_privacy::log_lifetime::faults;
 
 const PART: Part = Part::Job { name: "log retention", consequence: "erased personal data stays in Kafka for too long" };
 const INTERVAL: Duration = Duration::from_secs(10);

@@ -12,13 +12,13 @@ use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{JobError, Plan, Progress};
 use clicktally_stream::sink::postgres_tables::OwnCluster;
 
-use super::cluster_job::ClusterJob;
+use crate::jobs::cluster_job::ClusterJob;
 
 const PART: Part = Part::Job { name: "retention", consequence: "old reports are not deleted, and PostgreSQL grows" };
 /// Each step deletes an hour of each table. After a run, the roll-ups get the lock.
 const STEPS_PER_RUN: usize = 24;
 
-pub struct Retention {
+pub(crate) struct Retention {
     pub own: OwnCluster,
     pub days: RetentionDays,
 }

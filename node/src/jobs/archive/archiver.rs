@@ -36,7 +36,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// What one node needs to archive.
 #[derive(Clone)]
-pub struct Archiving {
+pub(crate) struct Archiving {
     pub config: Config,
     pub groups: Arc<[Group]>,
     pub click_log: Arc<dyn ClickLog>,
@@ -45,7 +45,7 @@ pub struct Archiving {
     pub clock: Arc<dyn Clock>,
 }
 
-pub fn part_of(stream: ArchivedStream) -> Part {
+pub(crate) fn part_of(stream: ArchivedStream) -> Part {
     match stream {
         ArchivedStream::Clicks => Part::Archive,
         ArchivedStream::Conversions => Part::Job {
@@ -58,7 +58,7 @@ pub fn part_of(stream: ArchivedStream) -> Part {
 
 impl Archiving {
     /// Archives the stream whenever this node has its lock, until stopped.
-    pub async fn run(
+    pub(crate) async fn run(
         self,
         stream: ArchivedStream,
         metrics: ArchiveMetrics,
@@ -97,7 +97,7 @@ impl Archiving {
         }
     }
 
-    pub(super) async fn store(&self) -> Result<ArchiveStore, ArchiveError> {
+    pub(crate) async fn store(&self) -> Result<ArchiveStore, ArchiveError> {
         ArchiveStore::open_own(&self.config.archive_location(), &self.database).await
     }
 
@@ -165,7 +165,7 @@ impl Archiving {
         })
     }
 
-    pub(super) async fn export_skips(&self) -> Result<(), DatabaseError> {
+    pub(crate) async fn export_skips(&self) -> Result<(), DatabaseError> {
         add_gaps(&self.database, &self.skips().await?).await
     }
 

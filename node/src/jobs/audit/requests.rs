@@ -18,7 +18,7 @@ const BATCH_MAX: usize = 500;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs until stopped, and then writes what is left.
-pub async fn run(
+pub(crate) async fn run(
     database: Database,
     node: NodeId,
     mut requests: mpsc::Receiver<AuditedRequest>,

@@ -13,11 +13,11 @@ use clicktally_proto::identity::shard_key::Partitioner;
 use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{Job, JobError, Plan, Progress};
 
-use super::archive::Archiving;
+use super::archiver::Archiving;
 
 const PART: Part = Part::Job { name: "archive lag", consequence: "/metrics shows an old backlog of the archive" };
 
-pub struct ArchiveLag {
+pub(crate) struct ArchiveLag {
     pub archiving: Archiving,
     pub metrics: ArchiveMetrics,
 }

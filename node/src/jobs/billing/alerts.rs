@@ -14,12 +14,12 @@ use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{JobError, Plan, Progress};
 use serde_json::{Value, json};
 
-use super::cluster_job::ClusterJob;
+use crate::jobs::cluster_job::ClusterJob;
 
 const PART: Part = Part::Job { name: "alerts", consequence: "reconciliation alerts are not sent to the webhook" };
 const POST_DEADLINE: Duration = Duration::from_secs(10);
 
-pub struct Alerts {
+pub(crate) struct Alerts {
     pub url_file: String,
 }
 
@@ -53,17 +53,17 @@ fn halt(error: anyhow::Error) -> JobError {
     JobError::halt(format!("billing.alert_url_file: {error:#}"))
 }
 
-pub(super) fn url_in(file: &str) -> anyhow::Result<url::Url> {
+pub(crate) fn url_in(file: &str) -> anyhow::Result<url::Url> {
     let text = std::fs::read_to_string(file).with_context(|| format!("cannot read {file}"))?;
     text.trim().parse().with_context(|| format!("{file} must hold one URL"))
 }
 
-pub(super) fn client() -> anyhow::Result<reqwest::Client> {
+pub(crate) fn client() -> anyhow::Result<reqwest::Client> {
     Ok(reqwest::Client::builder().timeout(POST_DEADLINE).redirect(reqwest::redirect::Policy::none()).build()?)
 }
 
 /// The URL of a chat's webhook is its password, so no error names it.
-pub(super) async fn send(request: reqwest::RequestBuilder) -> anyhow::Result<()> {
+pub(crate) async fn send(request: reqwest::RequestBuilder) -> anyhow::Result<()> {
     let answer = request.send().await.map_err(reqwest::Error::without_url);
     let status = answer.context("the webhook does not answer")?.status();
     ensure!(status.is_success(), "the webhook answers {status}");

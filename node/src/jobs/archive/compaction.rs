@@ -11,15 +11,15 @@ use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{JobError, Plan, Progress};
 
-use super::archive::Archiving;
-use super::cluster_job::ClusterJob;
+use super::archiver::Archiving;
+use crate::jobs::cluster_job::ClusterJob;
 
 const PART: Part =
     Part::Job { name: "compaction", consequence: "the archive keeps its small files, and billing runs take longer" };
 /// A billing run that has listed a file may read it for so long.
 const REPLACED_KEPT: Duration = Duration::from_secs(24 * 60 * 60);
 
-pub struct Compactor(pub Archiving);
+pub(crate) struct Compactor(pub Archiving);
 
 #[async_trait]
 impl ClusterJob for Compactor {

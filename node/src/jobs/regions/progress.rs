@@ -22,13 +22,13 @@ const EXPORT: Part = Part::Job { name: "region export", consequence: "days wait 
 const RATES: Part = Part::Job { name: "region rates", consequence: "the clicks at risk in other regions are unknown" };
 
 /// It also runs without `[region]`, to record that a previous secondary is no longer listed.
-pub(super) struct RegionExport {
-    pub(super) database: Database,
-    pub(super) groups: Arc<[Group]>,
-    pub(super) own: OwnCluster,
-    pub(super) clock: Arc<dyn Clock>,
+pub(crate) struct RegionExport {
+    pub(crate) database: Database,
+    pub(crate) groups: Arc<[Group]>,
+    pub(crate) own: OwnCluster,
+    pub(crate) clock: Arc<dyn Clock>,
     /// PostgreSQL had no listed region at the last look.
-    pub(super) is_idle: bool,
+    pub(crate) is_idle: bool,
 }
 
 #[async_trait]

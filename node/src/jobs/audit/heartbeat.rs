@@ -18,7 +18,7 @@ use prometheus::IntCounter;
 const PART: Part =
     Part::Job { name: "postgresql heartbeat", consequence: "this node does not notice if PostgreSQL loses commits" };
 
-pub struct PostgresHeartbeat {
+pub(crate) struct PostgresHeartbeat {
     database: Database,
     node: NodeId,
     /// The number of the last committed heartbeat; 0 for none.
@@ -27,7 +27,7 @@ pub struct PostgresHeartbeat {
 }
 
 impl PostgresHeartbeat {
-    pub fn new(database: Database, node: NodeId) -> PostgresHeartbeat {
+    pub(crate) fn new(database: Database, node: NodeId) -> PostgresHeartbeat {
         let help = "Times that this node has found PostgreSQL without commits that it had acknowledged";
         let older_copies = registered(IntCounter::new("clicktally_postgres_older_copies_total", help).expect(FIXED));
         PostgresHeartbeat { database, node, last: 0, older_copies }

@@ -59,7 +59,7 @@ fn sources_of(config: &Config) -> Vec<String> {
 }
 
 /// Shows all metrics of scoring before PostgreSQL is reachable.
-pub(super) fn register_metrics(config: &Config) {
+pub(crate) fn register_metrics(config: &Config) {
     LazyLock::force(&METRICS);
     show_rates(&sources_of(config), Vec::new(), &mut Vec::new());
     GAUGES.unscored_slices.set(if config.fraud.mode() == Mode::Off { 0 } else { SLICES.into() });
@@ -78,7 +78,7 @@ fn show_rates(fixed: &[String], rates: Vec<(String, i64, i64)>, shown: &mut Vec<
     *shown = all.into_keys().collect();
 }
 
-pub(super) struct ScoringWatch {
+pub(crate) struct ScoringWatch {
     database: Database,
     clock: Arc<dyn Clock>,
     sources: Vec<String>,
@@ -89,7 +89,7 @@ pub(super) struct ScoringWatch {
 }
 
 impl ScoringWatch {
-    pub(super) fn new(config: &Config, database: Database, clock: Arc<dyn Clock>) -> ScoringWatch {
+    pub(crate) fn new(config: &Config, database: Database, clock: Arc<dyn Clock>) -> ScoringWatch {
         let last = (clock.monotonic(), 0);
         ScoringWatch { database, clock, sources: sources_of(config), shown: Vec::new(), last, troubled_since: None }
     }

@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use clicktally_archive::erase;
 use clicktally_billing::attribution::remove_outdated_touches;
 use clicktally_billing::proofs::read_key;
+use clicktally_billing_privacy::Intake;
 use clicktally_billing_privacy::PrivacyRequests;
 use clicktally_database::audit::require_owner;
 use clicktally_database::privacy::{oldest_open_erasure_s, open_erasures, refresh_hidden};
@@ -21,9 +22,8 @@ use clicktally_runtime::job::{Job, JobError, Plan, Progress};
 use clicktally_runtime::retry::Backoff;
 use prometheus::IntGauge;
 
-use super::archive::Archiving;
-use super::cluster_job::ClusterJob;
-use clicktally_billing_privacy::Intake;
+use crate::jobs::archive::Archiving;
+use crate::jobs::cluster_job::ClusterJob;
 
 const WATCH: Part = Part::Job { name: "opt-outs", consequence: "new opt-outs and erasures are applied late" };
 const PART: Part = Part::Job { name: "erasure", consequence: "the archive keeps the data of erased people" };
@@ -55,10 +55,10 @@ impl Job for HiddenWatch {
     }
 }
 
-pub struct Eraser {
-    pub archiving: Archiving,
+pub(super) struct Eraser {
+    pub(super) archiving: Archiving,
     /// PostgreSQL has every request of the archive.
-    pub is_reloaded: bool,
+    pub(super) is_reloaded: bool,
 }
 
 #[async_trait]

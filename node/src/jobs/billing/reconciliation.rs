@@ -13,9 +13,10 @@ use clicktally_proto::clock::Clock;
 use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{Job, JobError, Plan, Progress};
 
-pub const PART: Part = Part::Job { name: "reconciliation metrics", consequence: "/metrics shows old reconciliations" };
+pub(crate) const PART: Part =
+    Part::Job { name: "reconciliation metrics", consequence: "/metrics shows old reconciliations" };
 
-pub struct ReconciliationMetrics {
+pub(crate) struct ReconciliationMetrics {
     pub database: Database,
     pub clock: Arc<dyn Clock>,
     pub figures: ReconciliationFigures,

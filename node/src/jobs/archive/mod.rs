@@ -1,0 +1,31 @@
+//! Writes the archive, and merges its files.
+
+mod archiver;
+mod compaction;
+mod lag;
+
+use std::sync::Arc;
+
+use clicktally_archive::metrics::ArchiveMetrics;
+use clicktally_database::billing::ArchivedStream;
+use clicktally_runtime::halts::Part;
+use clicktally_runtime::job::Jobs;
+use tokio::task::JoinSet;
+
+pub(crate) use self::archiver::Archiving;
+use super::cluster_job::start_locked;
+
+/// The archivers run as `tasks`.
+pub(super) fn start(jobs: &Jobs, archiving: &Archiving, tasks: &mut JoinSet<()>) {
+    start_locked(jobs, &archiving.database, compaction::Compactor(archiving.clone()));
+    let metrics = match ArchiveMetrics::register(prometheus::default_registry()) {
+        Ok(metrics) => metrics,
+        Err(error) => return jobs.halts.halted(Part::Archive, &error),
+    };
+    jobs.start(lag::ArchiveLag { archiving: archiving.clone(), metrics: metrics.clone() });
+    for stream in ArchivedStream::ALL {
+        let halts = Arc::clone(&jobs.halts);
+        let archive = archiving.clone().run(stream, metrics.clone(), Arc::clone(&halts), jobs.stop.clone());
+        tasks.spawn(async move { halts.supervise(archiver::part_of(stream), archive).await });
+    }
+}

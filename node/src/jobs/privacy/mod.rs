@@ -1,0 +1,16 @@
+//! Carries out erasures and opt-outs, and lets personal data expire.
+
+pub mod erasure;
+mod expiry;
+pub mod log_retention;
+
+use clicktally_runtime::job::Jobs;
+
+use super::archive::Archiving;
+use super::cluster_job::start_locked;
+
+/// The jobs that change the archive. The server starts the others, which need no archive.
+pub(super) fn start(jobs: &Jobs, archiving: &Archiving) {
+    start_locked(jobs, &archiving.database, erasure::Eraser { archiving: archiving.clone(), is_reloaded: false });
+    start_locked(jobs, &archiving.database, expiry::ArchiveExpiry(archiving.clone()));
+}

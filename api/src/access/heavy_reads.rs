@@ -1,10 +1,12 @@
 //! Reads that walk a whole state: rankings, the counts of an ad, hot keys. They run on threads of their own, a few at a
-//! time, so that no heartbeat and no check of a budget waits for a report.
+//! time, so that no heartbeat and no check of a budget waits for a report. Long queries of PostgreSQL take turns too, so
+//! that they never hold all connections.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use clicktally_raft_store::blocking;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::problem::{Problem, ProblemKind};
 
@@ -13,11 +15,15 @@ pub const READS_RUNNING_MAX: usize = 4;
 /// Beyond this many that run or wait, a node refuses at once.
 pub const READS_IN_FLIGHT_MAX: usize = 64;
 const _: () = assert!(READS_RUNNING_MAX < READS_IN_FLIGHT_MAX);
+/// Queries that may hold a connection for longer than a short query waits for one.
+pub const LONG_QUERIES_MAX: u32 = 3;
+const TURN_DEADLINE: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub struct HeavyReads {
     in_flight: Arc<Semaphore>,
     running: Arc<Semaphore>,
+    long_queries: Arc<Semaphore>,
 }
 
 impl Default for HeavyReads {
@@ -25,6 +31,7 @@ impl Default for HeavyReads {
         HeavyReads {
             in_flight: Arc::new(Semaphore::new(READS_IN_FLIGHT_MAX)),
             running: Arc::new(Semaphore::new(READS_RUNNING_MAX)),
+            long_queries: Arc::new(Semaphore::new(LONG_QUERIES_MAX as usize)),
         }
     }
 }
@@ -35,12 +42,7 @@ impl HeavyReads {
     /// # Errors
     /// Too many reads are in flight, or the node is shutting down.
     pub async fn run<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
-        let in_flight = Arc::clone(&self.in_flight).try_acquire_owned().map_err(|_| {
-            Problem::new(
-                ProblemKind::Overloaded,
-                "this node has reached its limit of reads in flight: try another node",
-            )
-        })?;
+        let in_flight = Arc::clone(&self.in_flight).try_acquire_owned().map_err(|_| overloaded())?;
         let stopping = |error: String| Problem::new(ProblemKind::NotReady, error);
         let running = Arc::clone(&self.running).acquire_owned().await.map_err(|error| stopping(error.to_string()))?;
         let work = move || {
@@ -51,12 +53,25 @@ impl HeavyReads {
         };
         blocking::run(work).await.map_err(|error| stopping(error.to_string()))
     }
+
+    /// Waits until a long query may run. The turn ends when the result is dropped.
+    ///
+    /// # Errors
+    /// Too many reads are in flight, or the turn has not come in time.
+    pub async fn long_query_turn(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        let _waiting = self.in_flight.try_acquire().map_err(|_| overloaded())?;
+        let turn = tokio::time::timeout(TURN_DEADLINE, Arc::clone(&self.long_queries).acquire_owned()).await;
+        turn.ok().and_then(Result::ok).ok_or_else(overloaded)
+    }
+}
+
+fn overloaded() -> Problem {
+    Problem::new(ProblemKind::Overloaded, "this node has reached its limit of reads in flight: try another node")
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc;
-    use std::time::Duration;
 
     use super::*;
 
@@ -71,6 +86,17 @@ mod tests {
         let other_task = async { end.send(()).unwrap() };
         let (read, ()) = tokio::join!(reads.run(move || ended.recv_timeout(HANG_MAX)), other_task);
         assert_eq!(read.unwrap(), Ok(()), "the other task ran only after the read");
+    }
+
+    #[tokio::test]
+    async fn a_long_query_too_many_waits_until_another_has_ended() {
+        let reads = HeavyReads::default();
+        let turns = futures::future::try_join_all((0..LONG_QUERIES_MAX).map(|_| reads.long_query_turn()));
+        let mut turns = turns.await.unwrap();
+        let mut one_more = std::pin::pin!(reads.long_query_turn());
+        assert!(futures::poll!(one_more.as_mut()).is_pending());
+        turns.pop();
+        assert!(one_more.await.is_ok());
     }
 
     #[tokio::test]

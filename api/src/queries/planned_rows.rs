@@ -77,6 +77,8 @@ pub(super) async fn written_rows(
         return Ok(ReportPage::default());
     }
     let database = configured(state.postgres.as_ref()).map_err(counts_unavailable)?;
+    let is_long = deadline > state.query_deadline;
+    let _turn = if is_long { Some(state.heavy_reads.long_query_turn().await?) } else { None };
     let snapshot = within(state.query_deadline, until_written(database, plan)).await.map_err(counts_unavailable)?;
     within(deadline, snapshot.page(asked, plan)).await.map_err(|error| match error {
         // PostgreSQL has just answered, so the question is too large.

@@ -245,6 +245,7 @@ async fn ranked_from_counts(
     let mut listed = ListedAds::default();
     if !by_list.is_empty() {
         let lists = listed_ads(database()?, &by_list);
+        let _turn = state.heavy_reads.long_query_turn().await?;
         listed = within(LISTS_DEADLINE.max(state.query_deadline), lists).await.map_err(counts_unavailable)?;
     }
     let ListedAds { ads: listed, left_out_clicks: error_bound } = listed;

@@ -31,6 +31,7 @@ pub mod pieces;
 mod binary_copy;
 mod column;
 mod row_filter;
+mod row_stream;
 
 pub use connection::{Database, PoolLimits};
 pub use day::{Day, NotADay};

@@ -12,6 +12,7 @@ use sqlx::{AssertSqlSafe, Row};
 use crate::column::{from_bigint, from_timestamp, to_text, to_timestamp};
 use crate::connection::Database;
 use crate::error::DatabaseError;
+use crate::row_stream::yielding;
 
 const REQUESTS: &str = "SELECT id, kind, requested_at, length(subjects)::bigint / 16 AS subjects, is_open, erased_at,
     last_copy_gone_at, receipt, receipt_key FROM audit.privacy_request";
@@ -117,7 +118,7 @@ pub async fn reopen_erasures(database: &Database) -> Result<(), DatabaseError> {
 pub async fn refresh_hidden(database: &Database, hidden: &Hidden) -> Result<(), DatabaseError> {
     let sql = "SELECT number, kind, subjects, secret FROM audit.privacy_request, audit.privacy_key
         WHERE number > $1 ORDER BY number";
-    let mut rows = sqlx::query(sql).bind(hidden.newest()).fetch(database.pool());
+    let mut rows = yielding(sqlx::query(sql).bind(hidden.newest()).fetch(database.pool()));
     while let Some(row) = rows.try_next().await? {
         let key = Secret::of(row.try_get("secret")?)?.subject_key();
         hidden.add(row.try_get("number")?, kind_of(&row)?, key, &hashes_of(row.try_get::<&[u8], _>("subjects")?));

@@ -13,7 +13,9 @@ use anyhow::Context;
 use clicktally_proto::clock::{Clock, SystemClock};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
-const ANSWER_DEADLINE: Duration = Duration::from_secs(5);
+/// It bounds a hang. A slow answer belongs into the figures.
+const ANSWER_DEADLINE: Duration = Duration::from_secs(60);
+const ANSWER_BYTES_MAX: usize = 4 << 20;
 
 /// What to send, and how an answer ends.
 pub(super) struct Questions {
@@ -75,7 +77,7 @@ fn ask_on_one(
     own: impl Iterator<Item = (usize, Duration)>,
 ) -> anyhow::Result<Vec<Duration>> {
     let mut times = Vec::new();
-    let mut answer = vec![0; 1 << 20];
+    let mut answer = vec![0; ANSWER_BYTES_MAX];
     for (number, due) in own {
         std::thread::sleep(due.saturating_sub(SystemClock.monotonic()));
         connection.write_all(&questions.texts[number % questions.texts.len()])?;
@@ -88,7 +90,8 @@ fn ask_on_one(
         times.push(SystemClock.monotonic().saturating_sub(due));
         // A refusal is cheap, and would flatter the server. Redis begins one with a minus.
         let is_refusal = [&b"HTTP/1.1 4"[..], b"HTTP/1.1 5", b"-"].iter().any(|start| answer.starts_with(start));
-        anyhow::ensure!(!is_refusal, "{}", String::from_utf8_lossy(&answer[..held]));
+        // On one line, so that the end of the output names the question too.
+        anyhow::ensure!(!is_refusal, "{}", String::from_utf8_lossy(&answer[..held]).replace("\r\n", " "));
     }
     Ok(times)
 }

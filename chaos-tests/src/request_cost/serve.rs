@@ -93,10 +93,14 @@ pub async fn serve_costs(options: &CostOptions) -> anyhow::Result<BTreeMap<Strin
 
     let load = tokio::spawn(run_load(steady_load(&services, options.rate.into(), LOAD_SECONDS_MAX, 1)?));
     let mut served = BTreeMap::new();
+    let report = options.report.join("serve.json");
     for kind in kinds(&month) {
-        let cold = first_answer(&mut services, &cluster, &kind.paths[0], month.end).await?;
-        let measured = measure(&cluster, &kind, options.seconds, cold).context(kind.name)?;
-        served.insert(kind.name.to_owned(), measured);
+        let cold = first_answer(&mut services, &cluster, &kind.paths[0], month.end).await;
+        let cold = cold.with_context(|| format!("asking {} after a restart of PostgreSQL", kind.name))?;
+        let measured = measure(&cluster, &kind, options.seconds, cold);
+        served.insert(kind.name.to_owned(), measured.with_context(|| format!("asking {}", kind.name))?);
+        // A later failure must not lose these figures.
+        write_json(&report, &served)?;
     }
     for (name, of_peer) in ask_peers(&file).await? {
         let ours = served.get(&name).with_context(|| format!("{PEERS} answers another question, {name}"))?;
@@ -109,7 +113,7 @@ pub async fn serve_costs(options: &CostOptions) -> anyhow::Result<BTreeMap<Strin
     cluster.stop().await?;
     services.postgres.stop().await?;
     services.kafka.stop().await?;
-    write_json(&options.report.join("serve.json"), &served)?;
+    write_json(&report, &served)?;
     Ok(served)
 }
 
@@ -147,8 +151,12 @@ async fn first_answer(
     let node = &cluster.nodes.first().context("there is no node")?.url;
     let empty = format!("/v1/reports?ad_id=1&from={}&to={}", end.start_ms() / 1_000, end.start_ms() / 1_000 + 60);
     eventually("the node has a connection", HANG_MAX, async || cluster.client.get_from(node, &empty).await).await?;
+    // The cluster's client would give up before a cold report has ended.
+    let patient = reqwest::Client::builder().no_proxy().timeout(HANG_MAX).build()?;
     let asked_at = SystemClock.monotonic();
-    let answer = cluster.client.get_from(node, path).await?;
+    let response = patient.get(format!("{node}{path}")).send().await?;
+    ensure!(response.status().is_success(), "{}", response.text().await?);
+    let answer = response.json().await?;
     Ok((answer, SystemClock.monotonic() - asked_at))
 }
 

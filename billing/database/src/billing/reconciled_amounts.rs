@@ -16,6 +16,7 @@ use crate::column::{from_timestamp, not_negative, to_currency, to_minute, to_sig
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
+use crate::row_stream::yielding;
 
 /// Valid clicks of a campaign as each side counts them, and what the stream charged for its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,8 +77,9 @@ impl Reconciliation<'_> {
     pub async fn priced_clicks(&mut self) -> Result<Vec<PricedClicks>, DatabaseError> {
         let mut by_price = self.clicks_by_price().await?;
         // Sums saturate: an amount beyond all bounds differs from every other, and must not hide them.
-        let mut rows = sqlx::query(with_repriced!(
-            "SELECT campaign_id, max(minute) AS minute, sum(batch_clicks)::bigint AS batch_clicks,
+        let mut rows = yielding(
+            sqlx::query(with_repriced!(
+                "SELECT campaign_id, max(minute) AS minute, sum(batch_clicks)::bigint AS batch_clicks,
                 sum(stream_clicks)::bigint AS stream_clicks,
                 least(sum(stream_micros), 9223372036854775807)::bigint AS stream_micros,
                 coalesce(max(compared.revision), 0) AS newest_revision,
@@ -87,9 +89,10 @@ impl Reconciliation<'_> {
              LEFT JOIN catalog.backdating USING (campaign_id)
              GROUP BY campaign_id, CASE WHEN repriced.campaign_id IS NOT NULL THEN minute END
              ORDER BY 1, 2"
-        ))
-        .bind(self.day.start())
-        .fetch(&mut *self.t);
+            ))
+            .bind(self.day.start())
+            .fetch(&mut *self.t),
+        );
         let mut clicks = Vec::new();
         while let Some(row) = rows.try_next().await? {
             let start: DateTime<Utc> = row.try_get("minute")?;
@@ -110,14 +113,16 @@ impl Reconciliation<'_> {
     }
 
     async fn clicks_by_price(&mut self) -> Result<ByPrice, DatabaseError> {
-        let mut rows = sqlx::query_as(with_repriced!(
-            "SELECT campaign_id, CASE WHEN repriced.campaign_id IS NOT NULL THEN minute END, signed_micros,
+        let mut rows = yielding(
+            sqlx::query_as(with_repriced!(
+                "SELECT campaign_id, CASE WHEN repriced.campaign_id IS NOT NULL THEN minute END, signed_micros,
                 sum(clicks)::bigint, sum(disputed_clicks)::bigint
              FROM billing.batch_signed_price LEFT JOIN repriced USING (campaign_id)
              WHERE minute >= $1 AND minute < $1 + interval '1 day' GROUP BY 1, 2, 3"
-        ))
-        .bind(self.day.start())
-        .fetch(&mut *self.t);
+            ))
+            .bind(self.day.start())
+            .fetch(&mut *self.t),
+        );
         let mut by_price = ByPrice::new();
         while let Some((campaign_id, minute, signed_micros, clicks, disputed_clicks)) = rows.try_next().await? {
             by_price.entry((campaign_id, minute)).or_default().push(ClicksAtPrice {

@@ -14,6 +14,7 @@ use crate::column::{from_bigint, not_negative, to_bigint, to_minute, to_timestam
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::{DatabaseError, require_count};
+use crate::row_stream::yielding;
 
 /// Rows written in one statement.
 const ROWS_PER_INSERT: usize = 10_000;
@@ -119,7 +120,7 @@ impl Reconciliation<'_> {
     /// `Sql`; `OutOfRange`.
     pub async fn differing_windows(&mut self) -> Result<Vec<DifferingWindow>, DatabaseError> {
         let differing = "SELECT * FROM pg_temp.compared WHERE ad_id IS NOT NULL ORDER BY minute, ad_id, campaign_id";
-        let mut rows = sqlx::query(differing).fetch(&mut *self.t);
+        let mut rows = yielding(sqlx::query(differing).fetch(&mut *self.t));
         let mut windows = Vec::new();
         while let Some(row) = rows.try_next().await? {
             let start: DateTime<Utc> = row.try_get("minute")?;

@@ -10,6 +10,7 @@ use sqlx::{PgConnection, Row};
 
 use crate::column::to_minute;
 use crate::error::DatabaseError;
+use crate::row_stream::yielding;
 
 const STORED: &str = "SELECT minute, ad_id, campaign_id, device_type, country, region, ad_format,
         clicks, invalid_clicks, spend_micros, cost_sum_micros, cost_count, sophisticated_clicks,
@@ -85,7 +86,7 @@ pub(super) async fn differing_rows(
     let places: HashMap<RowKey<'_>, usize> = counted.iter().map(RecountedWindow::key).zip(0..).collect();
     assert_eq!(places.len(), counted.len(), "each row is counted once");
     let (mut differing, mut is_stored) = (Vec::new(), vec![false; counted.len()]);
-    let mut rows = sqlx::query(STORED).bind(minutes).fetch(t);
+    let mut rows = yielding(sqlx::query(STORED).bind(minutes).fetch(t));
     while let Some(stored) = rows.try_next().await? {
         let id = |column: usize| stored.try_get(column).map(i64::cast_unsigned);
         let dimensions = [stored.try_get(3)?, stored.try_get(4)?, stored.try_get(5)?, stored.try_get(6)?];

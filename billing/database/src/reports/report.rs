@@ -23,6 +23,7 @@ use crate::column::{from_bigint, to_bigint, to_minute, to_timestamp};
 use crate::connection::Database;
 use crate::error::DatabaseError;
 use crate::row_filter::{RowFilter, wanted_rows};
+use crate::row_stream::yielding;
 
 /// Each query for a page is about so many times the periods of the query before it.
 const PERIODS_GROWTH: usize = 4;
@@ -204,7 +205,7 @@ impl PageBuilder<'_> {
             let times = |of: fn(&Range<Minute>) -> Minute| timestamps(level.iter().map(of));
             query = query.bind(times(|range| range.start)?).bind(times(|range| range.end)?);
         }
-        let mut rows = query.fetch(t);
+        let mut rows = yielding(query.fetch(t));
         while let Some(row) = rows.try_next().await? {
             let (campaign_id, at) = (from_bigint(row.try_get(8)?, "campaign id")?, to_minute(row.try_get(7)?)?);
             // What a replica still holds is counted from there.

@@ -13,6 +13,7 @@ use sqlx::PgConnection;
 use crate::column::{from_bigint, to_bigint, to_minute, to_timestamp};
 use crate::connection::Database;
 use crate::error::DatabaseError;
+use crate::row_stream::yielding;
 
 /// The columns of `reports.top_ads` for the minute `asked`: the first 1,000 ads, and the clicks of the next one.
 macro_rules! ranked {
@@ -47,7 +48,7 @@ pub async fn listed_ads(database: &Database, minutes: &[Minute]) -> Result<Liste
         ranked!(),
         ") list"
     ));
-    let mut lists = lists.bind(starts(minutes)?).fetch(database.pool());
+    let mut lists = yielding(lists.bind(starts(minutes)?).fetch(database.pool()));
     let mut listed = ListedAds::default();
     while let Some((minute, ad_ids, clicks, left_out_clicks)) = lists.try_next().await? {
         let minute = to_minute(minute)?;

@@ -21,6 +21,7 @@ pub mod recent_clicks;
 pub mod recent_counts;
 pub mod region_link;
 pub mod region_rates;
+pub mod startup;
 
 pub mod capture;
 

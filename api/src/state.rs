@@ -41,6 +41,7 @@ use crate::recent_clicks::RecentClicks;
 use crate::recent_counts::RecentCounts;
 use crate::region_link::RegionLink;
 use crate::region_rates::RegionRates;
+use crate::startup::Startup;
 
 /// Those roles of this node that have routes of their own. Every node answers the other routes: health, metrics,
 /// members, campaigns.
@@ -108,6 +109,7 @@ pub struct ApiState {
     pub heavy_reads: HeavyReads,
     /// For the PDFs of invoices.
     pub fonts: Fonts,
+    pub startup: watch::Receiver<Startup>,
     /// Turns true when the node stops. An answer that has no end of its own ends then.
     pub stopping: watch::Receiver<bool>,
 }

@@ -15,6 +15,7 @@ use utoipa::ToSchema;
 
 use crate::problem::{Problem, ProblemKind};
 use crate::request::query::QueryParameters;
+use crate::startup::Startup;
 use crate::state::ApiState;
 
 /// A node is not ready while a replica was last proven current longer ago than this.
@@ -22,7 +23,7 @@ pub const READY_STALENESS_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Health {
-    /// "alive", "ready", or "degraded": ready, but components of the node are halted until an operator acts.
+    /// "alive", "ready", or "degraded": it takes traffic, but components are halted or its start is incomplete.
     pub status: &'static str,
     /// The halted components. Absent if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -30,6 +31,9 @@ pub struct Health {
     /// The keys of the interfaces that other hosts can reach without TLS. Absent if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub insecure: Vec<&'static str>,
+    /// What has been missing since the node started. Absent once it has been ready.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missing: Option<String>,
 }
 
 /// Check liveness
@@ -37,7 +41,7 @@ pub struct Health {
 /// Returns 200 while the process is running. It checks no dependency: use `/readyz` for load balancers.
 #[utoipa::path(get, path = "/healthz", tag = "operations", responses((status = 200, body = Health)))]
 pub async fn show_health() -> Json<Health> {
-    Json(Health { status: "alive", halted: Vec::new(), insecure: Vec::new() })
+    Json(Health { status: "alive", halted: Vec::new(), insecure: Vec::new(), missing: None })
 }
 
 /// Check readiness
@@ -45,6 +49,9 @@ pub async fn show_health() -> Json<Health> {
 /// Returns 200 if the node's replicas are current, it has a worker id, and Kafka responds. A ready node with a halted
 /// component reports `degraded`. `scope` narrows the check, so that a Kafka outage does not take every node out of its
 /// load balancer.
+///
+/// A starting node also waits until PostgreSQL is migrated, budget checks can answer `serve`, and reports are current.
+/// After 30 s it reports `degraded` instead. The scopes `capture` and `region` do not wait.
 #[utoipa::path(
     get, path = "/readyz", tag = "operations",
     params(("scope" = Option<String>, Query, description = "`all` (default); `replica` ignores Kafka; `capture` ignores the replicas, and accepts a spool with room in place of Kafka; `region` says whether DNS should send clicks to this region, and stays 200 while the primary is away")),
@@ -54,7 +61,8 @@ pub async fn show_readiness(
     State(state): State<Arc<ApiState>>,
     QueryParameters(parameters): QueryParameters,
 ) -> Result<Json<Health>, Problem> {
-    let mut missing: Vec<String> = match parameters.get("scope").map_or("all", String::as_str) {
+    let scope = parameters.get("scope").map_or("all", String::as_str);
+    let mut missing: Vec<String> = match scope {
         "all" => stale_replicas(&state).into_iter().chain(log_fault(&state).await).collect(),
         "replica" => stale_replicas(&state),
         "capture" => capture_fault(&state).await.into_iter().collect(),
@@ -64,10 +72,18 @@ pub async fn show_readiness(
     if !state.minter.is_armed() {
         missing.push("no worker id has been leased yet".to_owned());
     }
+    let mut overdue = None;
+    if matches!(scope, "all" | "replica") {
+        match state.startup.borrow().clone() {
+            Startup::Waiting(awaited) => missing.push(awaited),
+            Startup::Overdue(awaited) => overdue = Some(awaited),
+            Startup::Done => {}
+        }
+    }
     if missing.is_empty() {
         let halted = state.halted.halted();
-        let status = if halted.is_empty() { "ready" } else { "degraded" };
-        Ok(Json(Health { status, halted, insecure: state.insecure_listeners.clone() }))
+        let status = if halted.is_empty() && overdue.is_none() { "ready" } else { "degraded" };
+        Ok(Json(Health { status, halted, insecure: state.insecure_listeners.clone(), missing: overdue }))
     } else {
         missing.extend(state.halted.halted().into_iter().map(|part| match part.number {
             Some(number) => format!("{} {number} is halted: {}", part.part, part.reason),

@@ -47,6 +47,7 @@ use crate::access::role::Grant;
 use crate::access::source::Sources;
 use crate::group_rules::GroupRules;
 use crate::id_minter::IdMinter;
+use crate::startup::{STARTUP_WAIT_MAX, Startup};
 use crate::state::Roles;
 
 /// A node that owns nothing, with a log that is not there.
@@ -208,6 +209,7 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         fast_capture_slots: CaptureSlots::default(),
         heavy_reads: HeavyReads::default(),
         fonts: Default::default(),
+        startup: watch::channel(Startup::Done).1,
         stopping: RUNNING.subscribe(),
     }
 }
@@ -523,6 +525,21 @@ async fn readiness_for_capture_needs_the_role_and_an_unknown_scope_is_refused() 
         let answer = ask(&node_with(Roles { capture, serve: false }), "GET", &format!("/readyz?scope={scope}")).await;
         assert_eq!(answer.0.as_u16(), status, "{scope}: {}", answer.1);
     }
+}
+
+#[tokio::test]
+async fn a_starting_node_is_ready_only_for_capture_and_degraded_if_the_wait_is_too_long() {
+    let ask_after = async |waited, path| {
+        let startup = watch::channel(Startup::of(Some("no schema".to_owned()), waited)).1;
+        let state = ApiState { startup, ..state_of(Roles { capture: true, serve: true }, Sources::default()) };
+        ask(&router(state), "GET", path).await
+    };
+    for path in ["/readyz", "/readyz?scope=replica"] {
+        let (status, body) = ask_after(Duration::ZERO, path).await;
+        assert!(status == StatusCode::SERVICE_UNAVAILABLE && body.contains("no schema"), "{path}: {body}");
+        assert_eq!(ask_after(STARTUP_WAIT_MAX, path).await.1, r#"{"status":"degraded","missing":"no schema"}"#);
+    }
+    assert_eq!(ask_after(Duration::ZERO, "/readyz?scope=capture").await.1, r#"{"status":"ready"}"#);
 }
 
 #[tokio::test]

@@ -8,18 +8,18 @@ use anyhow::Context;
 use clicktally_api::access::address_rates::AddressRates;
 use clicktally_api::access::capture_slots::CaptureSlots;
 use clicktally_api::access::dsp_quotas::DspQuotas;
-use clicktally_api::access::heavy_reads::HeavyReads;
+use clicktally_api::access::heavy_reads::{HeavyReads, LONG_QUERIES_MAX};
 use clicktally_api::access::request_log::RequestLog;
 use clicktally_api::access::source::Sources;
 use clicktally_api::group_rules::GroupRules;
 use clicktally_api::id_minter::IdMinter;
 use clicktally_api::inline_rules::InlineRules;
 use clicktally_api::quality::tally::QualityTally;
+use clicktally_api::startup::Startup;
 use clicktally_api::{ApiState, Roles};
 use clicktally_archive::ArchivedLog;
 use clicktally_billing_fraud::InvalidClickList;
-use clicktally_billing_privacy::Exporter;
-use clicktally_billing_privacy::Intake;
+use clicktally_billing_privacy::{Exporter, Intake};
 use clicktally_budget::BudgetRules;
 use clicktally_database::{Database, PoolLimits};
 use clicktally_forms::pdf::Fonts;
@@ -46,6 +46,7 @@ use clicktally_stream::shard::ShardHostConfig;
 use clicktally_stream::verdicts::credit_keeper::CreditKeeper;
 use futures::future::LocalBoxFuture;
 use sha2::{Digest, Sha256};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::archived_clicks::ArchivedClicks;
@@ -63,8 +64,9 @@ use crate::secondary;
 use crate::server::auto_join::AutoJoin;
 use crate::server::http_ports::{HttpPorts, bind, follow_files, open_gate};
 use crate::server::raft_threads::RaftThreads;
+use crate::server::startup::{self, StartupWatch};
 
-/// The line that a node logs once it serves. Programs that start a node wait for it.
+/// The line that a node logs after [`ClusterNode::until_ready`]. Programs that start a node wait for it.
 pub const READY_LINE: &str = "clicktally node is ready";
 
 /// How long the first election may take. The other founders may still be starting.
@@ -72,8 +74,8 @@ const JOIN_DEADLINE: Duration = Duration::from_secs(60);
 const JOIN_LOOK: Duration = Duration::from_secs(1);
 const LOG_DEADLINE: Duration = Duration::from_secs(30);
 const LOG_RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// Database connections for the queries of one node.
-const QUERY_CONNECTIONS_MAX: u32 = 4;
+/// Database connections for the queries of one node. Long queries leave one to the short ones.
+const QUERY_CONNECTIONS_MAX: u32 = LONG_QUERIES_MAX + 1;
 
 /// A running node. End it with [`ClusterNode::stop`]; dropping it is a crash.
 pub struct ClusterNode {
@@ -83,6 +85,7 @@ pub struct ClusterNode {
     spool: Arc<Spool>,
     /// Has one task once the node serves. It outlasts the member's own tasks.
     spool_drain: JoinSet<()>,
+    startup: watch::Sender<Startup>,
     /// Last, because it must outlive the member.
     _raft_threads: RaftThreads,
 }
@@ -151,6 +154,7 @@ impl ClusterNode {
             auto_join,
             spool,
             spool_drain: JoinSet::new(),
+            startup: watch::Sender::new(Startup::Waiting("the node is starting".to_owned())),
             _raft_threads: raft,
         };
         if let Err(error) = node.run(config, http, between_nodes, log, clock, database).await {
@@ -216,7 +220,14 @@ impl ClusterNode {
             follow_files(member, Part::LinkKeys, link_keys, &request_log);
         }
         let sources = config.sources.iter().map(|source| (source.token.clone(), source.name.clone())).collect();
-        let budget = member.budget_desk();
+        let budget = Arc::new(member.budget_desk());
+        let starting = StartupWatch {
+            database: database.clone(),
+            groups: Arc::clone(member.groups()),
+            budget: config.has(Role::Serve).then(|| Arc::clone(&budget)),
+            startup: self.startup.clone(),
+        };
+        member.spawn(startup::PART, starting.run(member.stopped()));
         let announcer = member.store().announcer().clone();
         member.jobs().start(UnwrittenWatch::new(budget.unwritten(), Arc::clone(&spool), announcer));
         let region_link = secondary::start(&config, member, &links, &hidden, &database)?;
@@ -242,7 +253,7 @@ impl ClusterNode {
             dsp_quotas: DspQuotas::new(config.access.dsp_requests_per_s_max),
             quality,
             minter,
-            budget: Arc::new(budget),
+            budget,
             shards: member.meters().unwrap_or_default(),
             halted: member.halts(),
             raw_clicks: Arc::new(raw_clicks),
@@ -274,6 +285,7 @@ impl ClusterNode {
             fast_capture_slots: CaptureSlots::default(),
             heavy_reads: HeavyReads::default(),
             fonts,
+            startup: self.startup.subscribe(),
             stopping: member.stopped(),
         };
         if config.region.is_primary() {
@@ -286,6 +298,13 @@ impl ClusterNode {
         let drained = drain(spool, log, member.halts(), after_last_answer, patience);
         self.spool_drain.spawn(async move { halts.supervise(Part::Spool, drained).await });
         Ok(())
+    }
+
+    /// Waits until PostgreSQL is migrated, budget checks can answer *serve*, and reports are current. The node takes
+    /// clicks before that.
+    pub async fn until_ready(&self) {
+        // The wait cannot fail, because the node holds the sender.
+        drop(self.startup.subscribe().wait_for(|startup| *startup == Startup::Done).await);
     }
 
     /// With `[cluster] auto_join` it may differ from `[node] id`.

@@ -4,5 +4,6 @@ mod auto_join;
 mod cluster_node;
 mod http_ports;
 mod raft_threads;
+mod startup;
 
 pub use cluster_node::{ClusterNode, READY_LINE};

@@ -255,8 +255,13 @@ async fn run_node(config: &Config) -> anyhow::Result<()> {
         stopped = &mut stopped => return Ok(stopped?),
         started = ClusterNode::start(config.clone()) => started?,
     };
-    tracing::info!(node = node.id(), http = config.node.http_listen, "{}", READY_LINE);
-    stopped.await?;
+    tokio::select! {
+        stopped = &mut stopped => stopped?,
+        () = node.until_ready() => {
+            tracing::info!(node = node.id(), http = config.node.http_listen, "{}", READY_LINE);
+            stopped.await?;
+        }
+    }
     tracing::info!(node = node.id(), "stopping");
     node.stop().await;
     Ok(())

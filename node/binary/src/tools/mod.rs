@@ -11,4 +11,6 @@ pub mod local_certificates;
 #[cfg(feature = "up")]
 pub mod sample;
 #[cfg(feature = "up")]
+mod shown_step;
+#[cfg(feature = "up")]
 pub mod up;

@@ -11,7 +11,9 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use clap::Args;
 use clicktally_database::Database;
-use clicktally_embedded::{Child, ChildSpec, Kafka, KafkaOptions, Mirror, Postgres, PostgresOptions, port};
+use clicktally_embedded::{
+    Child, ChildSpec, EmbeddedError, Kafka, KafkaOptions, Mirror, Postgres, PostgresOptions, port,
+};
 use clicktally_node::config::Config;
 use clicktally_node::server::READY_LINE;
 use clicktally_runtime::whole_file;
@@ -21,7 +23,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::tools::local_certificates::LocalCertificates;
 use crate::tools::sample::{self, Sample};
+use crate::tools::shown_step::shown_step;
 
+/// A node that takes longer is reported. It keeps running, so that an operator can repair it.
 const NODE_READY_DEADLINE: Duration = Duration::from_secs(60);
 /// Longer than a node may take to hand over its shards and end its tasks.
 const NODE_STOP_DEADLINE: Duration = Duration::from_secs(30);
@@ -102,6 +106,7 @@ impl LocalSystem {
         let folder = folder.canonicalize().with_context(|| format!("opening {}", folder.display()))?;
         let layout = Layout::of(&folder, options)?;
         let certificates = options.secure.then(|| LocalCertificates::of(&folder.join("tls"))).transpose()?;
+        let step = shown_step("waiting for Kafka to start, and for PostgreSQL to be migrated".to_owned());
         let (kafka, postgres) = tokio::try_join!(
             async {
                 let mut kafka = KafkaOptions::serving(folder.join("kafka"));
@@ -112,11 +117,13 @@ impl LocalSystem {
                 let mut postgres = PostgresOptions::serving(folder.join("postgres"));
                 postgres.port = Some(layout.postgres_port);
                 let postgres = Postgres::start(postgres).await?;
-                // Nodes are ready before they have made the tables, and scripts use the database at once.
+                // The migration runs while Kafka starts, and its error ends `up`.
                 Database::connect_and_migrate(&postgres.url()).await?;
                 anyhow::Ok(postgres)
             }
         )?;
+        drop(step);
+        let _step = shown_step("waiting for the nodes to answer budget checks and reports".to_owned());
         let mut system = LocalSystem { kafka, postgres, certificates, nodes: Vec::new() };
         for number in 0..layout.nodes.len() {
             let node = system.prepare_node(&folder, &layout, number, options, &configure)?;
@@ -125,9 +132,12 @@ impl LocalSystem {
         for node in &mut system.nodes {
             node.spawn().await?;
         }
-        for node in &mut system.nodes {
-            node.wait_ready().await?;
-        }
+        // All at once, because one node that ends may keep the others from getting ready.
+        let all_ready = system.nodes.iter_mut().map(|node| async move {
+            while !node.wait_ready().await? {}
+            anyhow::Ok(())
+        });
+        futures::future::try_join_all(all_ready).await?;
         Ok(system)
     }
 
@@ -232,6 +242,7 @@ impl Secondary {
         };
         let system = LocalSystem::start(&own, configure).await?;
         let (from, to) = (system.kafka.bootstrap(), primary.kafka.bootstrap());
+        let _step = shown_step("waiting for MirrorMaker to start".to_owned());
         let mirror = Mirror::start(&folder.join("mirror"), SECONDARY, &from, &to).await?;
         Ok(Secondary { system, mirror })
     }
@@ -274,11 +285,16 @@ impl LocalNode {
         Ok(())
     }
 
-    async fn wait_ready(&mut self) -> anyhow::Result<()> {
-        if let Some(child) = &mut self.child {
-            child.wait_ready(NODE_READY_DEADLINE).await?;
+    /// Returns `false` after [`NODE_READY_DEADLINE`], and fails if the node ends before it is ready.
+    async fn wait_ready(&mut self) -> anyhow::Result<bool> {
+        match self.child.as_mut().context("the node was not started")?.wait_ready(NODE_READY_DEADLINE).await {
+            Err(EmbeddedError::NotReady { log, .. }) => {
+                let (url, log) = (&self.http, log.display());
+                tracing::warn!("node {} is not ready yet: {url}/readyz and {log} say why", self.id);
+                Ok(false)
+            }
+            ready => Ok(ready.map(|()| true)?),
         }
-        Ok(())
     }
 }
 
@@ -395,6 +411,7 @@ pub async fn run(options: UpOptions, tell: impl Fn(&str)) -> anyhow::Result<()> 
         bail!("{} holds two regions: give --regions 2, or another --data-dir", options.data_dir.display());
     }
     let mut sample = if options.sample {
+        let _step = shown_step("preparing the keys of the sample".to_owned());
         Some(Sample::open(&options.data_dir).await?)
     } else {
         Sample::require_absent(&options.data_dir)?;

@@ -63,6 +63,20 @@ pub(super) struct Known {
 }
 
 impl Known {
+    /// A campaign that gives no reason of its own to pause it.
+    pub(super) fn unspent() -> Known {
+        Known {
+            currency: Currency::USD,
+            budget_micros: 1_000_000,
+            cost_per_click_micros: 1,
+            tolerance_micros: 0,
+            spend_micros: 0,
+            given_back_micros: 0,
+            leased_micros: 0,
+            delivery: DeliveryFacts::default(),
+        }
+    }
+
     pub(super) fn of(state: &GroupState, campaign_id: CampaignId, moment: &Moment) -> Option<Known> {
         let campaign = state.campaign(campaign_id)?;
         // Without the time of the log no answer is positive.

@@ -86,6 +86,16 @@ impl BudgetDesk {
         }
     }
 
+    /// Why every campaign of some group is paused now, if so. It ignores the lag of other regions, which start later.
+    pub fn reason_to_pause_all(&self) -> Option<&'static str> {
+        self.groups.iter().find_map(|group| {
+            let before = self.moment(group);
+            let moment = Moment { complete_to_ms: group.read(GroupState::complete_to_ms), ..before };
+            let answer = BudgetActor::default().answer(0, &Known::unspent(), &moment, &self.rules);
+            (!answer.decision.is_positive()).then_some(answer.reason)
+        })
+    }
+
     /// What can be known before the replica is read.
     fn moment(&self, group: &Group) -> Moment {
         let staleness = group.staleness();
@@ -339,8 +349,10 @@ mod tests {
         world.set_budget(1_000).await;
         while world.group().read_barrier().await.is_err() {}
         assert_eq!(reason(&desk, CAMPAIGN), (BudgetDecision::Pause, "counting_behind"));
+        assert_eq!(desk.reason_to_pause_all(), Some("counting_behind"));
 
         world.count(50).await;
+        assert_eq!(desk.reason_to_pause_all(), None);
         assert_eq!(reason(&desk, CAMPAIGN), (BudgetDecision::Serve, "within_budget"));
         let answers = desk.check(&[CAMPAIGN, 8]);
         assert_eq!(answers.iter().map(|answer| answer.campaign_id).collect::<Vec<_>>(), [CAMPAIGN, 8]);

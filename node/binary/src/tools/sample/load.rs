@@ -1,12 +1,8 @@
 //! Loads the sample, with the steps of an operator who invoices a past month (docs/guides/billing.md).
 
-use std::time::Duration;
-
 use anyhow::{Context, ensure};
-use clicktally_agent::bar_style::styled;
 use clicktally_billing::Day;
 use clicktally_proto::clock::{Clock, SystemClock};
-use indicatif::ProgressBar;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -15,10 +11,10 @@ use super::clicks::{SOURCE, history};
 use super::conversions::conversions;
 use super::folder::Sample;
 use super::program::run;
+use crate::tools::shown_step::shown_step;
 
 const HISTORY_FILE: &str = "history.csv";
 const CONVERSIONS_PER_REQUEST: usize = 1_000;
-const TICK: Duration = Duration::from_millis(200);
 
 /// Each step is safe to repeat. `sample.toml` lists those that are done by their names.
 #[derive(Debug, Clone, Copy)]
@@ -55,15 +51,8 @@ pub async fn load(sample: &mut Sample, url: &str) -> anyhow::Result<()> {
         if sample.record.done.contains(&name) {
             continue;
         }
-        let message = format!("sample, step {number} of {}: {doing}", STEPS.len());
-        let bar = styled(ProgressBar::no_length(), "{elapsed_precise} {msg}");
-        if bar.is_hidden() {
-            tracing::info!("{message}");
-        }
-        bar.set_message(message);
-        bar.enable_steady_tick(TICK);
+        let _shown = shown_step(format!("sample, step {number} of {}: {doing}", STEPS.len()));
         let done = Loader { sample, url, calendar }.take(step).await;
-        bar.finish();
         done.with_context(|| format!("the sample failed while {doing}; the same command resumes there"))?;
         sample.record.done.insert(name);
         sample.save()?;

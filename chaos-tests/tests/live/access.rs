@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use clicktally_chaos_tests::cluster::{ClusterOptions, binary_beside_this_program};
+use clicktally_chaos_tests::cluster::binary_beside_this_program;
 use clicktally_chaos_tests::cluster_client::ClusterClient;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
@@ -65,7 +65,7 @@ async fn check_the_record(trial: &Trial, advertiser: &ClusterClient) {
     .unwrap();
     let verify = async || run(&["audit", "log", &config, "--verify"], &[]).await;
     verify().await.unwrap();
-    let database = sqlx::PgPool::connect(&trial.services.postgres.url()).await.unwrap();
+    let database = sqlx::PgPool::connect(trial.services.postgres.url()).await.unwrap();
     let forge = "ALTER TABLE audit.request DISABLE TRIGGER append_only; UPDATE audit.request SET caller = 'eve' WHERE number = 1";
     sqlx::raw_sql(forge).execute(&database).await.unwrap();
     assert!(verify().await.unwrap_err().to_string().contains("request 1 of node"));
@@ -85,21 +85,20 @@ async fn check_orders(trial: &Trial, operator_key: &str, [own, other]: [&Cluster
     until_refused(other, "/v1/campaigns/7/order", "404").await;
 }
 
-#[tokio::test]
-async fn an_advertiser_sees_its_own_alone_and_the_access_file_may_change_at_any_time() {
-    let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
-    let file = trial.folder().join("access.toml");
-    let (_, operator_key) = create(&file, &["ops", "--role=operator"]).await;
-    trial.cluster.start_nodes(&[("CLICKTALLY_ACCESS__FILE", file.to_str().unwrap())]).await.unwrap();
-    let stranger = trial.cluster.client.clone();
-    trial.cluster.client = stranger.with_key(&operator_key).unwrap();
-    trial.cluster.wait_ready().await.unwrap();
+/// Needs a cluster without campaigns and clicks. `file`: its access file. `source_token`: one of its `[[sources]]`.
+pub(crate) async fn an_advertiser_sees_its_own_alone_and_the_access_file_may_change_at_any_time(
+    trial: &Trial,
+    file: &Path,
+    operator_key: &str,
+    source_token: &str,
+) {
+    let stranger = ClusterClient::new(trial.cluster.client.urls.clone()).unwrap();
     let operator = trial.cluster.client.clone();
     until_refused(&stranger, "/v1/cluster", "401").await;
 
     // Both advertisers call an ad "banner", and each has a campaign.
-    let (acme_id, acme_key) = create(&file, &["acme", "--role=advertiser", "--advertiser=acme"]).await;
-    let (_, six_key) = create(&file, &["six", "--role=advertiser", "--advertiser=6"]).await;
+    let (acme_id, acme_key) = create(file, &["acme", "--role=advertiser", "--advertiser=acme"]).await;
+    let (_, six_key) = create(file, &["six", "--role=advertiser", "--advertiser=6"]).await;
     let (acme, six) = (stranger.with_key(&acme_key).unwrap(), stranger.with_key(&six_key).unwrap());
     let money = |micros: i64| json!({"amount_micros": micros, "currency": "EUR"});
     for (campaign, advertiser) in [(7, "acme"), (8, "6")] {
@@ -111,7 +110,8 @@ async fn an_advertiser_sees_its_own_alone_and_the_access_file_may_change_at_any_
     let minute_s = SystemClock.now_ms() / 60_000 * 60 - 60;
     let click = |(number, campaign): (u64, u64)| json!({"event_id": number.to_string(), "timestamp": minute_s, "campaign_id": campaign, "ad_id": "banner"});
     let clicks: Vec<Value> = (0..8).map(|number| click((number, if number < 3 { 7 } else { 8 }))).collect();
-    stranger.post("/v1/clicks", &json!(clicks)).await.unwrap();
+    // The access file does not cover capture.
+    stranger.with_key(source_token).unwrap().post("/v1/clicks", &json!(clicks)).await.unwrap();
     let count = format!("/v1/ads/banner/aggregated_count?from={minute_s}&to={}", minute_s + 60);
     for (client, clicks) in [(&acme, 3), (&six, 5), (&operator, 8)] {
         until_answers(client, &count, |answer| answer["click_count"] == clicks).await;
@@ -133,7 +133,7 @@ async fn an_advertiser_sees_its_own_alone_and_the_access_file_may_change_at_any_
     until_answers(&operator, &ranked("7,8"), |report| report["rows"][0]["campaign"] == "8").await;
     until_answers(&operator, &all, |report| report["rows"][0]["spend"] == money(80)).await;
     until_refused(&acme, "/v1/ads/top_k?approximate=true", "403").await;
-    check_orders(&trial, &operator_key, [&acme, &six]).await;
+    check_orders(trial, operator_key, [&acme, &six]).await;
 
     issue_and_read(trial.folder(), &operator, &trial.services.postgres.url()).await;
     let numbers = |list: &Value| list["items"].as_array().map_or(0, Vec::len);
@@ -149,19 +149,19 @@ async fn an_advertiser_sees_its_own_alone_and_the_access_file_may_change_at_any_
     let url = format!("--url={}", trial.cluster.nodes[0].url);
     let status = ["cluster", &url, "status"];
     assert!(run(&status, &[]).await.unwrap_err().to_string().contains("401"));
-    assert!(run(&status, &[("CLICKTALLY_TOKEN", &operator_key)]).await.unwrap()["groups"].is_array());
+    assert!(run(&status, &[("CLICKTALLY_TOKEN", operator_key)]).await.unwrap()["groups"].is_array());
 
-    check_the_record(&trial, &six).await;
+    check_the_record(trial, &six).await;
 
     run(&["access", &format!("--file={}", file.display()), "revoke", &acme_id], &[]).await.unwrap();
     until_refused(&acme, "/v1/campaigns", "401").await;
 
     // A damaged file changes nothing: keys are accepted and refused as before.
-    let sound = std::fs::read_to_string(&file).unwrap();
-    std::fs::write(&file, "keys = 7").unwrap();
+    let sound = std::fs::read_to_string(file).unwrap();
+    std::fs::write(file, "keys = 7").unwrap();
     until_answers(&operator, "/readyz", |health| health["halted"][0]["part"] == "access file").await;
     until_refused(&acme, "/v1/campaigns", "401").await;
     until_answers(&six, "/v1/campaigns", |list| numbers(list) == 1).await;
-    std::fs::write(&file, sound).unwrap();
+    std::fs::write(file, sound).unwrap();
     until_answers(&operator, "/readyz", |health| health["status"] == "ready").await;
 }

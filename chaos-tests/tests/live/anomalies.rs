@@ -5,43 +5,51 @@ use std::collections::BTreeSet;
 use axum::http::{HeaderMap, StatusCode};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_database::AdvisoryLock;
 use ring::hmac;
 use serde_json::{Value, json};
-use sqlx::{AssertSqlSafe, Connection};
+use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use tokio::sync::watch;
 
 const SECRET: [u8; 32] = [7; 32];
 
-/// Campaigns 1 to 4 and the source have 20 clicks a minute for five days, and campaign 5 has 400. Campaigns 2 and 3
-/// and the source stop 110 minutes ago. An hour ago, campaign 1 and the new campaign 6 get 500 clicks from Brazil.
+/// Campaigns 101 to 104 and the source have 20 clicks a minute for five days, and campaign 105 has 400. Campaigns 102
+/// and 103 and the source stop 110 minutes ago. An hour ago, campaign 101 and the new campaign 106 get 500 clicks from
+/// Brazil.
 const HISTORY: &str = "
     CREATE TEMPORARY TABLE planted AS
-        SELECT minute, campaign::bigint, country, CASE WHEN campaign = 5 THEN 200 ELSE 10 END AS clicks
+        SELECT minute, campaign::bigint, country, CASE WHEN campaign = 105 THEN 200 ELSE 10 END AS clicks
         FROM generate_series(date_trunc('hour', now(), 'UTC') - interval '120 hours', now(), interval '1 minute') AS minute,
-            generate_series(1, 5) AS campaign, unnest(ARRAY['DE', 'US']) AS country
-        WHERE campaign NOT IN (2, 3) OR minute < now() - interval '110 minutes'
-        UNION ALL SELECT date_trunc('minute', now()) - interval '1 hour', unnest(ARRAY[1, 6]), 'BR', 500;
+            generate_series(101, 105) AS campaign, unnest(ARRAY['DE', 'US']) AS country
+        WHERE campaign NOT IN (102, 103) OR minute < now() - interval '110 minutes'
+        UNION ALL SELECT date_trunc('minute', now()) - interval '1 hour', unnest(ARRAY[101, 106]), 'BR', 500;
     INSERT INTO reports.ad_minute (minute, ad_id, campaign_id, country, clicks, invalid_clicks, spend_micros, revision, state)
-        SELECT minute, 9, campaign, country, clicks, 0, 0, 1, 'final' FROM planted
+        SELECT minute, 109, campaign, country, clicks, 0, 0, 1, 'final' FROM planted
         WHERE minute >= date_trunc('hour', now(), 'UTC') - interval '5 hours';
     INSERT INTO reports.campaign_hour (begins, campaign_id, campaign_text, clicks, invalid_clicks, spend_micros,
             cost_sum_micros, cost_count, revision)
         SELECT date_trunc('hour', minute, 'UTC'), campaign, '', sum(clicks), 0, 0, 0, 0, 1 FROM planted
         WHERE minute < (SELECT before FROM reports.rolled_up WHERE level = 'hour') GROUP BY 1, 2;
     INSERT INTO reports.source_minute (minute, source, received, accepted)
-        SELECT minute, 'shop', sum(clicks), sum(clicks) FROM planted WHERE campaign = 2 GROUP BY 1";
+        SELECT minute, 'shop', sum(clicks), sum(clicks) FROM planted WHERE campaign = 102 GROUP BY 1";
 
 fn name_of(item: &Value) -> String {
     let name = item["campaign_id"].as_str().or(item["source"].as_str()).unwrap_or("cluster");
     format!("{name} {}", item["kind"].as_str().unwrap())
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn planted_anomalies_are_found_explained_and_posted_with_a_signature() {
+/// What must exist before the nodes start.
+pub(crate) struct Prepared {
+    /// The environment of the nodes.
+    pub(crate) settings: [(&'static str, String); 2],
+    /// What the webhook was sent. It rejects the first post.
+    posts: watch::Receiver<Vec<Value>>,
+    /// Holds the job's lock until the history is complete.
+    session: PgConnection,
+}
+
+pub(crate) async fn prepare(trial: &Trial) -> Prepared {
     let (post, posts) = watch::channel(Vec::<Value>::new());
     let take = move |headers: HeaderMap, body: String| {
         let header = |name: &str| headers[name].to_str().unwrap();
@@ -53,28 +61,33 @@ async fn planted_anomalies_are_found_explained_and_posted_with_a_signature() {
         async move { status }
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let mut trial = Trial::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::default() }).await.unwrap();
     let (url, secret) = (trial.folder().join("webhook-url"), trial.folder().join("webhook-secret"));
     std::fs::write(&url, format!("http://{}/\n", listener.local_addr().unwrap())).unwrap();
     std::fs::write(&secret, format!("whsec_{}\n", STANDARD.encode(SECRET))).unwrap();
     let webhook = axum::Router::new().route("/", axum::routing::post(take));
     tokio::spawn(async move { axum::serve(listener, webhook).await });
 
-    // The test holds the job's lock until the history is complete.
-    let mut session = sqlx::PgConnection::connect(&trial.services.postgres.url()).await.unwrap();
+    let mut session = PgConnection::connect(&trial.services.postgres.url()).await.unwrap();
     let lock = format!("SELECT pg_advisory_lock({})", AdvisoryLock::Anomalies as i64);
     sqlx::query(AssertSqlSafe(lock)).execute(&mut session).await.unwrap();
     let settings = [
-        ("CLICKTALLY_ANOMALIES__WEBHOOK_URL_FILE", url.to_str().unwrap()),
-        ("CLICKTALLY_ANOMALIES__WEBHOOK_SECRET_FILE", secret.to_str().unwrap()),
+        ("CLICKTALLY_ANOMALIES__WEBHOOK_URL_FILE", url.display().to_string()),
+        ("CLICKTALLY_ANOMALIES__WEBHOOK_SECRET_FILE", secret.display().to_string()),
     ];
-    trial.cluster.nodes[0].start(&settings).await.unwrap();
+    Prepared { settings, posts, session }
+}
+
+pub(crate) async fn planted_anomalies_are_found_explained_and_posted_with_a_signature(
+    trial: &Trial,
+    prepared: Prepared,
+) {
+    let Prepared { posts, mut session, .. } = prepared;
     let client = &trial.cluster.client;
     let money = |micros: u64| json!({"amount_micros": micros, "currency": "USD"});
     let campaign =
-        json!({"campaign_id": "3", "advertiser_id": "7", "cost_per_click": money(10), "budget": money(1_000_000)});
+        json!({"campaign_id": "103", "advertiser_id": "7", "cost_per_click": money(10), "budget": money(1_000_000)});
     trial.until("the campaign is created", async || client.post("/v1/campaigns", &campaign).await).await.unwrap();
-    client.post("/v1/campaigns/3/pause", &json!({})).await.unwrap();
+    client.post("/v1/campaigns/103/pause", &json!({})).await.unwrap();
     let is_rolled_up = async || {
         let sql = "SELECT before > now() - interval '2 hours' FROM reports.rolled_up WHERE level = 'hour'";
         anyhow::ensure!(sqlx::query_scalar::<_, bool>(sql).fetch_one(&mut session).await?, "no hour is rolled up");
@@ -84,7 +97,7 @@ async fn planted_anomalies_are_found_explained_and_posted_with_a_signature() {
     sqlx::raw_sql(HISTORY).execute(&mut session).await.unwrap();
     session.close().await.unwrap();
 
-    let expected = ["1 spike", "2 drop", "shop drop"];
+    let expected = ["101 spike", "102 drop", "shop drop"];
     let is_posted = async || {
         let taken: BTreeSet<String> = posts.borrow().iter().skip(1).map(|post| name_of(&post["data"])).collect();
         anyhow::ensure!(expected.iter().all(|name| taken.contains(*name)), "only {taken:?} are posted");
@@ -101,9 +114,9 @@ async fn planted_anomalies_are_found_explained_and_posted_with_a_signature() {
     }
     found.sort();
     assert_eq!(found, expected);
-    let page = client.get("/v1/anomalies?campaign_id=1").await.unwrap();
+    let page = client.get("/v1/anomalies?campaign_id=101").await.unwrap();
     let spike = &page["items"][0];
     let facts = json!([page["baseline"], spike["severity"], spike["observed"], spike["explanation"]["value"]]);
     assert_eq!(facts, json!(["complete", "critical", 600, "BR"]), "{page}");
-    assert_eq!(client.get("/v1/anomalies?campaign_id=6").await.unwrap()["baseline"], "none");
+    assert_eq!(client.get("/v1/anomalies?campaign_id=106").await.unwrap()["baseline"], "none");
 }

@@ -46,10 +46,15 @@ fn key_file(trial: &Trial) -> PathBuf {
     trial.folder().join("signing.key")
 }
 
+/// Makes the key that signs invoices. [`run`] names its file.
+pub(crate) async fn make_key(trial: &Trial) {
+    succeed(trial, &["billing", "make-key", key_file(trial).to_str().unwrap(), "--name", "example.com/ads"]).await;
+}
+
 pub(crate) async fn start(nodes: u64) -> Trial {
     let mut trial = Trial::prepare(ClusterOptions { nodes, groups: 2, ..ClusterOptions::default() }).await.unwrap();
     trial.cluster.start().await.unwrap();
-    succeed(&trial, &["billing", "make-key", key_file(&trial).to_str().unwrap(), "--name", "example.com/ads"]).await;
+    make_key(&trial).await;
     let address = json!({ "street": "1 Main Street", "city": "Springfield", "postal_code": "12345", "country": "US" });
     put(&trial, "/v1/advertisers/acme", &json!({ "name": "Acme \\N Ltd", "address": address })).await;
     trial
@@ -152,6 +157,28 @@ async fn invoice(trial: &Trial, day: &str) {
         succeed(trial, &["billing", step, "--day", day]).await;
     }
     succeed(trial, &["billing", "issue", "--period", &day[..7]]).await;
+}
+
+/// Needs an issued invoice. Replaces the nodes, Kafka and PostgreSQL.
+pub(crate) async fn a_backup_and_the_archive_bring_back_terms_spend_and_an_invoice(trial: &mut Trial) {
+    let time_s = SystemClock.now_ms() / 1_000 - 70;
+    set_terms(trial, "spring", PRICE, json!({})).await;
+    click(trial, time_s, 0..10, 10 * PRICE).await;
+    let backup = back_up(trial, "backups").await;
+    // Only the archive has these clicks.
+    click(trial, time_s, 10..20, 20 * PRICE).await;
+    back_up(trial, "unused").await;
+    let paths = ["/v1/campaigns/spring", "/v1/invoices/CT-000001"];
+    let before = answers(trial, &paths).await;
+
+    lose_every_disk(trial, "second").await;
+    let (code, restored, said) = restore(trial, &backup, &[]).await;
+    assert_eq!(code, 0, "{said}");
+    start_restored(trial, &restored).await;
+    until_spent(trial, 20 * PRICE).await;
+    assert_eq!(answers(trial, &paths).await, before);
+    // Half of these are repeats.
+    click(trial, time_s, 15..25, 25 * PRICE).await;
 }
 
 #[tokio::test]

@@ -1,6 +1,5 @@
 //! Clicks without consent, by every way in: they count, and neither the archive nor any log names the person.
 
-use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::HANG_MAX;
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_proto::click_log::RAW_CLICKS;
@@ -14,21 +13,16 @@ use crate::signed_links::link;
 
 const BROWSER: &str = "Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/140.0";
 const ADDRESS: &str = "203.0.113.77";
+/// For the nodes, and for the subcommands that take clicks.
+pub(crate) const SETTINGS: [(&str, &str); 2] = [
+    ("CLICKTALLY_PRIVACY__TRUNCATE_ADDRESSES", "true"),
+    ("CLICKTALLY_LOG", "info,clicktally_api=debug,clicktally_node=debug,clicktally_billing=debug"),
+];
 
-#[tokio::test]
-#[ignore = "long"]
-async fn a_click_without_consent_is_counted_and_its_person_is_stored_nowhere() {
-    let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
+/// `keys`: the nodes' file of link keys.
+pub(crate) async fn a_click_without_consent_is_counted_and_its_person_is_stored_nowhere(trial: &Trial, keys: &str) {
     let path = |name: &str| trial.folder().join(name).display().to_string();
-    let (keys, history, watched) = (path("link-keys.toml"), path("history.jsonl"), path("watched.jsonl"));
-    link(&keys, &["add-key"]).await;
-    let settings = [
-        ("CLICKTALLY_CAPTURE__LINK_KEYS", keys.as_str()),
-        ("CLICKTALLY_PRIVACY__TRUNCATE_ADDRESSES", "true"),
-        ("CLICKTALLY_LOG", "info,clicktally_api=debug,clicktally_node=debug,clicktally_billing=debug"),
-    ];
-    trial.cluster.start_nodes(&settings).await.unwrap();
-    trial.cluster.wait_ready().await.unwrap();
+    let (history, watched) = (path("history.jsonl"), path("watched.jsonl"));
     let (cluster, url, now_ms) = (&trial.cluster, &trial.cluster.client.urls[0], SystemClock.now_ms());
     let post = async |path: &str, body: &Value| {
         trial.until("accepted", async || cluster.client.post(path, body).await).await.unwrap()
@@ -45,8 +39,9 @@ async fn a_click_without_consent_is_counted_and_its_person_is_stored_nowhere() {
         ];
         people.map(|(kind, user, agent, consent)| {
             json!({
-                "event_id": format!("{way}/{kind}"), "timestamp": now_ms / 1_000, "campaign_id": 1, "ad_id": 1,
-                "user_id": user, "ip_address": ADDRESS, "user_agent": agent, "consent": consent, "publisher": "news",
+                "event_id": format!("consent-{way}/{kind}"), "timestamp": now_ms / 1_000, "campaign_id": 21,
+                "ad_id": 21, "user_id": user, "ip_address": ADDRESS, "user_agent": agent, "consent": consent,
+                "publisher": "news",
             })
         })
     };
@@ -59,16 +54,24 @@ async fn a_click_without_consent_is_counted_and_its_person_is_stored_nowhere() {
     for (file, way) in [(&history, "import"), (&watched, "watch")] {
         std::fs::write(file, clicks(way).map(|click| format!("{click}\n")).concat()).unwrap();
     }
-    cluster.run_verb("import", &[&history], &settings).await.unwrap();
+    cluster.run_verb("import", &[&history], &SETTINGS).await.unwrap();
     let mut watch = tokio::process::Command::new(cluster.binary().unwrap());
     watch.args(["watch", "--once", "--name=east", &watched, "--into-log"]).arg(cluster.nodes[0].config());
-    assert!(watch.envs(settings).status().await.unwrap().success());
-    let signed =
-        ["make", "--ad=1", "--campaign=1", "--to=https://shop.example/", "--event-id=link/refused", "--url", url];
+    assert!(watch.envs(SETTINGS).status().await.unwrap().success());
+    let signed = [
+        "make",
+        "--ad=21",
+        "--campaign=21",
+        "--to=https://shop.example/",
+        "--event-id=consent-link/refused",
+        "--url",
+        url,
+    ];
     let browser = reqwest::Client::builder().redirect(Policy::none()).user_agent(BROWSER).build().unwrap();
-    assert_eq!(browser.get(link(&keys, &signed).await).header("sec-gpc", "1").send().await.unwrap().status(), 302);
+    assert_eq!(browser.get(link(keys, &signed).await).header("sec-gpc", "1").send().await.unwrap().status(), 302);
 
-    let sql = "SELECT DISTINCT event_id, user_id, ip_address, user_agent, device_type, evidence FROM clicks";
+    let sql = "SELECT DISTINCT event_id, user_id, ip_address, user_agent, device_type, evidence FROM clicks \
+               WHERE event_id LIKE 'consent-%'";
     let (from, to) = (format_time(now_ms), format_time(now_ms + 3_600_000));
     let query = [sql, "--output=json", "--from", &from[..10], "--to", &to[..10]];
     let archived = async || {
@@ -83,7 +86,8 @@ async fn a_click_without_consent_is_counted_and_its_person_is_stored_nowhere() {
         assert_eq!(stored, if kind == "given" { ["planted-in", "203.0.113.0", BROWSER] } else { [""; 3] }, "{row}");
         assert_eq!(row["evidence"], u32::from(kind == "robot"), "{row}");
     }
-    let count = format!("/v1/ads/1/aggregated_count?from={0}&to={1}", now_ms / 60_000 * 60, now_ms / 60_000 * 60 + 600);
+    let count =
+        format!("/v1/ads/21/aggregated_count?from={0}&to={1}", now_ms / 60_000 * 60, now_ms / 60_000 * 60 + 600);
     let is_counted = async || {
         let counted = cluster.client.get(&count).await?;
         anyhow::ensure!(counted["click_count"] == 10, "{counted}");

@@ -1,6 +1,7 @@
 //! A DSP reads the counts of reports for its own advertisers, and its excess requests harm no other caller.
 
-use clicktally_chaos_tests::cluster::ClusterOptions;
+use std::path::Path;
+
 use clicktally_chaos_tests::cluster_client::ClusterClient;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
@@ -12,8 +13,10 @@ use super::access::create;
 
 const SIGNALS: &str = "/v1/dsp/signals";
 const BROWSER: &str = "Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0";
-/// The last one is of an advertiser that the DSP's key does not list. All have an ad named "banner".
-const CAMPAIGNS: [(&str, &str); 3] = [("spring", "acme"), ("7", "6"), ("secret", "other")];
+/// The last one is of an advertiser that the DSP's key does not list. All have an ad named "tile".
+const CAMPAIGNS: [(&str, &str); 3] = [("winter", "acme"), ("70", "6"), ("secret", "other")];
+/// Low enough for a test to exceed it.
+pub(crate) const QUOTA: (&str, &str) = ("CLICKTALLY_ACCESS__DSP_REQUESTS_PER_S_MAX", "30");
 
 /// Each campaign gets two valid clicks and a robot's in each of four minutes.
 async fn send_clicks(shop: &ClusterClient) {
@@ -23,7 +26,7 @@ async fn send_clicks(shop: &ClusterClient) {
             for agent in [BROWSER, BROWSER, "Googlebot/2.1"] {
                 clicks.push(json!({
                     "event_id": format!("e{}", clicks.len()), "timestamp": now_s - 60 * minutes_ago,
-                    "campaign_id": campaign, "ad_id": "banner", "user_agent": agent,
+                    "campaign_id": campaign, "ad_id": "tile", "user_agent": agent,
                 }));
             }
         }
@@ -55,22 +58,14 @@ async fn compared(dsp: &ClusterClient, operator: &ClusterClient, question: &Valu
     eventually("the feed equals the reports", HANG_MAX, agrees).await.unwrap()
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn a_dsp_reads_the_counts_of_reports_for_its_advertisers_within_its_quota() {
-    let mut trial = Trial::prepare(ClusterOptions { groups: 2, ..ClusterOptions::default() }).await.unwrap();
-    let file = trial.folder().join("access.toml");
-    let (_, operator_key) = create(&file, &["ops", "--role=operator"]).await;
-    let (_, dsp_key) = create(&file, &["bidder", "--role=dsp", "--advertiser=acme", "--advertiser=6"]).await;
-    let (_, greedy_key) = create(&file, &["greedy", "--role=dsp", "--advertiser=other"]).await;
-    let environment = [
-        ("CLICKTALLY_ACCESS__FILE", file.to_str().unwrap()),
-        ("CLICKTALLY_ACCESS__COVERS_CAPTURE", "true"),
-        ("CLICKTALLY_ACCESS__DSP_REQUESTS_PER_S_MAX", "30"),
-    ];
-    trial.cluster.start_nodes(&environment).await.unwrap();
-    trial.cluster.client = trial.cluster.client.with_key(&operator_key).unwrap();
-    trial.cluster.wait_ready().await.unwrap();
+/// `file`: the cluster's access file. `source_token`: one of its `[[sources]]`.
+pub(crate) async fn a_dsp_reads_the_counts_of_reports_for_its_advertisers_within_its_quota(
+    trial: &Trial,
+    file: &Path,
+    source_token: &str,
+) {
+    let (_, dsp_key) = create(file, &["bidder", "--role=dsp", "--advertiser=acme", "--advertiser=6"]).await;
+    let (_, greedy_key) = create(file, &["greedy", "--role=dsp", "--advertiser=other"]).await;
     let url = trial.cluster.nodes[0].url.clone();
     let operator = trial.cluster.client.through(vec![url.clone()]);
     let dsp = operator.with_key(&dsp_key).unwrap();
@@ -82,14 +77,14 @@ async fn a_dsp_reads_the_counts_of_reports_for_its_advertisers_within_its_quota(
         let set = async || operator.put(&format!("/v1/campaigns/{campaign}"), &terms).await;
         eventually("the campaign exists", HANG_MAX, set).await.unwrap();
     }
-    send_clicks(&operator).await;
+    send_clicks(&operator.with_key(source_token).unwrap()).await;
 
-    let everything = json!({"ad_ids": ["banner"]});
-    compared(&operator, &operator, &everything, &["spring", "7", "secret"]).await;
-    compared(&dsp, &operator, &everything, &["spring", "7"]).await;
-    compared(&dsp, &operator, &json!({"campaign_ids": vec![7; 1_000]}), &["7"]).await;
-    let question = json!({"campaign_ids": ["spring", "secret", "absent"], "openrtb": true});
-    let mut answer = compared(&dsp, &operator, &question, &["spring"]).await;
+    let everything = json!({"ad_ids": ["tile"]});
+    compared(&operator, &operator, &everything, &["winter", "70", "secret"]).await;
+    compared(&dsp, &operator, &everything, &["winter", "70"]).await;
+    compared(&dsp, &operator, &json!({"campaign_ids": vec![70; 1_000]}), &["70"]).await;
+    let question = json!({"campaign_ids": ["winter", "secret", "absent"], "openrtb": true});
+    let mut answer = compared(&dsp, &operator, &question, &["winter"]).await;
     let own = &answer["results"][0];
     assert_eq!(
         own["metric"][9],

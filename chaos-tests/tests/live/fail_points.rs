@@ -62,17 +62,13 @@ async fn exact_after_all_nodes_die_before_a_proposal() {
     assert_exact_after_dying_at("checkpoint.before_propose:150", Armed::All).await;
 }
 
-#[tokio::test]
-async fn exact_after_dying_between_append_and_commit() {
-    assert_exact_after_dying_at("raft.after_append:400", Armed::One).await;
-}
-
 // The counts let some clicks be counted before a node dies.
 dying_at! {
     exact_after_dying_with_polled_records_in_hand: One "shard.after_poll:400",
     exact_after_dying_with_folded_clicks_in_hand: One "shard.after_fold:150",
     exact_after_dying_before_a_proposal: One "checkpoint.before_propose:100",
     exact_after_dying_before_an_outcome_is_seen: One "checkpoint.after_commit:100",
+    exact_after_dying_between_append_and_commit: One "raft.after_append:400",
     exact_after_dying_before_an_apply: One "raft.before_apply:400",
     exact_after_dying_after_an_apply: One "raft.after_apply:400",
     exact_after_dying_between_a_publication_and_its_progress: All "sink.after_publish:4",

@@ -34,9 +34,7 @@ async fn until_listed(trial: &Trial, time_s: u64, expected: &[&str]) {
     trial.until("the invalid clicks are listed", is_listed).await.unwrap();
 }
 
-#[tokio::test]
-async fn invalid_clicks_are_listed_once_from_log_and_archive_until_a_person_calls_them_valid() {
-    let trial = Trial::start().await.unwrap();
+pub(crate) async fn invalid_clicks_are_listed_once_from_log_and_archive_until_a_person_calls_them_valid(trial: &Trial) {
     let time_s = SystemClock.now_ms() / 1_000;
     let click = |event_id: &str, campaign: &str, agent: &str| {
         json!({
@@ -55,16 +53,16 @@ async fn invalid_clicks_are_listed_once_from_log_and_archive_until_a_person_call
     let send = async || trial.until("sent", async || trial.cluster.client.post("/v1/clicks", &clicks).await).await;
     let answer: Value = send().await.unwrap();
     let results = answer["results"].as_array().unwrap();
-    judge(&trial, &results[2..3], time_s, "sivt").await;
+    judge(trial, &results[2..3], time_s, "sivt").await;
     let all = ["a givt automated", "b givt automated", "c sivt review"];
-    until_listed(&trial, time_s, &all).await;
+    until_listed(trial, time_s, &all).await;
 
     // A run has the archiver write out clicks and verdicts. What follows is in the log alone.
     let day = &format_time(time_s * 1_000)[..10];
     trial.cluster.bill("run", day, &[]).await.unwrap();
-    assert_eq!(listed(&trial, time_s).await.unwrap(), all);
+    assert_eq!(listed(trial, time_s).await.unwrap(), all);
     send().await.unwrap();
-    judge(&trial, &results[1..3], time_s, "valid").await;
-    judge(&trial, &results[3..4], time_s, "givt").await;
-    until_listed(&trial, time_s, &["a givt automated", "d givt review"]).await;
+    judge(trial, &results[1..3], time_s, "valid").await;
+    judge(trial, &results[3..4], time_s, "givt").await;
+    until_listed(trial, time_s, &["a givt automated", "d givt review"]).await;
 }

@@ -47,6 +47,7 @@ mod invoice_forms;
 mod lease_history;
 mod load_generator;
 mod log_repair;
+mod log_topics;
 mod log_watcher;
 mod manual;
 mod membership;

@@ -32,7 +32,7 @@ print([sum(bool(re.search(re.escape(value) + r'\\b', row)) for row in rows) for 
 /// Returns the id of the click.
 async fn click(trial: &Trial, [user, address, agent, mail]: Person, event_id: String, time_s: u64) -> Value {
     let click = json!([{
-        "event_id": event_id, "timestamp": time_s, "campaign_id": "spring", "ad_id": "hat", "user_id": user,
+        "event_id": event_id, "timestamp": time_s, "campaign_id": "people", "ad_id": "cap", "user_id": user,
         "ip_address": address, "user_agent": format!("Mozilla/5.0 (X11; Linux) {agent}/1.0"), "mail": mail,
     }]);
     let accepted = trial.until("it is accepted", async || trial.cluster.client.post("/v1/clicks", &click).await).await;
@@ -106,6 +106,39 @@ async fn an_endless_retention_is_reported(trial: &Trial) {
     assert!(code == 1 && said.contains("quarantine keeps personal data without a limit"), "{said}");
 }
 
+async fn until_erased(trial: &Trial, erasure: &Value) -> Value {
+    let path = format!("/v1/privacy/erasures/{}", erasure["id"].as_str().unwrap());
+    let is_erased = async || {
+        let request = trial.cluster.client.get(&path).await?;
+        anyhow::ensure!(request["state"] == "erased", "{request}");
+        Ok(request)
+    };
+    trial.until("the erasure is applied", is_erased).await.unwrap()
+}
+
+/// Deletes files of the archive, so no other check may read it meanwhile.
+pub(crate) async fn a_person_who_is_erased_over_http_stays_only_in_kafka_and_a_neighbour_is_untouched(trial: &Trial) {
+    let time_s = SystemClock.now_ms() / 1_000;
+    click(trial, ERASED, "erased".to_owned(), time_s).await;
+    click(trial, NEIGHBOUR, "neighbour".to_owned(), time_s).await;
+    let is_archived = async || {
+        let found = scan(trial, ERASED, &[]).await;
+        anyhow::ensure!(found.contains_key("archive"), "{found:?}");
+        Ok(())
+    };
+    trial.until("the archive has the person", is_archived).await.unwrap();
+
+    let subject = json!({ "user_id": ERASED[0] });
+    let request = async || trial.cluster.client.post("/v1/privacy/erasures", &subject).await;
+    let erasure = until_erased(trial, &trial.until("the erasure is accepted", request).await.unwrap()).await;
+    assert!(erasure["receipt"].is_string(), "{erasure}");
+    assert_eq!(scan(trial, ERASED, &[]).await.into_keys().collect::<Vec<_>>(), ["kafka raw_clicks"]);
+    let own = export(trial, subject).await;
+    assert_eq!((&own["erased"], &own["clicks"]), (&json!(true), &json!([])));
+    let neighbour = export(trial, json!({ "user_id": NEIGHBOUR[0] })).await;
+    assert!(NEIGHBOUR[2..].iter().all(|value| neighbour["clicks"][0].to_string().contains(value)), "{neighbour}");
+}
+
 #[tokio::test]
 #[ignore = "long"]
 async fn an_erased_person_is_in_no_store_also_after_a_restore_and_a_neighbour_is_untouched() {
@@ -154,13 +187,7 @@ async fn an_erased_person_is_in_no_store_also_after_a_restore_and_a_neighbour_is
     let (_, restored, said) = restore(&trial, &backup, &[]).await;
     assert_eq!(restored["warnings"], json!([]), "{said}");
     start_restored(&mut trial, &restored).await;
-    let path = format!("/v1/privacy/erasures/{}", erasure["id"].as_str().unwrap());
-    let is_erased = async || {
-        let request = trial.cluster.client.get(&path).await?;
-        anyhow::ensure!(request["state"] == "erased", "{request}");
-        Ok(())
-    };
-    trial.until("the erasure is applied again", is_erased).await.unwrap();
+    until_erased(&trial, &erasure).await;
     click(&trial, ERASED, "again".to_owned(), SystemClock.now_ms() / 1_000).await;
     is_gone(&trial).await;
     succeed(&trial, &["archive", "verify"]).await;

@@ -2,12 +2,18 @@
 
 use std::ops::Range;
 
-use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_database::Database;
 use clicktally_database::quality::{DAY_MS, QualityBatch, QualityCount, add_quality, expire_quality, quality_counts};
 use clicktally_proto::clock::{Clock, SystemClock};
 use serde_json::{Value, json};
+
+/// The nodes need these as `[[sources]]`.
+pub(crate) const SOURCES: [&str; 3] = ["good", "clock", "sloppy"];
+
+pub(crate) fn token_of(source: &str) -> String {
+    format!("token-of-the-source-{source}")
+}
 
 fn clicks(numbers: Range<u32>, ahead_s: i64) -> Vec<Value> {
     let timestamp = (SystemClock.now_ms() / 1_000).saturating_add_signed(ahead_s);
@@ -17,7 +23,7 @@ fn clicks(numbers: Range<u32>, ahead_s: i64) -> Vec<Value> {
 async fn send(trial: &Trial, node: usize, source: &str, clicks: Vec<Value>, status: u16) {
     let (url, body) = (format!("{}/v1/clicks", trial.cluster.client.urls[node]), Value::Array(clicks).to_string());
     let is_answered = async || {
-        let request = reqwest::Client::new().post(&url).bearer_auth(format!("token-of-the-source-{source}"));
+        let request = reqwest::Client::new().post(&url).bearer_auth(token_of(source));
         let answer = request.body(body.clone()).send().await?.status();
         anyhow::ensure!(answer != 503, "the node asks for a retry");
         Ok(answer)
@@ -25,7 +31,7 @@ async fn send(trial: &Trial, node: usize, source: &str, clicks: Vec<Value>, stat
     assert_eq!(trial.until("the clicks are answered", is_answered).await.unwrap(), status);
 }
 
-/// Each source with its received clicks, and the ratio and cause of each alert.
+/// Each of [`SOURCES`] with its received clicks, and the ratio and cause of each alert.
 fn alerts(report: &Value) -> Value {
     let of_source = |item: &Value| {
         let mut found = json!({"received": item["received_clicks"]});
@@ -36,28 +42,21 @@ fn alerts(report: &Value) -> Value {
         }
         (item["source"].as_str().unwrap().to_owned(), found)
     };
-    Value::Object(report["items"].as_array().unwrap().iter().map(of_source).collect())
+    let all = report["items"].as_array().unwrap().iter().map(of_source);
+    Value::Object(all.filter(|(source, _)| SOURCES.contains(&source.as_str())).collect())
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn a_broken_clock_missing_fields_and_repeats_at_another_node_are_found_with_their_causes() {
-    let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
-    let sources = ["good", "clock", "sloppy"]
-        .map(|name| format!("\n[[sources]]\nname = \"{name}\"\ntoken = \"token-of-the-source-{name}\"\n"));
-    for id in 1..=3 {
-        let config = trial.cluster.node(id).unwrap().config().to_owned();
-        std::fs::write(&config, std::fs::read_to_string(&config).unwrap() + sources.concat().as_str()).unwrap();
-    }
-    trial.cluster.start().await.unwrap();
-    send(&trial, 0, "good", clicks(0..100, 0), 202).await;
-    send(&trial, 1, "good", clicks(100..200, -60), 202).await;
-    send(&trial, 2, "clock", clicks(0..75, 3_600), 400).await;
-    send(&trial, 0, "clock", clicks(75..100, -3_600), 202).await;
+pub(crate) async fn a_broken_clock_missing_fields_and_repeats_at_another_node_are_found_with_their_causes(
+    trial: &Trial,
+) {
+    send(trial, 0, "good", clicks(0..100, 0), 202).await;
+    send(trial, 1, "good", clicks(100..200, -60), 202).await;
+    send(trial, 2, "clock", clicks(0..75, 3_600), 400).await;
+    send(trial, 0, "clock", clicks(75..100, -3_600), 202).await;
     let without_ad = vec![json!({"campaign_id": 1, "timestamp": 1}); 2];
-    send(&trial, 0, "sloppy", [clicks(0..88, 0), without_ad].concat(), 202).await;
-    send(&trial, 0, "sloppy", clicks(0..3, 0), 202).await;
-    send(&trial, 1, "sloppy", clicks(3..10, 0), 202).await;
+    send(trial, 0, "sloppy", [clicks(0..88, 0), without_ad].concat(), 202).await;
+    send(trial, 0, "sloppy", clicks(0..3, 0), 202).await;
+    send(trial, 1, "sloppy", clicks(3..10, 0), 202).await;
 
     let expected = json!({
         "good": {"received": 200},
@@ -68,22 +67,24 @@ async fn a_broken_clock_missing_fields_and_repeats_at_another_node_are_found_wit
     let by_day = format!("/v1/quality?from={}&to={}", today_s - 86_400, today_s + 86_400);
     let is_shown = async || {
         for path in ["/v1/quality", by_day.as_str()] {
-            let found = alerts(&trial.cluster.client.get(path).await?);
+            let found = alerts(trial.cluster.client.get(path).await?);
             anyhow::ensure!(found == expected, "{path}: {found}");
         }
-        let labels = r#"cause="clock_ahead",measure="timeliness",source="clock""#;
-        let of_all_nodes = trial.metric("clicktally_quality_cause_clicks", labels).await?;
-        anyhow::ensure!(of_all_nodes == 3.0 * 75.0, "the gauges sum to {of_all_nodes}");
+        let gauge = r#"clicktally_quality_cause_clicks{cause="clock_ahead",measure="timeliness",source="clock"} 75"#;
+        for url in &trial.cluster.client.urls {
+            let page = trial.cluster.client.through(vec![url.clone()]).get_form("/metrics").await?.text().await?;
+            anyhow::ensure!(page.lines().any(|line| line == gauge), "{url} does not show {gauge}");
+        }
         Ok(())
     };
     trial.until("every node shows the faults", is_shown).await.unwrap();
     let only = trial.cluster.client.get(&format!("{by_day}&source=good")).await.unwrap();
     assert_eq!(alerts(&only), json!({"good": {"received": 200}}));
-    a_batch_is_added_once_and_its_day_outlasts_its_minute(&trial).await;
+    a_batch_is_added_once_and_its_day_outlasts_its_minute(trial).await;
 }
 
 async fn a_batch_is_added_once_and_its_day_outlasts_its_minute(trial: &Trial) {
-    let database = Database::connect_and_migrate(&trial.services.postgres.url()).await.unwrap();
+    let database = Database::connect_and_migrate(trial.services.postgres.url()).await.unwrap();
     let (source, measure) = ("old".to_owned(), "received".to_owned());
     let count = QualityCount { begins_ms: 0, source, measure, cause: String::new(), clicks: 5 };
     let batch = QualityBatch { counts: vec![count.clone()], sample: Vec::new() };

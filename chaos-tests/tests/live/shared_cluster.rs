@@ -1,4 +1,5 @@
-//! The checks that do no harm to a cluster share one, and run side by side. Each uses ids of its own.
+//! The checks that do no harm to a cluster share one of two: an open one, and one that asks for keys. Each check uses
+//! ids of its own.
 
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
@@ -7,25 +8,94 @@ use regex::Regex;
 use tokio::process::Command;
 
 use crate::programs::{PROJECT, printed};
-use crate::text_ids;
+use crate::{
+    access, anomalies, backup, consent, dsp_feed, feed, invalid_clicks, log_topics, privacy, quality, signed_links,
+    text_ids, trace,
+};
+
+/// No leader is lost meanwhile, however busy the machine is.
+fn options() -> ClusterOptions {
+    ClusterOptions { node_lease_ms: Some(10_000), ..ClusterOptions::default() }
+}
 
 #[tokio::test]
-async fn harmless_checks_hold_on_one_cluster() {
-    // No leader is lost meanwhile, however busy the machine is.
-    let options = ClusterOptions { node_lease_ms: Some(10_000), ..ClusterOptions::default() };
-    let mut trial = Trial::prepare(options).await.unwrap();
-    trial.cluster.start().await.unwrap();
+async fn checks_hold_on_an_open_cluster_and_its_backup_is_restored() {
+    let mut trial = Trial::prepare(options()).await.unwrap();
+    let link_keys = trial.folder().join("link-keys.toml").display().to_string();
+    signed_links::link(&link_keys, &["add-key"]).await;
+    backup::make_key(&trial).await;
+    let anomalies = anomalies::prepare(&trial).await;
+    let mut settings = vec![("CLICKTALLY_CAPTURE__LINK_KEYS", link_keys.as_str()), trace::OLD_CLICKS];
+    settings.extend(consent::SETTINGS);
+    settings.extend(anomalies.settings.iter().map(|(name, value)| (*name, value.as_str())));
+    trial.cluster.start_nodes(&settings).await.unwrap();
+    trial.cluster.wait_ready().await.unwrap();
+
     // First, before any click.
     every_metric_of_an_alert_has_a_series(&trial).await;
+    // The check of anomalies mostly waits for jobs, so it runs beside all others.
     tokio::join!(
-        text_ids::clicks_and_questions_are_understood_in_the_spellings_of_their_senders(&trial),
-        text_ids::a_node_shows_each_change_of_the_catalogue_that_it_has_acknowledged(&trial),
-        text_ids::two_texts_with_one_id_are_never_added_together(&trial),
-        jobs_run_and_are_counted(&trial),
-        responses_are_counted_by_route(&trial),
+        anomalies::planted_anomalies_are_found_explained_and_posted_with_a_signature(&trial, anomalies),
+        async {
+            text_ids::a_click_whose_ad_nobody_knew_is_counted_from_quarantine(&trial).await;
+            Box::pin(check_the_stream(&trial, &link_keys)).await;
+            Box::pin(check_the_archive(&trial, &link_keys)).await;
+        }
     );
-    // Last, when the most metrics have a series.
+    // Now the most metrics have a series.
     metrics_and_columns_of_every_release_are_still_offered(&trial).await;
+    // Last, because it destroys the cluster.
+    backup::a_backup_and_the_archive_bring_back_terms_spend_and_an_invoice(&mut trial).await;
+}
+
+async fn check_the_stream(trial: &Trial, link_keys: &str) {
+    tokio::join!(
+        text_ids::clicks_and_questions_are_understood_in_the_spellings_of_their_senders(trial),
+        text_ids::a_node_shows_each_change_of_the_catalogue_that_it_has_acknowledged(trial),
+        text_ids::two_texts_with_one_id_are_never_added_together(trial),
+        signed_links::a_link_counts_once_leads_only_where_it_was_signed_to_and_outlives_its_successor(trial, link_keys),
+        feed::the_api_shows_the_corrections_of_a_window(trial),
+        log_topics::a_wrong_setting_is_reported_in_every_run_until_it_is_fixed(trial),
+        jobs_run_and_are_counted(trial),
+        responses_are_counted_by_route(trial),
+    );
+}
+
+/// One at a time, because imports, billing runs and erasures change the same files and take the same locks.
+async fn check_the_archive(trial: &Trial, link_keys: &str) {
+    invalid_clicks::invalid_clicks_are_listed_once_from_log_and_archive_until_a_person_calls_them_valid(trial).await;
+    trace::a_click_is_traced_from_its_arrival_to_its_invoice_line(trial).await;
+    consent::a_click_without_consent_is_counted_and_its_person_is_stored_nowhere(trial, link_keys).await;
+    privacy::a_person_who_is_erased_over_http_stays_only_in_kafka_and_a_neighbour_is_untouched(trial).await;
+}
+
+#[tokio::test]
+async fn checks_hold_on_a_cluster_with_keys() {
+    let mut trial = Trial::prepare(ClusterOptions { groups: 2, ..options() }).await.unwrap();
+    let file = trial.folder().join("access.toml");
+    let (_, operator_key) = access::create(&file, &["ops", "--role=operator"]).await;
+    let source = |name: &str| format!("\n[[sources]]\nname = \"{name}\"\ntoken = \"{}\"\n", quality::token_of(name));
+    let sources = quality::SOURCES.map(source).concat() + source("shop").as_str();
+    for node in &trial.cluster.nodes {
+        std::fs::write(node.config(), std::fs::read_to_string(node.config()).unwrap() + sources.as_str()).unwrap();
+    }
+    trial.cluster.start_nodes(&[("CLICKTALLY_ACCESS__FILE", file.to_str().unwrap()), dsp_feed::QUOTA]).await.unwrap();
+    trial.cluster.client = trial.cluster.client.with_key(&operator_key).unwrap();
+    trial.cluster.wait_ready().await.unwrap();
+
+    let shop = quality::token_of("shop");
+    // First, because it compares totals of the cluster.
+    access::an_advertiser_sees_its_own_alone_and_the_access_file_may_change_at_any_time(
+        &trial,
+        &file,
+        &operator_key,
+        &shop,
+    )
+    .await;
+    tokio::join!(
+        dsp_feed::a_dsp_reads_the_counts_of_reports_for_its_advertisers_within_its_quota(&trial, &file, &shop),
+        quality::a_broken_clock_missing_fields_and_repeats_at_another_node_are_found_with_their_causes(&trial),
+    );
 }
 
 async fn every_metric_of_an_alert_has_a_series(trial: &Trial) {

@@ -1,6 +1,6 @@
 //! Browsers follow signed links to three nodes.
 
-use clicktally_chaos_tests::cluster::{ClusterOptions, binary_beside_this_program};
+use clicktally_chaos_tests::cluster::binary_beside_this_program;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_proto::clock::{Clock, SystemClock};
@@ -26,20 +26,17 @@ async fn follow(browser: &Client, method: Method, url: &str) -> (StatusCode, Opt
     (answer.status(), location)
 }
 
-#[tokio::test]
-async fn a_link_counts_once_leads_only_where_it_was_signed_to_and_outlives_its_successor() {
-    let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let keys = folder.path().join("link-keys.toml").display().to_string();
-    link(&keys, &["add-key"]).await;
-    trial.cluster.start_nodes(&[("CLICKTALLY_CAPTURE__LINK_KEYS", &keys)]).await.unwrap();
-    trial.cluster.wait_ready().await.unwrap();
+/// `keys`: the nodes' file of link keys. It gets a second key.
+pub(crate) async fn a_link_counts_once_leads_only_where_it_was_signed_to_and_outlives_its_successor(
+    trial: &Trial,
+    keys: &str,
+) {
     let agent = "Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/140.0";
     let browser = Client::builder().redirect(Policy::none()).user_agent(agent).build().unwrap();
     let urls = trial.cluster.client.urls.clone();
     let make = async |url: &str, event: &str, days: &str| {
         let of = ["make", "--ad", "ad_1", "--campaign", "campaign_1", "--to", SHOP, "--url", url];
-        link(&keys, &[&of[..], &["--event-id", event, "--days", days]].concat()).await
+        link(keys, &[&of[..], &["--event-id", event, "--days", days]].concat()).await
     };
     let there = (StatusCode::FOUND, Some(SHOP.to_owned()));
 
@@ -62,15 +59,17 @@ async fn a_link_counts_once_leads_only_where_it_was_signed_to_and_outlives_its_s
     assert_eq!(follow(&browser, Method::GET, &forged).await, (StatusCode::BAD_REQUEST, None));
 
     // A new key signs from now on. The links of the old one still lead on.
-    let before = std::fs::read_to_string(&keys).unwrap();
-    while std::fs::read_to_string(&keys).unwrap().lines().count() < 2 {
-        link(&keys, &["add-key"]).await;
+    let before = std::fs::read_to_string(keys).unwrap();
+    while std::fs::read_to_string(keys).unwrap().lines().count() < 2 {
+        link(keys, &["add-key"]).await;
     }
-    assert!(std::fs::read_to_string(&keys).unwrap().starts_with(&before));
+    assert!(std::fs::read_to_string(keys).unwrap().starts_with(&before));
     let second = make(&urls[2], "second", "30").await;
     eventually("the nodes have the new key", HANG_MAX, async || {
-        let followed = follow(&browser, Method::GET, &second).await;
-        anyhow::ensure!(followed == there, "{followed:?}");
+        for url in &urls {
+            let followed = follow(&browser, Method::GET, &second.replace(&urls[2], url)).await;
+            anyhow::ensure!(followed == there, "{followed:?}");
+        }
         Ok::<_, anyhow::Error>(())
     })
     .await

@@ -1,6 +1,7 @@
 //! A sender of `ad_456` reads `ad_456`: in every answer, in the topics and in the tables.
 
 use clicktally_chaos_tests::cluster::binary_beside_this_program;
+use clicktally_chaos_tests::cluster_client::ClusterView;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_node::config::Config;
@@ -199,12 +200,11 @@ async fn write_to_log(trial: &Trial, click: &Value) {
     producer.send(record, HANG_MAX).await.unwrap();
 }
 
-#[tokio::test]
-async fn a_click_whose_ad_nobody_knew_is_counted_from_quarantine() {
-    let trial = Trial::start().await.unwrap();
+/// Needs a cluster that has read no click yet.
+pub(crate) async fn a_click_whose_ad_nobody_knew_is_counted_from_quarantine(trial: &Trial) {
     let client = &trial.cluster.client;
     let minute_s = SystemClock.now_ms() / 60_000 * 60;
-    write_to_log(&trial, &json!({"event_id": "e", "timestamp": minute_s, "ad_id": "ad_456", "country": "US"})).await;
+    write_to_log(trial, &json!({"event_id": "e", "timestamp": minute_s, "ad_id": "stray", "country": "US"})).await;
     let mut config = Config::default();
     config.log.brokers = trial.services.kafka.bootstrap();
     config.postgres.url = trial.services.postgres.url();
@@ -220,11 +220,11 @@ async fn a_click_whose_ad_nobody_knew_is_counted_from_quarantine() {
 
     let money = |micros: i64| json!({"amount_micros": micros, "currency": "USD"});
     let mut terms = json!({
-        "campaign_id": "spring", "advertiser_id": "acme", "name": "spring",
+        "campaign_id": "march", "advertiser_id": "strays", "name": "march",
         "cost_per_click": money(500_000), "budget": money(1_000_000_000),
     });
     eventually("the campaign exists", HANG_MAX, async || client.post("/v1/campaigns", &terms).await).await.unwrap();
-    client.post("/v1/ads", &json!({"ad_id": "ad_456", "campaign_id": "spring"})).await.unwrap();
+    client.post("/v1/ads", &json!({"ad_id": "stray", "campaign_id": "march"})).await.unwrap();
     eventually("the click is replayed", HANG_MAX, async || {
         let replayed = replay().await?;
         anyhow::ensure!(replayed.clicks_replayed == 1 && replayed.left.is_empty(), "{replayed:?}");
@@ -233,12 +233,12 @@ async fn a_click_whose_ad_nobody_knew_is_counted_from_quarantine() {
     .await
     .unwrap();
     // A second replay repeats the click under its first campaign, although the ad has another one by now.
-    terms["campaign_id"] = json!("summer");
+    terms["campaign_id"] = json!("june");
     client.post("/v1/campaigns", &terms).await.unwrap();
-    client.post("/v1/ads", &json!({"ad_id": "ad_456", "campaign_id": "summer"})).await.unwrap();
-    assert_eq!(client.get("/v1/ads/ad_456").await.unwrap()["campaign_id"], "summer");
+    client.post("/v1/ads", &json!({"ad_id": "stray", "campaign_id": "june"})).await.unwrap();
+    assert_eq!(client.get("/v1/ads/stray").await.unwrap()["campaign_id"], "june");
     assert_eq!(replay().await.unwrap().clicks_replayed, 1);
-    let path = format!("/v1/ads/ad_456/aggregated_count?from={minute_s}&to={}&filter_country=US", minute_s + 60);
+    let path = format!("/v1/ads/stray/aggregated_count?from={minute_s}&to={}&filter_country=US", minute_s + 60);
     eventually("it is counted once", HANG_MAX, async || {
         let count = client.get(&path).await?;
         let outcomes = client.cluster().await?.shards().into_values().map(|shard| shard.outcomes);
@@ -282,11 +282,12 @@ pub(crate) async fn two_texts_with_one_id_are_never_added_together(trial: &Trial
     })
     .await
     .unwrap();
+    let quarantined = |view: ClusterView| view.shards().values().map(|shard| shard.outcomes.quarantined).sum::<u64>();
+    let before = quarantined(trial.view().await.unwrap());
     client.post("/v1/clicks", &clicks(TWINS[1])).await.unwrap();
     eventually("the clicks of the second are set aside", HANG_MAX, async || {
-        let shards = client.cluster().await?.shards();
-        let quarantined: u64 = shards.values().map(|shard| shard.outcomes.quarantined).sum();
-        anyhow::ensure!(quarantined == 20, "{quarantined}");
+        let after = quarantined(client.cluster().await?);
+        anyhow::ensure!(after == before + 20, "{after}, and {before} before");
         Ok::<_, anyhow::Error>(())
     })
     .await

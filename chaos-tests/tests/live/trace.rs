@@ -1,6 +1,5 @@
 //! `clicktally trace` follows a click from the log to its invoice line, and names why another is not billed.
 
-use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::text::time::format_time;
@@ -8,34 +7,34 @@ use serde_json::{Value, json};
 
 use crate::credits::{judge, money};
 
-#[tokio::test]
-#[ignore = "long"]
-async fn a_click_is_traced_from_its_arrival_to_its_invoice_line() {
-    let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
-    trial.cluster.start_nodes(&[("CLICKTALLY_CAPTURE__ANONYMOUS_AGE_MAX_S", "172800")]).await.unwrap();
-    trial.cluster.wait_ready().await.unwrap();
+const DAY_S: u64 = 86_400;
+/// The nodes must accept anonymous clicks of the day before yesterday.
+pub(crate) const OLD_CLICKS: (&str, &str) = ("CLICKTALLY_CAPTURE__ANONYMOUS_AGE_MAX_S", "259200");
+
+/// Issues the cluster's first invoice.
+pub(crate) async fn a_click_is_traced_from_its_arrival_to_its_invoice_line(trial: &Trial) {
     let cluster = &trial.cluster;
     let post = async |path: &str, body: Value| -> Value {
         trial.until("accepted", async || cluster.client.post(path, &body).await).await.unwrap()
     };
     let address =
         json!({ "street": "", "city": "Wien", "postal_code": "1010", "country": "AT", "vat_id": "ATU12345678" });
-    post("/v1/advertisers", json!({ "advertiser_id": "acme", "name": "Acme", "address": address })).await;
+    post("/v1/advertisers", json!({ "advertiser_id": "tracer", "name": "Acme", "address": address })).await;
     let (price, budget) = (money(500_000), money(1_000_000));
     post(
         "/v1/campaigns",
-        json!({ "campaign_id": "spring", "advertiser_id": "acme", "cost_per_click": price, "budget": budget }),
+        json!({ "campaign_id": "traced", "advertiser_id": "tracer", "cost_per_click": price, "budget": budget }),
     )
     .await;
-    // The last second of yesterday: only a day that is over can be invoiced.
-    let time_s = SystemClock.now_ms() / 86_400_000 * 86_400 - 1;
+    // Only a day that is over can be invoiced. Just after midnight, yesterday has clicks of other checks.
+    let time_s = (SystemClock.now_ms() / 1_000 / DAY_S - 1) * DAY_S - 1;
     let day = &format_time(time_s * 1_000)[..10];
     let mut sent = Vec::new();
     for event_id in ["billed", "billed", "judged", "credited", "free"] {
-        let click = json!([{ "event_id": event_id, "timestamp": time_s, "campaign_id": "spring", "ad_id": 9 }]);
+        let click = json!([{ "event_id": event_id, "timestamp": time_s, "campaign_id": "traced", "ad_id": 9 }]);
         sent.push(post("/v1/clicks", click).await["results"][0].take());
     }
-    judge(&trial, &sent[2..3], time_s, "sivt").await;
+    judge(trial, &sent[2..3], time_s, "sivt").await;
 
     let traced = async |arguments: &[&str]| {
         let printed = cluster.run_verb("trace", &[arguments, &["--output=json"]].concat(), &[]).await.unwrap();
@@ -68,15 +67,15 @@ async fn a_click_is_traced_from_its_arrival_to_its_invoice_line() {
     assert_eq!(event("judged").await["billing"]["outcome"], "invalid");
     assert_eq!(event("free").await["billing"]["outcome"], "given_away");
 
-    judge(&trial, &sent[3..4], time_s, "givt").await;
+    judge(trial, &sent[3..4], time_s, "givt").await;
     finalise().await;
-    let credited = traced(&["--source=anonymous", "--event-id=credited", "--campaign=spring"]).await;
+    let credited = traced(&["--source=anonymous", "--event-id=credited", "--campaign=traced"]).await;
     let lines = &credited["billing"]["lines"];
     assert_eq!([&lines[0]["is_charge"], &lines[1]["is_charge"]], [true, false], "{credited}");
     let text = cluster.run_verb("trace", &[id], &[]).await.unwrap();
     assert!(text.contains("invoice line CT-000001/1") && !text.contains("credited"), "{text}");
 
-    // Which of the two depends on the time of day.
+    // It is late unless it came before the first watermark of its shard.
     let is_decided = async || {
         let stream = traced(&[id, "--no-billing"]).await["stream"].take();
         anyhow::ensure!(stream["outcome"] == "counted" || stream["outcome"] == "late", "{stream}");

@@ -31,6 +31,13 @@ pub(crate) async fn start(data: &Path, log_path: &Path, more: &[&str]) -> (Child
     start_program(program, data, log_path, more).await
 }
 
+/// This build, with nightly runs by a cron expression. The newest run that is due begins at once.
+async fn start_scheduled(data: &Path, log_path: &Path, schedule: &str) -> (Child, BTreeMap<String, String>) {
+    let mut program = tokio::process::Command::new(binary_beside_this_program().unwrap());
+    program.env("CLICKTALLY_NIGHTLY__SCHEDULE", schedule).env("CLICKTALLY_LOG", "warn");
+    start_program(program, data, log_path, &[]).await
+}
+
 /// Starts it and waits until it has printed every line that scripts wait for.
 pub(crate) async fn start_program(
     mut program: tokio::process::Command,
@@ -159,11 +166,25 @@ async fn until_counted(client: &ClusterClient, clicks: u64) {
     .unwrap();
 }
 
+/// The only click is of `clicked_day`, so no day is over unless midnight has passed since.
+async fn until_a_nightly_run_is_done_without_a_day(client: &ClusterClient, clicked_day: u64) {
+    eventually("a nightly run is done, and has billed no day", HANG_MAX, async || {
+        let runs = client.get("/v1/billing/runs").await?;
+        let is_empty = runs["items"][0]["state"] == "done" && runs["items"][0]["days"] == serde_json::json!([]);
+        anyhow::ensure!(is_empty || today() != clicked_day, "{runs}");
+        anyhow::Ok(())
+    })
+    .await
+    .unwrap();
+}
+
+fn today() -> u64 {
+    SystemClock.now_ms() / 86_400_000
+}
+
 /// With a schedule, the system finalises the imported days by itself. Reports get the day that was not recalculated.
 async fn bill_by_schedule(data: &Path, log_path: &Path, client: &ClusterClient) {
-    let mut program = tokio::process::Command::new(binary_beside_this_program().unwrap());
-    program.env("CLICKTALLY_NIGHTLY__SCHEDULE", "* * * * *").env("CLICKTALLY_LOG", "warn");
-    let (up, _) = start_program(program, data, log_path, &[]).await;
+    let (up, _) = start_scheduled(data, log_path, "* * * * *").await;
     eventually("nightly runs have finalised the imported days", HANG_MAX, async || {
         let runs = client.get("/v1/billing/runs").await?;
         let done = runs["items"].as_array().context("no runs")?.iter().filter(|run| run["state"] == "done");
@@ -205,13 +226,15 @@ async fn a_local_system_prints_its_addresses_takes_a_click_and_goes_on_where_it_
     let (up, first) = start(&data, &log, &[]).await;
     require_all_tables(&first["DATABASE_URL"]).await;
     let client = ClusterClient::new(vec![first["CLICKTALLY_URL"].clone()]).unwrap();
+    let clicked_day = today();
     send_click(&client, "one").await;
     until_counted(&client, 1).await;
     until_status_knows_every_lag(&first["CLICKTALLY_URL"]).await;
     issue_and_read(&data, &client, &first["DATABASE_URL"]).await;
     stop(up).await;
 
-    let (up, second) = start(&data, &log, &[]).await;
+    // One run is due each year, so no second one races with the imports below.
+    let (up, second) = start_scheduled(&data, &log, "0 0 1 7 *").await;
     assert_eq!(second, first, "members and clients know each other by address");
     eventually("the first node is ready", HANG_MAX, async || {
         anyhow::ensure!(client.is_ready(&second["CLICKTALLY_URL"]).await, "it is not");
@@ -220,6 +243,7 @@ async fn a_local_system_prints_its_addresses_takes_a_click_and_goes_on_where_it_
     .await
     .unwrap();
     until_counted(&client, 1).await;
+    until_a_nightly_run_is_done_without_a_day(&client, clicked_day).await;
     send_click(&client, "one").await;
     let two = send_click(&client, "two").await;
     until_counted(&client, 2).await;
@@ -231,18 +255,28 @@ async fn a_local_system_prints_its_addresses_takes_a_click_and_goes_on_where_it_
     bill_by_schedule(&data, &log, &client).await;
 }
 
+/// Starts two regions, sends a click to the secondary, and stops them when the primary has counted so many.
+async fn count_through_the_secondary(data: &Path, log_path: &Path, event: &str, clicks: u64) {
+    let (up, environment) = start(data, log_path, &["--regions=2", "--nodes=1"]).await;
+    let client = |name: &str| ClusterClient::new(vec![environment[name].clone()]).unwrap();
+    send_click(&client("CLICKTALLY_SECONDARY_URL"), event).await;
+    until_counted(&client("CLICKTALLY_URL"), clicks).await;
+    stop(up).await;
+}
+
+#[tokio::test]
+async fn the_primary_region_counts_a_click_of_the_secondary() {
+    let folder = folder();
+    count_through_the_secondary(&folder.path().join("data"), &folder.path().join("up.log"), "one", 1).await;
+}
+
 #[tokio::test]
 #[ignore = "long"]
 async fn two_local_regions_count_a_click_of_the_secondary_once_also_after_a_restart() {
     let folder = folder();
     let (data, log) = (folder.path().join("data"), folder.path().join("up.log"));
-    for (clicks, event) in [(1, "one"), (2, "two")] {
-        let (up, environment) = start(&data, &log, &["--regions=2", "--nodes=1"]).await;
-        let client = |name: &str| ClusterClient::new(vec![environment[name].clone()]).unwrap();
-        send_click(&client("CLICKTALLY_SECONDARY_URL"), event).await;
-        until_counted(&client("CLICKTALLY_URL"), clicks).await;
-        stop(up).await;
-    }
+    count_through_the_secondary(&data, &log, "one", 1).await;
+    count_through_the_secondary(&data, &log, "two", 2).await;
     let mut alone = tokio::process::Command::new(binary_beside_this_program().unwrap());
     let refused = alone.args(["up", "--nodes=1", "--data-dir"]).arg(&data).kill_on_drop(true).output();
     let refused = tokio::time::timeout(HANG_MAX, refused).await.expect("it starts without its secondary").unwrap();

@@ -45,7 +45,8 @@ async fn correct_twice(trial: &Trial) -> u64 {
     minute
 }
 
-async fn the_api_shows_the_corrections(trial: &Trial, minute: u64) {
+pub(crate) async fn the_api_shows_the_corrections_of_a_window(trial: &Trial) {
+    let minute = correct_twice(trial).await;
     let revisions = get(trial, &format!("/v1/ads/{AD}/revisions?minute={}", minute * 60)).await;
     let step = |change: &Value| json!([change["before"]["clicks"], change["after"]["clicks"], change["why"]["after"]]);
     let steps: Vec<Value> = revisions["changes"].as_array().unwrap().iter().map(step).collect();
@@ -135,7 +136,6 @@ async fn every_reader_of_counts_finds_a_correction_once() {
     let summary = trial.load(&["--ads=40", "--clicks=3000"]).await.unwrap();
     trial.settle_and_check(&summary).await.unwrap();
     let minute = correct_twice(&trial).await;
-    the_api_shows_the_corrections(&trial, minute).await;
     other_programs_load_the_topic(&trial).await;
     a_day_is_ranked_until_its_minutes_expire(&trial, minute).await;
     a_failure_is_logged_under_the_trace_of_its_caller(&mut trial).await;

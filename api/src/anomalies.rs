@@ -14,25 +14,24 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::access::principal::Tenant;
-use crate::fraud::span::bound_of;
 use crate::history_error::{configured, unavailable, within};
 use crate::problem::{Problem, ProblemKind};
-use crate::queries::minute_range::RangeError;
+use crate::request::page::{Limit, cut_page, read_cursor};
 use crate::request::query::QueryParameters;
+use crate::request::range::{LATEST_MS, non_empty, time_of};
 use crate::state::ApiState;
-use crate::text_forms::query_parameters::{Parameters, refuse_unknown, whole_number};
+use crate::text_forms::query_parameters::{Parameters, refuse_unknown};
 
-const ITEMS_DEFAULT: u32 = 100;
-const ITEMS_MAX: u32 = 1_000;
 const DAY_S: i64 = 86_400;
-/// 10000-01-01.
-const LATEST_S: i64 = 253_402_300_800;
+const LATEST_S: i64 = (LATEST_MS / 1_000).cast_signed();
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct AnomalyPage {
     /// Newest first.
     pub items: Vec<Anomaly>,
     /// The `cursor` of the next page; null on the last one.
+    pub next_cursor: Option<String>,
+    /// The same as `next_cursor`.
     pub next: Option<String>,
     /// Clicks before this time have been checked. Null before the first check.
     pub checked_until: Option<String>,
@@ -145,7 +144,7 @@ fn rounded(number: f64) -> f64 {
         ("from" = Option<String>, Query, description = "a day such as 2026-12-01, in UTC, or a time; inclusive"),
         ("to" = Option<String>, Query, description = "exclusive"),
         ("limit" = Option<u32>, Query, description = "1 to 1,000, default 100"),
-        ("cursor" = Option<String>, Query, description = "next of the previous page"),
+        ("cursor" = Option<String>, Query, description = "next_cursor of the previous page"),
     ),
     responses(
         (status = 200, body = AnomalyPage),
@@ -176,10 +175,10 @@ pub async fn list_anomalies(
         Ok::<_, DatabaseError>((checked_before_s(database).await?, list_episodes(database, &question).await?, history))
     };
     let (checked_s, mut found, history) = within(state.query_deadline, read).await.map_err(unavailable)?;
-    let has_more = found.len() > items_max;
-    found.truncate(items_max);
+    let next = cut_page(&mut found, items_max, |last| format!("{}.{}", last.episode.start_s, last.id));
     Ok(Json(AnomalyPage {
-        next: found.last().filter(|_| has_more).map(|last| format!("{}.{}", last.episode.start_s, last.id)),
+        next_cursor: next.clone(),
+        next,
         items: found.into_iter().map(Anomaly::from).collect(),
         checked_until: checked_s.map(time_text),
         baseline: history.map(|age_s| match age_s / DAY_S {
@@ -193,14 +192,13 @@ pub async fn list_anomalies(
 fn question_of(parameters: &Parameters) -> Result<EpisodeQuestion, String> {
     let known = ["campaign_id", "advertiser_id", "source", "scope", "from", "to", "limit", "cursor"];
     refuse_unknown(parameters, &known).map_err(|error| error.to_string())?;
-    let bound_s = |name: &str, absent: i64| match parameters.get(name) {
-        Some(_) => bound_of(parameters, name).map(|time_ms| i64::try_from(time_ms / 1_000).unwrap_or(LATEST_S)),
+    let bound_s = |name: &'static str, absent: i64| match parameters.get(name) {
+        Some(_) => {
+            time_of(parameters, name).map(|time_ms| (time_ms / 1_000).cast_signed()).map_err(|error| error.to_string())
+        }
         None => Ok(absent),
     };
-    let span_s = bound_s("from", 0)?..bound_s("to", LATEST_S)?;
-    if span_s.is_empty() {
-        return Err(RangeError::Empty.to_string());
-    }
+    let span_s = non_empty(bound_s("from", 0)?..bound_s("to", LATEST_S)?).map_err(|error| error.to_string())?;
     let (scope, source) = (parameters.get("scope").cloned(), parameters.get("source").cloned());
     if scope.as_deref().is_some_and(|scope| !Series::SCOPES.contains(&scope)) {
         return Err("scope must be campaign, source or cluster".to_owned());
@@ -209,15 +207,14 @@ fn question_of(parameters: &Parameters) -> Result<EpisodeQuestion, String> {
         return Err("source must not contain a NUL character".to_owned());
     }
     let id = |name: &'static str| parameters.get(name).map(|text| text_id(name, text).map(|id| id.id)).transpose();
-    let wrong_cursor = "cursor is not valid: send next of the previous page";
     Ok(EpisodeQuestion {
         span_s,
         scope,
         source,
         campaign_id: id("campaign_id")?,
         advertiser_id: id("advertiser_id")?,
-        after: parameters.get("cursor").map(|text| parse_cursor(text).ok_or(wrong_cursor)).transpose()?,
-        items_max: whole_number(parameters, "limit", ITEMS_DEFAULT, ITEMS_MAX).map_err(|error| error.to_string())?,
+        after: read_cursor(parameters, parse_cursor).map_err(|error| error.to_string())?,
+        items_max: Limit::STANDARD.of(parameters).map_err(|error| error.to_string())?,
     })
 }
 

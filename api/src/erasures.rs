@@ -18,12 +18,11 @@ use utoipa::ToSchema;
 use crate::history_error::{configured, unavailable, within};
 use crate::problem::{Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
+use crate::request::page::{Limit, cut_page};
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
-use crate::text_forms::query_parameters::{refuse_unknown, whole_number};
-
-const PAGE_MAX: u32 = 1_000;
+use crate::text_forms::query_parameters::refuse_unknown;
 
 /// Names at least one subject.
 #[derive(Deserialize, ToSchema)]
@@ -83,7 +82,9 @@ impl From<Request> for PrivacyRequest {
 pub struct Erasures {
     /// The newest first.
     pub items: Vec<PrivacyRequest>,
-    /// The `cursor` of the next page.
+    /// The `cursor` of the next page; null on the last one.
+    pub next_cursor: Option<String>,
+    /// The same as `next_cursor`.
     pub next: Option<String>,
 }
 
@@ -164,7 +165,7 @@ pub async fn get_erasure(
     get, path = "/v1/privacy/erasures", tag = "privacy",
     params(
         ("limit" = Option<u32>, Query, description = "1 to 1,000, default 100"),
-        ("cursor" = Option<String>, Query, description = "The `next` of the previous page"),
+        ("cursor" = Option<String>, Query, description = "next_cursor of the previous page"),
     ),
     responses((status = 200, body = Erasures), (status = 503, body = Problem))
 )]
@@ -172,12 +173,11 @@ pub async fn list_erasures(
     State(state): State<Arc<ApiState>>,
     QueryParameters(parameters): QueryParameters,
 ) -> Result<Json<Erasures>, Problem> {
-    refuse_unknown(&parameters, &["limit", "cursor"]).map_err(|error| Problem::invalid(error.to_string()))?;
-    let limit =
-        whole_number(&parameters, "limit", 100, PAGE_MAX).map_err(|error| Problem::invalid(error.to_string()))?;
+    refuse_unknown(&parameters, &["limit", "cursor"])?;
+    let limit = Limit::STANDARD.of(&parameters)?;
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
-    let page = privacy::list_erasures(database, parameters.get("cursor").map(String::as_str), limit);
-    let page = within(state.query_deadline, page).await.map_err(unavailable)?;
-    let next = page.last().filter(|_| page.len() == limit as usize).map(|last| last.id.clone());
-    Ok(Json(Erasures { items: page.into_iter().map(PrivacyRequest::from).collect(), next }))
+    let page = privacy::list_erasures(database, parameters.get("cursor").map(String::as_str), limit + 1);
+    let mut page = within(state.query_deadline, page).await.map_err(unavailable)?;
+    let next = cut_page(&mut page, limit as usize, |last| last.id.clone());
+    Ok(Json(Erasures { items: page.into_iter().map(PrivacyRequest::from).collect(), next_cursor: next.clone(), next }))
 }

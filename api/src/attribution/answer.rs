@@ -23,6 +23,8 @@ pub struct AttributionReport {
     /// In a stable order. Those of one model sum to `attributed`.
     pub rows: Vec<AttributionRow>,
     /// The `cursor` of the next page; null on the last one.
+    pub next_cursor: Option<String>,
+    /// The same as `next_cursor`.
     pub next: Option<String>,
     pub total: ConversionTotal,
     pub attributed: ConversionTotal,
@@ -144,6 +146,7 @@ impl AttributionReport {
             to: format_time(question.days.end.start_ms()),
             model: if let [model] = question.models[..] { model } else { "all" },
             rows: rows.into_iter().map(AttributionRow::from).collect(),
+            next_cursor: next.clone(),
             next,
             matched_share: ratio(attributed.conversions, total.conversions),
             total,

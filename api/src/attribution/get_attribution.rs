@@ -17,6 +17,7 @@ use crate::access::principal::Tenant;
 use crate::history_error::{HistoryError, configured, unavailable, within};
 use crate::problem::{Problem, ProblemKind};
 use crate::reports::table_forms::TableForm;
+use crate::request::page::cut_page;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
 use crate::text_forms::query_parameters::refuse_unknown;
@@ -38,7 +39,7 @@ pub(super) const DEADLINE: Duration = Duration::from_secs(30);
         ("model" = Option<String>, Query, description = "first, last (default), linear, time_decay, markov, or all for the rows of each"),
         ("dimensions" = Option<String>, Query, description = "campaign (default), or campaign,ad"),
         ("limit" = Option<u32>, Query, description = "1 to 10,000 rows, default 1,000; for a table 10,000"),
-        ("cursor" = Option<String>, Query, description = "next of the previous page, or empty for the first. A table is paged only with this parameter, and then has the header Next-Cursor while rows follow"),
+        ("cursor" = Option<String>, Query, description = "next_cursor of the previous page, or empty for the first. A table is paged only with this parameter, and then has the header Next-Cursor while rows follow"),
         ("format" = Option<String>, Query, description = "json, csv or parquet; overrides Accept"),
     ),
     responses(
@@ -67,6 +68,7 @@ pub async fn get_attribution(
     question.rows_max += 1;
 
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
+    let _turn = state.heavy_reads.long_query_turn().await?;
     let page = within(DEADLINE.max(state.query_deadline), attribution_page(database, &question)).await;
     let mut page = page.map_err(|error| match error {
         HistoryError::Database(DatabaseError::Expired { .. }) => {
@@ -74,8 +76,7 @@ pub async fn get_attribution(
         }
         _ => unavailable(error),
     })?;
-    let next = (page.rows.len() > rows_max).then(|| cursor_of(&page.rows[rows_max - 1].key));
-    page.rows.truncate(rows_max);
+    let next = cut_page(&mut page.rows, rows_max, |last| cursor_of(&last.key));
     let report = AttributionReport::of(advertiser.written(), &question, page, next.clone(), state.clock.now_ms());
     let Some(form) = form else { return Ok(Json(report).into_response()) };
     // A download must not be cut in silence.

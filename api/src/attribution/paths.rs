@@ -13,12 +13,12 @@ use super::question::{advertiser_of, days_of};
 use crate::access::principal::Tenant;
 use crate::history_error::{configured, unavailable, within};
 use crate::problem::Problem;
+use crate::request::page::Limit;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
-use crate::text_forms::query_parameters::{refuse_unknown, whole_number};
+use crate::text_forms::query_parameters::refuse_unknown;
 
-const PATHS_DEFAULT: u32 = 10;
-const PATHS_MAX: u32 = 100;
+const LIMIT: Limit = Limit { default: 10, max: 100 };
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ConversionPaths {
@@ -70,12 +70,12 @@ pub async fn list_conversion_paths(
     tenant: Tenant,
     QueryParameters(parameters): QueryParameters,
 ) -> Result<Json<ConversionPaths>, Problem> {
-    let limit = refuse_unknown(&parameters, &["advertiser_id", "from", "to", "limit"])
-        .and_then(|()| whole_number(&parameters, "limit", PATHS_DEFAULT, PATHS_MAX))
-        .map_err(|error| Problem::invalid(error.to_string()))?;
+    refuse_unknown(&parameters, &["advertiser_id", "from", "to", "limit"])?;
+    let limit = LIMIT.of(&parameters)?;
     let advertiser = advertiser_of(&state, tenant, parameters.get("advertiser_id"))?;
-    let days = days_of(&parameters).map_err(Problem::invalid)?;
+    let days = days_of(&parameters)?;
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
+    let _turn = state.heavy_reads.long_query_turn().await?;
     let paths = within(DEADLINE.max(state.query_deadline), common_paths(database, advertiser.id, days, limit)).await;
     Ok(Json(ConversionPaths { items: paths.map_err(unavailable)?.into_iter().map(ConversionPath::from).collect() }))
 }

@@ -9,11 +9,11 @@ use clicktally_database::reports::attribution::AttributionQuestion;
 use clicktally_proto::identity::id_text::TextId;
 
 use crate::access::principal::Tenant;
-use crate::fraud::span::{DAY_MS, bound_of};
 use crate::problem::{Problem, ProblemKind};
-use crate::queries::minute_range::RangeError;
+use crate::request::page::{Limit, read_cursor};
+use crate::request::range::{RangeError, midnight_of, non_empty};
 use crate::state::ApiState;
-use crate::text_forms::query_parameters::{Parameters, whole_number};
+use crate::text_forms::query_parameters::Parameters;
 
 pub(super) const ROWS_MAX: u32 = 10_000;
 
@@ -37,14 +37,9 @@ pub(super) fn unknown(advertiser: &TextId) -> Problem {
 }
 
 /// Never empty.
-pub(super) fn days_of(parameters: &Parameters) -> Result<Range<Day>, String> {
-    let day = |name: &str| -> Result<Day, String> {
-        let time_ms = bound_of(parameters, name)?;
-        let day = Day::of(time_ms).filter(|_| time_ms.is_multiple_of(DAY_MS));
-        day.ok_or_else(|| format!("attribution is by whole days in UTC: give {name} as a day, such as 2026-12-01"))
-    };
-    let days = day("from")?..day("to")?;
-    if days.is_empty() { Err(RangeError::Empty.to_string()) } else { Ok(days) }
+pub(super) fn days_of(parameters: &Parameters) -> Result<Range<Day>, RangeError> {
+    let day = |name: &'static str| Day::of(midnight_of(parameters, name)?).ok_or(RangeError::Time(name));
+    non_empty(day("from")?..day("to")?)
 }
 
 pub(super) fn question_of(
@@ -64,15 +59,17 @@ pub(super) fn question_of(
         "ad" | "campaign,ad" | "ad,campaign" => true,
         _ => return Err("dimensions must be campaign, or campaign,ad".to_owned()),
     };
-    let after: Result<Vec<i64>, _> = text("cursor", "").split_terminator('.').map(str::parse).collect();
-    let after = after.ok().filter(|key| [0, 3].contains(&key.len()));
+    let after = read_cursor(parameters, |cursor| {
+        let key: Option<Vec<i64>> = cursor.split_terminator('.').map(|part| part.parse().ok()).collect();
+        key.filter(|key| key.len() == 3)
+    });
     Ok(AttributionQuestion {
         advertiser_id,
-        days: days_of(parameters)?,
+        days: days_of(parameters).map_err(|error| error.to_string())?,
         models,
         by_ad,
-        after: after.ok_or("cursor is not valid: send next of the previous page")?,
-        rows_max: whole_number(parameters, "limit", rows_default, ROWS_MAX).map_err(|error| error.to_string())?,
+        after: after.map_err(|error| error.to_string())?.unwrap_or_default(),
+        rows_max: Limit { default: rows_default, max: ROWS_MAX }.of(parameters).map_err(|error| error.to_string())?,
     })
 }
 

@@ -25,6 +25,8 @@ pub struct CampaignBudgetPage {
     pub items: Vec<CampaignBudget>,
     /// Send it as `cursor` to get the next page; null on the last page.
     pub next_cursor: Option<String>,
+    /// The same as `next_cursor`.
+    pub next: Option<String>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -80,5 +82,5 @@ fn budgets_of(state: &ApiState, tenant: Tenant, page: PageRequest) -> CampaignBu
             status: BudgetStatus::of(state, &campaign, answer, now_ms, &mut times)?,
         })
     });
-    CampaignBudgetPage { items: items.collect(), next_cursor }
+    CampaignBudgetPage { items: items.collect(), next: next_cursor.clone(), next_cursor }
 }

@@ -9,13 +9,13 @@ use utoipa::ToSchema;
 
 use super::post_check::decision_text;
 use crate::problem::Problem;
+use crate::request::page::Limit;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
 use crate::text_forms::money_body::MoneyBody;
-use crate::text_forms::query_parameters::{ParameterError, refuse_unknown, whole_number};
+use crate::text_forms::query_parameters::refuse_unknown;
 
-const CAMPAIGNS_DEFAULT: u32 = 20;
-const CAMPAIGNS_MAX: u32 = 1_000;
+const LIMIT: Limit = Limit { default: 20, max: 1_000 };
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct TopRisk {
@@ -49,10 +49,8 @@ pub async fn top_risk(
     State(state): State<Arc<ApiState>>,
     QueryParameters(parameters): QueryParameters,
 ) -> Result<Json<TopRisk>, Problem> {
-    let invalid = |error: ParameterError| Problem::invalid(error.to_string());
-    refuse_unknown(&parameters, &["limit"]).map_err(invalid)?;
-    let limit = whole_number(&parameters, "limit", CAMPAIGNS_DEFAULT, CAMPAIGNS_MAX).map_err(invalid)?;
-    let found = state.budget.most_at_risk(usize::try_from(limit).unwrap_or(usize::MAX));
+    refuse_unknown(&parameters, &["limit"])?;
+    let found = state.budget.most_at_risk(LIMIT.of(&parameters)? as usize);
     let campaigns = found.into_iter().map(|campaign| CampaignAtRisk {
         campaign_id: state.written(campaign.campaign_id),
         at_risk: campaign.at_risk.into(),

@@ -23,6 +23,7 @@ use crate::own_writes::{catch_up, commit};
 use crate::problem::{ItemError, Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::json_items::{cut_items, is_ndjson};
+use crate::request::page::cut_page;
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
@@ -56,6 +57,8 @@ pub struct AdPage {
     pub items: Vec<AdOutput>,
     /// Send it as `cursor` to get the next page; null on the last page.
     pub next_cursor: Option<String>,
+    /// The same as `next_cursor`.
+    pub next: Option<String>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -156,9 +159,10 @@ pub async fn list_ads(
     for group in &state.groups {
         found.extend(some_ads(&state, group, tenant, page));
     }
-    let next_cursor = page.next_cursor(found.keys().copied());
-    let items = found.into_iter().take(page.limit).map(|(id, ad)| output(&state, id, ad)).collect();
-    Ok(Json(AdPage { items, next_cursor }))
+    let mut found = Vec::from_iter(found);
+    let next = cut_page(&mut found, page.limit, |(id, _)| id.to_string());
+    let items = found.into_iter().map(|(id, ad)| output(&state, id, ad)).collect();
+    Ok(Json(AdPage { items, next_cursor: next.clone(), next }))
 }
 
 /// What a page may have of one group.

@@ -25,6 +25,7 @@ use crate::history_error::{configured, unavailable, within};
 use crate::problem::{Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::idempotency::idempotency_key;
+use crate::request::page::cut_page;
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
@@ -98,6 +99,8 @@ pub struct AdvertiserPage {
     pub items: Vec<AdvertiserOutput>,
     /// Send it as `cursor` to get the next page; null on the last page.
     pub next_cursor: Option<String>,
+    /// The same as `next_cursor`.
+    pub next: Option<String>,
 }
 
 impl From<Advertiser> for AdvertiserOutput {
@@ -287,10 +290,10 @@ pub async fn list_advertisers(
         }
         None => within(state.query_deadline, some_advertisers(database, page.after, page.items_wanted())).await,
     };
-    let found: Vec<Advertiser> = found.map_err(unavailable)?;
-    let next_cursor = page.next_cursor(found.iter().map(|advertiser| advertiser.id));
-    let items = found.into_iter().take(page.limit).map(AdvertiserOutput::from).collect();
-    Ok(Json(AdvertiserPage { items, next_cursor }))
+    let mut found: Vec<Advertiser> = found.map_err(unavailable)?;
+    let next = cut_page(&mut found, page.limit, |last| last.id.to_string());
+    let items = found.into_iter().map(AdvertiserOutput::from).collect();
+    Ok(Json(AdvertiserPage { items, next_cursor: next.clone(), next }))
 }
 
 impl AdvertiserInput {

@@ -23,11 +23,12 @@ use super::campaign_edit::set;
 use super::campaign_view::{CampaignView, unknown};
 use super::campaign_warnings::{look_up_advertiser, warnings};
 use super::etag::{IfMatch, Tagged, tagged};
-use super::fields::{PAGE_ITEMS_MAX, PASSED_MAX, PageRequest};
+use super::fields::{PASSED_MAX, PageRequest};
 use crate::access::principal::Tenant;
 use crate::problem::{Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::idempotency::idempotency_key;
+use crate::request::page::{Limit, cut_page};
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
@@ -38,6 +39,8 @@ pub struct CampaignPage {
     pub items: Vec<CampaignOutput>,
     /// Send it as `cursor` to get the next page; null on the last page.
     pub next_cursor: Option<String>,
+    /// The same as `next_cursor`.
+    pub next: Option<String>,
 }
 
 /// Create a campaign
@@ -180,7 +183,7 @@ pub async fn list_campaigns(
     let only = only.transpose()?;
     let (campaigns, next_cursor) = page_of(&state, tenant, only, PageRequest::of(&parameters)?);
     let items = campaigns.iter().map(|campaign| campaign.output(&state)).collect();
-    Ok(Json(CampaignPage { items, next_cursor }))
+    Ok(Json(CampaignPage { items, next: next_cursor.clone(), next_cursor }))
 }
 
 /// The campaigns of one page in order of their ids, and the cursor of the next page.
@@ -194,13 +197,14 @@ pub(crate) fn page_of(
     for group in &state.groups {
         campaigns.extend(some_campaigns(group, tenant, only, page));
     }
-    let next_cursor = page.next_cursor(campaigns.keys().copied());
-    (campaigns.into_values().take(page.limit).collect(), next_cursor)
+    let mut campaigns: Vec<CampaignView> = campaigns.into_values().collect();
+    let next_cursor = cut_page(&mut campaigns, page.limit, |last| last.campaign.terms.campaign_id.to_string());
+    (campaigns, next_cursor)
 }
 
 /// The zone in which most of an advertiser's first page of campaigns is delivered.
 pub(crate) fn usual_time_zone(state: &ApiState, advertiser: AdvertiserId) -> Option<String> {
-    let page = PageRequest { after: 0, limit: PAGE_ITEMS_MAX as usize };
+    let page = PageRequest { after: 0, limit: Limit::STANDARD.max as usize };
     let (campaigns, _) = page_of(state, Tenant(Some(advertiser)), None, page);
     let mut zones: BTreeMap<&str, usize> = BTreeMap::new();
     for delivery in campaigns.iter().filter_map(|campaign| campaign.delivery.as_ref()) {

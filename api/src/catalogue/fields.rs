@@ -1,16 +1,12 @@
 //! What the requests about campaigns, ads and advertisers have in common: ids, names and pages. Pure.
 
-use std::collections::BTreeMap;
-
 use clicktally_capture::json_scalar::{Scalar, text_id};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::limits::NAME_BYTES_MAX;
 
 use crate::problem::Problem;
-use crate::text_forms::query_parameters::{ParameterError, refuse_unknown, whole_number};
-
-/// The most items of one page.
-pub(super) const PAGE_ITEMS_MAX: u32 = 1_000;
+use crate::request::page::{Limit, read_cursor};
+use crate::text_forms::query_parameters::{Parameters, refuse_unknown};
 
 /// How many entries a look at a replica passes by at most, in search of those of one advertiser. In between, the
 /// replica goes on.
@@ -65,46 +61,22 @@ pub(crate) struct PageRequest {
 }
 
 impl PageRequest {
-    pub(crate) fn of(parameters: &BTreeMap<String, String>) -> Result<PageRequest, Problem> {
-        let invalid = |error: ParameterError| Problem::invalid(error.to_string());
-        refuse_unknown(parameters, &["cursor", "limit"]).map_err(invalid)?;
-        let limit = whole_number(parameters, "limit", 100, PAGE_ITEMS_MAX).map_err(invalid)?;
-        let after = parameters.get("cursor").map_or(Ok(0), |cursor| cursor.parse());
-        let after = after.map_err(|_| Problem::invalid("cursor must be the next_cursor of an earlier page"))?;
-        Ok(PageRequest { after, limit: usize::try_from(limit).unwrap_or(usize::MAX) })
+    pub(crate) fn of(parameters: &Parameters) -> Result<PageRequest, Problem> {
+        refuse_unknown(parameters, &["cursor", "limit"])?;
+        let limit = Limit::STANDARD.of(parameters)? as usize;
+        let after = read_cursor(parameters, |cursor| cursor.parse::<u64>().ok())?;
+        Ok(PageRequest { after: after.unwrap_or(0), limit })
     }
 
     /// How many items to look for: one more than the page holds tells whether there is another page.
     pub(super) fn items_wanted(self) -> usize {
         self.limit.saturating_add(1)
     }
-
-    /// The cursor of the next page, if there is one. `found`: the ids of up to [`PageRequest::items_wanted`] items.
-    pub(super) fn next_cursor(self, found: impl ExactSizeIterator<Item = u64>) -> Option<String> {
-        let has_more = found.len() > self.limit;
-        found.take(self.limit).last().filter(|_| has_more).map(|id| id.to_string())
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn page(parameters: &[(&str, &str)]) -> Result<PageRequest, Problem> {
-        PageRequest::of(&parameters.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect())
-    }
-
-    #[test]
-    fn a_page_has_a_cursor_only_if_another_one_follows() {
-        assert_eq!(page(&[]), Ok(PageRequest { after: 0, limit: 100 }));
-        let page_of_two = page(&[("cursor", "7"), ("limit", "2")]).unwrap();
-        assert_eq!((page_of_two.after, page_of_two.items_wanted()), (7, 3));
-        assert_eq!(page_of_two.next_cursor([8, 9].into_iter()), None);
-        assert_eq!(page_of_two.next_cursor([8, 9, 12].into_iter()), Some("9".to_owned()));
-        for refused in [("cursor", "x"), ("limit", "0"), ("limit", "1001"), ("page", "1")] {
-            assert!(page(&[refused]).is_err(), "{refused:?}");
-        }
-    }
 
     #[test]
     fn the_id_is_that_of_the_path_or_of_the_body_or_of_both() {

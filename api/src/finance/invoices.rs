@@ -19,14 +19,13 @@ use crate::access::principal::Tenant;
 use crate::catalogue::advertisers::AddressBody;
 use crate::history_error::{configured, unavailable, within};
 use crate::problem::{Problem, ProblemKind};
+use crate::request::page::{Limit, cut_page};
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
 use crate::text_forms::exact_number::ExactNumber;
 use crate::text_forms::money_body::MoneyBody;
-use crate::text_forms::query_parameters::{refuse_unknown, whole_number};
-
-const PAGE_ITEMS_MAX: u32 = 1_000;
+use crate::text_forms::query_parameters::refuse_unknown;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct InvoiceSummary {
@@ -77,6 +76,8 @@ pub struct InvoicePage {
     pub items: Vec<InvoiceSummary>,
     /// Send it as `cursor` to get the next page; null on the last page.
     pub next_cursor: Option<String>,
+    /// The same as `next_cursor`.
+    pub next: Option<String>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -182,26 +183,24 @@ pub async fn list_invoices(
     tenant: Tenant,
     QueryParameters(parameters): QueryParameters,
 ) -> Result<Json<InvoicePage>, Problem> {
-    let invalid = |error: &dyn std::fmt::Display| Problem::invalid(error.to_string());
-    refuse_unknown(&parameters, &["advertiser_id", "cursor", "limit"]).map_err(|error| invalid(&error))?;
-    let limit = whole_number(&parameters, "limit", 100, PAGE_ITEMS_MAX).map_err(|error| invalid(&error))?;
-    let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+    refuse_unknown(&parameters, &["advertiser_id", "cursor", "limit"])?;
+    let limit = Limit::STANDARD.of(&parameters)? as usize;
     let advertiser = parameters.get("advertiser_id").map(|id| text_id("advertiser_id", id)).transpose();
     let advertiser = advertiser.map_err(Problem::invalid)?.map(|id| id.id);
     if advertiser.is_some_and(|advertiser| !tenant.sees(advertiser)) {
-        return Ok(Json(InvoicePage { items: Vec::new(), next_cursor: None }));
+        return Ok(Json(InvoicePage { items: Vec::new(), next_cursor: None, next: None }));
     }
     let advertiser = tenant.0.or(advertiser);
     let after = parameters.get("cursor").map_or("", String::as_str);
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
-    // One more tells whether there is another page.
-    let found =
-        within(state.query_deadline, issued_invoices(database, advertiser, after, limit.saturating_add(1))).await;
+    let found = within(state.query_deadline, issued_invoices(database, advertiser, after, limit + 1)).await;
     let mut found = found.map_err(unavailable)?;
-    let has_more = found.len() > limit;
-    found.truncate(limit);
-    let next_cursor = found.last().filter(|_| has_more).map(|last| last.number.clone());
-    Ok(Json(InvoicePage { items: found.into_iter().map(InvoiceSummary::from).collect(), next_cursor }))
+    let next = cut_page(&mut found, limit, |last| last.number.clone());
+    Ok(Json(InvoicePage {
+        items: found.into_iter().map(InvoiceSummary::from).collect(),
+        next_cursor: next.clone(),
+        next,
+    }))
 }
 
 /// Get an invoice

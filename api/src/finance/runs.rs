@@ -11,12 +11,13 @@ use utoipa::ToSchema;
 
 use crate::history_error::{configured, unavailable, within};
 use crate::problem::Problem;
+use crate::request::page::Limit;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
 use crate::text_forms::exact_number::ExactNumber;
-use crate::text_forms::query_parameters::{refuse_unknown, whole_number};
+use crate::text_forms::query_parameters::refuse_unknown;
 
-const RUNS_MAX: u32 = 1_000;
+const LIMIT: Limit = Limit { default: 30, max: 1_000 };
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct BillingRuns {
@@ -86,9 +87,8 @@ pub async fn list_billing_runs(
     State(state): State<Arc<ApiState>>,
     QueryParameters(parameters): QueryParameters,
 ) -> Result<Json<BillingRuns>, Problem> {
-    refuse_unknown(&parameters, &["limit"]).map_err(|error| Problem::invalid(error.to_string()))?;
-    let limit =
-        whole_number(&parameters, "limit", 30, RUNS_MAX).map_err(|error| Problem::invalid(error.to_string()))?;
+    refuse_unknown(&parameters, &["limit"])?;
+    let limit = LIMIT.of(&parameters)?;
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
     let nights = within(state.query_deadline, newest_nights(database, limit)).await.map_err(unavailable)?;
     Ok(Json(BillingRuns { items: nights.into_iter().map(BillingRun::from).collect() }))

@@ -14,15 +14,15 @@ use clicktally_proto::verdict::VerdictTier;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::span::span_of;
 use crate::access::principal::Tenant;
 use crate::problem::{Problem, ProblemKind};
+use crate::request::page::{Limit, read_cursor};
 use crate::request::query::QueryParameters;
+use crate::request::range::span_of;
 use crate::state::ApiState;
-use crate::text_forms::query_parameters::{Parameters, refuse_unknown, whole_number};
+use crate::text_forms::query_parameters::{Parameters, refuse_unknown};
 
-const ITEMS_DEFAULT: u32 = 1_000;
-const ITEMS_MAX: u32 = 10_000;
+const LIMIT: Limit = Limit { default: 1_000, max: 10_000 };
 /// It includes the wait for other callers' pages.
 const DEADLINE: Duration = Duration::from_secs(60);
 
@@ -31,6 +31,8 @@ pub struct InvalidClickPage {
     /// By `timestamp`, then by `click_id`.
     pub items: Vec<InvalidClick>,
     /// The `cursor` of the next page; null on the last one. A page may be short or empty and still have a next one.
+    pub next_cursor: Option<String>,
+    /// The same as `next_cursor`.
     pub next: Option<String>,
 }
 
@@ -68,7 +70,7 @@ pub struct InvalidClick {
         ("from" = String, Query, description = "a day such as 2026-12-01, in UTC, or a time; inclusive"),
         ("to" = String, Query, description = "exclusive; at most 31 days later"),
         ("limit" = Option<u32>, Query, description = "1 to 10,000, default 1,000"),
-        ("cursor" = Option<String>, Query, description = "next of the previous page"),
+        ("cursor" = Option<String>, Query, description = "next_cursor of the previous page"),
     ),
     responses(
         (status = 200, body = InvalidClickPage),
@@ -94,23 +96,22 @@ pub async fn list_invalid_clicks(
         Problem::new(ProblemKind::HistoryUnavailable, detail)
     })?;
     let page = page.map_err(|unlisted| problem_of(unlisted, tenant))?;
+    let next = page.next.map(|(time_ms, click_id)| format!("{time_ms}.{click_id}"));
     Ok(Json(InvalidClickPage {
         items: page.items.into_iter().map(|click| item_of(click, tenant)).collect(),
-        next: page.next.map(|(time_ms, click_id)| format!("{time_ms}.{click_id}")),
+        next_cursor: next.clone(),
+        next,
     }))
 }
 
 fn question_of(parameters: &Parameters, max_ahead_ms: u64) -> Result<(TextId, ListQuery), String> {
     refuse_unknown(parameters, &["campaign_id", "from", "to", "limit", "cursor"]).map_err(|error| error.to_string())?;
     let campaign = parameters.get("campaign_id").ok_or("campaign_id is required: the list is of one campaign")?;
-    let (campaign, span) = (text_id("campaign_id", campaign)?, span_of(parameters)?);
-    let limit = whole_number(parameters, "limit", ITEMS_DEFAULT, ITEMS_MAX).map_err(|error| error.to_string())?;
-    let from = match parameters.get("cursor") {
-        None => (span.start, 0),
-        Some(cursor) => parse_cursor(cursor)
-            .filter(|(time_ms, _)| span.contains(time_ms))
-            .ok_or("cursor is not of this range: send next of the previous page, with the same from and to")?,
-    };
+    let campaign = text_id("campaign_id", campaign)?;
+    let span = span_of(parameters).map_err(|error| error.to_string())?;
+    let limit = LIMIT.of(parameters).map_err(|error| error.to_string())?;
+    let from = read_cursor(parameters, |text| parse_cursor(text).filter(|(time_ms, _)| span.contains(time_ms)));
+    let from = from.map_err(|error| error.to_string())?.unwrap_or((span.start, 0));
     let (campaign_id, items_max) = (campaign.id, limit as usize);
     Ok((campaign, ListQuery { campaign_id, from, to_ms: span.end, max_ahead_ms, items_max }))
 }
@@ -173,7 +174,7 @@ mod tests {
         assert_eq!(asked(day).map(|asked| (asked.from, asked.to_ms)), Ok(((86_400_000, 0), 172_800_000)));
         assert_eq!(asked(&format!("{day}&cursor=86400001.5")).map(|asked| asked.from), Ok((86_400_001, 5)));
         for (query, told) in [
-            (format!("{day}&cursor=5.5"), "cursor is not"),
+            (format!("{day}&cursor=5.5"), "cursor must"),
             (format!("{day}&limit=0"), "limit must"),
             (format!("{day}&user_id=1"), "parameter 'user_id'"),
             ("from=1&to=2".to_owned(), "campaign_id is required"),

@@ -3,7 +3,5 @@
 //! *Reads* the archive, the log and `reports.fraud_rate`. *Writes* nothing. *Promises*: an advertiser gets only its own
 //! campaigns, and only fixed words as reasons.
 
-pub(crate) mod span;
-
 pub mod invalid_clicks;
 pub mod rates;

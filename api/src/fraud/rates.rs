@@ -9,15 +9,15 @@ use clicktally_database::fraud::{Rate, RateDimension, fraud_rates};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::span::{DAY_MS, span_of};
 use crate::history_error::{configured, counts_unavailable, within};
 use crate::problem::Problem;
+use crate::request::page::Limit;
 use crate::request::query::QueryParameters;
+use crate::request::range::{midnight_of, up_to_a_month};
 use crate::state::ApiState;
-use crate::text_forms::query_parameters::{refuse_unknown, whole_number};
+use crate::text_forms::query_parameters::refuse_unknown;
 
-const ROWS_DEFAULT: u32 = 100;
-const ROWS_MAX: u32 = 10_000;
+const LIMIT: Limit = Limit { default: 100, max: 10_000 };
 const DEADLINE: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -70,17 +70,14 @@ pub async fn show_fraud_rates(
     State(state): State<Arc<ApiState>>,
     QueryParameters(parameters): QueryParameters,
 ) -> Result<Json<FraudRates>, Problem> {
-    refuse_unknown(&parameters, &["from", "to", "by", "limit"]).map_err(|error| Problem::invalid(error.to_string()))?;
-    let limit = whole_number(&parameters, "limit", ROWS_DEFAULT, ROWS_MAX);
-    let limit = limit.map_err(|error| Problem::invalid(error.to_string()))?;
-    let span = span_of(&parameters).map_err(Problem::invalid)?;
-    if !span.start.is_multiple_of(DAY_MS) || !span.end.is_multiple_of(DAY_MS) {
-        return Err(Problem::invalid("rates are of whole days in UTC: give from and to as days, such as 2026-12-01"));
-    }
+    refuse_unknown(&parameters, &["from", "to", "by", "limit"])?;
+    let limit = LIMIT.of(&parameters)?;
+    let span = up_to_a_month(midnight_of(&parameters, "from")?..midnight_of(&parameters, "to")?)?;
     let by = parameters.get("by").map_or("source", String::as_str);
     let by = RateDimension::ALL.into_iter().find(|known| known.as_str() == by);
     let by = by.ok_or_else(|| Problem::invalid("by must be source, campaign, publisher or reason"))?;
     let database = configured(state.postgres.as_ref()).map_err(counts_unavailable)?;
+    let _turn = state.heavy_reads.long_query_turn().await?;
     let found = within(DEADLINE.max(state.query_deadline), fraud_rates(database, span, by, limit)).await;
     let (total, rows) = found.map_err(counts_unavailable)?;
     Ok(Json(answer_of(by, &total, rows)))

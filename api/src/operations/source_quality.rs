@@ -13,11 +13,11 @@ use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::fraud::span::span_of;
 use crate::history_error::{configured, unavailable, within};
 use crate::problem::{Problem, ProblemKind};
 use crate::quality::ratios::{Quality, live_span};
 use crate::request::query::QueryParameters;
+use crate::request::range::span_of;
 use crate::state::ApiState;
 use crate::text_forms::query_parameters::{Parameters, refuse_unknown};
 
@@ -82,6 +82,7 @@ pub async fn show_quality(
     let span = asked_span(&parameters, state.clock.now_ms())?;
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
     let reading = quality_counts(database, span.clone(), source, SOURCES_MAX + 1);
+    let _turn = state.heavy_reads.long_query_turn().await?;
     let counts = within(DEADLINE.max(state.query_deadline), reading).await.map_err(unavailable)?;
     let mut sources = counts.chunk_by(|one, next| one.source == next.source);
     let items = sources.by_ref().take(SOURCES_MAX as usize).map(item_of).collect();
@@ -93,7 +94,7 @@ fn asked_span(parameters: &Parameters, now_ms: UnixMillis) -> Result<Range<UnixM
     if !parameters.contains_key("from") && !parameters.contains_key("to") {
         return Ok(live_span(now_ms));
     }
-    let Range { start, end } = span_of(parameters).map_err(Problem::invalid)?;
+    let Range { start, end } = span_of(parameters)?;
     let span = start - start % WINDOW_MS..end.next_multiple_of(WINDOW_MS);
     if !is_whole_days(&span) && span.start + u64::from(MINUTES_KEPT_DAYS) * DAY_MS < now_ms {
         let detail = format!("minutes are kept for {MINUTES_KEPT_DAYS} days: give from and to as whole days in UTC");

@@ -71,7 +71,7 @@ pub struct Cost {
     get, path = "/v1/ads/{ad_id}/aggregated_count", tag = "queries",
     params(
         ("ad_id" = String, Path),
-        ("from" = Option<String>, Query, description = "RFC 3339 or epoch seconds, at a full minute, inclusive"),
+        ("from" = Option<String>, Query, description = "a day such as 2026-12-01, in UTC, or a time at a full minute; inclusive"),
         ("to" = Option<String>, Query, description = "exclusive"),
         ("last_minutes" = Option<u32>, Query, description = "instead of from and to: this many full minutes before the current one"),
         ("filter_country" = Option<String>, Query, description = "ISO 3166-1, such as US; also: other, none"),
@@ -100,7 +100,7 @@ pub async fn aggregated_count(
     let ad = text_id("ad_id", &ad_id).map_err(Problem::invalid)?;
     let now_ms = state.clock.now_ms();
     let filter = filter_of(&parameters).map_err(|error| Problem::invalid(error.to_string()))?;
-    let range = parse_range(&parameters, now_ms).map_err(|error| Problem::invalid(error.to_string()))?;
+    let range = parse_range(&parameters, now_ms)?;
     let only_complete = only_complete(&parameters).map_err(Problem::invalid)?;
     state.require_own_id(&ad)?;
     let plan = plan_of(&state, range);

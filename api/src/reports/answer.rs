@@ -28,6 +28,8 @@ pub struct Report {
     /// In order of their time, then of their dimensions, or as `sort` asks. A time without clicks has no row.
     pub rows: Vec<ReportRow>,
     /// Send it as `cursor`, with the same other parameters, to get the rows that follow. Null: these are the last.
+    pub next_cursor: Option<String>,
+    /// The same as `next_cursor`.
     pub next: Option<String>,
     #[serde(flatten)]
     pub finality: Finality,

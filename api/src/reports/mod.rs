@@ -2,7 +2,7 @@
 //!
 //! *Reads* the sums of days and hours, `reports.ad_minute`, and the local replicas for the minutes that they hold.
 //! *Writes* nothing. *Promises*: a row counts each of its minutes once; an answer is made of one state of PostgreSQL;
-//! and it says how final it is. What does not fit into an answer follows behind `next`.
+//! and it says how final it is. What does not fit into an answer follows behind `next_cursor`.
 
 pub mod breakdown;
 pub mod cursor;

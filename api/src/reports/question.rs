@@ -1,6 +1,6 @@
 //! What a report is asked for, from its parameters. Pure.
 
-use chrono::{DateTime, NaiveDate, TimeZone};
+use chrono::{DateTime, TimeZone};
 use chrono_tz::Tz;
 use clicktally_capture::json_scalar::text_id;
 use clicktally_database::reports::{Breakdown, ReportKey};
@@ -16,8 +16,10 @@ use super::sort::Sort;
 use crate::catalogue::time_zone::{local_time_over, zone_of};
 use crate::queries::filter::{ClickFilter, FILTERS, filter_of};
 use crate::queries::finality::only_complete;
-use crate::queries::minute_range::{MinuteRange, RangeError, aligned};
-use crate::text_forms::query_parameters::{Parameters, refuse_unknown, whole_number};
+use crate::queries::minute_range::MinuteRange;
+use crate::request::page::{Limit, read_cursor};
+use crate::request::range::{minute_of, non_empty, parse_date};
+use crate::text_forms::query_parameters::{Parameters, refuse_unknown};
 
 pub const ROWS_DEFAULT: u32 = 1_000;
 pub const ROWS_MAX: u32 = 10_000;
@@ -82,9 +84,7 @@ impl Question {
         let value = |name: &str, default: &'static str| parameters.get(name).map_or(default, String::as_str);
         let zone = zone_of(value("time_zone", "UTC"))?;
         let range = MinuteRange { from: begin(parameters, "from", zone)?, to: begin(parameters, "to", zone)? };
-        if range.from >= range.to {
-            return Err(RangeError::Empty.to_string());
-        }
+        non_empty(range.from..range.to).map_err(|error| text(&error))?;
         if range.to.0 - range.from.0 > RANGE_MINUTES_MAX {
             return Err("a report covers at most three years: ask for one after the other".to_owned());
         }
@@ -110,15 +110,16 @@ impl Question {
         };
         let mut bounds = bounds(range, granularity, zone).ok_or_else(too_many)?;
         let mut after = None;
-        let cursor = parameters.get("cursor").map(String::as_str).filter(|cursor| !cursor.is_empty());
-        let sort = parameters.get("sort").map(|figure| Sort::of(figure, cursor)).transpose()?;
-        if let (Some(cursor), None) = (cursor, sort) {
-            let found = parse_cursor(cursor).and_then(|key| Some((bounds.binary_search(&key.begins).ok()?, key)));
-            let (place, key) = found.ok_or("cursor must be the 'next' of a response to the same query")?;
+        let sort = parameters.get("sort").map(|figure| Sort::of(figure, parameters)).transpose()?;
+        let position =
+            |cursor: &str| parse_cursor(cursor).and_then(|key| Some((bounds.binary_search(&key.begins).ok()?, key)));
+        if sort.is_none()
+            && let Some((place, key)) = read_cursor(parameters, position).map_err(|error| text(&error))?
+        {
             bounds.drain(..place);
             after = Some(key);
         }
-        let rows_max = whole_number(parameters, "limit", rows_default, ROWS_MAX).map_err(|error| text(&error))?;
+        let rows_max = Limit { default: rows_default, max: ROWS_MAX }.of(parameters).map_err(|error| text(&error))?;
         Ok(Question {
             subject: subject_of(parameters)?,
             range,
@@ -158,13 +159,10 @@ fn subject_of(parameters: &Parameters) -> Result<Subject, String> {
 }
 
 /// A time, or a day, which begins at its midnight. Without an offset, both are read in the zone.
-pub(super) fn begin(parameters: &Parameters, name: &'static str, zone: Tz) -> Result<Minute, String> {
+fn begin(parameters: &Parameters, name: &'static str, zone: Tz) -> Result<Minute, String> {
     let text = parameters.get(name).map_or("", String::as_str);
-    let Some(day) = text.parse::<NaiveDate>().ok().and_then(|day| u32::try_from(day.to_epoch_days()).ok()) else {
-        let minute = aligned(parameters, name).map_err(|error| match error {
-            RangeError::Time(name) => format!("{name} must be a day, a time by RFC 3339, or epoch seconds"),
-            error => error.to_string(),
-        })?;
+    let Some(day) = parse_date(text) else {
+        let minute = minute_of(parameters, name).map_err(|error| error.to_string())?;
         // An unescaped '+' in a query string arrives as a space.
         if !text.contains(':') || DateTime::parse_from_rfc3339(&text.replace(' ', "+")).is_ok() {
             return Ok(minute);

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use chrono_tz::Tz;
 use clicktally_capture::json_scalar::text_id;
 use clicktally_database::RowFilter;
 use clicktally_database::reports::{DayMovement, Restatement, RestatementCause, movements, restatements_of_window};
@@ -15,15 +14,15 @@ use utoipa::ToSchema;
 
 use super::answer::shown_value;
 use super::get_report::DEADLINE;
-use super::question::{ROWS_MAX, begin};
+use super::question::ROWS_MAX;
 use crate::access::principal::Tenant;
 use crate::history_error::{configured, counts_unavailable, within};
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::aggregated_count::currency_of;
 use crate::queries::filter::{FILTERS, filter_of};
-use crate::queries::minute_range::{RANGE_MINUTES_MAX, RangeError, aligned};
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
+use crate::request::range::{minute_of, up_to_a_month};
 use crate::state::ApiState;
 use crate::text_forms::money_body::MoneyBody;
 use crate::text_forms::query_parameters::{Parameters, refuse_unknown};
@@ -127,16 +126,13 @@ pub async fn list_restatements(
     QueryParameters(parameters): QueryParameters,
 ) -> Result<Json<Restatements>, Problem> {
     let filter = rows_of(&parameters, &["from", "to", "campaign_id"], tenant).map_err(Problem::invalid)?;
-    let bound = |name| begin(&parameters, name, Tz::UTC).map_err(Problem::invalid);
-    let (from, to) = (bound("from")?, bound("to")?);
-    if from >= to || to.0 - from.0 > RANGE_MINUTES_MAX {
-        let error = if from >= to { RangeError::Empty } else { RangeError::TooLong };
-        return Err(Problem::invalid(error.to_string()));
-    }
+    let (from, to) = (minute_of(&parameters, "from")?, minute_of(&parameters, "to")?);
+    up_to_a_month(from.start_ms()..to.start_ms())?;
     let campaign = parameters.get("campaign_id").map(|text| text_id("campaign_id", text)).transpose();
     let campaign = campaign.map_err(Problem::invalid)?;
     campaign.iter().try_for_each(|campaign| state.require_own_id(campaign))?;
     let database = configured(state.postgres.as_ref()).map_err(counts_unavailable)?;
+    let _turn = state.heavy_reads.long_query_turn().await?;
     let moved = within(
         DEADLINE.max(state.query_deadline),
         movements(database, filter, campaign.map(|campaign| campaign.id), from..to),
@@ -180,7 +176,7 @@ pub async fn list_revisions(
 ) -> Result<Json<Revisions>, Problem> {
     let ad = text_id("ad_id", &ad_id).map_err(Problem::invalid)?;
     let filter = rows_of(&parameters, &["minute"], tenant).map_err(Problem::invalid)?;
-    let minute = aligned(&parameters, "minute").map_err(|error| Problem::invalid(error.to_string()))?;
+    let minute = minute_of(&parameters, "minute")?;
     state.require_own_id(&ad)?;
     let database = configured(state.postgres.as_ref()).map_err(counts_unavailable)?;
     let found =

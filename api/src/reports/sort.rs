@@ -4,6 +4,9 @@ use std::cmp::Reverse;
 
 use clicktally_database::reports::{ReportCounts, ReportKey};
 
+use crate::request::page::read_cursor;
+use crate::text_forms::query_parameters::Parameters;
+
 /// All rows are in memory while they are sorted, each with a sketch of up to 2 KiB.
 pub const SORTED_ROWS_MAX: usize = 50_000;
 
@@ -28,13 +31,13 @@ pub struct Sort {
 impl Sort {
     /// # Errors
     /// The figure is not known, or the cursor is not one of a sorted report.
-    pub fn of(name: &str, cursor: Option<&str>) -> Result<Sort, String> {
+    pub fn of(name: &str, parameters: &Parameters) -> Result<Sort, String> {
         let Some((_, figure)) = FIGURES.into_iter().find(|(known, _)| *known == name) else {
             return Err(format!("sort must be one of {}", FIGURES.map(|(known, _)| known).join(", ")));
         };
-        let skipped = cursor.map_or(Ok(0), str::parse::<u16>);
-        let skipped = skipped.map_err(|_| "cursor must be the 'next' of a response to the same query")?;
-        Ok(Sort { figure, skipped: skipped.into() })
+        let skipped =
+            read_cursor(parameters, |cursor| cursor.parse::<u16>().ok()).map_err(|error| error.to_string())?;
+        Ok(Sort { figure, skipped: skipped.map_or(0, usize::from) })
     }
 
     /// One page of all rows, and the cursor of the next. Rows with the same figure keep their order.
@@ -60,7 +63,8 @@ mod tests {
             (ReportKey { ad_id, ..ReportKey::default() }, ReportCounts { clicks, ..ReportCounts::default() })
         });
         let page = |cursor: Option<&str>| {
-            let (rows, next) = Sort::of("clicks", cursor).unwrap().page(rows.to_vec(), 2);
+            let parameters = Parameters::from([("cursor".to_owned(), cursor.unwrap_or_default().to_owned())]);
+            let (rows, next) = Sort::of("clicks", &parameters).unwrap().page(rows.to_vec(), 2);
             (rows.iter().map(|(key, _)| key.ad_id).collect::<Vec<_>>(), next)
         };
         let (first, next) = page(None);

@@ -134,6 +134,7 @@ mod tests {
             dimensions: vec!["ad"],
             filter: None,
             rows: vec![ReportRow::of(ReportKey::default(), &counts, context)],
+            next_cursor: None,
             next: None,
             finality: Finality {
                 state: "final",

@@ -1,8 +1,10 @@
-//! What a handler takes from a request: body, path and query. Each refuses with a problem, never with a plain text.
+//! What a handler takes from a request: body, path, query, page and range. Each refusal becomes a problem.
 
 pub mod body_bytes;
 pub(crate) mod idempotency;
 pub mod json_items;
+pub mod page;
 pub mod path_text;
 pub mod query;
+pub mod range;
 pub(crate) mod trace_context;

@@ -194,6 +194,8 @@ fn shown(uri: &Uri) -> String {
 }
 
 #[cfg(test)]
+mod convention_tests;
+#[cfg(test)]
 mod sender_tests;
 #[cfg(test)]
 mod session_tests;

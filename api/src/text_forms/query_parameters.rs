@@ -18,6 +18,8 @@ pub enum ParameterError {
     Number { name: &'static str, most: u32 },
     #[error("parameter '{0}' is not supported here; known: {1}")]
     Unknown(String, String),
+    #[error("cursor must be the next_cursor of the previous page, sent with the same other parameters")]
+    Cursor,
 }
 
 /// A parameter that is given twice is refused: one of the two values would be ignored.

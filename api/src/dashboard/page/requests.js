@@ -34,7 +34,7 @@ export async function readAll(path, keepMs) {
   for (let pages = 0; pages < PAGES_MAX; pages++) {
     const page = await read(cursor ? `${path}&cursor=${encodeURIComponent(cursor)}` : path, keepMs);
     items.push(...page.items);
-    cursor = page.next_cursor ?? page.next;
+    cursor = page.next_cursor;
     if (!cursor) break;
   }
   return {items, isCut: Boolean(cursor)};

@@ -77,12 +77,12 @@ release: deps ## Builds the optimised binary into target/dist, with its line tab
 
 package: $(if $(BINARY),,deps) ## Builds a Debian package and a tarball into target/dist; BINARY=… packs that file.
 	@deploy/install-deps binutils dpkg-dev
-	$(if $(BINARY),,$(RELEASE))
+	$(if $(BINARY),,$(RELEASE) $(WITH_LINES))
 	deploy/packages/build "$(PACKED)" "$(DIST)"
 
 image: $(if $(BINARY),,deps) ## Builds a container image as an OCI archive into target/dist; BINARY=… packs that file.
 	@deploy/install-deps binutils ca-certificates jq
-	$(if $(BINARY),,$(RELEASE))
+	$(if $(BINARY),,$(RELEASE) $(WITH_LINES))
 	deploy/image/build "$(PACKED)" "$(DIST)"
 
 verifier: ## Builds verify-invoice for advertisers: on Linux one static file, which needs no library.

@@ -16,7 +16,7 @@ const ADDRESS: &str = "203.0.113.77";
 /// For the nodes, and for the subcommands that take clicks.
 pub(crate) const SETTINGS: [(&str, &str); 2] = [
     ("CLICKTALLY_PRIVACY__TRUNCATE_ADDRESSES", "true"),
-    ("CLICKTALLY_LOG", "info,clicktally_api=debug,clicktally_node=debug,clicktally_billing=debug"),
+    ("CLICKTALLY_LOG", "info,clicktally=debug"),
 ];
 
 /// `keys`: the nodes' file of link keys.

@@ -3,25 +3,16 @@
 //! Handlers are thin shells around pure rules: each reads facts, asks a rule, and carries the answer out. Errors are
 //! RFC 9457 problems with a stable `type`.
 //!
-//! No import goes round in a circle: rooms know [`state`], `state` knows the ports and [`access`], and
+//! No import goes round in a circle: rooms know [`state`], `state` knows its parts, the ports and [`access`], and
 //! only [`routes`] knows all rooms. Modules are listed in data-path order.
 
 pub mod document;
-pub mod response_counters;
 pub mod router;
 pub mod routes;
 pub mod state;
 
 pub mod access;
-pub mod group_rules;
-pub mod id_minter;
-pub mod inline_rules;
 pub mod quality;
-pub mod recent_clicks;
-pub mod recent_counts;
-pub mod region_link;
-pub mod region_rates;
-pub mod startup;
 
 pub mod capture;
 
@@ -36,13 +27,10 @@ pub mod catalogue;
 pub mod cluster;
 pub mod conversions;
 pub mod dsp;
-pub mod erasures;
-pub mod exports;
 pub mod finance;
 pub mod fraud;
-pub mod region_sync;
+pub mod privacy;
 pub mod regions;
-pub mod verdicts;
 
 pub mod links;
 pub mod live;
@@ -50,8 +38,6 @@ pub mod live;
 pub mod dashboard;
 pub mod operations;
 
-pub mod history_error;
-mod own_writes;
 pub mod problem;
 pub mod request;
 pub mod text_forms;

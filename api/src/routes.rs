@@ -11,7 +11,7 @@ use axum::routing::{MethodFilter, MethodRouter, on};
 use utoipa::OpenApi;
 
 use crate::access::role::Caller;
-use crate::anomalies;
+use crate::anomalies::list_anomalies;
 use crate::attribution::{get_attribution, paths, window};
 use crate::budget::{campaign_budgets, leases, post_check, status, top_risk};
 use crate::capture::post_clicks;
@@ -20,19 +20,16 @@ use crate::cluster::{cluster_view, drain, group_copy, hot_keys, log_repair, memb
 use crate::conversions::post_conversions;
 use crate::dashboard::{self, session};
 use crate::dsp::post_signals;
-use crate::erasures;
-use crate::exports;
 use crate::finance::{invoices, proofs, reconciliation, runs};
-use crate::fraud::{invalid_clicks, rates};
+use crate::fraud::{invalid_clicks, post_verdicts, rates};
 use crate::links::follow_link;
 use crate::live::stream;
 use crate::operations::{health, metrics_page, source_quality};
+use crate::privacy::{erasures, exports};
 use crate::queries::{aggregated_count, short_forms, top_k};
-use crate::region_sync;
-use crate::regions;
+use crate::regions::{region_status, region_sync};
 use crate::reports::{get_report, restatements};
 use crate::state::{ApiState, Roles};
-use crate::verdicts::post_verdicts;
 
 /// The role that a node needs for a route. A node without it answers 421 and names the role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -137,7 +134,7 @@ routes! {
     GET "/ads/popular_ads", Serve, Reader, Read => short_forms::short_popular_ads;
 
     GET "/v1/reports", Serve, Reader, Read => get_report::get_report;
-    GET "/v1/anomalies", Serve, Reader, Read => anomalies::list_anomalies;
+    GET "/v1/anomalies", Serve, Reader, Read => list_anomalies::list_anomalies;
     GET "/v1/restatements", Serve, Reader, Read => restatements::list_restatements;
     GET "/v1/ads/{ad_id}/revisions", Serve, Reader, Read => restatements::list_revisions;
 
@@ -195,7 +192,7 @@ routes! {
     POST "/v1/privacy/exports", Any, Privacy, EachRequest => exports::export_personal_data;
     POST "/v1/privacy/opt_outs", Any, Privacy, EachRequest => erasures::post_opt_out;
 
-    GET "/v1/regions", Any, Operator, Read => regions::show_regions;
+    GET "/v1/regions", Any, Operator, Read => region_status::show_regions;
     GET "/v1/cluster", Any, Operator, Read => cluster_view::show_cluster;
     GET "/v1/cluster/hot_keys", Any, Operator, Read => hot_keys::show_hot_keys;
     POST "/v1/cluster/members", Any, Operator, EachRequest => members::add_member;

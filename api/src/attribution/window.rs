@@ -12,8 +12,8 @@ use utoipa::ToSchema;
 
 use super::question::{advertiser_of, unknown};
 use crate::access::principal::Tenant;
-use crate::history_error::{configured, unavailable, within};
 use crate::problem::Problem;
+use crate::queries::history_error::{configured, unavailable, within};
 use crate::queries::planned_rows::campaigns_of;
 use crate::request::body_bytes::BodyBytes;
 use crate::request::path_text::PathText;

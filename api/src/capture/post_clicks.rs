@@ -29,7 +29,6 @@ use crate::access::client_address::client_address;
 use crate::access::principal::Principal;
 use crate::access::signed_link::LinkKeys;
 use crate::access::source::source_of;
-use crate::id_minter::IdMinter;
 use crate::problem::{ItemError, Problem, ProblemKind};
 use crate::quality::findings::Findings;
 use crate::request::body_bytes::BodyBytes;
@@ -37,6 +36,7 @@ use crate::request::idempotency::idempotency_key;
 use crate::request::json_items::is_ndjson;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
+use crate::state::id_minter::IdMinter;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Captured {

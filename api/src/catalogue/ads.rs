@@ -19,7 +19,7 @@ use utoipa::ToSchema;
 use super::etag::{IfMatch, Tagged, tagged};
 use super::fields::{PASSED_MAX, PageRequest, own_id};
 use crate::access::principal::Tenant;
-use crate::own_writes::{catch_up, commit};
+use crate::cluster::own_writes::{catch_up, commit};
 use crate::problem::{ItemError, Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::json_items::{cut_items, is_ndjson};

@@ -12,9 +12,9 @@ use clicktally_state::group_state::GroupState;
 
 use super::campaign_body::{Begin, NamedTerms};
 use super::campaign_view::{CampaignView, unknown};
-use crate::history_error::{configured, unavailable, within};
-use crate::own_writes::catch_up;
+use crate::cluster::own_writes::catch_up;
 use crate::problem::{Problem, ProblemKind};
+use crate::queries::history_error::{configured, unavailable, within};
 use crate::state::ApiState;
 
 /// How often an edit without a revision is proposed while other edits of the same campaign come in between.

@@ -13,7 +13,7 @@ use super::campaign_view::{CampaignView, unknown};
 use super::campaigns::id_of;
 use super::etag::Tagged;
 use crate::access::principal::Tenant;
-use crate::own_writes::commit;
+use crate::cluster::own_writes::commit;
 use crate::problem::{Problem, ProblemKind};
 use crate::request::path_text::PathText;
 use crate::state::ApiState;

@@ -7,7 +7,7 @@ use clicktally_proto::identity::ids::AdvertiserId;
 use serde_json::json;
 
 use super::campaign_body::{CampaignOutput, NamedTerms};
-use crate::history_error::{HistoryError, configured, within};
+use crate::queries::history_error::{HistoryError, configured, within};
 use crate::state::ApiState;
 
 /// Campaigns are edited while PostgreSQL is away, too. So an edit waits no longer than this for it.

@@ -9,7 +9,7 @@ use clicktally_proto::text::time::parse_time;
 
 use super::campaign_edit::refused;
 use super::campaigns::id_of;
-use crate::own_writes::commit;
+use crate::cluster::own_writes::commit;
 use crate::problem::{Problem, ProblemKind};
 use crate::request::path_text::PathText;
 use crate::state::ApiState;

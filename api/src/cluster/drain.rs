@@ -8,7 +8,7 @@ use clicktally_proto::command::{Command, Outcome, Rejection};
 use clicktally_proto::identity::ids::NodeId;
 
 use super::members::node_id;
-use crate::own_writes::commit;
+use crate::cluster::own_writes::commit;
 use crate::problem::{Problem, ProblemKind};
 use crate::request::path_text::PathText;
 use crate::state::ApiState;

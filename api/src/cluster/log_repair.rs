@@ -13,7 +13,7 @@ use clicktally_proto::identity::shard_key::ShardId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::own_writes::commit;
+use crate::cluster::own_writes::commit;
 use crate::problem::{Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::path_text::PathText;

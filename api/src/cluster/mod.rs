@@ -10,5 +10,6 @@ pub mod group_copy;
 pub mod hot_keys;
 pub mod log_repair;
 pub mod members;
+pub(crate) mod own_writes;
 pub mod state_hash;
 pub mod upgrade;

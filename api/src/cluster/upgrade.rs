@@ -12,9 +12,9 @@ use clicktally_proto::command::{COMMAND_LEVEL, Command, Outcome};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::history_error::{configured, unavailable, within};
-use crate::own_writes::commit;
+use crate::cluster::own_writes::commit;
 use crate::problem::{Problem, ProblemKind};
+use crate::queries::history_error::{configured, unavailable, within};
 use crate::state::ApiState;
 
 #[derive(Debug, Serialize, ToSchema)]

@@ -18,9 +18,9 @@ use super::spans::{OpenRtbMetric, SignalSpan, metrics_of, spans_of};
 use crate::access::principal::Principal;
 use crate::budget::post_check::check_closed;
 use crate::problem::Problem;
-use crate::recent_counts::{Clicks, GroupCounts, MINUTES, Snapshot, Subject};
 use crate::request::body_bytes::BodyBytes;
 use crate::state::ApiState;
+use crate::state::recent_counts::{Clicks, GroupCounts, MINUTES, Snapshot, Subject};
 
 /// The thread that received a request answers it if it has at most so many ids. That takes about 0.1 ms.
 const INLINE_IDS_MAX: usize = 64;

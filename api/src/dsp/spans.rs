@@ -4,7 +4,7 @@ use clicktally_proto::event_time::WINDOW_MS;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::recent_counts::{Clicks, MINUTES};
+use crate::state::recent_counts::{Clicks, MINUTES};
 
 const VENDOR: &str = "clicktally";
 /// A velocity over less time would be mostly chance.

@@ -9,8 +9,8 @@ use clicktally_database::billing::{CauseTotals, CurrencyAmounts, amounts_by_curr
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::history_error::{HistoryError, configured, within};
 use crate::problem::{Problem, ProblemKind};
+use crate::queries::history_error::{HistoryError, configured, within};
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
 use crate::text_forms::exact_number::ExactNumber;

@@ -9,8 +9,8 @@ use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::history_error::{configured, unavailable, within};
 use crate::problem::Problem;
+use crate::queries::history_error::{configured, unavailable, within};
 use crate::request::page::Limit;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;

@@ -9,8 +9,8 @@ use clicktally_database::fraud::{Rate, RateDimension, fraud_rates};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::history_error::{configured, counts_unavailable, within};
 use crate::problem::Problem;
+use crate::queries::history_error::{configured, counts_unavailable, within};
 use crate::request::page::Limit;
 use crate::request::query::QueryParameters;
 use crate::request::range::{midnight_of, up_to_a_month};

@@ -194,9 +194,9 @@ mod tests {
     use serde_json::value::to_raw_value;
 
     use super::*;
-    use crate::inline_rules::tests::rules;
     use crate::router::tests::state_of;
     use crate::state::Roles;
+    use crate::state::inline_rules::tests::rules;
 
     const PERSON: &str = "Mozilla/5.0 (X11; Linux x86_64; rv:130.0) Gecko/20100101 Firefox/130.0";
 

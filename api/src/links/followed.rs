@@ -11,7 +11,7 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 
-use crate::history_error::within;
+use crate::queries::history_error::within;
 use crate::state::ApiState;
 
 /// Links that wait in memory until PostgreSQL is back.

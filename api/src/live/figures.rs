@@ -22,7 +22,7 @@ use crate::problem::Problem;
 use crate::queries::finality::greatest_staleness_ms;
 use crate::queries::group_view::GroupView;
 use crate::queries::top_k::{TopAds, top_k};
-use crate::regions::{RegionStatus, region_statuses};
+use crate::regions::region_status::{RegionStatus, region_statuses};
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;

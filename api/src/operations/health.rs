@@ -4,7 +4,6 @@
 //! closes its budgets on every node alike. Taking the node out of the load balancer would turn a delay into an outage.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
@@ -15,11 +14,8 @@ use utoipa::ToSchema;
 
 use crate::problem::{Problem, ProblemKind};
 use crate::request::query::QueryParameters;
-use crate::startup::Startup;
-use crate::state::ApiState;
-
-/// A node is not ready while a replica was last proven current longer ago than this.
-pub const READY_STALENESS_MAX: Duration = Duration::from_secs(5);
+use crate::state::startup::Startup;
+use crate::state::{ApiState, READY_STALENESS_MAX};
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Health {

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use clicktally_metrics::{FIXED, clamped, registered};
 use prometheus::{IntGaugeVec, Opts};
 
-use crate::regions::region_statuses;
+use crate::regions::region_status::region_statuses;
 use crate::state::ApiState;
 
 static LAG: LazyLock<IntGaugeVec> = LazyLock::new(|| {

@@ -13,9 +13,9 @@ use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::history_error::{configured, unavailable, within};
 use crate::problem::{Problem, ProblemKind};
 use crate::quality::ratios::{Quality, live_span};
+use crate::queries::history_error::{configured, unavailable, within};
 use crate::request::query::QueryParameters;
 use crate::request::range::span_of;
 use crate::state::ApiState;

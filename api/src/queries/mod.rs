@@ -7,6 +7,7 @@
 //! refused.
 
 pub mod filter;
+pub mod history_error;
 pub mod minute_range;
 
 pub mod finality;

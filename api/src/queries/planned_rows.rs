@@ -15,8 +15,8 @@ use super::group_view::GroupView;
 use super::minute_range::MinuteRange;
 use super::plan::Plan;
 use super::written_minutes::until_written;
-use crate::history_error::{HistoryError, configured, counts_unavailable, within};
 use crate::problem::{Problem, ProblemKind};
+use crate::queries::history_error::{HistoryError, configured, counts_unavailable, within};
 use crate::state::ApiState;
 
 /// By what the local replicas hold now.

@@ -11,7 +11,7 @@ use clicktally_proto::identity::shard_key::GroupId;
 use super::group_view::GroupView;
 use super::minute_range::MinuteRange;
 use super::plan::Plan;
-use crate::history_error::HistoryError;
+use crate::queries::history_error::HistoryError;
 
 /// How often a question looks whether the window writer has come far enough. The writer is a fraction of a second
 /// behind, so this is rarely more than once.

@@ -1,5 +1,6 @@
 //! The table of routes as a service of HTTP.
 
+pub mod response_counters;
 mod secondary;
 
 use std::sync::Arc;

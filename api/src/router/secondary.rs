@@ -15,10 +15,10 @@ use axum::routing::MethodRouter;
 use tokio::time::Instant;
 
 use crate::problem::{PROBLEM_TYPE, Problem, ProblemKind};
-use crate::region_link::Primary;
 use crate::request::body_bytes::BodyBytes;
 use crate::routes::Route;
 use crate::state::ApiState;
+use crate::state::region_link::Primary;
 
 const QUESTION_DEADLINE: Duration = Duration::from_secs(1);
 /// Longer than the primary waits for its own log.
@@ -118,9 +118,9 @@ mod tests {
     use super::super::router;
     use super::super::tests::state_of;
     use super::*;
-    use crate::region_link::RegionLink;
-    use crate::region_link::fit::RegionFit;
     use crate::state::Roles;
+    use crate::state::region_link::RegionLink;
+    use crate::state::region_link::fit::RegionFit;
 
     const CHECK: &str = r#"{"campaign_id": "summer"}"#;
 

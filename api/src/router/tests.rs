@@ -45,10 +45,10 @@ use crate::access::heavy_reads::HeavyReads;
 use crate::access::request_log::RequestLog;
 use crate::access::role::Grant;
 use crate::access::source::Sources;
-use crate::group_rules::GroupRules;
-use crate::id_minter::IdMinter;
-use crate::startup::{STARTUP_WAIT_MAX, Startup};
 use crate::state::Roles;
+use crate::state::group_rules::GroupRules;
+use crate::state::id_minter::IdMinter;
+use crate::state::startup::{STARTUP_WAIT_MAX, Startup};
 
 /// A node that owns nothing, with a log that is not there.
 struct Nothing;

@@ -14,7 +14,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::ConnectInfo;
 use axum::http::Request;
-use clicktally_api::response_counters::ResponseCounters;
+use clicktally_api::router::response_counters::ResponseCounters;
 use clicktally_privacy::consent::network_of;
 use hyper::body::Incoming;
 use hyper::service::service_fn;

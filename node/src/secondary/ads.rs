@@ -1,7 +1,7 @@
 //! Copies the primary's catalogue of ads into a secondary's groups. Each group's leader copies that group.
 
 use clicktally_api::catalogue::ads::{ITEMS_MAX, NewAd, set_in_group};
-use clicktally_api::region_sync::{AdCursor, CopiedAd, SyncQuestion};
+use clicktally_api::regions::region_sync::{AdCursor, CopiedAd, SyncQuestion};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_raft_store::group::Group;
 use clicktally_runtime::job::JobError;

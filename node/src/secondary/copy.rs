@@ -12,9 +12,9 @@ use std::time::Duration;
 use anyhow::Context;
 use async_trait::async_trait;
 use clicktally_api::access::signed_link::LinkKeys;
-use clicktally_api::region_link::RegionLink;
-use clicktally_api::region_link::fit::RegionFit;
-use clicktally_api::region_sync::{AdCursor, CopiedRequest, SyncQuestion};
+use clicktally_api::regions::region_sync::{AdCursor, CopiedRequest, SyncQuestion};
+use clicktally_api::state::region_link::RegionLink;
+use clicktally_api::state::region_link::fit::RegionFit;
 use clicktally_privacy::Hidden;
 use clicktally_raft_store::group::Group;
 use clicktally_runtime::halts::Part;
@@ -186,7 +186,7 @@ mod tests {
     use axum::http::{HeaderMap, StatusCode};
     use axum::routing::post;
     use axum::{Json, Router};
-    use clicktally_api::region_sync::SyncAnswer;
+    use clicktally_api::regions::region_sync::SyncAnswer;
     use clicktally_privacy::{Subject, SubjectKey};
 
     use super::super::{faults, link_of};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clicktally_api::region_sync::SyncQuestion;
+use clicktally_api::regions::region_sync::SyncQuestion;
 use clicktally_archive::ArchiveStore;
 use clicktally_billing_privacy::PrivacyRequests;
 use clicktally_database::Database;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clicktally_api::region_link::RegionLink;
+use clicktally_api::state::region_link::RegionLink;
 use clicktally_raft_store::group::Group;
 use clicktally_raft_store::regions::progress;
 use clicktally_runtime::halts::Part;

@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use clicktally_api::access::signed_link::Links;
-use clicktally_api::region_link::RegionLink;
-use clicktally_api::region_link::fit::{CaptureSettings, RegionFit, fingerprint};
-use clicktally_api::region_sync::SyncQuestion;
+use clicktally_api::regions::region_sync::SyncQuestion;
+use clicktally_api::state::region_link::RegionLink;
+use clicktally_api::state::region_link::fit::{CaptureSettings, RegionFit, fingerprint};
 use clicktally_database::Database;
 use clicktally_privacy::Hidden;
 use clicktally_stream::cluster::member::Member;

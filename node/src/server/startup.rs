@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use clicktally_api::startup::Startup;
+use clicktally_api::state::startup::Startup;
 use clicktally_database::Database;
 use clicktally_database::reports::complete_before;
 use clicktally_database::schema::newest_migration;

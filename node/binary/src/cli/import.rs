@@ -8,7 +8,7 @@ use clicktally_node::config::Config;
 
 use super::Output;
 use super::billing::NEEDS_OPERATOR;
-use super::billing_days::warn_of_missing_terms;
+use super::billing::days::warn_of_missing_terms;
 use super::result::show;
 use crate::tools::import::{ImportOptions, ImportedLog, Imports};
 

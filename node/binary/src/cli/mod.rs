@@ -5,13 +5,9 @@ mod anomaly;
 mod answer;
 mod archive;
 mod attribution;
-mod attribution_paths;
-mod attribution_run;
 mod audit;
 mod backup;
 mod billing;
-mod billing_days;
-mod billing_invoices;
 mod budget;
 mod catalog;
 mod catalog_file;
@@ -24,7 +20,6 @@ mod import;
 mod link;
 mod load;
 mod privacy;
-mod privacy_access;
 mod quarantine;
 mod query;
 mod recalc;
@@ -241,7 +236,7 @@ pub async fn run_for_csv(verb: Verb) -> anyhow::Result<ExitCode> {
     match verb {
         Verb::Report(command) => report::print_csv(command).await?,
         Verb::Query(command) => query::run(command, AnswerForm::Csv).await?,
-        Verb::Privacy(privacy::PrivacyCommand::Export(command)) => return privacy_access::export(command, None).await,
+        Verb::Privacy(privacy::PrivacyCommand::Export(command)) => return privacy::access::export(command, None).await,
         _ => anyhow::bail!("only report, query and privacy export print CSV: use --output json or --output table"),
     }
     Ok(ExitCode::SUCCESS)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clicktally_api::access::signed_link::LinkKeys;
 use clicktally_api::capture::price_token::with_checked_price;
-use clicktally_api::inline_rules::InlineRules;
+use clicktally_api::state::inline_rules::InlineRules;
 use clicktally_capture::click_fields::ClickRefusal;
 use clicktally_database::privacy::refresh_hidden;
 use clicktally_database::{Database, PoolLimits};

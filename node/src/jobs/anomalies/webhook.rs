@@ -12,7 +12,7 @@ use anyhow::{Context, ensure};
 use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use clicktally_api::anomalies::Anomaly;
+use clicktally_api::anomalies::list_anomalies::Anomaly;
 use clicktally_database::anomalies::posts::{due_posts, give_up_posts, note_post, waiting_post};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_proto::clock::Clock;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clicktally_api::operations::health::READY_STALENESS_MAX;
-use clicktally_api::region_rates::RegionRates;
+use clicktally_api::state::READY_STALENESS_MAX;
+use clicktally_api::state::region_rates::RegionRates;
 use clicktally_database::Database;
 use clicktally_database::billing::{delivering_regions, note_regions};
 use clicktally_proto::clock::Clock;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use clicktally_api::operations::health::READY_STALENESS_MAX;
+use clicktally_api::state::READY_STALENESS_MAX;
 
 use super::nodes::{Answers, Group, View, answered};
 

@@ -14,8 +14,8 @@ use clicktally_proto::money::{Micros, Money};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::result::show;
-use super::{Output, say};
+use crate::cli::result::show;
+use crate::cli::{Output, say};
 
 /// So many invoices are read at once.
 const INVOICES_PER_QUERY: usize = 1_000;

@@ -46,8 +46,14 @@ impl Clicks {
     }
 }
 
-/// The id of a campaign or an ad, the campaign that got the clicks, and their number.
-type Row = (u64, CampaignId, Clicks);
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Row {
+    /// The id of a campaign or an ad.
+    id: u64,
+    /// The campaign that got the clicks.
+    campaign: CampaignId,
+    clicks: Clicks,
+}
 
 /// One minute of one group.
 #[derive(Default)]
@@ -61,32 +67,36 @@ struct Sums {
 
 impl Sums {
     fn of_window(window: &Arc<Window>, subject: Subject) -> Sums {
-        let clicks = |cell: &Cell| Clicks { valid: cell.clicks(), invalid: cell.invalid_clicks() };
+        let row = |id, campaign, cell: &Cell| Row {
+            id,
+            campaign,
+            clicks: Clicks { valid: cell.clicks(), invalid: cell.invalid_clicks() },
+        };
         let sums = match subject {
-            Subject::Campaigns => Sums::of(window.partial_sums(None).map(|(id, sum)| (id, id, clicks(&sum)))),
-            Subject::Ads => Sums::of(window.cells().map(|(id, cell)| (id.ad_id, id.campaign_id, clicks(&cell)))),
+            Subject::Campaigns => Sums::of(window.partial_sums(None).map(|(id, sum)| row(id, id, &sum))),
+            Subject::Ads => Sums::of(window.cells().map(|(id, cell)| row(id.ad_id, id.campaign_id, &cell))),
         };
         Sums { window: Arc::downgrade(window), ..sums }
     }
 
     fn of(parts: impl Iterator<Item = Row>) -> Sums {
         let mut rows: Vec<Row> = parts.collect();
-        rows.sort_by_key(|row| (row.0, row.1));
+        rows.sort_by_key(|row| (row.id, row.campaign));
         rows.dedup_by(|next, kept| {
-            let is_same = (next.0, next.1) == (kept.0, kept.1);
+            let is_same = (next.id, next.campaign) == (kept.id, kept.campaign);
             if is_same {
-                kept.2.add(next.2);
+                kept.clicks.add(next.clicks);
             }
             is_same
         });
         rows.shrink_to_fit();
-        let first_rows = rows.iter().enumerate().rev().map(|(place, row)| (row.0, place)).collect();
+        let first_rows = rows.iter().enumerate().rev().map(|(place, row)| (row.id, place)).collect();
         Sums { window: Weak::new(), rows, first_rows }
     }
 
     fn rows_of(&self, id: u64) -> impl Iterator<Item = &Row> {
         let first = self.first_rows.get(&id).copied().unwrap_or(self.rows.len());
-        self.rows[first..].iter().take_while(move |row| row.0 == id)
+        self.rows[first..].iter().take_while(move |row| row.id == id)
     }
 }
 
@@ -124,7 +134,7 @@ impl GroupCounts {
     /// Visits the clicks of a campaign or an ad, newest first: how many minutes ago, and in which campaign.
     pub(crate) fn each(&self, id: u64, mut visit: impl FnMut(usize, CampaignId, Clicks)) {
         for (ago, sums) in &self.minutes {
-            sums.rows_of(id).for_each(|row| visit(*ago, row.1, row.2));
+            sums.rows_of(id).for_each(|row| visit(*ago, row.campaign, row.clicks));
         }
     }
 }
@@ -148,13 +158,13 @@ impl Snapshot {
 
 /// The newest snapshot of one subject.
 #[derive(Default)]
-struct Slot {
+struct SnapshotCache {
     newest: RwLock<Option<Arc<Snapshot>>>,
     /// Held while the next one is made.
     turn: Arc<Mutex<()>>,
 }
 
-impl Slot {
+impl SnapshotCache {
     fn usable(&self, now: Duration) -> Option<Arc<Snapshot>> {
         self.newest.read().clone().filter(|newest| newest.is_within(USABLE_PAUSES, now))
     }
@@ -176,8 +186,8 @@ impl Slot {
 
 #[derive(Default)]
 pub struct RecentCounts {
-    campaigns: Arc<Slot>,
-    ads: Arc<Slot>,
+    campaigns: Arc<SnapshotCache>,
+    ads: Arc<SnapshotCache>,
 }
 
 impl RecentCounts {
@@ -191,29 +201,29 @@ impl RecentCounts {
         groups: &[Arc<Group>],
         clock: &Arc<dyn Clock>,
     ) -> Result<Arc<Snapshot>, Problem> {
-        let slot = match subject {
+        let cache = match subject {
             Subject::Campaigns => &self.campaigns,
             Subject::Ads => &self.ads,
         };
         let refresh = |turn: OwnedMutexGuard<()>| {
-            let (slot, groups, clock) = (Arc::clone(slot), groups.to_vec(), Arc::clone(clock));
+            let (cache, groups, clock) = (Arc::clone(cache), groups.to_vec(), Arc::clone(clock));
             tokio::task::spawn_blocking(move || {
-                let snapshot = slot.refresh(subject, &groups, &*clock);
+                let snapshot = cache.refresh(subject, &groups, &*clock);
                 drop(turn);
                 snapshot
             })
         };
         let now = clock.monotonic();
-        if let Some(snapshot) = slot.usable(now) {
+        if let Some(snapshot) = cache.usable(now) {
             if !snapshot.is_within(1, now)
-                && let Ok(turn) = Arc::clone(&slot.turn).try_lock_owned()
+                && let Ok(turn) = Arc::clone(&cache.turn).try_lock_owned()
             {
                 drop(refresh(turn));
             }
             return Ok(snapshot);
         }
-        let turn = Arc::clone(&slot.turn).lock_owned().await;
-        if let Some(snapshot) = slot.usable(clock.monotonic()) {
+        let turn = Arc::clone(&cache.turn).lock_owned().await;
+        if let Some(snapshot) = cache.usable(clock.monotonic()) {
             return Ok(snapshot);
         }
         refresh(turn).await.map_err(|error| Problem::new(ProblemKind::NotReady, error.to_string()))
@@ -226,7 +236,7 @@ mod tests {
 
     #[test]
     fn the_parts_of_an_ad_are_summed_for_each_of_its_campaigns() {
-        let row = |id, campaign, valid, invalid| (id, campaign, Clicks { valid, invalid });
+        let row = |id, campaign, valid, invalid| Row { id, campaign, clicks: Clicks { valid, invalid } };
         let sums = Sums::of([row(5, 2, 1, 0), row(6, 1, 9, 9), row(5, 1, 2, 1), row(5, 2, 3, 4)].into_iter());
         let rows_of = |id| sums.rows_of(id).copied().collect::<Vec<_>>();
         assert_eq!(rows_of(5), [row(5, 1, 2, 1), row(5, 2, 4, 4)]);

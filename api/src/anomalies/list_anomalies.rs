@@ -14,8 +14,8 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::access::principal::Tenant;
-use crate::history_error::{configured, unavailable, within};
 use crate::problem::{Problem, ProblemKind};
+use crate::queries::history_error::{configured, unavailable, within};
 use crate::request::page::{Limit, cut_page, read_cursor};
 use crate::request::query::QueryParameters;
 use crate::request::range::{LATEST_MS, non_empty, time_of};

@@ -1,4 +1,15 @@
 //! Everything a handler may use. The node provides the parts.
+//!
+//! The parts are here and not beside their handlers, because handlers import the state.
+
+pub mod group_rules;
+pub mod id_minter;
+pub mod inline_rules;
+pub mod recent_clicks;
+pub mod recent_counts;
+pub mod region_link;
+pub mod region_rates;
+pub mod startup;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +34,14 @@ use clicktally_raft_store::group::Group;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use self::group_rules::GroupRules;
+use self::id_minter::IdMinter;
+use self::inline_rules::InlineRules;
+use self::recent_clicks::RecentClicks;
+use self::recent_counts::RecentCounts;
+use self::region_link::RegionLink;
+use self::region_rates::RegionRates;
+use self::startup::Startup;
 use crate::access::address_rates::AddressRates;
 use crate::access::capture_slots::CaptureSlots;
 use crate::access::dsp_quotas::DspQuotas;
@@ -32,16 +51,11 @@ use crate::access::principal::Tenant;
 use crate::access::request_log::RequestLog;
 use crate::access::signed_link::Links;
 use crate::access::source::Sources;
-use crate::group_rules::GroupRules;
-use crate::id_minter::IdMinter;
-use crate::inline_rules::InlineRules;
 use crate::problem::{ItemError, Problem, ProblemKind};
 use crate::quality::tally::QualityTally;
-use crate::recent_clicks::RecentClicks;
-use crate::recent_counts::RecentCounts;
-use crate::region_link::RegionLink;
-use crate::region_rates::RegionRates;
-use crate::startup::Startup;
+
+/// A node is not ready while a replica was last proven current longer ago than this.
+pub const READY_STALENESS_MAX: Duration = Duration::from_secs(5);
 
 /// Those roles of this node that have routes of their own. Every node answers the other routes: health, metrics,
 /// members, campaigns.

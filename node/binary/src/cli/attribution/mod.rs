@@ -1,8 +1,11 @@
 //! `clicktally attribution`: which clicks earned a conversion.
 
+mod paths;
+mod run;
+
 use clap::{Args, Subcommand};
 
-use super::{Output, attribution_paths};
+use crate::cli::Output;
 
 #[derive(Debug, Args)]
 pub struct AttributionCommand {
@@ -14,15 +17,15 @@ pub struct AttributionCommand {
 enum AttributionAction {
     /// Divides the conversions in a CSV file of paths among their channels. It needs no cluster.
     #[command(after_help = "Example:\n  clicktally attribution paths paths.csv --model markov")]
-    Paths(attribution_paths::PathsArguments),
+    Paths(paths::PathsArguments),
     /// Credits archived conversions to billed clicks now, for every day whose inputs have changed.
     #[command(after_help = "Example:\n  clicktally attribution run --config node.toml")]
-    Run(super::attribution_run::RunArguments),
+    Run(run::RunArguments),
 }
 
 pub(super) async fn run(command: AttributionCommand, output: Output) -> anyhow::Result<()> {
     match command.action {
-        AttributionAction::Paths(arguments) => attribution_paths::run(&arguments, output),
-        AttributionAction::Run(arguments) => super::attribution_run::run(arguments, output).await,
+        AttributionAction::Paths(arguments) => paths::run(&arguments, output),
+        AttributionAction::Run(arguments) => run::run(arguments, output).await,
     }
 }

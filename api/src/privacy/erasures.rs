@@ -15,8 +15,8 @@ use clicktally_proto::text::time::format_time;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::history_error::{configured, unavailable, within};
 use crate::problem::{Problem, ProblemKind};
+use crate::queries::history_error::{configured, unavailable, within};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::page::{Limit, cut_page};
 use crate::request::path_text::PathText;

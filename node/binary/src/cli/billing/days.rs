@@ -18,10 +18,10 @@ use clicktally_proto::identity::id_text::id_of;
 use clicktally_proto::money::{Currency, Micros, Money};
 use serde_json::{Value, json};
 
-use super::answer::readable;
-use super::result::{plain, show};
-use super::row_bar::with_row_bar;
-use super::{Output, say};
+use crate::cli::answer::readable;
+use crate::cli::result::{plain, show};
+use crate::cli::row_bar::with_row_bar;
+use crate::cli::{Output, say};
 
 const HEADER: [&str; 5] = ["clicks", "invalid", "billed", "over_budget", "no_terms"];
 
@@ -110,7 +110,7 @@ fn remarks(run: &BatchSummary) -> String {
     state + &counts.map(|(name, count)| if count > 0 { format!("  {name}: {count}") } else { String::new() }).concat()
 }
 
-pub(super) fn warn_of_missing_terms(clicks: u64, campaigns: &BTreeSet<String>) {
+pub(in crate::cli) fn warn_of_missing_terms(clicks: u64, campaigns: &BTreeSet<String>) {
     if clicks > 0 {
         let named: Vec<&String> = campaigns.iter().take(CAMPAIGNS_NAMED_MAX).collect();
         tracing::warn!(

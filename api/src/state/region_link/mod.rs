@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use self::fit::RegionFit;
 use crate::access::signed_link::Links;
-use crate::region_rates::Delivered;
+use crate::state::region_rates::Delivered;
 
 /// The primary region, as a secondary calls it.
 pub trait Primary: Send + Sync {

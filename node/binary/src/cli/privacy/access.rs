@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::{anyhow, bail};
 use clap::Args;
 use clicktally_agent::terminal::printable;
-use clicktally_api::exports::export_csv;
+use clicktally_api::privacy::exports::export_csv;
 use clicktally_billing_privacy::audit;
 use clicktally_billing_privacy::{Exporter, ScanTargets, ScannedFiles};
 use clicktally_database::Database;
@@ -18,9 +18,9 @@ use clicktally_ports::privacy::{PrivacyExport, Unexported};
 use clicktally_privacy::Subject;
 use clicktally_spool::records_of;
 
-use super::billing::NEEDS_OPERATOR;
-use super::result::show;
-use super::{Output, say};
+use crate::cli::billing::NEEDS_OPERATOR;
+use crate::cli::result::show;
+use crate::cli::{Output, say};
 
 #[derive(Debug, Args)]
 struct Services {
@@ -74,7 +74,7 @@ pub struct ScanCommand {
 }
 
 /// `output`: `None` for CSV.
-pub(super) async fn export(command: ExportCommand, output: Option<Output>) -> anyhow::Result<ExitCode> {
+pub(in crate::cli) async fn export(command: ExportCommand, output: Option<Output>) -> anyhow::Result<ExitCode> {
     let ExportCommand { user_id, ip_address, services } = command;
     let subject = Subject::of(user_id.as_deref(), ip_address.as_deref()).map_err(|error| anyhow!(error))?;
     let (config, database, log) = services.open("privacy export").await?;

@@ -13,8 +13,8 @@ use clicktally_node::jobs::cluster_file::require_own_database;
 use clicktally_proto::clock::SystemClock;
 use serde_json::json;
 
-use super::result::show;
-use super::{Output, say};
+use crate::cli::result::show;
+use crate::cli::{Output, say};
 
 #[derive(Debug, Args)]
 pub(super) struct RunArguments {

@@ -1,5 +1,8 @@
 //! `clicktally billing`: the nightly batch and its results, for a day or for all days of the archive.
 
+pub(super) mod days;
+mod invoices;
+
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -25,10 +28,10 @@ use clicktally_proto::identity::shard_key::Partitioner;
 use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 
-use super::billing_days::{run_days, show_days};
-use super::billing_invoices::{InvoiceAction, show_issued};
-use super::result::show;
-use super::{Output, say, terms_file, until_stopped};
+use self::days::{run_days, show_days};
+use self::invoices::{InvoiceAction, show_issued};
+use crate::cli::result::show;
+use crate::cli::{Output, say, terms_file, until_stopped};
 
 #[derive(Debug, Args)]
 pub struct BillingCommand {

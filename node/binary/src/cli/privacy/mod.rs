@@ -1,5 +1,7 @@
 //! `clicktally privacy`: erasures and opt-outs, exports and scans.
 
+pub(super) mod access;
+
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -7,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use clap::{Args, Subcommand};
 use clicktally_agent::foreign_log::{Input, TableFile};
-use clicktally_api::erasures::PrivacyRequest;
+use clicktally_api::privacy::erasures::PrivacyRequest;
 use clicktally_billing_privacy::{Intake, audit};
 use clicktally_database::Database;
 use clicktally_database::privacy::{find_request, list_erasures};
@@ -17,8 +19,8 @@ use clicktally_privacy::Subject;
 use clicktally_privacy::request::{Request, RequestKind};
 use serde_json::json;
 
-use super::result::show;
-use super::{Output, privacy_access, say};
+use crate::cli::result::show;
+use crate::cli::{Output, say};
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 const LISTED_MAX: u32 = 100;
@@ -48,9 +50,9 @@ pub enum PrivacyCommand {
         config: Option<PathBuf>,
     },
     /// Prints all that is stored about a person, as JSON or with --output csv as CSV.
-    Export(privacy_access::ExportCommand),
+    Export(access::ExportCommand),
     /// Searches every store for values, and counts where they are.
-    Scan(privacy_access::ScanCommand),
+    Scan(access::ScanCommand),
 }
 
 #[derive(Debug, Args)]
@@ -85,8 +87,8 @@ pub(super) async fn run(command: PrivacyCommand, output: Output) -> anyhow::Resu
         }
         PrivacyCommand::OptOut(people) => submit(RequestKind::OptOut, people, None, output).await?,
         PrivacyCommand::Status { id, config } => status(id.as_deref(), config.as_deref(), output).await?,
-        PrivacyCommand::Export(command) => return privacy_access::export(command, Some(output)).await,
-        PrivacyCommand::Scan(command) => return privacy_access::scan(command, output).await,
+        PrivacyCommand::Export(command) => return access::export(command, Some(output)).await,
+        PrivacyCommand::Scan(command) => return access::scan(command, output).await,
     }
     Ok(ExitCode::SUCCESS)
 }

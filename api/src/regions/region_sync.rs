@@ -17,13 +17,12 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::catalogue::ads::ITEMS_MAX;
-use crate::history_error::{configured, unavailable, within};
-use crate::operations::health::READY_STALENESS_MAX;
 use crate::problem::{Problem, ProblemKind};
-use crate::region_link::fit::RegionFit;
-use crate::region_rates::Delivered;
+use crate::queries::history_error::{configured, unavailable, within};
 use crate::request::body_bytes::BodyBytes;
-use crate::state::ApiState;
+use crate::state::region_link::fit::RegionFit;
+use crate::state::region_rates::Delivered;
+use crate::state::{ApiState, READY_STALENESS_MAX};
 
 /// One request may have a million subjects.
 const REQUESTS_DEADLINE: Duration = Duration::from_secs(30);

@@ -1,0 +1,3 @@
+//! Spikes and drops in the clicks of campaigns, sources and the cluster.
+
+pub mod list_anomalies;

@@ -3,6 +3,7 @@
 use clicktally_archive::ArchiveError;
 use clicktally_archive_file::FileError;
 use clicktally_billing_fraud::FraudError;
+use clicktally_billing_privacy::PrivacyError;
 use clicktally_database::{DatabaseError, Day, NotADay};
 use clicktally_proto::click_log::LogError;
 use clicktally_proto::next_move::{Failure, NextMove};
@@ -19,6 +20,8 @@ pub enum BillingError {
     Archive(ArchiveError),
     #[error(transparent)]
     Fraud(#[from] FraudError),
+    #[error(transparent)]
+    Privacy(#[from] PrivacyError),
     #[error("the archive cannot read the log: {0}")]
     Log(#[from] LogError),
     #[error("click {click_id} was found; --no-billing traces it without a recount: {cause}")]
@@ -161,6 +164,7 @@ impl BillingError {
             E::Archive(error) => error.next_move(),
             E::Untraced { cause, .. } => cause.next_move(),
             E::Fraud(error) => error.next_move(),
+            E::Privacy(error) => error.next_move(),
             E::TermsBehind { .. } | E::TouchesLost(_) | E::NoExecutor(_) => NextMove::Retry,
             E::OtherGroups { .. } | E::RulesDiffer(_) => NextMove::Reject,
             E::NotADay(_) | E::NotRun(_) | E::NotReady { .. } => NextMove::Reject,

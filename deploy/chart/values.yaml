@@ -152,6 +152,7 @@ networkPolicy:
   extraEgress: []
 
 # Any key of docs/configuration.md, as SECTION: {KEY: VALUE}. It overrides the chart's own setting.
+# If the archive's bucket is versioned or replicated, set privacy.old_versions_days: erasure receipts count it.
 config: {}
 extraEnv: []
 extraVolumes: []

@@ -59,6 +59,7 @@ output "helm_values" {
       cluster = { state_bytes_max = local.size.group_state_gib * 1024 * 1024 * 1024 }
       billing = { shards_at_once = local.size.shards_at_once }
       fraud   = { slice_clicks_max = local.size.slice_clicks_max }
+      privacy = { old_versions_days = local.old_versions_days }
     }
   }
 }

@@ -4,6 +4,10 @@ locals {
   # These marks keep invoice numbers and signed roots from being used twice after a restore of PostgreSQL.
   permanent_folders = ["archive/invoice-numbers", "archive/signed-roots"]
 
+  # An older copy of PostgreSQL names files that compaction has deleted since, so old versions outlast its backups.
+  # They also hold erased people, so the nodes count these days in the date of a receipt.
+  old_versions_days = aws_db_instance.main.backup_retention_period + 7
+
   backup_location = "s3://${aws_s3_bucket.main["backups"].bucket}/backups"
 }
 
@@ -88,7 +92,7 @@ resource "aws_s3_bucket_lifecycle_configuration" "main" {
   }
 
   dynamic "rule" {
-    for_each = each.key == "archive" ? ["archive/raw/", "archive/verdicts/", "archive/conversions/"] : ["backups/"]
+    for_each = each.key == "archive" ? ["archive/raw/", "archive/verdicts/", "archive/conversions/", "archive/touches/", "archive/catalogue/"] : ["backups/"]
 
     content {
       id     = rule.value
@@ -104,9 +108,8 @@ resource "aws_s3_bucket_lifecycle_configuration" "main" {
         storage_class = "STANDARD_IA"
       }
 
-      # An older copy of PostgreSQL names files that compaction has deleted since. They outlast its backups.
       noncurrent_version_expiration {
-        noncurrent_days = aws_db_instance.main.backup_retention_period + 7
+        noncurrent_days = local.old_versions_days
       }
 
       expiration {

@@ -8,11 +8,12 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use clicktally_capture::json_scalar::Scalar;
 use clicktally_database::privacy;
-use clicktally_ports::{ErasureCount, IntakeError};
+use clicktally_ports::{ErasureCount, IntakeError, SubjectMatches};
 use clicktally_privacy::Subject;
 use clicktally_privacy::request::{Request, RequestKind};
 use clicktally_proto::text::time::format_time;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::problem::{Problem, ProblemKind};
@@ -28,13 +29,19 @@ use crate::text_forms::query_parameters::refuse_unknown;
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PrivacySubjects {
-    user_id: Option<Scalar>,
+    #[schema(value_type = Option<Scalar>)]
+    user_id: Option<Box<RawValue>>,
+    /// Also as `ip`.
+    #[serde(alias = "ip")]
     ip_address: Option<String>,
     #[serde(default)]
-    user_ids: Vec<Scalar>,
+    #[schema(value_type = Vec<Scalar>)]
+    user_ids: Vec<Box<RawValue>>,
     #[serde(default)]
     ip_addresses: Vec<String>,
-    /// Counts the stored clicks of the subjects, and changes nothing.
+    /// Limits the user ids to this source. Without it, they match in every source.
+    source: Option<String>,
+    /// Counts the stored records of the subjects, and changes nothing.
     #[serde(default)]
     dry_run: bool,
     /// Accepts a subject that matches a large share of all clicks.
@@ -51,10 +58,12 @@ pub struct PrivacyRequest {
     pub state: String,
     /// How many different subjects it names.
     pub subjects: u64,
+    #[serde(flatten)]
+    pub matches: SubjectMatches,
     pub requested_at: String,
     pub erased_at: Option<String>,
-    /// The day, in UTC, on which Kafka has deleted its copy; an estimate while `hidden`. Null if Kafka's retention has
-    /// no limit or cannot be read.
+    /// The day, in UTC, on which Kafka, old versions of the archive and set-aside files no longer hold a copy; an
+    /// estimate while `hidden`. Null if Kafka's retention has no limit or cannot be read.
     pub last_copy_gone_on: Option<String>,
     /// A signed note without personal data.
     pub receipt: Option<String>,
@@ -71,6 +80,7 @@ impl From<Request> for PrivacyRequest {
             requested_at: format_time(request.requested_at_ms),
             erased_at: request.erased_at_ms.map(format_time),
             last_copy_gone_on: request.last_copy_gone_on(),
+            matches: request.matched.map(SubjectMatches::from).unwrap_or_default(),
             id: request.id,
             receipt: request.receipt,
             receipt_key: request.receipt_key,
@@ -116,18 +126,19 @@ async fn submit(state: &ApiState, kind: RequestKind, body: &BodyBytes) -> Result
     let wrong = |error: serde_json::Error| {
         Problem::invalid(format!(
             "the body is not valid at line {}, column {}: send a JSON object with user_id, ip_address, or the lists \
-             user_ids and ip_addresses; dry_run and force are optional booleans",
+             user_ids and ip_addresses; source is an optional string, and dry_run and force are booleans",
             error.line(),
             error.column()
         ))
     };
     let body: PrivacySubjects = serde_json::from_slice(&body.0).map_err(wrong)?;
-    let users = body.user_id.into_iter().chain(body.user_ids).map(|id| Subject::user(&id.into_text()));
+    let users = body.user_id.into_iter().chain(body.user_ids).map(|id| Subject::user_in_json(&id));
     let addresses = body.ip_address.into_iter().chain(body.ip_addresses).map(|address| Subject::address(&address));
     let numbered = |(subject, number): (Result<Subject, String>, u64)| {
         subject.map_err(|reason| Problem::invalid(format!("subject {number}: {reason}")))
     };
-    let subjects = users.chain(addresses).zip(1..).map(numbered).collect::<Result<Vec<Subject>, Problem>>()?;
+    let mut subjects = users.chain(addresses).zip(1..).map(numbered).collect::<Result<Vec<Subject>, Problem>>()?;
+    Subject::limit(&mut subjects, body.source.as_deref()).map_err(Problem::invalid)?;
     let problem = |error: IntakeError| match error {
         IntakeError::Refused(detail) => Problem::invalid(detail),
         IntakeError::Unavailable(cause) => Problem::new(ProblemKind::HistoryUnavailable, cause.to_string()),
@@ -143,7 +154,7 @@ async fn submit(state: &ApiState, kind: RequestKind, body: &BodyBytes) -> Result
 
 /// Show an erasure
 ///
-/// Returns its state, the day on which the last copy is gone, and its receipt once it is `erased`.
+/// Returns its state, what it matched, the day on which the last copy is gone, and its receipt once it is `erased`.
 #[utoipa::path(
     get, path = "/v1/privacy/erasures/{id}", tag = "privacy", params(("id" = String, Path)),
     responses((status = 200, body = PrivacyRequest), (status = 404, body = Problem), (status = 503, body = Problem))

@@ -14,6 +14,7 @@ use clicktally_forms::typed_table::to_csv;
 use clicktally_ports::privacy::{Export, ExportedClick, ExportedConversion, Purpose, Unexported};
 use clicktally_privacy::Subject;
 use serde::Deserialize;
+use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::problem::{Problem, ProblemKind};
@@ -29,8 +30,13 @@ const DEADLINE: Duration = Duration::from_secs(120);
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ExportRequest {
-    user_id: Option<Scalar>,
+    #[schema(value_type = Option<Scalar>)]
+    user_id: Option<Box<RawValue>>,
+    /// Also as `ip`.
+    #[serde(alias = "ip")]
     ip_address: Option<String>,
+    /// Limits the user id to this source. Without it, the id matches in every source.
+    source: Option<String>,
 }
 
 /// Export all that is stored about a person
@@ -61,10 +67,11 @@ pub async fn export_personal_data(
         Some(_) => return Err(Problem::invalid("format must be json or csv".to_owned())),
     };
     // The parser's own error may quote the subject.
-    let form = "the body must be a JSON object with either user_id or ip_address";
-    let request: ExportRequest = body.json().map_err(|_| Problem::invalid(form.to_owned()))?;
-    let user_id = request.user_id.map(Scalar::into_text);
-    let subject = Subject::of(user_id.as_deref(), request.ip_address.as_deref()).map_err(Problem::invalid)?;
+    let form = "the body must be a JSON object with either user_id or ip_address, and an optional source";
+    let request: ExportRequest = serde_json::from_slice(&body.0).map_err(|_| Problem::invalid(form.to_owned()))?;
+    let user = request.user_id.as_deref().map(Subject::user_in_json).transpose().map_err(Problem::invalid)?;
+    let subject =
+        Subject::of(user, request.ip_address.as_deref(), request.source.as_deref()).map_err(Problem::invalid)?;
     let late = format!("the search took longer than {} s: run `clicktally privacy export`", DEADLINE.as_secs());
     let export = tokio::time::timeout(DEADLINE, state.privacy_export.export(&subject)).await;
     let export = export.unwrap_or(Err(Unexported::Unavailable(late.into()))).map_err(|error| match error {
@@ -158,6 +165,7 @@ mod tests {
         let export = Export {
             subject_field: "user_id",
             subject: String::new(),
+            source: None,
             exported_at: String::new(),
             erased: false,
             opted_out: false,

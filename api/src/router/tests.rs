@@ -349,6 +349,8 @@ async fn an_erasure_is_submitted_only_whole_and_no_answer_repeats_its_subject() 
         (r#"{"user_ids": "carol"}"#, "the body is not valid"),
         (r#"{"user_ids": ["carol", ""]}"#, "subject 2: user_id is empty"),
         (r#"{"ip_address": "carol"}"#, "IPv4"),
+        (r#"{"user_ids": ["carol", 1.79860e15]}"#, "subject 2: user_id must be a string, or a whole number"),
+        (r#"{"ip": "[::1]:443", "source": "east"}"#, "source limits only user ids"),
     ] {
         let (_, _, answer) = send(&node, "POST", "/v1/privacy/erasures", body.as_bytes()).await;
         assert!(answer.contains(told) && !answer.contains("carol"), "{answer}");

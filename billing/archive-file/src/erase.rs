@@ -10,6 +10,7 @@ use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, BinaryBuilder, StringA
 use arrow::datatypes::UInt32Type;
 use arrow::record_batch::{RecordBatch, RecordBatchReader};
 use bytes::Bytes;
+use clicktally_privacy::matched::Tally;
 use clicktally_privacy::strip::{kept_attributes, kept_evidence, kept_token};
 use clicktally_privacy::{SubjectHash, Subjects};
 use clicktally_proto::click::invalid_traffic::is_invalid;
@@ -43,9 +44,18 @@ impl Whose {
     fn erases(&self, column: &str, text: &str) -> bool {
         match self {
             _ if text.is_empty() || text == ERASED => false,
-            Whose::Subjects(subjects) => subjects.is_in_bytes(text.as_bytes()),
+            Whose::Subjects(subjects) => !found_in_verdict(subjects, column, text).is_empty(),
             Whose::Everyone { is_code } => column == "reason" && !is_code(text),
         }
+    }
+}
+
+/// The subjects that the `reason` or the `judge` of a verdict names.
+pub fn found_in_verdict(subjects: &Subjects, column: &str, text: &str) -> Vec<SubjectHash> {
+    match column {
+        _ if text.is_empty() || text == ERASED => Vec::new(),
+        "reason" => subjects.found_in_text(text),
+        _ => subjects.found_in_bytes(text.as_bytes()),
     }
 }
 
@@ -56,12 +66,17 @@ pub struct ErasedFile {
     pub clicks: u64,
 }
 
-/// Counts the clicks of subjects, file by file.
+/// Counts the records that [`erase`] would change, file by file.
 #[derive(Debug, Default)]
 pub struct SubjectCount {
+    /// Rows of any kind.
+    pub rows: u64,
+    /// These three count only the rows in files of clicks.
     pub read: u64,
     pub matched: u64,
     pub by_subject: BTreeMap<SubjectHash, u64>,
+    /// Rows of any kind.
+    pub tally: Tally,
 }
 
 impl SubjectCount {
@@ -70,18 +85,55 @@ impl SubjectCount {
     pub fn add_file(&mut self, content: &Bytes, subjects: &Subjects) -> Result<(), FileError> {
         for rows in naming_columns(content)? {
             let rows = rows?;
-            let Some((users, addresses)) = texts(&rows, "user_id")?.zip(texts(&rows, "ip_address")?) else { continue };
-            self.read += rows.num_rows() as u64;
-            for (user, address) in users.iter().zip(addresses) {
-                let mut is_matched = false;
-                for subject in subjects.found(user.unwrap_or_default(), address.unwrap_or_default()) {
-                    *self.by_subject.entry(subject).or_default() += 1;
-                    is_matched = true;
+            let names = Names::of(&rows)?;
+            self.rows += rows.num_rows() as u64;
+            self.read += names.addresses.map_or(0, |addresses| addresses.len() as u64);
+            for row in 0..rows.num_rows() {
+                let found = names.found(row, subjects);
+                if !found.is_empty() && names.addresses.is_some() && names.raw_at(row).is_none() {
+                    self.matched += 1;
+                    found.iter().for_each(|subject| *self.by_subject.entry(*subject).or_default() += 1);
                 }
-                self.matched += u64::from(is_matched);
+                self.tally.add(found);
             }
         }
         Ok(())
+    }
+}
+
+/// The columns that tell whose a row is. Each kind of file has some of them.
+struct Names<'a> {
+    sources: Option<&'a StringArray>,
+    users: Option<&'a StringArray>,
+    addresses: Option<&'a StringArray>,
+    raw: Option<&'a BinaryArray>,
+    reasons: Option<&'a StringArray>,
+    judges: Option<&'a StringArray>,
+}
+
+impl<'a> Names<'a> {
+    fn of(rows: &'a RecordBatch) -> Result<Names<'a>, FileError> {
+        Ok(Names {
+            sources: texts(rows, "source")?,
+            users: texts(rows, "user_id")?,
+            addresses: texts(rows, "ip_address")?,
+            raw: binaries(rows, "raw")?,
+            reasons: texts(rows, "reason")?,
+            judges: texts(rows, "judge")?,
+        })
+    }
+
+    fn raw_at(&self, row: usize) -> Option<&'a [u8]> {
+        self.raw.filter(|raw| raw.is_valid(row)).map(|raw| raw.value(row))
+    }
+
+    fn found(&self, row: usize, subjects: &Subjects) -> Vec<SubjectHash> {
+        let (user_id, address) = (text_at(self.users, row), text_at(self.addresses, row));
+        let mut found = self.raw_at(row).map(|raw| subjects.found_in_bytes(raw)).unwrap_or_default();
+        found.extend(subjects.found(text_at(self.sources, row), user_id.as_bytes(), address.as_bytes()));
+        found.extend(found_in_verdict(subjects, "reason", text_at(self.reasons, row)));
+        found.extend(found_in_verdict(subjects, "judge", text_at(self.judges, row)));
+        found
     }
 }
 
@@ -121,24 +173,18 @@ pub fn erase(content: &Bytes, whose: &Whose) -> Result<Option<ErasedFile>, FileE
 
 fn naming_columns(content: &Bytes) -> Result<impl RecordBatchReader + use<>, FileError> {
     let file = ParquetRecordBatchReaderBuilder::try_new(content.clone())?;
-    let columns = ProjectionMask::columns(file.parquet_schema(), NAMING);
+    let columns = ProjectionMask::columns(file.parquet_schema(), NAMING.into_iter().chain(["source"]));
     Ok(file.with_projection(columns).with_batch_size(ROWS_PER_BATCH).build()?)
 }
 
 /// For each row, whether it is erased.
 fn choose(rows: &RecordBatch, whose: &Whose) -> Result<Vec<bool>, FileError> {
-    let (users, addresses) = (texts(rows, "user_id")?, texts(rows, "ip_address")?);
-    let (raw, reasons, judges) = (binaries(rows, "raw")?, texts(rows, "reason")?, texts(rows, "judge")?);
-    let is_chosen = |row: usize| {
-        let raw = raw.filter(|raw| raw.is_valid(row)).map(|raw| raw.value(row));
-        let is_named = match whose {
-            Whose::Everyone { .. } => users.is_some() || raw.is_some(),
-            Whose::Subjects(subjects) => {
-                subjects.covers(text_at(users, row), text_at(addresses, row))
-                    || raw.is_some_and(|raw| subjects.is_in_bytes(raw))
-            }
-        };
-        is_named || whose.erases("reason", text_at(reasons, row)) || whose.erases("judge", text_at(judges, row))
+    let names = Names::of(rows)?;
+    let is_chosen = |row: usize| match whose {
+        Whose::Subjects(subjects) => !names.found(row, subjects).is_empty(),
+        Whose::Everyone { .. } => {
+            names.users.is_some() || names.raw_at(row).is_some() || whose.erases("reason", text_at(names.reasons, row))
+        }
     };
     Ok((0..rows.num_rows()).map(is_chosen).collect())
 }
@@ -240,7 +286,7 @@ fn text_at(column: Option<&StringArray>, row: usize) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use clicktally_privacy::Subject;
+    use clicktally_privacy::{Subject, SubjectKey};
     use clicktally_proto::click::encode::encode_record;
     use clicktally_proto::click::record::Click;
     use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
@@ -316,6 +362,19 @@ mod tests {
     }
 
     #[test]
+    fn a_limited_user_id_is_counted_and_erased_only_in_its_source() {
+        let of = |source: &str| Click { source: source.to_owned(), ..click("anna", "192.0.2.1") };
+        let before = file(&[of("east"), of("west"), of("west")]);
+        let named = ["dora", "anna"].map(|id| Subject::of(Subject::user(id).ok(), None, Some("east")).unwrap());
+        let (subjects, mut count) = (Subjects::of(&named), SubjectCount::default());
+        count.add_file(&before, &subjects).unwrap();
+        let matched = count.tally.matched(&SubjectKey::default().hashes(&named));
+        assert_eq!((count.matched, matched.records, matched.unmatched), (1, 2, vec![1]), "with a malformed record");
+        let after = erase(&before, &Whose::Subjects(Arc::new(subjects))).unwrap().unwrap();
+        assert_eq!((after.clicks, mentions(&after.content, "192.0.2.1")), (1, 2));
+    }
+
+    #[test]
     fn a_verdict_loses_a_reason_that_names_a_subject() {
         let verdict = |reason: &str| Verdict {
             click_id: 1 << 20,
@@ -326,7 +385,7 @@ mod tests {
             judge: "finance".to_owned(),
             ..Verdict::default()
         };
-        let values = ["anna clicks for money", "carl too", "burst"].map(|reason| verdict(reason).encode_to_vec());
+        let values = ["Click farm of anna.", "carl too", "burst"].map(|reason| verdict(reason).encode_to_vec());
         let before = encode_verdicts(0, &records(values)).unwrap().content.into();
         let after = erase(&before, &anna_and_bert()).unwrap().unwrap().content;
         assert_eq!(["anna", "carl", "finance"].map(|text| mentions(&after, text)), [0, 1, 3]);

@@ -16,6 +16,8 @@ pub enum FileError {
     MergeDiffers,
     #[error("a file without its personal fields would be billed differently, so it is kept: report this defect")]
     RewriteDiffers,
+    #[error("an archive file has other records than its name or its row says")]
+    OtherRecords,
     /// Count a smaller [`crate::scan::IdentityPart`].
     #[error("the clicks need {needed_bytes} bytes of memory, and {allowed_bytes} are allowed")]
     MemoryFull { needed_bytes: usize, allowed_bytes: usize },

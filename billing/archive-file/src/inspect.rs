@@ -1,44 +1,77 @@
 //! What a file holds, to compare with what the manifest says of it.
 
-use std::ops::RangeInclusive;
+use std::collections::BTreeSet;
+use std::ops::{Range, RangeInclusive};
 
-use arrow::array::AsArray;
-use arrow::datatypes::{UInt32Type, UInt64Type};
+use arrow::array::{AsArray, PrimitiveArray, RecordBatch};
+use arrow::datatypes::{ArrowPrimitiveType, UInt32Type, UInt64Type};
 use bytes::Bytes;
+use clicktally_proto::event_time::UnixMillis;
 use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 
+use crate::encode::DAY_MS;
 use crate::file_error::FileError;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FileFacts {
     pub rows: u64,
+    pub malformed_rows: u64,
     /// Where its first and its last record are in the log; `None` if there is no row.
     pub offsets: Option<RangeInclusive<u64>>,
     /// Each row lies behind the one before it in the log. So no click is there twice.
     pub is_in_order: bool,
+    /// `(earliest, latest)`; `None` if all rows are malformed.
+    pub event_times_ms: Option<(UnixMillis, UnixMillis)>,
+    /// The starts of the days of those times, in UTC.
+    pub days: BTreeSet<UnixMillis>,
+}
+
+impl FileFacts {
+    /// Its rows are in order, and between these offsets.
+    pub fn is_within(&self, span: &Range<u64>) -> bool {
+        self.is_in_order
+            && self.offsets.as_ref().is_none_or(|own| span.contains(own.start()) && span.contains(own.end()))
+    }
 }
 
 /// # Errors
 /// `Parquet`; `Columns`; `Mistyped`.
 pub fn inspect(content: &Bytes) -> Result<FileFacts, FileError> {
     let file = ParquetRecordBatchReaderBuilder::try_new(content.clone())?;
-    let places = ProjectionMask::columns(file.parquet_schema(), ["log_offset", "position"]);
-    let mut facts = FileFacts { rows: 0, offsets: None, is_in_order: true };
+    let wanted = ProjectionMask::columns(file.parquet_schema(), ["log_offset", "position", "event_time_ms"]);
+    let mut facts = FileFacts { is_in_order: true, ..FileFacts::default() };
     let mut last: Option<(u64, u32)> = None;
-    for rows in file.with_projection(places).build()? {
+    for rows in file.with_projection(wanted).build()? {
         let rows = rows?;
-        let offsets = rows.column_by_name("log_offset").and_then(|column| column.as_primitive_opt::<UInt64Type>());
-        let positions = rows.column_by_name("position").and_then(|column| column.as_primitive_opt::<UInt32Type>());
-        let offsets = offsets.ok_or(FileError::Mistyped("log_offset"))?.values();
-        let positions = positions.ok_or(FileError::Mistyped("position"))?.values();
-        for place in offsets.iter().copied().zip(positions.iter().copied()) {
+        let positions = numbers::<UInt32Type>(&rows, "position")?.values();
+        for place in offsets_in(&rows)?.iter().copied().zip(positions.iter().copied()) {
             facts.is_in_order &= last < Some(place);
             let first = facts.offsets.as_ref().map_or(place.0, |offsets| *offsets.start());
             facts.offsets = Some(first.min(place.0)..=place.0);
             last = Some(place);
         }
+        for time in numbers::<UInt64Type>(&rows, "event_time_ms")? {
+            let Some(time) = time else {
+                facts.malformed_rows += 1;
+                continue;
+            };
+            let (earliest, latest) = facts.event_times_ms.unwrap_or((time, time));
+            facts.event_times_ms = Some((earliest.min(time), latest.max(time)));
+            facts.days.insert(time - time % DAY_MS);
+        }
         facts.rows += rows.num_rows() as u64;
     }
     Ok(facts)
+}
+
+pub(crate) fn offsets_in(rows: &RecordBatch) -> Result<&[u64], FileError> {
+    Ok(numbers::<UInt64Type>(rows, "log_offset")?.values())
+}
+
+fn numbers<'a, T: ArrowPrimitiveType>(
+    rows: &'a RecordBatch,
+    name: &'static str,
+) -> Result<&'a PrimitiveArray<T>, FileError> {
+    rows.column_by_name(name).and_then(|column| column.as_primitive_opt()).ok_or(FileError::Mistyped(name))
 }

@@ -1,7 +1,9 @@
-//! Merges files that follow each other in the log into one.
+//! Makes one file of others that follow each other in the log.
 
 use std::ops::Range;
 
+use arrow::array::BooleanArray;
+use arrow::compute::filter_record_batch;
 use arrow::record_batch::{RecordBatch, RecordBatchReader};
 use bytes::Bytes;
 use parquet::arrow::ArrowWriter;
@@ -9,6 +11,7 @@ use parquet::arrow::arrow_reader::{ParquetRecordBatchReader, ParquetRecordBatchR
 
 use crate::encode::{ROWS_PER_BATCH, writer_properties};
 use crate::file_error::FileError;
+use crate::inspect::offsets_in;
 
 #[derive(Debug)]
 pub struct MergedFile {
@@ -39,6 +42,27 @@ pub fn merge(files: &[Bytes]) -> Result<Vec<MergedFile>, FileError> {
         merged.push(MergedFile { parts: parts.clone(), content });
     }
     Ok(merged)
+}
+
+/// One file with the rows that each of these files has between its offsets.
+///
+/// # Errors
+/// `Parquet`; `Mistyped`; `OtherRecords` without a part, or if their columns differ.
+pub fn cut(parts: &[(Bytes, Range<u64>)]) -> Result<Bytes, FileError> {
+    let schema = rows_of(&parts.first().ok_or(FileError::OtherRecords)?.0)?.schema();
+    let mut writer = ArrowWriter::try_new(Vec::new(), schema.clone(), Some(writer_properties()?))?;
+    for (part, offsets) in parts {
+        for rows in rows_of(part)? {
+            let rows = rows?;
+            if rows.schema().fields() != schema.fields() {
+                return Err(FileError::OtherRecords);
+            }
+            let is_within: BooleanArray =
+                offsets_in(&rows)?.iter().map(|offset| Some(offsets.contains(offset))).collect();
+            writer.write(&filter_record_batch(&rows, &is_within)?)?;
+        }
+    }
+    Ok(writer.into_inner()?.into())
 }
 
 pub(crate) fn rows_of(file: &Bytes) -> Result<ParquetRecordBatchReader, FileError> {
@@ -96,6 +120,15 @@ mod tests {
         assert_eq!(*parts, 0..4);
         assert_eq!(inspect(content).unwrap().rows, 20_001);
         require_same_rows(&[file(0..20_001)], content).unwrap();
+    }
+
+    #[test]
+    fn a_file_that_is_cut_from_others_has_the_rows_and_facts_of_the_first_one() {
+        let made = cut(&[(file(0..10), 5..9), (file(8..30), 9..20)]).unwrap();
+        require_same_rows(&[file(5..20)], &made).unwrap();
+        let facts = inspect(&made).unwrap();
+        assert_eq!((facts.rows, facts.malformed_rows, facts.event_times_ms), (15, 2, Some((9, 9))));
+        assert!(facts.is_within(&(5..20)) && !facts.is_within(&(6..20)) && !facts.is_within(&(5..19)));
     }
 
     #[test]

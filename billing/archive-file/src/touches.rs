@@ -1,18 +1,24 @@
 //! Touches: the valid clicks of a day, with only the numbers that attribution needs. The format is internal: the files
 //! are derived from the archive, and are made again when they are missing.
+//!
+//! A file holds each user's hash encrypted with the installation's key. Reading decrypts it, so neither the sample nor
+//! any other result depends on that key.
 
 use std::collections::HashSet;
+use std::hash::Hasher;
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray, UInt64Array};
 use arrow::datatypes::UInt64Type;
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
+use clicktally_privacy::SubjectKey;
 use foldhash::fast::FixedState;
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use parquet::basic::Encoding;
 use parquet::file::properties::WriterProperties;
+use siphasher::sip::SipHasher24;
 use twox_hash::XxHash64;
 
 use crate::file_error::FileError;
@@ -21,6 +27,8 @@ use crate::file_error::FileError;
 pub const TOUCH_COLUMNS: [&str; 6] = ["advertiser_id", "user_key", "event_time_ms", "click_id", "campaign_id", "ad_id"];
 pub const TOUCHES_FOLDER: &str = "touches";
 const ROWS_PER_BATCH: usize = 8_192;
+/// Four rounds make a strong pseudorandom permutation (Luby and Rackoff, 1988).
+const FEISTEL_ROUNDS: [u8; 4] = [0, 1, 2, 3];
 
 /// Touches sort into paths: by advertiser and user, then by time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,15 +52,41 @@ pub(crate) fn user_key_of_click(user_id: &str, click_id: u64) -> u64 {
     if user_id.is_empty() { XxHash64::oneshot(2, &click_id.to_le_bytes()) } else { user_key(user_id) }
 }
 
+/// Encrypts the keys of users: a Feistel network over SipHash.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct UserCipher(pub SubjectKey);
+
+impl UserCipher {
+    pub fn encrypt(&self, user_key: u64) -> u64 {
+        self.permute(user_key, FEISTEL_ROUNDS.into_iter())
+    }
+
+    fn decrypt(&self, stored: u64) -> u64 {
+        self.permute(stored, FEISTEL_ROUNDS.into_iter().rev())
+    }
+
+    fn permute(&self, block: u64, rounds: impl Iterator<Item = u8>) -> u64 {
+        let round = |block: u64, round: u8| {
+            let mut hasher = SipHasher24::new_with_key(&self.0.0);
+            // The hashes of subjects begin with other letters.
+            hasher.write(&[b't', round]);
+            hasher.write(&block.to_le_bytes()[..4]);
+            block.rotate_left(32) ^ (hasher.finish() >> 32)
+        };
+        rounds.fold(block, round).rotate_left(32)
+    }
+}
+
 /// Bit-packed and not compressed: each file is read on 31 nights, and hashes do not compress.
 ///
 /// # Errors
 /// `Parquet`.
-pub fn encode_touches(touches: &[Touch]) -> Result<Vec<u8>, FileError> {
+pub fn encode_touches(touches: &[Touch], cipher: UserCipher) -> Result<Vec<u8>, FileError> {
     let columns = TOUCH_COLUMNS.into_iter().enumerate().map(|(place, name)| {
         let values = touches.iter().map(|touch| {
-            [touch.advertiser_id, touch.user_key, touch.event_time_ms, touch.click_id, touch.campaign_id, touch.ad_id]
-                [place]
+            let Touch { advertiser_id, user_key, event_time_ms, click_id, campaign_id, ad_id } = *touch;
+            let value = [advertiser_id, user_key, event_time_ms, click_id, campaign_id, ad_id][place];
+            if name == "user_key" { cipher.encrypt(value) } else { value }
         });
         (name, Arc::new(UInt64Array::from_iter_values(values)) as ArrayRef, false)
     });
@@ -70,7 +104,9 @@ pub fn encode_touches(touches: &[Touch]) -> Result<Vec<u8>, FileError> {
 /// Which touches to read: those that meet any of the three conditions.
 #[derive(Debug, Clone, Default)]
 pub struct TouchSearch {
-    pub user_keys: HashSet<u64, FixedState>,
+    pub cipher: UserCipher,
+    /// Encrypted, so that only the rows that are found need decrypting.
+    pub stored_user_keys: HashSet<u64, FixedState>,
     pub click_ids: HashSet<u64, FixedState>,
     /// A sample of users: the keys below this one.
     pub user_keys_below: u64,
@@ -89,14 +125,14 @@ impl TouchSearch {
                 *column = &numbers.ok_or(FileError::Mistyped(name))?.values()[..];
             }
             let [advertisers, users, times, clicks, campaigns, ads] = columns;
-            for (row, (&user_key, &click_id)) in users.iter().zip(clicks).enumerate() {
-                if user_key < self.user_keys_below
-                    || self.user_keys.contains(&user_key)
+            for (row, (&stored, &click_id)) in users.iter().zip(clicks).enumerate() {
+                if (self.user_keys_below > 0 && self.cipher.decrypt(stored) < self.user_keys_below)
+                    || self.stored_user_keys.contains(&stored)
                     || self.click_ids.contains(&click_id)
                 {
                     found.push(Touch {
                         advertiser_id: advertisers[row],
-                        user_key,
+                        user_key: self.cipher.decrypt(stored),
                         event_time_ms: times[row],
                         click_id,
                         campaign_id: campaigns[row],
@@ -115,10 +151,33 @@ pub fn is_file_of_touches(name: &str) -> bool {
 }
 
 /// How many touches of a file belong to these users. A search for text misses them, because they hold a hash.
+/// Files of earlier releases, which are not encrypted, are searched too.
 ///
 /// # Errors
 /// `Parquet`; `Mistyped`.
-pub fn touches_of_users(content: Bytes, user_ids: &[String]) -> Result<u64, FileError> {
-    let user_keys = user_ids.iter().map(|user_id| user_key(user_id)).collect();
-    Ok(TouchSearch { user_keys, ..TouchSearch::default() }.find_in(content)?.len() as u64)
+pub fn touches_of_users(content: Bytes, user_ids: &[String], cipher: UserCipher) -> Result<u64, FileError> {
+    let user_keys = user_ids.iter().map(|user_id| user_key(user_id));
+    let stored_user_keys = user_keys.flat_map(|key| [cipher.encrypt(key), key]).collect();
+    Ok(TouchSearch { cipher, stored_user_keys, ..TouchSearch::default() }.find_in(content)?.len() as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_user_is_found_only_with_the_key_and_the_sample_does_not_depend_on_it() {
+        let touch = |click_id: u64| {
+            let user_key = user_key(&format!("user-{click_id}"));
+            Touch { advertiser_id: 1, user_key, event_time_ms: 2, click_id, campaign_id: 3, ad_id: 4 }
+        };
+        let mut touches: Vec<Touch> = (0..100).map(touch).collect();
+        let cipher = UserCipher(SubjectKey([7; 16]));
+        let file = Bytes::from(encode_touches(&touches, cipher).unwrap());
+        let found = |cipher| touches_of_users(file.clone(), &["user-42".to_owned()], cipher).unwrap();
+        assert_eq!([cipher, UserCipher::default()].map(found), [1, 0]);
+        let sample = TouchSearch { cipher, user_keys_below: u64::MAX / 3, ..TouchSearch::default() };
+        touches.retain(|touch| touch.user_key < u64::MAX / 3);
+        assert_eq!(sample.find_in(file).unwrap(), touches);
+    }
 }

@@ -6,6 +6,7 @@ use arrow::error::ArrowError;
 use clicktally_archive_file::FileError;
 use clicktally_database::DatabaseError;
 use clicktally_proto::click_log::LogError;
+use clicktally_proto::codec::CodecError;
 use clicktally_proto::next_move::{Failure, NextMove};
 use parquet::errors::ParquetError;
 use thiserror::Error;
@@ -20,7 +21,7 @@ pub enum ArchiveError {
     Log(#[from] LogError),
 
     // Retry.
-    #[error("object store: {0}")]
+    #[error("object store: {0}{remedy}", remedy = remedy_of_store(.0))]
     Store(#[from] object_store::Error),
     #[error(
         "the archive cannot write in {folder}: {source}; free space on that disk, or fix it. Nothing is lost \
@@ -39,6 +40,12 @@ pub enum ArchiveError {
     // Reject.
     #[error("'{url}' is not an archive location: {detail}; give a folder or s3://bucket/prefix")]
     StoreLocation { url: String, detail: String },
+    #[error("{file:?} is no damaged file of the archive: copy a name from the faults of `clicktally archive verify`")]
+    NotDamaged { file: String },
+    #[error(
+        "{user} is using the archive {location}: stop all nodes before a restore, or rehearse with a copy of the archive"
+    )]
+    InUse { location: String, user: String },
 
     // Halt.
     #[error(
@@ -46,12 +53,27 @@ pub enum ArchiveError {
          on every node, and move all files there, archive-id too"
     )]
     OtherArchive { location: String, detail: String },
+    #[error(
+        "a restored cluster has written {folder} in the archive: stop one of the two clusters; to keep this one, \
+         delete that folder"
+    )]
+    LaterJournal { folder: String },
+    #[error("a change of the catalogue cannot be encoded: {0}")]
+    JournalCodec(#[source] CodecError),
     #[error("the archive has read shard {shard} up to offset {due}, and its reader delivers offset {found} again")]
     OffsetRepeated { shard: u16, due: u64, found: u64 },
     #[error("the archive lacks offsets {from} to {to} of shard {shard}")]
     NotArchived { shard: u16, from: u64, to: u64 },
-    #[error("archive file {file} is not the one in the manifest (sha256 {found}, not {expected}); restore it")]
+    #[error(
+        "archive file {file} is not the one in the manifest (sha256 {found}, not {expected}); restore it from a copy, or \
+         run `clicktally archive repair --damaged` with its name"
+    )]
     FileChanged { file: String, expected: String, found: String },
+    #[error(
+        "archive file {file} has records that the manifest lacks, so no erasure reaches it: run `clicktally archive \
+         repair`, and then `clicktally archive give-up` if the file remains"
+    )]
+    Leftover { file: String },
     #[error(transparent)]
     File(#[from] FileError),
     #[error("an amount or a count overflows: {0}")]
@@ -97,11 +119,14 @@ impl ArchiveError {
             E::Folder { .. } | E::TemporaryFile { .. } | E::ArchiveBehind { .. } | E::FarBehind { .. } => {
                 NextMove::Retry
             }
-            E::StoreLocation { .. } => NextMove::Reject,
+            E::StoreLocation { .. } | E::NotDamaged { .. } | E::InUse { .. } => NextMove::Reject,
             E::OtherArchive { .. }
+            | E::LaterJournal { .. }
+            | E::JournalCodec(_)
             | E::OffsetRepeated { .. }
             | E::NotArchived { .. }
             | E::FileChanged { .. }
+            | E::Leftover { .. }
             | E::File(_)
             | E::Overflow(_)
             | E::Worker(_)
@@ -109,6 +134,11 @@ impl ArchiveError {
             | E::FetcherThread(_) => NextMove::Halt,
         }
     }
+}
+
+fn remedy_of_store(error: &object_store::Error) -> &'static str {
+    let is_gone = matches!(error, object_store::Error::NotFound { .. });
+    if is_gone { "; put the file back from a copy, or run `clicktally archive repair`" } else { "" }
 }
 
 /// The client has retried what passes already; what names the request or the credentials does not pass.

@@ -77,7 +77,7 @@ impl ArchiveStore {
 
     async fn require_file(&self, file: Option<String>) -> Result<(), ArchiveError> {
         match file {
-            Some(file) if !self.has(&file).await? => {
+            Some(file) if self.size(&file).await?.is_none() => {
                 Err(self.other_archive(format!("it lacks {file}, the newest file of the manifest")))
             }
             _ => Ok(()),

@@ -11,12 +11,16 @@ mod identity;
 mod sample_file;
 mod store;
 
+mod catalogue_journal;
+mod roll_call;
 mod write;
 
 mod read;
 
+pub use catalogue_journal::{CatalogueJournal, JournalPosition, Journaled};
 pub use error::ArchiveError;
 pub use off_thread::off_thread;
 pub use read::*;
+pub use roll_call::ROLL_CALL_POLL;
 pub use store::{ArchiveStore, require_hash, sha256_of};
 pub use write::*;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use clicktally_database::LockSession;
 use clicktally_database::billing::ManifestFile;
 use clicktally_database::billing::archive_identity::ArchiveIdentity;
 use futures::{StreamExt, TryStreamExt};
@@ -117,10 +118,11 @@ impl ArchiveStore {
         ArchiveError::OtherArchive { location: self.location.to_string(), detail }
     }
 
-    pub(crate) async fn has(&self, name: &str) -> Result<bool, ArchiveError> {
+    /// `None`: the store has no such file.
+    pub(crate) async fn size(&self, name: &str) -> Result<Option<u64>, ArchiveError> {
         match self.objects.head(&self.path(name)).await {
-            Err(object_store::Error::NotFound { .. }) => Ok(false),
-            found => Ok(found.map(|_| true)?),
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            found => Ok(Some(found?.size)),
         }
     }
 
@@ -167,10 +169,33 @@ impl ArchiveStore {
 
     /// The names of all files in a folder, and in those below it.
     pub async fn files(&self, folder: &str) -> Result<Vec<String>, ArchiveError> {
+        Ok(self.sizes(folder).await?.into_iter().map(|(name, _)| name).collect())
+    }
+
+    /// The same, each with its bytes.
+    pub(crate) async fn sizes(&self, folder: &str) -> Result<Vec<(String, u64)>, ArchiveError> {
         let name =
             |path: ObjectPath| path.parts().skip(self.prefix.parts().count()).collect::<ObjectPath>().to_string();
-        let files = self.objects.list(Some(&self.path(folder))).map_ok(|file| name(file.location));
+        let files = self.objects.list(Some(&self.path(folder))).map_ok(|file| (name(file.location), file.size));
         Ok(files.try_collect().await?)
+    }
+
+    /// Writes a file that takes the place of others, and reads it back. `session` is the compactor's.
+    pub(crate) async fn put_verified(
+        &self,
+        session: &mut LockSession,
+        name: &str,
+        content: Bytes,
+        sha256: &str,
+    ) -> Result<(), ArchiveError> {
+        // A dead session has lost the lock: another one may be writing a file of this name already.
+        session.require_held().await?;
+        self.put(name, content.into()).await?;
+        let found = self.sha256(name).await?;
+        if found == sha256 {
+            return Ok(());
+        }
+        Err(ArchiveError::FileChanged { file: name.to_owned(), expected: sha256.to_owned(), found })
     }
 
     /// A file that is gone already is no error.

@@ -26,6 +26,8 @@ pub enum AdvisoryLock {
     WindowWriter = 7_001,
     /// Carries campaign terms into `catalog`.
     CatalogWriter = 7_002,
+    /// Writes the journal of the catalogue into the archive: "jour" in ASCII.
+    CatalogueJournal = 0x6a6f_7572,
     /// Writes the archive: "arch" in ASCII.
     Archiver = 0x6172_6368,
     /// Writes the archive of verdicts: "verd" in ASCII.

@@ -3,19 +3,25 @@
 //! Every function fails with `Sql` or `OutOfRange`.
 
 use chrono::{DateTime, Utc};
+use clicktally_privacy::matched::Matched;
 use clicktally_privacy::request::{Request, RequestKind};
 use clicktally_privacy::{Hidden, SubjectHash, SubjectKey};
 use futures::TryStreamExt;
 use sqlx::postgres::PgRow;
 use sqlx::{AssertSqlSafe, Row};
 
-use crate::column::{from_bigint, from_timestamp, to_text, to_timestamp};
+use crate::column::{from_bigint, from_timestamp, to_bigint, to_text, to_timestamp};
 use crate::connection::Database;
 use crate::error::DatabaseError;
 use crate::row_stream::yielding;
 
 const REQUESTS: &str = "SELECT id, kind, requested_at, length(subjects)::bigint / 16 AS subjects, is_open, erased_at,
-    last_copy_gone_at, receipt, receipt_key FROM audit.privacy_request";
+    last_copy_gone_at, receipt, receipt_key, matched_records, cardinality(unmatched)::bigint AS unmatched_subjects,
+    unmatched FROM audit.privacy_request";
+/// A request may have a million unmatched subjects, so a list has only the first of each.
+const FIRST_UNMATCHED: &str = "unmatched[1:100] AS unmatched FROM";
+/// The first migration of the release that knows user ids with a source.
+const SOURCES_MIGRATION: i64 = 65;
 
 /// The key of the hashes, then the seed of the key that signs receipts.
 #[derive(Clone, Copy)]
@@ -42,8 +48,20 @@ pub async fn keep_secret(database: &Database, offered: Secret) -> Result<Secret,
     Secret::of(sqlx::query_scalar(sql).bind(&offered.0[..]).fetch_one(database.pool()).await?)
 }
 
+/// Whether a node of a release that ignores user ids with a source may still run.
+pub async fn may_ignore_sources(database: &Database) -> Result<bool, DatabaseError> {
+    Ok(database.unfinalized_migrations().await?.contains(&SOURCES_MIGRATION))
+}
+
+/// `None`: nothing has needed one yet.
+pub async fn stored_secret(database: &Database) -> Result<Option<Secret>, DatabaseError> {
+    let secret = sqlx::query_scalar("SELECT secret FROM audit.privacy_key").fetch_optional(database.pool()).await?;
+    secret.map(Secret::of).transpose()
+}
+
 /// Adds a request, or updates its state. Call [`keep_secret`] first.
 pub async fn save_request(database: &Database, request: &Request, hashes: &[SubjectHash]) -> Result<(), DatabaseError> {
+    let matched = request.matched.as_ref();
     let mut transaction = database.pool().begin().await?;
     // The lock orders the numbers by commit. The clock keeps them growing after PostgreSQL has lost commits.
     sqlx::query("SELECT FROM audit.privacy_key FOR UPDATE").execute(&mut *transaction).await?;
@@ -51,10 +69,11 @@ pub async fn save_request(database: &Database, request: &Request, hashes: &[Subj
         "INSERT INTO audit.privacy_request
          SELECT greatest(max(number) + 1, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint),
              $1::text, $2::text, $3::timestamptz, $4::bytea, $5::boolean, $6::timestamptz, $7::timestamptz, $8::text,
-             $9::text
+             $9::text, $10::bigint, $11::integer[]
          FROM audit.privacy_request
          ON CONFLICT (id) DO UPDATE
-         SET is_open = $5, erased_at = $6, last_copy_gone_at = $7, receipt = $8, receipt_key = $9",
+         SET is_open = $5, erased_at = $6, last_copy_gone_at = $7, receipt = $8, receipt_key = $9,
+             matched_records = $10, unmatched = $11",
     )
     .bind(request.id.as_str())
     .bind(request.kind.as_str())
@@ -65,6 +84,8 @@ pub async fn save_request(database: &Database, request: &Request, hashes: &[Subj
     .bind(request.last_copy_gone_at_ms.map(to_timestamp).transpose()?)
     .bind(request.receipt.as_deref())
     .bind(request.receipt_key.as_deref())
+    .bind(matched.map(|matched| to_bigint(matched.records, "matched records")).transpose()?)
+    .bind(matched.map(|matched| matched.unmatched.iter().map(|position| position.cast_signed()).collect::<Vec<_>>()))
     .execute(&mut *transaction)
     .await?;
     Ok(transaction.commit().await?)
@@ -81,8 +102,9 @@ pub async fn list_erasures(
     after: Option<&str>,
     limit: u32,
 ) -> Result<Vec<Request>, DatabaseError> {
+    let requests = REQUESTS.replace("unmatched FROM", FIRST_UNMATCHED);
     let sql = format!(
-        "{REQUESTS} WHERE kind = 'erasure'
+        "{requests} WHERE kind = 'erasure'
              AND ($1::text IS NULL OR number < (SELECT number FROM audit.privacy_request WHERE id = $1))
          ORDER BY number DESC LIMIT $2"
     );
@@ -114,6 +136,11 @@ pub async fn reopen_erasures(database: &Database) -> Result<(), DatabaseError> {
     Ok(())
 }
 
+pub async fn find_secret(database: &Database) -> Result<Option<Secret>, DatabaseError> {
+    let found = sqlx::query_scalar("SELECT secret FROM audit.privacy_key").fetch_optional(database.pool()).await?;
+    found.map(Secret::of).transpose()
+}
+
 /// Adds the requests that `hidden` lacks.
 pub async fn refresh_hidden(database: &Database, hidden: &Hidden) -> Result<(), DatabaseError> {
     let sql = "SELECT number, kind, subjects, secret FROM audit.privacy_request, audit.privacy_key
@@ -126,7 +153,7 @@ pub async fn refresh_hidden(database: &Database, hidden: &Hidden) -> Result<(), 
     Ok(())
 }
 
-/// A request as a secondary region copies it.
+/// A request as a secondary region copies it. The region counts its own matches.
 pub struct NumberedRequest {
     pub number: i64,
     pub request: Request,
@@ -138,7 +165,7 @@ pub struct NumberedRequest {
 /// The next requests in order: at most 1,000, and none that begins beyond 1 MiB of hashes.
 pub async fn requests_after(database: &Database, number: i64) -> Result<Vec<NumberedRequest>, DatabaseError> {
     let sql = "SELECT number, id, kind, requested_at, length(subjects)::bigint / 16 AS subjects, subjects AS hashes,
-            is_open, erased_at, last_copy_gone_at, receipt, receipt_key, secret
+            is_open, erased_at, last_copy_gone_at, receipt, receipt_key, secret, NULL::bigint AS matched_records
         FROM audit.privacy_key, (
             SELECT *, sum(length(subjects)) OVER (ORDER BY number) - length(subjects) AS bytes_before
             FROM audit.privacy_request WHERE number > $1 ORDER BY number LIMIT 1000) AS page
@@ -169,6 +196,15 @@ fn kind_of(row: &PgRow) -> Result<RequestKind, DatabaseError> {
     Ok(if is_erasure { RequestKind::Erasure } else { RequestKind::OptOut })
 }
 
+fn matched_of(row: &PgRow) -> Result<Option<Matched>, DatabaseError> {
+    let Some(records) = row.try_get::<Option<i64>, _>("matched_records")? else { return Ok(None) };
+    Ok(Some(Matched {
+        records: from_bigint(records, "matched records")?,
+        unmatched_subjects: from_bigint(row.try_get("unmatched_subjects")?, "unmatched subjects")?,
+        unmatched: row.try_get::<Vec<i32>, _>("unmatched")?.into_iter().map(i32::cast_unsigned).collect(),
+    }))
+}
+
 fn request_of(row: &PgRow) -> Result<Request, DatabaseError> {
     let time = |name: &str| -> Result<Option<u64>, DatabaseError> {
         row.try_get::<Option<DateTime<Utc>>, _>(name)?.map(from_timestamp).transpose()
@@ -183,5 +219,6 @@ fn request_of(row: &PgRow) -> Result<Request, DatabaseError> {
         last_copy_gone_at_ms: time("last_copy_gone_at")?,
         receipt: row.try_get("receipt")?,
         receipt_key: row.try_get("receipt_key")?,
+        matched: matched_of(row)?,
     })
 }

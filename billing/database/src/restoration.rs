@@ -6,18 +6,17 @@ use clicktally_proto::delivery::Delivery;
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::log_id::LogId;
+use sqlx::Row;
 use sqlx::postgres::PgRow;
 use sqlx::types::Json;
-use sqlx::{Connection, Row};
 
 use crate::audit::Generation;
 use crate::audit::cluster::claim;
-use crate::billing::manifest::insert_file;
-use crate::billing::{ArchivedStream, NewFile};
+use crate::billing::ArchivedStream;
+use crate::catalog::ExportedRevision;
 use crate::column::{from_bigint, from_timestamp, generation_to_integer, to_currency};
 use crate::connection::Database;
 use crate::error::DatabaseError;
-use crate::locks::{AdvisoryLock, LockSession};
 
 /// The cluster that owns the database. `None`: no cluster with an id has claimed it.
 ///
@@ -30,17 +29,6 @@ pub async fn owner(database: &Database) -> Result<Option<ClusterId>, DatabaseErr
     let newest = sqlx::query_scalar("SELECT cluster_id FROM audit.cluster ORDER BY generation DESC LIMIT 1");
     let id: Option<Option<Vec<u8>>> = newest.fetch_optional(database.pool()).await?;
     Ok(id.flatten().and_then(|id| ClusterId::from_bytes(&id)))
-}
-
-/// One revision of a campaign, with all that its group needs to take it back.
-#[derive(Debug, Clone)]
-pub struct ExportedRevision {
-    /// As its cluster counts it.
-    pub revision: u64,
-    pub terms: CampaignTerms,
-    pub delivery: Option<Delivery>,
-    /// The string ids of the campaign and its advertiser.
-    pub texts: Vec<TextId>,
 }
 
 /// The cluster's terms of all groups above this revision, in the order of their revisions.
@@ -121,40 +109,6 @@ pub async fn archived_logs(database: &Database) -> Result<Vec<LogId>, DatabaseEr
     let all = "SELECT log_id FROM billing.log_generation WHERE stream = 'clicks' ORDER BY generation";
     let ids: Vec<String> = sqlx::query_scalar(all).fetch_all(database.pool()).await?;
     ids.iter().map(|id| id.parse().map_err(|_| DatabaseError::OutOfRange("the id of a topic"))).collect()
-}
-
-/// Changes the manifest of one shard in one transaction. `replaced`: files that leave it, each with a file that has
-/// its rows now. The caller answers for the result, because a merged file may reach beyond the parts that are known.
-///
-/// # Errors
-/// `Sql`; `ManifestRefused`; `OutOfRange`.
-pub async fn relink_files(
-    session: &mut LockSession,
-    replaced: &[(&str, &str)],
-    added: &[NewFile],
-) -> Result<(), DatabaseError> {
-    assert_eq!(session.lock(), AdvisoryLock::Compactor, "no file is merged or deleted meanwhile");
-    let mut transaction = session.connection().begin().await?;
-    sqlx::raw_sql("ALTER TABLE billing.archive_manifest DISABLE TRIGGER USER").execute(&mut *transaction).await?;
-    for (file, successor) in replaced {
-        sqlx::query(
-            "WITH gone AS (DELETE FROM billing.archive_manifest WHERE file = $1 RETURNING *),
-                parts AS (UPDATE billing.replaced_file SET replaced_by = $2 WHERE replaced_by = $1)
-             INSERT INTO billing.replaced_file SELECT *, $2 FROM gone",
-        )
-        .bind(*file)
-        .bind(*successor)
-        .execute(&mut *transaction)
-        .await?;
-    }
-    for new in added {
-        let part = sqlx::query("DELETE FROM billing.replaced_file WHERE file = $1").bind(&new.file);
-        part.execute(&mut *transaction).await?;
-        insert_file(&mut transaction, new).await?;
-    }
-    let end = "SET CONSTRAINTS ALL IMMEDIATE; ALTER TABLE billing.archive_manifest ENABLE TRIGGER USER";
-    sqlx::raw_sql(end).execute(&mut *transaction).await?;
-    Ok(transaction.commit().await?)
 }
 
 /// The window writer reads its topics from their beginning: those of another Kafka have other offsets.

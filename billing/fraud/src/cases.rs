@@ -22,13 +22,30 @@ use foldhash::fast::FixedState;
 use prost::Message;
 
 use crate::day_files::Visitor;
+use crate::erased::Erased;
 use crate::findings_file::{FindingsFile, FoundClick};
 use crate::outcome::Outcome;
 use crate::ruling::{Captured, Case, Found, Grounds, NIGHTLY_JUDGE, RESCORE_JUDGE, Ruling};
 use crate::search::{denial, evidence_today, is_of_lists};
 
-/// For each generation and shard, the offset below which a final run has billed the clicks.
+/// For each generation and shard, the offset below which a run has billed the clicks.
 pub(crate) type BilledOffsets = BTreeMap<(u32, u32), u64>;
+
+fn is_among(billed: &BilledOffsets, click: &Logged<ArchivedClick<'_>>) -> bool {
+    billed.get(&(click.place.generation, click.place.partition.0.into())).is_some_and(|end| click.place.offset < *end)
+}
+
+/// What keeps an erasure from changing the rulings of earlier reviews.
+#[derive(Default)]
+pub(crate) struct Precedent {
+    pub(crate) erased: Erased,
+    /// The erased clicks that have a verdict.
+    pub(crate) marked: Erased,
+    /// The clicks of the newest run, which may be a draft. A review has judged them before it.
+    pub(crate) reviewed: BilledOffsets,
+    /// The clicks of the first final run. They may have convicted a later click without getting a verdict.
+    pub(crate) first_billed: Option<BilledOffsets>,
+}
 
 /// The findings and verdicts of one part of the click ids.
 #[derive(Default)]
@@ -41,13 +58,22 @@ pub(crate) struct Known {
 
 impl Known {
     pub(crate) fn of_findings(part: (u64, u64), findings: &FindingsFile) -> Result<Known, ArchiveError> {
-        let mut known = Known { part, ..Known::default() };
+        let mut known = Known::of_part(part);
         findings.read(|click, found| {
             if known.is_in_part(click.click_id) {
                 known.found.insert(click, found);
             }
         })?;
         Ok(known)
+    }
+
+    pub(crate) fn of_part(part: (u64, u64)) -> Known {
+        Known { part, ..Known::default() }
+    }
+
+    /// Without a finding.
+    pub(crate) fn case_of(&self, click: &Logged<ArchivedClick<'_>>) -> Case {
+        Case::of(&self.verdicts, click.value.click_id, click.value.campaign_id, click.place.partition)
     }
 
     fn is_in_part(&self, click_id: u64) -> bool {
@@ -71,7 +97,9 @@ pub(crate) struct Policy {
     pub(crate) may_clear: bool,
     pub(crate) is_rescore: bool,
     pub(crate) lists: Arc<Lists>,
+    /// The clicks of the newest final run.
     pub(crate) billed: BilledOffsets,
+    pub(crate) precedent: Precedent,
     /// Only offsets of this generation are positions in the raw log.
     pub(crate) log_generation: u32,
     pub(crate) now_ms: UnixMillis,
@@ -86,6 +114,29 @@ impl Policy {
         let reason = of_evidence(click.evidence).unwrap_or(Reason::Robot);
         let is_still_invalid = is_invalid_with(evidence_today(click, self.is_rescore.then_some(&*self.lists)));
         if is_still_invalid { Captured::Invalid(reason) } else { Captured::Delisted(reason) }
+    }
+
+    /// Whether the ruling might be another one if no click had been erased since an earlier review.
+    fn may_follow_from_erasure(
+        &self,
+        sighting: &Sighting<'_>,
+        click: &Logged<ArchivedClick<'_>>,
+        case: &Case,
+        ruling: Ruling,
+    ) -> bool {
+        let Precedent { erased, marked, reviewed, first_billed } = &self.precedent;
+        match ruling {
+            Ruling::Keep => false,
+            Ruling::Valid => {
+                let is_late = first_billed.as_ref().is_some_and(|billed| !is_among(billed, click));
+                let witnesses = if is_late { erased } else { marked };
+                case.reason().is_some_and(|reason| witnesses.may_have_convicted(sighting, reason))
+            }
+            Ruling::Mark(found) | Ruling::Invalid(found) => {
+                let was_acquitted = !case.is_marked && (self.is_rescore || is_among(reviewed, click));
+                was_acquitted && erased.may_have_acquitted(sighting, found.reason)
+            }
+        }
     }
 
     fn verdict(
@@ -144,8 +195,10 @@ impl Visitor for Cases {
     fn see_click(&mut self, sighting: &Sighting<'_>, click: &Logged<ArchivedClick<'_>>) {
         let (policy, known) = (&*self.policy, &*self.known);
         let Sighting { click_id, campaign_id, shard, .. } = *sighting;
-        let mut case = Case::of(&known.verdicts, click_id, campaign_id, click.place.partition);
-        case.found = known.found.get(&FoundClick { click_id, campaign_id, shard }).copied();
+        let mut case = known.case_of(click);
+        // A model would judge an erased click by the fields that it lacks.
+        let found = known.found.get(&FoundClick { click_id, campaign_id, shard });
+        case.found = found.copied().filter(|_| !click.value.is_erased);
         // The rules leave lists and tokens to capture, which may have had other lists, or have only observed.
         let unproven = sighting.suspected.filter(|reason| !is_of_lists(*reason));
         if let Some(reason) = unproven.or_else(|| denial(sighting, &policy.lists)) {
@@ -153,12 +206,16 @@ impl Visitor for Cases {
         }
         case.is_marked |= sighting.suspected.is_some();
         let captured = policy.captured(sighting);
-        let billed_to = policy.billed.get(&(click.place.generation, sighting.shard));
-        let is_billed = billed_to.is_some_and(|end| sighting.offset < *end);
+        let is_billed = is_among(&policy.billed, click);
         // An erasure may have removed what the click was found by.
         let is_anonymous = sighting.user_id.is_empty() && sighting.ip_address.is_empty();
         let may_clear = policy.may_clear && !is_anonymous;
-        let ruling = if is_billed { Ruling::Keep } else { case.rule(captured, policy.mode, may_clear) };
+        let mut ruling = if is_billed { Ruling::Keep } else { case.rule(captured, policy.mode, may_clear) };
+        if policy.may_follow_from_erasure(sighting, click, &case, ruling) {
+            self.outcome.withheld_clicks += 1;
+            case.found = None;
+            ruling = Ruling::Keep;
+        }
         self.outcome.count(sighting, case.mark(captured, ruling));
         let found = match ruling {
             Ruling::Keep => return,

@@ -2,10 +2,13 @@
 //!
 //! *Reads* the day's clicks and verdicts in the archive. *Writes* verdicts of the tier `nightly` to their topic, the
 //! day's rates, and models. *Promises*: a verdict is written only if it changes something, and never over a person's.
-//! Clicks that a final run has billed are judged again only by a rescore. *On restart*: run it again.
+//! Clicks that a final run has billed are judged again only by a rescore. An erasure changes no earlier ruling.
+//! *On restart*: run it again.
 
 mod cases;
 mod day_files;
+mod erased;
+mod erased_search;
 mod error;
 mod findings_file;
 mod invalid_clicks;

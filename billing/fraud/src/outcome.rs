@@ -32,6 +32,8 @@ pub struct ReviewedDay {
     pub clicks: u64,
     /// Clicks that were not judged, because they did not fit into memory.
     pub unjudged_clicks: u64,
+    /// Clicks that stay as they are, because their change might follow from erased or lost clicks.
+    pub withheld_clicks: u64,
     /// How many were written, or would be.
     pub verdicts: u64,
     /// Only those with a change.
@@ -66,6 +68,7 @@ pub(crate) struct Outcome {
     /// Room for the digits of a campaign.
     digits: String,
     pub(crate) clicks: u64,
+    pub(crate) withheld_clicks: u64,
 }
 
 impl Outcome {
@@ -91,6 +94,7 @@ impl Outcome {
     /// Adds the outcome of other clicks.
     pub(crate) fn merge(&mut self, other: Outcome) {
         self.clicks += other.clicks;
+        self.withheld_clicks += other.withheld_clicks;
         for (names, others) in self.rates.iter_mut().zip(other.rates) {
             for (name, marks) in BTreeMap::from_iter(others) {
                 marks.into_iter().for_each(|(mark, clicks)| add_rate(names, &name, mark, clicks));

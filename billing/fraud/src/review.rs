@@ -13,8 +13,9 @@ use clicktally_archive::off_thread;
 use clicktally_archive::{ArchiveStore, Reader, verdict_end_offsets, wait_until_archived};
 use clicktally_archive_file::RankedVerdict;
 use clicktally_database::billing::TermsTimeline;
+use clicktally_database::billing::expired_files::{lacks_files, require_unexpired};
 use clicktally_database::billing::{
-    ArchivedStream, ManifestFile, files_of_run, log_generations, newest_final_revision,
+    ArchivedStream, ManifestFile, files_of_newest_run, files_of_run, log_generations, newest_final_revision,
 };
 use clicktally_database::catalog::all_terms;
 use clicktally_database::fraud::write_day_rates;
@@ -29,8 +30,10 @@ use clicktally_proto::click_log::VERDICTS;
 use clicktally_proto::clock::Clock;
 use futures::future::try_join_all;
 
-use crate::cases::{BilledOffsets, Cases, Known, Policy};
+use crate::cases::{BilledOffsets, Cases, Known, Policy, Precedent};
 use crate::day_files::DayFiles;
+use crate::erased::Erased;
+use crate::erased_search::find_erased;
 use crate::error::FraudError;
 use crate::findings_file::FoundClick;
 use crate::models;
@@ -95,7 +98,7 @@ impl Reviewer {
     /// Judges every click of the day again, also if it is final. The next run of the day writes the memos.
     ///
     /// # Errors
-    /// `NotRescored`; any error of the archive, the log or the models. Repeating the call completes it.
+    /// `NotRescored`; `DayExpired`; any error of the archive, the log or the models. Repeating the call completes it.
     #[clicktally_proto::boxed]
     pub async fn rescore(
         &self,
@@ -106,6 +109,7 @@ impl Reviewer {
         options: &ReadOptions,
         clock: &dyn Clock,
     ) -> Result<ReviewedDay, FraudError> {
+        require_unexpired(database, day).await?;
         if self.mode == Mode::Off {
             return Err(FraudError::NotRescored { day, reason: "[fraud] mode is off; set it to observe or enforce" });
         }
@@ -157,6 +161,7 @@ impl Reviewer {
         let bytes = shard_rows.saturating_mul(CLICK_BYTES).saturating_add(findings.findings as u64 * FOUND_BYTES);
         let bytes = bytes.saturating_add(rows(&files.verdicts).saturating_mul(VERDICT_BYTES));
         let parts = bytes.div_ceil(options.memory_bytes_max.max(1) as u64).max(1);
+        let precedent = precedent(database, &files, day, (!is_rescore).then_some(&billed), parts, options).await?;
         let policy = Arc::new(Policy {
             day,
             mode: self.mode,
@@ -164,6 +169,7 @@ impl Reviewer {
             is_rescore,
             lists,
             billed,
+            precedent,
             log_generation: log_generations(database, ArchivedStream::Clicks).await?.newest(),
             now_ms: clock.now_ms(),
         });
@@ -191,10 +197,19 @@ impl Reviewer {
         if !is_dry_run && day.end_ms() <= policy.now_ms {
             write_day_rates(database, day, &outcome.tallies(day)).await?;
         }
-        let clicks = outcome.clicks;
+        let Outcome { clicks, withheld_clicks, .. } = outcome;
         tracing::info!(%day, mode = self.mode.as_str(), clicks, verdicts, is_dry_run, "reviewed for fraud");
         let campaigns = outcome.into_changes(database).await?;
-        Ok(Some(ReviewedDay { day, mode: self.mode, is_dry_run, clicks, unjudged_clicks, verdicts, campaigns }))
+        Ok(Some(ReviewedDay {
+            day,
+            mode: self.mode,
+            is_dry_run,
+            clicks,
+            unjudged_clicks,
+            withheld_clicks,
+            verdicts,
+            campaigns,
+        }))
     }
 }
 
@@ -218,17 +233,52 @@ async fn rule(
     Ok((cases.outcome, verdicts))
 }
 
+/// `billed`: the clicks that the review leaves alone; `None` for a rescore. The first review of a click reads nothing.
+async fn precedent(
+    database: &Database,
+    files: &DayFiles<'_>,
+    day: Day,
+    billed: Option<&BilledOffsets>,
+    parts: u64,
+    options: &ReadOptions,
+) -> Result<Precedent, FraudError> {
+    let reviewed = offsets_of(&files_of_newest_run(database, day).await?.unwrap_or_default());
+    if billed == Some(&reviewed) {
+        return Ok(Precedent::default());
+    }
+    if lacks_files(database, ArchivedStream::Clicks, day).await? {
+        return Ok(Precedent { erased: Erased::anywhere(), marked: Erased::anywhere(), reviewed, first_billed: None });
+    }
+    let mut precedent =
+        Precedent { erased: find_erased(files, None, options).await?, reviewed, ..Precedent::default() };
+    // Only a rescore clears clicks.
+    if billed.is_some() || precedent.erased.is_empty() {
+        return Ok(precedent);
+    }
+    for part in 0..parts {
+        let known = files.show_verdicts(Known::of_part((part, parts))).await?;
+        precedent.marked.merge(find_erased(files, Some(Arc::new(known)), options).await?);
+    }
+    if newest_final_revision(database, day).await?.is_some() {
+        precedent.first_billed = Some(offsets_of(&files_of_run(database, day, 1).await?));
+    }
+    Ok(precedent)
+}
+
 fn place_of(file: &ManifestFile) -> (u32, u32) {
     (file.log_generation, file.shard.0.into())
 }
 
 async fn billed_offsets(database: &Database, day: Day) -> Result<BilledOffsets, FraudError> {
     let Some(revision) = newest_final_revision(database, day).await? else { return Ok(BilledOffsets::new()) };
-    let files = files_of_run(database, day, revision).await?;
+    Ok(offsets_of(&files_of_run(database, day, revision).await?))
+}
+
+fn offsets_of(files: &[ManifestFile]) -> BilledOffsets {
     let mut billed = BilledOffsets::new();
     // They are in order of offset, so the last one of a shard stays.
     for file in files.iter().filter(|file| file.stream == ArchivedStream::Clicks) {
         billed.insert(place_of(file), file.offset_to);
     }
-    Ok(billed)
+    billed
 }

@@ -69,6 +69,16 @@ impl Case {
         Case { found: None, in_force, is_marked: verdicts.observed(click_id, campaign_id, shard).is_some() }
     }
 
+    /// Of any judge, and also one that only observes.
+    pub(crate) fn has_verdict(&self) -> bool {
+        self.in_force.is_some() || self.is_marked
+    }
+
+    /// The reason of the verdict in force. `None` also for a free text.
+    pub(crate) fn reason(&self) -> Option<Reason> {
+        self.in_force.and_then(|(_, grounds)| grounds.reason)
+    }
+
     /// `may_clear`: a click without a finding becomes valid again, if this product had taken it off the bill.
     pub(crate) fn rule(&self, captured: Captured, mode: Mode, may_clear: bool) -> Ruling {
         if self.is_reviewed() {
@@ -97,12 +107,9 @@ impl Case {
         };
         match ruling {
             Ruling::Invalid(found) => Some((found.reason, true)),
-            Ruling::Keep if self.is_invalid(captured) => self
-                .in_force
-                .and_then(|(_, grounds)| grounds.reason)
-                .or(at_capture)
-                .or(found)
-                .map(|reason| (reason, true)),
+            Ruling::Keep if self.is_invalid(captured) => {
+                self.reason().or(at_capture).or(found).map(|reason| (reason, true))
+            }
             _ if self.is_reviewed() => None,
             _ => found.map(|reason| (reason, false)),
         }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use clicktally_archive::{ArchiveStore, Reader, RowStream, Scope};
-use clicktally_archive_file::FileError;
 use clicktally_archive_file::rows::{ArchivedClick, ClickIds, Fields, Filter, Logged, Rows, Selection};
+use clicktally_archive_file::{FileError, found_in_verdict};
 use clicktally_attribution::conversion::Conversion;
 use clicktally_database::Database;
 use clicktally_database::privacy::load_hidden;
@@ -14,6 +14,8 @@ use clicktally_ports::privacy::{
     Export, ExportedClick, ExportedConversion, ExportedRecord, ExportedVerdict, PrivacyExport, Purpose, Unexported,
 };
 use clicktally_privacy::{Subject, Subjects};
+use clicktally_proto::click::json_click::ALIASES;
+use clicktally_proto::click::json_object::{JsonError, JsonObject};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::TextId;
@@ -61,7 +63,7 @@ impl Exporter {
                 collect(reader.verdicts(Scope::default(), select(Filter::Clicks(Arc::clone(&ids)))), verdicts_in)
                     .await?;
         }
-        let conversions = reader.conversions(Scope::default(), select(Filter::Subject(subject.clone(), ids)));
+        let conversions = reader.conversions(select(Filter::Subject(subject.clone(), ids)));
         let conversions = collect(conversions, |rows| Ok(rows.conversions()?.collect())).await?;
         if held.len().max(verdicts.len()).max(conversions.len()) > RECORDS_MAX {
             return Ok(None);
@@ -70,14 +72,14 @@ impl Exporter {
         let purposes = self.purposes().await?;
         // Last, so that an erasure during the search counts.
         let hidden = load_hidden(&self.database).await?;
-        let (erased, value) = (hidden.erased(), subject.expose());
-        let (user_id, address) = if subject.field() == "user_id" { (&*value, "") } else { ("", &*value) };
+        let erased = hidden.erased();
         let mut export = Export {
             subject_field: subject.field(),
-            subject: value.clone(),
+            subject: subject.expose(),
+            source: subject.source().map(str::to_owned),
             exported_at: format_time(SystemClock.now_ms()),
-            erased: erased.covers(user_id, address),
-            opted_out: hidden.refused().covers(user_id, address),
+            erased: erased.includes(subject),
+            opted_out: hidden.refused().includes(subject),
             purposes,
             clicks: Vec::new(),
             conversions: Vec::new(),
@@ -170,22 +172,23 @@ fn fill(
 ) {
     let mut by_click: BTreeMap<u64, Vec<ExportedVerdict>> = BTreeMap::new();
     for (click_id, verdict) in verdicts {
-        let shown = |text: String| if erased.is_in_bytes(text.as_bytes()) { String::new() } else { text };
-        let verdict = ExportedVerdict { reason: shown(verdict.reason), judge: shown(verdict.judge), ..verdict };
+        let shown = |column: &str, text: String| {
+            if found_in_verdict(erased, column, &text).is_empty() { text } else { String::new() }
+        };
+        let (reason, judge) = (shown("reason", verdict.reason), shown("judge", verdict.judge));
+        let verdict = ExportedVerdict { reason, judge, ..verdict };
         by_click.entry(click_id).or_default().push(verdict);
     }
     let mut clicks = Vec::new();
     for Logged { value, arrival_ms, .. } in held {
         let received_at = format_time(arrival_ms);
         match value {
-            Ok(click) if !erased.covers(&click.user_id, &click.ip_address) => {
+            Ok(click) if !erased.covers(&click.source, &click.user_id, &click.ip_address) => {
                 let verdicts = by_click.get(&click.click_id).cloned().unwrap_or_default();
                 clicks.push((click.event_time_ms, exported(click, received_at, verdicts)));
             }
             Err(record) if !erased.is_in_bytes(&record) => {
-                let json: serde_json::Value = serde_json::from_slice(&record).unwrap_or_default();
-                let [user_id, address] = ["user_id", "ip_address"].map(|name| json[name].as_str().unwrap_or_default());
-                let content = String::from_utf8(record).ok().filter(|_| subject.matches(user_id, address));
+                let content = String::from_utf8(record).ok().filter(|json| is_of(subject, json) == Ok(true));
                 export.malformed_records.push(ExportedRecord { received_at, content });
             }
             Ok(_) | Err(_) => {}
@@ -195,13 +198,24 @@ fn fill(
     export.clicks = clicks.into_iter().map(|(_, click)| click).collect();
 }
 
+/// Whether a malformed record is one JSON click of the subject.
+fn is_of(subject: &Subject, json: &str) -> Result<bool, JsonError> {
+    let mut fields = JsonObject::read(json.as_bytes())?;
+    ALIASES.into_iter().try_for_each(|(other, field)| fields.rename(other, field))?;
+    let [source, user_id, address] =
+        ["source", "user_id", "ip_address"].map(|field| fields.name(field).ok().flatten().unwrap_or_default());
+    Ok(subject.matches(&source, &user_id, &address))
+}
+
 /// Call it after [`fill`]. A conversion of one of the subject's clicks is left out if it names another user.
 fn add_conversions(export: &mut Export, subject: &Subject, found: Vec<Logged<Conversion>>, erased: &Subjects) {
     let clicks: BTreeSet<&str> = export.clicks.iter().map(|click| click.click_id.as_str()).collect();
     for Logged { value: conversion, arrival_ms, .. } in found {
         let Conversion { advertiser_id, advertiser_text, event_id, event_time_ms, user_id, .. } = conversion;
         let click_id = conversion.click_id.map(|id| id.to_string()).unwrap_or_default();
-        let is_own = subject.matches(&user_id, "") || (user_id.is_empty() && clicks.contains(click_id.as_str()));
+        // A conversion has no source, so a limited user id needs the click too.
+        let may_be_own = user_id.is_empty() || subject.matches(subject.source().unwrap_or_default(), &user_id, "");
+        let is_own = subject.matches("", &user_id, "") || (may_be_own && clicks.contains(click_id.as_str()));
         if is_own && !erased.has_user(&user_id) {
             export.conversions.push(ExportedConversion {
                 event_id,

@@ -1,19 +1,23 @@
 //! Takes erasures and opt-outs, from HTTP and from the command line.
 //!
-//! *Reads* the archive, to count the clicks of subjects. *Writes* what [`PrivacyRequests`] writes.
+//! *Reads* the archive, to count the records of subjects. *Writes* what [`PrivacyRequests`] writes.
 
 use std::time::Duration;
 
-use clicktally_archive::wait_for_conversions;
-use clicktally_archive::{ArchiveStore, count_matches, log_end_offsets, wait_until_archived};
+use clicktally_archive::{
+    ArchiveStore, Matches, count_matches, log_end_offsets, verdict_end_offsets, wait_for_conversions,
+    wait_until_archived,
+};
 use clicktally_database::audit::{AuditedRequest, add_requests};
 use clicktally_database::billing::ArchivedStream;
+use clicktally_database::privacy::may_ignore_sources;
 use clicktally_database::{AdvisoryLock, Database};
 use clicktally_kafka::{TopicAdmin, topic_id};
 use clicktally_ports::{ErasureCount, IntakeError, PrivacyIntake};
+use clicktally_privacy::matched::Matched;
 use clicktally_privacy::request::{Request, RequestKind, SUBJECTS_MAX, is_broad};
-use clicktally_privacy::{Subject, Subjects};
-use clicktally_proto::click_log::{LogError, RAW_CLICKS};
+use clicktally_privacy::{Subject, SubjectKey, Subjects};
+use clicktally_proto::click_log::{LogError, RAW_CLICKS, VERDICTS};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::event_time::UnixMillis;
 
@@ -32,6 +36,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const ARCHIVE_DEADLINE: Duration = Duration::from_secs(30);
 /// Brokers look for expired segments every five minutes by default.
 const DELETION_MS: u64 = 60 * 60 * 1_000;
+const NOT_FINALIZED: &str = "the previous release ignores a user id with a source, and may still run: finish the \
+                             upgrade with `clicktally cluster upgrade finalize`, or leave the source out";
 
 pub struct Intake {
     settings: PrivacySettings,
@@ -45,44 +51,51 @@ impl Intake {
         Intake { settings, database, counting: Default::default() }
     }
 
-    /// Returns once the archive has every click that is in Kafka now.
+    /// Returns once the archive has every click, verdict and conversion that is in Kafka now.
     pub async fn archive_log(&self) -> Result<(), PrivacyError> {
         let log = self.settings.log.clone();
         let id = topic_id(&log, RAW_CLICKS).await?;
         let ends = log_end_offsets(&log, RAW_CLICKS, self.settings.partitioner).await?;
         wait_until_archived(&self.database, ArchivedStream::Clicks, id, &ends, ARCHIVE_DEADLINE).await?;
+        let (id, ends) = (topic_id(&log, VERDICTS).await?, verdict_end_offsets(&log).await?);
+        wait_until_archived(&self.database, ArchivedStream::Verdicts, id, &ends, ARCHIVE_DEADLINE).await?;
         Ok(wait_for_conversions(&self.database, &log, ARCHIVE_DEADLINE).await?)
     }
 
-    /// When Kafka has deleted what it holds now. `None`: its retention has no limit.
+    /// When every copy of what is erased now is gone. `None`: Kafka's retention has no limit.
     pub async fn last_copy_gone_at_ms(&self, now_ms: UnixMillis) -> Result<Option<UnixMillis>, LogError> {
         let admin = TopicAdmin::new(self.settings.log.clone(), self.settings.partitioner, None);
-        Ok(log_lifetime_ms(&admin.settings().await?).map(|kept_ms| kept_ms.saturating_add(now_ms + DELETION_MS)))
+        let kept_ms = log_lifetime_ms(&admin.settings().await?).map(|ms| self.settings.other_copies.lifetime_ms(ms));
+        Ok(kept_ms.map(|kept_ms| kept_ms.saturating_add(now_ms + DELETION_MS)))
     }
 
     async fn store(&self) -> Result<ArchiveStore, IntakeError> {
         ArchiveStore::open_own(&self.settings.archive_location, &self.database).await.map_err(unavailable)
     }
 
-    async fn count_newest(&self, subjects: &[Subject], rows_max: u64) -> Result<ErasureCount, IntakeError> {
+    async fn count_newest(&self, subjects: &[Subject], rows_max: u64) -> Result<(Matches, Matched), IntakeError> {
         let _alone = self.counting[usize::from(rows_max > SAMPLE_ROWS)].lock().await;
-        let (store, subjects) = (self.store().await?, Subjects::of(subjects));
+        // These hashes are not stored, so they need no secret key.
+        let key = SubjectKey::default();
+        let (store, hashes) = (self.store().await?, key.hashes(subjects));
+        let subjects = Subjects::new(key, hashes.iter().copied());
         let found = count_matches(&self.database, &store, &subjects, rows_max).await.map_err(unavailable)?;
-        Ok(ErasureCount {
-            subjects: subjects.len() as u64,
-            clicks: found.matched,
-            clicks_read: found.read,
-            largest_subject_clicks: found.largest,
-        })
+        let matched = found.tally.matched(&hashes);
+        Ok((found, matched))
     }
 
-    async fn refuse_broad(&self, subjects: &[Subject]) -> Result<(), IntakeError> {
-        // Older clicks show it as well, so a stalled archiver delays no erasure.
-        let _ = tokio::time::timeout(PATIENCE, self.archive_log()).await;
-        let ErasureCount { largest_subject_clicks: clicks, clicks_read, .. } =
-            self.count_newest(subjects, SAMPLE_ROWS).await?;
-        if !is_broad(clicks, clicks_read) {
-            return Ok(());
+    /// Refuses a broad subject unless that `is_forced`. Returns what the subjects match if the sample has every record.
+    async fn sample(&self, subjects: &[Subject], is_forced: bool) -> Result<Option<Matched>, IntakeError> {
+        // After the request, the archiver leaves the subjects out, and their records in Kafka can no longer be counted.
+        // But a stalled archiver delays no erasure.
+        let is_archived = matches!(tokio::time::timeout(PATIENCE, self.archive_log()).await, Ok(Ok(())));
+        let (found, matched) = match self.count_newest(subjects, SAMPLE_ROWS).await {
+            Err(_) if is_forced => return Ok(None),
+            counted => counted?,
+        };
+        let Matches { largest: clicks, read: clicks_read, is_complete, .. } = found;
+        if is_forced || !is_broad(clicks, clicks_read) {
+            return Ok((is_archived && is_complete).then_some(matched));
         }
         Err(IntakeError::Refused(format!(
             "one subject matches {clicks} of the newest {clicks_read} clicks, so it may be a placeholder or a proxy \
@@ -96,7 +109,14 @@ impl PrivacyIntake for Intake {
     async fn count(&self, subjects: &[Subject]) -> Result<ErasureCount, IntakeError> {
         check_size(subjects)?;
         self.archive_log().await.map_err(unavailable)?;
-        self.count_newest(subjects, u64::MAX).await
+        let (found, matched) = self.count_newest(subjects, u64::MAX).await?;
+        Ok(ErasureCount {
+            subjects: Subjects::of(subjects).len() as u64,
+            clicks: found.matched,
+            clicks_read: found.read,
+            largest_subject_clicks: found.largest,
+            matches: matched.into(),
+        })
     }
 
     async fn submit(&self, kind: RequestKind, subjects: &[Subject], is_forced: bool) -> Result<Request, IntakeError> {
@@ -104,9 +124,11 @@ impl PrivacyIntake for Intake {
             return Err(IntakeError::Refused(refusal.clone()));
         }
         check_size(subjects)?;
-        if !is_forced {
-            self.refuse_broad(subjects).await?;
+        let is_limited = subjects.iter().any(|subject| subject.source().is_some());
+        if is_limited && may_ignore_sources(&self.database).await.map_err(unavailable)? {
+            return Err(IntakeError::Refused(NOT_FINALIZED.to_owned()));
         }
+        let matched = self.sample(subjects, is_forced).await?;
         let (now_ms, mut last_copy_ms) = (SystemClock.now_ms(), None);
         if kind == RequestKind::Erasure {
             // An estimate, which the job replaces.
@@ -114,7 +136,7 @@ impl PrivacyIntake for Intake {
             last_copy_ms = asked.ok().and_then(Result::ok).flatten();
         }
         let requests = PrivacyRequests { database: &self.database, store: &self.store().await? };
-        requests.add(kind, subjects, now_ms, last_copy_ms).await.map_err(unavailable)
+        requests.add(kind, subjects, now_ms, last_copy_ms, matched).await.map_err(unavailable)
     }
 }
 

@@ -1,4 +1,4 @@
-//! How long Kafka keeps personal data. Pure.
+//! How long Kafka and other copies keep personal data. Pure.
 //!
 //! Kafka deletes whole segments, by the age of their newest record. So the first record of a segment stays for
 //! `segment.ms` plus `retention.ms`.
@@ -26,6 +26,28 @@ fn lifetime_ms(settings: &BTreeMap<String, String>) -> Option<u64> {
 /// The longest that a record with personal data stays. `None`: a topic has no limit, or its settings cannot be read.
 pub fn log_lifetime_ms(found: &FoundSettings) -> Option<u64> {
     PERSONAL_TOPICS.iter().try_fold(0, |longest, topic| Some(lifetime_ms(found.get(topic)?)?.max(longest)))
+}
+
+/// The copies that an erasure does not reach, besides Kafka's. Backups hold no personal field.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct OtherCopies {
+    /// How long old versions and replicas of the archive keep a deleted file.
+    pub old_versions_days: u32,
+    /// How long damaged files of the spool and a watcher's rejected rows stay.
+    pub set_aside_days: u32,
+    /// Other regions with the same settings send their clicks here.
+    pub has_secondaries: bool,
+}
+
+impl OtherCopies {
+    /// How long after an erasure its last copy stays, if Kafka keeps a record for `log_ms`.
+    pub fn lifetime_ms(self, log_ms: u64) -> u64 {
+        // A bucket rounds an expiry up to midnight, and deletes during the day after it.
+        let versions_days = if self.old_versions_days > 0 { u64::from(self.old_versions_days) + 2 } else { 0 };
+        let here_ms = log_ms.max(versions_days.max(self.set_aside_days.into()) * DAY_MS);
+        // A secondary may be cut off for as long as its Kafka keeps clicks. Only then does it erase and mirror them.
+        here_ms.saturating_add(if self.has_secondaries { log_ms } else { 0 })
+    }
 }
 
 /// Describes each topic that keeps records longer than `[privacy] log_days_max`, with the command that fixes it.
@@ -65,6 +87,15 @@ mod tests {
             (VERDICTS, new),
             (QUARANTINE, topic(retention_ms, segment_ms)),
         ])
+    }
+
+    #[test]
+    fn the_last_copy_is_the_one_that_stays_longest() {
+        let days = |(old_versions_days, set_aside_days, has_secondaries)| {
+            OtherCopies { old_versions_days, set_aside_days, has_secondaries }.lifetime_ms(8 * DAY_MS) / DAY_MS
+        };
+        let copies = [(0, 0, false), (1, 30, false), (42, 30, false), (0, 0, true), (42, 30, true)];
+        assert_eq!(copies.map(days), [8, 30, 44, 16, 52]);
     }
 
     #[test]

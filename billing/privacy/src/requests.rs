@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use clicktally_archive::ArchiveStore;
+use clicktally_archive::{ArchiveStore, count_matches};
 use clicktally_database::Database;
-use clicktally_database::privacy::{Secret, hashes_of, keep_secret, request_ids, save_request};
+use clicktally_database::privacy::{Secret, find_secret, hashes_of, keep_secret, request_ids, save_request};
+use clicktally_privacy::matched::Matched;
 use clicktally_privacy::request::{Request, RequestKind};
-use clicktally_privacy::{Subject, SubjectHash, SubjectKey};
+use clicktally_privacy::{Subject, SubjectHash, SubjectKey, Subjects};
 use clicktally_proof::SigningKey;
 use clicktally_proto::event_time::UnixMillis;
 use serde::{Deserialize, Serialize};
@@ -68,11 +69,12 @@ impl PrivacyRequests<'_> {
         subjects: &[Subject],
         now_ms: UnixMillis,
         last_copy_gone_at_ms: Option<UnixMillis>,
+        matched: Option<Matched>,
     ) -> Result<Request, PrivacyError> {
         let key = self.secret().await?.subject_key();
-        let hashes = Vec::from_iter(subjects.iter().map(|subject| key.hash(subject)).collect::<BTreeSet<_>>());
+        let hashes = key.hashes(subjects);
         let id = hex::encode(rand::random::<[u8; 12]>());
-        self.add_hashed(id, kind, &hashes, now_ms, last_copy_gone_at_ms).await
+        self.add_hashed(id, kind, &hashes, now_ms, last_copy_gone_at_ms, matched).await
     }
 
     /// The same for hashes under this installation's key.
@@ -83,6 +85,7 @@ impl PrivacyRequests<'_> {
         hashes: &[SubjectHash],
         requested_at_ms: UnixMillis,
         last_copy_gone_at_ms: Option<UnixMillis>,
+        matched: Option<Matched>,
     ) -> Result<Request, PrivacyError> {
         let request = Request {
             id,
@@ -94,9 +97,38 @@ impl PrivacyRequests<'_> {
             last_copy_gone_at_ms,
             receipt: None,
             receipt_key: None,
+            matched,
         };
         self.save(&request, hashes).await?;
         Ok(request)
+    }
+
+    /// Counts and records what the erasures match, unless that is known. Call it before their files are rewritten: a
+    /// pass that is repeated after a crash finds only the rest.
+    pub async fn count(&self, erasures: &mut [(Request, Vec<SubjectHash>)]) -> Result<(), PrivacyError> {
+        let mut uncounted = Vec::new();
+        for (request, hashes) in erasures.iter_mut().filter(|(request, _)| request.receipt.is_none()) {
+            if request.matched.is_none() {
+                // PostgreSQL may be restored from before the count.
+                let archived = self.store.read_if_present(&file_of(&request.id)).await?;
+                let archived = archived.and_then(|content| serde_json::from_slice::<RequestFile>(&content).ok());
+                request.matched = archived.and_then(|file| file.request.matched);
+            }
+            if request.matched.is_none() {
+                uncounted.push((request, hashes.as_slice()));
+            }
+        }
+        if uncounted.is_empty() {
+            return Ok(());
+        }
+        let key = self.secret().await?.subject_key();
+        let subjects = Subjects::new(key, uncounted.iter().flat_map(|(_, hashes)| hashes.iter().copied()));
+        let tally = count_matches(self.database, self.store, &subjects, u64::MAX).await?.tally;
+        for (request, hashes) in uncounted {
+            request.matched = Some(tally.matched(hashes));
+            self.save(request, hashes).await?;
+        }
+        Ok(())
     }
 
     /// The installation's own key for receipts, where there is none for invoices.
@@ -121,24 +153,47 @@ impl PrivacyRequests<'_> {
         self.save(&Request { is_open: false, ..request }, &hashes).await
     }
 
+    /// Reads what [`PrivacyRequests::secret`] and [`PrivacyRequests::reload`] would, and writes nothing.
+    pub async fn verify(&self) -> Result<(), PrivacyError> {
+        let archived = self.store.read_if_present(KEY_FILE).await?;
+        if archived.zip(find_secret(self.database).await?).is_some_and(|(archived, kept)| archived[..] != kept.0) {
+            return Err(damaged(KEY_FILE, "it differs from audit.privacy_key"));
+        }
+        for file in self.unknown_files().await? {
+            self.read(&file).await?;
+        }
+        Ok(())
+    }
+
     /// Adds the archive's requests that PostgreSQL lacks. Such erasures are open again.
     pub async fn reload(&self) -> Result<(), PrivacyError> {
+        let files = self.unknown_files().await?;
+        if !files.is_empty() {
+            self.secret().await?;
+        }
+        for file in files {
+            let (request, hashes) = self.read(&file).await?;
+            let request = Request { is_open: request.kind == RequestKind::Erasure, ..request };
+            save_request(self.database, &request, &hashes).await?;
+        }
+        Ok(())
+    }
+
+    async fn unknown_files(&self) -> Result<Vec<String>, PrivacyError> {
         let known: BTreeSet<String> = request_ids(self.database).await?.iter().map(|id| file_of(id)).collect();
         let mut files = self.store.files(FOLDER).await?;
         files.retain(|file| file.ends_with(".json") && !known.contains(file));
         if !files.is_empty() {
             // Without this file, a new key would be drawn, under which the hashes match no subject.
             self.store.read(KEY_FILE).await.map_err(|error| damaged(KEY_FILE, error))?;
-            self.secret().await?;
         }
-        for file in files {
-            let content = self.store.read(&file).await?;
-            let RequestFile { request, hashes } = serde_json::from_slice(&content).map_err(|e| damaged(&file, e))?;
-            let hashes = hashes_of(&hex::decode(hashes).map_err(|error| damaged(&file, error))?);
-            let request = Request { is_open: request.kind == RequestKind::Erasure, ..request };
-            save_request(self.database, &request, &hashes).await?;
-        }
-        Ok(())
+        Ok(files)
+    }
+
+    async fn read(&self, file: &str) -> Result<(Request, Vec<SubjectHash>), PrivacyError> {
+        let content = self.store.read(file).await?;
+        let RequestFile { request, hashes } = serde_json::from_slice(&content).map_err(|error| damaged(file, error))?;
+        Ok((request, hashes_of(&hex::decode(hashes).map_err(|error| damaged(file, error))?)))
     }
 
     async fn save(&self, request: &Request, hashes: &[SubjectHash]) -> Result<(), PrivacyError> {

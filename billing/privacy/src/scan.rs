@@ -7,8 +7,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use clicktally_archive::{ArchiveStore, Reader, RecordsToEnd};
+use clicktally_archive_file::touches::{UserCipher, is_file_of_touches};
 use clicktally_database::Database;
 use clicktally_database::dump::Dump;
+use clicktally_database::privacy::stored_secret;
 use clicktally_kafka::{KafkaLog, TopicReaders};
 use clicktally_proto::click_log::{LOG_CLOCK, RAW_CLICKS};
 use clicktally_proto::identity::shard_key::ShardId;
@@ -125,7 +127,8 @@ async fn topics(log: &KafkaLog, targets: &ScanTargets, scan: &mut Scan) -> anyho
 async fn read_topic(readers: &TopicReaders, partitions: usize, take: &mut dyn FnMut(&[u8])) -> anyhow::Result<()> {
     let id = readers.topic_id().await?;
     for partition in (0..u16::try_from(partitions)?).map(ShardId) {
-        let Some(mut read) = RecordsToEnd::of_topic(readers, id, partition, 0).await? else { continue };
+        let offsets = 0..readers.end_offset(partition).await?;
+        let Some(mut read) = RecordsToEnd::of_topic(readers, id, partition, offsets).await? else { continue };
         while let Some(records) = read.next_records().await? {
             records.iter().for_each(|record| take(&record.value));
         }
@@ -141,13 +144,18 @@ async fn archive(
     findings: &mut Findings,
 ) -> anyhow::Result<()> {
     let reader = Reader::open(database, &ArchiveStore::open_own(location, database).await?).await?;
+    let cipher = UserCipher(stored_secret(database).await?.map(|secret| secret.subject_key()).unwrap_or_default());
     let (mut seen, mut undecoded) = (BTreeSet::new(), Vec::new());
     for _ in 0..LISTINGS_MAX {
         let mut is_whole = true;
         for name in reader.store.files("").await?.into_iter().filter(|name| seen.insert(name.clone())) {
             match reader.store.read_if_present(&name).await? {
                 Some(file) => {
-                    let fault = findings.see_file(targets, &name, &mut &file[..]).err();
+                    let fault = if is_file_of_touches(&name) {
+                        findings.see_touches(targets, &file, cipher).err()
+                    } else {
+                        findings.see_file(targets, &name, &mut &file[..]).err()
+                    };
                     undecoded.extend(fault.map(|error| format!("{name} ({error})")));
                 }
                 // Its rows are in a file that may be newer than the listing.

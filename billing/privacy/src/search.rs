@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read};
 
 use clicktally_archive_file::rows::{TextFields, each_text_row};
-use clicktally_archive_file::touches::{is_file_of_touches, touches_of_users};
+use clicktally_archive_file::touches::{UserCipher, touches_of_users};
 use clicktally_attribution::conversion::{self, Conversion};
 use clicktally_privacy::Subject;
 use clicktally_proto::click::view::decode_record_owned;
@@ -58,7 +58,7 @@ impl ScanTargets {
 
     fn is_in(&self, field: &str, bytes: &[u8]) -> bool {
         let is_subject =
-            |user_id: &str, address: &str| self.subjects.iter().any(|subject| subject.matches(user_id, address));
+            |user_id: &str, address: &str| self.subjects.iter().any(|subject| subject.matches("", user_id, address));
         let text = || std::str::from_utf8(bytes).unwrap_or_default();
         // These fields hold one whole subject: `ann` is not `ann-b`.
         let is_named = match field {
@@ -165,9 +165,6 @@ impl Findings {
         match magic {
             Some([b'P', b'A', b'R', b'1']) => {
                 file.read_to_end(&mut whole)?;
-                if is_file_of_touches(name) {
-                    self.see_touches(targets, whole.clone())?;
-                }
                 Ok(each_text_row(whole.into(), &mut |fields| self.see(targets, fields))?)
             }
             Some([0x28, 0xb5, 0x2f, 0xfd]) => self.see_lines(targets, name, &mut zstd::Decoder::with_buffer(file)?),
@@ -176,9 +173,9 @@ impl Findings {
         }
     }
 
-    fn see_touches(&mut self, targets: &ScanTargets, file: Vec<u8>) -> anyhow::Result<()> {
+    pub(crate) fn see_touches(&mut self, targets: &ScanTargets, file: &[u8], cipher: UserCipher) -> anyhow::Result<()> {
         let users = targets.subjects.iter().filter(|subject| subject.field() == "user_id");
-        let found = touches_of_users(file.into(), &users.map(Subject::expose).collect::<Vec<_>>())?;
+        let found = touches_of_users(file.to_vec().into(), &users.map(Subject::expose).collect::<Vec<_>>(), cipher)?;
         self.found += found;
         if found > 0 && self.places.len() < PLACES_MAX {
             self.places.insert("user_key".to_owned());
@@ -213,6 +210,7 @@ mod tests {
         let found = [
             ("user_id", "ann"),
             ("ip_address", "::ffff:10.0.0.1"),
+            ("ip_address", "10.0.0.1:443, 10.9.9.9"),
             ("event_id", "click-ann-7"),
             ("attributes", r#"{"mail":"a\"b"}"#),
             ("reason", r"by\nann"),

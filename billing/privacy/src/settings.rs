@@ -3,6 +3,8 @@
 use clicktally_kafka::KafkaConnection;
 use clicktally_proto::identity::shard_key::Partitioner;
 
+use crate::log_lifetime::OtherCopies;
+
 #[derive(Clone)]
 pub struct PrivacySettings {
     /// A folder or a bucket. It is opened when it is needed.
@@ -13,6 +15,7 @@ pub struct PrivacySettings {
     pub personal_days: u32,
     /// The same for whole files.
     pub archive_days: u32,
+    pub other_copies: OtherCopies,
     /// Why this node takes no request, if it is in a secondary region.
     pub refusal: Option<String>,
 }

@@ -41,7 +41,7 @@ use clicktally_archive::ArchiveStore;
 use crate::archive_session::{archive_session, archived_rows};
 use crate::batch::RowProgress;
 use crate::error::BillingError;
-use crate::hidden_rows::hide;
+use crate::hidden_rows::{hide, hide_in_verdicts};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -75,8 +75,10 @@ pub async fn answer(
     session.register_function_rewrite(Arc::new(StringIds))?;
     let of = |stream| files.iter().filter(|file| file.stream == stream).collect::<Vec<&ManifestFile>>();
     register(&session, store, "clicks", &of(ArchivedStream::Clicks), &schema()).await?;
-    hide(&session, "clicks", &load_hidden(database).await?.erased()).await?;
+    let erased = load_hidden(database).await?.erased();
+    hide(&session, "clicks", &erased).await?;
     register(&session, store, "verdicts", &of(ArchivedStream::Verdicts), &verdict_schema()).await?;
+    hide_in_verdicts(&session, "verdicts", &erased).await?;
     session.register_table("windows", Arc::new(windows_table(database, span.clone())?))?;
     register_bi_tables(&session, database, span).await?;
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use clicktally_archive::ArchiveStore;
-use clicktally_archive_file::touches::{Touch, TouchSearch, user_key};
+use clicktally_archive_file::touches::{Touch, TouchSearch, UserCipher, user_key};
 use clicktally_attribution::Window;
 use clicktally_attribution::conversion::Conversion;
 
@@ -27,6 +27,7 @@ pub(super) type Windows = BTreeMap<u64, Window>;
 
 #[derive(Debug, Default)]
 pub(super) struct Paths {
+    cipher: UserCipher,
     windows: Windows,
     /// The touches that conversions name, by advertiser and click id.
     named: BTreeMap<(u64, u64), Touch>,
@@ -45,8 +46,9 @@ impl Paths {
         days: &[DayTouches],
         conversions: &[Conversion],
         windows: Windows,
+        cipher: UserCipher,
     ) -> Result<Paths, BillingError> {
-        let mut paths = Paths { windows, ..Paths::default() };
+        let mut paths = Paths { cipher, windows, ..Paths::default() };
         paths.find_named(store, days, conversions).await?;
         for conversion in conversions {
             for visitor in paths.visitors_of(conversion) {
@@ -56,8 +58,8 @@ impl Paths {
         if let Some(day) = days.first() {
             paths.sample(store, day, conversions).await?;
         }
-        let user_keys = paths.touches.keys().map(|visitor| visitor.1).collect();
-        let search = Arc::new(TouchSearch { user_keys, ..TouchSearch::default() });
+        let stored_user_keys = paths.touches.keys().map(|visitor| cipher.encrypt(visitor.1)).collect();
+        let search = Arc::new(TouchSearch { cipher, stored_user_keys, ..TouchSearch::default() });
         for day in days {
             for place in 0..day.files() {
                 paths.keep(day.find(store, place, &search).await?);
@@ -80,7 +82,7 @@ impl Paths {
                 break;
             }
             let click_ids = missing.iter().map(|click| click.1).collect();
-            let search = Arc::new(TouchSearch { click_ids, ..TouchSearch::default() });
+            let search = Arc::new(TouchSearch { cipher: self.cipher, click_ids, ..TouchSearch::default() });
             for place in 0..day.files() {
                 for touch in day.find(store, place, &search).await? {
                     let click = (touch.advertiser_id, touch.click_id);
@@ -102,7 +104,8 @@ impl Paths {
     ) -> Result<(), BillingError> {
         self.sample_weight = day.touches.div_ceil(SAMPLE_TOUCHES_MAX).max(1);
         let advertisers: BTreeSet<u64> = conversions.iter().map(|conversion| conversion.advertiser_id).collect();
-        let search = Arc::new(TouchSearch { user_keys_below: u64::MAX / self.sample_weight, ..TouchSearch::default() });
+        let user_keys_below = u64::MAX / self.sample_weight;
+        let search = Arc::new(TouchSearch { cipher: self.cipher, user_keys_below, ..TouchSearch::default() });
         for place in 0..day.files() {
             for touch in day.find(store, place, &search).await? {
                 let visitor = (touch.advertiser_id, touch.user_key);

@@ -5,12 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use clicktally_archive::conversions_of_day;
 use clicktally_archive::{ArchiveStore, sha256_of};
 use clicktally_archive_file::DayConversions;
+use clicktally_archive_file::touches::UserCipher;
 use clicktally_attribution::{WINDOW_DAYS_MAX, Window};
+use clicktally_billing_privacy::PrivacyRequests;
 use clicktally_database::billing::attribution::{
     NewAttribution, attributed_inputs, attribution_windows, replace_attribution,
 };
-use clicktally_database::billing::{archived_days, conversion_days, conversion_files};
-use clicktally_database::{Database, Day, LockSession};
+use clicktally_database::billing::expired_files::{expired_days, lacks_files};
+use clicktally_database::billing::{ArchivedStream, archived_days, conversion_days, conversion_files};
+use clicktally_database::{Database, DatabaseError, Day, LockSession};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::next_move::NextMove;
 use serde::Serialize;
@@ -47,13 +50,15 @@ pub struct AttributedDay {
     pub unmatched_retractions: u64,
     /// Days of the window whose clicks are left out, because they have no billing run.
     pub unbilled_days: Vec<Day>,
+    /// Days of the window whose clicks are left out, because their files have expired.
+    pub expired_days: Vec<Day>,
 }
 
 /// Attributes the day `only`, or else every day before today whose inputs have changed, newest first. The session
 /// holds `AdvisoryLock::Attribution`.
 ///
 /// # Errors
-/// The first one. After an error that needs an operator, the other days are still attributed.
+/// `DayExpired` for the day `only`. Otherwise the first one. After an error that needs an operator, the other days are still attributed.
 #[clicktally_proto::boxed]
 pub async fn attribute(
     database: &Database,
@@ -67,7 +72,14 @@ pub async fn attribute(
     let mut run = Run::start(database, store, options).await?;
     let stored = attributed_inputs(database).await?;
     let mut days: BTreeSet<Day> = conversion_days(database).await?.into_iter().collect();
-    days.retain(|day| *day < today && !(stored.contains_key(day) && is_closed(*day, today, options.personal_days)));
+    if let Some(day) = only
+        && (run.expired_days.contains(&day)
+            || (!days.contains(&day) && lacks_files(database, ArchivedStream::Conversions, day).await?))
+    {
+        return Err(DatabaseError::DayExpired(day.date()).into());
+    }
+    let is_kept = |day: Day| is_closed(day, today, options.personal_days) || !run.expired_in_window(day).is_empty();
+    days.retain(|day| *day < today && !(stored.contains_key(day) && is_kept(*day)));
     let days: Vec<Day> = only.map_or_else(|| days.into_iter().rev().collect(), |day| vec![day]);
     let (mut attributed, mut first_error) = (Vec::new(), None);
     for day in days {
@@ -112,6 +124,7 @@ struct Run<'a> {
     options: &'a BatchOptions,
     windows: Windows,
     days_with_clicks: BTreeSet<Day>,
+    expired_days: BTreeSet<Day>,
     /// The hash of the inputs of each day's touches. `None`: the day has no billing run.
     touch_inputs: BTreeMap<Day, Option<String>>,
 }
@@ -127,7 +140,13 @@ impl<'a> Run<'a> {
             windows.insert(advertiser_id, Window::of_days(days).map_err(|_| BillingError::Overflow("a window"))?);
         }
         let days_with_clicks = archived_days(database).await?.into_iter().collect();
-        Ok(Run { database, store, options: &options.batch, windows, days_with_clicks, touch_inputs: BTreeMap::new() })
+        let expired_days = expired_days(database).await?.into_iter().collect();
+        let touch_inputs = BTreeMap::new();
+        Ok(Run { database, store, options: &options.batch, windows, days_with_clicks, expired_days, touch_inputs })
+    }
+
+    fn expired_in_window(&self, day: Day) -> Vec<Day> {
+        self.expired_days.range(days_before(day, WINDOW_DAYS_MAX)..=day).copied().collect()
     }
 
     /// It is read before the inputs are. So a day is due again if they change meanwhile.
@@ -155,16 +174,17 @@ impl<'a> Run<'a> {
         clock: &dyn Clock,
     ) -> Result<AttributedDay, BillingError> {
         let (database, store) = (self.database, self.store);
+        let cipher = UserCipher(PrivacyRequests { database, store }.secret().await?.subject_key());
         let held = database.hold_archive_files().await?;
         let DayConversions { conversions, unmatched_retractions } = conversions_of_day(database, store, day).await?;
         let (mut touches, mut unbilled_days) = (Vec::new(), Vec::new());
         for day in days_of_window(day) {
-            touches.push(DayTouches::of(database, store, day, self.options).await?);
+            touches.push(DayTouches::of(database, store, day, cipher, self.options).await?);
             if self.days_with_clicks.contains(&day) && self.touch_inputs.get(&day) == Some(&None) {
                 unbilled_days.insert(0, day);
             }
         }
-        let paths = Paths::find(store, &touches, &conversions, self.windows.clone()).await?;
+        let paths = Paths::find(store, &touches, &conversions, self.windows.clone(), cipher).await?;
         drop(held);
         let computed_at_ms = clock.now_ms();
         let new = off_thread(move || {
@@ -193,6 +213,7 @@ impl<'a> Run<'a> {
             unattributed_conversions,
             unmatched_retractions,
             unbilled_days,
+            expired_days: self.expired_in_window(day),
         })
     }
 }

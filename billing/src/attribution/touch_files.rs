@@ -1,4 +1,4 @@
-//! Files of touches in the archive: `touches/DAY/HASH/`. They are a cache, and PostgreSQL has no row for them.
+//! Files of touches in the archive: `touches/DAY/keyed-HASH/`. They are a cache, and PostgreSQL has no row for them.
 //!
 //! The hash covers all that they are made from. A late verdict, an erasure or an expiry changes it, so outdated files
 //! are never read again. The index is written last, and lists the files with their checksums.
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use clicktally_archive::{ArchiveStore, sha256_of};
-use clicktally_archive_file::touches::{TOUCHES_FOLDER, Touch, TouchSearch, encode_touches};
+use clicktally_archive_file::touches::{TOUCHES_FOLDER, Touch, TouchSearch, UserCipher, encode_touches};
 use clicktally_database::billing::attribution::advertisers_of_day;
 use clicktally_database::billing::{ManifestFile, files_of_newest_run};
 use clicktally_database::{Database, DatabaseError, Day};
@@ -43,8 +43,9 @@ impl TouchInputs {
         Ok(Some(TouchInputs { day, files, advertisers, sha256: sha256_of(text.as_bytes()) }))
     }
 
+    /// Earlier releases wrote unkeyed hashes to a folder without the prefix. So those count as outdated.
     fn folder(&self) -> String {
-        format!("{TOUCHES_FOLDER}/{}/{}", self.day, self.sha256)
+        format!("{TOUCHES_FOLDER}/{}/keyed-{}", self.day, self.sha256)
     }
 }
 
@@ -54,6 +55,8 @@ pub(super) struct DayTouches {
     #[serde(skip)]
     folder: String,
     pub(super) touches: u64,
+    /// The encryption of 0, which tells whether the files have this installation's key.
+    key_check: u64,
     /// The CRC-32C of each file.
     checksums: Vec<u32>,
 }
@@ -66,6 +69,7 @@ impl DayTouches {
         database: &Database,
         store: &ArchiveStore,
         day: Day,
+        cipher: UserCipher,
         options: &BatchOptions,
     ) -> Result<DayTouches, BillingError> {
         let Some(inputs) = TouchInputs::of(database, day).await? else { return Ok(DayTouches::default()) };
@@ -73,26 +77,27 @@ impl DayTouches {
         let index = format!("{folder}/{INDEX}");
         let stored = store.read_if_present(&index).await?;
         let stored: Option<DayTouches> = stored.and_then(|content| serde_json::from_slice(&content).ok());
-        if let Some(stored) = stored {
+        let key_check = cipher.encrypt(0);
+        if let Some(stored) = stored.filter(|stored| stored.key_check == key_check) {
             return Ok(DayTouches { folder, ..stored });
         }
-        let mut made = DayTouches { folder, ..DayTouches::default() };
+        let mut made = DayTouches { folder, key_check, ..DayTouches::default() };
         let mut scan = TouchScan::start(store, day, inputs.files, inputs.advertisers, options).await?;
         let mut waiting = Vec::new();
         while let Some(mut touches) = scan.next_part(database).await? {
             waiting.append(&mut touches);
             while waiting.len() >= TOUCHES_PER_FILE {
-                made.add(store, waiting.split_off(waiting.len() - TOUCHES_PER_FILE)).await?;
+                made.add(store, waiting.split_off(waiting.len() - TOUCHES_PER_FILE), cipher).await?;
             }
         }
-        made.add(store, waiting).await?;
+        made.add(store, waiting, cipher).await?;
         store.put(&index, serde_json::to_vec(&made).expect("numbers can be serialised")).await?;
         Ok(made)
     }
 
-    async fn add(&mut self, store: &ArchiveStore, touches: Vec<Touch>) -> Result<(), BillingError> {
+    async fn add(&mut self, store: &ArchiveStore, touches: Vec<Touch>, cipher: UserCipher) -> Result<(), BillingError> {
         self.touches += touches.len() as u64;
-        let content = off_thread(move || Ok(encode_touches(&touches)?)).await?;
+        let content = off_thread(move || Ok(encode_touches(&touches, cipher)?)).await?;
         self.checksums.push(crc32c::crc32c(&content));
         Ok(store.put(&self.file(self.checksums.len()), content).await?)
     }

@@ -19,5 +19,5 @@ pub use click_lines::ClickLine;
 pub(crate) use click_lines::click_lines;
 pub use consistency::{checkpoint_in, consistency};
 pub use key_file::{make_key, read_key};
-pub use prove::{ProofRun, ProvenRun, UnprovenRun, prove};
+pub use prove::{ProofRun, ProvenRun, UnprovenRun, expired_runs, prove};
 pub use sample::{Sample, SampledClick, sample, sample_size};

@@ -1,6 +1,7 @@
 //! Adds the documents of final runs to the tree of proofs, and signs its root after each run.
 
 use clicktally_archive::{ArchiveError, ArchiveStore};
+use clicktally_database::billing::expired_files::expired_days;
 use clicktally_database::billing::{FinalLine, Leaf, ProofTree, final_lines, unproven_runs};
 use clicktally_database::{Database, DatabaseError, Day};
 use clicktally_proof::{BLOCK, BlockTree, Checkpoint, ClickRecord, Hash, RootBuilder, SigningKey, leaf_hash};
@@ -37,6 +38,21 @@ pub struct UnprovenRun {
     pub reason: String,
 }
 
+/// The final runs that can never be proven, because their files have expired.
+///
+/// # Errors
+/// `Database`.
+pub async fn expired_runs(database: &Database) -> Result<Vec<UnprovenRun>, BillingError> {
+    let expired = expired_days(database).await?;
+    let runs = unproven_runs(database).await?.into_iter().filter(|(day, _)| expired.contains(day));
+    let unproven = |(day, revision): (Day, i32)| UnprovenRun {
+        day,
+        revision,
+        reason: DatabaseError::DayExpired(day.date()).to_string(),
+    };
+    Ok(runs.map(unproven).collect())
+}
+
 /// Proves every final run that is not proven yet, the oldest first. So a repeat proves nothing.
 ///
 /// # Errors
@@ -48,13 +64,19 @@ pub async fn prove(
     options: &BatchOptions,
     key: &SigningKey,
 ) -> Result<ProofRun, BillingError> {
-    let mut run = ProofRun::default();
-    for (day, revision) in unproven_runs(database).await? {
+    let mut run = ProofRun { proven: Vec::new(), left_out: expired_runs(database).await? };
+    let mut due = unproven_runs(database).await?;
+    due.retain(|(day, _)| run.left_out.iter().all(|expired| expired.day != *day));
+    for (day, revision) in due {
         match prove_run(database, store, (day, revision), options, key).await {
             Ok(proven) => run.proven.extend(proven),
             Err(
                 error @ (BillingError::ClicksMissing { .. }
-                | BillingError::Archive(ArchiveError::FileChanged { .. })
+                | BillingError::RowsMissing { .. }
+                | BillingError::Archive(
+                    ArchiveError::FileChanged { .. } | ArchiveError::Store(object_store::Error::NotFound { .. }),
+                )
+                | BillingError::Database(DatabaseError::DayExpired(_))
                 | BillingError::Regrouped { .. }),
             ) => {
                 tracing::error!(%day, revision, %error, "the documents of this run cannot be proven");

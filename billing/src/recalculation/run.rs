@@ -1,6 +1,8 @@
 //! One recalculation of some days.
 
 use clicktally_archive::ArchiveStore;
+use clicktally_database::billing::expired_files::require_unexpired;
+use clicktally_database::billing::known_files::lost_clicks;
 use clicktally_database::billing::{archived_days, files_of_run, log_gaps};
 use clicktally_database::catalog::all_terms;
 use clicktally_database::reports::{Purpose, Recalculated, Recalculation, reports_have_clicks};
@@ -43,6 +45,7 @@ pub async fn recalculate<'a>(
     // A day without clicks may lie between others. One that only the reports have must not lose its counts.
     let is_any_archived = days.iter().any(|day| archived.contains(day));
     for &day in days.iter().filter(|day| !archived.contains(day) && !matches!(purpose, Purpose::FollowRun(_))) {
+        require_unexpired(database, day).await?;
         if !is_any_archived || reports_have_clicks(database, day).await? {
             return Err(BillingError::NotRecalculable { day, reason: "the archive has no clicks of it".to_owned() });
         }
@@ -104,7 +107,8 @@ impl Recount<'_> {
             return Ok(RunFiles::of(files_of_run(self.database, day, revision).await?));
         }
         let files = RunFiles::of_day(self.database, self.store, day, self.options).await?;
-        if let Some(gap) = gaps_in(&files.clicks, log_gaps(self.database).await?).first() {
+        let skipped = gaps_in(&files.clicks, log_gaps(self.database).await?);
+        if let Some(gap) = skipped.first().or(lost_clicks(self.database, day).await?.first()) {
             let (shard, from, to) = (gap.shard.0, gap.offset_from, gap.offset_to);
             let reason = format!(
                 "the archive may lack offsets {from} to {to} of shard {shard}, which {} gave up, and the stream may have \

@@ -1,6 +1,7 @@
 //! One reconciliation of one day.
 
 use clicktally_archive::ArchiveStore;
+use clicktally_database::billing::known_files::lost_clicks;
 use clicktally_database::billing::{Reconciliation, may_have_counted_copies};
 use clicktally_database::catalog::all_terms;
 use clicktally_database::reports::kept;
@@ -37,7 +38,7 @@ pub async fn reconcile(
     let compared = ComparedDay {
         day,
         one_sided,
-        gaps: evidence.gaps,
+        gaps: [evidence.gaps, lost_clicks(database, day).await?].concat(),
         final_windows: reconciliation.newest_final_windows().await?,
         campaign_totals: reconciliation.campaign_totals(&campaigns).await?.into_iter().collect(),
         totals: reconciliation.day_totals().await?,

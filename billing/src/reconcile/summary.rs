@@ -113,7 +113,7 @@ pub(super) fn report(summary: &ReconciliationSummary) {
     let (day, unexplained, batch_clicks) = (summary.day, summary.unexplained, summary.batch_clicks);
     for LogGap { shard, offset_from, offset_to, decided_by, reason, .. } in &summary.gaps {
         let shard = shard.0;
-        tracing::warn!(%day, shard, offset_from, offset_to, decided_by, reason, "the day has skipped offsets");
+        tracing::warn!(%day, shard, offset_from, offset_to, decided_by, reason, "the day has offsets that were skipped or lost");
     }
     if summary.pages() {
         let campaigns = summary.unexplained_amounts;

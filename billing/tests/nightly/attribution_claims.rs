@@ -4,12 +4,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clicktally_archive::{ArchiveOptions, Archiver, erase};
-use clicktally_archive_file::touches::{is_file_of_touches, touches_of_users};
+use clicktally_archive_file::touches::{UserCipher, is_file_of_touches, touches_of_users};
 use clicktally_attribution::conversion::Conversion;
 use clicktally_billing::attribution::{AttributedDay, AttributionOptions, attribute, remove_outdated_touches};
 use clicktally_billing::{BillingError, Day};
 use clicktally_database::AdvisoryLock;
 use clicktally_database::billing::{ArchivedStream, archived_days};
+use clicktally_database::privacy::stored_secret;
 use clicktally_kafka::KafkaConnection;
 use clicktally_privacy::{Subject, Subjects};
 use clicktally_proto::click::record::Click;
@@ -99,8 +100,9 @@ async fn files_of_touches(world: &World) -> Vec<PathBuf> {
 }
 
 async fn touches_of(world: &World, user_id: &str) -> u64 {
+    let cipher = UserCipher(stored_secret(&world.database).await.unwrap().unwrap().subject_key());
     let contents = files_of_touches(world).await.into_iter().map(|file| std::fs::read(file).unwrap());
-    contents.map(|content| touches_of_users(content.into(), &[user_id.to_owned()]).unwrap()).sum()
+    contents.map(|content| touches_of_users(content.into(), &[user_id.to_owned()], cipher).unwrap()).sum()
 }
 
 pub(crate) async fn conversions_follow_the_billed_clicks_and_every_late_input(environment: &Environment) {
@@ -174,6 +176,13 @@ pub(crate) async fn conversions_follow_the_billed_clicks_and_every_late_input(en
     let late = [conversion(10, "d", "browser", 1), Conversion { retracted: true, ..conversion(10, "c", "", 0) }];
     archive(&world, &topic, &late, 6).await;
     assert_eq!(due(&world).await, [(5, 4, 1)]);
+
+    // The previous release wrote to this folder.
+    let current = world.store.files("touches").await.unwrap().remove(0);
+    let unkeyed = current.replace("keyed-", "");
+    world.store.put(&unkeyed, b"unkeyed".to_vec()).await.unwrap();
+    remove_outdated_touches(&world.database, &world.store, None).await.unwrap();
+    assert!(world.store.read_if_present(&unkeyed).await.unwrap().is_none());
 
     assert_eq!(touches_of(&world, "buyer").await, 5);
     let mut compactor = hold(&world.database, AdvisoryLock::Compactor).await;

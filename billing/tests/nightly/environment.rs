@@ -64,18 +64,26 @@ impl Environment {
         let folder = tempfile::tempdir().unwrap();
         let kafka = Kafka::start(KafkaOptions::for_tests(folder.path().join("kafka"))).await.unwrap();
         let postgres = Postgres::start(PostgresOptions::for_tests(folder.path().join("postgres"))).await.unwrap();
-        let environment =
-            Environment { brokers: kafka.bootstrap(), database_url: postgres.url(), worlds: AtomicU32::new(0) };
+        let environment = Environment::of(kafka.bootstrap(), postgres.url(), 0);
         (Services { kafka, postgres, _folder: folder }, Arc::new(environment))
     }
 
-    pub(crate) async fn world(&self) -> World {
-        let number = self.worlds.fetch_add(1, Ordering::Relaxed);
-        let (topic, name) = (format!("raw_{number}"), format!("world_{number}"));
+    pub(crate) fn of(brokers: String, database_url: String, first_world: u32) -> Environment {
+        Environment { brokers, database_url, worlds: AtomicU32::new(first_world) }
+    }
+
+    /// Returns its URL.
+    pub(crate) async fn empty_database(&self) -> String {
+        let name = format!("world_{}", self.worlds.fetch_add(1, Ordering::Relaxed));
         let admin = PgPool::connect(&self.database_url).await.unwrap();
         sqlx::query(AssertSqlSafe(format!("CREATE DATABASE {name}"))).execute(&admin).await.unwrap();
         let (server, _) = self.database_url.rsplit_once('/').unwrap();
-        let database_url = format!("{server}/{name}");
+        format!("{server}/{name}")
+    }
+
+    pub(crate) async fn world(&self) -> World {
+        let database_url = self.empty_database().await;
+        let topic = format!("raw_{}", database_url.rsplit('_').next().unwrap());
         create_topic(&self.brokers, &topic).await;
         World::open(self.brokers.clone(), topic, database_url).await
     }

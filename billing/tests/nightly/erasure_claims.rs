@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use clicktally_archive::{ArchiveStore, Periods, count_matches, erase, expire, relink};
+use clicktally_archive::{ArchiveStore, Periods, RelinkOptions, count_matches, erase, expire, relink};
 use clicktally_billing::Day;
 use clicktally_billing::batch::{BatchOptions, run};
 use clicktally_database::billing::compaction::stored_files;
@@ -11,6 +11,7 @@ use clicktally_database::billing::days_to_bill;
 use clicktally_database::catalog::{NewAdvertiser, Precondition, set_advertiser};
 use clicktally_database::reports::Purpose;
 use clicktally_database::{AdvisoryLock, Database};
+use clicktally_fraud::settings::Mode;
 use clicktally_privacy::{Subject, Subjects};
 use clicktally_proof::ProofBundle;
 use clicktally_proto::click::record::Click;
@@ -23,6 +24,7 @@ use crate::billing_claims::{count, dump, finalize_by_override, run_day, set_cata
 use crate::clicks::{HOUR_MS, NOON_MS, generate, produce, record, sign};
 use crate::compaction_claims::{assert_sound, compact, delete_replaced};
 use crate::environment::{Environment, World, child, hold, is_killed_at};
+use crate::fraud_claims::reviewer;
 use crate::issue_claims::{berlin, content, issue_month};
 use crate::proof_claims::{audit_line, key, prove_all};
 use crate::recalculation_claims::count_again;
@@ -162,7 +164,16 @@ pub(crate) async fn an_issued_month_stays_the_same_when_a_tenth_of_its_users_are
     assert_eq!(stored_files(database).await.unwrap(), []);
     let refused = run(database, store, days[0], &BatchOptions::default(), &SystemClock).await.unwrap_err();
     assert!(refused.to_string().contains("have expired"), "{refused}");
+    let (reviewer, reading) = (reviewer(&world, Mode::Enforce), BatchOptions::default().reading());
+    let refused = reviewer.rescore(database, store, days[0], true, &reading, &SystemClock).await.unwrap_err();
+    assert!(refused.to_string().contains("have expired"), "{refused}");
     assert_eq!(dump(&world).await, tables);
+    // As if the days had never been proven. The setting turns triggers off.
+    let unprove = "SET LOCAL session_replication_role = replica; DELETE FROM billing.proven_run";
+    sqlx::raw_sql(unprove).execute(&world.pool).await.unwrap();
+    let left_out = prove_all(&world).await.left_out;
+    assert_eq!(left_out.iter().map(|run| run.day).collect::<Vec<_>>(), days);
+    assert!(left_out[0].reason.contains("have expired"), "{left_out:?}");
 }
 
 pub(crate) async fn an_erasure_survives_kills_and_an_older_manifest_and_waits_for_readers(environment: &Environment) {
@@ -197,7 +208,8 @@ pub(crate) async fn an_erasure_survives_kills_and_an_older_manifest_and_waits_fo
     let restore = tables.map(|t| format!("DELETE FROM billing.{t}; INSERT INTO billing.{t} TABLE older_{t};")).concat();
     sql(format!("SET LOCAL session_replication_role = replica; DELETE FROM billing.rewritten_file; {restore}")).await;
     let mut session = hold(database, AdvisoryLock::Compactor).await;
-    assert!(relink(database, &mut session, store, LogId([7; 16])).await.unwrap().missing.is_empty());
+    let options = RelinkOptions { restored_log: Some(LogId([7; 16])), ..RelinkOptions::default() };
+    assert!(relink(database, &mut session, store, options).await.unwrap().missing.is_empty());
     drop(session);
     delete_replaced(&world, Duration::ZERO).await;
     assert_eq!(stored_users(&world).await, users);

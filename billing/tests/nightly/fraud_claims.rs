@@ -196,14 +196,30 @@ pub(crate) async fn a_rescore_does_not_bill_the_clicks_of_an_erased_fraudster(en
     let world = environment.world().await;
     let verdicts = VerdictLog::start(&world).await;
     let ((day, _), enforcing) = (day_with_a_drip(&world).await, reviewer(&world, Mode::Enforce));
-    assert_eq!(change(&review(&world, &enforcing, day).await.unwrap().unwrap()).0, DRIP_CLICKS);
-    let (database, store) = (&world.database, &world.store);
-    let dripper = clicktally_privacy::Subjects::of(&[clicktally_privacy::Subject::user("dripper").unwrap()]);
+    // Two users drain the campaign. Half of the first one's clicks are erased, and a bystander of the second one.
+    let click = |user_id: &str, address: u64, time_ms| {
+        let click = valid_clicks(1, time_ms).remove(0).clicks.remove(0);
+        let click = Click { user_id: user_id.to_owned(), ip_address: format!("192.0.2.{address}"), ..click };
+        record(partitioner().shard(1, click.id()), vec![click])
+    };
+    let (farm_ms, fan_ms) = (NOON_MS - 3 * HOUR_MS, NOON_MS - 2 * HOUR_MS);
+    let mut records = vec![click("bystander", 7, fan_ms + 500)];
+    records.extend((0..30).map(|second| click("farm", 7 + second % 2, farm_ms + second * 1_000)));
+    records.extend((0..22).map(|second| click("fan", 9, fan_ms + second * 1_000)));
+    produce(&world, &records);
+    world.archive_all().await;
+    let (database, store, options) = (&world.database, &world.store, BatchOptions::default().reading());
+    let reviewed = enforcing.before_billing(database, store, day, &options, &SystemClock).await;
+    assert_eq!(change(&reviewed.unwrap().unwrap()).0, DRIP_CLICKS + 30 + 22);
+    let address = clicktally_privacy::Subjects::of(&[clicktally_privacy::Subject::address("192.0.2.7").unwrap()]);
     let mut session = hold(database, AdvisoryLock::Compactor).await;
-    clicktally_archive::erase(database, &mut session, store, &dripper).await.unwrap();
-    let rescored =
-        enforcing.rescore(database, store, day, true, &BatchOptions::default().reading(), &SystemClock).await;
-    assert_eq!(rescored.unwrap().verdicts, 0);
+    clicktally_archive::erase(database, &mut session, store, &address).await.unwrap();
+    let rescored = enforcing.rescore(database, store, day, true, &options, &SystemClock).await.unwrap();
+    assert_eq!((rescored.verdicts, rescored.withheld_clicks), (0, 15));
+    let thresholds = Thresholds { campaign_clicks_per_minute: 25, ..Thresholds::default() };
+    let lenient = Reviewer { thresholds, ..enforcing };
+    let rescored = lenient.rescore(database, store, day, true, &options, &SystemClock).await.unwrap();
+    assert_eq!(change(&rescored), (0, 22, 0, 22 * PRICE_MICROS), "no erased click has convicted the second user");
     verdicts.stop().await;
 }
 

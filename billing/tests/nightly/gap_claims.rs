@@ -17,7 +17,7 @@ use crate::environment::{Environment, World, partitioner};
 use crate::recount::recount;
 
 /// Deletes everything that is in the log now, as retention does.
-async fn lose_all_records(world: &World) {
+pub(crate) async fn lose_all_records(world: &World) {
     let mut all = TopicPartitionList::new();
     for partition in 0..partitioner().partitions() {
         all.add_partition_offset(&world.topic, partition, Offset::End).unwrap();

@@ -10,12 +10,14 @@ use clicktally_privacy::{Subject, SubjectKey};
 use clicktally_proof::PublicKey;
 use clicktally_proto::click::click_rule::{ClickRule, RawQuestion};
 use clicktally_proto::click::record::Click;
+use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
 use serde_json::json;
 
 use crate::billing_claims::valid_clicks;
 use crate::clicks::{HOUR_MS, NOON_MS, produce, record};
 use crate::environment::Environment;
 use crate::query_claims::objects;
+use crate::verdict_claims::Judges;
 
 const BROWSER: &str = "Mozilla/5.0 (X11; Linux x86_64)";
 
@@ -30,8 +32,9 @@ pub(crate) async fn an_erasure_hides_at_once_and_returns_from_the_archive_with_i
     }
     world.archive_all().await;
     let requests = PrivacyRequests { database, store };
-    let add =
-        async |kind, user_id| requests.add(kind, &[Subject::user(user_id).unwrap()], NOON_MS, None).await.unwrap();
+    let add = async |kind, user_id| {
+        requests.add(kind, &[Subject::user(user_id).unwrap()], NOON_MS, None, None).await.unwrap()
+    };
     let (id, _) = (add(RequestKind::Erasure, "ann").await.id, add(RequestKind::OptOut, "bob").await);
 
     let shown = objects(&world, "SELECT user_id, ip_address, user_agent FROM clicks ORDER BY user_agent").await;
@@ -44,14 +47,32 @@ pub(crate) async fn an_erasure_hides_at_once_and_returns_from_the_archive_with_i
         assert_eq!(count_chosen(database, store, &question).await.unwrap().values().sum::<u64>(), 1);
     }
 
+    let reasons = async || {
+        let shown = objects(&world, "SELECT reason FROM verdicts WHERE reason IS NOT NULL ORDER BY reason").await;
+        Vec::from_iter(shown.iter().map(|row| row["reason"].clone()))
+    };
+    let verdict = |name| Verdict {
+        click_id: 1 << 20,
+        event_time_ms: NOON_MS,
+        traffic: TrafficClass::GeneralInvalid.into(),
+        tier: VerdictTier::Review.into(),
+        decided_at_ms: 1,
+        reason: format!("Farm of {name}."),
+        ..Verdict::default()
+    };
+    Judges::of(&world).await.send(&world, &["ann", "carl", "dora"].map(verdict)).await;
+    assert_eq!(reasons().await, ["Farm of carl.", "Farm of dora.", "erased"], "archived after the request");
+
     let close = async |now_ms| {
-        let open = open_erasures(database).await.unwrap().remove(0);
-        requests.close(open, &requests.own_signer().await.unwrap(), now_ms, Some(now_ms)).await.unwrap();
+        let mut open = open_erasures(database).await.unwrap();
+        requests.count(&mut open).await.unwrap();
+        requests.close(open.remove(0), &requests.own_signer().await.unwrap(), now_ms, Some(now_ms)).await.unwrap();
         find_request(database, &id).await.unwrap().unwrap()
     };
     let closed = close(NOON_MS).await;
     let key = PublicKey::read(closed.receipt_key.as_deref().unwrap()).unwrap();
     assert!(key.open(closed.receipt.as_deref().unwrap()).unwrap().contains(&id));
+    assert!(closed.receipt.as_deref().unwrap().contains("matched_records 2\nunmatched_subjects 0\n"));
 
     sqlx::query("TRUNCATE audit.privacy_request, audit.privacy_key").execute(&world.pool).await.unwrap();
     requests.reload().await.unwrap();
@@ -66,11 +87,14 @@ pub(crate) async fn an_erasure_hides_at_once_and_returns_from_the_archive_with_i
     for copied in requests_after(database, number).await.unwrap() {
         assert!(secondary.adopt_key(copied.key).await.unwrap());
         let hashes = hashes_of(&copied.hashes);
-        secondary.add_hashed(copied.request.id, copied.request.kind, &hashes, NOON_MS, None).await.unwrap();
+        secondary.add_hashed(copied.request.id, copied.request.kind, &hashes, NOON_MS, None, None).await.unwrap();
         number = copied.number;
     }
     assert!(requests_after(database, number).await.unwrap().is_empty());
     assert!(!secondary.adopt_key(SubjectKey::default()).await.unwrap());
     assert!(load_hidden(&region.database).await.unwrap().erased().has_user("ann"));
     assert_eq!(open_erasures(&region.database).await.unwrap()[0].0.id, id, "the secondary erases its own archive");
+
+    add(RequestKind::Erasure, "carl").await;
+    assert_eq!(reasons().await, ["Farm of dora.", "erased"], "hidden before the rewrite");
 }

@@ -29,6 +29,9 @@ mod fraud_claims;
 mod gap_claims;
 mod generation_claims;
 mod hiding_claims;
+mod history;
+mod history_claims;
+mod history_jobs;
 mod identity_claims;
 mod import_claims;
 mod issue_claims;
@@ -66,6 +69,8 @@ use compaction_claims::compact_as_child;
 use crash_claims::bill_as_child;
 use environment::archive_as_child;
 use erasure_claims::erase_as_child;
+use history_claims::check_histories_as_child;
+use history_jobs::work_as_child;
 use report_claims::roll_up_as_child;
 use runner::{Claim, runtime};
 use s3_claims::use_bucket_as_child;
@@ -186,6 +191,12 @@ const CLAIMS: &[Claim] = claims![
     #[long]
     erasure_claims::an_issued_month_stays_the_same_when_a_tenth_of_its_users_are_erased,
     erasure_claims::an_erasure_survives_kills_and_an_older_manifest_and_waits_for_readers,
+    history_claims::restore_and_erasure_keep_their_word_in_a_history,
+    #[long]
+    history_claims::restore_and_erasure_keep_their_word_in_many_histories,
+    #[long]
+    history_claims::histories_find_both_planted_mistakes,
+    history_claims::a_damaged_file_is_given_up_on_record_and_counts_again_when_it_returns,
     s3_claims::a_day_is_archived_merged_and_billed_in_a_bucket,
     restatement_claims::one_scan_serves_the_bill_and_the_reports,
     restatement_claims::reports_follow_the_books_and_reconciliation_still_sees_the_stream,
@@ -206,8 +217,16 @@ const CLAIMS: &[Claim] = claims![
 
 fn main() -> ExitCode {
     let runtime = runtime();
-    let children =
-        [archive_as_child, roll_up_as_child, compact_as_child, use_bucket_as_child, bill_as_child, erase_as_child];
+    let children = [
+        work_as_child,
+        check_histories_as_child,
+        archive_as_child,
+        roll_up_as_child,
+        compact_as_child,
+        use_bucket_as_child,
+        bill_as_child,
+        erase_as_child,
+    ];
     if children.iter().any(|child| child(&runtime)) {
         return ExitCode::SUCCESS;
     }

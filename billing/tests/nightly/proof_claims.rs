@@ -188,4 +188,8 @@ pub(crate) async fn more_groups_leave_old_proofs_and_sign_no_wrong_one(environme
     let run = prove_all(&world).await;
     assert!(run.proven.is_empty() && run.left_out[0].reason.contains("in two Raft groups"), "{run:?}");
     assert_eq!(audited.unwrap().clicks.len(), 4);
+
+    let lost = clicktally_database::billing::files_of_run(&world.database, day, 1).await.unwrap().remove(0);
+    world.store.remove(&lost.file).await.unwrap();
+    assert!(prove_all(&world).await.left_out[0].reason.contains("not found"), "a lost file fails only its own run");
 }

@@ -65,7 +65,7 @@ async fn check_the_record(trial: &Trial, advertiser: &ClusterClient) {
     .unwrap();
     let verify = async || run(&["audit", "log", &config, "--verify"], &[]).await;
     verify().await.unwrap();
-    let database = sqlx::PgPool::connect(trial.services.postgres.url()).await.unwrap();
+    let database = sqlx::PgPool::connect(&trial.services.postgres.url()).await.unwrap();
     let forge = "ALTER TABLE audit.request DISABLE TRIGGER append_only; UPDATE audit.request SET caller = 'eve' WHERE number = 1";
     sqlx::raw_sql(forge).execute(&database).await.unwrap();
     assert!(verify().await.unwrap_err().to_string().contains("request 1 of node"));

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use crate::credits::money;
 use crate::halted_parts::until_said_everywhere;
+use crate::programs::{PROJECT, printed};
 
 const PRICE: i64 = 10_000;
 const SIGNED: [&str; 4] = ["--by", "operator", "--reason", "the disks are lost"];
@@ -159,17 +160,56 @@ async fn invoice(trial: &Trial, day: &str) {
     succeed(trial, &["billing", "issue", "--period", &day[..7]]).await;
 }
 
+/// Until the archive's journal of the catalogue has these texts.
+async fn until_journaled(trial: &Trial, texts: &[&str]) {
+    let has_all = async || {
+        for text in texts {
+            let mut grep = tokio::process::Command::new("grep");
+            let found = grep.args(["-rqF", text]).arg(trial.folder().join("archive/catalogue")).status().await?;
+            anyhow::ensure!(found.success(), "{text}");
+        }
+        Ok(())
+    };
+    trial.until("the journal has the changes", has_all).await.unwrap();
+}
+
+async fn a_rehearsal_on_the_running_archive_is_refused(trial: &Trial, backup: &str) {
+    let url = trial.services.postgres.url();
+    let pool = sqlx::PgPool::connect(&url).await.unwrap();
+    sqlx::raw_sql("CREATE DATABASE scratch").execute(&pool).await.unwrap();
+    pool.close().await;
+    let mut scratch = reqwest::Url::parse(&url).unwrap();
+    scratch.set_path("scratch");
+    let node = &trial.cluster.nodes[0];
+    let mut command = tokio::process::Command::new(node.binary());
+    command.args(["restore", "--from", backup]).args(SIGNED).arg("--config").arg(node.config());
+    let output = command.env("CLICKTALLY_POSTGRES__URL", scratch.as_str()).output().await.unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(1) && said.contains("of a running cluster"), "{said}");
+    let pool = sqlx::PgPool::connect(scratch.as_str()).await.unwrap();
+    let tables: i64 = sqlx::query_scalar("SELECT count(*) FROM pg_stat_user_tables").fetch_one(&pool).await.unwrap();
+    pool.close().await;
+    assert!(tables == 0 && !trial.folder().join("archive/restores").exists());
+}
+
 /// Needs an issued invoice. Replaces the nodes, Kafka and PostgreSQL.
 pub(crate) async fn a_backup_and_the_archive_bring_back_terms_spend_and_an_invoice(trial: &mut Trial) {
     let time_s = SystemClock.now_ms() / 1_000 - 70;
     set_terms(trial, "spring", PRICE, json!({})).await;
     click(trial, time_s, 0..10, 10 * PRICE).await;
     let backup = back_up(trial, "backups").await;
-    // Only the archive has these clicks.
+    // Only the archive has these clicks, and these changes of the catalogue.
     click(trial, time_s, 10..20, 20 * PRICE).await;
+    set_terms(trial, "later", PRICE, json!({})).await;
+    set_terms(trial, "later", 2 * PRICE, json!({ "effective_from": (time_s + 86_400).to_string() })).await;
+    trial.cluster.client.post("/v1/campaigns/later/pause", &json!({})).await.unwrap();
+    put(trial, "/v1/ads/later-ad", &json!({ "campaign_id": "later" })).await;
+    set_terms(trial, "later", 3 * PRICE, json!({ "name": "the last change" })).await;
+    until_journaled(trial, &["later-ad", "the last change"]).await;
     back_up(trial, "unused").await;
-    let paths = ["/v1/campaigns/spring", "/v1/invoices/CT-000001"];
+    let paths = ["/v1/campaigns/spring", "/v1/invoices/CT-000001", "/v1/campaigns/later", "/v1/ads/later-ad"];
     let before = answers(trial, &paths).await;
+    a_rehearsal_on_the_running_archive_is_refused(trial, &backup).await;
 
     lose_every_disk(trial, "second").await;
     let (code, restored, said) = restore(trial, &backup, &[]).await;
@@ -271,6 +311,45 @@ async fn after_the_loss_of_every_disk_a_restore_gives_equal_invoices_terms_and_s
 
 #[tokio::test]
 #[ignore = "long"]
+async fn a_backup_of_8859a04f_is_restored_with_its_archive() {
+    let released =
+        printed(tokio::process::Command::new(format!("{PROJECT}/chaos-tests/releases/build")).arg("8859a04f")).await;
+    let options = ClusterOptions { nodes: 1, groups: 2, ..ClusterOptions::default() };
+    let mut trial = Trial::prepare(options.clone()).await.unwrap();
+    let (folder, this_build) = (trial.folder().to_owned(), trial.cluster.binary().unwrap().to_owned());
+    empty_database(&mut trial).await;
+    trial.cluster = Cluster::prepare(&folder, Path::new(&released), &trial.services, options.clone()).unwrap();
+    trial.cluster.start().await.unwrap();
+    make_key(&trial).await;
+    let time_s = SystemClock.now_ms() / 1_000 - 70;
+    set_terms(&trial, "spring", PRICE, json!({})).await;
+    click(&trial, time_s, 0..10, 10 * PRICE).await;
+    let backup = back_up(&trial, "backups").await;
+    click(&trial, time_s, 10..20, 20 * PRICE).await;
+    back_up(&trial, "unused").await;
+
+    trial.cluster.kill().await;
+    trial.cluster = Cluster::prepare(&folder, &this_build, &trial.services, options).unwrap();
+    lose_every_disk(&mut trial, "second").await;
+    let (code, restored, said) = restore(&trial, &backup, &[]).await;
+    assert!(code == 0 && said.contains("the archive has no journal"), "{said}");
+    start_restored(&mut trial, &restored).await;
+    // Half of these are repeats.
+    click(&trial, time_s, 15..25, 25 * PRICE).await;
+    succeed(&trial, &["billing", "run", "--day", "all"]).await;
+    assert_eq!(trial.database.clicks_billed_at(PRICE).await.unwrap(), 25);
+    succeed(&trial, &["archive", "verify"]).await;
+}
+
+async fn empty_database(trial: &mut Trial) {
+    let pool = sqlx::PgPool::connect(&trial.services.postgres.url()).await.unwrap();
+    let empty = "DROP SCHEMA audit, billing, catalog, reports, public CASCADE; CREATE SCHEMA public";
+    sqlx::raw_sql(empty).execute(&pool).await.unwrap();
+    trial.database = Database::new(&trial.services.postgres.url()).unwrap();
+}
+
+#[tokio::test]
+#[ignore = "long"]
 async fn a_restore_keeps_what_has_survived() {
     let mut trial = start(1).await;
     let time_s = SystemClock.now_ms() / 1_000 - 70;
@@ -305,10 +384,7 @@ async fn a_restore_keeps_what_has_survived() {
 
     // The node and Kafka survive.
     trial.cluster.stop().await.unwrap();
-    let pool = sqlx::PgPool::connect(&trial.services.postgres.url()).await.unwrap();
-    let empty = "DROP SCHEMA audit, billing, catalog, reports, public CASCADE; CREATE SCHEMA public";
-    sqlx::raw_sql(empty).execute(&pool).await.unwrap();
-    trial.database = Database::new(&trial.services.postgres.url()).unwrap();
+    empty_database(&mut trial).await;
     let (code, restored, said) = restore(&trial, &backup, &["--database-only"]).await;
     assert_eq!((code, &restored["restore"]), (0, &Value::Null), "{said}");
     trial.cluster.start().await.unwrap();

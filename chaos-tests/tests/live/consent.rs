@@ -14,10 +14,8 @@ use crate::signed_links::link;
 const BROWSER: &str = "Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/140.0";
 const ADDRESS: &str = "203.0.113.77";
 /// For the nodes, and for the subcommands that take clicks.
-pub(crate) const SETTINGS: [(&str, &str); 2] = [
-    ("CLICKTALLY_PRIVACY__TRUNCATE_ADDRESSES", "true"),
-    ("CLICKTALLY_LOG", "info,clicktally=debug"),
-];
+pub(crate) const SETTINGS: [(&str, &str); 2] =
+    [("CLICKTALLY_PRIVACY__TRUNCATE_ADDRESSES", "true"), ("CLICKTALLY_LOG", "info,clicktally=debug")];
 
 /// `keys`: the nodes' file of link keys.
 pub(crate) async fn a_click_without_consent_is_counted_and_its_person_is_stored_nowhere(trial: &Trial, keys: &str) {

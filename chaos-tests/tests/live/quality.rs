@@ -67,7 +67,7 @@ pub(crate) async fn a_broken_clock_missing_fields_and_repeats_at_another_node_ar
     let by_day = format!("/v1/quality?from={}&to={}", today_s - 86_400, today_s + 86_400);
     let is_shown = async || {
         for path in ["/v1/quality", by_day.as_str()] {
-            let found = alerts(trial.cluster.client.get(path).await?);
+            let found = alerts(&trial.cluster.client.get(path).await?);
             anyhow::ensure!(found == expected, "{path}: {found}");
         }
         let gauge = r#"clicktally_quality_cause_clicks{cause="clock_ahead",measure="timeliness",source="clock"} 75"#;
@@ -84,7 +84,7 @@ pub(crate) async fn a_broken_clock_missing_fields_and_repeats_at_another_node_ar
 }
 
 async fn a_batch_is_added_once_and_its_day_outlasts_its_minute(trial: &Trial) {
-    let database = Database::connect_and_migrate(trial.services.postgres.url()).await.unwrap();
+    let database = Database::connect_and_migrate(&trial.services.postgres.url()).await.unwrap();
     let (source, measure) = ("old".to_owned(), "received".to_owned());
     let count = QualityCount { begins_ms: 0, source, measure, cause: String::new(), clicks: 5 };
     let batch = QualityBatch { counts: vec![count.clone()], sample: Vec::new() };

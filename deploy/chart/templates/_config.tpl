@@ -64,6 +64,8 @@ postgres:
   url: {{ include "clicktally.postgresUrl" $root | quote }}
 archive:
   location: {{ $v.archive.location | quote }}
+privacy:
+  set_aside_days: 30
 {{- if not $v.region.primary }}
 nightly:
   schedule: "0 3 * * *"

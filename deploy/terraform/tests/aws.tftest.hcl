@@ -126,7 +126,7 @@ run "audits_keep_their_files" {
   assert {
     condition = alltrue(flatten([for rule in aws_s3_bucket_lifecycle_configuration.main["archive"].rule : [
       for end in rule.noncurrent_version_expiration :
-      end.noncurrent_days > aws_db_instance.main.backup_retention_period && contains(["archive/raw/", "archive/verdicts/", "archive/conversions/"], rule.filter[0].prefix)
+      end.noncurrent_days > aws_db_instance.main.backup_retention_period && contains(["archive/raw/", "archive/verdicts/", "archive/conversions/", "archive/touches/", "archive/catalogue/"], rule.filter[0].prefix)
     ]]))
     error_message = "A rule expires versions that a restored database or an audit needs."
   }
@@ -137,6 +137,18 @@ run "audits_keep_their_files" {
       rule.Effect == "Deny" && contains(rule.Action, "s3:DeleteObject") && endswith(rule.Resource[0], "/archive/${folder}/*")
     ])])
     error_message = "The marks of invoice numbers or signed roots can be deleted."
+  }
+}
+
+run "no_old_version_outlives_a_receipt" {
+  assert {
+    condition = alltrue([for folder in ["raw", "verdicts", "conversions", "touches"] : anytrue(flatten([
+      for rule in aws_s3_bucket_lifecycle_configuration.main["archive"].rule : [
+        for end in rule.noncurrent_version_expiration :
+        rule.filter[0].prefix == "archive/${folder}/" && end.noncurrent_days <= output.helm_values.config.privacy.old_versions_days
+      ]
+    ]))])
+    error_message = "Old versions keep an erased person beyond the date of the receipt."
   }
 }
 

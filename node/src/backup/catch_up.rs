@@ -10,8 +10,8 @@ use std::time::Duration;
 use anyhow::Context;
 use clicktally_archive::{ArchiveStore, ArchivedRecords, RecordsToEnd};
 use clicktally_archive_file::RawRecord;
-use clicktally_database::billing::{ArchivedStream, files_of_range, log_generations};
-use clicktally_database::catalog::exports;
+use clicktally_database::billing::{ArchivedStream, archived_offsets, files_of_range, log_generations};
+use clicktally_database::catalog::{ExportedCatalogue, exports};
 use clicktally_database::reports::complete_before;
 use clicktally_database::{Database, restoration};
 use clicktally_kafka::KafkaLog;
@@ -45,14 +45,18 @@ pub(super) struct CatchUp<'a> {
 
 impl CatchUp<'_> {
     /// Returns the index of the last entry, and the state as of the end of Kafka's topic.
-    pub(super) async fn run(&self, state: GroupState) -> anyhow::Result<(u64, GroupState)> {
+    pub(super) async fn run(
+        &self,
+        state: GroupState,
+        journal: Option<ExportedCatalogue>,
+    ) -> anyhow::Result<(u64, GroupState)> {
         let counted = state.log_id().context("the backup names no raw topic")?;
         let archived = restoration::archived_logs(self.database).await?;
         let mut logs = vec![counted];
         logs.extend(archived.into_iter().skip_while(|log| *log != counted));
         logs.push(self.present_log);
         logs.dedup();
-        let exported = self.exported(&state).await?;
+        let exported = self.exported(&state, journal).await?;
         let mut replay = Replay::begin(state, self.settings, self.decision.at_ms * ENTRIES_PER_MS_MAX, exported)?;
         for log in logs {
             replay.count_log(log, self.decision)?;
@@ -65,7 +69,7 @@ impl CatchUp<'_> {
         Ok(replay.finish()?)
     }
 
-    async fn exported(&self, state: &GroupState) -> anyhow::Result<Exported> {
+    async fn exported(&self, state: &GroupState, journal: Option<ExportedCatalogue>) -> anyhow::Result<Exported> {
         let (group, partitioner) = (state.group(), Partitioner::new(self.settings.groups));
         let cluster = state.cluster_id().context("the backup names no cluster")?;
         let mut terms = restoration::terms_after(self.database, cluster, state.newest_terms()).await?;
@@ -73,6 +77,7 @@ impl CatchUp<'_> {
         let export = exports(self.database).await?.into_iter().find(|export| export.group == group);
         Ok(Exported {
             terms: terms.into(),
+            journal,
             terms_complete_to_ms: export.map_or(0, |export| export.complete_to_ms),
             rows_complete_before: complete_before(self.database).await?.get(&group).copied().unwrap_or_default(),
         })
@@ -80,13 +85,22 @@ impl CatchUp<'_> {
 
     async fn open(&self, log: LogId, shard: ShardId, from: u64) -> anyhow::Result<Tail> {
         let mut tail = Tail { shard, readers: VecDeque::new(), end: from, records: VecDeque::new() };
-        if let Some(generation) = log_generations(self.database, ArchivedStream::Clicks).await?.of(Some(log))
-            && let Some(last) =
-                files_of_range(self.database, generation, shard, from..i64::MAX.unsigned_abs()).await?.pop()
-        {
-            let offsets = from..last.offset_to;
-            let reader = ArchivedRecords::open(self.database, self.archive.clone(), Some(log), shard, offsets).await?;
-            tail.add(Box::new(reader), last.offset_to);
+        let generations = log_generations(self.database, ArchivedStream::Clicks).await?;
+        if let Some(generation) = generations.of(Some(log)) {
+            let files = files_of_range(self.database, generation, shard, from..i64::MAX.unsigned_abs()).await?;
+            // Files that were given up are passed over.
+            for run in files.chunk_by(|one, next| one.offset_to == next.offset_from) {
+                let (store, (from, end)) =
+                    (self.archive.clone(), (from.max(run[0].offset_from), run[run.len() - 1].offset_to));
+                tail.add(
+                    Box::new(ArchivedRecords::open(self.database, store, Some(log), shard, from..end).await?),
+                    end,
+                );
+            }
+            if generation == generations.newest() {
+                let archived = archived_offsets(self.database, ArchivedStream::Clicks).await?;
+                tail.end = tail.end.max(archived.get(&shard).copied().unwrap_or(0));
+            }
         }
         if log == self.present_log {
             let (start, end) = (self.kafka.start_offset(shard).await?, self.kafka.end_offset(shard).await?);

@@ -8,6 +8,7 @@ mod keys;
 
 mod take;
 
+mod catalogue;
 mod catch_up;
 mod restore;
 mod seeds;

@@ -2,15 +2,15 @@
 //!
 //! 1. Check the backup, the configuration, the archive, PostgreSQL and Kafka. Nothing has changed if this fails.
 //! 2. Load PostgreSQL if it is empty. One that has survived is newer than the backup, so it stays.
-//! 3. Add the archive's later files to the manifest.
-//! 4. Replay them on each group's state, and store the result as its seed.
+//! 3. Make the manifest and the archive agree, and add the terms of the archive's journal to PostgreSQL.
+//! 4. Replay clicks and journal on each group's state, and store the result as its seed.
 //!
 //! Every step is safe to repeat: after step 2, the database counts as one that has survived.
 
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
-use clicktally_archive::{ArchiveStore, Relinked, relink};
+use clicktally_archive::{ArchiveStore, CatalogueJournal, RelinkOptions, Relinked, relink};
 use clicktally_billing::error::BillingError;
 use clicktally_billing::issue::require_no_lost_invoices;
 use clicktally_billing_privacy::PrivacyRequests;
@@ -23,10 +23,12 @@ use clicktally_proto::click_log::ClickLog;
 use clicktally_proto::command::{COMMAND_LEVEL, Decision, Rejection};
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner};
+use clicktally_proto::text::time::parse_time;
 use clicktally_raft_store::seed;
 use clicktally_state::group_state::GroupState;
 use serde::Serialize;
 
+use super::catalogue::Reloaded;
 use super::catch_up::CatchUp;
 use super::folder::{Backup, StoredTable, name_of, state_file};
 use super::keys;
@@ -51,9 +53,15 @@ pub struct Restored {
     pub database_loaded: bool,
     pub rows_loaded: u64,
     pub archive_files_added: usize,
+    pub archive_files_rebuilt: usize,
+    pub archive_files_given_up: usize,
     pub campaigns: usize,
     pub clicks_replayed: u64,
+    /// Revisions of terms that only the archive had.
+    pub terms_added: usize,
     pub key_files_written: Vec<String>,
+    /// What no restore brings back, if there was any.
+    pub not_restored: Vec<String>,
     /// What an operator must still do.
     pub warnings: Vec<String>,
 }
@@ -94,6 +102,9 @@ pub async fn restore(config: &Config, from: &str, scope: Scope, decision: &Decis
     let database = Database::connect(&config.postgres.url).await?;
     let mut locks = exclude_nodes(&database).await?;
     let is_empty = check_database(&database, &backup).await?;
+    let backup_ms = parse_time(&backup.contents.taken_at).context("the backup names no time")?;
+    tracing::info!("checking that no node writes the archive");
+    archive.require_no_writers(&format!("{} {}\n", decision.at_ms, std::process::id())).await?;
     let (kafka, present_log) = open_kafka(config).await?;
 
     let backup_taken_at = backup.contents.taken_at.clone();
@@ -102,26 +113,41 @@ pub async fn restore(config: &Config, from: &str, scope: Scope, decision: &Decis
         load(&database, &backup, &mut restored).await?;
     }
     let database = Database::connect_and_migrate(&config.postgres.url).await?;
-    note_files(relink(&database, &mut locks[0], &archive, first_log).await?, &mut restored);
-    // The archive may be an older copy too, so it is searched again.
+    // The archive may be an older copy too, so it is searched again. No file that is rebuilt gets an erased person back.
     PrivacyRequests { database: &database, store: &archive }.reload().await?;
     reopen_erasures(&database).await?;
+    let options = RelinkOptions {
+        log: Some(&kafka),
+        truncates_addresses: config.privacy.truncate_addresses,
+        decision: Some(decision),
+        damaged: &[],
+        restored_log: Some(first_log),
+    };
+    note_files(relink(&database, &mut locks[0], &archive, options).await?, &mut restored);
     if present_log != counted_log {
         restoration::forget_sink_progress(&database).await?;
     }
-    if scope == Scope::Everything {
-        let (name, settings) = (name_of(decision.at_ms), config.group_settings());
-        let catch_up = CatchUp { database: &database, archive: &archive, kafka, present_log, settings, decision };
-        for group in (0..settings.groups).map(GroupId) {
+    let (name, settings) = (name_of(decision.at_ms), config.group_settings());
+    let catch_up = CatchUp { database: &database, archive: &archive, kafka, present_log, settings, decision };
+    let (cluster, partitioner) = (backup.contents.cluster.parse()?, Partitioner::new(settings.groups));
+    let mut reloaded = Reloaded::default();
+    for group in (0..settings.groups).map(GroupId) {
+        let journal = CatalogueJournal { store: archive.clone(), cluster, partitioner, group };
+        let catalogue = reloaded.reload(&journal, &database, backup_ms).await?;
+        if scope == Scope::Everything {
             let state = state_of(&backup, group).await?;
             let read_before = state.outcomes().read;
-            let (index, state) = catch_up.run(state).await.with_context(|| format!("replaying group {}", group.0))?;
+            let replayed = catch_up.run(state, catalogue).await;
+            let (index, state) = replayed.with_context(|| format!("replaying group {}", group.0))?;
             archive.put(&seed_file(&name, group), seed::encode(index, &state)?).await?;
             restored.clicks_replayed += state.outcomes().read - read_before;
             restored.campaigns += state.campaigns().len();
         }
-        restored.restore = Some(name);
     }
+    restored.restore = (scope == Scope::Everything).then_some(name);
+    restored.not_restored = not_restored(&restored, reloaded.lost(backup_ms), present_log != counted_log);
+    restored.terms_added = reloaded.terms_added;
+    restored.warnings.extend(reloaded.warnings);
     restored.key_files_written = keys::put_back(config, &backup, &mut restored.warnings).await?;
     match require_no_lost_invoices(&database, &archive, &config.invoices.series).await {
         Err(lost @ BillingError::InvoicesLost { .. }) => restored.warnings.push(lost.to_string()),
@@ -133,6 +159,21 @@ pub async fn restore(config: &Config, from: &str, scope: Scope, decision: &Decis
     // No node has the id 0, so restores have a chain of their own.
     add_requests(&database, 0, &[record]).await?;
     Ok(restored)
+}
+
+fn not_restored(restored: &Restored, of_catalogue: String, is_kafka_lost: bool) -> Vec<String> {
+    let (since, are_nodes_lost) = (&restored.backup_taken_at, restored.restore.is_some());
+    let of_database = format!(
+        "advertisers, insertion orders, attribution windows, billing runs, invoices, payments, imports and audit \
+         records after {since}"
+    );
+    let kinds = [
+        (are_nodes_lost, of_catalogue),
+        (are_nodes_lost, "leases: wait two minutes after the loss, until all have expired".to_owned()),
+        (restored.database_loaded, of_database),
+        (is_kafka_lost, "clicks, verdicts and conversions that only the lost Kafka had".to_owned()),
+    ];
+    kinds.into_iter().filter_map(|(is_lost, what)| is_lost.then_some(what)).collect()
 }
 
 /// Returns the raw topic that the cluster began with, and the one that it counted at the backup.
@@ -209,13 +250,15 @@ async fn load(database: &Database, backup: &Backup, restored: &mut Restored) -> 
 }
 
 fn note_files(relinked: Relinked, restored: &mut Restored) {
-    let Relinked { added_files, missing, behind_gaps, unknown_imports } = relinked;
-    restored.archive_files_added = added_files;
-    let remedy = "put the archive's missing files back, and repeat the restore before you start a node";
-    for (files, fault) in [(missing, "are gone"), (behind_gaps, "follow a gap, and are not billed")] {
-        if let Some(first) = files.first() {
-            restored.warnings.push(format!("{} archive files {fault}, such as {first}: {remedy}", files.len()));
-        }
+    let Relinked { added, rebuilt, given_up, days, unknown_imports, .. } = relinked;
+    (restored.archive_files_added, restored.archive_files_rebuilt) = (added, rebuilt);
+    restored.archive_files_given_up = given_up.len();
+    if let Some(first) = given_up.first() {
+        let (files, days) = (given_up.len(), Vec::from_iter(days.iter().map(ToString::to_string)).join(", "));
+        restored.warnings.push(format!(
+            "{files} archive files are gone and were given up, such as {first}, so these days lack records: {days}. If a \
+             copy has the files, put them back, and repeat the restore before you start a node"
+        ));
     }
     if unknown_imports > 0 {
         restored.warnings.push(format!("{unknown_imports} archive files are of later imports: repeat those imports"));

@@ -91,7 +91,7 @@ impl FraudSection {
         }
     }
 
-    pub(crate) fn list_files(&self) -> impl Iterator<Item = &String> {
+    pub fn list_files(&self) -> impl Iterator<Item = &String> {
         let denied = self.denied_address_files.iter().chain(&self.denied_user_files);
         denied.chain(&self.data_centre_files).chain(&self.reputation_files).chain(&self.relay_files)
     }

@@ -37,6 +37,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clicktally_billing::batch::{BatchOptions, ExecutorTls};
 use clicktally_billing_privacy::PrivacySettings;
+use clicktally_billing_privacy::log_lifetime::OtherCopies;
 use clicktally_capture::arrival::AgeLimits;
 use clicktally_capture::enrichment::Enrichment;
 use clicktally_capture::source_name::ANONYMOUS;
@@ -283,6 +284,11 @@ impl Config {
             partitioner: Partitioner::new(self.cluster.groups),
             personal_days: self.privacy.personal_days,
             archive_days: self.privacy.archive_days,
+            other_copies: OtherCopies {
+                old_versions_days: self.privacy.old_versions_days,
+                set_aside_days: self.privacy.set_aside_days,
+                has_secondaries: !self.region.secondaries.is_empty(),
+            },
             refusal: self
                 .region
                 .require_primary("takes erasures and opt-outs")

@@ -17,7 +17,11 @@ section! {
         pub personal_days: u32 = 0, in 0..=DAYS_MAX;
         /// Archive files are deleted after so many days. Their days cannot be billed or proven again. 0: never.
         pub archive_days: u32 = 0, in 0..=DAYS_MAX;
-        /// Damaged files of the spool are deleted after so many days. 0: never.
+        /// How long the archive's bucket, or a replica of it, keeps a deleted file. The date on an erasure's receipt
+        /// counts it. It changes no bucket. 0: there are no old versions and no replicas.
+        pub old_versions_days: u32 = 0, in 0..=DAYS_MAX;
+        /// Damaged files of the spool are deleted after so many days, which the date on an erasure's receipt counts.
+        /// 0: never.
         pub set_aside_days: u32 = 0, in 0..=DAYS_MAX;
         /// The longest that Kafka may keep personal data: `retention.ms` plus `segment.ms`, in days. It is checked, and
         /// changes no topic. At least 8, or 0 for no check.

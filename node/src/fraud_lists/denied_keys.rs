@@ -77,7 +77,11 @@ impl DeniedKeys<'_> {
 }
 
 fn no_room(folder: &Path) -> String {
-    format!("cannot write the keys of the deny lists to {}, which needs {KEY_BYTES} bytes for each", folder.display())
+    format!(
+        "cannot write the keys of the deny lists to {}, which needs {} bytes for each",
+        folder.display(),
+        2 * KEY_BYTES
+    )
 }
 
 struct KeyFile(PageFile<ActorKey>);

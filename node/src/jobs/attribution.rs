@@ -39,7 +39,7 @@ static DONE: LazyLock<IntGauge> = LazyLock::new(|| {
     registered(IntGauge::new("clicktally_attribution_done_timestamp_seconds", help).expect(FIXED))
 });
 
-pub struct Attribution(pub Archiving);
+pub(crate) struct Attribution(pub(crate) Archiving);
 
 #[async_trait]
 impl ClusterJob for Attribution {

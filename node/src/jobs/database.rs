@@ -57,6 +57,9 @@ pub async fn run(
         }
     };
     tasks.spawn(supervised(Part::Founding, &halts, named));
+    if config.has(Role::Archive) {
+        jobs.start(archive::RollCall::new(&config));
+    }
     let Some(database) = connect(&config, &halts, &mut stop).await else { return };
     let own = own_cluster(&groups);
     audit::start(&jobs, &config, &database);

@@ -49,7 +49,9 @@ impl Job for PrimaryErasures {
                 if !requests.adopt_key(key).await? {
                     return Err(JobError::halt(OTHER_KEY));
                 }
-                requests.add_hashed(request.id.clone(), request.kind(), &hashes, request.requested_at_ms, None).await?;
+                requests
+                    .add_hashed(request.id.clone(), request.kind(), &hashes, request.requested_at_ms, None, None)
+                    .await?;
             }
             self.newest = request.number;
         }

@@ -6,14 +6,15 @@
 
 use std::collections::VecDeque;
 
-use clicktally_database::restoration::ExportedRevision;
+use clicktally_database::catalog::{ExportedAd, ExportedCatalogue, ExportedRevision};
 use clicktally_proto::click_log::{LogRecord, OutRecord};
 use clicktally_proto::codec;
 use clicktally_proto::command::{
-    AdoptLog, AssignShard, COMMAND_LEVEL, Command, Decision, DeliveredTerms, GroupSettings, KeepTexts, NodeRecord,
-    Outcome, PlannedTerms, Rejection,
+    AdEntry, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, DeliveredTerms, GroupSettings,
+    KeepTexts, NodeRecord, Outcome, PlannedTerms, Rejection,
 };
 use clicktally_proto::counts::window_count::WindowCount;
+use clicktally_proto::delivery::CampaignState;
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::log_id::LogId;
@@ -44,11 +45,13 @@ fn refused(reason: impl ToString) -> ReplayError {
     ReplayError::Refused(reason.to_string())
 }
 
-/// What PostgreSQL knows of the group. It may be newer than the state.
+/// What PostgreSQL and the archive know of the group. It may be newer than the state.
 #[derive(Debug, Clone, Default)]
 pub struct Exported {
     /// The terms that came after the state, in the order of their revisions.
     pub terms: VecDeque<ExportedRevision>,
+    /// The archive's journal, if it is newer than the state. `terms` has its terms too.
+    pub journal: Option<ExportedCatalogue>,
     /// Terms that were planned for an earlier time are among them, or were cancelled.
     pub terms_complete_to_ms: UnixMillis,
     /// Rows of earlier minutes are final there, and may have been recounted since. They are not published again.
@@ -171,7 +174,7 @@ impl Replay {
         self.apply(&Command::count(checkpoint, has_dimensions, charges, signed).with_regions(heartbeats, Vec::new()))
     }
 
-    /// Each keeps its revision, because bills name it.
+    /// Each keeps its revision, because bills name it. The journal follows the last, when all its campaigns exist.
     fn take_exported_terms(&mut self, at_ms: UnixMillis) -> Result<(), ReplayError> {
         while self.exported.terms.front().is_some_and(|next| next.terms.effective_from_ms <= at_ms)
             && let Some(ExportedRevision { revision, mut terms, delivery, texts }) = self.exported.terms.pop_front()
@@ -192,6 +195,55 @@ impl Replay {
             };
             self.apply_at(revision, &command)?;
             self.apply(&Command::TermsExported { through_revision: revision })?;
+        }
+        if self.exported.terms.is_empty()
+            && let Some(journal) = self.exported.journal.take()
+        {
+            self.take_states_and_plans(&journal)?;
+            self.take_ads(journal)?;
+        }
+        Ok(())
+    }
+
+    /// A campaign that the journal does not know stays as it is.
+    fn take_states_and_plans(&mut self, journal: &ExportedCatalogue) -> Result<(), ReplayError> {
+        for (&campaign_id, &state) in &journal.states {
+            let now = self.state.campaign_state(campaign_id);
+            if self.state.campaign(campaign_id).is_some() && now != state && now != CampaignState::Archived {
+                self.apply(&Command::SetCampaignState { campaign_id, state })?;
+            }
+            for planned in self.state.planned_terms(campaign_id) {
+                let effective_from_ms = planned.effective_from_ms;
+                self.apply(&Command::CancelTerms(PlannedTerms { campaign_id, effective_from_ms }))?;
+            }
+        }
+        let newest_terms = journal.terms.last_key_value().map_or(0, |(revision, _)| *revision);
+        for (plan, ExportedRevision { terms, delivery, texts, .. }) in &journal.plans {
+            let Some(campaign) = self.state.campaign(plan.campaign_id) else { continue };
+            // PostgreSQL may be newer than the journal, and have seen the plan's time pass.
+            let is_overtaken =
+                campaign.revision > newest_terms && campaign.terms.effective_from_ms >= plan.effective_from_ms;
+            if is_overtaken || plan.effective_from_ms < self.exported.terms_complete_to_ms {
+                continue;
+            }
+            self.keep(KeepTexts { span: None, texts: TextList::from(texts.as_slice()) });
+            let terms = CampaignTerms { expected_revision: None, ..terms.clone() };
+            self.apply(&match delivery.clone() {
+                Some(delivery) => Command::PlanDelivery(Box::new(DeliveredTerms { terms, delivery })),
+                None => Command::PlanTerms(terms),
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Each keeps its revision, because conditional edits name it.
+    fn take_ads(&mut self, journal: ExportedCatalogue) -> Result<(), ReplayError> {
+        for (ad_id, ExportedAd { campaign_id, revision, texts }) in journal.ads {
+            if self.state.ad(ad_id).is_none_or(|ad| ad.revision < revision) {
+                self.keep(KeepTexts { span: None, texts: TextList::from(texts.as_slice()) });
+                let ad = AdEntry { ad_id, campaign_id, expected_revision: None };
+                self.apply_at(revision, &Command::SetAds(vec![ad]))?;
+            }
         }
         Ok(())
     }
@@ -226,12 +278,13 @@ impl Replay {
 mod tests {
     use clicktally_proto::click::encode::encode_record;
     use clicktally_proto::click::record::Click;
-    use clicktally_proto::command::CampaignTerms;
     use clicktally_proto::event_time::EventTimeRules;
     use clicktally_proto::identity::ids::ClickId;
     use clicktally_proto::identity::shard_key::GroupId;
+    use clicktally_state::catalogue_view::CatalogueView;
 
     use super::*;
+    use crate::sink::catalogue_news::Written;
 
     const BEGIN_MS: UnixMillis = 1_800_000_000_000;
     const LOG: LogId = LogId([1; 16]);
@@ -307,6 +360,37 @@ mod tests {
         let mut replay = replay(Exported { terms, terms_complete_to_ms: BEGIN_MS + 9_500, ..Exported::default() });
         count(&mut replay, &[(1, 1_000), (2, 2_000), (3, 4_000)]);
         assert_eq!(spend(replay), (1 + 100 + 100, 60));
+    }
+
+    #[test]
+    fn the_journal_brings_back_terms_pauses_plans_and_ads() {
+        let other = |price_micros, after_ms| CampaignTerms { campaign_id: 8, ..terms(price_micros, after_ms) };
+        let set = |campaign_id, state| Command::SetCampaignState { campaign_id, state };
+        let later = [
+            Command::TermsExported { through_revision: 1 },
+            set(7, CampaignState::Paused),
+            Command::CancelTerms(PlannedTerms { campaign_id: 7, effective_from_ms: BEGIN_MS + 3_000 }),
+            Command::SetCampaign(terms(100, 2_000)),
+            Command::SetCampaign(other(5, 2_500)),
+            Command::SetAds(vec![AdEntry { ad_id: 9, campaign_id: 8, expected_revision: None }]),
+            set(7, CampaignState::Active),
+            set(8, CampaignState::Archived),
+            Command::PlanTerms(terms(1_000, 60_000)),
+        ];
+        let mut lost = replay(Exported::default()).state;
+        let (mut written, mut journal) = (Written::default(), ExportedCatalogue::default());
+        for (index, command) in (50..).zip(&later) {
+            lost.apply(index, &codec::encode(command).unwrap(), COMMAND_LEVEL).unwrap();
+            let news = written.news(&lost);
+            written.take(news).into_iter().for_each(|change| journal.apply(change));
+            assert!(written.is_current(&lost));
+        }
+        let terms = journal.terms.range(50..).map(|(_, later)| later.clone()).collect();
+        let mut replay = replay(Exported { terms, journal: Some(journal), ..Exported::default() });
+        count(&mut replay, &[(1, 1_000), (2, 2_000), (3, 4_000)]);
+        let (_, restored) = replay.finish().unwrap();
+        assert_eq!(CatalogueView::of(&restored), CatalogueView::of(&lost));
+        assert_eq!(restored.campaign(7).unwrap().spend_micros, 1 + 100 + 100);
     }
 
     #[test]

@@ -39,7 +39,9 @@ impl Collection {
     }
 
     fn change_of(&self, click: &BorrowedClick<'_>) -> Option<fn(&mut Click)> {
-        if consent_of(click.attributes) == Some(false) || self.refused.covers(click.user_id, click.ip_address) {
+        if consent_of(click.attributes) == Some(false)
+            || self.refused.covers(click.source, click.user_id, click.ip_address)
+        {
             return Some(strip);
         }
         self.truncates_addresses.then_some(truncate_address)

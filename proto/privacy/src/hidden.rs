@@ -44,7 +44,7 @@ impl Hidden {
         let extend = |subjects: &mut Arc<Subjects>| {
             let subjects = Arc::make_mut(subjects);
             subjects.key = key;
-            subjects.hashes.extend(hashes);
+            subjects.extend(hashes.iter().copied());
         };
         let mut sets = self.0.write().unwrap_or_else(PoisonError::into_inner);
         extend(&mut sets.refused);

@@ -1,6 +1,7 @@
 //! The rules of personal data: who a subject is, and how clicks are matched against subjects that we may not store.
 
 pub mod hidden;
+pub mod matched;
 pub mod request;
 pub mod subject;
 pub mod subjects;

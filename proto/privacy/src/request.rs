@@ -4,6 +4,8 @@ use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::text::time::format_time;
 use serde::{Deserialize, Serialize};
 
+use crate::matched::Matched;
+
 /// The hashes of one request are one value in PostgreSQL, and one file in the archive.
 pub const SUBJECTS_MAX: usize = 1_000_000;
 
@@ -41,6 +43,8 @@ pub struct Request {
     pub receipt: Option<String>,
     /// The public key that verifies the receipt.
     pub receipt_key: Option<String>,
+    /// `None`: it is not counted yet, or an earlier release has closed it.
+    pub matched: Option<Matched>,
 }
 
 impl Request {
@@ -59,8 +63,11 @@ impl Request {
 
     /// What a receipt states.
     pub fn receipt_text(&self, erased_at_ms: UnixMillis) -> String {
+        let matched = self.matched.as_ref().map_or_else(String::new, |matched| {
+            format!("matched_records {}\nunmatched_subjects {}\n", matched.records, matched.unmatched_subjects)
+        });
         format!(
-            "clicktally erasure receipt\nid {}\nsubjects {}\nrequested_at {}\nerased_at {}\nlast_copy_gone_on {}\n",
+            "clicktally erasure receipt\nid {}\nsubjects {}\nrequested_at {}\nerased_at {}\nlast_copy_gone_on {}\n{matched}",
             self.id,
             self.subjects,
             format_time(self.requested_at_ms),

@@ -2,9 +2,10 @@
 
 use std::fmt;
 
-use foldhash::HashSet;
+use clicktally_proto::limits::USER_ID_BYTES_MAX;
+use foldhash::{HashMap, HashSet};
 
-use crate::subject::{Subject, SubjectHash, SubjectKey, address_of};
+use crate::subject::{LimitedId, Subject, SubjectHash, SubjectKey, addresses_in};
 
 /// The tags of `user_id` and `ip_address` in a Protobuf click.
 const TAGS: [u8; 2] = [8 << 3 | 2, 9 << 3 | 2];
@@ -12,7 +13,9 @@ const TAGS: [u8; 2] = [8 << 3 | 2, 9 << 3 | 2];
 #[derive(Clone, Default)]
 pub struct Subjects {
     pub(crate) key: SubjectKey,
-    pub(crate) hashes: HashSet<SubjectHash>,
+    hashes: HashSet<SubjectHash>,
+    /// The hashes of the user ids that are limited to a source.
+    limited: HashMap<LimitedId, Vec<SubjectHash>>,
 }
 
 impl fmt::Debug for Subjects {
@@ -23,7 +26,19 @@ impl fmt::Debug for Subjects {
 
 impl Subjects {
     pub fn new(key: SubjectKey, hashes: impl IntoIterator<Item = SubjectHash>) -> Subjects {
-        Subjects { key, hashes: hashes.into_iter().collect() }
+        let mut subjects = Subjects { key, ..Subjects::default() };
+        subjects.extend(hashes);
+        subjects
+    }
+
+    pub(crate) fn extend(&mut self, hashes: impl IntoIterator<Item = SubjectHash>) {
+        for hash in hashes {
+            if self.hashes.insert(hash)
+                && let Some(id) = hash.limited_id()
+            {
+                self.limited.entry(id).or_default().push(hash);
+            }
+        }
     }
 
     /// For a set that is not stored, and so needs no secret key.
@@ -40,46 +55,95 @@ impl Subjects {
         self.hashes.is_empty()
     }
 
+    /// Whether the set has this subject, or the same user id without a limit.
+    pub fn includes(&self, subject: &Subject) -> bool {
+        let unlimited = subject.source().map(|_| self.key.of_user(subject.expose().as_bytes()));
+        unlimited.into_iter().chain([self.key.hash(subject)]).any(|hash| self.hashes.contains(&hash))
+    }
+
+    /// For a record without a source, such as a conversion.
     pub fn has_user(&self, user_id: impl AsRef<[u8]>) -> bool {
-        self.user(user_id.as_ref()).is_some()
+        self.covers("", user_id, "")
     }
 
-    pub fn has_address(&self, ip_address: impl AsRef<[u8]>) -> bool {
-        self.address(ip_address.as_ref()).is_some()
+    /// Whether [`Subjects::found`] finds one. An empty set hashes nothing.
+    pub fn covers(&self, source: &str, user_id: impl AsRef<[u8]>, ip_address: impl AsRef<[u8]>) -> bool {
+        !self.is_empty() && self.found(source, user_id.as_ref(), ip_address.as_ref()).next().is_some()
     }
 
-    /// Whether a click with these fields belongs to a subject. An empty set hashes nothing.
-    pub fn covers(&self, user_id: impl AsRef<[u8]>, ip_address: impl AsRef<[u8]>) -> bool {
-        !self.is_empty() && (self.has_user(user_id) || self.has_address(ip_address))
+    /// The subjects that a record with these fields may belong to. An empty source may be any.
+    pub fn found(&self, source: &str, user_id: &[u8], ip_address: &[u8]) -> impl Iterator<Item = SubjectHash> {
+        let user_id = Some(user_id).filter(|id| !id.is_empty());
+        let id = user_id.filter(|_| !self.limited.is_empty()).map(|id| self.key.limited_id(id));
+        let limited = id.and_then(|id| self.limited.get(&id)).into_iter().flatten().copied();
+        let is_in_source =
+            move |hash: &SubjectHash| source.is_empty() || id.is_some_and(|id| *hash == self.key.in_source(id, source));
+        let addresses = addresses_in(ip_address).map(move |address| self.key.of_address(address));
+        let unlimited = user_id.map(|id| self.key.of_user(id)).into_iter().chain(addresses);
+        unlimited.filter(move |hash| self.hashes.contains(hash)).chain(limited.filter(is_in_source))
     }
 
-    /// The subjects that a click with these fields belongs to.
-    pub fn found(&self, user_id: impl AsRef<[u8]>, ip_address: impl AsRef<[u8]>) -> impl Iterator<Item = SubjectHash> {
-        self.user(user_id.as_ref()).into_iter().chain(self.address(ip_address.as_ref()))
-    }
-
-    /// Whether bytes of unknown form name a subject: as a word, as a JSON string, or as a field of a Protobuf click.
     pub fn is_in_bytes(&self, raw: &[u8]) -> bool {
-        let is_subject = |value: &[u8]| self.covers(value, value);
-        let ends_word = |byte: &u8| *byte <= b' ' || b"\"',;=&?(){}[]<>|".contains(byte);
-        let in_word = |word: &[u8]| is_subject(word) || word.split(|byte| b":/\\".contains(byte)).any(is_subject);
-        let starts_at = |at: usize| match raw[at] {
-            b'"' if at == 0 || raw[at - 1] != b'\\' => {
-                let text = serde_json::Deserializer::from_slice(&raw[at..]).into_iter::<String>().next();
-                text.and_then(Result::ok).is_some_and(|text| is_subject(text.as_bytes()))
+        !self.found_in_bytes(raw).is_empty()
+    }
+
+    /// The subjects that bytes of unknown form name: as a word, as a JSON string, or as a field of a Protobuf click.
+    pub fn found_in_bytes(&self, raw: &[u8]) -> Vec<SubjectHash> {
+        let mut found = Vec::new();
+        if self.is_empty() {
+            return found;
+        }
+        let mut test = |value: &[u8]| found.extend(self.found("", value, value));
+        for word in raw.split(|byte| *byte <= b' ' || b"\"',;=&?(){}[]<>|".contains(byte)) {
+            test(word);
+            for part in word.split(|byte| b":/\\".contains(byte)).chain([word]) {
+                let bare = without_punctuation(part);
+                if part.len() < word.len() {
+                    test(part);
+                }
+                if bare.len() < part.len() {
+                    test(bare);
+                }
             }
-            tag => TAGS.contains(&tag) && with_length(&raw[at + 1..]).is_some_and(is_subject),
-        };
-        !self.is_empty() && (raw.split(ends_word).any(in_word) || (0..raw.len()).any(starts_at))
+        }
+        for (at, byte) in raw.iter().enumerate() {
+            if *byte == b'"' && (at == 0 || raw[at - 1] != b'\\') {
+                if let Some(Ok(text)) = serde_json::Deserializer::from_slice(&raw[at..]).into_iter::<String>().next() {
+                    test(text.as_bytes());
+                }
+            } else if TAGS.contains(byte)
+                && let Some(value) = with_length(&raw[at + 1..])
+            {
+                test(value);
+            }
+        }
+        found
     }
 
-    fn user(&self, user_id: &[u8]) -> Option<SubjectHash> {
-        (!user_id.is_empty()).then(|| self.key.of_user(user_id)).filter(|hash| self.hashes.contains(hash))
+    /// The subjects that a short free text names: wherever no letter or digit continues them. So a subject may itself
+    /// hold blanks and punctuation. A code such as `data_centre` is one word.
+    pub fn found_in_text(&self, text: &str) -> Vec<SubjectHash> {
+        let bytes = text.as_bytes();
+        if bytes.iter().all(|byte| byte.is_ascii_lowercase() || *byte == b'_') {
+            return self.found("", bytes, b"").collect();
+        }
+        let is_edge = |byte: Option<&u8>| !byte.is_some_and(u8::is_ascii_alphanumeric);
+        let mut found = self.found_in_bytes(bytes);
+        for (from, _) in text.char_indices().filter(|(from, _)| is_edge(bytes[..*from].last())) {
+            let ends = from + 1..=bytes.len().min(from + USER_ID_BYTES_MAX);
+            for to in ends.filter(|to| text.is_char_boundary(*to) && is_edge(bytes.get(*to))) {
+                let span = &bytes[from..to];
+                found.extend(self.found("", span, if span.contains(&b' ') { &[] } else { span }));
+            }
+        }
+        found
     }
+}
 
-    fn address(&self, ip_address: &[u8]) -> Option<SubjectHash> {
-        address_of(ip_address).map(|address| self.key.of_address(address)).filter(|hash| self.hashes.contains(hash))
-    }
+fn without_punctuation(word: &[u8]) -> &[u8] {
+    let from = word.iter().take_while(|byte| byte.is_ascii_punctuation()).count();
+    let behind = word[from..].iter().rev().take_while(|byte| byte.is_ascii_punctuation()).count();
+    &word[from..word.len() - behind]
 }
 
 /// The value behind a Protobuf length below 1,024.
@@ -103,17 +167,53 @@ mod tests {
 
     #[test]
     fn a_click_is_covered_by_its_user_or_by_its_address_in_any_spelling() {
-        assert!(subjects().covers("bob ", "") && subjects().covers("", "2001:0DB8:0:0:0:0:0:1"));
-        for (user_id, ip_address) in [("", ""), ("Bob", "2001:db8::11"), ("bobby", ""), ("2001:db8::1", "bob")] {
-            assert!(!subjects().covers(user_id, ip_address), "{user_id} {ip_address}");
+        assert!(subjects().covers("east", "bob ", ""));
+        let known = Subjects::of(&["2001:db8::1", "203.0.113.7:80"].map(|text| Subject::address(text).unwrap()));
+        for spelling in [
+            "2001:0DB8:0:0:0:0:0:1",
+            "[2001:db8::1]",
+            "[2001:db8::1]:443",
+            "2001:db8::1%eth0",
+            "for=\"[2001:db8::1]:443\";proto=https",
+            "203.0.113.7:51234",
+            "unknown, 203.0.113.7,10.0.0.1",
+        ] {
+            assert!(known.covers("", "", spelling), "{spelling}");
         }
-        assert_eq!(subjects().found("bob", "2001:db8::1").count(), 2);
+        for (user_id, ip_address) in [("", ""), ("Bob", "2001:db8::11"), ("bobby", ""), ("2001:db8::1", "bob")] {
+            assert!(!subjects().covers("", user_id, ip_address), "{user_id} {ip_address}");
+        }
+        assert_eq!(subjects().found("", b"bob", b"2001:db8::1").count(), 2);
+    }
+
+    #[test]
+    fn a_limited_user_id_covers_its_source_and_records_without_one() {
+        let bob = |source| Subject::of(Subject::user("bob").ok(), None, source).unwrap();
+        let limited = Subjects::of(&[bob(Some("east"))]);
+        assert_eq!(["east", "", "west"].map(|source| limited.covers(source, "bob", "")), [true, true, false]);
+        assert_eq!(
+            ["east", "", "west"].map(|source| bob(Some("east")).matches(source, "bob", "")),
+            [true, false, false]
+        );
+        assert_eq!(
+            [Some("east"), None, Some("west")].map(|source| limited.includes(&bob(source))),
+            [true, false, false]
+        );
+        assert!(limited.is_in_bytes(b"by bob") && !limited.has_user("ann") && subjects().includes(&bob(Some("west"))));
+    }
+
+    #[test]
+    fn a_text_names_a_subject_between_any_punctuation() {
+        let naming = ["bob", "Farm of bob.", "#bob!", "«bob»", "bob-related", "by änn 7.", "from 2001:db8::1."];
+        assert_eq!(naming.map(|text| subjects().found_in_text(text).is_empty()), [false; 7]);
+        let others = ["", "bobby.", "änn 77", "2001:db8::11.", "bob_code"];
+        assert_eq!(others.map(|text| subjects().found_in_text(text).is_empty()), [true; 5]);
     }
 
     #[test]
     fn a_malformed_record_names_a_subject_only_by_a_whole_value() {
         let naming: [&[u8]; 5] =
-            [br#"{"user_id":"\u00e4nn 7","#, b"user:bob", b"[2001:db8::1]:443", b"\x42\x03bobZ\xff", br#"{"id":"bob"#];
+            [br#"{"user_id":"\u00e4nn 7","#, b"user:bob.", b"[2001:db8::1]:443", b"\x42\x03bobZ\xff", br#"{"id":"bob"#];
         assert_eq!(naming.map(|raw| subjects().is_in_bytes(raw)), [true; 5]);
         let others: [&[u8]; 4] = [br#"{"user_id":"bobby"}"#, b"2001:db8::11", b"\x42\x04bobZ", b"\x42"];
         assert_eq!(others.map(|raw| subjects().is_in_bytes(raw)), [false; 4]);

@@ -8,6 +8,7 @@ pub mod adoption;
 pub mod ads;
 pub mod apply;
 pub mod catalogue;
+pub mod catalogue_view;
 mod check;
 pub mod credits;
 pub mod escrow;

@@ -9,6 +9,8 @@ pub struct Export {
     /// `user_id` or `ip_address`.
     pub subject_field: &'static str,
     pub subject: String,
+    /// The source that the user id was limited to.
+    pub source: Option<String>,
     pub exported_at: String,
     /// An erased subject has no clicks and no records.
     pub erased: bool,

@@ -96,13 +96,8 @@ impl Rows {
     /// The event time and the id of every copy of a click.
     pub fn times_and_ids(&self) -> Result<impl Iterator<Item = (UnixMillis, u64)>, FileError> {
         let ids = Numbers::<UInt64Type>::required(&self.batch, "click_id")?;
-        Ok(self.event_times()?.enumerate().filter_map(move |(row, time_ms)| time_ms.zip(ids.get(row))))
-    }
-
-    /// One for each row of any stream. `None`: the record is malformed.
-    pub fn event_times(&self) -> Result<impl Iterator<Item = Option<UnixMillis>>, FileError> {
         let times = Numbers::<UInt64Type>::required(&self.batch, "event_time_ms")?;
-        Ok((0..self.count()).map(move |row| times.get(row)))
+        Ok((0..self.count()).filter_map(move |row| times.get(row).zip(ids.get(row))))
     }
 
     pub(crate) fn logged<T>(

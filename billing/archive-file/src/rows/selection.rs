@@ -124,7 +124,7 @@ impl Filter {
             Filter::Clicks(_) => &["click_id"],
             Filter::Event(_) => &["event_id"],
             Filter::Campaign(_) => &["campaign_id"],
-            Filter::Subject(..) => &["click_id", "user_id", "ip_address", "raw"],
+            Filter::Subject(..) => &["click_id", "source", "user_id", "ip_address", "raw"],
         }
     }
 
@@ -148,9 +148,10 @@ impl Filter {
             Filter::Subject(subject, clicks) => {
                 let (users, addresses) = (Texts::required(rows, "user_id")?, Texts::of(rows, "ip_address")?);
                 let (ids, raw) = (numbers("click_id")?, Binaries::of(rows, "raw")?);
+                let sources = Texts::of(rows, "source")?;
                 let mentioned = Subjects::of(std::slice::from_ref(subject));
                 each(&|row| {
-                    subject.matches(users.at(row), addresses.at(row))
+                    subject.matches(sources.at(row), users.at(row), addresses.at(row))
                         || ids.get(row).is_some_and(|id| clicks.contains(&id))
                         || raw.get(row).is_some_and(|record| mentioned.is_in_bytes(record))
                 })

@@ -164,8 +164,9 @@ mod tests {
             verdict(3, Class::GeneralInvalid, Tier::Review, 5),
         ]);
         assert_eq!((file.rows, file.malformed_rows, file.event_times_ms), (7, 1, Some((86_400_001, 86_400_003))));
-        assert_eq!(file.days.into_iter().collect::<Vec<_>>(), [86_400_000]);
-        let facts = FileFacts { rows: 7, offsets: Some(40..=46), is_in_order: true };
+        assert_eq!(file.days, [86_400_000].into());
+        let EncodedFile { rows, malformed_rows, event_times_ms, days, .. } = file;
+        let facts = FileFacts { rows, malformed_rows, offsets: Some(40..=46), is_in_order: true, event_times_ms, days };
         assert_eq!(inspect(&Bytes::from(file.content.clone())).unwrap(), facts);
 
         let found = read(file.content);

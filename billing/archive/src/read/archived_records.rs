@@ -69,9 +69,9 @@ impl ArchivedRecords {
             return Err(ArchiveError::NotArchived { shard: shard.0, from: missing.start, to: missing.end });
         }
         let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD_MAX);
-        let (from, wanted) = (range.start, range.clone());
+        let (from, wanted, database) = (range.start, range.clone(), database.clone());
         tokio::spawn(async move {
-            if let Err(error) = read_files(&store, files, &wanted, &sender).await {
+            if let Err(error) = read_files(&database, &store, files, &wanted, &sender).await {
                 // The reader may be gone already. Then no error reaches it.
                 let _ = sender.send(Err(log_error(&error))).await;
             }
@@ -149,13 +149,23 @@ fn log_error(error: &ArchiveError) -> LogError {
 type Chunks = mpsc::Sender<Result<Chunk, LogError>>;
 
 async fn read_files(
+    database: &Database,
     store: &ArchiveStore,
     files: Vec<ManifestFile>,
     range: &Range<u64>,
     chunks: &Chunks,
 ) -> Result<(), ArchiveError> {
     for file in files {
-        let content = store.read_verified(&file).await?;
+        let content = match store.read_verified(&file).await {
+            // Every shard may have such a reader, so none holds the files. An erasure may have rewritten this one.
+            Err(gone @ ArchiveError::Store(object_store::Error::NotFound { .. })) => {
+                let now = files_of_range(database, file.log_generation, file.shard, file.offset_from..file.offset_to);
+                let is_successor =
+                    |now: &ManifestFile| (now.offset_from, now.offset_to) == (file.offset_from, file.offset_to);
+                store.read_verified(&now.await?.pop().filter(is_successor).ok_or(gone)?).await?
+            }
+            read => read?,
+        };
         let (range, chunks) = (range.clone(), chunks.clone());
         tokio::task::spawn_blocking(move || read_file(&file, content, &range, &chunks)).await??;
     }

@@ -1,37 +1,19 @@
 //! The conversions of a day, read from the archive.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use clicktally_archive_file::{ConversionsInForce, DayConversions, FileError};
-use clicktally_attribution::conversion::TOPIC;
-use clicktally_database::billing::{ArchivedStream, ManifestFile, conversion_files};
+use clicktally_database::billing::{ManifestFile, conversion_files};
 use clicktally_database::{Database, Day};
-use clicktally_kafka::{CONVERSION_PARTITIONS, KafkaConnection, topic_id};
 use futures::future::try_join_all;
 
 use super::reader::Reader;
 use crate::error::ArchiveError;
 use crate::off_thread::off_thread;
 use crate::store::ArchiveStore;
-use crate::write::{end_offsets, wait_until_archived};
 
 /// A conversion is a copy if one with its event id is dated at most this long before its day.
 const COPIES_WITHIN_MS: u64 = 30 * 86_400_000;
 const FILES_IN_FLIGHT_MAX: usize = 8;
-
-/// Returns once the archive has all that the topic has now.
-///
-/// # Errors
-/// `Log`; `ArchiveBehind`.
-pub async fn wait_for_conversions(
-    database: &Database,
-    log: &KafkaConnection,
-    deadline: Duration,
-) -> Result<(), ArchiveError> {
-    let (id, ends) = (topic_id(log, TOPIC).await?, end_offsets(log, TOPIC, CONVERSION_PARTITIONS).await?);
-    wait_until_archived(database, ArchivedStream::Conversions, id, &ends, deadline).await
-}
 
 /// Without copies and retracted conversions. A user whose erasure is not finished is still named.
 ///

@@ -23,7 +23,7 @@ use clicktally_proto::identity::shard_key::ShardId;
 use foldhash::quality::FixedState;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
-use parking_lot::Mutex;
+use parking_lot::RwLock;
 use parquet::arrow::async_reader::ParquetRecordBatchStreamBuilder;
 
 use super::stored_file::StoredFile;
@@ -67,13 +67,13 @@ pub struct Reader {
     pub store: ArchiveStore,
     log: Option<Arc<KafkaLog>>,
     /// Hashes of the ids with their texts.
-    owners: Mutex<HashSet<u64, FixedState>>,
+    owners: Arc<RwLock<HashSet<u64, FixedState>>>,
     _file_lease: LockSession,
 }
 
 enum Source {
     File(ManifestFile),
-    Tail { tail: Arc<Tail>, partition: ShardId, listed_to: u64 },
+    Tail { tail: Arc<Tail>, partition: ShardId, offsets: Range<u64> },
 }
 
 impl Reader {
@@ -81,13 +81,7 @@ impl Reader {
     /// `Database`.
     pub async fn open(database: &Database, store: &ArchiveStore) -> Result<Reader, ArchiveError> {
         let _file_lease = database.hold_archive_files().await?;
-        Ok(Reader {
-            database: database.clone(),
-            store: store.clone(),
-            log: None,
-            owners: Mutex::default(),
-            _file_lease,
-        })
+        Ok(Reader { database: database.clone(), store: store.clone(), log: None, owners: Arc::default(), _file_lease })
     }
 
     /// Reads by scope then continue in Kafka, up to its end at that time. Without a log they end with the archive.
@@ -104,8 +98,8 @@ impl Reader {
         self.read(ArchivedStream::Verdicts, scope, selection)
     }
 
-    pub fn conversions(&self, scope: Scope, selection: Selection) -> RowStream<'_> {
-        self.read(ArchivedStream::Conversions, scope, selection)
+    pub fn conversions(&self, selection: Selection) -> RowStream<'_> {
+        self.read(ArchivedStream::Conversions, Scope::default(), selection)
     }
 
     /// The rows of files that were listed while this reader lived. A whole file is compared with its hash.
@@ -119,16 +113,22 @@ impl Reader {
     /// `Database`; `File`.
     pub async fn copy_rules(&self, clicks: &Rows, max_ahead_ms: u64) -> Result<CopyRules, ArchiveError> {
         let hash = |id: u64, text: &str| FixedState::default().hash_one((id, text));
-        let unknown: Vec<(i64, String)> = {
-            let owners = self.owners.lock();
+        let (owners, clicks) = (Arc::clone(&self.owners), clicks.clone());
+        let unknown = off_thread(move || {
+            let owners = owners.read();
             let named = clicks.clicks()?.map(|copy| copy.value);
             let named =
                 named.flat_map(|click| [(click.campaign_id, click.campaign_text), (click.ad_id, click.ad_text)]);
             let unknown = named.filter(|(id, text)| !text.is_empty() && !owners.contains(&hash(*id, text)));
-            BTreeSet::from_iter(unknown).into_iter().map(|(id, text)| (id.cast_signed(), text.to_owned())).collect()
-        };
+            let unknown = BTreeSet::from_iter(unknown).into_iter();
+            Ok(Vec::from_iter(unknown.map(|(id, text)| (id.cast_signed(), text.to_owned()))))
+        });
+        let unknown = unknown.await?;
+        if unknown.is_empty() {
+            return Ok(CopyRules { max_ahead_ms, texts_without_id: Default::default() });
+        }
         let without_id = texts_without_id(&self.database, &unknown).await?;
-        let mut owners = self.owners.lock();
+        let mut owners = self.owners.write();
         if owners.len() >= OWNERS_MAX {
             owners.clear();
         }
@@ -167,7 +167,9 @@ impl Reader {
         if let Some(tail) = tail {
             for partition in (0..tail.partitions).map(ShardId).filter(is_wanted) {
                 let listed_to = listed_to.get(&(partition, tail.generation)).copied().unwrap_or(0);
-                let source = Source::Tail { tail: Arc::clone(&tail), partition, listed_to };
+                // The end is fixed before any file is read, so a tail does not grow while a long search runs.
+                let offsets = tail.unarchived(partition, listed_to).await?;
+                let source = Source::Tail { tail: Arc::clone(&tail), partition, offsets };
                 sources.insert((partition, tail.generation, u64::MAX), source);
             }
         }
@@ -186,7 +188,7 @@ fn rows_of(store: ArchiveStore, sources: Vec<Source>, selection: Selection) -> R
                     let (first, rest) = rows_of_file(store, file, selection).into_future().await;
                     stream::iter(first).chain(rest).boxed()
                 }
-                Source::Tail { tail, partition, listed_to } => tail.rows(partition, listed_to, selection),
+                Source::Tail { tail, partition, offsets } => tail.rows(partition, offsets, selection),
             }
         }
     };

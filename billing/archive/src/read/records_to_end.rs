@@ -1,5 +1,6 @@
 //! Reads a partition up to a known end.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use clicktally_archive_file::RawRecord;
@@ -23,7 +24,7 @@ pub struct RecordsToEnd {
 }
 
 impl RecordsToEnd {
-    /// What Kafka has now of a partition, from an offset on. `None`: nothing.
+    /// What Kafka still has of these offsets of a partition. `None`: nothing.
     ///
     /// # Errors
     /// Kafka does not answer, or its topic is not the one with this id.
@@ -31,9 +32,8 @@ impl RecordsToEnd {
         readers: &TopicReaders,
         topic: Option<LogId>,
         partition: ShardId,
-        from: u64,
+        Range { start: from, end }: Range<u64>,
     ) -> Result<Option<RecordsToEnd>, LogError> {
-        let end = readers.end_offset(partition).await?;
         let from = if from < end { from.max(readers.start_offset(partition).await?) } else { end };
         let reader = (from < end).then(|| readers.open(partition, from, topic)).transpose()?;
         Ok(reader.map(|reader| RecordsToEnd { partition, reader, end, silence_max: SILENCE_MAX }))

@@ -1,6 +1,7 @@
 //! The records of a topic that are not archived yet, as the rows that their files will have.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -22,7 +23,7 @@ use crate::error::ArchiveError;
 /// One read takes at most so much of a topic. The archive is normally less than a minute behind.
 const TAIL_BYTES_MAX: usize = 1 << 30;
 
-pub(super) struct Tail {
+pub(crate) struct Tail {
     stream: ArchivedStream,
     partitioner: Partitioner,
     readers: TopicReaders,
@@ -31,11 +32,11 @@ pub(super) struct Tail {
     read_bytes: AtomicUsize,
     pub(super) partitions: u16,
     /// The generation that the topic has in the archive, or will have.
-    pub(super) generation: u32,
+    pub(crate) generation: u32,
 }
 
 impl Tail {
-    pub(super) async fn of(log: &KafkaLog, database: &Database, stream: ArchivedStream) -> Result<Tail, ArchiveError> {
+    pub(crate) async fn of(log: &KafkaLog, database: &Database, stream: ArchivedStream) -> Result<Tail, ArchiveError> {
         let partitioner = log.partitioner();
         let (name, partitions) = match stream {
             ArchivedStream::Clicks => (RAW_CLICKS, partitioner.groups() * SALTS),
@@ -61,16 +62,36 @@ impl Tail {
         })
     }
 
-    /// `listed_to`: the end of the partition's files that are read, which may be newer than this tail.
+    /// Those that Kafka has now.
+    pub(crate) async fn offsets(&self, partition: ShardId) -> Result<Range<u64>, LogError> {
+        Ok(self.readers.start_offset(partition).await?..self.readers.end_offset(partition).await?)
+    }
+
+    pub(crate) async fn records(&self, partition: ShardId, offsets: Range<u64>) -> Result<Vec<RawRecord>, LogError> {
+        let reader = self.readers.open(partition, offsets.start, self.topic)?;
+        let mut read = RecordsToEnd { partition, reader, end: offsets.end, silence_max: SILENCE_MAX };
+        let mut records = Vec::new();
+        while let Some(some) = read.next_records().await? {
+            records.extend(some);
+        }
+        Ok(records)
+    }
+
+    /// What Kafka has now beyond the archive. `listed_to`: the end of the partition's files that are read, which may be
+    /// newer than this tail.
+    pub(super) async fn unarchived(&self, partition: ShardId, listed_to: u64) -> Result<Range<u64>, LogError> {
+        let from = self.archived.get(&partition).copied().unwrap_or(0).max(listed_to);
+        Ok(from..self.readers.end_offset(partition).await?)
+    }
+
     pub(super) fn rows(
         self: Arc<Tail>,
         partition: ShardId,
-        listed_to: u64,
+        offsets: Range<u64>,
         selection: Selection,
     ) -> BoxStream<'static, Result<Rows, ArchiveError>> {
         let opened = async move {
-            let from = self.archived.get(&partition).copied().unwrap_or(0).max(listed_to);
-            let records = RecordsToEnd::of_topic(&self.readers, self.topic, partition, from).await?;
+            let records = RecordsToEnd::of_topic(&self.readers, self.topic, partition, offsets).await?;
             Ok(stream::try_unfold((records, self, selection), move |(mut records, tail, selection)| async move {
                 let Some(reader) = &mut records else { return Ok(None) };
                 let Some(some) = reader.next_records().await? else { return Ok(None) };

@@ -8,6 +8,8 @@ use clicktally_database::billing::ArchivedStream;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::shard_key::ShardId;
 
+use super::file_name::{FileName, Partition};
+
 /// When a shard's buffer becomes a file. Whichever is reached first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FlushLimits {
@@ -30,35 +32,10 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    /// Says what the file holds, so that writing it twice is harmless, and sorts by offset. Offsets begin anew with
-    /// each generation of the topic, so the later ones have folders of their own.
-    pub(super) fn file_name(&self, stream: ArchivedStream, log_generation: u32) -> String {
-        let (from, to) = (self.offset_from, self.offset_to);
-        let log = if log_generation == 0 { String::new() } else { format!("log={log_generation:05}/") };
-        let hour = self.hour.format("%Y-%m-%dT%H");
-        let folder = folder_of(stream);
-        format!("{folder}/{log}hour={hour}/shard={:05}/{from:020}-{to:020}.parquet", self.shard.0)
+    pub(super) fn file_name(&self, stream: ArchivedStream, generation: u32) -> String {
+        let partition = Partition { stream, generation, shard: self.shard };
+        FileName { partition, hour: self.hour, offsets: self.offset_from..self.offset_to }.written()
     }
-}
-
-pub(super) fn folder_of(stream: ArchivedStream) -> &'static str {
-    match stream {
-        ArchivedStream::Clicks => "raw",
-        ArchivedStream::Conversions => "conversions",
-        ArchivedStream::Verdicts => "verdicts",
-    }
-}
-
-/// The stream, the generation of its topic, the shard and the first offset in the name of a file. `None`: no segment
-/// has this name.
-pub(super) fn place_in_log(file_name: &str) -> Option<(ArchivedStream, u32, ShardId, u64)> {
-    let (folder, _) = file_name.split_once('/')?;
-    let stream = ArchivedStream::ALL.into_iter().find(|stream| folder_of(*stream) == folder)?;
-    let part = |key: &str| file_name.split('/').find_map(|part| part.strip_prefix(key));
-    let log_generation = part("log=").map_or(Some(0), |log| log.parse().ok())?;
-    let (_, offsets) = file_name.rsplit_once('/')?;
-    let (from, _) = offsets.split_once('-')?;
-    Some((stream, log_generation, ShardId(part("shard=")?.parse().ok()?), from.parse().ok()?))
 }
 
 /// One shard's buffer: everything readable in `[from, next)`.
@@ -256,11 +233,6 @@ mod tests {
                 .file_name(ArchivedStream::Clicks, 7)
                 .starts_with("raw/log=00007/hour=1970-01-01T01/shard=00001/")
         );
-        for (stream, log_generation) in [(ArchivedStream::Clicks, 7), (ArchivedStream::Verdicts, 0)] {
-            let place = place_in_log(&segments[1].file_name(stream, log_generation));
-            assert_eq!(place, Some((stream, log_generation, ShardId(1), 1)));
-        }
-        assert_eq!(place_in_log("raw/notes.txt"), None);
         assert!(buffer.is_empty() && buffer.next() == 4);
     }
 

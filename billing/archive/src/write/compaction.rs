@@ -92,15 +92,8 @@ pub async fn compact_next(
         let parts = &files[parts];
         let (file, bytes) = (name_of(parts), content.len() as u64);
         assert!(parts.iter().all(|part| part.file != file), "a merged file never overwrites one of its parts");
-        // A dead session has lost the lock: another one may be writing a file of this name already.
-        session.require_held().await?;
-        store.put(&file, content.into()).await?;
+        store.put_verified(session, &file, content, &sha256).await?;
         fault::point("compaction.after_upload");
-        // The parts will be the only other copy for a day.
-        let found = store.sha256(&file).await?;
-        if found != sha256 {
-            return Err(ArchiveError::FileChanged { file, expected: sha256, found });
-        }
         replace_files(session, parts, Successor { file: &file, bytes, sha256: &sha256 }).await?;
         fault::point("compaction.after_manifest");
         tracing::debug!(file, parts = parts.len(), bytes, "merged");
@@ -127,8 +120,14 @@ pub async fn remove_replaced(
     store: &ArchiveStore,
     after: Duration,
 ) -> Result<(), ArchiveError> {
-    for file in forget_replaced(session, after).await? {
-        store.remove(&file).await?;
+    for parts in forget_replaced(session, after).await?.chunk_by(|one, next| one.merged_file == next.merged_file) {
+        // A merged file that is lost is rebuilt from its parts.
+        let bytes = store.size(&parts[0].merged_file).await?;
+        if bytes.is_some() && bytes == parts[0].merged_bytes || fault::is_broken("parts-deleted-unchecked") {
+            for part in parts {
+                store.remove(&part.file).await?;
+            }
+        }
     }
     Ok(())
 }

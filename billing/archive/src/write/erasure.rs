@@ -11,17 +11,19 @@ use clicktally_archive_file::{ErasedFile, SubjectCount, Whose};
 use clicktally_database::billing::compaction::Successor;
 use clicktally_database::billing::expired_files::expire_files;
 use clicktally_database::billing::rewrites::{RewritableFile, record_rewrite, rewritable_files};
-use clicktally_database::billing::{ArchivedStream, ManifestFile, days_to_bill};
+use clicktally_database::billing::{ArchivedStream, days_to_bill};
 use clicktally_database::{Database, Day, LockSession};
 use clicktally_fraud_marks::reason::Reason;
 use clicktally_privacy::Subjects;
+use clicktally_privacy::matched::Tally;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault;
 use clicktally_proto::next_move::NextMove;
 
 use super::buffer::hour_of;
-use super::successors::{follow_successors, successor_name};
-use super::verify::delete_orphans;
+use super::file_name::successor_name;
+use super::inventory::delete_orphans;
+use super::relink::{RelinkOptions, relink};
 use crate::error::ArchiveError;
 use crate::off_thread::off_thread;
 use crate::store::{ArchiveStore, require_hash, sha256_of};
@@ -29,13 +31,17 @@ use crate::store::{ArchiveStore, require_hash, sha256_of};
 /// Files that one call of [`expire`] rewrites. Erasures and compaction wait for its lock meanwhile.
 const EXPIRING_FILES_MAX: usize = 1_000;
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Matches {
     /// Rows of clicks, copies too.
     pub read: u64,
     pub matched: u64,
     /// Those of the most frequent subject.
     pub largest: u64,
+    /// Records of every kind.
+    pub tally: Tally,
+    /// No file was left out.
+    pub is_complete: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -54,10 +60,11 @@ pub struct Periods {
     pub is_never_billed: bool,
 }
 
-/// Counts the clicks that [`erase`] would change. Reads the newest files first, and stops after about `rows_max` rows.
+/// Counts the records that [`erase`] would change. Reads the newest files first, and stops after about `rows_max` rows.
+/// Leaves out a damaged or missing file, which must not delay an erasure from the others.
 ///
 /// # Errors
-/// `Database`; `Store`; `File`.
+/// `Database`; `Store`.
 #[clicktally_proto::boxed]
 pub async fn count_matches(
     database: &Database,
@@ -67,17 +74,33 @@ pub async fn count_matches(
 ) -> Result<Matches, ArchiveError> {
     let _held = database.hold_archive_files().await?;
     let (mut count, subjects) = (SubjectCount::default(), Arc::new(subjects.clone()));
+    let mut is_complete = true;
     for RewritableFile { file, is_replaced, is_anonymous } in rewritable_files(database, None).await? {
-        if count.read >= rows_max {
+        if count.rows >= rows_max {
+            is_complete = false;
             break;
         }
-        if file.stream == ArchivedStream::Clicks && !is_replaced && !is_anonymous {
-            let (content, subjects) = (store.read(&file.file).await?, Arc::clone(&subjects));
-            count = off_thread(move || Ok(count.add_file(&content, &subjects).map(|()| count)?)).await?;
+        if is_replaced || (is_anonymous && file.stream == ArchivedStream::Clicks) {
+            continue;
+        }
+        let (content, subjects) = (store.read(&file.file).await, Arc::clone(&subjects));
+        let add = move || {
+            let added = content.and_then(|content| Ok(count.add_file(&content, &subjects)?));
+            Ok((count, added))
+        };
+        let added: Result<(), ArchiveError>;
+        (count, added) = off_thread(add).await?;
+        match added {
+            Ok(()) => {}
+            Err(error) if error.next_move() == NextMove::Retry => return Err(error),
+            Err(error) => {
+                tracing::warn!(file = file.file, %error, "the records of this file are not counted");
+                is_complete = false;
+            }
         }
     }
     let largest = count.by_subject.into_values().max().unwrap_or(0);
-    Ok(Matches { read: count.read, matched: count.matched, largest })
+    Ok(Matches { read: count.read, matched: count.matched, largest, tally: count.tally, is_complete })
 }
 
 /// When this returns, no file that was archived before the call holds a subject. `session` is the compactor's.
@@ -92,7 +115,7 @@ pub async fn erase(
     store: &ArchiveStore,
     subjects: &Subjects,
 ) -> Result<Erased, ArchiveError> {
-    follow_successors(database, session, store).await?;
+    relink(database, session, store, RelinkOptions::default()).await?;
     let mut files = rewritable_files(database, None).await?;
     files.retain(|file| !file.is_anonymous || file.file.stream != ArchivedStream::Clicks);
     rewrite_all(database, session, store, &files, &Whose::Subjects(Arc::new(subjects.clone()))).await
@@ -111,7 +134,7 @@ pub async fn expire(
     periods: Periods,
     now_ms: UnixMillis,
 ) -> Result<bool, ArchiveError> {
-    follow_successors(database, session, store).await?;
+    relink(database, session, store, RelinkOptions::default()).await?;
     if let Some(before) = first_hour_kept(periods.archive_days, now_ms) {
         // Today and tomorrow are unbilled too.
         let end = Day::of(now_ms + 2 * 86_400_000).ok_or(ArchiveError::Overflow("the time"))?;
@@ -150,8 +173,8 @@ async fn rewrite_all(
     whose: &Whose,
 ) -> Result<Erased, ArchiveError> {
     let (mut erased, mut failure) = (Erased::default(), None);
-    for RewritableFile { file, is_replaced, .. } in files {
-        match rewrite(session, store, file, whose.clone()).await {
+    for stored @ RewritableFile { file, is_replaced, .. } in files {
+        match rewrite(session, store, stored, whose.clone()).await {
             Ok(None) => {}
             Ok(Some(clicks)) => {
                 erased.files += 1;
@@ -159,24 +182,24 @@ async fn rewrite_all(
             }
             Err(error) if error.next_move() == NextMove::Retry => return Err(error),
             Err(error) => {
-                tracing::error!(file = file.file, %error, "this file keeps its personal data: restore it from a copy");
+                tracing::error!(file = file.file, %error, "this file may keep its personal data");
                 failure.get_or_insert(error);
             }
         }
     }
     fault::point("erasure.before_deletion");
-    delete_orphans(database, session, store).await?;
-    failure.map_or(Ok(erased), Err)
+    let leftover = delete_orphans(database, session, store).await?.pop();
+    failure.or(leftover.map(|file| ArchiveError::Leftover { file })).map_or(Ok(erased), Err)
 }
 
 /// Returns the clicks that were erased. `None`: the file has nothing to erase.
 async fn rewrite(
     session: &mut LockSession,
     store: &ArchiveStore,
-    file: &ManifestFile,
+    RewritableFile { file, is_anonymous: was_anonymous, .. }: &RewritableFile,
     whose: Whose,
 ) -> Result<Option<u64>, ArchiveError> {
-    let is_anonymous = matches!(whose, Whose::Everyone { .. });
+    let is_anonymous = *was_anonymous || matches!(whose, Whose::Everyone { .. });
     let (content, listed) = (store.read(&file.file).await?, file.clone());
     let erased = off_thread(move || {
         let Some(erased) = clicktally_archive_file::erase(&content, &whose)? else { return Ok(None) };
@@ -185,20 +208,14 @@ async fn rewrite(
         Ok(Some((sha256_of(&erased.content), erased)))
     });
     let Some((sha256, ErasedFile { content, clicks })) = erased.await? else {
-        if is_anonymous {
+        if is_anonymous && !was_anonymous {
             record_rewrite(session, file, None, true).await?;
         }
         return Ok(None);
     };
-    let (name, bytes) = (successor_name(&file.file), content.len() as u64);
-    // A dead session has lost the lock: another one may be writing a file of this name already.
-    session.require_held().await?;
-    store.put(&name, content.into()).await?;
+    let (name, bytes) = (successor_name(&file.file, &sha256), content.len() as u64);
+    store.put_verified(session, &name, content, &sha256).await?;
     fault::point("erasure.after_upload");
-    let found = store.sha256(&name).await?;
-    if found != sha256 {
-        return Err(ArchiveError::FileChanged { file: name, expected: sha256, found });
-    }
     record_rewrite(session, file, Some(Successor { file: &name, bytes, sha256: &sha256 }), is_anonymous).await?;
     fault::point("erasure.after_manifest");
     Ok(Some(clicks))

@@ -13,12 +13,15 @@ mod buffer;
 mod compaction;
 mod erasure;
 mod fetcher;
+mod file_life;
+mod file_name;
 mod gap;
 mod importer;
+mod inventory;
 mod offsets;
 mod options;
 mod relink;
-mod successors;
+mod repair;
 mod verify;
 mod write_file;
 
@@ -26,8 +29,11 @@ pub use archiver::Archiver;
 pub use compaction::{Compaction, compact_next, remove_replaced};
 pub use erasure::{Erased, Matches, Periods, count_matches, erase, expire};
 pub use importer::{Imported, Importer};
-pub(crate) use offsets::end_offsets;
-pub use offsets::{log_end_offsets, lost_offsets, show_lag, verdict_end_offsets, wait_until_archived};
+pub use inventory::remove_orphans;
+pub use offsets::{
+    log_end_offsets, lost_offsets, show_lag, verdict_end_offsets, wait_for_conversions, wait_until_archived,
+};
 pub use options::ArchiveOptions;
-pub use relink::{Relinked, relink};
-pub use verify::{ArchiveFault, VerifiedArchive, remove_orphans, verify_archive};
+pub use relink::{RelinkOptions, Relinked, relink};
+pub use repair::repair;
+pub use verify::{ArchiveFault, VerifiedArchive, verify_archive};

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use clicktally_attribution::conversion::TOPIC;
 use clicktally_database::Database;
 use clicktally_database::billing::{ArchivedStream, archived_offsets, log_generations};
 use clicktally_database::notifications::Channel;
-use clicktally_kafka::{KafkaConnection, topic_id};
+use clicktally_kafka::{CONVERSION_PARTITIONS, KafkaConnection, topic_id};
 use clicktally_proto::click_log::{VERDICT_PARTITIONS, VERDICTS};
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
@@ -33,7 +34,7 @@ pub async fn verdict_end_offsets(log: &KafkaConnection) -> Result<BTreeMap<Shard
     end_offsets(log, VERDICTS, VERDICT_PARTITIONS).await
 }
 
-pub(crate) async fn end_offsets(
+pub(super) async fn end_offsets(
     log: &KafkaConnection,
     topic: &str,
     partitions: u16,
@@ -130,6 +131,19 @@ pub async fn wait_until_archived(
             missing: missing(database, stream, log, ends).await?,
         }),
     }
+}
+
+/// Returns once the archive has all conversions that Kafka has now.
+///
+/// # Errors
+/// `Log`; `ArchiveBehind`.
+pub async fn wait_for_conversions(
+    database: &Database,
+    log: &KafkaConnection,
+    deadline: Duration,
+) -> Result<(), ArchiveError> {
+    let (id, ends) = (topic_id(log, TOPIC).await?, end_offsets(log, TOPIC, CONVERSION_PARTITIONS).await?);
+    wait_until_archived(database, ArchivedStream::Conversions, id, &ends, deadline).await
 }
 
 async fn missing(

@@ -1,234 +1,356 @@
-//! Brings an older manifest up to the archive's files. The archiver has written more files since, and the compactor
-//! has merged and deleted some. Erasures have rewritten others.
+//! Carries out what [`super::file_life`] decides, so that the manifest and the store agree again.
 //!
-//! Reads: the listing of the archive, and each file that the manifest lacks. Writes: the manifest. Promises: a shard's
-//! files follow each other from offset 0. A file's name tells its offsets, and it has every record of them, so any such
-//! chain holds the same records. A repeat changes nothing.
+//! *Reads* both, the files that stand in for missing ones, and perhaps Kafka. *Writes* a file, then its row. *Promises*:
+//! a rebuilt file has as many records as its row. What returns may hold erased people, so all erasures are opened again
+//! first. Nothing is deleted, and nothing is given up without a decision. *On restart*: repeat it.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use chrono::{DateTime, NaiveDateTime, Utc};
-use clicktally_archive_file::rows::{Fields, Filter, Origin, Rows, Selection};
-use clicktally_database::billing::expired_files::expired_files;
-use clicktally_database::billing::{ArchivedStream, IMPORTS, NewFile, all_files};
-use clicktally_database::restoration::{name_generation, relink_files};
+use bytes::Bytes;
+use clicktally_archive_file::{FileError, cut, inspect};
+use clicktally_database::billing::compaction::Successor;
+use clicktally_database::billing::known_files::{
+    HOLE_SHA256, KnownFile, Life, forget_parts, give_up_file, relink_files,
+};
+use clicktally_database::billing::rewrites::record_rewrite;
+use clicktally_database::billing::{ArchivedStream, NewFile};
+use clicktally_database::privacy::reopen_erasures;
+use clicktally_database::restoration::name_generation;
 use clicktally_database::{Database, Day, LockSession};
+use clicktally_kafka::KafkaLog;
+use clicktally_proto::command::Decision;
+use clicktally_proto::fault;
 use clicktally_proto::identity::log_id::LogId;
-use clicktally_proto::identity::shard_key::ShardId;
+use serde::Serialize;
 
-use super::buffer::place_in_log;
-use super::successors::{follow_successors, record_files, stem_of};
+use super::buffer::Segment;
+use super::file_life::{PartitionFiles, Piece, Source, Step, Unnamed, Writer};
+use super::file_name::{FileName, Partition, stem_of, successor_name};
+use super::inventory::Inventory;
+use super::write_file::{Place, Withheld, encode};
 use crate::error::ArchiveError;
-use crate::store::{ArchiveStore, sha256_of};
+use crate::off_thread::off_thread;
+use crate::read::Tail;
+use crate::store::{ArchiveStore, require_hash, sha256_of};
 
-/// A stream, a generation of its topic, and a partition.
-type Partition = (ArchivedStream, u32, ShardId);
+/// The default rebuilds what the store's own files allow.
+#[derive(Clone, Copy, Default)]
+pub struct RelinkOptions<'a> {
+    /// Missing records are read from Kafka, if it still has them.
+    pub log: Option<&'a KafkaLog>,
+    pub truncates_addresses: bool,
+    /// Gives up what cannot be rebuilt.
+    pub decision: Option<&'a Decision>,
+    /// Files that are known to differ from their rows.
+    pub damaged: &'a [String],
+    /// In a restore, the raw topic that the cluster began with. No archiver runs, so all later files enter the manifest.
+    pub restored_log: Option<LogId>,
+}
 
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Relinked {
-    pub added_files: usize,
-    /// Files of the manifest that are gone, and whose records no other file has.
+    /// Files that have entered the manifest.
+    pub added: usize,
+    /// Missing files that were made again.
+    pub rebuilt: usize,
+    pub given_up: Vec<String>,
+    /// The days of those, which are billed without them.
+    pub days: BTreeSet<Day>,
+    /// Files whose records are lost, wholly or in part, and which are not given up.
     pub missing: Vec<String>,
-    /// Files that cannot enter the manifest, because the file before them is gone.
-    pub behind_gaps: Vec<String>,
     /// Files of imports that PostgreSQL does not know. Their names do not tell whether they count.
     pub unknown_imports: usize,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Standing {
-    Listed,
-    /// In the archive, and not in the manifest.
-    Unlisted,
-    /// In the manifest, and not in the archive.
-    Gone,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Span {
-    file: String,
-    from: u64,
-    to: u64,
-    hour: DateTime<Utc>,
-    standing: Standing,
-}
-
-/// `session` holds the compactor's lock, and no archiver runs. `first_log`: the raw topic that the cluster began with.
+/// `session` holds the compactor's lock.
 ///
 /// # Errors
-/// `Database`; `Store`; `Parquet`.
+/// `Database`; `Store`; `Log`.
 #[clicktally_proto::boxed]
-pub async fn relink(
-    database: &Database,
+pub async fn relink<'a>(
+    database: &'a Database,
     session: &mut LockSession,
     store: &ArchiveStore,
-    first_log: LogId,
+    options: RelinkOptions<'a>,
 ) -> Result<Relinked, ArchiveError> {
-    let mut relinked = Relinked::default();
-    name_generation(database, ArchivedStream::Clicks, 0, first_log).await?;
-    follow_successors(database, session, store).await?;
-    for (partition, mut spans) in spans_by_partition(database, store).await? {
-        let (stream, generation, _) = partition;
-        if generation == IMPORTS {
-            relinked.unknown_imports += spans.iter().filter(|span| span.standing == Standing::Unlisted).count();
-            spans.retain(|span| span.standing != Standing::Unlisted);
-        } else {
+    if let Some(first_log) = options.restored_log {
+        name_generation(database, ArchivedStream::Clicks, 0, first_log).await?;
+    }
+    let Inventory(mut partitions) = Inventory::take(database, store).await?;
+    let mut relinker = Relinker { database, session, store, options, tail: None, done: Relinked::default() };
+    for (partition, files) in &mut partitions {
+        files.damaged.extend(options.damaged.iter().filter(|file| files.stored.contains_key(*file)).cloned());
+        if files.writer == Writer::Importer {
+            relinker.done.unknown_imports +=
+                files.unnamed().iter().filter(|(_, fate)| *fate == Unnamed::OfImport).count();
+        } else if options.restored_log.is_some() {
             // The id of a topic that came after the backup is lost. A made-up one keeps later topics apart from it.
-            name_generation(database, stream, generation, LogId(u128::from(generation).to_be_bytes())).await?;
+            let made_up = LogId(u128::from(partition.generation).to_be_bytes());
+            name_generation(database, partition.stream, partition.generation, made_up).await?;
+            files.writer = Writer::None;
         }
-        let chain = longest_chain(&spans);
-        let mut added = Vec::new();
-        for span in &chain {
-            match span.standing {
-                Standing::Listed => {}
-                Standing::Unlisted => added.push(describe(store, partition, span).await?),
-                Standing::Gone => relinked.missing.push(span.file.clone()),
+    }
+    for (partition, files) in partitions {
+        relinker.relink(partition, files).await?;
+    }
+    Ok(relinker.done)
+}
+
+struct Relinker<'a> {
+    database: &'a Database,
+    session: &'a mut LockSession,
+    store: &'a ArchiveStore,
+    options: RelinkOptions<'a>,
+    /// Of the partition at hand.
+    tail: Option<Tail>,
+    done: Relinked,
+}
+
+impl Relinker<'_> {
+    async fn relink(&mut self, partition: Partition, mut files: PartitionFiles) -> Result<(), ArchiveError> {
+        let has_given_up = files.known.iter().any(|known| known.life == Life::GivenUp);
+        if let Some(log) = self.options.log.filter(|_| has_given_up || files.steps().iter().any(Step::loses_records)) {
+            let tail = Tail::of(log, self.database, partition.stream).await?;
+            if tail.generation == partition.generation {
+                files.in_log = tail.offsets(partition.shard).await?;
             }
+            self.tail = Some(tail);
         }
-        let mut replaced = Vec::new();
-        for span in &spans {
-            match chain.get(chain.partition_point(|link| link.to <= span.from)) {
-                None => relinked.behind_gaps.push(span.file.clone()),
-                Some(link) if link.file != span.file && span.standing != Standing::Unlisted => {
-                    replaced.push((span.file.as_str(), link.file.as_str()));
+        let is_forget =
+            |step: &Step| if let Step::Forget(row) = step { Some(files.known[*row].file.file.as_str()) } else { None };
+        let forgotten = Vec::from_iter(files.steps().iter().filter_map(is_forget));
+        if !forgotten.is_empty() {
+            forget_parts(self.session, &forgotten).await?;
+        }
+        let mut taken = BTreeSet::new();
+        // A source that fails is left out, and the steps that remain are planned again.
+        'plan: loop {
+            for step in files.steps() {
+                let row = match step {
+                    Step::Forget(_) => continue,
+                    Step::Rebuild(row, _) | Step::Split(row, _) | Step::GiveUp(row) => Some(row),
+                    Step::Append(_) => None,
+                };
+                if taken.contains(&row) {
+                    continue;
                 }
-                Some(_) => {}
+                match self.take(partition, &files, &step).await {
+                    Err(StepError::Unusable(sources, cause)) => {
+                        tracing::warn!(?sources, %cause, "these cannot stand in for a missing file");
+                        for source in sources {
+                            match source {
+                                Source::File(file) => drop(files.unusable.insert(file)),
+                                Source::Log | Source::Nowhere => files.in_log = 0..0,
+                            }
+                        }
+                        continue 'plan;
+                    }
+                    Err(StepError::Failed(error)) => return Err(error),
+                    Ok(()) => taken.insert(row),
+                };
+            }
+            return Ok(());
+        }
+    }
+
+    async fn take(&mut self, partition: Partition, files: &PartitionFiles, step: &Step) -> Result<(), StepError> {
+        let known = match step {
+            Step::Forget(row) | Step::Rebuild(row, _) | Step::Split(row, _) | Step::GiveUp(row) => {
+                Some(&files.known[*row])
+            }
+            Step::Append(_) => None,
+        };
+        let first_source = step
+            .pieces()
+            .iter()
+            .find_map(|piece| if let Source::File(file) = &piece.source { Some(file) } else { None });
+        if step.loses_records() && self.options.decision.is_none() {
+            self.done.missing.extend(known.map(|known| &known.file.file).or(first_source).cloned());
+            return Ok(());
+        }
+        if !step.pieces().is_empty() {
+            reopen_erasures(self.database).await.map_err(ArchiveError::from)?;
+        }
+        match (step, known, self.options.decision) {
+            (Step::GiveUp(_), Some(known), Some(decision)) => {
+                give_up_file(self.session, &known.file.file, decision).await.map_err(ArchiveError::from)?;
+                self.done.given_up.push(known.file.file.clone());
+                self.done.days.extend(&known.days);
+            }
+            (Step::Rebuild(_, pieces), Some(known), _) => self.rebuild(partition, files, known, pieces).await?,
+            _ => self.add(partition, files, known, step.pieces()).await?,
+        }
+        fault::point("relink.after_manifest");
+        Ok(())
+    }
+
+    async fn rebuild(
+        &mut self,
+        partition: Partition,
+        files: &PartitionFiles,
+        known: &KnownFile,
+        pieces: &[Piece],
+    ) -> Result<(), StepError> {
+        let (file, unusable) = (&known.file, |cause| {
+            StepError::Unusable(pieces.iter().map(|piece| piece.source.clone()).collect(), cause)
+        });
+        let mut parts = Vec::new();
+        for piece in pieces {
+            parts.push((self.read(partition, files, piece).await?, piece.offsets.clone()));
+        }
+        let stem = |file| stem_of(file).map(|(stem, _)| stem);
+        let version = match pieces {
+            [Piece { source: Source::File(source), .. }] if stem(source) == stem(&file.file) => Some(source.clone()),
+            _ => None,
+        };
+        let (is_version, rows) = (version.is_some(), file.rows);
+        let content = off_thread(move || {
+            let content = if is_version { parts.remove(0).0 } else { cut(&parts)? };
+            if inspect(&content)?.rows == rows { Ok(content) } else { Err(FileError::OtherRecords.into()) }
+        });
+        let content = content.await.map_err(unusable)?;
+        let (bytes, sha256) = (content.len() as u64, sha256_of(&content));
+        let name = version.unwrap_or_else(|| successor_name(&file.file, &sha256));
+        if !is_version {
+            self.store.put_verified(self.session, &name, content, &sha256).await?;
+            fault::point("relink.after_upload");
+        }
+        let successor = (name != file.file).then_some(Successor { file: &name, bytes, sha256: &sha256 });
+        record_rewrite(self.session, file, successor, false).await.map_err(ArchiveError::from)?;
+        tracing::warn!(file = file.file, now = name, "a missing file of the archive was rebuilt");
+        self.done.rebuilt += 1;
+        Ok(())
+    }
+
+    /// Gives each piece a row, in the place of `replaced` or else at the end.
+    async fn add(
+        &mut self,
+        partition: Partition,
+        files: &PartitionFiles,
+        replaced: Option<&KnownFile>,
+        pieces: &[Piece],
+    ) -> Result<(), StepError> {
+        let stored = |piece: &Piece| {
+            if let Source::File(file) = &piece.source { files.stored.get_key_value(file) } else { None }
+        };
+        let mut added = Vec::new();
+        for (place, piece) in pieces.iter().enumerate() {
+            let next_hour = || pieces[place..].iter().find_map(stored).map(|(_, name)| name.hour);
+            let hour = replaced.map(|known| known.file.hour).or_else(next_hour);
+            let hour = hour.or(added.last().map(|before: &NewFile| before.hour)).unwrap_or_default();
+            let name = FileName { partition, hour, offsets: piece.offsets.clone() };
+            if piece.source == Source::Nowhere {
+                let of_hour = || Vec::from_iter(Day::of(hour.timestamp_millis().unsigned_abs()));
+                added.push(NewFile { days: replaced.map_or_else(of_hour, |known| known.days.clone()), ..hole(&name) });
+                continue;
+            }
+            let mut content = self.read(partition, files, piece).await?;
+            let whole =
+                stored(piece).filter(|(_, source)| source.offsets == piece.offsets).map(|(file, _)| file.clone());
+            if whole.is_none() {
+                let part = [(content, piece.offsets.clone())];
+                content = off_thread(move || Ok(cut(&part)?)).await?;
+            }
+            let mut new = describe(&name, content.clone()).await?;
+            match whole {
+                Some(file) => new.file = file,
+                None => {
+                    // Its first name may be that of a damaged file.
+                    new.file = successor_name(&new.file, &new.sha256);
+                    self.store.put_verified(self.session, &new.file, content, &new.sha256).await?;
+                }
+            }
+            added.push(new);
+        }
+        let replaced = replaced.map(|known| &known.file);
+        relink_files(self.session, replaced, &added, self.options.decision).await.map_err(ArchiveError::from)?;
+        for new in added {
+            if new.sha256 == HOLE_SHA256 {
+                self.done.given_up.push(new.file);
+                self.done.days.extend(new.days);
+            } else {
+                self.done.added += 1;
             }
         }
-        if !added.is_empty() {
-            relink_files(session, &replaced, &added).await?;
-            relinked.added_files += added.len();
-        }
+        Ok(())
     }
-    Ok(relinked)
-}
 
-async fn spans_by_partition(
-    database: &Database,
-    store: &ArchiveStore,
-) -> Result<BTreeMap<Partition, Vec<Span>>, ArchiveError> {
-    let mut stored = record_files(store).await?;
-    let expired = expired_files(database).await?;
-    let mut spans: BTreeMap<Partition, Vec<Span>> = BTreeMap::new();
-    for file in all_files(database).await? {
-        let standing =
-            if stored.remove(&file.file) || expired.contains(&file.file) { Standing::Listed } else { Standing::Gone };
-        let span = Span { file: file.file, from: file.offset_from, to: file.offset_to, hour: file.hour, standing };
-        spans.entry((file.stream, file.log_generation, file.shard)).or_default().push(span);
-    }
-    for (partition, span) in stored.into_iter().filter_map(unlisted) {
-        spans.entry(partition).or_default().push(span);
-    }
-    Ok(spans)
-}
-
-/// `None`: no archiver writes such a name.
-fn unlisted(file: String) -> Option<(Partition, Span)> {
-    let (stream, generation, shard, from) = place_in_log(&file)?;
-    let to: u64 = stem_of(&file)?.0.rsplit_once('-')?.1.parse().ok().filter(|to| *to > from)?;
-    let hour = file.split('/').find_map(|part| part.strip_prefix("hour="))?;
-    let hour = NaiveDateTime::parse_from_str(&format!("{hour}:00"), "%Y-%m-%dT%H:%M").ok()?.and_utc();
-    Some(((stream, generation, shard), Span { file, from, to, hour, standing: Standing::Unlisted }))
-}
-
-/// How far a chain reaches, how few of its files are gone, and how few are unlisted. More is better, in this order.
-type Merit = (u64, Reverse<usize>, Reverse<usize>);
-
-/// The best chain of files from offset 0.
-fn longest_chain(spans: &[Span]) -> Vec<&Span> {
-    let mut latest_first: Vec<&Span> = spans.iter().collect();
-    latest_first.sort_by_key(|span| Reverse(span.from));
-    let mut best_from: BTreeMap<u64, (Merit, &Span)> = BTreeMap::new();
-    for span in latest_first {
-        let (end, Reverse(gone), Reverse(new)) =
-            best_from.get(&span.to).map_or((span.to, Reverse(0), Reverse(0)), |(merit, _)| *merit);
-        let count = |standing| usize::from(span.standing == standing);
-        let merit = (end, Reverse(gone + count(Standing::Gone)), Reverse(new + count(Standing::Unlisted)));
-        if best_from.get(&span.from).is_none_or(|(best, _)| merit > *best) {
-            best_from.insert(span.from, (merit, span));
-        }
-    }
-    let at = |offset: u64| best_from.get(&offset).map(|(_, span)| *span);
-    std::iter::successors(at(0), |span| at(span.to)).collect()
-}
-
-/// The row that the archiver wrote for the file. A malformed record has no event time.
-async fn describe(store: &ArchiveStore, partition: Partition, span: &Span) -> Result<NewFile, ArchiveError> {
-    let content = store.read(&span.file).await?;
-    let (bytes, sha256) = (content.len() as u64, sha256_of(&content));
-    let (mut rows, mut malformed_rows, mut days) = (0, 0, BTreeSet::new());
-    let mut event_times_ms: Option<(u64, u64)> = None;
-    for batch in (Selection { filter: Filter::All, fields: Fields::Ids }).of_file(content)? {
-        for time in Rows::new(Origin::default(), batch?).event_times()? {
-            rows += 1;
-            let Some(time) = time else {
-                malformed_rows += 1;
-                continue;
+    /// A file that has the piece's records, and perhaps others.
+    async fn read(&mut self, partition: Partition, files: &PartitionFiles, piece: &Piece) -> Result<Bytes, StepError> {
+        let Source::File(file) = &piece.source else {
+            let (log, tail) =
+                self.options.log.zip(self.tail.as_ref()).expect("only offsets that Kafka has are read from it");
+            let records = tail.records(partition.shard, piece.offsets.clone()).await.map_err(ArchiveError::from)?;
+            let (offset_from, offset_to) = (piece.offsets.start, piece.offsets.end);
+            let segment = Segment { shard: partition.shard, hour: Default::default(), offset_from, offset_to, records };
+            let place = Place {
+                stream: partition.stream,
+                log_generation: partition.generation,
+                partitioner: log.partitioner(),
             };
-            let (earliest, latest) = event_times_ms.unwrap_or((time, time));
-            event_times_ms = Some((earliest.min(time), latest.max(time)));
-            days.extend(Day::of(time));
-        }
+            let collection = Withheld::new(self.database, self.options.truncates_addresses).now().await?;
+            return Ok(encode(place, collection, segment).await?.1.into());
+        };
+        let (content, offsets) = (self.store.read(file).await?, files.stored[file].offsets.clone());
+        let known = files
+            .known
+            .iter()
+            .map(|known| &known.file)
+            .find(|known| known.file == *file && known.sha256 != HOLE_SHA256)
+            .cloned();
+        let checked = off_thread(move || {
+            known.map_or(Ok(()), |known| require_hash(&known, sha256_of(&content)))?;
+            if inspect(&content)?.is_within(&offsets) { Ok(content) } else { Err(FileError::OtherRecords.into()) }
+        });
+        checked.await.map_err(|cause| StepError::Unusable(vec![piece.source.clone()], cause))
     }
-    let (stream, log_generation, shard) = partition;
-    Ok(NewFile {
-        file: span.file.clone(),
-        stream,
-        log_generation,
-        shard,
-        offset_from: span.from,
-        offset_to: span.to,
-        rows,
-        malformed_rows,
-        bytes,
-        sha256,
-        hour: span.hour,
-        event_times_ms,
-        days: days.into_iter().collect(),
-    })
 }
 
-#[cfg(test)]
-mod tests {
-    use super::Standing::{Gone, Listed, Unlisted};
-    use super::*;
+enum StepError {
+    Unusable(Vec<Source>, ArchiveError),
+    Failed(ArchiveError),
+}
 
-    fn chain(spans: &[(u64, u64, Standing)]) -> Vec<(u64, u64)> {
-        let span = |&(from, to, standing): &(u64, u64, Standing)| Span {
-            file: String::new(),
-            from,
-            to,
-            hour: DateTime::default(),
-            standing,
-        };
-        let spans: Vec<Span> = spans.iter().map(span).collect();
-        longest_chain(&spans).iter().map(|span| (span.from, span.to)).collect()
+impl From<ArchiveError> for StepError {
+    fn from(error: ArchiveError) -> StepError {
+        StepError::Failed(error)
     }
+}
 
-    #[test]
-    fn listed_files_stay_and_an_orphan_does_not_end_the_chain() {
-        let spans = [(0, 5, Listed), (5, 10, Listed), (0, 10, Unlisted), (10, 25, Unlisted), (10, 20, Unlisted)];
-        assert_eq!(chain(&[&spans[..], &[(20, 30, Unlisted)]].concat()), [(0, 5), (5, 10), (10, 20), (20, 30)]);
+/// The row of offsets whose records are lost.
+fn hole(name: &FileName) -> NewFile {
+    NewFile {
+        file: name.written(),
+        stream: name.partition.stream,
+        log_generation: name.partition.generation,
+        shard: name.partition.shard,
+        offset_from: name.offsets.start,
+        offset_to: name.offsets.end,
+        rows: 0,
+        malformed_rows: 0,
+        // The manifest takes no empty file.
+        bytes: 1,
+        sha256: HOLE_SHA256.to_owned(),
+        hour: name.hour,
+        event_times_ms: None,
+        days: Vec::new(),
     }
+}
 
-    #[test]
-    fn a_merged_file_replaces_deleted_parts_also_if_it_reaches_beyond_the_manifest() {
-        assert_eq!(chain(&[(0, 5, Listed), (5, 10, Gone), (0, 10, Unlisted)]), [(0, 10)]);
-        assert_eq!(chain(&[(0, 5, Listed), (5, 8, Listed), (5, 20, Unlisted)]), [(0, 5), (5, 20)]);
-    }
-
-    #[test]
-    fn a_lost_file_of_the_manifest_keeps_its_place_and_another_gap_ends_the_chain() {
-        assert_eq!(chain(&[(0, 5, Gone), (5, 10, Unlisted), (12, 20, Unlisted)]), [(0, 5), (5, 10)]);
-    }
-
-    #[test]
-    fn only_finished_files_have_a_span() {
-        let name = "raw/log=00002/hour=2026-12-30T22/shard=00017/00000000000000000004-00000000000000000009";
-        let (partition, span) = unlisted(format!("{name}.parquet")).unwrap();
-        assert_eq!((partition, span.from, span.to), ((ArchivedStream::Clicks, 2, ShardId(17)), 4, 9));
-        assert_eq!(span.hour.to_rfc3339(), "2026-12-30T22:00:00+00:00");
-        assert_eq!(unlisted(format!("{name}.partial")), None);
-    }
+/// The row that the archiver writes for such a file.
+async fn describe(name: &FileName, content: Bytes) -> Result<NewFile, ArchiveError> {
+    let empty = hole(name);
+    off_thread(move || {
+        let facts = inspect(&content)?;
+        Ok(NewFile {
+            rows: facts.rows,
+            malformed_rows: facts.malformed_rows,
+            bytes: content.len() as u64,
+            sha256: sha256_of(&content),
+            event_times_ms: facts.event_times_ms,
+            days: facts.days.into_iter().filter_map(Day::of).collect(),
+            ..empty
+        })
+    })
+    .await
 }

@@ -1,6 +1,7 @@
 //! Files of the archive, from their records to their rows in the manifest.
 
-use clicktally_archive_file::{encode_collected, encode_conversions, encode_verdicts};
+use bytes::Bytes;
+use clicktally_archive_file::{Whose, encode_collected, encode_conversions, encode_verdicts, erase};
 use clicktally_database::billing::{ArchivedStream, NewFile, manifest};
 use clicktally_database::privacy::refresh_hidden;
 use clicktally_database::{Database, Day, LockSession};
@@ -35,7 +36,7 @@ impl Withheld {
     }
 
     /// Asks PostgreSQL each time. An erasure relies on it: a file that is begun after the request lacks the subject.
-    async fn now(&self) -> Result<Collection, ArchiveError> {
+    pub(super) async fn now(&self) -> Result<Collection, ArchiveError> {
         refresh_hidden(&self.database, &self.hidden).await?;
         Ok(Collection { refused: self.hidden.refused(), truncates_addresses: self.truncates_addresses })
     }
@@ -64,7 +65,11 @@ pub(super) async fn write_files(
     Ok(())
 }
 
-async fn encode(place: Place, collection: Collection, segment: Segment) -> Result<(NewFile, Vec<u8>), ArchiveError> {
+pub(super) async fn encode(
+    place: Place,
+    collection: Collection,
+    segment: Segment,
+) -> Result<(NewFile, Vec<u8>), ArchiveError> {
     let Segment { offset_from, offset_to, .. } = segment;
     assert!(
         segment.records.is_sorted_by(|a, b| a.offset < b.offset)
@@ -77,7 +82,15 @@ async fn encode(place: Place, collection: Collection, segment: Segment) -> Resul
         let encoded = match stream {
             ArchivedStream::Clicks => encode_collected(segment.shard, &segment.records, partitioner, &collection)?,
             ArchivedStream::Conversions => encode_conversions(segment.shard.0, &segment.records, &collection.refused)?,
-            ArchivedStream::Verdicts => encode_verdicts(segment.shard.0, &segment.records)?,
+            ArchivedStream::Verdicts => {
+                let mut file = encode_verdicts(segment.shard.0, &segment.records)?;
+                if !collection.refused.is_empty() {
+                    let whole = Bytes::from(file.content);
+                    let erased = erase(&whole, &Whose::Subjects(collection.refused))?;
+                    file.content = erased.map_or(whole, |erased| erased.content).into();
+                }
+                file
+            }
         };
         let sha256 = sha256_of(&encoded.content);
         Ok::<_, ArchiveError>((encoded, sha256))

@@ -80,38 +80,40 @@ pub async fn replace_files(
     Ok(transaction.commit().await?)
 }
 
-/// Forgets the files that were replaced at least so long ago and that no run names. Returns their names: they are
-/// orphans now.
+#[derive(Debug, Clone)]
+pub struct ForgottenPart {
+    pub file: String,
+    pub merged_file: String,
+    /// `None`: the merged file has expired, or was given up.
+    pub merged_bytes: Option<u64>,
+}
+
+/// Forgets the files that were replaced at least so long ago and that no run names. Returns them in the order of their
+/// merged files: they are orphans now.
 ///
 /// # Errors
 /// `Sql`.
-pub async fn forget_replaced(session: &mut LockSession, after: Duration) -> Result<Vec<String>, DatabaseError> {
+pub async fn forget_replaced(session: &mut LockSession, after: Duration) -> Result<Vec<ForgottenPart>, DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::Compactor, "the compactor deletes what it has replaced");
     let mut transaction = session.connection().begin().await?;
     // A run names its files under this lock.
     lock_in_transaction(&mut transaction, AdvisoryLock::Billing).await?;
-    let forgotten = sqlx::query_scalar(
-        "DELETE FROM billing.replaced_file WHERE replaced_at <= now() - make_interval(secs => $1)
+    let mut forgotten: Vec<(String, String, Option<i64>)> = sqlx::query_as(
+        "DELETE FROM billing.replaced_file part WHERE replaced_at <= now() - make_interval(secs => $1)
             AND NOT EXISTS (SELECT FROM billing.run_file WHERE first_file = billing.first_name(file))
-         RETURNING file",
+         RETURNING replaced_by, file, (SELECT bytes FROM billing.stored_file WHERE file = part.replaced_by)",
     )
     .bind(after.as_secs_f64())
     .fetch_all(&mut *transaction)
     .await?;
     transaction.commit().await?;
-    Ok(forgotten)
-}
-
-/// Replaced files that a run names. Its proofs are counted from them.
-///
-/// # Errors
-/// `Sql`; `OutOfRange`.
-pub async fn replaced_files_of_runs(database: &Database) -> Result<Vec<ManifestFile>, DatabaseError> {
-    let named = select_files!(
-        "billing.stored_file",
-        "WHERE is_replaced AND billing.first_name(file) IN (SELECT first_file FROM billing.run_file) ORDER BY file"
-    );
-    files_of(&sqlx::query(named).fetch_all(database.pool()).await?)
+    forgotten.sort();
+    let part = |(merged_file, file, bytes): (_, _, Option<i64>)| ForgottenPart {
+        file,
+        merged_file,
+        merged_bytes: bytes.map(i64::unsigned_abs),
+    };
+    Ok(forgotten.into_iter().map(part).collect())
 }
 
 /// The files of the manifest, and the replaced ones that are still kept. None of them has expired.

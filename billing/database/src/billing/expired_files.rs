@@ -2,10 +2,9 @@
 //!
 //! Promises: a day that has lost a file is never counted again, so no memo credits its clicks.
 
-use std::collections::BTreeSet;
-
 use chrono::{DateTime, NaiveDate, Utc};
 
+use super::archived_stream::ArchivedStream;
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
@@ -37,7 +36,7 @@ pub async fn expire_files(
                 WHERE day <= arrived + 8),
          kept AS (SELECT * FROM needed WHERE day = ANY ($2)),
          expired AS (
-            INSERT INTO billing.expired_file SELECT file FROM aged EXCEPT SELECT file FROM kept RETURNING file),
+            INSERT INTO billing.expired_file (file) SELECT file FROM aged EXCEPT SELECT file FROM kept RETURNING file),
          days AS (
             INSERT INTO billing.expired_day SELECT DISTINCT day FROM needed JOIN expired USING (file)
             ON CONFLICT DO NOTHING)
@@ -51,16 +50,31 @@ pub async fn expire_files(
     Ok((expired.unsigned_abs(), waiting.into_iter().map(Day::from).collect()))
 }
 
+/// The days that cannot be counted again, in order.
+///
 /// # Errors
 /// `Sql`.
-pub async fn expired_files(database: &Database) -> Result<BTreeSet<String>, DatabaseError> {
-    let files: Vec<String> =
-        sqlx::query_scalar("SELECT file FROM billing.expired_file").fetch_all(database.pool()).await?;
-    Ok(files.into_iter().collect())
+pub async fn expired_days(database: &Database) -> Result<Vec<Day>, DatabaseError> {
+    let days = sqlx::query_scalar("SELECT day FROM billing.expired_day ORDER BY day");
+    let days: Vec<NaiveDate> = days.fetch_all(database.pool()).await?;
+    Ok(days.into_iter().map(Day::from).collect())
+}
+
+/// Whether a file with records of the day has expired or was given up.
+///
+/// # Errors
+/// `Sql`.
+pub async fn lacks_files(database: &Database, stream: ArchivedStream, day: Day) -> Result<bool, DatabaseError> {
+    let sql = "SELECT EXISTS (SELECT FROM billing.archive_manifest JOIN billing.expired_file USING (file)
+        WHERE stream = $1 AND event_days @> ARRAY[$2::date])";
+    Ok(sqlx::query_scalar(sql).bind(stream.as_str()).bind(day.date()).fetch_one(database.pool()).await?)
 }
 
 /// Call it after the day's files were listed: then none of them had expired.
-pub(super) async fn require_unexpired(database: &Database, day: Day) -> Result<(), DatabaseError> {
+///
+/// # Errors
+/// `DayExpired`; `Sql`.
+pub async fn require_unexpired(database: &Database, day: Day) -> Result<(), DatabaseError> {
     let expired = sqlx::query_scalar("SELECT EXISTS (SELECT FROM billing.expired_day WHERE day = $1)");
     let is_expired: bool = expired.bind(day.date()).fetch_one(database.pool()).await?;
     if is_expired { Err(DatabaseError::DayExpired(day.date())) } else { Ok(()) }

@@ -4,6 +4,7 @@ use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::shard_key::ShardId;
 use serde::Serialize;
 use sqlx::Row;
+use sqlx::postgres::PgRow;
 
 use crate::column::{
     from_bigint, from_timestamp, generation_from_integer, generation_to_integer, to_bigint, to_shard, to_text,
@@ -60,6 +61,10 @@ pub async fn log_gaps(database: &Database) -> Result<Vec<LogGap>, DatabaseError>
     )
     .fetch_all(database.pool())
     .await?;
+    gaps_of(&rows)
+}
+
+pub(super) fn gaps_of(rows: &[PgRow]) -> Result<Vec<LogGap>, DatabaseError> {
     rows.iter()
         .map(|row| {
             Ok(LogGap {

@@ -7,6 +7,7 @@ pub mod archive_identity;
 pub mod archived_stream;
 pub mod followed_links;
 pub mod imports;
+pub mod known_files;
 pub mod log_gap;
 pub mod log_generation;
 pub mod manifest;

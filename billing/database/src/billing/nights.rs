@@ -62,23 +62,22 @@ impl Night {
     }
 }
 
-/// Days before `today` with clicks in files that no final run of them has read, the oldest first. A day is also
-/// due while its newest final run includes an import that was replaced. A day whose files have expired is never due.
+/// Days before `today` with clicks in files that their newest final run has not read, the oldest first. A day is also
+/// due while that run includes an import that was replaced. Neither an expired day nor the loss of a billed file is due.
 ///
 /// # Errors
 /// `Sql`.
 pub async fn days_to_bill(database: &Database, today: Day) -> Result<Vec<Day>, DatabaseError> {
     let days: Vec<NaiveDate> = sqlx::query_scalar(
-        "SELECT DISTINCT archived.day FROM billing.archive_manifest, unnest(event_days) AS archived (day)
+        "SELECT DISTINCT archived.day
+         FROM billing.archive_manifest LEFT JOIN billing.expired_file USING (file), unnest(event_days) AS archived (day)
          WHERE stream <> 'conversions' AND archived.day < $1 AND archived.day NOT IN (TABLE billing.expired_day)
-            AND NOT EXISTS (SELECT FROM billing.expired_file expired WHERE expired.file = archive_manifest.file)
-            AND CASE WHEN file IN (SELECT file FROM billing.uncounted_file)
-            THEN coalesce((
-                SELECT billing.first_name(file) = ANY (run.files) FROM billing.batch_run run
+            AND (expired_at IS NULL OR given_up_by IS NOT NULL)
+            AND coalesce((
+                SELECT given_up_by IS NULL AND (billing.first_name(file) = ANY (run.files))
+                    = (file IN (SELECT file FROM billing.uncounted_file))
+                FROM billing.batch_run run
                 WHERE run.day = archived.day AND run.state = 'final' ORDER BY revision DESC LIMIT 1), true)
-            ELSE NOT EXISTS (
-                SELECT 1 FROM billing.batch_run run
-                WHERE run.day = archived.day AND run.state = 'final' AND billing.first_name(file) = ANY (run.files)) END
          ORDER BY archived.day",
     )
     .bind(today.date())

@@ -84,7 +84,7 @@ macro_rules! select_lines {
 /// `Sql`.
 pub async fn unproven_runs(database: &Database) -> Result<Vec<(Day, i32)>, DatabaseError> {
     let rows: Vec<(NaiveDate, i32)> = sqlx::query_as(
-        "SELECT day, revision FROM billing.batch_run run WHERE state = 'final' AND day NOT IN (TABLE billing.expired_day)
+        "SELECT day, revision FROM billing.batch_run run WHERE state = 'final'
             AND NOT EXISTS (SELECT 1 FROM billing.proven_run WHERE day = run.day AND revision = run.revision)
          ORDER BY day, revision",
     )

@@ -43,7 +43,8 @@ pub async fn rewritable_files(
     Ok(files)
 }
 
-/// Puts the successor in the place of the file, which is an orphan then. `None`: the file needed no change.
+/// Puts the successor in the place of the file, which is an orphan then. `None`: the file needed no change. A
+/// file that was given up counts again.
 ///
 /// # Errors
 /// `Sql`; `Miscounted` if the file is not stored.
@@ -56,8 +57,9 @@ pub async fn record_rewrite(
     assert_eq!(session.lock(), AdvisoryLock::Compactor, "no file is merged or deleted meanwhile");
     let mut transaction = session.connection().begin().await?;
     sqlx::query(
-        "INSERT INTO billing.rewritten_file AS known VALUES (billing.first_name($1), $2, $3, $4)
-         ON CONFLICT (first_file) DO UPDATE SET file = $3, is_anonymous = known.is_anonymous OR $4, rewritten_at = now()",
+        "WITH given_up AS (DELETE FROM billing.expired_file WHERE file = $1 AND given_up_by IS NOT NULL)
+         INSERT INTO billing.rewritten_file VALUES (billing.first_name($1), $2, $3, $4)
+         ON CONFLICT (first_file) DO UPDATE SET file = $3, is_anonymous = $4, rewritten_at = now()",
     )
     .bind(&file.file)
     .bind(&file.sha256)

@@ -4,12 +4,16 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use clicktally_archive::{self as archive, ArchiveStore, lost_offsets, verify_archive};
+use clicktally_archive::{self as archive, ArchiveFault, ArchiveStore, RelinkOptions, lost_offsets, verify_archive};
+use clicktally_billing_fraud::{FraudError, models};
+use clicktally_billing_privacy::{PrivacyError, PrivacyRequests};
 use clicktally_database::Database;
+use clicktally_database::audit::{AuditedRequest, add_requests};
 use clicktally_database::billing::{ArchivedStream, LogGap, add_gaps, log_generations};
 use clicktally_node::config::Config;
 use clicktally_proto::click_log::RAW_CLICKS;
 use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::command::{Decision, Rejection};
 use clicktally_proto::identity::shard_key::Partitioner;
 
 use super::Output;
@@ -28,11 +32,22 @@ pub struct ArchiveCommand {
 
 #[derive(Debug, Subcommand)]
 enum ArchiveAction {
-    /// Verifies the hash, rows and offsets of every file against the manifest. Exits with 2 if a file differs.
+    /// Verifies every file that billing, proofs or erasures need. Exits with 2 if one is missing or differs.
     Verify {
         /// Deletes files that a crashed archiver wrote but did not add to the manifest. No query reads them.
         #[arg(long)]
         remove_orphans: bool,
+    },
+    /// Rebuilds lost and damaged files from their other versions, their parts, merged files or Kafka. Exits with 2 if
+    /// records are still missing.
+    Repair(Damaged),
+    /// Repairs the archive, and gives up the records that are still missing. Days are then billed without them, and each
+    /// reconciliation reports them.
+    GiveUp {
+        #[command(flatten)]
+        damaged: Damaged,
+        #[command(flatten)]
+        signature: Signature,
     },
     /// Resumes archiving at the oldest offset in Kafka, after Kafka deleted clicks that were not archived. Those clicks
     /// are missing from every invoice, and each reconciliation reports them.
@@ -42,23 +57,92 @@ enum ArchiveAction {
     },
 }
 
+#[derive(Debug, Args)]
+struct Damaged {
+    /// A file whose content differs, as `verify` names it. Repeatable. A missing file, or one of another size, needs no
+    /// name.
+    #[arg(long, value_name = "FILE")]
+    damaged: Vec<String>,
+}
+
 pub(super) async fn run(command: ArchiveCommand, output: Output) -> anyhow::Result<ExitCode> {
     let config = Config::load(command.config.as_deref())?;
     let only_reads = matches!(command.action, ArchiveAction::Verify { remove_orphans: false });
     let url = &config.postgres.url;
     let database =
         if only_reads { Database::connect_to_read(url).await? } else { Database::connect_and_migrate(url).await? };
-    let remove_orphans = match command.action {
-        ArchiveAction::Verify { remove_orphans } => remove_orphans,
-        ArchiveAction::Skip { signature } => return skip(&config, &database, signature, output).await,
-    };
-    let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;
-    let verified = verify_archive(&database, &store).await?;
+    match command.action {
+        ArchiveAction::Verify { remove_orphans } => verify(&config, &database, remove_orphans, output).await,
+        ArchiveAction::Repair(damaged) => repair(&config, &database, damaged, None, output).await,
+        ArchiveAction::GiveUp { damaged, signature: Signature { by, reason } } => {
+            let decision = Decision { by, reason, at_ms: SystemClock.now_ms() };
+            anyhow::ensure!(decision.is_complete(), "{}", Rejection::Unsigned);
+            repair(&config, &database, damaged, Some(decision), output).await
+        }
+        ArchiveAction::Skip { signature } => skip(&config, &database, signature, output).await,
+    }
+}
+
+async fn verify(
+    config: &Config,
+    database: &Database,
+    remove_orphans: bool,
+    output: Output,
+) -> anyhow::Result<ExitCode> {
+    let store = ArchiveStore::open_own(&config.archive_location(), database).await?;
+    let mut verified = verify_archive(database, &store).await?;
+    if !verified.faults.is_empty() {
+        tracing::warn!("put these files back from a copy, or run `clicktally archive repair`");
+    }
+    match models::load(&store, &models::chosen(database).await?).await {
+        Err(FraudError::BadModel { file, detail }) => verified.faults.push(ArchiveFault { file, fault: detail }),
+        loaded => drop(loaded?),
+    }
+    match (PrivacyRequests { database, store: &store }).verify().await {
+        Err(PrivacyError::DamagedFile { file, source }) => {
+            verified.faults.push(ArchiveFault { file, fault: source.to_string() })
+        }
+        checked => checked?,
+    }
     if remove_orphans {
-        archive::remove_orphans(&database, &store).await?;
+        archive::remove_orphans(database, &store).await?;
     }
     show(&verified, output)?;
     Ok(if verified.faults.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_OPERATOR) })
+}
+
+async fn repair(
+    config: &Config,
+    database: &Database,
+    Damaged { damaged }: Damaged,
+    decision: Option<Decision>,
+    output: Output,
+) -> anyhow::Result<ExitCode> {
+    let (store, log) = (ArchiveStore::open_own(&config.archive_location(), database).await?, config.kafka_reader()?);
+    let options = RelinkOptions {
+        log: Some(&log),
+        truncates_addresses: config.privacy.truncate_addresses,
+        decision: decision.as_ref(),
+        damaged: &damaged,
+        restored_log: None,
+    };
+    let repaired = archive::repair(database, &store, options).await?;
+    if let Some(Decision { by, reason, at_ms }) = decision.filter(|_| !repaired.given_up.is_empty()) {
+        let path = format!("{} archive files: {reason}", repaired.given_up.len());
+        // No node has the id 0.
+        add_requests(
+            database,
+            0,
+            &[AuditedRequest { at_ms, caller: by, method: "GIVE-UP".to_owned(), path, status: 200 }],
+        )
+        .await?;
+    }
+    show(&repaired, output)?;
+    if repaired.missing.is_empty() {
+        return Ok(ExitCode::SUCCESS);
+    }
+    tracing::warn!("records are missing: put the files back from a copy, or run `clicktally archive give-up`");
+    Ok(ExitCode::from(NEEDS_OPERATOR))
 }
 
 async fn skip(

@@ -91,14 +91,18 @@ pub(super) async fn restore(command: RestoreCommand, output: Output) -> anyhow::
     Ok(code)
 }
 
-/// A table has the warnings below it, because they are long.
+/// A table has the losses and warnings below it, because they are long.
 fn finish(result: &impl Serialize, warnings: &[String], output: Output) -> anyhow::Result<ExitCode> {
     let mut fields = serde_json::to_value(result)?;
     if output == Output::Json {
         show(&fields, output)?;
     } else {
         fields["warnings"] = warnings.len().into();
+        let lost = fields.as_object_mut().and_then(|fields| fields.remove("not_restored")).unwrap_or_default();
         show(&fields, output)?;
+        for what in lost.as_array().into_iter().flatten().filter_map(|what| what.as_str()) {
+            say(&format!("not restored: {what}"));
+        }
         warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
     }
     Ok(if warnings.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_OPERATOR) })

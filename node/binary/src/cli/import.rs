@@ -9,6 +9,7 @@ use clicktally_node::config::Config;
 use super::Output;
 use super::billing::NEEDS_OPERATOR;
 use super::billing::days::warn_of_missing_terms;
+use super::expired_days::expiry_notice;
 use super::result::show;
 use crate::tools::import::{ImportOptions, ImportedLog, Imports};
 
@@ -21,7 +22,7 @@ pub struct ImportCommand {
     options: ImportOptions,
 }
 
-/// Exits with 2 if a row is faulty, or a log has no click.
+/// Exits with 2 if a row is faulty, a log has no click, or clicks are of an expired day.
 pub(super) async fn run(command: ImportCommand, output: Output) -> anyhow::Result<ExitCode> {
     let options = &command.options;
     let config = Config::load(command.config.as_deref())?;
@@ -40,6 +41,9 @@ pub(super) async fn run(command: ImportCommand, output: Output) -> anyhow::Resul
 fn warn(log: &ImportedLog, is_watched: bool) {
     warn_of_missing_terms(log.clicks_without_terms, &log.campaigns_without_terms);
     let ImportedLog { file, clicks, clicks_without_event_id, replaced_clicks, days, overlaps, .. } = log;
+    if let Some(notice) = expiry_notice(&log.expired_days, "their imported clicks are never billed") {
+        tracing::warn!("{file}: {notice}");
+    }
     if *replaced_clicks > 0 {
         tracing::warn!(
             "these {clicks} clicks replace the {replaced_clicks} of an earlier import of {file}: bill {days} again"

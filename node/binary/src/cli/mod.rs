@@ -15,6 +15,7 @@ mod cluster;
 mod completions;
 mod conversions;
 mod doctor;
+mod expired_days;
 mod fraud;
 mod import;
 mod link;
@@ -198,8 +199,8 @@ pub async fn run(verb: Verb, output: Output, program: fn() -> clap::Command) -> 
         Verb::Conversions(command) => return conversions::run(command, output).await,
         Verb::Access(command) => access::run(command, output).await?,
         Verb::Quarantine(command) => quarantine::run(command, output).await?,
-        Verb::Query(command) if output == Output::Json => query::run(command, AnswerForm::Json).await?,
-        Verb::Query(command) => query::run(command, AnswerForm::Table).await?,
+        Verb::Query(command) if output == Output::Json => return query::run(command, AnswerForm::Json).await,
+        Verb::Query(command) => return query::run(command, AnswerForm::Table).await,
         Verb::Completions { shell } => completions::run(shell, program(), output)?,
         Verb::Trace(command) => return trace::run(command, output).await,
         Verb::Privacy(command) => return privacy::run(command, output).await,
@@ -209,7 +210,7 @@ pub async fn run(verb: Verb, output: Output, program: fn() -> clap::Command) -> 
         Verb::Billing(command) => return billing::run(command, output).await,
         Verb::Fraud(command) => fraud::run(command, output).await?,
         Verb::Anomaly(command) => anomaly::run(command, output)?,
-        Verb::Attribution(command) => attribution::run(command, output).await?,
+        Verb::Attribution(command) => return attribution::run(command, output).await,
         Verb::Import(command) => return import::run(command, output).await,
         Verb::Recalc(command) => recalc::run(command, output).await?,
         Verb::Audit(options) => audit::run(options, output).await?,
@@ -235,7 +236,7 @@ pub async fn run(verb: Verb, output: Output, program: fn() -> clap::Command) -> 
 pub async fn run_for_csv(verb: Verb) -> anyhow::Result<ExitCode> {
     match verb {
         Verb::Report(command) => report::print_csv(command).await?,
-        Verb::Query(command) => query::run(command, AnswerForm::Csv).await?,
+        Verb::Query(command) => return query::run(command, AnswerForm::Csv).await,
         Verb::Privacy(privacy::PrivacyCommand::Export(command)) => return privacy::access::export(command, None).await,
         _ => anyhow::bail!("only report, query and privacy export print CSV: use --output json or --output table"),
     }

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use clicktally_database::Database;
 use clicktally_node::config::Config;
 use clicktally_proto::clock::{Clock, SystemClock};
 
+use super::expired_days::{expired_among, report_expired};
 use super::row_bar::with_row_bar;
 use super::say;
 
@@ -46,8 +48,8 @@ pub struct QueryCommand {
     seconds_max: u64,
 }
 
-/// `printed`: the form of an answer that is not saved.
-pub(super) async fn run(command: QueryCommand, printed: AnswerForm) -> anyhow::Result<()> {
+/// `printed`: the form of an answer that is not saved. Exits with 2 if the files of a day have expired.
+pub(super) async fn run(command: QueryCommand, printed: AnswerForm) -> anyhow::Result<ExitCode> {
     let today = Day::of(SystemClock.now_ms()).context("the system clock is out of range")?;
     let from = command.from.or(command.to).unwrap_or(today);
     let to = command.to.unwrap_or(from);
@@ -64,28 +66,32 @@ pub(super) async fn run(command: QueryCommand, printed: AnswerForm) -> anyhow::R
     let answered = on_deep_stacks(move || async move {
         let database = Database::connect_to_read(&config.postgres.url).await?;
         let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;
-        anyhow::Ok(answer(&database, &store, &sql, &options, (form, out)).await?)
+        let rows = answer(&database, &store, &sql, &options, (form, out)).await?;
+        anyhow::Ok((rows, expired_among(&database, from..=to).await?))
     });
     let late = |_| anyhow!("no answer within {seconds_max} s: ask about fewer days, or raise --seconds-max");
     let rows = tokio::time::timeout(Duration::from_secs(seconds_max), with_row_bar(&progress, answered)).await;
     match (rows.map_err(late).and_then(|rows| rows), save) {
-        (Ok(rows), Some(path)) => say(&format!("{rows} rows are in {}", path.display())),
-        (Ok(_), None) => {}
+        (Ok((rows, expired)), save) => {
+            if let Some(path) = save {
+                say(&format!("{rows} rows are in {}", path.display()));
+            }
+            Ok(report_expired(&expired, "the tables of clicks and verdicts lack their rows"))
+        }
         (Err(error), save) => {
             // Half an answer would look like a whole one, and its name would block the next try.
             if let Some(Err(error)) = save.map(std::fs::remove_file) {
                 tracing::warn!("cannot remove the incomplete file of --save: {error}");
             }
-            return Err(error);
+            Err(error)
         }
     }
-    Ok(())
 }
 
 /// Runs a query in a runtime of its own. Planning recurses deeply and never yields, so it would also block a timeout.
-async fn on_deep_stacks<F>(query: impl FnOnce() -> F + Send + 'static) -> anyhow::Result<u64>
+async fn on_deep_stacks<F>(query: impl FnOnce() -> F + Send + 'static) -> anyhow::Result<(u64, Vec<Day>)>
 where
-    F: Future<Output = anyhow::Result<u64>>,
+    F: Future<Output = anyhow::Result<(u64, Vec<Day>)>>,
 {
     let (sender, receiver) = tokio::sync::oneshot::channel();
     let work = move || {

@@ -18,6 +18,7 @@ use clicktally_proto::identity::id_text::id_of;
 use clicktally_proto::identity::ids::{ClickId, SNOWFLAKE_EPOCH_MS};
 
 use super::billing::{NEEDS_OPERATOR, use_exported_rules};
+use super::expired_days::{expired_among, expiry_notice};
 use super::result::show;
 use super::{Output, say};
 
@@ -93,6 +94,8 @@ pub(super) async fn run(command: TraceCommand, output: Output) -> anyhow::Result
     let tracer =
         Tracer { database: &database, store: &store, options: &options, now_ms, has_billing: !command.no_billing };
     let mut trace = tracer.trace(Some(Arc::new(config.kafka_reader()?)), &target, from..=to).await?;
+    let expired = expired_among(&database, from..=to).await?;
+    trace.warnings.extend(expiry_notice(&expired, "their clicks cannot be found"));
     if trace.clicks.is_empty() {
         trace.warnings.push(format!(
             "no such click is stored with an event time from {from} to {to}. Search other days with --from and --to, \
@@ -109,7 +112,7 @@ pub(super) async fn run(command: TraceCommand, output: Output) -> anyhow::Result
         }
         trace.warnings.iter().for_each(|warning| say(&printable(warning)));
     }
-    Ok(if trace.clicks.is_empty() { ExitCode::from(NEEDS_OPERATOR) } else { ExitCode::SUCCESS })
+    Ok(if trace.clicks.is_empty() || !expired.is_empty() { ExitCode::from(NEEDS_OPERATOR) } else { ExitCode::SUCCESS })
 }
 
 type Step = (&'static str, String);
@@ -162,7 +165,9 @@ fn copy_steps(copy: &TracedCopy) -> [Step; 3] {
         CopyRole::First => "the first copy",
         CopyRole::Duplicate => "a duplicate",
         CopyRole::Misrouted => "in a wrong partition, whose shard forwards it",
-        CopyRole::Quarantined => "quarantined: its event time is too far ahead of its arrival",
+        CopyRole::Quarantined => {
+            "quarantined: its event time is too far ahead of its arrival, or another text has the id of its ad or campaign"
+        }
     };
     let log = if copy.is_imported {
         "imported, never in Kafka".to_owned()

@@ -22,10 +22,11 @@ use clicktally_billing::batch::{CAMPAIGNS_NAMED_MAX, wait_until_terms_exported};
 use clicktally_capture::arrival::Arrival;
 use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check};
 use clicktally_capture::enrichment::Enrichment;
+use clicktally_database::billing::expired_files::expired_days;
 use clicktally_database::billing::imports::{NewImport, earlier_import, overlapping_imports};
 use clicktally_database::catalog::{Attributions, all_terms, attribute_clicks};
 use clicktally_database::privacy::load_hidden;
-use clicktally_database::{AdvisoryLock, Database};
+use clicktally_database::{AdvisoryLock, Database, Day};
 use clicktally_foreign_logs::click_row::ClickRow;
 use clicktally_foreign_logs::log_reader::LogRow;
 use clicktally_node::config::Config;
@@ -93,6 +94,8 @@ pub struct ImportedLog {
     pub replaced_clicks: u64,
     /// The days that `billing run` is to count again.
     pub days: String,
+    /// Those of them whose files have expired. Their clicks are never billed.
+    pub expired_days: Vec<Day>,
     /// When the same bytes were imported in the same way before. Then nothing has changed.
     pub was_imported_at: Option<String>,
     pub skipped: Vec<RowGroup>,
@@ -105,7 +108,7 @@ impl ImportedLog {
     }
 
     pub fn is_whole(&self) -> bool {
-        !self.is_empty() && self.skipped.iter().all(|group| !group.is_fault)
+        !self.is_empty() && self.expired_days.is_empty() && self.skipped.iter().all(|group| !group.is_fault)
     }
 }
 
@@ -281,6 +284,8 @@ impl LogImport<'_> {
             self.result.overlaps = overlapping_imports(self.database, sha256, times_ms).await?;
         }
         let imported = self.importer.finish(self.is_incomplete).await?;
+        self.result.expired_days = expired_days(self.database).await?;
+        self.result.expired_days.retain(|day| imported.days.contains(day));
         let days = imported.days.first().zip(imported.days.last());
         Ok(ImportedLog {
             rows: totals.rows,

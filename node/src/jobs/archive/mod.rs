@@ -2,7 +2,9 @@
 
 mod archiver;
 mod compaction;
+mod journal;
 mod lag;
+mod roll_call;
 
 use std::sync::Arc;
 
@@ -13,11 +15,15 @@ use clicktally_runtime::job::Jobs;
 use tokio::task::JoinSet;
 
 pub(crate) use self::archiver::Archiving;
+pub(super) use self::roll_call::RollCall;
 use super::cluster_job::start_locked;
 
 /// The archivers run as `tasks`.
 pub(super) fn start(jobs: &Jobs, archiving: &Archiving, tasks: &mut JoinSet<()>) {
     start_locked(jobs, &archiving.database, compaction::Compactor(archiving.clone()));
+    if !archiving.config.region.is_secondary() {
+        jobs.start(journal::JournalWriter::new(archiving.clone()));
+    }
     let metrics = match ArchiveMetrics::register(prometheus::default_registry()) {
         Ok(metrics) => metrics,
         Err(error) => return jobs.halts.halted(Part::Archive, &error),

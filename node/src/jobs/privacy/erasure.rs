@@ -76,6 +76,8 @@ impl ClusterJob for Eraser {
             // The archiver halts if this is another archive.
             let store = self.archiving.store().await.map_err(JobError::retry)?;
             PrivacyRequests { database, store: &store }.reload().await?;
+            // Earlier releases left touches with unkeyed hashes.
+            remove_outdated_touches(database, &store, None).await?;
             self.is_reloaded = true;
         }
         Ok(oldest_open_erasure_s(database).await?.is_some())
@@ -84,7 +86,7 @@ impl ClusterJob for Eraser {
     async fn run(&mut self, database: &Database, session: &mut LockSession) -> Result<Progress, JobError> {
         let Archiving { config, own, clock, .. } = &self.archiving;
         require_owner(database, own()).await?;
-        let open = open_erasures(database).await?;
+        let mut open = open_erasures(database).await?;
         if open.is_empty() {
             return Ok(Progress::Done);
         }
@@ -98,6 +100,7 @@ impl ClusterJob for Eraser {
         let subjects = Subjects::new(key, open.iter().flat_map(|(_, hashes)| hashes.iter().copied()));
         // The archiver reads the requests before each file. So only a file that it has begun by now may hold a subject.
         intake.archive_log().await?;
+        requests.count(&mut open).await?;
         let erased = erase(database, session, &store, &subjects).await?;
         remove_outdated_touches(database, &store, None).await?;
         let now_ms = clock.now_ms();

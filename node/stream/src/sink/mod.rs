@@ -2,6 +2,7 @@
 //! terms into the catalogue. A slow or dead database delays nothing before the topic.
 
 pub mod catalog_writer;
+pub mod catalogue_news;
 pub mod kafka_out_topics;
 pub mod postgres_tables;
 pub mod singleton;

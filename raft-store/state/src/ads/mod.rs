@@ -55,6 +55,13 @@ impl Ads {
         self.parts.values().flat_map(|part| part.iter()).map(|(id, ad)| (*id, *ad))
     }
 
+    /// The ads that differ from those `before`. Parts that both share are not read.
+    pub(crate) fn since(&self, before: &Ads) -> Vec<(AdId, Ad)> {
+        let parts = self.parts.iter().filter(|(byte, part)| before.parts.get(byte) != Some(part));
+        let ads = parts.flat_map(|(_, part)| part.iter()).map(|(id, ad)| (*id, *ad));
+        ads.filter(|(id, ad)| before.get(*id) != Some(*ad)).collect()
+    }
+
     /// Sets all of them, or none.
     pub(crate) fn set(&mut self, revision: u64, entries: &[AdEntry]) -> Result<(), Rejection> {
         let mut new = 0;

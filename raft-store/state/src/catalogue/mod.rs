@@ -73,6 +73,11 @@ impl Catalogue {
         self.states.get(&campaign).copied().unwrap_or_default()
     }
 
+    /// The campaigns that are not active.
+    pub(crate) fn states(&self) -> &BTreeMap<CampaignId, CampaignState> {
+        &self.states
+    }
+
     pub(crate) fn set_state(&mut self, campaign: CampaignId, state: CampaignState) {
         if state == CampaignState::Active {
             self.states.remove(&campaign);

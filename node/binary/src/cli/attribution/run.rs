@@ -1,6 +1,8 @@
 //! `clicktally attribution run`: does now what follows each nightly run.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -13,6 +15,7 @@ use clicktally_node::jobs::cluster_file::require_own_database;
 use clicktally_proto::clock::SystemClock;
 use serde_json::json;
 
+use crate::cli::expired_days::report_expired;
 use crate::cli::result::show;
 use crate::cli::{Output, say};
 
@@ -29,7 +32,7 @@ pub(super) struct RunArguments {
     wait_seconds: u64,
 }
 
-pub(super) async fn run(arguments: RunArguments, output: Output) -> anyhow::Result<()> {
+pub(super) async fn run(arguments: RunArguments, output: Output) -> anyhow::Result<ExitCode> {
     let config = Config::load(arguments.config.as_deref())?;
     config.region.require_primary("attributes conversions")?;
     let deadline = Duration::from_secs(arguments.wait_seconds.max(1));
@@ -43,7 +46,9 @@ pub(super) async fn run(arguments: RunArguments, output: Output) -> anyhow::Resu
         say(
             "No day before today has new conversions or changed clicks. To attribute today so far, name it with --day.",
         );
-        return Ok(());
+        return Ok(ExitCode::SUCCESS);
     }
-    show(&json!({ "days": days }), output)
+    show(&json!({ "days": days }), output)?;
+    let expired: BTreeSet<Day> = days.into_iter().flat_map(|day| day.expired_days).collect();
+    Ok(report_expired(&Vec::from_iter(expired), "their clicks earn no credit"))
 }

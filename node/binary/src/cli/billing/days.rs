@@ -9,6 +9,7 @@ use clicktally_billing::bill::TermsTimeline;
 use clicktally_billing::nights::wait_for_inputs;
 use clicktally_billing::{BillingError, Day};
 use clicktally_database::Database;
+use clicktally_database::billing::expired_files::require_unexpired;
 use clicktally_database::billing::{Statement, archived_days, statement};
 use clicktally_database::catalog::all_terms;
 use clicktally_node::config::Config;
@@ -33,6 +34,9 @@ pub(super) async fn run_days(
     (wait_seconds, by_sql): (u64, bool),
     output: Output,
 ) -> anyhow::Result<()> {
+    if let Some(day) = day {
+        require_unexpired(database, day).await?;
+    }
     let (log, groups) = (config.log.connection(), config.cluster.groups);
     let deadline = Duration::from_secs(wait_seconds);
     let mut options = wait_for_inputs(database, &log, groups, deadline, config.batch_options(), &SystemClock).await?;

@@ -30,6 +30,8 @@ use serde::Serialize;
 
 use self::days::{run_days, show_days};
 use self::invoices::{InvoiceAction, show_issued};
+pub(super) use crate::cli::expired_days::NEEDS_OPERATOR;
+use crate::cli::expired_days::{expired_among, report_expired};
 use crate::cli::result::show;
 use crate::cli::{Output, say, terms_file, until_stopped};
 
@@ -158,7 +160,8 @@ enum BooksAction {
 
 #[derive(Debug, Args)]
 struct Days {
-    /// YYYY-MM-DD in UTC, or 'all' for every day with clicks in the archive.
+    /// YYYY-MM-DD in UTC, or 'all' for every day with clicks in the archive. If 'all' leaves out a day whose files have
+    /// expired, the exit code is 2.
     #[arg(long)]
     day: String,
 }
@@ -199,11 +202,15 @@ impl Days {
     async fn resolve(&self, database: &Database) -> Result<Vec<Day>, BillingError> {
         if self.are_all() { Ok(archived_days(database).await?) } else { Ok(vec![self.day.parse()?]) }
     }
-}
 
-/// Exit code of what was done and needs an operator: a reconciliation that should page one, an advertiser who got no
-/// invoice, or a day without proof.
-pub(super) const NEEDS_OPERATOR: u8 = 2;
+    /// Warns of the expired days among these, and returns the exit code.
+    async fn report_expired(&self, database: &Database) -> Result<ExitCode, BillingError> {
+        let day: Option<Day> = if self.are_all() { None } else { Some(self.day.parse()?) };
+        let mut expired = expired_among(database, ..).await?;
+        expired.retain(|expired| day.is_none_or(|day| day == *expired));
+        Ok(report_expired(&expired, "their clicks cannot be counted again; their invoices stay as they are"))
+    }
+}
 
 pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Result<ExitCode> {
     let action = match command.action {
@@ -248,19 +255,29 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
         BooksAction::Run { days, wait_seconds, by_sql } => {
             let day = if days.are_all() { None } else { Some(days.day.parse::<Day>().map_err(BillingError::from)?) };
             run_days(&database, &config, day, (wait_seconds, by_sql), output).await?;
+            code = days.report_expired(&database).await?;
         }
         BooksAction::Runs { limit } => {
             let nights: Vec<ShownNight> =
                 newest_nights(&database, limit).await?.into_iter().map(ShownNight::from).collect();
             show(&serde_json::json!({ "runs": nights }), output)?;
         }
-        BooksAction::Show { days } => show_days(&database, &days.resolve(&database).await?, output).await?,
+        BooksAction::Show { days } => {
+            let mut shown = days.resolve(&database).await?;
+            if days.are_all() {
+                // Documents outlast the files of their day.
+                shown.extend(expired_among(&database, ..).await?);
+                shown.sort();
+            }
+            show_days(&database, &shown, output).await?;
+        }
         BooksAction::Finalize { days, overriding } => {
             let overriding = overriding.into_override();
             anyhow::ensure!(
                 overriding.is_none() || !days.are_all(),
                 "--override is for one day, and 'all' includes days that still run: name the day"
             );
+            code = days.report_expired(&database).await?;
             let lateness_ms = config.event_time.lateness_ms();
             for day in days.resolve(&database).await? {
                 let finalized = match invoice::finalize(&database, day, lateness_ms, overriding.as_ref(), &clock).await
@@ -278,16 +295,19 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
             let (store, rules) = (store().await?, config.invoices.rules());
             let mut unproven = Vec::new();
             let run = if dry_run {
+                if !config.invoices.key_file.is_empty() {
+                    unproven = proofs::expired_runs(&database).await?;
+                }
                 issue::preview(&database, &store, period, &rules, &clock).await?
             } else {
                 // An invoice never changes, so it has the signed root only if its days are proven before.
                 if !config.invoices.key_file.is_empty() {
                     use_exported_rules(&mut options, &database, &config).await?;
                     unproven = proofs::prove(&database, &store, &options, &signing_key(&config)?).await?.left_out;
-                    unproven.retain(|run| (period.first()..=period.last()).contains(&run.day));
                 }
                 issue::issue(&database, &store, period, &rules, &clock).await?
             };
+            unproven.retain(|run| (period.first()..=period.last()).contains(&run.day));
             show_issued(&run, &unproven, dry_run, output)?;
             if !run.left_out.is_empty() || run.not_ready.is_some() || !unproven.is_empty() {
                 code = ExitCode::from(NEEDS_OPERATOR);
@@ -310,6 +330,7 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
         BooksAction::Reconcile { days } => {
             use_exported_rules(&mut options, &database, &config).await?;
             let partitioner = Partitioner::new(config.cluster.groups);
+            code = days.report_expired(&database).await?;
             for day in days.resolve(&database).await? {
                 let summary = reconcile::reconcile(&database, &store().await?, day, &options, partitioner).await?;
                 show(&summary, output)?;
@@ -319,6 +340,7 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
             }
         }
         BooksAction::Differences(Listing { days, limit }) => {
+            code = days.report_expired(&database).await?;
             use_exported_rules(&mut options, &database, &config).await?;
             for day in days.resolve(&database).await? {
                 let clicks =
@@ -327,6 +349,7 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
             }
         }
         BooksAction::Conflicts(Listing { days, limit }) => {
+            code = days.report_expired(&database).await?;
             use_exported_rules(&mut options, &database, &config).await?;
             for day in days.resolve(&database).await? {
                 let copies =

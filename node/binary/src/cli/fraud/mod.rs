@@ -140,6 +140,11 @@ async fn rescore(
         return show(&reviewed, output);
     }
     show(&readable(serde_json::to_value(&reviewed)?), output)?;
+    if reviewed.withheld_clicks > 0 {
+        say(
+            "withheld clicks stay as they are, because erased or lost clicks may bear on them; a review can change them",
+        );
+    }
     say(&match reviewed.mode {
         Mode::Observe => "[fraud] mode is observe, so no money changes".to_owned(),
         _ if reviewed.verdicts == 0 => "no verdict changes".to_owned(),

@@ -51,6 +51,9 @@ pub struct ExportCommand {
     /// An IPv4 or IPv6 address. Several people may share it.
     #[arg(long, value_name = "ADDRESS")]
     ip_address: Option<String>,
+    /// Limits the user id to this source. Without it, the id matches in every source.
+    #[arg(long, value_name = "NAME")]
+    source: Option<String>,
     #[command(flatten)]
     services: Services,
 }
@@ -75,8 +78,9 @@ pub struct ScanCommand {
 
 /// `output`: `None` for CSV.
 pub(in crate::cli) async fn export(command: ExportCommand, output: Option<Output>) -> anyhow::Result<ExitCode> {
-    let ExportCommand { user_id, ip_address, services } = command;
-    let subject = Subject::of(user_id.as_deref(), ip_address.as_deref()).map_err(|error| anyhow!(error))?;
+    let ExportCommand { user_id, ip_address, source, services } = command;
+    let user = user_id.as_deref().map(Subject::user).transpose().map_err(anyhow::Error::msg)?;
+    let subject = Subject::of(user, ip_address.as_deref(), source.as_deref()).map_err(anyhow::Error::msg)?;
     let (config, database, log) = services.open("privacy export").await?;
     let export = match Exporter::new(config.privacy_settings(), Arc::new(log), database).export(&subject).await {
         Ok(export) => export,

@@ -2,6 +2,7 @@
 
 pub(super) mod access;
 
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -13,10 +14,12 @@ use clicktally_api::privacy::erasures::PrivacyRequest;
 use clicktally_billing_privacy::{Intake, audit};
 use clicktally_database::Database;
 use clicktally_database::privacy::{find_request, list_erasures};
+use clicktally_foreign_logs::cell::check_id;
 use clicktally_node::config::Config;
-use clicktally_ports::{IntakeError, PrivacyIntake};
+use clicktally_ports::{IntakeError, PrivacyIntake, SubjectMatches};
 use clicktally_privacy::Subject;
 use clicktally_privacy::request::{Request, RequestKind};
+use clicktally_proto::click::json_click::ALIASES;
 use serde_json::json;
 
 use crate::cli::result::show;
@@ -24,6 +27,26 @@ use crate::cli::{Output, say};
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 const LISTED_MAX: u32 = 100;
+/// Unmatched subjects that a warning names.
+const WARNED_MAX: usize = 100;
+
+/// Where the caller named a subject. Messages name this, and never the subject.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Place {
+    /// The option, and which of its repeats, from 1.
+    Option(&'static str, u64),
+    /// The field, and the line of the file.
+    Line(&'static str, u64),
+}
+
+impl std::fmt::Display for Place {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Place::Option(option, number) => write!(f, "{option} number {number}"),
+            Place::Line(field, line) => write!(f, "{field} in line {line}"),
+        }
+    }
+}
 
 #[derive(Debug, Subcommand)]
 pub enum PrivacyCommand {
@@ -63,10 +86,13 @@ pub struct People {
     /// An IPv4 or IPv6 address. May be repeated.
     #[arg(long, value_name = "ADDRESS")]
     ip_address: Vec<String>,
-    /// A CSV file with the column user_id, ip_address or both.
+    /// A CSV file with the column user_id, ip_address (or ip), or both.
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Counts their stored clicks, and changes nothing.
+    /// Limits the user ids to this source. Without it, they match in every source.
+    #[arg(long, value_name = "NAME")]
+    source: Option<String>,
+    /// Counts their stored records, and changes nothing.
     #[arg(long)]
     dry_run: bool,
     /// Accepts a subject that matches a large share of all clicks.
@@ -94,12 +120,7 @@ pub(super) async fn run(command: PrivacyCommand, output: Output) -> anyhow::Resu
 }
 
 async fn submit(kind: RequestKind, people: People, wait_s: Option<u64>, output: Output) -> anyhow::Result<()> {
-    let users = people.user_id.iter().map(|id| Subject::user(id));
-    let named = users.chain(people.ip_address.iter().map(|address| Subject::address(address)));
-    let mut subjects = named.collect::<Result<Vec<_>, _>>().map_err(anyhow::Error::msg)?;
-    if let Some(file) = &people.file {
-        subjects.extend(subjects_in(file).with_context(|| file.display().to_string())?);
-    }
+    let (subjects, places) = subjects_of(&people)?;
     let config = Config::load(people.config.as_deref())?;
     let database = Database::connect_to_read(&config.postgres.url).await?;
     let what = if people.dry_run { "dry run" } else { kind.as_str() };
@@ -110,7 +131,9 @@ async fn submit(kind: RequestKind, people: People, wait_s: Option<u64>, output: 
         IntakeError::Unavailable(cause) => anyhow!(cause),
     };
     if people.dry_run {
-        return show(&intake.count(&subjects).await.map_err(failed)?, output);
+        let count = intake.count(&subjects).await.map_err(failed)?;
+        warn_of_unmatched(&count.matches, &places);
+        return show(&count, output);
     }
     let mut request = intake.submit(kind, &subjects, people.force).await.map_err(failed)?;
     if let Some(wait_s) = wait_s {
@@ -120,7 +143,28 @@ async fn submit(kind: RequestKind, people: People, wait_s: Option<u64>, output: 
         let closed = tokio::time::timeout(Duration::from_secs(wait_s), until_closed(&database, &id)).await;
         request = closed.unwrap_or_else(|_| Err(anyhow!("it is not finished after {wait_s} s"))).context(later)?;
     }
+    match request.matched.clone() {
+        Some(matched) => warn_of_unmatched(&matched.into(), &places),
+        None if request.is_open => {
+            tracing::info!("the matches are not counted yet: see `clicktally privacy status {}`", request.id);
+        }
+        None => {}
+    }
     show_request(request, output)
+}
+
+/// `places`: one for each different subject.
+fn warn_of_unmatched(matches: &SubjectMatches, places: &[Place]) {
+    let Some(unmatched) = matches.unmatched.as_ref().filter(|unmatched| !unmatched.is_empty()) else { return };
+    let named = unmatched.iter().filter_map(|position| places.get((*position as usize).checked_sub(1)?));
+    let named: Vec<String> = named.take(WARNED_MAX).map(Place::to_string).collect();
+    tracing::warn!(
+        "{} of {} subjects match no stored record: {}{}; check their spelling, letter case and source",
+        unmatched.len(),
+        places.len(),
+        named.join(", "),
+        if unmatched.len() > WARNED_MAX { ", and more" } else { "" },
+    );
 }
 
 async fn until_closed(database: &Database, id: &str) -> anyhow::Result<Request> {
@@ -139,9 +183,10 @@ async fn status(id: Option<&str>, config: Option<&Path>, output: Output) -> anyh
         return show_request(found.context("there is no such request: leave the id out for a list")?, output);
     }
     let row = |request: Request| {
-        let PrivacyRequest { id, state, subjects, requested_at, last_copy_gone_on, .. } = request.into();
+        let PrivacyRequest { id, state, subjects, matches, requested_at, last_copy_gone_on, .. } = request.into();
         json!({ "id": id, "state": state, "subjects": subjects, "requested_at": requested_at,
-            "last_copy_gone_on": last_copy_gone_on })
+            "last_copy_gone_on": last_copy_gone_on, "matched_records": matches.matched_records,
+            "unmatched_subjects": matches.unmatched_subjects })
     };
     let items: Vec<_> = list_erasures(&database, None, LISTED_MAX).await?.into_iter().map(row).collect();
     show(&json!({ "items": items }), output)
@@ -160,23 +205,80 @@ fn show_request(request: Request, output: Output) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn subjects_in(path: &Path) -> anyhow::Result<Vec<Subject>> {
-    // The table's own error lists the first row, which holds subjects if the header is missing.
-    let mut table = TableFile::of(Input::open(path)?, &["user_id"])
-        .or_else(|_| TableFile::open(path, &["ip_address"]))
-        .map_err(|_| anyhow!("its first line must name the column user_id or ip_address, each at most once"))?;
-    let read: [fn(&str) -> _; 2] = [Subject::user, Subject::address];
-    let columns = [table.column("user_id")?, table.column("ip_address")?];
+/// The different subjects, each with the place of its first mention. User ids come first, as over HTTP.
+fn subjects_of(people: &People) -> anyhow::Result<(Vec<Subject>, Vec<Place>)> {
+    let users = (1..).zip(&people.user_id).map(|(number, id)| (Subject::user(id), Place::Option("--user-id", number)));
+    let addresses = (1..).zip(&people.ip_address);
+    let addresses = addresses.map(|(number, text)| (Subject::address(text), Place::Option("--ip-address", number)));
+    let mut named = Vec::new();
+    for (subject, place) in users.chain(addresses) {
+        named.push((subject.map_err(|reason| anyhow!("{place}: {reason}"))?, place));
+    }
+    if let Some(file) = &people.file {
+        named.extend(subjects_in(file).with_context(|| file.display().to_string())?);
+    }
+    let mut seen = HashSet::new();
+    named.retain(|(subject, _)| seen.insert(subject.clone()));
+    named.sort_by_key(|(subject, _)| subject.field() != "user_id");
+    let (mut subjects, places): (Vec<Subject>, Vec<Place>) = named.into_iter().unzip();
+    Subject::limit(&mut subjects, people.source.as_deref()).map_err(anyhow::Error::msg)?;
+    Ok((subjects, places))
+}
+
+/// Reads the columns under the names, and by the rules, that a table of clicks has.
+fn subjects_in(path: &Path) -> anyhow::Result<Vec<(Subject, Place)>> {
+    let mut names = vec![("user_id", "user_id"), ("ip_address", "ip_address")];
+    names.extend(ALIASES.into_iter().filter(|(_, field)| ["user_id", "ip_address"].contains(field)));
+    let mut table = None;
+    for (name, _) in &names {
+        if table.is_none() {
+            // The table's own error lists the first row, which holds subjects if the header is missing.
+            table = TableFile::of(Input::open(path)?, &[*name]).ok();
+        }
+    }
+    let mut table = table.context("its header must name the column user_id or ip_address, each at most once")?;
+    let mut columns = Vec::new();
+    for (name, field) in names {
+        columns.extend(table.column(name)?.map(|column| (column, field)));
+    }
+    table.warn_of_others(|other| columns.iter().any(|(column, _)| column == other));
     let mut subjects = Vec::new();
     while let Some(row) = table.next_row()? {
         let row = row?;
-        for (column, read) in columns.iter().zip(read) {
-            if let Some(column) = column
-                && let Some(text) = row.text(column)?
-            {
-                subjects.push(read(text).map_err(|reason| anyhow!("line {}: {reason}", row.line))?);
-            }
+        for (column, field) in &columns {
+            let Some(text) = row.text(column)? else { continue };
+            let subject = if *field == "user_id" {
+                // `Row::id` would repeat the value.
+                check_id(text).map_err(|fault| row.fault(column, format!("has a value which {fault}")))?;
+                Subject::user(text)
+            } else {
+                Subject::address(text)
+            };
+            let subject = subject.map_err(|reason| anyhow!("line {}: {reason}", row.line))?;
+            subjects.push((subject, Place::Line(field, row.line)));
         }
     }
     Ok(subjects)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_of_subjects_is_read_as_a_table_of_clicks_is() {
+        let read = |text: &str| {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(file.path(), text).unwrap();
+            let subjects = subjects_in(file.path()).map_err(|error| error.to_string());
+            subjects.map(|all| Vec::from_iter(all.iter().map(|(subject, at)| format!("{} {at}", subject.expose()))))
+        };
+        let both = read("User ID;IP\nann;\n;203.0.113.7:443\n").unwrap();
+        assert_eq!(both, ["ann user_id in line 2", "203.0.113.7 ip_address in line 3"]);
+        assert_eq!(read("ip\n::1\n").unwrap(), ["::1 ip_address in line 2"]);
+        for cell in ["1.79860E+15", "1798.0"] {
+            let refusal = read(&format!("user_id\nann\n{cell}\n")).unwrap_err();
+            assert!(refusal.starts_with("line 3: column user_id") && !refusal.contains("798"), "{refusal}");
+        }
+    }
 }

@@ -1,0 +1,343 @@
+//! The life of a file: what becomes of it, given what PostgreSQL knows and what the store holds. Pure.
+//!
+//! ```text
+//! written ─▶ Listed ─▶ Merged ─▶ forgotten ─▶ deleted        rewritten by an erasure, or rebuilt:
+//!               ├────▶ Expired ──────────────▶ deleted        the row keeps its state, and its previous
+//!               ◀────▶ GivenUp                                version is deleted
+//! ```
+//!
+//! PostgreSQL and the store may be of different times, and either may have lost something. But a file has every record
+//! between its offsets. So any stored files that cover the offsets of a row can stand in for its file, be they other
+//! versions of it, its parts or a merged file. The same holds for Kafka. Hence two rules:
+//!
+//! 1. A row whose file is missing is rebuilt from what covers it. Only offsets that nothing covers are given up.
+//! 2. A file is deleted only if no row names it, and every row that shares an offset with it has its own file.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use clicktally_database::billing::known_files::{HOLE_SHA256, KnownFile, Life};
+use clicktally_proto::fault::is_broken;
+
+use super::file_name::{FileName, stem_of};
+
+/// Who writes further files of a partition.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Writer {
+    /// It continues where the manifest ends, so a file beyond that may get its row at any moment.
+    #[default]
+    Archiver,
+    /// Another import may have had the same offsets, so only a version of a file has its records.
+    Importer,
+    /// The topic is of an earlier generation, or the cluster is being restored.
+    None,
+}
+
+/// All that is known of one partition.
+#[derive(Debug, Default)]
+pub(super) struct PartitionFiles {
+    /// The parts of merged files come first.
+    pub(super) known: Vec<KnownFile>,
+    /// By name.
+    pub(super) stored: BTreeMap<String, FileName>,
+    /// Stored files that are not what their rows or names say. They count as missing.
+    pub(super) damaged: BTreeSet<String>,
+    /// Stored files from which a row could not be rebuilt.
+    pub(super) unusable: BTreeSet<String>,
+    /// The offsets that Kafka has.
+    pub(super) in_log: Range<u64>,
+    pub(super) writer: Writer,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Source {
+    File(String),
+    Log,
+    Nowhere,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Piece {
+    pub(super) offsets: Range<u64>,
+    pub(super) source: Source,
+}
+
+/// A row is named by its place in [`PartitionFiles::known`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Step {
+    /// A part that no run has read is not needed.
+    Forget(usize),
+    /// The row gets a file with all its records.
+    Rebuild(usize, Vec<Piece>),
+    /// Each piece gets a row in the place of this one.
+    Split(usize, Vec<Piece>),
+    GiveUp(usize),
+    /// Each piece gets a row at the end of the manifest.
+    Append(Vec<Piece>),
+}
+
+impl Step {
+    pub(super) fn pieces(&self) -> &[Piece] {
+        match self {
+            Step::Rebuild(_, pieces) | Step::Split(_, pieces) | Step::Append(pieces) => pieces,
+            Step::Forget(_) | Step::GiveUp(_) => &[],
+        }
+    }
+
+    /// Such a step needs an operator's decision.
+    pub(super) fn loses_records(&self) -> bool {
+        matches!(self, Step::GiveUp(_)) || self.pieces().iter().any(|piece| piece.source == Source::Nowhere)
+    }
+}
+
+/// A stored file that no row needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Unnamed {
+    /// It may be deleted.
+    Orphan,
+    /// It may be deleted while no import runs.
+    OfImport,
+    /// It has offsets that the manifest lacks, and no writer will add them. No erasure reaches it.
+    Leftover,
+    /// Its offsets are still to be archived, or their file is missing.
+    Kept,
+}
+
+pub(super) fn offsets_of(known: &KnownFile) -> Range<u64> {
+    known.file.offset_from..known.file.offset_to
+}
+
+impl PartitionFiles {
+    /// What gives every row its file again, and every record a row.
+    pub(super) fn steps(&self) -> Vec<Step> {
+        let sources = Sources::of(self);
+        let mut steps =
+            Vec::from_iter(self.known.iter().enumerate().filter_map(|(row, known)| self.step(row, known, &sources)));
+        if self.writer == Writer::None {
+            let mut beyond = sources.cover(self.end()..sources.end());
+            // The archiver reads on from there.
+            beyond.truncate(beyond.iter().take_while(|piece| piece.source != Source::Log).count());
+            steps.extend((!beyond.is_empty()).then_some(Step::Append(beyond)));
+        }
+        steps
+    }
+
+    fn step(&self, row: usize, known: &KnownFile, sources: &Sources<'_>) -> Option<Step> {
+        match known.life {
+            Life::Expired => return None,
+            Life::Listed | Life::Merged { .. } if self.has(known) => return None,
+            Life::Merged { is_billed: false } => return Some(Step::Forget(row)),
+            Life::Listed | Life::Merged { is_billed: true } | Life::GivenUp => {}
+        }
+        let pieces = match sources.version_of(known) {
+            Some(version) => vec![Piece { offsets: offsets_of(known), source: Source::File(version.to_owned()) }],
+            None if self.writer == Writer::Importer => Vec::new(),
+            None => sources.cover(offsets_of(known)),
+        };
+        let found = pieces.iter().filter(|piece| piece.source != Source::Nowhere).count();
+        if found > 0 && found == pieces.len() && known.file.sha256 != HOLE_SHA256 {
+            Some(Step::Rebuild(row, pieces))
+        } else if found > 0 && known.is_in_manifest {
+            Some(Step::Split(row, pieces))
+        } else {
+            (known.life != Life::GivenUp).then_some(Step::GiveUp(row))
+        }
+    }
+
+    pub(super) fn unnamed(&self) -> Vec<(&str, Unnamed)> {
+        let is_needed = |known: &&KnownFile| matches!(known.life, Life::Listed | Life::Merged { .. });
+        let named: BTreeSet<&str> = self.known.iter().filter(is_needed).map(|known| known.file.file.as_str()).collect();
+        let is_missing = |known: &&KnownFile| {
+            matches!(known.life, Life::Listed | Life::Merged { is_billed: true }) && !self.has(known)
+        };
+        let missing = Vec::from_iter(self.known.iter().filter(is_missing));
+        let given_up =
+            Vec::from_iter(self.known.iter().filter(|known| known.life == Life::GivenUp && known.is_in_manifest));
+        let end = self.end();
+        let fate = |offsets: &Range<u64>| {
+            let shares =
+                |known: &&KnownFile| known.file.offset_from < offsets.end && offsets.start < known.file.offset_to;
+            match self.writer {
+                _ if missing.iter().any(shares) => Unnamed::Kept,
+                _ if given_up.iter().any(shares) => Unnamed::Leftover,
+                _ if offsets.end <= end => Unnamed::Orphan,
+                Writer::Archiver => Unnamed::Kept,
+                Writer::Importer => Unnamed::OfImport,
+                Writer::None => Unnamed::Leftover,
+            }
+        };
+        let unnamed = self.stored.iter().filter(|(file, _)| !named.contains(file.as_str()));
+        unnamed.map(|(file, name)| (file.as_str(), fate(&name.offsets))).collect()
+    }
+
+    pub(super) fn has(&self, known: &KnownFile) -> bool {
+        self.stored.contains_key(&known.file.file) && !self.damaged.contains(&known.file.file)
+    }
+
+    /// Where the manifest ends.
+    fn end(&self) -> u64 {
+        self.known.iter().map(|known| known.file.offset_to).max().unwrap_or(0)
+    }
+}
+
+/// What rows can be rebuilt from.
+struct Sources<'a> {
+    /// In the order of their first offsets, then of their last, then of their versions.
+    files: Vec<(&'a str, &'a Range<u64>)>,
+    /// For each file, the place of the one up to it that reaches furthest.
+    furthest: Vec<usize>,
+    in_log: &'a Range<u64>,
+}
+
+impl<'a> Sources<'a> {
+    fn of(partition: &'a PartitionFiles) -> Sources<'a> {
+        let is_usable = |file: &str| !partition.damaged.contains(file) && !partition.unusable.contains(file);
+        let stored = partition.stored.iter().map(|(file, name)| (file.as_str(), &name.offsets));
+        let mut files = Vec::from_iter(stored.filter(|(file, _)| is_usable(file)));
+        if is_broken("older-version-ignored") {
+            let known = BTreeMap::from_iter(partition.known.iter().filter_map(|known| stem_of(&known.file.file)));
+            files.retain(|(file, _)| stem_of(file).is_some_and(|(stem, version)| known.get(stem) <= Some(&version)));
+        }
+        files.sort_by_key(|(file, offsets)| (offsets.start, offsets.end, stem_of(file).map(|(_, version)| version)));
+        let mut furthest: Vec<usize> = Vec::new();
+        for (place, (_, offsets)) in files.iter().enumerate() {
+            furthest.push(furthest.last().copied().filter(|other| files[*other].1.end > offsets.end).unwrap_or(place));
+        }
+        Sources { files, furthest, in_log: &partition.in_log }
+    }
+
+    fn end(&self) -> u64 {
+        self.furthest.last().map_or(0, |place| self.files[*place].1.end)
+    }
+
+    /// The files that begin at this offset or before it.
+    fn up_to(&self, offset: u64) -> &[(&'a str, &'a Range<u64>)] {
+        &self.files[..self.files.partition_point(|(_, offsets)| offsets.start <= offset)]
+    }
+
+    /// The newest one.
+    fn version_of(&self, known: &KnownFile) -> Option<&'a str> {
+        let (from, stem) = (known.file.offset_from, stem_of(&known.file.file)?.0);
+        let alike = self.up_to(from).iter().rev().take_while(|(_, offsets)| offsets.start == from);
+        alike.map(|(file, _)| *file).find(|file| stem_of(file).is_some_and(|(other, _)| other == stem))
+    }
+
+    /// Files come before Kafka. A file that begins at the offset due needs no cutting, so it comes first.
+    fn cover(&self, offsets: Range<u64>) -> Vec<Piece> {
+        let (mut pieces, mut due) = (Vec::new(), offsets.start);
+        while due < offsets.end {
+            let before = self.up_to(due);
+            let beginning = before.last().filter(|(_, offsets)| offsets.start == due);
+            let furthest = before.len().checked_sub(1).map(|last| &self.files[self.furthest[last]]);
+            let next_file = self.files.get(before.len()).map_or(u64::MAX, |(_, offsets)| offsets.start);
+            let (source, end) = match beginning.or(furthest).filter(|(_, offsets)| offsets.end > due) {
+                Some((file, offsets)) => (Source::File((*file).to_owned()), offsets.end),
+                None if self.in_log.contains(&due) => (Source::Log, next_file.min(self.in_log.end)),
+                None if due < self.in_log.start && !self.in_log.is_empty() => {
+                    (Source::Nowhere, next_file.min(self.in_log.start))
+                }
+                None => (Source::Nowhere, next_file),
+            };
+            pieces.push(Piece { offsets: due..end.min(offsets.end), source });
+            due = end;
+        }
+        pieces
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chrono::DateTime;
+    use clicktally_database::billing::{ArchivedStream, ManifestFile};
+    use clicktally_proto::identity::shard_key::ShardId;
+
+    use super::super::file_name::Partition;
+    use super::Life::{Expired, GivenUp, Listed, Merged};
+    use super::*;
+    use crate::sample_file::sample_file;
+
+    /// Files are written as `FROM-TO`, with `.rN` for a version.
+    fn offsets(file: &str) -> Range<u64> {
+        let (from, to) = file.split('.').next().unwrap().split_once('-').unwrap();
+        from.parse().unwrap()..to.parse().unwrap()
+    }
+
+    fn files(known: &[(&str, Life)], stored: &str, writer: Writer) -> PartitionFiles {
+        let known = known.iter().map(|(file, life)| KnownFile {
+            file: ManifestFile { file: format!("{file}.parquet"), ..sample_file(0, offsets(file), 0) },
+            life: *life,
+            is_in_manifest: !matches!(life, Merged { .. }),
+            days: Vec::new(),
+        });
+        let partition = Partition { stream: ArchivedStream::Clicks, generation: 0, shard: ShardId(0) };
+        let name = |file| {
+            (format!("{file}.parquet"), FileName { partition, hour: DateTime::default(), offsets: offsets(file) })
+        };
+        PartitionFiles {
+            known: known.collect(),
+            stored: stored.split_whitespace().map(name).collect(),
+            writer,
+            ..Default::default()
+        }
+    }
+
+    fn piece(offsets: Range<u64>, source: &str) -> Piece {
+        let source = match source {
+            "log" => Source::Log,
+            "nowhere" => Source::Nowhere,
+            file => Source::File(format!("{file}.parquet")),
+        };
+        Piece { offsets, source }
+    }
+
+    #[test]
+    fn a_missing_file_is_rebuilt_from_any_version_its_parts_or_a_merged_file() {
+        let steps = |known: &[(&str, Life)], stored| files(known, stored, Writer::Archiver).steps();
+        assert_eq!(steps(&[("0-5", Listed), ("5-9", Expired)], "0-5 0-5.r1 9-12"), []);
+        for (known, stored) in [("0-5.r2", "0-5"), ("0-5", "0-5.r10")] {
+            assert_eq!(steps(&[(known, Listed)], stored), [Step::Rebuild(0, vec![piece(0..5, stored)])]);
+        }
+        assert_eq!(
+            steps(&[("0-9", GivenUp)], "0-5 5-9"),
+            [Step::Rebuild(0, vec![piece(0..5, "0-5"), piece(5..9, "5-9")])]
+        );
+        let parts = [("0-5", Merged { is_billed: false }), ("5-9", Merged { is_billed: true }), ("0-9", Listed)];
+        assert_eq!(steps(&parts, "0-9"), [Step::Forget(0), Step::Rebuild(1, vec![piece(5..9, "0-9")])]);
+        assert_eq!(files(&[("0-9", Listed)], "0-5 5-9", Writer::Importer).steps(), [Step::GiveUp(0)]);
+    }
+
+    #[test]
+    fn only_offsets_that_neither_a_file_nor_kafka_has_are_lost() {
+        let mut partition = files(&[("0-9", Listed), ("9-12", GivenUp)], "0-3 14-20 15-25 30-40", Writer::None);
+        let beyond = [
+            piece(12..14, "nowhere"),
+            piece(14..20, "14-20"),
+            piece(20..25, "15-25"),
+            piece(25..30, "nowhere"),
+            piece(30..40, "30-40"),
+        ];
+        let split = Step::Split(0, vec![piece(0..3, "0-3"), piece(3..9, "nowhere")]);
+        assert_eq!(partition.steps(), [split, Step::Append(beyond.into())]);
+        partition.in_log = 6..50;
+        let split = Step::Split(0, vec![piece(0..3, "0-3"), piece(3..6, "nowhere"), piece(6..9, "log")]);
+        assert_eq!(partition.steps(), [split, Step::Rebuild(1, vec![piece(9..12, "log")])]);
+    }
+
+    #[test]
+    fn a_file_is_deleted_only_if_the_rows_of_its_offsets_have_their_files() {
+        let known = [("0-5.r1", Listed), ("5-9", Listed), ("9-12", GivenUp), ("12-15", Expired)];
+        let fates = |writer| {
+            Vec::from_iter(
+                files(&known, "0-5 0-5.r1 12-15 14-20 5-7 9-10", writer).unnamed().iter().map(|(_, fate)| *fate),
+            )
+        };
+        let beyond = [
+            (Writer::Archiver, Unnamed::Kept),
+            (Writer::Importer, Unnamed::OfImport),
+            (Writer::None, Unnamed::Leftover),
+        ];
+        for (writer, beyond) in beyond {
+            assert_eq!(fates(writer), [Unnamed::Orphan, Unnamed::Orphan, beyond, Unnamed::Kept, Unnamed::Leftover]);
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! What an operator does about lost and damaged files.
+
+use clicktally_database::billing::known_files::{Life, known_files};
+use clicktally_database::{AdvisoryLock, Database};
+
+use super::inventory::delete_orphans;
+use super::relink::{RelinkOptions, Relinked, relink};
+use super::verify::fault_of;
+use crate::error::ArchiveError;
+use crate::store::ArchiveStore;
+
+/// Rebuilds what can be rebuilt, and deletes what that makes needless. With a decision, it gives the rest up, and
+/// deletes the files that it could not use, because no erasure would reach them. Waits for the compactor.
+///
+/// # Errors
+/// `NotDamaged`; `Database`; `Store`; `Log`.
+#[clicktally_proto::boxed]
+pub async fn repair<'a>(
+    database: &'a Database,
+    store: &ArchiveStore,
+    options: RelinkOptions<'a>,
+) -> Result<Relinked, ArchiveError> {
+    let mut session = database.lock(AdvisoryLock::Compactor).await?;
+    let known = if options.damaged.is_empty() { Vec::new() } else { known_files(database).await? };
+    for file in options.damaged {
+        let named = known.iter().find(|known| known.file.file == *file && known.life != Life::Expired);
+        let Some(named) = named else { return Err(ArchiveError::NotDamaged { file: file.clone() }) };
+        fault_of(store, &named.file).await?.ok_or_else(|| ArchiveError::NotDamaged { file: file.clone() })?;
+    }
+    let mut relinked = relink(database, &mut session, store, options).await?;
+    for leftover in delete_orphans(database, &mut session, store).await? {
+        if options.decision.is_some() {
+            session.require_held().await?;
+            tracing::warn!(file = leftover, "deleting a file of the archive that cannot be used");
+            store.remove(&leftover).await?;
+        } else if !relinked.missing.contains(&leftover) {
+            relinked.missing.push(leftover);
+        }
+    }
+    Ok(relinked)
+}

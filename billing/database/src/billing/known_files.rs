@@ -1,0 +1,156 @@
+//! Every file that PostgreSQL knows, with its place in its life, and the changes that follow the loss of one.
+
+use chrono::NaiveDate;
+use clicktally_proto::command::Decision;
+use sqlx::{Connection, PgConnection, Row};
+
+use super::log_gap::{LogGap, gaps_of};
+use super::manifest::{ManifestFile, NewFile, files_of, insert_file};
+use crate::column::{to_text, to_timestamp};
+use crate::connection::Database;
+use crate::day::Day;
+use crate::error::DatabaseError;
+use crate::locks::{AdvisoryLock, LockSession};
+
+/// The hash in the row of offsets that no known file has had.
+pub const HOLE_SHA256: &str = "0000000000000000000000000000000000000000000000000000000000000000";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Life {
+    /// In the manifest.
+    Listed,
+    /// A merged file has its rows. `is_billed`: a run has read it, so proofs need it.
+    Merged { is_billed: bool },
+    /// Too old. Its row stays, so that the offsets have no gap.
+    Expired,
+    /// Lost. Its row stays, and an operator has decided to go on without it.
+    GivenUp,
+}
+
+#[derive(Debug, Clone)]
+pub struct KnownFile {
+    pub file: ManifestFile,
+    pub life: Life,
+    /// False for a part of a merged file.
+    pub is_in_manifest: bool,
+    pub days: Vec<Day>,
+}
+
+/// In one snapshot. The parts of merged files come first.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn known_files(database: &Database) -> Result<Vec<KnownFile>, DatabaseError> {
+    let rows = sqlx::query(
+        "SELECT known.*, expired_at IS NOT NULL AS is_expired, given_up_by IS NOT NULL AS is_given_up FROM (
+            SELECT file, stream, log_generation, shard, offset_from, offset_to, rows, bytes, sha256, hour, event_days,
+                NULL::boolean AS is_billed
+            FROM billing.archive_manifest
+            UNION ALL
+            SELECT file, stream, log_generation, shard, offset_from, offset_to, rows, bytes, sha256, hour, event_days,
+                billing.first_name(file) IN (SELECT first_file FROM billing.run_file)
+            FROM billing.replaced_file) known
+         LEFT JOIN billing.expired_file USING (file) ORDER BY is_billed IS NULL, offset_from",
+    );
+    let rows = rows.fetch_all(database.pool()).await?;
+    let mut known = Vec::new();
+    for (file, row) in files_of(&rows)?.into_iter().zip(&rows) {
+        let is_billed: Option<bool> = row.try_get("is_billed")?;
+        let life = match (row.try_get("is_given_up")?, row.try_get("is_expired")?) {
+            (true, _) => Life::GivenUp,
+            (_, true) => Life::Expired,
+            _ => is_billed.map_or(Life::Listed, |is_billed| Life::Merged { is_billed }),
+        };
+        let days = row.try_get::<Vec<NaiveDate>, _>("event_days")?.into_iter().map(Day::from).collect();
+        known.push(KnownFile { file, life, is_in_manifest: is_billed.is_none(), days });
+    }
+    Ok(known)
+}
+
+/// The offsets of the given-up files that had clicks of the day.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn lost_clicks(database: &Database, day: Day) -> Result<Vec<LogGap>, DatabaseError> {
+    let lost = sqlx::query(
+        "SELECT log_generation, shard, offset_from, offset_to, given_up_by AS decided_by, reason, given_up_at AS decided_at
+         FROM billing.lost_file WHERE stream = 'clicks' AND $1 = ANY (event_days) ORDER BY 1, 2, 3",
+    );
+    gaps_of(&lost.bind(day.date()).fetch_all(database.pool()).await?)
+}
+
+/// Forgets parts of merged files that are not in the store, unless a run names them.
+///
+/// # Errors
+/// `Sql`.
+pub async fn forget_parts(session: &mut LockSession, files: &[&str]) -> Result<(), DatabaseError> {
+    let forget = "DELETE FROM billing.replaced_file
+        WHERE file = ANY ($1) AND billing.first_name(file) NOT IN (SELECT first_file FROM billing.run_file)";
+    sqlx::query(forget).bind(files).execute(session.connection()).await?;
+    Ok(())
+}
+
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn give_up_file(session: &mut LockSession, file: &str, decision: &Decision) -> Result<(), DatabaseError> {
+    assert_eq!(session.lock(), AdvisoryLock::Compactor, "no file is merged or rewritten meanwhile");
+    give_up(session.connection(), file, decision).await
+}
+
+async fn give_up(t: &mut PgConnection, file: &str, decision: &Decision) -> Result<(), DatabaseError> {
+    sqlx::query("INSERT INTO billing.expired_file VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING")
+        .bind(file)
+        .bind(to_timestamp(decision.at_ms)?)
+        .bind(to_text(&decision.by))
+        .bind(to_text(&decision.reason))
+        .execute(t)
+        .await?;
+    Ok(())
+}
+
+/// Adds files that follow each other to the manifest: at its end, or in the place of `replaced`, whose offsets they have.
+/// Those with [`HOLE_SHA256`] are given up.
+///
+/// # Errors
+/// `Sql`; `ManifestRefused`; `OutOfRange`.
+pub async fn relink_files(
+    session: &mut LockSession,
+    replaced: Option<&ManifestFile>,
+    added: &[NewFile],
+    decision: Option<&Decision>,
+) -> Result<(), DatabaseError> {
+    assert_eq!(session.lock(), AdvisoryLock::Compactor, "no file is merged or deleted meanwhile");
+    assert!(added.windows(2).all(|pair| pair[0].offset_to == pair[1].offset_from), "a shard's offsets have no gap");
+    let Some((first, last)) = added.first().zip(added.last()) else { return Ok(()) };
+    let mut transaction = session.connection().begin().await?;
+    if let Some(replaced) = replaced {
+        assert_eq!(
+            (first.offset_from, last.offset_to),
+            (replaced.offset_from, replaced.offset_to),
+            "it keeps its offsets"
+        );
+        // The triggers know only files that continue a shard or merge others.
+        sqlx::raw_sql("ALTER TABLE billing.archive_manifest DISABLE TRIGGER USER").execute(&mut *transaction).await?;
+        let leave = "WITH listed AS (DELETE FROM billing.archive_manifest WHERE file = $1),
+                given_up AS (DELETE FROM billing.expired_file WHERE file = $1)
+            UPDATE billing.replaced_file SET replaced_by = $2 WHERE replaced_by = $1";
+        sqlx::query(leave).bind(&replaced.file).bind(&first.file).execute(&mut *transaction).await?;
+    }
+    for new in added {
+        // A part of the replaced file returns to the manifest. Its personal fields expire again.
+        let come_back = "WITH part AS (
+                DELETE FROM billing.replaced_file WHERE billing.first_name(file) = billing.first_name($1) RETURNING file),
+            given_up AS (DELETE FROM billing.expired_file WHERE file IN (TABLE part))
+            UPDATE billing.rewritten_file SET is_anonymous = false WHERE first_file = billing.first_name($1)";
+        sqlx::query(come_back).bind(&new.file).execute(&mut *transaction).await?;
+        insert_file(&mut transaction, new).await?;
+        if new.sha256 == HOLE_SHA256 {
+            give_up(&mut transaction, &new.file, decision.expect("only an operator gives offsets up")).await?;
+        }
+    }
+    if replaced.is_some() {
+        let end = "SET CONSTRAINTS ALL IMMEDIATE; ALTER TABLE billing.archive_manifest ENABLE TRIGGER USER";
+        sqlx::raw_sql(end).execute(&mut *transaction).await?;
+    }
+    Ok(transaction.commit().await?)
+}

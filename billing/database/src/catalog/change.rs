@@ -1,0 +1,93 @@
+//! A change of the catalogue as the archive's journal stores it, and the sum of such changes. Pure.
+//!
+//! The journal has them in the binary codec, and later releases read it. Append variants, and change no field.
+
+use std::collections::BTreeMap;
+
+use clicktally_proto::command::{CampaignTerms, PlannedTerms};
+use clicktally_proto::delivery::{CampaignState, Delivery};
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::identity::id_text::TextId;
+use clicktally_proto::identity::ids::{AdId, CampaignId};
+use serde::{Deserialize, Serialize};
+
+use super::campaign_terms::NewTerms;
+
+/// One revision of a campaign, with all that its group needs to take it back.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ExportedRevision {
+    /// As its cluster counts it. 0 for planned terms.
+    pub revision: u64,
+    pub terms: CampaignTerms,
+    pub delivery: Option<Delivery>,
+    /// The string ids of the campaign and its advertiser.
+    pub texts: Vec<TextId>,
+}
+
+impl ExportedRevision {
+    pub fn as_row(&self) -> NewTerms<'_> {
+        let terms = &self.terms;
+        let text_of = |id: u64| self.texts.iter().find(|text| text.id == id).map_or("", |text| text.text.as_str());
+        NewTerms {
+            campaign_id: terms.campaign_id,
+            revision: self.revision,
+            advertiser_id: terms.advertiser_id,
+            campaign_text: text_of(terms.campaign_id),
+            advertiser_text: text_of(terms.advertiser_id),
+            name: &terms.name,
+            currency: terms.currency,
+            cost_per_click_micros: terms.cost_per_click_micros,
+            budget_micros: terms.budget_micros,
+            tolerance_micros: terms.tolerance_micros,
+            effective_from_ms: terms.effective_from_ms,
+            delivery: self.delivery.as_ref(),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ExportedAd {
+    pub campaign_id: CampaignId,
+    pub revision: u64,
+    /// The string ids of the ad and its campaign.
+    pub texts: Vec<TextId>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum CatalogueChange {
+    Terms(Box<ExportedRevision>),
+    State(CampaignId, CampaignState),
+    /// `None`: the plan was cancelled, or came into force.
+    Plan(PlannedTerms, Option<Box<ExportedRevision>>),
+    Ad(AdId, ExportedAd),
+}
+
+/// The catalogue of one group, with the history of its terms.
+#[derive(Debug, Clone, Default)]
+pub struct ExportedCatalogue {
+    /// When the newest change was read from the group.
+    pub read_at_ms: UnixMillis,
+    /// By revision.
+    pub terms: BTreeMap<u64, ExportedRevision>,
+    /// Every campaign that has terms here.
+    pub states: BTreeMap<CampaignId, CampaignState>,
+    pub plans: BTreeMap<PlannedTerms, ExportedRevision>,
+    pub ads: BTreeMap<AdId, ExportedAd>,
+}
+
+impl ExportedCatalogue {
+    pub fn apply(&mut self, change: CatalogueChange) {
+        match change {
+            CatalogueChange::Terms(revision) => {
+                self.states.entry(revision.terms.campaign_id).or_default();
+                self.terms.insert(revision.revision, *revision);
+            }
+            CatalogueChange::State(campaign_id, state) => {
+                self.states.insert(campaign_id, state);
+            }
+            CatalogueChange::Plan(plan, Some(terms)) => drop(self.plans.insert(plan, *terms)),
+            CatalogueChange::Plan(plan, None) => drop(self.plans.remove(&plan)),
+            CatalogueChange::Ad(ad_id, ad) => drop(self.ads.insert(ad_id, ad)),
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! Finds the changes of a group's catalogue that the archive's journal does not have yet. Pure.
+
+use clicktally_database::catalog::{CatalogueChange, ExportedAd, ExportedRevision};
+use clicktally_proto::command::CampaignTerms;
+use clicktally_proto::delivery::{CampaignState, Delivery};
+use clicktally_proto::identity::id_text::TextId;
+use clicktally_state::catalogue_view::CatalogueView;
+use clicktally_state::group_state::GroupState;
+use clicktally_state::id_texts::IdTexts;
+
+use super::terms_news::{Offered, Reading};
+
+/// What the journal has of a group. The default is nothing, so its news are the whole catalogue.
+#[derive(Debug, Default)]
+pub struct Written {
+    view: CatalogueView,
+    terms: Offered,
+}
+
+/// A replica at one moment, for use outside its lock.
+#[derive(Debug)]
+pub struct CatalogueNews {
+    view: CatalogueView,
+    terms: Reading,
+    texts: IdTexts,
+    /// False if only PostgreSQL may have terms that were replaced meanwhile.
+    pub has_all_terms: bool,
+}
+
+impl Written {
+    pub fn is_current(&self, state: &GroupState) -> bool {
+        self.view == CatalogueView::of(state)
+    }
+
+    pub fn news(&self, state: &GroupState) -> CatalogueNews {
+        CatalogueNews {
+            view: CatalogueView::of(state),
+            terms: self.terms.read(state),
+            texts: state.id_texts().clone(),
+            has_all_terms: (1..=self.view.newest_terms.max(1)).contains(&state.exported_terms()),
+        }
+    }
+
+    /// Returns the changes, and counts them as written.
+    pub fn take(&mut self, news: CatalogueNews) -> Vec<CatalogueChange> {
+        let (before, now) = (&self.view, &news.view);
+        let texts = |ids: [u64; 2]| -> Vec<TextId> {
+            ids.into_iter().filter_map(|id| Some(TextId { id, text: news.texts.get(id)?.to_owned() })).collect()
+        };
+        let exported = |revision: u64, terms: &CampaignTerms, delivery: Option<&Delivery>| {
+            let texts = texts([terms.campaign_id, terms.advertiser_id]);
+            Box::new(ExportedRevision { revision, terms: terms.clone(), delivery: delivery.cloned(), texts })
+        };
+        let mut changes = Vec::new();
+        for new in &news.terms.news {
+            changes.push(CatalogueChange::Terms(exported(new.revision, &new.terms, new.delivery.as_deref())));
+        }
+        let resumed = before.states.keys().filter(|campaign| !now.states.contains_key(campaign));
+        changes.extend(resumed.map(|campaign| CatalogueChange::State(*campaign, CampaignState::Active)));
+        let stopped = now.states.iter().filter(|(campaign, state)| before.states.get(campaign) != Some(state));
+        changes.extend(stopped.map(|(campaign, state)| CatalogueChange::State(*campaign, *state)));
+        let ended = before.plans.keys().filter(|plan| !now.plans.contains_key(plan));
+        changes.extend(ended.map(|plan| CatalogueChange::Plan(*plan, None)));
+        for (plan, (terms, delivery)) in now.plans.iter().filter(|(plan, new)| before.plans.get(plan) != Some(new)) {
+            changes.push(CatalogueChange::Plan(*plan, Some(exported(0, terms, delivery.as_deref()))));
+        }
+        for (ad_id, ad) in now.ads_since(before) {
+            let texts = texts([ad_id, ad.campaign_id]);
+            let ad = ExportedAd { campaign_id: ad.campaign_id, revision: ad.revision, texts };
+            changes.push(CatalogueChange::Ad(ad_id, ad));
+        }
+        self.terms.record(&news.terms, &[]);
+        self.view = news.view;
+        changes
+    }
+}

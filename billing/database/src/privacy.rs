@@ -21,7 +21,7 @@ const REQUESTS: &str = "SELECT id, kind, requested_at, length(subjects)::bigint 
 /// A request may have a million unmatched subjects, so a list has only the first of each.
 const FIRST_UNMATCHED: &str = "unmatched[1:100] AS unmatched FROM";
 /// The first migration of the release that knows user ids with a source.
-const SOURCES_MIGRATION: i64 = 65;
+const SOURCES_MIGRATION: i64 = 64;
 
 /// The key of the hashes, then the seed of the key that signs receipts.
 #[derive(Clone, Copy)]

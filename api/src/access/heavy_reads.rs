@@ -24,6 +24,7 @@ pub struct HeavyReads {
     in_flight: Arc<Semaphore>,
     running: Arc<Semaphore>,
     long_queries: Arc<Semaphore>,
+    waiting_queries: Semaphore,
 }
 
 impl Default for HeavyReads {
@@ -32,6 +33,7 @@ impl Default for HeavyReads {
             in_flight: Arc::new(Semaphore::new(READS_IN_FLIGHT_MAX)),
             running: Arc::new(Semaphore::new(READS_RUNNING_MAX)),
             long_queries: Arc::new(Semaphore::new(LONG_QUERIES_MAX as usize)),
+            waiting_queries: Semaphore::new(READS_IN_FLIGHT_MAX),
         }
     }
 }
@@ -59,7 +61,7 @@ impl HeavyReads {
     /// # Errors
     /// Too many reads are in flight, or the turn has not come in time.
     pub async fn long_query_turn(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        let _waiting = self.in_flight.try_acquire().map_err(|_| overloaded())?;
+        let _waiting = self.waiting_queries.try_acquire().map_err(|_| overloaded())?;
         let turn = tokio::time::timeout(TURN_DEADLINE, Arc::clone(&self.long_queries).acquire_owned()).await;
         turn.ok().and_then(Result::ok).ok_or_else(overloaded)
     }

@@ -19,7 +19,7 @@ use utoipa::ToSchema;
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::history_error::{configured, unavailable, within};
 use crate::request::body_bytes::BodyBytes;
-use crate::request::page::{Limit, cut_page};
+use crate::request::page::{Limit, cut_page, read_cursor};
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
@@ -186,8 +186,9 @@ pub async fn list_erasures(
 ) -> Result<Json<Erasures>, Problem> {
     refuse_unknown(&parameters, &["limit", "cursor"])?;
     let limit = Limit::STANDARD.of(&parameters)?;
+    let cursor = read_cursor(&parameters, |id| Some(id.to_owned()))?;
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
-    let page = privacy::list_erasures(database, parameters.get("cursor").map(String::as_str), limit + 1);
+    let page = privacy::list_erasures(database, cursor.as_deref(), limit + 1);
     let mut page = within(state.query_deadline, page).await.map_err(unavailable)?;
     let next = cut_page(&mut page, limit as usize, |last| last.id.clone());
     Ok(Json(Erasures { items: page.into_iter().map(PrivacyRequest::from).collect(), next_cursor: next.clone(), next }))

@@ -122,7 +122,7 @@ pub async fn aggregated_count(
             after: None,
             rows_max: 1,
         };
-        let mut page = planned_rows(&state, &plan, asked, state.query_deadline).await?;
+        let mut page = planned_rows(&state, &plan, asked, None).await?;
         let counts = page.rows.pop().map(|(_, counts)| counts).unwrap_or_default();
         (counts, source_of(range, &page.batch_days), page.rows_read, complete_to_ms(views))
     };

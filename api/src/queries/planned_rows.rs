@@ -56,9 +56,9 @@ pub async fn planned_rows(
     state: &ApiState,
     plan: &Arc<Plan>,
     asked: ReportQuestion,
-    deadline: Duration,
+    long_deadline: Option<Duration>,
 ) -> Result<ReportPage, Problem> {
-    let written = written_rows(state, plan, &asked, deadline).await?;
+    let written = written_rows(state, plan, &asked, long_deadline).await?;
     if plan.holds_nothing() {
         return Ok(written);
     }
@@ -66,20 +66,28 @@ pub async fn planned_rows(
     state.heavy_reads.run(move || merged(written, &asked, &plan)).await
 }
 
-/// What PostgreSQL has of the question. It is not asked if the replicas hold the whole range.
+/// What PostgreSQL has of the question. It is not asked if the replicas hold the whole range. A question with a
+/// `long_deadline` waits for its turn.
 pub(super) async fn written_rows(
     state: &ApiState,
     plan: &Plan,
     asked: &ReportQuestion,
-    deadline: Duration,
+    long_deadline: Option<Duration>,
 ) -> Result<ReportPage, Problem> {
     if plan.last_written().is_empty() {
         return Ok(ReportPage::default());
     }
     let database = configured(state.postgres.as_ref()).map_err(counts_unavailable)?;
-    let is_long = deadline > state.query_deadline;
-    let _turn = if is_long { Some(state.heavy_reads.long_query_turn().await?) } else { None };
-    let snapshot = within(state.query_deadline, until_written(database, plan)).await.map_err(counts_unavailable)?;
+    let _turn = if long_deadline.is_some() { Some(state.heavy_reads.long_query_turn().await?) } else { None };
+    let snapshot = async {
+        let mut snapshot = until_written(database, plan).await?;
+        if let Some(deadline) = long_deadline {
+            snapshot.cancel_after(deadline + state.query_deadline).await?;
+        }
+        Ok::<_, HistoryError>(snapshot)
+    };
+    let snapshot = within(state.query_deadline, snapshot).await.map_err(counts_unavailable)?;
+    let deadline = long_deadline.unwrap_or(state.query_deadline);
     within(deadline, snapshot.page(asked, plan)).await.map_err(|error| match error {
         // PostgreSQL has just answered, so the question is too large.
         HistoryError::Timeout(_) => {

@@ -238,8 +238,7 @@ async fn ranked_from_counts(
         after: None,
         rows_max: usize::MAX,
     };
-    let ReportPage { rows, rows_read, batch_days, billed_before, .. } =
-        written_rows(state, plan, &asked, state.query_deadline).await?;
+    let ReportPage { rows, rows_read, batch_days, billed_before, .. } = written_rows(state, plan, &asked, None).await?;
     let database = || configured(state.postgres.as_ref()).map_err(counts_unavailable);
     let by_list: Vec<Minute> = (range.from.0..listed_before.0).map(Minute).collect();
     let mut listed = ListedAds::default();

@@ -174,7 +174,7 @@ async fn page_of(
     question: &Question,
     asked: ReportQuestion,
 ) -> Result<(ReportPage, Option<String>), Problem> {
-    let (deadline, rows_max) = (DEADLINE.max(state.query_deadline), question.rows_max);
+    let (deadline, rows_max) = (Some(DEADLINE.max(state.query_deadline)), question.rows_max);
     let Some(sort) = question.sort else {
         let page = planned_rows(state, plan, asked, deadline).await?;
         let next = page.rows.last().filter(|_| page.has_more).map(|(key, _)| cursor_of(key));

@@ -188,8 +188,12 @@ impl Columns {
             self.push_place(record, position);
             position += 1;
             match collection.applied_to(click) {
-                Some(changed) => self.push_click(&BorrowedClick::of(&changed)),
-                None => self.push_click(click),
+                Some(changed) => {
+                    let is_refused = collection.refused.covers(click.source, click.user_id, click.ip_address);
+                    let erased = [click.user_id, click.ip_address].map(|sent| is_refused && !sent.is_empty());
+                    self.push_click(&BorrowedClick::of(&changed), erased);
+                }
+                None => self.push_click(click, [false; 2]),
             }
         });
         if let Err(reason) = decoded {
@@ -208,7 +212,8 @@ impl Columns {
         self.arrival_ms.append_value(record.arrival_ms);
     }
 
-    fn push_click(&mut self, click: &BorrowedClick<'_>) {
+    /// An erased user id or address is null, as after a rewrite.
+    fn push_click(&mut self, click: &BorrowedClick<'_>, [is_user_erased, is_address_erased]: [bool; 2]) {
         let ((campaign_id, campaign_text), (ad_id, ad_text)) = (click.campaign.resolve(), click.ad.resolve());
         let time = click.event_time_ms;
         let (earliest, latest) = self.event_times_ms.unwrap_or((time, time));
@@ -222,18 +227,18 @@ impl Columns {
         self.event_time_ms.append_value(time);
         self.ingest_time_ms.append_value(click.ingest_time_ms);
         let texts = [
-            click.event_id,
-            click.source,
-            click.user_id,
-            click.ip_address,
-            click.user_agent,
-            click.device_type,
-            click.country,
-            click.region,
-            click.ad_format,
+            Some(click.event_id),
+            Some(click.source),
+            (!is_user_erased).then_some(click.user_id),
+            (!is_address_erased).then_some(click.ip_address),
+            Some(click.user_agent),
+            Some(click.device_type),
+            Some(click.country),
+            Some(click.region),
+            Some(click.ad_format),
         ];
         for (column, text) in self.texts.iter_mut().zip(texts) {
-            column.append_value(text);
+            column.append_option(text);
         }
         self.cost_per_click_micros.append_value(click.cost_per_click_micros);
         self.impression_token.append_value(click.impression_token);

@@ -23,7 +23,7 @@ use crate::file_error::FileError;
 use crate::merge::rows_of;
 
 /// Stands for a free text that was erased.
-const ERASED: &str = "erased";
+pub const ERASED: &str = "erased";
 /// The columns that tell whose a row is. The last two are those of verdicts.
 const NAMING: [&str; 5] = ["user_id", "ip_address", "raw", "reason", "judge"];
 /// The others that a rewrite may change.
@@ -89,11 +89,13 @@ impl SubjectCount {
             self.rows += rows.num_rows() as u64;
             self.read += names.addresses.map_or(0, |addresses| addresses.len() as u64);
             for row in 0..rows.num_rows() {
-                let found = names.found(row, subjects);
+                let mut found = names.found(row, subjects);
                 if !found.is_empty() && names.addresses.is_some() && names.raw_at(row).is_none() {
                     self.matched += 1;
                     found.iter().for_each(|subject| *self.by_subject.entry(*subject).or_default() += 1);
                 }
+                // A record without a source does not show that a subject's source is spelt right.
+                found.retain(|subject| !text_at(names.sources, row).is_empty() || !subject.is_limited());
                 self.tally.add(found);
             }
         }
@@ -369,7 +371,11 @@ mod tests {
         let (subjects, mut count) = (Subjects::of(&named), SubjectCount::default());
         count.add_file(&before, &subjects).unwrap();
         let matched = count.tally.matched(&SubjectKey::default().hashes(&named));
-        assert_eq!((count.matched, matched.records, matched.unmatched), (1, 2, vec![1]), "with a malformed record");
+        assert_eq!(
+            (count.matched, matched.records, matched.unmatched),
+            (1, 1, vec![1]),
+            "without the malformed record"
+        );
         let after = erase(&before, &Whose::Subjects(Arc::new(subjects))).unwrap().unwrap();
         assert_eq!((after.clicks, mentions(&after.content, "192.0.2.1")), (1, 2));
     }

@@ -131,14 +131,9 @@ pub async fn oldest_open_erasure_s(database: &Database) -> Result<Option<i64>, D
 
 /// Has the archive searched again for every erased subject.
 pub async fn reopen_erasures(database: &Database) -> Result<(), DatabaseError> {
-    let sql = "UPDATE audit.privacy_request SET is_open = true WHERE kind = 'erasure'";
+    let sql = "UPDATE audit.privacy_request SET is_open = true WHERE kind = 'erasure' AND NOT is_open";
     sqlx::query(sql).execute(database.pool()).await?;
     Ok(())
-}
-
-pub async fn find_secret(database: &Database) -> Result<Option<Secret>, DatabaseError> {
-    let found = sqlx::query_scalar("SELECT secret FROM audit.privacy_key").fetch_optional(database.pool()).await?;
-    found.map(Secret::of).transpose()
 }
 
 /// Adds the requests that `hidden` lacks.

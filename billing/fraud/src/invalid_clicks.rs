@@ -94,7 +94,11 @@ pub async fn list_page(
     while let Some(rows) = read.try_next().await? {
         rows.verdicts()?.for_each(|verdict| listing.note(verdict.value));
     }
-    Ok(Ok(listing.page()))
+    let mut page = listing.page();
+    for item in &mut page.items {
+        reader.hide_erased("reason", &mut item.mark.reason).await?;
+    }
+    Ok(Ok(page))
 }
 
 /// Those of clicks and of verdicts. `None`: one of them has more than `rows_max` rows.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use clicktally_archive::{ArchiveStore, count_matches};
 use clicktally_database::Database;
-use clicktally_database::privacy::{Secret, find_secret, hashes_of, keep_secret, request_ids, save_request};
+use clicktally_database::privacy::{Secret, hashes_of, keep_secret, request_ids, save_request, stored_secret};
 use clicktally_privacy::matched::Matched;
 use clicktally_privacy::request::{Request, RequestKind};
 use clicktally_privacy::{Subject, SubjectHash, SubjectKey, Subjects};
@@ -156,7 +156,7 @@ impl PrivacyRequests<'_> {
     /// Reads what [`PrivacyRequests::secret`] and [`PrivacyRequests::reload`] would, and writes nothing.
     pub async fn verify(&self) -> Result<(), PrivacyError> {
         let archived = self.store.read_if_present(KEY_FILE).await?;
-        if archived.zip(find_secret(self.database).await?).is_some_and(|(archived, kept)| archived[..] != kept.0) {
+        if archived.zip(stored_secret(self.database).await?).is_some_and(|(archived, kept)| archived[..] != kept.0) {
             return Err(damaged(KEY_FILE, "it differs from audit.privacy_key"));
         }
         for file in self.unknown_files().await? {

@@ -78,7 +78,10 @@ pub async fn attribute(
     {
         return Err(DatabaseError::DayExpired(day.date()).into());
     }
-    let is_kept = |day: Day| is_closed(day, today, options.personal_days) || !run.expired_in_window(day).is_empty();
+    let is_kept = |day: Day| {
+        is_closed(day, today, options.personal_days)
+            || (day < days_before(today, RESTATED_DAYS_MIN) && !run.expired_in_window(day).is_empty())
+    };
     days.retain(|day| *day < today && !(stored.contains_key(day) && is_kept(*day)));
     let days: Vec<Day> = only.map_or_else(|| days.into_iter().rev().collect(), |day| vec![day]);
     let (mut attributed, mut first_error) = (Vec::new(), None);

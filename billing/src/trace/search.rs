@@ -124,5 +124,9 @@ async fn verdicts_on(reader: &Reader, click: &Click, margin_ms: u64) -> Result<V
             judge: verdict.value.judge.to_owned(),
         }));
     }
+    for verdict in &mut found {
+        reader.hide_erased("reason", &mut verdict.reason).await?;
+        reader.hide_erased("judge", &mut verdict.judge).await?;
+    }
     Ok(found)
 }

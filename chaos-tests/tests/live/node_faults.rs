@@ -34,7 +34,6 @@ async fn the_count_is_exact_when_the_raft_leader_is_killed() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn a_frozen_owner_that_wakes_up_changes_nothing() {
     let mut trial = Trial::start().await.unwrap();
     let load = trial.start_load(&[]).unwrap();

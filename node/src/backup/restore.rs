@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
-use clicktally_archive::{ArchiveStore, CatalogueJournal, RelinkOptions, Relinked, relink};
+use clicktally_archive::{ArchiveStore, CatalogueJournal, RelinkOptions, Relinked, mark_expired, relink};
 use clicktally_billing::error::BillingError;
 use clicktally_billing::issue::require_no_lost_invoices;
 use clicktally_billing_privacy::PrivacyRequests;
@@ -116,6 +116,7 @@ pub async fn restore(config: &Config, from: &str, scope: Scope, decision: &Decis
     // The archive may be an older copy too, so it is searched again. No file that is rebuilt gets an erased person back.
     PrivacyRequests { database: &database, store: &archive }.reload().await?;
     reopen_erasures(&database).await?;
+    mark_expired(&database, config.archive_periods(), decision.at_ms).await?;
     let options = RelinkOptions {
         log: Some(&kafka),
         truncates_addresses: config.privacy.truncate_addresses,

@@ -35,6 +35,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
+use clicktally_archive::Periods;
 use clicktally_billing::batch::{BatchOptions, ExecutorTls};
 use clicktally_billing_privacy::PrivacySettings;
 use clicktally_billing_privacy::log_lifetime::OtherCopies;
@@ -295,6 +296,11 @@ impl Config {
                 .err()
                 .map(|refusal| refusal.to_string()),
         }
+    }
+
+    pub fn archive_periods(&self) -> Periods {
+        let (privacy, is_never_billed) = (&self.privacy, self.region.is_secondary());
+        Periods { personal_days: privacy.personal_days, archive_days: privacy.archive_days, is_never_billed }
     }
 
     /// A client for a subcommand that reads Kafka, and creates no topic.

@@ -19,6 +19,8 @@ use clicktally_stream::budget::BudgetDesk;
 use tokio::sync::watch;
 
 pub(super) const PART: Part = Part::Job { name: "startup", consequence: "this node does not report that it is ready" };
+const LOOK_DEADLINE: Duration = Duration::from_secs(5);
+const NO_DATABASE: &str = "PostgreSQL is unreachable or not migrated yet";
 const LOOK_PAUSE: Duration = Duration::from_millis(250);
 
 pub(super) struct StartupWatch {
@@ -36,7 +38,7 @@ impl StartupWatch {
         loop {
             // A frozen PostgreSQL must not delay the stop.
             let missing = tokio::select! {
-                missing = self.missing() => missing,
+                missing = tokio::time::timeout(LOOK_DEADLINE, self.missing()) => missing.unwrap_or_else(|_| Some(NO_DATABASE.to_owned())),
                 _ = stop.wait_for(|stop| *stop) => return,
             };
             let next = Startup::of(missing, SystemClock.monotonic().saturating_sub(began));
@@ -56,7 +58,7 @@ impl StartupWatch {
     /// The parts that use PostgreSQL log why it does not answer.
     async fn missing(&self) -> Option<String> {
         if !self.database.schema_version().await.is_ok_and(|version| version >= newest_migration()) {
-            return Some("PostgreSQL is unreachable or not migrated yet".to_owned());
+            return Some(NO_DATABASE.to_owned());
         }
         if let Some(reason) = self.budget.as_ref()?.reason_to_pause_all() {
             return Some(format!("budget checks answer pause ({reason})"));

@@ -159,6 +159,11 @@ const LIMITED_MARK: [u8; 2] = *b"\x00s";
 pub(crate) type LimitedId = [u8; 10];
 
 impl SubjectHash {
+    /// It is that of a user id in one source.
+    pub fn is_limited(&self) -> bool {
+        self.limited_id().is_some()
+    }
+
     pub(crate) fn limited_id(&self) -> Option<LimitedId> {
         self.0.first_chunk().copied().filter(|_| self.0.ends_with(&LIMITED_MARK))
     }

@@ -24,8 +24,7 @@ pub struct CatalogueView {
 impl CatalogueView {
     /// Shares the ads with the state, and copies no campaign.
     pub fn of(state: &GroupState) -> CatalogueView {
-        let plans = state.catalogue.planned().iter();
-        let plans = plans.map(|(plan, terms)| (*plan, (Arc::clone(terms), state.planned_delivery(plan).cloned())));
+        let plans = plans_of(state).map(|(plan, terms, delivery)| (*plan, (Arc::clone(terms), delivery.cloned())));
         CatalogueView {
             newest_terms: state.newest_terms(),
             states: state.catalogue.states().clone(),
@@ -34,8 +33,18 @@ impl CatalogueView {
         }
     }
 
+    /// Whether [`CatalogueView::of`] would give this view. It copies nothing.
+    pub fn is_of(&self, state: &GroupState) -> bool {
+        (self.newest_terms, &self.ads, &self.states) == (state.newest_terms(), &state.ads, state.catalogue.states())
+            && self.plans.iter().map(|(plan, (terms, delivery))| (plan, terms, delivery.as_ref())).eq(plans_of(state))
+    }
+
     /// The ads that are new or changed.
     pub fn ads_since(&self, before: &CatalogueView) -> Vec<(AdId, Ad)> {
         self.ads.since(&before.ads)
     }
+}
+
+fn plans_of(state: &GroupState) -> impl Iterator<Item = (&PlannedTerms, &Arc<CampaignTerms>, Option<&Arc<Delivery>>)> {
+    state.catalogue.planned().iter().map(|(plan, terms)| (plan, terms, state.planned_delivery(plan)))
 }

@@ -11,13 +11,16 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clicktally_archive_file::CopyRules;
 use clicktally_archive_file::rows::{Origin, Rows, Selection};
+use clicktally_archive_file::{CopyRules, ERASED, found_in_verdict};
 use clicktally_database::billing::rewrites::rewritable_files;
 use clicktally_database::billing::{ArchivedStream, ManifestFile, files_between};
 use clicktally_database::catalog::texts_without_id;
+use clicktally_database::privacy::load_hidden;
 use clicktally_database::{Database, LockSession};
+use clicktally_fraud_marks::reason::Reason;
 use clicktally_kafka::KafkaLog;
+use clicktally_privacy::Hidden;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::shard_key::ShardId;
 use foldhash::quality::FixedState;
@@ -25,6 +28,7 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
 use parking_lot::RwLock;
 use parquet::arrow::async_reader::ParquetRecordBatchStreamBuilder;
+use tokio::sync::OnceCell;
 
 use super::stored_file::StoredFile;
 use super::tail::Tail;
@@ -68,6 +72,7 @@ pub struct Reader {
     log: Option<Arc<KafkaLog>>,
     /// Hashes of the ids with their texts.
     owners: Arc<RwLock<HashSet<u64, FixedState>>>,
+    hidden: OnceCell<Hidden>,
     _file_lease: LockSession,
 }
 
@@ -81,7 +86,14 @@ impl Reader {
     /// `Database`.
     pub async fn open(database: &Database, store: &ArchiveStore) -> Result<Reader, ArchiveError> {
         let _file_lease = database.hold_archive_files().await?;
-        Ok(Reader { database: database.clone(), store: store.clone(), log: None, owners: Arc::default(), _file_lease })
+        Ok(Reader {
+            database: database.clone(),
+            store: store.clone(),
+            log: None,
+            owners: Arc::default(),
+            hidden: OnceCell::new(),
+            _file_lease,
+        })
     }
 
     /// Reads by scope then continue in Kafka, up to its end at that time. Without a log they end with the archive.
@@ -136,6 +148,20 @@ impl Reader {
         owners.extend(owning.map(|(id, text)| hash(id.cast_unsigned(), text)));
         let texts_without_id = without_id.into_iter().map(|(id, text)| (id.cast_unsigned(), text)).collect();
         Ok(CopyRules { max_ahead_ms, texts_without_id })
+    }
+
+    /// The `reason` or the `judge` of a verdict, as it may be shown while an erasure has not reached its file.
+    ///
+    /// # Errors
+    /// `Database`.
+    pub async fn hide_erased(&self, column: &str, text: &mut String) -> Result<(), ArchiveError> {
+        if !text.is_empty() && Reason::parse(text).is_none() {
+            let hidden = self.hidden.get_or_try_init(|| load_hidden(&self.database)).await?;
+            if !found_in_verdict(&hidden.erased(), column, text).is_empty() {
+                ERASED.clone_into(text);
+            }
+        }
+        Ok(())
     }
 
     fn read(&self, stream: ArchivedStream, scope: Scope, selection: Selection) -> RowStream<'_> {

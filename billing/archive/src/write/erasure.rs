@@ -60,7 +60,7 @@ pub struct Periods {
     pub is_never_billed: bool,
 }
 
-/// Counts the records that [`erase`] would change. Reads the newest files first, and stops after about `rows_max` rows.
+/// Counts the records that [`erase`] would change. Reads the newest files first, and stops after about `rows_max` clicks.
 /// Leaves out a damaged or missing file, which must not delay an erasure from the others.
 ///
 /// # Errors
@@ -76,9 +76,10 @@ pub async fn count_matches(
     let (mut count, subjects) = (SubjectCount::default(), Arc::new(subjects.clone()));
     let mut is_complete = true;
     for RewritableFile { file, is_replaced, is_anonymous } in rewritable_files(database, None).await? {
-        if count.rows >= rows_max {
+        // Files of other kinds must not take the place of clicks in a sample.
+        if rows_max <= if file.stream == ArchivedStream::Clicks { count.read } else { count.rows } {
             is_complete = false;
-            break;
+            continue;
         }
         if is_replaced || (is_anonymous && file.stream == ArchivedStream::Clicks) {
             continue;
@@ -135,19 +136,7 @@ pub async fn expire(
     now_ms: UnixMillis,
 ) -> Result<bool, ArchiveError> {
     relink(database, session, store, RelinkOptions::default()).await?;
-    if let Some(before) = first_hour_kept(periods.archive_days, now_ms) {
-        // Today and tomorrow are unbilled too.
-        let end = Day::of(now_ms + 2 * 86_400_000).ok_or(ArchiveError::Overflow("the time"))?;
-        let to_bill = if periods.is_never_billed { Vec::new() } else { days_to_bill(database, end).await? };
-        let (files, unbilled) = expire_files(database, before, &to_bill).await?;
-        if files > 0 {
-            tracing::info!(files, %before, "archive files have expired");
-        }
-        if let Some(first) = unbilled.first() {
-            tracing::warn!(%first, days = unbilled.len(), "archive files are older than [privacy] archive_days, and are \
-                kept because their days are not billed: run and finalise those days");
-        }
-    }
+    mark_expired(database, periods, now_ms).await?;
     let mut files = match first_hour_kept(periods.personal_days, now_ms) {
         Some(before) => rewritable_files(database, Some(before)).await?,
         None => Vec::new(),
@@ -159,6 +148,26 @@ pub async fn expire(
         tracing::info!(files = rewritten, clicks, "personal fields have expired");
     }
     Ok(!files.is_empty())
+}
+
+/// Records which files are too old. A restore does so first, or it would miss those that expired after its backup.
+///
+/// # Errors
+/// `Database`.
+pub async fn mark_expired(database: &Database, periods: Periods, now_ms: UnixMillis) -> Result<(), ArchiveError> {
+    let Some(before) = first_hour_kept(periods.archive_days, now_ms) else { return Ok(()) };
+    // Today and tomorrow are unbilled too.
+    let end = Day::of(now_ms + 2 * 86_400_000).ok_or(ArchiveError::Overflow("the time"))?;
+    let to_bill = if periods.is_never_billed { Vec::new() } else { days_to_bill(database, end).await? };
+    let (files, unbilled) = expire_files(database, before, &to_bill).await?;
+    if files > 0 {
+        tracing::info!(files, %before, "archive files have expired");
+    }
+    if let Some(first) = unbilled.first() {
+        tracing::warn!(%first, days = unbilled.len(), "archive files are older than [privacy] archive_days, and are \
+                kept because their days are not billed: run and finalise those days");
+    }
+    Ok(())
 }
 
 fn first_hour_kept(days: u32, now_ms: UnixMillis) -> Option<DateTime<Utc>> {

@@ -46,6 +46,8 @@ pub(super) struct PartitionFiles {
     pub(super) unusable: BTreeSet<String>,
     /// The offsets that Kafka has.
     pub(super) in_log: Range<u64>,
+    /// Rows at whose offsets Kafka has other records, as after an unclean election.
+    pub(super) not_in_log: BTreeSet<usize>,
     pub(super) writer: Writer,
 }
 
@@ -113,8 +115,9 @@ impl PartitionFiles {
         let sources = Sources::of(self);
         let mut steps =
             Vec::from_iter(self.known.iter().enumerate().filter_map(|(row, known)| self.step(row, known, &sources)));
-        if self.writer == Writer::None {
-            let mut beyond = sources.cover(self.end()..sources.end());
+        // An archiver cannot continue where Kafka has deleted the next record.
+        if self.writer == Writer::None || (self.writer == Writer::Archiver && self.end() < self.in_log.start) {
+            let mut beyond = sources.cover(self.end()..sources.end(), &self.in_log);
             // The archiver reads on from there.
             beyond.truncate(beyond.iter().take_while(|piece| piece.source != Source::Log).count());
             steps.extend((!beyond.is_empty()).then_some(Step::Append(beyond)));
@@ -132,7 +135,8 @@ impl PartitionFiles {
         let pieces = match sources.version_of(known) {
             Some(version) => vec![Piece { offsets: offsets_of(known), source: Source::File(version.to_owned()) }],
             None if self.writer == Writer::Importer => Vec::new(),
-            None => sources.cover(offsets_of(known)),
+            None if self.not_in_log.contains(&row) => sources.cover(offsets_of(known), &(0..0)),
+            None => sources.cover(offsets_of(known), &self.in_log),
         };
         let found = pieces.iter().filter(|piece| piece.source != Source::Nowhere).count();
         if found > 0 && found == pieces.len() && known.file.sha256 != HOLE_SHA256 {
@@ -174,6 +178,13 @@ impl PartitionFiles {
         self.stored.contains_key(&known.file.file) && !self.damaged.contains(&known.file.file)
     }
 
+    /// Whether the steps may depend on what Kafka has.
+    pub(super) fn may_need_log(&self) -> bool {
+        let end = self.end();
+        self.known.iter().any(|known| known.life != Life::Expired && !self.has(known))
+            || self.stored.values().any(|name| name.offsets.end > end)
+    }
+
     /// Where the manifest ends.
     fn end(&self) -> u64 {
         self.known.iter().map(|known| known.file.offset_to).max().unwrap_or(0)
@@ -186,7 +197,6 @@ struct Sources<'a> {
     files: Vec<(&'a str, &'a Range<u64>)>,
     /// For each file, the place of the one up to it that reaches furthest.
     furthest: Vec<usize>,
-    in_log: &'a Range<u64>,
 }
 
 impl<'a> Sources<'a> {
@@ -203,7 +213,7 @@ impl<'a> Sources<'a> {
         for (place, (_, offsets)) in files.iter().enumerate() {
             furthest.push(furthest.last().copied().filter(|other| files[*other].1.end > offsets.end).unwrap_or(place));
         }
-        Sources { files, furthest, in_log: &partition.in_log }
+        Sources { files, furthest }
     }
 
     fn end(&self) -> u64 {
@@ -223,7 +233,7 @@ impl<'a> Sources<'a> {
     }
 
     /// Files come before Kafka. A file that begins at the offset due needs no cutting, so it comes first.
-    fn cover(&self, offsets: Range<u64>) -> Vec<Piece> {
+    fn cover(&self, offsets: Range<u64>, in_log: &Range<u64>) -> Vec<Piece> {
         let (mut pieces, mut due) = (Vec::new(), offsets.start);
         while due < offsets.end {
             let before = self.up_to(due);
@@ -232,10 +242,8 @@ impl<'a> Sources<'a> {
             let next_file = self.files.get(before.len()).map_or(u64::MAX, |(_, offsets)| offsets.start);
             let (source, end) = match beginning.or(furthest).filter(|(_, offsets)| offsets.end > due) {
                 Some((file, offsets)) => (Source::File((*file).to_owned()), offsets.end),
-                None if self.in_log.contains(&due) => (Source::Log, next_file.min(self.in_log.end)),
-                None if due < self.in_log.start && !self.in_log.is_empty() => {
-                    (Source::Nowhere, next_file.min(self.in_log.start))
-                }
+                None if in_log.contains(&due) => (Source::Log, next_file.min(in_log.end)),
+                None if due < in_log.start && !in_log.is_empty() => (Source::Nowhere, next_file.min(in_log.start)),
                 None => (Source::Nowhere, next_file),
             };
             pieces.push(Piece { offsets: due..end.min(offsets.end), source });
@@ -268,6 +276,7 @@ mod tests {
             life: *life,
             is_in_manifest: !matches!(life, Merged { .. }),
             days: Vec::new(),
+            event_times_ms: None,
         });
         let partition = Partition { stream: ArchivedStream::Clicks, generation: 0, shard: ShardId(0) };
         let name = |file| {
@@ -321,6 +330,15 @@ mod tests {
         partition.in_log = 6..50;
         let split = Step::Split(0, vec![piece(0..3, "0-3"), piece(3..6, "nowhere"), piece(6..9, "log")]);
         assert_eq!(partition.steps(), [split, Step::Rebuild(1, vec![piece(9..12, "log")])]);
+    }
+
+    #[test]
+    fn files_beyond_the_manifest_enter_it_if_the_archiver_cannot_read_on() {
+        let mut partition = files(&[("0-5", Listed)], "0-5 5-9", Writer::Archiver);
+        partition.in_log = 5..20;
+        assert_eq!(partition.steps(), []);
+        partition.in_log = 7..20;
+        assert_eq!(partition.steps(), [Step::Append(vec![piece(5..9, "5-9")])]);
     }
 
     #[test]

@@ -27,7 +27,7 @@ mod write_file;
 
 pub use archiver::Archiver;
 pub use compaction::{Compaction, compact_next, remove_replaced};
-pub use erasure::{Erased, Matches, Periods, count_matches, erase, expire};
+pub use erasure::{Erased, Matches, Periods, count_matches, erase, expire, mark_expired};
 pub use importer::{Imported, Importer};
 pub use inventory::remove_orphans;
 pub use offsets::{

@@ -1,17 +1,16 @@
 //! Carries out what [`super::file_life`] decides, so that the manifest and the store agree again.
 //!
 //! *Reads* both, the files that stand in for missing ones, and perhaps Kafka. *Writes* a file, then its row. *Promises*:
-//! a rebuilt file has as many records as its row. What returns may hold erased people, so all erasures are opened again
+//! a rebuilt file has the rows and the event times that its row says. What returns may hold erased people, so all erasures are opened again
 //! first. Nothing is deleted, and nothing is given up without a decision. *On restart*: repeat it.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use chrono::{DateTime, Utc};
 use clicktally_archive_file::{FileError, cut, inspect};
 use clicktally_database::billing::compaction::Successor;
-use clicktally_database::billing::known_files::{
-    HOLE_SHA256, KnownFile, Life, forget_parts, give_up_file, relink_files,
-};
+use clicktally_database::billing::known_files::{HOLE_SHA256, KnownFile, forget_parts, give_up_file, relink_files};
 use clicktally_database::billing::rewrites::record_rewrite;
 use clicktally_database::billing::{ArchivedStream, NewFile};
 use clicktally_database::privacy::reopen_erasures;
@@ -108,8 +107,7 @@ struct Relinker<'a> {
 
 impl Relinker<'_> {
     async fn relink(&mut self, partition: Partition, mut files: PartitionFiles) -> Result<(), ArchiveError> {
-        let has_given_up = files.known.iter().any(|known| known.life == Life::GivenUp);
-        if let Some(log) = self.options.log.filter(|_| has_given_up || files.steps().iter().any(Step::loses_records)) {
+        if let Some(log) = self.options.log.filter(|_| files.writer != Writer::Importer && files.may_need_log()) {
             let tail = Tail::of(log, self.database, partition.stream).await?;
             if tail.generation == partition.generation {
                 files.in_log = tail.offsets(partition.shard).await?;
@@ -135,14 +133,13 @@ impl Relinker<'_> {
                     continue;
                 }
                 match self.take(partition, &files, &step).await {
-                    Err(StepError::Unusable(sources, cause)) => {
-                        tracing::warn!(?sources, %cause, "these cannot stand in for a missing file");
-                        for source in sources {
-                            match source {
-                                Source::File(file) => drop(files.unusable.insert(file)),
-                                Source::Log | Source::Nowhere => files.in_log = 0..0,
-                            }
-                        }
+                    Err(StepError::Unusable(source, cause)) => {
+                        tracing::warn!(?source, %cause, "this cannot stand in for a missing file");
+                        let is_new = match source {
+                            Source::File(file) => files.unusable.insert(file),
+                            Source::Log | Source::Nowhere => row.is_some_and(|row| files.not_in_log.insert(row)),
+                        };
+                        assert!(is_new, "a source that has failed is not planned again");
                         continue 'plan;
                     }
                     Err(StepError::Failed(error)) => return Err(error),
@@ -191,9 +188,7 @@ impl Relinker<'_> {
         known: &KnownFile,
         pieces: &[Piece],
     ) -> Result<(), StepError> {
-        let (file, unusable) = (&known.file, |cause| {
-            StepError::Unusable(pieces.iter().map(|piece| piece.source.clone()).collect(), cause)
-        });
+        let file = &known.file;
         let mut parts = Vec::new();
         for piece in pieces {
             parts.push((self.read(partition, files, piece).await?, piece.offsets.clone()));
@@ -203,12 +198,26 @@ impl Relinker<'_> {
             [Piece { source: Source::File(source), .. }] if stem(source) == stem(&file.file) => Some(source.clone()),
             _ => None,
         };
-        let (is_version, rows) = (version.is_some(), file.rows);
+        let (is_version, expected) = (version.is_some(), (file.rows, known.event_times_ms));
         let content = off_thread(move || {
             let content = if is_version { parts.remove(0).0 } else { cut(&parts)? };
-            if inspect(&content)?.rows == rows { Ok(content) } else { Err(FileError::OtherRecords.into()) }
+            let facts = inspect(&content)?;
+            // The manifest cuts a time off at the largest `bigint`.
+            let listed = |time: u64| time.min(i64::MAX.unsigned_abs());
+            let times = facts.event_times_ms.map(|(earliest, latest)| (listed(earliest), listed(latest)));
+            if (facts.rows, times) == expected { Ok(content) } else { Err(FileError::OtherRecords.into()) }
         });
-        let content = content.await.map_err(unusable)?;
+        let content = match content.await {
+            Ok(content) => content,
+            Err(cause) if pieces.iter().any(|piece| piece.source == Source::Log) => {
+                return Err(StepError::Unusable(Source::Log, cause));
+            }
+            // Each piece is sound, but they make no one file, such as those of two builds.
+            Err(_) if pieces.len() > 1 && known.is_in_manifest => {
+                return self.add(partition, files, Some(known), pieces).await;
+            }
+            Err(cause) => return Err(StepError::Unusable(pieces[0].source.clone(), cause)),
+        };
         let (bytes, sha256) = (content.len() as u64, sha256_of(&content));
         let name = version.unwrap_or_else(|| successor_name(&file.file, &sha256));
         if !is_version {
@@ -233,15 +242,18 @@ impl Relinker<'_> {
         let stored = |piece: &Piece| {
             if let Source::File(file) = &piece.source { files.stored.get_key_value(file) } else { None }
         };
-        let mut added = Vec::new();
+        let mut added: Vec<NewFile> = Vec::new();
         for (place, piece) in pieces.iter().enumerate() {
             let next_hour = || pieces[place..].iter().find_map(stored).map(|(_, name)| name.hour);
             let hour = replaced.map(|known| known.file.hour).or_else(next_hour);
-            let hour = hour.or(added.last().map(|before: &NewFile| before.hour)).unwrap_or_default();
+            let hour = hour.or(added.last().map(|before| before.hour)).unwrap_or_default();
             let name = FileName { partition, hour, offsets: piece.offsets.clone() };
             if piece.source == Source::Nowhere {
-                let of_hour = || Vec::from_iter(Day::of(hour.timestamp_millis().unsigned_abs()));
-                added.push(NewFile { days: replaced.map_or_else(of_hour, |known| known.days.clone()), ..hole(&name) });
+                let listed = || files.known.iter().rfind(|known| known.is_in_manifest).map(|known| known.file.hour);
+                let between =
+                    || days_between(added.last().map(|before| before.hour).or_else(listed).unwrap_or(hour), hour);
+                let days = replaced.map_or_else(between, |known| known.days.clone());
+                added.push(NewFile { days, ..hole(&name) });
                 continue;
             }
             let mut content = self.read(partition, files, piece).await?;
@@ -302,12 +314,12 @@ impl Relinker<'_> {
             known.map_or(Ok(()), |known| require_hash(&known, sha256_of(&content)))?;
             if inspect(&content)?.is_within(&offsets) { Ok(content) } else { Err(FileError::OtherRecords.into()) }
         });
-        checked.await.map_err(|cause| StepError::Unusable(vec![piece.source.clone()], cause))
+        checked.await.map_err(|cause| StepError::Unusable(piece.source.clone(), cause))
     }
 }
 
 enum StepError {
-    Unusable(Vec<Source>, ArchiveError),
+    Unusable(Source, ArchiveError),
     Failed(ArchiveError),
 }
 
@@ -315,6 +327,11 @@ impl From<ArchiveError> for StepError {
     fn from(error: ArchiveError) -> StepError {
         StepError::Failed(error)
     }
+}
+
+/// Both inclusive.
+fn days_between(first: DateTime<Utc>, last: DateTime<Utc>) -> Vec<Day> {
+    first.min(last).date_naive().iter_days().take_while(|day| *day <= last.date_naive()).map(Day::from).collect()
 }
 
 /// The row of offsets whose records are lost.

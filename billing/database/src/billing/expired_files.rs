@@ -11,6 +11,7 @@ use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, lock_in_transaction};
 
 /// Lets the files of the hours before `before` expire, unless an unbilled day needs them. They are orphans then.
+/// Those that were given up expire too.
 /// Returns how many have expired, and the days for which others are kept.
 ///
 /// A day needs the files that have its clicks, and those in which a run has found earlier copies: a week's at most.
@@ -29,14 +30,17 @@ pub async fn expire_files(
     let (expired, waiting): (i64, Vec<NaiveDate>) = sqlx::query_as(
         "WITH aged AS (
             SELECT file, stream, event_days, (hour AT TIME ZONE 'UTC')::date AS arrived
-            FROM billing.stored_file WHERE hour < $1),
+            FROM billing.stored_file WHERE hour < $1
+            UNION ALL SELECT file, stream, event_days, (hour AT TIME ZONE 'UTC')::date
+            FROM billing.archive_manifest WHERE hour < $1 AND file IN (SELECT file FROM billing.lost_file)),
          needed AS (
             SELECT file, day FROM aged, unnest(event_days) AS day WHERE stream <> 'conversions' AND day <= arrived + 1
             UNION SELECT file, day FROM aged JOIN billing.run_file ON first_file = billing.first_name(file)
                 WHERE day <= arrived + 8),
          kept AS (SELECT * FROM needed WHERE day = ANY ($2)),
          expired AS (
-            INSERT INTO billing.expired_file (file) SELECT file FROM aged EXCEPT SELECT file FROM kept RETURNING file),
+            INSERT INTO billing.expired_file (file) SELECT file FROM aged EXCEPT SELECT file FROM kept
+            ON CONFLICT (file) DO UPDATE SET given_up_by = NULL, reason = NULL RETURNING file),
          days AS (
             INSERT INTO billing.expired_day SELECT DISTINCT day FROM needed JOIN expired USING (file)
             ON CONFLICT DO NOTHING)

@@ -34,6 +34,8 @@ pub struct KnownFile {
     /// False for a part of a merged file.
     pub is_in_manifest: bool,
     pub days: Vec<Day>,
+    /// `(earliest, latest)`.
+    pub event_times_ms: Option<(u64, u64)>,
 }
 
 /// In one snapshot. The parts of merged files come first.
@@ -44,10 +46,12 @@ pub async fn known_files(database: &Database) -> Result<Vec<KnownFile>, Database
     let rows = sqlx::query(
         "SELECT known.*, expired_at IS NOT NULL AS is_expired, given_up_by IS NOT NULL AS is_given_up FROM (
             SELECT file, stream, log_generation, shard, offset_from, offset_to, rows, bytes, sha256, hour, event_days,
+                min_event_time_ms, max_event_time_ms,
                 NULL::boolean AS is_billed
             FROM billing.archive_manifest
             UNION ALL
             SELECT file, stream, log_generation, shard, offset_from, offset_to, rows, bytes, sha256, hour, event_days,
+                min_event_time_ms, max_event_time_ms,
                 billing.first_name(file) IN (SELECT first_file FROM billing.run_file)
             FROM billing.replaced_file) known
          LEFT JOIN billing.expired_file USING (file) ORDER BY is_billed IS NULL, offset_from",
@@ -62,7 +66,9 @@ pub async fn known_files(database: &Database) -> Result<Vec<KnownFile>, Database
             _ => is_billed.map_or(Life::Listed, |is_billed| Life::Merged { is_billed }),
         };
         let days = row.try_get::<Vec<NaiveDate>, _>("event_days")?.into_iter().map(Day::from).collect();
-        known.push(KnownFile { file, life, is_in_manifest: is_billed.is_none(), days });
+        let time = |column| row.try_get::<Option<i64>, _>(column).map(|time| time.map(i64::cast_unsigned));
+        let event_times_ms = time("min_event_time_ms")?.zip(time("max_event_time_ms")?);
+        known.push(KnownFile { file, life, is_in_manifest: is_billed.is_none(), days, event_times_ms });
     }
     Ok(known)
 }
@@ -131,10 +137,19 @@ pub async fn relink_files(
         );
         // The triggers know only files that continue a shard or merge others.
         sqlx::raw_sql("ALTER TABLE billing.archive_manifest DISABLE TRIGGER USER").execute(&mut *transaction).await?;
-        let leave = "WITH listed AS (DELETE FROM billing.archive_manifest WHERE file = $1),
-                given_up AS (DELETE FROM billing.expired_file WHERE file = $1)
-            UPDATE billing.replaced_file SET replaced_by = $2 WHERE replaced_by = $1";
-        sqlx::query(leave).bind(&replaced.file).bind(&first.file).execute(&mut *transaction).await?;
+        // A run that has read the file needs it for its proofs. So it is remembered, and may return.
+        let leave = "WITH listed AS (DELETE FROM billing.archive_manifest WHERE file = $1 RETURNING *),
+                billed AS (
+                    INSERT INTO billing.replaced_file SELECT *, $2 FROM listed
+                    WHERE billing.first_name(file) IN (SELECT first_file FROM billing.run_file) RETURNING file),
+                given_up AS (DELETE FROM billing.expired_file WHERE file = $1 AND NOT EXISTS (TABLE billed)),
+                parts AS (UPDATE billing.replaced_file SET replaced_by = $2 WHERE replaced_by = $1)
+            SELECT EXISTS (TABLE billed)";
+        let is_billed: bool =
+            sqlx::query_scalar(leave).bind(&replaced.file).bind(&first.file).fetch_one(&mut *transaction).await?;
+        if let Some(decision) = decision.filter(|_| is_billed) {
+            give_up(&mut transaction, &replaced.file, decision).await?;
+        }
     }
     for new in added {
         // A part of the replaced file returns to the manifest. Its personal fields expire again.

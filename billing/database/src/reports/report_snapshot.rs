@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use clicktally_proto::event_time::Minute;
@@ -40,6 +41,16 @@ pub struct ReportSnapshot {
 }
 
 impl ReportSnapshot {
+    /// A statement keeps its connection also after its caller has given up. So PostgreSQL must end it.
+    ///
+    /// # Errors
+    /// `Sql`.
+    pub async fn cancel_after(&mut self, limit: Duration) -> Result<(), DatabaseError> {
+        let set = sqlx::query("SELECT set_config('statement_timeout', $1, true)").bind(limit.as_millis().to_string());
+        set.execute(&mut *self.transaction).await?;
+        Ok(())
+    }
+
     /// For questions within these minutes.
     ///
     /// # Errors

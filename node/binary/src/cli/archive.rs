@@ -4,7 +4,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use clicktally_archive::{self as archive, ArchiveFault, ArchiveStore, RelinkOptions, lost_offsets, verify_archive};
+use clicktally_archive::{
+    self as archive, ArchiveFault, ArchiveStore, RelinkOptions, Relinked, lost_offsets, verify_archive,
+};
 use clicktally_billing_fraud::{FraudError, models};
 use clicktally_billing_privacy::{PrivacyError, PrivacyRequests};
 use clicktally_database::Database;
@@ -118,15 +120,7 @@ async fn repair(
     decision: Option<Decision>,
     output: Output,
 ) -> anyhow::Result<ExitCode> {
-    let (store, log) = (ArchiveStore::open_own(&config.archive_location(), database).await?, config.kafka_reader()?);
-    let options = RelinkOptions {
-        log: Some(&log),
-        truncates_addresses: config.privacy.truncate_addresses,
-        decision: decision.as_ref(),
-        damaged: &damaged,
-        restored_log: None,
-    };
-    let repaired = archive::repair(database, &store, options).await?;
+    let repaired = repaired(config, database, &damaged, decision.as_ref()).await?;
     if let Some(Decision { by, reason, at_ms }) = decision.filter(|_| !repaired.given_up.is_empty()) {
         let path = format!("{} archive files: {reason}", repaired.given_up.len());
         // No node has the id 0.
@@ -145,12 +139,33 @@ async fn repair(
     Ok(ExitCode::from(NEEDS_OPERATOR))
 }
 
+async fn repaired(
+    config: &Config,
+    database: &Database,
+    damaged: &[String],
+    decision: Option<&Decision>,
+) -> anyhow::Result<Relinked> {
+    let (store, log) = (ArchiveStore::open_own(&config.archive_location(), database).await?, config.kafka_reader()?);
+    let truncates_addresses = config.privacy.truncate_addresses;
+    let options = RelinkOptions { log: Some(&log), truncates_addresses, decision, damaged, restored_log: None };
+    Ok(archive::repair(database, &store, options).await?)
+}
+
 async fn skip(
     config: &Config,
     database: &Database,
     Signature { by, reason }: Signature,
     output: Output,
 ) -> anyhow::Result<ExitCode> {
+    // PostgreSQL may be an older copy, and the archive may have what Kafka has lost.
+    let Relinked { added, missing, .. } = repaired(config, database, &[], None).await?;
+    anyhow::ensure!(
+        missing.is_empty(),
+        "the archive lacks files, so nothing is skipped: run `clicktally archive repair` first"
+    );
+    if added > 0 {
+        tracing::warn!(files = added, "files that the manifest lacked have entered it");
+    }
     let partitioner = Partitioner::new(config.cluster.groups);
     let lost = lost_offsets(&config.log.connection(), RAW_CLICKS, partitioner, database).await?;
     anyhow::ensure!(

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clicktally_archive::ArchiveError;
 use clicktally_archive::metrics::ArchiveMetrics;
-use clicktally_archive::{ArchiveOptions, ArchiveStore, Archiver};
+use clicktally_archive::{ArchiveOptions, ArchiveStore, Archiver, RelinkOptions, repair};
 use clicktally_attribution::conversion;
 use clicktally_database::audit::require_owner;
 use clicktally_database::billing::{
@@ -114,7 +114,7 @@ impl Archiving {
         require_owner(&self.database, (self.own)()).await?;
         let options = self.options(stream).await?;
         let mut archiver = tokio::select! {
-            started = Archiver::start(options, session, &self.database, store, Arc::clone(&self.clock), metrics) => started?,
+            started = Archiver::start(options, session, &self.database, store.clone(), Arc::clone(&self.clock), metrics) => started?,
             _ = stop.wait_for(|stop| *stop) => return Ok(()),
         };
         loop {
@@ -127,6 +127,15 @@ impl Archiving {
                     archiver.pass_gap(error, &log_gaps(&self.database).await?).await?
                 }
                 (_, LogError::OffsetLost { shard, .. }) => {
+                    // PostgreSQL may be an older copy, and the archive may have what Kafka has lost.
+                    let log = self.config.kafka_reader()?;
+                    let truncates_addresses = self.config.privacy.truncate_addresses;
+                    let options = RelinkOptions { log: Some(&log), truncates_addresses, ..RelinkOptions::default() };
+                    if repair(&self.database, &store, options).await?.added > 0 {
+                        return Err(
+                            LogError::Unavailable("the manifest has got files that it lacked".to_owned()).into()
+                        );
+                    }
                     archiver.pass_lost_records(*shard).await?;
                     true
                 }

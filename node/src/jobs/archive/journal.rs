@@ -104,6 +104,12 @@ impl Tenure {
                 return journal.append(next, now_ms, written.take(news)).await;
             }
         }
+        // PostgreSQL may be an older copy, and a new base deletes the files before it.
+        if !self.groups.contains_key(&group.id())
+            && let Some(catalogue) = journal.read().await?.catalogue
+        {
+            journal.reload_terms(&archiving.database, &catalogue).await?;
+        }
         // The replica is read before PostgreSQL, because it keeps replaced terms until PostgreSQL has them.
         let mut written = Written::default();
         let (news, index) = group.read_at(|state, index| (written.news(state), index));

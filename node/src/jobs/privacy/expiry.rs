@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clicktally_archive::{Periods, expire};
+use clicktally_archive::expire;
 use clicktally_billing::attribution::remove_outdated_touches;
 use clicktally_database::audit::require_owner;
 use clicktally_database::{AdvisoryLock, Database, LockSession};
@@ -37,13 +37,8 @@ impl ClusterJob for ArchiveExpiry {
     async fn run(&mut self, database: &Database, session: &mut LockSession) -> Result<Progress, JobError> {
         let Archiving { config, own, clock, .. } = &self.0;
         require_owner(database, own()).await?;
-        let periods = Periods {
-            personal_days: config.privacy.personal_days,
-            archive_days: config.privacy.archive_days,
-            is_never_billed: config.region.is_secondary(),
-        };
         let store = self.0.store().await?;
-        let expired = expire(database, session, &store, periods, clock.now_ms()).await;
+        let expired = expire(database, session, &store, config.archive_periods(), clock.now_ms()).await;
         remove_outdated_touches(database, &store, None).await?;
         let is_behind = expired?;
         Ok(if is_behind { Progress::Behind } else { Progress::Done })

@@ -29,7 +29,7 @@ pub struct CatalogueNews {
 
 impl Written {
     pub fn is_current(&self, state: &GroupState) -> bool {
-        self.view == CatalogueView::of(state)
+        self.view.is_of(state)
     }
 
     pub fn news(&self, state: &GroupState) -> CatalogueNews {

@@ -208,7 +208,9 @@ impl Days {
         let day: Option<Day> = if self.are_all() { None } else { Some(self.day.parse()?) };
         let mut expired = expired_among(database, ..).await?;
         expired.retain(|expired| day.is_none_or(|day| day == *expired));
-        Ok(report_expired(&expired, "their clicks cannot be counted again; their invoices stay as they are"))
+        let code = report_expired(&expired, "their clicks cannot be counted again; their invoices stay as they are");
+        // Every old cluster has such days, and `all` means those with files.
+        Ok(if day.is_some() { code } else { ExitCode::SUCCESS })
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use clicktally_archive::{ArchiveStore, Periods, RelinkOptions, count_matches, erase, expire, relink};
+use clicktally_archive::{ArchiveStore, Periods, RelinkOptions, count_matches, erase, expire, relink, remove_orphans};
 use clicktally_billing::Day;
 use clicktally_billing::batch::{BatchOptions, run};
 use clicktally_database::billing::compaction::stored_files;
@@ -211,6 +211,7 @@ pub(crate) async fn an_erasure_survives_kills_and_an_older_manifest_and_waits_fo
     let options = RelinkOptions { restored_log: Some(LogId([7; 16])), ..RelinkOptions::default() };
     assert!(relink(database, &mut session, store, options).await.unwrap().missing.is_empty());
     drop(session);
+    remove_orphans(database, store).await.unwrap();
     delete_replaced(&world, Duration::ZERO).await;
     assert_eq!(stored_users(&world).await, users);
     assert_eq!(run_day(&world, days[0]).await, billed);

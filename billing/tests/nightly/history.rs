@@ -5,7 +5,7 @@ use std::process::Command;
 
 use arrow::array::AsArray;
 use arrow::datatypes::UInt64Type;
-use clicktally_archive::{ArchiveStore, verify_archive};
+use clicktally_archive::{ArchiveStore, log_end_offsets, verify_archive};
 use clicktally_billing::Day;
 use clicktally_billing_privacy::PrivacyRequests;
 use clicktally_database::Database;
@@ -32,8 +32,8 @@ use sqlx::PgPool;
 use tempfile::TempDir;
 
 use crate::billing_claims::{finalize_by_override, run_day};
-use crate::clicks::{HOUR_MS, NOON_MS, produce, record};
-use crate::environment::{Environment, World, create_topic, partitioner};
+use crate::clicks::{HANG_MAX, HOUR_MS, NOON_MS, produce, record};
+use crate::environment::{Environment, World, create_topic, eventually, partitioner};
 use crate::gap_claims::lose_all_records;
 use crate::history_jobs::{CLUSTER, Job, Site, journal};
 use crate::issue_claims::{berlin, content, issue_month};
@@ -76,6 +76,19 @@ const WEIGHTS: [(Step, u32); 17] = [
     (Step::TrimKafka, 3),
     (Step::LoseKafka, 1),
 ];
+
+/// Evenly drawn steps would rarely meet while a record has a single copy.
+fn worst_after(step: Step) -> Option<Step> {
+    match step {
+        Step::Send => Some(Step::TrimKafka),
+        Step::TrimKafka => Some(Step::Work(Job::Compact)),
+        Step::Work(Job::Compact) => Some(Step::LoseFile),
+        Step::LoseFile => Some(Step::Work(Job::DeleteParts)),
+        Step::CopyArchive => Some(Step::Work(Job::Erase)),
+        Step::Work(Job::Erase) => Some(Step::Work(Job::Restore)),
+        _ => None,
+    }
+}
 
 struct Sent {
     time_ms: u64,
@@ -126,7 +139,9 @@ impl<'a> History<'a> {
         let mut history = History::begin(environment, seed).await;
         let mut steps = Steps { seed, taken: Vec::new() };
         for _ in 0..STEPS {
-            let (step, _) = *WEIGHTS.choose_weighted(&mut history.rng, |(_, weight)| *weight).unwrap();
+            let (any, _) = *WEIGHTS.choose_weighted(&mut history.rng, |(_, weight)| *weight).unwrap();
+            let worst = steps.taken.last().and_then(|last| worst_after(*last));
+            let step = worst.filter(|_| history.rng.random_bool(0.5)).unwrap_or(any);
             steps.taken.push(step);
             history.take(step).await;
         }
@@ -384,6 +399,9 @@ impl<'a> History<'a> {
         self.site.topic_prefix.push('_');
         self.world.topic = self.site.kafka().topic(RAW_CLICKS);
         create_topic(&self.world.brokers, &self.world.topic).await;
+        let kafka = self.site.kafka();
+        let ends = || async { log_end_offsets(&kafka, RAW_CLICKS, partitioner()).await.ok() };
+        eventually("the partitions have leaders", HANG_MAX, ends).await;
         self.in_kafka.clear();
     }
 

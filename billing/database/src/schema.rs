@@ -226,6 +226,8 @@ mod tests {
             (60, "6eabb1662de3e9ca"),
             (61, "ee8381288b1eb1c5"),
             (62, "1ab04bbdb3a737a7"),
+            (63, "b1caed9fe5f04518"),
+            (64, "6f3d5048b6e217e8"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

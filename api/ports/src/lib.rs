@@ -14,6 +14,6 @@ pub use halted::{HaltedPart, HaltedParts};
 pub use invalid_clicks::{InvalidClicks, Unlisted};
 pub use line_proofs::{LineProofs, Unproven};
 pub use own_shards::{OwnShard, OwnShards};
-pub use privacy::{ErasureCount, IntakeError, PrivacyIntake, SubjectMatches};
+pub use privacy::{ErasureCount, IntakeError, PrivacyIntake};
 pub use raw_clicks::{RawClicks, RawCounts};
 pub use spool::ClickSpool;

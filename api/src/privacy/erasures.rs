@@ -8,7 +8,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use clicktally_capture::json_scalar::Scalar;
 use clicktally_database::privacy;
-use clicktally_ports::{ErasureCount, IntakeError, SubjectMatches};
+use clicktally_ports::{ErasureCount, IntakeError};
 use clicktally_privacy::Subject;
 use clicktally_privacy::request::{Request, RequestKind};
 use clicktally_proto::text::time::format_time;
@@ -58,8 +58,13 @@ pub struct PrivacyRequest {
     pub state: String,
     /// How many different subjects it names.
     pub subjects: u64,
-    #[serde(flatten)]
-    pub matches: SubjectMatches,
+    /// Their clicks, conversions, verdicts and malformed records, with duplicates. Null until the archive is searched.
+    pub matched_records: Option<u64>,
+    /// How many subjects matched no record. Null until then, too.
+    pub unmatched_subjects: Option<u64>,
+    /// Their positions among the different subjects, from 1: first the user ids, then the addresses. A list of requests
+    /// has the first 100 of each.
+    pub unmatched: Option<Vec<u32>>,
     pub requested_at: String,
     pub erased_at: Option<String>,
     /// The day, in UTC, on which Kafka, old versions of the archive and set-aside files no longer hold a copy; an
@@ -80,7 +85,9 @@ impl From<Request> for PrivacyRequest {
             requested_at: format_time(request.requested_at_ms),
             erased_at: request.erased_at_ms.map(format_time),
             last_copy_gone_on: request.last_copy_gone_on(),
-            matches: request.matched.map(SubjectMatches::from).unwrap_or_default(),
+            matched_records: request.matched.as_ref().map(|matched| matched.records),
+            unmatched_subjects: request.matched.as_ref().map(|matched| matched.unmatched_subjects),
+            unmatched: request.matched.map(|matched| matched.unmatched),
             id: request.id,
             receipt: request.receipt,
             receipt_key: request.receipt_key,

@@ -115,7 +115,9 @@ impl PrivacyIntake for Intake {
             clicks: found.matched,
             clicks_read: found.read,
             largest_subject_clicks: found.largest,
-            matches: matched.into(),
+            matched_records: matched.records,
+            unmatched_subjects: matched.unmatched_subjects,
+            unmatched: matched.unmatched,
         })
     }
 

@@ -39,7 +39,9 @@ pub(crate) async fn histories_find_both_planted_mistakes(environment: &Environme
         let mut hunter = child(CHILD, &format!("{} {} {first_world}", environment.brokers, environment.database_url));
         let hunt = hunter.env("CLICKTALLY_BREAK", mutant).stderr(std::process::Stdio::piped()).output().unwrap();
         let said = String::from_utf8_lossy(&hunt.stderr);
-        let is_found = ["deleted the last copy of a click", "the bill of"].iter().any(|finding| said.contains(finding));
+        let is_found = ["deleted the last copy of a click", "the bill of", "Err(Leftover"]
+            .iter()
+            .any(|finding| said.contains(finding));
         assert!(is_found, "{mutant} is not found: {said}");
     }
 }

@@ -1,7 +1,6 @@
 //! Takes erasures and opt-outs.
 
 use clicktally_privacy::Subject;
-use clicktally_privacy::matched::Matched;
 use clicktally_privacy::request::{Request, RequestKind};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -17,30 +16,12 @@ pub struct ErasureCount {
     pub clicks_read: u64,
     /// The clicks of the subject that has most.
     pub largest_subject_clicks: u64,
-    #[serde(flatten)]
-    pub matches: SubjectMatches,
-}
-
-/// What the subjects matched in the archive. All three are null until that is counted.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, ToSchema)]
-pub struct SubjectMatches {
-    /// Clicks, conversions, verdicts and malformed records, with duplicates.
-    pub matched_records: Option<u64>,
-    /// How many subjects matched no record.
-    pub unmatched_subjects: Option<u64>,
-    /// Their positions among the different subjects, from 1: first the user ids, then the addresses. A list of requests
-    /// has the first 100 of each.
-    pub unmatched: Option<Vec<u32>>,
-}
-
-impl From<Matched> for SubjectMatches {
-    fn from(Matched { records, unmatched_subjects, unmatched }: Matched) -> SubjectMatches {
-        SubjectMatches {
-            matched_records: Some(records),
-            unmatched_subjects: Some(unmatched_subjects),
-            unmatched: Some(unmatched),
-        }
-    }
+    /// Their clicks, conversions, verdicts and malformed records, with duplicates.
+    pub matched_records: u64,
+    /// How many subjects match no record.
+    pub unmatched_subjects: u64,
+    /// Their positions among the different subjects, from 1: first the user ids, then the addresses.
+    pub unmatched: Vec<u32>,
 }
 
 #[derive(Debug)]

@@ -16,7 +16,7 @@ use clicktally_database::Database;
 use clicktally_database::privacy::{find_request, list_erasures};
 use clicktally_foreign_logs::cell::check_id;
 use clicktally_node::config::Config;
-use clicktally_ports::{IntakeError, PrivacyIntake, SubjectMatches};
+use clicktally_ports::{IntakeError, PrivacyIntake};
 use clicktally_privacy::Subject;
 use clicktally_privacy::request::{Request, RequestKind};
 use clicktally_proto::click::json_click::ALIASES;
@@ -132,7 +132,7 @@ async fn submit(kind: RequestKind, people: People, wait_s: Option<u64>, output: 
     };
     if people.dry_run {
         let count = intake.count(&subjects).await.map_err(failed)?;
-        warn_of_unmatched(&count.matches, &places);
+        warn_of_unmatched(&count.unmatched, &places);
         return show(&count, output);
     }
     let mut request = intake.submit(kind, &subjects, people.force).await.map_err(failed)?;
@@ -143,8 +143,8 @@ async fn submit(kind: RequestKind, people: People, wait_s: Option<u64>, output: 
         let closed = tokio::time::timeout(Duration::from_secs(wait_s), until_closed(&database, &id)).await;
         request = closed.unwrap_or_else(|_| Err(anyhow!("it is not finished after {wait_s} s"))).context(later)?;
     }
-    match request.matched.clone() {
-        Some(matched) => warn_of_unmatched(&matched.into(), &places),
+    match &request.matched {
+        Some(matched) => warn_of_unmatched(&matched.unmatched, &places),
         None if request.is_open => {
             tracing::info!("the matches are not counted yet: see `clicktally privacy status {}`", request.id);
         }
@@ -154,8 +154,10 @@ async fn submit(kind: RequestKind, people: People, wait_s: Option<u64>, output: 
 }
 
 /// `places`: one for each different subject.
-fn warn_of_unmatched(matches: &SubjectMatches, places: &[Place]) {
-    let Some(unmatched) = matches.unmatched.as_ref().filter(|unmatched| !unmatched.is_empty()) else { return };
+fn warn_of_unmatched(unmatched: &[u32], places: &[Place]) {
+    if unmatched.is_empty() {
+        return;
+    }
     let named = unmatched.iter().filter_map(|position| places.get((*position as usize).checked_sub(1)?));
     let named: Vec<String> = named.take(WARNED_MAX).map(Place::to_string).collect();
     tracing::warn!(

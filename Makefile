@@ -15,6 +15,7 @@ RELEASE := $(CARGO) build --locked --release -p clicktally
 RELEASE_REQUEST_COST := $(CARGO) build --locked --release -p clicktally-chaos-tests --bin clicktally_under_test --bin request_cost
 # Gives the optimised binary the names of its functions, and line tables for our crates. No library is built again.
 WITH_LINES := --config 'profile.release.debug="line-tables-only"' --config 'profile.release.strip="none"' \
+	--config 'profile.release.package.clicktally.strip="none"' \
 	--config 'profile.release.package."*".debug=false' --config 'profile.release.package."*".strip="symbols"'
 # Property tests draw the same cases in every run, except in `make test-long`.
 RUN_TESTS := PROPTEST_RNG_SEED=1 $(CARGO) test --locked --no-fail-fast

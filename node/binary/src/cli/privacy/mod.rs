@@ -185,10 +185,19 @@ async fn status(id: Option<&str>, config: Option<&Path>, output: Output) -> anyh
         return show_request(found.context("there is no such request: leave the id out for a list")?, output);
     }
     let row = |request: Request| {
-        let PrivacyRequest { id, state, subjects, matches, requested_at, last_copy_gone_on, .. } = request.into();
+        let PrivacyRequest {
+            id,
+            state,
+            subjects,
+            matched_records,
+            unmatched_subjects,
+            requested_at,
+            last_copy_gone_on,
+            ..
+        } = request.into();
         json!({ "id": id, "state": state, "subjects": subjects, "requested_at": requested_at,
-            "last_copy_gone_on": last_copy_gone_on, "matched_records": matches.matched_records,
-            "unmatched_subjects": matches.unmatched_subjects })
+            "last_copy_gone_on": last_copy_gone_on, "matched_records": matched_records,
+            "unmatched_subjects": unmatched_subjects })
     };
     let items: Vec<_> = list_erasures(&database, None, LISTED_MAX).await?.into_iter().map(row).collect();
     show(&json!({ "items": items }), output)

@@ -218,6 +218,11 @@ bench-night: deps ## Measures a whole nightly run on executors, beside DuckDB: t
 	PYTHONPATH="$$(deploy/python-packages "$$CARGO_TARGET_DIR" duckdb==2.0.1)" bench/night "$(PACKED)" \
 		$(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS))
 
+bench-year: deps ## Lives through 400 small days, beside ClickHouse: target/bench/year.json; DAYS=…, BENCH_CLICKS=… a day.
+	$(if $(BINARY),,$(CARGO) build --locked --release -p clicktally-chaos-tests --bin year)
+	PYTHONPATH="$$(deploy/python-packages "$$CARGO_TARGET_DIR" chdb==4.6.0)" bench/year "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/year)" \
+		$(if $(DAYS),--days $(DAYS)) $(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS))
+
 bench-attribution: deps ## Measures a day's attribution beside its billing run; BENCH_CLICKS=… a day.
 	$(RELEASE)
 	bench/attribution-run "$$CARGO_TARGET_DIR/release/clicktally" $(BENCH_CLICKS)

@@ -21,3 +21,4 @@ pub mod failover;
 pub mod freshness;
 pub mod request_cost;
 pub mod sink_cost;
+pub mod year;

@@ -101,7 +101,7 @@ fn rows_of(minute: Minute, clicks: u64) -> impl Iterator<Item = WindowCount> {
 }
 
 /// The server and its children, also those that have ended.
-fn cpu_time_of(server: u32) -> anyhow::Result<Duration> {
+pub(crate) fn cpu_time_of(server: u32) -> anyhow::Result<Duration> {
     let children = std::fs::read_to_string(format!("/proc/{server}/task/{server}/children"))?;
     let living = children.split_whitespace().filter_map(|child| cpu_time::of(child.parse().ok()?));
     Ok(living.sum::<Duration>() + cpu_time::with_ended_children(server).context("PostgreSQL has ended")?)

@@ -645,6 +645,26 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: clicktally_store_free_bytes{job="clicktally", instance="node1", store="postgres"}
+        values: 1410-1x130
+      - series: clicktally_store_growth_bytes_per_day{job="clicktally", instance="node1", store="postgres"}
+        values: 100x130
+      - series: clicktally_store_free_bytes{job="clicktally", instance="node1", store="node"}
+        values: 5x130
+      - series: clicktally_store_growth_bytes_per_day{job="clicktally", instance="node1", store="node"}
+        values: -100x130
+    alert_rule_test:
+      - {alertname: ClicktallyStoreFillingUp, eval_time: 69m, exp_alerts: []}
+      - alertname: ClicktallyStoreFillingUp
+        eval_time: 75m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally, store: postgres}
+            exp_annotations:
+              summary: At its present growth, the store postgres is full within two weeks.
+              runbook_url: file:///usr/share/doc/clicktally/docs/runbooks/disk.md#a-store-fills-up
+
+  - interval: 1m
+    input_series:
       - series: clicktally_erasure_oldest_pending_seconds{job="clicktally", instance="node1"}
         values: 82800+60x130
     alert_rule_test:

@@ -382,6 +382,18 @@ groups:
           summary: The archive still holds a person whose erasure was requested over a day ago.
           runbook_url: '{{ or $externalLabels.runbooks_url "file:///usr/share/doc/clicktally/docs/runbooks" }}/archive-behind.md#an-erasure'
 
+      # Each node has a disk of its own. The other stores are the same for all nodes.
+      - alert: ClicktallyStoreFillingUp
+        expr: |
+          min by (job, store, node) (label_replace(
+            clicktally_store_free_bytes{store="node"} / (clicktally_store_growth_bytes_per_day > 0), "node", "$1", "instance", "(.*)")
+            or clicktally_store_free_bytes{store!="node"} / (clicktally_store_growth_bytes_per_day > 0)) < 14
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: At its present growth, the store {{ $labels.store }} is full within two weeks.
+          runbook_url: '{{ or $externalLabels.runbooks_url "file:///usr/share/doc/clicktally/docs/runbooks" }}/disk.md#a-store-fills-up'
+
       - alert: ClicktallyRegionBehind
         expr: min by (job, region) (clicktally_region_lag_seconds) > 10
         for: 1m

@@ -5,7 +5,7 @@ locals {
   permanent_folders = ["archive/invoice-numbers", "archive/signed-roots"]
 
   # The nightly run computes these files from the others, so no restore needs their old versions. They hold hashes of people.
-  derived_folders = ["archive/work/", "archive/touches/"]
+  derived_folders = ["archive/work/", "archive/touches/", "archive/people/"]
 
   # An older copy of PostgreSQL names files that compaction has deleted since, so old versions outlast its backups.
   # They also hold erased people, so the nodes count these days in the date of a receipt.

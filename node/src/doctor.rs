@@ -173,3 +173,27 @@ async fn peers(config: &Config) -> Found {
     });
     Ok(join_all(others.map(ask)).await.into_iter().flatten().collect())
 }
+
+/// The keys without which a store grows for ever. They are no fault: an upgrade deletes nothing by itself.
+pub fn advice(config: &Config) -> Vec<String> {
+    let unset = [
+        (config.reports.postgres_days == 0, "PostgreSQL keeps all rows by ad", "[reports] postgres_days = 7"),
+        (
+            config.reports.details_kept_days == 0,
+            "PostgreSQL keeps the details of every day",
+            "[reports] details_kept_days = 35",
+        ),
+        (
+            config.billing.writes_minutes,
+            "each run copies its minutes into PostgreSQL",
+            "[billing] writes_minutes = false",
+        ),
+        (
+            config.log.window_counts_days == 0,
+            "the topic window_counts keeps every window",
+            "[log] window_counts_days = 7",
+        ),
+        (config.privacy.archive_days == 0, "the archive keeps every click", "[privacy] archive_days = 1096"),
+    ];
+    unset.into_iter().filter(|(is_unset, ..)| *is_unset).map(|(_, what, key)| format!("{what}: set {key}")).collect()
+}

@@ -3,7 +3,10 @@
 //! The successor has the same columns and rows. An erased `user_id` or `ip_address` is null, which tells it from one that
 //! was never sent. What money needs of the other fields stays: see [`clicktally_privacy::strip`].
 
+use clicktally_privacy::SubjectKey;
+use clicktally_privacy::names::{each_name_in_bytes, each_name_in_text};
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, BinaryBuilder, StringArray, StringBuilder, UInt32Array};
@@ -101,6 +104,29 @@ impl SubjectCount {
         }
         Ok(())
     }
+}
+
+/// The marks of all subjects that [`erase`] could find in the file, in order, and each once.
+///
+/// # Errors
+/// `Parquet`; `Columns`; `Mistyped`.
+pub fn marks_of(content: &Bytes, key: SubjectKey) -> Result<Vec<u64>, FileError> {
+    let mut marks = Vec::new();
+    for rows in naming_columns(content)? {
+        let rows = rows?;
+        let names = Names::of(&rows)?;
+        let mut add = |user_id: &[u8], address: &[u8]| key.add_marks(user_id, address, &mut marks);
+        let distinct = |texts| BTreeSet::from_iter((0..rows.num_rows()).map(|row| text_at(texts, row)));
+        distinct(names.reasons).into_iter().for_each(|reason| each_name_in_text(reason, &mut add));
+        distinct(names.judges).into_iter().for_each(|judge| each_name_in_bytes(judge.as_bytes(), &mut add));
+        for row in 0..rows.num_rows() {
+            add(text_at(names.users, row).as_bytes(), text_at(names.addresses, row).as_bytes());
+            names.raw_at(row).into_iter().for_each(|raw| each_name_in_bytes(raw, &mut add));
+        }
+    }
+    marks.sort_unstable();
+    marks.dedup();
+    Ok(marks)
 }
 
 /// The columns that tell whose a row is. Each kind of file has some of them.

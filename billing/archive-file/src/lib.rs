@@ -21,7 +21,7 @@ mod verdicts;
 pub use conversions::{ConversionsInForce, DayConversions, conversion_batch, conversion_schema, encode_conversions};
 pub use copy_rules::{CopyRole, CopyRules, FirstCopies};
 pub use encode::{EncodedFile, click_batch, encode, encode_collected};
-pub use erase::{ERASED, ErasedFile, SubjectCount, Whose, erase, found_in_verdict};
+pub use erase::{ERASED, ErasedFile, SubjectCount, Whose, erase, found_in_verdict, marks_of};
 pub use file_error::FileError;
 pub use identity_part::IdentityPart;
 pub use inspect::{FileFacts, inspect};

@@ -20,10 +20,16 @@ mod read;
 pub mod day;
 pub mod work;
 
+pub mod erasure;
+
+mod report_files;
+
 pub use catalogue_journal::{CatalogueJournal, JournalPosition, Journaled};
+pub use erasure::{Erased, Matches, Periods, count_matches, erase, expire, index_people, mark_expired, tally};
 pub use error::ArchiveError;
 pub use off_thread::off_thread;
 pub use read::*;
+pub use report_files::ReportFiles;
 pub use roll_call::ROLL_CALL_POLL;
 pub use store::{ArchiveStore, require_hash, sha256_of};
 pub use work::ReadOptions;

@@ -163,6 +163,16 @@ impl ArchiveStore {
             .map_err(|source| ArchiveError::Folder { folder: folder.display().to_string(), source })
     }
 
+    /// Gives a file of [`ArchiveStore::put`] another name, durably. Its content does not leave the store.
+    pub(crate) async fn rename(&self, from: &str, to: &str) -> Result<(), ArchiveError> {
+        self.require_identity().await?;
+        self.objects.rename(&self.path(from), &self.path(to)).await?;
+        let Some(root) = self.folder.clone() else { return Ok(()) };
+        let (path, folder) = (root.join(to), root.display().to_string());
+        let synced = tokio::task::spawn_blocking(move || sync_folders(&root, &path)).await?;
+        synced.map_err(|source| ArchiveError::Folder { folder, source })
+    }
+
     /// SHA-256 of a file as it is stored now, in hexadecimal; reads it in pieces.
     pub async fn sha256(&self, name: &str) -> Result<String, ArchiveError> {
         let mut pieces = self.objects.get(&self.path(name)).await?.into_stream();
@@ -275,7 +285,11 @@ fn write_synced(root: &Path, path: &Path, content: &[u8]) -> std::io::Result<()>
         let _ = std::fs::remove_file(&temporary);
         return Err(error);
     }
-    for folder in parent.ancestors().take_while(|folder| folder.starts_with(root)) {
+    sync_folders(root, path)
+}
+
+fn sync_folders(root: &Path, file: &Path) -> std::io::Result<()> {
+    for folder in file.ancestors().skip(1).take_while(|folder| folder.starts_with(root)) {
         std::fs::File::open(folder)?.sync_all()?;
     }
     Ok(())

@@ -3,20 +3,25 @@
 //!
 //! The driver carries the bytes but has no encoder of its own. The types here are the ones our tables have.
 
+use crate::row_stream::yielding;
+use bytes::Bytes;
+use clicktally_proto::event_time::Minute;
 use clicktally_proto::event_time::UnixMillis;
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
 use sqlx::PgConnection;
 
 use crate::column::to_bigint;
 use crate::day::Day;
 use crate::error::{DatabaseError, require_count};
 
-pub(crate) const SIGNATURE: &[u8; 11] = b"PGCOPY\n\xff\r\n\0";
+const SIGNATURE: &[u8; 11] = b"PGCOPY\n\xff\r\n\0";
 /// No flags, no header extension.
 const FLAGS_AND_EXTENSION: [u8; 8] = [0; 8];
 /// In place of a field count, after the last row.
 const TRAILER: i16 = -1;
 /// 2000-01-01, from which PostgreSQL counts time.
-pub(crate) const EPOCH_2000_MS: i64 = 946_684_800_000;
+const EPOCH_2000_MS: i64 = 946_684_800_000;
 /// Bytes sent in one message: large enough that the cost of a message does not show, small enough to stay in the cache.
 const CHUNK_BYTES: usize = 64 * 1024;
 
@@ -57,6 +62,85 @@ pub(crate) async fn copy_rows<R>(
     require_count("copied rows", rows.len() as u64, copied)
 }
 
+/// Copies tuples into a table. `target` may list its columns. Returns their number.
+pub(crate) async fn copy_tuples(
+    connection: &mut PgConnection,
+    target: &str,
+    mut tuples: BoxStream<'_, Result<Vec<u8>, DatabaseError>>,
+) -> Result<u64, DatabaseError> {
+    let Some(first) = tuples.try_next().await? else { return Ok(0) };
+    let mut copy = connection.copy_in_raw(&format!("COPY {target} FROM STDIN BINARY")).await?;
+    copy.send([&SIGNATURE[..], &FLAGS_AND_EXTENSION, &first].concat()).await?;
+    while let Some(next) = tuples.next().await {
+        match next {
+            Ok(next) => drop(copy.send(next).await?),
+            Err(error) => return copy.abort("the rows cannot be read").await.map_err(Into::into).and(Err(error)),
+        }
+    }
+    copy.send(&TRAILER.to_be_bytes()[..]).await?;
+    Ok(copy.finish().await?)
+}
+
+/// The tuples of `COPY … TO STDOUT BINARY`. Each message is one, or the trailer. The first begins with the header.
+pub(crate) fn tuples_of(messages: BoxStream<'_, sqlx::Result<Bytes>>) -> BoxStream<'_, Result<Bytes, DatabaseError>> {
+    let tuple = |message: Bytes| {
+        let header = if message.starts_with(SIGNATURE) { SIGNATURE.len() + FLAGS_AND_EXTENSION.len() } else { 0 };
+        std::future::ready(Ok(Some(message.slice(header..)).filter(|tuple| tuple[..] != TRAILER.to_be_bytes())))
+    };
+    yielding(messages).try_filter_map(tuple).err_into().boxed()
+}
+
+/// Decodes the fields of a tuple, one after the other. Panics on a field of another type.
+#[derive(Debug)]
+pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
+
+impl<'a> Fields<'a> {
+    pub(crate) fn of_tuple(tuple: &'a [u8]) -> Fields<'a> {
+        Fields(&tuple[size_of::<i16>()..])
+    }
+
+    pub(crate) fn of_tuples(mut tuples: &'a [u8]) -> impl Iterator<Item = Fields<'a>> {
+        std::iter::from_fn(move || {
+            let (count, fields) = tuples.split_first_chunk()?;
+            let mut rest = Fields(fields);
+            for _ in 0..i16::from_be_bytes(*count) {
+                rest.nullable(Fields::bytes);
+            }
+            tuples = rest.0;
+            Some(Fields(fields))
+        })
+    }
+
+    pub(crate) fn nullable<T>(&mut self, decode: fn(&mut Fields<'a>) -> T) -> Option<T> {
+        let Some(rest) = self.0.strip_prefix(&(-1_i32).to_be_bytes()) else { return Some(decode(self)) };
+        self.0 = rest;
+        None
+    }
+
+    pub(crate) fn bytes(&mut self) -> &'a [u8] {
+        let (length, rest) = self.0.split_first_chunk().expect("a field begins with its length");
+        let field;
+        (field, self.0) = rest.split_at(u32::from_be_bytes(*length) as usize);
+        field
+    }
+
+    pub(crate) fn bigint(&mut self) -> i64 {
+        i64::from_be_bytes(self.bytes().try_into().expect("a bigint has eight bytes"))
+    }
+
+    pub(crate) fn time_ms(&mut self) -> UnixMillis {
+        (self.bigint().div_euclid(1_000) + EPOCH_2000_MS).cast_unsigned()
+    }
+
+    pub(crate) fn minute(&mut self) -> Minute {
+        Minute::of(self.time_ms())
+    }
+
+    pub(crate) fn text(&mut self) -> &'a str {
+        str::from_utf8(self.bytes()).expect("the connection's encoding is UTF-8")
+    }
+}
+
 /// Encodes rows of one table. [`copy_rows`] drains it whenever a chunk is full.
 #[derive(Debug)]
 pub(crate) struct BinaryCopy {
@@ -73,6 +157,13 @@ impl BinaryCopy {
         buffer.extend_from_slice(SIGNATURE);
         buffer.extend_from_slice(&FLAGS_AND_EXTENSION);
         BinaryCopy { columns, missing: 0, buffer }
+    }
+
+    /// One row, without a header.
+    pub(crate) fn tuple(columns: i16) -> BinaryCopy {
+        let mut tuple = BinaryCopy { columns, missing: 0, buffer: Vec::new() };
+        tuple.begin_row();
+        tuple
     }
 
     fn begin_row(&mut self) {
@@ -142,7 +233,7 @@ impl BinaryCopy {
     }
 
     /// What was encoded since the last [`BinaryCopy::clear`].
-    fn chunk(&self) -> &[u8] {
+    pub(crate) fn chunk(&self) -> &[u8] {
         &self.buffer
     }
 

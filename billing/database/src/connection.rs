@@ -12,6 +12,7 @@ use clicktally_proto::next_move::NextMove;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgPool, PgPoolOptions};
 use sqlx::{Executor, Row};
 
+use crate::day_files::DayFiles;
 use crate::error::{DatabaseError, next_move_of};
 use crate::lifeline::Lifeline;
 use crate::password_file::PasswordFile;
@@ -44,6 +45,7 @@ pub struct Database {
     lifeline: Arc<Lifeline>,
     password_file: Option<Arc<PasswordFile>>,
     pub(crate) taken_locks: Arc<tokio::sync::Mutex<Option<TakenLocks>>>,
+    day_files: Option<Arc<dyn DayFiles>>,
 }
 
 impl Database {
@@ -83,7 +85,18 @@ impl Database {
             lifeline,
             password_file,
             taken_locks: Arc::default(),
+            day_files: None,
         })
+    }
+
+    /// The same pool, which also reaches the rows that have moved to the archive.
+    #[must_use]
+    pub fn with_day_files(&self, files: Arc<dyn DayFiles>) -> Database {
+        Database { day_files: Some(files), ..self.clone() }
+    }
+
+    pub(crate) fn day_files(&self) -> Result<&Arc<dyn DayFiles>, DatabaseError> {
+        self.day_files.as_ref().ok_or_else(|| DatabaseError::Archive("this process has not opened it".into()))
     }
 
     /// Advisory locks, `LISTEN` and temporary tables belong to a session. A pooler in transaction mode moves a client

@@ -1,8 +1,11 @@
 //! Copies the rows of all tables out of a database, and into an empty one. Rows travel in the text format of `COPY`.
 //!
-//! Promises: a dump is one snapshot. A load is one transaction, so it leaves everything or nothing. It creates the
+//! Promises: a dump is one snapshot. It leaves out the rows by ad that have a copy in the archive, and has their days as
+//! cold. A load is one transaction, so it leaves everything or nothing. It creates the
 //! schema by the migrations that the dumped database had, and needs no right but that of the database's owner.
 
+use crate::reports::cold::copied_tables;
+use chrono::NaiveDate;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use serde::{Deserialize, Serialize};
@@ -45,6 +48,10 @@ pub struct Table {
 }
 
 impl Table {
+    fn lists_copies(&self) -> bool {
+        self.schema == "reports" && self.name == "copied_day"
+    }
+
     /// Its name and its columns, for a statement.
     fn quoted(&self) -> (String, String) {
         let quote = |name: &String| format!("\"{}\"", name.replace('"', "\"\""));
@@ -64,7 +71,11 @@ pub fn knows_schema(version: i64) -> bool {
 }
 
 /// One snapshot of the database.
-pub struct Dump(Transaction<'static, Postgres>);
+pub struct Dump {
+    transaction: Transaction<'static, Postgres>,
+    /// The days whose rows by ad the archive has, in order.
+    copied: Vec<NaiveDate>,
+}
 
 impl Dump {
     /// # Errors
@@ -76,7 +87,13 @@ impl Dump {
             SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = 0";
         sqlx::raw_sql(settings).execute(&mut *transaction).await?;
         let tables = tables(&mut transaction).await?;
-        Ok((Dump(transaction), tables))
+        let mut copied = Vec::new();
+        if tables.iter().any(Table::lists_copies) {
+            copied = sqlx::query_scalar("SELECT day FROM reports.copied_day ORDER BY day")
+                .fetch_all(&mut *transaction)
+                .await?;
+        }
+        Ok((Dump { transaction, copied }, tables))
     }
 
     /// Read the rows to their end before the next table.
@@ -84,10 +101,26 @@ impl Dump {
     /// # Errors
     /// `Sql`.
     pub async fn rows(&mut self, table: &Table) -> Result<Rows<'_>, DatabaseError> {
-        let (name, columns) = table.quoted();
-        let rows = self.0.copy_out_raw(&format!("COPY (SELECT {columns} FROM {name}) TO STDOUT")).await?;
+        let (name, mut columns) = table.quoted();
+        if table.lists_copies() {
+            columns = columns.replace("\"is_cold\"", "true");
+        }
+        let time = copied_tables().find(|(copied, _)| *copied == format!("{}.{}", table.schema, table.name));
+        let condition = time.map_or_else(|| "true".to_owned(), |(_, time)| outside(&self.copied, time));
+        let select = format!("COPY (SELECT {columns} FROM {name} WHERE {condition}) TO STDOUT");
+        let rows = self.transaction.copy_out_raw(&select).await?;
         Ok(Rows(rows.map_ok(Vec::<u8>::from).fuse().boxed()))
     }
+}
+
+/// The condition for a time on none of the days, as ranges that an index can find.
+fn outside(days: &[NaiveDate], time: &str) -> String {
+    let runs = days.chunk_by(|day, next| day.succ_opt() == Some(*next));
+    let gaps = runs.map(|run| {
+        let (first, last) = (run[0], run[run.len() - 1]);
+        format!("{time} < '{first}T00:00Z' OR {time} >= timestamptz '{last}T00:00Z' + interval '24 hours' AND ")
+    });
+    gaps.collect::<String>() + "true"
 }
 
 /// The rows of one table, one line each.

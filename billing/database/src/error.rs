@@ -30,6 +30,8 @@ pub enum DatabaseError {
     OwnerChanged,
     #[error("files of this run were merged and deleted while it ran, so nothing was committed: run the day again")]
     FilesDeleted,
+    #[error("the rows by ad of older days are in the archive, which cannot be used: {0}")]
+    Archive(Box<dyn std::error::Error + Send + Sync>),
 
     // Reject.
     #[error("{what} from before {} are no longer kept", format_time(.since.start_ms()))]
@@ -74,6 +76,11 @@ pub enum DatabaseError {
          in front of it, then run the command again"
     )]
     Miscounted { what: &'static str, expected: u64, found: u64 },
+    #[error(
+        "the file {file} of older reports is lost or damaged ({fault}): put it back into the archive, or run `clicktally archive \
+         repair`, after which the nodes count its day again"
+    )]
+    DayFileLost { file: String, fault: String },
     #[error("the catalogue holds an invalid currency: {0}")]
     Currency(String),
     #[error(
@@ -122,6 +129,7 @@ impl DatabaseError {
             | DatabaseError::ReadOnly { .. }
             | DatabaseError::Unnamed { .. }
             | DatabaseError::OwnerChanged
+            | DatabaseError::Archive(_)
             | DatabaseError::FilesDeleted => NextMove::Retry,
             DatabaseError::Expired { .. }
             | DatabaseError::DayExpired(_)
@@ -135,6 +143,7 @@ impl DatabaseError {
             | DatabaseError::OutOfRange(_)
             | DatabaseError::Damaged { .. }
             | DatabaseError::Miscounted { .. }
+            | DatabaseError::DayFileLost { .. }
             | DatabaseError::Currency(_)
             | DatabaseError::ForeignDatabase { .. }
             | DatabaseError::ForeignTerms { .. } => NextMove::Halt,

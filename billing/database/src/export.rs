@@ -8,15 +8,10 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use sqlx::postgres::PgPoolCopyExt;
 
-use crate::binary_copy::{EPOCH_2000_MS, SIGNATURE};
+use crate::binary_copy::{Fields, tuples_of};
 use crate::column::to_timestamp;
 use crate::connection::Database;
 use crate::error::DatabaseError;
-use crate::row_stream::yielding;
-
-/// The signature, the flags and the length of the extension.
-const HEADER_BYTES: usize = SIGNATURE.len() + 8;
-const FIELD_COUNT_BYTES: usize = 2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Export {
@@ -47,7 +42,7 @@ impl Export {
             Export::ShownRows => format!(
                 "SELECT campaign_id, minute, ad_id, device_type, country, region, ad_format, shown.clicks, invalid_clicks,
                     spend_micros, cost_sum_micros, cost_count, least(invalid_clicks, coalesce(other.clicks, 0)),
-                    coalesce(unique_users, 0)::bigint, coalesce(user_sketch, ''), ad_text, campaign_text {}",
+                    coalesce(unique_users, 0)::bigint, coalesce(user_sketch, '') {}",
                 joined("sophisticated_minute")
             ),
             Export::LateClicks => format!(
@@ -68,36 +63,7 @@ impl Export {
     ) -> Result<BoxStream<'static, Result<bytes::Bytes, DatabaseError>>, DatabaseError> {
         let query = self.query(&to_timestamp(span.start)?.to_rfc3339(), &to_timestamp(span.end)?.to_rfc3339());
         let messages = database.pool().copy_out_raw(&format!("COPY ({query}) TO STDOUT BINARY")).await?;
-        // Each message is one row, or the trailer. The first one begins with the header.
-        let fields = |message: bytes::Bytes| {
-            let header = if message.starts_with(SIGNATURE) { HEADER_BYTES } else { 0 };
-            std::future::ready(Ok(Some(message.slice(header + FIELD_COUNT_BYTES..)).filter(|row| !row.is_empty())))
-        };
-        Ok(yielding(messages).try_filter_map(fields).err_into().boxed())
-    }
-}
-
-/// Panics on a row of another export.
-struct Fields<'a>(&'a [u8]);
-
-impl<'a> Fields<'a> {
-    fn bytes(&mut self) -> &'a [u8] {
-        let (length, rest) = self.0.split_first_chunk().expect("a field begins with its length");
-        let field;
-        (field, self.0) = rest.split_at(u32::from_be_bytes(*length) as usize);
-        field
-    }
-
-    fn bigint(&mut self) -> i64 {
-        i64::from_be_bytes(self.bytes().try_into().expect("a bigint has eight bytes"))
-    }
-
-    fn minute(&mut self) -> Minute {
-        Minute::of((self.bigint() / 1_000 + EPOCH_2000_MS).cast_unsigned())
-    }
-
-    fn text(&mut self) -> &'a str {
-        str::from_utf8(self.bytes()).expect("the connection's encoding is UTF-8")
+        Ok(tuples_of(messages).map_ok(|tuple| tuple.slice(size_of::<i16>()..)).boxed())
     }
 }
 
@@ -148,8 +114,6 @@ pub struct ShownRow<'a> {
     pub numbers: [i64; 6],
     pub unique_users: u64,
     pub user_sketch: &'a [u8],
-    pub ad_text: &'a str,
-    pub campaign_text: &'a str,
 }
 
 impl<'a> ShownRow<'a> {
@@ -163,8 +127,6 @@ impl<'a> ShownRow<'a> {
             numbers: std::array::from_fn(|_| fields.bigint()),
             unique_users: fields.bigint().cast_unsigned(),
             user_sketch: fields.bytes(),
-            ad_text: fields.text(),
-            campaign_text: fields.text(),
         }
     }
 }

@@ -6,6 +6,7 @@
 
 pub mod connection;
 pub mod day;
+pub mod day_files;
 pub mod error;
 pub mod locks;
 pub mod notifications;
@@ -16,9 +17,11 @@ pub mod audit;
 pub mod billing;
 pub mod catalog;
 pub mod fraud;
+pub mod lifetimes;
 pub mod privacy;
 pub mod quality;
 pub mod reports;
+pub mod store_sizes;
 
 pub mod dump;
 pub mod export;

@@ -8,6 +8,7 @@
 //! No session waits inside PostgreSQL for a lock: a statement that waits holds its snapshot. Meanwhile PostgreSQL
 //! removes no dead row of the database, and `CREATE INDEX CONCURRENTLY` waits, too. So we try, and wait outside.
 
+use crate::day::Day;
 use std::time::Duration;
 
 use sqlx::{Connection, PgConnection};
@@ -58,6 +59,11 @@ pub enum AdvisoryLock {
     AnomalyWebhook = 0x686f_6f6b,
     /// Rolls up final minutes, or replaces them: "roll" in ASCII.
     RollUps = 0x726f_6c6c,
+    /// Moves reports to the archive and back, and counts incomplete days again: "cold" in ASCII. With the number of a
+    /// day as a second key, it is shared by what needs that day in PostgreSQL.
+    ColdDays = 0x636f_6c64,
+    /// Erases people from the archive, and keeps the index that finds them: "eras" in ASCII.
+    Erasure = 0x6572_6173,
     /// Appends the record of a subcommand to the audit log: "audi" in ASCII.
     CommandAudit = 0x6175_6469,
     /// Gives the archive its id: "arid" in ASCII.
@@ -132,6 +138,14 @@ impl Database {
         Ok(TakenLocks { numbers: numbers.fetch_all(self.pool()).await?, seen_at: Instant::now() })
     }
 
+    /// Whether any session holds the lock now.
+    ///
+    /// # Errors
+    /// `Sql` when PostgreSQL does not answer.
+    pub async fn is_taken(&self, lock: AdvisoryLock) -> Result<bool, DatabaseError> {
+        Ok(self.look_at_locks().await?.numbers.contains(&(lock as i64)))
+    }
+
     /// Waits until the lock was seen free. All standbys of a pool share one query a second.
     ///
     /// # Errors
@@ -159,7 +173,7 @@ impl Database {
     /// `Sql` when PostgreSQL does not answer.
     pub async fn try_lock(&self, lock: AdvisoryLock) -> Result<Option<LockSession>, DatabaseError> {
         // Standbys ask all day, and a session of their own would cost both sides a login each time.
-        if self.look_at_locks().await?.numbers.contains(&(lock as i64)) {
+        if self.is_taken(lock).await? {
             return Ok(None);
         }
         let mut connection = self.detached().await?;
@@ -260,6 +274,34 @@ pub(crate) async fn lock_in_transaction(t: &mut PgConnection, lock: AdvisoryLock
         tokio::time::sleep(RETRY_PAUSE).await;
     }
     Ok(())
+}
+
+/// A query for the days of [`share_days`].
+pub(crate) const SHARED_DAYS: &str =
+    "SELECT date '1970-01-01' + objid::integer FROM pg_locks JOIN pg_database ON oid = database
+    WHERE locktype = 'advisory' AND datname = current_database() AND objsubid = 2 AND classid = x'636f6c64'::integer";
+
+/// While the session lives, no row of these days leaves PostgreSQL. Waits while some are leaving.
+pub(crate) async fn share_days(database: &Database, days: &[Day]) -> Result<LockSession, DatabaseError> {
+    let (lock, mut connection) = (AdvisoryLock::ColdDays, database.detached().await?);
+    for day in days {
+        let share = "SELECT pg_try_advisory_lock_shared($1::bigint::integer, $2 - date '1970-01-01')";
+        while !sqlx::query_scalar::<_, bool>(share)
+            .bind(lock as i64)
+            .bind(day.date())
+            .fetch_one(&mut connection)
+            .await?
+        {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+    Ok(LockSession { lock, connection, epoch: database.lifeline().epoch() })
+}
+
+/// Until the transaction ends. False while a session of [`share_days`] has the day.
+pub(crate) async fn try_own_day(t: &mut PgConnection, day: Day) -> Result<bool, DatabaseError> {
+    let own = sqlx::query_scalar("SELECT pg_try_advisory_xact_lock($1::bigint::integer, $2 - date '1970-01-01')");
+    Ok(own.bind(AdvisoryLock::ColdDays as i64).bind(day.date()).fetch_one(t).await?)
 }
 
 async fn is_true(

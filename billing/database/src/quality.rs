@@ -16,7 +16,7 @@ use crate::error::DatabaseError;
 pub const RECEIVED: &str = "received";
 /// The measure of the stored clicks.
 pub const ACCEPTED: &str = "accepted";
-/// For so long the counts of minutes are kept. Those of days never expire.
+/// For so long the counts of minutes are kept. Those of days expire as details.
 pub const MINUTES_KEPT_DAYS: u16 = 35;
 pub const DAY_MS: u64 = 86_400_000;
 

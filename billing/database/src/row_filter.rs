@@ -41,3 +41,14 @@ pub(crate) fn wanted_rows(filter: RowFilter) -> Vec<Option<String>> {
     let dimensions = filter.dimensions.texts().into_iter().map(|text| text.map(|text| text.into_owned()));
     dimensions.chain([filter.advertiser.map(|id| id.to_string())]).collect()
 }
+
+/// [`has_wanted_dimensions`] for a row that is not in PostgreSQL.
+pub(crate) fn has_dimensions(filter: DimensionFilter, dimensions: [&str; 4]) -> bool {
+    if filter.is_empty() {
+        return true;
+    }
+    let [_, country, region, _] = dimensions;
+    let by_country = |wanted: &str| region.is_empty() && country == wanted && wanted != "other";
+    let mut wanted = filter.texts().into_iter().enumerate();
+    wanted.all(|(place, text)| text.is_none_or(|text| dimensions[place] == text || place == 2 && by_country(&text)))
+}

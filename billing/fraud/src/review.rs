@@ -17,7 +17,7 @@ use clicktally_database::billing::{
     ArchivedStream, ManifestFile, TermsTimeline, files_between, files_for_day, files_of_newest_run, files_of_run,
     log_generations, newest_final_revision,
 };
-use clicktally_database::catalog::all_terms;
+use clicktally_database::catalog::terms_since;
 use clicktally_database::fraud::write_day_rates;
 use clicktally_database::{Database, Day};
 use clicktally_fraud::judges::Judges;
@@ -170,7 +170,7 @@ impl Reviewer {
 
         let now_ms = clock.now_ms();
         let (verdicts, campaigns) =
-            self.write_verdicts(work, &rule, &pieces_of(&ruled, RULINGS), is_dry_run, now_ms).await?;
+            self.write_verdicts(work, &rule, day, &pieces_of(&ruled, RULINGS), is_dry_run, now_ms).await?;
         // The rates of a day hide those of its minutes, which scorers still write while it runs.
         if !is_dry_run && day.end_ms() <= now_ms {
             write_rates(work, day, pieces_of(&ruled, RATES)).await?;
@@ -187,6 +187,7 @@ impl Reviewer {
         &self,
         work: &Work,
         rule: &Rule,
+        day: Day,
         rulings: &Dataset,
         is_dry_run: bool,
         now_ms: UnixMillis,
@@ -198,7 +199,7 @@ impl Reviewer {
         let log_generation = log_generations(database, ArchivedStream::Clicks).await?.newest();
         let producer = if is_dry_run { None } else { Some(self.log.durable_producer().map_err(log_error)?) };
         let (mut changes, mut read) =
-            (Changes::new(TermsTimeline::new(all_terms(database).await?)), work.read(rulings));
+            (Changes::new(TermsTimeline::new(terms_since(database, day).await?)), work.read(rulings));
         let (verdicts, mut unwritten) = (rulings.iter().map(|piece| piece.extent.records).sum(), Vec::new());
         let mut is_last = false;
         while !is_last {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use clicktally_archive::{ArchiveStore, count_matches};
+use clicktally_archive::{ArchiveStore, ReadOptions, tally};
 use clicktally_database::Database;
 use clicktally_database::privacy::{Secret, hashes_of, keep_secret, request_ids, save_request, stored_secret};
 use clicktally_privacy::matched::Matched;
@@ -105,7 +105,11 @@ impl PrivacyRequests<'_> {
 
     /// Counts and records what the erasures match, unless that is known. Call it before their files are rewritten: a
     /// pass that is repeated after a crash finds only the rest.
-    pub async fn count(&self, erasures: &mut [(Request, Vec<SubjectHash>)]) -> Result<(), PrivacyError> {
+    pub async fn count(
+        &self,
+        options: &ReadOptions,
+        erasures: &mut [(Request, Vec<SubjectHash>)],
+    ) -> Result<(), PrivacyError> {
         let mut uncounted = Vec::new();
         for (request, hashes) in erasures.iter_mut().filter(|(request, _)| request.receipt.is_none()) {
             if request.matched.is_none() {
@@ -123,7 +127,7 @@ impl PrivacyRequests<'_> {
         }
         let key = self.secret().await?.subject_key();
         let subjects = Subjects::new(key, uncounted.iter().flat_map(|(_, hashes)| hashes.iter().copied()));
-        let tally = count_matches(self.database, self.store, &subjects, u64::MAX).await?.tally;
+        let tally = tally(self.database, self.store, options, &subjects).await?;
         for (request, hashes) in uncounted {
             request.matched = Some(tally.matched(hashes));
             self.save(request, hashes).await?;

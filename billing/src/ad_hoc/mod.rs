@@ -11,6 +11,7 @@ mod statement_size;
 mod string_ids;
 mod windows_table;
 
+use clicktally_archive::ReportFiles;
 use std::error::Error;
 use std::io::Write;
 use std::ops::RangeInclusive;
@@ -69,6 +70,7 @@ pub async fn answer(
     (form, out): (AnswerForm, impl Write + Send),
 ) -> Result<u64, BillingError> {
     check_size(sql)?;
+    let database = &ReportFiles::attach(database, store);
     let span = options.days.start().start_ms()..options.days.end().end_ms();
     let _held = database.hold_archive_files().await?;
     let files = files_between(database, span.clone(), 0).await?;

@@ -1,5 +1,7 @@
-//! `reports.ad_minute` as a table of DataFusion. It is read minute by minute, so that memory is bounded.
+//! `reports.ad_minute` as a table of DataFusion. It is read a minute or a file at a time, so that memory is bounded.
 
+use clicktally_database::Day;
+use futures::TryStreamExt;
 use std::ops::Range;
 use std::sync::{Arc, LazyLock};
 
@@ -7,8 +9,8 @@ use arrow::array::{ArrayRef, Int64Array, StringArray, TimestampMillisecondArray,
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use arrow::record_batch::RecordBatch;
 use clicktally_database::Database;
-use clicktally_database::reports::{WindowRow, windows_of_minute};
-use clicktally_proto::event_time::{Minute, UnixMillis};
+use clicktally_database::reports::{WindowRow, windows_of_day};
+use clicktally_proto::event_time::UnixMillis;
 use datafusion::catalog::streaming::StreamingTable;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -29,12 +31,12 @@ static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
 #[derive(Debug)]
 struct Windows {
     database: Database,
-    minutes: Range<u32>,
+    days: Vec<Day>,
 }
 
 pub(super) fn windows_table(database: &Database, span: Range<UnixMillis>) -> Result<StreamingTable> {
-    let minutes = Minute::of(span.start).0..Minute::of(span.end).0;
-    StreamingTable::try_new(SCHEMA.clone(), vec![Arc::new(Windows { database: database.clone(), minutes })])
+    let days = span.step_by(86_400_000).filter_map(Day::of).collect();
+    StreamingTable::try_new(SCHEMA.clone(), vec![Arc::new(Windows { database: database.clone(), days })])
 }
 
 impl PartitionStream for Windows {
@@ -44,23 +46,22 @@ impl PartitionStream for Windows {
 
     fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
         let database = self.database.clone();
-        let read = stream::iter(self.minutes.clone()).then(move |minute| {
+        let of_day = move |day| {
             let database = database.clone();
-            async move {
-                let rows = windows_of_minute(&database, Minute(minute)).await;
-                batch_of(Minute(minute), &rows.map_err(|error| DataFusionError::External(Box::new(error)))?)
-            }
-        });
+            async move { windows_of_day(&database, day).await }
+        };
+        let rows = stream::iter(self.days.clone()).then(of_day).try_flatten();
+        let read = rows.map(|rows| batch_of(&rows.map_err(|error| DataFusionError::External(Box::new(error)))?));
         Box::pin(RecordBatchStreamAdapter::new(SCHEMA.clone(), read.boxed()))
     }
 }
 
-fn batch_of(minute: Minute, rows: &[WindowRow]) -> Result<RecordBatch> {
+fn batch_of(rows: &[WindowRow]) -> Result<RecordBatch> {
     let text = |of: fn(&WindowRow) -> &str| Arc::new(StringArray::from_iter_values(rows.iter().map(of))) as ArrayRef;
     let number = |of: fn(&WindowRow) -> Option<u64>| Arc::new(rows.iter().map(of).collect::<UInt64Array>()) as ArrayRef;
-    let at_ms = minute.start_ms().cast_signed();
+    let minutes = rows.iter().map(|row| row.minute.start_ms().cast_signed());
     let columns = vec![
-        Arc::new(TimestampMillisecondArray::from_value(at_ms, rows.len()).with_timezone("UTC")) as ArrayRef,
+        Arc::new(TimestampMillisecondArray::from_iter_values(minutes).with_timezone("UTC")) as ArrayRef,
         text(|row| &row.ad_id),
         text(|row| &row.campaign_id),
         text(|row| &row.country),

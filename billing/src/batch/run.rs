@@ -6,7 +6,7 @@ use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Work;
 use clicktally_database::billing::rewrites::as_first_written;
 use clicktally_database::billing::{ManifestFile, NewRun};
-use clicktally_database::catalog::{all_terms, written};
+use clicktally_database::catalog::{terms_since, written};
 use clicktally_database::{Database, Day};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::money::{Currency, Micros, Money};
@@ -95,7 +95,7 @@ pub async fn run_in(
     clock: &dyn Clock,
 ) -> Result<BatchSummary, BillingError> {
     let database = &work.database;
-    let (files, terms) = (RunFiles::of_day(work, day).await?, TermsTimeline::new(all_terms(database).await?));
+    let (files, terms) = (RunFiles::of_day(work, day).await?, TermsTimeline::new(terms_since(database, day).await?));
     let counted = match options.counting {
         Counting::Scan => CountedDay::of(work, day, &DayClicks::of(work, day, &files, true).await?, &terms).await?,
         Counting::Sql => query_day(work, day, &files, &terms, options).await?,

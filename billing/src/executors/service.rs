@@ -23,6 +23,7 @@ const PLAN_BYTES_MAX: usize = 64 << 20;
 pub fn stages() -> impl Iterator<Item = Stage> {
     let shared = clicktally_archive::day::STAGES.into_iter().chain(clicktally_billing_fraud::STAGES);
     shared
+        .chain(clicktally_archive::erasure::STAGES)
         .chain(crate::batch::STAGES)
         .chain(crate::reconcile::STAGES)
         .chain(crate::recalculation::STAGES)

@@ -4,6 +4,7 @@ use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Work;
 use clicktally_billing_fraud::{Reviewer, train_if_due};
 use clicktally_database::billing::{NightlyDay, days_to_bill};
+use clicktally_database::reports::cold::warm;
 use clicktally_database::reports::{Purpose, days_to_restate};
 use clicktally_database::{Database, Day};
 use clicktally_proof::SigningKey;
@@ -52,6 +53,8 @@ pub async fn run_night(
         let mut nightly_day = NightlyDay { day, clicks: 0, is_final: false, reason: None };
         // An erasure waits for open work, and the objects of a day take room until it is closed.
         let work = options.open(database, store).await?;
+        // Several steps need the rows of a cold day. They report a file that is lost.
+        let warm = warm(&work.database, &[day]).await?;
         match bill_day(&work, nightly, options, &mut nightly_day, clock).await {
             Ok(()) => nightly_day.is_final = true,
             Err(error) if error.next_move() == NextMove::Retry => return Err(error),
@@ -67,6 +70,7 @@ pub async fn run_night(
         }
         // Not before reports are restated: until then, fraud and late clicks make most campaigns differ.
         show_amounts(database, day).await;
+        warm.release().await;
         days.push(nightly_day);
     }
     let work = options.open(database, store).await?;

@@ -4,7 +4,7 @@ use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Work;
 use clicktally_database::billing::expired_files::expired_days;
 use clicktally_database::billing::{FinalLine, Leaf, ProofTree, files_of_run, final_lines, unproven_runs};
-use clicktally_database::catalog::all_terms;
+use clicktally_database::catalog::terms_since;
 use clicktally_database::{Database, DatabaseError, Day};
 use clicktally_proof::{BLOCK, BlockTree, Checkpoint, Hash, SigningKey, leaf_hash};
 use clicktally_proto::fault;
@@ -102,7 +102,7 @@ async fn leaves_of(work: &Work, day: Day, revision: i32) -> Result<(Vec<Leaf>, u
     let (lines, mut roots) = (final_lines(&work.database, day, revision).await?, Vec::new());
     for lines in lines.chunks(LINES_AT_ONCE) {
         let files = RunFiles::of(files_of_run(&work.database, day, revision).await?);
-        let terms = ByCampaign::terms_of(day, &TermsTimeline::new(all_terms(&work.database).await?));
+        let terms = ByCampaign::terms_of(day, &TermsTimeline::new(terms_since(&work.database, day).await?));
         roots.extend(line_roots(work, day, (&DayClicks::of(work, day, &files, false).await?, &terms), lines).await?);
     }
     let leaf = |(line, root): (&FinalLine, Hash)| {

@@ -5,10 +5,12 @@
 //! both. On restart: run it again.
 
 mod differing_rows;
+mod incomplete;
 mod released;
 mod run;
 
 use clicktally_archive::work::Stage;
+pub use incomplete::count_incomplete_days;
 pub use released::require_released;
 pub(crate) use run::recalculate_in;
 pub use run::{RecalculationOptions, recalculate};

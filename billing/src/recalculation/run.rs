@@ -1,5 +1,6 @@
 //! One recalculation of some days.
 
+use clicktally_database::reports::cold::warm;
 use std::num::NonZero;
 
 use clicktally_archive::ArchiveStore;
@@ -8,7 +9,7 @@ use clicktally_archive_file::records::each_in_piece;
 use clicktally_database::billing::expired_files::require_unexpired;
 use clicktally_database::billing::known_files::lost_clicks;
 use clicktally_database::billing::{archived_days, files_of_run, log_gaps};
-use clicktally_database::catalog::all_terms;
+use clicktally_database::catalog::terms_since;
 use clicktally_database::export::Export;
 use clicktally_database::reports::{Purpose, Recalculated, Recalculation, reports_have_clicks};
 use clicktally_database::{Database, Day};
@@ -71,12 +72,17 @@ pub(crate) async fn recalculate_in<'a>(
             return Err(BillingError::NotRecalculable { day, reason: "the archive has no clicks of it".to_owned() });
         }
     }
-    let terms = TermsTimeline::new(all_terms(database).await?);
+    let terms = TermsTimeline::new(terms_since(database, *first).await?);
     // Roll-ups need not wait while the days are counted.
     let mut counted = Vec::new();
     for &day in days {
         let clicks = DayClicks::of(work, day, &files_of(work, day, purpose).await?, false).await?;
         counted.push((day, CountedDay::of(work, day, &clicks, &terms).await?.cells, clicks.packed));
+    }
+    let mut warm = warm(database, days).await?;
+    // Only a decision replaces what the stream said of a day.
+    if let Some(lost) = warm.lost.take().filter(|_| !matches!(purpose, Purpose::Restate(_))) {
+        return Err(lost.into());
     }
     let minutes = Minute::of(first.start_ms())..Minute::of(last.end_ms());
     let mut recalculation = Recalculation::begin(database, minutes, purpose).await?;
@@ -102,6 +108,7 @@ pub(crate) async fn recalculate_in<'a>(
     fault::point("stage.write reports");
     let difference = recalculation.finish().await?;
     step.finish_task();
+    warm.release().await;
     let Recalculated { changed_windows, clicks_before, clicks_after, .. } = difference;
     tracing::info!(%first, %last, changed_windows, clicks_before, clicks_after, "counted again");
     Ok(difference)

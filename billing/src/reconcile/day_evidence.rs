@@ -1,5 +1,7 @@
 //! The clicks of a day that only one side counts, shard by shard, as far as it is known why.
 
+use clicktally_archive::ReportFiles;
+use clicktally_database::reports::cold::warm;
 use std::sync::Arc;
 
 use clicktally_archive::ArchiveStore;
@@ -16,6 +18,7 @@ use crate::error::BillingError;
 /// What the newest batch run of a day has read.
 pub(super) struct DayEvidence<'a> {
     database: &'a Database,
+    late: Vec<LateRecord>,
     store: &'a ArchiveStore,
     options: &'a BatchOptions,
     day: Day,
@@ -47,7 +50,14 @@ impl DayEvidence<'_> {
         let gaps = gaps_in(&run.clicks, log_gaps(database).await?);
         let verdicts = run.read_verdicts(store, options).await?;
         let allowed_lateness_ms = allowed_lateness_ms(database).await?;
-        Ok(DayEvidence { database, store, options, day, files: run.clicks, gaps, allowed_lateness_ms, verdicts })
+        let mut warm = warm(&ReportFiles::attach(database, store), &[day]).await?;
+        if let Some(lost) = warm.lost.take() {
+            return Err(lost.into());
+        }
+        let late = Export::LateClicks.rows(database, day.start_ms()..day.end_ms()).await?;
+        let late = late.map_ok(|row| LateRecord::of(&row)).try_collect().await?;
+        warm.release().await;
+        Ok(DayEvidence { database, late, store, options, day, files: run.clicks, gaps, allowed_lateness_ms, verdicts })
     }
 
     /// `files`: all of the shard.
@@ -56,10 +66,8 @@ impl DayEvidence<'_> {
         shard: ShardId,
         files: &[&ManifestFile],
     ) -> Result<ShardEvidence, BillingError> {
-        let late = Export::LateClicks.rows(self.database, self.day.start_ms()..self.day.end_ms()).await?;
-        let is_own = |late: &LateRecord| std::future::ready(late.shard == u64::from(shard.0));
         Ok(ShardEvidence {
-            late: late.map_ok(|row| LateRecord::of(&row)).try_filter(is_own).try_collect().await?,
+            late: self.late.iter().copied().filter(|late| late.shard == u64::from(shard.0)).collect(),
             skipped: self.gaps.iter().filter(|gap| gap.shard == shard).cloned().collect(),
             has_imports: files.iter().any(|file| file.log_generation == IMPORTS),
             has_verdicts: self.verdicts.count(&[shard]) > 0,

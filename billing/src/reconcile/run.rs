@@ -1,5 +1,6 @@
 //! One reconciliation of one day.
 
+use clicktally_database::reports::cold::warm;
 use std::collections::BTreeMap;
 
 use clicktally_archive::ArchiveStore;
@@ -10,7 +11,7 @@ use clicktally_database::billing::{
     LogGap, Reconciliation, amounts_by_currency, backdatings, differing_clicks, files_of_run, final_windows, log_gaps,
     newest_results, reconciled_before_loss,
 };
-use clicktally_database::catalog::all_terms;
+use clicktally_database::catalog::terms_since;
 use clicktally_database::export::Export;
 use clicktally_database::reports::kept;
 use clicktally_database::{Database, Day};
@@ -55,9 +56,21 @@ pub(crate) async fn reconcile_in(
     day: Day,
     partitioner: Partitioner,
 ) -> Result<ReconciliationSummary, BillingError> {
+    let mut warm = warm(&work.database, &[day]).await?;
+    if let Some(lost) = warm.lost.take() {
+        return Err(lost.into());
+    }
+    let summary = compare(work, day, partitioner).await;
+    warm.release().await;
+    summary
+}
+
+#[clicktally_proto::boxed]
+async fn compare(work: &Work, day: Day, partitioner: Partitioner) -> Result<ReconciliationSummary, BillingError> {
     let (database, max_ahead_ms) = (&work.database, work.options.max_ahead_ms);
     let mut run = newest_results(database, day).await?.ok_or(BillingError::NotRun(day))?;
-    let (files, terms) = (RunFiles::of(files_of_run(database, day, run.revision).await?), all_terms(database).await?);
+    let (files, terms) =
+        (RunFiles::of(files_of_run(database, day, run.revision).await?), terms_since(database, day).await?);
     let clicks = DayClicks::of(work, day, &files, false).await?;
     let counted = CountedDay::of(work, day, &clicks, &TermsTimeline::new(terms.iter().cloned())).await?;
     if counted.totals.clicks != run.unique_valid_clicks {

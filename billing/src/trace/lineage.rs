@@ -1,5 +1,6 @@
 //! Joins the copies of a click and the verdicts on it with reports and books.
 
+use clicktally_archive::ReportFiles;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -160,7 +161,7 @@ impl Tracer<'_> {
         let mut stream = TracedStream { outcome: StreamOutcome::SetAside, window, window_state: None, is_invalid };
         let mut billing = TracedBill { outcome: BillOutcome::SetAside, day: None, lines: Vec::new() };
         if let Some((first, day)) = first.zip(Day::of(click.event_time_ms)) {
-            let facts = click_facts(self.database, click, day).await?;
+            let facts = click_facts(&ReportFiles::attach(self.database, self.store), click, day).await?;
             stream.outcome = StreamOutcome::of(first, &facts, self.now_ms);
             if self.has_billing {
                 billing = self.bill(first, day, (class, in_force), &facts).await?;

@@ -1,5 +1,6 @@
 //! Conversions are credited to the clicks that were billed, and each late input restates their day.
 
+use clicktally_billing::batch::BatchOptions;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -188,9 +189,8 @@ pub(crate) async fn conversions_follow_the_billed_clicks_and_every_late_input(en
     assert!(world.store.read_if_present(&unkeyed).await.unwrap().is_none());
 
     assert_eq!(touches_of(&world, "buyer").await, 2 * 5, "by click and by user");
-    let mut compactor = hold(&world.database, AdvisoryLock::Compactor).await;
     let buyer = Subjects::of(&[Subject::user("buyer").unwrap()]);
-    erase(&world.database, &mut compactor, &world.store, &buyer).await.unwrap();
+    erase(&world.database, &world.store, &BatchOptions::default().reading(), &buyer).await.unwrap();
     remove_outdated_touches(&world.database, &world.store, None).await.unwrap();
     assert_eq!(touches_of(&world, "buyer").await, 0);
     assert_eq!(due(&world).await, [(6, 4, 2)]);

@@ -41,8 +41,7 @@ fn tenth(which: usize) -> Subjects {
 
 /// Returns the clicks that were erased.
 async fn erase_subjects(database: &Database, store: &ArchiveStore, subjects: &Subjects) -> u64 {
-    let mut session = hold(database, AdvisoryLock::Compactor).await;
-    erase(database, &mut session, store, subjects).await.unwrap().clicks
+    erase(database, store, &BatchOptions::default().reading(), subjects).await.unwrap().clicks
 }
 
 /// If this process was started to erase, it does, and this returns true.
@@ -114,7 +113,11 @@ async fn books(world: &World, numbers: &[String]) -> Vec<String> {
 async fn expire_after(world: &World, periods: Periods, days: u64) {
     let mut session = hold(&world.database, AdvisoryLock::Compactor).await;
     let then_ms = SystemClock.now_ms() + days * 24 * HOUR_MS;
-    assert!(!expire(&world.database, &mut session, &world.store, periods, then_ms).await.unwrap());
+    assert!(
+        !expire(&world.database, &mut session, &world.store, &BatchOptions::default().reading(), periods, then_ms)
+            .await
+            .unwrap()
+    );
 }
 
 pub(crate) async fn an_issued_month_stays_the_same_when_a_tenth_of_its_users_are_erased(environment: &Environment) {

@@ -223,8 +223,7 @@ pub(crate) async fn a_rescore_does_not_bill_the_clicks_of_an_erased_fraudster(en
     let (database, store, reviewed) = (&world.database, &world.store, review(&world, &enforcing, day).await);
     assert_eq!(change(&reviewed.unwrap().unwrap()).0, DRIP_CLICKS + 30 + 22);
     let address = clicktally_privacy::Subjects::of(&[clicktally_privacy::Subject::address("192.0.2.7").unwrap()]);
-    let mut session = hold(database, AdvisoryLock::Compactor).await;
-    clicktally_archive::erase(database, &mut session, store, &address).await.unwrap();
+    clicktally_archive::erase(database, store, &BatchOptions::default().reading(), &address).await.unwrap();
     let rescored = rescore(&world, &enforcing, day, true).await.unwrap();
     assert_eq!((rescored.verdicts, rescored.withheld_clicks), (0, 15));
     let thresholds = Thresholds { campaign_clicks_per_minute: 25, ..Thresholds::default() };

@@ -1,5 +1,6 @@
 //! An erasure hides its subjects before any file is rewritten, and PostgreSQL cannot forget it.
 
+use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::search::count_chosen;
 use clicktally_billing_privacy::PrivacyRequests;
 use clicktally_database::privacy::{
@@ -65,7 +66,7 @@ pub(crate) async fn an_erasure_hides_at_once_and_returns_from_the_archive_with_i
 
     let close = async |now_ms| {
         let mut open = open_erasures(database).await.unwrap();
-        requests.count(&mut open).await.unwrap();
+        requests.count(&BatchOptions::default().reading(), &mut open).await.unwrap();
         requests.close(open.remove(0), &requests.own_signer().await.unwrap(), now_ms, Some(now_ms)).await.unwrap();
         find_request(database, &id).await.unwrap().unwrap()
     };

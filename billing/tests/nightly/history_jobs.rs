@@ -1,5 +1,6 @@
 //! What nodes and operators do to an archive, in this process or in one that is killed on the way.
 
+use clicktally_billing::batch::BatchOptions;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
@@ -102,7 +103,7 @@ impl Site {
                 let (key, open) = (requests.secret().await?.subject_key(), open_erasures(database).await?);
                 let subjects = Subjects::new(key, open.iter().flat_map(|(_, hashes)| hashes.iter().copied()));
                 if !open.is_empty() {
-                    erase(database, &mut compactor().await, store, &subjects).await?;
+                    erase(database, store, &BatchOptions::default().reading(), &subjects).await?;
                 }
                 for erasure in open {
                     requests.close(erasure, &requests.own_signer().await?, now_ms, None).await?;
@@ -114,7 +115,15 @@ impl Site {
                     archive_days: (job == Job::ExpireFiles).into(),
                     is_never_billed: false,
                 };
-                expire(database, &mut compactor().await, store, periods, now_ms + 72 * HOUR_MS).await?;
+                expire(
+                    database,
+                    &mut compactor().await,
+                    store,
+                    &BatchOptions::default().reading(),
+                    periods,
+                    now_ms + 72 * HOUR_MS,
+                )
+                .await?;
             }
             Job::Repair | Job::GiveUp | Job::Restore => {
                 let (connection, fetch) = (self.kafka(), FetchBy::default());

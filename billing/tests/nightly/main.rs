@@ -35,6 +35,7 @@ mod history_jobs;
 mod identity_claims;
 mod import_claims;
 mod issue_claims;
+mod lifetime_claims;
 mod listing_claims;
 mod lock_claims;
 mod month_claims;
@@ -210,6 +211,9 @@ const CLAIMS: &[Claim] = claims![
     retention_claims::a_day_of_kolkata_and_its_billed_amount_outlast_their_minutes,
     retention_claims::a_week_of_minutes_is_dropped_whole,
     retention_claims::an_expired_day_gets_its_sums_from_the_batch,
+    lifetime_claims::the_reference_gives_every_table_topic_and_folder_a_bound,
+    lifetime_claims::a_billed_day_is_not_looked_at_again_and_its_details_expire,
+    lifetime_claims::growth_is_the_trend_of_the_last_week,
     class_claims::every_stored_field_has_one_class,
     top_ads_claims::the_lists_of_a_day_are_within_their_bound,
     proof_claims::lost_leaves_are_signed_again_and_no_others_in_their_place,

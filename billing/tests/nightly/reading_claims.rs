@@ -8,7 +8,6 @@ use clicktally_billing::Day;
 use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::trace::{CopyRole, Lineage, TraceTarget, Tracer};
 use clicktally_billing_fraud::{Reviewer, list_page};
-use clicktally_database::AdvisoryLock;
 use clicktally_database::catalog::keep_texts;
 use clicktally_fraud::lists::{ActorKey, Lists};
 use clicktally_fraud::settings::Mode;
@@ -25,7 +24,7 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::billing_claims::{count, run_day};
 use crate::clicks::{HANG_MAX, HOUR_MS, NOON_MS, produce, record};
-use crate::environment::{Environment, World, eventually, hold, partitioner};
+use crate::environment::{Environment, World, eventually, partitioner};
 use crate::fraud_claims::{rescore, reviewer};
 use crate::verdict_claims::Judges;
 
@@ -170,8 +169,7 @@ pub(crate) async fn an_erasure_deletes_no_file_under_a_trace_or_a_list(environme
     let erasing = async {
         let waiting = "SELECT count(*) FROM pg_locks JOIN pg_database ON oid = database WHERE NOT granted AND datname = current_database()";
         eventually("both wait", HANG_MAX, || async { (count(&world, waiting).await == 2).then_some(()) }).await;
-        let mut session = hold(&world.database, AdvisoryLock::Compactor).await;
-        erase(&world.database, &mut session, &world.store, &subjects).await.unwrap();
+        erase(&world.database, &world.store, &BatchOptions::default().reading(), &subjects).await.unwrap();
     };
     let release = async {
         while count_matches(&world.database, &world.store, &subjects, u64::MAX).await.unwrap().matched > 0 {}

@@ -29,7 +29,7 @@ use tokio::process::Command;
 use crate::attribution_claims::{NextDay, archive, click, conversion};
 use crate::billing_claims::{count, finalize_by_override, reconcile_day, set_terms};
 use crate::clicks::{HANG_MAX, HOUR_MS, NOON_MS, produce, record};
-use crate::environment::{Environment, World, child, create_topic, hold, partitioner};
+use crate::environment::{Environment, World, child, create_topic, partitioner};
 use crate::fraud_claims::{VerdictLog, drip};
 use crate::proof_claims::key;
 use crate::report_claims::{DAY, complete_before};
@@ -207,8 +207,9 @@ pub(crate) async fn a_late_click_repeats_few_tasks_and_an_erasure_leaves_no_hash
     };
     assert!(has_hash("latecomer").await);
     let subjects = Subjects::of(&[Subject::user("latecomer").unwrap()]);
-    let mut session = hold(&world.database, AdvisoryLock::Compactor).await;
-    clicktally_archive::erase(&world.database, &mut session, &world.store, &subjects).await.unwrap();
+    clicktally_archive::erase(&world.database, &world.store, &BatchOptions::default().reading(), &subjects)
+        .await
+        .unwrap();
     forget_rewritten(&world.database, &world.store).await.unwrap();
     assert_eq!((has_hash("latecomer").await, has_hash("buyer").await), (false, true));
 }

@@ -88,3 +88,5 @@ mod upgrades;
 mod users_and_costs;
 mod valid_invoices;
 mod voters;
+mod window_expiry;
+mod year;

@@ -130,7 +130,7 @@ run "audits_keep_their_files" {
     condition = alltrue(flatten([for rule in aws_s3_bucket_lifecycle_configuration.main["archive"].rule : [
       for end in rule.noncurrent_version_expiration :
       end.noncurrent_days > aws_db_instance.main.backup_retention_period && contains(["archive/raw/", "archive/verdicts/", "archive/conversions/", "archive/catalogue/"], rule.filter[0].prefix)
-    ] if !contains(["archive/work/", "archive/touches/"], rule.id)]))
+    ] if !contains(["archive/work/", "archive/touches/", "archive/people/"], rule.id)]))
     error_message = "A rule expires versions that a restored database or an audit needs."
   }
 
@@ -159,7 +159,7 @@ run "work_files_do_not_linger" {
   assert {
     condition = toset([for rule in aws_s3_bucket_lifecycle_configuration.main["archive"].rule : rule.filter[0].prefix
       if try(rule.noncurrent_version_expiration[0].noncurrent_days == 1 && rule.expiration[0].expired_object_delete_marker, false)
-    ]) == toset(["archive/work/", "archive/touches/"])
+    ]) == toset(["archive/work/", "archive/touches/", "archive/people/"])
     error_message = "Deleted work files or touches stay for more than a day."
   }
 
@@ -207,7 +207,7 @@ run "executors_exist_only_at_night" {
   assert {
     condition = toset(flatten([for rule in jsondecode(aws_iam_role_policy.executors[0].policy).Statement :
       rule.Resource if length(setintersection(rule.Action, ["s3:PutObject", "s3:DeleteObject"])) > 0
-    ])) == toset(["arn:aws:s3:::mock/archive/work/*", "arn:aws:s3:::mock/archive/touches/*"])
+    ])) == toset(["arn:aws:s3:::mock/archive/work/*", "arn:aws:s3:::mock/archive/touches/*", "arn:aws:s3:::mock/archive/people/*"])
     error_message = "Executors cannot write exactly their own folders."
   }
 

@@ -7,6 +7,8 @@
 //!
 //! Every step is safe to repeat: after step 2, the database counts as one that has survived.
 
+use clicktally_archive::ReportFiles;
+use clicktally_database::reports::cold::note_lost_files;
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
@@ -125,6 +127,13 @@ pub async fn restore(config: &Config, from: &str, scope: Scope, decision: &Decis
         restored_log: Some(first_log),
     };
     note_files(relink(&database, &mut locks[0], &archive, options).await?, &mut restored);
+    let lost = note_lost_files(&ReportFiles::attach(&database, &archive), &[]).await?;
+    if let Some(first) = lost.first() {
+        restored.warnings.push(format!(
+            "the archive lacks the reports by ad of {} days, such as {first}: the nodes count them again from the raw clicks",
+            lost.len()
+        ));
+    }
     if present_log != counted_log {
         restoration::forget_sink_progress(&database).await?;
     }
@@ -228,6 +237,7 @@ async fn open_kafka(config: &Config) -> anyhow::Result<(Arc<KafkaLog>, LogId)> {
         replication: config.log.copies(),
         fetch: config.log.fetch,
     })?;
+    let kafka = kafka.keeping_windows(config.log.window_counts_days);
     kafka.ensure_topics().await.with_context(|| format!("Kafka at {}", config.log.brokers))?;
     let log = kafka.log_id().await?.context("a restore needs Kafka 2.8 or newer, which gives each topic an id")?;
     Ok((Arc::new(kafka), log))

@@ -58,6 +58,12 @@ section! {
         pub topic_prefix: String = String::new(), in TOPIC_PREFIX;
         /// The Kafka client that reads and writes clicks: `direct`, or `librdkafka` for batches older than Kafka 0.11.
         pub fetch: FetchBy = FetchBy::default(), in Fetch;
+        /// Retention of the topic `window_counts`, which nodes give it. A reader that is away for longer loses rows. 0:
+        /// the topic stays as it is, and a new one keeps the newest record of each window for ever.
+        pub window_counts_days: u16 = 0, in 0..=36_500;
+        /// The room that all replicas of the topics may take. An alert fires two weeks before it is used up. 0: what
+        /// the brokers report, from Kafka 3.3 on.
+        pub disk_gib: u32 = 0, in 0..=1 << 30;
         /// Encrypts the connections to the brokers with TLS.
         pub tls: bool = false, in Switch;
         /// The CA certificates for the brokers' certificates, as PEM. Empty: the system's trust store.

@@ -29,6 +29,7 @@ mod section;
 mod source;
 mod stream;
 
+use clicktally_archive::ReadOptions;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -217,6 +218,11 @@ impl Config {
         self.billing.options(self.executor_tls())
     }
 
+    /// For the tasks that erase personal data. They wait for no executor, because those may run only at night.
+    pub fn erasure_options(&self) -> ReadOptions {
+        BillingSection { executors_required: false, ..self.billing.clone() }.options(self.executor_tls()).reading()
+    }
+
     /// Executors trust each other as nodes do.
     pub fn executor_tls(&self) -> Option<ExecutorTls> {
         let ClusterSection { tls_ca, tls_certificate, tls_key, .. } = &self.cluster;
@@ -297,6 +303,11 @@ impl Config {
                 .err()
                 .map(|refusal| refusal.to_string()),
         }
+    }
+
+    /// For how many days the archive keeps personal fields. `None`: for ever.
+    pub fn personal_days(&self) -> Option<u32> {
+        [self.privacy.personal_days, self.privacy.archive_days].into_iter().filter(|days| *days > 0).min()
     }
 
     pub fn archive_periods(&self) -> Periods {

@@ -17,6 +17,8 @@ section! {
         /// connection is encrypted and the certificate checked; `&sslrootcert=FILE` names the CA certificates.
         /// `&password_file=FILE` names a file with the password, which may change while the node runs.
         pub url: String = "postgres://clicktally@127.0.0.1:5432/clicktally".into(), in POSTGRES_URL;
+        /// The room that the database may take on its disk. An alert fires two weeks before it is used up. 0: unknown.
+        pub disk_gib: u32 = 0, in 0..=1 << 30;
     }
 }
 

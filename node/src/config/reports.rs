@@ -26,6 +26,13 @@ section! {
         pub minutes_kept_days: u16 = 90, in KEPT_DAYS_MIN..=KEPT_DAYS_MAX;
         /// Retention of sums by hour and by day.
         pub sums_kept_days: u16 = 1_098, in KEPT_DAYS_MIN..=KEPT_DAYS_MAX;
+        /// The finished days whose rows by ad stay in PostgreSQL. Older ones move to the archive, and back if you raise
+        /// it. Routes and `clicktally query` answer the same; SQL on PostgreSQL sees only these days by ad. 0: all.
+        /// Give every node the same value.
+        pub postgres_days: u16 = 0, in 0..=KEPT_DAYS_MAX;
+        /// Retention of the records that explain a day in detail, such as the differing windows of its reconciliation.
+        /// 0: for ever.
+        pub details_kept_days: u16 = 0, in 0..=KEPT_DAYS_MAX;
     }
 }
 
@@ -41,6 +48,6 @@ impl ReportsSection {
     }
 
     pub fn retention(&self) -> RetentionDays {
-        RetentionDays { minutes: self.minutes_kept_days, sums: self.sums_kept_days }
+        RetentionDays { minutes: self.minutes_kept_days, sums: self.sums_kept_days, in_postgres: self.postgres_days }
     }
 }

@@ -94,7 +94,6 @@ pub async fn attribute_archived(
     let terms = wait_until_terms_exported(database, config.cluster.groups, 0, deadline).await?;
     let mut batch = config.batch_options();
     (batch.max_ahead_ms, batch.progress) = (terms.max_ahead_ms, Arc::clone(progress));
-    let limits = [config.privacy.personal_days, config.privacy.archive_days];
-    let options = AttributionOptions { batch, personal_days: limits.into_iter().filter(|days| *days > 0).min() };
+    let options = AttributionOptions { batch, personal_days: config.personal_days() };
     attribute(database, session, &store, &options, only, clock).await
 }

@@ -1,5 +1,6 @@
 //! Connects to PostgreSQL, and then starts everything that needs it. Counting never waits for any of it.
 
+use super::store_sizes::StoreSizes;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,6 +72,7 @@ pub async fn run(
     scoring.start(&jobs, &config, &database);
     jobs.start(DataQuality::new(database.clone(), config.node.id, Arc::clone(&clock), quality, quality_gauges));
     anomalies::start(&jobs, &config, &database, &groups, &own);
+    jobs.start(StoreSizes { config: config.clone(), database: database.clone(), clock: Arc::clone(&clock) });
     let recorded = requests::run(database.clone(), config.node.id, changes, Arc::clone(&halts), stop.clone());
     tasks.spawn(supervised(Part::RequestLog, &halts, recorded));
     if config.has(Role::Serve) {
@@ -88,6 +90,7 @@ pub async fn run(
         let archiving = Archiving { config, groups, click_log, database, own, clock };
         archive::start(&jobs, &archiving, &mut tasks);
         privacy::start(&jobs, &archiving);
+        reports::start_with_archive(&jobs, &archiving);
         if archiving.config.nightly.schedule().is_some() {
             start_locked(&jobs, &archiving.database, Attribution(archiving.clone()));
         }

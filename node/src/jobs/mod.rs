@@ -15,6 +15,7 @@ pub mod privacy;
 mod quality;
 pub mod regions;
 mod reports;
+mod store_sizes;
 
 pub mod cluster_file;
 pub mod log_topics;

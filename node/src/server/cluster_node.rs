@@ -1,6 +1,7 @@
 //! A node as a process: the cluster member over a real clock, disk, network and log. It adds what only a process has:
 //! HTTP and PostgreSQL.
 
+use clicktally_archive::ReportFiles;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -128,6 +129,7 @@ impl ClusterNode {
         let acquire_timeout = Duration::from_millis(config.reports.deadline_ms);
         let limits = PoolLimits { connections_max: QUERY_CONNECTIONS_MAX, acquire_timeout };
         let database = Database::connect_lazy(&config.postgres.url, limits).context("[postgres] url")?;
+        let database = ReportFiles::attach_at(&database, config.archive_location());
         let threads = |name| ActorThreads::start(name, config.node.actor_threads).context("starting actor threads");
         let seams = Seams {
             clock: Arc::clone(&clock),
@@ -368,7 +370,7 @@ async fn open_log(config: &Config, partitioner: Partitioner) -> anyhow::Result<(
         replication: config.log.copies(),
         fetch: config.log.fetch,
     };
-    let log = KafkaLog::connect(settings)?;
+    let log = KafkaLog::connect(settings)?.keeping_windows(config.log.window_counts_days);
     if config.spool_folder().exists()
         && let Err(error @ LogError::Unavailable(_)) = log.log_id().await
     {

@@ -72,6 +72,13 @@ impl KafkaLog {
         })
     }
 
+    /// `window_counts` is created with this retention, and gets it at each check. 0 changes nothing.
+    #[must_use]
+    pub fn keeping_windows(mut self, days: u16) -> KafkaLog {
+        self.admin.window_days = days;
+        self
+    }
+
     /// Creates the topics that are missing, and checks that a node can count with them.
     ///
     /// # Errors
@@ -89,7 +96,8 @@ impl KafkaLog {
     /// # Errors
     /// [`LogError::Fatal`] names each fault and its fix.
     pub async fn check_topics(&self) -> Result<(), LogError> {
-        fatal_if_any(self.admin.faults().await?.into_iter())
+        fatal_if_any(self.admin.faults().await?.into_iter())?;
+        self.admin.expire_windows().await
     }
 
     /// As [`TopicAdmin::settings`].

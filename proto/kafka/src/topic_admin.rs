@@ -1,5 +1,6 @@
 //! Creates the topics that are missing, and reports what is wrong with those that exist.
 
+use clicktally_proto::click_log::WINDOW_COUNTS;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -27,13 +28,60 @@ pub struct TopicAdmin {
     partitioner: Partitioner,
     replication: Option<i32>,
     describer: Describer,
+    /// The retention of `window_counts`. 0: it is left as it is.
+    pub(crate) window_days: u16,
 }
 
 impl TopicAdmin {
     /// `replication`: the copies of each partition of a new topic. `None`: the brokers' default, and at least 3 on
     /// three brokers or more.
     pub fn new(connection: KafkaConnection, partitioner: Partitioner, replication: Option<i32>) -> TopicAdmin {
-        TopicAdmin { describer: Describer::new(connection.clone()), connection, partitioner, replication }
+        TopicAdmin {
+            describer: Describer::new(connection.clone()),
+            connection,
+            partitioner,
+            replication,
+            window_days: 0,
+        }
+    }
+
+    /// The bytes of all replicas of the topics, and the room for more if the brokers tell. The fullest disk limits that.
+    ///
+    /// # Errors
+    /// A broker does not answer, or this user lacks the right Describe on the cluster.
+    pub async fn sizes(&self) -> Result<(u64, Option<u64>), LogError> {
+        let disks = self.describer.disks(&self.describer.topics(&self.names()).await?).await?;
+        let least_free = disks.iter().map(|(_, free_bytes)| *free_bytes).min().flatten();
+        Ok((
+            disks.iter().map(|(bytes, _)| bytes).sum(),
+            least_free.map(|bytes| bytes.saturating_mul(disks.len() as u64)),
+        ))
+    }
+
+    /// Gives `window_counts` its retention, unless it has it. Needs the right AlterConfigs only then.
+    pub(crate) async fn expire_windows(&self) -> Result<(), LogError> {
+        let (wanted, settings) = (topics::expiring_windows(self.window_days), self.settings().await?);
+        let differs = |found: &Settings| wanted[..2].iter().any(|(key, value)| found.get(*key) != Some(value));
+        if self.window_days == 0 || !settings.get(WINDOW_COUNTS).is_some_and(differs) {
+            return Ok(());
+        }
+        let Some(refusal) = self.describer.set(WINDOW_COUNTS, &wanted).await? else { return Ok(()) };
+        let (name, bootstrap) = (self.connection.topic(WINDOW_COUNTS), self.connection.brokers());
+        Err(LogError::Fatal(format!(
+            "topic {name} does not get the retention of [log] window_counts_days ({refusal}): run kafka-configs.sh \
+             --bootstrap-server {bootstrap} --alter --entity-type topics --entity-name {name} --add-config '{}'",
+            wanted.map(|(key, value)| format!("{key}=[{value}]")).join(",")
+        )))
+    }
+
+    /// The settings of a new topic.
+    fn values(&self, spec: &TopicSpec) -> Vec<(&'static str, String)> {
+        let mut values = spec.values();
+        if spec.name == WINDOW_COUNTS && self.window_days > 0 {
+            values.retain(|(key, _)| *key != "cleanup.policy");
+            values.extend(topics::expiring_windows(self.window_days));
+        }
+        values
     }
 
     /// Costs one small request.
@@ -98,7 +146,7 @@ impl TopicAdmin {
         if missing.is_empty() {
             return Ok(false);
         }
-        let named: Vec<_> = missing.iter().map(|spec| (self.connection.topic(spec.name), spec.values())).collect();
+        let named: Vec<_> = missing.iter().map(|spec| (self.connection.topic(spec.name), self.values(spec))).collect();
         let new = missing.iter().zip(&named).map(|(spec, (name, values))| {
             let topic = NewTopic::new(name, spec.partitions, TopicReplication::Fixed(copies.unwrap_or(-1)));
             values.iter().fold(topic, |topic, (key, value)| topic.set(key, value))
@@ -121,7 +169,8 @@ impl TopicAdmin {
         Ok((described.topics.len() == names.len()).then(|| all.collect()))
     }
 
-    fn names(&self) -> [&'static str; 7] {
+    /// Those of all topics, without the prefix.
+    pub fn names(&self) -> [&'static str; 7] {
         topics::all(self.partitioner, None).map(|spec| spec.name)
     }
 
@@ -160,7 +209,8 @@ impl TopicAdmin {
             format!("{}: correct [log] replication", code.to_string())
         };
         let copies = copies.map(|copies| format!(" --replication-factor {copies}")).unwrap_or_default();
-        let settings: String = spec.values().iter().map(|(key, value)| format!(" --config {key}={value}")).collect();
+        let settings: String =
+            self.values(spec).iter().map(|(key, value)| format!(" --config {key}={value}")).collect();
         format!(
             "cannot create topic {name}: {reason}, or run kafka-topics.sh --bootstrap-server {bootstrap} --create \
              --topic {name} --partitions {}{copies}{settings}",

@@ -20,6 +20,8 @@ pub(crate) fn default_copies(of_brokers: Option<i32>, live_brokers: usize) -> Op
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Needed {
     Exactly(&'static str),
+    /// A new topic gets the first.
+    OneOf(&'static [&'static str]),
     /// `-1` is Kafka's word for no limit.
     AtLeast(u64),
     /// A new topic gets this value, and any other is accepted.
@@ -31,6 +33,7 @@ impl Needed {
     pub(crate) fn value(&self) -> String {
         match self {
             Needed::Exactly(value) => (*value).to_owned(),
+            Needed::OneOf(values) => values[0].to_owned(),
             Needed::AtLeast(number) | Needed::Initially(number) => number.to_string(),
         }
     }
@@ -38,6 +41,7 @@ impl Needed {
     fn allows(&self, found: &str) -> bool {
         match self {
             Needed::Exactly(value) => found == *value,
+            Needed::OneOf(values) => values.contains(&found),
             Needed::AtLeast(least) => found == "-1" || found.parse().is_ok_and(|found: u64| found >= *least),
             Needed::Initially(_) => true,
         }

@@ -73,7 +73,7 @@ pub(super) fn all(partitioner: Partitioner, replication: Option<i32>) -> [TopicS
         settings.push(("message.timestamp.type", Needed::Exactly("LogAppendTime")));
         settings
     };
-    let mut compacted = vec![("cleanup.policy", Needed::Exactly("compact"))];
+    let mut compacted = vec![("cleanup.policy", Needed::OneOf(&["compact", "compact,delete", "delete,compact"]))];
     compacted.extend(in_sync.clone());
     // It has no reader: the stamp is in the acknowledgement.
     let clock = vec![
@@ -90,6 +90,14 @@ pub(super) fn all(partitioner: Partitioner, replication: Option<i32>) -> [TopicS
         TopicSpec { name: QUARANTINE, partitions: QUARANTINE_PARTITIONS, settings: kept_a_week() },
         TopicSpec { name: LOG_CLOCK, partitions: LOG_CLOCK_PARTITIONS, settings: clock },
     ]
+}
+
+/// The settings with which `window_counts` keeps its records for so many days.
+pub(super) fn expiring_windows(days: u16) -> [(&'static str, String); 3] {
+    const DAY_MS: u64 = 86_400_000;
+    // Kafka deletes whole segments.
+    let [retention, segment] = [days, 1].map(|days| (u64::from(days) * DAY_MS).to_string());
+    [("cleanup.policy", "compact,delete".to_owned()), ("retention.ms", retention), ("segment.ms", segment)]
 }
 
 impl TopicSpec {

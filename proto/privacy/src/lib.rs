@@ -2,6 +2,7 @@
 
 pub mod hidden;
 pub mod matched;
+pub mod names;
 pub mod request;
 pub mod subject;
 pub mod subjects;

@@ -16,7 +16,7 @@ pub struct Matched {
 }
 
 /// Counts records for many requests in one pass.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tally {
     /// Records by subject, and by the smaller subjects of the same record. So a request counts a record only once.
     records: BTreeMap<SubjectHash, BTreeMap<Vec<SubjectHash>, u64>>,
@@ -29,6 +29,13 @@ impl Tally {
         subjects.dedup();
         for (place, subject) in subjects.iter().enumerate() {
             *self.records.entry(*subject).or_default().entry(subjects[..place].to_vec()).or_default() += 1;
+        }
+    }
+
+    pub fn merge(&mut self, other: Tally) {
+        for (subject, counts) in other.records {
+            let own = self.records.entry(subject).or_default();
+            counts.into_iter().for_each(|(smaller, count)| *own.entry(smaller).or_default() += count);
         }
     }
 

@@ -6,6 +6,7 @@ use std::hash::Hasher;
 use std::net::{IpAddr, SocketAddr};
 
 use clicktally_proto::click::json_object::JsonObject;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use siphasher::sip128::{Hasher128, SipHasher24};
 
@@ -147,7 +148,7 @@ fn address_of(text: &str) -> Option<IpAddr> {
 }
 
 /// SipHash-2-4 with 128 bits, of a letter for the field and the value. Hashes are stored, so this never changes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SubjectHash(pub [u8; 16]);
 
 /// The hash of a user id that is limited to a source has three parts: 10 bytes of the id's hash, 4 of the source's, and
@@ -159,6 +160,11 @@ const LIMITED_MARK: [u8; 2] = *b"\x00s";
 pub(crate) type LimitedId = [u8; 10];
 
 impl SubjectHash {
+    /// What an index of people knows it by. A limited user id has the same one in every source.
+    pub fn mark(&self) -> u64 {
+        u64::from_le_bytes(std::array::from_fn(|at| self.0[at]))
+    }
+
     /// It is that of a user id in one source.
     pub fn is_limited(&self) -> bool {
         self.limited_id().is_some()
@@ -170,7 +176,7 @@ impl SubjectHash {
 }
 
 /// An installation has one key. It does not print.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubjectKey(pub [u8; 16]);
 
 impl fmt::Debug for SubjectKey {
@@ -192,6 +198,14 @@ impl SubjectKey {
     pub fn hashes(&self, subjects: &[Subject]) -> Vec<SubjectHash> {
         let mut seen = BTreeSet::new();
         subjects.iter().map(|subject| self.hash(subject)).filter(|hash| seen.insert(*hash)).collect()
+    }
+
+    /// Adds the marks of all subjects that [`crate::Subjects::found`] may find in these fields.
+    pub fn add_marks(&self, user_id: &[u8], ip_address: &[u8], marks: &mut Vec<u64>) {
+        if !user_id.is_empty() {
+            marks.extend([self.of_user(user_id), self.of(b'l', user_id.trim_ascii())].map(|hash| hash.mark()));
+        }
+        marks.extend(addresses_in(ip_address).map(|address| self.of_address(address).mark()));
     }
 
     pub(crate) fn limited_id(&self, user_id: &[u8]) -> LimitedId {

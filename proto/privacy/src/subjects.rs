@@ -2,13 +2,10 @@
 
 use std::fmt;
 
-use clicktally_proto::limits::USER_ID_BYTES_MAX;
+use crate::names::{each_name_in_bytes, each_name_in_text};
 use foldhash::{HashMap, HashSet};
 
 use crate::subject::{LimitedId, Subject, SubjectHash, SubjectKey, addresses_in};
-
-/// The tags of `user_id` and `ip_address` in a Protobuf click.
-const TAGS: [u8; 2] = [8 << 3 | 2, 9 << 3 | 2];
 
 #[derive(Clone, Default)]
 pub struct Subjects {
@@ -87,71 +84,31 @@ impl Subjects {
         !self.found_in_bytes(raw).is_empty()
     }
 
-    /// The subjects that bytes of unknown form name: as a word, as a JSON string, or as a field of a Protobuf click.
+    /// The subjects among [`each_name_in_bytes`].
     pub fn found_in_bytes(&self, raw: &[u8]) -> Vec<SubjectHash> {
         let mut found = Vec::new();
-        if self.is_empty() {
-            return found;
-        }
-        let mut test = |value: &[u8]| found.extend(self.found("", value, value));
-        for word in raw.split(|byte| *byte <= b' ' || b"\"',;=&?(){}[]<>|".contains(byte)) {
-            test(word);
-            for part in word.split(|byte| b":/\\".contains(byte)).chain([word]) {
-                let bare = without_punctuation(part);
-                if part.len() < word.len() {
-                    test(part);
-                }
-                if bare.len() < part.len() {
-                    test(bare);
-                }
-            }
-        }
-        for (at, byte) in raw.iter().enumerate() {
-            if *byte == b'"' && (at == 0 || raw[at - 1] != b'\\') {
-                if let Some(Ok(text)) = serde_json::Deserializer::from_slice(&raw[at..]).into_iter::<String>().next() {
-                    test(text.as_bytes());
-                }
-            } else if TAGS.contains(byte)
-                && let Some(value) = with_length(&raw[at + 1..])
-            {
-                test(value);
-            }
+        if !self.is_empty() {
+            each_name_in_bytes(raw, &mut |user_id, address| found.extend(self.found("", user_id, address)));
         }
         found
     }
 
-    /// The subjects that a short free text names: wherever no letter or digit continues them. So a subject may itself
-    /// hold blanks and punctuation. A code such as `data_centre` is one word.
+    /// The subjects among [`each_name_in_text`].
     pub fn found_in_text(&self, text: &str) -> Vec<SubjectHash> {
-        let bytes = text.as_bytes();
-        if bytes.iter().all(|byte| byte.is_ascii_lowercase() || *byte == b'_') {
-            return self.found("", bytes, b"").collect();
-        }
-        let is_edge = |byte: Option<&u8>| !byte.is_some_and(u8::is_ascii_alphanumeric);
-        let mut found = self.found_in_bytes(bytes);
-        for (from, _) in text.char_indices().filter(|(from, _)| is_edge(bytes[..*from].last())) {
-            let ends = from + 1..=bytes.len().min(from + USER_ID_BYTES_MAX);
-            for to in ends.filter(|to| text.is_char_boundary(*to) && is_edge(bytes.get(*to))) {
-                let span = &bytes[from..to];
-                found.extend(self.found("", span, if span.contains(&b' ') { &[] } else { span }));
-            }
-        }
+        let mut found = Vec::new();
+        each_name_in_text(text, &mut |user_id, address| found.extend(self.found("", user_id, address)));
         found
     }
-}
 
-fn without_punctuation(word: &[u8]) -> &[u8] {
-    let from = word.iter().take_while(|byte| byte.is_ascii_punctuation()).count();
-    let behind = word[from..].iter().rev().take_while(|byte| byte.is_ascii_punctuation()).count();
-    &word[from..word.len() - behind]
-}
+    pub fn key(&self) -> SubjectKey {
+        self.key
+    }
 
-/// The value behind a Protobuf length below 1,024.
-fn with_length(bytes: &[u8]) -> Option<&[u8]> {
-    match bytes {
-        [length @ 0..0x80, rest @ ..] => rest.get(..usize::from(*length)),
-        [low, high @ 0..8, rest @ ..] => rest.get(..usize::from(low & 0x7f) | usize::from(*high) << 7),
-        _ => None,
+    /// In order.
+    pub fn hashes(&self) -> Vec<SubjectHash> {
+        let mut hashes = Vec::from_iter(self.hashes.iter().copied());
+        hashes.sort_unstable();
+        hashes
     }
 }
 

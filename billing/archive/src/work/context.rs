@@ -1,7 +1,9 @@
 //! What a running task reads and writes through. Every call blocks.
 
+use object_store::ObjectStoreExt;
 use std::any::Any;
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -25,6 +27,9 @@ const KEY_BYTES_MIN: usize = 64 << 20;
 const OBJECT_BYTES_MIN: usize = 1 << 20;
 /// A file is read ahead while the files in flight have fewer bytes.
 const READ_AHEAD_BYTES: u64 = 16 << 20;
+
+/// Ranges that are so close are read in one request.
+const RANGE_GAP_BYTES: u64 = 4 << 10;
 
 type Done = Result<(), ArchiveError>;
 
@@ -190,7 +195,7 @@ impl<'a> Context<'a> {
     fn write_outputs(&mut self) -> Done {
         let (content, ending, pieces) = object_of(std::mem::take(&mut self.outputs.0), &self.starts);
         if !pieces.is_empty() {
-            let object = format!("{}.{ending}", self.job.name);
+            let object = self.own_name(&ending);
             self.put(&object, content)?;
             self.receipt.objects.push((object, pieces));
         }
@@ -202,7 +207,12 @@ impl<'a> Context<'a> {
         self.store.put_work(name, content)
     }
 
-    /// Writes a file outside `work/`.
+    /// A name that is deleted with the task's objects.
+    pub fn own_name(&self, ending: &str) -> String {
+        format!("{}.{ending}", self.job.name)
+    }
+
+    /// Writes a file durably, also outside `work/`.
     ///
     /// # Errors
     /// `Store`; `Folder`.
@@ -219,6 +229,26 @@ impl<'a> Context<'a> {
         let content = self.block_on(self.store.read_if_present(name))?;
         self.receipt.bytes_read += content.as_ref().map_or(0, Bytes::len) as u64;
         Ok(content)
+    }
+
+    /// Parts of such a file. One that reaches beyond its end is cut. `None`: the file is gone, or too short.
+    ///
+    /// # Errors
+    /// `Store`.
+    pub fn read_ranges(&mut self, name: &str, ranges: &[Range<usize>]) -> Result<Option<Vec<Bytes>>, ArchiveError> {
+        let (objects, path) = (self.store.objects(), self.store.path(name));
+        let ranges = Vec::from_iter(ranges.iter().map(|range| range.start as u64..range.end as u64));
+        let read = |range| objects.get_range(&path, range);
+        match self.block_on(object_store::coalesce_ranges(&ranges, read, RANGE_GAP_BYTES)) {
+            Ok(parts) => {
+                self.receipt.bytes_read += parts.iter().map(|part| part.len() as u64).sum::<u64>();
+                Ok(Some(parts))
+            }
+            Err(error) => match self.block_on(self.store.size(name))? {
+                Some(bytes) if ranges.iter().all(|range| range.end <= bytes) => Err(error.into()),
+                _ => Ok(None),
+            },
+        }
     }
 
     /// A run that has ended no longer holds off an erasure, so its tasks write nothing more.

@@ -21,7 +21,7 @@ mod shuffle;
 mod sweep;
 
 pub use context::Context;
-pub use objects::{WORK_BYTES_PER_CLICK, WORK_FOLDER};
+pub use objects::{WORK_BYTES_PER_CLICK, WORK_FOLDER, disk_bytes};
 pub use options::{Executors, ReadOptions, Verified};
 pub use progress::{Progress, Step};
 pub use session::Work;

@@ -146,9 +146,14 @@ impl ArchiveStore {
         forget.await.err().unwrap_or(error)
     }
 
-    pub(super) async fn remove_all(&self, names: Vec<String>) -> Result<(), ArchiveError> {
+    pub(crate) async fn remove_all(&self, names: Vec<String>) -> Result<(), ArchiveError> {
         let names = futures::stream::iter(names.into_iter().map(Ok));
         names.try_for_each_concurrent(READS_AT_ONCE, |name| async move { self.remove(&name).await }).await
+    }
+
+    /// `None` for a bucket.
+    pub fn free_bytes(&self) -> Option<u64> {
+        disk_bytes(self.folder()?).map(|(_, free_bytes)| free_bytes)
     }
 
     /// A bucket always has room.
@@ -156,15 +161,19 @@ impl ArchiveStore {
     /// # Errors
     /// `NoRoom`.
     pub fn require_room(&self, needed_bytes: u64) -> Result<(), ArchiveError> {
-        let Some(disk) = self.folder().and_then(|folder| nix::sys::statvfs::statvfs(folder).ok()) else {
-            return Ok(());
-        };
-        #[allow(clippy::useless_conversion)] // The types differ between platforms.
-        let free_bytes = u64::from(disk.blocks_available()).saturating_mul(disk.fragment_size().into());
+        let free_bytes = self.free_bytes().unwrap_or(u64::MAX);
         if needed_bytes > free_bytes {
             let (needed_mib, free_mib) = (needed_bytes.div_ceil(1 << 20), free_bytes >> 20);
             return Err(ArchiveError::NoRoom { folder: self.location().to_owned(), needed_mib, free_mib });
         }
         Ok(())
     }
+}
+
+/// The used and the available bytes of the disk that has this folder. `None`: the system does not tell.
+#[allow(clippy::useless_conversion)] // The types differ between platforms.
+pub fn disk_bytes(folder: &std::path::Path) -> Option<(u64, u64)> {
+    let disk = nix::sys::statvfs::statvfs(folder).ok()?;
+    let bytes = |blocks: u64| blocks.saturating_mul(disk.fragment_size().into());
+    Some((bytes(disk.blocks().saturating_sub(disk.blocks_free()).into()), bytes(disk.blocks_available().into())))
 }

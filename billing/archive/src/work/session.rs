@@ -1,5 +1,6 @@
 //! The coordinator's side: it runs stages, and reads what they wrote.
 
+use crate::report_files::ReportFiles;
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,7 +43,7 @@ impl Work {
         Ok(Work {
             lease: database.hold_work().await?.into(),
             worker: Worker::new(store.clone(), options.shards_at_once, None),
-            database: database.clone(),
+            database: ReportFiles::attach(database, store),
             store: store.clone(),
             options,
             packed: Default::default(),

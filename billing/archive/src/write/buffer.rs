@@ -161,7 +161,7 @@ impl ShardBuffer {
 }
 
 /// Arrivals no calendar knows are filed under 1970: the time is the broker's, and a file must have a name.
-pub(super) fn hour_of(arrival_ms: UnixMillis) -> DateTime<Utc> {
+pub(crate) fn hour_of(arrival_ms: UnixMillis) -> DateTime<Utc> {
     i64::try_from(arrival_ms)
         .ok()
         .and_then(DateTime::from_timestamp_millis)

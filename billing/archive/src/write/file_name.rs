@@ -67,7 +67,7 @@ pub(super) fn stem_of(file: &str) -> Option<(&str, u64)> {
 }
 
 /// `sha256` is that of the successor.
-pub(super) fn successor_name(file: &str, sha256: &str) -> String {
+pub(crate) fn successor_name(file: &str, sha256: &str) -> String {
     let (stem, version) = stem_of(file).unwrap_or((file, 0));
     let of_content = u64::from_str_radix(&sha256[..8], 16).unwrap_or(0) % VERSIONS_PER_REWRITE;
     format!("{stem}.r{}.parquet", (version / VERSIONS_PER_REWRITE + 1) * VERSIONS_PER_REWRITE + of_content)

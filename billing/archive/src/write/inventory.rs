@@ -65,7 +65,7 @@ pub async fn remove_orphans(database: &Database, store: &ArchiveStore) -> Result
 }
 
 /// Returns the leftovers, which stay. `session` is the compactor's.
-pub(super) async fn delete_orphans(
+pub(crate) async fn delete_orphans(
     database: &Database,
     session: &mut LockSession,
     store: &ArchiveStore,

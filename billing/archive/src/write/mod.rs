@@ -11,7 +11,6 @@
 mod archiver;
 mod buffer;
 mod compaction;
-mod erasure;
 mod fetcher;
 mod file_life;
 mod file_name;
@@ -26,9 +25,11 @@ mod verify;
 mod write_file;
 
 pub use archiver::Archiver;
+pub(crate) use buffer::hour_of;
 pub use compaction::{Compaction, compact_next, remove_replaced};
-pub use erasure::{Erased, Matches, Periods, count_matches, erase, expire, mark_expired};
+pub(crate) use file_name::successor_name;
 pub use importer::{Imported, Importer};
+pub(crate) use inventory::delete_orphans;
 pub use inventory::remove_orphans;
 pub use offsets::{
     log_end_offsets, lost_offsets, show_lag, verdict_end_offsets, wait_for_conversions, wait_until_archived,

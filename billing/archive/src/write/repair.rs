@@ -1,6 +1,8 @@
 //! What an operator does about lost and damaged files.
 
+use crate::report_files::ReportFiles;
 use clicktally_database::billing::known_files::{Life, known_files};
+use clicktally_database::reports::cold::{current_files, note_lost_files};
 use clicktally_database::{AdvisoryLock, Database};
 
 use super::inventory::delete_orphans;
@@ -22,7 +24,8 @@ pub async fn repair<'a>(
 ) -> Result<Relinked, ArchiveError> {
     let mut session = database.lock(AdvisoryLock::Compactor).await?;
     let known = if options.damaged.is_empty() { Vec::new() } else { known_files(database).await? };
-    for file in options.damaged {
+    let is_report = |file: &&String| file.starts_with("reports/");
+    for file in options.damaged.iter().filter(|file| !is_report(file)) {
         let named = known.iter().find(|known| known.file.file == *file && known.life != Life::Expired);
         let Some(named) = named else { return Err(ArchiveError::NotDamaged { file: file.clone() }) };
         fault_of(store, &named.file).await?.ok_or_else(|| ArchiveError::NotDamaged { file: file.clone() })?;
@@ -36,6 +39,16 @@ pub async fn repair<'a>(
         } else if !relinked.missing.contains(&leftover) {
             relinked.missing.push(leftover);
         }
+    }
+    let mut damaged = current_files(database).await?;
+    damaged.retain(|copy| options.damaged.contains(&copy.file));
+    for copy in &damaged {
+        if store.size(&copy.file).await?.is_some() && store.sha256(&copy.file).await? == copy.sha256 {
+            return Err(ArchiveError::NotDamaged { file: copy.file.clone() });
+        }
+    }
+    for day in note_lost_files(&ReportFiles::attach(database, store), options.damaged).await? {
+        tracing::warn!(%day, "the reports of this day have lost a file: a node counts it again from the raw clicks");
     }
     Ok(relinked)
 }

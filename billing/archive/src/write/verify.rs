@@ -4,6 +4,7 @@ use clicktally_archive_file::{FileFacts, inspect};
 use clicktally_database::Database;
 use clicktally_database::billing::ManifestFile;
 use clicktally_database::billing::known_files::{KnownFile, Life};
+use clicktally_database::reports::cold::current_files;
 use serde::Serialize;
 
 use super::file_life::Unnamed;
@@ -63,6 +64,13 @@ pub async fn verify_archive(database: &Database, store: &ArchiveStore) -> Result
             }
             found.faults.extend(faults.into_iter().map(|fault| ArchiveFault { file: file.file.clone(), fault }));
         }
+    }
+    for copy in current_files(database).await? {
+        let fault = match store.size(&copy.file).await? {
+            None => Some(GONE),
+            Some(_) => (store.sha256(&copy.file).await? != copy.sha256).then_some("it differs from its hash"),
+        };
+        found.faults.extend(fault.map(|fault| ArchiveFault { file: copy.file, fault: fault.to_owned() }));
     }
     let unlisted = |file| ArchiveFault { file, fault: "it has records that the manifest lacks".to_owned() };
     found.faults.extend(inventory.unnamed(&[Unnamed::Leftover]).into_iter().map(unlisted));

@@ -1,7 +1,10 @@
 //! What reports and books hold about one click.
 
+use crate::binary_copy::Fields;
+use crate::reports::cold::{CountsRow, Kind, Selection, cold_days};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::event_time::Minute;
+use futures::TryStreamExt;
 use sqlx::Row;
 
 use crate::column::{from_bigint, to_timestamp};
@@ -27,6 +30,7 @@ pub struct ClickFacts {
 /// # Errors
 /// `Sql`; `OutOfRange`.
 pub async fn click_facts(database: &Database, click: &Click, day: Day) -> Result<ClickFacts, DatabaseError> {
+    let mut t = database.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY").await?;
     let row = sqlx::query(
         "SELECT (SELECT log_offset FROM reports.late_click WHERE click_id = $1 AND campaign_id = $2),
             (SELECT state FROM reports.ad_minute WHERE minute = $4 AND ad_id = $3 AND campaign_id = $2
@@ -42,17 +46,33 @@ pub async fn click_facts(database: &Database, click: &Click, day: Day) -> Result
     .bind(click.ad_id.cast_signed())
     .bind(to_timestamp(Minute::of(click.event_time_ms).start_ms())?)
     .bind(day.date())
-    .fetch_one(database.pool())
+    .fetch_one(&mut *t)
     .await?;
     let late_offset: Option<i64> = row.try_get(0)?;
-    Ok(ClickFacts {
+    let mut facts = ClickFacts {
         late_offset: late_offset.map(|offset| from_bigint(offset, "log offset")).transpose()?,
         window_state: row.try_get(1)?,
         is_expired: row.try_get(2)?,
         final_revisions: row.try_get(3)?,
         has_draft: row.try_get(4)?,
         is_capped: row.try_get(5)?,
-    })
+    };
+    let minute = Minute::of(click.event_time_ms);
+    let minutes = [minute..Minute(minute.0 + 1)];
+    let cold = if facts.is_expired { Vec::new() } else { cold_days(&mut t, &minutes[0]).await? };
+    let window =
+        Selection::of(&mut t, database, &cold, &minutes, (Some(&[click.campaign_id]), Some(click.ad_id))).await?;
+    let rows: Vec<u8> = window.read(&mut t, database, Kind::Minute).await?.try_concat().await?;
+    let states = Fields::of_tuples(&rows).map(|fields| Ok(CountsRow::of(fields, Kind::Minute)?.state));
+    let states = states.collect::<Result<Vec<&str>, DatabaseError>>()?;
+    if let Some(least) = states.into_iter().min_by_key(|state| (*state == "final", *state)) {
+        facts.window_state = Some(least.to_owned());
+    }
+    let late: Vec<u8> = window.read(&mut t, database, Kind::LateClick).await?.try_concat().await?;
+    let mut late = Fields::of_tuples(&late).map(|mut fields| [(); 5].map(|()| fields.bigint().cast_unsigned()));
+    facts.late_offset =
+        late.find_map(|[.., id, offset]| (id == click.click_id).then_some(offset)).or(facts.late_offset);
+    Ok(facts)
 }
 
 /// The number under which a daily document is issued. `None`: it is on no invoice, or only on a void one.

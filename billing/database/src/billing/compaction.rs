@@ -98,9 +98,15 @@ pub async fn forget_replaced(session: &mut LockSession, after: Duration) -> Resu
     let mut transaction = session.connection().begin().await?;
     // A run names its files under this lock.
     lock_in_transaction(&mut transaction, AdvisoryLock::Billing).await?;
+    // A run comes after the arrival of its files. The week allows for a clock that was wrong.
     let mut forgotten: Vec<(String, String, Option<i64>)> = sqlx::query_as(
-        "DELETE FROM billing.replaced_file part WHERE replaced_at <= now() - make_interval(secs => $1)
-            AND NOT EXISTS (SELECT FROM billing.run_file WHERE first_file = billing.first_name(file))
+        "WITH due AS (
+            SELECT file, hour FROM billing.replaced_file WHERE NOT is_kept AND replaced_at <= now() - make_interval(secs => $1)),
+         named AS (
+            SELECT file, bool_or(state = 'final') AS is_final FROM due JOIN billing.run_file ON first_file = billing.first_name(file)
+            WHERE computed_at >= (SELECT min(hour) FROM due) - interval '168 hours' GROUP BY file),
+         kept AS (UPDATE billing.replaced_file SET is_kept = true WHERE file IN (SELECT file FROM named WHERE is_final))
+         DELETE FROM billing.replaced_file part WHERE file IN (SELECT file FROM due EXCEPT SELECT file FROM named)
          RETURNING replaced_by, file, (SELECT bytes FROM billing.stored_file WHERE file = part.replaced_by)",
     )
     .bind(after.as_secs_f64())

@@ -194,13 +194,24 @@ impl DayReplacement {
     /// # Errors
     /// `Sql`; `Currency`; `Damaged` for a sum below zero, because that would raise the campaign's budget.
     pub async fn billed_on_other_days(&mut self) -> Result<BilledByCampaign, DatabaseError> {
+        // Earlier days are not read: they bill the final total, less what is final from this day on, and their drafts.
         let rows = sqlx::query(
-            "SELECT campaign_id, currency::text AS currency, day > $1 AS is_later,
-                CASE WHEN day > $1 THEN day END AS later_day, CASE WHEN day > $1 THEN terms_revision END AS later_revision,
-                sum(line.amount_micros)::bigint AS amount_micros
-             FROM billing.invoice_line line JOIN billing.invoice USING (invoice_id)
-             WHERE day <> $1 AND campaign_id IN (SELECT campaign_id FROM pg_temp.batch_campaign)
-             GROUP BY campaign_id, currency, is_later, later_day, later_revision
+            "WITH line AS (
+                SELECT campaign_id, currency, day, state, terms_revision, line.amount_micros
+                FROM billing.invoice, LATERAL (SELECT * FROM billing.invoice_line WHERE invoice_id = invoice.invoice_id OFFSET 0) line
+                WHERE day >= $1 OR state = 'draft')
+             SELECT campaign_id, currency::text AS currency, later_day IS NOT NULL AS is_later, later_revision,
+                sum(amount_micros)::bigint AS amount_micros
+             FROM (
+                SELECT campaign_id, currency, NULL::date, NULL::bigint, amount_micros FROM billing.billed_total
+                UNION ALL
+                SELECT campaign_id, currency, NULL, NULL, CASE state WHEN 'final' THEN -amount_micros ELSE amount_micros END
+                FROM line WHERE state = 'final' OR day < $1
+                UNION ALL
+                SELECT campaign_id, currency, day, terms_revision, amount_micros FROM line WHERE day > $1
+             ) part (campaign_id, currency, later_day, later_revision, amount_micros)
+             WHERE campaign_id IN (SELECT campaign_id FROM pg_temp.batch_campaign)
+             GROUP BY campaign_id, currency, later_day, later_revision
              ORDER BY later_day, later_revision",
         )
         .bind(self.day.date())

@@ -136,9 +136,11 @@ pub async fn relink_files(
             "it keeps its offsets"
         );
         // The triggers know only files that continue a shard or merge others.
-        sqlx::raw_sql("ALTER TABLE billing.archive_manifest DISABLE TRIGGER USER").execute(&mut *transaction).await?;
+        let unguarded = "ALTER TABLE billing.archive_manifest DISABLE TRIGGER contiguous, DISABLE TRIGGER replaced";
+        sqlx::raw_sql(unguarded).execute(&mut *transaction).await?;
         // A run that has read the file needs it for its proofs. So it is remembered, and may return.
         let leave = "WITH listed AS (DELETE FROM billing.archive_manifest WHERE file = $1 RETURNING *),
+                changed AS (INSERT INTO billing.changed_day SELECT unnest(event_days) FROM listed),
                 billed AS (
                     INSERT INTO billing.replaced_file SELECT *, $2 FROM listed
                     WHERE billing.first_name(file) IN (SELECT first_file FROM billing.run_file) RETURNING file),

@@ -163,8 +163,15 @@ async fn offsets_in(
     stream: ArchivedStream,
     log_generation: u32,
 ) -> Result<BTreeMap<ShardId, u64>, DatabaseError> {
-    let sql = "SELECT shard, max(offset_to) AS offset_to FROM billing.archive_manifest
-         WHERE stream = $1 AND log_generation = $2 GROUP BY shard";
+    // It steps from the last file of one shard to that of the one before, so it reads no history.
+    let sql = "WITH RECURSIVE last AS (
+            SELECT 65536 AS shard, NULL::bigint AS offset_to
+            UNION ALL
+            SELECT before.* FROM last, LATERAL (
+                SELECT shard, offset_to FROM billing.archive_manifest
+                WHERE stream = $1 AND log_generation = $2 AND shard < last.shard
+                ORDER BY shard DESC, offset_to DESC LIMIT 1) before)
+        SELECT * FROM last WHERE offset_to IS NOT NULL";
     sqlx::query(sql)
         .bind(stream.as_str())
         .bind(generation_to_integer(log_generation)?)
@@ -182,9 +189,7 @@ async fn offsets_in(
 /// `Sql`.
 pub async fn archived_days(database: &Database) -> Result<Vec<Day>, DatabaseError> {
     let days: Vec<NaiveDate> = sqlx::query_scalar(
-        "SELECT DISTINCT archived.day FROM billing.archive_manifest, unnest(event_days) AS archived (day)
-         WHERE (stream = 'clicks' OR archived.day <= (hour AT TIME ZONE 'UTC')::date + 1)
-            AND stream <> 'conversions' AND archived.day NOT IN (TABLE billing.expired_day) ORDER BY archived.day",
+        "SELECT day FROM billing.archived_day WHERE day NOT IN (TABLE billing.expired_day) ORDER BY day",
     )
     .fetch_all(database.pool())
     .await?;

@@ -87,22 +87,33 @@ impl Night {
 /// # Errors
 /// `Sql`.
 pub async fn days_to_bill(database: &Database, today: Day) -> Result<Vec<Day>, DatabaseError> {
-    // The files of the manifest meet those of the runs in a group. A join could compare each with each.
+    // Only days whose files have changed are looked at. Those that turn out billed are forgotten: a file that this
+    // snapshot lacks brings a row that it lacks too. Files meet those of the runs in a group, because a join could
+    // compare each with each.
     let days: Vec<NaiveDate> = sqlx::query_scalar(
-        "WITH run AS (
-            SELECT DISTINCT ON (day) day, files FROM billing.batch_run WHERE state = 'final' ORDER BY day, revision DESC),
+        "WITH changed AS (SELECT DISTINCT day FROM billing.changed_day WHERE day < $1),
+         run AS (
+            SELECT DISTINCT ON (day) day, files FROM billing.batch_run
+            WHERE state = 'final' AND day = ANY (ARRAY(TABLE changed)) ORDER BY day, revision DESC),
          listed AS (
             SELECT unnest(event_days) AS day, billing.first_name(file) AS name, false AS is_read,
                 CASE WHEN given_up_by IS NULL
                     THEN NOT EXISTS (SELECT FROM billing.uncounted_file WHERE file = manifest.file) END AS is_counted
             FROM billing.archive_manifest manifest LEFT JOIN billing.expired_file USING (file)
-            WHERE stream <> 'conversions' AND (expired_at IS NULL OR given_up_by IS NOT NULL)
+            WHERE event_days && ARRAY(TABLE changed) AND stream <> 'conversions'
+                AND (expired_at IS NULL OR given_up_by IS NOT NULL)
             UNION ALL
-            SELECT day, unnest(files), true, NULL FROM run)
-         SELECT DISTINCT day FROM listed WHERE day < $1 AND day NOT IN (TABLE billing.expired_day) GROUP BY day, name
-         HAVING day NOT IN (SELECT day FROM run)
-            OR CASE WHEN bool_or(is_read) THEN bool_or(NOT is_counted) ELSE bool_or(is_counted) END
-         ORDER BY day",
+            SELECT day, unnest(files), true, NULL FROM run),
+         due AS (
+            SELECT DISTINCT day FROM listed WHERE day IN (TABLE changed) AND day NOT IN (TABLE billing.expired_day)
+            GROUP BY day, name
+            HAVING day NOT IN (SELECT day FROM run)
+                OR CASE WHEN bool_or(is_read) THEN bool_or(NOT is_counted) ELSE bool_or(is_counted) END),
+         billed AS (
+            DELETE FROM billing.changed_day WHERE ctid = ANY (ARRAY(
+                SELECT ctid FROM billing.changed_day WHERE day < $1 AND day NOT IN (TABLE due)
+                    AND day NOT IN (SELECT day FROM billing.batch_run WHERE state = 'draft') FOR UPDATE SKIP LOCKED)))
+         SELECT day FROM due ORDER BY day",
     )
     .bind(today.date())
     .fetch_all(database.pool())

@@ -97,11 +97,10 @@ fn day_of(row: &PgRow) -> Result<ReconciledDay, DatabaseError> {
 /// # Errors
 /// `Sql`; `OutOfRange`.
 pub async fn differing_clicks(database: &Database, day: Day) -> Result<Vec<(String, String, u64)>, DatabaseError> {
-    let rows: Vec<(String, String, i64)> = sqlx::query_as(
-        "SELECT scope, cause, sum(abs(clicks))::bigint FROM billing.reconciliation WHERE day = $1 GROUP BY scope, cause",
-    )
-    .bind(day.date())
-    .fetch_all(database.pool())
-    .await?;
+    let rows: Vec<(String, String, i64)> =
+        sqlx::query_as("SELECT scope, cause, differing_clicks FROM billing.reconciliation_sum WHERE day = $1")
+            .bind(day.date())
+            .fetch_all(database.pool())
+            .await?;
     rows.into_iter().map(|(scope, cause, clicks)| Ok((scope, cause, from_bigint(clicks, "clicks")?))).collect()
 }

@@ -102,7 +102,10 @@ pub async fn final_windows(
     let mut windows = Vec::new();
     for (since_ms, limit) in [(day.end_ms(), Some(LATER_ROWS)), (day.start_ms(), None)] {
         let newest = "SELECT campaign_id, max(minute)
-            FROM (SELECT campaign_id, minute FROM reports.ad_minute WHERE state = 'final' AND minute >= $1 LIMIT $2) final
+            FROM ((SELECT campaign_id, minute FROM reports.ad_minute WHERE state = 'final' AND minute >= $1 LIMIT $2)
+                UNION ALL (SELECT campaign_id, begins FROM reports.campaign_day WHERE begins = ANY (ARRAY(
+                    SELECT day::timestamp AT TIME ZONE 'UTC' FROM reports.copied_day
+                    WHERE is_cold AND day >= $1 AT TIME ZONE 'UTC')) LIMIT $2)) final
             GROUP BY campaign_id";
         let rows: Vec<(i64, DateTime<Utc>)> =
             sqlx::query_as(newest).bind(to_timestamp(since_ms)?).bind(limit).fetch_all(database.pool()).await?;
@@ -131,6 +134,7 @@ impl Reconciliation {
     pub async fn begin(database: &Database, day: Day) -> Result<Reconciliation, DatabaseError> {
         let mut t = database.pool().begin().await?;
         lock_in_transaction(&mut t, AdvisoryLock::DayRows).await?;
+        sqlx::query("DELETE FROM billing.reconciled_cause WHERE day = $1").bind(day.date()).execute(&mut *t).await?;
         let differences = DayRows::begin(&mut t, DIFFERENCES, format!("day = '{day}'")).await?;
         Ok(Reconciliation { t, day, differences })
     }
@@ -205,8 +209,7 @@ pub async fn differences_by_cause(database: &Database, day: Day) -> Result<Optio
         return Ok(None);
     }
     let totals = sqlx::query_as(
-        "SELECT scope, cause, count(*) AS rows, sum(clicks)::bigint AS clicks FROM billing.reconciliation \
-         WHERE day = $1 GROUP BY scope, cause ORDER BY scope, cause",
+        "SELECT scope, cause, rows, clicks FROM billing.reconciliation_sum WHERE day = $1 ORDER BY scope, cause",
     )
     .bind(day.date())
     .fetch_all(database.pool())

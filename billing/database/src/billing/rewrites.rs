@@ -3,6 +3,7 @@
 //! Promises: a successor takes the place of its file in every table at once. Runs keep the first name and hash.
 
 use chrono::{DateTime, Utc};
+use sqlx::postgres::PgRow;
 use sqlx::{Connection, Row};
 
 use super::compaction::Successor;
@@ -34,13 +35,29 @@ pub async fn rewritable_files(
          FROM billing.stored_file stored LEFT JOIN billing.rewritten_file USING (file)
          WHERE $1::timestamptz IS NULL OR (hour < $1 AND is_anonymous IS NOT TRUE) ORDER BY hour DESC, file",
     );
-    let rows = rows.bind(expiring_before).fetch_all(database.pool()).await?;
+    rewritable_of(&rows.bind(expiring_before).fetch_all(database.pool()).await?)
+}
+
+fn rewritable_of(rows: &[PgRow]) -> Result<Vec<RewritableFile>, DatabaseError> {
     let mut files = Vec::new();
-    for (file, row) in files_of(&rows)?.into_iter().zip(&rows) {
+    for (file, row) in files_of(rows)?.into_iter().zip(rows) {
         let (is_replaced, is_anonymous) = (row.try_get("is_replaced")?, row.try_get("is_anonymous")?);
         files.push(RewritableFile { file, is_replaced, is_anonymous });
     }
     Ok(files)
+}
+
+/// Those of the named files that are stored.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn rewritable_among(database: &Database, names: &[String]) -> Result<Vec<RewritableFile>, DatabaseError> {
+    let rows = sqlx::query(
+        "SELECT stored.*, is_anonymous IS TRUE AS is_anonymous FROM billing.stored_file stored
+         LEFT JOIN billing.rewritten_file rewritten ON first_file = billing.first_name(stored.file) AND rewritten.file = stored.file
+         WHERE stored.file = ANY ($1) ORDER BY stored.file",
+    );
+    rewritable_of(&rows.bind(names).fetch_all(database.pool()).await?)
 }
 
 /// Puts the successor in the place of the file, which is an orphan then. `None`: the file needed no change. A

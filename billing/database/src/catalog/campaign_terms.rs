@@ -1,5 +1,7 @@
 //! `catalog.campaign_terms`: every revision of every campaign's terms. Insert-only.
 
+use crate::day::Day;
+use sqlx::postgres::PgRow;
 use std::collections::BTreeMap;
 
 use chrono::{DateTime, Utc};
@@ -54,18 +56,50 @@ pub struct NewTerms<'a> {
     pub delivery: Option<&'a Delivery>,
 }
 
+/// Selects the columns that [`terms_of`] reads.
+macro_rules! select_terms {
+    ($from:literal) => {
+        concat!(
+            "SELECT campaign_id, revision, advertiser_id, name, currency::text AS currency, cost_per_click_micros,
+                budget_micros, effective_from, delivery FROM ",
+            $from
+        )
+    };
+}
+
 /// All revisions of all campaigns, in no order.
 ///
 /// # Errors
 /// `Sql`; `Currency` for a code that is not one; `OutOfRange` for a price or a budget below zero.
 pub async fn all_terms(database: &Database) -> Result<Vec<Terms>, DatabaseError> {
-    let rows = sqlx::query(
-        "SELECT campaign_id, revision, advertiser_id, name, currency::text AS currency, cost_per_click_micros,
-            budget_micros, effective_from, delivery
-         FROM catalog.campaign_terms",
-    )
-    .fetch_all(database.pool())
-    .await?;
+    terms_of(&sqlx::query(select_terms!("catalog.campaign_terms")).fetch_all(database.pool()).await?)
+}
+
+/// The revisions that counting, billing or reconciling from this day on can need: those from the one that was in force a
+/// day earlier, and those that a line of these days names. It reads no older ones.
+///
+/// # Errors
+/// As [`all_terms`].
+pub async fn terms_since(database: &Database, day: Day) -> Result<Vec<Terms>, DatabaseError> {
+    let rows = sqlx::query(select_terms!(
+        "(WITH RECURSIVE campaign (id) AS (
+            SELECT min(campaign_id) FROM catalog.campaign_terms
+            UNION ALL
+            SELECT (SELECT min(campaign_id) FROM catalog.campaign_terms WHERE campaign_id > id) FROM campaign WHERE id IS NOT NULL),
+         named AS (
+            SELECT campaign_id AS id, min(terms_revision) AS revision
+            FROM billing.invoice, LATERAL (SELECT * FROM billing.invoice_line WHERE invoice_id = invoice.invoice_id OFFSET 0) line
+            WHERE day >= $1 GROUP BY 1)
+         SELECT later.* FROM campaign LEFT JOIN named USING (id), LATERAL (
+            SELECT * FROM catalog.campaign_terms WHERE campaign_id = id AND revision >= least(named.revision, coalesce((
+                SELECT revision FROM catalog.campaign_terms
+                WHERE campaign_id = id AND effective_from <= ($1 - 1)::timestamp AT TIME ZONE 'UTC'
+                ORDER BY revision DESC LIMIT 1), 0)) OFFSET 0) later) terms"
+    ));
+    terms_of(&rows.bind(day.date()).fetch_all(database.pool()).await?)
+}
+
+fn terms_of(rows: &[PgRow]) -> Result<Vec<Terms>, DatabaseError> {
     rows.iter()
         .map(|row| {
             let effective_from: DateTime<Utc> = row.try_get("effective_from")?;

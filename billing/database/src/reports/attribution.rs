@@ -2,6 +2,7 @@
 //!
 //! Promises: an answer is made of one state of PostgreSQL. Sums saturate at 2^63 - 1, as those of other reports do.
 
+use super::cold::{Kind, Selection, cold_days, lend};
 use std::ops::Range;
 
 use chrono::NaiveDate;
@@ -149,6 +150,14 @@ pub async fn attribution_page(
     kept_in(&mut t).await?.require_sums(Minute::of(question.days.start.start_ms()))?;
     let progress = sqlx::query_as(PROGRESS).bind(from).bind(to).fetch_one(&mut *t).await?;
     let totals = sqlx::query_as(TOTALS).bind(advertiser).bind(from).bind(to).fetch_all(&mut *t).await?;
+    let minutes = Minute::of(question.days.start.start_ms())..Minute::of(question.days.end.start_ms());
+    let cold = if question.by_ad { cold_days(&mut t, &minutes).await? } else { Vec::new() };
+    if !cold.is_empty() {
+        let own = sqlx::query_scalar("SELECT catalog.campaigns_of($1)").bind(advertiser).fetch_all(&mut *t).await?;
+        let own = Vec::from_iter(own.into_iter().map(i64::cast_unsigned));
+        let selection = Selection::of(&mut t, database, &cold, &[minutes], (Some(&own), None)).await?;
+        lend(&mut t, database, Kind::Day, &selection).await?;
+    }
     let cost = if question.by_ad { "catalog.ad_cost" } else { "catalog.campaign_cost" };
     let rows = sqlx::query_as(AssertSqlSafe(CREDITS.replace("{cost}", cost)))
         .bind(advertiser)

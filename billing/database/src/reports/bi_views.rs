@@ -1,8 +1,12 @@
 //! The views for BI tools (docs/reference/views.md), for a reader that learns their columns at run time.
 
+use super::cold::{Kind, Selection, cold_days, lend};
+use super::kept::kept_in;
+use crate::day::Day;
+use std::collections::VecDeque;
 use std::ops::Range;
 
-use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::event_time::{Minute, UnixMillis};
 use sqlx::{AssertSqlSafe, Postgres, Transaction};
 
 use crate::column::to_timestamp;
@@ -16,8 +20,15 @@ pub struct BiView {
     pub columns: Vec<(String, String)>,
 }
 
-/// A cursor over one snapshot of a view. It holds a connection of the pool.
-pub struct BiRows(Transaction<'static, Postgres>);
+/// One snapshot of a view. It holds a connection of the pool.
+pub struct BiRows {
+    transaction: Transaction<'static, Postgres>,
+    database: Database,
+    view: BiView,
+    /// Those that are still to be read. Each cold day is one of its own.
+    spans: VecDeque<(Range<UnixMillis>, Option<Day>)>,
+    is_open: bool,
+}
 
 /// # Errors
 /// `Sql`.
@@ -42,15 +53,29 @@ impl BiView {
     /// # Errors
     /// `Sql`; `OutOfRange` for a span beyond the calendar.
     pub async fn rows(&self, database: &Database, span: Range<UnixMillis>) -> Result<BiRows, DatabaseError> {
-        let mut declare = format!("DECLARE shown CURSOR FOR SELECT to_json(v)::text FROM reports.{} v", self.name);
-        if self.columns.iter().any(|(name, _)| name == "begins") {
-            let (from, to) = (to_timestamp(span.start)?.to_rfc3339(), to_timestamp(span.end)?.to_rfc3339());
-            declare += &format!(" WHERE begins >= '{from}' AND begins < '{to}'");
+        let mut transaction = database.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ").await?;
+        let (mut spans, mut from_ms) = (VecDeque::new(), span.start);
+        if self.sums_by_ad().is_some() {
+            let kept_since = kept_in(&mut transaction).await?.sums_since;
+            let minutes = Minute::of(span.start).max(kept_since)..Minute::of(span.end);
+            for day in cold_days(&mut transaction, &minutes).await? {
+                let own = day.start_ms().max(span.start)..day.end_ms().min(span.end);
+                spans.extend([(from_ms..own.start, None), (own.clone(), Some(day))]);
+                from_ms = own.end;
+            }
         }
-        let mut transaction = database.pool().begin().await?;
-        // The name is one of those that the migration lists.
-        sqlx::query(AssertSqlSafe(declare)).persistent(false).execute(&mut *transaction).await?;
-        Ok(BiRows(transaction))
+        spans.push_back((from_ms..span.end, None));
+        spans.retain(|(span, _)| !span.is_empty());
+        Ok(BiRows { transaction, database: database.clone(), view: self.clone(), spans, is_open: false })
+    }
+
+    /// Those that it is made of.
+    fn sums_by_ad(&self) -> Option<Kind> {
+        match self.name() {
+            "bi_ad_hours" => Some(Kind::Hour),
+            "bi_ad_days" | "bi_attribution" => Some(Kind::Day),
+            _ => None,
+        }
     }
 }
 
@@ -58,8 +83,35 @@ impl BiRows {
     /// The next rows, each a JSON object. Empty after the last one.
     ///
     /// # Errors
-    /// `Sql`.
+    /// `Sql`; `Archive`; `DayFileLost`.
     pub async fn fetch(&mut self) -> Result<Vec<String>, DatabaseError> {
-        Ok(sqlx::query_scalar("FETCH 4096 FROM shown").fetch_all(&mut *self.0).await?)
+        loop {
+            if self.is_open {
+                let rows: Vec<String> =
+                    sqlx::query_scalar("FETCH 4096 FROM shown").fetch_all(&mut *self.transaction).await?;
+                if !rows.is_empty() {
+                    return Ok(rows);
+                }
+                sqlx::query("CLOSE shown").execute(&mut *self.transaction).await?;
+                self.is_open = false;
+            }
+            let Some((span, cold)) = self.spans.pop_front() else { return Ok(Vec::new()) };
+            self.open(span, cold).await?;
+        }
+    }
+
+    async fn open(&mut self, span: Range<UnixMillis>, cold: Option<Day>) -> Result<(), DatabaseError> {
+        if let Some((day, kind)) = cold.zip(self.view.sums_by_ad()) {
+            lend(&mut self.transaction, &self.database, kind, &Selection::of_day(day)).await?;
+        }
+        // The name is one of those that the migration lists.
+        let mut declare = format!("DECLARE shown CURSOR FOR SELECT to_json(v)::text FROM reports.{} v", self.view.name);
+        if self.view.columns.iter().any(|(name, _)| name == "begins") {
+            let (from, to) = (to_timestamp(span.start)?.to_rfc3339(), to_timestamp(span.end)?.to_rfc3339());
+            declare += &format!(" WHERE begins >= '{from}' AND begins < '{to}'");
+        }
+        sqlx::query(AssertSqlSafe(declare)).persistent(false).execute(&mut *self.transaction).await?;
+        self.is_open = true;
+        Ok(())
     }
 }

@@ -8,6 +8,16 @@ use crate::column::to_minute;
 use crate::connection::Database;
 use crate::error::DatabaseError;
 
+/// For how long rows are kept at least.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RetentionDays {
+    pub minutes: u16,
+    /// Hours and days.
+    pub sums: u16,
+    /// The finished days whose rows by ad stay in PostgreSQL. 0: all.
+    pub in_postgres: u16,
+}
+
 /// Both are the begin of a day, and inclusive. Minute 0: nothing has expired yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Kept {

@@ -4,10 +4,13 @@ pub mod attribution;
 pub mod batch_day;
 mod bi_views;
 pub mod billed;
+pub mod cold;
+mod cold_report;
 pub mod complete_before;
 mod cube;
 pub mod kept;
 pub mod quarters;
+mod question;
 pub mod recalculation;
 mod renewal;
 pub mod report;
@@ -28,18 +31,19 @@ pub use batch_day::days_to_restate;
 pub use bi_views::{BiRows, BiView, bi_views};
 pub use billed::{allocate_day, allocate_next};
 pub use complete_before::{CompleteBefore, complete_before, note_complete};
-pub use kept::{Kept, kept};
+pub use kept::{Kept, RetentionDays, kept};
+pub use question::{Breakdown, ReportQuestion, ReportSubject};
 pub use recalculation::{
     ChangedAd, Decision, Purpose, Recalculated, Recalculation, RecountedWindow, reports_have_clicks,
 };
-pub use report::{Breakdown, ReportPage, ReportQuestion, ReportSubject, WrittenMinutes, report_page};
+pub use report::{ReportPage, WrittenMinutes, report_page};
 pub use report_counts::{Billed, ReportCounts, ReportKey, Users};
 pub use report_snapshot::ReportSnapshot;
 pub use restatement::{DayMovement, Restatement, RestatementCause, movements, restatements_of_window};
-pub use retention::{RetentionDays, delete_expired, expire};
+pub use retention::{delete_expired, expire};
 pub use roll_up::roll_up_next;
 pub use stream_rows::RefusedRow;
 pub use window_batch::{
-    BatchOutcome, TopicRange, WindowBatch, WriterProgress, write_batch, write_shared, writer_progress,
+    BatchOutcome, TopicRange, WindowBatch, WriterProgress, skip_expired, write_batch, write_shared, writer_progress,
 };
-pub use window_row::{WindowRow, windows_of_minute};
+pub use window_row::{WindowRow, windows_of_day};

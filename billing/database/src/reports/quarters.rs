@@ -2,6 +2,7 @@
 //!
 //! Promises: an hour has all of its quarters or none. A report that needs quarters which do not exist is refused.
 
+use crate::day::Day;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -36,7 +37,8 @@ pub(super) async fn hours_to_split(t: &mut PgConnection, kept_days: u16) -> Resu
             SELECT DISTINCT begins AS hour FROM reports.campaign_hour
             WHERE begins >= (SELECT since FROM reports.kept WHERE level = 'minutes')
                 AND begins < (SELECT date_trunc('week', min(before) - $1 * interval '24 hours', 'UTC') FROM reports.rolled_up)
-            OFFSET 0) hours WHERE ",
+            OFFSET 0) hours
+         WHERE (hour AT TIME ZONE 'UTC')::date NOT IN (SELECT day FROM reports.copied_day WHERE is_cold) AND ",
         lacks_quarters!()
     ));
     let hours = hours.bind(i32::from(kept_days)).fetch_all(t).await?;
@@ -45,7 +47,11 @@ pub(super) async fn hours_to_split(t: &mut PgConnection, kept_days: u16) -> Resu
 }
 
 /// Whether the sums of these quarters exist, as far as they had clicks.
-pub(super) async fn are_summed(t: &mut PgConnection, quarters: &[Range<Minute>]) -> Result<bool, DatabaseError> {
+pub(super) async fn are_summed(
+    t: &mut PgConnection,
+    quarters: &[Range<Minute>],
+    cold: &[Day],
+) -> Result<bool, DatabaseError> {
     let mut hours = BTreeSet::new();
     for range in quarters {
         for begin in (range.start.0..range.end.0).step_by(QUARTER_MINUTES as usize) {
@@ -55,6 +61,18 @@ pub(super) async fn are_summed(t: &mut PgConnection, quarters: &[Range<Minute>])
     if hours.is_empty() {
         return Ok(true);
     }
-    let all = concat!("SELECT NOT EXISTS (SELECT FROM unnest($1::timestamptz[]) hour WHERE ", lacks_quarters!(), ")");
-    Ok(sqlx::query_scalar(all).bind(Vec::from_iter(hours)).fetch_one(t).await?)
+    let all = concat!(
+        "SELECT NOT EXISTS (SELECT FROM unnest($1::timestamptz[]) hour WHERE ",
+        lacks_quarters!(),
+        " AND NOT EXISTS (SELECT FROM reports.copied_day WHERE day = (hour AT TIME ZONE 'UTC')::date AND day = ANY ($2)
+            AND has_quarters AND extract(hour FROM hour AT TIME ZONE 'UTC') = ANY ($3)))"
+    );
+    let all =
+        sqlx::query_scalar(all).bind(Vec::from_iter(hours)).bind(Vec::from_iter(cold.iter().map(|day| day.date())));
+    Ok(all.bind(SPLIT_HOURS.map(u32::cast_signed).to_vec()).fetch_one(t).await?)
+}
+
+/// The hours that are kept by quarter, of the day that begins at this minute.
+pub(super) fn split_hours(first: Minute) -> [Range<Minute>; 12] {
+    SPLIT_HOURS.map(|hour| Minute(first.0 + hour * HOUR_MINUTES)..Minute(first.0 + (hour + 1) * HOUR_MINUTES))
 }

@@ -3,6 +3,7 @@
 //! Promises: the new rows of all minutes replace the old ones in one transaction, and so do the sums over them. A row
 //! that is the same stays, and one that changes gets a higher revision.
 
+use super::cold::forget_lost;
 use std::ops::Range;
 
 use chrono::{DateTime, Utc};
@@ -157,6 +158,12 @@ impl<'a> Recalculation<'a> {
             .bind(decision.reason)
             .execute(&mut *t)
             .await?;
+        }
+        if cause == RestatementCause::Recalculation {
+            forget_lost(t, &self.minutes).await?;
+            let is_whole = "DELETE FROM reports.incomplete_day
+                WHERE day >= $1 AT TIME ZONE 'UTC' AND day + 1 <= $2 AT TIME ZONE 'UTC'";
+            sqlx::query(is_whole).bind(from).bind(to).execute(&mut *t).await?;
         }
         let minutes = changed_minutes(t).await?;
         forget_lists(t, &minutes).await?;

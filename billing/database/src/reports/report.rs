@@ -1,63 +1,31 @@
-//! A page of a report, from the sums of days, hours and minutes.
+//! A page of a report, from the sums of days, hours and minutes, in PostgreSQL or in the copies of cold days.
 //!
 //! Promises: a page is made of one state of the database. A row counts each of its minutes once, whatever level has it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use chrono::{DateTime, Utc};
 use clicktally_proto::counts::cell_counts::CostSum;
-use clicktally_proto::counts::dimensions::DimensionFilter;
 use clicktally_proto::event_time::Minute;
-use clicktally_proto::identity::ids::{AdId, CampaignId};
+use clicktally_proto::identity::ids::CampaignId;
 use futures::TryStreamExt;
 use sqlx::postgres::PgRow;
 use sqlx::{PgConnection, Row};
 
+use super::cold_report::{ColdRows, take_cold};
 use super::quarters::are_summed;
+use super::question::{Breakdown, PERIODS_GROWTH, ReportQuestion};
 use super::report_counts::{Billed, ReportCounts, ReportKey, Users};
 use super::report_parts::{DAY_MINUTES, Parts, parts};
 use super::report_snapshot::ReportSnapshot;
-use super::report_sql::{OF_AD, OF_AD_IN_CAMPAIGNS, OF_ALL, OF_CAMPAIGNS, Scope, report_sql};
+use super::report_sql::{Scope, report_sql};
 use crate::column::{from_bigint, to_bigint, to_minute, to_timestamp};
 use crate::connection::Database;
+use crate::day::Day;
 use crate::error::DatabaseError;
 use crate::row_filter::{RowFilter, wanted_rows};
 use crate::row_stream::yielding;
-
-/// Each query for a page is about so many times the periods of the query before it.
-const PERIODS_GROWTH: usize = 4;
-
-/// Whose clicks a report is about.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ReportSubject {
-    Campaigns(Vec<CampaignId>),
-    Ad(AdId),
-    /// Advertisers may use the same id for their ads. The campaigns are in order.
-    AdInCampaigns(AdId, Vec<CampaignId>),
-    AllCampaigns,
-}
-
-/// By what the rows of a report differ besides their time.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Breakdown {
-    pub by_campaign: bool,
-    pub by_ad: bool,
-    /// In the order of `Dimension::ALL`.
-    pub by_dimension: [bool; 4],
-}
-
-#[derive(Debug, Clone)]
-pub struct ReportQuestion {
-    pub subject: ReportSubject,
-    pub filter: DimensionFilter,
-    pub breakdown: Breakdown,
-    /// The begin of each period, and the end of the last one, in order.
-    pub bounds: Vec<Minute>,
-    /// The last row of the page before.
-    pub after: Option<ReportKey>,
-    pub rows_max: usize,
-}
 
 /// In order of their keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -106,7 +74,7 @@ impl ReportSnapshot {
         question: &ReportQuestion,
         written: &(dyn WrittenMinutes + Sync),
     ) -> Result<ReportPage, DatabaseError> {
-        let ReportSnapshot { mut transaction, mut rolled_up, kept, batch_days, billed_days, .. } = self;
+        let ReportSnapshot { mut transaction, mut rolled_up, kept, batch_days, billed_days, cold, database, .. } = self;
         let billed_before = billed_days.last().map_or(Minute(0), |day| Minute(day.0 + DAY_MINUTES));
         let (shared_before, end) = (written.shared_before().max(billed_before), written.end().max(billed_before));
         rolled_up.hours_before = rolled_up.hours_before.min(shared_before);
@@ -116,68 +84,34 @@ impl ReportSnapshot {
         if let Some(range) = all.minutes.first() {
             kept.require_minute(range.start)?;
         }
-        if !are_summed(&mut transaction, &all.quarters).await? {
+        if !are_summed(&mut transaction, &all.quarters, &cold).await? {
             kept.require_minute(question.minutes().start)?;
         }
         let page = ReportPage { batch_days, billed_before, ..ReportPage::default() };
-        let mut page = PageBuilder { question, billed_days, page, open: None };
+        let mut page = PageBuilder { question, billed_days, database, cold, page, open: None };
         // A page may be full after few periods, and PostgreSQL sorts and sends all that it was asked for.
         let (mut left, mut periods) = (question.bounds.as_slice(), question.first_periods());
         while left.len() > 1 && !page.page.has_more {
-            let last = periods.min(left.len() - 1);
+            let mut last = periods.min(left.len() - 1);
+            // A file has a whole day, so it is read once.
+            if let Some(day) =
+                page.cold.iter().find(|day| (day.start_ms() + 1..day.end_ms()).contains(&left[last].start_ms()))
+            {
+                last = left.partition_point(|bound| bound.start_ms() <= day.end_ms()) - 1;
+            }
             let bounds = &left[..=last];
-            page.read(&mut transaction, bounds, &parts(bounds, end, rolled_up, kept.minutes_since), written).await?;
+            page.read(&mut transaction, bounds, parts(bounds, end, rolled_up, kept.minutes_since), written).await?;
             (left, periods) = (&left[last..], periods.saturating_mul(PERIODS_GROWTH));
         }
         Ok(page.finish())
     }
 }
 
-impl ReportQuestion {
-    /// Whether it neither filters clicks nor splits them by ad or dimension. The sums of its subject then answer it.
-    pub fn is_whole(&self) -> bool {
-        self.filter.is_empty() && !self.breakdown.by_ad && self.breakdown.by_dimension == [false; 4]
-    }
-
-    /// From the begin of its first period to the end of its last.
-    pub fn minutes(&self) -> Range<Minute> {
-        self.bounds.first().copied().unwrap_or_default()..self.bounds.last().copied().unwrap_or_default()
-    }
-
-    /// The scope that has the fewest rows, and its ids.
-    fn scope(&self) -> (Scope, Vec<u64>) {
-        let Breakdown { by_campaign, by_ad, .. } = self.breakdown;
-        let is_whole = self.is_whole();
-        match &self.subject {
-            ReportSubject::Ad(id) => (Scope::Details(OF_AD), vec![*id]),
-            ReportSubject::AdInCampaigns(id, ids) => {
-                (Scope::Details(OF_AD_IN_CAMPAIGNS), std::iter::once(id).chain(ids).copied().collect())
-            }
-            ReportSubject::Campaigns(ids) if is_whole => (Scope::Campaigns, ids.clone()),
-            ReportSubject::Campaigns(ids) => (Scope::Details(OF_CAMPAIGNS), ids.clone()),
-            ReportSubject::AllCampaigns if !by_campaign && !by_ad => (Scope::Cube, Vec::new()),
-            ReportSubject::AllCampaigns if is_whole => (Scope::EachCampaign, Vec::new()),
-            ReportSubject::AllCampaigns => (Scope::Details(OF_ALL), Vec::new()),
-        }
-    }
-
-    /// How many periods the first query is about. Without a breakdown a period has one row. One more period may be
-    /// that of the cursor, and one more shows that the page is not the last.
-    fn first_periods(&self) -> usize {
-        if self.breakdown == Breakdown::default() { self.rows_max.saturating_add(2) } else { PERIODS_GROWTH }
-    }
-}
-
-impl Breakdown {
-    fn flags(self) -> [bool; 6] {
-        let [device_type, country, region, ad_format] = self.by_dimension;
-        [self.by_campaign, self.by_ad, device_type, country, region, ad_format]
-    }
-}
-
 struct PageBuilder<'a> {
     question: &'a ReportQuestion,
     billed_days: BTreeSet<Minute>,
+    database: Database,
+    cold: Vec<Day>,
     page: ReportPage,
     /// The row that is being summed up.
     open: Option<(ReportKey, ReportCounts)>,
@@ -189,8 +123,42 @@ impl PageBuilder<'_> {
         &mut self,
         t: &mut PgConnection,
         bounds: &[Minute],
-        parts: &Parts,
+        mut parts: Parts,
         written: &(dyn WrittenMinutes + Sync),
+    ) -> Result<(), DatabaseError> {
+        let (question, billed_before) = (self.question, self.page.billed_before);
+        // What a replica still holds is counted from there.
+        let is_written = |campaign_id, at| at < written.end_of(campaign_id).max(billed_before);
+        let cold_parts = take_cold(&mut parts, &self.cold, matches!(question.scope().0, Scope::Details(_)));
+        let (billed_days, rows) = (&self.billed_days, BTreeMap::new());
+        let mut cold = ColdRows { question, billed_days, is_written: &is_written, rows, rows_read: 0, end: None };
+        cold.read(t, &self.database, &self.cold, &cold_parts).await?;
+        let ColdRows { mut rows, rows_read, .. } = cold;
+        self.page.rows_read += rows_read;
+        self.read_tables(t, bounds, &parts, &is_written, &mut rows).await?;
+        self.add_cold(&mut rows, None);
+        Ok(())
+    }
+
+    /// Adds the rows of `cold` up to the key, or all. Returns `false` once the page is full.
+    fn add_cold(&mut self, cold: &mut BTreeMap<ReportKey, ReportCounts>, up_to: Option<&ReportKey>) -> bool {
+        while !self.page.has_more
+            && let Some(first) = cold.first_entry().filter(|first| up_to.is_none_or(|last| first.key() <= last))
+        {
+            let (key, counts) = first.remove_entry();
+            self.add(key, counts);
+        }
+        !self.page.has_more
+    }
+
+    /// Adds the rows of PostgreSQL, and those of `cold` that lie between them.
+    async fn read_tables(
+        &mut self,
+        t: &mut PgConnection,
+        bounds: &[Minute],
+        parts: &Parts,
+        is_written: &(dyn Fn(CampaignId, Minute) -> bool + Sync),
+        cold: &mut BTreeMap<ReportKey, ReportCounts>,
     ) -> Result<(), DatabaseError> {
         let question = self.question;
         let (scope, ids) = question.scope();
@@ -208,13 +176,14 @@ impl PageBuilder<'_> {
         let mut rows = yielding(query.fetch(t));
         while let Some(row) = rows.try_next().await? {
             let (campaign_id, at) = (from_bigint(row.try_get(8)?, "campaign id")?, to_minute(row.try_get(7)?)?);
-            // What a replica still holds is counted from there.
-            if at >= written.end_of(campaign_id).max(self.page.billed_before) {
+            if !is_written(campaign_id, at) {
                 continue;
             }
             let is_billed = self.billed_days.contains(&Minute(at.0 - at.0 % DAY_MINUTES));
             let counts = counts_of(&row, question.breakdown, is_billed)?.of_campaign(campaign_id);
-            if !self.add(key_of(&row, question.breakdown)?, counts) {
+            let key = key_of(&row, question.breakdown)?;
+            self.page.rows_read += 1;
+            if !self.add_cold(cold, Some(&key)) || !self.add(key, counts) {
                 break;
             }
         }
@@ -223,7 +192,6 @@ impl PageBuilder<'_> {
 
     /// Returns `false` once the page is full.
     fn add(&mut self, key: ReportKey, counts: ReportCounts) -> bool {
-        self.page.rows_read += 1;
         match &mut self.open {
             Some((open, sum)) if *open == key => sum.merge(counts),
             _ => {

@@ -1,10 +1,11 @@
 //! One state of the database, with what a report must know of it before it reads any count.
 
+use crate::day::Day;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, NaiveDate, Utc};
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::shard_key::GroupId;
 use sqlx::{Postgres, Row, Transaction};
@@ -25,7 +26,9 @@ const PROGRESS: &str = "SELECT (SELECT before FROM reports.rolled_up WHERE level
     ARRAY(SELECT day::timestamp AT TIME ZONE 'UTC' FROM reports.billed_day
         WHERE day >= ($1 AT TIME ZONE 'UTC')::date AND day < $2 AT TIME ZONE 'UTC'),
     ARRAY(SELECT minute FROM reports.complete_before ORDER BY group_id),
-    ARRAY(SELECT group_id FROM reports.complete_before ORDER BY group_id)";
+    ARRAY(SELECT group_id FROM reports.complete_before ORDER BY group_id),
+    ARRAY(SELECT day FROM reports.copied_day
+        WHERE is_cold AND day >= ($1 AT TIME ZONE 'UTC')::date AND day < $2 AT TIME ZONE 'UTC' ORDER BY day)";
 
 /// It holds a connection of the pool.
 #[derive(Debug)]
@@ -38,6 +41,9 @@ pub struct ReportSnapshot {
     pub(super) batch_days: BTreeSet<Minute>,
     /// The same for days whose rows have their billed amounts.
     pub(super) billed_days: BTreeSet<Minute>,
+    /// In order.
+    pub(super) cold: Vec<Day>,
+    pub(super) database: Database,
 }
 
 impl ReportSnapshot {
@@ -75,6 +81,8 @@ impl ReportSnapshot {
             kept: Kept { minutes_since: minute(2)?, sums_since: minute(3)? },
             batch_days: BTreeSet::from_iter(list(4)?),
             billed_days: BTreeSet::from_iter(list(5)?),
+            cold: row.try_get::<Vec<NaiveDate>, _>(8)?.into_iter().map(Day::from).collect(),
+            database: database.clone(),
         })
     }
 }

@@ -1,5 +1,10 @@
 //! `reports.restatement`: each change of a row of `reports.ad_minute` after its window fired. Triggers write it.
 
+use super::cold::{Kind, Selection, cold_days};
+use crate::binary_copy::Fields;
+use futures::TryStreamExt;
+use sqlx::PgConnection;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use chrono::NaiveDate;
@@ -9,12 +14,12 @@ use clicktally_proto::money::Micros;
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 
-use super::kept::kept;
+use super::kept::kept_in;
 use crate::column::{from_bigint, from_timestamp, to_bigint, to_timestamp};
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
-use crate::row_filter::{RowFilter, has_wanted_dimensions, is_of_wanted_advertiser, wanted_rows};
+use crate::row_filter::{RowFilter, has_dimensions, has_wanted_dimensions, is_of_wanted_advertiser, wanted_rows};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestatementCause {
@@ -35,8 +40,7 @@ impl RestatementCause {
         }
     }
 
-    fn of(row: &PgRow) -> Result<RestatementCause, DatabaseError> {
-        let text: &str = row.try_get("cause")?;
+    fn of(text: &str) -> Result<RestatementCause, DatabaseError> {
         let all = [RestatementCause::Correction, RestatementCause::Batch, RestatementCause::Recalculation];
         all.into_iter().find(|cause| cause.as_str() == text).ok_or(DatabaseError::OutOfRange("cause"))
     }
@@ -79,7 +83,33 @@ pub async fn movements(
     campaign_id: Option<CampaignId>,
     minutes: Range<Minute>,
 ) -> Result<Vec<DayMovement>, DatabaseError> {
-    kept(database).await?.require_minute(minutes.start)?;
+    let mut t = database.pool().begin_with(SNAPSHOT).await?;
+    kept_in(&mut t).await?.require_minute(minutes.start)?;
+    // With the time of the first change of each.
+    let mut moved: BTreeMap<(Day, &str), (UnixMillis, DayMovement)> = BTreeMap::new();
+    let mut add = |day: Day, change: Restatement| {
+        let Restatement { cause, clicks, invalid_clicks, at_ms, .. } = change;
+        let none = DayMovement {
+            day,
+            cause,
+            changes: 0,
+            clicks_added: 0,
+            clicks_removed: 0,
+            invalid_clicks_added: 0,
+            invalid_clicks_removed: 0,
+            last_at_ms: at_ms,
+        };
+        let (first_at_ms, sum) = moved.entry((day, cause.as_str())).or_insert((at_ms, none));
+        (*first_at_ms, sum.last_at_ms) = (at_ms.min(*first_at_ms), at_ms.max(sum.last_at_ms));
+        sum.changes += 1;
+        sum.clicks_added += clicks.1.saturating_sub(clicks.0);
+        sum.clicks_removed += clicks.0.saturating_sub(clicks.1);
+        sum.invalid_clicks_added += invalid_clicks.1.saturating_sub(invalid_clicks.0);
+        sum.invalid_clicks_removed += invalid_clicks.0.saturating_sub(invalid_clicks.1);
+    };
+    let cold = each_cold(&mut t, database, filter, (campaign_id, None), &minutes, &mut add).await?;
+    let mut moved = Vec::from_iter(moved.into_values());
+    moved.sort_by_key(|(first_at_ms, sum)| (sum.day, *first_at_ms));
     let rows = sqlx::query(concat!(
         "SELECT (minute AT TIME ZONE 'UTC')::date AS day, cause, count(*) AS changes, max(restated_at) AS last_at,
             sum(greatest(clicks_after - clicks_before, 0))::bigint AS added,
@@ -95,12 +125,12 @@ pub async fn movements(
     .bind(to_timestamp(minutes.start.start_ms())?)
     .bind(to_timestamp(minutes.end.start_ms())?)
     .bind(campaign_id.map(|id| to_bigint(id, "campaign id")).transpose()?)
-    .fetch_all(database.pool())
+    .fetch_all(&mut *t)
     .await?;
     let movement = |row: &PgRow| {
         Ok(DayMovement {
             day: row.try_get::<NaiveDate, _>("day")?.into(),
-            cause: RestatementCause::of(row)?,
+            cause: RestatementCause::of(row.try_get("cause")?)?,
             changes: number(row, "changes")?,
             clicks_added: number(row, "added")?,
             clicks_removed: number(row, "removed")?,
@@ -109,7 +139,11 @@ pub async fn movements(
             last_at_ms: from_timestamp(row.try_get("last_at")?)?,
         })
     };
-    rows.iter().map(movement).collect()
+    let mut all = rows.iter().map(movement).collect::<Result<Vec<DayMovement>, DatabaseError>>()?;
+    all.retain(|sum| !cold.contains(&sum.day));
+    all.extend(moved.into_iter().map(|(_, sum)| sum));
+    all.sort_by_key(|sum| sum.day);
+    Ok(all)
 }
 
 /// The first `limit` changes of one minute of an ad, by revision.
@@ -122,7 +156,16 @@ pub async fn restatements_of_window(
     (ad_id, minute): (AdId, Minute),
     limit: u32,
 ) -> Result<Vec<Restatement>, DatabaseError> {
-    kept(database).await?.require_minute(minute)?;
+    let mut t = database.pool().begin_with(SNAPSHOT).await?;
+    kept_in(&mut t).await?.require_minute(minute)?;
+    let (mut found, minutes) = (Vec::new(), minute..Minute(minute.0 + 1));
+    let mut add = |_, change| found.push(change);
+    if !each_cold(&mut t, database, filter, (None, Some(ad_id)), &minutes, &mut add).await?.is_empty() {
+        // Within a revision they are in the order of their files.
+        found.sort_by_key(|change| change.revision);
+        found.truncate(limit as usize);
+        return Ok(found);
+    }
     let rows = sqlx::query(concat!(
         "SELECT campaign_id, device_type, country, region, ad_format, revision, cause, clicks_before, clicks_after,
             invalid_before, invalid_after, spend_before, spend_after, restated_at
@@ -135,14 +178,14 @@ pub async fn restatements_of_window(
     .bind(to_timestamp(minute.start_ms())?)
     .bind(to_bigint(ad_id, "ad id")?)
     .bind(i64::from(limit))
-    .fetch_all(database.pool())
+    .fetch_all(&mut *t)
     .await?;
     let restatement = |row: &PgRow| {
         Ok(Restatement {
             campaign_id: number(row, "campaign_id")?,
             dimensions: [row.try_get(1)?, row.try_get(2)?, row.try_get(3)?, row.try_get(4)?],
             revision: number(row, "revision")?,
-            cause: RestatementCause::of(row)?,
+            cause: RestatementCause::of(row.try_get("cause")?)?,
             clicks: (number(row, "clicks_before")?, number(row, "clicks_after")?),
             invalid_clicks: (number(row, "invalid_before")?, number(row, "invalid_after")?),
             spend_micros: (row.try_get("spend_before")?, row.try_get("spend_after")?),
@@ -150,6 +193,51 @@ pub async fn restatements_of_window(
         })
     };
     rows.iter().map(restatement).collect()
+}
+
+const SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
+
+/// Hands over the changes of cold days, and returns those days.
+async fn each_cold(
+    t: &mut PgConnection,
+    database: &Database,
+    filter: RowFilter,
+    (campaign_id, ad_id): (Option<CampaignId>, Option<AdId>),
+    minutes: &Range<Minute>,
+    see: &mut (dyn FnMut(Day, Restatement) + Send),
+) -> Result<Vec<Day>, DatabaseError> {
+    let cold = cold_days(t, minutes).await?;
+    let mut campaigns = campaign_id.map(|id| vec![id]);
+    if let Some(advertiser) = filter.advertiser.filter(|_| !cold.is_empty()) {
+        let own = sqlx::query_scalar("SELECT catalog.campaigns_of($1)").bind(to_bigint(advertiser, "advertiser id")?);
+        let own = own.fetch_all(&mut *t).await?.into_iter().map(i64::cast_unsigned);
+        campaigns = Some(own.filter(|id| campaign_id.is_none_or(|wanted| wanted == *id)).collect());
+    }
+    let selection =
+        Selection::of(t, database, &cold, std::slice::from_ref(minutes), (campaigns.as_deref(), ad_id)).await?;
+    let mut files = selection.read(t, database, Kind::Restatement).await?;
+    while let Some(tuples) = files.try_next().await? {
+        for mut fields in Fields::of_tuples(&tuples) {
+            let [campaign_id, _] = [fields.bigint(), fields.bigint()].map(i64::cast_unsigned);
+            let day = Day::of(fields.time_ms()).ok_or(DatabaseError::OutOfRange("minute"))?;
+            let dimensions = std::array::from_fn(|_| fields.text());
+            if has_dimensions(filter.dimensions, dimensions) {
+                let change = Restatement {
+                    campaign_id,
+                    dimensions: dimensions.map(str::to_owned),
+                    revision: fields.bigint().cast_unsigned(),
+                    cause: RestatementCause::of(fields.text())?,
+                    clicks: (fields.bigint().cast_unsigned(), fields.bigint().cast_unsigned()),
+                    invalid_clicks: (fields.bigint().cast_unsigned(), fields.bigint().cast_unsigned()),
+                    spend_micros: (fields.bigint(), fields.bigint()),
+                    at_ms: fields.time_ms(),
+                };
+                see(day, change);
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+    }
+    Ok(cold)
 }
 
 fn number(row: &PgRow, column: &'static str) -> Result<u64, DatabaseError> {

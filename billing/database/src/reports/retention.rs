@@ -3,6 +3,7 @@
 //! Promises: a minute expires only after it is summed up. Rows are deleted five minutes after readers were told, so a
 //! reader gets all of its rows or an error.
 
+use super::kept::RetentionDays;
 use clicktally_proto::identity::cluster_id::ClusterId;
 use sqlx::Connection;
 
@@ -12,32 +13,26 @@ use crate::audit::cluster::claim;
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, LockSession};
 
-/// For how long rows are kept at least.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RetentionDays {
-    pub minutes: u16,
-    /// Hours and days.
-    pub sums: u16,
-}
-
 /// Moves the bound of a level to the begin of a week or a day. It moves only if rows expire, so a young cluster can
 /// still import old minutes. Age is also measured from the end of the sums: a clock that jumps ahead deletes nothing.
 macro_rules! expire {
-    ($level:literal, $unit:literal, $table:literal, $begins:literal) => {
+    ($level:literal, $unit:literal, $table:literal, $begins:literal, $at_most:expr) => {
         concat!(
             "UPDATE reports.kept SET since = bound, changed_at = now()
-             FROM (SELECT date_trunc('",
-            $unit,
-            "', least(now(), min(before)) - $1 * interval '24 hours', 'UTC') AS bound
+             FROM (SELECT date_trunc('", $unit, "', least(least(now(), min(before)) - $1 * interval '24 hours', ", $at_most, "), 'UTC') AS bound
                 FROM reports.rolled_up) due
-             WHERE level = '",
-            $level,
-            "' AND bound > since AND bound > (SELECT min(",
-            $begins,
-            ") FROM ",
-            $table,
-            ")"
+             WHERE level = '", $level, "' AND bound > since AND bound > least((SELECT min(", $begins, ") FROM ", $table, "),
+                (SELECT min(day)::timestamp AT TIME ZONE 'UTC' FROM reports.copied_day WHERE day >= since AT TIME ZONE 'UTC'))"
         )
+    };
+}
+
+/// The minutes of a copy stay until its quarter hours are summed.
+macro_rules! first_without_quarters {
+    () => {
+        "(SELECT min(day)::timestamp AT TIME ZONE 'UTC' FROM reports.copied_day
+          WHERE NOT has_quarters AND day NOT IN (SELECT day FROM reports.incomplete_day)
+            AND day >= (SELECT since AT TIME ZONE 'UTC' FROM reports.kept WHERE level = 'minutes'))"
     };
 }
 
@@ -119,12 +114,16 @@ pub async fn expire(
     let mut transaction = session.connection().begin().await?;
     claim(&mut transaction, cluster).await?;
     for (statement, days) in [
-        (expire!("minutes", "week", "reports.ad_minute", "minute"), days.minutes),
-        (expire!("sums", "day", "reports.ad_hour", "begins"), days.sums),
+        (expire!("minutes", "week", "reports.ad_minute", "minute", first_without_quarters!()), days.minutes),
+        (expire!("sums", "day", "reports.ad_hour", "begins", "NULL"), days.sums),
     ] {
         sqlx::query(statement).bind(i32::from(days)).execute(&mut *transaction).await?;
     }
     transaction.commit().await?;
+    // A cluster that bills no night never looks at these rows.
+    let once = "WITH noted AS (DELETE FROM billing.changed_day RETURNING day)
+        INSERT INTO billing.changed_day SELECT DISTINCT day FROM noted";
+    sqlx::query(once).execute(session.connection()).await?;
     sqlx::query("SELECT reports.add_partitions(now())").execute(session.connection()).await?;
     Ok(())
 }

@@ -4,7 +4,9 @@
 //! with their rows or later. A row that PostgreSQL refuses is set aside, and the others are written. If
 //! PostgreSQL was restored to an older state, its offsets say so.
 
+use crate::column::to_timestamp;
 use clicktally_proto::counts::window_count::{LateClick, WindowCount, WindowState};
+use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault;
 use clicktally_proto::identity::cluster_id::ClusterId;
 use futures::future::join_all;
@@ -182,3 +184,30 @@ const PROGRESS: &str = "WITH old AS (SELECT next_offset FROM reports.sink_progre
     moved AS (INSERT INTO reports.sink_progress VALUES ($1, $2, $3) \
         ON CONFLICT (topic, partition) DO UPDATE SET next_offset = excluded.next_offset) \
     SELECT coalesce((SELECT next_offset FROM old), 0)";
+
+/// Kafka has deleted records that the writer had not read. Moves its offsets to the `first` ones that are left, and notes
+/// the days up to `until_ms` that may lack rows.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn skip_expired(
+    session: &mut LockSession,
+    first: &[(&'static str, i32, i64)],
+    until_ms: UnixMillis,
+) -> Result<(), DatabaseError> {
+    let mut t = session.connection().begin().await?;
+    for &(topic, partition, offset) in first {
+        sqlx::query(PROGRESS).bind(topic).bind(partition).bind(offset).execute(&mut *t).await?;
+    }
+    sqlx::query(
+        "INSERT INTO reports.incomplete_day SELECT since + later, 'windows' FROM (
+            SELECT coalesce((SELECT min(minute) AT TIME ZONE 'UTC' FROM reports.complete_before WHERE minute > 'epoch')::date,
+                (SELECT min(day) FROM billing.archived_day)) AS since) first,
+            generate_series(0, ($1 AT TIME ZONE 'UTC')::date - since) later
+         ON CONFLICT DO NOTHING",
+    )
+    .bind(to_timestamp(until_ms)?)
+    .execute(&mut *t)
+    .await?;
+    Ok(t.commit().await?)
+}

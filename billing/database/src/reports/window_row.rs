@@ -1,7 +1,14 @@
 //! `reports.ad_minute` row by row, for questions that only SQL can ask.
 
+use super::cold::{CountsRow, Kind, Selection, cold_days};
+use super::kept::kept_in;
+use crate::binary_copy::Fields;
+use crate::day::Day;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::money::Micros;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use sqlx::PgConnection;
 use sqlx::Row;
 
 use crate::column::{from_bigint, to_timestamp};
@@ -12,6 +19,7 @@ use crate::error::DatabaseError;
 /// do not name is empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WindowRow {
+    pub minute: Minute,
     pub ad_id: String,
     pub campaign_id: String,
     pub country: String,
@@ -27,21 +35,65 @@ pub struct WindowRow {
     pub spend_micros: Micros,
 }
 
+/// The rows of one state of a day, a minute or a file at a time. The stream holds a connection of the pool.
+///
 /// # Errors
-/// `Sql`; `OutOfRange` for a value that no writer of ours stores.
-pub async fn windows_of_minute(database: &Database, minute: Minute) -> Result<Vec<WindowRow>, DatabaseError> {
+/// `Sql`; `Archive`; `DayFileLost`; `OutOfRange` for a value that no writer of ours stores.
+pub async fn windows_of_day(
+    database: &Database,
+    day: Day,
+) -> Result<BoxStream<'static, Result<Vec<WindowRow>, DatabaseError>>, DatabaseError> {
+    let mut t = database.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY").await?;
+    let minutes = Minute::of(day.start_ms())..Minute::of(day.end_ms());
+    if !cold_days(&mut t, &minutes).await?.is_empty() && kept_in(&mut t).await?.minutes_since <= minutes.start {
+        let files = Selection::of_day(day).read(&mut t, database, Kind::Minute).await?;
+        let rows = |tuples: Vec<u8>| std::future::ready(Fields::of_tuples(&tuples).map(copied_row).collect());
+        return Ok(files.and_then(rows).boxed());
+    }
+    let next = move |(mut t, minute): (sqlx::Transaction<'static, sqlx::Postgres>, Minute)| async move {
+        if minute == minutes.end {
+            return Ok(None);
+        }
+        Ok(Some((windows_of_minute(&mut t, minute).await?, (t, Minute(minute.0 + 1)))))
+    };
+    Ok(stream::try_unfold((t, minutes.start), next).boxed())
+}
+
+fn copied_row(fields: Fields<'_>) -> Result<WindowRow, DatabaseError> {
+    let row = CountsRow::of(fields, Kind::Minute)?;
+    let written = |text: &str, id: u64| if text.is_empty() { id.to_string() } else { text.to_owned() };
+    let [device_type, country, region, ad_format] = row.dimensions.map(str::to_owned);
+    Ok(WindowRow {
+        minute: row.begins,
+        ad_id: written(row.ad_text, row.ad_id),
+        campaign_id: written(row.campaign_text, row.campaign_id),
+        country,
+        region,
+        device_type,
+        ad_format,
+        state: row.state.to_owned(),
+        clicks: row.counts.clicks,
+        invalid_clicks: row.counts.invalid_clicks,
+        unique_users: row.unique_users,
+        revision: row.counts.revision,
+        spend_micros: row.counts.spend_micros,
+    })
+}
+
+async fn windows_of_minute(t: &mut PgConnection, minute: Minute) -> Result<Vec<WindowRow>, DatabaseError> {
     let rows = sqlx::query(
         "SELECT coalesce(nullif(ad_text, ''), ad_id::text), coalesce(nullif(campaign_text, ''), campaign_id::text), country,
             region, device_type, ad_format, state, clicks, invalid_clicks, unique_users, revision, spend_micros
          FROM reports.ad_minute WHERE minute = $1 ORDER BY ad_id, campaign_id, device_type, country, region, ad_format",
     )
     .bind(to_timestamp(minute.start_ms())?)
-    .fetch_all(database.pool())
+    .fetch_all(t)
     .await?;
     let row = |row: &sqlx::postgres::PgRow| {
         let number = |column: usize| from_bigint(row.try_get(column)?, "a count");
         let users: Option<i64> = row.try_get(9)?;
         Ok(WindowRow {
+            minute,
             ad_id: row.try_get(0)?,
             campaign_id: row.try_get(1)?,
             country: row.try_get(2)?,

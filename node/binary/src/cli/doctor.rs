@@ -4,20 +4,23 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clicktally_node::config::Config;
-use clicktally_node::doctor::{Fault, examine};
+use clicktally_node::doctor::{Fault, advice, examine};
 use serde_json::json;
 
 use super::{Output, say};
 
-/// Exits with 1 on a fault.
+/// Exits with 1 on a fault. Advice is none.
 pub(super) async fn run(file: Option<&Path>, output: Output) -> ExitCode {
-    let faults = match Config::load(file) {
-        Ok(config) => examine(&config).await,
-        Err(error) => vec![Fault { check: "files", fault: error.to_string() }],
+    let (faults, advice) = match Config::load(file) {
+        Ok(config) => (examine(&config).await, advice(&config)),
+        Err(error) => (vec![Fault { check: "files", fault: error.to_string() }], Vec::new()),
     };
     match output {
-        Output::Json => say(&json!({ "faults": faults }).to_string()),
-        Output::Table => faults.iter().for_each(|Fault { check, fault }| say(&format!("{check}: {fault}"))),
+        Output::Json => say(&json!({ "faults": faults, "advice": advice }).to_string()),
+        Output::Table => {
+            faults.iter().for_each(|Fault { check, fault }| say(&format!("{check}: {fault}")));
+            advice.iter().for_each(|advice| say(&format!("advice: {advice}")));
+        }
     }
     if faults.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

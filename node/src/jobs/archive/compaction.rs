@@ -24,6 +24,8 @@ pub(crate) struct Compactor(pub Archiving);
 #[async_trait]
 impl ClusterJob for Compactor {
     const LOCK: AdvisoryLock = AdvisoryLock::Compactor;
+    // An erasure takes the lock again and again, so a try might always miss it.
+    const WAITS_FOR_LOCK: bool = true;
 
     fn plan(&self) -> Plan {
         Plan::every(Duration::from_secs(10 * 60), PART).delayed()

@@ -1,8 +1,13 @@
 //! Carries erasures and opt-outs out: every node follows their subjects, and one removes them from the archive.
+//! Between erasures it keeps the index of people.
 //!
 //! *Reads* `audit.privacy_request`. *Writes* what [`erase`] writes, and receipts. *Promises*: an erasure is closed only
-//! after its subjects have left every file. *On restart* it repeats the open erasures.
+//! after its subjects have left every file. *On restart* it goes on with the files that are left.
 
+use clicktally_archive::index_people;
+use clicktally_database::Day;
+use clicktally_database::privacy::stored_secret;
+use clicktally_proto::event_time::UnixMillis;
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -28,6 +33,10 @@ use crate::jobs::cluster_job::ClusterJob;
 
 const WATCH: Part = Part::Job { name: "opt-outs", consequence: "new opt-outs and erasures are applied late" };
 const PART: Part = Part::Job { name: "erasure", consequence: "the archive keeps the data of erased people" };
+
+const INDEX_INTERVAL_MS: u64 = 3_600_000;
+/// A day is indexed once the parts of its merged files are deleted.
+const PARTS_KEPT_MS: u64 = 26 * 3_600_000;
 
 static OLDEST: LazyLock<IntGauge> = LazyLock::new(|| {
     let help = "Age of the oldest erasure whose subjects may still be in the archive";
@@ -60,12 +69,13 @@ pub(super) struct Eraser {
     pub(super) archiving: Archiving,
     /// PostgreSQL has every request of the archive.
     pub(super) is_reloaded: bool,
+    /// When this node next looks for files to index.
+    pub(super) index_at_ms: UnixMillis,
 }
 
 #[async_trait]
 impl ClusterJob for Eraser {
-    const LOCK: AdvisoryLock = AdvisoryLock::Compactor;
-    const WAITS_FOR_LOCK: bool = true;
+    const LOCK: AdvisoryLock = AdvisoryLock::Erasure;
 
     fn plan(&self) -> Plan {
         let backoff = Backoff::growing(Duration::from_secs(2), Duration::from_secs(60));
@@ -81,15 +91,15 @@ impl ClusterJob for Eraser {
             remove_outdated_touches(database, &store, None).await?;
             self.is_reloaded = true;
         }
-        Ok(oldest_open_erasure_s(database).await?.is_some())
+        Ok(self.index_at_ms <= self.archiving.clock.now_ms() || oldest_open_erasure_s(database).await?.is_some())
     }
 
-    async fn run(&mut self, database: &Database, session: &mut LockSession) -> Result<Progress, JobError> {
+    async fn run(&mut self, database: &Database, _: &mut LockSession) -> Result<Progress, JobError> {
         let Archiving { config, own, clock, .. } = &self.archiving;
         require_owner(database, own()).await?;
         let mut open = open_erasures(database).await?;
         if open.is_empty() {
-            return Ok(Progress::Done);
+            return self.index(database).await;
         }
         let (store, intake) = (self.archiving.store().await?, Intake::new(config.privacy_settings(), database.clone()));
         let requests = PrivacyRequests { database, store: &store };
@@ -101,8 +111,9 @@ impl ClusterJob for Eraser {
         let subjects = Subjects::new(key, open.iter().flat_map(|(_, hashes)| hashes.iter().copied()));
         // The archiver reads the requests before each file. So only a file that it has begun by now may hold a subject.
         intake.archive_log().await?;
-        requests.count(&mut open).await?;
-        let erased = erase(database, session, &store, &subjects).await?;
+        let options = config.erasure_options();
+        requests.count(&options, &mut open).await?;
+        let erased = erase(database, &store, &options, &subjects).await?;
         forget_rewritten(database, &store).await?;
         remove_outdated_touches(database, &store, None).await?;
         let now_ms = clock.now_ms();
@@ -111,6 +122,24 @@ impl ClusterJob for Eraser {
         for erasure in open {
             requests.close(erasure, &signer, now_ms, last_copy_ms).await?;
         }
+        Ok(Progress::Done)
+    }
+}
+
+impl Eraser {
+    async fn index(&mut self, database: &Database) -> Result<Progress, JobError> {
+        let (Archiving { config, clock, .. }, store) = (&self.archiving, self.archiving.store().await?);
+        // A secondary region gets its key from the primary.
+        let secret = match config.region.is_secondary() {
+            true => stored_secret(database).await?,
+            false => Some(PrivacyRequests { database, store: &store }.secret().await?),
+        };
+        if let Some((secret, before)) = secret.zip(Day::of(clock.now_ms().saturating_sub(PARTS_KEPT_MS)))
+            && index_people(database, &store, &config.erasure_options(), secret.subject_key(), before).await?
+        {
+            return Ok(Progress::Behind);
+        }
+        self.index_at_ms = clock.now_ms() + INDEX_INTERVAL_MS;
         Ok(Progress::Done)
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! *Reads*, *writes* and *promises* what [`expire`] does. *On restart* it goes on with the files that are left.
 
+use clicktally_database::lifetimes::fold_expired_files;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -32,19 +33,20 @@ impl ClusterJob for ArchiveExpiry {
     }
 
     async fn is_due(&mut self, _: &Database) -> Result<bool, JobError> {
-        let privacy = &self.0.config.privacy;
-        Ok(privacy.personal_days > 0 || privacy.archive_days > 0)
+        Ok(self.0.config.personal_days().is_some())
     }
 
     async fn run(&mut self, database: &Database, session: &mut LockSession) -> Result<Progress, JobError> {
         let Archiving { config, own, clock, .. } = &self.0;
         require_owner(database, own()).await?;
         let store = self.0.store().await?;
-        let expired = expire(database, session, &store, config.archive_periods(), clock.now_ms()).await;
-        let days =
-            [config.privacy.personal_days, config.privacy.archive_days].into_iter().filter(|days| *days > 0).min();
+        let options = config.erasure_options();
+        let expired = expire(database, session, &store, &options, config.archive_periods(), clock.now_ms()).await;
+        if config.reports.details_kept_days > 0 {
+            fold_expired_files(session).await?;
+        }
         // The tasks of a day also read files of the day before.
-        let last_ms = days.and_then(|days| clock.now_ms().checked_sub(u64::from(days - 1) * DAY_MS));
+        let last_ms = config.personal_days().and_then(|days| clock.now_ms().checked_sub(u64::from(days - 1) * DAY_MS));
         if let Some(last) = last_ms.and_then(Day::of) {
             forget_until(database, &store, last).await?;
         }

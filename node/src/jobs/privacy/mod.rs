@@ -11,6 +11,12 @@ use super::cluster_job::start_locked;
 
 /// The jobs that change the archive. The server starts the others, which need no archive.
 pub(super) fn start(jobs: &Jobs, archiving: &Archiving) {
-    start_locked(jobs, &archiving.database, erasure::Eraser { archiving: archiving.clone(), is_reloaded: false });
+    // A node that has just started has more urgent work than the index.
+    let index_at_ms = archiving.clock.now_ms() + 60_000;
+    start_locked(
+        jobs,
+        &archiving.database,
+        erasure::Eraser { archiving: archiving.clone(), is_reloaded: false, index_at_ms },
+    );
     start_locked(jobs, &archiving.database, expiry::ArchiveExpiry(archiving.clone()));
 }

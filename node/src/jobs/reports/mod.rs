@@ -1,8 +1,10 @@
-//! Sums the final minutes of reports, and deletes old rows.
+//! Sums the final minutes of reports, moves old days to the archive, and deletes old rows.
 
+mod cold_days;
 mod retention;
 mod roll_ups;
 
+use super::archive::Archiving;
 use std::sync::Arc;
 
 use clicktally_database::Database;
@@ -14,5 +16,19 @@ use crate::config::Config;
 
 pub(super) fn start(jobs: &Jobs, config: &Config, database: &Database, own: &OwnCluster) {
     start_locked(jobs, database, roll_ups::RollUps { own: Arc::clone(own), groups: config.cluster.groups });
-    start_locked(jobs, database, retention::Retention { own: Arc::clone(own), days: config.reports.retention() });
+    start_locked(
+        jobs,
+        database,
+        retention::Retention {
+            own: Arc::clone(own),
+            days: config.reports.retention(),
+            details_days: config.reports.details_kept_days,
+        },
+    );
+}
+
+/// The jobs that need the archive.
+pub(super) fn start_with_archive(jobs: &Jobs, archiving: &Archiving) {
+    start_locked(jobs, &archiving.database, cold_days::ColdDays(archiving.clone()));
+    start_locked(jobs, &archiving.database, cold_days::IncompleteDays(archiving.clone()));
 }

@@ -3,6 +3,7 @@
 //! *Reads* and *writes* the tables of `reports`. *Promises*: a reader gets all of its rows or an error. *On restart* it
 //! waits for an hour, which leaves time to correct a wrong setting.
 
+use clicktally_database::lifetimes::delete_details;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -21,6 +22,8 @@ const STEPS_PER_RUN: usize = 24;
 pub(crate) struct Retention {
     pub own: OwnCluster,
     pub days: RetentionDays,
+    /// 0: for ever.
+    pub details_days: u16,
 }
 
 #[async_trait]
@@ -36,7 +39,9 @@ impl ClusterJob for Retention {
     async fn run(&mut self, _: &Database, session: &mut LockSession) -> Result<Progress, JobError> {
         expire(session, (self.own)(), self.days).await?;
         for _ in 0..STEPS_PER_RUN {
-            if !delete_expired(session).await? {
+            if !delete_expired(session).await?
+                && (self.details_days == 0 || !delete_details(session, self.details_days).await?)
+            {
                 return Ok(Progress::Done);
             }
         }

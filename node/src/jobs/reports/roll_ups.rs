@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clicktally_database::billing::{NightState, newest_nights};
 use clicktally_database::reports::{allocate_next, roll_up_next};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_runtime::halts::Part;
@@ -36,7 +35,7 @@ impl ClusterJob for RollUps {
 
     async fn run(&mut self, database: &Database, session: &mut LockSession) -> Result<Progress, JobError> {
         // A nightly run allocates its days itself, once it has restated them.
-        let is_night = newest_nights(database, 1).await?.iter().any(|night| night.state() == NightState::Running);
+        let is_night = database.is_taken(AdvisoryLock::Nights).await?;
         for _ in 0..STEPS_PER_RUN {
             if !roll_up_next(session, (self.own)(), self.groups).await? && (is_night || !allocate_next(session).await?)
             {

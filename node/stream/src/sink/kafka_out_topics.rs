@@ -1,6 +1,8 @@
 //! Reads: `window_counts` and `late_clicks`. The consumer has a thread of its own and reads a little ahead of the
 //! tables.
 
+use super::window_writer::Expired;
+use clicktally_proto::event_time::UnixMillis;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,11 +58,49 @@ impl OutTopics for KafkaOutTopics {
 
     async fn ends(&self) -> Result<OutProgress, SinkError> {
         let log = self.log.clone();
-        match tokio::task::spawn_blocking(move || window_ends(&log)).await {
-            Ok(ends) => ends,
-            Err(error) => Err(SinkError::Topics(LogError::Unavailable(error.to_string()))),
+        blocking(move || window_ends(&log)).await
+    }
+
+    async fn expired(&self, progress: &OutProgress) -> Result<Option<Expired>, SinkError> {
+        let (log, progress, now_ms) = (self.log.clone(), progress.clone(), self.clock.now_ms());
+        blocking(move || expired(&log, &progress, now_ms)).await
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, SinkError> + Send + 'static,
+) -> Result<T, SinkError> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|error| SinkError::Topics(LogError::Unavailable(error.to_string())))?
+}
+
+/// Compaction keeps the first offset of a partition, so only deletion moves it. Late clicks expire in every cluster: a
+/// writer that has read none of them yet has missed none that it needs.
+fn expired(log: &KafkaConnection, progress: &OutProgress, now_ms: UnixMillis) -> Result<Option<Expired>, SinkError> {
+    let (consumer, mut expired) = (log.out_topics_reader()?, Expired::default());
+    let mut tokens = TokenFeed::default();
+    tokens.feed(log, consumer.client());
+    for topic in TOPICS {
+        let named = log.topic(topic);
+        let metadata = consumer.fetch_metadata(Some(&named), BROKER_DEADLINE)?;
+        for partition in metadata.topics().iter().flat_map(|topic| topic.partitions()).map(|partition| partition.id()) {
+            let Some(next) = progress.get(&(topic, partition)).copied().or((topic == WINDOW_COUNTS).then_some(0))
+            else {
+                continue;
+            };
+            let (first, end) = consumer.fetch_watermarks(&named, partition, BROKER_DEADLINE)?;
+            if next < first {
+                let mut assignment = TopicPartitionList::new();
+                assignment.add_partition_offset(&named, partition, Offset::Offset(first))?;
+                consumer.assign(&assignment)?;
+                let oldest = (first < end).then(|| consumer.poll(BROKER_DEADLINE)).flatten().and_then(Result::ok);
+                let oldest_ms = oldest.and_then(|record| u64::try_from(record.timestamp().to_millis()?).ok());
+                expired.until_ms = expired.until_ms.max(oldest_ms.map_or(now_ms, |oldest_ms| oldest_ms.min(now_ms)));
+                expired.first.insert((topic, partition), first);
+            }
         }
     }
+    Ok((!expired.first.is_empty()).then_some(expired))
 }
 
 struct KafkaOutReader {

@@ -3,6 +3,7 @@
 //! `clicktally_database::reports` has the transaction and its promises. This adapter gives it the writer's session
 //! and rows.
 
+use super::window_writer::Expired;
 use std::sync::{Arc, LazyLock};
 
 use async_trait::async_trait;
@@ -123,6 +124,12 @@ impl WriterSession for PostgresSession {
 
     async fn note_complete(&mut self, complete: &CompleteBefore) -> Result<(), SinkError> {
         Ok(reports::note_complete(&mut self.session, (self.tables.cluster)(), self.generation, complete).await?)
+    }
+
+    async fn skip(&mut self, expired: &Expired) -> Result<(), SinkError> {
+        let first =
+            Vec::from_iter(expired.first.iter().map(|(&(topic, partition), &offset)| (topic, partition, offset)));
+        Ok(reports::skip_expired(&mut self.session, &first, expired.until_ms).await?)
     }
 
     async fn is_held(&mut self) -> bool {

@@ -4,6 +4,8 @@
 //! came from. After any error the writer begins again from those offsets, so no row is missed. The tables recognise
 //! rows that come twice.
 
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::text::time::format_time;
 use std::error::Error;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -57,6 +59,15 @@ impl SinkError {
     }
 }
 
+/// Records that the topics have deleted before the writer read them.
+#[derive(Debug, Default)]
+pub struct Expired {
+    /// The first offset of each partition that has lost some.
+    pub first: OutProgress,
+    /// None of them was written later.
+    pub until_ms: UnixMillis,
+}
+
 /// The destination of the rows.
 #[async_trait]
 pub trait WindowTables: Send + Sync {
@@ -78,6 +89,11 @@ pub trait WriterSession: Send {
     /// Records how far the tables have the final windows.
     async fn note_complete(&mut self, complete: &CompleteBefore) -> Result<(), SinkError>;
 
+    /// Continues behind records that the topics have deleted, and has their days counted again.
+    async fn skip(&mut self, _expired: &Expired) -> Result<(), SinkError> {
+        Ok(())
+    }
+
     /// Returns false once the session is gone.
     async fn is_held(&mut self) -> bool;
 }
@@ -89,6 +105,11 @@ pub trait OutTopics: Send + Sync {
 
     /// The ends of the partitions of `window_counts` that have records, as the topic answers now.
     async fn ends(&self) -> Result<OutProgress, SinkError>;
+
+    /// `None`: the topics have every record from `progress` on.
+    async fn expired(&self, _progress: &OutProgress) -> Result<Option<Expired>, SinkError> {
+        Ok(None)
+    }
 }
 
 #[async_trait]
@@ -137,6 +158,16 @@ async fn write_until_error(
     halts: &Halts,
 ) -> Result<(), SinkError> {
     let mut progress = session.progress().await?;
+    if let Some(expired) = topics.expired(&progress).await? {
+        let until = format_time(expired.until_ms);
+        tracing::error!(
+            until,
+            "Kafka has deleted rows that the window writer had not read; their days are counted again \
+            from the archive once they are over"
+        );
+        session.skip(&expired).await?;
+        progress.extend(expired.first);
+    }
     let mut reader = topics.read_from(progress.clone()).await?;
     let mut coverage = WindowCoverage::default();
     loop {

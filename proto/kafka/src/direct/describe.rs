@@ -1,6 +1,11 @@
-//! Asks the brokers what they have and allow, and changes nothing. The client library drops the errors of single
+//! Asks the brokers what they have and allow, and sets the settings of a topic. The client library drops the errors of single
 //! topics, so that a refusal would look like a topic without settings.
 
+use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::{
+    DescribeLogDirsRequest, DescribeLogDirsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -117,6 +122,53 @@ impl Describer {
             }
         }
         Ok(found)
+    }
+
+    /// Leaves the topic's other settings as they are. Returns why the brokers refuse, if they do.
+    pub(crate) async fn set(
+        &self,
+        name: &str,
+        values: &[(&'static str, String)],
+    ) -> Result<Option<ResponseError>, LogError> {
+        let setting = |(key, value): &(&'static str, String)| {
+            AlterableConfig::default().with_name((*key).into()).with_value(Some(value.clone().into()))
+        };
+        let resource = AlterConfigsResource::default().with_resource_type(TOPIC_RESOURCE);
+        let resource = resource
+            .with_resource_name(topic_name(&self.log, name).0)
+            .with_configs(values.iter().map(setting).collect());
+        let question = |_| IncrementalAlterConfigsRequest::default().with_resources(vec![resource.clone()]);
+        let answer: IncrementalAlterConfigsResponse =
+            self.ask(ApiKey::IncrementalAlterConfigs, 0..=1, question).await?;
+        Ok(answer.responses.iter().find_map(|response| response.error_code.err()))
+    }
+
+    /// For each disk of each broker, the bytes of these topics, and the free ones if the broker tells.
+    pub(crate) async fn disks(&self, described: &Described) -> Result<Vec<(u64, Option<u64>)>, LogError> {
+        let topic = |(name, found): (&&str, &FoundTopic)| {
+            let partitions = (0..).take(found.copies.len()).collect();
+            DescribableLogDirTopic::default().with_topic(topic_name(&self.log, name)).with_partitions(partitions)
+        };
+        let question =
+            DescribeLogDirsRequest::default().with_topics(Some(described.topics.iter().map(topic).collect()));
+        let mut disks = Vec::new();
+        for address in &described.brokers {
+            let mut connection = self.open(address.clone()).await?;
+            let version = connection.version(ApiKey::DescribeLogDirs, 1..=4).map_err(|error| error.at(address))?;
+            let answer = connection.ask(ApiKey::DescribeLogDirs, version, &question, Duration::ZERO).await;
+            let answer: DescribeLogDirsResponse = answer.map_err(|error| error.at(address))?.message;
+            if answer.results.is_empty() {
+                return Err(LogError::Fatal(format!(
+                    "{address} names no disk: grant the right Describe on the cluster"
+                )));
+            }
+            for disk in answer.results {
+                let sizes =
+                    disk.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.partition_size);
+                disks.push((sizes.sum::<i64>().max(0).cast_unsigned(), u64::try_from(disk.usable_bytes).ok()));
+            }
+        }
+        Ok(disks)
     }
 
     /// Validates the creation of a topic. `copies`: `None` for the brokers' default.

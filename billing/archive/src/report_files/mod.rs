@@ -1,0 +1,8 @@
+//! The copies of finished report days, as Parquet below `reports/`. `clicktally_database::reports::cold` decides what
+//! they hold, and when.
+
+mod parquet_rows;
+
+mod stored;
+
+pub use stored::ReportFiles;

@@ -1,0 +1,131 @@
+//! The kinds of rows that a day's copy has, and their columns.
+
+use crate::day_files::{Column, ColumnType};
+
+/// The columns of each begin with two ids and a time. Its files are sorted by them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Minute,
+    Overruled,
+    Restatement,
+    LateClick,
+    Unbilled,
+    Quarter,
+    Hour,
+    Day,
+    /// The campaigns of each ad, for questions that name no campaign.
+    AdCampaign,
+}
+
+macro_rules! keyed {
+    ($time:literal, $more:expr) => {
+        concat!("campaign_id, ad_id, ", $time, ", device_type, country, region, ad_format, ", $more)
+    };
+}
+
+macro_rules! counted {
+    ($time:literal, $more:literal) => {
+        keyed!(
+            $time,
+            concat!(
+                "campaign_text, ad_text, clicks, invalid_clicks, spend_micros, cost_sum_micros, cost_count, revision, ",
+                "user_sketch, sophisticated_clicks",
+                $more
+            )
+        )
+    };
+}
+
+/// Not a kind of its own: [`Kind::Minute`] has its clicks.
+pub(super) const SOPHISTICATED: &str = "reports.sophisticated_minute";
+
+impl Kind {
+    pub(super) const ALL: [Kind; 9] = [
+        Kind::Minute,
+        Kind::Overruled,
+        Kind::Restatement,
+        Kind::LateClick,
+        Kind::Unbilled,
+        Kind::Quarter,
+        Kind::Hour,
+        Kind::Day,
+        Kind::AdCampaign,
+    ];
+
+    /// That of its table in the schema `reports`.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Kind::Minute => "ad_minute",
+            Kind::Overruled => "overruled_minute",
+            Kind::Restatement => "restatement",
+            Kind::LateClick => "late_click",
+            Kind::Unbilled => "unbilled_minute",
+            Kind::Quarter => "ad_quarter",
+            Kind::Hour => "ad_hour",
+            Kind::Day => "ad_day",
+            Kind::AdCampaign => "ad_campaign",
+        }
+    }
+
+    /// Files of earlier releases have these columns in this order. So a new column needs a new kind.
+    pub(super) fn column_list(self) -> &'static str {
+        match self {
+            Kind::Minute => counted!("minute", ", state, unique_users"),
+            Kind::Overruled => keyed!("minute", "clicks, invalid_clicks, spend_micros, revision"),
+            Kind::Restatement => keyed!(
+                "minute",
+                "revision, cause, clicks_before, clicks_after, invalid_before, invalid_after, spend_before, spend_after, \
+                 restated_at"
+            ),
+            Kind::LateClick => {
+                "campaign_id, ad_id, event_time, click_id, log_offset, shard, valid, watermark, ad_text, campaign_text"
+            }
+            Kind::Unbilled => keyed!("minute", "campaign_text, ad_text, unbilled_micros, given_away_micros"),
+            Kind::Quarter => counted!("begins", ""),
+            Kind::Hour | Kind::Day => counted!("begins", ", unbilled_micros, given_away_micros"),
+            Kind::AdCampaign => "ad_id, campaign_id, begins",
+        }
+    }
+
+    pub(super) fn columns(self) -> Vec<Column> {
+        let type_of = |name| match name {
+            "minute" | "begins" | "event_time" | "watermark" | "restated_at" => ColumnType::Timestamp,
+            "device_type" | "country" | "region" | "ad_format" | "campaign_text" | "ad_text" | "state" | "cause" => {
+                ColumnType::Text
+            }
+            "user_sketch" => ColumnType::Bytes,
+            _ => ColumnType::Bigint,
+        };
+        self.column_list().split(", ").map(|name| Column { name, of_type: type_of(name) }).collect()
+    }
+
+    pub(super) fn time(self) -> &'static str {
+        self.columns()[2].name
+    }
+
+    /// A query for its rows, with the columns in their types.
+    pub(super) fn source(self) -> String {
+        let columns = self.column_list();
+        match self {
+            Kind::Minute => format!("SELECT {columns} FROM reports.classed_minute"),
+            Kind::AdCampaign => format!("SELECT DISTINCT {columns} FROM reports.ad_day"),
+            Kind::LateClick => {
+                let columns = columns.replace("shard, valid", "shard::bigint, valid::integer::bigint");
+                format!("SELECT {columns} FROM reports.late_click")
+            }
+            _ => format!("SELECT {columns} FROM reports.{}", self.name()),
+        }
+    }
+
+    /// It expires with the minutes. The others expire with the sums.
+    pub(super) fn is_by_minute(self) -> bool {
+        matches!(self, Kind::Minute | Kind::Overruled | Kind::Restatement | Kind::LateClick)
+    }
+}
+
+/// The tables that get no row of a copied day without outdating its copy, each with its time column. Late clicks go on
+/// arriving.
+pub(crate) fn copied_tables() -> impl Iterator<Item = (String, &'static str)> {
+    let kinds = Kind::ALL.into_iter().filter(|kind| !matches!(kind, Kind::LateClick | Kind::AdCampaign));
+    kinds.map(|kind| (format!("reports.{}", kind.name()), kind.time())).chain([(SOPHISTICATED.to_owned(), "minute")])
+}

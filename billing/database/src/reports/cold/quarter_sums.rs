@@ -1,0 +1,62 @@
+//! Sums the minutes of a copy by quarter hour, as `roll_up::split` does in PostgreSQL.
+
+use std::collections::BTreeMap;
+
+use clicktally_proto::event_time::Minute;
+use futures::TryStreamExt;
+use sqlx::PgConnection;
+
+use super::files::{CountsRow, FileWriter, Selection};
+use super::kinds::Kind;
+use crate::binary_copy::{BinaryCopy, Fields};
+use crate::connection::Database;
+use crate::day::Day;
+use crate::error::DatabaseError;
+use crate::reports::quarters::is_kept_by_quarter;
+use crate::reports::report_counts::{ReportCounts, ReportKey};
+use crate::reports::report_parts::QUARTER_MINUTES;
+
+pub(super) async fn add_quarters(t: &mut PgConnection, database: &Database, day: Day) -> Result<(), DatabaseError> {
+    let mut minutes = Selection::of_day(day).read(t, database, Kind::Minute).await?;
+    let mut writer = FileWriter::new(database, day, Kind::Quarter)?;
+    // Those of one quarter of one ad, whose minutes follow each other.
+    let mut sums: BTreeMap<ReportKey, ReportCounts> = BTreeMap::new();
+    while let Some(tuples) = minutes.try_next().await? {
+        for fields in Fields::of_tuples(&tuples) {
+            let CountsRow { campaign_id, ad_id, begins, dimensions, campaign_text, ad_text, counts, .. } =
+                CountsRow::of(fields, Kind::Minute)?;
+            let begins = Minute(begins.0 - begins.0 % QUARTER_MINUTES);
+            let is_other = |key: &ReportKey| (key.campaign_id, key.ad_id, key.begins) != (campaign_id, ad_id, begins);
+            if sums.keys().next().is_some_and(is_other) {
+                write(&mut writer, std::mem::take(&mut sums)).await?;
+            }
+            if is_kept_by_quarter(begins) {
+                let key = ReportKey { begins, campaign_id, ad_id, dimensions: dimensions.map(str::to_owned) };
+                let (campaign_text, ad_text) = (campaign_text.to_owned(), ad_text.to_owned());
+                sums.entry(key).or_default().merge(ReportCounts { campaign_text, ad_text, ..counts });
+            }
+        }
+    }
+    write(&mut writer, sums).await?;
+    writer.finish(t).await?;
+    sqlx::query("UPDATE reports.copied_day SET has_quarters = true WHERE day = $1").bind(day.date()).execute(t).await?;
+    Ok(())
+}
+
+async fn write(writer: &mut FileWriter<'_>, sums: BTreeMap<ReportKey, ReportCounts>) -> Result<(), DatabaseError> {
+    const COLUMNS: i16 = 17;
+    for (key, counts) in sums {
+        let mut tuple = BinaryCopy::tuple(COLUMNS);
+        tuple.counts([key.campaign_id, key.ad_id])?;
+        tuple.timestamptz(key.begins.start_ms())?;
+        key.dimensions.iter().chain([&counts.campaign_text, &counts.ad_text]).for_each(|text| tuple.text(text));
+        tuple.counts([counts.clicks, counts.invalid_clicks])?;
+        tuple.int8(counts.spend_micros);
+        tuple.int8(counts.costs.sum_micros);
+        tuple.counts([counts.costs.count, counts.revision])?;
+        tuple.nullable(counts.users.stored().as_deref(), BinaryCopy::bytea);
+        tuple.counts([counts.sophisticated_clicks])?;
+        writer.add(tuple.chunk()).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,73 @@
+//! Moves finished report days between PostgreSQL and the archive, and counts incomplete days again.
+//!
+//! *Reads*, *writes* and *promises* what [`make_move`] and [`count_incomplete_days`] do. *On restart* a move that broke
+//! off has changed nothing, and is made again.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use clicktally_archive::ReportFiles;
+use clicktally_billing::batch::{BatchOptions, wait_until_terms_exported};
+use clicktally_billing::recalculation::{RecalculationOptions, count_incomplete_days};
+use clicktally_database::audit::require_owner;
+use clicktally_database::reports::cold::{incomplete_days, make_move, next_move};
+use clicktally_database::{AdvisoryLock, Database, LockSession};
+use clicktally_runtime::halts::Part;
+use clicktally_runtime::job::{JobError, Plan, Progress};
+
+use crate::jobs::archive::Archiving;
+use crate::jobs::cluster_job::ClusterJob;
+
+const MOVES: Part =
+    Part::Job { name: "cold days", consequence: "PostgreSQL and its backups keep the rows of old days" };
+const COUNTS: Part = Part::Job { name: "incomplete days", consequence: "the reports of some days lack rows" };
+const TERMS_DEADLINE: Duration = Duration::from_secs(60);
+
+pub(crate) struct ColdDays(pub Archiving);
+
+#[async_trait]
+impl ClusterJob for ColdDays {
+    const LOCK: AdvisoryLock = AdvisoryLock::ColdDays;
+
+    fn plan(&self) -> Plan {
+        Plan::every(Duration::from_secs(10), MOVES)
+    }
+
+    async fn is_due(&mut self, database: &Database) -> Result<bool, JobError> {
+        Ok(next_move(database, self.0.config.reports.retention()).await?.is_some())
+    }
+
+    async fn run(&mut self, database: &Database, _: &mut LockSession) -> Result<Progress, JobError> {
+        let Archiving { config, own, .. } = &self.0;
+        let database = ReportFiles::attach(database, &self.0.store().await?);
+        while make_move(&database, own(), config.reports.retention()).await? {}
+        Ok(Progress::Done)
+    }
+}
+
+pub(crate) struct IncompleteDays(pub Archiving);
+
+#[async_trait]
+impl ClusterJob for IncompleteDays {
+    /// A day is counted as a night does it, and needs as much memory.
+    const LOCK: AdvisoryLock = AdvisoryLock::Nights;
+
+    fn plan(&self) -> Plan {
+        Plan::every(Duration::from_secs(15), COUNTS)
+    }
+
+    async fn is_due(&mut self, database: &Database) -> Result<bool, JobError> {
+        let today_ms = self.0.clock.now_ms();
+        Ok(incomplete_days(database).await?.iter().any(|incomplete| incomplete.day.end_ms() <= today_ms))
+    }
+
+    async fn run(&mut self, database: &Database, _: &mut LockSession) -> Result<Progress, JobError> {
+        let Archiving { config, own, .. } = &self.0;
+        require_owner(database, own()).await?;
+        let terms = wait_until_terms_exported(database, config.cluster.groups, 0, TERMS_DEADLINE).await?;
+        let batch = BatchOptions { max_ahead_ms: terms.max_ahead_ms, ..config.batch_options() };
+        let (store, held) = (self.0.store().await?, (config.cluster.groups, config.event_time.retain_final_ms));
+        count_incomplete_days(database, &store, &RecalculationOptions { batch, workers: 1 }, held).await?;
+        Ok(Progress::Done)
+    }
+}

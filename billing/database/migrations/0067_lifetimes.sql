@@ -33,6 +33,15 @@ END $$;
 
 CREATE TRIGGER changed AFTER UPDATE OF state ON billing.import_run FOR EACH ROW EXECUTE FUNCTION billing.note_changed_import();
 
+-- The files of a run may have changed while it was counting them.
+CREATE FUNCTION billing.note_final_run() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO billing.changed_day VALUES (NEW.day);
+    RETURN NULL;
+END $$;
+
+CREATE TRIGGER finalised AFTER UPDATE OF state ON billing.batch_run FOR EACH ROW EXECUTE FUNCTION billing.note_final_run();
+
 -- A file that was given up counts again.
 CREATE FUNCTION billing.note_returned_file() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN

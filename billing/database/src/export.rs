@@ -1,5 +1,8 @@
 //! Rows of a day for the tasks of the nightly run, in the binary format of `COPY`. The coordinator only hands them on.
 
+use crate::day::Day;
+use crate::day_files::Wanted;
+use crate::reports::cold::{Kind, Selection, cold_days};
 use std::ops::Range;
 
 use clicktally_proto::event_time::{Minute, UnixMillis};
@@ -146,4 +149,26 @@ impl LateRecord {
         let [click_id, shard, log_offset] = std::array::from_fn(|_| fields.bigint().cast_unsigned());
         LateRecord { click_id, shard, log_offset }
     }
+}
+
+/// The valid late clicks of a day, also if it is cold.
+///
+/// # Errors
+/// `Sql`; `Archive`; `DayFileLost`.
+pub async fn late_records(database: &Database, day: Day) -> Result<Vec<LateRecord>, DatabaseError> {
+    // Before the copy: a day that moves meanwhile has them in one of the two.
+    let rows = Export::LateClicks.rows(database, day.start_ms()..day.end_ms()).await?;
+    let mut late: Vec<LateRecord> = rows.map_ok(|row| LateRecord::of(&row)).try_collect().await?;
+    let mut t = database.pool().acquire().await?;
+    let days = cold_days(&mut t, &(Minute::of(day.start_ms())..Minute::of(day.end_ms()))).await?;
+    let mut files = Selection { days, wanted: Wanted::default() }.read(&mut t, database, Kind::LateClick).await?;
+    while let Some(tuples) = files.try_next().await? {
+        let rows = Fields::of_tuples(&tuples).map(|mut fields| [(); 7].map(|()| fields.bigint().cast_unsigned()));
+        late.extend(rows.filter_map(|[.., click_id, log_offset, shard, valid]| {
+            (valid == 1).then_some(LateRecord { click_id, shard, log_offset })
+        }));
+    }
+    late.sort_unstable_by_key(|record| record.click_id);
+    late.dedup_by_key(|record| record.click_id);
+    Ok(late)
 }

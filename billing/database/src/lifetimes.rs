@@ -58,10 +58,8 @@ const IN_PARTS: [&str; 4] = [
      ON CONFLICT (day, cause) DO UPDATE SET rows = excluded.rows, clicks = excluded.clicks, differing_clicks = excluded.differing_clicks",
 ];
 
-const AT_ONCE: [&str; 6] = [
+const AT_ONCE: [&str; 5] = [
     "DELETE FROM reports.refused_row WHERE refused_at < $1",
-    // Its record has left the quarantine after a week.
-    "DELETE FROM catalog.attributed_click WHERE added_at < least($1, current_date - 35)",
     "DELETE FROM billing.night WHERE due_at < $1 AND due_at < (SELECT max(due_at) FROM billing.night WHERE error IS NULL)",
     "DELETE FROM reports.source_quality WHERE span = 'day'
         AND begins < least($1, (SELECT since FROM reports.kept WHERE level = 'sums'))",
@@ -89,12 +87,15 @@ pub async fn delete_details(session: &mut LockSession, kept_days: u16) -> Result
     Ok(deleted > 0)
 }
 
-/// Makes one row of the manifest of the expired files at the begin of each partition.
+/// Makes one row of the manifest of the expired files at the begin of each partition. Forgets the campaigns
+/// that imports and replays gave to clicks which are older than `archive_days`.
 ///
 /// # Errors
 /// `Sql`.
-pub async fn fold_expired_files(session: &mut LockSession) -> Result<(), DatabaseError> {
+pub async fn fold_expired_files(session: &mut LockSession, archive_days: u32) -> Result<(), DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::Compactor, "no row is rewritten or merged meanwhile");
     sqlx::query("SELECT billing.fold_expired_files(now())").execute(session.connection()).await?;
+    let forget = "DELETE FROM catalog.attributed_click WHERE $1 > 0 AND added_at < now() - $1 * interval '24 hours'";
+    sqlx::query(forget).bind(i64::from(archive_days)).execute(session.connection()).await?;
     Ok(())
 }

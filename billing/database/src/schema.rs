@@ -80,6 +80,15 @@ impl Database {
         Ok(MIGRATIONS.iter().map(|migration| migration.version).filter(|version| *version > finalized).collect())
     }
 
+    /// Whether a release that knows neither cold days nor the index of people may still run, or come back.
+    ///
+    /// # Errors
+    /// `Sql`.
+    pub async fn may_run_release_without_lifetimes(&self) -> Result<bool, DatabaseError> {
+        const COLD_DAYS_MIGRATION: i64 = 66;
+        Ok(self.newest_in(FINALIZED).await? < COLD_DAYS_MIGRATION)
+    }
+
     /// From now on, older releases refuse the database. Safe to repeat.
     ///
     /// # Errors
@@ -229,6 +238,8 @@ mod tests {
             (63, "b1caed9fe5f04518"),
             (64, "6f3d5048b6e217e8"),
             (65, "3b3c27062c322c18"),
+            (66, "9f91a03a42dbed50"),
+            (67, "b5647adae309c46e"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -1,6 +1,6 @@
 //! One recalculation of some days.
 
-use clicktally_database::reports::cold::warm;
+use clicktally_database::reports::cold::{count_cold, warm};
 use std::num::NonZero;
 
 use clicktally_archive::ArchiveStore;
@@ -23,6 +23,8 @@ use crate::bill::TermsTimeline;
 use crate::error::BillingError;
 use crate::reconcile::gaps_in;
 
+/// All days change in one transaction, so PostgreSQL needs room for all of them.
+const COLD_DAYS_MAX: i64 = 7;
 const WRITING: &str = "write reports";
 
 #[derive(Debug, Clone)]
@@ -63,6 +65,12 @@ pub(crate) async fn recalculate_in<'a>(
     assert!(days.len() == 1 || !matches!(purpose, Purpose::FollowRun(_)), "a run is of one day");
     let (Some(first), Some(last)) = (days.first(), days.last()) else { return Ok(Recalculated::default()) };
     let database = &work.database;
+    if count_cold(database, days).await? > COLD_DAYS_MAX {
+        let reason = format!(
+            "PostgreSQL would have to load more than {COLD_DAYS_MAX} days from the archive at once: name a shorter range"
+        );
+        return Err(BillingError::NotRecalculable { day: *first, reason });
+    }
     let archived = archived_days(database).await?;
     // A day without clicks may lie between others. One that only the reports have must not lose its counts.
     let is_any_archived = days.iter().any(|day| archived.contains(day));

@@ -1,16 +1,14 @@
 //! The clicks of a day that only one side counts, shard by shard, as far as it is known why.
 
 use clicktally_archive::ReportFiles;
-use clicktally_database::reports::cold::warm;
 use std::sync::Arc;
 
 use clicktally_archive::ArchiveStore;
 use clicktally_database::billing::{IMPORTS, LogGap, ManifestFile, files_of_newest_run, log_gaps};
 use clicktally_database::catalog::exports;
-use clicktally_database::export::{Export, LateRecord};
+use clicktally_database::export::{LateRecord, late_records};
 use clicktally_database::{Database, Day};
 use clicktally_proto::identity::shard_key::ShardId;
-use futures::TryStreamExt;
 
 use crate::batch::{BatchOptions, DayVerdicts, Evidence, RunFiles, ShardQuery, query_as_billed};
 use crate::error::BillingError;
@@ -50,13 +48,7 @@ impl DayEvidence<'_> {
         let gaps = gaps_in(&run.clicks, log_gaps(database).await?);
         let verdicts = run.read_verdicts(store, options).await?;
         let allowed_lateness_ms = allowed_lateness_ms(database).await?;
-        let mut warm = warm(&ReportFiles::attach(database, store), &[day]).await?;
-        if let Some(lost) = warm.lost.take() {
-            return Err(lost.into());
-        }
-        let late = Export::LateClicks.rows(database, day.start_ms()..day.end_ms()).await?;
-        let late = late.map_ok(|row| LateRecord::of(&row)).try_collect().await?;
-        warm.release().await;
+        let late = late_records(&ReportFiles::attach(database, store), day).await?;
         Ok(DayEvidence { database, late, store, options, day, files: run.clicks, gaps, allowed_lateness_ms, verdicts })
     }
 

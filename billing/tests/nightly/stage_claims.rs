@@ -144,7 +144,7 @@ pub(crate) async fn a_kill_in_each_stage_changes_no_result_and_leaves_nothing(en
     );
     let of_tasks = BTreeSet::from_iter(stages().map(|stage| stage.name));
     let unused = Vec::from_iter(of_tasks.iter().filter(|name| all.iter().all(|stage| stage.stage != **name)));
-    assert_eq!(unused, [&"erased", &"verify"], "nobody is erased, and no file was read before");
+    assert_eq!(unused, [&"erased", &"people", &"rewrite", &"verify"], "nobody is erased, and no file was read before");
 
     let (world, verdicts) = two_days(environment).await;
     let folder = world.folder.path().display();

@@ -156,7 +156,7 @@ pub async fn measure(options: &YearOptions) -> anyhow::Result<Value> {
     let (fortieth, newest) = (mean(SETTLED_DAYS as usize), mean(nights.len()));
     let cold = sqlx::query_as::<_, (String, f64, f64)>(
         "SELECT kind, sum(rows)::float8, sum(bytes)::float8 FROM reports.day_file
-         WHERE replaced_at IS NULL AND day IN (SELECT day FROM reports.day_file WHERE kind = 'ad_minute') GROUP BY 1",
+         WHERE replaced_at IS NULL AND day IN (SELECT day FROM reports.day_file WHERE kind = 'ad_minute' AND replaced_at IS NULL) GROUP BY 1",
     );
     let cold = cold.fetch_all(&year.pool).await?;
     let (_, minutes, minute_bytes) = cold.iter().find(|(kind, ..)| kind == "ad_minute").context("no minute is cold")?;

@@ -131,7 +131,7 @@ impl Installation {
         writer.unlock_all().await?;
         let mut roll_ups = self.database.lock(AdvisoryLock::RollUps).await?;
         // 24 hours and the day. The lists of top ads are left out.
-        let is_summed = "SELECT before > $1::bigint * interval '1 millisecond' + 'epoch' FROM reports.rolled_up WHERE level = 'day'";
+        let is_summed = "SELECT before > $1::bigint * interval '1 millisecond' + timestamptz 'epoch' FROM reports.rolled_up WHERE level = 'day'";
         while !sqlx::query_scalar::<_, bool>(is_summed).bind(day.start_ms().cast_signed()).fetch_one(&self.pool).await?
         {
             reports::roll_up_next(&mut roll_ups, None, 1).await?;
@@ -232,7 +232,7 @@ impl Installation {
         let periods = Periods { archive_days, ..Periods::default() };
         clicktally_archive::expire(&self.database, &mut session, &self.store, &options, periods, self.clock.now_ms())
             .await?;
-        fold_expired_files(&mut session).await?;
+        fold_expired_files(&mut session, archive_days).await?;
         Ok(session.unlock_all().await?)
     }
 

@@ -247,7 +247,14 @@ async fn a_month_answers_the_same_with_cold_days() {
     keep_in_postgres(&mut year, 7).await;
     year.retention.minutes = 7;
     year.keep_reports().await.unwrap();
-    assert_eq!(number(&year, "SELECT count(DISTINCT day) FROM reports.day_file WHERE kind = 'ad_minute'").await, 8);
+    assert_eq!(
+        number(
+            &year,
+            "SELECT count(DISTINCT day) FROM reports.day_file WHERE kind = 'ad_minute' AND replaced_at IS NULL"
+        )
+        .await,
+        8
+    );
     let later = answers(&year.database, &year.days, 30).await;
     let answered = Vec::from_iter(later.iter().filter(|answer| !answer.contains("Err(Expired")));
     assert!(answered.len() > later.len() / 2 && answered.iter().all(|answer| whole_hours.contains(answer)));

@@ -101,7 +101,11 @@ impl DayFiles for ReportFiles {
 
     fn list(&self, day: Option<Day>) -> BoxFuture<'_, Result<Vec<String>, DatabaseError>> {
         let folder = day.map_or_else(|| FOLDER.to_owned(), |day| format!("{FOLDER}/day={day}"));
-        Box::pin(async move { self.store().await?.files(&folder).await.map_err(unusable) })
+        Box::pin(async move {
+            let store = self.store().await?;
+            store.require_identity().await.map_err(unusable)?;
+            store.files(&folder).await.map_err(unusable)
+        })
     }
 
     fn remove(&self, file: String) -> BoxFuture<'_, Result<(), DatabaseError>> {

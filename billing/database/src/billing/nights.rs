@@ -111,8 +111,7 @@ pub async fn days_to_bill(database: &Database, today: Day) -> Result<Vec<Day>, D
                 OR CASE WHEN bool_or(is_read) THEN bool_or(NOT is_counted) ELSE bool_or(is_counted) END),
          billed AS (
             DELETE FROM billing.changed_day WHERE ctid = ANY (ARRAY(
-                SELECT ctid FROM billing.changed_day WHERE day < $1 AND day NOT IN (TABLE due)
-                    AND day NOT IN (SELECT day FROM billing.batch_run WHERE state = 'draft') FOR UPDATE SKIP LOCKED)))
+                SELECT ctid FROM billing.changed_day WHERE day < $1 AND day NOT IN (TABLE due) FOR UPDATE SKIP LOCKED)))
          SELECT day FROM due ORDER BY day",
     )
     .bind(today.date())

@@ -97,6 +97,9 @@ impl ClusterJob for Eraser {
     async fn run(&mut self, database: &Database, _: &mut LockSession) -> Result<Progress, JobError> {
         let Archiving { config, own, clock, .. } = &self.archiving;
         require_owner(database, own()).await?;
+        // An earlier release erases under this lock. A count of files that it has half rewritten would be too low.
+        let beside_earlier = database.may_run_release_without_lifetimes().await?;
+        let compactor = if beside_earlier { Some(database.lock(AdvisoryLock::Compactor).await?) } else { None };
         let mut open = open_erasures(database).await?;
         if open.is_empty() {
             return self.index(database).await;
@@ -113,12 +116,15 @@ impl ClusterJob for Eraser {
         intake.archive_log().await?;
         let options = config.erasure_options();
         requests.count(&options, &mut open).await?;
+        drop(compactor);
         let erased = erase(database, &store, &options, &subjects).await?;
         forget_rewritten(database, &store).await?;
         remove_outdated_touches(database, &store, None).await?;
         let now_ms = clock.now_ms();
         let last_copy_ms = intake.last_copy_gone_at_ms(now_ms).await?;
         tracing::info!(requests = open.len(), files = erased.files, clicks = erased.clicks, "erased from the archive");
+        let still_open = open_erasures(database).await?;
+        open.retain(|(request, _)| still_open.iter().any(|(other, _)| other.id == request.id));
         for erasure in open {
             requests.close(erasure, &signer, now_ms, last_copy_ms).await?;
         }

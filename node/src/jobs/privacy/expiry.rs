@@ -43,7 +43,7 @@ impl ClusterJob for ArchiveExpiry {
         let options = config.erasure_options();
         let expired = expire(database, session, &store, &options, config.archive_periods(), clock.now_ms()).await;
         if config.reports.details_kept_days > 0 {
-            fold_expired_files(session).await?;
+            fold_expired_files(session, config.privacy.archive_days).await?;
         }
         // The tasks of a day also read files of the day before.
         let last_ms = config.personal_days().and_then(|days| clock.now_ms().checked_sub(u64::from(days - 1) * DAY_MS));

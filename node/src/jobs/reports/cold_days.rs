@@ -3,6 +3,9 @@
 //! *Reads*, *writes* and *promises* what [`make_move`] and [`count_incomplete_days`] do. *On restart* a move that broke
 //! off has changed nothing, and is made again.
 
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::next_move::NextMove;
+use clicktally_runtime::retry::Backoff;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -21,6 +24,7 @@ use crate::jobs::cluster_job::ClusterJob;
 const MOVES: Part =
     Part::Job { name: "cold days", consequence: "PostgreSQL and its backups keep the rows of old days" };
 const COUNTS: Part = Part::Job { name: "incomplete days", consequence: "the reports of some days lack rows" };
+const FAILURE_PAUSE_MS: u64 = 3_600_000;
 const TERMS_DEADLINE: Duration = Duration::from_secs(60);
 
 pub(crate) struct ColdDays(pub Archiving);
@@ -40,12 +44,17 @@ impl ClusterJob for ColdDays {
     async fn run(&mut self, database: &Database, _: &mut LockSession) -> Result<Progress, JobError> {
         let Archiving { config, own, .. } = &self.0;
         let database = ReportFiles::attach(database, &self.0.store().await?);
-        while make_move(&database, own(), config.reports.retention()).await? {}
-        Ok(Progress::Done)
+        // After each move, the roll-ups get their lock.
+        let has_moved = make_move(&database, own(), config.reports.retention()).await?;
+        Ok(if has_moved { Progress::Behind } else { Progress::Done })
     }
 }
 
-pub(crate) struct IncompleteDays(pub Archiving);
+pub(crate) struct IncompleteDays {
+    pub archiving: Archiving,
+    /// Why a day cannot be counted, and when it is tried again. A try may load most of that day.
+    pub failure: Option<(String, UnixMillis)>,
+}
 
 #[async_trait]
 impl ClusterJob for IncompleteDays {
@@ -53,21 +62,28 @@ impl ClusterJob for IncompleteDays {
     const LOCK: AdvisoryLock = AdvisoryLock::Nights;
 
     fn plan(&self) -> Plan {
-        Plan::every(Duration::from_secs(15), COUNTS)
+        let backoff = Backoff::growing(Duration::from_secs(60), Duration::from_secs(60 * 60));
+        Plan::every(Duration::from_secs(15), COUNTS).with_backoff(backoff)
     }
 
     async fn is_due(&mut self, database: &Database) -> Result<bool, JobError> {
-        let today_ms = self.0.clock.now_ms();
-        Ok(incomplete_days(database).await?.iter().any(|incomplete| incomplete.day.end_ms() <= today_ms))
+        let now_ms = self.archiving.clock.now_ms();
+        let is_due = incomplete_days(database).await?.iter().any(|incomplete| incomplete.day.end_ms() <= now_ms);
+        match &self.failure {
+            Some((reason, until_ms)) if is_due && now_ms < *until_ms => Err(JobError::halt(reason)),
+            _ => Ok(is_due),
+        }
     }
 
     async fn run(&mut self, database: &Database, _: &mut LockSession) -> Result<Progress, JobError> {
-        let Archiving { config, own, .. } = &self.0;
+        let Archiving { config, own, .. } = &self.archiving;
         require_owner(database, own()).await?;
         let terms = wait_until_terms_exported(database, config.cluster.groups, 0, TERMS_DEADLINE).await?;
         let batch = BatchOptions { max_ahead_ms: terms.max_ahead_ms, ..config.batch_options() };
-        let (store, held) = (self.0.store().await?, (config.cluster.groups, config.event_time.retain_final_ms));
-        count_incomplete_days(database, &store, &RecalculationOptions { batch, workers: 1 }, held).await?;
-        Ok(Progress::Done)
+        let (store, held) = (self.archiving.store().await?, (config.cluster.groups, config.event_time.retain_final_ms));
+        let counted = count_incomplete_days(database, &store, &RecalculationOptions { batch, workers: 1 }, held).await;
+        let lasting = counted.as_ref().err().filter(|error| error.next_move() != NextMove::Retry);
+        self.failure = lasting.map(|error| (error.to_string(), self.archiving.clock.now_ms() + FAILURE_PAUSE_MS));
+        Ok(counted.map(|()| Progress::Done)?)
     }
 }

@@ -30,5 +30,5 @@ pub(super) fn start(jobs: &Jobs, config: &Config, database: &Database, own: &Own
 /// The jobs that need the archive.
 pub(super) fn start_with_archive(jobs: &Jobs, archiving: &Archiving) {
     start_locked(jobs, &archiving.database, cold_days::ColdDays(archiving.clone()));
-    start_locked(jobs, &archiving.database, cold_days::IncompleteDays(archiving.clone()));
+    start_locked(jobs, &archiving.database, cold_days::IncompleteDays { archiving: archiving.clone(), failure: None });
 }

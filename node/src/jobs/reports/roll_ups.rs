@@ -28,6 +28,8 @@ pub(crate) struct RollUps {
 #[async_trait]
 impl ClusterJob for RollUps {
     const LOCK: AdvisoryLock = AdvisoryLock::RollUps;
+    // While many days move to the archive, a try might always miss it.
+    const WAITS_FOR_LOCK: bool = true;
 
     fn plan(&self) -> Plan {
         Plan::every(Duration::from_secs(10), PART)

@@ -23,4 +23,4 @@ pub(crate) use files::{CountsRow, Selection, cold_days, lend};
 pub(crate) use kinds::{Kind, copied_tables};
 pub(super) use moves::forget_lost;
 pub use moves::{WarmDays, note_lost_files, warm};
-pub use schedule::{IncompleteDay, Move, forget_incomplete, incomplete_days, make_move, next_move};
+pub use schedule::{IncompleteDay, Move, count_cold, forget_incomplete, incomplete_days, make_move, next_move};

@@ -20,7 +20,7 @@ use crate::reports::kept::kept_in;
 use crate::reports::quarters::{are_summed, split_hours};
 
 /// A backup of this age still finds the files that it names.
-const REPLACED_KEPT: &str = "7 days";
+const IS_UNUSED: &str = "replaced_at < now() - interval '7 days'";
 
 /// One state of the database, for as long as a large day takes.
 pub(super) async fn begin(session: &mut LockSession) -> Result<Transaction<'_, Postgres>, DatabaseError> {
@@ -143,6 +143,13 @@ pub(super) async fn noting_loss(session: &mut LockSession, day: Day, error: Data
 async fn load_files(database: &Database, mut t: Transaction<'_, Postgres>, day: Day) -> Result<(), DatabaseError> {
     if is_cold(&mut t, day).await? != Some(true) {
         return Ok(());
+    }
+    let missing = sqlx::query_scalar(
+        "SELECT min(file) FROM reports.day_file WHERE day = $1 AND replaced_at IS NULL AND file <> ALL ($2)",
+    );
+    let missing = missing.bind(day.date()).bind(database.day_files()?.list(Some(day)).await?);
+    if let Some(file) = missing.fetch_one(&mut *t).await? {
+        return Err(DatabaseError::DayFileLost { file, fault: "it is not in the archive".to_owned() });
     }
     // The window writer may have read old records again.
     delete_rows(&mut t, day).await?;
@@ -288,34 +295,37 @@ pub async fn note_lost_files(database: &Database, damaged: &[String]) -> Result<
     Ok(cold.into_iter().map(Day::from).collect())
 }
 
-/// The table and the condition of the files that are to be deleted.
-pub(super) fn needless_files() -> String {
+/// The condition for the files of copies that have expired.
+fn has_expired() -> String {
     let by_minute =
         Vec::from_iter(Kind::ALL.into_iter().filter(|kind| kind.is_by_minute()).map(Kind::name)).join("', '");
-    let expired = |level: &str| {
+    let before = |level: &str| {
         format!(
             "day < (SELECT since AT TIME ZONE 'UTC' FROM reports.kept
                 WHERE level = '{level}' AND changed_at < now() - interval '5 minutes')"
         )
     };
-    format!(
-        "reports.day_file WHERE (replaced_at < now() - interval '{REPLACED_KEPT}' OR {} OR kind IN ('{by_minute}') AND {})",
-        expired("sums"),
-        expired("minutes")
-    )
+    format!("replaced_at IS NULL AND ({} OR kind IN ('{by_minute}') AND {})", before("sums"), before("minutes"))
 }
 
-/// Deletes the files of a day that have expired, or were replaced long enough ago.
+/// The condition for the files that [`remove_needless`] is about.
+pub(super) fn needless_files() -> String {
+    format!("{IS_UNUSED} OR {}", has_expired())
+}
+
+/// Takes the expired files out of a day's copy, and deletes those that have been out of it for long enough.
 pub(super) async fn remove_needless(
     database: &Database,
     session: &mut LockSession,
     day: Day,
 ) -> Result<(), DatabaseError> {
     let mut t = begin(session).await?;
-    let forget = format!("DELETE FROM {} AND day = '{day}' RETURNING file", needless_files());
-    for file in sqlx::query_scalar(AssertSqlSafe(forget)).persistent(false).fetch_all(&mut *t).await? {
-        database.day_files()?.remove(file).await?;
-    }
+    let forget = format!(
+        "DELETE FROM reports.day_file WHERE day = '{day}' AND {IS_UNUSED};
+         UPDATE reports.day_file SET replaced_at = now() WHERE day = '{day}' AND {}",
+        has_expired()
+    );
+    execute(&mut t, forget).await?;
     let expired = "DELETE FROM reports.copied_day WHERE day = $1
         AND day < (SELECT since AT TIME ZONE 'UTC' FROM reports.kept WHERE level = 'sums')";
     sqlx::query(expired).bind(day.date()).execute(&mut *t).await?;

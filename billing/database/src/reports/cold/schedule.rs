@@ -13,9 +13,6 @@ use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, SHARED_DAYS};
 use crate::reports::kept::RetentionDays;
 
-/// Earlier releases know no copies. They would miss the rows of a cold day, and change a day without its copy.
-const COPIES_MIGRATION: i64 = 66;
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Move {
     /// Frees room, so it comes first.
@@ -57,7 +54,7 @@ const NEXT: &str = "WITH today AS (
                 WHERE EXISTS (SELECT FROM reports.campaign_hour WHERE begins = hour OFFSET 0)
                     AND NOT EXISTS (SELECT FROM reports.cube_hour WHERE begins = hour OFFSET 0)) THEN 2
             END AS next FROM known
-        UNION ALL (SELECT day, 4 FROM {needless} LIMIT 1)) moves
+        UNION ALL (SELECT day, 4 FROM reports.day_file WHERE {needless} LIMIT 1)) moves
     WHERE next IS NOT NULL ORDER BY next, CASE WHEN next = 1 THEN day END DESC, day LIMIT 1";
 
 /// `None`: every day is where it belongs, or an upgrade is not finalised yet.
@@ -66,7 +63,8 @@ const NEXT: &str = "WITH today AS (
 /// `Sql`.
 pub async fn next_move(database: &Database, days: RetentionDays) -> Result<Option<(Move, Day)>, DatabaseError> {
     const MOVES: [Move; 5] = [Move::Cool, Move::Warm, Move::Copy, Move::SumQuarters, Move::RemoveFiles];
-    if database.unfinalized_migrations().await?.contains(&COPIES_MIGRATION) {
+    // An earlier release would miss the rows of a cold day, and change a day without its copy.
+    if database.may_run_release_without_lifetimes().await? {
         return Ok(None);
     }
     let mut t = database.pool().begin_with("BEGIN READ ONLY; SET LOCAL jit = off").await?;
@@ -144,4 +142,13 @@ pub async fn forget_incomplete(database: &Database, day: Day) -> Result<(), Data
     let forget = sqlx::query("DELETE FROM reports.incomplete_day WHERE day = $1 AND lacks = 'windows'");
     forget.bind(day.date()).execute(database.pool()).await?;
     Ok(())
+}
+
+/// How many of the days are cold.
+///
+/// # Errors
+/// `Sql`.
+pub async fn count_cold(database: &Database, days: &[Day]) -> Result<i64, DatabaseError> {
+    let cold = sqlx::query_scalar("SELECT count(*) FROM reports.copied_day WHERE is_cold AND day = ANY ($1)");
+    Ok(cold.bind(Vec::from_iter(days.iter().map(|day| day.date()))).fetch_one(database.pool()).await?)
 }

@@ -27,5 +27,6 @@ pub mod set_aside;
 pub mod invalid_traffic;
 pub mod known_agents;
 pub mod publisher;
+pub mod shared_id;
 
 pub mod click_rule;

@@ -1,5 +1,6 @@
 //! Meets each click with its finding and its archived verdicts, and rules on it.
 
+use clicktally_fraud::review::rank;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::identity;
 
@@ -178,11 +179,13 @@ impl Task for Rule {
             keep_first_copies(&mut of_id, others.take_key(key).map(|fields| PackedClick::take(key, fields)));
             let finding =
                 |mut fields: Take<'_>| ((fields.number(), fields.narrow::<u16>()), Found::of_number(fields.narrow()));
-            let found = BTreeMap::from_iter(findings.take_key(key).map(finding));
+            let mut found = Vec::from_iter(findings.take_key(key).map(finding));
+            found.sort_by_key(|(_, found)| found.map(|found| rank(found.reason)));
             for facts in &of_id {
                 let (campaign_id, shard) = (facts.click.campaign_id, facts.place.partition);
                 let mut case = Case::of(&verdicts, click_id_of(key), campaign_id, shard);
-                case.found = found.get(&(campaign_id, shard.0)).copied().flatten();
+                case.found =
+                    found.iter().find(|(click, _)| *click == (campaign_id, shard.0)).and_then(|(_, found)| *found);
                 let ruling = self.rule(&precedent, facts, &mut case);
                 clicks += 1;
                 withheld_clicks += u64::from(ruling.is_none());

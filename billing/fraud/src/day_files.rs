@@ -1,5 +1,6 @@
 //! Shows the clicks and verdicts of a span to a visitor, off the threads that serve.
 
+use clicktally_fraud::sender::tag_of;
 use std::ops::Range;
 
 use clicktally_archive::{ArchiveError, ReadOptions, Reader, off_thread};
@@ -85,6 +86,7 @@ pub(crate) fn sighting_of<'a>(copy: &Logged<ArchivedClick<'a>>, publisher: &'a s
         offset: copy.place.offset,
         evidence: click.evidence,
         suspected: observed(click.attributes),
+        sender_tag: tag_of(click.attributes),
         source: click.source,
         publisher,
         user_id: click.user_id,

@@ -104,6 +104,8 @@ impl Erased {
             Reason::Velocity | Reason::Burst | Reason::Geography | Reason::DataCentre => {
                 minutes.any(|minute| self.shares_minute(click, minute))
             }
+            Reason::AddressVelocity => minutes.any(|minute| self.has(Reach::Minute(minute))),
+            Reason::UniformTraffic => self.has(Reach::Day),
             Reason::Model => self.shares_minute(click, minute),
             Reason::Drain => minutes.any(|minute| self.has(Reach::CampaignMinute(campaign, minute))),
             Reason::SlowDrip => self.has(Reach::Campaign(campaign)) || self.has(Reach::Drip(source)),
@@ -122,11 +124,14 @@ impl Erased {
             Reason::Rotation => self.has(Reach::Source(hash(click.source))),
             Reason::FreshUsers => self.has(Reach::Day),
             // An erasure takes all clicks of an address or none. Expiry may take those on its other campaigns.
-            Reason::Drain | Reason::SlowDrip if !click.has_user => {
-                self.reaches_all || self.hours.values().any(|is_erased| *is_erased)
-            }
+            Reason::Drain | Reason::SlowDrip if !click.has_user => self.has_expired_hour(),
+            Reason::UniformTraffic => self.has_expired_hour(),
             _ => false,
         }
+    }
+
+    fn has_expired_hour(&self) -> bool {
+        self.reaches_all || self.hours.values().any(|is_erased| *is_erased)
     }
 
     /// A user belongs to one source, and an address does not.

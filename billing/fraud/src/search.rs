@@ -11,7 +11,7 @@ use clicktally_archive::work::{Context, Dataset, Finished, Fold, Part, Task, Wor
 use clicktally_archive_file::records::{Put, click_id_of, click_key, each_in_piece};
 use clicktally_database::Day;
 use clicktally_fraud::judges::{Judged, Judges};
-use clicktally_fraud::review::{COUNTERS, FoundNetwork, KeyReview};
+use clicktally_fraud::review::{COUNTERS, KeyReview};
 use clicktally_fraud::settings::Thresholds;
 use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
@@ -28,6 +28,7 @@ const MEMORY_FACTOR: u64 = 4;
 // The inputs of both tasks.
 const UNBILLED: usize = 0;
 const BILLED: usize = 1;
+/// Of the networks alone.
 const POOLED: usize = 2;
 
 type Sighted = Finished<<Sight as Task>::Output>;
@@ -41,7 +42,7 @@ pub(crate) struct Sightings {
 }
 
 pub(crate) struct Findings {
-    /// Keyed by click id: a campaign, a shard, and a [`Found`].
+    /// Keyed by click id: a campaign, a shard, and a [`Found`]. A click may have one of its network and one of its subject.
     pub(crate) records: Dataset,
     /// They did not fit into memory.
     pub(crate) unjudged_clicks: u64,
@@ -56,11 +57,10 @@ impl Sightings {
         self.pieces(CASES).concat()
     }
 
-    /// The parts that have a click which is not billed, each with the pooled value.
-    async fn parts(&self, work: &Work, kind: u8, pooled: Dataset) -> Result<Vec<Part>, ArchiveError> {
+    /// The parts that have a click which is not billed.
+    async fn parts(&self, work: &Work, kind: u8) -> Result<Vec<Part>, ArchiveError> {
         let mut parts = work.parts(self.day, self.pieces(kind), MEMORY_FACTOR).await?;
         parts.retain(|part| !part.inputs[UNBILLED].is_empty());
-        parts.iter_mut().for_each(|part| part.inputs.push(pooled.clone()));
         Ok(parts)
     }
 
@@ -83,18 +83,13 @@ impl Sightings {
         thresholds: Thresholds,
         models: ChosenModels,
     ) -> Result<Findings, ArchiveError> {
-        let (day, mut found, mut unjudged_clicks) = (self.day, Vec::new(), 0);
-        let parts = self.parts(work, NETWORKS, work.share(day, &self.popularity(work).await?).await?).await?;
-        for task in work.run(parts.into_iter().map(|part| part.with(day, Networks(thresholds))).collect()).await? {
-            found.extend(task.output.0);
-            unjudged_clicks += task.output.1;
-        }
-        found.sort_unstable();
-        let parts = self.parts(work, SUBJECTS, work.share(day, &found).await?).await?;
+        let (day, mut parts) = (self.day, self.parts(work, NETWORKS).await?);
+        let popularity = work.share(day, &self.popularity(work).await?).await?;
+        parts.iter_mut().for_each(|part| part.inputs.push(popularity.clone()));
+        let mut tasks = work.run(parts.into_iter().map(|part| part.with(day, Networks(thresholds))).collect()).await?;
         let task = |part: Part| part.with(day, Subjects { thresholds, models: models.clone() });
-        let tasks = work.run(parts.into_iter().map(task).collect()).await?;
-        unjudged_clicks += tasks.iter().map(|task| task.output).sum::<u64>();
-        Ok(Findings { records: pieces_of(&tasks, (0, 0)), unjudged_clicks })
+        tasks.extend(work.run(self.parts(work, SUBJECTS).await?.into_iter().map(task).collect()).await?);
+        Ok(Findings { records: pieces_of(&tasks, (0, 0)), unjudged_clicks: tasks.iter().map(|task| task.output).sum() })
     }
 
     /// The erased clicks, and those of them on which there is a verdict.
@@ -151,14 +146,13 @@ pub(crate) struct Networks(Thresholds);
 impl Task for Networks {
     const STAGE: &'static str = "networks";
     const IS_KEPT: bool = false;
-    type Output = (Vec<FoundNetwork>, u64);
+    type Output = u64;
 
     fn run(self, context: &mut Context<'_>) -> Result<Self::Output, ArchiveError> {
         let (judges, popularity) =
             (Judges { thresholds: self.0, ..Judges::default() }, context.shared(POOLED, identity::<Vec<u64>>)?);
         let mut review = KeyReview::of_networks(judges, context.memory_bytes_max(), &popularity);
-        let unjudged_clicks = judge_keys(context, &mut review)?;
-        Ok((review.into_found(), unjudged_clicks))
+        judge_keys(context, &mut review)
     }
 }
 
@@ -178,9 +172,9 @@ impl Task for Subjects {
             FraudError::Archive(error) => error,
             error => ArchiveError::Model(error.to_string()),
         })?;
-        let (thresholds, found) = (self.thresholds, context.shared(POOLED, identity::<Vec<FoundNetwork>>)?);
+        let thresholds = self.thresholds;
         let judges = Judges { thresholds, model: models.in_force, candidate: models.observing, ..Judges::default() };
-        let mut review = KeyReview::of_subjects(judges, context.memory_bytes_max(), &found);
+        let mut review = KeyReview::of_subjects(judges, context.memory_bytes_max());
         judge_keys(context, &mut review)
     }
 }

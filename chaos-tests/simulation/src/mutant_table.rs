@@ -204,6 +204,11 @@ mutants! {
     Fraud {
         VelocityByCalendar = "velocity-by-calendar": "clicks are counted by the calendar's minute, so a flood across its end escapes",
         GeographyDecidesAlone = "geography-decides-alone": "a traveller is marked for countries without a second sign",
+        Ipv6HostIsSender = "ipv6-host-is-sender": "a robot escapes by walking through its /64",
+        SendersCountedBySlice = "senders-counted-by-slice": "a scorer counts only its own slices against an address",
+        BusyOfficeMarked = "busy-office-marked": "a busy address is marked although its clicks differ",
+        LateClicksUnscored = "late-clicks-unscored": "a backdated flood is left to the night (this happened once)",
+        SharedIdIsOnePerson = "shared-id-is-one-person": "people who share a user id are judged as one (this happened once)",
         CopiesScored = "copies-scored": "the retries of a click count against its user",
         ScoredByArrival = "scored-by-arrival": "clicks of one millisecond are judged in the order of their arrival",
         ScorerStartsCold = "scorer-starts-cold": "a restarted scorer ignores the minutes before its start",

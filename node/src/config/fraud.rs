@@ -26,6 +26,9 @@ section! {
         pub clicks_per_second: u32 = usual().clicks_per_second, in 0..=10_000;
         /// The most clicks of one subject on one campaign in any minute.
         pub campaign_clicks_per_minute: u32 = usual().campaign_clicks_per_minute, in 0..=10_000;
+        /// The most clicks of one address or IPv6 /64 in any minute, whatever their users. The limits for clicks that are
+        /// all alike are multiples of it.
+        pub address_clicks_per_minute: u32 = usual().address_clicks_per_minute, in 0..=10_000;
         /// The most countries of one user in any minute. This rule needs a second sign.
         pub countries_per_minute: u32 = usual().countries_per_minute, in 0..=250;
         /// The most clicks of one subject from `data_centre_files` in any minute. To refuse every click from a range, put
@@ -57,8 +60,8 @@ section! {
         pub data_centre_files: Vec<String> = Vec::new(), in FILES;
         /// Files of addresses and ranges, each with a score from 0 to 100 (worst) in the next column; without one, 100.
         pub reputation_files: Vec<String> = Vec::new(), in FILES;
-        /// Files of ranges that people share, such as iCloud Private Relay. They count as no data centre, and have no
-        /// reputation. The other rules apply.
+        /// Files of ranges that people share, such as iCloud Private Relay. They count as no data centre, have no
+        /// reputation, and meet no rule of addresses or networks.
         pub relay_files: Vec<String> = Vec::new(), in FILES;
     }
 }
@@ -81,6 +84,7 @@ impl FraudSection {
             clicks_per_minute: self.clicks_per_minute,
             clicks_per_second: self.clicks_per_second,
             campaign_clicks_per_minute: self.campaign_clicks_per_minute,
+            address_clicks_per_minute: self.address_clicks_per_minute,
             countries_per_minute: self.countries_per_minute,
             data_centre_clicks_per_minute: self.data_centre_clicks_per_minute,
             reputation: self.reputation,

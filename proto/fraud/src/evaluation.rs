@@ -213,6 +213,10 @@ mod tests {
         for crowd in found.kinds.iter().filter(|count| !count.is_fraud && count.kind != "ordinary") {
             assert!(crowd.clicks > 1_000 && crowd.rules == 0, "{crowd:?}");
         }
+        for name in ["new_cookies", "no_consent", "steady_script"] {
+            let attack = found.kinds.iter().find(|count| count.kind == name).unwrap();
+            assert!(attack.clicks > 300 && attack.rules * 10 >= attack.clicks * 9, "{attack:?}");
+        }
         assert!(found.velocity_alone.recall > 0.0 && found.velocity_alone.recall < found.rules.recall);
         assert!(found.rules_and_model.fraud_billed_micros < found.rules.fraud_billed_micros);
     }

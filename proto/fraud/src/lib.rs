@@ -2,7 +2,7 @@
 //!
 //! This crate does no I/O and reads no clock. The modules are in data-path order.
 
-pub use clicktally_fraud_marks::{evidence, lists, reason};
+pub use clicktally_fraud_marks::{evidence, lists, reason, sender};
 
 pub mod settings;
 pub mod sighting;
@@ -15,6 +15,7 @@ pub mod finding;
 pub mod judges;
 pub mod tally;
 
+mod floods;
 mod risks;
 mod rules;
 

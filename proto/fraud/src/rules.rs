@@ -23,13 +23,26 @@ pub(crate) fn exceeds(count: usize, threshold: u32) -> bool {
 }
 
 /// A subject without a user id may be a crowd behind one address. A crowd spreads its clicks, so such a subject must
-/// give four fifths of them to one campaign before that counts against it.
+/// give four fifths of them to one campaign before that counts against it. Behind a relay it is a crowd anyway.
 pub(crate) fn is_single_minded(click: &Seen, on_campaign: usize, clicks: usize) -> bool {
-    click.has_user || on_campaign * 5 >= clicks * 4
+    click.has_user || (on_campaign * 5 >= clicks * 4 && !click.is_relay)
+}
+
+/// Whether some clicks of one user id may be those of several people. Only the whole day tells.
+pub(crate) fn may_be_crowd(clicks: &[Seen], chosen: &[usize]) -> bool {
+    let has_several = |of: fn(&Seen) -> u64| {
+        let values = || chosen.iter().map(|&at| of(&clicks[at])).filter(|value| *value != 0);
+        let first = values().next();
+        let second = values().find(|value| Some(*value) != first);
+        values().any(|value| Some(value) != first && Some(value) != second)
+    };
+    chosen.len() > AGENTS_MAX && has_several(|click| click.network) && has_several(|click| click.agent.into())
 }
 
 #[derive(Default)]
 pub(crate) struct MinuteRules {
+    /// Leaves to the review what [`may_be_crowd`].
+    pub(crate) spares_crowds: bool,
     window: Vec<usize>,
     scratch: Vec<u64>,
 }
@@ -78,6 +91,9 @@ impl MinuteRules {
         self.window.extend(chain.take_while(|&at| is_within(&clicks[at], span_ms)).take(clicks_max));
 
         let window = &self.window;
+        if self.spares_crowds && may_be_crowd(clicks, window) {
+            return;
+        }
         let mut mark = |clicks: &mut [Seen], reason, is_meant: &dyn Fn(&Seen) -> bool| {
             for &at in window {
                 if is_meant(&clicks[at]) {

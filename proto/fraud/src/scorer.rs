@@ -1,11 +1,13 @@
 //! Judges the clicks of some slices within seconds.
 //!
 //! * Reads: the clicks of all partitions, in any order, and a watermark.
-//! * Writes: a rule's findings when the watermark passes the second in which it fires; the model's at the end of the
-//!   minute; the candidate's findings and the tallies a minute later, when no rule can mark a click any more.
-//! * Promises: clicks wait for the watermark and are judged in a fixed order. So results do not depend on the
-//!   interleaving of partitions, or on which slices share a scorer, while [`Judged::untimely`] and
-//!   [`Judged::dropped`] are 0. A full slice drops its latest clicks and counts them; the caller reports that count.
+//! * Writes: a rule's findings when the watermark passes the second in which it fires; those on senders and on untimely
+//!   clicks every 20 seconds; the model's at the end of the minute; the candidate's findings and the tallies a minute
+//!   later, when no rule can mark a click any more.
+//! * Promises: clicks wait for the watermark and are judged in a fixed order. An untimely click waits by its arrival,
+//!   and is compared by event time with the untimely clicks that arrive within a minute of it. So results do not depend
+//!   on the interleaving of partitions, or on which slices share a scorer, while the watermark keeps the delay and
+//!   [`Judged::dropped`] is 0. A full slice drops its latest clicks and counts them; the caller reports that count.
 //! * On restart: a scorer from [`Scorer::settled_ms`] repeats the findings of its predecessor exactly.
 
 use std::collections::BTreeMap;
@@ -14,10 +16,12 @@ use clicktally_proto::event_time::{Minute, UnixMillis, WINDOW_MS};
 use clicktally_proto::fault::is_broken;
 use foldhash::{HashMap, HashSet};
 
+use crate::floods::{Flooded, Floods, Hit};
 use crate::judges::{Judged, Judges};
+use crate::reason::Reason;
 use crate::risks::Risks;
-use crate::rules::MinuteRules;
-use crate::seen::{Reader, Seen};
+use crate::rules::{MinuteRules, may_be_crowd};
+use crate::seen::{Reader, Seen, judged_sender};
 use crate::settings::Mode;
 use crate::sighting::{SLICES, Sighting, slice_of};
 use crate::tally::Tallier;
@@ -25,9 +29,9 @@ use crate::tally::Tallier;
 /// A scorer needs the clicks of so much event time before its `from_ms`: one minute for the rules, and one more to
 /// recognise the copies in that minute.
 pub const WARM_UP_MS: u64 = 2 * WINDOW_MS;
-/// The default bound for [`Scorer::new`]. A slice holds up to four times as many clicks, of about 170 bytes each.
+/// The default bound for [`Scorer::new`]. A slice holds up to four times as many clicks, of about 180 bytes each.
 pub const SLICE_CLICKS_MAX: usize = 250_000;
-/// A click that is dated further ahead of its arrival is left to the review, so that it cannot occupy memory.
+/// A click that is dated further ahead of its arrival is untimely, so that it cannot occupy memory.
 pub const AHEAD_MS_MAX: u64 = WINDOW_MS;
 const SECOND_MS: u64 = 1_000;
 
@@ -35,7 +39,11 @@ pub struct Scorer {
     /// By number; `None` for those of other scorers.
     slices: Vec<Option<Slice>>,
     reader: Reader,
+    floods: Floods,
     bench: Bench,
+    /// Earlier clicks are ignored.
+    start_ms: UnixMillis,
+    delay_ms: u64,
     /// A whole second. Earlier clicks are judged.
     watermark_ms: UnixMillis,
 }
@@ -59,13 +67,23 @@ impl Scorer {
         let start_ms = if is_broken("scorer-starts-cold") { from_ms } else { from_ms.saturating_sub(WARM_UP_MS) };
         let slice =
             |number| slices.contains(&number).then(|| Slice { number, minute_ms: start_ms, ..Slice::default() });
-        let (rules, risks, tallier, judged) = Default::default();
+        let (mut rules, risks, tallier, judged): (MinuteRules, _, _, _) = Default::default();
+        rules.spares_crowds = true;
         Scorer {
             slices: (0..SLICES).map(slice).collect(),
             reader: Reader::default(),
+            floods: Floods::default(),
+            start_ms,
+            delay_ms: u64::MAX,
             bench: Bench { judges, from_ms, clicks_max: slice_clicks_max, rules, risks, tallier, judged },
             watermark_ms: start_ms,
         }
+    }
+
+    /// The watermark follows the ingest times at this distance. A click that is later is untimely.
+    #[must_use]
+    pub fn with_delay(self, delay_ms: u64) -> Scorer {
+        Scorer { delay_ms, ..self }
     }
 
     /// New lists or models apply from now on.
@@ -74,35 +92,53 @@ impl Scorer {
         self.bench.risks = Risks::default();
     }
 
-    /// Whether the click's subject is in one of its slices.
-    pub fn wants(&self, click: &Sighting<'_>) -> bool {
-        self.slices[usize::from(click.slice())].is_some()
-    }
-
-    /// Takes any click of any partition, in any order. It ignores those of other slices.
+    /// Takes every click of every partition, in any order. Those of other slices only count against their senders.
     pub fn see(&mut self, click: &Sighting<'_>) {
-        let (subject, bench) = (click.subject(), &mut self.bench);
-        let Some(slice) = &mut self.slices[usize::from(slice_of(subject))] else { return };
-        if bench.judges.mode == Mode::Off {
+        let (Sighting { event_time_ms, ingest_time_ms, .. }, bench) = (*click, &mut self.bench);
+        let in_time = ingest_time_ms.saturating_sub(self.delay_ms)..=ingest_time_ms.saturating_add(AHEAD_MS_MAX);
+        let due_ms = if in_time.contains(&event_time_ms) { event_time_ms } else { ingest_time_ms };
+        let held_ms = due_ms.max(self.watermark_ms);
+        let is_untimely = held_ms != event_time_ms;
+        if bench.judges.mode == Mode::Off
+            || due_ms < self.start_ms
+            || (is_untimely && is_broken("late-clicks-unscored"))
+        {
             return;
         }
-        let time_ms = click.event_time_ms;
-        if time_ms < self.watermark_ms || time_ms > click.ingest_time_ms.saturating_add(AHEAD_MS_MAX) {
-            bench.judged.untimely += u64::from(time_ms >= bench.from_ms);
-            return;
-        }
-        slice.hold(self.reader.read(click, subject, &bench.judges.lists), bench);
+        let subject = click.subject();
+        let slice = self.slices[usize::from(slice_of(subject))].as_mut();
+        let is_reported = slice.is_some() && held_ms >= bench.from_ms;
+        let sender = if let Some(slice) = slice {
+            let seen =
+                Seen { is_untimely, is_warm_up: !is_reported, ..self.reader.read(click, subject, &bench.judges.lists) };
+            let sender = if seen.is_judged() { seen.sender } else { 0 };
+            slice.hold(held_ms, seen, bench);
+            sender
+        } else if is_broken("senders-counted-by-slice") {
+            0
+        } else {
+            judged_sender(click, &bench.judges.lists)
+        };
+        let has_room = self.floods.held() < bench.clicks_max.saturating_mul(2 * usize::from(SLICES));
+        bench.judged.dropped += u64::from(is_reported && sender != 0 && !has_room);
+        let hit = (sender != 0 && has_room).then(|| Hit { sender, event_time_ms, fingerprint: click.fingerprint() });
+        self.floods.hold(held_ms, hit);
     }
 
     /// Judges the whole seconds below `watermark_ms`. How often it is called changes no result.
     pub fn advance(&mut self, watermark_ms: UnixMillis) -> Judged {
         self.watermark_ms = self.watermark_ms.max(watermark_ms - watermark_ms % SECOND_MS);
-        for slice in self.slices.iter_mut().flatten() {
-            slice.advance(self.watermark_ms, &mut self.bench);
+        let bench = &mut self.bench;
+        while let Some((end_ms, flooded)) =
+            self.floods.tick(self.watermark_ms, bench.judges.thresholds.address_clicks_per_minute)
+        {
+            self.slices.iter_mut().flatten().for_each(|slice| slice.tick(end_ms, &flooded, bench));
         }
-        let mut judged = std::mem::take(&mut self.bench.judged);
-        judged.findings.retain(|finding| finding.event_time_ms >= self.bench.from_ms);
-        judged
+        for slice in self.slices.iter_mut().flatten() {
+            slice.judge_until(self.watermark_ms, bench);
+            slice.turn_to(Minute::of(self.watermark_ms).start_ms(), bench);
+        }
+        std::mem::take(&mut bench.judged)
     }
 
     /// All findings and tallies of earlier clicks have been handed out. The next scorer takes this as its `from_ms`.
@@ -130,15 +166,17 @@ struct Slice {
     current: usize,
     /// For each click, the distance to its subject's previous judged click, or 0.
     steps: Vec<usize>,
-    /// Each subject's latest judged click.
+    /// Each subject's latest judged click. Its untimely clicks have a chain of their own, under the inverted key.
     latest: HashMap<u64, usize>,
+    /// The keys and event times of the untimely clicks that the next tick judges.
+    untimely: Vec<(u64, UnixMillis)>,
     /// The identities of the current minute and of the previous one, copies included.
     identities: [HashSet<u64>; 2],
 }
 
 impl Slice {
-    fn hold(&mut self, click: Seen, bench: &mut Bench) {
-        self.waiting.entry(click.event_time_ms / SECOND_MS).or_default().push(click);
+    fn hold(&mut self, held_ms: UnixMillis, click: Seen, bench: &mut Bench) {
+        self.waiting.entry(held_ms / SECOND_MS).or_default().push(click);
         self.waiting_count += 1;
         if self.waiting_count <= bench.clicks_max.saturating_mul(2) {
             return;
@@ -152,7 +190,7 @@ impl Slice {
             let dropped = clicks.len().min(self.waiting_count - kept);
             clicks.sort_unstable_by_key(Seen::order);
             let gone = clicks.drain(clicks.len() - dropped..);
-            bench.judged.dropped += gone.filter(|click| click.event_time_ms >= bench.from_ms).count() as u64;
+            bench.judged.dropped += gone.filter(|click| !click.is_warm_up).count() as u64;
             clicks.shrink_to_fit();
             self.waiting_count -= dropped;
             if clicks.is_empty() {
@@ -161,7 +199,7 @@ impl Slice {
         }
     }
 
-    fn advance(&mut self, watermark_ms: UnixMillis, bench: &mut Bench) {
+    fn judge_until(&mut self, watermark_ms: UnixMillis, bench: &mut Bench) {
         while let Some(second) = self.waiting.first_entry().filter(|second| *second.key() < watermark_ms / SECOND_MS) {
             let (second, mut clicks) = second.remove_entry();
             self.waiting_count -= clicks.len();
@@ -173,7 +211,39 @@ impl Slice {
             }
             clicks.into_iter().for_each(|click| self.judge(click, bench));
         }
-        self.turn_to(Minute::of(watermark_ms).start_ms(), bench);
+    }
+
+    fn tick(&mut self, end_ms: UnixMillis, flooded: &Flooded, bench: &mut Bench) {
+        self.judge_until(end_ms, bench);
+        self.turn_to(Minute::of(end_ms - 1).start_ms(), bench);
+        self.judge_untimely(bench);
+        if flooded.is_empty() {
+            return;
+        }
+        for click in &mut self.clicks {
+            let mut floods = flooded.get(&click.sender).into_iter().flatten();
+            if let Some(times) = floods.find(|times| times.contains(&click.event_time_ms)) {
+                click.mark(Reason::AddressVelocity, *times.end(), &mut bench.judged.findings);
+            }
+        }
+    }
+
+    /// They arrive in any order, so each subject's chain is sorted, and judged again from its earliest new click on.
+    fn judge_untimely(&mut self, bench: &mut Bench) {
+        let (mut news, mut chain, mut sorted) = (std::mem::take(&mut self.untimely), Vec::new(), Vec::new());
+        news.sort_unstable();
+        news.dedup_by_key(|(key, _)| *key);
+        for (key, earliest_ms) in news {
+            chain.clear();
+            chain.extend(std::iter::successors(self.latest.get(&key).copied(), |&at| earlier(&self.steps, at)));
+            chain.sort_unstable_by_key(|&at| self.clicks[at].order());
+            sorted.extend(chain.iter().map(|&at| self.clicks[at].clone()));
+            let Bench { rules, judges, judged, .. } = bench;
+            for newest in sorted.partition_point(|click| click.event_time_ms < earliest_ms)..sorted.len() {
+                rules.judge(&mut sorted, newest, |at| at.checked_sub(1), &judges.thresholds, &mut judged.findings);
+            }
+            chain.iter().zip(sorted.drain(..)).for_each(|(&at, click)| self.clicks[at] = click);
+        }
     }
 
     fn judge(&mut self, click: Seen, bench: &mut Bench) {
@@ -188,11 +258,16 @@ impl Slice {
             return;
         }
         bench.judged.clicks += reported;
+        bench.judged.untimely += reported * u64::from(click.is_untimely);
         let (newest, is_judged) = (self.clicks.len(), click.is_judged());
-        let before = if is_judged { self.latest.insert(click.subject, newest) } else { None };
+        let Seen { subject, is_untimely, event_time_ms, .. } = click;
+        let key = if is_untimely { !subject } else { subject };
+        let before = if is_judged { self.latest.insert(key, newest) } else { None };
         self.steps.push(before.map_or(0, |before| newest - before));
         self.clicks.push(click);
-        if is_judged {
+        if is_judged && is_untimely {
+            self.untimely.push((key, event_time_ms));
+        } else if is_judged {
             let Bench { rules, judges, judged, .. } = bench;
             let earlier = |at| earlier(&self.steps, at);
             rules.judge(&mut self.clicks, newest, earlier, &judges.thresholds, &mut judged.findings);
@@ -204,6 +279,7 @@ impl Slice {
         for _ in 0..((minute_ms - self.minute_ms) / WINDOW_MS).min(2) {
             self.ask_models(bench);
             self.settle_previous(bench);
+            self.minute_ms += WINDOW_MS;
         }
         self.minute_ms = minute_ms;
     }
@@ -214,22 +290,27 @@ impl Slice {
         }
         let (mut is_done, mut minute) = (vec![false; self.clicks.len()], Vec::new());
         for newest in (self.current..self.clicks.len()).rev() {
-            if !is_done[newest] && self.clicks[newest].is_judged() {
+            if !is_done[newest] && self.clicks[newest].is_judged() && !self.clicks[newest].is_untimely {
                 let chain = std::iter::successors(Some(newest), |&at| earlier(&self.steps, at));
                 minute.clear();
                 minute.extend(chain.take_while(|&at| at >= self.current).inspect(|&at| is_done[at] = true));
                 minute.reverse();
-                bench.risks.judge(&mut self.clicks, &minute, &bench.judges, &mut bench.judged.findings);
+                if !may_be_crowd(&self.clicks, &minute) {
+                    bench.risks.judge(&mut self.clicks, &minute, &bench.judges, &mut bench.judged.findings);
+                }
             }
         }
     }
 
     fn settle_previous(&mut self, bench: &mut Bench) {
         let settled = self.current;
-        for click in self.clicks.drain(..settled).filter(|click| click.event_time_ms >= bench.from_ms) {
+        // A late click is in the tallies of its minute if it arrives before they are written.
+        let minute = self.minute_ms.saturating_sub(WINDOW_MS).max(bench.from_ms)..self.minute_ms;
+        for click in self.clicks.iter().filter(|click| minute.contains(&click.event_time_ms)) {
             bench.judged.findings.extend(click.suspicion());
-            bench.tallier.count(&click, bench.judges.mode);
+            bench.tallier.count(click, bench.judges.mode);
         }
+        self.clicks.drain(..settled);
         bench.tallier.finish(self.number, &mut bench.judged.tallies);
         self.steps.drain(..settled);
         self.latest.retain(|_, at| at.checked_sub(settled).map(|moved| *at = moved).is_some());

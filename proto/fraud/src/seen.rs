@@ -13,7 +13,8 @@ use crate::evidence::of_evidence;
 use crate::finding::Finding;
 use crate::lists::Lists;
 use crate::reason::Reason;
-use crate::sighting::{Sighting, hash};
+use crate::sender::sender_of;
+use crate::sighting::{Sighting, fingerprint, hash};
 
 /// So many pairs of source and publisher are shared between clicks.
 const ORIGINS_MAX: usize = 10_000;
@@ -40,6 +41,8 @@ pub(crate) struct Seen {
     pub(crate) offset: u64,
     /// The /24 or /48 of the address.
     pub(crate) network: u64,
+    /// See [`crate::sender`].
+    pub(crate) sender: u64,
     pub(crate) origin: Arc<Origin>,
     pub(crate) shard: u32,
     pub(crate) ad: u32,
@@ -48,7 +51,12 @@ pub(crate) struct Seen {
     pub(crate) country: u32,
     pub(crate) reputation: u8,
     pub(crate) is_data_centre: bool,
+    pub(crate) is_relay: bool,
     pub(crate) has_user: bool,
+    /// A scorer holds it by its arrival, because its event time is far from that.
+    pub(crate) is_untimely: bool,
+    /// A scorer has it only to judge later clicks, and hands out no finding on it.
+    pub(crate) is_warm_up: bool,
     pub(crate) standing: Standing,
     pub(crate) suspected: Option<Reason>,
 }
@@ -88,7 +96,7 @@ impl Seen {
 
     /// The identity in half the memory.
     pub(crate) fn fingerprint(&self) -> u64 {
-        XxHash64::oneshot(self.campaign_id, &self.click_id.to_le_bytes())
+        fingerprint(self.click_id, self.campaign_id)
     }
 
     pub(crate) fn minute_ms(&self) -> UnixMillis {
@@ -100,11 +108,20 @@ impl Seen {
         !matches!(self.standing, Standing::Allowed | Standing::Captured(_))
     }
 
+    /// The key under which the rules of senders and networks see the click. 0: they do not.
+    pub(crate) fn network_key(&self) -> u64 {
+        match self.network {
+            _ if self.is_relay || !self.is_judged() => 0,
+            0 => self.sender,
+            network => network,
+        }
+    }
+
     /// The first reason stays, so that a click has one finding.
     pub(crate) fn mark(&mut self, reason: Reason, decided_at_ms: UnixMillis, findings: &mut Vec<Finding>) {
         if matches!(self.standing, Standing::Open | Standing::Suspect) {
             self.standing = Standing::Found(reason);
-            findings.push(self.finding(reason, decided_at_ms));
+            findings.extend((!self.is_warm_up).then(|| self.finding(reason, decided_at_ms)));
         }
     }
 
@@ -137,14 +154,7 @@ impl Reader {
     }
 
     pub(crate) fn read(&mut self, click: &Sighting<'_>, subject: u64, lists: &Lists) -> Seen {
-        let ip = click.ip_address.parse().ok().map(|ip: IpAddr| ip.to_canonical());
-        let standing = if is_invalid(click.evidence, click.user_agent.as_bytes()) {
-            Standing::Captured(of_evidence(click.evidence).unwrap_or(Reason::Robot))
-        } else if lists.is_allowed(click.user_id, ip) {
-            Standing::Allowed
-        } else {
-            Standing::Open
-        };
+        let (ip, standing) = standing_of(click, lists);
         Seen {
             subject,
             event_time_ms: click.event_time_ms,
@@ -152,6 +162,7 @@ impl Reader {
             campaign_id: click.campaign_id,
             offset: click.offset,
             network: ip.map_or(0, network_of),
+            sender: sender(click, ip, lists),
             origin: self.origin(click.source, click.publisher),
             shard: click.shard,
             ad: (click.ad_id ^ (click.ad_id >> 32)) as u32,
@@ -160,11 +171,36 @@ impl Reader {
             country: hash_or_zero(click.country) as u32,
             reputation: ip.map_or(0, |ip| lists.reputation(ip)),
             is_data_centre: ip.is_some_and(|ip| lists.is_data_centre(ip)),
+            is_relay: ip.is_some_and(|ip| lists.relays.contains(ip)),
             has_user: click.has_user(),
+            is_untimely: false,
+            is_warm_up: false,
             standing,
             suspected: click.suspected,
         }
     }
+}
+
+fn standing_of(click: &Sighting<'_>, lists: &Lists) -> (Option<IpAddr>, Standing) {
+    let ip = click.ip_address.parse().ok().map(|ip: IpAddr| ip.to_canonical());
+    let standing = if is_invalid(click.evidence, click.user_agent.as_bytes()) {
+        Standing::Captured(of_evidence(click.evidence).unwrap_or(Reason::Robot))
+    } else if lists.is_allowed(click.user_id, ip) {
+        Standing::Allowed
+    } else {
+        Standing::Open
+    };
+    (ip, standing)
+}
+
+fn sender(click: &Sighting<'_>, ip: Option<IpAddr>, lists: &Lists) -> u64 {
+    if click.sender_tag == 0 { ip.map_or(0, |ip| sender_of(ip, lists)) } else { click.sender_tag }
+}
+
+/// The sender against which a click counts, or 0. It costs less than the whole row.
+pub(crate) fn judged_sender(click: &Sighting<'_>, lists: &Lists) -> u64 {
+    let (ip, standing) = standing_of(click, lists);
+    if standing == Standing::Open { sender(click, ip, lists) } else { 0 }
 }
 
 /// 0 for an address that names no sender.

@@ -1,6 +1,7 @@
 //! A click as the rules see it, and its subject.
 
 pub use clicktally_proto::click::publisher::publisher_of;
+use clicktally_proto::click::shared_id::is_placeholder;
 use clicktally_proto::event_time::UnixMillis;
 use twox_hash::XxHash64;
 
@@ -9,8 +10,6 @@ use crate::reason::Reason;
 /// Subjects are divided into so many slices. Tables and their bounds are per slice, so a verdict does not depend on
 /// which slices share a scorer.
 pub const SLICES: u16 = 16;
-
-const PLACEHOLDERS: [&str; 7] = ["null", "none", "undefined", "unknown", "anonymous", "guest", "-1"];
 
 /// A borrowed click. A string that the click lacks is empty.
 #[derive(Clone, Copy, Default)]
@@ -26,6 +25,8 @@ pub struct Sighting<'a> {
     pub evidence: u32,
     /// What capture found while it only observed.
     pub suspected: Option<Reason>,
+    /// What capture left in place of the address, or 0: see [`crate::sender`].
+    pub sender_tag: u64,
     pub source: &'a str,
     pub publisher: &'a str,
     pub user_id: &'a str,
@@ -47,8 +48,12 @@ impl Sighting<'_> {
 
     /// False also for a placeholder that many people share, such as the zeros of a device that refuses tracking.
     pub fn has_user(&self) -> bool {
-        !self.user_id.bytes().all(|byte| matches!(byte, b'0' | b'-'))
-            && !PLACEHOLDERS.iter().any(|placeholder| self.user_id.eq_ignore_ascii_case(placeholder))
+        !is_placeholder(self.user_id.as_bytes())
+    }
+
+    /// Equal for the copies of a click.
+    pub(crate) fn fingerprint(&self) -> u64 {
+        fingerprint(self.click_id, self.campaign_id)
     }
 
     /// Below [`SLICES`].
@@ -63,4 +68,8 @@ pub(crate) fn slice_of(subject: u64) -> u16 {
 
 pub(crate) fn hash(seed: u64, text: &str) -> u64 {
     XxHash64::oneshot(seed, text.as_bytes())
+}
+
+pub(crate) fn fingerprint(click_id: u64, campaign_id: u64) -> u64 {
+    XxHash64::oneshot(campaign_id, &click_id.to_le_bytes())
 }

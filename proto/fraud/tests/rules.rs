@@ -9,7 +9,7 @@ use clicktally_fraud::judges::{Judged, Judges};
 use clicktally_fraud::lists::{Lists, Range};
 use clicktally_fraud::model::Model;
 use clicktally_fraud::reason::Reason;
-use clicktally_fraud::review::{COUNTERS, DayReview, KeyReview, Packer};
+use clicktally_fraud::review::{COUNTERS, DayReview, KeyReview, Packer, rank};
 use clicktally_fraud::scorer::Scorer;
 use clicktally_fraud::settings::Mode;
 use clicktally_fraud::sighting::{SLICES, Sighting, publisher_of};
@@ -25,7 +25,7 @@ fn judges() -> Judges {
     let lists = Lists {
         allowed_addresses: ranges("10.9.0.0/16"),
         data_centres: ranges("10.1.0.0/16"),
-        relays: ranges("10.1.1.0/24"),
+        relays: ["10.1.1.0/24", "198.51.100.0/24"].into_iter().filter_map(Range::parse).collect(),
         reputations: vec![(81, ranges("10.2.0.0/24")), (80, ranges("10.2.1.0/24"))],
         ..Lists::default()
     };
@@ -95,10 +95,11 @@ fn review_by_key(memory_bytes: usize, clicks: &[Sighting<'_>]) -> Judged {
             clicks.iter().for_each(|click| review.see(click));
             review.end_key(&mut all);
         }
-        review.into_found()
     };
-    let found = judge(KeyReview::of_networks(judges(), memory_bytes, &popularity), networks);
-    judge(KeyReview::of_subjects(judges(), memory_bytes, &found), subjects);
+    judge(KeyReview::of_networks(judges(), memory_bytes, &popularity), networks);
+    judge(KeyReview::of_subjects(judges(), memory_bytes), subjects);
+    all.findings.sort_by_key(|finding| (finding.click_id, rank(finding.reason)));
+    all.findings.dedup_by_key(|finding| finding.click_id);
     all.findings.sort();
     all
 }
@@ -220,11 +221,97 @@ fn a_full_table_drops_the_same_clicks_in_any_order_and_counts_them() {
 }
 
 #[test]
-fn clicks_behind_the_watermark_or_dated_ahead_are_counted_and_not_held() {
-    let mut scorer = scorer(judges(), 100);
-    scorer.advance(START_MS + MINUTE_MS);
-    clicks(2, 0, |click, number| click.event_time_ms += number * 10 * MINUTE_MS).iter().for_each(|c| scorer.see(c));
-    assert_eq!((scorer.clicks_held(), scorer.advance(0).untimely), (0, 2));
+fn untimely_clicks_are_judged_by_their_event_times_in_any_order_of_arrival() {
+    const ARRIVAL_MS: u64 = START_MS + 600 * MINUTE_MS;
+    let judge = |count, gap_ms, shift_ms: u64| {
+        let mut scorer = scorer(judges(), 1_000).with_delay(5_000);
+        let mut all = Judged::default();
+        for click in clicks(count, gap_ms, |click, _| click.campaign_id = 7).into_iter().rev() {
+            let ingest_time_ms = ARRIVAL_MS + (count - click.click_id) * 2_000;
+            all.append(scorer.advance(ingest_time_ms - 5_000));
+            scorer.see(&Sighting { ingest_time_ms, event_time_ms: click.event_time_ms + shift_ms, ..click });
+        }
+        all.append(scorer.advance(ARRIVAL_MS + 3 * MINUTE_MS));
+        assert_eq!((all.untimely, scorer.clicks_held()), (count, 0));
+        reasons(&all)
+    };
+    for shift_ms in [0, 1_200 * MINUTE_MS] {
+        assert_eq!(judge(21, 2_000, shift_ms), [(Reason::Drain, 21)]);
+        assert_eq!(judge(21, MINUTE_MS, shift_ms), [], "a buffered log brings a person's hour at once");
+    }
+}
+
+/// New cookies on five campaigns from one public address, unless `change` says otherwise.
+fn visitors(count: u64, gap_ms: u64, change: impl Fn(&mut Sighting<'static>, u64)) -> Vec<Sighting<'static>> {
+    let user = numbered(|n| format!("visitor-{n}"));
+    clicks(count, gap_ms, |click, n| {
+        (click.user_id, click.ip_address, click.campaign_id) = (user(n), "192.0.2.9", n % 5 + 1);
+        change(click, n);
+    })
+}
+
+fn new_agent(click: &mut Sighting<'static>, number: u64) {
+    click.user_agent = format!("Mozilla/5.0 Firefox/{}.0", 100 + number % 30).leak();
+}
+
+#[test]
+fn a_flood_of_one_sender_is_found_whatever_it_changes() {
+    let changes: [fn(&mut Sighting<'static>, u64); 5] = [
+        |_, _| (),
+        new_agent,
+        |click, n| click.campaign_id = n + 1,
+        |click, n| (click.user_id, click.ip_address) = ("", format!("2001:db8:1:2::{:x}", n + 1).leak()),
+        |click, _| (click.user_id, click.ip_address, click.user_agent, click.sender_tag) = ("", "", "", 7),
+    ];
+    for change in changes {
+        assert_eq!((live(&visitors(100, 500, change)), nightly(&visitors(100, 500, change))), (vec![], vec![]));
+        let flood = visitors(101, 500, change);
+        assert_eq!([live(&flood), nightly(&flood)], [[(Reason::AddressVelocity, 101)]; 2]);
+    }
+    assert_eq!(live(&visitors(200, 1, |click, n| (click.click_id, click.campaign_id) = (n / 2, 1))), [], "copies");
+}
+
+#[test]
+fn a_slower_sender_or_a_network_is_found_only_if_its_clicks_are_alike() {
+    let uniform = |clicks: Vec<Sighting<'static>>| match nightly(&clicks)[..] {
+        [] => false,
+        ref found => found == [(Reason::UniformTraffic, clicks.len())] || panic!("{found:?}"),
+    };
+    let (user, address) = (numbered(|n| format!("user-{n}")), numbered(|n| format!("192.0.2.{}", n % 200 + 1)));
+    assert!(uniform(visitors(101, 2_900, |_, _| ())) && !uniform(visitors(101, 2_900, new_agent)));
+    assert!(uniform(visitors(501, MINUTE_MS, |_, _| ())) && !uniform(visitors(501, MINUTE_MS, new_agent)));
+    assert!(!uniform(visitors(501, MINUTE_MS, |click, n| click.user_id = user(n % 400))), "colleagues return");
+    assert!(uniform(visitors(1_001, 3_000, new_agent)));
+    assert!(!uniform(visitors(1_001, 3_000, |click, n| (new_agent(click, n), click.campaign_id = n % 9 + 1).0)));
+    assert!(uniform(visitors(600, 100, |click, n| click.ip_address = address(n))));
+    assert!(!uniform(visitors(600, 100, |click, n| (new_agent(click, n), click.ip_address = address(n)).0)));
+}
+
+#[test]
+fn a_crowd_behind_a_listed_relay_may_click_one_local_campaign() {
+    let address = numbered(|n| format!("11.{}.{}.1", n / 250, n % 250));
+    for (has_user, gap_ms) in [(true, 100), (false, 1_000), (false, MINUTE_MS)] {
+        let day = visitors(1_000, gap_ms, |click, n| match n {
+            ..120 if has_user => (click.ip_address, click.campaign_id) = ("198.51.100.7", 7_000),
+            ..120 => (click.user_id, click.ip_address, click.campaign_id) = ("", "198.51.100.7", 7_000),
+            _ => click.ip_address = address(n),
+        });
+        assert_eq!((live(&day), nightly(&day)), (vec![], vec![]));
+    }
+}
+
+#[test]
+fn an_id_that_a_crowd_shares_is_no_person_and_hides_no_flood() {
+    let address = numbered(|number| format!("11.0.{number}.1"));
+    let person = |click: &mut Sighting<'static>, n: u64| {
+        new_agent(click, n);
+        (click.ip_address, click.campaign_id, click.country) = (address(n), 7, ["DE", "US", "JP"][n as usize % 3]);
+    };
+    for gap_ms in [1, 15 * MINUTE_MS] {
+        assert_eq!((live(&clicks(30, gap_ms, person)), nightly(&clicks(30, gap_ms, person))), (vec![], vec![]));
+    }
+    assert_eq!(nightly(&clicks(55, 1_000, |click, n| person(click, n.min(30)))), [(Reason::Drain, 25)]);
+    assert_eq!(nightly(&clicks(3, 1_000, person)), [(Reason::Geography, 3)]);
 }
 
 #[test]

@@ -12,10 +12,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use clicktally_chaos::checks::Violation;
 use clicktally_chaos::checks::ct32_judged_alike::check;
 use clicktally_fraud::judges::Judged;
-use clicktally_fraud::review::DayReview;
+use clicktally_fraud::review::{DayReview, rank};
 use clicktally_fraud::tally::Dimension;
 
-use self::traffic::Traffic;
+use self::traffic::{BUFFERED_CAMPAIGNS, Traffic};
 use super::edition::Story;
 use super::report::{Breach, Finding, SeedReport};
 use super::trace::Trace;
@@ -44,13 +44,19 @@ fn run(story: Story, report: &mut SeedReport, trace: &mut Trace) -> Result<(), V
     let (whole, in_passes) = (review(&traffic, usize::MAX), review(&traffic, draws.between(40_000, 100_000) as usize));
     check("the findings of a review in passes", &set(&in_passes.findings), &set(&whole.findings))?;
     check("the tallies of a review in passes", &set(&in_passes.tallies), &set(&whole.tallies))?;
-    check("the findings of the review", &set(&whole.findings), &set(&one.findings))?;
+    // A scorer decides on a sender while its flood lasts, and the review at its end.
+    let of_subjects =
+        |judged: &Judged| judged.findings.iter().copied().filter(|found| rank(found.reason) == 0).collect();
+    check("the findings of the review", &of_subjects(&whole), &of_subjects(&one))?;
 
     let invalid = oracle::invalid_clicks(&traffic);
     trace.line(traffic::SPAN_MS, format_args!("{} of {} clicks are invalid", invalid.len(), traffic.clicks.len()));
-    check("the invalid clicks", &one.findings.iter().map(|finding| finding.click_id).collect(), &invalid)?;
+    let ids = |judged: &Judged| judged.findings.iter().map(|finding| finding.click_id).collect();
+    check("the invalid clicks", &ids(&one), &invalid)?;
+    check("the invalid clicks of the night", &ids(&whole), &(&invalid | &oracle::uniform_clicks(&traffic)))?;
     let mut tallied = BTreeMap::new();
-    for tally in one.tallies.iter().filter(|tally| tally.dimension == Dimension::Campaign) {
+    let is_timely = |campaign: &str| campaign.parse().is_ok_and(|campaign: u64| campaign < BUFFERED_CAMPAIGNS);
+    for tally in one.tallies.iter().filter(|tally| tally.dimension == Dimension::Campaign && is_timely(&tally.name)) {
         *tallied.entry((tally.minute_ms, tally.name.clone(), tally.reason.is_some())).or_default() += tally.clicks;
     }
     check("the tallies", &tallied.into_iter().collect(), &oracle::tallies(&traffic, &invalid).into_iter().collect())

@@ -27,7 +27,8 @@ pub(super) fn run(
         let mut from_ms = BEGINS_MS;
         for kills_left in (0..=kills).rev() {
             let until_ms = if kills_left == 0 { ENDS_MS } else { from_ms + draws.below(SPAN_MS / 3) };
-            let mut scorer = Scorer::new(traffic.judges.clone(), &slices, from_ms, SLICE_CLICKS_MAX);
+            let mut scorer =
+                Scorer::new(traffic.judges.clone(), &slices, from_ms, SLICE_CLICKS_MAX).with_delay(DELAY_MS_MAX);
             // Each partition is read up to this ingest time.
             let mut read_ms = [from_ms - WARM_UP_MS; PARTITIONS as usize];
             while let Some(least_ms) = read_ms.into_iter().min().filter(|&least_ms| least_ms < until_ms) {

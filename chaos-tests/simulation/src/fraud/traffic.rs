@@ -9,9 +9,13 @@ use crate::random::Stream;
 pub(super) const BEGINS_MS: u64 = 1_800_000_000_000;
 pub(super) const SPAN_MS: u64 = 600_000;
 pub(super) const PARTITIONS: u32 = 4;
-/// No click arrives later than this after its event time.
+/// A timely click arrives within this time.
 pub(super) const DELAY_MS_MAX: u64 = 3_000;
 const SUBJECTS: u64 = 24;
+const SENDERS: u64 = 6;
+/// The subjects of a buffered log click the campaigns above this number.
+pub(super) const BUFFERED_CAMPAIGNS: u64 = 100;
+pub(super) const SHARED_ID: &str = "everybody";
 const AGENTS: [&str; 3] = [
     "Mozilla/5.0 (X11; Linux x86_64; rv:139.0) Gecko/20100101 Firefox/139.0",
     "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0",
@@ -28,7 +32,9 @@ pub(super) struct Click {
     pub(super) offset: u64,
     pub(super) user: String,
     pub(super) address: String,
-    pub(super) agent: &'static str,
+    /// The public address or /64, if there is one.
+    pub(super) sender: Option<u64>,
+    pub(super) agent: String,
     pub(super) country: &'static str,
 }
 
@@ -43,7 +49,7 @@ impl Click {
             offset: self.offset,
             user_id: &self.user,
             ip_address: &self.address,
-            user_agent: self.agent,
+            user_agent: &self.agent,
             country: self.country,
             ..Sighting::default()
         }
@@ -62,21 +68,74 @@ impl Traffic {
             clicks_per_minute: draws.between(8, 16) as u32,
             clicks_per_second: draws.between(2, 5) as u32,
             campaign_clicks_per_minute: draws.between(4, 9) as u32,
+            address_clicks_per_minute: draws.between(7, 12) as u32,
             ..Thresholds::default()
         };
         let mut clicks = Vec::new();
         for subject in 0..SUBJECTS {
+            let buffered_ms = (subject % 5 == 0).then(|| draws.between(10_000, 90_000));
             for _ in 0..draws.between(1, 3) {
-                spurt(subject, draws, &mut clicks);
+                spurt(subject, buffered_ms, draws, &mut clicks);
             }
         }
+        (0..SENDERS).for_each(|sender| new_cookies(sender, draws, &mut clicks));
+        crowd(draws, &mut clicks);
         clicks.sort_by_key(|click| click.ingest_ms);
         clicks.iter_mut().zip(0..).for_each(|(click, offset)| click.offset = offset);
         Traffic { judges: Judges { mode: Mode::Enforce, thresholds, ..Judges::default() }, clicks }
     }
 }
 
-fn spurt(subject: u64, draws: &mut Stream, clicks: &mut Vec<Click>) {
+/// A timely click of a new person, at a private address.
+fn visit(event_ms: u64, draws: &mut Stream) -> Click {
+    let id = draws.between(1, u64::MAX);
+    Click {
+        id,
+        event_ms,
+        ingest_ms: event_ms + draws.below(DELAY_MS_MAX),
+        campaign: draws.between(1, 4),
+        partition: draws.below(PARTITIONS.into()) as u32,
+        offset: 0,
+        user: format!("visitor-{id}"),
+        address: format!("10.{}.{}.1", 1 + id % 250, id / 250 % 250),
+        sender: None,
+        agent: format!("Mozilla/5.0 Firefox/{id}.0"),
+        country: "DE",
+    }
+}
+
+/// One machine or an office, with one agent or three. Some walk through their /64, and some are buffered.
+fn new_cookies(sender: u64, draws: &mut Stream, clicks: &mut Vec<Click>) {
+    let mut event_ms = BEGINS_MS + draws.below(SPAN_MS / 4_000) * 1_000;
+    let step_ms = draws.pick(&[100, 2_000, 4_000]).copied().unwrap_or(1);
+    let (agents, buffered_ms) = (if draws.permille(500) { 1 } else { 3 }, draws.between(10_000, 90_000));
+    for number in 0..draws.between(4, 28) as usize {
+        event_ms += draws.below(4) * step_ms;
+        let address = if sender.is_multiple_of(2) {
+            format!("192.0.{sender}.1")
+        } else {
+            format!("2001:db8:{sender}:1::{}", number + 1)
+        };
+        let agent = AGENTS[number % agents].to_owned();
+        let mut click = Click { address, sender: Some(sender), agent, ..visit(event_ms, draws) };
+        if sender.is_multiple_of(3) {
+            (click.ingest_ms, click.campaign) = (event_ms + buffered_ms, click.campaign + BUFFERED_CAMPAIGNS);
+        }
+        clicks.extend(draws.permille(100).then(|| click.clone()));
+        clicks.push(click);
+    }
+}
+
+/// People who have nothing in common but the user id.
+fn crowd(draws: &mut Stream, clicks: &mut Vec<Click>) {
+    let begins_ms = BEGINS_MS + draws.below(SPAN_MS / 2);
+    for person in 0..draws.between(8, 30) {
+        let (user, address) = (SHARED_ID.to_owned(), format!("10.251.{person}.1"));
+        clicks.push(Click { user, address, ..visit(begins_ms + draws.below(10_000), draws) });
+    }
+}
+
+fn spurt(subject: u64, buffered_ms: Option<u64>, draws: &mut Stream, clicks: &mut Vec<Click>) {
     let mut event_ms = BEGINS_MS + draws.below(SPAN_MS / 2_000) * 1_000;
     // Coarse steps make equal times, and distances of exactly a second or a minute.
     let step_ms = draws.pick(&[100, 250, 2_000, 5_000]).copied().unwrap_or(1);
@@ -86,16 +145,13 @@ fn spurt(subject: u64, draws: &mut Stream, clicks: &mut Vec<Click>) {
         event_ms += draws.below(4) * step_ms;
         let agents = &AGENTS[..if has_user { variety } else { 1 }];
         let click = Click {
-            id: draws.between(1, u64::MAX),
-            event_ms,
-            ingest_ms: event_ms + draws.below(DELAY_MS_MAX),
-            campaign: draws.between(1, campaigns),
-            partition: draws.below(PARTITIONS.into()) as u32,
-            offset: 0,
+            ingest_ms: event_ms + buffered_ms.unwrap_or_else(|| draws.below(DELAY_MS_MAX)),
+            campaign: draws.between(1, campaigns) + buffered_ms.map_or(0, |_| BUFFERED_CAMPAIGNS),
             user: if has_user { format!("user-{subject}") } else { String::new() },
             address: format!("10.0.{subject}.1"),
-            agent: draws.pick(agents).copied().unwrap_or_default(),
+            agent: draws.pick(agents).copied().unwrap_or_default().to_owned(),
             country: draws.pick(&["DE", "FR", "US"][..variety]).copied().unwrap_or_default(),
+            ..visit(event_ms, draws)
         };
         if draws.permille(100) {
             // A sender that names no time gets a new one with each retry.

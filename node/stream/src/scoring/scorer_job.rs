@@ -143,8 +143,8 @@ impl Scoring {
         let held_bytes_max = usize::from(self.shards()) * HELD_BYTES_PER_PARTITION;
         let readers = self.log.topic_readers_holding(RAW_CLICKS, held_bytes_max, Pace::Bulk)?;
         let log = OrderedLog::open(readers, self.shards(), arrival_ms).await?;
-        let scorer = Scorer::new(judges, &slices, from_ms, self.slice_clicks_max);
         let delay_ms = self.out_of_orderness_ms.min(WINDOW_MS);
+        let scorer = Scorer::new(judges, &slices, from_ms, self.slice_clicks_max).with_delay(delay_ms);
         Ok(Sweep { slices, log, scorer, partitioner: self.partitioner, delay_ms })
     }
 
@@ -154,7 +154,7 @@ impl Scoring {
             METRICS.verdicts.inc_by(findings.len() as u64);
         }
         write_minute_rates(&self.database, &judged.tallies).await?;
-        METRICS.judged.inc_by(judged.clicks);
+        METRICS.judged.inc_by(judged.clicks - judged.untimely);
         METRICS.untimely.inc_by(judged.untimely);
         METRICS.dropped.inc_by(judged.dropped);
         if judged.dropped > 0 {

@@ -1,5 +1,6 @@
 //! Feeds the ordered log to the scorer of some slices, a turn at a time. A turn blocks its thread.
 
+use clicktally_fraud::sender::tag_of;
 use std::time::Duration;
 
 use clicktally_fraud::evidence::observed;
@@ -52,29 +53,29 @@ impl Sweep {
 fn show(scorer: &mut Scorer, partitioner: Partitioner, shard: ShardId, record: LogRecord<'_>) {
     let _malformed = each_click(record.value, |click| {
         let BorrowedClick { click_id, source, user_id, ip_address, user_agent, .. } = *click;
-        let sender = Sighting { click_id, source, user_id, ip_address, user_agent, ..Sighting::default() };
-        if !scorer.wants(&sender) {
-            return;
-        }
         let (campaign_id, _) = click.campaign.resolve();
         if partitioner.shard(campaign_id, ClickId(click_id)) != shard {
             return;
         }
-        // A producer in Kafka may leave out the ingest time, or date it ahead.
-        let is_plausible = (1..=record.arrival_ms).contains(&click.ingest_time_ms);
         let publisher = publisher_of(click.attributes);
         scorer.see(&Sighting {
+            click_id,
             event_time_ms: click.event_time_ms,
-            ingest_time_ms: if is_plausible { click.ingest_time_ms } else { record.arrival_ms },
+            // The watermark follows the arrival, and a click may have waited in a spool.
+            ingest_time_ms: record.arrival_ms,
             campaign_id,
             ad_id: click.ad.resolve().0,
             shard: shard.0.into(),
             offset: record.offset,
             evidence: click.evidence,
             suspected: observed(click.attributes),
+            sender_tag: tag_of(click.attributes),
+            source,
             publisher: &publisher,
+            user_id,
+            ip_address,
+            user_agent,
             country: click.country,
-            ..sender
         });
     });
 }

@@ -7,5 +7,6 @@ pub mod reason;
 
 pub mod evidence;
 pub mod lists;
+pub mod sender;
 
 pub mod tally;

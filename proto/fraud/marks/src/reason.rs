@@ -35,10 +35,14 @@ pub enum Reason {
     Rotation,
     /// One network sends ever new users to one campaign or publisher.
     FreshUsers,
+    /// Too many clicks of one address in a minute, whatever their subjects.
+    AddressVelocity,
+    /// An address or a network keeps sending clicks that are all alike.
+    UniformTraffic,
 }
 
 impl Reason {
-    pub const ALL: [Reason; 15] = [
+    pub const ALL: [Reason; 17] = [
         Reason::Robot,
         Reason::MissingToken,
         Reason::ForgedToken,
@@ -54,6 +58,8 @@ impl Reason {
         Reason::SlowDrip,
         Reason::Rotation,
         Reason::FreshUsers,
+        Reason::AddressVelocity,
+        Reason::UniformTraffic,
     ];
 
     /// A small number for records of the nightly run, which may change with every build. 0 is no reason.
@@ -82,6 +88,8 @@ impl Reason {
             Reason::SlowDrip => "slow_drip",
             Reason::Rotation => "rotation",
             Reason::FreshUsers => "fresh_users",
+            Reason::AddressVelocity => "address_velocity",
+            Reason::UniformTraffic => "uniform_traffic",
         }
     }
 
@@ -99,6 +107,7 @@ impl Reason {
             | Reason::DeniedUser
             | Reason::Velocity
             | Reason::Burst
+            | Reason::AddressVelocity
             | Reason::DataCentre => TrafficClass::GeneralInvalid,
             Reason::Geography
             | Reason::Reputation
@@ -106,7 +115,8 @@ impl Reason {
             | Reason::Model
             | Reason::SlowDrip
             | Reason::Rotation
-            | Reason::FreshUsers => TrafficClass::SophisticatedInvalid,
+            | Reason::FreshUsers
+            | Reason::UniformTraffic => TrafficClass::SophisticatedInvalid,
         }
     }
 
@@ -116,9 +126,11 @@ impl Reason {
             Reason::Robot => "automated",
             Reason::MissingToken | Reason::ForgedToken => "unverified",
             Reason::DeniedAddress | Reason::DeniedUser => "listed",
-            Reason::Velocity | Reason::Burst | Reason::Drain => "activity",
+            Reason::Velocity | Reason::Burst | Reason::Drain | Reason::AddressVelocity => "activity",
             Reason::Geography | Reason::DataCentre | Reason::Reputation => "origin",
-            Reason::Model | Reason::SlowDrip | Reason::Rotation | Reason::FreshUsers => "pattern",
+            Reason::Model | Reason::SlowDrip | Reason::Rotation | Reason::FreshUsers | Reason::UniformTraffic => {
+                "pattern"
+            }
         }
     }
 }

@@ -1,17 +1,18 @@
 //! Judges a day of any size, for a caller that brings the clicks of each network and of each subject together.
 //!
 //! 1. [`Packer`] packs every click, and the caller sums the popularity.
-//! 2. [`KeyReview::of_networks`] judges each network, and the caller pools what is found.
-//! 3. [`KeyReview::of_subjects`] judges each subject.
+//! 2. [`KeyReview::of_networks`] judges each network, and [`KeyReview::of_subjects`] each subject.
+//! 3. Of two findings on one click, the caller keeps that of the lower [`super::rank`].
 //!
-//! The findings are those of [`super::DayReview`]. There are no tallies.
+//! The findings are then those of [`super::DayReview`]. There are no tallies.
 
-use super::networks::{FoundNetwork, counters_of};
+use super::networks::counters_of;
 use super::share::Share;
 use super::{Bench, CLICK_BYTES, packed};
 use crate::judges::{Judged, Judges};
 use crate::lists::Lists;
-use crate::seen::Reader;
+use crate::rules::exceeds;
+use crate::seen::{Reader, Seen};
 use crate::sighting::Sighting;
 
 #[derive(Default)]
@@ -36,7 +37,7 @@ impl Packer {
         packed::pack(&seen, &mut self.bytes);
         Packed {
             subject: seen.subject,
-            network: Some(seen.network).filter(|network| *network != 0 && seen.is_judged()),
+            network: Some(seen.network_key()).filter(|key| *key != 0),
             counters: seen.is_judged().then(|| counters_of(&seen)),
             bytes: &self.bytes,
         }
@@ -54,44 +55,36 @@ pub struct KeyReview {
 impl KeyReview {
     /// `popularity` has [`super::COUNTERS`] numbers.
     pub fn of_networks(judges: Judges, memory_bytes: usize, popularity: &[u64]) -> KeyReview {
-        let (rows, mut bench) =
-            (Share::new(|click| click.network, memory_bytes / CLICK_BYTES), Bench::new(judges, memory_bytes));
+        let (rows, mut bench) = (Share::new(Seen::network_key, memory_bytes / CLICK_BYTES), Bench::new(judges));
         bench.networks.set_counts(popularity);
         KeyReview { reader: Reader::default(), rows, is_of_networks: true, bench }
     }
 
-    pub fn of_subjects(judges: Judges, memory_bytes: usize, found: &[FoundNetwork]) -> KeyReview {
-        let (rows, mut bench) =
-            (Share::new(|click| click.subject, memory_bytes / CLICK_BYTES), Bench::new(judges, memory_bytes));
-        bench.networks.found.extend(found);
+    pub fn of_subjects(judges: Judges, memory_bytes: usize) -> KeyReview {
+        let (rows, bench) = (Share::new(|click| click.subject, memory_bytes / CLICK_BYTES), Bench::new(judges));
         KeyReview { reader: Reader::default(), rows, is_of_networks: false, bench }
     }
 
     /// False if a key with so few clicks needs no look.
     pub fn may_find(&self, clicks: usize) -> bool {
-        !self.is_of_networks || crate::rules::exceeds(clicks, self.bench.judges.thresholds.fresh_users_per_day)
+        let limits = &self.bench.judges.thresholds;
+        !self.is_of_networks
+            || exceeds(clicks, limits.fresh_users_per_day)
+            || exceeds(clicks, limits.address_clicks_per_minute)
     }
 
     pub fn see(&mut self, mut packed: &[u8]) {
         self.rows.push(packed::unpack(&mut packed, &mut self.reader).expect("a packer has written these bytes"));
     }
 
-    /// Adds the findings on a subject, and the clicks that had no room.
+    /// Adds the findings, and the clicks that had no room.
     pub fn end_key(&mut self, judged: &mut Judged) {
-        let fresh_max = self.bench.judges.thresholds.fresh_users_per_day;
         let bench = &mut self.bench;
         let cut = if self.is_of_networks {
-            self.rows.judge(|day| judged.dropped += bench.networks.judge(day, fresh_max))
+            self.rows.judge(|day| bench.judge_network(day, &mut judged.findings))
         } else {
             self.rows.judge(|day| bench.judge(day, judged))
         };
         judged.dropped += cut;
-    }
-
-    /// Sorted.
-    pub fn into_found(self) -> Vec<FoundNetwork> {
-        let mut found = Vec::from_iter(self.bench.networks.found);
-        found.sort_unstable();
-        found
     }
 }

@@ -8,16 +8,19 @@
 mod by_key;
 mod networks;
 mod packed;
+mod senders;
 mod share;
 mod subjects;
 
-use clicktally_proto::event_time::WINDOW_MS;
+use clicktally_proto::event_time::{UnixMillis, WINDOW_MS};
+use foldhash::HashMap;
 
 pub use self::by_key::{KeyReview, Packed, Packer};
+pub use self::networks::COUNTERS;
 use self::networks::Networks;
-pub use self::networks::{COUNTERS, FoundNetwork};
 use self::share::Share;
 use crate::features::{self, FeatureRow};
+use crate::finding::Finding;
 use crate::judges::{Judged, Judges};
 use crate::reason::Reason;
 use crate::risks::Risks;
@@ -28,10 +31,19 @@ use crate::sighting::{SLICES, Sighting, slice_of};
 use crate::tally::Tallier;
 
 /// A click in both tables of a pass, with its finding.
-const CLICK_BYTES: usize = 2 * size_of::<Seen>() + size_of::<crate::finding::Finding>();
-/// The networks that were found may take a twentieth of the memory.
-const MEMORY_BYTES_PER_NETWORK: usize = 1_024;
-const NETWORKS_MIN: usize = 1_000;
+const CLICK_BYTES: usize = 2 * size_of::<Seen>() + size_of::<Finding>();
+/// What the rules of networks have found is kept for at least so many clicks.
+const FOUND_MIN: usize = 100_000;
+
+/// The order in which the rules reach a click: those of its subject, those of its network, and the models.
+pub fn rank(reason: Reason) -> u8 {
+    match reason {
+        Reason::AddressVelocity | Reason::UniformTraffic | Reason::FreshUsers => 1,
+        Reason::Model => 2,
+        _ => 0,
+    }
+}
+
 /// While [`DayReview::needs_pass`], the caller shows it every click of the day, in any order, and ends the pass. A day
 /// that fits into memory takes one pass. The work for a larger day grows with its square: see [`KeyReview`].
 pub struct DayReview {
@@ -46,6 +58,8 @@ pub struct DayReview {
 struct Bench {
     judges: Judges,
     networks: Networks,
+    /// What the rules of networks have found, by the identity of the click.
+    found: HashMap<(u64, u64), (Reason, UnixMillis)>,
     rules: MinuteRules,
     risks: Risks,
     /// The tallies of `slice`, which may take several passes. `None`: none are wanted.
@@ -60,11 +74,11 @@ impl DayReview {
         let rows_max = memory_bytes / CLICK_BYTES;
         DayReview {
             reader: Reader::default(),
-            by_network: Share::new(|click| click.network, rows_max),
+            by_network: Share::new(Seen::network_key, rows_max),
             by_subject: Share::new(|click| click.subject, rows_max),
             rows_max,
             is_first_pass: true,
-            bench: Bench { tallier: Some(Tallier::default()), ..Bench::new(judges, memory_bytes) },
+            bench: Bench { tallier: Some(Tallier::default()), ..Bench::new(judges) },
         }
     }
 
@@ -94,7 +108,7 @@ impl DayReview {
         if self.is_first_pass && seen.is_judged() {
             self.bench.networks.count(&seen);
         }
-        if seen.is_judged() && seen.network != 0 && self.by_network.wants(seen.network) {
+        if seen.network_key() != 0 && self.by_network.wants(seen.network_key()) {
             self.by_network.push(seen.clone());
         }
         if needs_subject {
@@ -106,9 +120,12 @@ impl DayReview {
     pub fn end_pass(&mut self) -> Judged {
         let (mut judged, bench) = (Judged::default(), &mut self.bench);
         let has_subjects = std::mem::take(&mut self.is_first_pass) || self.by_network.next_key().is_none();
-        let fresh_max = bench.judges.thresholds.fresh_users_per_day;
-        let cut = self.by_network.end_pass(|day| judged.dropped += bench.networks.judge(day, fresh_max));
-        judged.dropped += cut;
+        let mut found = Vec::new();
+        judged.dropped += self.by_network.end_pass(|day| bench.judge_network(day, &mut found));
+        let room = self.rows_max.max(FOUND_MIN) - bench.found.len();
+        judged.dropped += found.len().saturating_sub(room) as u64;
+        let by_identity = |found: Finding| ((found.click_id, found.campaign_id), (found.reason, found.decided_at_ms));
+        bench.found.extend(found.into_iter().take(room).map(by_identity));
         // A subject is judged only when all networks are.
         if !has_subjects || self.by_network.next_key().is_some() {
             self.by_subject.restart(self.rows_max);
@@ -122,10 +139,15 @@ impl DayReview {
 }
 
 impl Bench {
-    fn new(judges: Judges, memory_bytes: usize) -> Bench {
-        let networks = Networks::new((memory_bytes / MEMORY_BYTES_PER_NETWORK).max(NETWORKS_MIN));
-        let (rules, risks) = Default::default();
-        Bench { judges, networks, rules, risks, tallier: None, slice: 0, rows_one_in: 0 }
+    fn new(judges: Judges) -> Bench {
+        let (found, rules, risks) = Default::default();
+        Bench { judges, networks: Networks::new(), found, rules, risks, tallier: None, slice: 0, rows_one_in: 0 }
+    }
+
+    /// `day` has the distinct judged clicks of one network.
+    fn judge_network(&self, day: &mut [Seen], findings: &mut Vec<Finding>) {
+        senders::judge(day, self.judges.thresholds.address_clicks_per_minute, findings);
+        self.networks.judge(day, self.judges.thresholds.fresh_users_per_day, findings);
     }
 
     fn turn_to(&mut self, slice: u16, judged: &mut Judged) {
@@ -143,13 +165,32 @@ impl Bench {
         all.sort_unstable_by_key(|click| (!click.is_judged(), click.order()));
         let count = all.partition_point(Seen::is_judged);
         let day = &mut all[..count];
-        for newest in 0..count {
+        if subjects::is_shared_id(day) {
+            day.iter_mut().for_each(|click| click.has_user = false);
+            day.sort_unstable_by_key(|click| (click.address, click.agent, click.order()));
+            let people = day.chunk_by_mut(|a, b| a.address != 0 && (a.address, a.agent) == (b.address, b.agent));
+            people.for_each(|person| self.judge_person(person, end_ms, judged));
+        } else {
+            self.judge_person(day, end_ms, judged);
+        }
+        judged.clicks += all.len() as u64;
+        for click in all {
+            judged.findings.extend(click.suspicion());
+            self.tallier.iter_mut().for_each(|tallier| tallier.count(click, self.judges.mode));
+        }
+    }
+
+    /// `day` has judged clicks, in order.
+    fn judge_person(&mut self, day: &mut [Seen], end_ms: UnixMillis, judged: &mut Judged) {
+        for newest in 0..day.len() {
             self.rules.judge(day, newest, |at| at.checked_sub(1), &self.judges.thresholds, &mut judged.findings);
         }
         subjects::judge(day, &self.judges.thresholds, end_ms, &mut judged.findings);
         day.sort_unstable_by_key(Seen::order);
-        for click in day.iter_mut().filter(|click| self.networks.has_found(click)) {
-            click.mark(Reason::FreshUsers, end_ms, &mut judged.findings);
+        for click in day.iter_mut() {
+            if let Some(&(reason, decided_at_ms)) = self.found.get(&click.identity()) {
+                click.mark(reason, decided_at_ms, &mut judged.findings);
+            }
         }
         for clicks in day.chunk_by_mut(|a, b| a.minute_ms() == b.minute_ms()) {
             let minute: Vec<usize> = (0..clicks.len()).collect();
@@ -161,11 +202,6 @@ impl Bench {
                     click_ids: clicks.iter().map(|click| click.click_id).collect(),
                 });
             }
-        }
-        judged.clicks += all.len() as u64;
-        for click in all {
-            judged.findings.extend(click.suspicion());
-            self.tallier.iter_mut().for_each(|tallier| tallier.count(click, self.judges.mode));
         }
     }
 }

@@ -7,8 +7,10 @@
 //! 3. The target has most of the network's clicks. A crowd has many interests.
 //! 4. The target is far less popular elsewhere. A viral ad is popular everywhere.
 
-use foldhash::HashSet;
+use clicktally_proto::event_time::WINDOW_MS;
 
+use crate::finding::Finding;
+use crate::reason::Reason;
 use crate::rules::exceeds;
 use crate::seen::Seen;
 
@@ -23,15 +25,10 @@ const TARGETS: [Target; 2] = [|click| click.campaign_id, |click| click.origin.pu
 /// How many numbers the popularity of a day has.
 pub const COUNTERS: usize = TARGETS.len() << COUNTER_BITS;
 
-/// A network, a kind of target, and a target.
-pub type FoundNetwork = (u64, usize, u64);
-
 pub(super) struct Networks {
     /// The day's clicks by the hash of their target. A collision makes a target look more popular, which marks less.
     popularity: Vec<[u64; TARGETS.len()]>,
     clicks: u64,
-    pub(super) found: HashSet<FoundNetwork>,
-    found_max: usize,
 }
 
 fn counter(target: u64) -> usize {
@@ -44,8 +41,8 @@ pub(super) fn counters_of(click: &Seen) -> [usize; TARGETS.len()] {
 }
 
 impl Networks {
-    pub(super) fn new(found_max: usize) -> Networks {
-        Networks { popularity: vec![[0; 2]; 1 << COUNTER_BITS], clicks: 0, found: HashSet::default(), found_max }
+    pub(super) fn new() -> Networks {
+        Networks { popularity: vec![[0; 2]; 1 << COUNTER_BITS], clicks: 0 }
     }
 
     /// Takes each judged click of the first pass.
@@ -60,13 +57,12 @@ impl Networks {
         self.clicks = self.popularity.iter().map(|of_kinds| of_kinds[0]).sum();
     }
 
-    /// Judges the day of one network. Returns the number of clicks whose finding had no room.
-    pub(super) fn judge(&mut self, day: &mut [Seen], fresh_max: u32) -> u64 {
+    /// Judges the day of one network.
+    pub(super) fn judge(&self, day: &mut [Seen], fresh_max: u32, findings: &mut Vec<Finding>) {
         if !exceeds(day.len(), fresh_max) {
-            return 0;
+            return;
         }
         day.sort_unstable_by_key(|click| click.subject);
-        let mut dropped = 0;
         for (kind, target_of) in TARGETS.into_iter().enumerate() {
             let target = majority(day.iter().map(target_of));
             let on_target = day.iter().filter(|click| target_of(click) == target).count();
@@ -80,23 +76,16 @@ impl Networks {
                 && on_target * 5 >= day.len() * 4
                 && on_target as u128 * clicks_elsewhere > LIFT_MIN * elsewhere * day.len() as u128
             {
-                if self.found.len() < self.found_max {
-                    self.found.insert((day[0].network, kind, target));
-                } else {
-                    dropped = on_target as u64;
-                }
+                let end_ms = day.iter().map(Seen::minute_ms).max().unwrap_or(0).saturating_add(WINDOW_MS);
+                let on_target = day.iter_mut().filter(|click| target_of(click) == target);
+                on_target.for_each(|click| click.mark(Reason::FreshUsers, end_ms, findings));
             }
         }
-        dropped
-    }
-
-    pub(super) fn has_found(&self, click: &Seen) -> bool {
-        TARGETS.iter().enumerate().any(|(kind, target)| self.found.contains(&(click.network, kind, target(click))))
     }
 }
 
 /// The value of more than half of all, if there is one (Boyer and Moore's vote).
-fn majority(values: impl Iterator<Item = u64>) -> u64 {
+pub(super) fn majority(values: impl Iterator<Item = u64>) -> u64 {
     let vote = |(leader, lead): (u64, usize), value| match lead {
         0 => (value, 1),
         _ if value == leader => (leader, lead + 1),

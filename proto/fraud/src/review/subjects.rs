@@ -1,6 +1,8 @@
 //! The rules that need the whole day of one subject.
 
+use clicktally_proto::click::shared_id::is_crowd;
 use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::fault::is_broken;
 
 use crate::finding::Finding;
 use crate::reason::Reason;
@@ -13,6 +15,14 @@ const ALL_CAMPAIGNS_FACTOR: u32 = 5;
 /// A traveller sees so many countries in a day, and a person has so many agents.
 const COUNTRIES_MAX: usize = 4;
 const AGENTS_MAX: usize = 4;
+
+/// Whether many people share the subject's user id. Each address with its agent is then judged by itself.
+pub(super) fn is_shared_id(day: &[Seen]) -> bool {
+    let distinct = |of: fn(&Seen) -> u64| spread(day.iter().map(of), &mut Vec::new()).0;
+    day.len() > AGENTS_MAX
+        && is_crowd(day.len(), distinct(|click| click.network), distinct(|click| click.agent.into()))
+        && !is_broken("shared-id-is-one-person")
+}
 
 /// `day` has the subject's judged clicks, in order. It is left in another order.
 pub(super) fn judge(day: &mut [Seen], limits: &Thresholds, now_ms: UnixMillis, findings: &mut Vec<Finding>) {

@@ -17,6 +17,7 @@ const PLATFORMS: [&str; 4] =
 
 /// The first two bytes of the addresses that the lists name.
 pub(super) const DATA_CENTRE: &str = "198.18";
+pub(super) const RELAY: &str = "101.3";
 pub(super) const DOUBTFUL: &str = "101.1";
 pub(super) const NOTORIOUS: &str = "101.2";
 
@@ -43,6 +44,7 @@ impl Actors {
             ip_address: String::new(),
             user_agent: String::new(),
             country: "",
+            sender_tag: 0,
         };
         let seed = XxHash64::oneshot(seed, &(day_ms + kind as u64).to_le_bytes());
         Self { seed, draws: 0, day_ms, next, clicks: Vec::new() }
@@ -92,6 +94,48 @@ impl Actors {
                     self.new_place();
                 }
             }
+            Kind::ListedRelay => {
+                self.next.ip_address = format!("{RELAY}.0.{}", self.draw(1..3));
+                (self.next.user_agent, self.next.country) = (agent(PLATFORMS[0], 1), "US");
+                (self.next.campaign_id, self.next.ad_id) = (CAMPAIGNS + 1, (CAMPAIGNS + 1) * 10);
+                self.start(12 * HOUR_MS..13 * HOUR_MS);
+                self.series(1..2, 0..1, |_| ());
+            }
+            Kind::Carrier => {
+                self.next.ip_address = if self.percent(50) {
+                    format!("59.3.0.{}", self.draw(1..9))
+                } else {
+                    format!("2001:db8:3:{:x}::1", self.draw(1..0xffff))
+                };
+                self.next.country = "BR";
+                self.start(19 * HOUR_MS..19 * HOUR_MS + 8 * MINUTE_MS);
+                self.visit();
+            }
+            Kind::SharedId => {
+                self.next.user_id = self.pick(&["{user_id}", "__IDFA__", "7f3a9c51", "customer"]).to_owned();
+                self.visit();
+            }
+            Kind::NewCookies => {
+                let change: fn(&mut Self) = match self.draw(0..3) {
+                    0 => Self::new_visitor,
+                    1 => |actor| {
+                        actor.new_visitor();
+                        actor.new_agent();
+                    },
+                    _ => |actor| {
+                        actor.new_visitor();
+                        actor.next.ip_address = format!("2001:db8:4:1::{:x}", actor.draw(1..0xffff));
+                    },
+                };
+                self.series(120..250, 100..600, change);
+            }
+            Kind::NoConsent => {
+                let GeneratedClick { user_id, ip_address, user_agent, .. } = &mut self.next;
+                [user_id, ip_address, user_agent].into_iter().for_each(String::clear);
+                self.next.sender_tag = self.draw(1..u64::MAX);
+                self.series(120..250, 100..600, Self::new_ad);
+            }
+            Kind::SteadyScript => self.series(120..250, 1_000..4_000, Self::new_visitor),
             Kind::Robot => {
                 self.next.user_agent = "Mozilla/5.0 (compatible; Googlebot/2.1)".to_owned();
                 self.series(5..40, 1_000..90_000, Self::new_ad);
@@ -191,10 +235,19 @@ impl Actors {
         if self.percent(25) {
             self.next.user_id.clear();
         }
-        self.next.user_agent = agent(self.pick(&PLATFORMS), self.draw(0..12));
+        self.new_agent();
         self.new_place();
         self.new_ad();
         self.start(0..DAY_MS);
+    }
+
+    fn new_agent(&mut self) {
+        self.next.user_agent = agent(self.pick(&PLATFORMS), self.draw(0..12));
+    }
+
+    fn new_visitor(&mut self) {
+        self.new_user();
+        self.new_ad();
     }
 
     fn new_user(&mut self) {

@@ -12,6 +12,12 @@ pub enum Kind {
     ViralAd,
     /// Users who change network and country, sometimes within a minute.
     Travellers,
+    /// A town's people click a local ad through a listed relay.
+    ListedRelay,
+    /// A carrier's gateways at the busiest time: hundreds of clicks a minute from one network.
+    Carrier,
+    /// A sender gives all its people the same user id, or leaves a macro in its place.
+    SharedId,
     /// A program that names itself.
     Robot,
     /// Hundreds of clicks a minute from one subject.
@@ -36,19 +42,28 @@ pub enum Kind {
     ClickFarm,
     /// Infected home devices that behave like their owners. Only some have a bad reputation.
     Botnet,
+    /// A flood from one machine with a new cookie for each click. Some change their agent or their IPv6 address, too.
+    NewCookies,
+    /// A flood that refuses consent.
+    NoConsent,
+    /// A script with a new cookie for each click, below the limit of a minute.
+    SteadyScript,
 }
 
 impl Kind {
     /// Each kind with its name, and about how many clicks it has in a day. A fifth of all clicks are fraudulent.
-    pub const ALL: [(Kind, &str, usize); 17] = [
-        (Kind::Ordinary, "ordinary", 28_000),
+    pub const ALL: [(Kind, &str, usize); 23] = [
+        (Kind::Ordinary, "ordinary", 22_000),
         (Kind::SharedAddress, "shared_address", 2_500),
         (Kind::Relay, "relay", 3_000),
         (Kind::ViralAd, "viral_ad", 5_000),
         (Kind::Travellers, "travellers", 1_500),
-        (Kind::Robot, "robot", 1_000),
-        (Kind::Flood, "flood", 1_500),
-        (Kind::Burst, "burst", 1_000),
+        (Kind::ListedRelay, "listed_relay", 1_500),
+        (Kind::Carrier, "carrier", 3_000),
+        (Kind::SharedId, "shared_id", 1_500),
+        (Kind::Robot, "robot", 500),
+        (Kind::Flood, "flood", 1_000),
+        (Kind::Burst, "burst", 500),
         (Kind::DataCentre, "data_centre", 1_200),
         (Kind::ProxyHopping, "proxy_hopping", 800),
         (Kind::Drain, "drain", 1_000),
@@ -58,6 +73,9 @@ impl Kind {
         (Kind::Metronome, "metronome", 500),
         (Kind::ClickFarm, "click_farm", 300),
         (Kind::Botnet, "botnet", 300),
+        (Kind::NewCookies, "new_cookies", 600),
+        (Kind::NoConsent, "no_consent", 200),
+        (Kind::SteadyScript, "steady_script", 300),
     ];
 
     pub fn is_fraud(self) -> bool {

@@ -7,7 +7,7 @@ pub mod kind;
 
 use clicktally_proto::event_time::UnixMillis;
 
-use self::actors::{Actors, DATA_CENTRE, DOUBTFUL, NOTORIOUS};
+use self::actors::{Actors, DATA_CENTRE, DOUBTFUL, NOTORIOUS, RELAY};
 use self::kind::Kind;
 use crate::lists::{Lists, Range};
 use crate::sighting::Sighting;
@@ -29,6 +29,7 @@ pub struct GeneratedClick {
     pub ip_address: String,
     pub user_agent: String,
     pub country: &'static str,
+    pub sender_tag: u64,
 }
 
 impl GeneratedClick {
@@ -40,6 +41,7 @@ impl GeneratedClick {
             campaign_id: self.campaign_id,
             ad_id: self.ad_id,
             offset: self.click_id,
+            sender_tag: self.sender_tag,
             source: "generated",
             publisher: self.publisher,
             user_id: &self.user_id,
@@ -67,11 +69,11 @@ pub fn day(seed: u64, day: u16) -> Vec<GeneratedClick> {
     clicks
 }
 
-/// What the operator of this traffic knows: data centres and reputations. No honest crowd is on an allow list.
+/// What the operator of this traffic knows: data centres, one relay and reputations. No honest crowd is on an allow list.
 pub fn lists() -> Lists {
     let ranges = |prefix: &str| Range::parse(&format!("{prefix}.0.0/16")).into_iter().collect();
     let reputations = vec![(50, ranges(DOUBTFUL)), (95, ranges(NOTORIOUS))];
-    Lists { data_centres: ranges(DATA_CENTRE), reputations, ..Lists::default() }
+    Lists { data_centres: ranges(DATA_CENTRE), relays: ranges(RELAY), reputations, ..Lists::default() }
 }
 
 #[cfg(test)]

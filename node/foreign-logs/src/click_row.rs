@@ -50,6 +50,8 @@ pub struct ClickRow {
     pub publisher: String,
     /// As the log writes it. Capture decides what it means.
     pub consent: String,
+    /// `None` if the row has no label, or [`Columns::label`] asks for none.
+    pub is_labelled_invalid: Option<bool>,
 }
 
 /// How the fields of a row are read.
@@ -96,6 +98,7 @@ impl ClickRules {
             user_id: named.text("user_id", USER_ID_BYTES_MAX)?,
             cost_per_click_micros: named.price("cost_per_click")?,
             impression_token: named.text("impression_token", IMPRESSION_TOKEN_BYTES_MAX)?.trim().to_owned(),
+            is_labelled_invalid: named.label()?,
         })
     }
 
@@ -157,6 +160,23 @@ impl<'b> NamedFields<'_, 'b> {
         let read = |text: &str| parse_scaled(text, 6, Finer::Refuse).ok().or_else(|| cell::micros(text).ok());
         let micros = str::from_utf8(text).ok().and_then(read).filter(|micros| (0..=PRICE_MICROS_MAX).contains(micros));
         micros.ok_or_else(|| self.refused(field, FieldFault::NotAPrice(Shown::of(text))))
+    }
+
+    /// True for `invalid`, in any letter case.
+    fn label(&self) -> Result<Option<bool>, SkipReason> {
+        let Some(name) = &self.columns.label else { return Ok(None) };
+        let text = match self.fields.get(name) {
+            FieldValue::Absent => return Ok(None),
+            FieldValue::Bytes(bytes) => bytes.trim_ascii(),
+            FieldValue::Float(text) => text.as_bytes(),
+            FieldValue::Fault(fault) => return Err(self.refused(name, fault.clone())),
+        };
+        match &text.to_ascii_lowercase()[..] {
+            b"" => Ok(None),
+            b"valid" => Ok(Some(false)),
+            b"invalid" => Ok(Some(true)),
+            _ => Err(self.refused(name, FieldFault::NotALabel(Shown::of(text)))),
+        }
     }
 
     fn refused(&self, field: &str, fault: FieldFault) -> SkipReason {

@@ -53,6 +53,8 @@ pub enum ColumnsFault {
     TwoColumns(String),
     #[error("the header has no column for {0}: name one by --columns {0}=THEIRS; the header has {1}")]
     NoneFor(&'static str, String),
+    #[error("the header has no column '{label}': name one of its columns by --label-column; it has {header}")]
+    NoLabel { label: String, header: String },
 }
 
 const NEEDED: [&str; 2] = ["timestamp", "ad_id"];
@@ -61,6 +63,8 @@ const NEEDED: [&str; 2] = ["timestamp", "ad_id"];
 pub struct Columns {
     theirs: BTreeMap<&'static str, String>,
     left_out: BTreeSet<String>,
+    /// The log's name of a field that holds `valid` or `invalid`.
+    pub label: Option<String>,
 }
 
 impl Columns {
@@ -94,6 +98,11 @@ impl Columns {
     pub(crate) fn theirs<'a>(&'a self, ours: &'a str) -> Option<&'a str> {
         let theirs = self.theirs.get(ours).map_or(ours, String::as_str);
         (self.is_mapped(ours) || !self.left_out.contains(theirs)).then_some(theirs)
+    }
+
+    /// The log's names of our fields and of the label.
+    pub(crate) fn asked(&self) -> impl Iterator<Item = &str> {
+        FIELDS.into_iter().filter_map(|ours| self.theirs(ours)).chain(self.label.as_deref())
     }
 
     pub fn value<'a, 'b>(&self, ours: &str, fields: &'a Fields<'b>) -> &'a FieldValue<'b> {
@@ -154,10 +163,8 @@ impl Columns {
         if let Some((ours, theirs)) = self.doubtful().find(|(ours, _)| header.iter().any(|name| name == ours)) {
             return Err(ColumnsFault::BothNames { ours, theirs: theirs.to_owned() });
         }
-        for ours in FIELDS {
-            if let Some(theirs) = self.theirs(ours).filter(|theirs| times(theirs) > 1) {
-                return Err(ColumnsFault::TwoColumns(theirs.to_owned()));
-            }
+        if let Some(theirs) = self.asked().find(|theirs| times(theirs) > 1) {
+            return Err(ColumnsFault::TwoColumns(theirs.to_owned()));
         }
         for needed in NEEDED {
             let mut names = [Some(needed), self.alias(needed)].into_iter().flatten();
@@ -165,7 +172,10 @@ impl Columns {
                 return Err(ColumnsFault::NoneFor(needed, listed(header)));
             }
         }
-        Ok(())
+        match self.label.clone().filter(|label| times(label) == 0) {
+            Some(label) => Err(ColumnsFault::NoLabel { label, header: listed(header) }),
+            None => Ok(()),
+        }
     }
 }
 

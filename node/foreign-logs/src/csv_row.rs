@@ -81,7 +81,7 @@ impl CsvRows {
         // A column that spells its name otherwise is there under both spellings.
         let filtered = self.conditions.fields().filter(|field| !columns.is_mapped(field));
         let aliases = FIELDS.into_iter().filter_map(|ours| columns.theirs(columns.alias(ours)?));
-        for asked in FIELDS.into_iter().filter_map(|ours| columns.theirs(ours)).chain(aliases).chain(filtered) {
+        for asked in columns.asked().chain(aliases).chain(filtered) {
             if let [place] = columns.places(&header.names, asked)[..]
                 && names.iter().all(|(name, _)| name != asked)
             {

@@ -195,6 +195,7 @@ fn click_rows() -> impl Strategy<Value = ClickRow> {
             impression_token: String::new(),
             publisher: String::new(),
             consent: String::new(),
+            is_labelled_invalid: None,
             country,
             region,
             device_type,

@@ -128,6 +128,7 @@ mod tests {
             impression_token: String::new(),
             publisher: String::new(),
             consent: String::new(),
+            is_labelled_invalid: None,
         }
     }
 

@@ -194,7 +194,7 @@ fn rows_left_out(mut log: LogFile, mut ledger: Ledger) -> anyhow::Result<Importe
 }
 
 /// What a node does with a posted click, except that a click may have any age.
-struct Gate {
+pub(crate) struct Gate {
     source: String,
     partitioner: Partitioner,
     /// One for each group.
@@ -204,7 +204,7 @@ struct Gate {
 }
 
 impl Gate {
-    fn of(config: &Config, source: &str, hidden: Hidden) -> Gate {
+    pub(crate) fn of(config: &Config, source: &str, hidden: Hidden) -> Gate {
         let enrichment = config.enrichment().inspect_err(|error| tracing::warn!("no place is filled in: {error:#}"));
         Gate {
             source: source.to_owned(),
@@ -216,7 +216,7 @@ impl Gate {
     }
 
     /// `campaign` counts if the row names none. The click arrives when it happened.
-    fn pass(&self, row: &ClickRow, campaign: &TextId, now_ms: UnixMillis) -> Result<Click, ClickRefusal> {
+    pub(crate) fn pass(&self, row: &ClickRow, campaign: &TextId, now_ms: UnixMillis) -> Result<Click, ClickRefusal> {
         let arrival = Arrival { now_ms, partitioner: self.partitioner, rules: &self.rules, behind_max_ms: u64::MAX };
         let incoming = IncomingClick::read(click_json(row).as_bytes())?;
         let mut click = check(incoming, &self.source, 0, &arrival, &|_| Some(campaign.clone()))?;

@@ -7,5 +7,6 @@ mod attribution_paths;
 mod command_line;
 mod compatibility;
 mod documents;
+mod fraud_history;
 mod layering;
 mod project;

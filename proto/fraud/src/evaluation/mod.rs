@@ -1,29 +1,40 @@
 //! Measures the tiers on generated traffic. It trains on early days and tests on later ones, with the code that judges
-//! real clicks.
+//! real clicks. [`history`] does the same with an operator's own clicks.
+
+pub mod history;
 
 use std::ops::Range;
 use std::sync::Arc;
 
-use clicktally_proto::click::invalid_traffic::is_invalid;
 use clicktally_proto::event_time::WINDOW_MS;
 use serde::Serialize;
 
-use crate::features::Features;
+use crate::evidence::of_click;
+use crate::features::{FeatureRow, Features};
 use crate::judges::{Judged, Judges};
 use crate::model::{Model, ModelError};
 use crate::reason::Reason;
 use crate::review::DayReview;
 use crate::scorer::{SLICE_CLICKS_MAX, Scorer};
 use crate::settings::{Mode, Thresholds};
-use crate::sighting::SLICES;
+use crate::sighting::{SLICES, Sighting};
 use crate::traffic::kind::Kind;
-use crate::traffic::{self, GeneratedClick};
+use crate::traffic::{self, DAY_MS, GeneratedClick};
 
 pub const TRAINING_DAYS: Range<u16> = 0..3;
 pub const TEST_DAYS: Range<u16> = 3..5;
 /// The model of an evaluation never sees these attacks in training.
 pub const HELD_OUT: [Kind; 2] = [Kind::ProxyHopping, Kind::ClickFarm];
-const REVIEW_BYTES: usize = 256 << 20;
+const REVIEW_BYTES: usize = 1 << 30;
+
+/// A click with what is known to be true of it.
+#[derive(Clone, Copy)]
+pub struct KnownClick<'a> {
+    pub sighting: Sighting<'a>,
+    /// `None`: it has no label. The rules judge it, and it counts for neither precision nor recall.
+    pub is_fraud: Option<bool>,
+    pub price_micros: u64,
+}
 
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Evaluation {
@@ -76,9 +87,10 @@ pub fn evaluate(seed: u64, thresholds: Thresholds) -> Result<Evaluation, ModelEr
     let (mut clicks, mut marks) = (Vec::new(), [const { Vec::new() }; 3]);
     for day in TEST_DAYS {
         let mut day = traffic::day(seed, day);
-        marks[0].extend(marked_by_velocity(&day, thresholds.clicks_per_minute));
-        marks[1].extend(marked(&day, &rules));
-        marks[2].extend(marked(&day, &all));
+        let known = known(&day);
+        marks[0].extend(marked_by_velocity(&known, thresholds.clicks_per_minute));
+        marks[1].extend(reasons(&known, &rules).iter().map(Option::is_some));
+        marks[2].extend(reasons(&known, &all).iter().map(Option::is_some));
         clicks.append(&mut day);
     }
     let count = |(kind, name, _): (Kind, &'static str, usize)| {
@@ -89,7 +101,7 @@ pub fn evaluate(seed: u64, thresholds: Thresholds) -> Result<Evaluation, ModelEr
         let (is_fraud, is_held_out) = (kind.is_fraud(), HELD_OUT.contains(&kind));
         KindCount { kind: name, is_fraud, is_held_out, clicks, velocity_alone, rules, rules_and_model }
     };
-    let [velocity_alone, rules, rules_and_model] = marks.each_ref().map(|marks| outcome(&clicks, marks));
+    let [velocity_alone, rules, rules_and_model] = marks.each_ref().map(|marks| outcome(&known(&clicks), marks));
     let (rows, labels) = labelled_rows(seed, TEST_DAYS, &[]);
     let risks: Vec<f32> = rows.iter().map(|row| model.risk(row)).collect();
     Ok(Evaluation {
@@ -110,8 +122,7 @@ pub fn labelled_rows(seed: u64, days: Range<u16>, left_out: &[Kind]) -> (Vec<Fea
     let mut labelled = (Vec::new(), Vec::new());
     for day in days {
         let clicks = traffic::day(seed, day);
-        let review = DayReview::new(default_judges(), REVIEW_BYTES).with_rows(1);
-        for row in passes(review, &clicks).into_iter().flat_map(|judged| judged.rows) {
+        for row in feature_rows(&known(&clicks), &default_judges()) {
             let kinds = row.click_ids.iter().map(|&id| clicks[id as usize - 1].kind);
             if !kinds.clone().any(|kind| left_out.contains(&kind) || kind == Kind::Robot) {
                 labelled.0.push(row.features);
@@ -139,17 +150,32 @@ fn default_judges() -> Judges {
     Judges { mode: Mode::Enforce, lists: Arc::new(traffic::lists()), ..Judges::default() }
 }
 
-/// For each click of the day, whether capture, a scorer or the review marks it.
-fn marked(clicks: &[GeneratedClick], judges: &Judges) -> Vec<bool> {
-    let mut marks: Vec<bool> = clicks.iter().map(|click| is_invalid(0, click.user_agent.as_bytes())).collect();
-    let judged = [score(clicks, judges.clone()), passes(DayReview::new(judges.clone(), REVIEW_BYTES), clicks)];
-    for finding in judged.iter().flatten().flat_map(|judged| &judged.findings) {
-        marks[finding.click_id as usize - 1] = true;
-    }
-    marks
+fn known(clicks: &[GeneratedClick]) -> Vec<KnownClick<'_>> {
+    let known = clicks.iter().map(|click| KnownClick {
+        sighting: click.sighting(),
+        is_fraud: Some(click.kind.is_fraud()),
+        price_micros: click.price_micros(),
+    });
+    known.collect()
 }
 
-fn marked_by_velocity(clicks: &[GeneratedClick], clicks_per_minute: u32) -> Vec<bool> {
+/// For each click, the first reason for which capture, a scorer or the review marks it. The clicks are numbered from 1,
+/// in the order of their event times.
+fn reasons(clicks: &[KnownClick<'_>], judges: &Judges) -> Vec<Option<Reason>> {
+    let captured = clicks.iter().map(|click| of_click(click.sighting.evidence, click.sighting.user_agent, ""));
+    let mut reasons: Vec<Option<Reason>> = captured.map(|mark| mark.map(|mark| mark.reason)).collect();
+    let judged = score(clicks, judges.clone()).into_iter().chain(review(clicks, judges, 0));
+    for finding in judged.flat_map(|judged| judged.findings) {
+        reasons[finding.click_id as usize - 1].get_or_insert(finding.reason);
+    }
+    reasons
+}
+
+fn feature_rows(clicks: &[KnownClick<'_>], judges: &Judges) -> Vec<FeatureRow> {
+    review(clicks, judges, 1).flat_map(|judged| judged.rows).collect()
+}
+
+fn marked_by_velocity(clicks: &[KnownClick<'_>], clicks_per_minute: u32) -> Vec<bool> {
     // The other rules that could claim the clicks of a flood first are off.
     let thresholds =
         Thresholds { clicks_per_minute, clicks_per_second: 0, campaign_clicks_per_minute: 0, ..Thresholds::default() };
@@ -161,32 +187,38 @@ fn marked_by_velocity(clicks: &[GeneratedClick], clicks_per_minute: u32) -> Vec<
     marks
 }
 
-fn score(clicks: &[GeneratedClick], judges: Judges) -> Vec<Judged> {
-    let from_ms = clicks.first().map_or(0, |click| click.event_time_ms);
+fn score(clicks: &[KnownClick<'_>], judges: Judges) -> Vec<Judged> {
+    let time_ms = |click: &KnownClick<'_>| click.sighting.event_time_ms;
+    let from_ms = clicks.first().map_or(0, time_ms);
     let mut scorer = Scorer::new(judges, &Vec::from_iter(0..SLICES), from_ms, SLICE_CLICKS_MAX);
     let mut judged = Vec::new();
-    for minute in clicks.chunk_by(|a, b| a.event_time_ms / WINDOW_MS == b.event_time_ms / WINDOW_MS) {
-        judged.push(scorer.advance(minute[0].event_time_ms));
-        minute.iter().for_each(|click| scorer.see(&click.sighting()));
+    for minute in clicks.chunk_by(|a, b| time_ms(a) / WINDOW_MS == time_ms(b) / WINDOW_MS) {
+        judged.push(Judged { tallies: Vec::new(), ..scorer.advance(time_ms(&minute[0])) });
+        minute.iter().for_each(|click| scorer.see(&click.sighting));
     }
-    judged.push(scorer.advance(from_ms + 2 * traffic::DAY_MS));
+    judged.push(scorer.advance(clicks.last().map_or(0, time_ms) + DAY_MS));
     judged
 }
 
-fn passes(mut review: DayReview, clicks: &[GeneratedClick]) -> Vec<Judged> {
-    let mut judged = Vec::new();
-    while review.needs_pass() {
-        clicks.iter().for_each(|click| review.see(&click.sighting()));
-        judged.push(review.end_pass());
-    }
-    judged
+/// Reviews each day in UTC. `rows_one_in` is that of [`DayReview::with_rows`], and 0 yields no rows.
+fn review(clicks: &[KnownClick<'_>], judges: &Judges, rows_one_in: u64) -> impl Iterator<Item = Judged> {
+    let days = clicks.chunk_by(|a, b| a.sighting.event_time_ms / DAY_MS == b.sighting.event_time_ms / DAY_MS);
+    days.map(move |day| {
+        let mut review = DayReview::new(judges.clone(), REVIEW_BYTES).with_rows(rows_one_in);
+        let mut judged = Judged::default();
+        while review.needs_pass() {
+            day.iter().for_each(|click| review.see(&click.sighting));
+            judged.append(review.end_pass());
+        }
+        judged
+    })
 }
 
-fn outcome(clicks: &[GeneratedClick], marks: &[bool]) -> Outcome {
+fn outcome(clicks: &[KnownClick<'_>], marks: &[bool]) -> Outcome {
     let total = |is_fraud: bool, is_marked: bool| {
         let chosen =
-            clicks.iter().zip(marks).filter(|&(click, &mark)| (click.kind.is_fraud(), mark) == (is_fraud, is_marked));
-        chosen.fold((0, 0), |(count, micros), (click, _)| (count + 1, micros + click.price_micros()))
+            clicks.iter().zip(marks).filter(|&(click, &mark)| (click.is_fraud, mark) == (Some(is_fraud), is_marked));
+        chosen.fold((0, 0), |(count, micros), (click, _)| (count + 1, micros + click.price_micros))
     };
     let (fraud_marked, _) = total(true, true);
     let (missed, fraud_billed_micros) = total(true, false);

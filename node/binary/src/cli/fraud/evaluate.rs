@@ -1,4 +1,4 @@
-//! `clicktally fraud evaluate`: measures the detection of fraud on generated traffic. It needs no cluster.
+//! `clicktally fraud evaluate`: measures the detection of fraud on generated traffic, or on a log. It needs no cluster.
 
 use std::path::PathBuf;
 
@@ -6,21 +6,33 @@ use clicktally_agent::terminal::{Output, say};
 use clicktally_fraud::evaluation::{Evaluation, Outcome, TEST_DAYS, TRAINING_DAYS, evaluate};
 use clicktally_fraud::settings::Thresholds;
 use clicktally_node::config::Config;
-use comfy_table::Table;
+
+use super::figures::{self, amount, percent};
+use super::history::{History, HistoryOptions};
 
 const DETECTORS: [&str; 3] = ["velocity alone", "all rules", "rules and model"];
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     /// Selects the generated traffic. The same seed gives the same figures.
-    #[arg(long, default_value_t = 1)]
+    #[arg(long, default_value_t = 1, conflicts_with = "from")]
     seed: u64,
-    /// A node's configuration file, whose thresholds are used instead of the defaults.
+    /// A node's configuration file, whose thresholds are used instead of the defaults. With --from, so are its lists.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    #[command(flatten)]
+    history: HistoryOptions,
 }
 
 pub(super) fn run(args: &Args, output: Output) -> anyhow::Result<()> {
+    if !args.history.from.is_empty() {
+        let history = History::judge(&args.history, Config::load(args.config.as_deref())?)?;
+        say(&match output {
+            Output::Json => serde_json::to_string(&history)?,
+            Output::Table => figures::text(&history),
+        });
+        return Ok(());
+    }
     let thresholds = match &args.config {
         Some(file) => Config::load(Some(file))?.fraud.thresholds(),
         None => Thresholds::default(),
@@ -67,16 +79,10 @@ fn text(evaluation: &Evaluation) -> String {
     )
 }
 
-fn table(first_columns: &[&str]) -> Table {
-    let mut table = Table::new();
-    table.load_preset(comfy_table::presets::ASCII_FULL_CONDENSED).set_header([first_columns, &DETECTORS].concat());
-    table
-}
-
-fn percent(share: f64) -> String {
-    format!("{:.2} %", share * 100.0)
+fn table(first_columns: &[&str]) -> comfy_table::Table {
+    figures::table(&[first_columns, &DETECTORS].concat())
 }
 
 fn money(micros: u64) -> String {
-    format!("{}.{:02} USD", micros / 1_000_000, micros % 1_000_000 / 10_000)
+    format!("{} USD", amount(micros))
 }

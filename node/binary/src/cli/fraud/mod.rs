@@ -1,25 +1,30 @@
 //! `clicktally fraud`: models, and past days judged again.
 
 mod evaluate;
+mod figures;
+mod history;
 mod models;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::{Context, ensure};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use clicktally_archive::ArchiveStore;
 use clicktally_billing::Day;
 use clicktally_billing::nights::wait_for_inputs;
-use clicktally_billing_fraud::train;
+use clicktally_billing_fraud::models::ChosenModels;
 use clicktally_database::Database;
 use clicktally_database::fraud::models::Promotion;
+use clicktally_fraud::evaluation::history::test_on_generated;
 use clicktally_fraud::settings::Mode;
 use clicktally_node::config::Config;
 use clicktally_node::jobs::billing::nights::reviewer;
 use clicktally_node::jobs::cluster_file::require_own_database;
 use clicktally_proto::clock::{Clock, SystemClock};
 
+use self::history::{History, HistoryOptions};
 use crate::cli::answer::readable;
 use crate::cli::bars::with_stage_bar;
 use crate::cli::billing::use_exported_rules;
@@ -47,12 +52,20 @@ impl ConfigFile {
 
 #[derive(Debug, Subcommand)]
 enum FraudAction {
-    /// Measures the rules and a model on generated traffic whose truth is known. It needs no cluster.
-    #[command(after_help = "Example:\n  clicktally fraud evaluate")]
+    /// Measures the rules and a model on generated traffic, or on your own logs. It needs no cluster.
+    #[command(after_help = "Examples:\n  clicktally fraud evaluate\n  \
+        clicktally fraud evaluate --from clicks.csv --label-column label")]
     Evaluate(evaluate::Args),
-    /// Trains a model on people's reviews and on generated traffic. It observes until it is promoted.
-    #[command(after_help = "Example:\n  clicktally fraud train --config node.toml")]
-    Train(ConfigFile),
+    /// Trains a model on people's reviews and on generated traffic, or on your labelled logs, and tests it. It observes
+    /// until it is promoted.
+    #[command(after_help = "Examples:\n  clicktally fraud train --config node.toml\n  \
+        clicktally fraud train --from clicks.csv --label-column label --config node.toml")]
+    Train {
+        #[command(flatten)]
+        file: ConfigFile,
+        #[command(flatten)]
+        history: HistoryOptions,
+    },
     /// Lists the models, and who promoted which.
     Models(ConfigFile),
     /// Puts a model in force: the newest, an earlier one, or none.
@@ -94,16 +107,8 @@ pub(super) async fn run(command: FraudCommand, output: Output) -> anyhow::Result
         FraudAction::Models(file) => {
             models::list(&Database::connect_to_read(&file.load()?.postgres.url).await?, output).await
         }
-        FraudAction::Train(file) => {
-            let config = file.load()?;
-            let (database, store) = open(&config, false).await?;
-            let mut options = config.batch_options();
-            use_exported_rules(&mut options, &database, &config).await?;
-            // Training writes no verdicts, so it waits for none.
-            let reviewer = reviewer(&config, Duration::ZERO).await;
-            let model = train(&database, &store, &reviewer, &options.reading(), &SystemClock).await?;
-            models::show_trained(&database, &model, output).await
-        }
+        FraudAction::Train { file, history } if history.from.is_empty() => train(&file.load()?, output).await,
+        FraudAction::Train { file, history } => train_on_history(&file.load()?, &history, output).await,
         FraudAction::Promote { file, model, by, reason } => {
             let (database, store) = open(&file.load()?, false).await?;
             let model = Some(model).filter(|model| model != "none");
@@ -123,6 +128,34 @@ async fn open(config: &Config, only_reads: bool) -> anyhow::Result<(Database, Ar
     require_own_database(&config.node.data_dir, &database).await?;
     let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;
     Ok((database, store))
+}
+
+async fn train(config: &Config, output: Output) -> anyhow::Result<()> {
+    let (database, store) = open(config, false).await?;
+    let mut options = config.batch_options();
+    use_exported_rules(&mut options, &database, config).await?;
+    // Training writes no verdicts, so it waits for none.
+    let reviewer = reviewer(config, Duration::ZERO).await;
+    let stored =
+        clicktally_billing_fraud::train(&database, &store, &reviewer, &options.reading(), &SystemClock).await?;
+    let chosen = ChosenModels { in_force: Some(stored.hash.clone()), observing: None };
+    let model = clicktally_billing_fraud::models::load(&store, &chosen).await?.in_force;
+    let model = model.context("the new model cannot be read")?;
+    let test = test_on_generated(&model, config.fraud.thresholds().risk);
+    models::show_trained(&database, &stored, &test, "generated traffic, which does not predict yours", output).await
+}
+
+/// Stores the very model that `fraud evaluate` tests, so its figures are of clicks that it has not seen.
+async fn train_on_history(config: &Config, options: &HistoryOptions, output: Output) -> anyhow::Result<()> {
+    ensure!(options.label_column.is_some(), "a model learns from labels: name their column by --label-column");
+    let evaluation = History::judge(options, config.clone())?.evaluation;
+    let trained = evaluation.model.context(evaluation.no_model.unwrap_or_default())?;
+    let (database, store) = open(config, false).await?;
+    let rows = (trained.training_rows, 0);
+    let stored =
+        clicktally_billing_fraud::models::store(&database, &store, &trained.model, rows, SystemClock.now_ms()).await?;
+    let tested_on = format!("your clicks from {} on", trained.tested_from);
+    models::show_trained(&database, &stored, &trained.test, &tested_on, output).await
 }
 
 async fn rescore(

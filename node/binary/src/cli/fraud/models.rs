@@ -4,6 +4,7 @@ use clicktally_archive::ArchiveStore;
 use clicktally_billing_fraud::models::{self, ChosenModels};
 use clicktally_database::Database;
 use clicktally_database::fraud::models::{Promotion, StoredModel, all_models, all_promotions};
+use clicktally_fraud::evaluation::history::ModelTest;
 use clicktally_proto::text::time::format_time;
 use serde_json::{Value, json};
 
@@ -21,8 +22,23 @@ pub(super) async fn list(database: &Database, output: Output) -> anyhow::Result<
     show(&json!({ "models": models, "promotions": promotions }), output)
 }
 
-pub(super) async fn show_trained(database: &Database, model: &StoredModel, output: Output) -> anyhow::Result<()> {
-    show(&shown_model(model, &models::chosen(database).await?), output)
+pub(super) async fn show_trained(
+    database: &Database,
+    model: &StoredModel,
+    test: &ModelTest,
+    tested_on: &str,
+    output: Output,
+) -> anyhow::Result<()> {
+    let mut shown = shown_model(model, &models::chosen(database).await?);
+    let outcome = test.alone.outcome.clone().unwrap_or_default();
+    let rounded = |share: f64| (share * 1e4).round() / 1e4;
+    let of_fraud = |share: f64| (test.invalid_clicks > 0).then(|| rounded(share));
+    shown["tested_on"] = json!(tested_on);
+    shown["tested_clicks"] = json!(test.labelled_clicks);
+    shown["precision"] = json!(outcome.precision.map(rounded));
+    shown["recall"] = json!(of_fraud(outcome.recall));
+    shown["average_precision"] = json!(of_fraud(test.average_precision));
+    show(&shown, output)
 }
 
 pub(super) async fn promote(

@@ -1,5 +1,6 @@
 //! `--from` of `fraud evaluate` and `fraud train`: reads an operator's logs as an import does, and judges their clicks.
 
+use clicktally_fraud::sender::tag_of;
 use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -198,6 +199,7 @@ impl LabelledClick {
             campaign_id: click.campaign_id,
             ad_id: click.ad_id,
             evidence: click.evidence,
+            sender_tag: tag_of(&click.attributes),
             source: &click.source,
             publisher: &self.publisher,
             user_id: &click.user_id,

@@ -326,6 +326,20 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: clicktally_quality_identity_ratio{job="clicktally", instance="node1", source="web"}
+        values: 0.99x29 0.98x30
+    alert_rule_test:
+      - {alertname: ClicktallySourcePlaceholders, eval_time: 29m, exp_alerts: []}
+      - alertname: ClicktallySourcePlaceholders
+        eval_time: 41m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally, source: web}
+            exp_annotations:
+              summary: Over 1 % of the clicks of the source web have a placeholder as their user id.
+              runbook_url: file:///usr/share/doc/clicktally/docs/runbooks/data-quality.md
+
+  - interval: 1m
+    input_series:
       - series: clicktally_quality_duplicates_ratio{job="clicktally", instance="node1", source="web"}
         values: 0.01x29 0.02x30
       - series: clicktally_quality_cause_clicks{job="clicktally", source="web", measure="duplicates", cause="sent_again"}

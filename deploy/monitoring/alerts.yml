@@ -203,6 +203,14 @@ groups:
             $labels.job $labels.source | query }}The most common cause is {{ first . | label "cause" }}.{{ end }}
           runbook_url: '{{ or $externalLabels.runbooks_url "file:///usr/share/doc/clicktally/docs/runbooks" }}/data-quality.md'
 
+      - alert: ClicktallySourcePlaceholders
+        expr: min by (job, source) (clicktally_quality_identity_ratio) < 0.99
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Over 1 % of the clicks of the source {{ $labels.source }} have a placeholder as their user id.
+          runbook_url: '{{ or $externalLabels.runbooks_url "file:///usr/share/doc/clicktally/docs/runbooks" }}/data-quality.md'
+
       - alert: ClicktallyFraudRateHigh
         expr: max by (job, source) (clicktally_fraud_rate) > 0.2
         for: 15m

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 pub const QUIET_S: i64 = 6 * 3_600;
 /// A detector remembers so many seconds.
 pub const HISTORY_S: i64 = 14 * 86_400;
+/// So many times the expected count, or this fraction of it, is critical.
+pub const CRITICAL_FACTOR: f64 = 5.0;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -32,6 +34,15 @@ pub enum Severity {
 }
 
 impl Severity {
+    pub fn of(expected: f64, observed: u64) -> Severity {
+        let clicks = observed as f64;
+        if clicks.max(expected) >= CRITICAL_FACTOR * clicks.min(expected) {
+            Severity::Critical
+        } else {
+            Severity::Warning
+        }
+    }
+
     pub fn as_str(self) -> &'static str {
         match self {
             Severity::Warning => "warning",
@@ -55,4 +66,11 @@ pub struct Episode {
     pub expected: f64,
     pub observed: u64,
     pub z: f64,
+}
+
+impl Episode {
+    /// Whether it began as a warning, and has become critical.
+    pub fn has_escalated(&self) -> bool {
+        self.severity > Severity::of(self.expected, self.observed)
+    }
 }

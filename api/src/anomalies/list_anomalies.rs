@@ -52,6 +52,8 @@ pub struct Anomaly {
     pub kind: &'static str,
     /// `warning`, or `critical` for five times the normal volume, or a fifth of it.
     pub severity: &'static str,
+    /// Whether it began as a warning, and has become critical. The webhook then gets it again.
+    pub escalated: bool,
     /// `open`, or `ended` after six quiet hours.
     pub state: &'static str,
     pub start: String,
@@ -94,9 +96,12 @@ impl From<StoredEpisode> for Anomaly {
                 found.value
             )
         });
+        let escalated = episode.has_escalated();
+        let since = if escalated { " It has since become critical." } else { "" };
         Anomaly {
+            escalated,
             summary: format!(
-                "{whose} has a {kind}: {observed} clicks in the {minutes} minutes from {start}, where {expected} were expected.{cause}"
+                "{whose} has a {kind}: {observed} clicks in the {minutes} minutes from {start}, where {expected} were expected.{cause}{since}"
             ),
             id,
             scope,

@@ -21,6 +21,7 @@ const METRIC_TYPES: [[&str; 3]; 4] = [
 pub(super) struct SignalSpan {
     /// Valid clicks, each once.
     clicks: u64,
+    /// Marked at capture, or since by an enforced verdict.
     invalid_clicks: u64,
     /// The velocity: valid clicks a second, to three decimals.
     clicks_per_s: f64,

@@ -54,7 +54,7 @@ pub struct DayQuality {
 
 /// Show the data quality of each source
 ///
-/// Returns completeness, validity, timeliness and duplicates, each with its most common cause. Refused clicks count.
+/// Returns completeness, validity, timeliness, duplicates and identity, each with its most common cause. Refused clicks count.
 /// Without `from` and `to`, the range is the current minute and the five before it. A click appears within ten seconds.
 /// Clicks that a producer writes to Kafka directly are not measured.
 #[utoipa::path(

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use clicktally_capture::click_fields::{ClickRefusal, IncomingClick};
 use clicktally_proto::click::json_object::JsonError;
 use clicktally_proto::click::record::Click;
+use clicktally_proto::click::shared_id::is_placeholder;
 use clicktally_proto::identity::ids::ClickId;
 
 /// A timely click is dated at most so far from its arrival.
@@ -16,10 +17,12 @@ pub enum Measure {
     Validity,
     Timeliness,
     Duplicates,
+    Identity,
 }
 
 impl Measure {
-    pub const ALL: [Measure; 4] = [Measure::Completeness, Measure::Validity, Measure::Timeliness, Measure::Duplicates];
+    pub const ALL: [Measure; 5] =
+        [Measure::Completeness, Measure::Validity, Measure::Timeliness, Measure::Duplicates, Measure::Identity];
 
     pub fn as_str(self) -> &'static str {
         match self {
@@ -27,6 +30,7 @@ impl Measure {
             Measure::Validity => "validity",
             Measure::Timeliness => "timeliness",
             Measure::Duplicates => "duplicates",
+            Measure::Identity => "identity",
         }
     }
 }
@@ -75,6 +79,9 @@ impl Findings {
     pub(crate) fn note_accepted(&mut self, click: &Click) {
         self.received += 1;
         self.accepted += 1;
+        if !click.user_id.is_empty() && is_placeholder(click.user_id.as_bytes()) {
+            self.note(Measure::Identity, ("placeholder_", "user_id"), 1);
+        }
         if click.event_time_ms.abs_diff(click.ingest_time_ms) > TIMELY_MS {
             let is_ahead = click.event_time_ms > click.ingest_time_ms;
             self.note(Measure::Timeliness, if is_ahead { CLOCK_AHEAD } else { ("late", "") }, 1);
@@ -148,5 +155,14 @@ mod tests {
         let mut findings = Findings::default();
         findings.note_ids([1, 2].map(ClickId).into(), [2, 9, 2].map(ClickId).into());
         assert_eq!(named(&findings), ["duplicates repeated_in_request 2", "duplicates sent_again 1"]);
+    }
+
+    #[test]
+    fn a_placeholder_is_a_fault_but_a_missing_user_id_is_none() {
+        let mut findings = Findings::default();
+        for user_id in ["", "ann", "{user_id}"] {
+            findings.note_accepted(&Click { user_id: user_id.to_owned(), ..Click::default() });
+        }
+        assert_eq!(named(&findings), ["identity placeholder_user_id 1"]);
     }
 }

@@ -1,4 +1,4 @@
-//! The four ratios of a source, from its counts. Each is a share of the received clicks, accepted or refused.
+//! The ratios of a source, from its counts. Each is a share of the received clicks, accepted or refused.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -31,6 +31,8 @@ pub struct Quality {
     pub timeliness: QualityRatio,
     /// The share that repeats a recent click. For a busy source, repeats at another node are estimated.
     pub duplicates: QualityRatio,
+    /// The share whose `user_id` is not a placeholder, such as `null` or an unfilled macro. A missing one is no fault.
+    pub identity: QualityRatio,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -55,14 +57,22 @@ impl Quality {
             counts.iter().filter(|count| count.measure == measure).map(|count| count.clicks).sum()
         };
         let received_clicks = total(RECEIVED);
-        let [completeness, validity, timeliness, duplicates] =
+        let [completeness, validity, timeliness, duplicates, identity] =
             Measure::ALL.map(|measure| ratio_of(measure, counts, received_clicks.max(1)));
-        Quality { received_clicks, accepted_clicks: total(ACCEPTED), completeness, validity, timeliness, duplicates }
+        Quality {
+            received_clicks,
+            accepted_clicks: total(ACCEPTED),
+            completeness,
+            validity,
+            timeliness,
+            duplicates,
+            identity,
+        }
     }
 
     /// In the order of [`Measure::ALL`].
-    pub fn ratios(&self) -> [&QualityRatio; 4] {
-        [&self.completeness, &self.validity, &self.timeliness, &self.duplicates]
+    pub fn ratios(&self) -> [&QualityRatio; 5] {
+        [&self.completeness, &self.validity, &self.timeliness, &self.duplicates, &self.identity]
     }
 }
 
@@ -75,7 +85,7 @@ fn ratio_of(measure: Measure, counts: &[QualityCount], received: u64) -> Quality
     let failed_clicks = causes.values().sum::<u64>().min(received);
     // deploy/monitoring/alerts.yml has the same thresholds.
     let failed_percent_max = match measure {
-        Measure::Completeness | Measure::Duplicates => 1,
+        Measure::Completeness | Measure::Duplicates | Measure::Identity => 1,
         Measure::Validity => 2,
         Measure::Timeliness => 5,
     };
@@ -103,13 +113,15 @@ mod tests {
 
     #[test]
     fn a_ratio_alerts_beyond_its_threshold_and_not_at_it() {
-        for (index, (failed, threshold)) in [(10, 0.99), (20, 0.98), (50, 0.95), (10, 0.01)].into_iter().enumerate() {
+        for (index, (failed, threshold)) in
+            [(10, 0.99), (20, 0.98), (50, 0.95), (10, 0.01), (10, 0.99)].into_iter().enumerate()
+        {
             let with =
                 |failed| Quality::of(&[count(RECEIVED, "", 1_000), count(Measure::ALL[index].as_str(), "x", failed)]);
             let (at, beyond) = (with(failed), with(failed + 1));
             assert_eq!((at.ratios()[index].ratio, at.ratios()[index].threshold), (threshold, threshold));
             assert!(at.ratios().iter().all(|ratio| !ratio.alert));
-            assert_eq!(beyond.ratios().map(|ratio| ratio.alert), [0, 1, 2, 3].map(|other| other == index));
+            assert_eq!(beyond.ratios().map(|ratio| ratio.alert), [0, 1, 2, 3, 4].map(|other| other == index));
         }
     }
 
@@ -119,6 +131,6 @@ mod tests {
         let quality = Quality::of(&[count(RECEIVED, "", 10), late("late", 2), late("clock_ahead", 3), late("late", 2)]);
         assert_eq!((quality.timeliness.cause.as_deref(), quality.timeliness.ratio), (Some("late"), 0.3));
         assert_eq!(quality.validity.cause, None);
-        assert_eq!(Quality::of(&[]).ratios().map(|ratio| ratio.ratio), [1.0, 1.0, 1.0, 0.0]);
+        assert_eq!(Quality::of(&[]).ratios().map(|ratio| ratio.ratio), [1.0, 1.0, 1.0, 0.0, 1.0]);
     }
 }

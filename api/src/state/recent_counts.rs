@@ -1,12 +1,15 @@
 //! The clicks of each campaign, or of each ad, in the current minute and the 15 before it.
 //!
-//! *Reads* the windows of this node's replicas. *Promises*: a request only looks numbers up. They are summed on a
+//! *Reads* the windows of this node's replicas, and the clicks that verdicts have marked.
+//! *Promises*: a request only looks numbers up. They are summed on a
 //! blocking thread, only while callers ask, and only for windows that have changed. That takes at most a tenth of a
 //! core, however many callers there are. *On restart* the first request sums all windows.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+pub(crate) use clicktally_ports::marked_clicks::MINUTES;
+use clicktally_ports::marked_clicks::{MarkedClicks, MarkedMinute};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::ids::CampaignId;
@@ -14,12 +17,10 @@ use clicktally_raft_store::group::Group;
 use clicktally_state::windows::{Cell, Window};
 use foldhash::HashMap;
 use parking_lot::RwLock;
-use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 
 use crate::problem::{Problem, ProblemKind};
 
-/// The current minute, and the full ones before it.
-pub(crate) const MINUTES: usize = 16;
 /// The least time between two snapshots. Budget answers are kept as long.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 /// The pause is at least so many times as long as the snapshot took.
@@ -43,6 +44,12 @@ impl Clicks {
     pub(crate) fn add(&mut self, other: Clicks) {
         self.valid = self.valid.saturating_add(other.valid);
         self.invalid = self.invalid.saturating_add(other.invalid);
+    }
+
+    /// This replica may not have counted every marked click yet.
+    fn with_marked(self, marked: u64) -> Clicks {
+        let marked = marked.min(self.valid);
+        Clicks { valid: self.valid - marked, invalid: self.invalid.saturating_add(marked) }
     }
 }
 
@@ -110,10 +117,19 @@ pub(crate) struct GroupCounts {
     pub(crate) minutes_held: usize,
     /// The minutes that have clicks, newest first, each with its distance from the current one.
     minutes: Vec<(usize, Arc<Sums>)>,
+    subject: Subject,
+    /// The index is the distance from the current minute.
+    marked: Vec<Option<Arc<MarkedMinute>>>,
 }
 
 impl GroupCounts {
-    fn of(group: &Group, current: Minute, subject: Subject, previous: Option<&GroupCounts>) -> GroupCounts {
+    fn of(
+        group: &Group,
+        current: Minute,
+        subject: Subject,
+        marked: &MarkedClicks,
+        previous: Option<&GroupCounts>,
+    ) -> GroupCounts {
         let minutes = || (0..=current.0).rev().take(MINUTES).map(Minute);
         let (complete_to_ms, as_of_ms, minutes_held, windows) = group.read(|state| {
             let rules = state.settings().map(|settings| settings.event_time).unwrap_or_default();
@@ -128,13 +144,18 @@ impl GroupCounts {
             same.cloned().unwrap_or_else(|| Arc::new(Sums::of_window(&window, subject)))
         };
         let summed = windows.into_iter().enumerate().filter_map(|(ago, window)| Some((ago, sums_of(window?))));
-        GroupCounts { complete_to_ms, as_of_ms, minutes_held, minutes: summed.collect() }
+        let marked = minutes().map(|minute| marked.get(&minute).cloned()).collect();
+        GroupCounts { complete_to_ms, as_of_ms, minutes_held, minutes: summed.collect(), subject, marked }
     }
 
     /// Visits the clicks of a campaign or an ad, newest first: how many minutes ago, and in which campaign.
     pub(crate) fn each(&self, id: u64, mut visit: impl FnMut(usize, CampaignId, Clicks)) {
+        let ad = (self.subject == Subject::Ads).then_some(id);
         for (ago, sums) in &self.minutes {
-            sums.rows_of(id).for_each(|row| visit(*ago, row.campaign, row.clicks));
+            for row in sums.rows_of(id) {
+                let marked = self.marked[*ago].as_ref().and_then(|marked| marked.get(&(row.campaign, ad)));
+                visit(*ago, row.campaign, row.clicks.with_marked(marked.copied().unwrap_or(0)));
+            }
         }
     }
 }
@@ -169,11 +190,17 @@ impl SnapshotCache {
         self.newest.read().clone().filter(|newest| newest.is_within(USABLE_PAUSES, now))
     }
 
-    fn refresh(&self, subject: Subject, groups: &[Arc<Group>], clock: &dyn Clock) -> Arc<Snapshot> {
+    fn refresh(
+        &self,
+        subject: Subject,
+        groups: &[Arc<Group>],
+        marked: &MarkedClicks,
+        clock: &dyn Clock,
+    ) -> Arc<Snapshot> {
         let (began, current) = (clock.monotonic(), Minute::of(clock.now_ms()));
         let previous = self.newest.read().clone();
         let counts_of = |(number, group): (usize, &Arc<Group>)| {
-            GroupCounts::of(group, current, subject, previous.as_ref().and_then(|old| old.groups.get(number)))
+            GroupCounts::of(group, current, subject, marked, previous.as_ref().and_then(|old| old.groups.get(number)))
         };
         let groups = groups.iter().enumerate().map(counts_of).collect();
         let made_at = clock.monotonic();
@@ -188,6 +215,8 @@ impl SnapshotCache {
 pub struct RecentCounts {
     campaigns: Arc<SnapshotCache>,
     ads: Arc<SnapshotCache>,
+    /// A job of the node keeps them current.
+    pub marked: watch::Sender<MarkedClicks>,
 }
 
 impl RecentCounts {
@@ -207,8 +236,9 @@ impl RecentCounts {
         };
         let refresh = |turn: OwnedMutexGuard<()>| {
             let (cache, groups, clock) = (Arc::clone(cache), groups.to_vec(), Arc::clone(clock));
+            let marked = self.marked.borrow().clone();
             tokio::task::spawn_blocking(move || {
-                let snapshot = cache.refresh(subject, &groups, &*clock);
+                let snapshot = cache.refresh(subject, &groups, &marked, &*clock);
                 drop(turn);
                 snapshot
             })

@@ -13,6 +13,7 @@ use arrow::datatypes::UInt64Type;
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use clicktally_privacy::SubjectKey;
+use clicktally_proto::click::shared_id::is_placeholder;
 use foldhash::fast::FixedState;
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
@@ -48,9 +49,9 @@ pub fn user_key(user_id: &str) -> u64 {
     XxHash64::oneshot(1, user_id.as_bytes())
 }
 
-/// A click without a user id is a user of its own.
+/// A click without a user id, or with a placeholder, is a user of its own.
 pub(crate) fn user_key_of_click(user_id: &str, click_id: u64) -> u64 {
-    if user_id.is_empty() { XxHash64::oneshot(2, &click_id.to_le_bytes()) } else { user_key(user_id) }
+    if is_placeholder(user_id.as_bytes()) { XxHash64::oneshot(2, &click_id.to_le_bytes()) } else { user_key(user_id) }
 }
 
 /// Encrypts the keys of users: a Feistel network over SipHash.
@@ -194,5 +195,11 @@ mod tests {
         let sample = TouchSearch { cipher, user_keys_below: u64::MAX / 3, ..TouchSearch::default() };
         touches.retain(|touch| touch.user_key < u64::MAX / 3);
         assert_eq!(sample.find_in(file).unwrap(), touches);
+    }
+
+    #[test]
+    fn clicks_that_share_a_placeholder_are_different_users() {
+        let is_one_user = |user_id| user_key_of_click(user_id, 1) == user_key_of_click(user_id, 2);
+        assert_eq!(["ann", "${USER_ID}"].map(is_one_user), [true, false]);
     }
 }

@@ -69,7 +69,7 @@ impl Task for Credits {
     type Output = AttributionRows;
 
     fn run(self, context: &mut Context<'_>) -> Result<AttributionRows, ArchiveError> {
-        let mut paths = Paths::new(self.windows.clone());
+        let mut paths = Paths::new(self.windows.clone(), &self.converted);
         context.each_record(0, &mut |_, fields| paths.add(found_touch(fields)))?;
         paths.finish();
         Ok(rows_of_task(&self, &paths))

@@ -19,7 +19,7 @@ use clicktally_proto::next_move::NextMove;
 use serde::Serialize;
 
 use super::credits::rows_of;
-use super::paths::Windows;
+use super::paths::{EARLY_MS_MAX, Windows};
 use super::search::Join;
 use super::touch_files::{DayTouches, TouchInputs, remove_outdated_touches};
 use crate::batch::BatchOptions;
@@ -87,7 +87,7 @@ pub async fn attribute(
     let (mut attributed, mut first_error) = (Vec::new(), None);
     for day in days {
         let inputs_sha256 = run.inputs_sha256(day).await?;
-        if only.is_none() && stored.get(&day) == Some(&inputs_sha256) {
+        if only.is_none() && stored.get(&day).is_some_and(|stored| inputs_sha256.contains(stored)) {
             continue;
         }
         match run.attribute_day(session, day, inputs_sha256, clock).await {
@@ -112,6 +112,10 @@ fn is_closed(day: Day, today: Day, personal_days: Option<u32>) -> bool {
 /// It stops at the first day of 1970.
 fn days_before(day: Day, days: u32) -> Day {
     Day::of(day.start_ms().saturating_sub(u64::from(days) * DAY_MS)).unwrap_or(day)
+}
+
+fn day_after(day: Day) -> Day {
+    Day::of(day.start_ms() + DAY_MS).unwrap_or(day)
 }
 
 /// The day and those that its longest window reaches, newest first.
@@ -153,27 +157,35 @@ impl<'a> Run<'a> {
     }
 
     /// It is read before the inputs are. So a day is due again if they change meanwhile.
-    async fn inputs_sha256(&mut self, day: Day) -> Result<String, BillingError> {
+    ///
+    /// The second hash also covers the next day's clicks. Only a day that needs them stores it, so others are not due again.
+    async fn inputs_sha256(&mut self, day: Day) -> Result<[String; 2], BillingError> {
         // An earlier copy of a conversion may claim another day.
         let files = conversion_files(self.database, days_before(day, WINDOW_DAYS_MAX)..=day).await?;
         let mut text: String = files.into_iter().map(|file| file.sha256).collect();
         text.extend(self.windows.0.iter().map(|(advertiser, days)| format!(" {advertiser}:{days}")));
         for day in days_of_window(day) {
-            let sha256 = match self.touch_inputs.get(&day) {
-                Some(known) => known.clone(),
-                None => TouchInputs::of(self.database, day).await?.map(|inputs| inputs.sha256),
-            };
-            text += &format!(" {}", sha256.as_deref().unwrap_or_default());
-            self.touch_inputs.insert(day, sha256);
+            text += &self.touch_inputs_text(day).await?;
         }
-        Ok(sha256_of(text.as_bytes()))
+        let with_next_day = format!("{text}{}", self.touch_inputs_text(day_after(day)).await?);
+        Ok([text, with_next_day].map(|text| sha256_of(text.as_bytes())))
+    }
+
+    async fn touch_inputs_text(&mut self, day: Day) -> Result<String, BillingError> {
+        let sha256 = match self.touch_inputs.get(&day) {
+            Some(known) => known.clone(),
+            None => TouchInputs::of(self.database, day).await?.map(|inputs| inputs.sha256),
+        };
+        let text = format!(" {}", sha256.as_deref().unwrap_or_default());
+        self.touch_inputs.insert(day, sha256);
+        Ok(text)
     }
 
     async fn attribute_day(
         &self,
         session: &mut LockSession,
         day: Day,
-        inputs_sha256: String,
+        [of_window, with_next_day]: [String; 2],
         clock: &dyn Clock,
     ) -> Result<AttributedDay, BillingError> {
         let (database, store) = (self.database, self.store);
@@ -187,8 +199,17 @@ impl<'a> Run<'a> {
                 unbilled_days.insert(0, day);
             }
         }
+        let late_ms = day_after(day).start_ms() - EARLY_MS_MAX;
+        let (next_day, inputs_sha256) =
+            if conversions.iter().any(|one| one.click_id.is_some() && one.event_time_ms >= late_ms) {
+                (DayTouches::of(database, store, day_after(day), cipher, self.options).await?, with_next_day)
+            } else {
+                (DayTouches::default(), of_window)
+            };
         let work = self.options.open(database, store).await?;
-        let joined = Join { work: &work, day, days: &touches, cipher }.of(conversions, &self.windows).await?;
+        let joined = Join { work: &work, day, days: &touches, next_day: &next_day, cipher }
+            .of(conversions, &self.windows)
+            .await?;
         let rows = rows_of(&work, day, joined, &self.windows).await?;
         work.close_part().await;
         drop(held);

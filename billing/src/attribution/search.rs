@@ -12,6 +12,7 @@ use clicktally_archive_file::records::{Put, Take, click_id_of, click_key, each_i
 use clicktally_archive_file::touches::{Touch, TouchSearch, UserCipher, user_key};
 use clicktally_attribution::conversion::Conversion;
 use clicktally_database::Day;
+use clicktally_proto::click::shared_id::is_placeholder;
 use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
 
@@ -47,6 +48,8 @@ pub(super) struct Join<'a> {
     pub(super) day: Day,
     /// The touches of the day, and of the days before it, newest first.
     pub(super) days: &'a [DayTouches],
+    /// Those of the next day, for a conversion that is dated before midnight and names a click after it.
+    pub(super) next_day: &'a DayTouches,
     pub(super) cipher: UserCipher,
 }
 
@@ -55,11 +58,13 @@ impl Join<'_> {
         let named = self.named_clicks(&conversions).await?;
         let converted = |conversion: Conversion| {
             let Conversion { advertiser_id, event_time_ms, value, .. } = conversion;
-            let user = (!conversion.user_id.is_empty()).then(|| user_key(&conversion.user_id));
+            let user = (!is_placeholder(conversion.user_id.as_bytes())).then(|| user_key(&conversion.user_id));
             let click = conversion.click_id.and_then(|click_id| named.get(&(click_key(click_id), advertiser_id)));
-            let click = click.filter(|touch| windows.age_ms(touch, event_time_ms).is_some());
+            let timed = click.and_then(|touch| Some((Some(touch), windows.time_after(touch, event_time_ms)?)));
+            let (click, event_time_ms) = timed.unwrap_or((None, event_time_ms));
             let users = BTreeSet::from_iter(user.into_iter().chain(click.map(|touch| touch.user_key)));
-            Converted { advertiser_id, event_time_ms, value, users: users.into_iter().collect() }
+            let click = click.map(|touch| (touch.user_key, touch.click_id));
+            Converted { advertiser_id, event_time_ms, value, users: users.into_iter().collect(), click }
         };
         let converted = Vec::from_iter(conversions.into_iter().map(converted));
         let stored = |advertiser_id: u64, user: u64| (self.cipher.encrypt(user), advertiser_id);
@@ -77,8 +82,10 @@ impl Join<'_> {
             }
         })
         .await?;
+        // The path of a user who did not convert ends on the day.
+        let mut touches =
+            self.search(&self.next_day.by_user, |keys| within(&visitors, keys).map(Wanted::Users)).await?;
         visitors.extend(unconverted.iter().map(|(advertiser_id, user)| stored(*advertiser_id, *user)));
-        let mut touches = Dataset::new();
         for day in self.days {
             touches.extend(self.search(&day.by_user, |keys| within(&visitors, keys).map(Wanted::Users)).await?);
         }
@@ -90,7 +97,7 @@ impl Join<'_> {
         let mut missing: Keys =
             conversions.iter().filter_map(|one| Some((click_key(one.click_id?), one.advertiser_id))).collect();
         let mut named: BTreeMap<(u64, u64), Touch> = BTreeMap::new();
-        for day in self.days {
+        for day in self.days.iter().chain([self.next_day]) {
             let found = self.search(&day.by_click, |keys| within(&missing, keys).map(Wanted::Clicks)).await?;
             self.each(&found, |touch| {
                 let click = (click_key(touch.click_id), touch.advertiser_id);

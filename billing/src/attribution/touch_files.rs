@@ -1,4 +1,4 @@
-//! Files of touches in the archive: `touches/DAY/ranged-HASH/`. They are a cache, and PostgreSQL has no row for them.
+//! Files of touches in the archive: `touches/DAY/ranged-2-HASH/`. They are a cache, and PostgreSQL has no row for them.
 //!
 //! The hash covers all that they are made from. A late verdict, an erasure or an expiry changes it, so outdated files
 //! are never read again. The index is written last, and lists the files with their checksums.
@@ -44,7 +44,7 @@ impl TouchInputs {
 
     /// The files of earlier releases have folders with other prefixes, and so count as outdated.
     fn folder(&self) -> String {
-        format!("{TOUCHES_FOLDER}/{}/ranged-{}", self.day, self.sha256)
+        format!("{TOUCHES_FOLDER}/{}/ranged-2-{}", self.day, self.sha256)
     }
 }
 

@@ -195,4 +195,19 @@ pub(crate) async fn conversions_follow_the_billed_clicks_and_every_late_input(en
     assert_eq!(touches_of(&world, "buyer").await, 0);
     assert_eq!(due(&world).await, [(6, 4, 2)]);
     assert_eq!((touches_of(&world, "buyer").await, touches_of(&world, "browser").await), (0, 2));
+
+    // A conversion is dated before midnight, and its click after it. The placeholder links nothing.
+    let midnight_ms = day.start_ms() + DAY_MS;
+    let named = click("null", 1, midnight_ms + 5_000);
+    let early = |event_id, click_id| Conversion {
+        click_id,
+        event_time_ms: midnight_ms - 60_000,
+        ..conversion(10, event_id, "null", 1)
+    };
+    archive(&world, &topic, &[early("e", Some(named.click_id)), early("f", None)], 8).await;
+    assert_eq!(due(&world).await, [(7, 6, 4)]);
+    produce(&world, &[record(partitioner().shard(1, named.id()), vec![named])]);
+    world.archive_all().await;
+    run_day(&world, Day::of(midnight_ms).unwrap()).await;
+    assert_eq!(due(&world).await, [(8, 6, 3)]);
 }

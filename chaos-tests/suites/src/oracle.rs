@@ -8,6 +8,7 @@ use anyhow::{Context, bail};
 use clicktally_kafka::KafkaConnection;
 use clicktally_proto::click::invalid_traffic::is_invalid;
 use clicktally_proto::click::record::Click;
+use clicktally_proto::click::shared_id::is_placeholder;
 use clicktally_proto::click::view::decode_record_owned;
 use clicktally_proto::click_log::{LATE_CLICKS, RAW_CLICKS};
 use clicktally_proto::counts::window_count::LateClick;
@@ -193,7 +194,7 @@ impl Recount {
                 row.cost_sum_micros += click.cost_micros;
                 row.cost_count += 1;
             }
-            if !click.user_id.is_empty() && users.entry(key).or_default().insert(&click.user_id) {
+            if !is_placeholder(click.user_id.as_bytes()) && users.entry(key).or_default().insert(&click.user_id) {
                 row.users += 1;
             }
         }

@@ -90,6 +90,10 @@ async fn a_bot_gets_its_price_given_back_and_a_crowd_behind_one_address_does_not
             let spent_micros = PRICE_MICROS * i64::try_from(CLICKS - given_back)?;
             anyhow::ensure!(budget["given_back_clicks"] == given_back, "{budget}");
             anyhow::ensure!(budget["spent"]["amount_micros"] == spent_micros, "{budget}");
+            let feed = client.post("/v1/dsp/signals", &json!({"campaign_ids": [campaign]})).await?;
+            let sum = |field: &str| ["current", "last_15m"].map(|span| feed["results"][0][span][field].as_u64());
+            let sums = ["clicks", "invalid_clicks"].map(|field| sum(field).into_iter().flatten().sum::<u64>());
+            anyhow::ensure!(sums == [CLICKS - given_back, given_back].map(|clicks| clicks as u64), "{feed}");
         }
         Ok(())
     };

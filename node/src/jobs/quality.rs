@@ -26,11 +26,11 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
 /// Only the busiest sources get series.
 const SOURCES_MAX: u32 = 100;
 
-const RECEIVED_GAUGE: usize = 4;
-const CAUSE_GAUGE: usize = 5;
+const RECEIVED_GAUGE: usize = 5;
+const CAUSE_GAUGE: usize = 6;
 
-/// The first four are in the order of [`Measure::ALL`].
-static GAUGES: LazyLock<[GaugeVec; 6]> = LazyLock::new(|| {
+/// The first five are in the order of [`Measure::ALL`].
+static GAUGES: LazyLock<[GaugeVec; 7]> = LazyLock::new(|| {
     let gauge = |name: &str, help: &str, labels: &[&str]| {
         registered(GaugeVec::new(Opts::new(name, help), labels).expect(FIXED))
     };
@@ -40,6 +40,7 @@ static GAUGES: LazyLock<[GaugeVec; 6]> = LazyLock::new(|| {
         by_source("clicktally_quality_validity_ratio", "Share of recent clicks that were accepted"),
         by_source("clicktally_quality_timeliness_ratio", "Share of recent clicks dated within 5 minutes of arrival"),
         by_source("clicktally_quality_duplicates_ratio", "Share of recent clicks that repeat another"),
+        by_source("clicktally_quality_identity_ratio", "Share of recent clicks whose user id is not a placeholder"),
         by_source("clicktally_quality_received_clicks", "Accepted and refused clicks of the last five minutes"),
         gauge(
             "clicktally_quality_cause_clicks",
@@ -170,8 +171,8 @@ mod tests {
         let series = || GAUGES.each_ref().map(|gauge| gauge.collect()[0].get_metric().len());
         let mut gauges = QualityGauges::register();
         gauges.show(&[count("received", ""), count("timeliness", "late")]);
-        assert_eq!(series(), [2, 2, 2, 2, 2, 1]);
+        assert_eq!(series(), [2, 2, 2, 2, 2, 2, 1]);
         gauges.show(&[]);
-        assert_eq!(series(), [1, 1, 1, 1, 1, 0]);
+        assert_eq!(series(), [1, 1, 1, 1, 1, 1, 0]);
     }
 }

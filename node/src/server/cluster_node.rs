@@ -45,6 +45,7 @@ use clicktally_stream::cluster::membership;
 use clicktally_stream::cluster::presence::heartbeat_interval;
 use clicktally_stream::shard::ShardHostConfig;
 use clicktally_stream::verdicts::credit_keeper::CreditKeeper;
+use clicktally_stream::verdicts::recent_marks::RecentMarks;
 use futures::future::LocalBoxFuture;
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
@@ -290,6 +291,10 @@ impl ClusterNode {
             startup: self.startup.subscribe(),
             stopping: member.stopped(),
         };
+        if config.has(Role::Serve) {
+            let (groups, marked) = (Arc::clone(member.groups()), state.recent_counts.marked.clone());
+            member.jobs().start(RecentMarks::new(groups, Arc::clone(&log), Arc::clone(&state.clock), marked));
+        }
         if config.region.is_primary() {
             let (groups, rates) = (Arc::clone(member.groups()), Arc::clone(&state.region_rates));
             member.jobs().start(RegionSampler { groups, rates });

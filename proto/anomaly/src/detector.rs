@@ -1,13 +1,13 @@
-//! The state of one series: both rules, and the open episode.
+//! The state of one series: both rules, and the open episodes.
 
 use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use crate::episode::{self, Change, Episode};
+use crate::episode::{Change, Episode, OpenEpisodes};
 use crate::seasonal_rule::SeasonalRule;
 use crate::spike_rule::SpikeRule;
-use crate::thresholds::{HOUR_S, QUIET_S};
+use crate::thresholds::HOUR_S;
 
 /// What is known of one interval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +28,7 @@ pub struct Detector {
     last_hour: VecDeque<u64>,
     spikes: SpikeRule,
     seasonal: SeasonalRule,
-    episode: Option<Episode>,
+    episodes: OpenEpisodes,
 }
 
 impl Detector {
@@ -42,7 +42,7 @@ impl Detector {
             last_hour: VecDeque::new(),
             spikes: SpikeRule::new(),
             seasonal: SeasonalRule::new(),
-            episode: None,
+            episodes: OpenEpisodes::default(),
         }
     }
 
@@ -67,15 +67,9 @@ impl Detector {
             Reading::Throttled(clicks) => self.spikes.push(begins_s, self.interval_s, clicks),
             Reading::Unknown => None,
         };
-        match (found, &mut self.episode) {
-            (Some(found), Some(open)) if begins_s < open.last_s + QUIET_S => {
-                episode::prolong(open, found);
-                Some(Change::Grew(*open))
-            }
-            (Some(found), episode) => Some(Change::Began(*episode.insert(found))),
-            (None, episode) => {
-                episode.take_if(|open| begins_s + interval_s >= open.last_s + QUIET_S).map(Change::Ended)
-            }
+        match found {
+            Some(found) => self.episodes.add(found, begins_s),
+            None => self.episodes.end(begins_s + interval_s),
         }
     }
 
@@ -95,9 +89,10 @@ impl Detector {
         self.last_hour.extend((0..intervals).map(|place| clicks / intervals + u64::from(place < clicks % intervals)));
     }
 
-    /// Continues an episode that was open before [`Detector::learn_hour`], so that it raises no second alarm.
+    /// Continues an episode that was open before [`Detector::learn_hour`], so that it raises no second alarm. Pass
+    /// the oldest first.
     pub fn resume(&mut self, episode: Episode) {
-        self.episode = Some(episode);
+        self.episodes.open(episode);
     }
 
     /// The beginning of the interval after the latest one.
@@ -115,9 +110,9 @@ impl Detector {
         self.seasonal.has_baseline()
     }
 
-    /// The open episode.
+    /// The newest open episode.
     pub fn episode(&self) -> Option<&Episode> {
-        self.episode.as_ref()
+        self.episodes.newest()
     }
 
     fn push_seasonal(&mut self, begins_s: i64, clicks: u64) -> Option<Episode> {

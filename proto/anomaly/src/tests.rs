@@ -107,6 +107,7 @@ fn a_stop_raises_one_alarm_becomes_critical_and_ends_after_six_quiet_hours() {
     let all = changes(&mut Detector::new(INTERVAL_S), &readings);
     let [(_, Change::Began(first)), .., (row, Change::Ended(last))] = all[..] else { panic!("{all:?}") };
     assert_eq!((first.severity, last.severity), (Severity::Warning, Severity::Critical));
+    assert!(last.has_escalated() && !first.has_escalated());
     assert_eq!((last.start_s, time_s(row + 1)), (first.start_s, last.last_s + QUIET_S));
 }
 
@@ -115,6 +116,16 @@ fn a_large_anomaly_does_not_hide_the_next_one() {
     assert_eq!(hours(&planted(&[(NOON, 3, 30.0), (NOON + DAY, 3, 15.0)])), [(0, Kind::Spike), (24, Kind::Spike)]);
     let stops = planted(&[(NOON, 2 * DAY, 0.0), (NOON + 3 * DAY, 3 * HOUR, 0.0)]);
     assert_eq!(hours(&stops), [(0, Kind::Drop), (72, Kind::Drop)]);
+}
+
+#[test]
+fn a_change_of_kind_or_a_rise_in_severity_is_a_new_alarm() {
+    let (spike, drop, later) = (Kind::Spike, Kind::Drop, NOON + 5 * HOUR);
+    assert_eq!(hours(&planted(&[(NOON, 1, 2.5), (later, DAY / 2, 0.0)])), [(0, spike), (5, drop)]);
+    assert_eq!(hours(&planted(&[(NOON, 1, 2.5), (later, 1, 20.0)])), [(0, spike), (5, spike)]);
+    assert_eq!(hours(&planted(&[(NOON, 2 * HOUR, 0.4), (later, 3 * HOUR, 0.0)])), [(0, drop), (5, drop)]);
+    let twice = planted(&[(NOON, 2 * HOUR, 0.0), (NOON + 3 * HOUR, 1, 9.0), (later, 2 * HOUR, 0.0)]);
+    assert_eq!(hours(&twice), [(0, drop), (3, spike), (5, drop)]);
 }
 
 #[test]

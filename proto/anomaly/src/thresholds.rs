@@ -1,5 +1,6 @@
 //! The spans and thresholds that the rules share.
 
+pub(crate) use clicktally_proto::anomaly::CRITICAL_FACTOR;
 pub use clicktally_proto::anomaly::{HISTORY_S, QUIET_S};
 
 pub const HOUR_S: i64 = 3_600;
@@ -11,8 +12,6 @@ pub const INTERVAL_S: u32 = 300;
 
 /// An anomaly is more than so many standard deviations from the mean.
 pub(crate) const Z_MIN: f64 = 3.0;
-/// So many times the expected count, or this fraction of it, is critical.
-pub(crate) const CRITICAL_FACTOR: f64 = 5.0;
 
 /// Whether chance alone explains `observed`. The standard deviation of a Poisson count is the root of its mean, and its
 /// upper tail is the longer one.

@@ -1,5 +1,7 @@
 //! User ids that many people share. Such an id is no person, in fraud, attribution and unique users alike.
 
+use crate::counts::user_mark::UserMark;
+
 /// The longest of the words, and the part of a hash that is compared.
 const HEAD_BYTES: usize = 16;
 /// A macro's name may have so many digits, as in `{email_sha256}`. A real id in brackets has more.
@@ -12,6 +14,12 @@ const MACRO_BYTES_MAX: usize = 128;
 pub fn is_placeholder(user_id: &[u8]) -> bool {
     let is_plain = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
     if is_plain(user_id.first()) && is_plain(user_id.last()) { is_known(user_id) } else { is_wrapped(user_id) }
+}
+
+/// What a click adds to unique users, in the stream and in the batch. `None` for a placeholder.
+#[inline]
+pub fn unique_user(user_id: &[u8]) -> Option<UserMark> {
+    if is_placeholder(user_id) { None } else { UserMark::of(user_id) }
 }
 
 /// Whether the clicks of one id in a day behave like a crowd of addresses and agents.
@@ -72,8 +80,8 @@ fn is_hash(lower: &[u8; HEAD_BYTES]) -> bool {
 
 /// The id begins or ends with something other than a letter or a digit.
 fn is_wrapped(id: &[u8]) -> bool {
-    if id.len() > MACRO_BYTES_MAX {
-        return false;
+    if id.is_empty() || id.len() > MACRO_BYTES_MAX {
+        return id.is_empty();
     }
     if let Some(decoded) = url_decoded(id) {
         return is_wrapped(&decoded);
@@ -84,7 +92,7 @@ fn is_wrapped(id: &[u8]) -> bool {
     // Base64 may begin and end with `-`, `_`, `+`, `/` or `=`, so those mark no macro.
     let has_mark = |side: &[u8]| side.starts_with(b"__") || side.iter().any(|byte| b"{}[]<>()%#@$*~|!^".contains(byte));
     let is_macro = match (before, after) {
-        (b"$" | b"%" | b":", b"") => true,
+        (b"$" | b"%" | b":", b"") => !inner.contains(&b'%'),
         (b"", [b'}', ..]) => inner.contains(&b'{') && !inner.iter().any(u8::is_ascii_digit),
         _ => has_mark(before) && has_mark(after),
     };
@@ -127,7 +135,7 @@ mod tests {
             {x};${X};{{ user.id }};%%ADID%%;%x!;[X];__IDFA__;<x>;##X##;@X@;*|UID|*;$UID;<%= id %>;{email_sha256};\
             user_{id};%7Buid%7D;%24%7BUID%7D;%257Buid%257D";
         for id in shared.split(';') {
-            assert!(is_placeholder(id.as_bytes()), "{id}");
+            assert!(is_placeholder(id.as_bytes()) && unique_user(id.as_bytes()).is_none(), "{id}");
         }
         let real = "1;10;-17;u;nancy;@ann;名前;user-42;<ann@example.com>;[U:1:22202];{\"id\":\"ann\"};_qWzRtYuIoPa-;\
             qWzRtYuIoPa=;{3F2504E0-4F89-11D3-9A0C-0305E82C3301};%7Baaaaaaaa-bbbb-cccc-dddd-eeeeeeeeeeee%7D;\

@@ -261,6 +261,11 @@ impl GroupState {
         self.credits.read_to(topic, partition)
     }
 
+    /// The topic `verdicts` that the group has read last.
+    pub fn verdicts_topic(&self) -> Option<LogId> {
+        self.credits.topic()
+    }
+
     /// Whether the group notes at which price it charges clicks. It does so from the first command about verdicts on.
     pub fn notes_prices(&self) -> bool {
         self.credits.prices().is_some()

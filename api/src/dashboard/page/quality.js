@@ -5,11 +5,11 @@ import {REFRESH_MS} from "./requests.js";
 import {ask, at, count, say} from "./words.js";
 
 /** @typedef {{ratio: number, threshold: number, alert: boolean, cause: string | null}} Ratio */
-/** @typedef {{received_clicks: number, completeness: Ratio, validity: Ratio, timeliness: Ratio, duplicates: Ratio}} Quality */
+/** @typedef {{received_clicks: number, completeness: Ratio, validity: Ratio, timeliness: Ratio, duplicates: Ratio, identity: Ratio}} Quality */
 /** @typedef {Quality & {source: string, days: (Quality & {day: string})[]}} Source */
 
 const DAY_MS = 86_400_000;
-const HEADS = ["#Received", "#Completeness", "#Validity", "#Timeliness", "#Duplicates"];
+const HEADS = ["#Received", "#Completeness", "#Validity", "#Timeliness", "#Duplicates", "#Identity"];
 const percent = new Intl.NumberFormat("en", {style: "percent", minimumFractionDigits: 2});
 
 // Only the newest question is answered, in whatever order the answers arrive.
@@ -45,7 +45,7 @@ async function show(days) {
 }
 
 /** @param {Quality} quality */
-const ratios = ({completeness, validity, timeliness, duplicates}) => [completeness, validity, timeliness, duplicates];
+const ratios = ({completeness, validity, timeliness, duplicates, identity}) => [completeness, validity, timeliness, duplicates, identity];
 
 /** @param {Quality} quality */
 const hasAlert = (quality) => ratios(quality).some(({alert}) => alert);

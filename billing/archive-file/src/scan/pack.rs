@@ -7,8 +7,8 @@ use arrow::array::{Array, ArrowPrimitiveType, AsArray, PrimitiveArray};
 use arrow::datatypes::{DataType, Field, Int32Type, Int64Type, Schema, UInt16Type, UInt32Type, UInt64Type};
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
+use clicktally_proto::click::shared_id::unique_user;
 use clicktally_proto::counts::dimensions::{Dimension, Dimensions};
-use clicktally_proto::counts::user_mark::UserMark;
 use clicktally_proto::counts::user_sketch::UserSketch;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::shard_key::ShardId;
@@ -212,7 +212,7 @@ impl ClickPacker {
 
 fn write_sketch(user_id: &str, bytes: &mut Vec<u8>) {
     let mut sketch = UserSketch::EMPTY;
-    UserMark::of(user_id.as_bytes()).into_iter().for_each(|user| sketch.insert(user));
+    unique_user(user_id.as_bytes()).into_iter().for_each(|user| sketch.insert(user));
     bytes.clear();
     sketch.write_to(bytes);
 }

@@ -1,7 +1,7 @@
 //! `reports.anomaly` and `reports.anomaly_progress`.
 //!
 //! Promises: an interval's episodes are committed with the progress. An episode has one row, however often it is
-//! written.
+//! written. It is posted again when it becomes critical.
 
 use clicktally_proto::anomaly::{Episode, Kind, QUIET_S, Severity};
 use clicktally_proto::identity::cluster_id::ClusterId;
@@ -34,7 +34,8 @@ pub(super) use select_episodes;
 const SINCE: &str = select_episodes!("WHERE ends > to_timestamp($1::bigint) ORDER BY begins");
 
 const EXTEND: &str = "UPDATE reports.anomaly
-    SET ends = greatest(ends, to_timestamp($5::bigint)), severity = CASE WHEN severity = 'critical' THEN severity ELSE $6::text END
+    SET ends = greatest(ends, to_timestamp($5::bigint)), severity = CASE WHEN severity = 'critical' THEN severity ELSE $6::text END,
+        post_at = CASE WHEN severity = 'warning' AND $6::text = 'critical' THEN now() ELSE post_at END
     WHERE scope = $1::text AND campaign_id = $2::bigint AND source = $3::text AND begins = to_timestamp($4::bigint)";
 
 const ADD: &str = "INSERT INTO reports.anomaly (scope, campaign_id, source, begins, ends, severity, kind, span_s, expected,

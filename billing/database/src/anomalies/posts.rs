@@ -8,7 +8,7 @@ use crate::error::DatabaseError;
 /// The few episodes of the cluster and of sources do not wait behind those of many campaigns.
 const DUE: &str = select_episodes!("WHERE post_at <= now() ORDER BY scope = 'campaign', post_at LIMIT $1::bigint");
 
-const TAKEN: &str = "UPDATE reports.anomaly SET post_at = NULL, post_error = NULL WHERE id = $1";
+const TAKEN: &str = "UPDATE reports.anomaly SET post_at = NULL, post_error = NULL WHERE id = $1 AND severity = $2";
 
 const FAILED: &str = "UPDATE reports.anomaly SET post_failures = post_failures + 1, post_error = $2,
     post_at = now() + least(5 * 2 ^ least(post_failures, 10), 3600) * interval '1 second' WHERE id = $1";
@@ -25,13 +25,18 @@ pub async fn due_posts(database: &Database, count_max: u32) -> Result<Vec<Stored
     sqlx::query(DUE).bind(i64::from(count_max)).fetch_all(database.pool()).await?.iter().map(stored).collect()
 }
 
-/// `error`: `None` if the webhook has taken the episode.
+/// `error`: `None` if the webhook has taken the episode. It stays due if its `severity` has risen meanwhile.
 ///
 /// # Errors
 /// `Sql`.
-pub async fn note_post(database: &Database, id: &str, error: Option<&str>) -> Result<(), DatabaseError> {
+pub async fn note_post(
+    database: &Database,
+    id: &str,
+    severity: &str,
+    error: Option<&str>,
+) -> Result<(), DatabaseError> {
     let query = match error {
-        None => sqlx::query(TAKEN).bind(id),
+        None => sqlx::query(TAKEN).bind(id).bind(severity),
         Some(error) => sqlx::query(FAILED).bind(id).bind(to_text(error)),
     };
     query.execute(database.pool()).await?;

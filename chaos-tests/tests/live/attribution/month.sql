@@ -10,13 +10,15 @@ click AS (
     JOIN windows USING (advertiser_id)
     WHERE click_id NOT IN (SELECT jsonb_array_elements($3::text::jsonb) ->> 'click_id')),
 conversion AS (
-    SELECT advertiser_id, event_id, "timestamp" AS at, "timestamp"::date AS day, value, coalesce(user_id, (
-               SELECT visitor FROM click
-               WHERE (advertiser_id, click_id) = (sent.advertiser_id, sent.click_id)
-                 AND at BETWEEN sent."timestamp" - span AND sent."timestamp")) AS visitor
+    SELECT advertiser_id, event_id, greatest("timestamp", named.at) AS at, "timestamp"::date AS day, value,
+           coalesce(user_id, named.visitor) AS visitor
     FROM jsonb_to_recordset($2::text::jsonb) AS sent (
          advertiser_id text, event_id text, "timestamp" timestamp, user_id text, click_id text, value jsonb, retracted bool)
-    GROUP BY advertiser_id, event_id, "timestamp", user_id, click_id, value
+    LEFT JOIN LATERAL (
+         SELECT visitor, at FROM click
+         WHERE (advertiser_id, click_id) = (sent.advertiser_id, sent.click_id)
+           AND at BETWEEN sent."timestamp" - span AND sent."timestamp" + interval '15 minutes') AS named ON true
+    GROUP BY advertiser_id, event_id, "timestamp", user_id, click_id, value, named.at, named.visitor
     HAVING count(retracted) = 0),
 amount AS (
     SELECT advertiser_id, day, event_id, unit, micros FROM conversion,

@@ -54,6 +54,9 @@ struct Alarm {
     end: String,
     kind: Kind,
     severity: Severity,
+    /// The row at which an episode that began as a warning became critical, and raised its second alarm.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    escalated_row: Option<usize>,
     /// `observed` and `expected` are sums over this span, which ends with `row`.
     span_seconds: u32,
     observed: u64,
@@ -177,13 +180,17 @@ fn scan(counts: &[Count], interval_s: u32) -> Scan {
                 end: time(episode.last_s),
                 kind: episode.kind,
                 severity: episode.severity,
+                escalated_row: None,
                 span_seconds: episode.span_s,
                 observed: episode.observed,
                 expected: rounded(episode.expected),
                 z: rounded(episode.z),
             }),
             Some(Change::Grew(episode)) => {
-                if let Some(alarm) = episodes.last_mut() {
+                if let Some(alarm) = episodes.iter_mut().rfind(|alarm| alarm.kind == episode.kind) {
+                    if episode.severity > alarm.severity {
+                        alarm.escalated_row = Some(count.row);
+                    }
                     (alarm.end, alarm.severity) = (time(episode.last_s), episode.severity);
                 }
             }
@@ -203,7 +210,9 @@ fn print(scan: &Scan) {
             alarm.start.clone(),
             alarm.end.clone(),
             alarm.kind.as_str().to_owned(),
-            alarm.severity.as_str().to_owned(),
+            alarm
+                .escalated_row
+                .map_or_else(|| alarm.severity.as_str().to_owned(), |row| format!("critical from row {row}")),
             alarm.observed.to_string(),
             alarm.expected.to_string(),
             format!("{} s", alarm.span_seconds),

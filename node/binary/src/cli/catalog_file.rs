@@ -10,7 +10,9 @@ use clicktally_foreign_logs::header::is_same_name;
 use clicktally_foreign_logs::rows::RawRow;
 use clicktally_foreign_logs::table_row::{Column, Row, RowFault};
 use clicktally_foreign_logs::text;
+use clicktally_foreign_logs::time_format::TimeFormat;
 use clicktally_proto::identity::id_text::id_of;
+use clicktally_proto::text::time::{format_time, parse_time};
 use serde_json::{Value, json};
 
 /// The fields that hold an amount and its currency.
@@ -104,7 +106,8 @@ impl CatalogFile {
             Rows::JsonLines(lines) => next_json_line(lines)?,
             Rows::Table(table) => table.file.next_row()?.map(|row| table.item(&row?)),
         };
-        Ok(item.map(|item| self.check_ad(item?)))
+        Ok(item
+            .map(|item| if self.kind == Kind::Conversions { item.map(with_plain_time) } else { self.check_ad(item?) }))
     }
 
     /// An ad has one campaign. The node would take both rows, and the last would win.
@@ -126,6 +129,18 @@ impl CatalogFile {
         let cause = format!("ad_id {} has another campaign_id in line {first_line}: remove one row", object["ad_id"]);
         Err(RowFault { line: item.line, cause })
     }
+}
+
+/// Reads a conversion's time as `import` reads that of a click. The node judges any other text.
+fn with_plain_time(item: Item) -> Item {
+    let mut object: Value = serde_json::from_str(&item.json).unwrap_or_default();
+    let Some(time) = object.get_mut("timestamp") else { return item };
+    let text = time.as_str().map_or_else(|| time.to_string(), str::to_owned);
+    let Some(time_ms) = TimeFormat::Auto.parse(&text).ok().filter(|time_ms| parse_time(&text) != Some(*time_ms)) else {
+        return item;
+    };
+    *time = format_time(time_ms).into();
+    Item { json: object.to_string(), ..item }
 }
 
 fn next_json_line(lines: &mut LineFile) -> anyhow::Result<Option<Result<Item, RowFault>>> {
@@ -235,6 +250,17 @@ mod tests {
         let refusal = |text: &str| read("ads", text, Kind::Ads).unwrap_err().to_string();
         assert!(refusal("ad,campaign\n1,2\n").contains("line 1: the header has no column ad_id"));
         assert!(refusal(&format!("[\n {ad}]")).contains("JSON array"));
+    }
+
+    #[test]
+    fn a_conversion_may_have_every_time_that_a_click_may_have() {
+        for time in ["1795874400000", "20261128140000", "2026-11-28 15:00:00+01", "28/Nov/2026:15:00:00 +0100"] {
+            let table = format!("event_id,timestamp,advertiser_id\ne,{time},a\n");
+            for text in [table, json!({"timestamp": time}).to_string()] {
+                let read = read("orders", &text, Kind::Conversions).unwrap();
+                assert!(read[0].contains("2026-11-28T14:00:00Z"), "{read:?}");
+            }
+        }
     }
 
     #[test]

@@ -38,12 +38,15 @@ pub(super) struct Watchlist {
     /// The holds before this time are not known, so every series counts as held.
     holds_since_s: i64,
     /// The open episodes of series that have no detector yet.
-    open: BTreeMap<Series, Episode>,
+    open: BTreeMap<Series, Vec<Episode>>,
 }
 
 impl Watchlist {
-    pub(super) fn resuming(open: BTreeMap<Series, Episode>, holds_since_s: i64) -> Watchlist {
-        Watchlist { open, holds_since_s, ..Watchlist::default() }
+    /// `open`: oldest first.
+    pub(super) fn resuming(open: Vec<(Series, Episode)>, holds_since_s: i64) -> Watchlist {
+        let mut list = Watchlist { holds_since_s, ..Watchlist::default() };
+        open.into_iter().for_each(|(series, episode)| list.open.entry(series).or_default().push(episode));
+        list
     }
 
     pub(super) fn len(&self) -> usize {
@@ -71,7 +74,7 @@ impl Watchlist {
                 detector.learn_hour(hour_s, clicks);
             }
         }
-        if let Some(episode) = self.open.remove(&series) {
+        for episode in self.open.remove(&series).unwrap_or_default() {
             detector.resume(episode);
         }
         let usual = sum / ((before_s - first_s) / STEP_S).max(1) as f64;
@@ -205,7 +208,8 @@ mod tests {
     fn the_next_owner_continues_an_open_episode() {
         let counts = Counts::from([(LARGE, 9_000), (SMALL, 100), (Series::Cluster, 1_000)]);
         let (_, spike) = learned(Watchlist::default()).judge(NOW_S, &counts, &BTreeSet::new()).remove(0);
-        let open = BTreeMap::from([(LARGE, Episode { start_s: NOW_S - HOUR_S, last_s: NOW_S, ..spike })]);
+        let drop = Episode { kind: Kind::Drop, start_s: NOW_S - 1_800, last_s: NOW_S - 900, ..spike };
+        let open = vec![(LARGE, Episode { start_s: NOW_S - HOUR_S, last_s: NOW_S, ..spike }), (LARGE, drop)];
         let found = episodes(learned(Watchlist::resuming(open, NOW_S)), 9_000, &BTreeSet::new());
         let starts: Vec<i64> = found.iter().filter(|found| found.0 == LARGE).map(|found| found.2).collect();
         assert_eq!(starts, [NOW_S - HOUR_S]);

@@ -1,5 +1,5 @@
-//! Posts each new episode to a webhook, from one node of the cluster. Signatures follow the Standard Webhooks
-//! specification.
+//! Posts each episode to a webhook when it begins and when it becomes critical, from one node of the cluster.
+//! Signatures follow the Standard Webhooks specification.
 //!
 //! *Reads* `reports.anomaly`, and the files with the URL and the secrets. *Writes* which episodes were taken.
 //! *Promises*: an episode is tried for three days, and one that fails holds up no other. *On restart* one may come
@@ -58,14 +58,16 @@ impl ClusterJob for Webhook {
         let is_full = due.len() >= POSTS_PER_RUN as usize;
         for anomaly in due.into_iter().map(Anomaly::from) {
             let (body, time_s) = (body_of(&anomaly), self.clock.now_ms() / 1_000);
+            // A receiver drops a repeated id.
+            let id = if anomaly.escalated { format!("{}-critical", anomaly.id) } else { anomaly.id.clone() };
             let request = client
                 .post(url.clone())
                 .header("content-type", "application/json")
-                .header("webhook-id", anomaly.id.as_str())
+                .header("webhook-id", id.as_str())
                 .header("webhook-timestamp", time_s.to_string())
-                .header("webhook-signature", signatures(&keys, &format!("{}.{time_s}.{body}", anomaly.id)));
+                .header("webhook-signature", signatures(&keys, &format!("{id}.{time_s}.{body}")));
             let error = send(request.body(body)).await.err().map(|error| format!("{error:#}"));
-            note_post(database, &anomaly.id, error.as_deref()).await?;
+            note_post(database, &anomaly.id, anomaly.severity, error.as_deref()).await?;
             if error.is_some() {
                 break;
             }

@@ -31,6 +31,7 @@ type Wanted = (ClickId, Minute);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FoundClick {
     pub campaign_id: CampaignId,
+    pub ad_id: u64,
     pub offset: u64,
     pub signed_price: Option<SignedPrice>,
 }
@@ -201,7 +202,8 @@ impl ClickSearch {
         }
         if !click.is_invalid || is_broken("uncharged-credited") {
             let signed_price = texts.of(index).and_then(|named| SignedPrice::of_token(named.token));
-            self.found.insert(wanted, FoundClick { campaign_id, offset: record.offset, signed_price });
+            let ad_id = click.ad.id_of(texts.of(index).unwrap_or_default().ad);
+            self.found.insert(wanted, FoundClick { campaign_id, ad_id, offset: record.offset, signed_price });
         }
     }
 
@@ -266,7 +268,10 @@ mod tests {
         assert_eq!(search.found(&verdict(&wanted)), None);
         take(&mut search, 6, NOW_MS + 10, &wanted);
         take(&mut search, 7, NOW_MS + 20, &wanted);
-        assert_eq!(search.found(&verdict(&wanted)), Some(FoundClick { campaign_id: 7, offset: 6, signed_price: None }));
+        assert_eq!(
+            search.found(&verdict(&wanted)),
+            Some(FoundClick { campaign_id: 7, ad_id: 9, offset: 6, signed_price: None })
+        );
         assert_eq!(search.next_ms(), None);
     }
 

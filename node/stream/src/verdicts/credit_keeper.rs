@@ -5,9 +5,9 @@ use std::collections::btree_map::Entry;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use clicktally_kafka::{KafkaLog, TopicReaders};
+use clicktally_kafka::KafkaLog;
 use clicktally_metrics::{FIXED, registered};
-use clicktally_proto::click_log::{LogError, RAW_CLICKS, VERDICTS};
+use clicktally_proto::click_log::{LogError, VERDICTS};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::command::{Command, Outcome, Rejection};
 use clicktally_proto::fault;
@@ -24,10 +24,10 @@ use futures::future::{join_all, try_join_all};
 use prometheus::{Histogram, HistogramOpts, IntGauge};
 use tokio::sync::watch;
 
-use super::click_search::ClickSearch;
+use super::click_reader::ClickReader;
 use super::early_verdicts::{EarlyVerdicts, open_minutes};
 use super::verdict_batch::{GroupVerdicts, VerdictBatch};
-use super::verdict_reader::{READ_PAUSE, VerdictReader};
+use super::verdict_reader::VerdictReader;
 
 /// How often it looks for verdicts.
 const ROUND: Duration = Duration::from_millis(50);
@@ -38,12 +38,6 @@ const WARNING_PAUSE: Duration = Duration::from_secs(600);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How often it looks for the clicks of earlier verdicts while no new verdict arrives.
 const EARLY_ROUND: Duration = Duration::from_secs(1);
-/// What a search takes of the log before other tasks get their turn.
-const RECORDS_PER_LOOK: usize = 200;
-/// A search reads on over a shorter stretch of the log, and asks for the offset behind a longer one.
-const JUMP_MS: u64 = 10_000;
-/// The same between two records that verdicts name.
-const JUMP_RECORDS: u64 = 1_000;
 /// A judged click that its shard has not counted by then holds up the verdicts of other groups no longer.
 const COUNTED_DEADLINE: Duration = Duration::from_secs(3);
 
@@ -66,7 +60,7 @@ static WINDOW: LazyLock<IntGauge> = LazyLock::new(|| {
 /// What takes verdicts into one group after the other.
 struct Carrier {
     clock: Arc<dyn Clock>,
-    clicks: TopicReaders,
+    clicks: ClickReader,
 }
 
 pub struct CreditKeeper {
@@ -83,7 +77,7 @@ pub struct CreditKeeper {
 
 impl CreditKeeper {
     pub fn new(groups: Arc<[Group]>, log: &KafkaLog, clock: Arc<dyn Clock>) -> Result<CreditKeeper, LogError> {
-        let (reader, clicks) = (VerdictReader::new(log.topic_readers(VERDICTS)?), log.topic_readers(RAW_CLICKS)?);
+        let (reader, clicks) = (VerdictReader::new(log.topic_readers(VERDICTS)?), ClickReader::new(log)?);
         Ok(CreditKeeper {
             groups,
             reader,
@@ -204,8 +198,7 @@ impl Carrier {
         let open = group.read(|state| open_minutes(state, self.clock.now_ms()));
         let mut verdicts = group.read(|state| GroupVerdicts::of(state, topic, batches));
         early.want(&mut verdicts);
-        let raw_topic = verdicts.raw_topic();
-        try_join_all(verdicts.searches_mut().map(|search| self.search(search, raw_topic))).await?;
+        self.clicks.find(&mut verdicts).await?;
         if let Some(command) = group.read(|state| early.judged(&verdicts, state))
             && !self.propose(group, command).await
         {
@@ -225,46 +218,6 @@ impl Carrier {
             unread.map(|batch| verdicts.judged(batch, state)).collect()
         });
         join_all(commands.into_iter().map(|command| self.propose(group, command))).await;
-        Ok(())
-    }
-
-    /// Reads the records below `end` that verdicts name.
-    async fn read_named(&self, search: &mut ClickSearch, raw_topic: Option<LogId>, end: u64) -> Result<(), LogError> {
-        if search.next_position(0).is_none() {
-            return Ok(());
-        }
-        let shard = search.shard();
-        let mut reached = self.clicks.start_offset(shard).await?;
-        while let Some(from) = search.next_position(reached).filter(|from| *from < end) {
-            let mut reader = self.clicks.open(shard, from, raw_topic)?;
-            reached = from;
-            while search.next_position(reached).is_some_and(|next| next < end && next - reached <= JUMP_RECORDS) {
-                let read = reader.drain(RECORDS_PER_LOOK, &mut |record| search.take_named(record))?;
-                pause_after(read).await;
-                reached = reader.position().max(from);
-            }
-        }
-        Ok(())
-    }
-
-    async fn search(&self, search: &mut ClickSearch, raw_topic: Option<LogId>) -> Result<(), LogError> {
-        let shard = search.shard();
-        let end = self.clicks.end_offset(shard).await?;
-        self.read_named(search, raw_topic, end).await?;
-        while let Some(from_ms) = search.next_ms() {
-            let from = self.clicks.offset_at(shard, from_ms).await?;
-            if from >= end {
-                return Ok(());
-            }
-            let mut reader = self.clicks.open(shard, from, raw_topic)?;
-            while search.next_ms().is_some_and(|next_ms| next_ms <= search.reached_ms().max(from_ms) + JUMP_MS) {
-                let read = reader.drain(RECORDS_PER_LOOK, &mut |record| search.take(record))?;
-                if reader.position() >= end {
-                    return Ok(());
-                }
-                pause_after(read).await;
-            }
-        }
         Ok(())
     }
 
@@ -299,15 +252,6 @@ impl Carrier {
             Err(error) => tracing::debug!(group = group.id().0, %error, "verdicts are read again"),
         }
         false
-    }
-}
-
-/// Lets other tasks run, or waits for records if none was read.
-async fn pause_after(read: usize) {
-    if read == 0 {
-        tokio::time::sleep(READ_PAUSE).await;
-    } else {
-        tokio::task::yield_now().await;
     }
 }
 

@@ -7,8 +7,10 @@
 //!
 //! [`Command::JudgeClicks`]: clicktally_proto::command::Command::JudgeClicks
 
+mod click_reader;
 pub mod click_search;
 pub mod credit_keeper;
 mod early_verdicts;
+pub mod recent_marks;
 pub mod verdict_batch;
 mod verdict_reader;

@@ -20,6 +20,7 @@ use crate::click::malformed::Malformed;
 use crate::click::record::{CLICKS_PER_RECORD_MAX, Click, RECORD_BYTES_MAX};
 use crate::click::record_ids::{IdField, key_of_number, key_of_text};
 use crate::click::row::Row;
+use crate::click::shared_id::unique_user;
 use crate::counts::dimensions::{Dimension, Dimensions};
 use crate::counts::user_mark::UserMark;
 use crate::event_time::UnixMillis;
@@ -41,7 +42,7 @@ pub struct ClickView {
     pub event_time_ms: UnixMillis,
     /// Excluded from billing and from the count, by the rules of [`invalid_traffic`].
     pub is_invalid: bool,
-    /// `None` for a click without a `user_id`, and for an invalid click.
+    /// `None` for a click without a `user_id` or with a placeholder, and for an invalid click.
     pub user: Option<UserMark>,
     /// Zero or less for a click without a cost.
     pub cost_per_click_micros: Micros,
@@ -143,7 +144,7 @@ fn decode_columns(columns: &FoundColumns<'_>, into: &mut Vec<ClickView>) -> Resu
     columns.numbers(EVIDENCE).deal(views, |view, evidence| view.is_invalid = evidence != 0)?;
     let is_robot = |agent| Ok(invalid_traffic::is_invalid(0, agent));
     columns.bytes(USER_AGENT).deal(views, is_robot, |view, is_robot| view.is_invalid |= is_robot)?;
-    let user = |id| Ok(UserMark::of(id));
+    let user = |id| Ok(unique_user(id));
     columns.bytes(USER_ID).deal(views, user, |view, user| view.user = user.filter(|_| !view.is_invalid))?;
     columns.bytes(IMPRESSION_TOKEN).deal(views, Ok, |view, token| view.has_token = !token.is_empty())?;
     for (labels, dimension) in labels.filter(|(labels, _)| labels.shared().is_none()) {
@@ -288,7 +289,7 @@ impl ClickView {
             ad,
             event_time_ms: row.event_time_ms,
             is_invalid,
-            user: if is_invalid { None } else { UserMark::of(row.user_id) },
+            user: if is_invalid { None } else { unique_user(row.user_id) },
             cost_per_click_micros: row.cost_per_click_micros,
             dimensions: Dimensions::of(row.labels),
             has_token: !row.token.is_empty(),

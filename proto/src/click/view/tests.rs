@@ -174,3 +174,13 @@ fn a_heartbeat_is_a_record_without_clicks_and_only_when_it_is_alone_and_valid() 
         assert_eq!(decode_record_owned(&refused), Err(Malformed::UnknownBatchField(HEARTBEAT)));
     }
 }
+
+#[test]
+fn a_placeholder_is_no_unique_user_in_any_form_of_record() {
+    let shared = Click { user_id: "{user_id}".to_owned(), ..click(1) };
+    for record in [prost::Message::encode_to_vec(&shared), encode_record(&[shared.clone(), shared])] {
+        let mut views = Vec::new();
+        decode_record(&record, &mut views).unwrap();
+        assert_eq!((views[0].is_invalid, views[0].user), (false, None));
+    }
+}

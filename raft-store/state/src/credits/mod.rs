@@ -105,6 +105,10 @@ impl Credits {
         offset.filter(|_| self.book.topic == topic).unwrap_or(0)
     }
 
+    pub(crate) fn topic(&self) -> Option<LogId> {
+        self.book.topic
+    }
+
     pub(crate) fn set_read(&mut self, topic: Option<LogId>, partition: u16, to: u64) {
         debug_assert!(to >= self.read_to(topic, partition), "no verdict of a topic is read twice");
         if self.book.topic != topic {

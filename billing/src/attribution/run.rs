@@ -158,7 +158,7 @@ impl<'a> Run<'a> {
 
     /// It is read before the inputs are. So a day is due again if they change meanwhile.
     ///
-    /// The second hash also covers the next day's clicks. Only a day that needs them stores it, so others are not due again.
+    /// The second hash also covers the next day. Only a day that reads it stores that hash, so no other is due again.
     async fn inputs_sha256(&mut self, day: Day) -> Result<[String; 2], BillingError> {
         // An earlier copy of a conversion may claim another day.
         let files = conversion_files(self.database, days_before(day, WINDOW_DAYS_MAX)..=day).await?;

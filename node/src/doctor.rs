@@ -10,6 +10,7 @@ use clicktally_archive::work::WORK_BYTES_PER_CLICK;
 use clicktally_billing_privacy::log_lifetime;
 use clicktally_database::billing::{ArchivedStream, files_for_day};
 use clicktally_database::{Database, Day};
+use clicktally_fraud::settings::Mode;
 use clicktally_kafka::TopicAdmin;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner};
@@ -19,8 +20,9 @@ use futures::future::{LocalBoxFuture, join_all};
 use serde::Serialize;
 
 use crate::config::{Config, Role, is_loopback};
+use crate::fraud_lists::{self, Coverage};
 use crate::interface::{AccessPaths, AccessWatch, CertificateWatch, IssuerKeys, LinkKeysWatch, PeerInterface};
-use crate::{fraud_lists, secondary};
+use crate::secondary;
 
 /// For each service. Their clients would retry for minutes.
 const CHECK_DEADLINE: Duration = Duration::from_secs(30);
@@ -55,11 +57,23 @@ pub fn examine(config: &Config) -> LocalBoxFuture<'_, Vec<Fault>> {
             run("peers", peers(config)),
             run("region", secondary::faults(config)),
         );
-        // After the others, because a large list takes longer than their deadline.
-        let lists = fraud_lists::load(&config.fraud).err();
-        let lists = lists.map(|error| Fault { check: "files", fault: format!("{error:#}") });
-        <[Vec<Fault>; 6]>::from(found).into_iter().flatten().chain(lists).collect()
+        <[Vec<Fault>; 6]>::from(found).into_iter().flatten().collect()
     })
+}
+
+/// What each list of `[fraud]` covers, and a fault for each that a node refuses. It blocks, and a large list takes longer
+/// than the deadline of the other checks.
+pub fn lists(config: &Config) -> (Vec<Coverage>, Vec<Fault>) {
+    let (mut covered, mut faults) = (Vec::new(), Vec::new());
+    for file in fraud_lists::coverage(&config.fraud) {
+        match file {
+            Ok(coverage) => covered.push(coverage),
+            // A node reads no list in this mode.
+            Err(_) if config.fraud.mode() == Mode::Off => {}
+            Err(error) => faults.push(Fault { check: "files", fault: format!("{error:#}") }),
+        }
+    }
+    (covered, faults)
 }
 
 async fn run(check: &'static str, work: impl Future<Output = Found>) -> Vec<Fault> {

@@ -67,7 +67,7 @@ pub async fn follow_link(
     if is_expired {
         count("expired", 1);
         // Robots keep fetching old links, and no click is lost by that.
-        if method == Method::GET && !is_prefetch(&headers) && robot_agent(&headers).is_none() {
+        if method == Method::GET && !is_prefetch(&headers) && robot_agent(&state, &headers).is_none() {
             state.quality.add(SIGNED_LINK, state.clock.now_ms(), Findings::of_unread("link_expired"));
         }
     } else if method == Method::GET && !is_prefetch(&headers) {
@@ -116,7 +116,7 @@ fn click_of(
     let followed = FollowedLink::of(&incoming, link.until);
     // A robot is one whatever agent was signed, and also if its name is in the part that is cut off.
     let agents = headers.get_all(header::USER_AGENT);
-    let robot = robot_agent(headers);
+    let robot = robot_agent(state, headers);
     let evidence = if robot.is_some() { EVIDENCE_AUTOMATED } else { 0 };
     incoming.user_agent =
         robot.map(agent_text).or(incoming.user_agent).or_else(|| agents.iter().next().map(agent_text));
@@ -125,12 +125,14 @@ fn click_of(
     incoming.ip_address = incoming.ip_address.or(address.map(|address| address.to_string()));
     let rules = state.group_rules.of(&state.groups).unwrap_or(&[]);
     let arrival = Arrival { now_ms, partitioner: state.partitioner, rules, behind_max_ms: state.age_limits.named_ms };
-    let is_robot = is_invalid(evidence, incoming.user_agent.as_deref().unwrap_or_default().as_bytes());
+    let agent = incoming.user_agent.as_deref().unwrap_or_default();
+    let is_robot = robot.is_some() || state.inline_rules.agents.is_robot(agent.as_bytes());
     let is_barred = denied.is_some() && state.inline_rules.mode == Mode::Enforce;
     let source = if is_robot || is_barred { ROBOT_ON_LINK } else { SIGNED_LINK };
     let click = check(incoming, source, evidence, &arrival, &|ad| state.campaign_of_ad(ad))?;
     let mut click = with_checked_price(click, &state.links.keys())?;
     state.enrichment.complete(&mut click);
+    state.inline_rules.agents.apply(&mut click);
     if let Some(reason) = denied {
         mark(&mut click, reason, state.inline_rules.mode);
     }
@@ -138,8 +140,8 @@ fn click_of(
     Ok((click, followed))
 }
 
-fn robot_agent(headers: &HeaderMap) -> Option<&HeaderValue> {
-    headers.get_all(header::USER_AGENT).into_iter().find(|agent| is_invalid(0, agent.as_bytes()))
+fn robot_agent<'a>(state: &ApiState, headers: &'a HeaderMap) -> Option<&'a HeaderValue> {
+    headers.get_all(header::USER_AGENT).into_iter().find(|agent| state.inline_rules.agents.is_robot(agent.as_bytes()))
 }
 
 /// As much of the header as a click holds. A header may have any bytes.
@@ -214,6 +216,7 @@ mod tests {
         assert!(!is_robot);
         let long = format!("{PERSON} {}", "Größe/1 ".repeat(200));
         assert_eq!(follow(None, &[&long]), (false, own_id));
+        assert_eq!(follow(None, &[&format!("{PERSON} MicroMessenger/8.0 Process/tools")]), (false, own_id));
         for (is_robot, id) in [
             follow(None, &["Slackbot-LinkExpanding 1.0"]),
             follow(None, &["Googlebot/2.1 (Zürich)"]),

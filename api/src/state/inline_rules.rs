@@ -1,5 +1,5 @@
-//! Marks what is certain when a click arrives: a user or an address of a deny list, and a missing or forged impression
-//! token. The answer does not change, so a sender cannot probe the lists.
+//! Marks what is certain when a click arrives: a robot's agent, a user or an address of a deny list, and a missing or
+//! forged impression token. The answer does not change, so a sender cannot probe the lists.
 
 use std::net::IpAddr;
 
@@ -7,6 +7,7 @@ use clicktally_fraud_marks::evidence::mark;
 use clicktally_fraud_marks::lists::SharedLists;
 use clicktally_fraud_marks::mode::Mode;
 use clicktally_fraud_marks::reason::Reason;
+use clicktally_proto::click::agent_rules::AgentRules;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::impression_token::ImpressionToken;
@@ -20,6 +21,8 @@ pub struct InlineRules {
     /// The sources whose clicks need a signed impression token.
     pub token_sources: Vec<String>,
     pub lists: SharedLists,
+    /// They apply in every mode.
+    pub agents: AgentRules,
 }
 
 impl InlineRules {
@@ -28,6 +31,7 @@ impl InlineRules {
     pub fn mark_posted(&self, clicks: &mut [Click], source: &str, client: Option<IpAddr>, keys: &LinkKeys) {
         let (lists, needs_token) = (self.lists.in_force(), self.token_sources.iter().any(|name| name == source));
         for click in clicks {
+            self.agents.apply(click);
             let denied = lists.denies(&click.user_id, click.ip_address.parse::<IpAddr>().ok());
             let denied = denied.or_else(|| lists.denies("", client));
             if let Some(reason) = denied.or_else(|| needs_token.then(|| token_fault(click, keys)).flatten()) {
@@ -63,6 +67,7 @@ fn token_fault(click: &Click, keys: &LinkKeys) -> Option<Reason> {
 pub(crate) mod tests {
     use clicktally_fraud_marks::evidence::{InlineMark, of_click};
     use clicktally_fraud_marks::lists::{ActorKey, Lists, Range};
+    use clicktally_proto::click::agent_rules::AgentPattern;
 
     use super::*;
     use crate::access::signed_link::secret_text;
@@ -70,14 +75,25 @@ pub(crate) mod tests {
     /// The program in docs/guides/sending-clicks.md makes it, with 32 bytes of 7 as the secret.
     const TOKEN: &str = "shown1.2000.k.DKicCjbdqCYoXpAW40CCedezmVmlbUOcROk20g3WdiY";
 
-    /// The source `shop` needs tokens. The user `mallory` and 192.0.2.0/24 are denied.
+    /// The source `shop` needs tokens. The user `mallory` and 192.0.2.0/24 are denied. A kiosk is a person, and Acme
+    /// a robot.
     pub(crate) fn rules(mode: Mode) -> InlineRules {
         let lists = Lists {
             denied_actors: [ActorKey::of_user("mallory")].into_iter().collect(),
             denied_ranges: Range::parse("192.0.2.0/24").into_iter().collect(),
             ..Lists::default()
         };
-        InlineRules { mode, token_sources: vec!["shop".to_owned()], lists: SharedLists::new(lists) }
+        let patterns = |text| AgentPattern::parse(text).into_iter().collect();
+        let agents = AgentRules { allowed: patterns("^kiosk"), robots: patterns("acme") };
+        InlineRules { mode, token_sources: vec!["shop".to_owned()], lists: SharedLists::new(lists), agents }
+    }
+
+    #[test]
+    fn the_operators_agents_apply_also_in_the_mode_off() {
+        let mut clicks = ["Kiosk/1", "Mozilla/5.0 (X11; Linux) Acme/1"]
+            .map(|agent| Click { user_agent: agent.to_owned(), ..Click::default() });
+        rules(Mode::Off).mark_posted(&mut clicks, "news", None, &LinkKeys::default());
+        assert_eq!(clicks.map(|click| of_click(click.evidence, click.user_agent, "").is_some()), [false, true]);
     }
 
     #[test]

@@ -4,6 +4,7 @@ use clicktally_capture::source_name::is_source_name;
 use clicktally_fraud::lists::Range;
 use clicktally_fraud::scorer::SLICE_CLICKS_MAX;
 use clicktally_fraud::settings::{Mode, Thresholds};
+use clicktally_proto::click::agent_rules::{AgentPattern, AgentRules};
 use clicktally_proto::limits::USER_ID_BYTES_MAX;
 
 use super::bound::Bound;
@@ -48,6 +49,11 @@ section! {
         pub allowed_users: Vec<String> = Vec::new(), in USERS;
         /// Addresses and ranges that no rule, model or deny list marks, such as your own proxy.
         pub allowed_addresses: Vec<String> = Vec::new(), in ADDRESSES;
+        /// User agents that are people, although the list of robots or `robot_agents` matches them. Each is a regular
+        /// expression that matches anywhere and ignores case.
+        pub allowed_agents: Vec<String> = Vec::new(), in AGENTS;
+        /// Further user agents that are robots, in the same form. Both keys apply to new clicks, in every mode.
+        pub robot_agents: Vec<String> = Vec::new(), in AGENTS;
         /// Files of addresses and ranges whose clicks are invalid, one in each line. A change of any list file takes
         /// effect while the node runs.
         pub denied_address_files: Vec<String> = Vec::new(), in FILES;
@@ -91,9 +97,24 @@ impl FraudSection {
         }
     }
 
+    pub fn agent_rules(&self) -> AgentRules {
+        let patterns = |texts: &[String]| texts.iter().filter_map(|text| AgentPattern::parse(text)).collect();
+        AgentRules { allowed: patterns(&self.allowed_agents), robots: patterns(&self.robot_agents) }
+    }
+
     pub fn list_files(&self) -> impl Iterator<Item = &String> {
-        let denied = self.denied_address_files.iter().chain(&self.denied_user_files);
-        denied.chain(&self.data_centre_files).chain(&self.reputation_files).chain(&self.relay_files)
+        self.list_files_by_key().map(|(_, file)| file)
+    }
+
+    pub fn list_files_by_key(&self) -> impl Iterator<Item = (&'static str, &String)> {
+        let lists = [
+            ("denied_address_files", &self.denied_address_files),
+            ("denied_user_files", &self.denied_user_files),
+            ("data_centre_files", &self.data_centre_files),
+            ("reputation_files", &self.reputation_files),
+            ("relay_files", &self.relay_files),
+        ];
+        lists.into_iter().flat_map(|(key, files)| files.iter().map(move |file| (key, file)))
     }
 }
 
@@ -119,6 +140,10 @@ struct ListOf(&'static str, fn(&str) -> bool);
 const SOURCES: ListOf = ListOf("names of sources", is_source_name);
 const USERS: ListOf = ListOf("user ids", |user| (1..=USER_ID_BYTES_MAX).contains(&user.len()));
 const ADDRESSES: ListOf = ListOf("addresses or ranges such as 192.0.2.0/24", |text| Range::parse(text).is_some());
+const AGENTS: ListOf = ListOf(
+    "regular expressions such as MyApp/, with a backslash before a literal bracket; none may match an empty agent",
+    |text| AgentPattern::parse(text).is_some(),
+);
 const FILES: ListOf = ListOf("files", |file| !file.is_empty() && !file.contains('\0'));
 
 impl Bound<Vec<String>> for ListOf {

@@ -4,7 +4,10 @@
 //! files take effect together, and a bad one leaves the previous lists in force. *On restart*: a bad file stops the node
 //! before it takes a request.
 
+mod address_columns;
+mod coverage;
 mod denied_keys;
+mod json_list;
 mod list_file;
 mod watch;
 
@@ -14,19 +17,16 @@ mod tests;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use anyhow::{Context, ensure};
 pub use clicktally_fraud::lists::SharedLists;
 use clicktally_fraud::lists::{ActorKey, Lists, Range, Ranges};
 use clicktally_fraud::settings::Mode;
-use clicktally_proto::limits::USER_ID_BYTES_MAX;
 
+use self::address_columns::range;
+pub use self::coverage::{Coverage, coverage};
 use self::denied_keys::{DeniedKeys, KEYS_IN_MEMORY_MAX};
-use self::list_file::{Entries, read_entries};
+use self::list_file::{read_ranges, read_scores, read_users};
 pub use self::watch::{ListsWatch, PART};
 use crate::config::FraudSection;
-
-/// The score of an address that a reputation file lists without one.
-const SCORE_WORST: u8 = 100;
 
 /// Reads all lists; with the mode `off`, none. It blocks for as long as that takes.
 ///
@@ -42,13 +42,8 @@ fn load_in(section: &FraudSection, folder: &Path) -> anyhow::Result<Lists> {
         return Ok(Lists::default());
     }
     let (mut denied, mut denied_ranges) = (DeniedKeys::new(folder, KEYS_IN_MEMORY_MAX), Vec::new());
-    read_entries("denied_user_files", &section.denied_user_files, Entries::Users, |user, _| {
-        ensure!(user.len() <= USER_ID_BYTES_MAX, "a user id has at most {USER_ID_BYTES_MAX} bytes");
-        ensure!(!user.contains(char::REPLACEMENT_CHARACTER), "the user id is not UTF-8: save the file as UTF-8");
-        denied.push(ActorKey::of_user(user))
-    })?;
-    read_entries("denied_address_files", &section.denied_address_files, Entries::Addresses, |text, _| {
-        let range = range(text)?;
+    read_users("denied_user_files", &section.denied_user_files, |user| denied.push(ActorKey::of_user(user)))?;
+    read_ranges("denied_address_files", &section.denied_address_files, &mut |range, _| {
         match range.single() {
             Some(address) => denied.push(ActorKey::of_address(address))?,
             None => denied_ranges.push(range),
@@ -56,10 +51,8 @@ fn load_in(section: &FraudSection, folder: &Path) -> anyhow::Result<Lists> {
         Ok(())
     })?;
     let mut by_score: BTreeMap<u8, Vec<Range>> = BTreeMap::new();
-    read_entries("reputation_files", &section.reputation_files, Entries::Addresses, |text, score| {
-        let score = score.map_or(Some(SCORE_WORST), |score| score.parse().ok().filter(|score| *score <= SCORE_WORST));
-        let score = score.context("the column after the address must be a score from 0 to 100, or empty")?;
-        by_score.entry(score).or_default().push(range(text)?);
+    read_scores("reputation_files", &section.reputation_files, |range, score| {
+        by_score.entry(score).or_default().push(range);
         Ok(())
     })?;
     Ok(Lists {
@@ -75,11 +68,9 @@ fn load_in(section: &FraudSection, folder: &Path) -> anyhow::Result<Lists> {
 
 fn ranges(key: &str, files: &[String]) -> anyhow::Result<Ranges> {
     let mut ranges = Vec::new();
-    read_entries(key, files, Entries::Addresses, |text, _| range(text).map(|range| ranges.push(range)))?;
+    read_ranges(key, files, &mut |range, _| {
+        ranges.push(range);
+        Ok(())
+    })?;
     Ok(ranges.into_iter().collect())
-}
-
-/// The error does not repeat the text, because `/readyz` shows it.
-fn range(text: &str) -> anyhow::Result<Range> {
-    Range::parse(text).context("expected an IP address, ADDRESS/PREFIX with a prefix above 0, or FIRST-LAST")
 }

@@ -50,6 +50,43 @@ fn a_list_as_people_save_it_reads_like_a_clean_one() {
 }
 
 #[test]
+fn a_list_as_it_is_downloaded_covers_its_whole_ranges() {
+    for text in [
+        "192.0.2.0,192.0.2.255,\"A, Inc.\",http://a.example/\n2001:db8::,2001:db8::ff,B,\n192.0.2.7\n",
+        "A;192.0.2.0;192.0.2.255\nB;2001:db8::;2001:db8::ff\n",
+        "192.0.2.0 192.0.2.255 A\n2001:db8::\t2001:db8::ff\n",
+        "sep=;\nName;End IP;ip_start\nA, Inc.;192.0.2.255;192.0.2.0\n;2001:db8::ff;2001:db8::\n",
+        "start,end,gateway,CIDR\n2026-01-01,2026-02-01,10.0.0.1,192.0.2.0/24\n,,,2001:db8::/120\n",
+        "prefix,ip\n24,192.0.2.0\nprefix,ip\n120,2001:db8::\n",
+        // AWS, Google, Azure, Oracle and Fastly.
+        r#"{"prefixes":[{"ip_prefix":"192.0.2.0/24","network_border_group":"a"},{"ip_prefix":"192.0.2.0/25"}],
+            "ipv6_prefixes":[{"ipv6_prefix":"2001:db8::/120"}],"createDate":"2026-01-01-00-00-00"}"#,
+        r#"{"prefixes":[{"ipv4Prefix":"192.0.2.0/24","scope":"a"},{"ipv6Prefix":"2001:db8::/120"}]}"#,
+        r#"{"values":[{"properties":{"addressPrefixes":["192.0.2.0/24","2001:db8::/120"],"networkFeatures":["API"]}}]}"#,
+        r#"{"regions":[{"cidrs":[{"cidr":"192.0.2.0/24","tags":["OCI"]},{"cidr":"2001:db8::/120"}]}]}"#,
+        &format!(r#"{{"addresses":["192.0.2.0/24"],{}"ipv6_addresses":["2001:db8::/120"]}}"#, " ".repeat(2 << 20)),
+    ] {
+        for content in as_saved(text) {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, content).unwrap();
+            let data_centre_files = vec![file.path().display().to_string()];
+            let section = FraudSection { data_centre_files, ..FraudSection::default() };
+            let shown = coverage(&section).remove(0).unwrap().to_string();
+            assert!(shown.ends_with("cover 256 IPv4 and 256 IPv6 addresses"), "{shown}: {text:.80}");
+            assert!(load(&section).unwrap().is_data_centre(ip("192.0.2.77")));
+        }
+    }
+}
+
+#[test]
+fn a_score_is_found_by_its_header_or_beside_its_range() {
+    let json = r#"[{"ipAddress":"192.0.2.1","abuseConfidenceScore":40}]"#;
+    for text in ["score,ip,name\n40,192.0.2.1,A", "192.0.2.0,192.0.2.9,40", "40,192.0.2.1", json] {
+        assert_eq!(loaded(|section| &mut section.reputation_files, text).unwrap().reputation(ip("192.0.2.1")), 40);
+    }
+}
+
+#[test]
 fn a_bad_list_is_refused_with_its_line() {
     for (text, expected) in [
         ("192.0.2.300\n", "line 1: expected an IP address"),
@@ -57,6 +94,14 @@ fn a_bad_list_is_refused_with_its_line() {
         ("# all\n0.0.0.0/0\n", "line 2: expected"),
         ("192.0.2.1\n\"192.0.2.2\n", "line 2: a quote is not closed"),
         ("192.0.2.1,101\n", "line 1: the column after"),
+        ("192.0.2.0,192.0.2.300\n", "line 1: expected an IP address"),
+        ("192.0.2.9,192.0.2.1\n", "line 1: ambiguous: columns 1 and 2"),
+        ("192.0.2.0,255.255.255.0\n", "larger than a /8"),
+        ("client,server\n192.0.2.1,192.0.2.9\n", "line 2: ambiguous"),
+        ("first,last\n192.0.2.9,192.0.2.1\n", "line 2: expected a first address"),
+        (r#"{"addresses":["192.0.2.1","#, "download it again"),
+        (r#"{"addresses":["192.0.2.1","host"]}"#, "item 2: expected an IP address"),
+        (r#"{"message":"not found"}"#, "holds no IP address"),
         ("\u{7f}ELF\u{2}", "line 1: this is not text"),
     ] {
         for content in as_saved(text) {

@@ -280,6 +280,7 @@ impl ClusterNode {
             inline_rules: InlineRules {
                 mode: config.fraud.mode(),
                 token_sources: config.fraud.token_sources.clone(),
+                agents: config.fraud.agent_rules(),
                 lists,
             },
             address_rates: AddressRates::new(config.capture.clicks_per_s_max),

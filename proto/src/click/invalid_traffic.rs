@@ -11,6 +11,8 @@ use super::robots::declares_a_robot;
 pub const EVIDENCE_AUTOMATED: u32 = 1;
 
 /// True if any evidence bit is set or the user agent declares a robot. Ignores ASCII case.
+///
+/// It judges a stored click. A click as it was sent first passes `AgentRules::apply`.
 pub fn is_invalid(evidence: u32, user_agent: &[u8]) -> bool {
     thread_local! {
         static ROBOTS: RefCell<KnownAgents<bool>> = RefCell::default();

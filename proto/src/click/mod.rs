@@ -24,6 +24,7 @@ pub mod record_texts;
 pub mod robots;
 pub mod set_aside;
 
+pub mod agent_rules;
 pub mod invalid_traffic;
 pub mod known_agents;
 pub mod publisher;

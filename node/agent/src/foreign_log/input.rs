@@ -94,10 +94,20 @@ impl Input {
 
     /// The first kilobytes, without a byte order mark, and converted if they are UTF-16.
     pub fn first_text(&self) -> Vec<u8> {
-        let mut cutter = RowCutter::of_saved_file(RowEnd::Line);
-        cutter.push(&self.beginning);
-        cutter.end();
-        cutter.waiting_text().to_vec()
+        text_of(&self.beginning)
+    }
+
+    /// Like [`Input::first_text`], for all of it.
+    ///
+    /// # Errors
+    /// It cannot be read, or has more than `bytes_max` bytes.
+    pub fn whole_text(self, bytes_max: usize) -> anyhow::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        let read = self.bytes.take(bytes_max as u64 + 1).read_to_end(&mut bytes);
+        if read.with_context(|| cannot_read(&self.name, self.compression))? > bytes_max {
+            bail!("{} is larger than {} MiB: split it", self.name, bytes_max >> 20);
+        }
+        Ok(text_of(&bytes))
     }
 
     /// The next bytes; none at the end.
@@ -105,6 +115,13 @@ impl Input {
         let length = self.bytes.read(&mut self.piece).with_context(|| cannot_read(&self.name, self.compression))?;
         Ok(&self.piece[..length])
     }
+}
+
+fn text_of(bytes: &[u8]) -> Vec<u8> {
+    let mut cutter = RowCutter::of_saved_file(RowEnd::Line);
+    cutter.push(bytes);
+    cutter.end();
+    cutter.waiting_text().to_vec()
 }
 
 /// A file that gives the same bytes each time it is read, even if it is a pipe or still grows.

@@ -13,6 +13,7 @@ use clicktally_kafka::KafkaConnection;
 use clicktally_kafka::connection::{DurableProducer, Lane};
 use clicktally_privacy::consent::consent_word;
 use clicktally_privacy::strip::strip;
+use clicktally_proto::click::agent_rules::AgentRules;
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click_log::{LogError, OutRecord, RAW_CLICKS};
@@ -186,6 +187,7 @@ fn wire_form(click: PlannedClick) -> Click {
         },
         ..Click::default()
     };
+    AgentRules::default().apply(&mut click);
     if is_refused {
         strip(&mut click);
     }

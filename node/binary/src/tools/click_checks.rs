@@ -45,7 +45,7 @@ impl ClickChecks {
             tracing::warn!("the deny lists are not applied to these clicks: {error:#}");
         });
         let lists = SharedLists::new(lists.unwrap_or_default());
-        let rules = InlineRules { mode: config.fraud.mode(), token_sources, lists };
+        let rules = InlineRules { mode: config.fraud.mode(), token_sources, lists, agents: config.fraud.agent_rules() };
         let truncates_addresses = config.privacy.truncate_addresses;
         ClickChecks { source: source.to_owned(), keys, rules, hidden, truncates_addresses }
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clicktally_foreign_logs::click_row::ClickRow;
 use clicktally_foreign_logs::log_reader::LogRow;
-use clicktally_proto::click::robots::declares_a_robot;
+use clicktally_proto::click::agent_rules::AgentRules;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::signed_price::PRICE_TOKEN_PREFIX;
@@ -147,8 +147,8 @@ impl Player<'_> {
 }
 
 fn planned(row: ClickRow, campaign: TextId, door: DoorKind, event_time_ms: u64) -> PlannedRow {
-    // The list is a definition. Any other rule would differ from the counts on the agents of a real log.
-    let is_robot = declares_a_robot(row.user_agent.as_bytes());
+    // Capture has the same rules. Any other rule would differ from the counts on the agents of a real log.
+    let is_robot = AgentRules::default().is_robot(row.user_agent.as_bytes());
     let names_campaign = row.campaign.is_some();
     PlannedRow {
         line: row.line,

@@ -27,6 +27,19 @@ impl Range {
         (first.is_ipv4() == last.is_ipv4() && first <= last).then_some(Range { first, last })
     }
 
+    pub fn is_ipv4(self) -> bool {
+        self.first.is_ipv4()
+    }
+
+    /// How many addresses it holds.
+    pub fn addresses(self) -> u128 {
+        let number = |address| match address {
+            IpAddr::V4(address) => u128::from(address.to_bits()),
+            IpAddr::V6(address) => address.to_bits(),
+        };
+        (number(self.last) - number(self.first)).saturating_add(1)
+    }
+
     /// The address of a range that has only one.
     pub fn single(self) -> Option<IpAddr> {
         (self.first == self.last).then_some(self.first)
@@ -46,6 +59,11 @@ impl Ranges {
                 IpAddr::V6(address) => address.octets(),
             });
         }
+    }
+
+    /// How many addresses the chosen ranges hold.
+    pub fn addresses(&self, is_chosen: fn(Range) -> bool) -> u128 {
+        self.0.iter().filter(|range| is_chosen(**range)).fold(0, |sum, range| sum.saturating_add(range.addresses()))
     }
 
     pub fn contains(&self, address: IpAddr) -> bool {

@@ -139,6 +139,7 @@ pub async fn post_clicks(
     sorted.clicks.iter_mut().for_each(|click| state.enrichment.complete(click));
     state.inline_rules.mark_posted(&mut sorted.clicks, source, client, &keys);
     minimise(&state, &headers, &mut sorted.clicks);
+    state.quality.shared_ids.note(&sorted.clicks, &mut sorted.findings);
     let (accepted, refused) = (sorted.clicks.len(), sorted.errors.len());
     let misspelt_fields = misspelt(&sorted.ignored_fields);
     count("invalid", refused);
@@ -245,10 +246,10 @@ fn sort_items(
 /// Drops the personal fields that must not be stored. Call it after everything that reads them.
 pub(crate) fn minimise(state: &ApiState, headers: &HeaderMap, clicks: &mut [Click]) {
     if headers.get_all("sec-gpc").iter().any(|value| value == "1") {
-        return clicks.iter_mut().for_each(strip);
+        return state.inline_rules.minimise(clicks, strip);
     }
     let collection = Collection { refused: state.hidden.refused(), truncates_addresses: state.truncates_addresses };
-    clicks.iter_mut().for_each(|click| collection.apply(click));
+    state.inline_rules.minimise(clicks, |click| collection.apply(click));
 }
 
 fn evidence_of(headers: &HeaderMap) -> u32 {

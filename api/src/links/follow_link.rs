@@ -176,6 +176,7 @@ async fn write_once(state: &Arc<ApiState>, click: Click, link: FollowedLink) {
 async fn write(state: &ApiState, click: Click) -> bool {
     let (mut findings, arrival_ms) = (Findings::default(), click.ingest_time_ms);
     findings.note_accepted(&click);
+    state.quality.shared_ids.note(std::slice::from_ref(&click), &mut findings);
     let records = pack(vec![click], state.partitioner);
     let written = match state.publish_clicks(records.clone()).await {
         Err(of_log) => state.spool.keep(&records).await.map_err(|of_spool| format!("{of_log}; {of_spool}")),

@@ -4,6 +4,7 @@
 //! [`ratios`] turns the sums of all nodes into what people see. No count and no bill depends on any of it.
 
 pub mod findings;
+mod shared_ids;
 pub mod tally;
 
 pub mod ratios;

@@ -31,7 +31,8 @@ pub struct Quality {
     pub timeliness: QualityRatio,
     /// The share that repeats a recent click. For a busy source, repeats at another node are estimated.
     pub duplicates: QualityRatio,
-    /// The share whose `user_id` is not a placeholder, such as `null` or an unfilled macro. A missing one is no fault.
+    /// The share whose `user_id` is neither a placeholder, such as `null` or an unfilled macro, nor shared by a crowd. A missing
+    /// one is no fault.
     pub identity: QualityRatio,
 }
 

@@ -12,6 +12,7 @@ use clicktally_proto::identity::ids::ClickId;
 use parking_lot::Mutex;
 
 use super::findings::Findings;
+use super::shared_ids::SharedIds;
 
 /// Pairs of minute and source, of some 700 bytes each. They pile up only while PostgreSQL is unreachable.
 const CELLS_MAX: usize = 20_000;
@@ -19,7 +20,10 @@ const SAMPLE_IDS_MAX: usize = 4_096;
 const LEVEL_MAX: u8 = 32;
 
 #[derive(Debug, Default)]
-pub struct QualityTally(Mutex<Cells>);
+pub struct QualityTally {
+    cells: Mutex<Cells>,
+    pub(crate) shared_ids: SharedIds,
+}
 
 #[derive(Debug, Default)]
 struct Cells {
@@ -42,7 +46,7 @@ fn is_sampled(id: ClickId, level: u8) -> bool {
 impl QualityTally {
     pub(crate) fn add(&self, source: &str, arrival_ms: UnixMillis, findings: Findings) {
         let key = (arrival_ms - arrival_ms % WINDOW_MS, source.to_owned());
-        let mut cells = self.0.lock();
+        let mut cells = self.cells.lock();
         let Cell { sum, level } = cells.by_minute.entry(key).or_default();
         sum.received += findings.received;
         sum.accepted += findings.accepted;
@@ -66,7 +70,7 @@ impl QualityTally {
 
     /// Empties the tally. Also returns the number of clicks that it had to drop since the previous call.
     pub fn take(&self) -> (QualityBatch, u64) {
-        let cells = std::mem::take(&mut *self.0.lock());
+        let cells = std::mem::take(&mut *self.cells.lock());
         let mut batch = QualityBatch::default();
         for ((minute_ms, source), Cell { sum, level }) in cells.by_minute {
             let count = |measure: &str, cause: String, clicks: u64| QualityCount {

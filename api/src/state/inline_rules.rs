@@ -1,6 +1,7 @@
 //! Marks what is certain when a click arrives: a robot's agent, a user or an address of a deny list, and a missing or
 //! forged impression token. The answer does not change, so a sender cannot probe the lists.
 
+use clicktally_fraud_marks::sender::SenderTags;
 use std::net::IpAddr;
 
 use clicktally_fraud_marks::evidence::mark;
@@ -23,6 +24,7 @@ pub struct InlineRules {
     pub lists: SharedLists,
     /// They apply in every mode.
     pub agents: AgentRules,
+    pub tags: SenderTags,
 }
 
 impl InlineRules {
@@ -38,6 +40,15 @@ impl InlineRules {
                 mark(click, reason, self.mode);
             }
         }
+    }
+
+    /// Lets `drop_fields` take the personal fields that must not be stored, and tags the clicks of busy senders.
+    pub fn minimise(&self, clicks: &mut [Click], drop_fields: impl Fn(&mut Click)) {
+        if self.mode == Mode::Off {
+            return clicks.iter_mut().for_each(drop_fields);
+        }
+        #[allow(clippy::disallowed_methods)] // No one may be able to repeat the key.
+        self.tags.minimise(clicks, &self.lists.in_force(), rand::random, drop_fields);
     }
 
     /// Why the click of a link is invalid. A link needs no token, because it is signed itself.
@@ -85,7 +96,13 @@ pub(crate) mod tests {
         };
         let patterns = |text| AgentPattern::parse(text).into_iter().collect();
         let agents = AgentRules { allowed: patterns("^kiosk"), robots: patterns("acme") };
-        InlineRules { mode, token_sources: vec!["shop".to_owned()], lists: SharedLists::new(lists), agents }
+        InlineRules {
+            mode,
+            token_sources: vec!["shop".to_owned()],
+            lists: SharedLists::new(lists),
+            agents,
+            ..InlineRules::default()
+        }
     }
 
     #[test]

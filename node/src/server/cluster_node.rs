@@ -283,6 +283,7 @@ impl ClusterNode {
                 token_sources: config.fraud.token_sources.clone(),
                 agents: config.fraud.agent_rules(),
                 lists,
+                ..InlineRules::default()
             },
             address_rates: AddressRates::new(config.capture.clicks_per_s_max),
             capture_slots: CaptureSlots::default(),

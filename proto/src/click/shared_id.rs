@@ -24,7 +24,8 @@ pub fn unique_user(user_id: &[u8]) -> Option<UserMark> {
 
 /// Whether the clicks of one id in a day behave like a crowd of addresses and agents.
 pub fn is_crowd(clicks: usize, networks: usize, agents: usize) -> bool {
-    agents >= 8 && networks >= 8 && clicks <= 3 * networks
+    // A large crowd has many people in each network.
+    (agents >= 8 && networks >= 8 && clicks <= 3 * networks) || (agents >= 32 && networks >= 256)
 }
 
 fn is_known(id: &[u8]) -> bool {

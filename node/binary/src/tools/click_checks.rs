@@ -45,7 +45,13 @@ impl ClickChecks {
             tracing::warn!("the deny lists are not applied to these clicks: {error:#}");
         });
         let lists = SharedLists::new(lists.unwrap_or_default());
-        let rules = InlineRules { mode: config.fraud.mode(), token_sources, lists, agents: config.fraud.agent_rules() };
+        let rules = InlineRules {
+            mode: config.fraud.mode(),
+            token_sources,
+            lists,
+            agents: config.fraud.agent_rules(),
+            ..InlineRules::default()
+        };
         let truncates_addresses = config.privacy.truncate_addresses;
         ClickChecks { source: source.to_owned(), keys, rules, hidden, truncates_addresses }
     }
@@ -57,7 +63,8 @@ impl ClickChecks {
     pub fn pass(&self, click: Click) -> Result<Click, ClickRefusal> {
         let mut click = with_checked_price(click, &self.keys)?;
         self.rules.mark_posted(std::slice::from_mut(&mut click), &self.source, None, &self.keys);
-        Collection { refused: self.hidden.refused(), truncates_addresses: self.truncates_addresses }.apply(&mut click);
+        let collection = Collection { refused: self.hidden.refused(), truncates_addresses: self.truncates_addresses };
+        self.rules.minimise(std::slice::from_mut(&mut click), |click| collection.apply(click));
         Ok(click)
     }
 }

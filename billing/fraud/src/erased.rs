@@ -122,16 +122,13 @@ impl Erased {
         match reason {
             Reason::Model => self.shares_minute(click, click.event_time_ms / WINDOW_MS),
             Reason::Rotation => self.has(Reach::Source(hash(click.source))),
-            Reason::FreshUsers => self.has(Reach::Day),
+            Reason::FreshUsers | Reason::UniformTraffic => self.has(Reach::Day),
             // An erasure takes all clicks of an address or none. Expiry may take those on its other campaigns.
-            Reason::Drain | Reason::SlowDrip if !click.has_user => self.has_expired_hour(),
-            Reason::UniformTraffic => self.has_expired_hour(),
+            Reason::Drain | Reason::SlowDrip if !click.has_user => {
+                self.reaches_all || self.hours.values().any(|is_erased| *is_erased)
+            }
             _ => false,
         }
-    }
-
-    fn has_expired_hour(&self) -> bool {
-        self.reaches_all || self.hours.values().any(|is_erased| *is_erased)
     }
 
     /// A user belongs to one source, and an address does not.

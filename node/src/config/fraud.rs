@@ -28,7 +28,7 @@ section! {
         /// The most clicks of one subject on one campaign in any minute.
         pub campaign_clicks_per_minute: u32 = usual().campaign_clicks_per_minute, in 0..=10_000;
         /// The most clicks of one address or IPv6 /64 in any minute, whatever their users. The limits for clicks that are
-        /// all alike are multiples of it.
+        /// all alike follow it.
         pub address_clicks_per_minute: u32 = usual().address_clicks_per_minute, in 0..=10_000;
         /// The most countries of one user in any minute. This rule needs a second sign.
         pub countries_per_minute: u32 = usual().countries_per_minute, in 0..=250;

@@ -45,7 +45,7 @@ pub struct Judged {
     pub rows: Vec<FeatureRow>,
     /// Distinct clicks that were judged.
     pub clicks: u64,
-    /// Clicks that a scorer held by their arrival, because they were late or dated ahead. They are among `clicks`.
+    /// Clicks that a scorer left to the review, because they are too late or too far ahead for the stream.
     pub untimely: u64,
     /// Clicks for which a full table had no room. A review has two tables, and counts a click for each.
     pub dropped: u64,

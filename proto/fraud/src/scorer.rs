@@ -6,13 +6,13 @@
 //!   later, when no rule can mark a click any more.
 //! * Promises: clicks wait for the watermark and are judged in a fixed order. An untimely click waits by its arrival,
 //!   and is compared by event time with the untimely clicks that arrive within a minute of it. So results do not depend
-//!   on the interleaving of partitions, or on which slices share a scorer, while the watermark keeps the delay and
+//!   on the interleaving of partitions, or on which slices share a scorer, while the watermark keeps its delay and
 //!   [`Judged::dropped`] is 0. A full slice drops its latest clicks and counts them; the caller reports that count.
 //! * On restart: a scorer from [`Scorer::settled_ms`] repeats the findings of its predecessor exactly.
 
 use std::collections::BTreeMap;
 
-use clicktally_proto::event_time::{Minute, UnixMillis, WINDOW_MS};
+use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis, WINDOW_MS};
 use clicktally_proto::fault::is_broken;
 use foldhash::{HashMap, HashSet};
 
@@ -35,6 +35,11 @@ pub const SLICE_CLICKS_MAX: usize = 250_000;
 pub const AHEAD_MS_MAX: u64 = WINDOW_MS;
 const SECOND_MS: u64 = 1_000;
 
+/// How far a scorer's watermark is behind the ingest times.
+pub fn delay_ms(rules: EventTimeRules) -> u64 {
+    rules.out_of_orderness_ms.min(WINDOW_MS)
+}
+
 pub struct Scorer {
     /// By number; `None` for those of other scorers.
     slices: Vec<Option<Slice>>,
@@ -43,7 +48,7 @@ pub struct Scorer {
     bench: Bench,
     /// Earlier clicks are ignored.
     start_ms: UnixMillis,
-    delay_ms: u64,
+    event_time: Option<EventTimeRules>,
     /// A whole second. Earlier clicks are judged.
     watermark_ms: UnixMillis,
 }
@@ -74,16 +79,17 @@ impl Scorer {
             reader: Reader::default(),
             floods: Floods::default(),
             start_ms,
-            delay_ms: u64::MAX,
+            event_time: None,
             bench: Bench { judges, from_ms, clicks_max: slice_clicks_max, rules, risks, tallier, judged },
             watermark_ms: start_ms,
         }
     }
 
-    /// The watermark follows the ingest times at this distance. A click that is later is untimely.
+    /// The watermark follows the ingest times by [`delay_ms`], and a later click is untimely. A click that the stream
+    /// does not count is on no budget, and is left to the review.
     #[must_use]
-    pub fn with_delay(self, delay_ms: u64) -> Scorer {
-        Scorer { delay_ms, ..self }
+    pub fn with_event_time(self, rules: EventTimeRules) -> Scorer {
+        Scorer { event_time: Some(rules), ..self }
     }
 
     /// New lists or models apply from now on.
@@ -95,7 +101,8 @@ impl Scorer {
     /// Takes every click of every partition, in any order. Those of other slices only count against their senders.
     pub fn see(&mut self, click: &Sighting<'_>) {
         let (Sighting { event_time_ms, ingest_time_ms, .. }, bench) = (*click, &mut self.bench);
-        let in_time = ingest_time_ms.saturating_sub(self.delay_ms)..=ingest_time_ms.saturating_add(AHEAD_MS_MAX);
+        let in_time = ingest_time_ms.saturating_sub(self.event_time.map_or(u64::MAX, delay_ms))
+            ..=ingest_time_ms.saturating_add(AHEAD_MS_MAX);
         let due_ms = if in_time.contains(&event_time_ms) { event_time_ms } else { ingest_time_ms };
         let held_ms = due_ms.max(self.watermark_ms);
         let is_untimely = held_ms != event_time_ms;
@@ -108,6 +115,12 @@ impl Scorer {
         let subject = click.subject();
         let slice = self.slices[usize::from(slice_of(subject))].as_mut();
         let is_reported = slice.is_some() && held_ms >= bench.from_ms;
+        let is_uncounted = |rules: EventTimeRules| {
+            rules.is_final(Minute::of(event_time_ms), ingest_time_ms) || event_time_ms > rules.newest_ms(ingest_time_ms)
+        };
+        if is_untimely && self.event_time.is_some_and(is_uncounted) {
+            return bench.judged.untimely += u64::from(is_reported);
+        }
         let sender = if let Some(slice) = slice {
             let seen =
                 Seen { is_untimely, is_warm_up: !is_reported, ..self.reader.read(click, subject, &bench.judges.lists) };
@@ -258,7 +271,6 @@ impl Slice {
             return;
         }
         bench.judged.clicks += reported;
-        bench.judged.untimely += reported * u64::from(click.is_untimely);
         let (newest, is_judged) = (self.clicks.len(), click.is_judged());
         let Seen { subject, is_untimely, event_time_ms, .. } = click;
         let key = if is_untimely { !subject } else { subject };

@@ -13,7 +13,7 @@ use crate::evidence::of_evidence;
 use crate::finding::Finding;
 use crate::lists::Lists;
 use crate::reason::Reason;
-use crate::sender::sender_of;
+use crate::sender::{AGENT_BITS, sender_of};
 use crate::sighting::{Sighting, fingerprint, hash};
 
 /// So many pairs of source and publisher are shared between clicks.
@@ -167,7 +167,11 @@ impl Reader {
             shard: click.shard,
             ad: (click.ad_id ^ (click.ad_id >> 32)) as u32,
             address: hash_or_zero(click.ip_address) as u32,
-            agent: hash_or_zero(click.user_agent) as u32,
+            agent: if click.user_agent.is_empty() {
+                click.sender_tag & AGENT_BITS
+            } else {
+                hash_or_zero(click.user_agent)
+            } as u32,
             country: hash_or_zero(click.country) as u32,
             reputation: ip.map_or(0, |ip| lists.reputation(ip)),
             is_data_centre: ip.is_some_and(|ip| lists.is_data_centre(ip)),
@@ -194,7 +198,7 @@ fn standing_of(click: &Sighting<'_>, lists: &Lists) -> (Option<IpAddr>, Standing
 }
 
 fn sender(click: &Sighting<'_>, ip: Option<IpAddr>, lists: &Lists) -> u64 {
-    if click.sender_tag == 0 { ip.map_or(0, |ip| sender_of(ip, lists)) } else { click.sender_tag }
+    if click.sender_tag == 0 { ip.map_or(0, |ip| sender_of(ip, lists)) } else { click.sender_tag & !AGENT_BITS }
 }
 
 /// The sender against which a click counts, or 0. It costs less than the whole row.

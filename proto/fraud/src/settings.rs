@@ -13,7 +13,7 @@ pub struct Thresholds {
     pub clicks_per_second: u32,
     /// Clicks of one subject on one campaign in any 60 seconds.
     pub campaign_clicks_per_minute: u32,
-    /// Clicks of one address or IPv6 /64 in any 60 seconds. The limits for clicks that are alike are multiples of it.
+    /// Clicks of one address or IPv6 /64 in any 60 seconds. The limits for clicks that are alike follow it.
     pub address_clicks_per_minute: u32,
     /// Countries of one user in any 60 seconds. It needs a second sign.
     pub countries_per_minute: u32,
@@ -37,7 +37,7 @@ impl Default for Thresholds {
             clicks_per_minute: 100,
             clicks_per_second: 10,
             campaign_clicks_per_minute: 20,
-            address_clicks_per_minute: 100,
+            address_clicks_per_minute: 300,
             countries_per_minute: 2,
             data_centre_clicks_per_minute: 7,
             reputation: 80,

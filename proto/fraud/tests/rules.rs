@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
+use clicktally_proto::event_time::EventTimeRules;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -222,23 +223,24 @@ fn a_full_table_drops_the_same_clicks_in_any_order_and_counts_them() {
 
 #[test]
 fn untimely_clicks_are_judged_by_their_event_times_in_any_order_of_arrival() {
-    const ARRIVAL_MS: u64 = START_MS + 600 * MINUTE_MS;
-    let judge = |count, gap_ms, shift_ms: u64| {
-        let mut scorer = scorer(judges(), 1_000).with_delay(5_000);
+    const ARRIVAL_MS: u64 = START_MS + 15 * MINUTE_MS;
+    let judge = |gap_ms, shift_ms: u64, later_ms: u64| {
+        let mut scorer = scorer(judges(), 1_000).with_event_time(EventTimeRules::default());
         let mut all = Judged::default();
-        for click in clicks(count, gap_ms, |click, _| click.campaign_id = 7).into_iter().rev() {
-            let ingest_time_ms = ARRIVAL_MS + (count - click.click_id) * 2_000;
+        for click in clicks(21, gap_ms, |click, _| click.campaign_id = 7).into_iter().rev() {
+            let ingest_time_ms = ARRIVAL_MS + later_ms + (21 - click.click_id) * 2_000;
             all.append(scorer.advance(ingest_time_ms - 5_000));
             scorer.see(&Sighting { ingest_time_ms, event_time_ms: click.event_time_ms + shift_ms, ..click });
         }
-        all.append(scorer.advance(ARRIVAL_MS + 3 * MINUTE_MS));
-        assert_eq!((all.untimely, scorer.clicks_held()), (count, 0));
-        reasons(&all)
+        all.append(scorer.advance(ARRIVAL_MS + later_ms + 3 * MINUTE_MS));
+        assert_eq!((all.clicks + all.untimely, scorer.clicks_held()), (21, 0));
+        (reasons(&all), all.untimely)
     };
-    for shift_ms in [0, 1_200 * MINUTE_MS] {
-        assert_eq!(judge(21, 2_000, shift_ms), [(Reason::Drain, 21)]);
-        assert_eq!(judge(21, MINUTE_MS, shift_ms), [], "a buffered log brings a person's hour at once");
+    for shift_ms in [0, 17 * MINUTE_MS] {
+        assert_eq!(judge(2_000, shift_ms, 0), (vec![(Reason::Drain, 21)], 0));
     }
+    assert_eq!(judge(30_000, 0, 0), (vec![], 0), "a buffered log brings a person's ten minutes at once");
+    assert_eq!(judge(2_000, 0, 60 * MINUTE_MS), (vec![], 21), "no budget has paid for these");
 }
 
 /// New cookies on five campaigns from one public address, unless `change` says otherwise.
@@ -261,14 +263,14 @@ fn a_flood_of_one_sender_is_found_whatever_it_changes() {
         new_agent,
         |click, n| click.campaign_id = n + 1,
         |click, n| (click.user_id, click.ip_address) = ("", format!("2001:db8:1:2::{:x}", n + 1).leak()),
-        |click, _| (click.user_id, click.ip_address, click.user_agent, click.sender_tag) = ("", "", "", 7),
+        |click, _| (click.user_id, click.ip_address, click.user_agent, click.sender_tag) = ("", "", "", 0x700),
     ];
     for change in changes {
-        assert_eq!((live(&visitors(100, 500, change)), nightly(&visitors(100, 500, change))), (vec![], vec![]));
-        let flood = visitors(101, 500, change);
-        assert_eq!([live(&flood), nightly(&flood)], [[(Reason::AddressVelocity, 101)]; 2]);
+        let flood = visitors(301, 150, change);
+        assert_eq!(live(&flood[1..]), []);
+        assert_eq!([live(&flood), nightly(&flood)], [[(Reason::AddressVelocity, 301)]; 2]);
     }
-    assert_eq!(live(&visitors(200, 1, |click, n| (click.click_id, click.campaign_id) = (n / 2, 1))), [], "copies");
+    assert_eq!(live(&visitors(600, 1, |click, n| (click.click_id, click.campaign_id) = (n / 2, 1))), [], "copies");
 }
 
 #[test]
@@ -281,8 +283,20 @@ fn a_slower_sender_or_a_network_is_found_only_if_its_clicks_are_alike() {
     assert!(uniform(visitors(101, 2_900, |_, _| ())) && !uniform(visitors(101, 2_900, new_agent)));
     assert!(uniform(visitors(501, MINUTE_MS, |_, _| ())) && !uniform(visitors(501, MINUTE_MS, new_agent)));
     assert!(!uniform(visitors(501, MINUTE_MS, |click, n| click.user_id = user(n % 400))), "colleagues return");
-    assert!(uniform(visitors(1_001, 3_000, new_agent)));
-    assert!(!uniform(visitors(1_001, 3_000, |click, n| (new_agent(click, n), click.campaign_id = n % 9 + 1).0)));
+    let beside_others = |campaigns: u64, of_others: u64| {
+        nightly(&visitors(2_000, 3_000, |click, n| {
+            new_agent(click, n);
+            (click.campaign_id, click.ip_address) =
+                if n < 1_001 { (n % campaigns + 1, "192.0.2.9") } else { (n % of_others + 1, "") };
+        }))
+    };
+    assert_eq!(beside_others(5, 100), [(Reason::UniformTraffic, 1_001)]);
+    assert_eq!([beside_others(9, 100), beside_others(5, 5)], [[]; 2]);
+    let refusing = |click: &mut Sighting<'static>, tag| {
+        (click.user_id, click.ip_address, click.user_agent, click.sender_tag) = ("", "", "", tag)
+    };
+    assert!(uniform(visitors(101, 2_900, |click, _| refusing(click, 0x701))));
+    assert!(!uniform(visitors(101, 2_900, |click, n| refusing(click, 0x701 + n % 3))));
     assert!(uniform(visitors(600, 100, |click, n| click.ip_address = address(n))));
     assert!(!uniform(visitors(600, 100, |click, n| (new_agent(click, n), click.ip_address = address(n)).0)));
 }
@@ -292,7 +306,7 @@ fn a_crowd_behind_a_listed_relay_may_click_one_local_campaign() {
     let address = numbered(|n| format!("11.{}.{}.1", n / 250, n % 250));
     for (has_user, gap_ms) in [(true, 100), (false, 1_000), (false, MINUTE_MS)] {
         let day = visitors(1_000, gap_ms, |click, n| match n {
-            ..120 if has_user => (click.ip_address, click.campaign_id) = ("198.51.100.7", 7_000),
+            ..400 if has_user => (click.ip_address, click.campaign_id) = ("198.51.100.7", 7_000),
             ..120 => (click.user_id, click.ip_address, click.campaign_id) = ("", "198.51.100.7", 7_000),
             _ => click.ip_address = address(n),
         });

@@ -58,7 +58,7 @@ fn of_sender<'a>(clicks: &[&'a Click], span_ms: u64) -> Vec<&'a Click> {
 pub(super) fn uniform_clicks(traffic: &Traffic) -> BTreeSet<u64> {
     let clicks = distinct(traffic);
     let windows = (0..clicks.len()).map(|at| of_sender(&clicks[..=at], 300_000));
-    let busy = windows.filter(|window| window.len() as u32 > traffic.judges.thresholds.address_clicks_per_minute);
+    let busy = windows.filter(|window| window.len() as u32 * 3 > traffic.judges.thresholds.address_clicks_per_minute);
     busy.filter(|window| window.iter().all(|click| click.agent == window[0].agent))
         .flatten()
         .map(|click| click.id)

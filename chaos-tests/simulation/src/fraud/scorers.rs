@@ -3,6 +3,7 @@
 use clicktally_fraud::judges::Judged;
 use clicktally_fraud::scorer::{SLICE_CLICKS_MAX, Scorer, WARM_UP_MS};
 use clicktally_fraud::sighting::SLICES;
+use clicktally_proto::event_time::EventTimeRules;
 
 use super::traffic::{BEGINS_MS, DELAY_MS_MAX, PARTITIONS, SPAN_MS, Traffic};
 use crate::random::Stream;
@@ -21,14 +22,15 @@ pub(super) fn run(
     report: &mut SeedReport,
     trace: &mut Trace,
 ) -> Judged {
-    let mut all = Judged::default();
+    let (mut all, rules) =
+        (Judged::default(), EventTimeRules { out_of_orderness_ms: DELAY_MS_MAX, ..EventTimeRules::default() });
     for number in 0..scorers {
         let slices: Vec<u16> = (0..SLICES).filter(|slice| slice % scorers == number).collect();
         let mut from_ms = BEGINS_MS;
         for kills_left in (0..=kills).rev() {
             let until_ms = if kills_left == 0 { ENDS_MS } else { from_ms + draws.below(SPAN_MS / 3) };
             let mut scorer =
-                Scorer::new(traffic.judges.clone(), &slices, from_ms, SLICE_CLICKS_MAX).with_delay(DELAY_MS_MAX);
+                Scorer::new(traffic.judges.clone(), &slices, from_ms, SLICE_CLICKS_MAX).with_event_time(rules);
             // Each partition is read up to this ingest time.
             let mut read_ms = [from_ms - WARM_UP_MS; PARTITIONS as usize];
             while let Some(least_ms) = read_ms.into_iter().min().filter(|&least_ms| least_ms < until_ms) {

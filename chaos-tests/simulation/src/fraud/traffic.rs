@@ -104,19 +104,19 @@ fn visit(event_ms: u64, draws: &mut Stream) -> Click {
     }
 }
 
-/// One machine or an office, with one agent or three. Some walk through their /64, and some are buffered.
+/// One machine with one agent, or an office. Some walk through their /64, and some are buffered.
 fn new_cookies(sender: u64, draws: &mut Stream, clicks: &mut Vec<Click>) {
     let mut event_ms = BEGINS_MS + draws.below(SPAN_MS / 4_000) * 1_000;
     let step_ms = draws.pick(&[100, 2_000, 4_000]).copied().unwrap_or(1);
-    let (agents, buffered_ms) = (if draws.permille(500) { 1 } else { 3 }, draws.between(10_000, 90_000));
-    for number in 0..draws.between(4, 28) as usize {
+    let (is_office, buffered_ms) = (draws.permille(500), draws.between(10_000, 90_000));
+    for number in 0..draws.between(2, 22) {
         event_ms += draws.below(4) * step_ms;
         let address = if sender.is_multiple_of(2) {
             format!("192.0.{sender}.1")
         } else {
             format!("2001:db8:{sender}:1::{}", number + 1)
         };
-        let agent = AGENTS[number % agents].to_owned();
+        let agent = format!("Mozilla/5.0 Firefox/{}.0", if is_office { number } else { 0 });
         let mut click = Click { address, sender: Some(sender), agent, ..visit(event_ms, draws) };
         if sender.is_multiple_of(3) {
             (click.ingest_ms, click.campaign) = (event_ms + buffered_ms, click.campaign + BUFFERED_CAMPAIGNS);

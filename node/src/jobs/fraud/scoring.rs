@@ -60,7 +60,7 @@ impl ScoringJobs {
             database: database.clone(),
             clock: Arc::clone(&jobs.clock),
             log_clock,
-            out_of_orderness_ms: config.event_time.out_of_orderness_ms,
+            event_time: config.group_settings().event_time,
             slice_clicks_max: config.fraud.slice_clicks_max,
             judges: Box::new(judges),
         }));

@@ -15,7 +15,7 @@ pub struct ScorerMetrics {
 }
 
 pub static METRICS: LazyLock<ScorerMetrics> = LazyLock::new(|| {
-    let help = "Clicks of this scorer's slices, by outcome: judged in time, judged although untimely, or dropped because a table was full";
+    let help = "Clicks of this scorer's slices, by outcome: judged, untimely, or dropped because a table was full";
     let clicks = Opts::new("clicktally_scorer_clicks_total", help);
     let clicks = registered(IntCounterVec::new(clicks, &["outcome"]).expect(FIXED));
     let verdicts = IntCounter::new("clicktally_scorer_verdicts_total", "Verdicts that this scorer has written");

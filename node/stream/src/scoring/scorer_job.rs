@@ -10,13 +10,13 @@ use clicktally_database::fraud::write_minute_rates;
 use clicktally_fraud::finding::Finding;
 use clicktally_fraud::judges::{Judged, Judges, RULES_JUDGE, model_judge};
 use clicktally_fraud::reason::Reason;
-use clicktally_fraud::scorer::{Scorer, WARM_UP_MS};
+use clicktally_fraud::scorer::{Scorer, WARM_UP_MS, delay_ms};
 use clicktally_fraud::sighting::SLICES;
 use clicktally_kafka::{KafkaLog, Pace};
 use clicktally_metrics::clamped;
 use clicktally_proto::click_log::{ClickLog, OutRecord, RAW_CLICKS, VERDICTS};
 use clicktally_proto::clock::Clock;
-use clicktally_proto::event_time::{Minute, UnixMillis, WINDOW_MS};
+use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis, WINDOW_MS};
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::{Partitioner, SALTS, ShardId};
 use clicktally_proto::text::time::format_time;
@@ -53,7 +53,7 @@ pub struct Scoring {
     pub database: Database,
     pub clock: Arc<dyn Clock>,
     pub log_clock: Arc<LogClock>,
-    pub out_of_orderness_ms: u64,
+    pub event_time: EventTimeRules,
     /// How many clicks of a minute each slice judges.
     pub slice_clicks_max: usize,
     pub judges: JudgesInForce,
@@ -143,8 +143,8 @@ impl Scoring {
         let held_bytes_max = usize::from(self.shards()) * HELD_BYTES_PER_PARTITION;
         let readers = self.log.topic_readers_holding(RAW_CLICKS, held_bytes_max, Pace::Bulk)?;
         let log = OrderedLog::open(readers, self.shards(), arrival_ms).await?;
-        let delay_ms = self.out_of_orderness_ms.min(WINDOW_MS);
-        let scorer = Scorer::new(judges, &slices, from_ms, self.slice_clicks_max).with_delay(delay_ms);
+        let delay_ms = delay_ms(self.event_time);
+        let scorer = Scorer::new(judges, &slices, from_ms, self.slice_clicks_max).with_event_time(self.event_time);
         Ok(Sweep { slices, log, scorer, partitioner: self.partitioner, delay_ms })
     }
 
@@ -154,7 +154,7 @@ impl Scoring {
             METRICS.verdicts.inc_by(findings.len() as u64);
         }
         write_minute_rates(&self.database, &judged.tallies).await?;
-        METRICS.judged.inc_by(judged.clicks - judged.untimely);
+        METRICS.judged.inc_by(judged.clicks);
         METRICS.untimely.inc_by(judged.untimely);
         METRICS.dropped.inc_by(judged.dropped);
         if judged.dropped > 0 {

@@ -31,7 +31,7 @@ use super::verdict_reader::READ_PAUSE;
 
 const PART: Part =
     Part::Job { name: "recent marks", consequence: "this node's feed for DSPs shows marked clicks as valid" };
-/// Each takes about 60 bytes. Further ones stay valid in the feed.
+/// Each takes about 60 bytes. Beyond that the oldest are forgotten, and stay counted as they are.
 const CLICKS_MAX: usize = 1_000_000;
 
 /// The verdict in force on each click, by minute and id: its rank, and whether it makes the click invalid.
@@ -44,10 +44,13 @@ impl InForce {
         let (key, rank) = ((minute, verdict.click_id), Verdict::rank(verdict.tier(), verdict.decided_at_ms));
         // Scorers may call every click valid. To remember those would leave no room for the invalid ones.
         let is_routine = !is_invalid && verdict.tier() == VerdictTier::Scoring;
-        if self.0.get(&key).map_or(is_routine || self.0.len() >= CLICKS_MAX, |(known, _)| *known > rank) {
+        if self.0.get(&key).map_or(is_routine, |(known, _)| *known > rank) {
             return;
         }
         let was_invalid = self.0.insert(key, (rank, is_invalid)).is_some_and(|(_, was_invalid)| was_invalid);
+        if self.0.len() > CLICKS_MAX {
+            self.0.pop_first();
+        }
         if was_invalid != is_invalid {
             let counts = Arc::make_mut(marked.entry(minute).or_default());
             for ad in [None, Some(click.ad_id)] {

@@ -2,7 +2,7 @@
 //!
 //! A click without consent loses its address. If that address clicks often, capture ends the click's `attributes` with
 //! `"sender:TAG":null`, which no client can write. The tag is a hash under a key that one process holds in memory for an
-//! hour, so nobody can get from it to the address.
+//! hour, so nobody can get from it to the address. Its last byte tells the agents of that sender apart.
 
 use std::hash::Hasher;
 use std::net::IpAddr;
@@ -18,6 +18,8 @@ use crate::lists::Lists;
 const TAG_START: &str = "\"sender:";
 const TAG_DIGITS: usize = 16;
 const TAG_END: &str = "\":null}";
+/// The bits of a tag that stand for the agent. They are 0 without one.
+pub const AGENT_BITS: u64 = 0xff;
 const KEY_LIFE_MS: u64 = 60 * WINDOW_MS;
 /// A sender gets no tag for so many clicks. Its count is halved each minute.
 const UNTAGGED_CLICKS_MAX: u8 = 5;
@@ -73,28 +75,29 @@ impl SenderTags {
         new_key: fn() -> (u64, u64),
         minimise: impl Fn(&mut Click),
     ) {
-        let (mut lost, mut user_id, mut address) = (Vec::new(), String::new(), String::new());
+        let (mut lost, [mut user_id, mut address, mut agent]) = (Vec::new(), [const { String::new() }; 3]);
         for click in clicks {
             user_id.clone_from(&click.user_id);
             address.clone_from(&click.ip_address);
+            agent.clone_from(&click.user_agent);
             minimise(click);
             if click.ip_address != address
                 && let Ok(ip) = address.parse::<IpAddr>()
                 && let sender @ 1.. = sender_of(ip, lists)
                 && !lists.is_allowed(&user_id, ip)
             {
-                lost.push((sender, click));
+                lost.push((sender, (!agent.is_empty()).then(|| SipHasher13::new().hash(agent.as_bytes())), click));
             }
         }
-        let Some(now_ms) = lost.first().map(|(_, click)| click.ingest_time_ms) else { return };
+        let Some(now_ms) = lost.first().map(|(.., click)| click.ingest_time_ms) else { return };
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         counts.take_if(|counts| now_ms.saturating_sub(counts.key_since_ms) >= KEY_LIFE_MS);
         let new = || Counts { key: new_key(), key_since_ms: now_ms, halved_ms: now_ms, clicks: vec![0; COUNTERS] };
         let counts = counts.get_or_insert_with(new);
         counts.fade(now_ms);
         // A flood in one request is tagged from its first click on.
-        lost.iter_mut().for_each(|(sender, _)| *sender = counts.count(*sender));
-        for (tag, click) in lost.into_iter().filter(|(tag, _)| counts.clicks[counter(*tag)] > UNTAGGED_CLICKS_MAX) {
+        lost.iter_mut().for_each(|(sender, agent, _)| *sender = counts.count(*sender, *agent));
+        for (tag, _, click) in lost.into_iter().filter(|(tag, ..)| counts.clicks[counter(*tag)] > UNTAGGED_CLICKS_MAX) {
             let open = click.attributes.strip_suffix('}').map_or("{".to_owned(), |fields| format!("{fields},"));
             click.attributes = format!("{open}{TAG_START}{tag:016x}{TAG_END}");
         }
@@ -102,7 +105,7 @@ impl SenderTags {
 }
 
 fn counter(tag: u64) -> usize {
-    tag as usize % COUNTERS
+    (tag >> (u64::BITS - COUNTERS.ilog2())) as usize
 }
 
 impl Counts {
@@ -115,10 +118,12 @@ impl Counts {
     }
 
     /// Returns the sender's tag.
-    fn count(&mut self, sender: u64) -> u64 {
+    fn count(&mut self, sender: u64, agent: Option<u64>) -> u64 {
         let mut hasher = SipHasher13::new_with_keys(self.key.0, self.key.1);
         hasher.write_u64(sender);
-        let tag = hasher.finish();
+        let of_sender = hasher.finish() & !AGENT_BITS;
+        hasher.write_u64(agent.unwrap_or(0));
+        let tag = of_sender | agent.map_or(0, |_| hasher.finish() % AGENT_BITS + 1);
         self.clicks[counter(tag)] = self.clicks[counter(tag)].saturating_add(1);
         tag
     }

@@ -8,7 +8,7 @@
 
 use super::networks::counters_of;
 use super::share::Share;
-use super::{Bench, CLICK_BYTES, packed};
+use super::{Bench, CLICK_BYTES, packed, senders};
 use crate::judges::{Judged, Judges};
 use crate::lists::Lists;
 use crate::rules::exceeds;
@@ -70,7 +70,7 @@ impl KeyReview {
         let limits = &self.bench.judges.thresholds;
         !self.is_of_networks
             || exceeds(clicks, limits.fresh_users_per_day)
-            || exceeds(clicks, limits.address_clicks_per_minute)
+            || senders::may_find(clicks, limits.address_clicks_per_minute)
     }
 
     pub fn see(&mut self, mut packed: &[u8]) {

@@ -146,7 +146,7 @@ impl Bench {
 
     /// `day` has the distinct judged clicks of one network.
     fn judge_network(&self, day: &mut [Seen], findings: &mut Vec<Finding>) {
-        senders::judge(day, self.judges.thresholds.address_clicks_per_minute, findings);
+        senders::judge(day, self.judges.thresholds.address_clicks_per_minute, &self.networks, findings);
         self.networks.judge(day, self.judges.thresholds.fresh_users_per_day, findings);
     }
 

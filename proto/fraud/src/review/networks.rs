@@ -21,6 +21,7 @@ const LIFT_MIN: u128 = 4;
 /// A campaign or a publisher. 0: the click has none.
 type Target = fn(&Seen) -> u64;
 const TARGETS: [Target; 2] = [|click| click.campaign_id, |click| click.origin.publisher.hash];
+pub(super) const CAMPAIGN: usize = 0;
 
 /// How many numbers the popularity of a day has.
 pub const COUNTERS: usize = TARGETS.len() << COUNTER_BITS;
@@ -57,6 +58,14 @@ impl Networks {
         self.clicks = self.popularity.iter().map(|of_kinds| of_kinds[0]).sum();
     }
 
+    /// Whether the targets, which have `on_targets` of some `clicks`, are far less popular in the rest of the day.
+    pub(super) fn is_local(&self, kind: usize, targets: &[u64], on_targets: usize, clicks: usize) -> bool {
+        let everywhere: u64 = targets.iter().map(|target| self.popularity[counter(*target)][kind]).sum();
+        let elsewhere = u128::from(everywhere.saturating_sub(on_targets as u64));
+        let clicks_elsewhere = u128::from(self.clicks.saturating_sub(clicks as u64));
+        on_targets as u128 * clicks_elsewhere > LIFT_MIN * elsewhere * clicks as u128
+    }
+
     /// Judges the day of one network.
     pub(super) fn judge(&self, day: &mut [Seen], fresh_max: u32, findings: &mut Vec<Finding>) {
         if !exceeds(day.len(), fresh_max) {
@@ -68,13 +77,11 @@ impl Networks {
             let on_target = day.iter().filter(|click| target_of(click) == target).count();
             let subjects = day.chunk_by(|a, b| a.subject == b.subject);
             let fresh = subjects.filter(|clicks| matches!(clicks, [click] if target_of(click) == target)).count();
-            let clicks_elsewhere = u128::from(self.clicks.saturating_sub(day.len() as u64));
-            let elsewhere = u128::from(self.popularity[counter(target)][kind].saturating_sub(on_target as u64));
             if target != 0
                 && exceeds(fresh, fresh_max)
                 && fresh * 20 >= on_target * 19
                 && on_target * 5 >= day.len() * 4
-                && on_target as u128 * clicks_elsewhere > LIFT_MIN * elsewhere * day.len() as u128
+                && self.is_local(kind, &[target], on_target, day.len())
             {
                 let end_ms = day.iter().map(Seen::minute_ms).max().unwrap_or(0).saturating_add(WINDOW_MS);
                 let on_target = day.iter_mut().filter(|click| target_of(click) == target);

@@ -5,7 +5,7 @@
 use clicktally_proto::event_time::WINDOW_MS;
 use clicktally_proto::fault::is_broken;
 
-use super::networks::majority;
+use super::networks::{CAMPAIGN, Networks, majority};
 use crate::finding::Finding;
 use crate::floods::dense_runs;
 use crate::reason::Reason;
@@ -15,48 +15,52 @@ use crate::seen::Seen;
 /// A script goes round so many campaigns.
 const FEW_CAMPAIGNS: usize = 5;
 
-/// More than `factor` times the limit of a minute within `minutes`, if the clicks have the sign.
+/// More than so many thirds of the limit of a minute within `minutes`, if the clicks have the sign.
 struct Pace {
     minutes: u64,
-    factor: u32,
+    thirds: u32,
     reason: Reason,
-    has_sign: fn(&[Seen]) -> bool,
+    has_sign: fn(&[Seen], &Networks) -> bool,
+}
+
+const fn uniform(minutes: u64, thirds: u32, has_sign: fn(&[Seen], &Networks) -> bool) -> Pace {
+    Pace { minutes, thirds, reason: Reason::UniformTraffic, has_sign }
 }
 
 const OF_SENDER: [Pace; 4] = [
-    Pace { minutes: 1, factor: 1, reason: Reason::AddressVelocity, has_sign: |_| true },
-    Pace { minutes: 5, factor: 1, reason: Reason::UniformTraffic, has_sign: has_one_agent },
-    Pace { minutes: 60, factor: 10, reason: Reason::UniformTraffic, has_sign: has_few_campaigns },
-    Pace {
-        minutes: 1_440,
-        factor: 5,
-        reason: Reason::UniformTraffic,
-        has_sign: |run| has_one_agent(run) && none_returns(run),
-    },
+    Pace { minutes: 1, thirds: 3, reason: Reason::AddressVelocity, has_sign: |_, _| true },
+    uniform(5, 1, |run, _| has_one_agent(run)),
+    uniform(60, 10, has_few_campaigns),
+    uniform(1_440, 5, |run, _| has_one_agent(run) && none_returns(run)),
 ];
-const OF_NETWORK: Pace = Pace { minutes: 1, factor: 1, reason: Reason::UniformTraffic, has_sign: has_one_agent };
+const OF_NETWORK: Pace = uniform(1, 3, |run, _| has_one_agent(run));
+
+/// False if a network with so few clicks needs no look.
+pub(super) fn may_find(clicks: usize, clicks_max: u32) -> bool {
+    exceeds(clicks * 3, clicks_max)
+}
 
 /// `day` has the judged clicks of one network, and is left in another order.
-pub(super) fn judge(day: &mut [Seen], clicks_max: u32, findings: &mut Vec<Finding>) {
-    if !exceeds(day.len(), clicks_max) {
+pub(super) fn judge(day: &mut [Seen], clicks_max: u32, networks: &Networks, findings: &mut Vec<Finding>) {
+    if !may_find(day.len(), clicks_max) {
         return;
     }
     day.sort_unstable_by_key(|click| (click.sender, click.order()));
     let nobodys = day.partition_point(|click| click.sender == 0);
     let day = &mut day[nobodys..];
     for clicks in day.chunk_by_mut(|a, b| a.sender == b.sender) {
-        OF_SENDER.iter().for_each(|pace| pace.judge(clicks, clicks_max, findings));
+        OF_SENDER.iter().for_each(|pace| pace.judge(clicks, clicks_max, networks, findings));
     }
     day.sort_unstable_by_key(Seen::order);
-    OF_NETWORK.judge(day, clicks_max, findings);
+    OF_NETWORK.judge(day, clicks_max, networks, findings);
 }
 
 impl Pace {
-    fn judge(&self, clicks: &mut [Seen], clicks_max: u32, findings: &mut Vec<Finding>) {
-        let (span_ms, clicks_max) = (self.minutes * WINDOW_MS, clicks_max.saturating_mul(self.factor));
+    fn judge(&self, clicks: &mut [Seen], clicks_max: u32, networks: &Networks, findings: &mut Vec<Finding>) {
+        let (span_ms, clicks_max) = (self.minutes * WINDOW_MS, (clicks_max.saturating_mul(self.thirds) / 3).max(1));
         for run in dense_runs(clicks, |click| click.event_time_ms, span_ms, clicks_max) {
             let (now_ms, run) = (clicks[run.end - 1].event_time_ms, &mut clicks[run]);
-            if (self.has_sign)(run) || is_broken("busy-office-marked") {
+            if (self.has_sign)(run, networks) || is_broken("busy-office-marked") {
                 run.iter_mut().for_each(|click| click.mark(self.reason, now_ms, findings));
             }
         }
@@ -70,21 +74,25 @@ fn has_one_agent(run: &[Seen]) -> bool {
     agent != 0 && agents().filter(|other| *other == agent).count() * 10 >= run.len() * 9
 }
 
-/// Four fifths go to them.
-fn has_few_campaigns(run: &[Seen]) -> bool {
+/// Four fifths go to them, and they are far less popular elsewhere.
+fn has_few_campaigns(run: &[Seen], networks: &Networks) -> bool {
     let mut counts = counts(run.iter().map(|click| click.campaign_id));
-    counts.sort_unstable();
-    counts.iter().rev().take(FEW_CAMPAIGNS).sum::<usize>() * 5 >= run.len() * 4
+    counts.sort_unstable_by(|a, b| b.cmp(a));
+    counts.truncate(FEW_CAMPAIGNS);
+    let on_them: usize = counts.iter().map(|(clicks, _)| clicks).sum();
+    on_them * 5 >= run.len() * 4
+        && networks.is_local(CAMPAIGN, &Vec::from_iter(counts.iter().map(|(_, id)| *id)), on_them, run.len())
 }
 
 /// At most a twentieth is of users who click more than once.
 fn none_returns(run: &[Seen]) -> bool {
     let counts = counts(run.iter().filter(|click| click.has_user).map(|click| click.subject));
-    counts.into_iter().filter(|clicks| *clicks > 1).sum::<usize>() * 20 <= run.len()
+    counts.into_iter().map(|(clicks, _)| clicks).filter(|clicks| *clicks > 1).sum::<usize>() * 20 <= run.len()
 }
 
-fn counts(values: impl Iterator<Item = u64>) -> Vec<usize> {
+/// How often each value occurs, and the value.
+fn counts(values: impl Iterator<Item = u64>) -> Vec<(usize, u64)> {
     let mut values = Vec::from_iter(values);
     values.sort_unstable();
-    values.chunk_by(u64::eq).map(<[u64]>::len).collect()
+    values.chunk_by(u64::eq).map(|same| (same.len(), same[0])).collect()
 }

@@ -127,12 +127,12 @@ impl Actors {
                         actor.next.ip_address = format!("2001:db8:4:1::{:x}", actor.draw(1..0xffff));
                     },
                 };
-                self.series(120..250, 100..600, change);
+                self.series(320..400, 20..250, change);
             }
             Kind::NoConsent => {
                 let GeneratedClick { user_id, ip_address, user_agent, .. } = &mut self.next;
                 [user_id, ip_address, user_agent].into_iter().for_each(String::clear);
-                self.next.sender_tag = self.draw(1..u64::MAX);
+                self.next.sender_tag = self.draw(1..u64::MAX) | 1;
                 self.series(120..250, 100..600, Self::new_ad);
             }
             Kind::SteadyScript => self.series(120..250, 1_000..4_000, Self::new_visitor),

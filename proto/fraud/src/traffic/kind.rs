@@ -62,7 +62,7 @@ impl Kind {
         (Kind::Carrier, "carrier", 3_000),
         (Kind::SharedId, "shared_id", 1_500),
         (Kind::Robot, "robot", 500),
-        (Kind::Flood, "flood", 1_000),
+        (Kind::Flood, "flood", 800),
         (Kind::Burst, "burst", 500),
         (Kind::DataCentre, "data_centre", 1_200),
         (Kind::ProxyHopping, "proxy_hopping", 800),

@@ -16,7 +16,6 @@ use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::event_time::Minute;
 use clicktally_runtime::cpu_time;
 use serde_json::{Value, json};
-use sqlx::AssertSqlSafe;
 
 use super::installation::{AllWritten, Installation};
 use super::traffic::user_of;
@@ -49,14 +48,11 @@ struct Sizes {
 
 /// Without the room of deleted rows, which PostgreSQL uses again.
 async fn sizes(year: &Installation) -> anyhow::Result<Sizes> {
-    sqlx::raw_sql("VACUUM FULL ANALYZE").execute(&year.pool).await?;
+    year.sql.vacuum(true).await?;
     let (dumped, mut tables) = (year.dump().await?, BTreeMap::new());
     for name in dumped.iter().map(|(table, _)| format!("{}.{}", table.schema, table.name)) {
-        let size = format!(
-            "SELECT count(*), (SELECT coalesce(sum(pg_total_relation_size(relid)), pg_total_relation_size('{name}'))::bigint
-                FROM pg_partition_tree('{name}')) FROM {name}"
-        );
-        tables.insert(name, sqlx::query_as(AssertSqlSafe(size)).fetch_one(&year.pool).await?);
+        let size = year.sql.size_of(&name).await?;
+        tables.insert(name, size);
     }
     Ok(Sizes { tables, backup_bytes: dumped.iter().map(|(_, rows)| rows.len()).sum() })
 }
@@ -72,9 +68,7 @@ async fn erase_ten(year: &Installation, clicks: u64) -> anyhow::Result<f64> {
     let matched = tally(&year.database, &year.store, &options, &subjects).await?.matched(&hashes).records;
     let erased = erase(&year.database, &year.store, &options, &subjects).await?.clicks;
     ensure!(erased == matched && matched > 0, "{erased} of {matched} clicks were erased");
-    let stored = sqlx::query_scalar::<_, i64>("SELECT sum(bytes)::bigint FROM billing.stored_file")
-        .fetch_one(&year.pool)
-        .await?;
+    let stored = year.sql.archived_bytes().await?;
     Ok(options.progress.stages().iter().map(|stage| stage.bytes_read).sum::<u64>() as f64 / stored as f64)
 }
 
@@ -105,7 +99,7 @@ async fn report_times(year: &mut Installation) -> anyhow::Result<Value> {
     let cold = [timed(year, &month, 24 * 60).await?, timed(year, &month[..1], 1).await?];
     year.retention.in_postgres = 40;
     year.keep_reports().await?;
-    sqlx::raw_sql("VACUUM ANALYZE").execute(&year.pool).await?;
+    year.sql.vacuum(false).await?;
     let warm = [timed(year, &month, 24 * 60).await?, timed(year, &month[..1], 1).await?];
     ensure!(cold.iter().zip(&warm).all(|(cold, warm)| cold.1.rows == warm.1.rows), "a cold day answers otherwise");
     let of = |place: usize| {
@@ -132,7 +126,7 @@ pub async fn measure(options: &YearOptions) -> anyhow::Result<Value> {
         nights.push((cpu()? - before).as_secs_f64());
         // Autovacuum goes by the real time.
         if number.is_multiple_of(5) {
-            sqlx::raw_sql("VACUUM ANALYZE").execute(&year.pool).await?;
+            year.sql.vacuum(false).await?;
             year.expire_archive(ARCHIVE_DAYS).await?;
         }
         if let [.., earlier, _, _, today] = year.days[..]
@@ -154,11 +148,7 @@ pub async fn measure(options: &YearOptions) -> anyhow::Result<Value> {
     let grown = Vec::from_iter(grown.filter(|(_, rows, _)| *rows > 0));
     let mean = |until: usize| nights[until - NIGHTS_COMPARED..until].iter().sum::<f64>() / NIGHTS_COMPARED as f64;
     let (fortieth, newest) = (mean(SETTLED_DAYS as usize), mean(nights.len()));
-    let cold = sqlx::query_as::<_, (String, f64, f64)>(
-        "SELECT kind, sum(rows)::float8, sum(bytes)::float8 FROM reports.day_file
-         WHERE replaced_at IS NULL AND day IN (SELECT day FROM reports.day_file WHERE kind = 'ad_minute' AND replaced_at IS NULL) GROUP BY 1",
-    );
-    let cold = cold.fetch_all(&year.pool).await?;
+    let cold = year.sql.report_files().await?;
     let (_, minutes, minute_bytes) = cold.iter().find(|(kind, ..)| kind == "ad_minute").context("no minute is cold")?;
     let clicks = ((options.days - SETTLED_DAYS) * options.clicks) as f64;
     let figures = json!({

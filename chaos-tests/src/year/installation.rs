@@ -1,5 +1,6 @@
 //! One installation that lives through its days.
 
+use clicktally_chaos::database::Database as PlainSql;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -32,7 +33,6 @@ use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner, ShardId};
-use sqlx::PgPool;
 
 use super::traffic::{CAMPAIGNS, DAY_MS, PRICE_MICROS, clicks_of, is_late, windows_of};
 
@@ -62,7 +62,7 @@ pub struct Installation {
     pub database: Database,
     pub store: ArchiveStore,
     /// For what no user would ask.
-    pub pool: PgPool,
+    pub sql: PlainSql,
     pub retention: RetentionDays,
     /// The days that have begun.
     pub days: Vec<Day>,
@@ -76,14 +76,9 @@ pub struct Installation {
 impl Installation {
     /// With the lifetimes of `config init`. The first campaign has a budget that ends in the second week.
     pub async fn found(url: &str, archive: &Path, clicks_per_day: u64) -> anyhow::Result<Installation> {
-        let (database, pool) = (Database::connect_and_migrate(url).await?, PgPool::connect(url).await?);
+        let (database, sql) = (Database::connect_and_migrate(url).await?, PlainSql::new(url)?);
         let store = ArchiveStore::open_own(archive.to_str().context("the folder has no name")?, &database).await?;
-        let terms = "INSERT INTO catalog.campaign_terms (campaign_id, revision, advertiser_id, name, currency,
-                cost_per_click_micros, budget_micros, tolerance_micros, effective_from)
-            SELECT id, id, 1 + id % $2, 'campaign ' || id, 'EUR', $3, CASE id WHEN 1 THEN $4 * $3 * 0.8 ELSE 1e15 END, 0, 'epoch'
-            FROM generate_series(1, $1) id";
-        let terms = sqlx::query(terms).bind(CAMPAIGNS.cast_signed()).bind(ADVERTISERS.cast_signed()).bind(PRICE_MICROS);
-        terms.bind(clicks_per_day.cast_signed()).execute(&pool).await?;
+        sql.found_campaigns(CAMPAIGNS, ADVERTISERS, PRICE_MICROS, clicks_per_day * 4 / 5).await?;
         let address: Address =
             serde_json::from_str(r#"{"street": "Weg 1", "city": "Berlin", "postal_code": "10115", "country": "DE"}"#)?;
         for id in 1..=ADVERTISERS {
@@ -96,7 +91,7 @@ impl Installation {
         Ok(Installation {
             database: ReportFiles::attach(&database, &store),
             store,
-            pool,
+            sql,
             retention: RetentionDays { minutes: 90, sums: 1_098, in_postgres: 7 },
             days: Vec::new(),
             valid_clicks: BTreeMap::new(),
@@ -131,9 +126,7 @@ impl Installation {
         writer.unlock_all().await?;
         let mut roll_ups = self.database.lock(AdvisoryLock::RollUps).await?;
         // 24 hours and the day. The lists of top ads are left out.
-        let is_summed = "SELECT before > $1::bigint * interval '1 millisecond' + timestamptz 'epoch' FROM reports.rolled_up WHERE level = 'day'";
-        while !sqlx::query_scalar::<_, bool>(is_summed).bind(day.start_ms().cast_signed()).fetch_one(&self.pool).await?
-        {
+        while !self.sql.has_summed_day(day.start_ms()).await? {
             reports::roll_up_next(&mut roll_ups, None, 1).await?;
         }
         Ok(roll_ups.unlock_all().await?)
@@ -216,10 +209,7 @@ impl Installation {
         while make_move(&self.database, None, self.retention).await? {}
         let mut session = self.database.lock(AdvisoryLock::RollUps).await?;
         reports::expire(&mut session, None, self.retention).await?;
-        // These two ages go by PostgreSQL's clock.
-        let a_day_passes = "UPDATE reports.kept SET changed_at = changed_at - interval '1 day';
-            UPDATE reports.day_file SET replaced_at = replaced_at - interval '1 day' WHERE replaced_at IS NOT NULL";
-        sqlx::raw_sql(a_day_passes).execute(&self.pool).await?;
+        self.sql.let_a_day_pass().await?;
         while reports::delete_expired(&mut session).await? || delete_details(&mut session, DETAILS_KEPT_DAYS).await? {}
         session.unlock_all().await?;
         while make_move(&self.database, None, self.retention).await? {}

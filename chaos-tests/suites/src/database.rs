@@ -375,3 +375,67 @@ impl Database {
 fn number(row: &sqlx::postgres::PgRow, column: usize) -> anyhow::Result<u64> {
     Ok(u64::try_from(row.try_get::<i64, _>(column)?)?)
 }
+
+/// What a year with a told clock needs.
+impl Database {
+    /// For a test's own questions.
+    pub fn pool(&self) -> &PgPool {
+        &self.pool
+    }
+
+    /// Terms without a cluster. Only the first campaign has a budget that can end.
+    pub async fn found_campaigns(
+        &self,
+        campaigns: u64,
+        advertisers: u64,
+        price_micros: i64,
+        first_budget_clicks: u64,
+    ) -> anyhow::Result<()> {
+        let terms = "INSERT INTO catalog.campaign_terms (campaign_id, revision, advertiser_id, name, currency,
+                cost_per_click_micros, budget_micros, tolerance_micros, effective_from)
+            SELECT id, id, 1 + id % $2, 'campaign ' || id, 'EUR', $3, CASE id WHEN 1 THEN $4 * $3 ELSE 1e15 END, 0, 'epoch'
+            FROM generate_series(1, $1) id";
+        let terms = sqlx::query(terms).bind(campaigns.cast_signed()).bind(advertisers.cast_signed()).bind(price_micros);
+        terms.bind(first_budget_clicks.cast_signed()).execute(&self.pool).await?;
+        Ok(())
+    }
+
+    pub async fn has_summed_day(&self, start_ms: u64) -> anyhow::Result<bool> {
+        let is_summed = "SELECT before > to_timestamp($1::bigint / 1000) FROM reports.rolled_up WHERE level = 'day'";
+        Ok(sqlx::query_scalar(is_summed).bind(start_ms.cast_signed()).fetch_one(&self.pool).await?)
+    }
+
+    /// These two ages go by PostgreSQL's clock.
+    pub async fn let_a_day_pass(&self) -> anyhow::Result<()> {
+        let older = "WITH kept AS (UPDATE reports.kept SET changed_at = changed_at - interval '1 day')
+            UPDATE reports.day_file SET replaced_at = replaced_at - interval '1 day' WHERE replaced_at IS NOT NULL";
+        sqlx::query(older).execute(&self.pool).await?;
+        Ok(())
+    }
+
+    /// `is_full`: it also gives back the room of deleted rows.
+    pub async fn vacuum(&self, is_full: bool) -> anyhow::Result<()> {
+        sqlx::query(if is_full { "VACUUM FULL ANALYZE" } else { "VACUUM ANALYZE" }).execute(&self.pool).await?;
+        Ok(())
+    }
+
+    /// Its rows, and its bytes with partitions and indexes.
+    pub async fn size_of(&self, table: &str) -> anyhow::Result<(i64, i64)> {
+        let size = format!(
+            "SELECT count(*), (SELECT coalesce(sum(pg_total_relation_size(relid)), pg_total_relation_size('{table}'))::bigint
+                FROM pg_partition_tree('{table}')) FROM {table}"
+        );
+        Ok(sqlx::query_as(sqlx::AssertSqlSafe(size)).fetch_one(&self.pool).await?)
+    }
+
+    pub async fn archived_bytes(&self) -> anyhow::Result<i64> {
+        Ok(sqlx::query_scalar("SELECT sum(bytes)::bigint FROM billing.stored_file").fetch_one(&self.pool).await?)
+    }
+
+    /// The rows and bytes of each kind of report file, on the days that still have their minutes.
+    pub async fn report_files(&self) -> anyhow::Result<Vec<(String, f64, f64)>> {
+        let sizes = "SELECT kind, sum(rows)::float8, sum(bytes)::float8 FROM reports.day_file WHERE replaced_at IS NULL
+            AND day IN (SELECT day FROM reports.day_file WHERE kind = 'ad_minute' AND replaced_at IS NULL) GROUP BY 1";
+        Ok(sqlx::query_as(sizes).fetch_all(&self.pool).await?)
+    }
+}

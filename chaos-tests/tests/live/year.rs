@@ -111,7 +111,7 @@ fn assert_same(one: &[String], other: &[String]) {
 }
 
 async fn number(year: &Installation, sql: &'static str) -> i64 {
-    sqlx::query_scalar(sql).fetch_one(&year.pool).await.unwrap()
+    sqlx::query_scalar(sql).fetch_one(year.sql.pool()).await.unwrap()
 }
 
 async fn keep_in_postgres(year: &mut Installation, days: u16) {
@@ -147,7 +147,7 @@ const ROWS_BY_AD: &str = "SELECT sum(hashtext(row))::bigint FROM (
 const DAYS_BY_AD: &str = "SELECT count(DISTINCT begins) FROM reports.ad_day";
 
 async fn a_backup_is_small_and_whole(year: &Installation, url: &str, expected: &[String]) {
-    sqlx::raw_sql("CREATE DATABASE restored").execute(&year.pool).await.unwrap();
+    sqlx::raw_sql("CREATE DATABASE restored").execute(year.sql.pool()).await.unwrap();
     let restored = Database::connect(&format!("{}/restored", url.rsplit_once('/').unwrap().0)).await.unwrap();
     let mut load = Load::begin(&restored, newest_migration()).await.unwrap();
     for (table, rows) in year.dump().await.unwrap() {
@@ -164,7 +164,7 @@ async fn a_backup_is_small_and_whole(year: &Installation, url: &str, expected: &
 async fn a_lost_file_is_named_and_its_day_counted_again(year: &Installation) {
     let file =
         sqlx::query_scalar("SELECT min(file) FROM reports.day_file WHERE kind = 'ad_day' AND replaced_at IS NULL");
-    let file: String = file.fetch_one(&year.pool).await.unwrap();
+    let file: String = file.fetch_one(year.sql.pool()).await.unwrap();
     year.store.remove(&file).await.unwrap();
     let question = ReportQuestion {
         subject: ReportSubject::Ad(first_ad_of(1)),
@@ -220,7 +220,7 @@ async fn a_month_answers_the_same_with_cold_days() {
     assert_eq!(number(&year, DAYS_BY_AD).await, 7);
     assert_recounted(&year).await;
     sqlx::raw_sql("INSERT INTO billing.attribution_day SELECT day, 1, '', '', now() FROM reports.billed_day")
-        .execute(&year.pool)
+        .execute(year.sql.pool())
         .await
         .unwrap();
     Box::pin(an_erasure_reads_only_the_files_of_its_people(&year)).await;
@@ -235,7 +235,7 @@ async fn a_month_answers_the_same_with_cold_days() {
     let changed = sqlx::query_as(
         "SELECT ad_id, extract(epoch FROM minute)::bigint FROM reports.restatement ORDER BY minute LIMIT 1",
     );
-    let (ad, at_s): (i64, i64) = changed.fetch_one(&year.pool).await.unwrap();
+    let (ad, at_s): (i64, i64) = changed.fetch_one(year.sql.pool()).await.unwrap();
     let window = (ad.unsigned_abs(), Minute::of(at_s.unsigned_abs() * 1_000));
     let revisions = restatements_of_window(&year.database, RowFilter::default(), window, 10).await.unwrap();
     keep_in_postgres(&mut year, 1).await;

@@ -68,7 +68,11 @@ const TEXT_ONLY_IN: [(&str, &[&str], &str); 9] = [
     ("ClientConfig::new", &["proto/kafka/src/connection"], "Kafka clients are made in one room"),
     ("sqlx::query", &["billing/database/src", "chaos-tests/suites/src/database.rs"], "one crate owns the SQL schema"),
     ("sqlx::raw_sql", &["billing/database/src"], "one crate owns the SQL schema"),
-    ("ProjectionMask", &["billing/archive-file/src"], "one crate names the archive's columns"),
+    (
+        "ProjectionMask",
+        &["billing/archive-file/src", "billing/archive/src/report_files/parquet_rows.rs"],
+        "one crate names the archive's columns; the second takes those of reports by position",
+    ),
     (
         "column_by_name",
         &["billing/archive-file/src", "billing/src/batch/cell_columns.rs"],

@@ -27,7 +27,7 @@ async fn send_wave(trial: &Trial, wave: u32) {
     let click = |campaign: u64, number: usize, user: String| {
         json!({
             "event_id": format!("{wave}-{number}"), "campaign_id": campaign, "ad_id": campaign, "user_id": user,
-            "ip_address": format!("192.0.2.{campaign}"), "timestamp": timestamp,
+            "ip_address": format!("198.18.{wave}.{campaign}"), "timestamp": timestamp,
         })
     };
     let crowd = (0..CLICKS).map(|number| click(CROWD_CAMPAIGN, number, format!("person-{wave}-{number}")));

@@ -283,6 +283,12 @@ fn a_slower_sender_or_a_network_is_found_only_if_its_clicks_are_alike() {
     assert!(uniform(visitors(101, 2_900, |_, _| ())) && !uniform(visitors(101, 2_900, new_agent)));
     assert!(uniform(visitors(501, MINUTE_MS, |_, _| ())) && !uniform(visitors(501, MINUTE_MS, new_agent)));
     assert!(!uniform(visitors(501, MINUTE_MS, |click, n| click.user_id = user(n % 400))), "colleagues return");
+    let with_neighbour = visitors(102, 2_900, |click, n| {
+        if n == 50 {
+            new_agent(click, n);
+        }
+    });
+    assert_eq!(nightly(&with_neighbour), [(Reason::UniformTraffic, 101)]);
     let beside_others = |campaigns: u64, of_others: u64| {
         nightly(&visitors(2_000, 3_000, |click, n| {
             new_agent(click, n);

@@ -15,25 +15,34 @@ use crate::seen::Seen;
 /// A script goes round so many campaigns.
 const FEW_CAMPAIGNS: usize = 5;
 
+/// What the clicks of a run have in common. Other people at the same address stay unmarked.
+enum Sign {
+    Address,
+    Agent(u32),
+    Campaigns(Vec<u64>),
+}
+
+type FindSign = fn(&[Seen], &Networks) -> Option<Sign>;
+
 /// More than so many thirds of the limit of a minute within `minutes`, if the clicks have the sign.
 struct Pace {
     minutes: u64,
     thirds: u32,
     reason: Reason,
-    has_sign: fn(&[Seen], &Networks) -> bool,
+    sign: FindSign,
 }
 
-const fn uniform(minutes: u64, thirds: u32, has_sign: fn(&[Seen], &Networks) -> bool) -> Pace {
-    Pace { minutes, thirds, reason: Reason::UniformTraffic, has_sign }
+const fn uniform(minutes: u64, thirds: u32, sign: FindSign) -> Pace {
+    Pace { minutes, thirds, reason: Reason::UniformTraffic, sign }
 }
 
 const OF_SENDER: [Pace; 4] = [
-    Pace { minutes: 1, thirds: 3, reason: Reason::AddressVelocity, has_sign: |_, _| true },
-    uniform(5, 1, |run, _| has_one_agent(run)),
-    uniform(60, 10, has_few_campaigns),
-    uniform(1_440, 5, |run, _| has_one_agent(run) && none_returns(run)),
+    Pace { minutes: 1, thirds: 3, reason: Reason::AddressVelocity, sign: |_, _| Some(Sign::Address) },
+    uniform(5, 1, |run, _| one_agent(run)),
+    uniform(60, 10, few_campaigns),
+    uniform(1_440, 5, |run, _| one_agent(run).filter(|_| none_returns(run))),
 ];
-const OF_NETWORK: Pace = uniform(1, 3, |run, _| has_one_agent(run));
+const OF_NETWORK: Pace = uniform(1, 3, |run, _| one_agent(run));
 
 /// False if a network with so few clicks needs no look.
 pub(super) fn may_find(clicks: usize, clicks_max: u32) -> bool {
@@ -60,28 +69,33 @@ impl Pace {
         let (span_ms, clicks_max) = (self.minutes * WINDOW_MS, (clicks_max.saturating_mul(self.thirds) / 3).max(1));
         for run in dense_runs(clicks, |click| click.event_time_ms, span_ms, clicks_max) {
             let (now_ms, run) = (clicks[run.end - 1].event_time_ms, &mut clicks[run]);
-            if (self.has_sign)(run, networks) || is_broken("busy-office-marked") {
-                run.iter_mut().for_each(|click| click.mark(self.reason, now_ms, findings));
-            }
+            let sign = (self.sign)(run, networks).or(is_broken("busy-office-marked").then_some(Sign::Address));
+            let has_sign = |click: &&mut Seen| match &sign {
+                None => false,
+                Some(Sign::Address) => true,
+                Some(Sign::Agent(agent)) => click.agent == *agent,
+                Some(Sign::Campaigns(campaigns)) => campaigns.contains(&click.campaign_id),
+            };
+            run.iter_mut().filter(has_sign).for_each(|click| click.mark(self.reason, now_ms, findings));
         }
     }
 }
 
-/// Nine tenths have the same one.
-fn has_one_agent(run: &[Seen]) -> bool {
-    let agents = || run.iter().map(|click| u64::from(click.agent));
-    let agent = majority(agents());
-    agent != 0 && agents().filter(|other| *other == agent).count() * 10 >= run.len() * 9
+/// Nine tenths have it.
+fn one_agent(run: &[Seen]) -> Option<Sign> {
+    let agent = majority(run.iter().map(|click| click.agent.into())) as u32;
+    let with_it = run.iter().filter(|click| click.agent == agent).count();
+    (agent != 0 && with_it * 10 >= run.len() * 9).then_some(Sign::Agent(agent))
 }
 
 /// Four fifths go to them, and they are far less popular elsewhere.
-fn has_few_campaigns(run: &[Seen], networks: &Networks) -> bool {
+fn few_campaigns(run: &[Seen], networks: &Networks) -> Option<Sign> {
     let mut counts = counts(run.iter().map(|click| click.campaign_id));
     counts.sort_unstable_by(|a, b| b.cmp(a));
-    counts.truncate(FEW_CAMPAIGNS);
-    let on_them: usize = counts.iter().map(|(clicks, _)| clicks).sum();
-    on_them * 5 >= run.len() * 4
-        && networks.is_local(CAMPAIGN, &Vec::from_iter(counts.iter().map(|(_, id)| *id)), on_them, run.len())
+    let (clicks, campaigns): (Vec<usize>, Vec<u64>) = counts.into_iter().take(FEW_CAMPAIGNS).unzip();
+    let on_them: usize = clicks.into_iter().sum();
+    (on_them * 5 >= run.len() * 4 && networks.is_local(CAMPAIGN, &campaigns, on_them, run.len()))
+        .then_some(Sign::Campaigns(campaigns))
 }
 
 /// At most a twentieth is of users who click more than once.

@@ -55,11 +55,6 @@ impl Sighting<'_> {
     pub(crate) fn fingerprint(&self) -> u64 {
         fingerprint(self.click_id, self.campaign_id)
     }
-
-    /// Below [`SLICES`].
-    pub fn slice(&self) -> u16 {
-        slice_of(self.subject())
-    }
 }
 
 pub(crate) fn slice_of(subject: u64) -> u16 {

@@ -13,6 +13,7 @@ use clicktally_database::{Database, Day};
 use clicktally_fraud::settings::Mode;
 use clicktally_kafka::TopicAdmin;
 use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner};
 use clicktally_raft_store::peers::introduction::introduce;
 use clicktally_raft_store::peers::transport::{PeerCall, PeerTarget, TransportError};
@@ -27,7 +28,6 @@ use crate::secondary;
 /// For each service. Their clients would retry for minutes.
 const CHECK_DEADLINE: Duration = Duration::from_secs(30);
 const PEER_DEADLINE: Duration = Duration::from_secs(5);
-const DAY_MS: u64 = 86_400_000;
 
 #[derive(Debug, Serialize)]
 pub struct Fault {

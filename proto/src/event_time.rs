@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 pub type UnixMillis = u64;
 
 pub const WINDOW_MS: u64 = 60_000;
+pub const DAY_MS: u64 = 24 * 60 * WINDOW_MS;
 
 /// A tumbling window `[start, start + 60 s)` of event time, numbered in minutes since the Unix epoch.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -8,13 +8,13 @@ use std::net::IpAddr;
 use clicktally_privacy::consent::network_of;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click::shared_id::{is_crowd, is_placeholder};
+use clicktally_proto::event_time::DAY_MS;
 use foldhash::quality::FixedState;
 use parking_lot::Mutex;
 
 use super::findings::{Findings, Measure};
 
 const SLOTS: usize = 1 << 14;
-const DAY_MS: u64 = 86_400_000;
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Slot {

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use chrono::NaiveDate;
-use clicktally_proto::event_time::{Minute, UnixMillis, WINDOW_MS};
+use clicktally_proto::event_time::{DAY_MS, Minute, UnixMillis, WINDOW_MS};
 use clicktally_proto::text::time::parse_time;
 use thiserror::Error;
 
@@ -14,7 +14,6 @@ use crate::text_forms::query_parameters::{ParameterError, Parameters};
 pub const RANGE_MINUTES_MAX: u32 = 31 * 24 * 60;
 /// 10000-01-01. A later time is a mistake, such as milliseconds in place of seconds.
 pub const LATEST_MS: UnixMillis = 253_402_300_800_000;
-const DAY_MS: u64 = 24 * 60 * WINDOW_MS;
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RangeError {

@@ -8,7 +8,7 @@ use arrow::record_batch::RecordBatch;
 use clicktally_privacy::consent::Collection;
 use clicktally_proto::click::borrowed::BorrowedClick;
 use clicktally_proto::click::view::each_click;
-use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use parquet::arrow::ArrowWriter;
@@ -23,7 +23,6 @@ use crate::schema::schema;
 /// Rows encoded at once, and rows of a row group: bounds memory beyond the records themselves, here and in readers.
 pub(crate) const ROWS_PER_BATCH: usize = 16_384;
 const ROWS_PER_GROUP: usize = 131_072;
-pub(crate) const DAY_MS: UnixMillis = 24 * 60 * 60_000;
 
 /// A file's bytes and what the manifest says of them.
 #[derive(Debug)]

@@ -6,11 +6,10 @@ use std::ops::{Range, RangeInclusive};
 use arrow::array::{AsArray, PrimitiveArray, RecordBatch};
 use arrow::datatypes::{ArrowPrimitiveType, UInt32Type, UInt64Type};
 use bytes::Bytes;
-use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 
-use crate::encode::DAY_MS;
 use crate::file_error::FileError;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

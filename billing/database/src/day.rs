@@ -4,11 +4,9 @@ use std::fmt;
 use std::str::FromStr;
 
 use chrono::{DateTime, Days, NaiveDate, NaiveTime, Utc};
-use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
-
-const DAY_MS: UnixMillis = 24 * 60 * 60_000;
 
 /// The text is not a day of our calendar.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

@@ -5,7 +5,7 @@
 use std::ops::Range;
 
 use chrono::{DateTime, Utc};
-use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 use clicktally_proto::identity::ids::{ClickId, NodeId};
 
 use crate::column::{from_bigint, from_timestamp, to_bigint, to_text, to_timestamp};
@@ -18,7 +18,6 @@ pub const RECEIVED: &str = "received";
 pub const ACCEPTED: &str = "accepted";
 /// For so long the counts of minutes are kept. Those of days expire as details.
 pub const MINUTES_KEPT_DAYS: u16 = 35;
-pub const DAY_MS: u64 = 86_400_000;
 
 /// The clicks of one source in a minute or a day that have one measure and cause.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -19,7 +19,7 @@ use clicktally_fraud::review::DayReview;
 use clicktally_fraud::settings::Mode;
 use clicktally_fraud::sighting::Sighting;
 use clicktally_proto::clock::Clock;
-use clicktally_proto::event_time::WINDOW_MS;
+use clicktally_proto::event_time::{DAY_MS, WINDOW_MS};
 use clicktally_proto::verdict::{TrafficClass, VerdictTier};
 
 use crate::day_files::{DayFiles, Visitor};
@@ -27,7 +27,6 @@ use crate::error::FraudError;
 use crate::models;
 use crate::review::Reviewer;
 
-const DAY_MS: u64 = 24 * 60 * WINDOW_MS;
 /// Half a day short of a week, because nightly runs take different times.
 const TRAINING_INTERVAL_MS: u64 = 7 * DAY_MS - DAY_MS / 2;
 /// The reviews of clicks of so many days are labels.

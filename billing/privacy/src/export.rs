@@ -18,6 +18,7 @@ use clicktally_proto::click::json_click::ALIASES;
 use clicktally_proto::click::json_object::{JsonError, JsonObject};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::text::time::format_time;
 use futures::TryStreamExt;
@@ -29,7 +30,6 @@ use crate::settings::PrivacySettings;
 
 /// Of clicks, and of verdicts. An export is made in memory.
 const RECORDS_MAX: usize = 100_000;
-const DAY_MS: u64 = 86_400_000;
 
 /// A click, or the bytes of a malformed record.
 type StoredRecord = Result<Click, Vec<u8>>;

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use clicktally_attribution::conversion;
 use clicktally_kafka::{FoundSettings, KafkaConnection};
 use clicktally_proto::click_log::{QUARANTINE, RAW_CLICKS, VERDICTS};
+use clicktally_proto::event_time::DAY_MS;
 
 /// A verdict has free text. The other topics hold counts, click ids and sketches.
 const PERSONAL_TOPICS: [&str; 4] = [RAW_CLICKS, QUARANTINE, VERDICTS, conversion::TOPIC];
-const DAY_MS: u64 = 86_400_000;
 
 /// `None` also for Kafka's -1, which means no limit.
 fn millis(settings: &BTreeMap<String, String>, key: &str) -> Option<u64> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use clicktally_archive_file::touches::Touch;
 use clicktally_attribution::Window;
+use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::money::Money;
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +14,6 @@ const USER_TOUCHES_MAX: usize = 500;
 const PERSON_TOUCHES_PER_DAY_MAX: usize = 20;
 /// A conversion may be dated so long before the click that it names: clocks differ, and exports cut times short.
 pub(super) const EARLY_MS_MAX: u64 = 15 * 60_000;
-const DAY_MS: u64 = 86_400_000;
 
 /// The days of the advertisers' own windows.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

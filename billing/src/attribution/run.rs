@@ -15,6 +15,7 @@ use clicktally_database::billing::expired_files::{expired_days, lacks_files};
 use clicktally_database::billing::{ArchivedStream, archived_days, conversion_days, conversion_files};
 use clicktally_database::{Database, DatabaseError, Day, LockSession};
 use clicktally_proto::clock::Clock;
+use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::next_move::NextMove;
 use serde::Serialize;
 
@@ -25,7 +26,6 @@ use super::touch_files::{DayTouches, TouchInputs, remove_outdated_touches};
 use crate::batch::BatchOptions;
 use crate::error::BillingError;
 
-const DAY_MS: u64 = 24 * 60 * 60_000;
 /// So long a day is restated whatever has expired, because most late conversions arrive within it.
 const RESTATED_DAYS_MIN: u32 = 7;
 /// Touches of older days are deleted after each run, and made again when a restatement needs them.

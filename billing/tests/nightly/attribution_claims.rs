@@ -1,6 +1,7 @@
 //! Conversions are credited to the clicks that were billed, and each late input restates their day.
 
 use clicktally_billing::batch::BatchOptions;
+use clicktally_proto::event_time::DAY_MS;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -25,8 +26,6 @@ use crate::billing_claims::{dump, run_day, set_terms, valid_clicks_of};
 use crate::clicks::{HOUR_MS, NOON_MS, produce, produce_to, record};
 use crate::environment::{Environment, World, create_topic, hold, partitioner};
 use crate::verdict_claims::Judges;
-
-const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// A day after the conversions, so that their touches are kept.
 pub(crate) struct NextDay;

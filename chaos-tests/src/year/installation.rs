@@ -29,12 +29,12 @@ use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::{Clock, ManualClock};
 use clicktally_proto::counts::window_count::LateClick;
-use clicktally_proto::event_time::Minute;
+use clicktally_proto::event_time::{DAY_MS, Minute};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner, ShardId};
 
-use super::traffic::{CAMPAIGNS, DAY_MS, PRICE_MICROS, clicks_of, is_late, windows_of};
+use super::traffic::{CAMPAIGNS, PRICE_MICROS, clicks_of, is_late, windows_of};
 
 /// Monday, 1 January 2024, and some weeks. Far in the past, so that the real time decides nothing.
 const FIRST_DAY_MS: u64 = 1_704_067_200_000 + 35 * DAY_MS;

@@ -9,7 +9,7 @@ use clicktally_proto::counts::cell_counts::{CellId, CellKey, Counts};
 use clicktally_proto::counts::dimensions::Dimensions;
 use clicktally_proto::counts::user_mark::UserMark;
 use clicktally_proto::counts::window_count::{WindowCount, WindowState};
-use clicktally_proto::event_time::Minute;
+use clicktally_proto::event_time::{DAY_MS, Minute};
 use clicktally_proto::identity::ids::ClickId;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -17,7 +17,6 @@ use rand_chacha::ChaCha8Rng;
 pub const CAMPAIGNS: u64 = 20;
 const ADS_PER_CAMPAIGN: u64 = 10;
 pub(super) const PRICE_MICROS: i64 = 50_000;
-pub(super) const DAY_MS: u64 = 86_400_000;
 /// Every tenth day has clicks that are so many days late. Their day is cold by then.
 const VERY_LATE_DAYS: u64 = 12;
 

@@ -4,8 +4,9 @@ use std::ops::Range;
 
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_database::Database;
-use clicktally_database::quality::{DAY_MS, QualityBatch, QualityCount, add_quality, expire_quality, quality_counts};
+use clicktally_database::quality::{QualityBatch, QualityCount, add_quality, expire_quality, quality_counts};
 use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::event_time::DAY_MS;
 use serde_json::{Value, json};
 
 /// The nodes need these as `[[sources]]`.

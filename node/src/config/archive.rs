@@ -1,5 +1,7 @@
 //! `[archive]`: where the raw clicks are kept, and when a file is written.
 
+use clicktally_proto::event_time::DAY_MS;
+
 use super::bound::ARCHIVE_LOCATION;
 use super::error::ConfigError;
 use super::section::section;
@@ -8,7 +10,6 @@ use super::section::section;
 const FLUSH_ROWS_MAX: usize = 10_000_000;
 /// A run holds two files in memory.
 const COMPACT_MIB_MAX: u64 = 1_024;
-const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
 section! {
     #[derive(Debug)]

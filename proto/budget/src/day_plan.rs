@@ -105,10 +105,9 @@ impl PacePlan {
 #[cfg(test)]
 mod tests {
     use clicktally_proto::delivery::{LocalTime, Pacing, WeekHours};
+    use clicktally_proto::event_time::DAY_MS;
 
     use super::*;
-
-    const DAY_MS: u64 = 24 * HOUR_MS;
 
     /// Two hours ahead of UTC; a flight of days 10 to 13, shown from 08:00 to 18:00.
     fn delivery() -> Delivery {

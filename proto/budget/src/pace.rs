@@ -103,11 +103,10 @@ impl Pacer {
 
 #[cfg(test)]
 mod tests {
+    use clicktally_proto::event_time::DAY_MS;
     use proptest::prelude::*;
 
     use super::*;
-
-    const DAY_MS: u64 = 1_440 * STEP_MS;
 
     /// Spends what is served, minute by minute, and never more than the budget. Returns the spend of each minute's end.
     fn day(pacer: &mut Pacer, budget_micros: Micros, day: u64, demand: impl Fn(u64) -> i64) -> Vec<Micros> {

@@ -3,6 +3,7 @@
 use clicktally_proto::click_log::{
     LATE_CLICKS, LOG_CLOCK, QUARANTINE, RAW_CLICKS, VERDICT_PARTITIONS, VERDICTS, WINDOW_COUNTS,
 };
+use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::identity::shard_key::Partitioner;
 
 use crate::direct::{FoundTopic, Settings};
@@ -94,7 +95,6 @@ pub(super) fn all(partitioner: Partitioner, replication: Option<i32>) -> [TopicS
 
 /// The settings with which `window_counts` keeps its records for so many days.
 pub(super) fn expiring_windows(days: u16) -> [(&'static str, String); 3] {
-    const DAY_MS: u64 = 86_400_000;
     // Kafka deletes whole segments.
     let [retention, segment] = [days, 1].map(|days| (u64::from(days) * DAY_MS).to_string());
     [("cleanup.policy", "compact,delete".to_owned()), ("retention.ms", retention), ("segment.ms", segment)]

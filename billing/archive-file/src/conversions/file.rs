@@ -12,10 +12,11 @@ use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use clicktally_attribution::conversion::Conversion;
 use clicktally_privacy::Subjects;
+use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::money::{Currency, Money};
 use parquet::arrow::ArrowWriter;
 
-use crate::encode::{DAY_MS, EncodedFile, ROWS_PER_BATCH, writer_properties};
+use crate::encode::{EncodedFile, ROWS_PER_BATCH, writer_properties};
 use crate::file_error::FileError;
 use crate::merge::rows_of;
 use crate::raw_record::RawRecord;

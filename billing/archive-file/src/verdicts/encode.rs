@@ -9,10 +9,11 @@ use std::sync::{Arc, LazyLock};
 use arrow::array::{ArrayRef, BinaryArray, StringArray, UInt16Array, UInt32Array, UInt64Array};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
+use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::verdict::{MalformedVerdict, Verdict};
 use parquet::arrow::ArrowWriter;
 
-use crate::encode::{DAY_MS, EncodedFile, ROWS_PER_BATCH, writer_properties};
+use crate::encode::{EncodedFile, ROWS_PER_BATCH, writer_properties};
 use crate::file_error::FileError;
 use crate::raw_record::RawRecord;
 

@@ -9,14 +9,12 @@ use clicktally_billing::{Day, Period};
 use clicktally_database::billing::{Debtor, NewInvoice, OpenLine};
 use clicktally_database::catalog::{Address, Advertiser};
 use clicktally_forms::{Invoice, Party};
-use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 
 use super::tables::{StoredDocument, Tables};
 use super::world::World;
 use clicktally_chaos::checks::ct30_invoices_numbered::{self, Issued};
 use clicktally_chaos::checks::{Invariant, Violation};
-
-const DAY_MS: u64 = 24 * 3_600_000;
 
 fn rules() -> InvoiceRules {
     let seller = Party { country: "DE".to_owned(), vat_id: Some("DE1".to_owned()), ..Party::default() };

@@ -1,12 +1,11 @@
 //! An operator shortens the retention of the raw log. A node must say so long before a record is lost.
 
 use clicktally_proto::click_log::RAW_CLICKS;
+use clicktally_proto::event_time::DAY_MS;
 use rdkafka::admin::{AdminOptions, AlterConfig, ConfigSource, ResourceSpecifier};
 
 use super::halts;
 use crate::own_cluster::OwnCluster;
-
-const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
 pub(super) async fn inject(own: &mut OwnCluster) -> anyhow::Result<()> {
     keep_for(own, DAY_MS).await?;

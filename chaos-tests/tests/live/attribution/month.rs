@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::identity::id_text::id_of;
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::text::time::format_time;
@@ -14,7 +15,6 @@ use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
 use sqlx::postgres::PgConnectOptions;
 
-const DAY_MS: u64 = 86_400_000;
 /// The days with clicks. The last 30 have conversions.
 const DAYS: u64 = 33;
 /// With their windows in days, as in `month.sql`.

@@ -84,11 +84,10 @@ fn expired_bytes(file: &File, before_ms: UnixMillis) -> io::Result<u64> {
 #[cfg(test)]
 mod tests {
     use clicktally_proto::clock::{Clock, SystemClock};
+    use clicktally_proto::event_time::DAY_MS;
 
     use super::super::set_aside::AsideRow;
     use super::*;
-
-    const DAY_MS: u64 = 24 * 60 * 60_000;
 
     #[test]
     fn old_rows_go_while_their_file_still_grows_and_the_files_of_other_logs_stay() {

@@ -14,6 +14,7 @@ use clicktally_billing::trace::{BillOutcome, CopyRole, Lineage, TraceTarget, Tra
 use clicktally_database::Database;
 use clicktally_node::config::Config;
 use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::identity::id_text::id_of;
 use clicktally_proto::identity::ids::{ClickId, SNOWFLAKE_EPOCH_MS};
 
@@ -22,7 +23,6 @@ use super::expired_days::{expired_among, expiry_notice};
 use super::result::show;
 use super::{Output, say};
 
-const DAY_MS: u64 = 86_400_000;
 /// How far the search goes back without `--from`.
 const SEARCHED_MS: u64 = 8 * DAY_MS;
 /// More copies fill a terminal. JSON has all.

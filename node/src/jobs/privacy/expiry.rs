@@ -3,6 +3,7 @@
 //! *Reads*, *writes* and *promises* what [`expire`] does. *On restart* it goes on with the files that are left.
 
 use clicktally_database::lifetimes::fold_expired_files;
+use clicktally_proto::event_time::DAY_MS;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -17,7 +18,6 @@ use clicktally_runtime::job::{JobError, Plan, Progress};
 use crate::jobs::archive::Archiving;
 use crate::jobs::cluster_job::ClusterJob;
 
-const DAY_MS: u64 = 86_400_000;
 const PART: Part =
     Part::Job { name: "archive_expiry", consequence: "the archive keeps personal data longer than [privacy] allows" };
 

@@ -6,7 +6,7 @@ pub mod history;
 use std::ops::Range;
 use std::sync::Arc;
 
-use clicktally_proto::event_time::WINDOW_MS;
+use clicktally_proto::event_time::{DAY_MS, WINDOW_MS};
 use serde::Serialize;
 
 use crate::evidence::of_click;
@@ -19,7 +19,7 @@ use crate::scorer::{SLICE_CLICKS_MAX, Scorer};
 use crate::settings::{Mode, Thresholds};
 use crate::sighting::{SLICES, Sighting};
 use crate::traffic::kind::Kind;
-use crate::traffic::{self, DAY_MS, GeneratedClick};
+use crate::traffic::{self, GeneratedClick};
 
 pub const TRAINING_DAYS: Range<u16> = 0..3;
 pub const TEST_DAYS: Range<u16> = 3..5;

@@ -2,10 +2,11 @@
 
 use std::ops::Range;
 
+use clicktally_proto::event_time::DAY_MS;
 use twox_hash::XxHash64;
 
+use super::GeneratedClick;
 use super::kind::Kind;
-use super::{DAY_MS, GeneratedClick};
 
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;

@@ -5,14 +5,13 @@
 mod actors;
 pub mod kind;
 
-use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 
 use self::actors::{Actors, DATA_CENTRE, DOUBTFUL, NOTORIOUS, RELAY};
 use self::kind::Kind;
 use crate::lists::{Lists, Range};
 use crate::sighting::Sighting;
 
-pub const DAY_MS: u64 = 86_400_000;
 /// Day 0 is 1 January 2026.
 const FIRST_DAY_MS: UnixMillis = 20_454 * DAY_MS;
 

@@ -2,13 +2,12 @@
 
 use anyhow::Context;
 use clicktally_billing::{Day, Period};
-use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 use clicktally_proto::text::time::format_time;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 pub(super) const MINUTE_MS: u64 = 60_000;
-pub(super) const DAY_MS: u64 = 1_440 * MINUTE_MS;
 /// How long after its end a day can be finalised and recalculated, with the default settings and some slack.
 const DAY_RELEASED_MS: u64 = 30 * MINUTE_MS;
 

@@ -1,6 +1,6 @@
 //! The clicks of the sample: people, declared robots and fraud. Pure: the same calendar gives the same history.
 
-use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 use clicktally_proto::identity::id_text::id_of;
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::shard_key::salt;
@@ -9,7 +9,7 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde::Serialize;
 
-use super::cast::{Advertiser, Calendar, Campaign, Cast, DAY_MS, Life, MINUTE_MS};
+use super::cast::{Advertiser, Calendar, Campaign, Cast, Life, MINUTE_MS};
 
 /// The source of all clicks, and so the name of the ad server's key.
 pub(super) const SOURCE: &str = "sample-ad-server";

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context;
+use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::text::time::{format_time, parse_time};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
 
-use super::cast::{Calendar, Cast, DAY_MS, MINUTE_MS};
+use super::cast::{Calendar, Cast, MINUTE_MS};
 use super::clicks::history;
 
 /// Of a thousand clicks, so many lead to a purchase, by the campaign's place among those of its advertiser.

@@ -120,6 +120,14 @@ async fn an_advertiser_analyses_last_month_pauses_a_campaign_and_checks_its_invo
         let answer = client.get_form(&format!("/v1/invoices/{number}/lines/{line}/proof")).await.unwrap();
         assert_eq!(answer.status(), 404, "line {line}");
     }
+    // A new cluster sums its days up some seconds after its start, and the page reads a past month only once.
+    let report = format!("/v1/reports?advertiser_id=acme&from={month}-01&to={month}-28&granularity=total");
+    let has_amounts = async || {
+        let report = acme.get(&report).await?;
+        anyhow::ensure!(report["rows"][0]["billed_in_full"] == true, "{report}");
+        Ok(())
+    };
+    trial.until("reports have the billed amounts", has_amounts).await.unwrap();
     walk("advertiser.py", &[&trial.cluster.nodes[0].url, &acme_key, &finance_key, number]).await;
     assert_eq!(operator.get("/v1/campaigns/autumn").await.unwrap()["state"], "paused");
 }

@@ -17,7 +17,7 @@ use crate::budget::{campaign_budgets, leases, post_check, status, top_risk};
 use crate::capture::post_clicks;
 use crate::catalogue::{ads, advertisers, campaign_states, campaigns, orders, planned_terms};
 use crate::cluster::{cluster_view, drain, group_copy, hot_keys, log_repair, members, state_hash, upgrade};
-use crate::conversions::post_conversions;
+use crate::conversions::{post_conversions, postback};
 use crate::dashboard::{self, session};
 use crate::dsp::post_signals;
 use crate::finance::{invoices, proofs, reconciliation, runs};
@@ -122,6 +122,9 @@ macro_rules! routes {
 routes! {
     POST "/v1/clicks", Capture, Source, Unaudited => post_clicks::post_clicks;
     GET "/v1/click", Capture, Anyone, Unaudited => follow_link::follow_link;
+    POST "/v1/click", Capture, Anyone, Unaudited => follow_link::post_beacon;
+    GET "/v1/postback", Capture, Anyone, Unaudited => postback::get_postback;
+    POST "/v1/postback", Capture, Anyone, Unaudited => postback::post_postback;
     POST "/v1/conversions", Capture, Source, Unaudited => post_conversions::post_conversions;
     GET "/v1/quality", Serve, Finance, Read => source_quality::show_quality;
 
@@ -153,12 +156,12 @@ routes! {
     GET "/v1/stream", Serve, Finance, Read => stream::follow;
 
     GET "/v1/budget/top_risk", Serve, Operator, Read => top_risk::top_risk;
-    GET "/v1/budget/campaigns", Serve, Reader, Read => campaign_budgets::list_budgets;
+    GET "/v1/budget/campaigns", Serve, Catalogue, Read => campaign_budgets::list_budgets;
     GET "/v1/campaigns/{campaign_id}/budget", Serve, Reader, Read => status::budget_status;
 
     POST "/v1/campaigns", Any, Operator, EachRequest => campaigns::create_campaign;
-    GET "/v1/campaigns", Any, Reader, Read => campaigns::list_campaigns;
-    GET "/v1/campaigns/{campaign_id}", Any, Reader, Read => campaigns::get_campaign;
+    GET "/v1/campaigns", Any, Catalogue, Read => campaigns::list_campaigns;
+    GET "/v1/campaigns/{campaign_id}", Any, Catalogue, Read => campaigns::get_campaign;
     PUT "/v1/campaigns/{campaign_id}", Any, Operator, EachRequest => campaigns::put_campaign;
     POST "/v1/campaigns/{campaign_id}/pause", Any, Owner, EachRequest => campaign_states::pause_campaign;
     POST "/v1/campaigns/{campaign_id}/resume", Any, Owner, EachRequest => campaign_states::resume_campaign;
@@ -169,8 +172,8 @@ routes! {
     DELETE "/v1/campaigns/{campaign_id}/planned/{effective_from}", Any, Operator, EachRequest => planned_terms::cancel_planned_terms;
 
     POST "/v1/ads", Any, Operator, EachRequest => ads::import_ads;
-    GET "/v1/ads", Any, Reader, Read => ads::list_ads;
-    GET "/v1/ads/{ad_id}", Any, Reader, Read => ads::get_ad;
+    GET "/v1/ads", Any, Catalogue, Read => ads::list_ads;
+    GET "/v1/ads/{ad_id}", Any, Catalogue, Read => ads::get_ad;
     PUT "/v1/ads/{ad_id}", Any, Operator, EachRequest => ads::put_ad;
 
     POST "/v1/advertisers", Any, Operator, EachRequest => advertisers::create_advertiser;
@@ -250,7 +253,9 @@ mod tests {
     }
 
     /// A method other than GET changes something that an auditor asks about, unless it is for one of these.
-    const CHANGES_NO_SETTING: [&str; 7] = [
+    const CHANGES_NO_SETTING: [&str; 9] = [
+        "/v1/click",
+        "/v1/postback",
         "/v1/regions/sync",
         "/v1/conversions",
         "/v1/clicks",

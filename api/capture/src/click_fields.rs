@@ -148,6 +148,8 @@ pub enum ClickRefusal {
         "campaign_id is missing, and the catalogue has no ad '{0}': send campaign_id, or set the ad's with PUT /v1/ads/{0}"
     )]
     UnknownAd(String),
+    #[error("campaign_id belongs to an advertiser that the key does not list")]
+    NotListed,
     #[error("timestamp must be RFC 3339 or epoch seconds")]
     Timestamp,
     #[error(
@@ -193,7 +195,7 @@ impl ClickRefusal {
                 Some(field)
             }
             ClickRefusal::TooManyFields(field) => Some(field),
-            ClickRefusal::UnknownAd(_) => Some("campaign_id"),
+            ClickRefusal::UnknownAd(_) | ClickRefusal::NotListed => Some("campaign_id"),
             ClickRefusal::Timestamp | ClickRefusal::Ahead { .. } | ClickRefusal::Behind { .. } => Some("timestamp"),
             ClickRefusal::EmptyEventId => Some("event_id"),
             ClickRefusal::IpAddress => Some("ip_address"),
@@ -206,6 +208,7 @@ impl ClickRefusal {
         match self {
             ClickRefusal::Malformed(JsonError::Unexpected { .. }) => ProblemKind::ClickFieldInvalid,
             ClickRefusal::Malformed(_) => ProblemKind::ClickMalformed,
+            ClickRefusal::NotListed => ProblemKind::Forbidden,
             ClickRefusal::Missing(_) | ClickRefusal::UnknownAd(_) => ProblemKind::ClickFieldMissing,
             ClickRefusal::Ahead { .. } | ClickRefusal::Behind { .. } => ProblemKind::ClickTimestampOutOfRange,
             ClickRefusal::TooLong { .. } | ClickRefusal::TooManyFields(_) => ProblemKind::ClickFieldTooLong,

@@ -26,7 +26,7 @@ pub struct KeyRecord {
     pub role: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub advertiser_id: Option<String>,
-    /// The advertisers that a DSP sees.
+    /// The advertisers that a DSP or an ad server is limited to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub advertiser_ids: Vec<String>,
     pub created_at: String,
@@ -193,7 +193,7 @@ pub(crate) mod tests {
         assert!(refused(vec![KeyRecord { role: "root".to_owned(), ..good.clone() }]).contains("no such role"));
         assert!(refused(vec![KeyRecord { role: "dsp".to_owned(), ..good.clone() }]).contains("needs advertiser_ids"));
         let listing = KeyRecord { advertiser_ids: vec!["7".to_owned()], ..good.clone() };
-        assert!(refused(vec![listing]).contains("only the role dsp"));
+        assert!(refused(vec![listing]).contains("only the roles dsp"));
         assert!(refused(vec![KeyRecord { secret_sha256: "12".to_owned(), ..good }]).contains("64 hexadecimal digits"));
     }
 }

@@ -8,7 +8,7 @@ use clicktally_proto::identity::ids::AdvertiserId;
 pub enum Grant {
     /// Reads its own campaigns, counts and invoices, and pauses, resumes and archives those campaigns.
     Advertiser(AdvertiserId),
-    /// Asks about budgets, and draws leases.
+    /// Lists campaigns and ads, asks about budgets and recent clicks, and draws leases. Its key may list advertisers.
     AdServer,
     /// Reads every count, invoice and nightly run, and says which clicks were invalid.
     Finance,
@@ -39,7 +39,9 @@ impl Grant {
             ("dsp", None) => Grant::Dsp,
             ("privacy", None) => Grant::Privacy,
             ("region", None) => Grant::Region,
-            ("dsp", Some(_)) => return Err("the role dsp has a list, advertiser_ids, not advertiser_id".to_owned()),
+            ("dsp" | "ad_server", Some(_)) => {
+                return Err(format!("the role {role} has a list, advertiser_ids, not advertiser_id"));
+            }
             (role, Some(_)) if Grant::ROLES.contains(&role) => {
                 return Err(format!("the role {role} sees every advertiser: leave advertiser_id out"));
             }
@@ -82,6 +84,8 @@ pub enum Caller {
     Dsp,
     /// A person or system that reads counts, campaigns and invoices. An advertiser gets its own alone.
     Reader,
+    /// The same, or an ad server that lists what it may serve.
+    Catalogue,
     /// An advertiser that acts on its own campaign or window, or an operator.
     Owner,
     /// The same on a port that refuses operators.
@@ -100,6 +104,7 @@ impl Caller {
     pub fn admits(self, grant: Grant) -> bool {
         match grant {
             Grant::Advertiser(_) | Grant::AdServer if self == Caller::Shop => true,
+            Grant::Advertiser(_) | Grant::AdServer | Grant::Finance if self == Caller::Catalogue => true,
             Grant::Operator => !matches!(self, Caller::Advertiser | Caller::Privacy | Caller::Region),
             Grant::Region => matches!(self, Caller::Anyone | Caller::Source | Caller::Region),
             Grant::Privacy => matches!(self, Caller::Anyone | Caller::Source | Caller::Privacy),
@@ -107,7 +112,7 @@ impl Caller {
             Grant::Advertiser(_) => {
                 matches!(self, Caller::Anyone | Caller::Source | Caller::Reader | Caller::Owner | Caller::Advertiser)
             }
-            Grant::AdServer => matches!(self, Caller::Anyone | Caller::Source | Caller::AdServer),
+            Grant::AdServer => matches!(self, Caller::Anyone | Caller::Source | Caller::AdServer | Caller::Dsp),
             Grant::Dsp => matches!(self, Caller::Anyone | Caller::Source | Caller::Dsp),
         }
     }
@@ -144,10 +149,13 @@ mod tests {
         assert_eq!(admitted(Caller::Reader), [true, false, true, true]);
         assert_eq!(admitted(Caller::Owner), [true, false, false, true]);
         assert_eq!(admitted(Caller::AdServer), [false, true, false, true]);
-        assert_eq!(admitted(Caller::Dsp), [false, false, false, true]);
+        assert_eq!(admitted(Caller::Dsp), [false, true, false, true]);
+        assert_eq!(admitted(Caller::Catalogue), [true; 4]);
         assert_eq!(admitted(Caller::Privacy), [false; 4]);
         assert_eq!(admitted(Caller::Region), [false; 4]);
-        for caller in [Caller::AdServer, Caller::Reader, Caller::Owner, Caller::Finance, Caller::Operator] {
+        for caller in
+            [Caller::AdServer, Caller::Catalogue, Caller::Reader, Caller::Owner, Caller::Finance, Caller::Operator]
+        {
             assert!(!caller.admits(Grant::Dsp) && !caller.admits(Grant::Privacy), "{caller:?}");
         }
     }

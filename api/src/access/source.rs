@@ -13,13 +13,15 @@ use crate::problem::{Problem, ProblemKind};
 
 /// The source of all clicks by links. So a link that was signed again with a new key is still the same click.
 pub(crate) const SIGNED_LINK: &str = "signed link";
+/// The source of all clicks by trackers. Anybody can choose their event ids, so they must not meet those of links.
+pub(crate) const TRACKER: &str = "signed link (tracker)";
 /// The first record of an identity is the click. So a robot that fetches a link must not get the identity of the person
 /// who follows it.
 pub(crate) const ROBOT_ON_LINK: &str = "signed link (invalid)";
 
 /// The source of a caller that has passed the gate. It must not share its event ids with others.
 pub(crate) fn source_of(Principal { name, .. }: &Principal) -> Result<&str, Problem> {
-    if is_source_name(name) && ![ANONYMOUS, SIGNED_LINK, ROBOT_ON_LINK, UNNAMED].contains(&name.as_str()) {
+    if is_source_name(name) && ![ANONYMOUS, SIGNED_LINK, TRACKER, ROBOT_ON_LINK, UNNAMED].contains(&name.as_str()) {
         return Ok(name);
     }
     let detail = "a sender of clicks needs a name of its own, of 1 to 64 bytes: that of its key, or sub in its token";

@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 
 use super::post_check::{TimeTexts, check_closed};
 use super::status::BudgetStatus;
-use crate::access::principal::Tenant;
+use crate::access::principal::Advertisers;
 use crate::catalogue::campaigns::page_of;
 use crate::catalogue::fields::PageRequest;
 use crate::problem::Problem;
@@ -54,21 +54,21 @@ pub struct CampaignBudget {
 )]
 pub async fn list_budgets(
     State(state): State<Arc<ApiState>>,
-    tenant: Tenant,
+    advertisers: Advertisers,
     QueryParameters(mut parameters): QueryParameters,
 ) -> Result<Json<CampaignBudgetPage>, Problem> {
     let advertiser = parameters.remove("advertiser_id").map(|id| text_id("advertiser_id", &id)).transpose();
     let advertiser = advertiser.map_err(Problem::invalid)?.map(|id| id.id);
     let page = PageRequest::of(&parameters)?;
-    if advertiser.is_some_and(|advertiser| !tenant.sees(advertiser)) {
+    if advertiser.is_some_and(|advertiser| !advertisers.has(advertiser)) {
         return Ok(Json(CampaignBudgetPage::default()));
     }
-    let (api, tenant) = (Arc::clone(&state), Tenant(tenant.0.or(advertiser)));
-    state.heavy_reads.run(move || Json(budgets_of(&api, tenant, page))).await
+    let (api, advertisers) = (Arc::clone(&state), advertiser.map_or(advertisers, Advertisers::only));
+    state.heavy_reads.run(move || Json(budgets_of(&api, &advertisers, page))).await
 }
 
-fn budgets_of(state: &ApiState, tenant: Tenant, page: PageRequest) -> CampaignBudgetPage {
-    let (campaigns, next_cursor) = page_of(state, tenant, None, page);
+fn budgets_of(state: &ApiState, advertisers: &Advertisers, page: PageRequest) -> CampaignBudgetPage {
+    let (campaigns, next_cursor) = page_of(state, advertisers, None, page);
     let ids: Vec<CampaignId> = campaigns.iter().map(|view| view.campaign.terms.campaign_id).collect();
     let (answers, now_ms) = check_closed(state, &ids);
     let mut times = TimeTexts::default();

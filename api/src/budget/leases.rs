@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use utoipa::ToSchema;
 
-use crate::access::principal::Principal;
+use crate::access::principal::{Advertisers, Principal};
 use crate::catalogue::campaign_view::unknown;
 use crate::problem::{Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
@@ -93,6 +93,9 @@ pub async fn draw_lease(
         return Err(Problem::invalid(format!("life_s must be from {shortest} to {longest}")));
     }
     let group = state.replica_of(campaign.id)?;
+    if !state.lists(&Advertisers::of(caller.as_deref()), campaign.id) {
+        return Err(unknown(&campaign.written()));
+    }
     let amount_micros = micros_of(group, campaign.id, &campaign.written(), "amount", amount)?;
     if amount_micros == 0 {
         return Err(Problem::invalid("amount must be more than 0"));

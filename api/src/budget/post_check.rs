@@ -1,5 +1,6 @@
 //! `POST /v1/budget/check`: one or many campaigns, one answer each.
 
+use crate::access::principal::Advertisers;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,20 +89,25 @@ pub struct BudgetAnswers {
 )]
 pub async fn check_budget(
     State(state): State<Arc<ApiState>>,
+    advertisers: Advertisers,
     headers: HeaderMap,
     BodyBytes(body): BodyBytes,
 ) -> Result<Response, Problem> {
     let started = state.clock.monotonic();
     let is_compact = headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes() == COMPACT_TYPE.as_bytes());
-    let response = if is_compact { check_compactly(&state, &body)? } else { check_as_json(&state, &body)? };
+    let response = if is_compact {
+        check_compactly(&state, &advertisers, &body)?
+    } else {
+        check_as_json(&state, &advertisers, &body)?
+    };
     BUDGET_CHECK.observe(state.clock.monotonic().saturating_sub(started).as_secs_f64());
     Ok(response)
 }
 
-fn check_as_json(state: &ApiState, body: &[u8]) -> Result<Response, Problem> {
+fn check_as_json(state: &ApiState, advertisers: &Advertisers, body: &[u8]) -> Result<Response, Problem> {
     let Question { asked, is_explained } = read_question(body).map_err(Problem::invalid)?;
     let campaigns: Vec<CampaignId> = asked.iter().map(|campaign| campaign.id).collect();
-    let (answers, now_ms) = check_closed(state, &campaigns);
+    let (answers, now_ms) = check_listed(state, advertisers, &campaigns);
     let mut times = TimeTexts::default();
     let answers = asked.iter().zip(answers);
     let results = answers.map(|(campaign, answer)| {
@@ -111,15 +117,31 @@ fn check_as_json(state: &ApiState, body: &[u8]) -> Result<Response, Problem> {
     Ok(Json(BudgetAnswers { results: results.collect() }).into_response())
 }
 
-fn check_compactly(state: &ApiState, body: &[u8]) -> Result<Response, Problem> {
+fn check_compactly(state: &ApiState, advertisers: &Advertisers, body: &[u8]) -> Result<Response, Problem> {
     let question = CompactQuestion::decode(body);
     let campaigns = question.map_err(|error| Problem::invalid(format!("no CompactQuestion: {error}")))?.campaign_ids;
     if !(1..=CAMPAIGNS_MAX).contains(&campaigns.len()) {
         return Err(Problem::invalid(format!("campaign_ids must hold 1 to {CAMPAIGNS_MAX} ids")));
     }
-    let (answers, now_ms) = check_closed(state, &campaigns);
+    let (answers, now_ms) = check_listed(state, advertisers, &campaigns);
     let answer = CompactAnswer::of(&answers, now_ms).encode_to_vec();
     Ok(([(header::CONTENT_TYPE, COMPACT_TYPE)], answer).into_response())
+}
+
+/// The campaign of an advertiser that the caller's key does not list looks unknown.
+fn check_listed(
+    state: &ApiState,
+    advertisers: &Advertisers,
+    campaigns: &[CampaignId],
+) -> (Vec<BudgetAnswer>, UnixMillis) {
+    let (mut answers, now_ms) = check_closed(state, campaigns);
+    // A secondary knows no owners, and has paused every campaign.
+    if state.region_link.primary.is_none() {
+        for answer in answers.iter_mut().filter(|answer| !state.lists(advertisers, answer.campaign_id)) {
+            *answer = close(answer.campaign_id, LaneFailure::UnknownCampaign, now_ms);
+        }
+    }
+    (answers, now_ms)
 }
 
 /// One answer for each campaign, and the time at which they are given.

@@ -26,8 +26,7 @@ use super::capture_metrics::{CAPTURE_CLICKS, CAPTURE_DUPLICATES, CAPTURE_SECONDS
 use super::keyed_request::name_clicks;
 use super::price_token::with_checked_price;
 use crate::access::client_address::client_address;
-use crate::access::principal::Principal;
-use crate::access::signed_link::LinkKeys;
+use crate::access::principal::{Advertisers, Principal};
 use crate::access::source::source_of;
 use crate::problem::{ItemError, Problem, ProblemKind};
 use crate::quality::findings::Findings;
@@ -134,8 +133,15 @@ pub async fn post_clicks(
     let behind_max_ms = if source == ANONYMOUS { state.age_limits.anonymous_ms } else { state.age_limits.named_ms };
     let arrival = Arrival { now_ms: state.clock.now_ms(), partitioner: state.partitioner, rules, behind_max_ms };
     let (evidence, keys) = (evidence_of(&headers), state.links.keys());
+    let advertisers = Advertisers::of(principal.as_ref());
+    // A campaign that has not reached this node yet must not lose its clicks.
+    let is_foreign =
+        |campaign| !advertisers.are_all() && state.owner_of(campaign).is_some_and(|owner| !advertisers.has(owner));
+    let admit = |click: Click| {
+        if is_foreign(click.campaign_id) { Err(ClickRefusal::NotListed) } else { with_checked_price(click, &keys) }
+    };
     let mut sorted =
-        sort_items(items, source, evidence, &arrival, &|ad| state.campaign_of_ad(ad), &keys, &state.minter)?;
+        sort_items(items, source, evidence, &arrival, &|ad| state.campaign_of_ad(ad), &admit, &state.minter)?;
     sorted.clicks.iter_mut().for_each(|click| state.enrichment.complete(click));
     state.inline_rules.mark_posted(&mut sorted.clicks, source, client, &keys);
     minimise(&state, &headers, &mut sorted.clicks);
@@ -207,7 +213,7 @@ fn sort_items(
     evidence: u32,
     arrival: &Arrival<'_>,
     campaign_of: &CampaignOf<'_>,
-    keys: &LinkKeys,
+    admit: &dyn Fn(Click) -> Result<Click, ClickRefusal>,
     minter: &IdMinter,
 ) -> Result<Sorted, Problem> {
     let mut sorted = Sorted {
@@ -222,7 +228,7 @@ fn sort_items(
         let checked = item
             .map_err(ClickRefusal::from)
             .and_then(|incoming| check(incoming, source, evidence, arrival, campaign_of))
-            .and_then(|click| with_checked_price(click, keys));
+            .and_then(admit);
         let mut click = match checked {
             Ok(click) => click,
             Err(refusal) => {
@@ -275,6 +281,7 @@ mod tests {
     use clicktally_proto::identity::shard_key::Partitioner;
 
     use super::*;
+    use crate::access::signed_link::LinkKeys;
     use crate::access::source::Sources;
     use crate::router::tests::state_of;
     use crate::state::Roles;
@@ -282,7 +289,15 @@ mod tests {
     fn sort(items: Vec<Item>, minter: &IdMinter) -> Result<Sorted, Problem> {
         let arrival =
             Arrival { now_ms: 1_700_000_000_000, partitioner: Partitioner::new(1), rules: &[], behind_max_ms: 300_000 };
-        sort_items(items, "shop", 0, &arrival, &|_| None, &LinkKeys::default(), minter)
+        sort_items(
+            items,
+            "shop",
+            0,
+            &arrival,
+            &|_| None,
+            &|click| with_checked_price(click, &LinkKeys::default()),
+            minter,
+        )
     }
 
     fn item(json: &str) -> Item {

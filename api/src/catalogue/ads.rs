@@ -18,7 +18,7 @@ use utoipa::ToSchema;
 
 use super::etag::{IfMatch, Tagged, tagged};
 use super::fields::{PASSED_MAX, PageRequest, own_id};
-use crate::access::principal::Tenant;
+use crate::access::principal::Advertisers;
 use crate::cluster::own_writes::{catch_up, commit};
 use crate::problem::{ItemError, Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
@@ -127,11 +127,11 @@ pub async fn put_ad(
 )]
 pub async fn get_ad(
     State(state): State<Arc<ApiState>>,
-    tenant: Tenant,
+    advertisers: Advertisers,
     PathText(ad_id): PathText,
 ) -> Result<Tagged<AdOutput>, Problem> {
     let id = text_id("ad_id", &ad_id).map_err(Problem::invalid)?.id;
-    let ad = look_up(&state, id).filter(|ad| state.shows(tenant, ad.campaign_id)).ok_or_else(|| {
+    let ad = look_up(&state, id).filter(|ad| state.lists(&advertisers, ad.campaign_id)).ok_or_else(|| {
         Problem::new(ProblemKind::NotFound, format!("the catalogue has no ad {ad_id}; clicks may still name it"))
     })?;
     Ok(tagged(StatusCode::OK, ad.revision, output(&state, id, ad)))
@@ -151,13 +151,13 @@ pub async fn get_ad(
 )]
 pub async fn list_ads(
     State(state): State<Arc<ApiState>>,
-    tenant: Tenant,
+    advertisers: Advertisers,
     QueryParameters(parameters): QueryParameters,
 ) -> Result<Json<AdPage>, Problem> {
     let page = PageRequest::of(&parameters)?;
     let mut found = BTreeMap::new();
     for group in &state.groups {
-        found.extend(some_ads(&state, group, tenant, page));
+        found.extend(some_ads(&state, group, &advertisers, page));
     }
     let mut found = Vec::from_iter(found);
     let next = cut_page(&mut found, page.limit, |(id, _)| id.to_string());
@@ -166,14 +166,14 @@ pub async fn list_ads(
 }
 
 /// What a page may have of one group.
-fn some_ads(state: &ApiState, group: &Group, tenant: Tenant, page: PageRequest) -> Vec<(AdId, Ad)> {
+fn some_ads(state: &ApiState, group: &Group, advertisers: &Advertisers, page: PageRequest) -> Vec<(AdId, Ad)> {
     let (mut found, mut after) = (Vec::new(), page.after);
     while found.len() < page.items_wanted() {
-        let wanted = if tenant.0.is_none() { page.items_wanted() } else { PASSED_MAX };
+        let wanted = if advertisers.are_all() { page.items_wanted() } else { PASSED_MAX };
         let some = group.read(|state| state.some_ads(after, wanted));
         let Some((last, _)) = some.last() else { break };
         after = *last;
-        found.extend(some.into_iter().filter(|(_, ad)| state.shows(tenant, ad.campaign_id)));
+        found.extend(some.into_iter().filter(|(_, ad)| state.lists(advertisers, ad.campaign_id)));
     }
     found.truncate(page.items_wanted());
     found

@@ -24,7 +24,7 @@ use super::campaign_view::{CampaignView, unknown};
 use super::campaign_warnings::{look_up_advertiser, warnings};
 use super::etag::{IfMatch, Tagged, tagged};
 use super::fields::{PASSED_MAX, PageRequest};
-use crate::access::principal::Tenant;
+use crate::access::principal::Advertisers;
 use crate::problem::{Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::idempotency::idempotency_key;
@@ -151,11 +151,11 @@ pub async fn put_campaign(
 )]
 pub async fn get_campaign(
     State(state): State<Arc<ApiState>>,
-    tenant: Tenant,
+    advertisers: Advertisers,
     PathText(campaign_id): PathText,
 ) -> Result<Tagged<CampaignOutput>, Problem> {
     let found = CampaignView::look_up(&state, id_of(&campaign_id)?.id);
-    let found = found.filter(|found| tenant.sees(found.campaign.terms.advertiser_id));
+    let found = found.filter(|found| advertisers.has(found.campaign.terms.advertiser_id));
     Ok(found.ok_or_else(|| unknown(&campaign_id))?.answer(&state, StatusCode::OK))
 }
 
@@ -173,7 +173,7 @@ pub async fn get_campaign(
 )]
 pub async fn list_campaigns(
     State(state): State<Arc<ApiState>>,
-    tenant: Tenant,
+    advertisers: Advertisers,
     QueryParameters(mut parameters): QueryParameters,
 ) -> Result<Json<CampaignPage>, Problem> {
     let only = parameters.remove("state").map(|text| {
@@ -181,7 +181,7 @@ pub async fn list_campaigns(
         known.ok_or_else(|| Problem::invalid("state must be active, paused or archived"))
     });
     let only = only.transpose()?;
-    let (campaigns, next_cursor) = page_of(&state, tenant, only, PageRequest::of(&parameters)?);
+    let (campaigns, next_cursor) = page_of(&state, &advertisers, only, PageRequest::of(&parameters)?);
     let items = campaigns.iter().map(|campaign| campaign.output(&state)).collect();
     Ok(Json(CampaignPage { items, next: next_cursor.clone(), next_cursor }))
 }
@@ -189,13 +189,13 @@ pub async fn list_campaigns(
 /// The campaigns of one page in order of their ids, and the cursor of the next page.
 pub(crate) fn page_of(
     state: &ApiState,
-    tenant: Tenant,
+    advertisers: &Advertisers,
     only: Option<CampaignState>,
     page: PageRequest,
 ) -> (Vec<CampaignView>, Option<String>) {
     let mut campaigns: BTreeMap<CampaignId, CampaignView> = BTreeMap::new();
     for group in &state.groups {
-        campaigns.extend(some_campaigns(group, tenant, only, page));
+        campaigns.extend(some_campaigns(group, advertisers, only, page));
     }
     let mut campaigns: Vec<CampaignView> = campaigns.into_values().collect();
     let next_cursor = cut_page(&mut campaigns, page.limit, |last| last.campaign.terms.campaign_id.to_string());
@@ -205,7 +205,7 @@ pub(crate) fn page_of(
 /// The zone in which most of an advertiser's first page of campaigns is delivered.
 pub(crate) fn usual_time_zone(state: &ApiState, advertiser: AdvertiserId) -> Option<String> {
     let page = PageRequest { after: 0, limit: Limit::STANDARD.max as usize };
-    let (campaigns, _) = page_of(state, Tenant(Some(advertiser)), None, page);
+    let (campaigns, _) = page_of(state, &Advertisers::only(advertiser), None, page);
     let mut zones: BTreeMap<&str, usize> = BTreeMap::new();
     for delivery in campaigns.iter().filter_map(|campaign| campaign.delivery.as_ref()) {
         *zones.entry(delivery.local_time.zone()).or_default() += 1;
@@ -217,7 +217,7 @@ pub(crate) fn usual_time_zone(state: &ApiState, advertiser: AdvertiserId) -> Opt
 /// What a page may have of one group.
 fn some_campaigns(
     group: &Group,
-    tenant: Tenant,
+    advertisers: &Advertisers,
     only: Option<CampaignState>,
     page: PageRequest,
 ) -> Vec<(CampaignId, CampaignView)> {
@@ -227,7 +227,9 @@ fn some_campaigns(
         let beyond = state.campaigns().range((Bound::Excluded(after), Bound::Unbounded));
         for (id, campaign) in beyond.take(PASSED_MAX) {
             (after, passed) = (*id, passed + 1);
-            if tenant.sees(campaign.terms.advertiser_id) && only.is_none_or(|only| state.campaign_state(*id) == only) {
+            if advertisers.has(campaign.terms.advertiser_id)
+                && only.is_none_or(|only| state.campaign_state(*id) == only)
+            {
                 found.extend(CampaignView::of(state, *id).map(|view| (*id, view)));
             }
             if found.len() == page.items_wanted() {

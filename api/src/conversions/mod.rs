@@ -2,3 +2,4 @@
 
 mod conversion_input;
 pub mod post_conversions;
+pub mod postback;

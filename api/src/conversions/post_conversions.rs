@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{ConnectInfo, FromRequest, Request, State};
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use clicktally_attribution::conversion::{Conversion, TOPIC};
 use clicktally_capture::source_name::ANONYMOUS;
 use clicktally_proto::click_log::OutRecord;
@@ -14,7 +14,7 @@ use utoipa::ToSchema;
 
 use super::conversion_input::{ConversionInput, read_conversion};
 use crate::access::client_address::client_address;
-use crate::access::principal::{Principal, Tenant};
+use crate::access::principal::{Advertisers, Principal};
 use crate::problem::{ItemError, Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::json_items::{cut_items, is_ndjson};
@@ -52,7 +52,7 @@ pub struct AcceptedConversions {
 )]
 pub async fn post_conversions(
     State(state): State<Arc<ApiState>>,
-    tenant: Tenant,
+    advertisers: Advertisers,
     request: Request,
 ) -> Result<(StatusCode, Json<AcceptedConversions>), Problem> {
     // The caller is known before a byte of the body is read.
@@ -70,19 +70,15 @@ pub async fn post_conversions(
         state.address_rates.take(client, items.len(), state.clock.monotonic())?;
     }
 
-    let may_link = !headers.get_all("sec-gpc").iter().any(|value| value == "1");
-    let (now_ms, refused) = (state.clock.now_ms(), state.hidden.refused());
+    let (now_ms, may_link) = (state.clock.now_ms(), may_link(&headers));
     let (mut records, mut errors) = (Vec::new(), Vec::new());
     for (index, item) in items.into_iter().enumerate() {
         match read_conversion(item, now_ms, may_link) {
-            Ok(read) if !tenant.sees(read.advertiser_id) => {
+            Ok(read) if !advertisers.has(read.advertiser_id) => {
                 let detail = "advertiser_id must be that of the caller's key";
                 errors.push(ItemError::new(index, Some("advertiser_id"), ProblemKind::Forbidden, detail));
             }
-            Ok(read) if refused.has_user(read.user_id.as_str()) => {
-                records.push(record_of(&Conversion { user_id: String::new(), ..read }));
-            }
-            Ok(read) => records.push(record_of(&read)),
+            Ok(read) => records.push(record_of(&state, read)),
             Err((field, detail)) => errors.push(ItemError::new(index, field, ProblemKind::InvalidRequest, detail)),
         }
     }
@@ -91,7 +87,15 @@ pub async fn post_conversions(
     Ok((StatusCode::ACCEPTED, Json(AcceptedConversions { accepted, errors })))
 }
 
-fn record_of(conversion: &Conversion) -> OutRecord {
+pub(super) fn may_link(headers: &HeaderMap) -> bool {
+    !headers.get_all("sec-gpc").iter().any(|value| value == "1")
+}
+
+/// The id of a user who has opted out is not stored.
+pub(super) fn record_of(state: &ApiState, mut conversion: Conversion) -> OutRecord {
+    if state.hidden.refused().has_user(conversion.user_id.as_str()) {
+        conversion.user_id.clear();
+    }
     OutRecord { topic: TOPIC, partition: Some(0), key: Vec::new(), value: conversion.record() }
 }
 

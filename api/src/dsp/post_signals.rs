@@ -8,14 +8,14 @@ use axum::response::{IntoResponse, Response};
 use clicktally_budget::{LaneFailure, close};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
-use clicktally_proto::identity::ids::{AdvertiserId, CampaignId};
+use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::question::{Question, SignalsRequest};
 use super::spans::{OpenRtbMetric, SignalSpan, metrics_of, spans_of};
-use crate::access::principal::Principal;
+use crate::access::principal::{Advertisers, Principal};
 use crate::budget::post_check::check_closed;
 use crate::problem::Problem;
 use crate::request::body_bytes::BodyBytes;
@@ -65,7 +65,7 @@ struct Signal {
 ///
 /// Returns, for up to 1,000 campaigns or ads, the valid and invalid clicks of the current minute and of the 1, 5 and 15
 /// full minutes before it, their velocity, and whether the campaign may be served. It reads only this node's replicas.
-/// A key of the role `dsp` sees only the advertisers that it lists.
+/// A key that lists advertisers sees only those.
 #[utoipa::path(
     post, path = "/v1/dsp/signals", tag = "dsp", request_body = SignalsRequest,
     responses(
@@ -77,13 +77,13 @@ struct Signal {
 pub async fn read_dsp_signals(State(state): State<Arc<ApiState>>, request: Request) -> Result<Response, Problem> {
     let caller = request.extensions().get::<Principal>();
     let admitted = state.dsp_quotas.admit(caller.map_or("", |caller| caller.name.as_str()), state.clock.monotonic())?;
-    let advertisers = caller.and_then(|caller| caller.advertisers.clone());
+    let advertisers = Advertisers::of(caller);
     let BodyBytes(body) = BodyBytes::from_request(request, &()).await?;
     let question = Question::read(&body).map_err(Problem::invalid)?;
     let snapshot = state.recent_counts.newest(question.subject, &state.groups, &state.clock).await?;
     let is_large = question.asked.len() > INLINE_IDS_MAX;
     let answer = move || {
-        let reader = Reader { state: &state, snapshot: &snapshot, advertisers: advertisers.as_deref() };
+        let reader = Reader { state: &state, snapshot: &snapshot, advertisers: &advertisers };
         Json(reader.signals(&question)).into_response()
     };
     if is_large { admitted.run_large(answer).await } else { Ok(answer()) }
@@ -93,8 +93,7 @@ pub async fn read_dsp_signals(State(state): State<Arc<ApiState>>, request: Reque
 struct Reader<'a> {
     state: &'a ApiState,
     snapshot: &'a Snapshot,
-    /// In order. `None`: all.
-    advertisers: Option<&'a [AdvertiserId]>,
+    advertisers: &'a Advertisers,
 }
 
 /// What a caller sees of one campaign or ad.
@@ -183,7 +182,7 @@ impl Reader<'_> {
         let mut last: Option<(CampaignId, bool)> = None;
         let mut sees = |campaign: CampaignId| {
             let known = last.filter(|(asked, _)| *asked == campaign);
-            last.insert(known.unwrap_or_else(|| (campaign, self.sees(campaign)))).1
+            last.insert(known.unwrap_or_else(|| (campaign, self.state.lists(self.advertisers, campaign)))).1
         };
         let listed = listed.filter(|campaign| sees(*campaign));
         let mut newest: Option<(usize, CampaignId)> = None;
@@ -196,10 +195,5 @@ impl Reader<'_> {
             });
         }
         listed.or(newest.map(|(_, campaign)| campaign))
-    }
-
-    fn sees(&self, campaign: CampaignId) -> bool {
-        let owner = || self.state.group_of(campaign)?.read(|state| Some(state.campaign(campaign)?.terms.advertiser_id));
-        self.advertisers.is_none_or(|listed| owner().is_some_and(|owner| listed.binary_search(&owner).is_ok()))
     }
 }

@@ -1,119 +1,219 @@
-//! `GET /v1/click?t=TOKEN`: writes the click, and sends the browser on.
+//! `/v1/click?t=TOKEN`: writes the click of a link or a tracker, and sends the browser on.
 //!
-//! A person is never held up. If the log does not answer at once, the browser goes on, and the click is written behind
-//! it, to the log or else to the spool. One that neither takes is in
-//! `clicktally_capture_clicks_total{outcome="unavailable"}`.
+//! A person is never held up. A link's click is written behind the redirect. A tracker's is too, if the log does not
+//! answer at once.
 
+use std::hash::BuildHasher;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Extension;
-use axum::extract::{ConnectInfo, RawQuery, State};
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use clicktally_capture::arrival::Arrival;
 use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check};
-use clicktally_capture::records::pack;
 use clicktally_fraud_marks::evidence::mark;
 use clicktally_fraud_marks::mode::Mode;
 use clicktally_proto::click::invalid_traffic::{EVIDENCE_AUTOMATED, is_invalid};
 use clicktally_proto::click::record::Click;
+use clicktally_proto::event_time::WINDOW_MS;
+use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::limits::USER_AGENT_BYTES_MAX;
+use foldhash::quality::FixedState;
+use ring::hmac;
 
-use super::followed::FollowedLink;
+use super::broken_page::refusal;
+use super::followed::{link_of, write_once};
+use super::tracker::TrackerQuery;
+use super::writing::write;
 use crate::access::client_address::client_address;
 use crate::access::signed_link::SignedLink;
-use crate::access::source::{ROBOT_ON_LINK, SIGNED_LINK};
+use crate::access::source::{ROBOT_ON_LINK, SIGNED_LINK, TRACKER};
 use crate::capture::post_clicks::{count, is_prefetch, minimise};
 use crate::capture::price_token::with_checked_price;
-use crate::problem::{Problem, ProblemKind};
+use crate::problem::Problem;
 use crate::quality::findings::Findings;
 use crate::state::ApiState;
+use crate::state::link_queue::Visit;
 
 /// How long a browser waits for the log.
 const PATIENCE: Duration = Duration::from_millis(500);
 /// Stands for the id of the click in a destination.
 const CLICK_ID: &str = "{click_id}";
 
-/// Follow a signed click link
+/// Follow a signed link or a tracker
 ///
-/// Counts the click once and redirects the browser to the destination that is signed in the token. `HEAD` requests and
-/// browser prefetches are not counted, and a robot does not use the link up. Other parameters are ignored. With the
-/// header `Sec-GPC: 1` the click is stored without its personal fields.
-/// `{click_id}` in the destination is replaced by the id of the click, for `POST /v1/conversions`.
+/// Counts the click and redirects the browser. A link counts once, and ignores all parameters but `t`. A tracker counts
+/// every person. `HEAD` requests and browser prefetches are not counted, and a robot does not use a link up. With the
+/// header `Sec-GPC: 1` the click is stored without its personal fields. `{click_id}` in the destination is replaced by
+/// the id of the click, for conversions. A browser gets a page instead of a problem.
 #[utoipa::path(
-    get, path = "/v1/click", tag = "capture", params(("t" = String, Query, description = "The token of `clicktally link make`, or your own: docs/guides/links.md")),
+    get, path = "/v1/click", tag = "capture",
+    params(
+        ("t" = String, Query, description = "The token of `clicktally link make`, or your own: docs/guides/links.md"),
+        ("event_id" = Option<String>, Query, description = "of a tracker: names the impression; without it, a visitor counts once a minute"),
+        ("user_id" = Option<String>, Query, description = "of a tracker"),
+        ("publisher" = Option<String>, Query, description = "of a tracker"),
+        ("consent" = Option<String>, Query, description = "of a tracker: with 0 or false, no personal field is stored"),
+        ("url" = Option<String>, Query, description = "of a tracker: the next hop, on a host that is signed"),
+    ),
     responses(
-        (status = 302, description = "To the signed destination"),
-        (status = 400, description = "The token is not signed with a key of this cluster", body = Problem),
+        (status = 204, description = "The tracker has no destination"),
+        (status = 302, description = "To the destination"),
+        (status = 400, description = "The token is not signed with a key of this cluster, is revoked, or does not allow the url", body = Problem),
     )
 )]
-pub async fn follow_link(
-    State(state): State<Arc<ApiState>>,
-    method: Method,
-    headers: HeaderMap,
-    client: Option<Extension<ConnectInfo<SocketAddr>>>,
-    RawQuery(query): RawQuery,
-) -> Result<Response, Problem> {
-    let keys = state.links.keys();
-    let link = keys.read_query(&query.unwrap_or_default()).map_err(|error| Problem::invalid(error.to_string()))?;
-    let location_with = |click_id: &str| {
-        HeaderValue::from_str(&link.to.replace(CLICK_ID, click_id))
-            .map_err(|_| Problem::new(ProblemKind::InvalidRequest, "the destination is not a URL"))
+pub async fn follow_link(State(state): State<Arc<ApiState>>, request: Request) -> Response {
+    let (request, _) = request.into_parts();
+    follow(&state, &request).await.unwrap_or_else(|problem| refusal(problem, &request.headers))
+}
+
+/// Report a click with sendBeacon
+///
+/// Does the same as `GET /v1/click`, with the same parameters in the URL. The body is ignored.
+#[utoipa::path(
+    post, path = "/v1/click", tag = "capture", params(("t" = String, Query, description = "The token of `clicktally link make`")),
+    responses((status = 204, description = "The tracker has no destination"), (status = 302, description = "To the destination"))
+)]
+pub async fn post_beacon(state: State<Arc<ApiState>>, request: Request) -> Response {
+    follow_link(state, request).await
+}
+
+async fn follow(state: &Arc<ApiState>, request: &Parts) -> Result<Response, Problem> {
+    let (keys, query, headers) = (state.links.keys(), request.uri.query().unwrap_or_default(), &request.headers);
+    let (link, key) = keys.read_link(query).map_err(|error| Problem::invalid(error.to_string()))?;
+    let tracked = link.tracker.as_ref().map(|tracker| (TrackerQuery::read(query, tracker), tracker));
+    let source = if tracked.is_some() { TRACKER } else { SIGNED_LINK };
+    let is_click = request.method != Method::HEAD && !is_prefetch(headers);
+    // Robots keep fetching old links, and no click is lost by that.
+    let note_lost = |cause| {
+        if is_click && robot_agent(state, headers).is_none() {
+            state.quality.add(source, state.clock.now_ms(), Findings::of_unread(cause));
+        }
     };
-    let mut location = location_with("")?;
-    let is_expired = state.clock.now_ms() / 1_000 >= link.until;
-    if is_expired {
+    let to =
+        tracked.as_ref().map_or_else(|| Some(link.to.clone()), |(query, tracker)| query.next_hop(&link.to, tracker));
+    let Some(to) = to else {
+        note_lost("url_not_signed");
+        return Err(Problem::invalid("url does not lead to a host that is signed: make the tracker with --host"));
+    };
+    let mut click_id = None;
+    if state.clock.now_ms() / 1_000 >= link.until {
         count("expired", 1);
-        // Robots keep fetching old links, and no click is lost by that.
-        if method == Method::GET && !is_prefetch(&headers) && robot_agent(&state, &headers).is_none() {
-            state.quality.add(SIGNED_LINK, state.clock.now_ms(), Findings::of_unread("link_expired"));
-        }
-    } else if method == Method::GET && !is_prefetch(&headers) {
-        let address = client
-            .and_then(|Extension(ConnectInfo(peer))| client_address(peer.ip(), &headers, state.links.trusted_proxies));
-        let is_limited = |address| state.address_rates.take(address, 1, state.clock.monotonic()).is_err();
-        match click_of(&state, &link, &headers, address) {
-            // No person follows so many links. If it is one after all, the way to the destination is open.
-            Ok(_) if address.is_some_and(is_limited) => count("limited", 1),
-            Ok((click, followed)) => {
-                // A click without consent has lost both, and its person must not be followed to a conversion.
-                if !(click.user_agent.is_empty() && click.ip_address.is_empty()) {
-                    location = location_with(&click.click_id.to_string())?;
-                }
-                write_once(&state, click, followed).await;
-            }
-            Err(refusal) => {
-                count("invalid", 1);
-                let mut findings = Findings::default();
-                findings.note_refused(&refusal);
-                state.quality.add(SIGNED_LINK, state.clock.now_ms(), findings);
-                // Only the refusal of a whole click repeats its text, which may name a person.
-                let refusal = refusal.field().map_or("click is not a JSON object".to_owned(), |_| refusal.to_string());
-                tracing::warn!(%refusal, "a signed link has no valid click, so following it counts nothing");
-            }
-        }
+        note_lost("link_expired");
+    } else if is_click {
+        let peer = request.extensions.get::<ConnectInfo<SocketAddr>>();
+        let address =
+            peer.and_then(|ConnectInfo(peer)| client_address(peer.ip(), headers, state.links.trusted_proxies));
+        let following =
+            Following { state, link: &link, key, tracked: tracked.as_ref().map(|(query, _)| query), headers, address };
+        click_id = following.count().await.inspect_err(|refusal| note_refused(state, source, refusal)).ok().flatten();
     }
     // A browser that kept the answer would not report the next click.
-    let answer = [(header::LOCATION, location), (header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
-    Ok((StatusCode::FOUND, answer).into_response())
+    let no_store = (header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    if to.is_empty() {
+        return Ok((StatusCode::NO_CONTENT, [no_store]).into_response());
+    }
+    let to = to.replace(CLICK_ID, &click_id.map(|id| id.to_string()).unwrap_or_default());
+    let location = HeaderValue::try_from(to).map_err(|_| Problem::invalid("the destination is not a URL"))?;
+    Ok((StatusCode::FOUND, [(header::LOCATION, location), no_store]).into_response())
+}
+
+fn note_refused(state: &ApiState, source: &str, refusal: &ClickRefusal) {
+    count("invalid", 1);
+    let mut findings = Findings::default();
+    findings.note_refused(refusal);
+    state.quality.add(source, state.clock.now_ms(), findings);
+    // Only the refusal of a whole click repeats its text, which may name a person.
+    let refusal = refusal.field().map_or("click is not a JSON object".to_owned(), |_| refusal.to_string());
+    tracing::warn!(%refusal, "a signed link has no valid click, so following it counts nothing");
+}
+
+/// One request that is a click.
+struct Following<'a> {
+    state: &'a Arc<ApiState>,
+    link: &'a SignedLink,
+    key: &'a hmac::Key,
+    tracked: Option<&'a TrackerQuery<'a>>,
+    headers: &'a HeaderMap,
+    address: Option<IpAddr>,
+}
+
+impl Following<'_> {
+    /// Returns the id of the click, if a conversion may name it.
+    async fn count(&self) -> Result<Option<u64>, ClickRefusal> {
+        let Following { state, link, tracked, headers, address, .. } = *self;
+        // No person follows so many links. If it is one after all, the way to the destination is open.
+        if address.is_some_and(|address| state.address_rates.take(address, 1, state.clock.monotonic()).is_err()) {
+            count("limited", 1);
+            return Ok(None);
+        }
+        let told =
+            [header::USER_AGENT, header::ACCEPT_LANGUAGE].map(|name| headers.get(name).map(HeaderValue::as_bytes));
+        let user_id = tracked.and_then(TrackerQuery::user_id);
+        let visitor = FixedState::default().hash_one((link.click.get(), user_id, address, told));
+        let signed = link.click.get();
+        let incoming = match tracked.and_then(|query| Some((query, serde_json::from_str(signed).ok()?))) {
+            Some((query, signed)) => {
+                let click = query.click(signed, || self.event_of_visitor(state.clock.now_ms(), visitor, user_id, told));
+                IncomingClick::read(click.to_string().as_bytes())?
+            }
+            None => IncomingClick::read(signed.as_bytes())?,
+        };
+        let once = tracked.is_none().then(|| link_of(&incoming, link.until));
+        let source = if tracked.is_some() { TRACKER } else { SIGNED_LINK };
+        let click = click_of(state, incoming, source, headers, address)?;
+        // A click without consent has lost both, and its person must not be followed to a conversion.
+        let click_id = (!(click.user_agent.is_empty() && click.ip_address.is_empty())).then_some(click.click_id);
+        match once.filter(|_| !is_invalid(click.evidence, click.user_agent.as_bytes())) {
+            Some(link) => write_once(state, link, Visit { click, visitor }),
+            None => {
+                let (state, mut findings) = (Arc::clone(state), Findings::default());
+                findings.note_unusable(tracked.map_or(&[], |query| &query.unusable));
+                let visits = vec![Visit { click, visitor }];
+                // The browser goes on after this time. The task goes on, too.
+                let writing = tokio::spawn(async move { write(&state, source, visits, findings).await });
+                let _ = tokio::time::timeout(PATIENCE, writing).await;
+            }
+        }
+        Ok(click_id)
+    }
+
+    /// The same for one visitor and minute on every node. A node that has counted the visitor in the minute before
+    /// keeps that id, so a double click across the end of a minute is one click.
+    fn event_of_visitor(&self, now_ms: u64, visitor: u64, user_id: Option<&str>, told: [Option<&[u8]>; 2]) -> String {
+        let mut minute = now_ms / WINDOW_MS;
+        let mut recent = self.state.recent_clicks.lock();
+        if recent.has(ClickId(visitor.wrapping_add(minute - 1))) {
+            minute -= 1;
+        } else {
+            recent.note(ClickId(visitor.wrapping_add(minute)), self.state.clock.monotonic());
+        }
+        drop(recent);
+        // No token, price or impression begins like this, so the id is no signature of one.
+        let mut mac = hmac::Context::with_key(self.key);
+        let address = self.address.map(|address| address.to_string()).unwrap_or_default();
+        mac.update(format!("visitor1\n{minute}\n{address}\n{}", user_id.unwrap_or_default()).as_bytes());
+        told.into_iter().flat_map(|header| [b"\n", header.unwrap_or_default()]).for_each(|part| mac.update(part));
+        hex::encode(&mac.sign().as_ref()[..8])
+    }
 }
 
 /// What the browser tells of itself completes what is signed.
 fn click_of(
     state: &ApiState,
-    link: &SignedLink,
+    mut incoming: IncomingClick,
+    source: &str,
     headers: &HeaderMap,
     address: Option<IpAddr>,
-) -> Result<(Click, FollowedLink), ClickRefusal> {
-    let mut incoming = IncomingClick::read(link.click.get().as_bytes())?;
+) -> Result<Click, ClickRefusal> {
     if incoming.event_id.is_none() {
         return Err(ClickRefusal::Missing("event_id"));
     }
     let now_ms = state.clock.now_ms();
     incoming.timestamp = Some((now_ms / 1_000).to_string());
-    let followed = FollowedLink::of(&incoming, link.until);
     // A robot is one whatever agent was signed, and also if its name is in the part that is cut off.
     let agents = headers.get_all(header::USER_AGENT);
     let robot = robot_agent(state, headers);
@@ -128,7 +228,7 @@ fn click_of(
     let agent = incoming.user_agent.as_deref().unwrap_or_default();
     let is_robot = robot.is_some() || state.inline_rules.agents.is_robot(agent.as_bytes());
     let is_barred = denied.is_some() && state.inline_rules.mode == Mode::Enforce;
-    let source = if is_robot || is_barred { ROBOT_ON_LINK } else { SIGNED_LINK };
+    let source = if is_robot || is_barred { ROBOT_ON_LINK } else { source };
     let click = check(incoming, source, evidence, &arrival, &|ad| state.campaign_of_ad(ad))?;
     let mut click = with_checked_price(click, &state.links.keys())?;
     state.enrichment.complete(&mut click);
@@ -137,7 +237,7 @@ fn click_of(
         mark(&mut click, reason, state.inline_rules.mode);
     }
     minimise(state, headers, std::slice::from_mut(&mut click));
-    Ok((click, followed))
+    Ok(click)
 }
 
 fn robot_agent<'a>(state: &ApiState, headers: &'a HeaderMap) -> Option<&'a HeaderValue> {
@@ -153,43 +253,6 @@ fn agent_text(agent: &HeaderValue) -> String {
     text
 }
 
-async fn write_once(state: &Arc<ApiState>, click: Click, link: FollowedLink) {
-    let state = Arc::clone(state);
-    let writing = tokio::spawn(async move {
-        if is_invalid(click.evidence, click.user_agent.as_bytes()) {
-            write(&state, click).await;
-            return;
-        }
-        if link.has_counted(&state).await {
-            count("repeated", 1);
-        } else if !write(&state, click).await {
-            return;
-        }
-        // Also after a repeat: the link may have been signed again, for longer.
-        tokio::spawn(async move { link.note(&state).await });
-    });
-    // The browser goes on after this time. The task goes on, too.
-    let _ = tokio::time::timeout(PATIENCE, writing).await;
-}
-
-/// Returns whether the click is stored.
-async fn write(state: &ApiState, click: Click) -> bool {
-    let (mut findings, arrival_ms) = (Findings::default(), click.ingest_time_ms);
-    findings.note_accepted(&click);
-    state.quality.shared_ids.note(std::slice::from_ref(&click), &mut findings);
-    let records = pack(vec![click], state.partitioner);
-    let written = match state.publish_clicks(records.clone()).await {
-        Err(of_log) => state.spool.keep(&records).await.map_err(|of_spool| format!("{of_log}; {of_spool}")),
-        published => published,
-    };
-    count(if written.is_ok() { "accepted" } else { "unavailable" }, 1);
-    match &written {
-        Ok(()) => state.quality.add(SIGNED_LINK, arrival_ms, findings),
-        Err(error) => tracing::warn!(error, "a click by a signed link was not written, so it is not counted"),
-    }
-    written.is_ok()
-}
-
 #[cfg(test)]
 mod tests {
     use clicktally_privacy::{Hidden, Subject};
@@ -203,14 +266,34 @@ mod tests {
 
     const PERSON: &str = "Mozilla/5.0 (X11; Linux x86_64; rv:130.0) Gecko/20100101 Firefox/130.0";
 
+    fn incoming(click: &serde_json::Value) -> IncomingClick {
+        IncomingClick::read(click.to_string().as_bytes()).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_visitor_without_an_event_id_is_one_click_across_the_end_of_a_minute_and_later_another() {
+        let link = SignedLink { to: String::new(), until: 0, click: to_raw_value(&json!({})).unwrap(), tracker: None };
+        let (key, headers) = (hmac::Key::new(hmac::HMAC_SHA256, b"key"), HeaderMap::new());
+        let node = || Arc::new(state_of(Roles { capture: true, serve: false }, Default::default()));
+        let event = |state: &Arc<ApiState>, now_ms: u64, visitor: u8| {
+            let address = Some([192, 0, 2, visitor].into());
+            let following = Following { state, link: &link, key: &key, tracked: None, headers: &headers, address };
+            following.event_of_visitor(now_ms, u64::from(visitor) << 32, None, [None; 2])
+        };
+        let (one, other) = (node(), node());
+        let first = event(&one, 119_000, 1);
+        assert_eq!([&event(&other, 61_000, 1), &event(&one, 121_000, 1), &event(&one, 179_000, 1)], [&first; 3]);
+        assert!(event(&one, 119_000, 2) != first && event(&one, 181_000, 1) != first);
+    }
+
     #[tokio::test]
     async fn a_click_is_judged_by_all_that_was_sent_and_only_a_person_gets_the_identity_of_the_link() {
         let state = state_of(Roles { capture: true, serve: false }, Default::default());
         let follow = |signed_agent: Option<&str>, agents: &[&str]| {
             let click = json!({"ad_id": 1, "campaign_id": 1, "event_id": "e", "user_agent": signed_agent});
-            let link = SignedLink { to: String::new(), until: 0, click: to_raw_value(&click).unwrap() };
             let header = |agent: &&str| (header::USER_AGENT, HeaderValue::from_bytes(agent.as_bytes()).unwrap());
-            let (click, _) = click_of(&state, &link, &agents.iter().map(header).collect(), None).unwrap();
+            let click =
+                click_of(&state, incoming(&click), SIGNED_LINK, &agents.iter().map(header).collect(), None).unwrap();
             (is_invalid(click.evidence, click.user_agent.as_bytes()), click.click_id)
         };
         let (is_robot, own_id) = follow(None, &[PERSON]);
@@ -236,11 +319,10 @@ mod tests {
         let state = ApiState { inline_rules, hidden, ..state_of(roles, Default::default()) };
         let follow = |user: &str, consent: bool, gpc: &'static str| {
             let click = json!({"ad_id": 1, "campaign_id": 1, "event_id": "e", "user_id": user, "consent": consent});
-            let link = SignedLink { to: String::new(), until: 0, click: to_raw_value(&click).unwrap() };
             let mut headers = HeaderMap::new();
             headers.insert(header::USER_AGENT, HeaderValue::from_static(PERSON));
             headers.insert("sec-gpc", HeaderValue::from_static(gpc));
-            click_of(&state, &link, &headers, Some([192, 0, 2, 1].into())).unwrap().0
+            click_of(&state, incoming(&click), SIGNED_LINK, &headers, Some([192, 0, 2, 1].into())).unwrap()
         };
         let whole = follow("ann", true, "0");
         assert_eq!([&whole.user_id, &whole.ip_address, &whole.user_agent], ["ann", "192.0.2.1", PERSON]);
@@ -257,8 +339,8 @@ mod tests {
             let roles = Roles { capture: true, serve: false };
             let state = ApiState { inline_rules: rules(mode), ..state_of(roles, Default::default()) };
             let click = json!({"ad_id": 1, "campaign_id": 1, "event_id": "e", "ip_address": "203.0.113.1"});
-            let link = SignedLink { to: String::new(), until: 0, click: to_raw_value(&click).unwrap() };
-            let (click, _) = click_of(&state, &link, &HeaderMap::new(), Some(address.into())).unwrap();
+            let click =
+                click_of(&state, incoming(&click), SIGNED_LINK, &HeaderMap::new(), Some(address.into())).unwrap();
             let found = clicktally_fraud_marks::evidence::of_click(click.evidence, "", &click.attributes);
             (found.map(|found| found.is_enforced), click.click_id)
         };

@@ -1,63 +1,95 @@
-//! Remembers in PostgreSQL which links have counted, for as long as they are valid.
+//! Remembers in PostgreSQL which links have counted, for as long as they are valid. No browser waits for it.
 //!
-//! A link is noted only after its click is stored, so no failure loses a click. Two requests that both find it unknown
-//! write two copies, which the stream and the batch deduplicate. The same holds while PostgreSQL is unreachable.
+//! A link is noted only after its click is stored, so no failure of PostgreSQL loses a click. Two requests that both
+//! find it unknown write two copies, which the stream and the batch deduplicate. The same holds while PostgreSQL is
+//! unreachable.
 
+use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_capture::click_fields::IncomingClick;
-use clicktally_database::billing::followed_links::{note_followed, was_followed};
+use clicktally_database::billing::followed_links::{FollowedLink, followed_among, note_followed};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 
+use super::writing::{self, write};
+use crate::access::source::SIGNED_LINK;
+use crate::capture::post_clicks::count;
+use crate::quality::findings::Findings;
 use crate::queries::history_error::within;
 use crate::state::ApiState;
+use crate::state::link_queue::Visit;
 
+/// How long a click waits for others to share its query.
+const LINGER: Duration = Duration::from_millis(10);
 /// Links that wait in memory until PostgreSQL is back.
 const UNNOTED_MAX: usize = 10_000;
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 static UNNOTED: Semaphore = Semaphore::const_new(UNNOTED_MAX);
 
-#[derive(Debug, Clone, Copy)]
-pub(super) struct FollowedLink {
-    key: [u8; 32],
-    until_s: u64,
+/// Goes by what is signed. So a link without a campaign stays the same when its ad moves to another one.
+pub(super) fn link_of(signed: &IncomingClick, until_s: u64) -> FollowedLink {
+    let ad = signed.ad_id.as_ref().filter(|_| signed.campaign_id.is_none());
+    let named = json!([signed.campaign_id, ad, signed.event_id]);
+    FollowedLink { key: Sha256::digest(named.to_string()).into(), until_s }
 }
 
-impl FollowedLink {
-    /// Goes by what is signed. So a link without a campaign stays the same when its ad moves to another one.
-    pub(super) fn of(signed: &IncomingClick, until_s: u64) -> FollowedLink {
-        let ad = signed.ad_id.as_ref().filter(|_| signed.campaign_id.is_none());
-        let named = json!([signed.campaign_id, ad, signed.event_id]);
-        FollowedLink { key: Sha256::digest(named.to_string()).into(), until_s }
+/// Has the click written soon, unless its link has counted.
+pub(super) fn write_once(state: &Arc<ApiState>, link: FollowedLink, visit: Visit) {
+    if state.link_queue.push(link, visit) {
+        tokio::spawn(write_queued(Arc::clone(state)));
     }
+}
 
-    /// False if PostgreSQL does not answer.
-    pub(super) async fn has_counted(self, state: &ApiState) -> bool {
-        let Some(database) = &state.postgres else { return false };
-        within(state.query_deadline, was_followed(database, &self.key)).await.unwrap_or_else(|error| {
-            tracing::warn!(%error, "a signed link is counted without a check for an earlier click");
-            false
-        })
+async fn write_queued(state: Arc<ApiState>) {
+    tokio::time::sleep(LINGER).await;
+    let (links, visits): (Vec<FollowedLink>, Vec<Visit>) = state.link_queue.take().into_iter().unzip();
+    let counted = counted_among(&state, &links).await;
+    let (mut new, mut repeats) = (Vec::new(), Findings::default());
+    for (link, visit) in links.iter().zip(visits) {
+        if counted.contains(&link.key) {
+            count("repeated", 1);
+            writing::note(&state, &visit, true, &mut repeats);
+        } else {
+            new.push(visit);
+        }
     }
+    if !counted.is_empty() {
+        state.quality.add(SIGNED_LINK, state.clock.now_ms(), repeats);
+    }
+    if new.is_empty() || write(&state, SIGNED_LINK, new, Findings::default()).await {
+        // Also the repeats: a link may have been signed again, for longer.
+        note(&state, &links).await;
+    }
+}
 
-    /// Retries until PostgreSQL answers, so call it where no browser waits.
-    pub(super) async fn note(self, state: &ApiState) {
-        let Some(database) = &state.postgres else { return };
-        let now_s = state.clock.now_ms() / 1_000;
-        let attempt = || within(state.query_deadline, note_followed(database, &self.key, self.until_s, now_s));
-        let Err(error) = attempt().await else { return };
-        let Ok(_place) = UNNOTED.try_acquire() else {
-            tracing::warn!(%error, "a signed link is not recorded as followed, so it may count again");
+/// Empty if PostgreSQL does not answer.
+async fn counted_among(state: &ApiState, links: &[FollowedLink]) -> HashSet<[u8; 32]> {
+    let Some(database) = &state.postgres else { return HashSet::new() };
+    let counted = within(state.query_deadline, followed_among(database, links)).await;
+    HashSet::from_iter(counted.unwrap_or_else(|error| {
+        tracing::warn!(%error, links = links.len(), "signed links are counted without a check for an earlier click");
+        Vec::new()
+    }))
+}
+
+/// Retries until PostgreSQL answers.
+async fn note(state: &ApiState, links: &[FollowedLink]) {
+    let Some(database) = &state.postgres else { return };
+    let now_s = state.clock.now_ms() / 1_000;
+    let attempt = || within(state.query_deadline, note_followed(database, links, now_s));
+    let Err(error) = attempt().await else { return };
+    let Ok(_places) = UNNOTED.try_acquire_many(u32::try_from(links.len()).unwrap_or(u32::MAX)) else {
+        tracing::warn!(%error, links = links.len(), "signed links are not recorded as followed, so they may count again");
+        return;
+    };
+    loop {
+        tokio::time::sleep(RETRY_PAUSE).await;
+        if attempt().await.is_ok() {
             return;
-        };
-        loop {
-            tokio::time::sleep(RETRY_PAUSE).await;
-            if attempt().await.is_ok() {
-                return;
-            }
         }
     }
 }

@@ -1,8 +1,13 @@
-//! Signed links: a click that a browser reports by following it, and the place where it goes on.
+//! Signed links and trackers: a click that a browser reports by following one, and the place where it goes on.
 //!
-//! *Reads* `GET /v1/click`. *Writes* the topic `raw_clicks`, and `billing.followed_link`. *Promises*: a browser is sent
-//! only where a signed token says, and following a link again counts nothing. *On restart* it forgets the links that
-//! it could not note while PostgreSQL was unreachable.
+//! *Reads* `/v1/click`. *Writes* the topic `raw_clicks`, and `billing.followed_link`. *Promises*: a browser is sent
+//! only where a signed token allows, and following a link again counts nothing. *On restart* it forgets the links that
+//! it could not note while PostgreSQL was unreachable. A kill loses the clicks of links that it has not written yet.
 
+pub mod tracker_url;
+
+mod broken_page;
 pub mod follow_link;
 mod followed;
+mod tracker;
+mod writing;

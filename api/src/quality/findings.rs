@@ -88,6 +88,18 @@ impl Findings {
         }
     }
 
+    /// Another visitor has followed a link that has counted already.
+    pub(crate) fn note_shared_link(&mut self) {
+        self.note(Measure::Duplicates, ("link_shared", ""), 1);
+    }
+
+    /// A tracker's click was taken without these fields. It fails the ratio once, by the first.
+    pub(crate) fn note_unusable(&mut self, fields: &[&'static str]) {
+        if let Some(field) = fields.first() {
+            self.note(Measure::Identity, ("placeholder_", field), 1);
+        }
+    }
+
     /// The ids of one request's stored clicks: those that are new to this node, and those that it had seen.
     pub(crate) fn note_ids(&mut self, new_ids: Vec<ClickId>, mut repeated: Vec<ClickId>) {
         if !repeated.is_empty() {

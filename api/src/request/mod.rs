@@ -4,6 +4,7 @@ pub mod body_bytes;
 pub(crate) mod idempotency;
 pub mod json_items;
 pub mod page;
+pub(crate) mod pasted_query;
 pub mod path_text;
 pub mod query;
 pub mod range;

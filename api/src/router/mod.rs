@@ -169,7 +169,7 @@ fn guarded(route: &Route, state: &ApiState, operators: Operators) -> MethodRoute
 
 /// Only reads have large answers. Clicks and budget checks pay nothing for it.
 fn compressed(route: &Route) -> MethodRouter<Arc<ApiState>> {
-    if route.method != Method::GET {
+    if route.method != Method::GET || route.role == NodeRole::Capture {
         return route.handler();
     }
     let pays = DefaultPredicate::new().and(SizeAbove::new(COMPRESSED_BYTES_MIN));

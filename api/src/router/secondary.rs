@@ -26,8 +26,9 @@ const WRITE_DEADLINE: Duration = Duration::from_secs(7);
 /// Marks a forwarded request, so that a wrong `primary_url` makes no loop.
 const FORWARDED: &str = "x-clicktally-forwarded";
 /// The primary authenticates the caller itself, and scopes its idempotency keys.
-const REQUEST_HEADERS: [&str; 4] = ["authorization", "content-type", "idempotency-key", "sec-gpc"];
-const ANSWER_HEADERS: [&str; 5] = ["content-type", "retry-after", "www-authenticate", "ratelimit", "ratelimit-policy"];
+const REQUEST_HEADERS: [&str; 5] = ["accept", "authorization", "content-type", "idempotency-key", "sec-gpc"];
+const ANSWER_HEADERS: [&str; 6] =
+    ["cache-control", "content-type", "retry-after", "www-authenticate", "ratelimit", "ratelimit-policy"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Handling {
@@ -43,8 +44,10 @@ enum Handling {
 fn handling_of(route: &Route) -> Handling {
     match route.path {
         "/v1/budget/check" | "/v1/dsp/signals" => Handling::Question,
-        "/v1/budget/leases" | "/v1/budget/leases/{lease_id}/settle" | "/v1/conversions" => Handling::Write,
-        "/v1/clicks" | "/v1/session" | "/v1/privacy/exports" => Handling::Here,
+        "/v1/budget/leases" | "/v1/budget/leases/{lease_id}/settle" | "/v1/conversions" | "/v1/postback" => {
+            Handling::Write
+        }
+        "/v1/clicks" | "/v1/click" | "/v1/session" | "/v1/privacy/exports" => Handling::Here,
         path if route.method == Method::GET || path.starts_with("/v1/cluster/") => Handling::Here,
         _ => Handling::Refused,
     }
@@ -79,7 +82,8 @@ async fn forward(
     headers.insert(FORWARDED, HeaderValue::from_static("1"));
     let is_write = handling == Handling::Write;
     let (sent, deadline) = (Instant::now(), if is_write { WRITE_DEADLINE } else { QUESTION_DEADLINE });
-    let answer = primary.post(parts.uri.path(), headers, body.clone(), deadline).await;
+    let path = parts.uri.path_and_query().map_or(parts.uri.path(), |whole| whole.as_str());
+    let answer = primary.post(path, headers, body.clone(), deadline).await;
     match answer.and_then(of_primary) {
         Ok(answer) if is_write => Ok(answer),
         Err(reason) if is_write => {
@@ -180,6 +184,8 @@ mod tests {
             (409, "/v1/budget/leases/7/settle", 409, "/leases/7/settle"),
             (0, "/v1/budget/leases", 503, ProblemKind::PrimaryUnreachable.uri()),
             (0, "/v1/conversions", 503, ProblemKind::PrimaryUnreachable.uri()),
+            (200, "/v1/postback?t=token", 200, "/v1/postback?t=token"),
+            (200, "/v1/click", 400, "KEY.CONTENT.SIGNATURE"),
             (200, "/v1/campaigns", 421, ProblemKind::NotPrimary.uri()),
             (200, "/v1/verdicts", 421, ProblemKind::NotPrimary.uri()),
             (200, "/v1/privacy/erasures", 421, ProblemKind::NotPrimary.uri()),

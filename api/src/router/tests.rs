@@ -202,6 +202,7 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         enrichment: Enrichment::default(),
         truncates_addresses: false,
         links: Arc::default(),
+        link_queue: Default::default(),
         region_link: Arc::default(),
         inline_rules: Default::default(),
         address_rates: AddressRates::new(1_000),

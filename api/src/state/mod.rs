@@ -5,6 +5,7 @@
 pub mod group_rules;
 pub mod id_minter;
 pub mod inline_rules;
+pub mod link_queue;
 pub mod recent_clicks;
 pub mod recent_counts;
 pub mod region_link;
@@ -27,7 +28,7 @@ use clicktally_proto::clock::Clock;
 use clicktally_proto::command::Rejection;
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::id_text::TextId;
-use clicktally_proto::identity::ids::{AdId, CampaignId, NodeId};
+use clicktally_proto::identity::ids::{AdId, AdvertiserId, CampaignId, NodeId};
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use clicktally_raft_store::group::Group;
@@ -47,7 +48,7 @@ use crate::access::capture_slots::CaptureSlots;
 use crate::access::dsp_quotas::DspQuotas;
 use crate::access::gate::Gate;
 use crate::access::heavy_reads::HeavyReads;
-use crate::access::principal::Tenant;
+use crate::access::principal::{Advertisers, Tenant};
 use crate::access::request_log::RequestLog;
 use crate::access::signed_link::Links;
 use crate::access::source::Sources;
@@ -114,6 +115,7 @@ pub struct ApiState {
     pub enrichment: Enrichment,
     pub truncates_addresses: bool,
     pub links: Arc<Links>,
+    pub link_queue: link_queue::LinkQueue,
     pub region_link: Arc<RegionLink>,
     pub inline_rules: InlineRules,
     pub address_rates: AddressRates,
@@ -242,8 +244,16 @@ impl ApiState {
 
     /// Whether a request may see a campaign, and what is counted of it.
     pub(crate) fn shows(&self, tenant: Tenant, campaign: CampaignId) -> bool {
-        let owner = || self.group_of(campaign)?.read(|state| Some(state.campaign(campaign)?.terms.advertiser_id));
-        tenant.0.is_none() || owner().is_some_and(|owner| tenant.sees(owner))
+        tenant.0.is_none() || self.owner_of(campaign).is_some_and(|owner| tenant.sees(owner))
+    }
+
+    /// The same for a caller that may have a list of advertisers.
+    pub(crate) fn lists(&self, advertisers: &Advertisers, campaign: CampaignId) -> bool {
+        advertisers.are_all() || self.owner_of(campaign).is_some_and(|owner| advertisers.has(owner))
+    }
+
+    pub(crate) fn owner_of(&self, campaign: CampaignId) -> Option<AdvertiserId> {
+        self.group_of(campaign)?.read(|state| Some(state.campaign(campaign)?.terms.advertiser_id))
     }
 
     /// The same, for a request that cannot do without it.

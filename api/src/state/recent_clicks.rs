@@ -1,7 +1,8 @@
 //! The clicks that this node has acknowledged lately, to tell a sender that it repeats one.
 //!
 //! This only informs. A repeat is written like any click, and the stream and the batch count it as a duplicate. So no
-//! count depends on what a node remembers, or on which node a repeat reaches.
+//! count depends on what a node remembers, or on which node a repeat reaches. The one exception is a tracker without
+//! event ids, which remembers its visitors here across the end of a minute.
 
 use std::time::Duration;
 
@@ -29,6 +30,10 @@ impl RecentClicks {
             self.young_since = now;
         }
         !self.young.insert(id) || self.old.contains(&id)
+    }
+
+    pub(crate) fn has(&self, id: ClickId) -> bool {
+        self.young.contains(&id) || self.old.contains(&id)
     }
 }
 

@@ -8,7 +8,7 @@ use clicktally_archive::{ArchiveOptions, Archiver, verify_archive};
 use clicktally_billing::Day;
 use clicktally_billing::batch::{BatchOptions, BatchSummary, Counting, run};
 use clicktally_database::AdvisoryLock;
-use clicktally_database::billing::followed_links::{note_followed, was_followed};
+use clicktally_database::billing::followed_links::{FollowedLink, followed_among, note_followed};
 use clicktally_database::billing::{archived_days, days_to_bill, statement};
 use clicktally_kafka::KafkaConnection;
 use clicktally_proto::click::invalid_traffic::EVIDENCE_AUTOMATED;
@@ -147,18 +147,18 @@ pub(crate) async fn a_verdict_changes_the_bill_and_is_taken_back(environment: &E
 pub(crate) async fn a_followed_link_is_remembered_until_it_has_expired(environment: &Environment) {
     const DAY_S: u64 = 86_400;
     let world = environment.world().await;
-    let note = |link: &'static [u8], until_day: u64, day: u64| {
-        note_followed(&world.database, link, until_day * DAY_S, day * DAY_S)
-    };
-    let is_known = async |link: &[u8]| was_followed(&world.database, link).await.unwrap();
-    note(b"short", 30, 0).await.unwrap();
-    for until_day in [30, 90, 10] {
-        note(b"signed again", until_day, 0).await.unwrap();
-    }
-    note(b"other", 99, 29).await.unwrap();
-    assert!(is_known(b"short").await && !is_known(b"new").await);
-    note(b"other", 99, 40).await.unwrap();
-    assert!(!is_known(b"short").await && is_known(b"signed again").await);
+    let link = |key: u8, until_day: u64| FollowedLink { key: [key; 32], until_s: until_day * DAY_S };
+    let note =
+        async |links: &[FollowedLink], day: u64| note_followed(&world.database, links, day * DAY_S).await.unwrap();
+    let is_known =
+        async |key: u8| followed_among(&world.database, &[link(key, 0), link(9, 0)]).await.unwrap() == [[key; 32]];
+    let (short, signed_again, other, new) = (1, 2, 3, 4);
+    note(&[link(short, 30), link(signed_again, 30)], 0).await;
+    note(&[link(signed_again, 90), link(signed_again, 20)], 0).await;
+    note(&[link(signed_again, 10), link(other, 99)], 29).await;
+    assert!(is_known(short).await && !is_known(new).await);
+    note(&[link(other, 99)], 40).await;
+    assert!(!is_known(short).await && is_known(signed_again).await);
 }
 
 pub(crate) async fn a_click_that_comes_again_as_one_of_another_day_is_billed_once(environment: &Environment) {

@@ -7,6 +7,10 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
+use anyhow::Context;
+use clicktally_api::access::signed_link::{LinkKeys, SignedLink, Tracker, secret_text};
+use clicktally_api::links::tracker_url::tracker_url;
+use clicktally_node::interface::read_link_keys;
 use clicktally_node::server::READY_LINE;
 use clicktally_program::tools::local_certificates::LocalCertificates;
 use clicktally_proto::clock::{Clock, SystemClock};
@@ -14,6 +18,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 use serde_json::json;
+use serde_json::value::to_raw_value;
 
 use super::load::{Questions, ask, http_post};
 use super::measure::{CostOptions, CpuTime, Pace, as_in_production};
@@ -24,6 +29,7 @@ use crate::eventually::{HANG_MAX, eventually};
 use crate::services::Services;
 use crate::token_issuer::{ISSUER_ENTRY, IssuerKey};
 
+const LINK_KEYS: &str = "link-keys.toml";
 const KEY: IssuerKey = IssuerKey(1);
 /// Each request waits some milliseconds for the log.
 const CONNECTIONS: usize = 64;
@@ -42,6 +48,9 @@ pub async fn capture_costs(options: &CostOptions) -> anyhow::Result<Vec<Cost>> {
     let (bare, nginx) = (start_bare_server(dir.path()).await?, start_nginx(dir.path()).await?);
     let mut services = Services::serving(dir.path()).await?;
     let mut cluster = Cluster::prepare(dir.path(), &binary_beside_this_program()?, &services, as_in_production())?;
+    let key_file = dir.path().join(LINK_KEYS);
+    std::fs::write(&key_file, format!("bench = '{}'", secret_text([1; 32])))?;
+    let keys = read_link_keys(&key_file)?;
     let tls = start_nodes(&mut cluster, dir.path()).await?;
 
     let address = |node: usize| cluster.nodes[node].url.trim_start_matches("http://").parse::<SocketAddr>();
@@ -75,6 +84,12 @@ pub async fn capture_costs(options: &CostOptions) -> anyhow::Result<Vec<Cost>> {
         let questions = questions(receiver, clicks, pace.questions(options.seconds), &clicks_made);
         costs.push(options.measure(form, &questions, pace, receiver.cpu)?);
     }
+    for (form, receiver, is_tracker) in
+        [("tracker", plain, true), ("link", plain, false), ("redirect_axum", bare, true)]
+    {
+        let questions = visits(receiver, &keys, is_tracker, singles.questions(options.seconds))?;
+        costs.push(options.measure(form, &questions, singles, receiver.cpu)?);
+    }
     cluster.stop().await?;
     services.postgres.stop().await?;
     services.kafka.stop().await?;
@@ -88,6 +103,8 @@ async fn start_nodes(cluster: &mut Cluster, folder: &Path) -> anyhow::Result<Arc
     std::fs::write(folder.join("keys.json"), KEY.key_set())?;
     std::fs::write(&access, format!("{ISSUER_ENTRY}keys_file = 'keys.json'"))?;
     let captures = ("CLICKTALLY_NODE__ROLES", "[capture]");
+    let link_keys = folder.join(LINK_KEYS).display().to_string();
+    let plain = [captures, ("CLICKTALLY_CAPTURE__LINK_KEYS", &link_keys)];
     let secure = [
         captures,
         ("CLICKTALLY_NODE__TLS_CERTIFICATE", &certificates.node),
@@ -95,7 +112,7 @@ async fn start_nodes(cluster: &mut Cluster, folder: &Path) -> anyhow::Result<Arc
         ("CLICKTALLY_ACCESS__FILE", &access),
         ("CLICKTALLY_ACCESS__COVERS_CAPTURE", "true"),
     ];
-    for (node, environment) in cluster.nodes.iter_mut().zip([&[captures][..], &secure, &[]]) {
+    for (node, environment) in cluster.nodes.iter_mut().zip([&plain[..], &secure, &[]]) {
         node.start(environment).await?;
     }
     for node in &cluster.nodes {
@@ -119,10 +136,7 @@ fn questions(receiver: Receiver<'_>, clicks: u32, requests: u32, clicks_made: &C
             "event_id": format!("event_{number}"), "timestamp": now_s, "campaign_id": format!("campaign_{}", number % 100),
             "ad_id": format!("ad_{}", number % 1_000), "user_id": format!("user_{}", number % 50_021), "country": "US",
             "ip_address": format!("203.0.113.{}", number % 251),
-            "user_agent": format!(
-                "Mozilla/5.0 (Linux; Android 14) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/1{:02}.0.0.0 Mobile Safari/537.36",
-                number % 100
-            ),
+            "user_agent": agent(number),
         });
         format!("{click}\n")
     };
@@ -136,4 +150,32 @@ fn questions(receiver: Receiver<'_>, clicks: u32, requests: u32, clicks_made: &C
         tls: receiver.tls.cloned(),
         ..Questions::by_http(receiver.address, clicks, texts.collect())
     }
+}
+
+fn agent(number: u64) -> String {
+    format!(
+        "Mozilla/5.0 (Linux; Android 14) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/1{:02}.0.0.0 Mobile Safari/537.36",
+        number % 100
+    )
+}
+
+/// The same clicks from browsers, each by its ad's tracker or by a link of its own.
+fn visits(receiver: Receiver<'_>, keys: &LinkKeys, is_tracker: bool, requests: u32) -> anyhow::Result<Questions> {
+    let request = |number: u64| {
+        let (to, user) = ("https://shop.example/shoes?ct={click_id}", format!("user_{}", number % 50_021));
+        let mut click =
+            json!({"campaign_id": format!("campaign_{}", number % 100), "ad_id": format!("ad_{}", number % 1_000)});
+        let tracker = is_tracker.then(|| Tracker { hosts: vec!["shop.example".to_owned()], ..Tracker::default() });
+        if !is_tracker {
+            (click["event_id"], click["user_id"]) = (number.into(), user.as_str().into());
+        }
+        let link = SignedLink { to: to.to_owned(), until: u32::MAX.into(), click: to_raw_value(&click)?, tracker };
+        let mut path = tracker_url("", &keys.sign(&link).context("no key")?, None, if is_tracker { to } else { "" });
+        if is_tracker {
+            path += &format!("&event_id=e{number}&user_id={user}&publisher=news.example&gclid=g{number}");
+        }
+        anyhow::Ok(format!("GET {path} HTTP/1.1\r\nHost: bench\r\nUser-Agent: {}\r\n\r\n", agent(number)).into_bytes())
+    };
+    let texts = (0..requests.into()).map(request).collect::<anyhow::Result<_>>()?;
+    Ok(Questions { connections: CONNECTIONS, ..Questions::by_http(receiver.address, 1, texts) })
 }

@@ -8,7 +8,8 @@ use anyhow::Context;
 use axum::Router;
 use axum::body::Bytes;
 use axum::http::StatusCode;
-use axum::routing::post;
+use axum::response::Redirect;
+use axum::routing::{get, post};
 use clicktally_embedded::{Child, ChildSpec, port};
 use clicktally_runtime::cpu_time;
 use nix::sys::signal::Signal;
@@ -16,14 +17,17 @@ use tokio::net::TcpListener;
 
 const BARE_READY: &str = "the bare server listens";
 
-/// A bare HTTP server that sends back what it gets at `/`, and answers 202 elsewhere, until it is killed.
+/// A bare HTTP server that sends back what it gets at `/`, redirects at `/v1/click` and answers 202 elsewhere, until it is killed.
 #[allow(clippy::print_stdout)] // Its parent waits for the line.
 pub async fn bare_server(port: u16) -> anyhow::Result<()> {
     let listener = TcpListener::bind(("127.0.0.1", port)).await?;
     println!("{BARE_READY}");
     Ok(axum::serve(
         listener,
-        Router::new().route("/", post(async |body: Bytes| body)).fallback(async |_: Bytes| StatusCode::ACCEPTED),
+        Router::new()
+            .route("/", post(async |body: Bytes| body))
+            .route("/v1/click", get(async || Redirect::to("https://shop.example/shoes")))
+            .fallback(async |_: Bytes| StatusCode::ACCEPTED),
     )
     .await?)
 }

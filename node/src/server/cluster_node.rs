@@ -251,6 +251,7 @@ impl ClusterNode {
             log: Arc::clone(&log) as _,
             spool: Arc::clone(&spool) as _,
             recent_clicks: Default::default(),
+            link_queue: Default::default(),
             recent_counts: Default::default(),
             region_rates: Arc::default(),
             dsp_quotas: DspQuotas::new(config.access.dsp_requests_per_s_max),

@@ -6,29 +6,43 @@ use crate::error::DatabaseError;
 /// An expired link is kept for so long, in case the clock of a node is behind.
 const KEPT_S: u64 = 86_400;
 
-/// # Errors
-/// `Sql`.
-pub async fn was_followed(database: &Database, link: &[u8]) -> Result<bool, DatabaseError> {
-    let query = sqlx::query_scalar("SELECT EXISTS (SELECT FROM billing.followed_link WHERE link = $1)");
-    Ok(query.bind(link).fetch_one(database.pool()).await?)
+#[derive(Debug, Clone, Copy)]
+pub struct FollowedLink {
+    pub key: [u8; 32],
+    pub until_s: u64,
 }
 
-/// Remembers a link until it expires. Each call deletes a few expired ones, so the table needs no job.
+fn keys(links: &[FollowedLink]) -> Vec<&[u8]> {
+    links.iter().map(|link| link.key.as_slice()).collect()
+}
+
+/// The keys of those links that have counted.
 ///
 /// # Errors
 /// `Sql`.
-pub async fn note_followed(database: &Database, link: &[u8], until_s: u64, now_s: u64) -> Result<(), DatabaseError> {
+pub async fn followed_among(database: &Database, links: &[FollowedLink]) -> Result<Vec<[u8; 32]>, DatabaseError> {
+    let query = sqlx::query_scalar("SELECT link FROM billing.followed_link WHERE link = ANY ($1)");
+    Ok(query.bind(keys(links)).fetch_all(database.pool()).await?)
+}
+
+/// Remembers links until they expire. Each call deletes more expired ones than it adds, so the table needs no job.
+///
+/// # Errors
+/// `Sql`.
+pub async fn note_followed(database: &Database, links: &[FollowedLink], now_s: u64) -> Result<(), DatabaseError> {
     let bounded = |seconds: u64| i64::try_from(seconds).unwrap_or(i64::MAX);
+    // The order keeps two nodes from a deadlock.
     sqlx::query(
         "WITH expired AS (
             DELETE FROM billing.followed_link WHERE link = ANY (ARRAY(
-                SELECT link FROM billing.followed_link WHERE until_s < $3 AND link <> $1
-                ORDER BY until_s LIMIT 8 FOR UPDATE SKIP LOCKED)))
-         INSERT INTO billing.followed_link AS known (link, until_s) VALUES ($1, $2)
-         ON CONFLICT (link) DO UPDATE SET until_s = $2 WHERE known.until_s < $2",
+                SELECT link FROM billing.followed_link WHERE until_s < $3 AND link <> ALL ($1)
+                ORDER BY until_s LIMIT 8 * cardinality($1) FOR UPDATE SKIP LOCKED)))
+         INSERT INTO billing.followed_link AS known (link, until_s)
+         SELECT link, max(until_s) FROM unnest($1::bytea[], $2::bigint[]) AS new (link, until_s) GROUP BY 1 ORDER BY 1
+         ON CONFLICT (link) DO UPDATE SET until_s = excluded.until_s WHERE known.until_s < excluded.until_s",
     )
-    .bind(link)
-    .bind(bounded(until_s))
+    .bind(keys(links))
+    .bind(Vec::from_iter(links.iter().map(|link| bounded(link.until_s))))
     .bind(bounded(now_s.saturating_sub(KEPT_S)))
     .execute(database.pool())
     .await?;

@@ -45,8 +45,8 @@ enum AccessAction {
         /// advertisers.
         #[arg(long, value_parser = Grant::ROLES)]
         role: String,
-        /// The advertiser that the key belongs to, with --role advertiser. With --role dsp, repeat it for each
-        /// advertiser that the DSP may see.
+        /// The advertiser that the key belongs to, with --role advertiser. With --role dsp or ad_server, repeat it for
+        /// each advertiser that the key is limited to.
         #[arg(long, value_name = "ID")]
         advertiser: Vec<String>,
     },
@@ -113,9 +113,13 @@ pub(super) async fn run(command: AccessCommand, output: Output) -> anyhow::Resul
                 role != "dsp" || !advertiser.is_empty(),
                 "give --advertiser for each advertiser that the DSP may see"
             );
-            ensure!(role == "dsp" || advertiser.len() <= 1, "only the role dsp takes --advertiser more than once");
+            let has_list = matches!(role.as_str(), "dsp" | "ad_server");
+            ensure!(
+                has_list || advertiser.len() <= 1,
+                "only the roles dsp and ad_server take --advertiser more than once"
+            );
             let (advertiser_id, advertiser_ids) =
-                if role == "dsp" { (None, advertiser) } else { (advertiser.into_iter().next(), Vec::new()) };
+                if has_list { (None, advertiser) } else { (advertiser.into_iter().next(), Vec::new()) };
             let grant = Grant::of(&role, advertiser_id.as_deref()).map_err(anyhow::Error::msg)?;
             Principal::new(name.clone(), grant, &advertiser_ids).map_err(anyhow::Error::msg)?;
             let new = draw_key();

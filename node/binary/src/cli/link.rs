@@ -1,28 +1,24 @@
-//! `clicktally link`: signed links, which report the clicks of those who follow them, and signed prices.
+//! `clicktally link`: signed links, trackers and postbacks, and signed prices.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use clicktally_api::access::signed_link::{
-    LinkKeys, PricedEvent, SignedLink, TOKEN_BYTES_MAX, secret_text, web_address,
+    LinkError, LinkKeys, Postback, PricedEvent, revocation_of, secret_text, tokens_of,
 };
 use clicktally_node::interface::read_link_keys;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::TextId;
-use clicktally_proto::limits::EVENT_ID_BYTES_MAX;
 use clicktally_proto::signed_price::SignedPrice;
-use clicktally_proto::text::decimal::{Finer, parse_scaled};
 use clicktally_proto::text::time::format_time;
 use clicktally_runtime::whole_file;
+use serde::de::IgnoredAny;
 use serde_json::json;
-use serde_json::value::to_raw_value;
 use toml_edit::{DocumentMut, value};
 
-use super::say;
-
-const DAY_S: u64 = 86_400;
-const NO_KEY: &str = "the file has no key: add one with `clicktally link add-key`";
+use super::link_make::{LinkOptions, NO_KEY, draw, parse_price};
+use super::{Output, say};
 
 #[derive(Debug, Args)]
 pub struct LinkCommand {
@@ -43,30 +39,24 @@ pub struct LinkCommand {
 enum LinkAction {
     /// Adds a key that signs links from now on. Links signed with older keys remain valid.
     AddKey,
-    /// Prints a signed link that counts one click of an ad and redirects to its destination.
+    /// Prints a signed link that counts one click of an ad, or a tracker that counts every person.
     #[command(after_help = "Example:\n  \
-        clicktally link make --campaign spring --ad ad_1 --to https://shop.example/shoes")]
-    Make {
-        /// The destination of the redirect. {click_id} in its query is replaced by the id of the click.
-        #[arg(long, value_name = "URL")]
-        to: String,
+        clicktally link make --campaign spring --ad ad_1 --to https://shop.example/shoes\n  \
+        clicktally link make --tracker --for revive --campaign spring --ad ad_1 --to https://shop.example/shoes")]
+    Make(Box<LinkOptions>),
+    /// Prints the URL at which a shop reports conversions. It adds click_id, event_id, value, currency and goal.
+    Postback {
         #[arg(long, value_name = "ID")]
-        ad: String,
-        /// The campaign. Default: the one that the catalogue has for the ad.
-        #[arg(long, value_name = "ID")]
-        campaign: Option<String>,
-        /// The link counts once for each event id. Default: a new one.
-        #[arg(long, value_name = "ID")]
-        event_id: Option<String>,
-        /// What the click costs, such as 0.42, if that is less than the campaign's price.
-        #[arg(long, value_name = "AMOUNT", value_parser = parse_price, requires = "campaign")]
-        price: Option<SignedPrice>,
-        /// For how many days the link counts clicks. It redirects for as long as its key exists.
-        #[arg(long, default_value_t = 30)]
-        days: u64,
-        /// URL of the nodes, as browsers reach them.
+        advertiser: String,
+        /// URL of the nodes, as the shop and browsers reach them.
         #[arg(long, env = "CLICKTALLY_URL", default_value = "http://127.0.0.1:8080")]
         url: String,
+    },
+    /// Ends a tracker, a postback or a link, by an entry in the file of keys.
+    Revoke {
+        /// As it was printed.
+        #[arg(value_name = "URL")]
+        signed: String,
     },
     /// Prints the impression_token of a click that costs less than its campaign's price.
     SignPrice {
@@ -83,68 +73,58 @@ enum LinkAction {
     },
 }
 
-fn parse_price(text: &str) -> Result<SignedPrice, &'static str> {
-    let price = parse_scaled(text, 6, Finer::Refuse).ok().and_then(SignedPrice::of_micros);
-    price.ok_or("give an amount from 0.01 to 1000000, with at most two decimals")
-}
-
 fn read_keys(path: &Path) -> anyhow::Result<LinkKeys> {
     read_link_keys(path).context("add a key with `clicktally link add-key`")
 }
 
-pub(super) fn run(command: LinkCommand) -> anyhow::Result<()> {
-    match command.action {
-        LinkAction::AddKey => add_key(&command.keys),
-        LinkAction::Make { to, ad, campaign, event_id, price, days, url } => {
-            let now_ms = SystemClock.now_ms();
-            let event_id = event_id.unwrap_or_else(|| hex::encode(draw::<16>()));
-            let to = web_address(&to).context("--to must be an http(s) URL, such as https://shop.example/shoes")?;
-            check_click(&ad, campaign.as_deref(), &event_id)?;
-            let keys = read_keys(&command.keys)?;
-            let mut click = json!({ "ad_id": ad, "campaign_id": campaign, "event_id": event_id });
-            if let Some((price, campaign)) = price.zip(campaign.as_deref()) {
-                let token = keys.sign_price(PricedEvent { campaign, event_id: &event_id }, price, "");
-                click["impression_token"] = token.context(NO_KEY)?.into();
-            }
-            let until = (now_ms / 1_000).saturating_add(days.saturating_mul(DAY_S));
-            let token = keys.sign(&SignedLink { to, until, click: to_raw_value(&click)? }).context(NO_KEY)?;
-            anyhow::ensure!(
-                token.len() <= TOKEN_BYTES_MAX,
-                "the token would have more than {TOKEN_BYTES_MAX} bytes: shorten --to"
-            );
-            say(&format!("{}/v1/click?t={token}", url.trim_end_matches('/')));
-            Ok(())
+pub(super) async fn run(LinkCommand { keys, action }: LinkCommand, output: Output) -> anyhow::Result<()> {
+    let prints_json = match &action {
+        LinkAction::Make(options) => options.tracker,
+        LinkAction::Postback { .. } | LinkAction::Revoke { .. } => true,
+        // Programs read the plain text of these, whatever `--output` says.
+        LinkAction::AddKey | LinkAction::SignPrice { .. } => false,
+    };
+    let (field, result) = match action {
+        LinkAction::AddKey => ("message", add_key(&keys)?),
+        LinkAction::Make(options) => ("url", options.make(&read_keys(&keys)?).await?),
+        LinkAction::Postback { advertiser, url } => {
+            TextId::of(advertiser.as_str()).map_err(|error| anyhow::anyhow!("--advertiser {error}"))?;
+            let signed = Postback { advertiser_id: advertiser, made_ms: SystemClock.now_ms() };
+            let token = read_keys(&keys)?.sign(&signed).context(NO_KEY)?;
+            ("url", format!("{}/v1/postback?t={token}", url.trim_end_matches('/')))
         }
+        LinkAction::Revoke { signed } => ("message", revoke(&keys, &signed)?),
         LinkAction::SignPrice { price, campaign, event_id, lease } => {
             let click = PricedEvent { campaign: &campaign, event_id: &event_id };
-            say(&read_keys(&command.keys)?.sign_price(click, price, &lease.unwrap_or_default()).context(NO_KEY)?);
-            Ok(())
+            ("token", read_keys(&keys)?.sign_price(click, price, &lease.unwrap_or_default()).context(NO_KEY)?)
         }
-    }
-}
-
-/// A link with such a click would redirect and never count.
-fn check_click(ad: &str, campaign: Option<&str>, event_id: &str) -> anyhow::Result<()> {
-    for (flag, id) in [("--ad", Some(ad)), ("--campaign", campaign)] {
-        id.map(TextId::of).transpose().map_err(|error| anyhow::anyhow!("{flag} {error}"))?;
-    }
-    let fits = (1..=EVENT_ID_BYTES_MAX).contains(&event_id.len());
-    anyhow::ensure!(fits, "--event-id must have 1 to {EVENT_ID_BYTES_MAX} bytes");
+    };
+    say(&if output == Output::Json && prints_json { json!({ field: result }).to_string() } else { result });
     Ok(())
 }
 
 /// The name of a key is its time, so the newest is the last.
-fn add_key(path: &Path) -> anyhow::Result<()> {
-    let text = if path.exists() { std::fs::read_to_string(path)? } else { String::new() };
-    let mut keys: DocumentMut = text.parse().map_err(|_| anyhow::anyhow!("{} is not TOML", path.display()))?;
+fn add_key(path: &Path) -> anyhow::Result<String> {
     let name: String = format_time(SystemClock.now_ms()).chars().filter(char::is_ascii_digit).collect();
-    keys[&name] = value(secret_text(draw()));
-    whole_file::replace(path, keys.to_string().as_bytes(), whole_file::PRIVATE)?;
-    say(&format!("key {name} is in {}: give the file to every node, and to what signs links", path.display()));
-    Ok(())
+    add_entry(path, &name, secret_text(draw()))?;
+    Ok(format!("key {name} is in {}: give the file to every node, and to what signs links", path.display()))
 }
 
-#[allow(clippy::disallowed_methods)] // Keys and ids must not repeat.
-fn draw<const N: usize>() -> [u8; N] {
-    std::array::from_fn(|_| rand::random())
+fn revoke(path: &Path, signed: &str) -> anyhow::Result<String> {
+    let token = tokens_of(signed).next().unwrap_or_else(|| signed.to_owned());
+    match read_keys(path)?.read_query::<IgnoredAny>(&format!("t={token}")) {
+        Ok(_) => add_entry(path, &revocation_of(&token), format_time(SystemClock.now_ms()))?,
+        Err(LinkError::Revoked) => {}
+        Err(error) => {
+            return Err(error).context(format!("give the whole URL, and its key file instead of {}", path.display()));
+        }
+    }
+    Ok(format!("it is revoked in {}: give the file to every node", path.display()))
+}
+
+fn add_entry(path: &Path, name: &str, text: String) -> anyhow::Result<()> {
+    let file = if path.exists() { std::fs::read_to_string(path)? } else { String::new() };
+    let mut entries: DocumentMut = file.parse().map_err(|_| anyhow::anyhow!("{} is not TOML", path.display()))?;
+    entries[name] = value(text);
+    Ok(whole_file::replace(path, entries.to_string().as_bytes(), whole_file::PRIVATE)?)
 }

@@ -20,6 +20,7 @@ mod expired_days;
 mod fraud;
 mod import;
 mod link;
+mod link_make;
 mod load;
 mod privacy;
 mod quarantine;
@@ -89,7 +90,7 @@ pub enum Verb {
     Conversions(conversions::ConversionsCommand),
     /// Manages API keys and their roles, and access to reports in PostgreSQL.
     Access(access::AccessCommand),
-    /// Creates signed click links and signed prices.
+    /// Creates signed links, trackers, postbacks and signed prices.
     Link(link::LinkCommand),
     /// Lists and replays the records that could not be counted.
     Quarantine(quarantine::QuarantineCommand),
@@ -178,7 +179,7 @@ pub async fn run(verb: Verb, output: Output, program: fn() -> clap::Command) -> 
         Verb::Up(options) => up::run(options, say).await?,
         Verb::Node { config } => run_node(&Config::load(config.as_deref())?).await?,
         Verb::Load(options) => return load::run(options, output).await,
-        Verb::Link(command) => link::run(command)?,
+        Verb::Link(command) => link::run(command, output).await?,
         Verb::Watch(options) => return watch::run(options, output).await,
         #[cfg(feature = "up")]
         Verb::Bench(options) => {

@@ -1,0 +1,130 @@
+//! An ad stack that was not written for us: a pasted tracker, a shop's pixel and postback, and links on leases.
+
+use clicktally_chaos_tests::cluster::ClusterOptions;
+use clicktally_chaos_tests::cluster_client::ClusterClient;
+use clicktally_chaos_tests::trial::Trial;
+use clicktally_embedded::port;
+use clicktally_proto::identity::id_text::id_of;
+use reqwest::redirect::Policy;
+use reqwest::{Client, StatusCode};
+use serde_json::{Value, json};
+use tokio::process::Command;
+
+use super::walk;
+use crate::access::create;
+use crate::programs::printed;
+use crate::signed_links::link;
+
+fn usd(cents: i64) -> Value {
+    json!({"amount_micros": cents * 10_000, "currency": "USD"})
+}
+
+async fn status_of(url: &str) -> StatusCode {
+    let agent = "Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/140.0";
+    let browser = Client::builder().redirect(Policy::none()).user_agent(agent).build().unwrap();
+    browser.get(url).send().await.unwrap().status()
+}
+
+async fn until_spent(trial: &Trial, campaign: &str, cents: i64) {
+    let has_spent = async || {
+        let status = trial.cluster.client.get(&format!("/v1/campaigns/{campaign}/budget")).await?;
+        anyhow::ensure!(status["spent"] == usd(cents), "{status}");
+        Ok(())
+    };
+    trial.until("the clicks are counted", has_spent).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_pasted_tracker_bills_each_person_once_and_links_on_leases_stay_within_the_budget() {
+    let mut trial = Trial::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::default() }).await.unwrap();
+    let (keys, access) =
+        (trial.folder().join("link-keys.toml").display().to_string(), trial.folder().join("access.toml"));
+    link(&keys, &["add-key"]).await;
+    let (_, operator) = create(&access, &["ops", "--role=operator"]).await;
+    let (_, bidder) = create(&access, &["bidder", "--role=ad_server", "--advertiser=acme", "--advertiser=lean"]).await;
+    let settings =
+        [("CLICKTALLY_CAPTURE__LINK_KEYS", keys.as_str()), ("CLICKTALLY_ACCESS__FILE", access.to_str().unwrap())];
+    trial.cluster.start_nodes(&settings).await.unwrap();
+    let bidder = trial.cluster.client.with_key(&bidder).unwrap();
+    trial.cluster.client = trial.cluster.client.with_key(&operator).unwrap();
+    trial.cluster.wait_ready().await.unwrap();
+    for (campaign, advertiser, budget) in
+        [("spring", "acme", 10_000), ("tight", "lean", 100), ("foreign", "rival", 100)]
+    {
+        let terms = json!({"advertiser_id": advertiser, "cost_per_click": usd(50), "budget": usd(budget)});
+        trial.cluster.client.put(&format!("/v1/campaigns/{campaign}"), &terms).await.unwrap();
+    }
+    one_key_lists_checks_and_reads_only_what_it_may_serve(&bidder).await;
+    tokio::join!(people_click_and_buy(&trial, &keys), links_end_with_their_leases(&trial, &keys, &bidder));
+
+    trial.check_archive().await.unwrap();
+    let days = trial.database.archived_days().await.unwrap();
+    for day in &days {
+        trial.cluster.bill("run", day, &[]).await.unwrap();
+    }
+    for (campaign, micros) in [("spring", 20 * 500_000), ("tight", 1_000_000)] {
+        assert_eq!(trial.database.billed_to(id_of(campaign).unwrap().cast_signed()).await.unwrap(), micros);
+    }
+    let _ = (Command::new("true"), printed);
+}
+
+async fn one_key_lists_checks_and_reads_only_what_it_may_serve(bidder: &ClusterClient) {
+    for path in ["/v1/campaigns", "/v1/budget/campaigns"] {
+        let listed = bidder.get(path).await.unwrap()["items"].to_string();
+        assert_eq!(["spring", "tight", "foreign"].map(|id| listed.contains(id)), [true, true, false], "{listed}");
+    }
+    for path in ["/v1/budget/check", "/v1/dsp/signals"] {
+        let answer = bidder.post(path, &json!({"campaign_ids": ["foreign"]})).await.unwrap();
+        assert_eq!(answer["results"][0]["reason"], "unknown_campaign", "{path}");
+    }
+    let refused = bidder.post("/v1/budget/leases", &json!({"campaign_id": "foreign", "amount": usd(1)})).await;
+    assert!(format!("{:#}", refused.unwrap_err()).contains("does not exist"));
+}
+
+async fn people_click_and_buy(trial: &Trial, keys: &str) {
+    let (url, port) = (&trial.cluster.client.urls[0], port::choose_free().unwrap().to_string());
+    let to = format!("--to=http://127.0.0.1:{port}/shop?ct={{click_id}}");
+    let make = ["make", "--tracker", "--campaign=spring", "--ad=shoes", "--url", url];
+    let tracker = link(keys, &[&make[..], &["--for=revive", &to]].concat()).await;
+    let postback = link(keys, &["postback", "--advertiser=acme", "--url", url]).await;
+    walk("tracker.py", &[&tracker, &postback, &port]).await;
+
+    // None of these counts: the bill has twenty clicks.
+    let without_destination = link(keys, &[&make[..], &["--days=0"]].concat()).await;
+    assert_eq!(status_of(&without_destination).await, StatusCode::NO_CONTENT);
+    assert_eq!(status_of(&format!("{tracker}&url=https%3A%2F%2Fevil.invalid")).await, StatusCode::BAD_REQUEST);
+    for revoked in [&tracker, &without_destination] {
+        link(keys, &["revoke", revoked]).await;
+    }
+    let is_revoked = async || {
+        anyhow::ensure!(status_of(&without_destination).await == StatusCode::BAD_REQUEST);
+        Ok(())
+    };
+    trial.until("the node has read the revocations", is_revoked).await.unwrap();
+    assert_eq!(status_of(&tracker).await, StatusCode::BAD_REQUEST);
+    until_spent(trial, "spring", 20 * 50).await;
+}
+
+/// The recipe of docs/guides/budgets.md. The budget pays for two clicks.
+async fn links_end_with_their_leases(trial: &Trial, keys: &str, ad_server: &ClusterClient) {
+    let show = async |life_s: u64| {
+        let asked = json!({"campaign_id": "tight", "amount": usd(50), "life_s": life_s});
+        let lease = ad_server.post("/v1/budget/leases", &asked).await?;
+        let mut make = Command::new(trial.cluster.binary()?);
+        make.args(["link", "make", "--keys", keys, "--campaign=tight", "--ad=a", "--to=https://shop.example"]);
+        let made =
+            make.args(["--url", &ad_server.urls[0], "--lease", lease["lease_id"].as_str().unwrap()]).output().await?;
+        anyhow::ensure!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+        Ok(String::from_utf8(made.stdout)?.trim().to_owned())
+    };
+    let mut links = Vec::new();
+    // Nobody clicks the first two impressions, so the last two are shown once their leases have ended.
+    for life_s in [6, 6, 120, 120] {
+        links.push(trial.until("a lease is granted", async || show(life_s).await).await.unwrap());
+    }
+    for link in &links {
+        assert_eq!(status_of(link).await, StatusCode::FOUND);
+    }
+    until_spent(trial, "tight", 100).await;
+    assert!(show(120).await.is_err(), "the budget is spent");
+}

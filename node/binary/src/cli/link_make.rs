@@ -1,0 +1,157 @@
+//! `clicktally link make`: a link for one impression, or a tracker for all impressions of an ad.
+
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use clap::Args;
+use clap::builder::PossibleValuesParser;
+use clicktally_agent::token::TokenOptions;
+use clicktally_api::access::signed_link::{LinkKeys, PricedEvent, SignedLink, TOKEN_BYTES_MAX, Tracker, destination};
+use clicktally_api::links::tracker_url::{AD_SERVERS, host_of, tracker_url};
+use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::identity::id_text::TextId;
+use clicktally_proto::lease::LeaseToken;
+use clicktally_proto::limits::EVENT_ID_BYTES_MAX;
+use clicktally_proto::signed_price::SignedPrice;
+use clicktally_proto::text::decimal::{Finer, parse_scaled};
+use reqwest::{StatusCode, Url};
+use serde_json::json;
+use serde_json::value::to_raw_value;
+
+use super::answer::{accepted, address};
+
+pub(super) const NO_KEY: &str = "the file has no key: add one with `clicktally link add-key`";
+const DAY_S: u64 = 86_400;
+const LINK_DAYS: u64 = 30;
+/// A pasted tracker must not stop counting by itself.
+const TRACKER_DAYS: u64 = 36_500;
+/// A link ends so long before its lease, so that its click reaches Kafka while the money is reserved.
+const LEASE_MARGIN_S: u64 = 2;
+const LOOK_UP_DEADLINE: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Args)]
+pub(super) struct LinkOptions {
+    /// The destination of the redirect: a web address or the link of an app. {click_id} in its query is replaced by the
+    /// id of the click. A tracker without one answers 204.
+    #[arg(long, value_name = "URL", required_unless_present = "tracker")]
+    to: Option<String>,
+    #[arg(long, value_name = "ID")]
+    ad: String,
+    /// The campaign. Default: the one that the catalogue has for the ad.
+    #[arg(long, value_name = "ID")]
+    campaign: Option<String>,
+    /// The link counts once for each event id. Default: a new one.
+    #[arg(long, value_name = "ID")]
+    event_id: Option<String>,
+    /// What the click costs, such as 0.42, if that is less than the campaign's price.
+    #[arg(long, value_name = "AMOUNT", value_parser = parse_price, requires = "campaign")]
+    price: Option<SignedPrice>,
+    /// The lease that pays for the click. The link then counts only while the lease lasts.
+    #[arg(long, value_name = "ID", conflicts_with = "days")]
+    lease: Option<String>,
+    /// For how many days it counts clicks: by default 30, and for a tracker without end. It redirects for as long as its
+    /// key exists.
+    #[arg(long)]
+    days: Option<u64>,
+    /// Makes a tracker: one URL that is pasted into a creative, and counts every person.
+    #[arg(long, conflicts_with_all = ["event_id", "price", "lease"])]
+    pub(super) tracker: bool,
+    /// Adds the macros of this ad server. gam is Google Ad Manager.
+    #[arg(long = "for", value_name = "SYSTEM", requires = "tracker", value_parser = PossibleValuesParser::new(AD_SERVERS.map(|(name, _)| name)))]
+    ad_server: Option<String>,
+    /// Another host that url= may lead to, such as m.shop.example or *.shop.example. Repeat it for more.
+    #[arg(long, value_name = "HOST", requires = "tracker", value_parser = parse_host)]
+    host: Vec<String>,
+    /// Another parameter to pass on, besides utm_* and the click ids of ad platforms. Repeat it for more.
+    #[arg(long, value_name = "NAME", requires = "tracker")]
+    pass: Vec<String>,
+    /// URL of the nodes, as browsers reach them.
+    #[arg(long, env = "CLICKTALLY_URL", default_value = "http://127.0.0.1:8080")]
+    url: String,
+    #[command(flatten)]
+    token: TokenOptions,
+}
+
+pub(super) fn parse_price(text: &str) -> Result<SignedPrice, &'static str> {
+    let price = parse_scaled(text, 6, Finer::Refuse).ok().and_then(SignedPrice::of_micros);
+    price.ok_or("give an amount from 0.01 to 1000000, with at most two decimals")
+}
+
+fn parse_host(text: &str) -> Result<String, &'static str> {
+    let (wildcard, host) = text.strip_prefix("*.").map_or(("", text), |domain| ("*.", domain));
+    let host = host_of(&format!("https://{host}")).filter(|_| !host.contains(['/', '@', '*', '?', '#']));
+    host.map(|host| format!("{wildcard}{host}"))
+        .ok_or("give a host like shop.example, shop.example:8443 or *.shop.example")
+}
+
+impl LinkOptions {
+    pub(super) async fn make(&self, keys: &LinkKeys) -> anyhow::Result<String> {
+        let link = self.content(keys)?;
+        let token = keys.sign(&link).context(NO_KEY)?;
+        ensure!(token.len() <= TOKEN_BYTES_MAX, "the token would have more than {TOKEN_BYTES_MAX} bytes: shorten --to");
+        match self.unknown().await {
+            Ok(None) => {}
+            Ok(Some(warning)) => tracing::warn!("{warning}"),
+            // An ad server makes a link for each impression, and may have no way to the catalogue.
+            Err(error) if self.tracker => tracing::warn!("the campaign was not checked: {error:#}"),
+            Err(_) => {}
+        }
+        Ok(tracker_url(&self.url, &token, self.ad_server.as_deref(), if self.tracker { &link.to } else { "" }))
+    }
+
+    fn content(&self, keys: &LinkKeys) -> anyhow::Result<SignedLink> {
+        let now_ms = SystemClock.now_ms();
+        let wrong = "--to must be an http(s) URL or the link of an app, such as https://shop.example/shoes";
+        let to = self.to.as_deref().map(|to| destination(to).context(wrong)).transpose()?.unwrap_or_default();
+        // A link with a wrong id would redirect and never count.
+        for (flag, id) in [("--ad", Some(self.ad.as_str())), ("--campaign", self.campaign.as_deref())] {
+            id.map(TextId::of).transpose().map_err(|error| anyhow::anyhow!("{flag} {error}"))?;
+        }
+        let days = self.days.unwrap_or(if self.tracker { TRACKER_DAYS } else { LINK_DAYS });
+        let mut until = (now_ms / 1_000).saturating_add(days.saturating_mul(DAY_S));
+        let mut click = json!({ "ad_id": self.ad, "campaign_id": self.campaign });
+        if self.tracker {
+            let hosts = host_of(&to).into_iter().chain(self.host.clone()).collect();
+            let tracker = Some(Tracker { hosts, pass: self.pass.clone(), made_ms: now_ms });
+            return Ok(SignedLink { to, until, click: to_raw_value(&click)?, tracker });
+        }
+        let event_id = self.event_id.clone().unwrap_or_else(|| hex::encode(draw::<16>()));
+        ensure!(
+            (1..=EVENT_ID_BYTES_MAX).contains(&event_id.len()),
+            "--event-id must have 1 to {EVENT_ID_BYTES_MAX} bytes"
+        );
+        if let Some(lease) = &self.lease {
+            let read =
+                LeaseToken::read(lease.as_bytes()).context("--lease must be the lease_id of POST /v1/budget/leases")?;
+            until = read.id.ends_s.saturating_sub(LEASE_MARGIN_S);
+            ensure!(until > now_ms / 1_000, "the lease is over, or ends within {LEASE_MARGIN_S} s: draw a longer one");
+            click["impression_token"] = lease.as_str().into();
+        }
+        if let Some((price, campaign)) = self.price.zip(self.campaign.as_deref()) {
+            let lease = self.lease.as_deref().unwrap_or_default();
+            let token = keys.sign_price(PricedEvent { campaign, event_id: &event_id }, price, lease);
+            click["impression_token"] = token.context(NO_KEY)?.into();
+        }
+        click["event_id"] = event_id.into();
+        Ok(SignedLink { to, until, click: to_raw_value(&click)?, tracker: None })
+    }
+
+    /// A warning if the nodes do not know the campaign, or without one the ad.
+    async fn unknown(&self) -> anyhow::Result<Option<String>> {
+        let (path, id, consequence) = match &self.campaign {
+            Some(campaign) => ("campaigns", campaign, "are not billed: create the campaign"),
+            None => ("ads", &self.ad, "are refused: give --campaign, or assign the ad"),
+        };
+        let url = address(&Url::parse(&self.url)?, &["v1", path, id])?;
+        let answer = self.token.client()?.get(url).timeout(LOOK_UP_DEADLINE).send().await?;
+        if answer.status() == StatusCode::NOT_FOUND {
+            return Ok(Some(format!("unknown {} {id:?}, so its clicks {consequence}", path.trim_end_matches('s'))));
+        }
+        accepted(answer).await.map(|_| None)
+    }
+}
+
+#[allow(clippy::disallowed_methods)] // Keys and ids must not repeat.
+pub(super) fn draw<const N: usize>() -> [u8; N] {
+    std::array::from_fn(|_| rand::random())
+}

@@ -35,11 +35,6 @@ pub const SLICE_CLICKS_MAX: usize = 250_000;
 pub const AHEAD_MS_MAX: u64 = WINDOW_MS;
 const SECOND_MS: u64 = 1_000;
 
-/// How far a scorer's watermark is behind the ingest times.
-pub fn delay_ms(rules: EventTimeRules) -> u64 {
-    rules.out_of_orderness_ms.min(WINDOW_MS)
-}
-
 pub struct Scorer {
     /// By number; `None` for those of other scorers.
     slices: Vec<Option<Slice>>,
@@ -85,11 +80,16 @@ impl Scorer {
         }
     }
 
-    /// The watermark follows the ingest times by [`delay_ms`], and a later click is untimely. A click that the stream
+    /// The watermark follows the ingest times by [`Scorer::delay_ms`], and a later click is untimely. A click that the stream
     /// does not count is on no budget, and is left to the review.
     #[must_use]
     pub fn with_event_time(self, rules: EventTimeRules) -> Scorer {
         Scorer { event_time: Some(rules), ..self }
+    }
+
+    /// How far the watermark is behind the ingest times. `u64::MAX` without [`Scorer::with_event_time`].
+    pub fn delay_ms(&self) -> u64 {
+        self.event_time.map_or(u64::MAX, |rules| rules.out_of_orderness_ms.min(WINDOW_MS))
     }
 
     /// New lists or models apply from now on.
@@ -100,9 +100,19 @@ impl Scorer {
 
     /// Takes every click of every partition, in any order. Those of other slices only count against their senders.
     pub fn see(&mut self, click: &Sighting<'_>) {
-        let (Sighting { event_time_ms, ingest_time_ms, .. }, bench) = (*click, &mut self.bench);
-        let in_time = ingest_time_ms.saturating_sub(self.event_time.map_or(u64::MAX, delay_ms))
-            ..=ingest_time_ms.saturating_add(AHEAD_MS_MAX);
+        self.admit(click, None);
+    }
+
+    /// As [`Scorer::see`], but `publisher` and `suspected` come from the click's `attributes`. They are parsed only for
+    /// the clicks of this scorer's slices.
+    pub fn see_with_attributes(&mut self, click: &Sighting<'_>, attributes: &str) {
+        self.admit(click, Some(attributes));
+    }
+
+    fn admit(&mut self, click: &Sighting<'_>, attributes: Option<&str>) {
+        let Sighting { event_time_ms, ingest_time_ms, .. } = *click;
+        let in_time = ingest_time_ms.saturating_sub(self.delay_ms())..=ingest_time_ms.saturating_add(AHEAD_MS_MAX);
+        let bench = &mut self.bench;
         let due_ms = if in_time.contains(&event_time_ms) { event_time_ms } else { ingest_time_ms };
         let held_ms = due_ms.max(self.watermark_ms);
         let is_untimely = held_ms != event_time_ms;
@@ -122,8 +132,8 @@ impl Scorer {
             return bench.judged.untimely += u64::from(is_reported);
         }
         let sender = if let Some(slice) = slice {
-            let seen =
-                Seen { is_untimely, is_warm_up: !is_reported, ..self.reader.read(click, subject, &bench.judges.lists) };
+            let seen = self.reader.read_with_attributes(click, attributes, subject, &bench.judges.lists);
+            let seen = Seen { is_untimely, is_warm_up: !is_reported, ..seen };
             let sender = if seen.is_judged() { seen.sender } else { 0 };
             slice.hold(held_ms, seen, bench);
             sender

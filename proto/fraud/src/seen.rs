@@ -9,12 +9,12 @@ use clicktally_proto::limits::NAME_BYTES_MAX;
 use foldhash::HashMap;
 use twox_hash::XxHash64;
 
-use crate::evidence::of_evidence;
+use crate::evidence::{observed, of_evidence};
 use crate::finding::Finding;
 use crate::lists::Lists;
 use crate::reason::Reason;
 use crate::sender::{AGENT_BITS, sender_of};
-use crate::sighting::{Sighting, fingerprint, hash};
+use crate::sighting::{Sighting, fingerprint, hash, publisher_of};
 
 /// So many pairs of source and publisher are shared between clicks.
 const ORIGINS_MAX: usize = 10_000;
@@ -182,6 +182,19 @@ impl Reader {
             standing,
             suspected: click.suspected,
         }
+    }
+
+    /// `attributes`, if present, replace the sighting's `publisher` and `suspected`.
+    pub(crate) fn read_with_attributes(
+        &mut self,
+        click: &Sighting<'_>,
+        attributes: Option<&str>,
+        subject: u64,
+        lists: &Lists,
+    ) -> Seen {
+        let Some(attributes) = attributes else { return self.read(click, subject, lists) };
+        let publisher = publisher_of(attributes);
+        self.read(&Sighting { publisher: &publisher, suspected: observed(attributes), ..*click }, subject, lists)
     }
 }
 

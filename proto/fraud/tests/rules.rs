@@ -243,6 +243,18 @@ fn untimely_clicks_are_judged_by_their_event_times_in_any_order_of_arrival() {
     assert_eq!(judge(2_000, 0, 60 * MINUTE_MS), (vec![], 21), "no budget has paid for these");
 }
 
+#[test]
+fn a_scorer_takes_the_publisher_and_the_observed_mark_from_the_attributes() {
+    let mut scorer = scorer(judges(), 10_000);
+    for click in clicks(3, 1_000, |_, _| ()) {
+        scorer.see_with_attributes(&click, r#"{"suspected:denied_user":null,"publisher":"news"}"#);
+    }
+    let parsed = clicks(3, 1_000, |click, _| (click.publisher, click.suspected) = ("news", Some(Reason::DeniedUser)));
+    let judged = scorer.advance(u64::MAX);
+    assert!(judged.tallies.iter().any(|tally| tally.name == "news"));
+    assert_eq!(judged, score(judges(), &parsed));
+}
+
 /// New cookies on five campaigns from one public address, unless `change` says otherwise.
 fn visitors(count: u64, gap_ms: u64, change: impl Fn(&mut Sighting<'static>, u64)) -> Vec<Sighting<'static>> {
     let user = numbered(|n| format!("visitor-{n}"));

@@ -10,7 +10,7 @@ use clicktally_database::fraud::write_minute_rates;
 use clicktally_fraud::finding::Finding;
 use clicktally_fraud::judges::{Judged, Judges, RULES_JUDGE, model_judge};
 use clicktally_fraud::reason::Reason;
-use clicktally_fraud::scorer::{Scorer, WARM_UP_MS, delay_ms};
+use clicktally_fraud::scorer::{Scorer, WARM_UP_MS};
 use clicktally_fraud::sighting::SLICES;
 use clicktally_kafka::{KafkaLog, Pace};
 use clicktally_metrics::clamped;
@@ -143,9 +143,8 @@ impl Scoring {
         let held_bytes_max = usize::from(self.shards()) * HELD_BYTES_PER_PARTITION;
         let readers = self.log.topic_readers_holding(RAW_CLICKS, held_bytes_max, Pace::Bulk)?;
         let log = OrderedLog::open(readers, self.shards(), arrival_ms).await?;
-        let delay_ms = delay_ms(self.event_time);
         let scorer = Scorer::new(judges, &slices, from_ms, self.slice_clicks_max).with_event_time(self.event_time);
-        Ok(Sweep { slices, log, scorer, partitioner: self.partitioner, delay_ms })
+        Ok(Sweep { slices, log, scorer, partitioner: self.partitioner })
     }
 
     async fn write(&self, judged: &Judged, judges: &Judges) -> Result<(), JobError> {

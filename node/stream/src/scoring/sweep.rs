@@ -1,12 +1,11 @@
 //! Feeds the ordered log to the scorer of some slices, a turn at a time. A turn blocks its thread.
 
-use clicktally_fraud::sender::tag_of;
 use std::time::Duration;
 
-use clicktally_fraud::evidence::observed;
 use clicktally_fraud::judges::Judged;
 use clicktally_fraud::scorer::Scorer;
-use clicktally_fraud::sighting::{Sighting, publisher_of};
+use clicktally_fraud::sender::tag_of;
+use clicktally_fraud::sighting::Sighting;
 use clicktally_proto::click::borrowed::BorrowedClick;
 use clicktally_proto::click::view::each_click;
 use clicktally_proto::click_log::{LogError, LogRecord};
@@ -27,14 +26,13 @@ pub(super) struct Sweep {
     pub(super) log: OrderedLog,
     pub(super) scorer: Scorer,
     pub(super) partitioner: Partitioner,
-    /// The watermark follows the arrival in the log at this distance.
-    pub(super) delay_ms: u64,
 }
 
 impl Sweep {
     /// Returns what was decided, and whether everything that is proven was read.
     pub(super) fn turn(&mut self, clock: &dyn Clock) -> Result<(Judged, bool), LogError> {
-        let Sweep { log, scorer, partitioner, delay_ms, .. } = self;
+        let Sweep { log, scorer, partitioner, .. } = self;
+        let delay_ms = scorer.delay_ms();
         let (mut all, deadline) = (Judged::default(), clock.monotonic() + TURN_MAX);
         while clock.monotonic() < deadline && all.findings.len() + all.tallies.len() < TURN_RESULTS_MAX {
             let read = log.read(&mut |shard, record| show(scorer, *partitioner, shard, record))?;
@@ -42,7 +40,7 @@ impl Sweep {
                 Read::More => {}
                 Read::Waiting => std::thread::sleep(FETCH_PAUSE),
                 Read::CaughtUp => return Ok((all, true)),
-                Read::SecondEnded(time_ms) => all.append(scorer.advance(time_ms.saturating_sub(*delay_ms))),
+                Read::SecondEnded(time_ms) => all.append(scorer.advance(time_ms.saturating_sub(delay_ms))),
             }
         }
         Ok((all, false))
@@ -57,8 +55,7 @@ fn show(scorer: &mut Scorer, partitioner: Partitioner, shard: ShardId, record: L
         if partitioner.shard(campaign_id, ClickId(click_id)) != shard {
             return;
         }
-        let publisher = publisher_of(click.attributes);
-        scorer.see(&Sighting {
+        let sighting = Sighting {
             click_id,
             event_time_ms: click.event_time_ms,
             // The watermark follows the arrival, and a click may have waited in a spool.
@@ -68,14 +65,14 @@ fn show(scorer: &mut Scorer, partitioner: Partitioner, shard: ShardId, record: L
             shard: shard.0.into(),
             offset: record.offset,
             evidence: click.evidence,
-            suspected: observed(click.attributes),
             sender_tag: tag_of(click.attributes),
             source,
-            publisher: &publisher,
             user_id,
             ip_address,
             user_agent,
             country: click.country,
-        });
+            ..Sighting::default()
+        };
+        scorer.see_with_attributes(&sighting, click.attributes);
     });
 }

@@ -9,6 +9,7 @@ use clicktally_fraud_marks::lists::SharedLists;
 use clicktally_fraud_marks::mode::Mode;
 use clicktally_fraud_marks::reason::Reason;
 use clicktally_proto::click::agent_rules::AgentRules;
+use clicktally_proto::click::dropped_fields::DroppedFields;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::impression_token::ImpressionToken;
@@ -43,9 +44,12 @@ impl InlineRules {
     }
 
     /// Lets `drop_fields` take the personal fields that must not be stored, and tags the clicks of busy senders.
-    pub fn minimise(&self, clicks: &mut [Click], drop_fields: impl Fn(&mut Click)) {
+    pub fn minimise(&self, clicks: &mut [Click], drop_fields: impl Fn(&mut Click) -> DroppedFields) {
         if self.mode == Mode::Off {
-            return clicks.iter_mut().for_each(drop_fields);
+            for click in clicks {
+                drop_fields(click);
+            }
+            return;
         }
         #[allow(clippy::disallowed_methods)] // No one may be able to repeat the key.
         self.tags.minimise(clicks, &self.lists.in_force(), rand::random, drop_fields);

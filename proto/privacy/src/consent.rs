@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use clicktally_proto::click::borrowed::BorrowedClick;
+use clicktally_proto::click::dropped_fields::DroppedFields;
 use clicktally_proto::click::record::Click;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -24,10 +25,9 @@ pub struct Collection {
 
 impl Collection {
     /// Call it last: enrichment and the deny lists need the whole click. Idempotent.
-    pub fn apply(&self, click: &mut Click) {
-        if let Some(change) = self.change_of(&BorrowedClick::of(click)) {
-            change(click);
-        }
+    pub fn apply(&self, click: &mut Click) -> DroppedFields {
+        let Some(change) = self.change_of(&BorrowedClick::of(click)) else { return DroppedFields::default() };
+        change(click)
     }
 
     /// The same for a borrowed click. `None`: it stays as it is.
@@ -38,7 +38,7 @@ impl Collection {
         Some(owned)
     }
 
-    fn change_of(&self, click: &BorrowedClick<'_>) -> Option<fn(&mut Click)> {
+    fn change_of(&self, click: &BorrowedClick<'_>) -> Option<fn(&mut Click) -> DroppedFields> {
         if consent_of(click.attributes) == Some(false)
             || self.refused.covers(click.source, click.user_id, click.ip_address)
         {
@@ -72,9 +72,10 @@ pub fn consent_word(word: &str) -> Option<bool> {
     if is_in(REFUSED) { Some(false) } else { is_in(GIVEN).then_some(true) }
 }
 
-fn truncate_address(click: &mut Click) {
+fn truncate_address(click: &mut Click) -> DroppedFields {
     // A producer in Kafka may write any text, such as an address with its port.
-    click.ip_address = click.ip_address.parse().map(|whole| network_of(whole).to_string()).unwrap_or_default();
+    let network = click.ip_address.parse().map(|whole| network_of(whole).to_string()).unwrap_or_default();
+    DroppedFields { ip_address: Some(std::mem::replace(&mut click.ip_address, network)), ..DroppedFields::default() }
 }
 
 /// The first address of the /24 (IPv4) or /48 (IPv6). Fraud detection uses the same networks.

@@ -1,5 +1,8 @@
 //! A click without its personal fields. It keeps what decides its validity, its price and who pays.
 
+use std::mem::take;
+
+use clicktally_proto::click::dropped_fields::DroppedFields;
 use clicktally_proto::click::invalid_traffic::{EVIDENCE_AUTOMATED, is_invalid};
 use clicktally_proto::click::publisher::publisher_of;
 use clicktally_proto::click::record::Click;
@@ -9,12 +12,14 @@ use clicktally_proto::signed_price::PriceToken;
 use serde_json::Value;
 
 /// Empties the fields that `proto/schema/classes.txt` marks as personal. Idempotent.
-pub fn strip(click: &mut Click) {
+pub fn strip(click: &mut Click) -> DroppedFields {
     click.evidence = kept_evidence(click.evidence, click.user_agent.as_bytes());
     click.impression_token = kept_token(&click.impression_token);
     click.attributes = kept_attributes(&click.attributes);
-    for field in [&mut click.user_id, &mut click.ip_address, &mut click.user_agent] {
-        field.clear();
+    DroppedFields {
+        user_id: Some(take(&mut click.user_id)),
+        ip_address: Some(take(&mut click.ip_address)),
+        user_agent: Some(take(&mut click.user_agent)),
     }
 }
 

@@ -99,10 +99,11 @@ pub async fn replay(config: &Config, url: &str, client: reqwest::Client) -> anyh
                 Err(malformed) => left.add(record, &malformed.to_string()),
             }
         }
-        clicks
-            .iter_mut()
-            .filter(|click| refused.covers(&click.source, &click.user_id, &click.ip_address))
-            .for_each(strip);
+        for click in &mut clicks {
+            if refused.covers(&click.source, &click.user_id, &click.ip_address) {
+                strip(click);
+            }
+        }
         summary.clicks_replayed += clicks.len() as u64;
         for clicks in clicks.chunks(CLICKS_PER_RECORD_MAX) {
             log.publish(pack(clicks.to_vec(), partitioner)).await?;

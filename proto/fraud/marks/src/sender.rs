@@ -8,6 +8,7 @@ use std::hash::Hasher;
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 
+use clicktally_proto::click::dropped_fields::DroppedFields;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::event_time::{UnixMillis, WINDOW_MS};
 use clicktally_proto::fault::is_broken;
@@ -67,26 +68,26 @@ struct Counts {
 }
 
 impl SenderTags {
-    /// `minimise` drops the personal fields that must not be stored. `new_key` must be random.
+    /// `minimise` drops the personal fields that must not be stored, and returns them. `new_key` must be random.
     pub fn minimise(
         &self,
         clicks: &mut [Click],
         lists: &Lists,
         new_key: fn() -> (u64, u64),
-        minimise: impl Fn(&mut Click),
+        minimise: impl Fn(&mut Click) -> DroppedFields,
     ) {
-        let (mut lost, [mut user_id, mut address, mut agent]) = (Vec::new(), [const { String::new() }; 3]);
+        let mut lost = Vec::new();
         for click in clicks {
-            user_id.clone_from(&click.user_id);
-            address.clone_from(&click.ip_address);
-            agent.clone_from(&click.user_agent);
-            minimise(click);
-            if click.ip_address != address
+            let DroppedFields { user_id, ip_address, user_agent } = minimise(click);
+            if let Some(address) = ip_address
+                && address != click.ip_address
                 && let Ok(ip) = address.parse::<IpAddr>()
                 && let sender @ 1.. = sender_of(ip, lists)
-                && !lists.is_allowed(&user_id, ip)
+                && !lists.is_allowed(user_id.as_ref().unwrap_or(&click.user_id), ip)
             {
-                lost.push((sender, (!agent.is_empty()).then(|| SipHasher13::new().hash(agent.as_bytes())), click));
+                let agent = user_agent.as_ref().unwrap_or(&click.user_agent);
+                let agent_hash = (!agent.is_empty()).then(|| SipHasher13::new().hash(agent.as_bytes()));
+                lost.push((sender, agent_hash, click));
             }
         }
         let Some(now_ms) = lost.first().map(|(.., click)| click.ingest_time_ms) else { return };
@@ -151,21 +152,25 @@ mod tests {
     #[test]
     fn only_a_busy_sender_that_loses_its_address_is_tagged_and_only_for_an_hour() {
         let tags = SenderTags::default();
-        let stored = |address: &str, count, minute: u64, key: fn() -> (u64, u64), drop: fn(&mut Click)| {
-            let attributes = r#"{"publisher":"news"}"#.to_owned();
-            let click = Click {
-                ip_address: address.into(),
-                ingest_time_ms: minute * WINDOW_MS,
-                attributes,
-                ..Click::default()
+        let stored =
+            |address: &str, count, minute: u64, key: fn() -> (u64, u64), drop: fn(&mut Click) -> DroppedFields| {
+                let attributes = r#"{"publisher":"news"}"#.to_owned();
+                let click = Click {
+                    ip_address: address.into(),
+                    ingest_time_ms: minute * WINDOW_MS,
+                    attributes,
+                    ..Click::default()
+                };
+                let mut clicks = vec![click; count];
+                tags.minimise(&mut clicks, &Lists::default(), key, drop);
+                assert_eq!(clicktally_proto::click::publisher::publisher_of(&clicks[0].attributes), "news");
+                tag_of(&clicks[0].attributes)
             };
-            let mut clicks = vec![click; count];
-            tags.minimise(&mut clicks, &Lists::default(), key, drop);
-            assert_eq!(clicktally_proto::click::publisher::publisher_of(&clicks[0].attributes), "news");
-            tag_of(&clicks[0].attributes)
+        let drop = |click: &mut Click| DroppedFields {
+            ip_address: Some(std::mem::take(&mut click.ip_address)),
+            ..DroppedFields::default()
         };
-        let drop = |click: &mut Click| click.ip_address.clear();
-        assert_eq!(stored("192.0.2.1", 9, 0, || (1, 1), |_| ()), 0);
+        assert_eq!(stored("192.0.2.1", 9, 0, || (1, 1), |_| DroppedFields::default()), 0);
         assert_eq!(stored("192.0.2.1", 5, 0, || (1, 1), drop), 0);
         let tag = stored("192.0.2.1", 1, 0, || (1, 1), drop);
         assert!(tag != 0 && ![0, tag].contains(&stored("192.0.2.2", 6, 0, || (1, 1), drop)));

@@ -65,6 +65,13 @@ impl EventTimeRules {
         arrival_ms.saturating_add(self.max_ahead_ms)
     }
 
+    /// Whether the stream counts a click for certain: its window is not final at its arrival, and it is not dated too far
+    /// ahead. A shard whose watermark lags behind the arrival may also count a later click.
+    #[inline]
+    pub fn is_counted(&self, event_time_ms: UnixMillis, arrival_ms: UnixMillis) -> bool {
+        !self.is_final(Minute::of(event_time_ms), arrival_ms) && event_time_ms <= self.newest_ms(arrival_ms)
+    }
+
     pub fn has_fired(&self, minute: Minute, watermark_ms: UnixMillis) -> bool {
         minute.end_ms() <= watermark_ms
     }
@@ -93,6 +100,15 @@ mod tests {
         assert_eq!(Minute::of(59_999), Minute(0));
         assert_eq!(Minute::of(60_000), Minute(1));
         assert_eq!(Minute(1).end_ms(), Minute(2).start_ms());
+    }
+
+    #[test]
+    fn a_click_is_counted_unless_its_window_is_final_or_it_is_too_far_ahead() {
+        let rules = EventTimeRules { allowed_lateness_ms: 1_000, max_ahead_ms: 500, ..EventTimeRules::default() };
+        assert!(rules.is_counted(0, 60_999));
+        assert!(!rules.is_counted(0, 61_000));
+        assert!(rules.is_counted(600, 100));
+        assert!(!rules.is_counted(601, 100));
     }
 
     #[test]

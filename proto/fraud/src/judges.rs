@@ -45,8 +45,8 @@ pub struct Judged {
     pub rows: Vec<FeatureRow>,
     /// Distinct clicks that were judged.
     pub clicks: u64,
-    /// Clicks that a scorer left to the review, because they are too late or too far ahead for the stream.
-    pub untimely: u64,
+    /// Clicks that a scorer left to the review, because the stream does not count them: too late, or too far ahead.
+    pub uncounted: u64,
     /// Clicks for which a full table had no room. A review has two tables, and counts a click for each.
     pub dropped: u64,
 }
@@ -57,7 +57,7 @@ impl Judged {
         self.tallies.extend(later.tallies);
         self.rows.extend(later.rows);
         self.clicks += later.clicks;
-        self.untimely += later.untimely;
+        self.uncounted += later.uncounted;
         self.dropped += later.dropped;
     }
 }

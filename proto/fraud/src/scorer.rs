@@ -110,26 +110,18 @@ impl Scorer {
     }
 
     fn admit(&mut self, click: &Sighting<'_>, attributes: Option<&str>) {
-        let Sighting { event_time_ms, ingest_time_ms, .. } = *click;
-        let in_time = ingest_time_ms.saturating_sub(self.delay_ms())..=ingest_time_ms.saturating_add(AHEAD_MS_MAX);
-        let bench = &mut self.bench;
-        let due_ms = if in_time.contains(&event_time_ms) { event_time_ms } else { ingest_time_ms };
-        let held_ms = due_ms.max(self.watermark_ms);
-        let is_untimely = held_ms != event_time_ms;
-        if bench.judges.mode == Mode::Off
-            || due_ms < self.start_ms
-            || (is_untimely && is_broken("late-clicks-unscored"))
-        {
+        let Some(held_ms) = self.held_ms(click) else { return };
+        let is_untimely = held_ms != click.event_time_ms;
+        if is_untimely && is_broken("late-clicks-unscored") {
             return;
         }
         let subject = click.subject();
+        let bench = &mut self.bench;
         let slice = self.slices[usize::from(slice_of(subject))].as_mut();
         let is_reported = slice.is_some() && held_ms >= bench.from_ms;
-        let is_uncounted = |rules: EventTimeRules| {
-            rules.is_final(Minute::of(event_time_ms), ingest_time_ms) || event_time_ms > rules.newest_ms(ingest_time_ms)
-        };
+        let is_uncounted = |rules: EventTimeRules| !rules.is_counted(click.event_time_ms, click.ingest_time_ms);
         if is_untimely && self.event_time.is_some_and(is_uncounted) {
-            return bench.judged.untimely += u64::from(is_reported);
+            return bench.judged.uncounted += u64::from(is_reported);
         }
         let sender = if let Some(slice) = slice {
             let seen = self.reader.read_with_attributes(click, attributes, subject, &bench.judges.lists);
@@ -142,6 +134,22 @@ impl Scorer {
         } else {
             judged_sender(click, &bench.judges.lists)
         };
+        self.count_sender(click, sender, held_ms, is_reported);
+    }
+
+    /// The click waits until the watermark passes this time. `None`: the scorer ignores the click.
+    fn held_ms(&self, click: &Sighting<'_>) -> Option<UnixMillis> {
+        let Sighting { event_time_ms, ingest_time_ms, .. } = *click;
+        let in_time = ingest_time_ms.saturating_sub(self.delay_ms())..=ingest_time_ms.saturating_add(AHEAD_MS_MAX);
+        let due_ms = if in_time.contains(&event_time_ms) { event_time_ms } else { ingest_time_ms };
+        let is_ignored = self.bench.judges.mode == Mode::Off || due_ms < self.start_ms;
+        (!is_ignored).then_some(due_ms.max(self.watermark_ms))
+    }
+
+    /// `sender`: 0 if the click counts against none. Its tick is judged even then.
+    fn count_sender(&mut self, click: &Sighting<'_>, sender: u64, held_ms: UnixMillis, is_reported: bool) {
+        let bench = &mut self.bench;
+        let event_time_ms = click.event_time_ms;
         let has_room = self.floods.held() < bench.clicks_max.saturating_mul(2 * usize::from(SLICES));
         bench.judged.dropped += u64::from(is_reported && sender != 0 && !has_room);
         let hit = (sender != 0 && has_room).then(|| Hit { sender, event_time_ms, fingerprint: click.fingerprint() });

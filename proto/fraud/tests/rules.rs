@@ -233,8 +233,8 @@ fn untimely_clicks_are_judged_by_their_event_times_in_any_order_of_arrival() {
             scorer.see(&Sighting { ingest_time_ms, event_time_ms: click.event_time_ms + shift_ms, ..click });
         }
         all.append(scorer.advance(ARRIVAL_MS + later_ms + 3 * MINUTE_MS));
-        assert_eq!((all.clicks + all.untimely, scorer.clicks_held()), (21, 0));
-        (reasons(&all), all.untimely)
+        assert_eq!((all.clicks + all.uncounted, scorer.clicks_held()), (21, 0));
+        (reasons(&all), all.uncounted)
     };
     for shift_ms in [0, 17 * MINUTE_MS] {
         assert_eq!(judge(2_000, shift_ms, 0), (vec![(Reason::Drain, 21)], 0));

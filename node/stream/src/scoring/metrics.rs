@@ -7,7 +7,7 @@ use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts};
 
 pub struct ScorerMetrics {
     pub(super) judged: IntCounter,
-    pub(super) untimely: IntCounter,
+    pub(super) uncounted: IntCounter,
     pub(super) dropped: IntCounter,
     pub(super) verdicts: IntCounter,
     pub(super) slices: IntGauge,
@@ -22,7 +22,7 @@ pub static METRICS: LazyLock<ScorerMetrics> = LazyLock::new(|| {
     let gauge = |name: &str, help: &str| registered(IntGauge::new(name, help).expect(FIXED));
     ScorerMetrics {
         judged: clicks.with_label_values(&["judged"]),
-        untimely: clicks.with_label_values(&["untimely"]),
+        uncounted: clicks.with_label_values(&["untimely"]),
         dropped: clicks.with_label_values(&["dropped"]),
         verdicts: registered(verdicts.expect(FIXED)),
         slices: gauge("clicktally_scorer_slices", "Slices of the subjects that this node judges"),

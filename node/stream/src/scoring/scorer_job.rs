@@ -154,7 +154,7 @@ impl Scoring {
         }
         write_minute_rates(&self.database, &judged.tallies).await?;
         METRICS.judged.inc_by(judged.clicks);
-        METRICS.untimely.inc_by(judged.untimely);
+        METRICS.uncounted.inc_by(judged.uncounted);
         METRICS.dropped.inc_by(judged.dropped);
         if judged.dropped > 0 {
             tracing::warn!(

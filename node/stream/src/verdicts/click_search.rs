@@ -186,9 +186,8 @@ impl ClickSearch {
         let wanted = (click.click_id, Minute::of(click.event_time_ms));
         let campaign_id = texts.campaign_id(index, click);
         let is_own = self.partitioner.shard(campaign_id, click.click_id) == self.shard;
-        let is_late = self.rules.is_final(wanted.1, record.arrival_ms);
         // As the stream decides it: such copies are sent on, quarantined or late.
-        if !is_own || is_late || click.event_time_ms > self.rules.newest_ms(record.arrival_ms) {
+        if !is_own || !self.rules.is_counted(click.event_time_ms, record.arrival_ms) {
             return;
         }
         let first_campaign = *self.campaigns.entry(click.click_id).or_insert(campaign_id);

@@ -80,7 +80,11 @@ pub enum DatabaseError {
         "the file {file} of older reports is lost or damaged ({fault}): put it back into the archive, or run `clicktally archive \
          repair`, after which the nodes count its day again"
     )]
-    DayFileLost { file: String, fault: String },
+    DayFileLost {
+        file: String,
+        #[source]
+        fault: Box<dyn std::error::Error + Send + Sync>,
+    },
     #[error("the catalogue holds an invalid currency: {0}")]
     Currency(String),
     #[error(

@@ -83,15 +83,15 @@ impl DayFiles for ReportFiles {
             let (store, name) = (self.store().await?, file.file.clone());
             let (own, runtime) = (store.clone(), Handle::current());
             let read = tokio::task::spawn_blocking(move || runtime.block_on(read_rows(own, file, wanted)));
-            let fault = match read.await.map_err(unusable)? {
+            let fault: Box<dyn std::error::Error + Send + Sync> = match read.await.map_err(unusable)? {
                 Ok(tuples) => return Ok(tuples),
                 Err(ParquetError::External(cause)) => match cause.downcast::<object_store::Error>().map(|cause| *cause)
                 {
-                    Ok(object_store::Error::NotFound { .. }) => "it is not in the archive".to_owned(),
+                    Ok(object_store::Error::NotFound { .. }) => "it is not in the archive".into(),
                     Ok(cause) => return Err(unusable(cause)),
-                    Err(cause) => cause.to_string(),
+                    Err(cause) => cause,
                 },
-                Err(error) => error.to_string(),
+                Err(error) => error.into(),
             };
             // A folder that is not mounted has lost nothing.
             store.require_identity().await.map_err(unusable)?;

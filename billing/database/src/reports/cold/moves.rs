@@ -149,7 +149,7 @@ async fn load_files(database: &Database, mut t: Transaction<'_, Postgres>, day: 
     );
     let missing = missing.bind(day.date()).bind(database.day_files()?.list(Some(day)).await?);
     if let Some(file) = missing.fetch_one(&mut *t).await? {
-        return Err(DatabaseError::DayFileLost { file, fault: "it is not in the archive".to_owned() });
+        return Err(DatabaseError::DayFileLost { file, fault: "it is not in the archive".into() });
     }
     // The window writer may have read old records again.
     delete_rows(&mut t, day).await?;

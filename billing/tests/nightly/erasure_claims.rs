@@ -164,6 +164,8 @@ pub(crate) async fn an_issued_month_stays_the_same_when_a_tenth_of_its_users_are
     let tables = dump(&world).await;
     expire_after(&world, periods, 1_097).await;
     assert_sound(&world).await;
+    let listed = "SELECT count(*) FROM billing.archived_day JOIN billing.expired_day USING (day)";
+    assert_eq!(count(&world, listed).await, 1, "only the earliest expired day stays listed");
     assert_eq!(stored_files(database).await.unwrap(), []);
     let refused = run(database, store, days[0], &BatchOptions::default(), &SystemClock).await.unwrap_err();
     assert!(refused.to_string().contains("have expired"), "{refused}");

@@ -11,7 +11,7 @@ use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, lock_in_transaction};
 
 /// Lets the files of the hours before `before` expire, unless an unbilled day needs them. They are orphans then.
-/// Those that were given up expire too.
+/// Those that were given up expire too. Expired days leave `billing.archived_day`, except its earliest day.
 /// Returns how many have expired, and the days for which others are kept.
 ///
 /// A day needs the files that have its clicks, and those in which a run has found earlier copies: a week's at most.
@@ -49,6 +49,13 @@ pub async fn expire_files(
     .bind(before)
     .bind(unbilled.iter().map(|day| day.date()).collect::<Vec<_>>())
     .fetch_one(&mut *transaction)
+    .await?;
+    // The earliest day stays, because `skip_expired` notes incomplete days from there on.
+    sqlx::query(
+        "DELETE FROM billing.archived_day
+         WHERE day IN (TABLE billing.expired_day) AND day > (SELECT min(day) FROM billing.archived_day)",
+    )
+    .execute(&mut *transaction)
     .await?;
     transaction.commit().await?;
     Ok((expired.unsigned_abs(), waiting.into_iter().map(Day::from).collect()))

@@ -3,25 +3,29 @@
 //! Variants are appended, never reordered or reused, because new builds replay old logs. A command is not proposed
 //! while a member runs an older build that does not know it ([`Command::level`]; docs/decisions/017-mixed-versions.md).
 
+mod catalogue;
+mod outcome;
+
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::catalogue::{
+    ADS_PER_COMMAND_MAX, AdEntry, CampaignTerms, DeliveredTerms, KeepTexts, PlannedTerms, TEXTS_PER_COMMAND_MAX,
+};
+pub use self::outcome::{Outcome, Rejection};
 use crate::checkpoint::{Checkpoint, Epoch};
 use crate::counts::cell_block::CellBlock;
 use crate::counts::window_cells::WindowCells;
-use crate::delivery::{CampaignState, Closed, Delivery};
+use crate::delivery::CampaignState;
 use crate::event_time::{EventTimeRules, UnixMillis};
 use crate::identity::cluster_id::ClusterId;
-use crate::identity::id_text::{TextId, TextSpan};
-use crate::identity::ids::{AdId, AdvertiserId, CampaignId, NodeId};
+use crate::identity::ids::{CampaignId, NodeId};
 use crate::identity::log_id::LogId;
 use crate::identity::shard_key::ShardId;
-use crate::identity::text_list::TextList;
 use crate::judged_clicks::{JudgedClick, JudgedClicks};
-use crate::lease::{DrawLease, LeaseCharge, LeaseId, SettleLease};
+use crate::lease::{DrawLease, LeaseCharge, SettleLease};
 use crate::limits::{REASON_BYTES_MAX, WHO_BYTES_MAX};
-use crate::money::{Currency, Micros};
 use crate::region::{HeartbeatRun, LateClicks};
 use crate::signed_price::{SignedClicks, SignedPrice};
 use crate::verdict::VerdictTier;
@@ -397,193 +401,4 @@ pub struct AdoptLog {
     /// The topic that the operator saw the group count. If the group counts another one, nothing changes.
     pub expected: LogId,
     pub decision: Decision,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeepTexts {
-    /// The clicks that name the texts are of these minutes. `None`: the catalogue names them, and they stay.
-    pub span: Option<TextSpan>,
-    /// At most [`TEXTS_PER_COMMAND_MAX`].
-    pub texts: TextList,
-}
-
-/// Apply compares every text with its id, which takes a tenth of a microsecond each.
-pub const TEXTS_PER_COMMAND_MAX: usize = 10_000;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AdEntry {
-    pub ad_id: AdId,
-    pub campaign_id: CampaignId,
-    /// If present, the only revision that this may replace; 0 for an ad that does not exist yet.
-    pub expected_revision: Option<u64>,
-}
-
-/// The most ads in one command.
-pub const ADS_PER_COMMAND_MAX: usize = 10_000;
-
-/// What an advertiser agreed to. Only the revision, which the state machine sets, decides which of two is newer.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CampaignTerms {
-    pub campaign_id: CampaignId,
-    pub advertiser_id: AdvertiserId,
-    pub name: String,
-    pub currency: Currency,
-    pub cost_per_click_micros: Micros,
-    pub budget_micros: Micros,
-    /// The published overage tolerance: what staleness may cost before budget checks answer pause.
-    pub tolerance_micros: Micros,
-    /// Wall time of the node that accepted the change, or later. Clicks from here on are billed by these terms.
-    pub effective_from_ms: UnixMillis,
-    /// If present, the only revision that these terms may replace; another one is a conflict (`If-Match`).
-    pub expected_revision: Option<u64>,
-}
-
-impl CampaignTerms {
-    /// In US dollars and always in force; without a name, a tolerance or a condition.
-    pub fn plain(campaign_id: CampaignId, cost_per_click_micros: Micros, budget_micros: Micros) -> CampaignTerms {
-        CampaignTerms {
-            campaign_id,
-            advertiser_id: 1,
-            name: String::new(),
-            currency: Currency::USD,
-            cost_per_click_micros,
-            budget_micros,
-            tolerance_micros: 0,
-            effective_from_ms: 0,
-            expected_revision: None,
-        }
-    }
-}
-
-/// Terms that also say when the campaign is shown.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DeliveredTerms {
-    pub terms: CampaignTerms,
-    pub delivery: Delivery,
-}
-
-/// Names terms that are planned for a campaign.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct PlannedTerms {
-    pub campaign_id: CampaignId,
-    pub effective_from_ms: UnixMillis,
-}
-
-/// The answer of apply, the same on every replica. A rejection changes nothing.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Outcome {
-    Done,
-    /// The shard has another owner now. The proposer must stop counting it.
-    Fenced {
-        current: Epoch,
-    },
-    /// The same checkpoint was applied before: this is a retry.
-    AlreadyApplied,
-    /// The proposer's offsets do not continue the committed ones. It must start again from `expected`.
-    OffsetGap {
-        expected: u64,
-    },
-    Assigned {
-        epoch: Epoch,
-    },
-    WorkerLeased {
-        worker: u16,
-    },
-    CampaignSet {
-        revision: u64,
-    },
-    Rejected(Rejection),
-    AdsSet {
-        revision: u64,
-    },
-    LeaseDrawn {
-        lease: LeaseId,
-        /// That of the request that got the lease, if this one repeats it.
-        secret: u64,
-    },
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Rejection {
-    #[error("undecodable command: {0}")]
-    Undecodable(String),
-    #[error("the group has other settings already: give every node the same [cluster] section")]
-    SettingsDiffer,
-    #[error("shard {} does not belong to this group", .0.0)]
-    ForeignShard(ShardId),
-    #[error("node {0} is not registered")]
-    UnknownNode(NodeId),
-    #[error("the shard's epoch moved on to {}", .0.0)]
-    EpochMoved(Epoch),
-    #[error("the offsets go backwards")]
-    OffsetsBackwards,
-    #[error("the click outcomes do not add up")]
-    NotConserved,
-    #[error("the checkpoint has a cell of a final window")]
-    FinalWindow,
-    #[error("the campaign changed meanwhile; its revision is {0}")]
-    RevisionMoved(u64),
-    #[error("amounts must not be negative")]
-    NegativeAmount,
-    #[error("campaign id must not be 0")]
-    ZeroId,
-    #[error("campaign {0} belongs to another group")]
-    ForeignCampaign(CampaignId),
-    #[error("all Snowflake worker ids are leased: remove nodes that are gone")]
-    NoWorkerLeft,
-    #[error("limit reached: {0}")]
-    Limit(String),
-    /// Propose it again: windows become final and leave, which makes room.
-    #[error("the group's state would take {needed_bytes} bytes, above its present limit of {limit_bytes}")]
-    StateFull { needed_bytes: u64, limit_bytes: u64 },
-    /// The command was not proposed.
-    #[error(
-        "node {node} does not apply this command yet: start it if it never ran, upgrade it if it runs an older build, or remove it \
-         from the cluster"
-    )]
-    NeedsUpgrade { node: NodeId },
-    #[error("the group counts the raw topic with the id {0}")]
-    OtherLog(LogId),
-    #[error("the shard's committed offset is now {0}")]
-    OffsetMoved(u64),
-    #[error("say who decides (at most {WHO_BYTES_MAX} bytes), and why (at most {REASON_BYTES_MAX} bytes)")]
-    Unsigned,
-    #[error("the group has not recorded its topic id yet: the owner of its first shard does that")]
-    UnnamedLog,
-    #[error("the group belongs to the cluster with the id {0}")]
-    OtherCluster(ClusterId),
-    #[error("'{text}' has the same 64-bit id, {id}: choose another id", text = .0.text, id = .0.id)]
-    TextTaken(TextId),
-    #[error("the id {0} is not that of its text")]
-    WrongText(u64),
-    #[error("the ad changed meanwhile; its revision is {0}")]
-    AdMoved(u64),
-    #[error("ad {0} belongs to another group")]
-    ForeignAd(AdId),
-    #[error("campaign {0} does not exist")]
-    UnknownCampaign(CampaignId),
-    /// Enact them first. They would come into force later than terms that begin after them.
-    #[error("terms that were planned for {from_ms} ms since 1970 are not in force yet", from_ms = .0.effective_from_ms)]
-    TermsDue(PlannedTerms),
-    #[error("{available_micros} micros of the budget are neither spent nor leased")]
-    BudgetShort { available_micros: Micros },
-    #[error("the counts are {behind_ms} ms behind the log, so the budget cannot be divided now")]
-    CountingBehind { behind_ms: u64 },
-    #[error("the key belongs to a lease of {asked_micros} micros")]
-    KeyReused { asked_micros: Micros },
-    #[error("a lease must be of more than 0 micros, for 1 to 120 s")]
-    BadLease,
-    #[error("the flight, the hours, the offsets of local time or the daily budget are not valid")]
-    BadDelivery,
-    #[error("the campaign is not shown at this time: {0}")]
-    NotShown(Closed),
-    #[error("{available_micros} micros of the day's budget are neither spent nor leased")]
-    DailyBudgetShort { available_micros: Micros },
-    /// Propose it again once the shard has counted the click.
-    #[error("shard {} has not counted a judged click yet", .0.0)]
-    UncountedClick(ShardId),
-    #[error("the campaign is archived, and stays so: create another campaign")]
-    Archived,
-    #[error("the lease of this key is settled, used up or expired: ask for a new lease with a new key")]
-    LeaseOver,
 }

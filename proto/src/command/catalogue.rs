@@ -1,0 +1,80 @@
+//! What the commands of the catalogue carry: the texts of ids, ads, and the terms of campaigns.
+
+use serde::{Deserialize, Serialize};
+
+use crate::delivery::Delivery;
+use crate::event_time::UnixMillis;
+use crate::identity::id_text::TextSpan;
+use crate::identity::ids::{AdId, AdvertiserId, CampaignId};
+use crate::identity::text_list::TextList;
+use crate::money::{Currency, Micros};
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeepTexts {
+    /// The clicks that name the texts are of these minutes. `None`: the catalogue names them, and they stay.
+    pub span: Option<TextSpan>,
+    /// At most [`TEXTS_PER_COMMAND_MAX`].
+    pub texts: TextList,
+}
+
+/// Apply compares every text with its id, which takes a tenth of a microsecond each.
+pub const TEXTS_PER_COMMAND_MAX: usize = 10_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdEntry {
+    pub ad_id: AdId,
+    pub campaign_id: CampaignId,
+    /// If present, the only revision that this may replace; 0 for an ad that does not exist yet.
+    pub expected_revision: Option<u64>,
+}
+
+/// The most ads in one command.
+pub const ADS_PER_COMMAND_MAX: usize = 10_000;
+
+/// What an advertiser agreed to. Only the revision, which the state machine sets, decides which of two is newer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CampaignTerms {
+    pub campaign_id: CampaignId,
+    pub advertiser_id: AdvertiserId,
+    pub name: String,
+    pub currency: Currency,
+    pub cost_per_click_micros: Micros,
+    pub budget_micros: Micros,
+    /// The published overage tolerance: what staleness may cost before budget checks answer pause.
+    pub tolerance_micros: Micros,
+    /// Wall time of the node that accepted the change, or later. Clicks from here on are billed by these terms.
+    pub effective_from_ms: UnixMillis,
+    /// If present, the only revision that these terms may replace; another one is a conflict (`If-Match`).
+    pub expected_revision: Option<u64>,
+}
+
+impl CampaignTerms {
+    /// In US dollars and always in force; without a name, a tolerance or a condition.
+    pub fn plain(campaign_id: CampaignId, cost_per_click_micros: Micros, budget_micros: Micros) -> CampaignTerms {
+        CampaignTerms {
+            campaign_id,
+            advertiser_id: 1,
+            name: String::new(),
+            currency: Currency::USD,
+            cost_per_click_micros,
+            budget_micros,
+            tolerance_micros: 0,
+            effective_from_ms: 0,
+            expected_revision: None,
+        }
+    }
+}
+
+/// Terms that also say when the campaign is shown.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeliveredTerms {
+    pub terms: CampaignTerms,
+    pub delivery: Delivery,
+}
+
+/// Names terms that are planned for a campaign.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct PlannedTerms {
+    pub campaign_id: CampaignId,
+    pub effective_from_ms: UnixMillis,
+}

@@ -233,14 +233,26 @@ fn untimely_clicks_are_judged_by_their_event_times_in_any_order_of_arrival() {
             scorer.see(&Sighting { ingest_time_ms, event_time_ms: click.event_time_ms + shift_ms, ..click });
         }
         all.append(scorer.advance(ARRIVAL_MS + later_ms + 3 * MINUTE_MS));
-        assert_eq!((all.clicks + all.untimely, scorer.clicks_held()), (21, 0));
-        (reasons(&all), all.untimely)
+        assert_eq!((all.clicks + all.uncounted, scorer.clicks_held()), (21, 0));
+        (reasons(&all), all.uncounted)
     };
     for shift_ms in [0, 17 * MINUTE_MS] {
         assert_eq!(judge(2_000, shift_ms, 0), (vec![(Reason::Drain, 21)], 0));
     }
     assert_eq!(judge(30_000, 0, 0), (vec![], 0), "a buffered log brings a person's ten minutes at once");
     assert_eq!(judge(2_000, 0, 60 * MINUTE_MS), (vec![], 21), "no budget has paid for these");
+}
+
+#[test]
+fn a_scorer_takes_the_publisher_and_the_observed_mark_from_the_attributes() {
+    let mut scorer = scorer(judges(), 10_000);
+    for click in clicks(3, 1_000, |_, _| ()) {
+        scorer.see_with_attributes(&click, r#"{"suspected:denied_user":null,"publisher":"news"}"#);
+    }
+    let parsed = clicks(3, 1_000, |click, _| (click.publisher, click.suspected) = ("news", Some(Reason::DeniedUser)));
+    let judged = scorer.advance(u64::MAX);
+    assert!(judged.tallies.iter().any(|tally| tally.name == "news"));
+    assert_eq!(judged, score(judges(), &parsed));
 }
 
 /// New cookies on five campaigns from one public address, unless `change` says otherwise.

@@ -20,6 +20,8 @@ pub struct AttributionReport {
     pub to: String,
     /// The name of the model, or `all`.
     pub model: &'static str,
+    /// The values for the filter `goal` in this range, whatever the filter: at most 100, the most conversions first.
+    pub goals: Vec<String>,
     /// In a stable order. Those of one model sum to `attributed`.
     pub rows: Vec<AttributionRow>,
     /// The `cursor` of the next page; null on the last one.
@@ -129,7 +131,7 @@ impl AttributionReport {
     pub(super) fn of(
         advertiser_id: String,
         question: &AttributionQuestion,
-        AttributionPage { rows, totals, progress }: AttributionPage,
+        AttributionPage { rows, totals, goals, progress }: AttributionPage,
         next: Option<String>,
         now_ms: UnixMillis,
     ) -> AttributionReport {
@@ -145,6 +147,7 @@ impl AttributionReport {
             from: format_time(question.days.start.start_ms()),
             to: format_time(question.days.end.start_ms()),
             model: if let [model] = question.models[..] { model } else { "all" },
+            goals,
             rows: rows.into_iter().map(AttributionRow::from).collect(),
             next_cursor: next.clone(),
             next,

@@ -36,6 +36,7 @@ pub(super) const DEADLINE: Duration = Duration::from_secs(30);
         ("advertiser_id" = Option<String>, Query, description = "required, except for the role advertiser"),
         ("from" = String, Query, description = "the first day of conversions, such as 2026-12-01, in UTC"),
         ("to" = String, Query, description = "a day; exclusive"),
+        ("goal" = Option<String>, Query, description = "only the conversions with this goal; without it, all"),
         ("model" = Option<String>, Query, description = "first, last (default), linear, time_decay, markov, or all for the rows of each"),
         ("dimensions" = Option<String>, Query, description = "campaign (default), or campaign,ad"),
         ("limit" = Option<u32>, Query, description = "1 to 10,000 rows, default 1,000; for a table 10,000"),
@@ -56,7 +57,7 @@ pub async fn get_attribution(
     headers: HeaderMap,
     QueryParameters(parameters): QueryParameters,
 ) -> Result<Response, Problem> {
-    let known = ["advertiser_id", "from", "to", "model", "dimensions", "limit", "cursor", "format"];
+    let known = ["advertiser_id", "from", "to", "goal", "model", "dimensions", "limit", "cursor", "format"];
     refuse_unknown(&parameters, &known).map_err(|error| Problem::invalid(error.to_string()))?;
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();
     let form = TableForm::asked(parameters.get("format").map(String::as_str), accept).map_err(Problem::invalid)?;

@@ -9,7 +9,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::get_attribution::DEADLINE;
-use super::question::{advertiser_of, days_of};
+use super::question::{advertiser_of, days_of, goal_of};
 use crate::access::principal::Tenant;
 use crate::problem::Problem;
 use crate::queries::history_error::{configured, unavailable, within};
@@ -57,6 +57,7 @@ impl From<CommonPath> for ConversionPath {
         ("advertiser_id" = Option<String>, Query, description = "required, except for the role advertiser"),
         ("from" = String, Query, description = "the first day of conversions, such as 2026-12-01, in UTC"),
         ("to" = String, Query, description = "a day; exclusive"),
+        ("goal" = Option<String>, Query, description = "only the conversions with this goal; without it, all"),
         ("limit" = Option<u32>, Query, description = "1 to 100, default 10"),
     ),
     responses(
@@ -70,12 +71,14 @@ pub async fn list_conversion_paths(
     tenant: Tenant,
     QueryParameters(parameters): QueryParameters,
 ) -> Result<Json<ConversionPaths>, Problem> {
-    refuse_unknown(&parameters, &["advertiser_id", "from", "to", "limit"])?;
+    refuse_unknown(&parameters, &["advertiser_id", "from", "to", "goal", "limit"])?;
     let limit = LIMIT.of(&parameters)?;
     let advertiser = advertiser_of(&state, tenant, parameters.get("advertiser_id"))?;
     let days = days_of(&parameters)?;
+    let goal = goal_of(&parameters).map_err(Problem::invalid)?;
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
     let _turn = state.heavy_reads.long_query_turn().await?;
-    let paths = within(DEADLINE.max(state.query_deadline), common_paths(database, advertiser.id, days, limit)).await;
+    let paths =
+        within(DEADLINE.max(state.query_deadline), common_paths(database, advertiser.id, days, &goal, limit)).await;
     Ok(Json(ConversionPaths { items: paths.map_err(unavailable)?.into_iter().map(ConversionPath::from).collect() }))
 }

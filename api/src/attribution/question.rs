@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use clicktally_attribution::Model;
+use clicktally_attribution::goal::{GOAL_RULE, is_valid_goal};
 use clicktally_capture::json_scalar::text_id;
 use clicktally_database::Day;
 use clicktally_database::reports::attribution::AttributionQuestion;
@@ -42,6 +43,12 @@ pub(super) fn days_of(parameters: &Parameters) -> Result<Range<Day>, RangeError>
     non_empty(day("from")?..day("to")?)
 }
 
+/// Empty for all conversions together.
+pub(super) fn goal_of(parameters: &Parameters) -> Result<String, String> {
+    let goal = parameters.get("goal").cloned().unwrap_or_default();
+    if is_valid_goal(&goal) { Ok(goal) } else { Err(format!("goal {GOAL_RULE}")) }
+}
+
 pub(super) fn question_of(
     parameters: &Parameters,
     advertiser_id: u64,
@@ -66,6 +73,7 @@ pub(super) fn question_of(
     Ok(AttributionQuestion {
         advertiser_id,
         days: days_of(parameters).map_err(|error| error.to_string())?,
+        goal: goal_of(parameters)?,
         models,
         by_ad,
         after: after.map_err(|error| error.to_string())?.unwrap_or_default(),
@@ -91,6 +99,7 @@ mod tests {
         for (name, value) in [
             ("from", "2026-12-01T10:00:00Z"),
             ("to", "2026-12-01"),
+            ("goal", "a\0"),
             ("model", "best"),
             ("dimensions", "country"),
             ("cursor", "1.2"),

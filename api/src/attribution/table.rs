@@ -106,7 +106,15 @@ mod tests {
         }];
         let days = "2026-12-01".parse().unwrap().."2026-12-02".parse().unwrap();
         let models = vec!["linear"];
-        let question = AttributionQuestion { advertiser_id: 7, days, models, by_ad: false, after: vec![], rows_max: 9 };
+        let question = AttributionQuestion {
+            advertiser_id: 7,
+            days,
+            goal: String::new(),
+            models,
+            by_ad: false,
+            after: vec![],
+            rows_max: 9,
+        };
         let page = AttributionPage { rows, totals, ..AttributionPage::default() };
         let report = AttributionReport::of("7".to_owned(), &question, page, None, 0);
         assert_eq!((report.matched_share, report.state), (Some(0.666_667), "open"));

@@ -1,6 +1,7 @@
 //! A conversion as it is sent, and which ones are accepted. Pure.
 
 use clicktally_attribution::conversion::{Conversion, VALUE_MICROS_MAX};
+use clicktally_attribution::goal::{GOAL_RULE, is_valid_goal};
 use clicktally_capture::json_scalar::{Scalar, text_id};
 use clicktally_privacy::consent::consent_word;
 use clicktally_proto::event_time::UnixMillis;
@@ -42,6 +43,9 @@ pub(super) struct ConversionInput {
     /// `true` takes back the conversion with this `event_id`. `timestamp` is that of the conversion, not of the refund.
     #[schema(value_type = Option<bool>)]
     retracted: Option<Value>,
+    /// The kind of conversion, such as `purchase`: up to 64 bytes without control characters. Reports can filter by it.
+    /// It cannot be erased, so it must not name a person.
+    goal: Option<Scalar>,
 }
 
 /// The field that is wrong, and a message that never repeats a user id.
@@ -70,7 +74,11 @@ pub(super) fn read_conversion(json: &[u8], now_ms: UnixMillis, may_link: bool) -
         click_id: text("click_id", input.click_id)?.map(|id| id.parse::<u64>()).transpose().map_err(not_an_id)?,
         value: input.value.map(money).transpose()?,
         retracted: flag("retracted", input.retracted)?.unwrap_or(false),
+        goal: input.goal.map(Scalar::into_text).unwrap_or_default(),
     };
+    if !is_valid_goal(&conversion.goal) {
+        return Err(wrong("goal", GOAL_RULE));
+    }
     if flag("consent", input.consent)? == Some(false) || !may_link || conversion.retracted {
         (conversion.user_id, conversion.click_id) = (String::new(), None);
     } else if conversion.user_id.is_empty() && conversion.click_id.is_none() {
@@ -144,10 +152,19 @@ mod tests {
             ("value", json!({"amount_micros": -1, "currency": "USD"})),
             ("value", json!({"amount_micros": 1, "currency": "$"})),
             ("consent", json!("perhaps")),
+            ("goal", json!("é".repeat(33))),
+            ("goal", json!("sign\nup")),
         ] {
             assert_eq!(read_with(field, value.clone()).unwrap_err().0, Some(field), "{value}");
         }
         assert!(read_with("retract", json!(true)).unwrap_err().1.contains("`retracted`"));
+    }
+
+    #[test]
+    fn a_goal_is_optional() {
+        let goal = |value: Value| read_with("goal", value).unwrap().goal;
+        assert_eq!(goal(json!("é".repeat(32))), "é".repeat(32));
+        assert_eq!([goal(json!("")), goal(Value::Null)], ["", ""]);
     }
 
     #[test]

@@ -135,11 +135,11 @@ fn days(days: u32) -> String {
 pub fn export_csv(export: Export) -> io::Result<Vec<u8>> {
     let row = |kind, click| Row { kind, click, content: None, purpose: None };
     let mut rows: Vec<Row> = export.clicks.into_iter().map(|click| row("click", click)).collect();
-    for ExportedConversion { event_id, timestamp, received_at, advertiser_id, user_id, click_id, value } in
+    for ExportedConversion { event_id, timestamp, received_at, advertiser_id, user_id, click_id, value, goal } in
         export.conversions
     {
         let click = ExportedClick { event_id, timestamp, received_at, user_id, click_id, ..ExportedClick::default() };
-        let content = serde_json::json!({ "advertiser_id": advertiser_id, "value": value }).to_string();
+        let content = serde_json::json!({ "advertiser_id": advertiser_id, "value": value, "goal": goal }).to_string();
         rows.push(Row { content: Some(content), ..row("conversion", click) });
     }
     for record in export.malformed_records {

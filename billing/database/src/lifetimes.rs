@@ -58,13 +58,16 @@ const IN_PARTS: [&str; 4] = [
      ON CONFLICT (day, cause) DO UPDATE SET rows = excluded.rows, clicks = excluded.clicks, differing_clicks = excluded.differing_clicks",
 ];
 
-const AT_ONCE: [&str; 5] = [
+const AT_ONCE: [&str; 8] = [
     "DELETE FROM reports.refused_row WHERE refused_at < $1",
     "DELETE FROM billing.night WHERE due_at < $1 AND due_at < (SELECT max(due_at) FROM billing.night WHERE error IS NULL)",
     "DELETE FROM reports.source_quality WHERE span = 'day'
         AND begins < least($1, (SELECT since FROM reports.kept WHERE level = 'sums'))",
     with_sums!("billing.attribution_credit"),
     with_sums!("billing.attribution_path"),
+    with_sums!("billing.attribution_goal_total"),
+    with_sums!("billing.attribution_goal_credit"),
+    with_sums!("billing.attribution_goal_path"),
 ];
 
 /// Deletes some of the details of days that are older than `kept_days`. Returns `false` if none is left.

@@ -225,6 +225,7 @@ fn add_conversions(export: &mut Export, subject: &Subject, found: Vec<Logged<Con
                 user_id,
                 click_id,
                 value: conversion.value.map(|value| value.to_string()).unwrap_or_default(),
+                goal: conversion.goal,
             });
         }
     }

@@ -137,9 +137,14 @@ impl Findings {
         {
             self.see_clicks(targets, &quarantined.record);
         } else if topic == conversion::TOPIC
-            && let Some(Conversion { event_id, user_id, advertiser_text, .. }) = Conversion::read(record)
+            && let Some(Conversion { event_id, user_id, advertiser_text, goal, .. }) = Conversion::read(record)
         {
-            let fields = [("event_id", &event_id), ("user_id", &user_id), ("advertiser_text", &advertiser_text)];
+            let fields = [
+                ("event_id", &event_id),
+                ("user_id", &user_id),
+                ("advertiser_text", &advertiser_text),
+                ("goal", &goal),
+            ];
             self.see(targets, &fields.map(|(name, text)| (name, text.as_bytes())));
         } else if topic == VERDICTS
             && let Ok(Verdict { reason, judge, .. }) = Verdict::read(record)

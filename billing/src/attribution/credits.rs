@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_archive::ArchiveError;
 use clicktally_archive::work::{Context, Part, Task, Work};
-use clicktally_attribution::{CONVERSION_MICROS, Credit, Model, Tally, Touch};
+use clicktally_attribution::goal::{OTHER_GOAL, kept_goals};
+use clicktally_attribution::{CONVERSION_MICROS, Credit, Model, Tally, TallyError, Touch};
 use clicktally_database::Day;
 use clicktally_database::billing::attribution::{AttributionRows, CreditRow, PathRow, TotalRow};
+use clicktally_proto::money::Money;
 use serde::{Deserialize, Serialize};
 
 use super::paths::{Converted, Paths, Windows};
@@ -20,6 +22,10 @@ const STEPS_MAX: usize = 10;
 /// A campaign and an ad.
 type Channel = (u64, u64);
 
+type RowsByGoal = BTreeMap<String, AttributionRows>;
+/// The key of the rows of all conversions together. No goal is empty.
+pub(super) const ALL_GOALS: &str = "";
+
 /// The touches in their table.
 const MEMORY_FACTOR: u64 = 6;
 
@@ -29,7 +35,7 @@ pub(super) async fn rows_of(
     day: Day,
     joined: Joined,
     windows: &Windows,
-) -> Result<AttributionRows, ArchiveError> {
+) -> Result<RowsByGoal, ArchiveError> {
     let Joined { converted, unconverted, sample_weight, touches } = joined;
     let mut parts = work.parts(day, vec![touches], MEMORY_FACTOR).await?;
     parts.extend(parts.is_empty().then(|| Part { keys: 0..=u64::MAX, inputs: vec![Vec::new()] }));
@@ -45,13 +51,15 @@ pub(super) async fn rows_of(
         let windows = Windows(own.map(|(advertiser_id, days)| (*advertiser_id, *days)).collect());
         part.with(day, Credits { day, converted, unconverted, sample_weight, windows })
     };
-    let mut rows = AttributionRows::default();
-    for more in work.run(parts.into_iter().zip(lasts).map(task).collect()).await?.into_iter().map(|task| task.output) {
+    let finished = work.run(parts.into_iter().zip(lasts).map(task).collect()).await?;
+    let mut by_goal = RowsByGoal::new();
+    for (goal, more) in finished.into_iter().flat_map(|task| task.output) {
+        let rows = by_goal.entry(goal).or_default();
         rows.totals.extend(more.totals);
         rows.credits.extend(more.credits);
         rows.paths.extend(more.paths);
     }
-    Ok(rows)
+    Ok(by_goal)
 }
 
 #[derive(Serialize, Deserialize)]
@@ -66,9 +74,9 @@ pub(super) struct Credits {
 impl Task for Credits {
     const STAGE: &'static str = "credits";
     const IS_KEPT: bool = false;
-    type Output = AttributionRows;
+    type Output = RowsByGoal;
 
-    fn run(self, context: &mut Context<'_>) -> Result<AttributionRows, ArchiveError> {
+    fn run(self, context: &mut Context<'_>) -> Result<RowsByGoal, ArchiveError> {
         let mut paths = Paths::new(self.windows.clone(), &self.converted);
         context.each_record(0, &mut |_, fields| paths.add(found_touch(fields)))?;
         paths.finish();
@@ -76,75 +84,99 @@ impl Task for Credits {
     }
 }
 
-fn rows_of_task(task: &Credits, paths: &Paths) -> AttributionRows {
-    let (day, mut rows) = (task.day, AttributionRows::default());
+fn rows_of_task(task: &Credits, paths: &Paths) -> RowsByGoal {
+    let (day, mut by_goal) = (task.day, RowsByGoal::new());
     for conversions in task.converted.chunk_by(|one, next| one.advertiser_id == next.advertiser_id) {
         let advertiser_id = conversions[0].advertiser_id;
-        let (tally, common) = tally_of(task, conversions, paths);
-        add_totals(&mut rows, (advertiser_id, day), paths.windows.of(advertiser_id).days(), &tally);
-        for model in Model::ALL {
-            for ((campaign_id, ad_id), credit) in tally.credits(model) {
-                rows.credits.extend(by_currency(&credit).map(|(currency, conversions_micros, value_micros)| {
-                    let model = model.as_str().into();
-                    CreditRow {
-                        advertiser_id,
-                        day,
-                        model,
-                        campaign_id,
-                        ad_id,
-                        currency,
-                        conversions_micros,
-                        value_micros,
-                    }
-                }));
+        let (all, goals) = sums_of(task, conversions, paths);
+        for (goal, sums) in goals.iter().map(|(goal, sums)| (*goal, sums)).chain([(ALL_GOALS, &all)]) {
+            let rows = by_goal.entry(goal.to_owned()).or_default();
+            add_totals(rows, (advertiser_id, day), paths.windows.of(advertiser_id).days(), &sums.tally);
+            for model in Model::ALL {
+                for ((campaign_id, ad_id), credit) in all.tally.credits_of(&sums.tally, model) {
+                    rows.credits.extend(by_currency(&credit).map(|(currency, conversions_micros, value_micros)| {
+                        let model = model.as_str().into();
+                        CreditRow {
+                            advertiser_id,
+                            day,
+                            model,
+                            campaign_id,
+                            ad_id,
+                            currency,
+                            conversions_micros,
+                            value_micros,
+                        }
+                    }));
+                }
+            }
+            let mut common = Vec::from_iter(&sums.common);
+            common.sort_by_key(|(_, conversions)| Reverse(**conversions));
+            for (rank, (steps, &conversions)) in (1..=PATHS_MAX).zip(common) {
+                rows.paths.push(PathRow { advertiser_id, day, rank, campaign_ids: steps.clone(), conversions });
             }
         }
-        let mut common: Vec<(Vec<u64>, u64)> = common.into_iter().collect();
-        common.sort_by_key(|(_, conversions)| Reverse(*conversions));
-        for (rank, (campaign_ids, conversions)) in (1..=PATHS_MAX).zip(common) {
-            rows.paths.push(PathRow { advertiser_id, day, rank, campaign_ids, conversions });
-        }
     }
-    rows
+    by_goal
 }
 
-/// How many conversions each sequence of campaigns has.
-type CommonPaths = BTreeMap<Vec<u64>, u64>;
+/// The conversions of an advertiser, or those with one goal.
+#[derive(Default)]
+struct PathSums {
+    tally: Tally<Channel>,
+    /// How many conversions each sequence of campaigns has.
+    common: BTreeMap<Vec<u64>, u64>,
+}
 
-/// `conversions` are those of one advertiser.
-fn tally_of(task: &Credits, conversions: &[Converted], paths: &Paths) -> (Tally<Channel>, CommonPaths) {
+impl PathSums {
+    /// An error leaves the sums unchanged.
+    fn add(&mut self, path: &[Touch<Channel>], value: Option<Money>) -> Result<(), TallyError> {
+        self.tally.add_converted(path, 1, value)?;
+        let mut steps: Vec<u64> = path.iter().map(|touch| touch.channel.0).collect();
+        steps.dedup();
+        if !steps.is_empty() {
+            *self.common.entry(steps.split_off(steps.len().saturating_sub(STEPS_MAX))).or_default() += 1;
+        }
+        Ok(())
+    }
+}
+
+/// `conversions` are those of one advertiser. Returns the sums of all, and those of each goal.
+fn sums_of<'a>(task: &Credits, conversions: &'a [Converted], paths: &Paths) -> (PathSums, BTreeMap<&'a str, PathSums>) {
     let (day, advertiser_id) = (task.day, conversions[0].advertiser_id);
-    let (mut tally, mut common, mut values_left_out) = (Tally::default(), CommonPaths::new(), 0_u64);
+    let kept = kept_goals(conversions.iter().map(|conversion| conversion.goal.as_str()));
+    let mut goals: BTreeMap<&str, PathSums> = BTreeMap::new();
+    let (mut all, mut values_left_out) = (PathSums::default(), 0_u64);
     for conversion in conversions {
         let path = paths.converted(conversion).into_iter();
         let path: Vec<Touch<Channel>> =
             path.map(|(touch, age_ms)| Touch { channel: (touch.campaign_id, touch.ad_id), age_ms }).collect();
+        let mut value = conversion.value;
         // The values of one advertiser must not stop the day of all others.
-        if tally.add_converted(&path, 1, conversion.value).is_err() {
+        if all.add(&path, value).is_err() {
             values_left_out += 1;
-            tally.add_converted(&path, 1, None).expect("the conversions fit into memory, so their number is small");
+            value = None;
+            all.add(&path, value).expect("the conversions fit into memory, so their number is small");
         }
-        let mut steps: Vec<u64> = path.iter().map(|touch| touch.channel.0).collect();
-        steps.dedup();
-        if !steps.is_empty() {
-            *common.entry(steps.split_off(steps.len().saturating_sub(STEPS_MAX))).or_default() += 1;
+        if !conversion.goal.is_empty() {
+            let goal = kept.get(conversion.goal.as_str()).copied().unwrap_or(OTHER_GOAL);
+            goals.entry(goal).or_default().add(&path, value).expect("a goal's sums are at most those of all");
         }
     }
     for path in
         task.unconverted.range((advertiser_id, 0)..=(advertiser_id, u64::MAX)).filter_map(|one| paths.unconverted(one))
     {
         let path: Vec<Channel> = path.iter().map(|touch| (touch.campaign_id, touch.ad_id)).collect();
-        tally.add_unconverted(&path, task.sample_weight);
+        all.tally.add_unconverted(&path, task.sample_weight);
     }
     if values_left_out > 0 {
         tracing::error!(%day, advertiser_id, values_left_out, "the sum of an advertiser's values overflows, so \
             some conversions count without their value; take back those with a wrong value");
     }
-    let pooled = tally.pooled_channels();
+    let pooled = all.tally.pooled_channels();
     if pooled > 0 {
         tracing::info!(%day, advertiser_id, pooled, "the Markov model pooled the rarest ads into one state");
     }
-    (tally, common)
+    (all, goals)
 }
 
 /// The currency, conversions and value of each row of a credit.

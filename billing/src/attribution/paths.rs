@@ -42,6 +42,8 @@ pub(super) struct Converted {
     pub(super) advertiser_id: u64,
     pub(super) event_time_ms: u64,
     pub(super) value: Option<Money>,
+    /// Empty if it has none.
+    pub(super) goal: String,
     /// The user that it names, and the user of the click that it names, in order.
     pub(super) users: Vec<u64>,
     /// The user and the id of the click that it names.
@@ -128,8 +130,14 @@ mod tests {
     #[test]
     fn the_id_of_a_crowd_links_only_the_named_click() {
         let path_length = |clicks: u64, click: Option<(u64, u64)>| {
-            let converted =
-                [Converted { advertiser_id: 1, event_time_ms: 2 * DAY_MS, value: None, users: vec![2], click }];
+            let converted = [Converted {
+                advertiser_id: 1,
+                event_time_ms: 2 * DAY_MS,
+                value: None,
+                goal: String::new(),
+                users: vec![2],
+                click,
+            }];
             let mut paths = Paths::new(Windows::default(), &converted);
             (0..clicks).for_each(|click_id| paths.add(touch(click_id)));
             paths.finish();

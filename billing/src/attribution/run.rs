@@ -19,7 +19,7 @@ use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::next_move::NextMove;
 use serde::Serialize;
 
-use super::credits::rows_of;
+use super::credits::{ALL_GOALS, rows_of};
 use super::paths::{EARLY_MS_MAX, Windows};
 use super::search::Join;
 use super::touch_files::{DayTouches, TouchInputs, remove_outdated_touches};
@@ -210,12 +210,15 @@ impl<'a> Run<'a> {
         let joined = Join { work: &work, day, days: &touches, next_day: &next_day, cipher }
             .of(conversions, &self.windows)
             .await?;
-        let rows = rows_of(&work, day, joined, &self.windows).await?;
+        let mut goals = rows_of(&work, day, joined, &self.windows).await?;
+        let rows = goals.remove(ALL_GOALS).unwrap_or_default();
         work.close_part().await;
         drop(held);
         let step = self.options.progress.step("write credits", 1);
-        let result_sha256 = sha256_of(&serde_json::to_vec(&rows).expect("numbers and texts can be serialised"));
-        let new = NewAttribution { day, inputs_sha256, result_sha256, computed_at_ms: clock.now_ms(), rows };
+        // A day without goals has the hash that earlier releases stored, and so keeps its revision.
+        let result = if goals.is_empty() { serde_json::to_vec(&rows) } else { serde_json::to_vec(&(&rows, &goals)) };
+        let result_sha256 = sha256_of(&result.expect("numbers and texts can be serialised"));
+        let new = NewAttribution { day, inputs_sha256, result_sha256, computed_at_ms: clock.now_ms(), rows, goals };
         let (revision, is_unchanged) = replace_attribution(session, &new).await?;
         step.finish_task();
         if let Some(first) = unbilled_days.first() {

@@ -57,14 +57,14 @@ impl Join<'_> {
     pub(super) async fn of(&self, conversions: Vec<Conversion>, windows: &Windows) -> Result<Joined, ArchiveError> {
         let named = self.named_clicks(&conversions).await?;
         let converted = |conversion: Conversion| {
-            let Conversion { advertiser_id, event_time_ms, value, .. } = conversion;
+            let Conversion { advertiser_id, event_time_ms, value, goal, .. } = conversion;
             let user = (!is_placeholder(conversion.user_id.as_bytes())).then(|| user_key(&conversion.user_id));
             let click = conversion.click_id.and_then(|click_id| named.get(&(click_key(click_id), advertiser_id)));
             let timed = click.and_then(|touch| Some((Some(touch), windows.time_after(touch, event_time_ms)?)));
             let (click, event_time_ms) = timed.unwrap_or((None, event_time_ms));
             let users = BTreeSet::from_iter(user.into_iter().chain(click.map(|touch| touch.user_key)));
             let click = click.map(|touch| (touch.user_key, touch.click_id));
-            Converted { advertiser_id, event_time_ms, value, users: users.into_iter().collect(), click }
+            Converted { advertiser_id, event_time_ms, value, goal, users: users.into_iter().collect(), click }
         };
         let converted = Vec::from_iter(conversions.into_iter().map(converted));
         let stored = |advertiser_id: u64, user: u64| (self.cipher.encrypt(user), advertiser_id);

@@ -13,6 +13,7 @@ use clicktally_billing::{BillingError, Day};
 use clicktally_database::AdvisoryLock;
 use clicktally_database::billing::{ArchivedStream, archived_days};
 use clicktally_database::privacy::stored_secret;
+use clicktally_database::reports::attribution::{AttributionQuestion, attribution_page, common_paths};
 use clicktally_kafka::KafkaConnection;
 use clicktally_privacy::{Subject, Subjects};
 use clicktally_proto::click::record::Click;
@@ -94,6 +95,19 @@ async fn credits(world: &World, model: &str) -> Vec<(i64, i64)> {
     sqlx::query_as(of_model).bind(model).fetch_all(&world.pool).await.unwrap()
 }
 
+/// The conversions of advertiser 10 with this goal, the Markov credit of each campaign, and how many paths they have.
+async fn of_goal(world: &World, day: Day, goal: &str) -> (i64, Vec<i64>, usize) {
+    let days = day..Day::of(day.end_ms()).unwrap();
+    let paths = common_paths(&world.database, 10, days.clone(), goal, 9).await.unwrap();
+    let (goal, models) = (goal.to_owned(), vec!["markov"]);
+    let question =
+        AttributionQuestion { advertiser_id: 10, days, goal, models, by_ad: false, after: vec![], rows_max: 9 };
+    let page = attribution_page(&world.database, &question).await.unwrap();
+    assert_eq!(page.goals, ["purchase"], "without the goal of the other advertiser");
+    let credits = page.rows.iter().map(|row| row.conversions_micros).collect();
+    (page.totals.iter().map(|sums| sums.conversions).sum(), credits, paths.len())
+}
+
 async fn files_of_touches(world: &World) -> Vec<PathBuf> {
     let names = world.store.files("").await.unwrap().into_iter().filter(|name| is_file_of_touches(name));
     names.map(|name| world.folder.path().join(name)).collect()
@@ -131,7 +145,10 @@ pub(crate) async fn conversions_follow_the_billed_clicks_and_every_late_input(en
     world.archive_all().await;
     let by_click = |advertiser| Conversion { click_id: Some(anonymous.click_id), ..conversion(advertiser, "b", "", 7) };
     // The last two name only a click of the other advertiser.
-    let sent = [conversion(10, "a", "buyer", 90), by_click(10), conversion(10, "c", "stranger", 5), by_click(20)];
+    let mut sent = [conversion(10, "a", "buyer", 90), by_click(10), conversion(10, "c", "stranger", 5), by_click(20)];
+    for (one, goal) in sent.iter_mut().zip(["purchase", "", "purchase", "signup"]) {
+        one.goal = goal.to_owned();
+    }
     archive(&world, &topic, &sent, 4).await;
 
     let unbilled = run(&world, None, 1 << 20).await.unwrap().remove(0);
@@ -152,6 +169,9 @@ pub(crate) async fn conversions_follow_the_billed_clicks_and_every_late_input(en
     let paths = "SELECT campaign_ids FROM billing.attribution_path ORDER BY rank";
     let paths: Vec<Vec<i64>> = sqlx::query_scalar(paths).fetch_all(&world.pool).await.unwrap();
     assert_eq!(paths, [vec![1, 2, 3], vec![2]]);
+    assert_eq!(of_goal(&world, day, "").await, (3, vec![461_538, 923_077, 615_385], 2));
+    // In the same chain, the removal effects on the one attributed purchase are as 1 to 2 to 4.
+    assert_eq!(of_goal(&world, day, "purchase").await, (2, vec![142_857, 285_714, 571_429], 1));
     assert!(due(&world).await.is_empty(), "nothing has changed");
     assert_eq!(dump(&world).await, books);
 
@@ -179,6 +199,7 @@ pub(crate) async fn conversions_follow_the_billed_clicks_and_every_late_input(en
     let late = [conversion(10, "d", "browser", 1), Conversion { retracted: true, ..conversion(10, "c", "", 0) }];
     archive(&world, &topic, &late, 6).await;
     assert_eq!(due(&world).await, [(5, 4, 1)]);
+    assert_eq!(of_goal(&world, day, "purchase").await.0, 1, "a retraction needs no goal");
 
     // The previous release wrote to this folder.
     let current = world.store.files("touches").await.unwrap().remove(0);

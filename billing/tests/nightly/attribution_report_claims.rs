@@ -31,7 +31,15 @@ pub(crate) async fn an_advertiser_reads_its_own_credits_beside_the_cost_of_attri
     run(&world.pool, &RESULTS.replace(":acme", &ACME.to_string())).await.unwrap();
     let days = "2026-01-01".parse().unwrap().."2026-02-01".parse().unwrap();
     let models = vec!["first", "last"];
-    let question = AttributionQuestion { advertiser_id: ACME, days, models, by_ad: false, after: vec![], rows_max: 9 };
+    let question = AttributionQuestion {
+        advertiser_id: ACME,
+        days,
+        goal: String::new(),
+        models,
+        by_ad: false,
+        after: vec![],
+        rows_max: 9,
+    };
     let told = |row: &CreditSums| {
         let CreditSums { model, campaign, campaign_name, ad, conversions_micros, values_micros, cost_micros, .. } = row;
         format!("{model} {campaign} {campaign_name:?} {ad:?} {conversions_micros} {values_micros:?} {cost_micros}")
@@ -49,7 +57,7 @@ pub(crate) async fn an_advertiser_reads_its_own_credits_beside_the_cost_of_attri
     let by_ad = AttributionQuestion { by_ad: true, after: vec![1, 1, 1], rows_max: 1, ..question.clone() };
     let rows = attribution_page(&world.database, &by_ad).await.unwrap().rows;
     assert_eq!(rows.iter().map(told).collect::<Vec<_>>(), [expected[1].replace("None", r#"Some("spring")"#)]);
-    let paths = common_paths(&world.database, ACME, question.days, 1).await.unwrap();
+    let paths = common_paths(&world.database, ACME, question.days, "", 1).await.unwrap();
     assert_eq!((paths.len(), paths[0].campaigns.join(" "), paths[0].conversions), (1, "spring 2".to_owned(), 2));
     assert_eq!(paths[0].campaign_names, [Some("Spring".to_owned()), None]);
 

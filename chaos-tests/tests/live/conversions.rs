@@ -15,11 +15,11 @@ use serde_json::{Value, json};
 use crate::signed_links::link;
 
 const BROWSER: &str = "Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/140.0";
-const ORDERS: &str = "Event ID;timestamp;advertiser_id;user_id;value;currency;retracted
-imported;2025-03-02 10:00;shop;planted-ann;19,99;EUR;
-refunded;2025-03-02 00:00;shop;;;;yes
-copy;2025-03-02 11:00;shop;bob;;;
-broken;yesterday;shop;bob;;;
+const ORDERS: &str = "Event ID;timestamp;advertiser_id;user_id;value;currency;retracted;goal
+imported;2025-03-02 10:00;shop;planted-ann;19,99;EUR;;purchase
+refunded;2025-03-02 00:00;shop;;;;yes;
+copy;2025-03-02 11:00;shop;bob;;;;
+broken;yesterday;shop;bob;;;;
 ";
 
 #[tokio::test]
@@ -97,6 +97,7 @@ async fn conversions_count_once_by_every_way_in_and_leave_with_their_user() {
     let unarchived = privacy(&["export"]).await["conversions"].clone();
     assert_eq!(counted().await, expected("planted-ann"));
     assert!(unarchived[0]["event_id"] == "imported" && unarchived[1].is_null(), "{unarchived}");
+    assert_eq!(unarchived[0]["goal"], "purchase");
     assert_eq!(privacy(&["export"]).await["conversions"], unarchived);
     let billed = [
         archived_days(&database).await.unwrap(),

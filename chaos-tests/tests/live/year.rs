@@ -75,6 +75,7 @@ async fn answers(database: &Database, days: &[Day], unit: u32) -> Vec<String> {
     let credits = AttributionQuestion {
         advertiser_id: 2,
         days: days[0]..days[days.len() - 1],
+        goal: String::new(),
         models: vec!["last"],
         by_ad: true,
         after: Vec::new(),

@@ -9,6 +9,8 @@ use clicktally_proto::identity::ids::AdvertiserId;
 use clicktally_proto::money::{Micros, Money};
 use serde::{Deserialize, Serialize};
 
+use crate::goal::is_valid_goal;
+
 pub const TOPIC: &str = "conversions";
 /// A thousand million units of a currency.
 pub const VALUE_MICROS_MAX: Micros = 1_000_000_000_000_000;
@@ -30,13 +32,17 @@ pub struct Conversion {
     /// The record takes back the conversion with its identity and its day.
     #[serde(default)]
     pub retracted: bool,
+    /// Empty if none was sent.
+    #[serde(default)]
+    pub goal: String,
 }
 
 impl Conversion {
     /// `None`: the record is not a conversion.
     pub fn read(record: &[u8]) -> Option<Conversion> {
         let is_in_range = |value: Money| (0..=VALUE_MICROS_MAX).contains(&value.amount_micros);
-        serde_json::from_slice::<Conversion>(record).ok().filter(|read| read.value.is_none_or(is_in_range))
+        let read = serde_json::from_slice::<Conversion>(record).ok();
+        read.filter(|read| read.value.is_none_or(is_in_range) && is_valid_goal(&read.goal))
     }
 
     pub fn record(&self) -> Vec<u8> {
@@ -48,7 +54,7 @@ impl Conversion {
 /// Leaves the user out.
 impl fmt::Debug for Conversion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Conversion { advertiser_id, event_id, event_time_ms, value, retracted, .. } = self;
-        f.debug_tuple("Conversion").field(&(advertiser_id, event_id, event_time_ms, value, retracted)).finish()
+        let Conversion { advertiser_id, event_id, event_time_ms, value, retracted, goal, .. } = self;
+        f.debug_tuple("Conversion").field(&(advertiser_id, event_id, event_time_ms, value, retracted, goal)).finish()
     }
 }

@@ -5,6 +5,7 @@
 //! `docs/guides/attribution-models.md` describes the models.
 
 pub mod conversion;
+pub mod goal;
 mod markov;
 mod model;
 mod shares;

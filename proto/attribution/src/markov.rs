@@ -23,6 +23,7 @@ pub(crate) struct Exits {
     pub steps: Vec<(usize, u128)>,
 }
 
+#[derive(Debug, Clone)]
 pub(crate) struct Chain {
     /// The state of each channel. State 0 is the pool, which is usually empty.
     states: Vec<usize>,

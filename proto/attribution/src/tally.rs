@@ -1,5 +1,6 @@
 //! Sums paths into the credits of all models.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use clicktally_proto::money::{Currency, Micros, Money};
@@ -83,11 +84,18 @@ pub struct Tally<C> {
     channels: BTreeMap<C, Channel<C>>,
     attributed: Credit,
     unattributed: Credit,
+    /// Solved once for all parts, and dropped when a path is added.
+    chain: OnceCell<Chain>,
 }
 
 impl<C> Default for Tally<C> {
     fn default() -> Tally<C> {
-        Tally { channels: BTreeMap::new(), attributed: Credit::default(), unattributed: Credit::default() }
+        Tally {
+            channels: BTreeMap::new(),
+            attributed: Credit::default(),
+            unattributed: Credit::default(),
+            chain: OnceCell::new(),
+        }
     }
 }
 
@@ -130,11 +138,17 @@ impl<C: Ord + Clone> Tally<C> {
     /// The credits sum exactly to [`Tally::attributed`]. Channels without any are left out. Markov takes time cubic in
     /// the number of channels.
     pub fn credits(&self, model: Model) -> BTreeMap<C, Credit> {
+        self.credits_of(self, model)
+    }
+
+    /// The credits of `part`, which holds some of this tally's conversions. They sum exactly to its attributed ones.
+    /// Markov uses the chain of all paths, and rewards only the conversions of `part`.
+    pub fn credits_of(&self, part: &Tally<C>, model: Model) -> BTreeMap<C, Credit> {
         let mut credits: BTreeMap<C, Credit> = BTreeMap::new();
-        let mut chain = None;
-        for (unit, total) in self.attributed.amounts() {
+        for (unit, total) in part.attributed.amounts() {
             let earned = |of_model: fn(&Earned) -> Share| -> Vec<Share> {
-                self.channels.values().map(|channel| channel.earned.get(&unit).map_or(0, of_model)).collect()
+                let channels = self.channels.keys().map(|name| part.channels.get(name));
+                channels.map(|found| found.and_then(|channel| channel.earned.get(&unit)).map_or(0, of_model)).collect()
             };
             let shares = match model {
                 Model::First => earned(|earned| earned.first),
@@ -142,7 +156,7 @@ impl<C: Ord + Clone> Tally<C> {
                 Model::Linear => earned(|earned| earned.linear),
                 Model::TimeDecay => earned(|earned| earned.time_decay),
                 Model::Markov => {
-                    let chain = chain.get_or_insert_with(|| Chain::solve(&self.exits()));
+                    let chain = self.chain.get_or_init(|| Chain::solve(&self.exits()));
                     markov_shares(chain, total, &earned(|earned| earned.last), &earned(|earned| earned.linear))
                 }
             };
@@ -192,6 +206,7 @@ impl<C: Ord + Clone> Tally<C> {
         if paths == 0 {
             return;
         }
+        self.chain = OnceCell::new();
         let mut path = path.peekable();
         while let Some(name) = path.next() {
             match path.peek() {

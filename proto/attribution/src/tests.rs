@@ -125,6 +125,19 @@ fn markov_credits_value_to_the_channels_that_lead_to_it() {
 }
 
 #[test]
+fn a_part_earns_its_own_conversions_in_the_chain_of_all_paths() {
+    let part = tally(&[path(&[1, 2], 1, 0)]);
+    let mut all = tally(&[path(&[1, 2], 1, 0), path(&[0], 1, 0)]);
+    let of_part = |all: &Tally<u16>, model: Model| -> Vec<(u16, i64)> {
+        all.credits_of(&part, model).into_iter().map(|(channel, credit)| (channel, credit.conversions_micros)).collect()
+    };
+    assert_eq!(of_part(&all, Model::First), [(1, 1_000_000)]);
+    assert_eq!(of_part(&all, Model::Markov), [(1, 500_000), (2, 500_000)]);
+    all.add_unconverted(&[2], 2);
+    assert_eq!(of_part(&all, Model::Markov), [(1, 250_000), (2, 750_000)]);
+}
+
+#[test]
 fn a_rejected_conversion_leaves_the_tally_unchanged() {
     let mut tally = tally(&[Path { value: Some(money(i64::MAX, "USD")), ..path(&[0, 1, 2], 1, 0) }]);
     let before = Model::ALL.map(|model| tally.credits(model));

@@ -75,6 +75,7 @@ pub struct ExportedConversion {
     pub click_id: String,
     /// Such as `19.990000 USD`.
     pub value: String,
+    pub goal: String,
 }
 
 #[derive(Clone, Serialize, ToSchema)]

@@ -15,7 +15,7 @@ import {ask, count, money} from "./words.js";
  * @typedef {{conversions: number, value: Money[]}} Total
  * @typedef {Total & {model: string, campaign_id: string, campaign_name: string | null, ad_id: string | null, cost: Money | null,
  *   cost_per_conversion: Money | null, return_on_spend: number | null}} Credit
- * @typedef {{rows: Credit[], next: string | null, total: Total, attributed: Total, unattributed: Total,
+ * @typedef {{rows: Credit[], next: string | null, goals: string[], total: Total, attributed: Total, unattributed: Total,
  *   matched_share: number | null, window_days: number | null, state: string, watermark: string | null}} Answer
  */
 
@@ -42,24 +42,33 @@ const FIGURES = {
 export async function attribution(session) {
   const question = questionOf(session);
   const {advertiser, period} = question;
-  const [names, parts] = await Promise.all([
+  const [names, {goals, parts}] = await Promise.all([
     advertiserNames(),
-    advertiser ? figures(session, question, advertiser).catch((error) => [problem(error)])
-      : [h("p.nothing", {}, "Choose an advertiser to see its conversions.")],
+    advertiser ? figures(session, question, advertiser).catch((error) => ({goals: [], parts: [problem(error)]}))
+      : {goals: [], parts: [h("p.nothing", {}, "Choose an advertiser to see its conversions.")]},
   ]);
   return {
     title: "Conversions",
     parts: [
       h("div.head.top", {}, h("div", {}, h("h2", {}, "Conversions"), h("p.note", {}, `${dates(period.from, period.last)}, by days in UTC`)),
-        h("div.tools", {}, advertiserChoice(session, names, advertiser), periodChoices(session, question)[0])),
+        h("div.tools", {}, advertiserChoice(session, names, advertiser), periodChoices(session, question)[0], goalChoice(question, goals))),
       dateFields(question), ...parts,
     ],
   };
 }
 
+/** A chosen goal stays in a period that lacks it, so that it can be cleared. @param {Question} question @param {string[]} goals */
+function goalChoice({asked}, goals) {
+  const chosen = asked.get("goal") ?? "";
+  const options = [...new Set([...goals, chosen])].filter(Boolean).map((goal) => [goal, goal]);
+  return options.length > 0 && choice("Goal", [["", "All goals"], ...options], chosen, (goal) => ({goal: goal || null}));
+}
+
 /** @param {Session} session @param {Question} question @param {string} advertiser_id */
 async function figures(session, question, advertiser_id) {
   const range = new URLSearchParams({advertiser_id, from: question.period.from, to: question.period.to});
+  const goal = question.asked.get("goal");
+  if (goal) range.set("goal", goal);
   const path = `/v1/attribution?${range}&model=all&dimensions=${question.asked.has("ads") ? "campaign,ad" : "campaign"}`;
   const setting = `/v1/advertisers/${encodeURIComponent(advertiser_id)}/attribution`;
   /** @type {[Answer, {items: Parameters<typeof pathsCard>[0]}, {window_days: number}]} */
@@ -68,9 +77,9 @@ async function figures(session, question, advertiser_id) {
   const pending = answer.state === "open" && h("p.note.small", {}, "Conversions are attributed once a night. ",
     watermark && `These figures end with ${date(plus(watermark, -1))}.`);
   const figure = (/** @type {string} */ text, rest = "") => h("p.amount", {}, h("strong", {}, text), rest);
-  return [
+  const parts = [
     h("div.thirds", {id: "totals"},
-      card("conversions", "All conversions", null, figure(count(total.conversions)),
+      card("conversions", goal ? "Conversions of this goal" : "All conversions", null, figure(count(total.conversions)),
         facts([["Value", amounts(total.value)], ["Value after a click", amounts(attributed.value)]]), pending),
       card("matched", "Found a click", null, figure(matched_share == null ? NONE : percent(matched_share)), bar(matched_share, 1),
         facts([["Attributed", count(attributed.conversions)], ["Unattributed", count(unattributed.conversions)]])),
@@ -80,6 +89,7 @@ async function figures(session, question, advertiser_id) {
     ...(total.conversions ? [modelsCard(question, answer, path), pathsCard(items, attributed.conversions)]
       : [h("p.nothing", {}, "No conversions in this period. Your shop sends them to ", h("code", {}, "POST /v1/conversions"), ".")]),
   ];
+  return {goals: answer.goals, parts};
 }
 
 /** @param {number | null} part @param {number} whole */

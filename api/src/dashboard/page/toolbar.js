@@ -21,7 +21,7 @@ export function advertiserChoice(session, names, chosen) {
   const options = [...names].sort(([, a], [, b]) => a.localeCompare(b));
   if (chosen && !names.has(chosen)) options.push([chosen, chosen]);
   return choice("Advertiser", [["", "All advertisers"], ...options], chosen ?? "",
-    (id) => ({advertiser: id || null, campaign: null, ad: null, compare: null}));
+    (id) => ({advertiser: id || null, campaign: null, ad: null, compare: null, goal: null}));
 }
 
 /** @param {Session} session @param {Question} question */

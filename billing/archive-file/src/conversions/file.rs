@@ -41,6 +41,8 @@ static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
         conversion("value_micros", DataType::Int64),
         conversion("currency", DataType::Utf8),
         conversion("retracted", DataType::Boolean),
+        // Files of earlier releases lack it.
+        conversion("goal", DataType::Utf8),
     ]))
 });
 
@@ -108,6 +110,7 @@ fn batch(partition: u16, records: &[RawRecord], read: &[Option<Conversion>]) -> 
         Arc::new(all().map(|read| Some(read?.value?.amount_micros)).collect::<Int64Array>()),
         texts(|read| read.value.as_ref().map(|value| value.currency.as_str())),
         Arc::new(all().map(|read| Some(read?.retracted)).collect::<BooleanArray>()),
+        texts(|read| Some(read.goal.as_str())),
     ];
     Ok(RecordBatch::try_new(conversion_schema(), columns)?)
 }
@@ -143,6 +146,7 @@ fn conversions_in(rows: &RecordBatch) -> Result<Vec<Option<Conversion>>, FileErr
     let (names, events, users) = (texts("advertiser_text")?, texts("event_id")?, texts("user_id")?);
     let (values, currencies) = (column::<Int64Array>(rows, "value_micros")?, texts("currency")?);
     let retracted = column::<BooleanArray>(rows, "retracted")?;
+    let goals = rows.column_by_name("goal").map(|_| texts("goal")).transpose()?;
     let conversion = |row: usize| -> Result<Conversion, FileError> {
         let currency = currencies.is_valid(row).then(|| Currency::try_from(currencies.value(row).to_owned()));
         let currency = currency.transpose().map_err(|_| FileError::Mistyped("currency"))?;
@@ -155,6 +159,7 @@ fn conversions_in(rows: &RecordBatch) -> Result<Vec<Option<Conversion>>, FileErr
             click_id: clicks.is_valid(row).then(|| clicks.value(row)),
             value: currency.map(|currency| Money { amount_micros: values.value(row), currency }),
             retracted: retracted.value(row),
+            goal: goals.map_or("", |goals| goals.value(row)).to_owned(),
         })
     };
     (0..rows.num_rows()).map(|row| times.is_valid(row).then(|| conversion(row)).transpose()).collect()

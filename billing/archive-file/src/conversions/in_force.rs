@@ -101,8 +101,9 @@ impl ConversionsInForce {
 mod tests {
     use clicktally_privacy::{Subject, Subjects};
     use clicktally_proto::money::{Currency, Money};
+    use parquet::arrow::ArrowWriter;
 
-    use super::super::file::encode_conversions;
+    use super::super::file::{conversion_batch, encode_conversions};
     use super::*;
     use crate::erase::{Whose, erase};
     use crate::raw_record::RawRecord;
@@ -110,7 +111,8 @@ mod tests {
     fn order(advertiser_id: u64, event_id: &str, event_time_ms: u64, user_id: &str) -> Conversion {
         let (event_id, user_id) = (event_id.to_owned(), user_id.to_owned());
         let value = Some(Money { amount_micros: 5, currency: Currency::USD });
-        Conversion { advertiser_id, event_id, event_time_ms, user_id, click_id: Some(7), value, ..Default::default() }
+        let rest = Conversion { click_id: Some(7), goal: "purchase".to_owned(), ..Default::default() };
+        Conversion { advertiser_id, event_id, event_time_ms, user_id, value, ..rest }
     }
 
     /// Ends with a record that is not a conversion.
@@ -150,6 +152,19 @@ mod tests {
         in_force.add_file(&file).unwrap();
         in_force.drop_copies_of(&file, 50).unwrap();
         assert_eq!(in_force.finish(), DayConversions { conversions: counted.to_vec(), unmatched_retractions: 1 });
+    }
+
+    #[test]
+    fn a_record_and_a_file_of_an_earlier_release_have_no_goal() {
+        let value = br#"{"advertiser_id":1,"event_id":"a","event_time_ms":2}"#.to_vec();
+        let mut rows = conversion_batch(0, &[RawRecord { offset: 0, arrival_ms: 1, value }]).unwrap();
+        let place = rows.schema().index_of("goal").unwrap();
+        rows.remove_column(place);
+        let mut earlier = ArrowWriter::try_new(Vec::new(), rows.schema(), None).unwrap();
+        earlier.write(&rows).unwrap();
+        let expected =
+            Conversion { advertiser_id: 1, event_id: "a".to_owned(), event_time_ms: 2, ..Default::default() };
+        assert_eq!(read_conversions(&Bytes::from(earlier.into_inner().unwrap())).unwrap(), [expected]);
     }
 
     #[test]

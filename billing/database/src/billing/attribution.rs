@@ -67,7 +67,24 @@ pub struct NewAttribution {
     pub inputs_sha256: String,
     pub result_sha256: String,
     pub computed_at_ms: UnixMillis,
+    /// All conversions together.
     pub rows: AttributionRows,
+    /// Those with a goal once more, by goal.
+    pub goals: BTreeMap<String, AttributionRows>,
+}
+
+/// A row of `billing.attribution_goal_*`.
+#[derive(Serialize)]
+struct GoalRow<'a, R> {
+    goal: &'a str,
+    #[serde(flatten)]
+    row: &'a R,
+}
+
+impl NewAttribution {
+    fn goal_rows<R: 'static>(&self, table: fn(&AttributionRows) -> &[R]) -> Vec<GoalRow<'_, R>> {
+        self.goals.iter().flat_map(|(goal, rows)| table(rows).iter().map(move |row| GoalRow { goal, row })).collect()
+    }
 }
 
 /// Replaces a day in one transaction. Returns its revision, and whether the stored result was the same already.
@@ -105,6 +122,12 @@ pub async fn replace_attribution(
     replace_rows(&mut transaction, "billing.attribution_total", new.day, &new.rows.totals).await?;
     replace_rows(&mut transaction, "billing.attribution_credit", new.day, &new.rows.credits).await?;
     replace_rows(&mut transaction, "billing.attribution_path", new.day, &new.rows.paths).await?;
+    let totals = new.goal_rows(|rows| rows.totals.as_slice());
+    replace_rows(&mut transaction, "billing.attribution_goal_total", new.day, &totals).await?;
+    let credits = new.goal_rows(|rows| rows.credits.as_slice());
+    replace_rows(&mut transaction, "billing.attribution_goal_credit", new.day, &credits).await?;
+    let paths = new.goal_rows(|rows| rows.paths.as_slice());
+    replace_rows(&mut transaction, "billing.attribution_goal_path", new.day, &paths).await?;
     transaction.commit().await?;
     Ok((revision, false))
 }

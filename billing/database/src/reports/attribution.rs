@@ -16,10 +16,14 @@ use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
 
+const LISTED_GOALS_MAX: i64 = 100;
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AttributionQuestion {
     pub advertiser_id: AdvertiserId,
     pub days: Range<Day>,
+    /// Empty for all conversions together.
+    pub goal: String,
     pub models: Vec<&'static str>,
     pub by_ad: bool,
     /// The `key` of the last row of the previous page; empty for the first page.
@@ -32,6 +36,8 @@ pub struct AttributionPage {
     pub rows: Vec<CreditSums>,
     /// Over the whole range, whatever the page.
     pub totals: Vec<ConversionSums>,
+    /// The goals with the most conversions in the range, whatever the filter.
+    pub goals: Vec<String>,
     pub progress: AttributionProgress,
 }
 
@@ -88,13 +94,18 @@ const PROGRESS: &str = "
         coalesce(max(revision) > 1, false) AS is_restated
     FROM billing.attribution_day WHERE day >= $1 AND day < $2";
 
+const GOALS: &str = "
+    SELECT goal FROM billing.attribution_goal_total WHERE advertiser_id = $1 AND day >= $2 AND day < $3
+    GROUP BY 1 ORDER BY sum(conversions) DESC, 1 LIMIT $4";
+
 const TOTALS: &str = "
     SELECT currency::text, sum(conversions)::bigint AS conversions,
         least(sum(value_micros), 9223372036854775807)::bigint AS value_micros,
         sum(unattributed_conversions)::bigint AS unattributed_conversions,
         least(sum(unattributed_value_micros), 9223372036854775807)::bigint AS unattributed_value_micros,
         max(window_days) AS window_days
-    FROM billing.attribution_total WHERE advertiser_id = $1 AND day >= $2 AND day < $3 GROUP BY 1 ORDER BY 1";
+    FROM (SELECT *, ''::text AS goal FROM billing.attribution_total UNION ALL TABLE billing.attribution_goal_total) stored
+    WHERE advertiser_id = $1 AND day >= $2 AND day < $3 AND goal = $4 GROUP BY 1 ORDER BY 1";
 
 /// The arrays of days and campaigns let the index of the sums skip other advertisers.
 const CREDITS: &str = "
@@ -102,7 +113,8 @@ const CREDITS: &str = "
     part AS (
         SELECT campaign_id, CASE WHEN $5 THEN ad_id ELSE 0 END AS ad_id, model::text, currency::text,
             sum(conversions_micros) AS conversions_micros, sum(value_micros) AS value_micros, 0 AS clicks, 0 AS cost_micros
-        FROM billing.attribution_credit WHERE advertiser_id = $1 AND day >= $2 AND day < $3 AND model = ANY ($4)
+        FROM (SELECT *, ''::text AS goal FROM billing.attribution_credit UNION ALL TABLE billing.attribution_goal_credit) stored
+        WHERE advertiser_id = $1 AND day >= $2 AND day < $3 AND goal = $8 AND model = ANY ($4)
         GROUP BY 1, 2, 3, 4
         UNION ALL
         SELECT campaign_id, ad_id, model, '', 0, 0, clicks, cost_micros FROM unnest($4) model, (
@@ -129,8 +141,9 @@ const PATHS: &str = "
     WITH own AS MATERIALIZED (SELECT campaign_id, name FROM catalog.campaign WHERE advertiser_id = $1)
     SELECT array_agg(catalog.written(campaign_id) ORDER BY place) AS campaigns,
         array_agg(nullif(name, '') ORDER BY place) AS campaign_names, conversions
-    FROM (SELECT campaign_ids, sum(conversions)::bigint AS conversions FROM billing.attribution_path
-            WHERE advertiser_id = $1 AND day >= $2 AND day < $3 GROUP BY 1 ORDER BY 2 DESC, 1 LIMIT $4) common
+    FROM (SELECT campaign_ids, sum(conversions)::bigint AS conversions
+            FROM (SELECT *, ''::text AS goal FROM billing.attribution_path UNION ALL TABLE billing.attribution_goal_path) stored
+            WHERE advertiser_id = $1 AND day >= $2 AND day < $3 AND goal = $5 GROUP BY 1 ORDER BY 2 DESC, 1 LIMIT $4) common
         CROSS JOIN unnest(campaign_ids) WITH ORDINALITY AS step (campaign_id, place) LEFT JOIN own USING (campaign_id)
     GROUP BY campaign_ids, conversions ORDER BY conversions DESC, campaign_ids";
 
@@ -149,7 +162,15 @@ pub async fn attribution_page(
     sqlx::query("SET LOCAL jit = off").execute(&mut *t).await?;
     kept_in(&mut t).await?.require_sums(Minute::of(question.days.start.start_ms()))?;
     let progress = sqlx::query_as(PROGRESS).bind(from).bind(to).fetch_one(&mut *t).await?;
-    let totals = sqlx::query_as(TOTALS).bind(advertiser).bind(from).bind(to).fetch_all(&mut *t).await?;
+    let totals =
+        sqlx::query_as(TOTALS).bind(advertiser).bind(from).bind(to).bind(&question.goal).fetch_all(&mut *t).await?;
+    let goals = sqlx::query_scalar(GOALS)
+        .bind(advertiser)
+        .bind(from)
+        .bind(to)
+        .bind(LISTED_GOALS_MAX)
+        .fetch_all(&mut *t)
+        .await?;
     let minutes = Minute::of(question.days.start.start_ms())..Minute::of(question.days.end.start_ms());
     let cold = if question.by_ad { cold_days(&mut t, &minutes).await? } else { Vec::new() };
     if !cold.is_empty() {
@@ -167,13 +188,15 @@ pub async fn attribution_page(
         .bind(question.by_ad)
         .bind(&question.after)
         .bind(i64::from(question.rows_max))
+        .bind(&question.goal)
         .fetch_all(&mut *t)
         .await?;
     t.commit().await?;
-    Ok(AttributionPage { rows, totals, progress })
+    Ok(AttributionPage { rows, totals, goals, progress })
 }
 
-/// The most common first. Each day keeps only its most common paths, so rare ones are counted too low.
+/// The most common first. Each day keeps only its most common paths, so rare ones are counted too low. An empty
+/// `goal` selects all conversions.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -181,9 +204,10 @@ pub async fn common_paths(
     database: &Database,
     advertiser: AdvertiserId,
     days: Range<Day>,
+    goal: &str,
     paths_max: u32,
 ) -> Result<Vec<CommonPath>, DatabaseError> {
     let paths = sqlx::query_as(PATHS).bind(to_bigint(advertiser, "advertiser id")?);
-    let paths = paths.bind(days.start.date()).bind(days.end.date()).bind(i64::from(paths_max));
+    let paths = paths.bind(days.start.date()).bind(days.end.date()).bind(i64::from(paths_max)).bind(goal);
     Ok(paths.fetch_all(database.pool()).await?)
 }

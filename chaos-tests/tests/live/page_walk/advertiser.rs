@@ -78,6 +78,7 @@ async fn attribute(trial: &Trial, month: &str) {
         json!({
             "event_id": user, "timestamp": format!("{month}-11T18:00:00Z"), "advertiser_id": "acme", "user_id": user,
             "value": {"amount_micros": euros * 1_000_000, "currency": "EUR"},
+            "goal": if user == "user-2" { "renewal" } else { "purchase" },
         })
     });
     trial.cluster.client.post("/v1/conversions", &json!(orders)).await.unwrap();

@@ -43,9 +43,10 @@ impl Kind {
                 &["campaign_id", "advertiser_id"],
                 &["name", "cost_per_click", "budget", "tolerance", "delivery", "effective_from"],
             ],
-            Kind::Conversions => {
-                [&["event_id", "timestamp", "advertiser_id"], &["user_id", "click_id", "value", "consent", "retracted"]]
-            }
+            Kind::Conversions => [
+                &["event_id", "timestamp", "advertiser_id"],
+                &["user_id", "click_id", "value", "consent", "retracted", "goal"],
+            ],
             Kind::Advertisers => [&["advertiser_id", "name"], &["address", "buyer_reference", "tax"]],
         }
     }

@@ -24,8 +24,8 @@ pub struct ConversionsCommand {
 #[derive(Debug, Subcommand)]
 enum ConversionsAction {
     /// Imports conversions and retractions from JSON lines, or from a table with the columns event_id, timestamp,
-    /// advertiser_id, user_id, click_id, value, currency, consent and retracted. A file may be imported again. Exits
-    /// with 1 if a row is refused, or if there is none.
+    /// advertiser_id, user_id, click_id, value, currency, consent, retracted and goal. A file may be imported again.
+    /// Exits with 1 if a row is refused, or if there is none.
     #[command(after_help = "Example:\n  clicktally conversions import orders.csv")]
     Import {
         /// Plain, gzip or zstd; - is standard input.

@@ -31,6 +31,7 @@ pub mod finance;
 pub mod fraud;
 pub mod privacy;
 pub mod regions;
+pub mod webhooks;
 
 pub mod links;
 pub mod live;

@@ -30,6 +30,7 @@ use crate::queries::{aggregated_count, short_forms, top_k};
 use crate::regions::{region_status, region_sync};
 use crate::reports::{get_report, restatements};
 use crate::state::{ApiState, Roles};
+use crate::webhooks::endpoint;
 
 /// The role that a node needs for a route. A node without it answers 421 and names the role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -177,6 +178,9 @@ routes! {
     GET "/v1/advertisers", Any, Reader, Read => advertisers::list_advertisers;
     GET "/v1/advertisers/{advertiser_id}", Any, Reader, Read => advertisers::get_advertiser;
     PUT "/v1/advertisers/{advertiser_id}", Any, Operator, EachRequest => advertisers::put_advertiser;
+    GET "/v1/advertisers/{advertiser_id}/webhook", Any, Owner, Read => endpoint::get_webhook;
+    PUT "/v1/advertisers/{advertiser_id}/webhook", Any, Owner, EachRequest => endpoint::put_webhook;
+    DELETE "/v1/advertisers/{advertiser_id}/webhook", Any, Owner, EachRequest => endpoint::delete_webhook;
 
     GET "/v1/invoices", Any, Reader, Read => invoices::list_invoices;
     GET "/v1/invoices/{invoice}", Any, Reader, Read => invoices::get_invoice;
@@ -277,8 +281,9 @@ mod tests {
     fn what_changes_a_setting_is_for_operators_and_verdicts_are_for_finance() {
         for route in ROUTES.iter().filter(|route| route.audit == Audit::EachRequest && route.operation != "sign_in") {
             let expected = if route.path == "/v1/verdicts" { Caller::Finance } else { Caller::Operator };
-            let sets_state =
-                ["/pause", "/resume", "/archive", "/attribution"].iter().any(|verb| route.path.ends_with(verb));
+            let sets_state = ["/pause", "/resume", "/archive", "/attribution", "/webhook"]
+                .iter()
+                .any(|verb| route.path.ends_with(verb));
             let expected = if sets_state { Caller::Owner } else { expected };
             let expected = if route.path.starts_with("/v1/privacy/") { Caller::Privacy } else { expected };
             assert_eq!(route.caller, expected, "{} {}", route.method, route.path);

@@ -3,7 +3,7 @@
 //! *Reads* the results of the nightly attribution and the sums of reports, from PostgreSQL. *Writes* an advertiser's
 //! window there. *Promises*: for each model, the rows and `unattributed` sum exactly to `total`.
 
-mod question;
+pub(crate) mod question;
 
 pub mod answer;
 mod table;

@@ -18,7 +18,7 @@ use crate::text_forms::query_parameters::Parameters;
 pub(super) const ROWS_MAX: u32 = 10_000;
 
 /// An advertiser that names no one means itself. Others look absent to it.
-pub(super) fn advertiser_of(state: &ApiState, tenant: Tenant, named: Option<&String>) -> Result<TextId, Problem> {
+pub(crate) fn advertiser_of(state: &ApiState, tenant: Tenant, named: Option<&String>) -> Result<TextId, Problem> {
     let advertiser = match (named, tenant.0) {
         (Some(named), _) => text_id("advertiser_id", named).map_err(Problem::invalid)?,
         (None, Some(id)) => TextId { id, text: state.written(id) },
@@ -31,7 +31,7 @@ pub(super) fn advertiser_of(state: &ApiState, tenant: Tenant, named: Option<&Str
     Ok(advertiser)
 }
 
-pub(super) fn unknown(advertiser: &TextId) -> Problem {
+pub(crate) fn unknown(advertiser: &TextId) -> Problem {
     let detail = format!("there is no advertiser {}: GET /v1/advertisers lists them", advertiser.written());
     Problem::new(ProblemKind::NotFound, detail)
 }

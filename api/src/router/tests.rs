@@ -195,6 +195,7 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         sources,
         age_limits: AgeLimits { anonymous_ms: 300_000, named_ms: 86_400_000 },
         allowed_origins: Vec::new(),
+        webhook_hosts: Default::default(),
         gate: None,
         gate_covers_capture: false,
         insecure_listeners: Vec::new(),

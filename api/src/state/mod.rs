@@ -10,6 +10,7 @@ pub mod recent_counts;
 pub mod region_link;
 pub mod region_rates;
 pub mod startup;
+pub mod webhook_hosts;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,6 +43,7 @@ use self::recent_counts::RecentCounts;
 use self::region_link::RegionLink;
 use self::region_rates::RegionRates;
 use self::startup::Startup;
+use self::webhook_hosts::WebhookHosts;
 use crate::access::address_rates::AddressRates;
 use crate::access::capture_slots::CaptureSlots;
 use crate::access::dsp_quotas::DspQuotas;
@@ -104,6 +106,7 @@ pub struct ApiState {
     pub age_limits: AgeLimits,
     /// The origins whose pages may send clicks.
     pub allowed_origins: Vec<String>,
+    pub webhook_hosts: WebhookHosts,
     /// `None`: every caller may do everything.
     pub gate: Option<Arc<Gate>>,
     /// Senders of clicks pass the gate as ad servers, instead of showing a token of `sources`.

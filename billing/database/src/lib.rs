@@ -22,6 +22,7 @@ pub mod privacy;
 pub mod quality;
 pub mod reports;
 pub mod store_sizes;
+pub mod webhooks;
 
 pub mod dump;
 pub mod export;

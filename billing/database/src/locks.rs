@@ -57,6 +57,10 @@ pub enum AdvisoryLock {
     Anomalies = 0x616e_6f6d,
     /// Posts anomalies to the webhook: "hook" in ASCII.
     AnomalyWebhook = 0x686f_6f6b,
+    /// Queues the events of budgets and campaigns for webhooks: "evnt" in ASCII.
+    WebhookEvents = 0x6576_6e74,
+    /// Posts the events of webhooks: "post" in ASCII.
+    Webhooks = 0x706f_7374,
     /// Rolls up final minutes, or replaces them: "roll" in ASCII.
     RollUps = 0x726f_6c6c,
     /// Moves reports to the archive and back, and counts incomplete days again: "cold" in ASCII. With the number of a

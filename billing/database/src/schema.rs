@@ -240,6 +240,7 @@ mod tests {
             (65, "3b3c27062c322c18"),
             (66, "9f91a03a42dbed50"),
             (67, "b5647adae309c46e"),
+            (69, "42910b1524f89832"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -23,12 +23,16 @@ const BOOKS: &str = "
     UPDATE billing.invoice SET state = 'final', finalized_at = now();
     UPDATE billing.batch_run SET state = 'final'";
 
-/// `data`: the folder of a local system, which has its configuration files.
-pub(super) async fn issue_and_read(data: &Path, client: &ClusterClient, database_url: &str) {
+pub(super) async fn plant_books(database_url: &str) {
     let mut postgres = PgConnection::connect(database_url).await.unwrap();
     let id = |text| id_of(text).unwrap().to_string();
     let books = BOOKS.replace(":acme", &id("acme")).replace(":spring", &id("spring"));
     sqlx::raw_sql(sqlx::AssertSqlSafe(books)).execute(&mut postgres).await.unwrap();
+}
+
+/// `data`: the folder of a local system, which has its configuration files.
+pub(super) async fn issue_and_read(data: &Path, client: &ClusterClient, database_url: &str) {
+    plant_books(database_url).await;
     let issue = async |is_complete: bool| {
         let mut command = tokio::process::Command::new(binary_beside_this_program().unwrap());
         command

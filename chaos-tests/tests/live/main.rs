@@ -88,5 +88,6 @@ mod upgrades;
 mod users_and_costs;
 mod valid_invoices;
 mod voters;
+mod webhooks;
 mod window_expiry;
 mod year;

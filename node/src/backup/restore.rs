@@ -174,8 +174,8 @@ pub async fn restore(config: &Config, from: &str, scope: Scope, decision: &Decis
 fn not_restored(restored: &Restored, of_catalogue: String, is_kafka_lost: bool) -> Vec<String> {
     let (since, are_nodes_lost) = (&restored.backup_taken_at, restored.restore.is_some());
     let of_database = format!(
-        "advertisers, insertion orders, attribution windows, billing runs, invoices, payments, imports and audit \
-         records after {since}"
+        "advertisers, insertion orders, attribution windows, webhooks, billing runs, invoices, payments, imports and \
+         audit records after {since}"
     );
     let kinds = [
         (are_nodes_lost, of_catalogue),

@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
+use clicktally_api::state::webhook_hosts::HostPattern;
 use clicktally_billing::nights::Schedule;
 use clicktally_capture::source_name::is_source_name;
 use clicktally_forms::codes;
@@ -338,6 +339,24 @@ impl Bound<Vec<String>> for Origins {
 
     fn shown(&self, value: &Vec<String>) -> Option<String> {
         Some(format!("{value:?}"))
+    }
+}
+
+/// The hosts of webhooks.
+pub(super) struct HostPatterns;
+
+impl Bound<Vec<String>> for HostPatterns {
+    fn allowed(&self) -> String {
+        "a list of `HOST` or `*.DOMAIN`, each with an optional `:PORT`".to_owned()
+    }
+
+    fn allows(&self, value: &Vec<String>) -> bool {
+        value.iter().all(|text| HostPattern::parse(text).is_some())
+    }
+
+    /// A whole URL in its place may be a password.
+    fn shown(&self, _: &Vec<String>) -> Option<String> {
+        None
     }
 }
 

@@ -28,6 +28,7 @@ mod reports;
 mod section;
 mod source;
 mod stream;
+mod webhooks;
 
 use clicktally_archive::ReadOptions;
 use std::collections::BTreeMap;
@@ -79,6 +80,7 @@ pub use self::reports::ReportsSection;
 pub use self::source::SourceSection;
 use self::source::check_all;
 pub use self::stream::StreamSection;
+pub use self::webhooks::WebhooksSection;
 
 /// What `config init` prints.
 pub const PRODUCTION: &str = include_str!("production.toml");
@@ -96,6 +98,7 @@ pub struct Config {
     pub capture: CaptureSection,
     pub fraud: FraudSection,
     pub anomalies: AnomaliesSection,
+    pub webhooks: WebhooksSection,
     pub privacy: PrivacySection,
     pub access: AccessSection,
     pub admin: AdminSection,
@@ -140,6 +143,7 @@ impl Config {
         self.capture.check()?;
         self.fraud.check()?;
         self.anomalies.check()?;
+        self.webhooks.check()?;
         self.privacy.check()?;
         self.access.check()?;
         self.admin.check()?;

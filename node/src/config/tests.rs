@@ -31,6 +31,9 @@ fn impossible_values_say_what_is_possible() {
         ("[fraud]\nallowed_addresses = ['10.0.0.0/8', '10.0.0']", "a list with '10.0.0'"),
         ("[fraud]\ntoken_sources = ['anonymous']", "needs capture.link_keys"),
         ("[fraud]\ntoken_sources = ['shop']\n[capture]\nlink_keys = 'k'", "no source is named 'shop'"),
+        ("[webhooks]\nurl_file = 'u'", "every POST is signed"),
+        ("[webhooks]\nallowed_hosts = ['https://a.example.com']", "webhooks.allowed_hosts must be"),
+        ("[webhooks]\nnearly_spent_percent = 100", "webhooks.nearly_spent_percent"),
         ("[privacy]\nlog_days_max = 7", "privacy.log_days_max must be at least 8"),
         ("[node]\nid = 0", "node.id"),
         ("[node]\nhttp_listen = \"nowhere\"", "IP:PORT"),
@@ -182,7 +185,7 @@ fn secrets_are_not_shown() {
 type Key = (&'static str, String, &'static str);
 
 /// The keys by section.
-fn sections() -> [(&'static str, Vec<Key>); 19] {
+fn sections() -> [(&'static str, Vec<Key>); 20] {
     [
         ("node", NodeSection::keys()),
         ("cluster", ClusterSection::keys()),
@@ -194,6 +197,7 @@ fn sections() -> [(&'static str, Vec<Key>); 19] {
         ("capture", CaptureSection::keys()),
         ("fraud", FraudSection::keys()),
         ("anomalies", AnomaliesSection::keys()),
+        ("webhooks", WebhooksSection::keys()),
         ("privacy", PrivacySection::keys()),
         ("access", AccessSection::keys()),
         ("admin", AdminSection::keys()),

@@ -27,7 +27,7 @@ use super::cluster_job::start_locked;
 use super::fraud::ScoringJobs;
 use super::quality::{DataQuality, QualityGauges};
 use super::regions::progress::RegionExport;
-use super::{anomalies, archive, audit, billing, cluster_file, fraud, privacy, reports};
+use super::{anomalies, archive, audit, billing, cluster_file, fraud, privacy, reports, webhooks};
 use crate::config::{Config, Role};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -49,6 +49,7 @@ pub async fn run(
     fraud::register_metrics(&config);
     let quality_gauges = QualityGauges::register();
     anomalies::register_metrics();
+    webhooks::register_metrics();
     let Jobs { halts, clock, mut stop, .. } = jobs.clone();
     let mut tasks = JoinSet::new();
     let (folder, first, stopped) = (config.node.data_dir.clone(), groups.first().cloned(), stop.clone());
@@ -72,6 +73,7 @@ pub async fn run(
     scoring.start(&jobs, &config, &database);
     jobs.start(DataQuality::new(database.clone(), config.node.id, Arc::clone(&clock), quality, quality_gauges));
     anomalies::start(&jobs, &config, &database, &groups, &own);
+    webhooks::start(&jobs, &config, &database, &groups, &own);
     jobs.start(StoreSizes { config: config.clone(), database: database.clone(), clock: Arc::clone(&clock) });
     let recorded = requests::run(database.clone(), config.node.id, changes, Arc::clone(&halts), stop.clone());
     tasks.spawn(supervised(Part::RequestLog, &halts, recorded));

@@ -16,6 +16,7 @@ mod quality;
 pub mod regions;
 mod reports;
 mod store_sizes;
+mod webhooks;
 
 pub mod cluster_file;
 pub mod log_topics;

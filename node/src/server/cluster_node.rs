@@ -17,6 +17,7 @@ use clicktally_api::state::group_rules::GroupRules;
 use clicktally_api::state::id_minter::IdMinter;
 use clicktally_api::state::inline_rules::InlineRules;
 use clicktally_api::state::startup::Startup;
+use clicktally_api::state::webhook_hosts::WebhookHosts;
 use clicktally_api::{ApiState, Roles};
 use clicktally_archive::ArchivedLog;
 use clicktally_billing_fraud::InvalidClickList;
@@ -270,6 +271,7 @@ impl ClusterNode {
             sources: Sources::new(sources),
             age_limits: config.age_limits(),
             allowed_origins: config.capture.allowed_origins.clone(),
+            webhook_hosts: WebhookHosts::new(&config.webhooks.allowed_hosts),
             gate,
             gate_covers_capture: config.access.covers_capture,
             insecure_listeners: config.insecure_listeners(),

@@ -17,6 +17,7 @@ use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, lock_in_transaction};
+use crate::webhooks::outbox::queue_invoices;
 
 /// An advertiser and a currency: an invoice is to one of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -263,7 +264,7 @@ impl Issuing<'_> {
         last.map(|(sequence, issued_on)| Ok((from_bigint(sequence, "invoice number")?, issued_on))).transpose()
     }
 
-    /// Adds invoices in the order of their numbers.
+    /// Adds invoices in the order of their numbers, and queues their events for webhooks.
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
@@ -308,6 +309,7 @@ impl Issuing<'_> {
         .bind(numbers)
         .execute(&mut *self.t)
         .await?;
+        queue_invoices(&mut self.t, all(|invoice| invoice.number.clone())).await?;
         self.record_shown(invoices).await
     }
 

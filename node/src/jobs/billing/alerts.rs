@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
 use async_trait::async_trait;
 use clicktally_database::billing::{ReconciledDay, days_to_alert, note_alerted};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
@@ -15,9 +14,9 @@ use clicktally_runtime::job::{JobError, Plan, Progress};
 use serde_json::{Value, json};
 
 use crate::jobs::cluster_job::ClusterJob;
+use crate::jobs::webhooks::post::{client, send, url_in};
 
 const PART: Part = Part::Job { name: "alerts", consequence: "reconciliation alerts are not sent to the webhook" };
-const POST_DEADLINE: Duration = Duration::from_secs(10);
 
 pub(crate) struct Alerts {
     pub url_file: String,
@@ -51,23 +50,6 @@ impl ClusterJob for Alerts {
 /// An alert that does not arrive must show elsewhere at once, even if the next try may succeed.
 fn halt(error: anyhow::Error) -> JobError {
     JobError::halt(format!("billing.alert_url_file: {error:#}"))
-}
-
-pub(crate) fn url_in(file: &str) -> anyhow::Result<url::Url> {
-    let text = std::fs::read_to_string(file).with_context(|| format!("cannot read {file}"))?;
-    text.trim().parse().with_context(|| format!("{file} must hold one URL"))
-}
-
-pub(crate) fn client() -> anyhow::Result<reqwest::Client> {
-    Ok(reqwest::Client::builder().timeout(POST_DEADLINE).redirect(reqwest::redirect::Policy::none()).build()?)
-}
-
-/// The URL of a chat's webhook is its password, so no error names it.
-pub(crate) async fn send(request: reqwest::RequestBuilder) -> anyhow::Result<()> {
-    let answer = request.send().await.map_err(reqwest::Error::without_url);
-    let status = answer.context("the webhook does not answer")?.status();
-    ensure!(status.is_success(), "the webhook answers {status}");
-    Ok(())
 }
 
 /// Chats show `text`. Programs tell repeats by `day` and `reconciled_at`.

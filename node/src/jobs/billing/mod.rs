@@ -1,6 +1,6 @@
 //! The nightly run, the metrics of its reconciliation, and its alerts.
 
-pub(super) mod alerts;
+mod alerts;
 pub mod nights;
 mod reconciliation;
 pub mod stages;

@@ -1,0 +1,5 @@
+//! Webhooks: their endpoints, the announced conditions of campaigns, and the outbox of events.
+
+pub mod conditions;
+pub mod endpoints;
+pub mod outbox;

@@ -1,0 +1,121 @@
+//! One POST to a webhook. Signatures follow the Standard Webhooks specification.
+//!
+//! *Promises*: no redirect is followed, and no body of an answer is read. No error quotes a URL or a secret.
+
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use clicktally_proto::event_time::UnixMillis;
+use ring::hmac;
+use serde_json::{Value, json};
+use url::Url;
+
+const POST_DEADLINE: Duration = Duration::from_secs(10);
+const SECRET_BYTES_MIN: usize = 24;
+
+pub(crate) struct Endpoint {
+    url: Url,
+    keys: Vec<hmac::Key>,
+}
+
+impl Endpoint {
+    pub(crate) fn new(url: Url, secret: &str) -> anyhow::Result<Endpoint> {
+        Ok(Endpoint { url, keys: keys_in(secret)? })
+    }
+
+    /// An error names the configuration key of its file, which begins with `key_prefix`.
+    pub(crate) fn from_files(key_prefix: &str, url_file: &str, secret_file: &str) -> anyhow::Result<Endpoint> {
+        let url = url_in(url_file).with_context(|| format!("{key_prefix}url_file"))?;
+        let text = std::fs::read_to_string(secret_file).with_context(|| format!("cannot read {secret_file}"));
+        text.and_then(|text| Endpoint::new(url, &text)).with_context(|| format!("{key_prefix}secret_file"))
+    }
+
+    /// A receiver drops a repeated `id`.
+    pub(crate) async fn post(
+        &self,
+        client: &reqwest::Client,
+        id: &str,
+        body: String,
+        now_ms: UnixMillis,
+    ) -> anyhow::Result<()> {
+        let time_s = now_ms / 1_000;
+        let request = client
+            .post(self.url.clone())
+            .header("content-type", "application/json")
+            .header("webhook-id", id)
+            .header("webhook-timestamp", time_s.to_string())
+            .header("webhook-signature", signatures(&self.keys, &format!("{id}.{time_s}.{body}")));
+        send(request.body(body)).await
+    }
+}
+
+/// Chats show `text`, and would read an id in angle brackets as a link or a mention.
+pub(crate) fn body_of(event_type: &str, timestamp: &str, text: &str, data: &Value) -> String {
+    let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+    let text = format!("clicktally: {text}");
+    json!({"type": event_type, "timestamp": timestamp, "text": text, "data": data}).to_string()
+}
+
+pub(crate) fn url_in(file: &str) -> anyhow::Result<Url> {
+    let text = std::fs::read_to_string(file).with_context(|| format!("cannot read {file}"))?;
+    text.trim().parse().with_context(|| format!("{file} must hold one URL"))
+}
+
+pub(crate) fn client() -> anyhow::Result<reqwest::Client> {
+    Ok(reqwest::Client::builder().timeout(POST_DEADLINE).redirect(reqwest::redirect::Policy::none()).build()?)
+}
+
+/// The URL of a chat's webhook is its password, so no error names it.
+pub(crate) async fn send(request: reqwest::RequestBuilder) -> anyhow::Result<()> {
+    let answer = request.send().await.map_err(reqwest::Error::without_url);
+    let status = answer.context("the webhook does not answer")?.status();
+    ensure!(status.is_success(), "the webhook answers {status}");
+    Ok(())
+}
+
+fn keys_in(text: &str) -> anyhow::Result<Vec<hmac::Key>> {
+    const REMEDY: &str = "write one with: echo whsec_$(openssl rand -base64 32)";
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim).zip(1..);
+    let mut keys = Vec::new();
+    for (line, number) in lines.filter(|(line, _)| !line.is_empty()) {
+        let secret = STANDARD.decode(line.strip_prefix("whsec_").unwrap_or(line)).unwrap_or_default();
+        ensure!(
+            secret.len() >= SECRET_BYTES_MIN,
+            "line {number} is not {SECRET_BYTES_MIN} or more bytes in Base64; {REMEDY}"
+        );
+        keys.push(hmac::Key::new(hmac::HMAC_SHA256, &secret));
+    }
+    ensure!(!keys.is_empty(), "the file has no secret; {REMEDY}");
+    Ok(keys)
+}
+
+fn signatures(keys: &[hmac::Key], content: &str) -> String {
+    let signature = |key: &hmac::Key| format!("v1,{}", STANDARD.encode(hmac::sign(key, content.as_bytes())));
+    keys.iter().map(signature).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_secret_signs_and_a_weak_one_is_refused_by_its_line() {
+        let secret = STANDARD.encode([7; 32]);
+        let keys = keys_in(&format!("\u{feff}whsec_{secret}\r\n\r\n{secret}\r\n")).unwrap();
+        // By Python's hmac module.
+        let signature = "v1,WV7h4qrFpwqWOSO9BYyqj7gItg4BNbsWG7rxmGMgGKA=";
+        assert_eq!(signatures(&keys, "id.1.{}"), format!("{signature} {signature}"));
+        let error = keys_in(&format!("whsec_{secret}\nhunter22")).unwrap_err().to_string();
+        assert!(error.starts_with("line 2") && !error.contains("hunter22"), "{error}");
+        assert!(keys_in("\n").is_err());
+    }
+
+    #[test]
+    fn a_chat_reads_no_mention_in_the_text() {
+        let body: Value = serde_json::from_str(&body_of("a", "b", "<!all> & co", &json!({"id": "<!all>"}))).unwrap();
+        assert_eq!(body["text"], "clicktally: &lt;!all&gt; &amp; co");
+        assert_eq!(body["data"]["id"], "<!all>");
+    }
+}

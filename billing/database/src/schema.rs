@@ -241,6 +241,7 @@ mod tests {
             (66, "9f91a03a42dbed50"),
             (67, "b5647adae309c46e"),
             (68, "dbf649822759905b"),
+            (69, "42910b1524f89832"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -143,6 +143,7 @@ pub async fn reviewer(config: &Config, deadline: Duration) -> Reviewer {
 
 /// 0 for none.
 #[allow(clippy::cast_precision_loss)]
+/// Whole seconds, because an alert compares them with those of attribution.
 fn seconds(at_ms: Option<UnixMillis>) -> f64 {
-    at_ms.unwrap_or(0) as f64 / 1_000.0
+    (at_ms.unwrap_or(0) / 1_000) as f64
 }

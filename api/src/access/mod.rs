@@ -21,4 +21,5 @@ pub mod capture_slots;
 pub mod client_address;
 pub mod dsp_quotas;
 pub mod heavy_reads;
+pub mod host_pattern;
 pub mod source;

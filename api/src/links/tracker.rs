@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
 use url::{Url, form_urlencoded};
 
+use crate::access::host_pattern::HostPattern;
 use crate::access::signed_link::{Tracker, destination};
 use crate::request::pasted_query::{decoded, filled, is_macro, pairs};
 
@@ -89,7 +90,9 @@ impl<'a> TrackerQuery<'a> {
             Some(url) => {
                 // The browser gets the URL as it was parsed here, so it cannot read another host in it.
                 let url = Url::parse(url).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
-                tracker.hosts.iter().any(|host| is_host(url.authority(), host)).then(|| url.into())?
+                let is_signed =
+                    tracker.hosts.iter().filter_map(|host| HostPattern::parse(host)).any(|host| host.matches(&url));
+                is_signed.then(|| url.into())?
             }
         };
         Some(if to.is_empty() { to } else { self.with_passed(&to) })
@@ -133,12 +136,6 @@ impl<'a> TrackerQuery<'a> {
 
 fn is_passed(name: &str, tracker: &Tracker) -> bool {
     name.starts_with("utm_") || PASSED.contains(&name) || tracker.pass.iter().any(|listed| listed == name)
-}
-
-/// An authority with a user name matches nothing.
-fn is_host(authority: &str, pattern: &str) -> bool {
-    let is_below = |domain: &str| domain.starts_with('.') && authority.ends_with(domain);
-    !authority.contains('@') && (authority == pattern || pattern.strip_prefix('*').is_some_and(is_below))
 }
 
 #[cfg(test)]

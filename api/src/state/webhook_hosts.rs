@@ -5,6 +5,8 @@
 use thiserror::Error;
 use url::{Host, Url};
 
+use crate::access::host_pattern::HostPattern;
+
 const URL_BYTES_MAX: usize = 2_000;
 
 /// Why a URL is not called. No message repeats its path, which may be a password.
@@ -16,30 +18,6 @@ pub enum RefusedUrl {
     Malformed,
     #[error("{0} is not an allowed host: ask the operator to add it to [webhooks] allowed_hosts")]
     NotAllowed(String),
-}
-
-/// `HOST` or `*.DOMAIN`, with an optional port.
-#[derive(Debug, Clone)]
-pub struct HostPattern {
-    /// In the normal form of URLs. That of a wildcard begins with its dot.
-    host: String,
-    is_wildcard: bool,
-    port: u16,
-}
-
-impl HostPattern {
-    /// The port is 443 unless the text has one.
-    pub fn parse(text: &str) -> Option<HostPattern> {
-        let (is_wildcard, rest) = text.strip_prefix("*.").map_or((false, text), |rest| (true, rest));
-        let is_plain = rest.chars().all(|letter| letter.is_alphanumeric() || "-._:[]".contains(letter));
-        let url = Url::parse(&format!("https://{rest}")).ok().filter(|_| is_plain && !rest.starts_with('.'))?;
-        let host = if is_wildcard { format!(".{}", url.domain()?) } else { url.host_str()?.to_owned() };
-        Some(HostPattern { host, is_wildcard, port: url.port_or_known_default()? })
-    }
-
-    fn matches(&self, host: &str, port: u16) -> bool {
-        port == self.port && if self.is_wildcard { host.ends_with(self.host.as_str()) } else { host == self.host }
-    }
 }
 
 #[derive(Debug, Clone, Default)]
@@ -64,7 +42,7 @@ impl WebhookHosts {
             return Err(RefusedUrl::Malformed);
         }
         let (host, port) = url.host_str().zip(url.port_or_known_default()).ok_or(RefusedUrl::Malformed)?;
-        if !self.0.iter().any(|pattern| pattern.matches(host, port)) {
+        if !self.0.iter().any(|pattern| pattern.matches(&url)) {
             return Err(RefusedUrl::NotAllowed(format!("{host}:{port}")));
         }
         Ok(url)

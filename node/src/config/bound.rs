@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
-use clicktally_api::state::webhook_hosts::HostPattern;
+use clicktally_api::access::host_pattern::HostPattern;
 use clicktally_billing::nights::Schedule;
 use clicktally_capture::source_name::is_source_name;
 use clicktally_forms::codes;

@@ -1,5 +1,6 @@
 //! An ad stack that was not written for us: a pasted tracker, a shop's pixel and postback, and links on leases.
 
+use chrono::NaiveDate;
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::cluster_client::ClusterClient;
 use clicktally_chaos_tests::trial::Trial;
@@ -65,7 +66,24 @@ async fn a_pasted_tracker_bills_each_person_once_and_links_on_leases_stay_within
     for (campaign, micros) in [("spring", 20 * 500_000), ("tight", 1_000_000)] {
         assert_eq!(trial.database.billed_to(id_of(campaign).unwrap().cast_signed()).await.unwrap(), micros);
     }
-    let _ = (Command::new("true"), printed);
+    for day in &days {
+        let mut command = Command::new(trial.cluster.binary().unwrap());
+        printed(command.args(["attribution", "run", "--day", day, "--config"]).arg(trial.cluster.nodes[0].config()))
+            .await;
+    }
+    let end = days[days.len() - 1].parse::<NaiveDate>().unwrap().succ_opt().unwrap();
+    let range = format!("/v1/attribution?advertiser_id=acme&from={}&to={end}", days[0]);
+    for (goal, attributed) in [
+        ("&goal=purchase", json!({"conversions": 1, "value": [usd(1_999)]})),
+        ("&goal=signup", json!({"conversions": 1, "value": []})),
+        ("", json!({"conversions": 2, "value": [usd(1_999)]})),
+    ] {
+        assert_eq!(
+            trial.cluster.client.get(&format!("{range}{goal}")).await.unwrap()["attributed"],
+            attributed,
+            "{goal}"
+        );
+    }
 }
 
 async fn one_key_lists_checks_and_reads_only_what_it_may_serve(bidder: &ClusterClient) {

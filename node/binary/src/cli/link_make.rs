@@ -6,6 +6,7 @@ use anyhow::{Context, ensure};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use clicktally_agent::token::TokenOptions;
+use clicktally_api::access::host_pattern::HostPattern;
 use clicktally_api::access::signed_link::{LinkKeys, PricedEvent, SignedLink, TOKEN_BYTES_MAX, Tracker, destination};
 use clicktally_api::links::tracker_url::{AD_SERVERS, host_of, tracker_url};
 use clicktally_proto::clock::{Clock, SystemClock};
@@ -78,9 +79,8 @@ pub(super) fn parse_price(text: &str) -> Result<SignedPrice, &'static str> {
 }
 
 fn parse_host(text: &str) -> Result<String, &'static str> {
-    let (wildcard, host) = text.strip_prefix("*.").map_or(("", text), |domain| ("*.", domain));
-    let host = host_of(&format!("https://{host}")).filter(|_| !host.contains(['/', '@', '*', '?', '#']));
-    host.map(|host| format!("{wildcard}{host}"))
+    HostPattern::parse(text)
+        .map(|_| text.to_owned())
         .ok_or("give a host like shop.example, shop.example:8443 or *.shop.example")
 }
 

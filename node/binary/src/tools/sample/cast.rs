@@ -2,7 +2,7 @@
 
 use anyhow::Context;
 use clicktally_billing::{Day, Period};
-use clicktally_proto::event_time::{DAY_MS, UnixMillis};
+use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::text::time::format_time;
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -15,6 +15,7 @@ use crate::problem::{Problem, ProblemKind};
 /// Two MiB.
 const PLACES: usize = 1 << 18;
 
+const POSTBACKS_PER_S_MAX: u32 = 50;
 /// An address may send the clicks of one second at once.
 pub(super) const BURST_NS: u64 = 1_000_000_000;
 
@@ -44,16 +45,34 @@ impl AddressRates {
         if self.clicks_per_s_max == 0 || address.is_loopback() {
             return Ok(());
         }
-        let place = usize::try_from(self.hasher.hash_one(network_of(address))).unwrap_or(usize::MAX) % PLACES;
-        let now_ns = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX);
         let clicks = u64::try_from(clicks).unwrap_or(u64::MAX);
         let cost_ns = clicks.saturating_mul(BURST_NS) / u64::from(self.clicks_per_s_max);
+        self.spend(self.hasher.hash_one(network_of(address)), cost_ns, now).map_err(|wait_s| self.refusal(wait_s))
+    }
+
+    /// The URL of a pixel is public, so it has a limit of its own, from whichever addresses it is called.
+    pub(crate) fn take_postback(&self, postback: &impl Hash, now: Duration) -> Result<(), Problem> {
+        if self.clicks_per_s_max == 0 {
+            return Ok(());
+        }
+        self.spend(self.hasher.hash_one(postback), BURST_NS / u64::from(POSTBACKS_PER_S_MAX), now).map_err(|wait_s| {
+            let detail = format!(
+                "a postback URL takes {POSTBACKS_PER_S_MAX} conversions a second: retry, or use POST /v1/conversions"
+            );
+            Problem::new(ProblemKind::TooManyClicks, detail).with_quota(POSTBACKS_PER_S_MAX, wait_s)
+        })
+    }
+
+    /// The error is the seconds to wait.
+    fn spend(&self, hash: u64, cost_ns: u64, now: Duration) -> Result<(), u32> {
+        let place = usize::try_from(hash).unwrap_or(usize::MAX) % PLACES;
+        let now_ns = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX);
         let after = |used_until_ns| used_after(used_until_ns, cost_ns, now_ns).ok();
         match self.used_until_ns[place].fetch_update(Ordering::Relaxed, Ordering::Relaxed, after) {
             Ok(_) => Ok(()),
             Err(used_until_ns) => {
                 let wait_ns = used_after(used_until_ns, cost_ns, now_ns).err().unwrap_or(0);
-                Err(self.refusal(u32::try_from(wait_ns.div_ceil(BURST_NS)).unwrap_or(u32::MAX).max(1)))
+                Err(u32::try_from(wait_ns.div_ceil(BURST_NS)).unwrap_or(u32::MAX).max(1))
             }
         }
     }

@@ -63,7 +63,7 @@ pub struct Tracker {
 }
 
 /// What is signed for a shop that reports its conversions.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Postback {
     pub advertiser_id: String,

@@ -40,11 +40,10 @@ const GIF: &[u8] =
         ("goal" = Option<String>, Query, description = "the kind of conversion, such as purchase"),
         ("user_id" = Option<String>, Query, description = "as the user's clicks have it"),
         ("consent" = Option<String>, Query, description = "with 0 or false, click_id and user_id are not stored"),
-        ("timestamp" = Option<String>, Query, description = "RFC 3339 or epoch seconds; default now"),
     ),
     responses(
         (status = 200, description = "Durable in the log", body = AcceptedConversions),
-        (status = 429, description = "The client's address exceeded its rate limit", body = Problem),
+        (status = 429, description = "The client's address or this URL exceeded its rate limit", body = Problem),
         (status = 503, description = "Not acknowledged; repeat the request", body = Problem),
     )
 )]
@@ -57,6 +56,7 @@ pub async fn get_postback(State(state): State<Arc<ApiState>>, request: Request) 
         let client = client_address(peer.ip(), headers, state.links.trusted_proxies).unwrap_or(peer.ip());
         state.address_rates.take(client, 1, state.clock.monotonic())?;
     }
+    state.address_rates.take_postback(&signed, state.clock.monotonic())?;
     let full = "this node has reached its limit of captures in flight: try another node";
     let _slot = state.capture_slots.take().ok_or_else(|| Problem::new(ProblemKind::Overloaded, full))?;
     let now_ms = state.clock.now_ms();
@@ -79,7 +79,7 @@ pub async fn get_postback(State(state): State<Arc<ApiState>>, request: Request) 
     post, path = "/v1/postback", tag = "capture", params(("t" = String, Query, description = "The token of `clicktally link postback`")),
     responses(
         (status = 200, description = "Durable in the log", body = AcceptedConversions),
-        (status = 429, description = "The client's address exceeded its rate limit", body = Problem),
+        (status = 429, description = "The client's address or this URL exceeded its rate limit", body = Problem),
         (status = 503, description = "Not acknowledged; repeat the request", body = Problem),
     )
 )]
@@ -87,7 +87,8 @@ pub async fn post_postback(state: State<Arc<ApiState>>, request: Request) -> Res
     get_postback(state, request).await
 }
 
-/// The conversion as `POST /v1/conversions` takes it. The URL may be public, so it cannot retract one.
+/// The conversion as `POST /v1/conversions` takes it. The URL may be public, so it can neither retract one, nor
+/// replace one by an earlier time.
 fn conversion_of(query: &str, advertiser_id: &str, now_ms: UnixMillis) -> Result<Value, String> {
     let sent: BTreeMap<&str, &str> = pairs(query).filter(|(_, value)| !value.is_empty() && !is_macro(value)).collect();
     let text = |name: &str| sent.get(name).map(|value| decoded(value));
@@ -102,7 +103,7 @@ fn conversion_of(query: &str, advertiser_id: &str, now_ms: UnixMillis) -> Result
     let is_linked = id("click_id").or(id("user_id")).is_some();
     Ok(json!({
         "advertiser_id": advertiser_id, "event_id": id("event_id"), "click_id": id("click_id"), "user_id": id("user_id"),
-        "timestamp": text("timestamp").unwrap_or_else(|| (now_ms / 1_000).to_string().into()),
+        "timestamp": now_ms / 1_000,
         "value": text("value").as_deref().map(money).transpose()?, "goal": text("goal"),
         "consent": if is_linked { text("consent") } else { Some("false".into()) },
     }))

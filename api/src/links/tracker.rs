@@ -60,7 +60,11 @@ impl<'a> TrackerQuery<'a> {
                 "url" if value.contains("://") && (value.contains('?') || !value.contains("%3F")) => {
                     (read.url, is_url_open) = (Some(value.to_owned()), value.contains('?'));
                 }
-                "url" => read.url = filled(value).map(Cow::into_owned).or(read.url),
+                // An address may end in `{click_id}`, and is no macro for that.
+                "url" if decoded(value).contains(':') || filled(value).is_some() => {
+                    read.url = Some(decoded(value).into())
+                }
+                "url" => {}
                 _ if is_url_open => read.url.get_or_insert_default().extend(["&", name, "=", value]),
                 _ if is_passed(name, tracker) && !value.is_empty() && !is_macro(value) => {
                     read.passed.retain(|(earlier, _)| *earlier != name);

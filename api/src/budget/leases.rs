@@ -140,6 +140,7 @@ pub async fn draw_lease(
 )]
 pub async fn settle_lease(
     State(state): State<Arc<ApiState>>,
+    advertisers: Advertisers,
     PathText(lease_id): PathText,
     body: BodyBytes,
 ) -> Result<StatusCode, Problem> {
@@ -148,6 +149,10 @@ pub async fn settle_lease(
     })?;
     let campaign_id = lease.campaign_id;
     let group = state.replica_of(campaign_id)?;
+    // A link shows its lease to everybody.
+    if !state.lists(&advertisers, campaign_id) {
+        return Err(unknown(&campaign_id.to_string()));
+    }
     let LeaseSettlement { used } = body.json()?;
     let used_micros = micros_of(group, campaign_id, &state.written(campaign_id), "used", used)?;
     let settlement = SettleLease { lease, used_micros, log_now_ms: log_now_ms(&state)? };

@@ -150,8 +150,11 @@ impl Following<'_> {
             count("limited", 1);
             return Ok(None);
         }
-        let told =
-            [header::USER_AGENT, header::ACCEPT_LANGUAGE].map(|name| headers.get(name).map(HeaderValue::as_bytes));
+        // Behind a proxy that is not trusted, all visitors have one address, and only its header tells them apart.
+        let forwarded = headers.get("x-forwarded-for").filter(|_| state.links.trusted_proxies == 0);
+        let forwarded = forwarded.and_then(|list| list.as_bytes().split(|byte| *byte == b',').next());
+        let own = |name| headers.get(name).map(HeaderValue::as_bytes);
+        let told = [own(header::USER_AGENT), own(header::ACCEPT_LANGUAGE), forwarded];
         let user_id = tracked.and_then(TrackerQuery::user_id);
         let visitor = FixedState::default().hash_one((link.click.get(), user_id, address, told));
         let signed = link.click.get();
@@ -168,7 +171,7 @@ impl Following<'_> {
         // A click without consent has lost both, and its person must not be followed to a conversion.
         let click_id = (!(click.user_agent.is_empty() && click.ip_address.is_empty())).then_some(click.click_id);
         match once.filter(|_| !is_invalid(click.evidence, click.user_agent.as_bytes())) {
-            Some(link) => write_once(state, link, Visit { click, visitor }),
+            Some(link) => write_once(state, link, Visit { click, visitor }).await,
             None => {
                 let (state, mut findings) = (Arc::clone(state), Findings::default());
                 findings.note_unusable(tracked.map_or(&[], |query| &query.unusable));
@@ -183,7 +186,7 @@ impl Following<'_> {
 
     /// The same for one visitor and minute on every node. A node that has counted the visitor in the minute before
     /// keeps that id, so a double click across the end of a minute is one click.
-    fn event_of_visitor(&self, now_ms: u64, visitor: u64, user_id: Option<&str>, told: [Option<&[u8]>; 2]) -> String {
+    fn event_of_visitor(&self, now_ms: u64, visitor: u64, user_id: Option<&str>, told: [Option<&[u8]>; 3]) -> String {
         let mut minute = now_ms / WINDOW_MS;
         let mut recent = self.state.recent_clicks.lock();
         if recent.has(ClickId(visitor.wrapping_add(minute - 1))) {
@@ -278,7 +281,7 @@ mod tests {
         let event = |state: &Arc<ApiState>, now_ms: u64, visitor: u8| {
             let address = Some([192, 0, 2, visitor].into());
             let following = Following { state, link: &link, key: &key, tracked: None, headers: &headers, address };
-            following.event_of_visitor(now_ms, u64::from(visitor) << 32, None, [None; 2])
+            following.event_of_visitor(now_ms, u64::from(visitor) << 32, None, [None; 3])
         };
         let (one, other) = (node(), node());
         let first = event(&one, 119_000, 1);

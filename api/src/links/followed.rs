@@ -12,7 +12,7 @@ use clicktally_capture::click_fields::IncomingClick;
 use clicktally_database::billing::followed_links::{FollowedLink, followed_among, note_followed};
 use serde_json::json;
 use sha2::{Digest, Sha256};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedRwLockReadGuard, Semaphore};
 
 use super::writing::{self, write};
 use crate::access::source::SIGNED_LINK;
@@ -24,6 +24,8 @@ use crate::state::link_queue::Visit;
 
 /// How long a click waits for others to share its query.
 const LINGER: Duration = Duration::from_millis(10);
+/// A click is only in memory meanwhile, and its lease runs.
+const LOOK_UP_DEADLINE: Duration = Duration::from_millis(500);
 /// Links that wait in memory until PostgreSQL is back.
 const UNNOTED_MAX: usize = 10_000;
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
@@ -38,13 +40,13 @@ pub(super) fn link_of(signed: &IncomingClick, until_s: u64) -> FollowedLink {
 }
 
 /// Has the click written soon, unless its link has counted.
-pub(super) fn write_once(state: &Arc<ApiState>, link: FollowedLink, visit: Visit) {
-    if state.link_queue.push(link, visit) {
-        tokio::spawn(write_queued(Arc::clone(state)));
+pub(super) async fn write_once(state: &Arc<ApiState>, link: FollowedLink, visit: Visit) {
+    if let Some(writing) = state.link_queue.push(link, visit).await {
+        tokio::spawn(write_queued(Arc::clone(state), writing));
     }
 }
 
-async fn write_queued(state: Arc<ApiState>) {
+async fn write_queued(state: Arc<ApiState>, writing: OwnedRwLockReadGuard<()>) {
     tokio::time::sleep(LINGER).await;
     let (links, visits): (Vec<FollowedLink>, Vec<Visit>) = state.link_queue.take().into_iter().unzip();
     let counted = counted_among(&state, &links).await;
@@ -61,6 +63,7 @@ async fn write_queued(state: Arc<ApiState>) {
         state.quality.add(SIGNED_LINK, state.clock.now_ms(), repeats);
     }
     if new.is_empty() || write(&state, SIGNED_LINK, new, Findings::default()).await {
+        drop(writing);
         // Also the repeats: a link may have been signed again, for longer.
         note(&state, &links).await;
     }
@@ -69,7 +72,7 @@ async fn write_queued(state: Arc<ApiState>) {
 /// Empty if PostgreSQL does not answer.
 async fn counted_among(state: &ApiState, links: &[FollowedLink]) -> HashSet<[u8; 32]> {
     let Some(database) = &state.postgres else { return HashSet::new() };
-    let counted = within(state.query_deadline, followed_among(database, links)).await;
+    let counted = within(LOOK_UP_DEADLINE, followed_among(database, links)).await;
     HashSet::from_iter(counted.unwrap_or_else(|error| {
         tracing::warn!(%error, links = links.len(), "signed links are counted without a check for an earlier click");
         Vec::new()

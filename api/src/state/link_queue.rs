@@ -1,8 +1,11 @@
 //! The clicks of links whose browsers have gone on, until PostgreSQL is asked for all of them at once.
 
+use std::sync::Arc;
+
 use clicktally_database::billing::followed_links::FollowedLink;
 use clicktally_proto::click::record::Click;
 use parking_lot::Mutex;
+use tokio::sync::{OwnedRwLockReadGuard, RwLock};
 
 /// A click of a link or a tracker.
 #[derive(Debug)]
@@ -14,17 +17,26 @@ pub(crate) struct Visit {
 
 /// It holds the clicks of some milliseconds.
 #[derive(Debug, Default)]
-pub struct LinkQueue(Mutex<Vec<(FollowedLink, Visit)>>);
+pub struct LinkQueue {
+    waiting: Mutex<Vec<(FollowedLink, Visit)>>,
+    writers: Arc<RwLock<()>>,
+}
 
 impl LinkQueue {
-    /// Returns whether the queue was empty. The caller must then have it taken.
-    pub(crate) fn push(&self, link: FollowedLink, visit: Visit) -> bool {
-        let mut queue = self.0.lock();
-        queue.push((link, visit));
-        queue.len() == 1
+    /// If the queue was empty, the caller must have it taken, and hold the guard until the clicks are written.
+    pub(crate) async fn push(&self, link: FollowedLink, visit: Visit) -> Option<OwnedRwLockReadGuard<()>> {
+        let guard = Arc::clone(&self.writers).read_owned().await;
+        let mut waiting = self.waiting.lock();
+        waiting.push((link, visit));
+        (waiting.len() == 1).then_some(guard)
     }
 
     pub(crate) fn take(&self) -> Vec<(FollowedLink, Visit)> {
-        std::mem::take(&mut self.0.lock())
+        std::mem::take(&mut self.waiting.lock())
+    }
+
+    /// For a node that stops: waits until every queued click is in the log or the spool.
+    pub async fn until_written(&self) {
+        drop(self.writers.write().await);
     }
 }

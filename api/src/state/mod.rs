@@ -118,7 +118,7 @@ pub struct ApiState {
     pub enrichment: Enrichment,
     pub truncates_addresses: bool,
     pub links: Arc<Links>,
-    pub link_queue: link_queue::LinkQueue,
+    pub link_queue: Arc<link_queue::LinkQueue>,
     pub region_link: Arc<RegionLink>,
     pub inline_rules: InlineRules,
     pub address_rates: AddressRates,

@@ -55,6 +55,7 @@ impl HttpPorts {
     /// Answers until the member stops. The result turns true after the last answer.
     pub(super) fn serve(self, member: &mut Member, state: ApiState) -> watch::Receiver<bool> {
         let record = state.request_log.clone();
+        let link_queue = Arc::clone(&state.link_queue);
         let answer = |Port { listener, files, limits }: Port, part: Part, router: Router| {
             let certificate = files.as_ref().map(CertificateWatch::certificate);
             if let Some(files) = files {
@@ -77,6 +78,7 @@ impl HttpPorts {
             if let Err(error) = try_join_all(served).await {
                 halts.halted(Part::HttpInterface, &error);
             }
+            link_queue.until_written().await;
             end.send_replace(true);
         });
         has_ended

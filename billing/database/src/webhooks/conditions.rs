@@ -21,9 +21,10 @@ const STORE: &str = "INSERT INTO catalog.webhook_condition SELECT * FROM unnest(
 const IS_ON: &str = "SELECT EXISTS (SELECT FROM catalog.webhook WHERE advertiser_id = 0)";
 
 /// An operator without an endpoint gets no type of event, and loses those that are pending.
-const SWITCH_ON: &str = "WITH dropped AS (DELETE FROM catalog.webhook_event WHERE advertiser_id = 0 AND NOT $1)
+const SWITCH_ON: &str =
+    "WITH dropped AS (DELETE FROM catalog.webhook_event WHERE advertiser_id = 0 AND cardinality($1::text[]) = 0)
     INSERT INTO catalog.webhook (advertiser_id, url, secret, events)
-    VALUES (0, '', '', CASE WHEN NOT $1 THEN '{}'::text[] END)
+    VALUES (0, '', '', $1)
     ON CONFLICT (advertiser_id) DO UPDATE SET events = excluded.events, post_at = now()";
 
 const SWITCH_OFF: [&str; 3] = [
@@ -71,11 +72,11 @@ pub async fn are_webhooks_on(database: &Database) -> Result<bool, DatabaseError>
 pub async fn switch_on(
     session: &mut LockSession,
     cluster: Option<ClusterId>,
-    has_operator_endpoint: bool,
+    operator_events: &[String],
 ) -> Result<(), DatabaseError> {
     let mut transaction = session.connection().begin().await?;
     claim(&mut transaction, cluster).await?;
-    sqlx::query(SWITCH_ON).bind(has_operator_endpoint).execute(&mut *transaction).await?;
+    sqlx::query(SWITCH_ON).bind(operator_events).execute(&mut *transaction).await?;
     Ok(transaction.commit().await?)
 }
 

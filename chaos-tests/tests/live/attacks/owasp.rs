@@ -116,6 +116,9 @@ pub(super) async fn api9_a_stranger_looks_for_a_forgotten_route(target: &Target)
         open,
         [
             "/v1/click",
+            "/v1/click",
+            "/v1/postback",
+            "/v1/postback",
             "/v1/verify_invoice.py",
             "/v1/session",
             "/v1/session",

@@ -89,12 +89,13 @@ impl LinkOptions {
         let link = self.content(keys)?;
         let token = keys.sign(&link).context(NO_KEY)?;
         ensure!(token.len() <= TOKEN_BYTES_MAX, "the token would have more than {TOKEN_BYTES_MAX} bytes: shorten --to");
-        match self.unknown().await {
-            Ok(None) => {}
-            Ok(Some(warning)) => tracing::warn!("{warning}"),
-            // An ad server makes a link for each impression, and may have no way to the catalogue.
-            Err(error) if self.tracker => tracing::warn!("the campaign was not checked: {error:#}"),
-            Err(_) => {}
+        // An ad server makes a link for each impression. It must not wait, and may have no way to the catalogue.
+        if self.event_id.is_none() && self.lease.is_none() {
+            match self.unknown().await {
+                Ok(Some(warning)) => tracing::warn!("{warning}"),
+                Err(error) if self.tracker => tracing::warn!("the campaign was not checked: {error:#}"),
+                Ok(None) | Err(_) => {}
+            }
         }
         Ok(tracker_url(&self.url, &token, self.ad_server.as_deref(), if self.tracker { &link.to } else { "" }))
     }

@@ -86,7 +86,7 @@ impl Job for Events {
             // In this order, what happened while webhooks were off is stored and not queued.
             self.pass(&mut owner).await?;
             let cluster = (self.own)();
-            switch_on(&mut owner.session, cluster, self.settings.has_operator_endpoint()).await?;
+            switch_on(&mut owner.session, cluster, self.settings.operator_events()).await?;
             self.owner = Some(owner);
         }
         Ok(Progress::Done)

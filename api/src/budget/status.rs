@@ -24,12 +24,14 @@ use crate::request::path_text::PathText;
 use crate::state::ApiState;
 use crate::text_forms::money_body::MoneyBody;
 
-/// Amounts are those of the stream. Invoices come from the nightly batch.
+/// Amounts are those of the stream, except `billed_late`. Invoices come from the nightly batch.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct BudgetStatus {
     pub budget: MoneyBody,
     /// Net of the credits from verdicts.
     pub spent: MoneyBody,
+    /// The part of `spent` that final bills charge for late and imported clicks.
+    pub billed_late: MoneyBody,
     /// The price of clicks that verdicts call invalid, as it was charged.
     pub given_back: MoneyBody,
     pub given_back_clicks: u64,
@@ -83,7 +85,7 @@ impl DayStatus {
 /// Get the budget status of a campaign
 ///
 /// Returns the budget, the spent, leased and credited amounts, the current decision, and this node's recent decisions.
-/// The amounts come from the stream; invoices come from the nightly run.
+/// The amounts come from the stream, and include late and imported clicks once they are billed.
 #[utoipa::path(
     get, path = "/v1/campaigns/{campaign_id}/budget", tag = "budget", params(("campaign_id" = String, Path)),
     responses(
@@ -114,11 +116,21 @@ impl BudgetStatus {
         now_ms: UnixMillis,
         times: &mut TimeTexts,
     ) -> Option<BudgetStatus> {
-        let (known, leased_micros, given_back, today) = state.group_of(campaign.id)?.read(|state| {
-            let known = state.campaign(campaign.id)?.clone();
-            let today = state.delivered(campaign.id).map(|delivered| DayStatus::of(delivered, &known, now_ms));
-            Some((known, state.leased_micros(campaign.id), state.given_back(campaign.id), today))
-        })?;
+        let (known, spent_micros, billed_late_micros, leased_micros, given_back, today) =
+            state.group_of(campaign.id)?.read(|state| {
+                let known = state.campaign(campaign.id)?.clone();
+                let today = state.delivered(campaign.id).map(|delivered| DayStatus::of(delivered, &known, now_ms));
+                let (spent_micros, billed_late_micros) =
+                    (state.spent_micros(&known), state.billed_late_micros(campaign.id));
+                Some((
+                    known,
+                    spent_micros,
+                    billed_late_micros,
+                    state.leased_micros(campaign.id),
+                    state.given_back(campaign.id),
+                    today,
+                ))
+            })?;
         let money = |amount_micros: Micros| Money { amount_micros, currency: known.terms.currency }.into();
         let risk = RiskBody::of(&answer);
         let decisions = state.budget.last_decisions(campaign.id).into_iter().map(|past| PastDecision {
@@ -128,7 +140,8 @@ impl BudgetStatus {
         });
         Some(BudgetStatus {
             budget: money(known.terms.budget_micros),
-            spent: money(known.spend_micros),
+            spent: money(spent_micros),
+            billed_late: money(billed_late_micros),
             given_back: money(given_back.micros),
             given_back_clicks: given_back.clicks,
             leased: money(leased_micros),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use clicktally_capture::json_scalar::{Scalar, text_id};
-use clicktally_proto::command::{CampaignTerms, PlannedTerms};
+use clicktally_proto::command::{CampaignTerms, PlannedTerms, StateAuthor};
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
@@ -18,6 +18,7 @@ use utoipa::ToSchema;
 
 use super::delivery_body::DeliveryBody;
 use super::fields::{own_id, own_name};
+use super::stopped_body::StoppedBody;
 use crate::text_forms::money_body::MoneyBody;
 
 /// The terms of a campaign. Strings and amounts have upper limits, so that they can be stored and summed.
@@ -42,6 +43,9 @@ pub struct CampaignInput {
     /// Changes nothing: it is here so that an answer can be sent back. Use the routes that pause, resume and archive.
     #[schema(value_type = Option<String>)]
     pub state: Option<CampaignState>,
+    /// Changes nothing, as `state`.
+    #[schema(value_type = Option<Object>)]
+    pub stopped: Option<Value>,
     /// Changes nothing, as `state`. `If-Match` guards against concurrent changes.
     pub revision: Option<u64>,
     /// Changes nothing, as `state`.
@@ -70,6 +74,8 @@ pub struct CampaignOutput {
     /// active, paused or archived.
     #[schema(value_type = String)]
     pub state: CampaignState,
+    /// Null while the campaign is active.
+    pub stopped: Option<StoppedBody>,
     /// For people, in the answer to POST and PUT: what needs attention, such as an unknown advertiser.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
@@ -123,6 +129,7 @@ impl CampaignOutput {
         delivery: Option<&Delivery>,
         planned: &[AgreedTerms],
         state: CampaignState,
+        author: Option<&StateAuthor>,
         written: impl Fn(u64) -> String,
     ) -> CampaignOutput {
         let terms = &campaign.terms;
@@ -137,6 +144,7 @@ impl CampaignOutput {
                 .map(|(terms, delivery)| TermsOutput::of(terms, delivery.as_deref(), &written))
                 .collect(),
             state,
+            stopped: StoppedBody::of(state, author),
             warnings: Vec::new(),
         }
     }

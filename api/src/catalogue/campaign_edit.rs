@@ -52,6 +52,7 @@ pub(super) async fn set(
         let begin = named.begin(agreed).map_err(Problem::invalid)?;
         let mut terms = guarded(agreed, wanted.clone(), |id| state.written(id))?;
         let state_now = current.as_ref().map(|current| current.state).unwrap_or_default();
+        let author = current.as_ref().and_then(|current| current.author.clone());
         refuse_stop(named.read.state, state_now)?;
         match (current, begin) {
             (None, Begin::Later) => return Err(unknown(&state.written(campaign_id))),
@@ -82,7 +83,7 @@ pub(super) async fn set(
                 let campaign = Arc::new(Campaign { terms, revision, spend_micros, clicks });
                 let (kept, planned) = found.map_or((None, Vec::new()), |there| (there.delivery, there.planned));
                 let delivery = delivery.clone().map(Arc::new).or(kept);
-                return Ok(CampaignView { campaign, delivery, planned, state: state_now });
+                return Ok(CampaignView { campaign, delivery, planned, state: state_now, author });
             }
             // Another edit was faster. The client named no revision to replace, so this edit replaces that one, too.
             Outcome::Rejected(Rejection::RevisionMoved(_)) if wanted.expected_revision.is_none() => {}
@@ -187,6 +188,7 @@ pub(super) fn refused(rejection: &Rejection, moved: ProblemKind) -> Problem {
     let kind = match rejection {
         Rejection::RevisionMoved(_) => moved,
         Rejection::Archived => ProblemKind::CampaignArchived,
+        Rejection::PausedByOperator => ProblemKind::Forbidden,
         Rejection::Limit(_) => ProblemKind::LimitReached,
         Rejection::TextTaken(_) => ProblemKind::AlreadyExists,
         Rejection::UnknownCampaign(_) => ProblemKind::NotFound,

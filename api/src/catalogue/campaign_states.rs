@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
-use clicktally_proto::command::{Command, Outcome};
+use clicktally_proto::command::{Command, Outcome, Rejection, StateAuthor};
 use clicktally_proto::delivery::CampaignState;
+use clicktally_proto::limits::WHO_BYTES_MAX;
 
 use super::campaign_body::CampaignOutput;
 use super::campaign_edit::refused;
 use super::campaign_view::{CampaignView, unknown};
 use super::campaigns::id_of;
 use super::etag::Tagged;
-use crate::access::principal::Tenant;
+use crate::access::principal::{Principal, Tenant};
 use crate::cluster::own_writes::commit;
 use crate::problem::{Problem, ProblemKind};
 use crate::request::path_text::PathText;
@@ -21,7 +23,8 @@ use crate::state::ApiState;
 /// Pause a campaign
 ///
 /// Budget checks answer `pause` and no lease is granted, until the campaign is resumed. No edit and no planned terms
-/// undo a pause. Clicks that still arrive are billed. An advertiser may pause its own campaigns.
+/// undo a pause. Clicks that still arrive are billed. An advertiser may pause its own campaigns. An operator
+/// who pauses a campaign that its advertiser has paused takes the pause over.
 #[utoipa::path(
     post, path = "/v1/campaigns/{campaign_id}/pause", tag = "campaigns", params(("campaign_id" = String, Path)),
     responses(
@@ -34,18 +37,20 @@ use crate::state::ApiState;
 pub async fn pause_campaign(
     State(state): State<Arc<ApiState>>,
     tenant: Tenant,
+    caller: Option<Extension<Principal>>,
     PathText(campaign_id): PathText,
 ) -> Result<Tagged<CampaignOutput>, Problem> {
-    set_state(&state, tenant, &campaign_id, CampaignState::Paused).await
+    set_state(&state, tenant, caller.as_deref(), &campaign_id, CampaignState::Paused).await
 }
 
 /// Resume a campaign
 ///
-/// Ends a pause. An advertiser may resume its own campaigns.
+/// Ends a pause. An advertiser may resume its own campaigns, unless an operator has paused them.
 #[utoipa::path(
     post, path = "/v1/campaigns/{campaign_id}/resume", tag = "campaigns", params(("campaign_id" = String, Path)),
     responses(
         (status = 200, description = "The request is safe to retry", body = CampaignOutput),
+        (status = 403, description = "An operator has paused the campaign, and the caller is its advertiser", body = Problem),
         (status = 404, body = Problem),
         (status = 409, description = "The campaign is archived", body = Problem),
         (status = 503, description = "The commit timed out, or a member needs an upgrade", body = Problem),
@@ -54,9 +59,10 @@ pub async fn pause_campaign(
 pub async fn resume_campaign(
     State(state): State<Arc<ApiState>>,
     tenant: Tenant,
+    caller: Option<Extension<Principal>>,
     PathText(campaign_id): PathText,
 ) -> Result<Tagged<CampaignOutput>, Problem> {
-    set_state(&state, tenant, &campaign_id, CampaignState::Active).await
+    set_state(&state, tenant, caller.as_deref(), &campaign_id, CampaignState::Active).await
 }
 
 /// Archive a campaign
@@ -74,14 +80,16 @@ pub async fn resume_campaign(
 pub async fn archive_campaign(
     State(state): State<Arc<ApiState>>,
     tenant: Tenant,
+    caller: Option<Extension<Principal>>,
     PathText(campaign_id): PathText,
 ) -> Result<Tagged<CampaignOutput>, Problem> {
-    set_state(&state, tenant, &campaign_id, CampaignState::Archived).await
+    set_state(&state, tenant, caller.as_deref(), &campaign_id, CampaignState::Archived).await
 }
 
 async fn set_state(
     api: &ApiState,
     tenant: Tenant,
+    caller: Option<&Principal>,
     text: &str,
     wanted: CampaignState,
 ) -> Result<Tagged<CampaignOutput>, Problem> {
@@ -92,9 +100,25 @@ async fn set_state(
     let found = CampaignView::look_up(api, campaign.id).filter(|found| tenant.sees(found.campaign.terms.advertiser_id));
     let found = found.ok_or_else(|| unknown(text))?;
     api.require_own_id(&campaign)?;
-    match commit(group, &Command::SetCampaignState { campaign_id: campaign.id, state: wanted }).await? {
+    // These routes admit only operators and advertisers.
+    let is_operator = tenant.0.is_none();
+    let name = caller.map_or("", |caller| &caller.name[..caller.name.floor_char_boundary(WHO_BYTES_MAX)]);
+    let author = StateAuthor { name: name.to_owned(), is_operator, at_ms: api.clock.now_ms() };
+    let command = Command::SetCampaignStateBy { campaign_id: campaign.id, state: wanted, author };
+    let mut outcome = commit(group, &command).await?;
+    if let (Outcome::Rejected(Rejection::NeedsUpgrade { .. }), Some(older)) = (&outcome, command.for_older_builds()) {
+        // The older command ends any pause. A member that has never run also holds back a finalised cluster.
+        outcome = match group.read(|state| state.require_right_to_state(campaign.id, wanted, is_operator)) {
+            Ok(()) => commit(group, &older).await?,
+            Err(rejection) => Outcome::Rejected(rejection),
+        };
+    }
+    match outcome {
         Outcome::Done | Outcome::AlreadyApplied => {
-            Ok(CampaignView { state: wanted, ..found }.answer(api, StatusCode::OK))
+            // Another request may have followed this one: answer with the state that was decided.
+            let now = CampaignView::look_up(api, campaign.id).filter(|now| now.state == wanted);
+            let author = now.and_then(|now| now.author);
+            Ok(CampaignView { state: wanted, author, ..found }.answer(api, StatusCode::OK))
         }
         Outcome::Rejected(rejection) => Err(refused(&rejection, ProblemKind::RevisionMoved)),
         other => Err(Problem::new(ProblemKind::Undecided, format!("unexpected outcome {other:?}"))),

@@ -332,6 +332,23 @@ async fn an_advertiser_pauses_resumes_and_archives_its_own_campaign_alone() {
         assert_eq!(list["items"].as_array().unwrap().len(), found, "{state}");
     }
     assert_eq!(ask("POST", "/v1/campaigns/7/resume").await.1["state"], "active");
+
+    let operate = async |method: &str, path: &str, body: &Value| world.send_with(method, path, by(3), body).await.1;
+    let held = operate("POST", "/v1/campaigns/7/pause", &Value::Null).await;
+    let stopped = &held["stopped"];
+    assert!(stopped["by"] == "operator 4" && stopped["role"] == "operator" && stopped["at"].is_string(), "{held}");
+    assert_eq!(&operate("PUT", "/v1/campaigns/7", &held).await["stopped"], stopped);
+    assert_eq!(&ask("POST", "/v1/campaigns/7/pause").await.1["stopped"], stopped);
+    assert_eq!(ask("POST", "/v1/campaigns/7/resume").await.0, StatusCode::FORBIDDEN);
+    // The level of the previous release records no author.
+    let group = world.store.group(GroupId(0)).unwrap();
+    while group.propose(&Command::AnnounceLevel { node: 1, level: 6 }).await.is_err() {}
+    assert_eq!(ask("POST", "/v1/campaigns/7/resume").await.0, StatusCode::FORBIDDEN);
+    assert_eq!(operate("POST", "/v1/campaigns/7/resume", &Value::Null).await.get("stopped"), Some(&Value::Null));
+    let unknown = json!({"by": null, "role": null, "at": null});
+    assert_eq!(operate("POST", "/v1/campaigns/7/pause", &Value::Null).await["stopped"], unknown);
+    assert_eq!(ask("POST", "/v1/campaigns/7/resume").await.1["state"], "active");
+
     assert_eq!(ask("POST", "/v1/campaigns/7/archive").await.1["state"], "archived");
     assert_eq!(ask("POST", "/v1/campaigns/7/resume").await.1["type"], ProblemKind::CampaignArchived.uri());
     world.store.shutdown().await;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
+use clicktally_proto::command::StateAuthor;
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_state::catalogue::Campaign;
@@ -19,6 +20,8 @@ pub(crate) struct CampaignView {
     pub(super) delivery: Option<Arc<Delivery>>,
     pub(super) planned: Vec<AgreedTerms>,
     pub(crate) state: CampaignState,
+    /// Who has stopped the campaign, if that is known.
+    pub(super) author: Option<Arc<StateAuthor>>,
 }
 
 impl CampaignView {
@@ -30,6 +33,7 @@ impl CampaignView {
             delivery,
             planned: planned_of(state, campaign_id),
             state: state.campaign_state(campaign_id),
+            author: state.state_author(campaign_id).cloned(),
         })
     }
 
@@ -38,7 +42,8 @@ impl CampaignView {
     }
 
     pub(super) fn output(&self, api: &ApiState) -> CampaignOutput {
-        CampaignOutput::of(&self.campaign, self.delivery.as_deref(), &self.planned, self.state, |id| api.written(id))
+        let (delivery, author) = (self.delivery.as_deref(), self.author.as_deref());
+        CampaignOutput::of(&self.campaign, delivery, &self.planned, self.state, author, |id| api.written(id))
     }
 
     pub(super) fn answer(&self, api: &ApiState, status: StatusCode) -> Tagged<CampaignOutput> {

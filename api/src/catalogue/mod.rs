@@ -18,4 +18,5 @@ mod etag;
 pub(crate) mod fields;
 pub mod orders;
 pub mod planned_terms;
+pub mod stopped_body;
 pub(crate) mod time_zone;

@@ -143,12 +143,14 @@ async fn budgets(state: &Arc<ApiState>) -> Result<Vec<LiveBudget>, Problem> {
 fn shown_campaigns(state: &ApiState) -> Vec<CampaignId> {
     let most_at_risk = state.budget.most_at_risk(BUDGETS_SHOWN).into_iter().map(|campaign| campaign.campaign_id);
     let spent = state.groups.iter().flat_map(|group| {
-        let spent = |(&campaign_id, campaign): (&_, &Arc<Campaign>)| Spent {
-            campaign_id,
-            spent_micros: campaign.spend_micros,
-            budget_micros: campaign.terms.budget_micros,
-        };
-        group.read(|replica| replica.campaigns().iter().map(spent).collect::<Vec<_>>())
+        group.read(|replica| {
+            let spent = |(&campaign_id, campaign): (&_, &Arc<Campaign>)| Spent {
+                campaign_id,
+                spent_micros: replica.spent_micros(campaign),
+                budget_micros: campaign.terms.budget_micros,
+            };
+            replica.campaigns().iter().map(spent).collect::<Vec<_>>()
+        })
     });
     shown(most_at_risk.collect(), spent.collect(), BUDGETS_SHOWN)
 }

@@ -11,6 +11,7 @@ mod attribution_claims;
 mod attribution_report_claims;
 mod audit_claims;
 mod billed_claims;
+mod billed_late_claims;
 mod billing_claims;
 mod bounds_claims;
 mod class_claims;
@@ -178,6 +179,7 @@ const CLAIMS: &[Claim] = claims![
     terms_claims::a_click_further_ahead_than_the_stream_counts_is_not_billed,
     import_claims::a_corrected_import_replaces_the_wrong_one_even_on_a_final_day,
     import_claims::imported_history_is_billed_once_at_the_terms_of_its_time,
+    billed_late_claims::a_budget_gets_only_the_billed_clicks_that_it_has_not_paid_for,
     #[long]
     recalculation_claims::a_mistake_of_the_stream_is_counted_again,
     #[long]

@@ -53,4 +53,6 @@ commands! {
     JudgeManyClicks
     ExpectRegions
     RegionalCheckpoint
+    SetCampaignStateBy
+    SetBilledLate
 }

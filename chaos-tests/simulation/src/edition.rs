@@ -84,8 +84,11 @@ impl Edition {
     pub const FRAUD: Edition = Edition(28);
     /// A second region takes clicks, and its mirror stops, repeats and skips records.
     pub const REGIONS: Edition = Edition(29);
+    /// Tier 0: operators and advertisers pause campaigns, and budgets count what is billed for late clicks.
+    /// Tiers 0 and 1: there is a seventh command level.
+    pub const BILLED_LATE: Edition = Edition(30);
     /// What fresh seeds are run with.
-    pub const NEWEST: Edition = Edition::REGIONS;
+    pub const NEWEST: Edition = Edition::BILLED_LATE;
 
     /// `None` for an edition that this build does not know.
     pub fn of(number: u16) -> Option<Edition> {
@@ -94,8 +97,11 @@ impl Edition {
 
     /// The newest command level that its stories draw from, so that a level which is added later shifts no draw.
     pub fn command_level(self) -> u16 {
-        if self >= Edition::CAMPAIGN_STATES {
+        if self >= Edition::BILLED_LATE {
             return COMMAND_LEVEL;
+        }
+        if self >= Edition::CAMPAIGN_STATES {
+            return 6;
         }
         if self >= Edition::COMPACT_CELLS {
             return 5;

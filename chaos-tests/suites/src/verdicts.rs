@@ -132,7 +132,9 @@ impl Evidence<'_> {
         let path = format!("/v1/campaigns/{SHOWN}/budget");
         let spent = async || {
             let status = self.audit.client.get(&path).await?;
-            status["spent"]["amount_micros"].as_i64().ok_or_else(|| anyhow::anyhow!("no spend in {status}"))
+            let late = status["billed_late"]["amount_micros"].as_i64().unwrap_or(0);
+            let spent = status["spent"]["amount_micros"].as_i64();
+            spent.map(|spent| spent - late).ok_or_else(|| anyhow::anyhow!("no spend in {status}"))
         };
         // What is wrong for good is told below.
         let _ = while_it_progresses("all clicks are charged", self.audit.patience, async || {

@@ -209,8 +209,16 @@ impl Replay {
     fn take_states_and_plans(&mut self, journal: &ExportedCatalogue) -> Result<(), ReplayError> {
         for (&campaign_id, &state) in &journal.states {
             let now = self.state.campaign_state(campaign_id);
-            if self.state.campaign(campaign_id).is_some() && now != state && now != CampaignState::Archived {
-                self.apply(&Command::SetCampaignState { campaign_id, state })?;
+            if self.state.campaign(campaign_id).is_some() && now != CampaignState::Archived {
+                // A pause of the backup would keep its author.
+                if now == CampaignState::Paused {
+                    self.apply(&Command::SetCampaignState { campaign_id, state: CampaignState::Active })?;
+                }
+                if let Some(author) = journal.authors.get(&campaign_id).cloned() {
+                    self.apply(&Command::SetCampaignStateBy { campaign_id, state, author })?;
+                } else if state != CampaignState::Active {
+                    self.apply(&Command::SetCampaignState { campaign_id, state })?;
+                }
             }
             for planned in self.state.planned_terms(campaign_id) {
                 let effective_from_ms = planned.effective_from_ms;
@@ -278,6 +286,7 @@ impl Replay {
 mod tests {
     use clicktally_proto::click::encode::encode_record;
     use clicktally_proto::click::record::Click;
+    use clicktally_proto::command::StateAuthor;
     use clicktally_proto::event_time::EventTimeRules;
     use clicktally_proto::identity::ids::ClickId;
     use clicktally_proto::identity::shard_key::GroupId;
@@ -366,6 +375,10 @@ mod tests {
     fn the_journal_brings_back_terms_pauses_plans_and_ads() {
         let other = |price_micros, after_ms| CampaignTerms { campaign_id: 8, ..terms(price_micros, after_ms) };
         let set = |campaign_id, state| Command::SetCampaignState { campaign_id, state };
+        let pause = |is_operator| {
+            let author = StateAuthor { name: "ann".to_owned(), is_operator, at_ms: BEGIN_MS };
+            Command::SetCampaignStateBy { campaign_id: 7, state: CampaignState::Paused, author }
+        };
         let later = [
             Command::TermsExported { through_revision: 1 },
             set(7, CampaignState::Paused),
@@ -375,6 +388,8 @@ mod tests {
             Command::SetAds(vec![AdEntry { ad_id: 9, campaign_id: 8, expected_revision: None }]),
             set(7, CampaignState::Active),
             set(8, CampaignState::Archived),
+            pause(false),
+            pause(true),
             Command::PlanTerms(terms(1_000, 60_000)),
         ];
         let mut lost = replay(Exported::default()).state;

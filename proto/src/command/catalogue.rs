@@ -1,4 +1,4 @@
-//! What the commands of the catalogue carry: the texts of ids, ads, and the terms of campaigns.
+//! What the commands of the catalogue carry: the texts of ids, ads, and the terms and states of campaigns.
 
 use serde::{Deserialize, Serialize};
 
@@ -78,3 +78,17 @@ pub struct PlannedTerms {
     pub campaign_id: CampaignId,
     pub effective_from_ms: UnixMillis,
 }
+
+/// Who changes the state of a campaign, and when.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StateAuthor {
+    /// At most [`crate::limits::WHO_BYTES_MAX`] bytes. Empty on a node without an access file.
+    pub name: String,
+    /// Otherwise it is the campaign's advertiser.
+    pub is_operator: bool,
+    /// Wall time of the node that took the request.
+    pub at_ms: UnixMillis,
+}
+
+/// The most campaigns in one `SetBilledLate`.
+pub const BILLED_LATE_PER_COMMAND_MAX: usize = 10_000;

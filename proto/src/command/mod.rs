@@ -11,7 +11,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 pub use self::catalogue::{
-    ADS_PER_COMMAND_MAX, AdEntry, CampaignTerms, DeliveredTerms, KeepTexts, PlannedTerms, TEXTS_PER_COMMAND_MAX,
+    ADS_PER_COMMAND_MAX, AdEntry, BILLED_LATE_PER_COMMAND_MAX, CampaignTerms, DeliveredTerms, KeepTexts, PlannedTerms,
+    StateAuthor, TEXTS_PER_COMMAND_MAX,
 };
 pub use self::outcome::{Outcome, Rejection};
 use crate::checkpoint::{Checkpoint, Epoch};
@@ -26,13 +27,14 @@ use crate::identity::shard_key::ShardId;
 use crate::judged_clicks::{JudgedClick, JudgedClicks};
 use crate::lease::{DrawLease, LeaseCharge, SettleLease};
 use crate::limits::{REASON_BYTES_MAX, WHO_BYTES_MAX};
+use crate::money::Micros;
 use crate::region::{HeartbeatRun, LateClicks};
 use crate::signed_price::{SignedClicks, SignedPrice};
 use crate::verdict::VerdictTier;
 
 /// This build applies the commands of this level and below. Increment it when adding commands, and give each new
 /// command its level in [`Command::level`].
-pub const COMMAND_LEVEL: u16 = 6;
+pub const COMMAND_LEVEL: u16 = 7;
 /// The level that every build applies, and that is assumed of a node which has announced none.
 pub const COMMAND_LEVEL_MIN: u16 = 1;
 
@@ -165,6 +167,19 @@ pub enum Command {
         /// Budgets pay for them, and no window counts them.
         late: Vec<LateClicks>,
     },
+    /// As `SetCampaignState`, and records the author. Only an operator resumes a campaign that an operator has paused.
+    SetCampaignStateBy {
+        campaign_id: CampaignId,
+        state: CampaignState,
+        author: StateAuthor,
+    },
+    /// Replaces what all final bills charge these campaigns for late and imported clicks. All or none.
+    SetBilledLate {
+        /// The group's revision of these amounts, read before PostgreSQL was. With any other the command is rejected,
+        /// so an older reading never replaces a newer one.
+        expected_revision: u64,
+        amounts: Vec<(CampaignId, Micros)>,
+    },
 }
 
 impl Command {
@@ -259,6 +274,9 @@ impl Command {
                 Some(Command::JudgeClicks(JudgedClicks { clicks, ..*judged }))
             }
             Command::DrawLeaseOnce(draw) => Some(Command::DrawLease(*draw)),
+            Command::SetCampaignStateBy { campaign_id, state, .. } => {
+                Some(Command::SetCampaignState { campaign_id: *campaign_id, state: *state })
+            }
             Command::JudgeManyClicks { judged, prices, .. } => {
                 // A nightly verdict is newer than the scores of its click, and a person still overrules it.
                 let lowered = |click: &JudgedClick| match click.tier {
@@ -309,6 +327,7 @@ impl Command {
             | Command::JudgeManyClicks { .. }
             | Command::ExpectRegions { .. }
             | Command::RegionalCheckpoint { .. } => 6,
+            Command::SetCampaignStateBy { .. } | Command::SetBilledLate { .. } => 7,
         }
     }
 }

@@ -131,4 +131,6 @@ pub enum Rejection {
     Archived,
     #[error("the lease of this key is settled, used up or expired: ask for a new lease with a new key")]
     LeaseOver,
+    #[error("an operator has paused the campaign: ask an operator to resume it")]
+    PausedByOperator,
 }

@@ -6,7 +6,7 @@ use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use clicktally_proto::codec;
 use clicktally_proto::command::{
     AdEntry, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, DeliveredTerms, GroupSettings,
-    KeepTexts, NodeRecord, PlanMove, PlannedTerms, SkipOffsets,
+    KeepTexts, NodeRecord, PlanMove, PlannedTerms, SkipOffsets, StateAuthor,
 };
 use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::cell_counts::{CellDelta, CellId, CellKey, Counts};
@@ -208,6 +208,15 @@ fn commands() -> Vec<(Command, &'static str)> {
             "2303056468fd40dac2769b010000fd28dec2769b010000040200010100000fa6db850e010e2a000200010100010001fca66dc1010d01008080808080808080800101\
              000000010102080275730104016b090605030701070203",
         ),
+        (
+            Command::SetCampaignStateBy {
+                campaign_id: 7,
+                state: CampaignState::Paused,
+                author: StateAuthor { name: "ann".to_owned(), is_operator: true, at_ms: 300 },
+            },
+            "24070103616e6e01fb2c01",
+        ),
+        (Command::SetBilledLate { expected_revision: 9, amounts: vec![(7, 100), (8, 0)] }, "25090207c80800"),
     ]
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use clicktally_proto::command::{CampaignTerms, PlannedTerms};
+use clicktally_proto::command::{CampaignTerms, PlannedTerms, StateAuthor};
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 
@@ -17,6 +17,7 @@ pub struct CatalogueView {
     pub newest_terms: u64,
     /// The campaigns that are not active.
     pub states: BTreeMap<CampaignId, CampaignState>,
+    pub authors: BTreeMap<CampaignId, Arc<StateAuthor>>,
     pub plans: BTreeMap<PlannedTerms, (Arc<CampaignTerms>, Option<Arc<Delivery>>)>,
     ads: Ads,
 }
@@ -28,6 +29,7 @@ impl CatalogueView {
         CatalogueView {
             newest_terms: state.newest_terms(),
             states: state.catalogue.states().clone(),
+            authors: state.catalogue.authors().clone(),
             plans: plans.collect(),
             ads: state.ads.clone(),
         }
@@ -36,6 +38,7 @@ impl CatalogueView {
     /// Whether [`CatalogueView::of`] would give this view. It copies nothing.
     pub fn is_of(&self, state: &GroupState) -> bool {
         (self.newest_terms, &self.ads, &self.states) == (state.newest_terms(), &state.ads, state.catalogue.states())
+            && &self.authors == state.catalogue.authors()
             && self.plans.iter().map(|(plan, (terms, delivery))| (plan, terms, delivery.as_ref())).eq(plans_of(state))
     }
 

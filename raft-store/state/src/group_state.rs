@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use clicktally_budget::DeliveryFacts;
 use clicktally_proto::checkpoint::OutcomeCounts;
-use clicktally_proto::command::{CampaignTerms, Command, GroupSettings, NodeRecord, PlannedTerms};
+use clicktally_proto::command::{CampaignTerms, Command, GroupSettings, NodeRecord, PlannedTerms, StateAuthor};
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
@@ -26,6 +26,7 @@ use clicktally_proto::region::RegionProgress;
 
 use crate::adoption::Adoption;
 use crate::ads::{Ad, Ads};
+use crate::billed_late::BilledLate;
 use crate::catalogue::{Campaign, Catalogue, Delivered};
 use crate::credits::{Credits, GivenBack};
 use crate::escrow::{Escrow, Lease};
@@ -66,6 +67,7 @@ pub struct GroupState {
     pub(crate) escrow: Escrow,
     pub(crate) credits: Credits,
     pub(crate) regions: Regions,
+    pub(crate) billed_late: BilledLate,
 }
 
 impl GroupState {
@@ -87,6 +89,7 @@ impl GroupState {
             escrow: Escrow::default(),
             credits: Credits::default(),
             regions: Regions::default(),
+            billed_late: BilledLate::default(),
         }
     }
 
@@ -185,6 +188,26 @@ impl GroupState {
 
     pub fn campaign_state(&self, campaign: CampaignId) -> CampaignState {
         self.catalogue.state(campaign)
+    }
+
+    /// `None` for an active campaign, and for one that was stopped below command level 7.
+    pub fn state_author(&self, campaign: CampaignId) -> Option<&Arc<StateAuthor>> {
+        self.catalogue.authors().get(&campaign)
+    }
+
+    /// What counts against a campaign's total budget: the stream's spend, and what is billed late.
+    pub fn spent_micros(&self, campaign: &Campaign) -> Micros {
+        campaign.spend_micros.saturating_add(self.billed_late_micros(campaign.terms.campaign_id))
+    }
+
+    /// What final bills charge for late and imported clicks, which the stream has not charged.
+    pub fn billed_late_micros(&self, campaign: CampaignId) -> Micros {
+        self.billed_late.micros(campaign)
+    }
+
+    /// What the next [`Command::SetBilledLate`] must expect.
+    pub fn billed_late_revision(&self) -> u64 {
+        self.billed_late.revision()
     }
 
     /// What a campaign's state and delivery allow at this time of the log. `complete_to_ms` is
@@ -410,6 +433,7 @@ impl GroupState {
             escrow,
             credits,
             regions,
+            billed_late,
         } = self;
         head.put(&GROUP, group)?;
         head.put(&SETTINGS, settings)?;
@@ -425,7 +449,8 @@ impl GroupState {
         ads.put(head)?;
         escrow.put(head)?;
         credits.put(head)?;
-        regions.put(head)
+        regions.put(head)?;
+        billed_late.put(head)
     }
 
     /// A state whose campaigns, leases, judged clicks, ads, seen ids, windows and texts are still missing.
@@ -447,6 +472,7 @@ impl GroupState {
             escrow: Escrow::take(head)?,
             credits: Credits::take(head)?,
             regions: Regions::take(head)?,
+            billed_late: BilledLate::take(head)?,
         })
     }
 }

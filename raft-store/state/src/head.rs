@@ -47,6 +47,8 @@ pub(crate) enum Tag {
     CampaignStates = 26,
     CreditBound = 27,
     Regions = 28,
+    StateAuthors = 29,
+    BilledLate = 30,
 }
 
 impl Tag {
@@ -79,6 +81,7 @@ impl Tag {
             | Tag::PlannedDeliveries
             | Tag::Credits => 4,
             Tag::CampaignStates | Tag::CreditBound | Tag::Regions => 5,
+            Tag::StateAuthors | Tag::BilledLate => 6,
         }
     }
 }

@@ -24,6 +24,7 @@ impl GroupState {
         self.ads.check()?;
         self.escrow.check()?;
         self.credits.check()?;
+        self.billed_late.check(|campaign| self.catalogue.get(campaign).is_some())?;
         self.catalogue.check()
     }
 

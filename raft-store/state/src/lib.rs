@@ -7,6 +7,7 @@
 pub mod adoption;
 pub mod ads;
 pub mod apply;
+mod billed_late;
 pub mod catalogue;
 pub mod catalogue_view;
 mod check;

@@ -38,6 +38,7 @@ pub mod proofs;
 mod terms_timeline;
 
 pub mod amounts;
+mod billed_late;
 pub mod reconciled_amounts;
 pub mod reconciled_days;
 pub mod reconciliation;
@@ -47,6 +48,7 @@ pub mod attribution;
 
 pub use amounts::{Amounts, CampaignAmounts, CurrencyAmounts};
 pub use archived_stream::ArchivedStream;
+pub use billed_late::{billed_late_totals, billed_late_version};
 pub use click_facts::{ClickFacts, click_facts, number_of_document};
 pub use closing::{ClosedState, Decision};
 pub use conversion_files::{conversion_days, conversion_files};

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use clicktally_proto::command::{CampaignTerms, PlannedTerms};
+use clicktally_proto::command::{CampaignTerms, PlannedTerms, StateAuthor};
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
@@ -60,6 +60,8 @@ pub enum CatalogueChange {
     /// `None`: the plan was cancelled, or came into force.
     Plan(PlannedTerms, Option<Box<ExportedRevision>>),
     Ad(AdId, ExportedAd),
+    /// Follows the `State` that it belongs to. Only a finalised upgrade writes it, so no older release meets it.
+    Author(CampaignId, StateAuthor),
 }
 
 /// The catalogue of one group, with the history of its terms.
@@ -71,6 +73,7 @@ pub struct ExportedCatalogue {
     pub terms: BTreeMap<u64, ExportedRevision>,
     /// Every campaign that has terms here.
     pub states: BTreeMap<CampaignId, CampaignState>,
+    pub authors: BTreeMap<CampaignId, StateAuthor>,
     pub plans: BTreeMap<PlannedTerms, ExportedRevision>,
     pub ads: BTreeMap<AdId, ExportedAd>,
 }
@@ -84,7 +87,9 @@ impl ExportedCatalogue {
             }
             CatalogueChange::State(campaign_id, state) => {
                 self.states.insert(campaign_id, state);
+                self.authors.remove(&campaign_id);
             }
+            CatalogueChange::Author(campaign_id, author) => drop(self.authors.insert(campaign_id, author)),
             CatalogueChange::Plan(plan, Some(terms)) => drop(self.plans.insert(plan, *terms)),
             CatalogueChange::Plan(plan, None) => drop(self.plans.remove(&plan)),
             CatalogueChange::Ad(ad_id, ad) => drop(self.ads.insert(ad_id, ad)),

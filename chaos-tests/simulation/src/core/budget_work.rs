@@ -90,7 +90,7 @@ impl World {
         let verdict = rules.decide(&BudgetFacts {
             budget_micros: campaign.terms.budget_micros,
             cost_per_click_micros: campaign.terms.cost_per_click_micros,
-            spend_micros: campaign.spend_micros,
+            spend_micros: state.spent_micros(campaign),
             leased_micros: state.leased_micros(campaign_id),
             tolerance_micros: campaign.terms.tolerance_micros,
             delivery,
@@ -115,7 +115,7 @@ impl World {
             budget_micros: campaign.terms.budget_micros,
             cost_per_click_micros: campaign.terms.cost_per_click_micros,
             tolerance_micros: campaign.terms.tolerance_micros,
-            spend_micros: campaign.spend_micros,
+            spend_micros: state.spent_micros(campaign),
             left_today_micros: delivery.left_today_micros,
             leased_micros: state.leased_micros(campaign_id),
             velocity_micros_per_s: velocity_micros,

@@ -1,6 +1,6 @@
-//! Advertisers stop their campaigns and let them go on, while ad servers repeat their requests for leases.
+//! Campaigns are stopped, resumed and billed for late clicks, while ad servers repeat their requests for leases.
 
-use clicktally_proto::command::Command;
+use clicktally_proto::command::{Command, StateAuthor};
 use clicktally_proto::delivery::CampaignState;
 use clicktally_proto::lease::DrawLease;
 
@@ -10,15 +10,42 @@ use crate::random::Stream;
 /// Above the keys of the requests that are not remembered.
 const FIRST_KEY: u64 = 100;
 
-pub(super) fn set_state(world: &mut World, random: &mut Stream) {
-    let campaign_id = random.between(1, 4);
-    let state = match random.below(20) {
+fn draw_state(random: &mut Stream) -> CampaignState {
+    match random.below(20) {
         0 => CampaignState::Archived,
         1..=8 => CampaignState::Paused,
         _ => CampaignState::Active,
-    };
+    }
+}
+
+pub(super) fn set_state(world: &mut World, random: &mut Stream) {
+    let campaign_id = random.between(1, 4);
+    let state = draw_state(random);
     if world.consensus.leader.is_some() {
         world.commit_unannounced(Command::SetCampaignState { campaign_id, state });
+    }
+}
+
+pub(super) fn set_state_by(world: &mut World, random: &mut Stream) {
+    let campaign_id = random.between(1, 4);
+    let state = draw_state(random);
+    let author = StateAuthor { name: "a caller".to_owned(), is_operator: random.permille(500), at_ms: world.log_ms() };
+    if world.consensus.leader.is_some() {
+        world.commit_unannounced(Command::SetCampaignStateBy { campaign_id, state, author });
+    }
+}
+
+/// A bill raises or lowers a total. Now and then a former leader's reading arrives after that of the new one.
+pub(super) fn set_billed_late(world: &mut World, random: &mut Stream) {
+    let campaign_id = random.between(1, 4);
+    let expected_revision = world.consensus.state.billed_late_revision();
+    let readings = if random.permille(300) { 2 } else { 1 };
+    for _ in 0..readings {
+        let micros = world.plan.budget_micros / 8 * random.below(5).cast_signed();
+        if world.consensus.leader.is_some() {
+            world
+                .commit_unannounced(Command::SetBilledLate { expected_revision, amounts: vec![(campaign_id, micros)] });
+        }
     }
 }
 

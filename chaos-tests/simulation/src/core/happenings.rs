@@ -201,6 +201,20 @@ pub(super) const KINDS: &[Kind] = &[
         every_ms: (500, 1_500),
         happen: second_region::step,
     },
+    Kind {
+        name: "SetCampaignStateBy",
+        since: Edition::BILLED_LATE,
+        seeds_permille: 250,
+        every_ms: (500, 6_000),
+        happen: campaign_life::set_state_by,
+    },
+    Kind {
+        name: "SetBilledLate",
+        since: Edition::BILLED_LATE,
+        seeds_permille: 250,
+        every_ms: (1_000, 10_000),
+        happen: campaign_life::set_billed_late,
+    },
 ];
 
 /// A kind in a seed in which it occurs.

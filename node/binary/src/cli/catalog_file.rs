@@ -294,7 +294,7 @@ mod tests {
 
     #[test]
     fn a_table_can_set_every_field_of_the_http_interface() {
-        let without_effect = ["planned", "revision", "state", "stream_clicks", "stream_spend", "warnings"];
+        let without_effect = ["planned", "revision", "state", "stopped", "stream_clicks", "stream_spend", "warnings"];
         let document = std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/openapi.json")).unwrap();
         let document: Value = serde_json::from_slice(&document).unwrap();
         for (kind, schema) in [(Kind::Campaigns, "CampaignInput"), (Kind::Advertisers, "AdvertiserInput")] {

@@ -36,7 +36,7 @@ fn read_some(
         let (complete_to_ms, mut last) = (state.complete_to_ms(), None);
         for (id, campaign) in state.campaigns().range((after, Bound::Unbounded)).take(CAMPAIGNS_PER_READ) {
             let (terms, facts) = (&campaign.terms, state.delivery_facts(campaign, now_ms, complete_to_ms));
-            let whole = (terms.budget_micros, terms.budget_micros.saturating_sub(campaign.spend_micros));
+            let whole = (terms.budget_micros, terms.budget_micros.saturating_sub(state.spent_micros(campaign)));
             let daily = state.delivered(*id).and_then(|delivered| delivered.delivery.daily_budget_micros);
             if is_held(&facts, whole, daily, terms.cost_per_click_micros) {
                 held.push(*id);

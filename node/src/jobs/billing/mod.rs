@@ -1,6 +1,7 @@
-//! The nightly run, the metrics of its reconciliation, and its alerts.
+//! The nightly run, the metrics of its reconciliation, its alerts, and what budgets take from its bills.
 
 mod alerts;
+pub(super) mod billed_late;
 pub mod nights;
 mod reconciliation;
 pub mod stages;

@@ -163,7 +163,7 @@ fn facts_of(state: &GroupState, campaign: &Campaign, at_ms: UnixMillis) -> Facts
         price_micros: terms.cost_per_click_micros,
         total: Budget {
             amount_micros: terms.budget_micros,
-            spend_micros: campaign.spend_micros,
+            spend_micros: state.spent_micros(campaign),
             day: LocalDay::default(),
         },
         daily,

@@ -58,6 +58,8 @@ pub(super) struct Known {
     spend_micros: Micros,
     /// What verdicts have given back. It does not make the campaign slower.
     given_back_micros: Micros,
+    /// Not part of `spend_micros`, because it does not make the campaign faster.
+    billed_late_micros: Micros,
     leased_micros: Micros,
     delivery: DeliveryFacts,
 }
@@ -72,6 +74,7 @@ impl Known {
             tolerance_micros: 0,
             spend_micros: 0,
             given_back_micros: 0,
+            billed_late_micros: 0,
             leased_micros: 0,
             delivery: DeliveryFacts::default(),
         }
@@ -88,6 +91,7 @@ impl Known {
             tolerance_micros: campaign.terms.tolerance_micros,
             spend_micros: campaign.spend_micros,
             given_back_micros: state.given_back(campaign_id).micros,
+            billed_late_micros: state.billed_late_micros(campaign_id),
             leased_micros: state.leased_micros(campaign_id),
             delivery: state.delivery_facts(campaign, at_ms, moment.counted_to_ms),
         })
@@ -146,7 +150,7 @@ impl BudgetActor {
         let verdict = rules.decide(&BudgetFacts {
             budget_micros: known.budget_micros,
             cost_per_click_micros: known.cost_per_click_micros,
-            spend_micros: known.spend_micros,
+            spend_micros: known.spend_micros.saturating_add(known.billed_late_micros),
             leased_micros: known.leased_micros,
             tolerance_micros: known.tolerance_micros,
             delivery: known.delivery,
@@ -213,6 +217,7 @@ mod tests {
             tolerance_micros: 0,
             spend_micros: 0,
             given_back_micros: 0,
+            billed_late_micros: 0,
             leased_micros: 0,
             delivery: DeliveryFacts::default(),
         };

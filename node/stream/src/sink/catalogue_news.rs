@@ -1,7 +1,7 @@
 //! Finds the changes of a group's catalogue that the archive's journal does not have yet. Pure.
 
 use clicktally_database::catalog::{CatalogueChange, ExportedAd, ExportedRevision};
-use clicktally_proto::command::CampaignTerms;
+use clicktally_proto::command::{CampaignTerms, StateAuthor};
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_state::catalogue_view::CatalogueView;
@@ -57,8 +57,13 @@ impl Written {
         }
         let resumed = before.states.keys().filter(|campaign| !now.states.contains_key(campaign));
         changes.extend(resumed.map(|campaign| CatalogueChange::State(*campaign, CampaignState::Active)));
-        let stopped = now.states.iter().filter(|(campaign, state)| before.states.get(campaign) != Some(state));
-        changes.extend(stopped.map(|(campaign, state)| CatalogueChange::State(*campaign, *state)));
+        for (campaign, state) in &now.states {
+            let author = now.authors.get(campaign);
+            if before.states.get(campaign) != Some(state) || before.authors.get(campaign) != author {
+                changes.push(CatalogueChange::State(*campaign, *state));
+                changes.extend(author.map(|author| CatalogueChange::Author(*campaign, StateAuthor::clone(author))));
+            }
+        }
         let ended = before.plans.keys().filter(|plan| !now.plans.contains_key(plan));
         changes.extend(ended.map(|plan| CatalogueChange::Plan(*plan, None)));
         for (plan, (terms, delivery)) in now.plans.iter().filter(|(plan, new)| before.plans.get(plan) != Some(new)) {

@@ -45,7 +45,7 @@ impl GroupState {
             return Err(Rejection::NotShown(closed));
         }
         let leased_micros = if is_broken("leases-unsummed") { 0 } else { self.escrow.held_micros(campaign_id) };
-        let free_micros = campaign.terms.budget_micros.saturating_sub(campaign.spend_micros);
+        let free_micros = campaign.terms.budget_micros.saturating_sub(self.spent_micros(campaign));
         let available_micros = free_micros.saturating_sub(leased_micros).max(0);
         if amount_micros > available_micros {
             return Err(Rejection::BudgetShort { available_micros });

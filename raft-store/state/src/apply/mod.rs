@@ -22,6 +22,7 @@ mod regions;
 mod register_node;
 mod remove_node;
 mod set_ads;
+mod set_billed_late;
 mod set_campaign;
 mod set_campaign_state;
 mod set_draining;
@@ -132,6 +133,12 @@ impl GroupState {
             }
             Command::SetCampaignState { campaign_id, state } => self.set_campaign_state(campaign_id, state),
             Command::DrawLeaseOnce(draw) => self.draw_lease_once(index, draw),
+            Command::SetCampaignStateBy { campaign_id, state, author } => {
+                self.set_campaign_state_by(campaign_id, state, author)
+            }
+            Command::SetBilledLate { expected_revision, amounts } => {
+                self.set_billed_late(index, expected_revision, &amounts)
+            }
         };
         // Only in the tests of this crate: the check takes far longer than the apply.
         #[cfg(test)]

@@ -1,8 +1,10 @@
 //! Pauses, resumes and archives a campaign. The command names the state that it wants, so a retry changes nothing.
 
-use clicktally_proto::command::{Outcome, Rejection};
+use clicktally_proto::command::{Outcome, Rejection, StateAuthor};
 use clicktally_proto::delivery::CampaignState;
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::limits::WHO_BYTES_MAX;
 
 use crate::group_state::GroupState;
 
@@ -22,6 +24,46 @@ impl GroupState {
             }
         }
     }
+
+    /// A pause keeps its first author, unless an operator takes over one that no operator holds.
+    pub(super) fn set_campaign_state_by(
+        &mut self,
+        campaign_id: CampaignId,
+        wanted: CampaignState,
+        author: StateAuthor,
+    ) -> Result<Outcome, Rejection> {
+        if author.name.len() > WHO_BYTES_MAX {
+            return Err(Rejection::Limit(format!("a caller's name has at most {WHO_BYTES_MAX} bytes")));
+        }
+        self.require_right_to_state(campaign_id, wanted, author.is_operator)?;
+        let takes_over =
+            wanted == CampaignState::Paused && author.is_operator && !self.is_paused_by_operator(campaign_id);
+        let outcome = self.set_campaign_state(campaign_id, wanted)?;
+        if outcome == Outcome::AlreadyApplied && !takes_over && !is_broken("operator-pause-taken") {
+            return Ok(outcome);
+        }
+        if wanted != CampaignState::Active {
+            self.catalogue.set_author(campaign_id, author.into());
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// # Errors
+    /// `PausedByOperator` if an advertiser wants to resume an operator's pause.
+    pub fn require_right_to_state(
+        &self,
+        campaign_id: CampaignId,
+        wanted: CampaignState,
+        is_operator: bool,
+    ) -> Result<(), Rejection> {
+        let is_refused = wanted == CampaignState::Active && !is_operator && self.is_paused_by_operator(campaign_id);
+        if is_refused { Err(Rejection::PausedByOperator) } else { Ok(()) }
+    }
+
+    fn is_paused_by_operator(&self, campaign_id: CampaignId) -> bool {
+        self.campaign_state(campaign_id) == CampaignState::Paused
+            && self.state_author(campaign_id).is_some_and(|author| author.is_operator)
+    }
 }
 
 #[cfg(test)]
@@ -32,6 +74,35 @@ mod tests {
     use clicktally_proto::lease::DrawLease;
 
     use super::*;
+
+    #[test]
+    fn only_an_operator_ends_or_takes_over_a_pause_of_an_operator() {
+        use CampaignState::{Active, Archived, Paused};
+        let mut state = GroupState::new(GroupId(0));
+        state.set_campaign(1, CampaignTerms::plain(7, 1, 100)).unwrap();
+        // A pause of an earlier release.
+        state.set_campaign_state(7, Paused).unwrap();
+        // The wanted state, whether an operator asks, the outcome, and the step that is the author afterwards.
+        let steps = [
+            (Paused, false, Ok(Outcome::AlreadyApplied), None),
+            (Active, false, Ok(Outcome::Done), None),
+            (Paused, false, Ok(Outcome::Done), Some(2)),
+            (Paused, true, Ok(Outcome::Done), Some(3)),
+            (Paused, true, Ok(Outcome::AlreadyApplied), Some(3)),
+            (Paused, false, Ok(Outcome::AlreadyApplied), Some(3)),
+            (Active, false, Err(Rejection::PausedByOperator), Some(3)),
+            (Active, true, Ok(Outcome::Done), None),
+            (Archived, false, Ok(Outcome::Done), Some(8)),
+            (Paused, true, Err(Rejection::Archived), Some(8)),
+        ];
+        for (at_ms, (wanted, is_operator, outcome, author_ms)) in (0..).zip(steps) {
+            let author = StateAuthor { name: "ann".to_owned(), is_operator, at_ms };
+            assert_eq!(state.set_campaign_state_by(7, wanted, author), outcome, "step {at_ms}");
+            assert_eq!(state.state_author(7).map(|author| author.at_ms), author_ms, "step {at_ms}");
+        }
+        let long = StateAuthor { name: "n".repeat(WHO_BYTES_MAX + 1), is_operator: true, at_ms: 0 };
+        assert!(matches!(state.set_campaign_state_by(7, Archived, long), Err(Rejection::Limit(_))));
+    }
 
     #[test]
     fn a_pause_outlasts_edits_and_planned_terms_and_an_archived_campaign_stays_so() {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use clicktally_proto::command::{CampaignTerms, PlannedTerms};
+use clicktally_proto::command::{CampaignTerms, PlannedTerms, StateAuthor};
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
@@ -37,6 +37,8 @@ const REPLACED_TERMS: Field<BTreeMap<u64, Arc<CampaignTerms>>> =
 const PLANNED_TERMS: Field<BTreeMap<PlannedTerms, Arc<CampaignTerms>>> =
     Field { tag: Tag::PlannedTerms, before: BTreeMap::new };
 const STATES: Field<BTreeMap<CampaignId, CampaignState>> = Field { tag: Tag::CampaignStates, before: BTreeMap::new };
+/// Only their number, which rules out an older format. They have chunks of their own.
+const AUTHORS: Field<u64> = Field { tag: Tag::StateAuthors, before: u64::default };
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Catalogue {
@@ -53,6 +55,8 @@ pub struct Catalogue {
     deliveries: Deliveries,
     /// The campaigns that are not active.
     states: BTreeMap<CampaignId, CampaignState>,
+    /// Who has stopped them, where that is known.
+    authors: BTreeMap<CampaignId, Arc<StateAuthor>>,
 }
 
 impl Catalogue {
@@ -78,7 +82,18 @@ impl Catalogue {
         &self.states
     }
 
+    pub(crate) fn authors(&self) -> &BTreeMap<CampaignId, Arc<StateAuthor>> {
+        &self.authors
+    }
+
+    /// Returns whether the campaign's state had no author.
+    pub(crate) fn set_author(&mut self, campaign: CampaignId, author: Arc<StateAuthor>) -> bool {
+        self.authors.insert(campaign, author).is_none()
+    }
+
+    /// The new state has no author yet.
     pub(crate) fn set_state(&mut self, campaign: CampaignId, state: CampaignState) {
+        self.authors.remove(&campaign);
         if state == CampaignState::Active {
             self.states.remove(&campaign);
         } else {
@@ -170,7 +185,7 @@ impl Catalogue {
         }
         let (spend_micros, clicks) = counted.map_or((0, 0), |campaign| (campaign.spend_micros, campaign.clicks));
         if is_broken("terms-undo-pause") {
-            self.states.remove(&terms.campaign_id);
+            self.set_state(terms.campaign_id, CampaignState::Active);
         }
         self.newest_revision = self.newest_revision.max(revision);
         self.campaigns.insert(terms.campaign_id, Arc::new(Campaign { terms, revision, spend_micros, clicks }));
@@ -262,6 +277,8 @@ impl Catalogue {
         self.check_planned()?;
         let unknown = self.states.keys().find(|campaign| !self.campaigns.contains_key(campaign));
         require(unknown.is_none(), "a campaign that is paused or archived exists", || format!("{unknown:?}"))?;
+        let active = self.authors.keys().find(|campaign| !self.states.contains_key(campaign));
+        require(active.is_none(), "only a stopped campaign has an author", || format!("{active:?}"))?;
         let is_replaced = |revision| self.replaced.contains_key(&revision);
         self.deliveries.check(&self.campaigns, is_replaced, |plan| self.planned.contains_key(plan))?;
         self.check_some(0, usize::MAX).map(|_| ())
@@ -302,12 +319,21 @@ impl Catalogue {
     }
 
     pub(crate) fn put(&self, head: &mut HeadWriter) -> Result<(), HeadError> {
-        let Catalogue { campaigns: _, newest_revision: _, exported_through, replaced, planned, deliveries, states } =
-            self;
+        let Catalogue {
+            campaigns: _,
+            newest_revision: _,
+            exported_through,
+            replaced,
+            planned,
+            deliveries,
+            states,
+            authors,
+        } = self;
         head.put(&EXPORTED_TERMS, exported_through)?;
         head.put(&REPLACED_TERMS, replaced)?;
         head.put(&PLANNED_TERMS, planned)?;
         head.put(&STATES, states)?;
+        head.put(&AUTHORS, &(authors.len() as u64))?;
         deliveries.put(head)
     }
 
@@ -316,6 +342,7 @@ impl Catalogue {
         let (exported_through, replaced) = (head.take(&EXPORTED_TERMS)?, head.take(&REPLACED_TERMS)?);
         let planned = head.take(&PLANNED_TERMS)?;
         let deliveries = Deliveries::take(head)?;
+        head.take(&AUTHORS)?;
         Ok(Catalogue {
             newest_revision: 0,
             campaigns: BTreeMap::new(),
@@ -324,6 +351,7 @@ impl Catalogue {
             planned,
             deliveries,
             states: head.take(&STATES)?,
+            authors: BTreeMap::new(),
         })
     }
 
@@ -413,6 +441,9 @@ mod tests {
         let mut paused = catalogue();
         paused.set_state(6, CampaignState::Paused);
         assert_breaks(paused.check(), "a campaign that is paused or archived exists");
+        let mut active = catalogue();
+        active.set_author(3, Arc::new(StateAuthor { name: String::new(), is_operator: true, at_ms: 0 }));
+        assert_breaks(active.check(), "only a stopped campaign has an author");
         assert_breaks(planned(6, 1), "planned terms are under their own time");
         assert_breaks(planned(6, 0), "terms are planned for campaigns that exist");
         let mut full = catalogue();

@@ -5,6 +5,7 @@ use std::io::Read;
 use std::sync::Arc;
 
 use clicktally_proto::codec;
+use clicktally_proto::command::StateAuthor;
 use clicktally_proto::counts::cell_counts::CellId;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::id_text::{TextId, TextSpan};
@@ -12,6 +13,7 @@ use clicktally_proto::identity::ids::{AdId, CampaignId, ClickId};
 use clicktally_proto::identity::seen_ids::SeenBlock;
 use clicktally_proto::identity::shard_key::{GroupId, ShardId};
 use clicktally_proto::lease::LeaseId;
+use clicktally_proto::money::Micros;
 
 use super::chunk_reader::{Chunk, ChunkReader};
 use super::{ChunkKind, RunPart, SnapshotCounts, SnapshotError, damaged, format_3};
@@ -156,6 +158,22 @@ fn take(
             for (id, campaign) in campaigns {
                 if !state.catalogue.restore(id, campaign) {
                     return Err(damaged(format!("campaign {id} occurs twice")));
+                }
+            }
+        }
+        ChunkKind::StateAuthors => {
+            let authors: Vec<(CampaignId, Arc<StateAuthor>)> = chunks.contents(chunk)?;
+            for (id, author) in authors {
+                if !state.catalogue.set_author(id, author) {
+                    return Err(damaged(format!("the author of the state of campaign {id} occurs twice")));
+                }
+            }
+        }
+        ChunkKind::BilledLate => {
+            let amounts: Vec<(CampaignId, Micros)> = chunks.contents(chunk)?;
+            for (id, micros) in amounts {
+                if !state.billed_late.restore(id, micros) {
+                    return Err(damaged(format!("what campaign {id} is billed late occurs twice")));
                 }
             }
         }

@@ -1,5 +1,6 @@
 //! Writes a frozen state as chunks. Takes seconds for a large state, beside the applies, and holds one chunk.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::mem;
 use std::sync::Arc;
@@ -13,15 +14,16 @@ use clicktally_proto::identity::ids::{AdId, CampaignId, ClickId};
 use clicktally_proto::identity::seen_ids::SeenBlock;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::lease::LeaseId;
+use serde::Serialize;
 
 use super::chunk_writer::ChunkWriter;
 use super::{
-    ADS_PER_CHUNK, CAMPAIGNS_PER_CHUNK, CELLS_PER_CHUNK, CREDITS_PER_CHUNK, ChunkKind, DELIVERIES_PER_CHUNK,
-    LEASES_PER_CHUNK, RunPart, SEEN_BYTES_PER_CHUNK, SnapshotError, TEXTS_PER_CHUNK, format, format_3,
+    ADS_PER_CHUNK, CAMPAIGNS_PER_CHUNK, CELLS_PER_CHUNK, CREDITS_PER_CHUNK, ChunkKind, LEASES_PER_CHUNK, RunPart,
+    SEEN_BYTES_PER_CHUNK, SnapshotError, TEXTS_PER_CHUNK, format, format_3,
 };
 use crate::ads::Ad;
-use crate::catalogue::{Campaign, Delivered};
-use crate::credits::{GivenBack, Judged};
+use crate::catalogue::Campaign;
+use crate::credits::Judged;
 use crate::escrow::Lease;
 use crate::group_state::{FrozenState, GroupState};
 use crate::head::HeadWriter;
@@ -94,8 +96,10 @@ fn put_chunks(state: &GroupState, head: &[u8], chunks: &mut ChunkWriter<'_>) -> 
     put_ads(state, chunks)?;
     put_leases(state, chunks)?;
     put_credits(state, chunks)?;
-    put_deliveries(state, chunks)?;
+    put_by_campaign(ChunkKind::Deliveries, state.catalogue.deliveries(), chunks)?;
     put_campaigns(state, chunks)?;
+    put_by_campaign(ChunkKind::StateAuthors, state.catalogue.authors(), chunks)?;
+    put_by_campaign(ChunkKind::BilledLate, state.billed_late.all(), chunks)?;
     put_seen(state, chunks)?;
     put_windows(state, chunks)
 }
@@ -133,19 +137,18 @@ fn put_credits(state: &GroupState, chunks: &mut ChunkWriter<'_>) -> Result<(), S
         let part: Vec<(ClickId, Judged)> = judged.by_ref().take(CREDITS_PER_CHUNK).collect();
         chunks.chunk(ChunkKind::JudgedClicks, &part)?;
     }
-    let mut given_back = state.credits.all_given_back().iter().peekable();
-    while given_back.peek().is_some() {
-        let part: Vec<(&CampaignId, &GivenBack)> = given_back.by_ref().take(CREDITS_PER_CHUNK).collect();
-        chunks.chunk(ChunkKind::GivenBack, &part)?;
-    }
-    Ok(())
+    put_by_campaign(ChunkKind::GivenBack, state.credits.all_given_back(), chunks)
 }
 
-fn put_deliveries(state: &GroupState, chunks: &mut ChunkWriter<'_>) -> Result<(), SnapshotError> {
-    let mut deliveries = state.catalogue.deliveries().iter().peekable();
-    while deliveries.peek().is_some() {
-        let part: Vec<(&CampaignId, &Arc<Delivered>)> = deliveries.by_ref().take(DELIVERIES_PER_CHUNK).collect();
-        chunks.chunk(ChunkKind::Deliveries, &part)?;
+fn put_by_campaign<T: Serialize>(
+    kind: ChunkKind,
+    facts: &BTreeMap<CampaignId, T>,
+    chunks: &mut ChunkWriter<'_>,
+) -> Result<(), SnapshotError> {
+    let mut facts = facts.iter().peekable();
+    while facts.peek().is_some() {
+        let part: Vec<(&CampaignId, &T)> = facts.by_ref().take(CAMPAIGNS_PER_CHUNK).collect();
+        chunks.chunk(kind, &part)?;
     }
     Ok(())
 }

@@ -14,13 +14,15 @@ struct Format {
 /// Oldest first. Append a format when a chunk changes its contents or the head gets a field ([`crate::head`]). Its
 /// level is that of the build that introduces it, which must be above the newest released level. Add a golden file of
 /// the new format; the tests in `golden.rs` fail without it.
-const FORMATS: [Format; 3] = [
+const FORMATS: [Format; 4] = [
     // The head is one record.
     Format { number: 3, level: 1 },
     // The head has tagged fields.
     Format { number: 4, level: 3 },
     // The head names the campaigns that are paused or archived, the bound of judged clicks, and regions.
     Format { number: 5, level: 6 },
+    // Chunks hold who has stopped a campaign, and what campaigns are billed late.
+    Format { number: 6, level: 7 },
 ];
 
 /// The newest format that this build reads.
@@ -51,7 +53,7 @@ mod tests {
     #[test]
     fn a_level_reads_every_format_up_to_its_own() {
         assert_eq!((newest_of_level(1), newest_of_level(2), newest_of_level(3)), (3, 3, 4));
-        assert_eq!((newest_of_level(5), newest_of_level(6)), (4, 5));
+        assert_eq!((newest_of_level(5), newest_of_level(6), newest_of_level(7)), (4, 5, 6));
         assert_eq!(newest_of_level(u16::MAX), FORMAT);
     }
 }

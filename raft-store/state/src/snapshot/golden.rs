@@ -9,7 +9,7 @@ use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use clicktally_proto::codec;
 use clicktally_proto::command::{
     AdEntry, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, DeliveredTerms, GroupSettings,
-    KeepTexts, NodeRecord, Outcome, PlanMove, PlannedTerms, SkipOffsets,
+    KeepTexts, NodeRecord, Outcome, PlanMove, PlannedTerms, SkipOffsets, StateAuthor,
 };
 use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::cell_counts::{CellDelta, CellId, CellKey, CostSum, Counts};
@@ -42,6 +42,7 @@ const GOLDEN: &[(u16, &[u8])] = &[
     (3, include_bytes!("../../tests/golden/format-3.snapshot")),
     (4, include_bytes!("../../tests/golden/format-4.snapshot")),
     (5, include_bytes!("../../tests/golden/format-5.snapshot")),
+    (6, include_bytes!("../../tests/golden/format-6.snapshot")),
 ];
 /// The level that the fixture's node announces. It is not that of this build, which grows with each new command.
 const ANNOUNCED: u16 = 2;
@@ -261,6 +262,11 @@ fn fixture(format: u16) -> GroupState {
         let judged = JudgedClicks { topic, partition: 1, from: 9, to: 10, raw_topic, clicks: Vec::new() };
         fixture.apply(&Command::JudgeManyClicks { judged, prices: Vec::new(), judged_max: 2_000_000 });
     }
+    if format >= 6 {
+        let author = StateAuthor { name: "an operator".to_owned(), is_operator: true, at_ms: 1_000 };
+        fixture.apply(&Command::SetCampaignStateBy { campaign_id: 3, state: CampaignState::Paused, author });
+        fixture.apply(&Command::SetBilledLate { expected_revision: 0, amounts: vec![(5, 750_000)] });
+    }
     fixture.state
 }
 
@@ -288,6 +294,7 @@ fn the_fixture_has_something_in_every_field() {
     assert!(state.exported_terms() > 0 && state.replaced_terms().len() == 4);
     assert!(state.planned_terms(5).len() == 1 && state.leased_micros(5) == 30);
     assert!(state.campaign_state(3) == CampaignState::Paused);
+    assert!(state.state_author(3).is_some() && state.billed_late_micros(5) > 0);
     assert!(state.notes_prices() && state.given_back(3).clicks == 1);
     let plan = PlannedTerms { campaign_id: 5, effective_from_ms: 9_000 };
     assert!(state.delivered(5).is_some() && state.planned_delivery(&plan).is_some());

@@ -9,9 +9,9 @@
 //! Numbers are little-endian; a chunk's CRC-32 covers its head and its bytes as stored, which are one compressed frame
 //! of the codec. The chunks, in this order: meta (the log id and members a snapshot stands for), head (everything
 //! small: settings, nodes, shards, watermarks), texts of ids, ads, leases, judged clicks, what campaigns got back,
-//! deliveries, campaigns, seen ids, then each window followed by its runs of cells, and the end. The end counts what
-//! came before and carries its SHA-256: without it nothing before it is valid, so a torn file never passes for a
-//! shorter state.
+//! deliveries, campaigns, the authors of their states, what they are billed late, seen ids, then each window followed
+//! by its runs of cells, and the end. The end counts what came before and carries its SHA-256: without it nothing
+//! before it is valid, so a torn file never passes for a shorter state.
 //!
 //! The head has tagged fields, so it can be extended ([`crate::head`]). The records in the other chunks have none: a
 //! fact about a campaign or a window that is added later is a field of the head, or a chunk of a new kind, by id.
@@ -51,7 +51,6 @@ const CAMPAIGNS_PER_CHUNK: usize = 4_096;
 const TEXTS_PER_CHUNK: usize = 4_096;
 const ADS_PER_CHUNK: usize = 16_384;
 const LEASES_PER_CHUNK: usize = 4_096;
-const DELIVERIES_PER_CHUNK: usize = 4_096;
 const CREDITS_PER_CHUNK: usize = 4_096;
 /// A chunk of seen ids is closed above this.
 const SEEN_BYTES_PER_CHUNK: usize = 256 * 1024;
@@ -97,10 +96,14 @@ enum ChunkKind {
     JudgedClicks = 13,
     /// Since format 4.
     GivenBack = 14,
+    /// Since format 6.
+    StateAuthors = 15,
+    /// Since format 6.
+    BilledLate = 16,
 }
 
 impl ChunkKind {
-    const ALL: [ChunkKind; 14] = [
+    const ALL: [ChunkKind; 16] = [
         ChunkKind::Meta,
         ChunkKind::Head,
         ChunkKind::Campaigns,
@@ -115,6 +118,8 @@ impl ChunkKind {
         ChunkKind::Deliveries,
         ChunkKind::JudgedClicks,
         ChunkKind::GivenBack,
+        ChunkKind::StateAuthors,
+        ChunkKind::BilledLate,
     ];
 
     fn of(number: u8) -> Option<ChunkKind> {

@@ -1,0 +1,100 @@
+//! Makes budgets count the late and imported clicks that final bills charge, in the groups that this node leads.
+//!
+//! *Reads* the version of `billing.billed_late_total`, and its rows after a change. *Proposes*
+//! [`Command::SetBilledLate`] where a group has other amounts. *Promises*: a group never goes back to an older reading
+//! of PostgreSQL. *On restart* it compares all amounts once.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use clicktally_database::Database;
+use clicktally_database::audit::require_owner;
+use clicktally_database::billing::{billed_late_totals, billed_late_version};
+use clicktally_proto::command::{Command, Outcome, Rejection};
+use clicktally_proto::identity::shard_key::GroupId;
+use clicktally_raft_store::group::Group;
+use clicktally_runtime::halts::Part;
+use clicktally_runtime::job::{Job, JobError, Plan, Progress};
+use clicktally_state::group_state::GroupState;
+use clicktally_stream::sink::postgres_tables::OwnCluster;
+
+const PART: Part = Part::Job { name: "billed late", consequence: "budgets lack billed late and imported clicks" };
+
+pub(crate) struct BilledLate {
+    database: Database,
+    groups: Arc<[Group]>,
+    own: OwnCluster,
+    /// The version of the totals, and the mark of the group, at which both last agreed.
+    agreed: BTreeMap<GroupId, (i64, GroupMark)>,
+}
+
+/// Changes whenever a group may need other amounts for the same totals.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct GroupMark {
+    revision: u64,
+    campaigns: usize,
+}
+
+impl GroupMark {
+    /// `None` until the upgrade is finalised.
+    fn of(state: &GroupState) -> Option<GroupMark> {
+        let level = Command::SetBilledLate { expected_revision: 0, amounts: Vec::new() }.level();
+        let mark = GroupMark { revision: state.billed_late_revision(), campaigns: state.campaigns().len() };
+        (state.common_level() >= level).then_some(mark)
+    }
+}
+
+impl BilledLate {
+    pub(crate) fn new(database: &Database, groups: &Arc<[Group]>, own: &OwnCluster) -> BilledLate {
+        let (database, groups, own) = (database.clone(), Arc::clone(groups), Arc::clone(own));
+        BilledLate { database, groups, own, agreed: BTreeMap::new() }
+    }
+}
+
+#[async_trait]
+impl Job for BilledLate {
+    fn plan(&self) -> Plan {
+        Plan::every(Duration::from_secs(2), PART)
+    }
+
+    /// The writers of PostgreSQL halt for its faults, so this job only retries.
+    async fn run(&mut self) -> Result<Progress, JobError> {
+        // The revisions are read before PostgreSQL. That order makes them a fence.
+        let mut due: Vec<(&Group, GroupMark)> = Vec::new();
+        for group in self.groups.iter() {
+            if group.is_leader()
+                && let Some(mark) = group.read(GroupMark::of)
+            {
+                due.push((group, mark));
+            }
+        }
+        let cluster = (self.own)();
+        if due.is_empty() || cluster.is_none() {
+            return Ok(Progress::Done);
+        }
+        let version = billed_late_version(&self.database).await.map_err(JobError::retry)?;
+        due.retain(|(group, mark)| self.agreed.get(&group.id()) != Some(&(version, *mark)));
+        if due.is_empty() {
+            return Ok(Progress::Done);
+        }
+        require_owner(&self.database, cluster).await.map_err(JobError::retry)?;
+        let totals = billed_late_totals(&self.database).await.map_err(JobError::retry)?;
+        for (group, mark) in due {
+            let amounts = group.read(|state| state.billed_late_changes(&totals));
+            if amounts.is_empty() {
+                self.agreed.insert(group.id(), (version, mark));
+                continue;
+            }
+            let command = Command::SetBilledLate { expected_revision: mark.revision, amounts };
+            match group.propose(&command).await.map_err(JobError::retry)? {
+                // The next run compares again, also after a success.
+                Outcome::Rejected(Rejection::RevisionMoved(_) | Rejection::NeedsUpgrade { .. }) => {}
+                Outcome::Rejected(reason) => return Err(JobError::retry(reason)),
+                _ => tracing::info!(group = group.id().0, "budgets count what is billed for late and imported clicks"),
+            }
+        }
+        Ok(Progress::Done)
+    }
+}

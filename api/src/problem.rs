@@ -30,7 +30,7 @@ pub struct Problem {
     pub status: u16,
     /// What is wrong with this request in particular, and what to do.
     pub detail: String,
-    /// One entry for each item of a batch that was refused.
+    /// One entry for each item of a batch that was refused, or one for the field of a single change.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<ItemError>,
     /// For the headers of the answer.
@@ -83,6 +83,13 @@ impl Problem {
 
     pub fn invalid(detail: impl Into<String>) -> Problem {
         Problem::new(ProblemKind::InvalidRequest, detail)
+    }
+
+    /// Names the field of the body that is at fault, as `budget` or `address.vat_id`.
+    pub(crate) fn at(self, field: &str) -> Problem {
+        let field = Some(bounded(field.to_owned()));
+        let error = ItemError { index: 0, field, r#type: self.r#type.clone(), detail: self.detail.clone() };
+        self.with_errors(vec![error])
     }
 
     pub fn with_errors(mut self, errors: Vec<ItemError>) -> Problem {

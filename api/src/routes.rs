@@ -15,14 +15,16 @@ use crate::anomalies::list_anomalies;
 use crate::attribution::{get_attribution, paths, window};
 use crate::budget::{campaign_budgets, leases, post_check, status, top_risk};
 use crate::capture::post_clicks;
-use crate::catalogue::{ads, advertisers, campaign_states, campaigns, orders, planned_terms};
+use crate::catalogue::{
+    ads, advertisers, campaign_history, campaign_patch, campaign_states, campaigns, orders, planned_terms,
+};
 use crate::cluster::{cluster_view, drain, group_copy, hot_keys, log_repair, members, state_hash, upgrade};
 use crate::conversions::{post_conversions, postback};
 use crate::dashboard::{self, session};
 use crate::dsp::post_signals;
 use crate::finance::{invoices, proofs, reconciliation, runs};
 use crate::fraud::{invalid_clicks, post_verdicts, rates};
-use crate::links::follow_link;
+use crate::links::{follow_link, make_tracker};
 use crate::live::stream;
 use crate::operations::{health, metrics_page, source_quality};
 use crate::privacy::{erasures, exports};
@@ -164,6 +166,8 @@ routes! {
     GET "/v1/campaigns", Any, Catalogue, Read => campaigns::list_campaigns;
     GET "/v1/campaigns/{campaign_id}", Any, Catalogue, Read => campaigns::get_campaign;
     PUT "/v1/campaigns/{campaign_id}", Any, Operator, EachRequest => campaigns::put_campaign;
+    PATCH "/v1/campaigns/{campaign_id}", Any, Owner, EachRequest => campaign_patch::patch_campaign;
+    GET "/v1/campaigns/{campaign_id}/history", Any, Reader, Read => campaign_history::list_campaign_history;
     POST "/v1/campaigns/{campaign_id}/pause", Any, Owner, EachRequest => campaign_states::pause_campaign;
     POST "/v1/campaigns/{campaign_id}/resume", Any, Owner, EachRequest => campaign_states::resume_campaign;
     POST "/v1/campaigns/{campaign_id}/archive", Any, Owner, EachRequest => campaign_states::archive_campaign;
@@ -176,11 +180,13 @@ routes! {
     GET "/v1/ads", Any, Catalogue, Read => ads::list_ads;
     GET "/v1/ads/{ad_id}", Any, Catalogue, Read => ads::get_ad;
     PUT "/v1/ads/{ad_id}", Any, Operator, EachRequest => ads::put_ad;
+    POST "/v1/ads/{ad_id}/tracker", Any, Operator, EachRequest => make_tracker::make_tracker;
 
     POST "/v1/advertisers", Any, Operator, EachRequest => advertisers::create_advertiser;
     GET "/v1/advertisers", Any, Reader, Read => advertisers::list_advertisers;
     GET "/v1/advertisers/{advertiser_id}", Any, Reader, Read => advertisers::get_advertiser;
     PUT "/v1/advertisers/{advertiser_id}", Any, Operator, EachRequest => advertisers::put_advertiser;
+    PATCH "/v1/advertisers/{advertiser_id}", Any, Operator, EachRequest => advertisers::patch_advertiser;
     GET "/v1/advertisers/{advertiser_id}/webhook", Any, Owner, Read => endpoint::get_webhook;
     PUT "/v1/advertisers/{advertiser_id}/webhook", Any, Owner, EachRequest => endpoint::put_webhook;
     DELETE "/v1/advertisers/{advertiser_id}/webhook", Any, Owner, EachRequest => endpoint::delete_webhook;
@@ -289,7 +295,7 @@ mod tests {
             let sets_state = ["/pause", "/resume", "/archive", "/attribution", "/webhook"]
                 .iter()
                 .any(|verb| route.path.ends_with(verb));
-            let expected = if sets_state { Caller::Owner } else { expected };
+            let expected = if sets_state || route.operation == "patch_campaign" { Caller::Owner } else { expected };
             let expected = if route.path.starts_with("/v1/privacy/") { Caller::Privacy } else { expected };
             assert_eq!(route.caller, expected, "{} {}", route.method, route.path);
         }

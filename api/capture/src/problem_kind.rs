@@ -62,6 +62,8 @@ problem_kinds! {
     RevisionMoved = "revision-moved", PRECONDITION_FAILED, "It has changed in the meantime";
     NotShown = "not-shown", CONFLICT, "The campaign is not shown at this time";
     BudgetShort = "budget-short", CONFLICT, "The remaining budget is less than the requested amount";
+    CreditShort = "credit-short", CONFLICT, "The credit limit does not cover the budget";
+    AlreadySpent = "already-spent", CONFLICT, "The budget would be below what is spent and leased";
     InvoiceVoid = "invoice-void", GONE, "The invoice is void";
     Expired = "expired", GONE, "The counts are no longer kept";
     NotFinal = "not-final", CONFLICT, "The counts are not final yet";

@@ -6,7 +6,8 @@ use clicktally_proto::identity::ids::AdvertiserId;
 /// What a caller may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Grant {
-    /// Reads its own campaigns, counts and invoices, and pauses, resumes and archives those campaigns.
+    /// Reads its own campaigns, counts and invoices, and pauses, resumes and archives those campaigns. With a credit
+    /// limit it changes their budget and delivery.
     Advertiser(AdvertiserId),
     /// Lists campaigns and ads, asks about budgets and recent clicks, and draws leases. Its key may list advertisers.
     AdServer,

@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, StatusCode};
 use clicktally_capture::json_scalar::{Scalar, text_id};
 use clicktally_proto::command::{ADS_PER_COMMAND_MAX, AdEntry, Command, KeepTexts, Outcome, Rejection};
 use clicktally_proto::identity::id_text::TextId;
-use clicktally_proto::identity::ids::AdId;
+use clicktally_proto::identity::ids::{AdId, CampaignId};
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_raft_store::group::Group;
 use clicktally_state::ads::Ad;
@@ -17,11 +17,12 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::etag::{IfMatch, Tagged, tagged};
-use super::fields::{PASSED_MAX, PageRequest, own_id};
+use super::fields::{PASSED_MAX, PageRequest, invalid, own_id};
 use crate::access::principal::Advertisers;
 use crate::cluster::own_writes::{catch_up, commit};
 use crate::problem::{ItemError, Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
+use crate::request::json_fields::read_json;
 use crate::request::json_items::{cut_items, is_ndjson};
 use crate::request::page::cut_page;
 use crate::request::path_text::PathText;
@@ -100,9 +101,9 @@ pub async fn put_ad(
     body: BodyBytes,
 ) -> Result<Tagged<AdOutput>, Problem> {
     let input: AdInput = body.json()?;
-    let path = text_id("ad_id", &ad_id).map_err(Problem::invalid)?;
+    let path = text_id("ad_id", &ad_id).map_err(invalid("ad_id"))?;
     know_all_campaigns(&state).await;
-    let new = input.named(&state, Some(path)).map_err(Problem::invalid)?;
+    let new = input.named(&state, Some(path))?;
     let expected_revision = match IfMatch::of(&headers)? {
         IfMatch::Absent => None,
         IfMatch::Revision(revision) => Some(revision),
@@ -144,6 +145,7 @@ pub async fn get_ad(
 #[utoipa::path(
     get, path = "/v1/ads", tag = "ads",
     params(
+        ("campaign_id" = Option<String>, Query, description = "only the ads of one campaign"),
         ("cursor" = Option<String>, Query, description = "next_cursor of the previous page"),
         ("limit" = Option<u32>, Query, description = "1 to 1,000, default 100"),
     ),
@@ -152,12 +154,14 @@ pub async fn get_ad(
 pub async fn list_ads(
     State(state): State<Arc<ApiState>>,
     advertisers: Advertisers,
-    QueryParameters(parameters): QueryParameters,
+    QueryParameters(mut parameters): QueryParameters,
 ) -> Result<Json<AdPage>, Problem> {
+    let campaign = parameters.remove("campaign_id").map(|id| text_id("campaign_id", &id)).transpose();
+    let campaign = campaign.map_err(Problem::invalid)?.map(|id| id.id);
     let page = PageRequest::of(&parameters)?;
     let mut found = BTreeMap::new();
     for group in &state.groups {
-        found.extend(some_ads(&state, group, &advertisers, page));
+        found.extend(some_ads(&state, group, &advertisers, campaign, page));
     }
     let mut found = Vec::from_iter(found);
     let next = cut_page(&mut found, page.limit, |(id, _)| id.to_string());
@@ -166,14 +170,21 @@ pub async fn list_ads(
 }
 
 /// What a page may have of one group.
-fn some_ads(state: &ApiState, group: &Group, advertisers: &Advertisers, page: PageRequest) -> Vec<(AdId, Ad)> {
+fn some_ads(
+    state: &ApiState,
+    group: &Group,
+    advertisers: &Advertisers,
+    campaign: Option<CampaignId>,
+    page: PageRequest,
+) -> Vec<(AdId, Ad)> {
     let (mut found, mut after) = (Vec::new(), page.after);
     while found.len() < page.items_wanted() {
-        let wanted = if advertisers.are_all() { page.items_wanted() } else { PASSED_MAX };
+        let wanted = if advertisers.are_all() && campaign.is_none() { page.items_wanted() } else { PASSED_MAX };
         let some = group.read(|state| state.some_ads(after, wanted));
         let Some((last, _)) = some.last() else { break };
         after = *last;
-        found.extend(some.into_iter().filter(|(_, ad)| state.lists(advertisers, ad.campaign_id)));
+        let of_campaign = some.into_iter().filter(|(_, ad)| campaign.is_none_or(|only| only == ad.campaign_id));
+        found.extend(of_campaign.filter(|(_, ad)| state.lists(advertisers, ad.campaign_id)));
     }
     found.truncate(page.items_wanted());
     found
@@ -203,10 +214,12 @@ pub async fn import_ads(
     let mut by_group: BTreeMap<GroupId, Vec<NewAd>> = BTreeMap::new();
     let mut errors = Vec::new();
     for (index, item) in cut_items(&body, is_ndjson(&headers), ITEMS_MAX)?.into_iter().enumerate() {
-        let read = serde_json::from_slice::<AdInput>(item).map_err(|error| error.to_string());
-        match read.and_then(|input| input.named(&state, None)) {
+        match read_json::<AdInput>(item).and_then(|input| input.named(&state, None)) {
             Ok(new) => by_group.entry(state.partitioner.group_of_ad(new.ad.id)).or_default().push(new),
-            Err(detail) => errors.push(ItemError::new(index, None, ProblemKind::InvalidRequest, detail)),
+            Err(problem) => {
+                let field = problem.errors.first().and_then(|error| error.field.as_deref());
+                errors.push(ItemError::new(index, field, ProblemKind::InvalidRequest, problem.detail.as_str()));
+            }
         }
     }
     let accepted = by_group.values().map(Vec::len).sum();
@@ -227,15 +240,16 @@ async fn know_all_campaigns(state: &ApiState) {
 
 impl AdInput {
     /// `path`: the id in the path of a PUT.
-    fn named(self, state: &ApiState, path: Option<TextId>) -> Result<NewAd, String> {
-        let ad = own_id("ad_id", path, self.ad_id)?;
-        let campaign = text_id("campaign_id", &self.campaign_id.into_text())?;
+    fn named(self, state: &ApiState, path: Option<TextId>) -> Result<NewAd, Problem> {
+        let ad = own_id("ad_id", path, self.ad_id).map_err(invalid("ad_id"))?;
+        let campaign = text_id("campaign_id", &self.campaign_id.into_text()).map_err(invalid("campaign_id"))?;
         let exists =
             state.group_of(campaign.id).is_some_and(|group| group.read(|state| state.campaign(campaign.id).is_some()));
         if exists {
             Ok(NewAd { ad, campaign })
         } else {
-            Err(format!("campaign {} does not exist: create it first", campaign.written()))
+            let detail = format!("campaign {} does not exist: create it first", campaign.written());
+            Err(Problem::invalid(detail).at("campaign_id"))
         }
     }
 }

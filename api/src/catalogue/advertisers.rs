@@ -14,21 +14,26 @@ use clicktally_database::catalog::{
 use clicktally_forms::{TaxRule, codes};
 use clicktally_proto::command::Rejection;
 use clicktally_proto::identity::id_text::TextId;
-use clicktally_proto::limits::NAME_BYTES_MAX;
+use clicktally_proto::limits::{BUDGET_MICROS_MAX, NAME_BYTES_MAX};
+use clicktally_proto::money::Money;
 use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Value, json};
 use utoipa::ToSchema;
 
+use super::credit_account::available;
 use super::etag::{IfMatch, Tagged, tagged};
-use super::fields::{PageRequest, own_id, own_name, printable};
+use super::fields::{PATCHES_TRIED_MAX, PageRequest, bounded_amount, invalid, own_id, own_name, printable};
 use crate::access::principal::Tenant;
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::history_error::{configured, unavailable, within};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::idempotency::idempotency_key;
+use crate::request::json_fields::{Patch, merged};
 use crate::request::page::cut_page;
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
+use crate::text_forms::money_body::MoneyBody;
 
 #[derive(Debug, Clone, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -48,8 +53,27 @@ pub struct AdvertiserInput {
     #[serde(default, deserialize_with = "sent")]
     #[schema(value_type = Option<String>)]
     pub buyer_reference: Option<Option<String>>,
+    /// The most that the advertiser may come to owe by raising its own budgets. An advertiser without one changes no
+    /// terms. Without the field the limit stays as it is; null removes it.
+    #[serde(default, deserialize_with = "sent")]
+    #[schema(value_type = Option<MoneyBody>)]
+    pub credit_limit: Option<Option<MoneyBody>>,
     /// Ignored, so that an answer can be sent back. `If-Match` guards against concurrent changes.
     pub revision: Option<u64>,
+    /// Ignored, as `revision`.
+    pub credit_available: Option<MoneyBody>,
+}
+
+/// Any fields of `AdvertiserInput`. One that is left out keeps its value; null removes the last three.
+#[derive(Debug, ToSchema)]
+pub struct AdvertiserPatch {
+    pub name: Option<String>,
+    /// Any fields of `AddressBody`. A first address needs all that it requires.
+    #[schema(value_type = Option<Object>)]
+    pub address: Option<Value>,
+    pub tax: Option<TaxBody>,
+    pub buyer_reference: Option<String>,
+    pub credit_limit: Option<MoneyBody>,
 }
 
 /// Tells a field that is null from one that is left out.
@@ -81,7 +105,7 @@ pub struct AddressBody {
     pub vat_id: Option<String>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, ToSchema)]
 pub struct AdvertiserOutput {
     pub advertiser_id: String,
     pub name: String,
@@ -89,6 +113,12 @@ pub struct AdvertiserOutput {
     /// Null: the countries of seller and buyer decide.
     pub tax: Option<TaxBody>,
     pub buyer_reference: Option<String>,
+    /// Null: the advertiser changes no terms itself.
+    pub credit_limit: Option<MoneyBody>,
+    /// By how much the advertiser may raise its budgets now. Null without a limit. Lists leave it out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<MoneyBody>)]
+    pub credit_available: Option<Option<MoneyBody>>,
     /// Also the ETag.
     pub revision: u64,
 }
@@ -104,10 +134,20 @@ pub struct AdvertiserPage {
 }
 
 impl From<Advertiser> for AdvertiserOutput {
-    fn from(Advertiser { written, name, address, tax, buyer_reference, revision, .. }: Advertiser) -> AdvertiserOutput {
+    fn from(stored: Advertiser) -> AdvertiserOutput {
+        let Advertiser { written, name, address, tax, buyer_reference, credit_limit, revision, .. } = stored;
         let address = address.map(AddressBody::from);
         let tax = tax.map(|tax| TaxBody { category: tax.category, rate_basis_points: Some(tax.rate_basis_points) });
-        AdvertiserOutput { advertiser_id: written, name, address, tax, buyer_reference, revision }
+        AdvertiserOutput {
+            advertiser_id: written,
+            name,
+            address,
+            tax,
+            buyer_reference,
+            credit_limit: credit_limit.map(MoneyBody::from),
+            credit_available: None,
+            revision,
+        }
     }
 }
 
@@ -118,26 +158,33 @@ impl From<Address> for AddressBody {
 }
 
 impl AddressBody {
-    fn checked(self) -> Result<Address, String> {
+    fn checked(self) -> Result<Address, Problem> {
         let AddressBody { street, city, postal_code, country, vat_id } = self;
-        codes::check_country(&country).map_err(|fault| format!("address.country {fault}"))?;
+        let refused = |field: &str, fault: &str| {
+            Problem::invalid(format!("address.{field} {fault}")).at(&format!("address.{field}"))
+        };
+        codes::check_country(&country).map_err(|fault| refused("country", &fault))?;
         let texts = [("street", &street), ("city", &city), ("postal_code", &postal_code)];
         let vat_text = vat_id.as_ref().map(|id| ("vat_id", id));
         for (field, text) in texts.into_iter().chain(vat_text) {
             if text.len() > NAME_BYTES_MAX || text.chars().any(char::is_control) {
-                let detail = format!("address.{field} must be up to {NAME_BYTES_MAX} bytes without control characters");
-                return Err(detail);
+                return Err(refused(
+                    field,
+                    &format!("must be up to {NAME_BYTES_MAX} bytes without control characters"),
+                ));
             }
         }
         let vat_id = codes::vat_id(&country, &vat_id.unwrap_or_default());
-        let vat_id = vat_id.map_err(|fault| format!("address.vat_id {fault}"))?;
+        let vat_id = vat_id.map_err(|fault| refused("vat_id", &fault))?;
         Ok(Address { street, city, postal_code, country, vat_id })
     }
 }
 
 impl TaxBody {
-    fn checked(self) -> Result<ChosenTax, String> {
-        let rule = TaxRule::chosen(&self.category, self.rate_basis_points)?;
+    fn checked(self) -> Result<ChosenTax, Problem> {
+        let is_category_known = TaxRule::chosen(&self.category, Some(0)).is_ok();
+        let field = if is_category_known { "tax.rate_basis_points" } else { "tax.category" };
+        let rule = TaxRule::chosen(&self.category, self.rate_basis_points).map_err(invalid(field))?;
         Ok(ChosenTax { category: self.category, rate_basis_points: rule.rate_basis_points })
     }
 }
@@ -149,6 +196,7 @@ struct CheckedAdvertiser {
     address: Option<Address>,
     tax: Option<Option<ChosenTax>>,
     buyer_reference: Option<Option<String>>,
+    credit_limit: Option<Option<Money>>,
 }
 
 impl CheckedAdvertiser {
@@ -158,6 +206,7 @@ impl CheckedAdvertiser {
             address: self.address.as_ref(),
             tax: self.tax.as_ref().map(Option::as_ref),
             buyer_reference: self.buyer_reference.as_ref().map(Option::as_deref),
+            credit_limit: self.credit_limit,
         }
     }
 
@@ -167,6 +216,7 @@ impl CheckedAdvertiser {
         (wanted.name, wanted.address) == (there.name.as_str(), there.address.as_ref())
             && wanted.tax.flatten() == there.tax.as_ref()
             && wanted.buyer_reference.flatten() == there.buyer_reference.as_deref()
+            && wanted.credit_limit.flatten() == there.credit_limit
     }
 }
 
@@ -190,21 +240,23 @@ pub async fn create_advertiser(
     body: BodyBytes,
 ) -> Result<Tagged<AdvertiserOutput>, Problem> {
     let may_be_a_repeat = idempotency_key(&headers)?.is_some();
-    let input = body.json::<AdvertiserInput>()?.checked(None).map_err(Problem::invalid)?;
+    let input = body.json::<AdvertiserInput>()?.checked(None)?;
     match change(&state, &input, Precondition::Absent).await? {
-        Ok(created) => Ok(answer(StatusCode::CREATED, created)),
-        Err(Some(there)) if may_be_a_repeat && input.creates(&there) => Ok(answer(StatusCode::CREATED, there)),
+        Ok(created) => answer(&state, StatusCode::CREATED, created).await,
+        Err(Some(there)) if may_be_a_repeat && input.creates(&there) => {
+            answer(&state, StatusCode::CREATED, there).await
+        }
         Err(_) => {
             let detail = format!("advertiser {} already exists: change it with PUT", input.id.written());
-            Err(Problem::new(ProblemKind::AlreadyExists, detail))
+            Err(Problem::new(ProblemKind::AlreadyExists, detail).at("advertiser_id"))
         }
     }
 }
 
 /// Create or update an advertiser
 ///
-/// Sets the name, billing address, tax and buyer's reference. Fields that are left out are kept. An advertiser needs an
-/// address to receive invoices. Send `If-Match` to avoid overwriting a concurrent change.
+/// Sets the name, billing address, tax, buyer's reference and credit limit. Fields that are left out are kept. An
+/// advertiser needs an address to receive invoices. Send `If-Match` to avoid overwriting a concurrent change.
 #[utoipa::path(
     put, path = "/v1/advertisers/{advertiser_id}", tag = "advertisers", request_body = AdvertiserInput,
     params(
@@ -225,20 +277,70 @@ pub async fn put_advertiser(
     body: BodyBytes,
 ) -> Result<Tagged<AdvertiserOutput>, Problem> {
     let path = id_of(&advertiser_id)?;
-    let input = body.json::<AdvertiserInput>()?.checked(Some(path)).map_err(Problem::invalid)?;
+    let input = body.json::<AdvertiserInput>()?.checked(Some(path))?;
     let precondition = IfMatch::of(&headers)?.into();
-    change(&state, &input, precondition).await?.map(|changed| answer(StatusCode::OK, changed)).map_err(|there| {
-        let detail = match there {
-            Some(there) => format!("advertiser {advertiser_id} is at revision {}: read it again", there.revision),
-            None => format!("advertiser {advertiser_id} does not exist: create it with POST"),
-        };
-        Problem::new(ProblemKind::RevisionMoved, detail)
-    })
+    match change(&state, &input, precondition).await? {
+        Ok(changed) => answer(&state, StatusCode::OK, changed).await,
+        Err(Some(there)) => Err(moved(&there)),
+        Err(None) => {
+            let detail = format!("advertiser {advertiser_id} does not exist: create it with POST");
+            Err(Problem::new(ProblemKind::RevisionMoved, detail))
+        }
+    }
+}
+
+/// Change fields of an advertiser
+///
+/// Merges the fields into the newest revision, so concurrent changes of different fields all hold. A refusal names its
+/// field under `errors`.
+#[utoipa::path(
+    patch, path = "/v1/advertisers/{advertiser_id}", tag = "advertisers", request_body = AdvertiserPatch,
+    params(
+        ("advertiser_id" = String, Path),
+        ("If-Match" = Option<String>, Header, description = "the ETag of the revision to change; without it, the newest"),
+    ),
+    responses(
+        (status = 200, body = AdvertiserOutput),
+        (status = 404, body = Problem),
+        (status = 412, description = "The advertiser has changed in the meantime", body = Problem),
+        (status = 503, description = "PostgreSQL did not answer; the change may have been made", body = Problem),
+    )
+)]
+pub async fn patch_advertiser(
+    State(state): State<Arc<ApiState>>,
+    PathText(advertiser_id): PathText,
+    headers: HeaderMap,
+    body: BodyBytes,
+) -> Result<Tagged<AdvertiserOutput>, Problem> {
+    let id = id_of(&advertiser_id)?;
+    let expected = IfMatch::of(&headers)?.revision();
+    let patch: Patch = body.json()?;
+    for _ in 0..PATCHES_TRIED_MAX {
+        let current = known_advertiser(&state, Tenant::default(), &advertiser_id).await?;
+        if expected.is_some_and(|expected| expected != current.revision) {
+            return Err(moved(&current));
+        }
+        // An address that the patch leaves alone is not checked again: it may be older than today's rules.
+        let address = current.address.filter(|_| patch.contains_key("address")).map(AddressBody::from);
+        let input: AdvertiserInput = merged(json!({ "name": current.name, "address": address }), &patch, "address")?;
+        let input = input.checked(Some(id.clone()))?;
+        if let Ok(changed) = change(&state, &input, Precondition::Revision(current.revision)).await? {
+            return answer(&state, StatusCode::OK, changed).await;
+        }
+    }
+    let detail = format!("advertiser {advertiser_id} changes faster than this edit can be merged: send it again");
+    Err(Problem::new(ProblemKind::Overloaded, detail))
+}
+
+fn moved(there: &Advertiser) -> Problem {
+    let detail = format!("advertiser {} is at revision {}: read it again", there.written, there.revision);
+    Problem::new(ProblemKind::RevisionMoved, detail)
 }
 
 /// Get an advertiser
 ///
-/// Returns the name, billing address, tax and buyer's reference. The `ETag` header is the revision.
+/// Returns the name, billing address, tax, buyer's reference, and the credit limit with what is left of it. The
+/// `ETag` header is the revision.
 #[utoipa::path(
     get, path = "/v1/advertisers/{advertiser_id}", tag = "advertisers", params(("advertiser_id" = String, Path)),
     responses(
@@ -252,13 +354,16 @@ pub async fn get_advertiser(
     tenant: Tenant,
     PathText(advertiser_id): PathText,
 ) -> Result<Tagged<AdvertiserOutput>, Problem> {
-    let id = id_of(&advertiser_id)?;
-    let found = within(state.query_deadline, advertiser(database(&state)?, id.id)).await.map_err(unavailable)?;
-    let found = found.filter(|_| tenant.sees(id.id)).ok_or_else(|| {
-        let detail = format!("there is no advertiser {advertiser_id}; campaigns may still name it");
-        Problem::new(ProblemKind::NotFound, detail)
-    })?;
-    Ok(answer(StatusCode::OK, found))
+    let found = known_advertiser(&state, tenant, &advertiser_id).await?;
+    answer(&state, StatusCode::OK, found).await
+}
+
+async fn known_advertiser(state: &ApiState, tenant: Tenant, text: &str) -> Result<Advertiser, Problem> {
+    let id = id_of(text)?.id;
+    let found = within(state.query_deadline, advertiser(database(state)?, id)).await.map_err(unavailable)?;
+    found.filter(|_| tenant.sees(id)).ok_or_else(|| {
+        Problem::new(ProblemKind::NotFound, format!("there is no advertiser {text}; campaigns may still name it"))
+    })
 }
 
 /// List advertisers
@@ -298,11 +403,11 @@ pub async fn list_advertisers(
 
 impl AdvertiserInput {
     /// `path`: the id in the path of a PUT.
-    fn checked(self, path: Option<TextId>) -> Result<CheckedAdvertiser, String> {
-        let id = own_id("advertiser_id", path, self.advertiser_id)?;
-        let name = own_name(Some(self.name))?;
+    fn checked(self, path: Option<TextId>) -> Result<CheckedAdvertiser, Problem> {
+        let id = own_id("advertiser_id", path, self.advertiser_id).map_err(invalid("advertiser_id"))?;
+        let name = own_name(Some(self.name)).map_err(invalid("name"))?;
         if name.trim().is_empty() {
-            return Err("name must not be empty".to_owned());
+            return Err(Problem::invalid("name must not be empty").at("name"));
         }
         let reference = |text: Option<String>| {
             text.filter(|text| !text.trim().is_empty()).map(|text| printable("buyer_reference", text)).transpose()
@@ -312,9 +417,15 @@ impl AdvertiserInput {
             name,
             address: self.address.map(AddressBody::checked).transpose()?,
             tax: self.tax.map(|tax| tax.map(TaxBody::checked).transpose()).transpose()?,
-            buyer_reference: self.buyer_reference.map(reference).transpose()?,
+            buyer_reference: self.buyer_reference.map(reference).transpose().map_err(invalid("buyer_reference"))?,
+            credit_limit: self.credit_limit.map(|limit| limit.map(checked_limit).transpose()).transpose()?,
         })
     }
+}
+
+fn checked_limit(limit: MoneyBody) -> Result<Money, Problem> {
+    codes::check_currency(limit.currency).map_err(invalid("credit_limit"))?;
+    Ok(Money { amount_micros: bounded_amount("credit_limit", limit, BUDGET_MICROS_MAX)?, currency: limit.currency })
 }
 
 /// The inner error is the advertiser for which the precondition does not hold.
@@ -329,7 +440,7 @@ async fn change(
         AdvertiserChange::Refused(there) => Ok(Err(there)),
         AdvertiserChange::TextTaken(text) => {
             let taken = Rejection::TextTaken(TextId { id: input.id.id, text });
-            Err(Problem::new(ProblemKind::AlreadyExists, taken.to_string()))
+            Err(Problem::new(ProblemKind::AlreadyExists, taken.to_string()).at("advertiser_id"))
         }
     }
 }
@@ -338,10 +449,19 @@ pub(super) fn database(state: &ApiState) -> Result<&Database, Problem> {
     configured(state.postgres.as_ref()).map_err(unavailable)
 }
 
-fn answer(status: StatusCode, advertiser: Advertiser) -> Tagged<AdvertiserOutput> {
-    tagged(status, advertiser.revision, advertiser.into())
+async fn answer(
+    state: &Arc<ApiState>,
+    status: StatusCode,
+    advertiser: Advertiser,
+) -> Result<Tagged<AdvertiserOutput>, Problem> {
+    let left = match advertiser.credit_limit {
+        Some(limit) => Some(MoneyBody::from(available(state, advertiser.id, limit).await?)),
+        None => None,
+    };
+    let output = AdvertiserOutput { credit_available: Some(left), ..AdvertiserOutput::from(advertiser) };
+    Ok(tagged(status, output.revision, output))
 }
 
 fn id_of(text: &str) -> Result<TextId, Problem> {
-    text_id("advertiser_id", text).map_err(Problem::invalid)
+    text_id("advertiser_id", text).map_err(invalid("advertiser_id"))
 }

@@ -17,7 +17,8 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::delivery_body::DeliveryBody;
-use super::fields::{own_id, own_name};
+use super::fields::{bounded_amount, invalid, own_id, own_name};
+use crate::problem::Problem;
 use crate::text_forms::money_body::MoneyBody;
 
 /// The terms of a campaign. Strings and amounts have upper limits, so that they can be stored and summed.
@@ -102,7 +103,11 @@ pub fn planned_of(state: &GroupState, campaign_id: u64) -> Vec<AgreedTerms> {
 }
 
 impl TermsOutput {
-    fn of(terms: &CampaignTerms, delivery: Option<&Delivery>, written: impl Fn(u64) -> String) -> TermsOutput {
+    pub(super) fn of(
+        terms: &CampaignTerms,
+        delivery: Option<&Delivery>,
+        written: impl Fn(u64) -> String,
+    ) -> TermsOutput {
         let money = |amount_micros: Micros| MoneyBody::from(Money { amount_micros, currency: terms.currency });
         TermsOutput {
             effective_from: format_time(terms.effective_from_ms),
@@ -204,22 +209,20 @@ impl CampaignInput {
         path_id: Option<TextId>,
         expected_revision: Option<u64>,
         now_ms: UnixMillis,
-    ) -> Result<NamedTerms, String> {
-        let campaign = own_id("campaign_id", path_id, self.campaign_id)?;
-        let advertiser = text_id("advertiser_id", &self.advertiser_id.into_text())?;
-        let name = own_name(self.name)?;
-        let effective_from_ms = self.effective_from.as_deref().map(read_time).transpose()?;
+    ) -> Result<NamedTerms, Problem> {
+        let campaign = own_id("campaign_id", path_id, self.campaign_id).map_err(invalid("campaign_id"))?;
+        let advertiser = text_id("advertiser_id", &self.advertiser_id.into_text()).map_err(invalid("advertiser_id"))?;
+        let name = own_name(self.name).map_err(invalid("name"))?;
+        let effective_from_ms = self.effective_from.as_deref().map(read_time).transpose();
+        let effective_from_ms = effective_from_ms.map_err(invalid("effective_from"))?;
         let currency = self.budget.currency;
-        clicktally_forms::codes::check_currency(currency)?;
+        clicktally_forms::codes::check_currency(currency).map_err(invalid("budget"))?;
         let amount = |field: &str, money: MoneyBody, max: Micros| {
             if money.currency != currency {
-                return Err(format!("{field} is in {}, the budget in {currency}", money.currency));
+                let detail = format!("{field} is in {}, the budget in {currency}", money.currency);
+                return Err(Problem::invalid(detail).at(field));
             }
-            match money.amount_micros.to_i64() {
-                Some(..0) => Err(format!("{field} must not be negative")),
-                Some(micros) if micros <= max => Ok(micros),
-                _ => Err(format!("{field} must be at most {max} micros")),
-            }
+            bounded_amount(field, money, max)
         };
         let terms = CampaignTerms {
             campaign_id: campaign.id,
@@ -257,7 +260,7 @@ mod tests {
         });
         change(&mut body);
         let input: CampaignInput = serde_json::from_value(body).map_err(|error| error.to_string())?;
-        input.into_terms(path_id, None, 42).map(|named| named.terms)
+        input.into_terms(path_id, None, 42).map(|named| named.terms).map_err(|problem| problem.detail)
     }
 
     #[test]

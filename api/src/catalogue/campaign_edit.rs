@@ -12,6 +12,7 @@ use clicktally_state::group_state::GroupState;
 
 use super::campaign_body::{Begin, NamedTerms};
 use super::campaign_view::{CampaignView, unknown};
+use super::fields::invalid;
 use crate::cluster::own_writes::catch_up;
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::history_error::{configured, unavailable, within};
@@ -27,7 +28,7 @@ pub(super) async fn set(
     must_exist: bool,
     moved: ProblemKind,
 ) -> Result<CampaignView, Problem> {
-    let NamedTerms { terms: wanted, delivery, texts, .. } = named;
+    let NamedTerms { terms: wanted, texts, .. } = named;
     let campaign_id = wanted.campaign_id;
     let group = state.replica_of(campaign_id)?;
     if !texts.is_empty() {
@@ -38,7 +39,7 @@ pub(super) async fn set(
         }
     }
     for _ in 0..EDITS_TRIED_MAX {
-        // The check below must see every edit that was committed before this request.
+        // The checks of the edit must see every edit that was committed before this request.
         group.read_barrier().await?;
         let current = CampaignView::look_up(state, campaign_id);
         if must_exist && current.is_none() {
@@ -48,51 +49,72 @@ pub(super) async fn set(
             );
             return Err(Problem::new(ProblemKind::RevisionMoved, detail));
         }
-        let agreed = current.as_ref().map(|current| &*current.campaign);
-        let begin = named.begin(agreed).map_err(Problem::invalid)?;
-        let mut terms = guarded(agreed, wanted.clone(), |id| state.written(id))?;
-        let state_now = current.as_ref().map(|current| current.state).unwrap_or_default();
-        refuse_stop(named.read.state, state_now)?;
-        match (current, begin) {
-            (None, Begin::Later) => return Err(unknown(&state.written(campaign_id))),
-            (None, Begin::Earlier) => date_back(state, named).await?,
-            (None, Begin::Now) => {}
-            (Some(current), _) if is_in_force(&current, &terms, delivery.as_ref()) => return Ok(current),
-            (Some(_), _) => keep_replaced_terms(group).await?,
-        }
-        if begin == Begin::Now {
-            terms.effective_from_ms = named.now_ms;
-        }
-        let command = command(terms.clone(), delivery.clone(), begin == Begin::Later);
-        match group.propose(&command).await? {
-            Outcome::Done => {
-                // The answer is read from the replica. Without the barrier it could lack the plan that was just made.
-                group.read_barrier().await?;
-                let found = CampaignView::look_up(state, campaign_id);
-                return found.ok_or_else(|| unknown(&state.written(campaign_id)));
-            }
-            // These come first: they begin before the new terms. Who enacts them does not matter.
-            Outcome::Rejected(Rejection::TermsDue(due)) => drop(group.propose(&Command::EnactTerms(due)).await?),
-            Outcome::CampaignSet { revision } => {
-                catch_up(group).await;
-                // Another edit may have followed this one: answer with the terms and revision that were decided.
-                let found = CampaignView::look_up(state, campaign_id);
-                let (spend_micros, clicks) =
-                    found.as_ref().map_or((0, 0), |there| (there.campaign.spend_micros, there.campaign.clicks));
-                let campaign = Arc::new(Campaign { terms, revision, spend_micros, clicks });
-                let (kept, planned) = found.map_or((None, Vec::new()), |there| (there.delivery, there.planned));
-                let delivery = delivery.clone().map(Arc::new).or(kept);
-                return Ok(CampaignView { campaign, delivery, planned, state: state_now });
-            }
-            // Another edit was faster. The client named no revision to replace, so this edit replaces that one, too.
-            Outcome::Rejected(Rejection::RevisionMoved(_)) if wanted.expected_revision.is_none() => {}
-            Outcome::Rejected(rejection) => return Err(refused(&rejection, moved)),
-            other => return Err(Problem::new(ProblemKind::Undecided, format!("unexpected outcome {other:?}"))),
+        if let Some(edited) = try_edit(state, named, current, moved).await? {
+            return Ok(edited);
         }
     }
-    let detail =
-        format!("campaign {} changes faster than this edit can be checked: send it again", state.written(campaign_id));
-    Err(Problem::new(ProblemKind::Undecided, detail))
+    Err(too_contended(&state.written(campaign_id)))
+}
+
+/// Proposes the edit against the revision of `current`. `None`: other terms came first, so read the campaign again.
+pub(super) async fn try_edit(
+    state: &ApiState,
+    named: &NamedTerms,
+    current: Option<CampaignView>,
+    moved: ProblemKind,
+) -> Result<Option<CampaignView>, Problem> {
+    let NamedTerms { terms: wanted, delivery, .. } = named;
+    let campaign_id = wanted.campaign_id;
+    let group = state.replica_of(campaign_id)?;
+    let agreed = current.as_ref().map(|current| &*current.campaign);
+    let begin = named.begin(agreed).map_err(invalid("effective_from"))?;
+    let mut terms = guarded(agreed, wanted.clone(), |id| state.written(id))?;
+    let state_now = current.as_ref().map(|current| current.state).unwrap_or_default();
+    refuse_stop(named.read.state, state_now)?;
+    match (current, begin) {
+        (None, Begin::Later) => return Err(unknown(&state.written(campaign_id))),
+        (None, Begin::Earlier) => date_back(state, named).await?,
+        (None, Begin::Now) => {}
+        (Some(current), _) if is_in_force(&current, &terms, delivery.as_ref()) => return Ok(Some(current)),
+        (Some(_), _) => keep_replaced_terms(group).await?,
+    }
+    if begin == Begin::Now {
+        terms.effective_from_ms = named.now_ms;
+    }
+    let command = command(terms.clone(), delivery.clone(), begin == Begin::Later);
+    match group.propose(&command).await? {
+        Outcome::Done => {
+            // The answer is read from the replica. Without the barrier it could lack the plan that was just made.
+            group.read_barrier().await?;
+            let found = CampaignView::look_up(state, campaign_id);
+            found.map(Some).ok_or_else(|| unknown(&state.written(campaign_id)))
+        }
+        // These come first: they begin before the new terms. Who enacts them does not matter.
+        Outcome::Rejected(Rejection::TermsDue(due)) => {
+            group.propose(&Command::EnactTerms(due)).await?;
+            Ok(None)
+        }
+        Outcome::CampaignSet { revision } => {
+            catch_up(group).await;
+            // Another edit may have followed this one: answer with the terms and revision that were decided.
+            let found = CampaignView::look_up(state, campaign_id);
+            let (spend_micros, clicks) =
+                found.as_ref().map_or((0, 0), |there| (there.campaign.spend_micros, there.campaign.clicks));
+            let campaign = Arc::new(Campaign { terms, revision, spend_micros, clicks });
+            let (kept, planned) = found.map_or((None, Vec::new()), |there| (there.delivery, there.planned));
+            let delivery = delivery.clone().map(Arc::new).or(kept);
+            Ok(Some(CampaignView { campaign, delivery, planned, state: state_now }))
+        }
+        // Another edit was faster. The client named no revision to replace, so this edit replaces that one, too.
+        Outcome::Rejected(Rejection::RevisionMoved(_)) if wanted.expected_revision.is_none() => Ok(None),
+        Outcome::Rejected(rejection) => Err(refused(&rejection, moved)),
+        other => Err(Problem::new(ProblemKind::Undecided, format!("unexpected outcome {other:?}"))),
+    }
+}
+
+pub(super) fn too_contended(campaign_id: &str) -> Problem {
+    let detail = format!("campaign {campaign_id} changes faster than this edit can be checked: send it again");
+    Problem::new(ProblemKind::Undecided, detail)
 }
 
 /// Whether the edit repeats what is in force, with its time: a retry, or an answer that is sent back unchanged.
@@ -109,7 +131,8 @@ fn refuse_stop(named: Option<CampaignState>, now: CampaignState) -> Result<(), P
          /v1/campaigns/{{campaign_id}}/pause or /archive",
         named.as_str(),
         now.as_str()
-    )))
+    ))
+    .at("state"))
 }
 
 /// First terms may begin in the past, but not before the end of a day whose bill is final.
@@ -120,7 +143,7 @@ async fn date_back(state: &ApiState, named: &NamedTerms) -> Result<(), Problem> 
     within(state.query_deadline, noted).await.map_err(unavailable)?.map_err(|day| {
         let (asked, earliest) = (format_time(effective_from_ms), format_time(day.end_ms()));
         let detail = format!("the bill of {day} is final, so terms cannot begin at {asked}: use {earliest} or later");
-        Problem::new(ProblemKind::DayFinal, detail)
+        Problem::new(ProblemKind::DayFinal, detail).at("effective_from")
     })
 }
 
@@ -167,7 +190,7 @@ pub(super) fn guarded(
             "campaign {id} is in {now}, and its currency cannot change to {asked}: create another campaign in {asked}, \
              and set the budget of this one to what it has spent"
         );
-        return Err(Problem::new(ProblemKind::CurrencyFixed, detail));
+        return Err(Problem::new(ProblemKind::CurrencyFixed, detail).at("budget"));
     }
     if let Some(current) = current
         && expected == revision_now
@@ -178,13 +201,16 @@ pub(super) fn guarded(
             "campaign {id} and its history belong to advertiser {now}: create another campaign for {asked}, and \
              archive this one"
         );
-        return Err(Problem::new(ProblemKind::AdvertiserFixed, detail));
+        return Err(Problem::new(ProblemKind::AdvertiserFixed, detail).at("advertiser_id"));
     }
     Ok(wanted)
 }
 
 pub(super) fn refused(rejection: &Rejection, moved: ProblemKind) -> Problem {
     let kind = match rejection {
+        Rejection::RevisionMoved(_) if moved == ProblemKind::AlreadyExists => {
+            return Problem::new(moved, rejection.to_string()).at("campaign_id");
+        }
         Rejection::RevisionMoved(_) => moved,
         Rejection::Archived => ProblemKind::CampaignArchived,
         Rejection::Limit(_) => ProblemKind::LimitReached,

@@ -22,6 +22,7 @@ use super::campaign_body::CampaignInput;
 use super::etag::IfMatch;
 use crate::access::access_file::tests::one_key_each;
 use crate::access::gate::Gate;
+use crate::access::signed_link::{LinkKeys, Links, secret_text};
 use crate::access::source::Sources;
 use crate::catalogue::campaign_edit::guarded;
 use crate::problem::ProblemKind;
@@ -58,6 +59,8 @@ impl World {
         let store = RaftStore::open(config, storage, transport, Arc::new(SystemClock)).await.unwrap();
         let mut state = state_of(Roles { capture: false, serve: true }, Sources::default());
         state.gate = gate;
+        let keys = LinkKeys::new(&BTreeMap::from([("k".to_owned(), secret_text([7; 32]))])).unwrap();
+        state.links = Arc::new(Links::new(keys, 0));
         state.groups = vec![Arc::new(store.group(GroupId(0)).unwrap().clone())];
         World { store, node: router(state), _folder: folder }
     }
@@ -300,6 +303,67 @@ async fn what_get_returns_can_be_put_back_and_keeps_its_advertiser() {
     world.send("PUT", "/v1/ads/1", None, &json!({"campaign_id": 7})).await;
     let (_, ad) = world.send("GET", "/v1/ads/1", None, &Value::Null).await;
     assert_eq!(world.send("PUT", "/v1/ads/1", None, &ad).await.0, StatusCode::OK);
+    world.store.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_patch_changes_its_own_fields_alone_and_a_refusal_names_one() {
+    let world = World::start().await;
+    world.join().await;
+    let patch = async |body: Value| world.send("PATCH", "/v1/campaigns/7", None, &body).await;
+    let money = |micros: i64| json!({"amount_micros": micros, "currency": "USD"});
+    assert_eq!(patch(json!({})).await.0, StatusCode::NOT_FOUND);
+    world.send("POST", "/v1/campaigns", None, &body("USD", 100)).await;
+    let daily = json!({"delivery": {"daily_budget": money(5)}});
+    tokio::join!(patch(json!({"name": "spring"})), patch(json!({"budget": money(200)})), patch(daily.clone()));
+    let (_, all) = world.send("GET", "/v1/campaigns/7", None, &Value::Null).await;
+    assert_eq!(
+        json!([all["name"], all["budget"], all["delivery"]["daily_budget"], all["delivery"]["time_zone"]]),
+        json!(["spring", money(200), money(5), "UTC"])
+    );
+    assert_eq!(patch(daily.clone()).await.1["revision"], all["revision"], "a repeat changes nothing");
+    assert_eq!(world.send("PATCH", "/v1/campaigns/7", Some("\"0\""), &daily).await.0, StatusCode::PRECONDITION_FAILED);
+
+    let later = "2999-01-01T00:00:00Z";
+    patch(json!({"effective_from": later, "delivery": {"pacing": "even"}})).await;
+    let (_, shown) = patch(json!({"effective_from": later, "budget": money(300)})).await;
+    let plan = &shown["planned"][0];
+    assert_eq!(
+        json!([shown["budget"], plan["budget"], plan["delivery"]["pacing"]]),
+        json!([money(200), money(300), "even"])
+    );
+    assert!(patch(json!({"name": "summer"})).await.1["warnings"].to_string().contains(later));
+
+    for (method, wrong, field) in [
+        ("PATCH", json!({"budget": money(-1)}), "budget"),
+        ("PATCH", json!({"budget": {"amount_micros": 1.5, "currency": "USD"}}), "budget"),
+        ("PATCH", json!({"budget": {"amount_micros": 1, "currency": "EUR"}}), "budget"),
+        ("PATCH", json!({"delivery": {"ends_at": "soon"}}), "delivery.ends_at"),
+        ("PATCH", json!({"delivery": {"daily_buget": 1}}), "delivery.daily_buget"),
+        ("PUT", json!({"advertiser_id": 3, "budget": money(1)}), "cost_per_click"),
+    ] {
+        let (_, refused) = world.send(method, "/v1/campaigns/7", None, &wrong).await;
+        assert_eq!(refused["errors"][0]["field"], field, "{refused}");
+    }
+    world.store.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_operator_finds_the_ads_of_a_campaign_and_gets_their_trackers() {
+    let (world, bearers) = guarded_world().await;
+    let ask = async |method: &str, path: &str, body: Value| {
+        world.send_with(method, path, [(header::AUTHORIZATION, bearers[3].as_str())], &body).await.1
+    };
+    ask("POST", "/v1/ads", json!([{"ad_id": 1, "campaign_id": 7}, {"ad_id": 2, "campaign_id": 8}])).await;
+    let page = ask("GET", "/v1/ads?campaign_id=8&limit=1", Value::Null).await;
+    assert_eq!(json!([page["items"][0]["ad_id"], page["next_cursor"]]), json!(["2", null]));
+    let wanted = |to: &str| json!({"base_url": "https://clicks.example/", "to": to, "for": "kevel"});
+    let made = ask("POST", "/v1/ads/2/tracker", wanted("https://shop.example/")).await;
+    let url = made["url"].as_str().unwrap_or_else(|| panic!("{made}"));
+    assert!(url.starts_with("https://clicks.example/v1/click?t=k."), "{url}");
+    assert!(url.ends_with("{{timestamp}}&url=https%3A%2F%2Fshop.example%2F"), "{url}");
+    assert_eq!(ask("POST", "/v1/ads/2/tracker", wanted("shop")).await["errors"][0]["field"], "to");
+    assert_eq!(ask("POST", "/v1/ads/3/tracker", wanted("https://shop.example/")).await["status"], 404);
     world.store.shutdown().await;
 }
 

@@ -23,7 +23,7 @@ use super::campaign_edit::set;
 use super::campaign_view::{CampaignView, unknown};
 use super::campaign_warnings::{look_up_advertiser, warnings};
 use super::etag::{IfMatch, Tagged, tagged};
-use super::fields::{PASSED_MAX, PageRequest};
+use super::fields::{PASSED_MAX, PageRequest, invalid};
 use crate::access::principal::Advertisers;
 use crate::problem::{Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
@@ -65,12 +65,11 @@ pub async fn create_campaign(
 ) -> Result<Tagged<CampaignOutput>, Problem> {
     let may_be_a_repeat = idempotency_key(&headers)?.is_some();
     // Revision 0 means that the campaign does not exist yet.
-    let named =
-        body.json::<CampaignInput>()?.into_terms(None, Some(0), state.clock.now_ms()).map_err(Problem::invalid)?;
+    let named = body.json::<CampaignInput>()?.into_terms(None, Some(0), state.clock.now_ms())?;
     if named.begin(None) == Ok(Begin::Later) {
         let detail = "a campaign has terms from its beginning: create it without effective_from, with a budget of 0 if it \
                       is to start later, and plan its terms with PUT";
-        return Err(Problem::invalid(detail));
+        return Err(Problem::invalid(detail).at("effective_from"));
     }
     let create = async {
         let created = set(&state, &named, false, ProblemKind::AlreadyExists).await;
@@ -129,15 +128,9 @@ pub async fn put_campaign(
     body: BodyBytes,
 ) -> Result<Tagged<CampaignOutput>, Problem> {
     let campaign = id_of(&campaign_id)?;
-    let (expected, must_exist) = match IfMatch::of(&headers)? {
-        IfMatch::Absent => (None, false),
-        IfMatch::Exists => (None, true),
-        IfMatch::Revision(revision) => (Some(revision), false),
-    };
-    let terms = body
-        .json::<CampaignInput>()?
-        .into_terms(Some(campaign), expected, state.clock.now_ms())
-        .map_err(Problem::invalid)?;
+    let if_match = IfMatch::of(&headers)?;
+    let terms = body.json::<CampaignInput>()?.into_terms(Some(campaign), if_match.revision(), state.clock.now_ms())?;
+    let must_exist = if_match == IfMatch::Exists;
     answer_edit(&state, &terms, StatusCode::OK, set(&state, &terms, must_exist, ProblemKind::RevisionMoved)).await
 }
 
@@ -243,5 +236,5 @@ fn some_campaigns(
 }
 
 pub(super) fn id_of(text: &str) -> Result<TextId, Problem> {
-    text_id("campaign_id", text).map_err(Problem::invalid)
+    text_id("campaign_id", text).map_err(invalid("campaign_id"))
 }

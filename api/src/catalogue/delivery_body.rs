@@ -12,7 +12,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
+use super::fields::invalid;
 use super::time_zone::{local_time_of, moment_in, zone_of};
+use crate::problem::Problem;
 use crate::text_forms::money_body::MoneyBody;
 
 const AT_ONCE: &str = "at_once";
@@ -88,10 +90,11 @@ impl DeliveryBody {
 
     /// # Errors
     /// Names the field that is wrong.
-    pub(super) fn into_delivery(self, currency: Currency, now_ms: UnixMillis) -> Result<Delivery, String> {
-        let zone = zone_of(&self.time_zone)?;
+    pub(super) fn into_delivery(self, currency: Currency, now_ms: UnixMillis) -> Result<Delivery, Problem> {
+        let zone = zone_of(&self.time_zone).map_err(invalid("delivery.time_zone"))?;
         let local_time =
-            local_time_of(zone, now_ms).ok_or_else(|| format!("time_zone '{zone}' changes its clocks too often"))?;
+            local_time_of(zone, now_ms).ok_or_else(|| format!("time_zone '{zone}' changes its clocks too often"));
+        let local_time = local_time.map_err(invalid("delivery.time_zone"))?;
         let bound = |field: &str, text: &str, word: &str, without: UnixMillis| {
             let moment = if text == word { Some(without) } else { moment_in(zone, text) };
             moment.ok_or_else(|| {
@@ -99,18 +102,20 @@ impl DeliveryBody {
             })
         };
         let delivery = Delivery {
-            begins_ms: bound("begins_at", &self.begins_at, AT_ONCE, 0)?,
-            ends_ms: bound("ends_at", &self.ends_at, NEVER, UnixMillis::MAX)?,
-            hours: read_hours(self.hours)?,
-            daily_budget_micros: read_daily_budget(self.daily_budget, currency)?,
-            pacing: read_pacing(self.pacing)?,
+            begins_ms: bound("begins_at", &self.begins_at, AT_ONCE, 0).map_err(invalid("delivery.begins_at"))?,
+            ends_ms: bound("ends_at", &self.ends_at, NEVER, UnixMillis::MAX).map_err(invalid("delivery.ends_at"))?,
+            hours: read_hours(self.hours).map_err(invalid("delivery.hours"))?,
+            daily_budget_micros: read_daily_budget(self.daily_budget, currency)
+                .map_err(invalid("delivery.daily_budget"))?,
+            pacing: read_pacing(self.pacing).map_err(invalid("delivery.pacing"))?,
             local_time,
         };
         if delivery.begins_ms >= delivery.ends_ms {
-            return Err("delivery.ends_at must be after begins_at".to_owned());
+            return Err(Problem::invalid("delivery.ends_at must be after begins_at").at("delivery.ends_at"));
         }
         if delivery.pacing != Pacing::AsSoonAsPossible && !delivery.is_paced() {
-            return Err(format!("delivery.pacing needs an ends_at or a daily_budget; without them write {SOON}"));
+            let detail = format!("delivery.pacing needs an ends_at or a daily_budget; without them write {SOON}");
+            return Err(Problem::invalid(detail).at("delivery.pacing"));
         }
         assert!(delivery.is_sound(), "everything that the state refuses is refused here, with its field");
         Ok(delivery)
@@ -196,7 +201,7 @@ mod tests {
         });
         change(&mut body);
         let body: DeliveryBody = serde_json::from_value(body).map_err(|error| error.to_string())?;
-        body.into_delivery(Currency::USD, 1_800_000_000_000)
+        body.into_delivery(Currency::USD, 1_800_000_000_000).map_err(|problem| problem.detail)
     }
 
     #[test]

@@ -40,6 +40,13 @@ impl IfMatch {
         let detail = "If-Match must be * or an ETag of this interface, such as \"42\"";
         revision.map(IfMatch::Revision).ok_or_else(|| Problem::invalid(detail))
     }
+
+    pub(super) fn revision(self) -> Option<u64> {
+        match self {
+            IfMatch::Absent | IfMatch::Exists => None,
+            IfMatch::Revision(revision) => Some(revision),
+        }
+    }
 }
 
 impl From<IfMatch> for Precondition {

@@ -1,16 +1,42 @@
-//! What the requests about campaigns, ads and advertisers have in common: ids, names and pages. Pure.
+//! What the requests about campaigns, ads and advertisers have in common: ids, names, amounts and pages. Pure.
 
 use clicktally_capture::json_scalar::{Scalar, text_id};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::limits::NAME_BYTES_MAX;
+use clicktally_proto::money::{Currency, Micros};
 
 use crate::problem::Problem;
 use crate::request::page::{Limit, read_cursor};
+use crate::text_forms::money_body::MoneyBody;
 use crate::text_forms::query_parameters::{Parameters, refuse_unknown};
 
 /// How many entries a look at a replica passes by at most, in search of those of one advertiser. In between, the
 /// replica goes on.
 pub(super) const PASSED_MAX: usize = 10_000;
+
+/// How often a PATCH is merged while other edits come in between. In each round at least one of them succeeds.
+pub(super) const PATCHES_TRIED_MAX: u32 = 16;
+
+/// Makes a refusal that names `field` from the reason of a check.
+pub(super) fn invalid(field: &'static str) -> impl Fn(String) -> Problem {
+    move |detail| Problem::invalid(detail).at(field)
+}
+
+/// An amount from 0 to `max`.
+pub(super) fn bounded_amount(field: &str, money: MoneyBody, max: Micros) -> Result<Micros, Problem> {
+    let detail = match money.amount_micros.to_i64() {
+        Some(..0) => format!("{field} must not be negative"),
+        Some(micros) if micros <= max => return Ok(micros),
+        _ => format!("{field} must be at most {max} micros"),
+    };
+    Err(Problem::invalid(detail).at(field))
+}
+
+/// An amount that is not negative, as `12.50 EUR`.
+pub(super) fn in_units(micros: Micros, currency: Currency) -> String {
+    let decimals = format!("{:06}", micros % 1_000_000);
+    format!("{}.{:0<2} {currency}", micros / 1_000_000, decimals.trim_end_matches('0'))
+}
 
 /// The id of what is created or replaced. With PUT it is in the path, and may be in the body as well.
 ///
@@ -61,6 +87,8 @@ pub(crate) struct PageRequest {
 }
 
 impl PageRequest {
+    pub(super) const ALL: PageRequest = PageRequest { after: 0, limit: usize::MAX };
+
     pub(crate) fn of(parameters: &Parameters) -> Result<PageRequest, Problem> {
         refuse_unknown(parameters, &["cursor", "limit"])?;
         let limit = Limit::STANDARD.of(parameters)? as usize;

@@ -2,17 +2,23 @@
 //!
 //! *Reads* the local replicas, and PostgreSQL for advertisers and orders. *Writes* campaigns and ads through Raft, and
 //! the others to PostgreSQL. *Promises*: a change that names a revision is applied to that revision or not at all.
+//! Concurrent raises by an advertiser never exceed its credit limit together.
 
 pub mod ads;
+mod advertiser_edit;
 pub mod advertisers;
 pub mod campaign_body;
 mod campaign_edit;
+pub mod campaign_history;
+pub mod campaign_patch;
 pub mod campaign_states;
 #[cfg(test)]
 mod campaign_tests;
 pub(crate) mod campaign_view;
 mod campaign_warnings;
 pub mod campaigns;
+mod credit_account;
+mod credit_limit;
 pub mod delivery_body;
 mod etag;
 pub(crate) mod fields;

@@ -97,7 +97,7 @@ impl OrderBody {
     }
 }
 
-async fn known_campaign(state: &ApiState, tenant: Tenant, text: &str) -> Result<CampaignId, Problem> {
+pub(super) async fn known_campaign(state: &ApiState, tenant: Tenant, text: &str) -> Result<CampaignId, Problem> {
     let campaign = text_id("campaign_id", text).map_err(Problem::invalid)?;
     // Another node may have created the campaign a moment ago.
     catch_up(state.replica_of(campaign.id)?).await;

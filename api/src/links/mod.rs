@@ -4,6 +4,7 @@
 //! only where a signed token allows, and following a link again counts nothing. *On restart* it forgets the links that
 //! it could not note while PostgreSQL was unreachable. A kill loses the clicks of links that it has not written yet.
 
+pub mod make_tracker;
 pub mod tracker_url;
 
 mod broken_page;

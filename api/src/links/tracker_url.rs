@@ -1,6 +1,15 @@
-//! The URL of a tracker, as it is pasted into an ad server.
+//! What a tracker signs, and its URL as it is pasted into an ad server. Pure.
 
+use clicktally_proto::event_time::UnixMillis;
+use serde_json::json;
+use serde_json::value::to_raw_value;
+use thiserror::Error;
 use url::{Url, form_urlencoded};
+
+use crate::access::signed_link::{LinkKeys, SignedLink, TOKEN_BYTES_MAX, Tracker};
+
+/// A pasted tracker must not stop counting by itself.
+const TRACKER_DAYS: u64 = 36_500;
 
 /// Each ad server, and the tracker's parameters with its macros. docs/guides/ad-servers.md has their sources.
 pub const AD_SERVERS: [(&str, &str); 4] = [
@@ -9,6 +18,59 @@ pub const AD_SERVERS: [(&str, &str); 4] = [
     ("kevel", "&event_id={{timestamp}}"),
     ("openrtb", "&event_id=${AUCTION_ID}-${AUCTION_IMP_ID}"),
 ];
+
+#[derive(Debug, Clone, Default)]
+pub struct NewTracker<'a> {
+    pub ad: &'a str,
+    /// `None`: the one that the catalogue has for the ad at each click.
+    pub campaign: Option<&'a str>,
+    /// As a `Location` header takes it, or empty.
+    pub to: String,
+    /// Where `url=` may lead, besides the host of `to`.
+    pub hosts: Vec<String>,
+    pub pass: Vec<String>,
+    /// `None`: it counts without end.
+    pub days: Option<u64>,
+}
+
+impl NewTracker<'_> {
+    pub fn content(self, now_ms: UnixMillis) -> SignedLink {
+        let click = json!({ "ad_id": self.ad, "campaign_id": self.campaign });
+        let hosts = host_of(&self.to).into_iter().chain(self.hosts).collect();
+        SignedLink {
+            to: self.to,
+            until: after_days_s(now_ms, self.days.unwrap_or(TRACKER_DAYS)),
+            click: to_raw_value(&click).expect("a JSON value can be serialised"),
+            tracker: Some(Tracker { hosts, pass: self.pass, made_ms: now_ms }),
+        }
+    }
+}
+
+/// In Unix seconds.
+pub fn after_days_s(now_ms: UnixMillis, days: u64) -> u64 {
+    (now_ms / 1_000).saturating_add(days.saturating_mul(86_400))
+}
+
+/// Why there is no URL. The caller knows the remedy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+pub enum Unsigned {
+    #[error("there is no link key")]
+    NoKey,
+    #[error("the token would have more than {TOKEN_BYTES_MAX} bytes")]
+    TooLong,
+}
+
+/// The URL of a link or a tracker.
+///
+/// # Errors
+/// See [`Unsigned`].
+pub fn signed_url(keys: &LinkKeys, link: &SignedLink, base: &str, ad_server: Option<&str>) -> Result<String, Unsigned> {
+    let token = keys.sign(link).ok_or(Unsigned::NoKey)?;
+    if token.len() > TOKEN_BYTES_MAX {
+        return Err(Unsigned::TooLong);
+    }
+    Ok(tracker_url(base, &token, ad_server, if link.tracker.is_some() { &link.to } else { "" }))
+}
 
 /// `base`: where browsers reach the nodes. `to`: the signed destination, or nothing.
 pub fn tracker_url(base: &str, token: &str, ad_server: Option<&str>, to: &str) -> String {
@@ -19,7 +81,7 @@ pub fn tracker_url(base: &str, token: &str, ad_server: Option<&str>, to: &str) -
 }
 
 /// The host and port of a web address, as a tracker signs them.
-pub fn host_of(address: &str) -> Option<String> {
+fn host_of(address: &str) -> Option<String> {
     let url = Url::parse(address).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
     url.authority().rsplit('@').next().map(str::to_owned)
 }

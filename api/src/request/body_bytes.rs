@@ -13,6 +13,7 @@ use futures::StreamExt;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout_at;
 
+use super::json_fields::read_json;
 use crate::problem::{Problem, ProblemKind};
 
 /// How long a body may take at most.
@@ -36,7 +37,7 @@ impl BodyBytes {
     /// # Errors
     /// `InvalidRequest`, with the field and the place in the text.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Problem> {
-        serde_json::from_slice(&self.0).map_err(|error| Problem::invalid(error.to_string()))
+        read_json(&self.0)
     }
 }
 

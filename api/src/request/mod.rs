@@ -2,6 +2,7 @@
 
 pub mod body_bytes;
 pub(crate) mod idempotency;
+pub(crate) mod json_fields;
 pub mod json_items;
 pub mod page;
 pub(crate) mod pasted_query;

@@ -194,6 +194,7 @@ mod tests {
             let answer = ask(secondary(Echo(primary, PROBLEM_TYPE, 0)), "POST", path, "{}").await;
             assert!(answer.0 == status && answer.1.contains(told), "{path}: {answer:?}");
         }
+        assert_eq!(ask(secondary(Echo(200, PROBLEM_TYPE, 0)), "PATCH", "/v1/campaigns/7", "{}").await.0, 421);
     }
 
     #[tokio::test]

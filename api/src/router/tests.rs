@@ -457,7 +457,7 @@ proptest! {
         let fields = format!("{{\"{field}\": {value}, \"{field}\": {value}}}");
         let once = format!("{{\"{field}\": {value}}}");
         for body in [json.as_bytes(), &bytes, fields.as_bytes(), once.as_bytes()] {
-            for route in ROUTES.iter().filter(|route| [Method::POST, Method::PUT].contains(&route.method)) {
+            for route in ROUTES.iter().filter(|route| [Method::POST, Method::PUT, Method::PATCH].contains(&route.method)) {
                 let (method, path) = (route.method.as_str(), concrete(route.path));
                 let (status, kind, answer) = runtime.block_on(send(&node, method, &path, body));
                 prop_assert_ne!(status, StatusCode::INTERNAL_SERVER_ERROR, "{} {}", path, answer);

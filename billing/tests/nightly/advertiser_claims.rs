@@ -1,5 +1,6 @@
 //! Advertisers change by revision, also when several requests come at once.
 
+use clicktally_database::catalog::credit_limit::{Raise, Reservations, replace_reservations, reservations};
 use clicktally_database::catalog::{
     Address, Advertiser, AdvertiserChange, NewAdvertiser, Precondition, advertiser, set_advertiser, some_advertisers,
 };
@@ -70,6 +71,14 @@ pub(crate) async fn an_advertiser_is_created_once_and_loses_no_change(environmen
     let twin = TextId { id: acme.id, text: "another text with this id".to_owned() };
     let taken = set_advertiser(&world.database, None, &twin, named("Twin"), Precondition::Any).await.unwrap();
     assert_eq!(taken, AdvertiserChange::TextTaken("acme".to_owned()));
+
+    // Of eight requests that have read the same reservations, one replaces them.
+    for version in [0, 1] {
+        let wanted = Reservations { version, raises: [(acme.id, Raise { replaces: 5, budget_micros: 9 })].into() };
+        let stored = join_all((0..8).map(|_| replace_reservations(&world.database, None, 7, &wanted))).await;
+        assert_eq!(stored.into_iter().map(Result::unwrap).filter(|is_stored| *is_stored).count(), 1);
+        assert_eq!(reservations(&world.database, 7).await.unwrap(), Reservations { version: version + 1, ..wanted });
+    }
 }
 
 pub(crate) async fn history_has_the_campaigns_of_one_advertiser_alone(environment: &Environment) {

@@ -3,9 +3,11 @@
 use clicktally_billing::issue::{Closing, PaidRow, Transfer, close, pay, preview, set_off, undo_payment};
 use clicktally_billing::{BillingError, Day};
 use clicktally_database::billing::{issued_invoices, payments_of};
+use clicktally_database::catalog::credit_limit::paid_net_micros;
 use clicktally_database::catalog::{NewAdvertiser, Precondition, set_advertiser};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::TextId;
+use clicktally_proto::money::Currency;
 use clicktally_proto::verdict::{TrafficClass, VerdictTier};
 
 use crate::billing_claims::{count, finalize_by_override, run_day, set_terms, valid_clicks};
@@ -94,6 +96,8 @@ pub(crate) async fn open_amounts_equal_the_ledger_whatever_is_paid_set_off_or_un
     assert_refused(void().await, "is partly paid");
     let refund = pay(CREDIT_NOTE, None).await.unwrap();
     assert_eq!((refund.state, open_cents(&world).await), ("paid", [0, 0]));
+    // 10.00 USD came and 0.48 USD went back, both with 19 % of tax.
+    assert_eq!(paid_net_micros(database, 10, Currency::USD).await.unwrap(), 8_000_000);
 
     assert_refused(undo(INVOICE).await, "T-000001/paid, T-000001/set-off/2");
     undo(&first).await.unwrap();

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::invoice_forms::issue_and_read;
 
 /// What the command prints, as JSON.
-async fn run(arguments: &[&str], environment: &[(&str, &str)]) -> anyhow::Result<Value> {
+pub(crate) async fn run(arguments: &[&str], environment: &[(&str, &str)]) -> anyhow::Result<Value> {
     let mut command = tokio::process::Command::new(binary_beside_this_program()?);
     let output = command.arg("--output=json").args(arguments).envs(environment.iter().copied()).output().await?;
     anyhow::ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -26,6 +26,7 @@ mod clear_errors;
 mod collisions;
 mod consent;
 mod conversions;
+mod credit_limit;
 mod credits;
 mod doctor;
 mod dsp_feed;

@@ -9,8 +9,8 @@ use tokio::process::Command;
 
 use crate::programs::{PROJECT, printed};
 use crate::{
-    access, anomalies, backup, consent, dsp_feed, feed, invalid_clicks, log_topics, privacy, quality, signed_links,
-    text_ids, trace,
+    access, anomalies, backup, consent, credit_limit, dsp_feed, feed, invalid_clicks, log_topics, privacy, quality,
+    signed_links, text_ids, trace,
 };
 
 /// No leader is lost meanwhile, however busy the machine is.
@@ -96,6 +96,8 @@ async fn checks_hold_on_a_cluster_with_keys() {
         dsp_feed::a_dsp_reads_the_counts_of_reports_for_its_advertisers_within_its_quota(&trial, &file, &shop),
         quality::a_broken_clock_missing_fields_and_repeats_at_another_node_are_found_with_their_causes(&trial),
     );
+    Box::pin(credit_limit::an_advertiser_raises_its_own_budgets_within_its_credit_limit(&trial, &file, &operator_key))
+        .await;
 }
 
 async fn every_metric_of_an_alert_has_a_series(trial: &Trial) {

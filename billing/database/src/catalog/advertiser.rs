@@ -4,6 +4,7 @@
 
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::id_text::TextId;
+use clicktally_proto::money::Money;
 use serde::{Deserialize, Serialize};
 use sqlx::postgres::PgRow;
 use sqlx::types::Json;
@@ -44,6 +45,8 @@ pub struct NewAdvertiser<'a> {
     pub tax: Option<Option<&'a ChosenTax>>,
     /// `None`: it stays as it is. `Some(None)` removes it.
     pub buyer_reference: Option<Option<&'a str>>,
+    /// `None`: it stays as it is. `Some(None)` removes it.
+    pub credit_limit: Option<Option<Money>>,
 }
 
 /// One revision of an advertiser.
@@ -58,6 +61,8 @@ pub struct Advertiser {
     /// `None`: the countries decide.
     pub tax: Option<ChosenTax>,
     pub buyer_reference: Option<String>,
+    /// `None`: the advertiser changes no terms itself.
+    pub credit_limit: Option<Money>,
     pub revision: u64,
 }
 
@@ -122,12 +127,14 @@ pub async fn set_advertiser(
             address: change.address.cloned().or(now.address),
             tax: change.tax.map_or(now.tax, |tax| tax.cloned()),
             buyer_reference: change.buyer_reference.map_or(now.buyer_reference, |text| text.map(str::to_owned)),
+            credit_limit: change.credit_limit.unwrap_or(now.credit_limit),
             revision: now.revision + 1,
         };
         // Waits for a concurrent change, and adds nothing if that one took the revision.
         let added = sqlx::query(
-            "INSERT INTO catalog.advertiser_revision (advertiser_id, revision, name, address, tax, buyer_reference)
-             VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT DO NOTHING",
+            "INSERT INTO catalog.advertiser_revision
+                (advertiser_id, revision, name, address, tax, buyer_reference, credit_limit)
+             VALUES ($1, $2, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING",
         )
         .bind(id)
         .bind(to_bigint(next.revision, "revision")?)
@@ -135,6 +142,8 @@ pub async fn set_advertiser(
         .bind(next.address.as_ref().map(Json))
         .bind(next.tax.as_ref().map(Json))
         .bind(next.buyer_reference.as_deref())
+        // SQL's null would keep the limit, for older builds.
+        .bind(Json(next.credit_limit))
         .execute(&mut *transaction)
         .await?;
         if added.rows_affected() > 0 {
@@ -157,7 +166,8 @@ async fn claim_text(t: &mut PgConnection, id: i64, text: &str) -> Result<Option<
 
 async fn newest(t: &mut PgConnection, id: i64) -> Result<Option<Advertiser>, DatabaseError> {
     let row = sqlx::query(
-        "SELECT advertiser_id, catalog.written(advertiser_id) AS written, name, address, tax, buyer_reference, revision
+        "SELECT advertiser_id, catalog.written(advertiser_id) AS written, name, address, tax, buyer_reference,
+            credit_limit, revision
          FROM catalog.advertiser_revision WHERE advertiser_id = $1 ORDER BY revision DESC LIMIT 1",
     )
     .bind(id)
@@ -181,7 +191,8 @@ pub async fn advertiser(database: &Database, id: u64) -> Result<Option<Advertise
 /// `Sql`.
 pub async fn some_advertisers(database: &Database, after: u64, limit: usize) -> Result<Vec<Advertiser>, DatabaseError> {
     let rows = sqlx::query(
-        "SELECT advertiser_id, catalog.written(advertiser_id) AS written, name, address, tax, buyer_reference, revision
+        "SELECT advertiser_id, catalog.written(advertiser_id) AS written, name, address, tax, buyer_reference,
+            credit_limit, revision
          FROM catalog.advertiser WHERE advertiser_id > $1 ORDER BY advertiser_id LIMIT $2",
     )
     // No id is as large as what does not fit.
@@ -195,7 +206,8 @@ pub async fn some_advertisers(database: &Database, after: u64, limit: usize) -> 
 /// Those of these advertisers that are known.
 pub(crate) async fn newest_advertisers(t: &mut PgConnection, ids: &[i64]) -> Result<Vec<Advertiser>, DatabaseError> {
     let rows = sqlx::query(
-        "SELECT advertiser_id, catalog.written(advertiser_id) AS written, name, address, tax, buyer_reference, revision
+        "SELECT advertiser_id, catalog.written(advertiser_id) AS written, name, address, tax, buyer_reference,
+            credit_limit, revision
          FROM catalog.advertiser WHERE advertiser_id = ANY ($1)",
     )
     .bind(ids)
@@ -212,6 +224,7 @@ fn of_row(row: &PgRow) -> Result<Advertiser, DatabaseError> {
         address: row.try_get::<Option<Json<Address>>, _>("address")?.map(|address| address.0),
         tax: row.try_get::<Option<Json<ChosenTax>>, _>("tax")?.map(|tax| tax.0),
         buyer_reference: row.try_get("buyer_reference")?,
+        credit_limit: row.try_get::<Option<Json<Money>>, _>("credit_limit")?.map(|limit| limit.0),
         revision: from_bigint(row.try_get("revision")?, "revision")?,
     })
 }

@@ -2,8 +2,10 @@
 
 pub mod advertiser;
 pub mod attribution_window;
+pub mod campaign_history;
 pub mod campaign_order;
 pub mod campaign_terms;
+pub mod credit_limit;
 pub mod terms_export;
 
 mod attributed_click;

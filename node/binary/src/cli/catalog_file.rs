@@ -16,7 +16,8 @@ use clicktally_proto::text::time::{format_time, parse_time};
 use serde_json::{Value, json};
 
 /// The fields that hold an amount and its currency.
-const MONEY_FIELDS: [&str; 5] = ["value", "cost_per_click", "budget", "tolerance", "delivery.daily_budget"];
+const MONEY_FIELDS: [&str; 6] =
+    ["value", "cost_per_click", "budget", "tolerance", "delivery.daily_budget", "credit_limit"];
 const ID_FIELDS: [&str; 6] = ["event_id", "user_id", "click_id", "ad_id", "campaign_id", "advertiser_id"];
 /// As in `delivery.daily_budget.currency`.
 const FIELD_DEPTH_MAX: usize = 3;
@@ -47,7 +48,7 @@ impl Kind {
                 &["event_id", "timestamp", "advertiser_id"],
                 &["user_id", "click_id", "value", "consent", "retracted", "goal"],
             ],
-            Kind::Advertisers => [&["advertiser_id", "name"], &["address", "buyer_reference", "tax"]],
+            Kind::Advertisers => [&["advertiser_id", "name"], &["address", "buyer_reference", "tax", "credit_limit"]],
         }
     }
 
@@ -171,8 +172,7 @@ impl Table {
         let [needed, _] = kind.fields();
         let file = TableFile::of(input, needed)?;
         let fields = file.columns().filter_map(|column| Some((kind.field_of(&column.name)?, column))).collect();
-        let currency =
-            if matches!(kind, Kind::Campaigns | Kind::Conversions) { file.column("currency")? } else { None };
+        let currency = if kind == Kind::Ads { None } else { file.column("currency")? };
         // Ads have no optional column that could be misspelt.
         if kind != Kind::Ads {
             file.warn_of_others(|column| kind.field_of(&column.name).is_some() || currency.as_ref() == Some(column));
@@ -294,7 +294,8 @@ mod tests {
 
     #[test]
     fn a_table_can_set_every_field_of_the_http_interface() {
-        let without_effect = ["planned", "revision", "state", "stream_clicks", "stream_spend", "warnings"];
+        let without_effect =
+            ["credit_available", "planned", "revision", "state", "stream_clicks", "stream_spend", "warnings"];
         let document = std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/openapi.json")).unwrap();
         let document: Value = serde_json::from_slice(&document).unwrap();
         for (kind, schema) in [(Kind::Campaigns, "CampaignInput"), (Kind::Advertisers, "AdvertiserInput")] {

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use clicktally_agent::token::TokenOptions;
 use clicktally_api::access::host_pattern::HostPattern;
-use clicktally_api::access::signed_link::{LinkKeys, PricedEvent, SignedLink, TOKEN_BYTES_MAX, Tracker, destination};
-use clicktally_api::links::tracker_url::{AD_SERVERS, host_of, tracker_url};
+use clicktally_api::access::signed_link::{LinkKeys, PricedEvent, SignedLink, destination};
+use clicktally_api::links::tracker_url::{AD_SERVERS, NewTracker, Unsigned, after_days_s, signed_url};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::lease::LeaseToken;
@@ -22,10 +22,7 @@ use serde_json::value::to_raw_value;
 use super::answer::{accepted, address};
 
 pub(super) const NO_KEY: &str = "the file has no key: add one with `clicktally link add-key`";
-const DAY_S: u64 = 86_400;
 const LINK_DAYS: u64 = 30;
-/// A pasted tracker must not stop counting by itself.
-const TRACKER_DAYS: u64 = 36_500;
 /// A link ends so long before its lease, so that its click reaches Kafka while the money is reserved.
 const LEASE_MARGIN_S: u64 = 2;
 const LOOK_UP_DEADLINE: Duration = Duration::from_secs(2);
@@ -87,8 +84,10 @@ fn parse_host(text: &str) -> Result<String, &'static str> {
 impl LinkOptions {
     pub(super) async fn make(&self, keys: &LinkKeys) -> anyhow::Result<String> {
         let link = self.content(keys)?;
-        let token = keys.sign(&link).context(NO_KEY)?;
-        ensure!(token.len() <= TOKEN_BYTES_MAX, "the token would have more than {TOKEN_BYTES_MAX} bytes: shorten --to");
+        let url = signed_url(keys, &link, &self.url, self.ad_server.as_deref()).map_err(|error| match error {
+            Unsigned::NoKey => anyhow!(NO_KEY),
+            Unsigned::TooLong => anyhow!("{error}: shorten --to"),
+        })?;
         match self.unknown().await {
             Ok(None) => {}
             Ok(Some(warning)) => tracing::warn!("{warning}"),
@@ -96,7 +95,7 @@ impl LinkOptions {
             Err(error) if self.tracker => tracing::warn!("the campaign was not checked: {error:#}"),
             Err(_) => {}
         }
-        Ok(tracker_url(&self.url, &token, self.ad_server.as_deref(), if self.tracker { &link.to } else { "" }))
+        Ok(url)
     }
 
     fn content(&self, keys: &LinkKeys) -> anyhow::Result<SignedLink> {
@@ -105,16 +104,21 @@ impl LinkOptions {
         let to = self.to.as_deref().map(|to| destination(to).context(wrong)).transpose()?.unwrap_or_default();
         // A link with a wrong id would redirect and never count.
         for (flag, id) in [("--ad", Some(self.ad.as_str())), ("--campaign", self.campaign.as_deref())] {
-            id.map(TextId::of).transpose().map_err(|error| anyhow::anyhow!("{flag} {error}"))?;
+            id.map(TextId::of).transpose().map_err(|error| anyhow!("{flag} {error}"))?;
         }
-        let days = self.days.unwrap_or(if self.tracker { TRACKER_DAYS } else { LINK_DAYS });
-        let mut until = (now_ms / 1_000).saturating_add(days.saturating_mul(DAY_S));
-        let mut click = json!({ "ad_id": self.ad, "campaign_id": self.campaign });
         if self.tracker {
-            let hosts = host_of(&to).into_iter().chain(self.host.clone()).collect();
-            let tracker = Some(Tracker { hosts, pass: self.pass.clone(), made_ms: now_ms });
-            return Ok(SignedLink { to, until, click: to_raw_value(&click)?, tracker });
+            let tracker = NewTracker {
+                ad: &self.ad,
+                campaign: self.campaign.as_deref(),
+                to,
+                hosts: self.host.clone(),
+                pass: self.pass.clone(),
+                days: self.days,
+            };
+            return Ok(tracker.content(now_ms));
         }
+        let mut until = after_days_s(now_ms, self.days.unwrap_or(LINK_DAYS));
+        let mut click = json!({ "ad_id": self.ad, "campaign_id": self.campaign });
         let event_id = self.event_id.clone().unwrap_or_else(|| hex::encode(draw::<16>()));
         ensure!(
             (1..=EVENT_ID_BYTES_MAX).contains(&event_id.len()),

@@ -10,6 +10,7 @@ mod backup;
 mod bars;
 mod billing;
 mod budget;
+mod campaign;
 mod catalog;
 mod catalog_file;
 mod cluster;
@@ -78,6 +79,8 @@ pub enum Verb {
     Cluster(cluster::ClusterCommand),
     /// Shows how far the clicks of each region have reached the primary.
     Region(region::RegionCommand),
+    /// Lists, creates, changes and stops campaigns.
+    Campaign(campaign::CampaignCommand),
     /// Shows the spend and budgets of campaigns.
     Budget(budget::BudgetCommand),
     /// Reports clicks, users and spend over time, by country, device and more.
@@ -191,6 +194,7 @@ pub async fn run(verb: Verb, output: Output, program: fn() -> clap::Command) -> 
         }
         Verb::Cluster(command) => return cluster::run(command, output).await,
         Verb::Region(command) => return region::run(command, output).await,
+        Verb::Campaign(command) => campaign::run(command, output).await?,
         Verb::Budget(command) => budget::run(command, output).await?,
         Verb::Report(command) => report::run(command, output).await?,
         Verb::Catalog(command) => {

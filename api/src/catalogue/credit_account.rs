@@ -1,0 +1,113 @@
+//! Reads an advertiser's account from PostgreSQL and the replicas, and reserves its raises. `credit_limit` has the rule.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use clicktally_database::catalog::credit_limit::{
+    Raise, Reservations, billed_micros, paid_net_micros, replace_reservations, reservations,
+};
+use clicktally_proto::delivery::CampaignState;
+use clicktally_proto::identity::ids::{AdvertiserId, CampaignId};
+use clicktally_proto::money::{Currency, Micros, Money};
+use clicktally_state::group_state::GroupState;
+use futures::future::try_join_all;
+
+use super::campaign_view::CampaignView;
+use super::campaigns::page_of;
+use super::credit_limit::{Commitment, CreditAccount, RaiseDecision};
+use super::fields::{PageRequest, in_units};
+use crate::access::principal::Advertisers;
+use crate::problem::{Problem, ProblemKind};
+use crate::queries::history_error::{configured, unavailable, within};
+use crate::state::ApiState;
+
+/// For people: the replicas may be a moment behind.
+pub(super) async fn available(api: &Arc<ApiState>, advertiser: AdvertiserId, limit: Money) -> Result<Money, Problem> {
+    let Reservations { raises, .. } = reserved(api, advertiser).await?;
+    let account = account(api, advertiser, limit, raises).await?;
+    Ok(Money { amount_micros: account.available_micros(), ..limit })
+}
+
+/// Reserves a higher budget for a campaign in the currency of `limit`. Returns `false` if another edit came in between.
+pub(super) async fn reserve(
+    api: &Arc<ApiState>,
+    current: &CampaignView,
+    limit: Money,
+    budget_micros: Micros,
+) -> Result<bool, Problem> {
+    let advertiser = current.campaign.terms.advertiser_id;
+    // 1. Read the reservations. A raise that is no longer among them was decided before.
+    let Reservations { version, raises } = reserved(api, advertiser).await?;
+    // 2. So the replicas show it after the barriers.
+    try_join_all(api.groups.iter().map(|group| group.read_barrier())).await?;
+    let account = account(api, advertiser, limit, raises).await?;
+    let raise = Raise { replaces: current.campaign.revision, budget_micros };
+    match account.decide(current.campaign.terms.campaign_id, raise) {
+        RaiseDecision::Reserve(raises) => {
+            // 3. This fails if another raise was reserved since step 1.
+            let database = configured(api.postgres.as_ref()).map_err(unavailable)?;
+            let wanted = Reservations { version, raises };
+            let replace = replace_reservations(database, api.cluster_id(), advertiser, &wanted);
+            within(api.query_deadline, replace).await.map_err(unavailable)
+        }
+        RaiseDecision::Outdated => Ok(false),
+        RaiseDecision::Beyond { excess_micros, pending } => {
+            let mut detail = format!(
+                "this budget exceeds the credit limit of {} by {}: lower another budget, pay an invoice, or ask the \
+                 operator for a higher limit",
+                in_units(limit.amount_micros, limit.currency),
+                in_units(excess_micros, limit.currency)
+            );
+            if let Some(other) = pending.map(|other| api.written(other)) {
+                detail =
+                    format!("{detail}. An unconfirmed raise of campaign {other} counts until that campaign changes");
+            }
+            Err(Problem::new(ProblemKind::CreditShort, detail).at("budget"))
+        }
+    }
+}
+
+/// What each of these campaigns has spent and leased. Its bills may have late and imported clicks that the stream lacks.
+pub(super) async fn used_micros(
+    api: &ApiState,
+    campaigns: &[CampaignView],
+    currency: Currency,
+) -> Result<Vec<Micros>, Problem> {
+    let database = configured(api.postgres.as_ref()).map_err(unavailable)?;
+    let ids: Vec<CampaignId> = campaigns.iter().map(|view| view.campaign.terms.campaign_id).collect();
+    let billed = within(api.query_deadline, billed_micros(database, &ids, currency)).await.map_err(unavailable)?;
+    let used = campaigns.iter().zip(ids).map(|(view, id)| -> Result<Micros, Problem> {
+        let read = |state: &GroupState| (view.campaign.spend_micros, state.leased_micros(id));
+        let (spent_micros, leased_micros) = api.replica_of(id)?.read(read);
+        Ok(spent_micros.max(billed.get(&id).copied().unwrap_or(0)).saturating_add(leased_micros))
+    });
+    used.collect()
+}
+
+async fn reserved(api: &ApiState, advertiser: AdvertiserId) -> Result<Reservations, Problem> {
+    let database = configured(api.postgres.as_ref()).map_err(unavailable)?;
+    within(api.query_deadline, reservations(database, advertiser)).await.map_err(unavailable)
+}
+
+async fn account(
+    api: &Arc<ApiState>,
+    advertiser: AdvertiserId,
+    limit: Money,
+    raises: BTreeMap<CampaignId, Raise>,
+) -> Result<CreditAccount, Problem> {
+    let database = configured(api.postgres.as_ref()).map_err(unavailable)?;
+    let paid = paid_net_micros(database, advertiser, limit.currency);
+    let paid_micros = within(api.query_deadline, paid).await.map_err(unavailable)?;
+    let reader = Arc::clone(api);
+    let read_all = move || page_of(&reader, &Advertisers::only(advertiser), None, PageRequest::ALL).0;
+    let mut views = api.heavy_reads.run(read_all).await?;
+    views.retain(|view| view.campaign.terms.currency == limit.currency);
+    let used = used_micros(api, &views, limit.currency).await?;
+    let campaigns = views.iter().zip(used).map(|(view, used_micros)| {
+        let planned = view.planned.iter().map(|(terms, _)| terms.budget_micros);
+        let largest = planned.fold(view.campaign.terms.budget_micros, Micros::max);
+        let budget_micros = (view.state != CampaignState::Archived).then_some(largest);
+        (view.campaign.terms.campaign_id, Commitment { revision: view.campaign.revision, budget_micros, used_micros })
+    });
+    Ok(CreditAccount { limit_micros: limit.amount_micros, paid_micros, campaigns: campaigns.collect(), raises })
+}

@@ -1,0 +1,46 @@
+//! Reads JSON so that a refusal names its field, and merges the body of a PATCH into what it changes. Pure.
+
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+use serde_path_to_error::Path;
+
+use crate::problem::Problem;
+
+/// The body of a PATCH.
+pub(crate) type Patch = Map<String, Value>;
+
+pub(crate) fn read_json<T: DeserializeOwned>(text: &[u8]) -> Result<T, Problem> {
+    serde_json::from_slice(text).map_err(|error| {
+        // Only a refused body pays for tracking the path.
+        let mut again = serde_json::Deserializer::from_slice(text);
+        match serde_path_to_error::deserialize::<_, T>(&mut again) {
+            Err(tracked) if error.is_data() => refusal(tracked.path(), &error),
+            _ => Problem::invalid(error.to_string()),
+        }
+    })
+}
+
+/// Each field of the patch replaces that of the object `base`. In the object `nested`, each of its own fields does.
+pub(crate) fn merged<T: DeserializeOwned>(mut base: Value, patch: &Patch, nested: &str) -> Result<T, Problem> {
+    for (field, value) in patch {
+        match (&mut base[field], value) {
+            (Value::Object(kept), Value::Object(changed)) if field == nested => kept.extend(changed.clone()),
+            (replaced, _) => *replaced = value.clone(),
+        }
+    }
+    serde_path_to_error::deserialize(base).map_err(|tracked| refusal(tracked.path(), tracked.inner()))
+}
+
+fn refusal(path: &Path, error: &serde_json::Error) -> Problem {
+    let detail = error.to_string();
+    let mut parts: Vec<String> = path.iter().map(ToString::to_string).collect();
+    // serde reports these for the object that should have the field.
+    let named = ["missing field `", "duplicate field `"].into_iter().find_map(|start| detail.strip_prefix(start));
+    parts.extend(named.and_then(|rest| rest.split('`').next()).map(str::to_owned));
+    // Money is one field.
+    if parts.len() > 1 {
+        parts.pop_if(|last| matches!(last.as_str(), "amount_micros" | "currency"));
+    }
+    let problem = Problem::invalid(detail);
+    if parts.is_empty() { problem } else { problem.at(&parts.join(".")) }
+}

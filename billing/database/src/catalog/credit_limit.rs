@@ -1,0 +1,111 @@
+//! What an advertiser's credit limit is checked against: its payments, its bills and `catalog.credit_reservation`.
+
+use std::collections::BTreeMap;
+
+use clicktally_proto::identity::cluster_id::ClusterId;
+use clicktally_proto::identity::ids::{AdvertiserId, CampaignId};
+use clicktally_proto::money::{Currency, Micros};
+use serde::{Deserialize, Serialize};
+use sqlx::types::Json;
+
+use crate::audit::cluster::claim;
+use crate::column::to_bigint;
+use crate::connection::Database;
+use crate::error::DatabaseError;
+
+/// A higher budget that Raft may commit for as long as the campaign has the revision that it replaces.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Raise {
+    pub replaces: u64,
+    pub budget_micros: Micros,
+}
+
+/// The raises of one advertiser.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Reservations {
+    /// That of the row as it was read; 0 without a row.
+    pub version: i64,
+    pub raises: BTreeMap<CampaignId, Raise>,
+}
+
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn reservations(database: &Database, advertiser: AdvertiserId) -> Result<Reservations, DatabaseError> {
+    let row: Option<(i64, Json<BTreeMap<CampaignId, Raise>>)> =
+        sqlx::query_as("SELECT version, raises FROM catalog.credit_reservation WHERE advertiser_id = $1")
+            .bind(to_bigint(advertiser, "advertiser id")?)
+            .fetch_optional(database.pool())
+            .await?;
+    Ok(row.map(|(version, raises)| Reservations { version, raises: raises.0 }).unwrap_or_default())
+}
+
+/// Stores the raises. Returns `false`, and stores nothing, if another request has stored some since `version` was read.
+///
+/// # Errors
+/// `ForeignDatabase`; `Unnamed`; `Sql`; `OutOfRange`.
+pub async fn replace_reservations(
+    database: &Database,
+    cluster: Option<ClusterId>,
+    advertiser: AdvertiserId,
+    reservations: &Reservations,
+) -> Result<bool, DatabaseError> {
+    let mut transaction = database.pool().begin().await?;
+    claim(&mut transaction, cluster).await?;
+    let replaced = sqlx::query(
+        "INSERT INTO catalog.credit_reservation AS known VALUES ($1, $2 + 1, $3)
+         ON CONFLICT (advertiser_id) DO UPDATE SET version = excluded.version, raises = excluded.raises
+         WHERE known.version = $2",
+    )
+    .bind(to_bigint(advertiser, "advertiser id")?)
+    .bind(reservations.version)
+    .bind(Json(&reservations.raises))
+    .execute(&mut *transaction)
+    .await?;
+    transaction.commit().await?;
+    Ok(replaced.rows_affected() > 0)
+}
+
+/// The money that an advertiser has transferred, less refunds, without its share of tax. A set-off moves no money.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn paid_net_micros(
+    database: &Database,
+    advertiser: AdvertiserId,
+    currency: Currency,
+) -> Result<Micros, DatabaseError> {
+    // The ledger has an invoice's tax below zero, and a credit note's above.
+    let paid = sqlx::query_scalar(
+        "SELECT coalesce(sum(div(
+            paid.micros * (CASE kind WHEN 'invoice' THEN payable_micros ELSE -payable_micros END + tax.micros),
+            payable_micros)), 0)::bigint
+         FROM billing.issued_invoice issued,
+            LATERAL (SELECT sum(amount_micros) AS micros FROM billing.payment
+                WHERE number = issued.number AND credit_note IS NULL) paid,
+            LATERAL (SELECT coalesce(sum(amount_micros), 0) AS micros FROM billing.ledger_entry
+                WHERE transaction_id = issued.number AND account = 'tax_payable') tax
+         WHERE advertiser_id = $1 AND currency = $2 AND payable_micros > 0",
+    );
+    let paid = paid.bind(to_bigint(advertiser, "advertiser id")?).bind(currency.as_str());
+    Ok(paid.fetch_one(database.pool()).await?)
+}
+
+/// What the final days bill each of these campaigns, with late and imported clicks. One without a bill is left out.
+///
+/// # Errors
+/// `Sql`.
+pub async fn billed_micros(
+    database: &Database,
+    campaigns: &[CampaignId],
+    currency: Currency,
+) -> Result<BTreeMap<CampaignId, Micros>, DatabaseError> {
+    let campaigns: Vec<i64> = campaigns.iter().map(|campaign| campaign.cast_signed()).collect();
+    let rows: Vec<(i64, i64)> = sqlx::query_as(
+        "SELECT campaign_id, amount_micros::bigint FROM billing.billed_total WHERE campaign_id = ANY ($1) AND currency = $2",
+    )
+    .bind(campaigns)
+    .bind(currency.as_str())
+    .fetch_all(database.pool())
+    .await?;
+    Ok(rows.into_iter().map(|(campaign, micros)| (campaign.cast_unsigned(), micros)).collect())
+}

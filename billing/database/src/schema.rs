@@ -243,6 +243,7 @@ mod tests {
             (68, "dbf649822759905b"),
             (69, "42910b1524f89832"),
             (70, "e306929014ebbdd4"),
+            (71, "2373a7bf097daf94"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -20,7 +20,7 @@ use crate::cluster::{cluster_view, drain, group_copy, hot_keys, log_repair, memb
 use crate::conversions::{post_conversions, postback};
 use crate::dashboard::{self, session};
 use crate::dsp::post_signals;
-use crate::finance::{invoices, proofs, reconciliation, runs};
+use crate::finance::{invoices, payments, preview, proofs, reconciliation, runs};
 use crate::fraud::{invalid_clicks, post_verdicts, rates};
 use crate::links::follow_link;
 use crate::live::stream;
@@ -188,8 +188,10 @@ routes! {
     GET "/v1/invoices", Any, Reader, Read => invoices::list_invoices;
     GET "/v1/invoices/{invoice}", Any, Reader, Read => invoices::get_invoice;
     GET "/v1/invoices/{number}/lines", Any, Reader, Read => invoices::get_invoice_lines;
+    POST "/v1/invoices/{number}/payments", Any, Finance, EachRequest => payments::record_payment;
     GET "/v1/invoices/{number}/lines/{line}/proof", Any, Reader, Read => proofs::get_line_proof;
     GET "/v1/verify_invoice.py", Any, Anyone, Unaudited => proofs::get_verifier;
+    GET "/v1/billing/preview", Any, Finance, Read => preview::preview_invoices;
     GET "/v1/billing/runs", Any, Finance, Read => runs::list_billing_runs;
     GET "/v1/reconciliation", Any, Finance, Read => reconciliation::show_reconciliation;
 
@@ -285,7 +287,11 @@ mod tests {
     #[test]
     fn what_changes_a_setting_is_for_operators_and_verdicts_are_for_finance() {
         for route in ROUTES.iter().filter(|route| route.audit == Audit::EachRequest && route.operation != "sign_in") {
-            let expected = if route.path == "/v1/verdicts" { Caller::Finance } else { Caller::Operator };
+            let expected = if route.path == "/v1/verdicts" || route.path.ends_with("/payments") {
+                Caller::Finance
+            } else {
+                Caller::Operator
+            };
             let sets_state = ["/pause", "/resume", "/archive", "/attribution", "/webhook"]
                 .iter()
                 .any(|verb| route.path.ends_with(verb));

@@ -5,6 +5,7 @@ use clicktally_archive_file::FileError;
 use clicktally_billing_fraud::FraudError;
 use clicktally_billing_privacy::PrivacyError;
 use clicktally_database::{DatabaseError, Day, NotADay};
+use clicktally_ports::books::PaymentFault;
 use clicktally_proto::click_log::LogError;
 use clicktally_proto::next_move::{Failure, NextMove};
 use thiserror::Error;
@@ -71,6 +72,8 @@ pub enum BillingError {
     PeriodOpen { last: Day, reason: String },
     #[error("invoice {number} is unchanged: {reason}")]
     NotClosed { number: String, reason: String },
+    #[error("invoice {number} is unchanged: {reason}")]
+    NotPaid { number: String, fault: PaymentFault, reason: String },
     #[error("no invoices are issued: [invoices] {0} is missing in the configuration")]
     NoSeller(&'static str),
     #[error("no invoices are issued: [invoices] {key} {fault}")]
@@ -170,7 +173,7 @@ impl BillingError {
             E::NotRecalculable { .. } | E::StreamExpired(_) => NextMove::Reject,
             E::NotAPeriod(_) | E::NotClosed { .. } | E::PeriodOpen { .. } | E::NoSeller(_) => NextMove::Reject,
             E::NoInvoiceLine(_) | E::OtherTerms(..) | E::NotProven(_) | E::KeyFile { .. } => NextMove::Reject,
-            E::Answer(_) | E::WrongSeller { .. } => NextMove::Reject,
+            E::Answer(_) | E::WrongSeller { .. } | E::NotPaid { .. } => NextMove::Reject,
             E::RowsMissing { .. }
             | E::ArchiveFile(_)
             | E::Parquet(_)

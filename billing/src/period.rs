@@ -38,7 +38,7 @@ impl Period {
     }
 }
 
-fn month_of(day: NaiveDate) -> Option<Period> {
+pub(crate) fn month_of(day: NaiveDate) -> Option<Period> {
     let first = day.with_day(1)?;
     Period::new(first.into(), first.checked_add_months(Months::new(1))?.pred_opt()?.into())
 }

@@ -6,6 +6,7 @@ pub mod fraud_lists;
 pub mod interface;
 
 pub mod archived_clicks;
+pub mod books;
 pub mod line_proofs;
 
 pub mod jobs;

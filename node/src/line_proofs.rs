@@ -1,31 +1,44 @@
 //! Makes the proof of an invoice line for a download, as `clicktally audit --proof` does.
 //!
-//! *Reads* the books and the archive. *Writes* nothing. *Promises*: a node makes one proof at a time, on a thread of its
-//! own, and stops when its caller has gone.
+//! *Reads* the books and the archive. *Writes* the proofs that it has made into PostgreSQL, for all nodes. *Promises*: a
+//! node makes one proof at a time, on a thread of its own, and finishes it also if its caller has gone. *On restart* the
+//! next download begins an unfinished proof again.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use clicktally_archive::ArchiveStore;
 use clicktally_billing::BillingError;
 use clicktally_billing::batch::exported_terms;
-use clicktally_billing::proofs::{InvoiceLine, audit, read_key};
+use clicktally_billing::proofs::{InvoiceLine, audit, keep_proof, kept_proof, read_key};
 use clicktally_database::Database;
 use clicktally_ports::{LineProofs, Unproven};
 use clicktally_proto::identity::shard_key::Partitioner;
 use tokio::runtime::Handle;
-use tokio::sync::{Mutex, oneshot};
+use tokio::sync::{Mutex, watch};
 
 use crate::config::Config;
+
+/// A proof that takes longer is given up, so that other lines get their turn.
+const MAKING_DEADLINE: Duration = Duration::from_secs(30 * 60);
 
 pub struct ArchivedProofs {
     config: Arc<Config>,
     database: Database,
-    turn: Arc<Mutex<()>>,
+    making: Arc<Mutex<()>>,
+    /// Kept proofs are large, so they are read one at a time.
+    reading: Mutex<()>,
+    stop: watch::Receiver<bool>,
 }
 
 impl ArchivedProofs {
-    pub fn new(config: Config, database: Database) -> ArchivedProofs {
-        ArchivedProofs { config: Arc::new(config), database, turn: Arc::default() }
+    pub fn new(config: Config, database: Database, stop: watch::Receiver<bool>) -> ArchivedProofs {
+        ArchivedProofs { config: Arc::new(config), database, making: Arc::default(), reading: Mutex::default(), stop }
+    }
+
+    async fn kept(&self, wanted: &InvoiceLine) -> Result<Option<String>, Unproven> {
+        let _turn = self.reading.lock().await;
+        kept_proof(&self.database, wanted).await.map_err(unproven)
     }
 }
 
@@ -38,24 +51,28 @@ impl LineProofs for ArchivedProofs {
     }
 
     async fn proof(&self, number: &str, line: usize) -> Result<String, Unproven> {
-        let turn = Arc::clone(&self.turn).lock_owned().await;
         let wanted = InvoiceLine { number: number.to_owned(), line };
+        if let Some(kept) = self.kept(&wanted).await? {
+            return Ok(kept);
+        }
+        let turn = Arc::clone(&self.making).lock_owned().await;
+        // The turn before may have made this proof.
+        if let Some(kept) = self.kept(&wanted).await? {
+            return Ok(kept);
+        }
         let (config, database, runtime) = (Arc::clone(&self.config), self.database.clone(), Handle::current());
-        let (mut answer, answered) = oneshot::channel::<Result<String, Unproven>>();
-        tokio::task::spawn_blocking(move || {
-            let made = runtime.block_on(async {
+        let mut stop = self.stop.clone();
+        let made = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            runtime.block_on(async {
                 tokio::select! {
-                    made = make(&config, &database, &wanted) => Some(made),
-                    () = answer.closed() => None,
+                    made = make(&config, &database, &wanted) => made.map_err(unproven),
+                    () = tokio::time::sleep(MAKING_DEADLINE) => Err(Unproven::Unavailable("it took too long".to_owned())),
+                    _ = stop.wait_for(|stop| *stop) => Err(Unproven::Unavailable("the node is shutting down".to_owned())),
                 }
-            });
-            if let Some(made) = made {
-                // An error means that the caller has gone.
-                drop(answer.send(made.map_err(unproven)));
-            }
-            drop(turn);
+            })
         });
-        answered.await.unwrap_or_else(|_| Err(Unproven::Unavailable("the node is shutting down".to_owned())))
+        made.await.unwrap_or_else(|error| Err(Unproven::Unavailable(error.to_string())))
     }
 }
 
@@ -66,7 +83,8 @@ async fn make(config: &Config, database: &Database, wanted: &InvoiceLine) -> Res
         options.max_ahead_ms = terms.max_ahead_ms;
     }
     let line = audit(database, &store, wanted, &options, Partitioner::new(config.cluster.groups)).await?;
-    Ok(line.proof(database).await?.written())
+    let proof = line.proof(database).await?;
+    Ok(keep_proof(database, wanted, proof).await)
 }
 
 fn unproven(error: BillingError) -> Unproven {

@@ -62,6 +62,7 @@ problem_kinds! {
     RevisionMoved = "revision-moved", PRECONDITION_FAILED, "It has changed in the meantime";
     NotShown = "not-shown", CONFLICT, "The campaign is not shown at this time";
     BudgetShort = "budget-short", CONFLICT, "The remaining budget is less than the requested amount";
+    InvoiceClosed = "invoice-closed", CONFLICT, "The invoice takes no further payment";
     InvoiceVoid = "invoice-void", GONE, "The invoice is void";
     Expired = "expired", GONE, "The counts are no longer kept";
     NotFinal = "not-final", CONFLICT, "The counts are not final yet";

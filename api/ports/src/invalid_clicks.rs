@@ -48,6 +48,12 @@ pub struct ListedClick {
     pub click_id: u64,
     pub event_id: String,
     pub event_time_ms: UnixMillis,
+    /// As its user writes it.
+    pub ad_id: String,
+    /// Empty if the click names none.
+    pub publisher: String,
+    /// Empty if it is not known.
+    pub country: String,
     pub mark: Mark,
 }
 

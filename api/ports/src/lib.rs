@@ -1,5 +1,6 @@
 //! What the node provides to the HTTP interface. Handlers know these traits, not the node's actors.
 
+pub mod books;
 pub mod budget_lane;
 pub mod halted;
 pub mod invalid_clicks;
@@ -10,6 +11,7 @@ pub mod privacy;
 pub mod raw_clicks;
 pub mod spool;
 
+pub use books::Books;
 pub use budget_lane::{AtRisk, BudgetLane};
 pub use halted::{HaltedPart, HaltedParts};
 pub use invalid_clicks::{InvalidClicks, Unlisted};

@@ -16,7 +16,8 @@ pub trait LineProofs: Send + Sync {
     /// The key that verifiers take. `None` if this node does not have the signing key.
     async fn public_key(&self) -> Option<String>;
 
-    /// The file that verifiers read. `line` counts from 1. It may take seconds, and may be cancelled.
+    /// The file that verifiers read. `line` counts from 1. The first call may take seconds. A proof that
+    /// is being made is finished and kept, also if the call is cancelled.
     ///
     /// # Errors
     /// The line has no proof; or the archive or PostgreSQL cannot be read.

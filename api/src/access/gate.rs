@@ -9,15 +9,19 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use clicktally_database::audit::sessions::Session;
+use clicktally_database::{Database, DatabaseError};
 use clicktally_proto::clock::Clock;
 use parking_lot::{Mutex, RwLock};
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 
 use super::access_file::AccessRules;
+use super::api_key::OfferedKey;
+use super::ended_sessions::EndedSessions;
 use super::principal::Principal;
 use super::role::{Caller, Grant};
-use super::session_cookie::{self, PAGE_HEADER};
+use super::session_cookie::{self, PAGE_HEADER, Secrets};
 use crate::problem::{Problem, ProblemKind};
 
 /// A signature takes some fifty microseconds to check, and a caller sends one token with many requests.
@@ -29,6 +33,8 @@ pub(crate) const IN_FLIGHT_MAX: [usize; Grant::ROLES.len()] = [256, 4_096, 256, 
 const HOW: &str =
     "send 'Authorization: Bearer KEY' with a key of `clicktally access create` or a token of a known issuer";
 
+const ENDED: &str = "the session has ended: sign in again";
+
 /// Some clients send a password only after this challenge.
 const BROWSERS_MAY_ASK: HeaderValue = HeaderValue::from_static("Basic realm=\"clicktally: any name, and a key\"");
 
@@ -36,6 +42,7 @@ const BROWSERS_MAY_ASK: HeaderValue = HeaderValue::from_static("Basic realm=\"cl
 pub struct Gate {
     in_force: RwLock<Arc<InForce>>,
     in_flight: [Semaphore; Grant::ROLES.len()],
+    ended: EndedSessions,
     clock: Arc<dyn Clock>,
 }
 
@@ -54,7 +61,8 @@ impl InForce {
 
 impl Gate {
     pub fn new(rules: AccessRules, clock: Arc<dyn Clock>) -> Gate {
-        Gate { in_force: RwLock::new(InForce::new(rules)), in_flight: IN_FLIGHT_MAX.map(Semaphore::new), clock }
+        let ended = EndedSessions::new(clock.now_ms() / 1_000);
+        Gate { in_force: RwLock::new(InForce::new(rules)), in_flight: IN_FLIGHT_MAX.map(Semaphore::new), ended, clock }
     }
 
     /// A key or an issuer that the new rules lack is refused from now on.
@@ -76,8 +84,8 @@ impl Gate {
             if !only_reads && !is_of_page {
                 return Err("a change with the session cookie needs the header 'X-Clicktally-Page: 1'".to_owned());
             }
-            let credential = session_cookie::open(&self.in_force.read().rules, cookie, self.clock.now_ms() / 1_000);
-            return self.known(&credential.ok_or("the session has ended: sign in again")?);
+            let (principal, session) = self.session_of(cookie)?;
+            return if self.ended.refuses(&session) { Err(ENDED.to_owned()) } else { Ok(principal) };
         }
         // The page could not sign out of a password that the browser remembers.
         let basic = authorization(headers, "basic").filter(|_| !is_of_page).ok_or(HOW)?;
@@ -94,7 +102,45 @@ impl Gate {
     #[allow(clippy::disallowed_methods)] // No two cookies of a key may have the same nonce.
     pub(crate) fn cookie_for(&self, headers: &HeaderMap) -> Option<String> {
         let credential = authorization(headers, "bearer")?;
-        session_cookie::seal(&self.in_force.read().rules, credential, self.clock.now_ms() / 1_000, rand::random())
+        let in_force = Arc::clone(&self.in_force.read());
+        let secrets = Secrets { rules: &in_force.rules, of_tokens: self.ended.secret() };
+        session_cookie::seal(secrets, credential, self.clock.now_ms() / 1_000, rand::random())
+    }
+
+    /// Whether the request has a token, whose cookie needs [`Gate::synchronise_sessions`] to succeed first.
+    pub(crate) fn lacks_secret_for(&self, headers: &HeaderMap) -> bool {
+        let has_token = authorization(headers, "bearer").is_some_and(|text| OfferedKey::read(text).is_none());
+        has_token && self.ended.secret().is_none()
+    }
+
+    /// Ends the request's cookie on this node. False if it has none of a known caller.
+    pub(crate) fn end_session(&self, headers: &HeaderMap) -> bool {
+        let Some(Ok((_, session))) = session_cookie::offered(headers).map(|cookie| self.session_of(cookie)) else {
+            return false;
+        };
+        self.ended.end(session, self.clock.now_ms() / 1_000);
+        true
+    }
+
+    /// Tells the other nodes which sessions have ended here, and learns theirs.
+    ///
+    /// # Errors
+    /// PostgreSQL does not answer. The next call makes up for it.
+    pub async fn synchronise_sessions(&self, database: &Database) -> Result<(), DatabaseError> {
+        self.ended.synchronise(database, self.clock.now_ms() / 1_000).await
+    }
+
+    /// The session may have signed out.
+    fn session_of(&self, cookie: &str) -> Result<(Principal, Session), String> {
+        let in_force = Arc::clone(&self.in_force.read());
+        let secrets = Secrets { rules: &in_force.rules, of_tokens: self.ended.secret() };
+        let (credential, ends_s) = session_cookie::open(secrets, cookie, self.clock.now_ms() / 1_000).ok_or(ENDED)?;
+        let principal = self.known(&credential)?;
+        // Not the token, because a caller may get any number of them.
+        let advertiser = if let Grant::Advertiser(advertiser) = principal.grant { advertiser } else { 0 };
+        let caller = format!("{} {advertiser} {}", principal.grant.role(), principal.name);
+        let (caller, cookie) = (Sha256::digest(caller.as_bytes()).into(), Sha256::digest(cookie.as_bytes()).into());
+        Ok((principal, Session { caller, ends_s, cookie }))
     }
 
     fn known(&self, credential: &str) -> Result<Principal, String> {

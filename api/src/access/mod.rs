@@ -7,6 +7,7 @@
 
 pub mod access_file;
 pub mod api_key;
+mod ended_sessions;
 pub mod gate;
 mod issuer;
 pub mod principal;

@@ -11,7 +11,7 @@ use clicktally_proto::identity::ids::AdvertiserId;
 use super::role::Grant;
 
 /// The name of a caller whose token has no subject.
-pub(super) const UNNAMED: &str = "unnamed";
+pub(crate) const UNNAMED: &str = "unnamed";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Principal {

@@ -1,8 +1,9 @@
-//! The cookie of a browser that has signed in. No node stores anything about it, so every node accepts it.
+//! The cookie of a browser that has signed in. No node stores anything about it until it signs out, so every node
+//! accepts it.
 //!
-//! The cookie of a token is the token, which expires by itself. The cookie of a key is the key and an expiry, encrypted
-//! with the hash that the access file has of the key. So a copy of the cookie reveals no key, a copy of the file makes
-//! no cookie, and revoking the key ends the session.
+//! It is an expiry and the key or token, encrypted, so a copy of the cookie reveals neither. A key is encrypted with the
+//! hash that the access file has of it. So a copy of the file makes no cookie, and revoking the key ends the session. A
+//! token is encrypted with a secret that the nodes share through PostgreSQL.
 
 use axum::http::{HeaderMap, header};
 use base64::Engine;
@@ -14,8 +15,10 @@ use super::api_key::OfferedKey;
 
 const NAME: &str = "clicktally-session";
 /// Begins the cookie of a key: `cts_ID.SEALED`, both parts in Base64.
-const SEALED: &str = "cts_";
-const LIFE_S: u64 = 12 * 60 * 60;
+const SEALED_KEY: &str = "cts_";
+/// Begins the cookie of a token: `ctt_SEALED`.
+const SEALED_TOKEN: &str = "ctt_";
+pub(super) const LIFE_S: u64 = 12 * 60 * 60;
 /// Browsers drop a cookie whose name and value exceed 4,096 bytes.
 pub(crate) const VALUE_BYTES_MAX: usize = 4_096 - NAME.len() - 1;
 
@@ -40,31 +43,71 @@ pub(crate) fn set_cookie(request: &HeaderMap, value: Option<&str>) -> String {
     format!("{NAME}={value}; Path=/; Max-Age={life_s}; HttpOnly; SameSite=Strict{secure}")
 }
 
-/// The value of the cookie for a key or a token that the rules accept. `nonce` is drawn at random.
-pub(super) fn seal(rules: &AccessRules, credential: &str, now_s: u64, nonce: [u8; NONCE_LEN]) -> Option<String> {
-    let Some(key) = OfferedKey::read(credential) else { return Some(credential.to_owned()) };
-    let mut sealed = format!("{} {credential}", now_s + LIFE_S).into_bytes();
-    let cipher = cipher_of(rules, key.id)?;
-    cipher.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(NAME), &mut sealed).ok()?;
-    let sealed = [nonce.as_slice(), sealed.as_slice()].concat();
-    Some(format!("{SEALED}{}.{}", URL_SAFE_NO_PAD.encode(key.id), URL_SAFE_NO_PAD.encode(sealed)))
+/// What the cookies are encrypted with.
+#[derive(Clone, Copy)]
+pub(super) struct Secrets<'a> {
+    pub(super) rules: &'a AccessRules,
+    /// `None`: this node does not have it yet.
+    pub(super) of_tokens: Option<[u8; 32]>,
 }
 
-/// The key or token in a cookie, which the caller must still check. `None`: the session has ended, or never began.
-pub(super) fn open(rules: &AccessRules, value: &str, now_s: u64) -> Option<String> {
-    let Some(parts) = value.strip_prefix(SEALED) else { return Some(value.to_owned()) };
-    let (id, sealed) = parts.split_once('.')?;
-    let id = String::from_utf8(URL_SAFE_NO_PAD.decode(id).ok()?).ok()?;
+/// The value of the cookie for a key or a token that the rules accept. `nonce` is drawn at random.
+pub(super) fn seal(secrets: Secrets<'_>, credential: &str, now_s: u64, nonce: [u8; NONCE_LEN]) -> Option<String> {
+    let (prefix, secret, content) = match OfferedKey::read(credential) {
+        Some(key) => {
+            let prefix = format!("{SEALED_KEY}{}.", URL_SAFE_NO_PAD.encode(key.id));
+            (prefix, *secrets.rules.secret_sha256(key.id)?, credential.as_bytes().to_vec())
+        }
+        None => (SEALED_TOKEN.to_owned(), secrets.of_tokens?, packed(credential)?),
+    };
+    let mut sealed = format!("{} ", now_s + LIFE_S).into_bytes();
+    sealed.extend(content);
+    let cipher = cipher_of(&secret)?;
+    cipher.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(NAME), &mut sealed).ok()?;
+    Some(format!("{prefix}{}", URL_SAFE_NO_PAD.encode([nonce.as_slice(), sealed.as_slice()].concat())))
+}
+
+/// The key or token in a cookie, which the caller must still check, and the second at which the cookie expires. `None`:
+/// it has expired, or was never valid. A cookie has only one spelling, because the decoder of Base64 is strict.
+pub(super) fn open(secrets: Secrets<'_>, value: &str, now_s: u64) -> Option<(String, u64)> {
+    let (credential, ends_s) = if let Some(parts) = value.strip_prefix(SEALED_KEY) {
+        let (id, sealed) = parts.split_once('.')?;
+        let id = String::from_utf8(URL_SAFE_NO_PAD.decode(id).ok()?).ok()?;
+        let (key, ends_s) = unsealed(secrets.rules.secret_sha256(&id)?, sealed)?;
+        (String::from_utf8(key).ok()?, ends_s)
+    } else if let Some(sealed) = value.strip_prefix(SEALED_TOKEN) {
+        let (token, ends_s) = unsealed(&secrets.of_tokens?, sealed)?;
+        (unpacked(&token), ends_s)
+    } else {
+        // Nodes of 0.1.0 put a token into the cookie as it is.
+        (value.to_owned(), now_s + LIFE_S)
+    };
+    (now_s < ends_s).then_some((credential, ends_s))
+}
+
+fn unsealed(secret: &[u8; 32], sealed: &str) -> Option<(Vec<u8>, u64)> {
     let mut sealed = URL_SAFE_NO_PAD.decode(sealed).ok()?;
     let (nonce, sealed) = sealed.split_at_mut_checked(NONCE_LEN)?;
     let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
-    let opened = cipher_of(rules, &id)?.open_in_place(nonce, Aad::from(NAME), sealed).ok()?;
-    let (ends_s, key) = std::str::from_utf8(opened).ok()?.split_once(' ')?;
-    (now_s < ends_s.parse::<u64>().ok()?).then(|| key.to_owned())
+    let opened = cipher_of(secret)?.open_in_place(nonce, Aad::from(NAME), sealed).ok()?;
+    let space = opened.iter().position(|byte| *byte == b' ')?;
+    Some((opened[space + 1..].to_vec(), std::str::from_utf8(&opened[..space]).ok()?.parse().ok()?))
 }
 
-fn cipher_of(rules: &AccessRules, key_id: &str) -> Option<LessSafeKey> {
-    UnboundKey::new(&CHACHA20_POLY1305, rules.secret_sha256(key_id)?).ok().map(LessSafeKey::new)
+/// Header, claims and signature of a token without their Base64, so that the cookie is hardly longer than the token.
+/// A zero byte separates them, because JSON has none.
+fn packed(token: &str) -> Option<Vec<u8>> {
+    let parts: Option<Vec<Vec<u8>>> = token.split('.').map(|part| URL_SAFE_NO_PAD.decode(part).ok()).collect();
+    Some(parts?.join(&0_u8))
+}
+
+fn unpacked(packed: &[u8]) -> String {
+    let parts: Vec<String> = packed.splitn(3, |byte| *byte == 0).map(|part| URL_SAFE_NO_PAD.encode(part)).collect();
+    parts.join(".")
+}
+
+fn cipher_of(secret: &[u8; 32]) -> Option<LessSafeKey> {
+    UnboundKey::new(&CHACHA20_POLY1305, secret).ok().map(LessSafeKey::new)
 }
 
 #[cfg(test)]
@@ -75,17 +118,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cookie_of_a_key_hides_it_and_opens_only_unchanged_and_in_time() {
+    fn a_cookie_hides_its_key_or_token_and_opens_only_unchanged_and_in_time() {
         let (rules, keys) = one_key_each();
-        let cookie = seal(&rules, &keys[0], 100, [5; NONCE_LEN]).unwrap();
-        assert!(!cookie.contains(keys[0].rsplit('_').next().unwrap()));
-        assert_eq!(open(&rules, &cookie, 99 + LIFE_S).as_ref(), Some(&keys[0]));
-        assert_eq!(open(&rules, &cookie, 100 + LIFE_S), None);
-        for length in SEALED.len()..cookie.len() {
-            assert_eq!(open(&rules, &cookie[..length], 100), None, "{length}");
+        let secrets = Secrets { rules: &rules, of_tokens: Some([9; 32]) };
+        // Its signature has zero bytes.
+        let token = format!("e30.e30.{}", "AAEC".repeat(1_000));
+        for credential in [&keys[0], &token] {
+            let cookie = seal(secrets, credential, 100, [5; NONCE_LEN]).unwrap();
+            assert!(!cookie.contains(credential.rsplit(['_', '.']).next().unwrap()) && cookie.len() <= VALUE_BYTES_MAX);
+            assert_eq!(open(secrets, &cookie, 99 + LIFE_S), Some((credential.clone(), 100 + LIFE_S)));
+            assert_eq!(open(secrets, &cookie, 100 + LIFE_S), None);
+            for length in (SEALED_KEY.len()..cookie.len()).take(200) {
+                assert_eq!(open(secrets, &cookie[..length], 100), None, "{length}");
+            }
+            assert_eq!(open(secrets, &format!("{cookie}="), 100), None);
         }
-        let token = seal(&rules, "a.b.c", 100, [5; NONCE_LEN]).unwrap();
-        assert_eq!(open(&rules, &token, 100).as_deref(), Some("a.b.c"));
+        assert_eq!(open(secrets, &token, 100), Some((token.clone(), 100 + LIFE_S)));
     }
 
     #[test]

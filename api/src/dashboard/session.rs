@@ -9,11 +9,13 @@ use axum::{Extension, Json};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::access::gate::Gate;
 use crate::access::principal::Principal;
 use crate::access::role::{Caller, Grant};
 use crate::access::session_cookie::{VALUE_BYTES_MAX, set_cookie};
 use crate::catalogue::campaigns::usual_time_zone;
 use crate::problem::{Problem, ProblemKind};
+use crate::queries::history_error::{HistoryError, configured, unavailable, within};
 use crate::state::ApiState;
 
 /// The operations that one port of this node answers to callers with a role, each with whom it admits.
@@ -53,7 +55,8 @@ pub async fn get_session(
 /// Sign in
 ///
 /// Exchanges the bearer key or token for a cookie that scripts cannot read. Every node accepts it for 12 hours, or
-/// until the key is revoked or the token expires. A change with the cookie needs the header `X-Clicktally-Page: 1`.
+/// until it signs out, the key is revoked or the token expires. A change with the cookie needs the header
+/// `X-Clicktally-Page: 1`.
 #[utoipa::path(
     post, path = "/v1/session", tag = "session",
     responses(
@@ -68,11 +71,14 @@ pub async fn sign_in(
 ) -> Result<Response, Problem> {
     let open = || Problem::invalid("this node has no [access] file, so every caller is an operator without signing in");
     let gate = state.gate.as_ref().ok_or_else(open)?;
+    if gate.lacks_secret_for(&headers) {
+        synchronise(&state, gate).await.map_err(unavailable)?;
+    }
     let refused = || Problem::new(ProblemKind::Unauthorized, "to sign in, send 'Authorization: Bearer KEY'");
     let cookie = gate.cookie_for(&headers).ok_or_else(refused)?;
     if cookie.len() > VALUE_BYTES_MAX {
         return Err(Problem::invalid(format!(
-            "the token has {} bytes, and a cookie holds {VALUE_BYTES_MAX}: use a token with fewer claims, or a key",
+            "the token needs {} bytes, and a cookie holds {VALUE_BYTES_MAX}: use a token with fewer claims, or a key",
             cookie.len()
         )));
     }
@@ -82,10 +88,28 @@ pub async fn sign_in(
 
 /// Sign out
 ///
-/// Removes the session cookie from the browser. The key or token stays valid.
-#[utoipa::path(delete, path = "/v1/session", tag = "session", responses((status = 204, description = "The cookie is removed")))]
-pub async fn sign_out(headers: HeaderMap) -> Response {
-    (StatusCode::NO_CONTENT, [(header::SET_COOKIE, set_cookie(&headers, None))], ()).into_response()
+/// Removes the session cookie from the browser, and ends every copy of it on all nodes within seconds. The key or token
+/// stays valid, and so do its other sessions.
+#[utoipa::path(
+    delete, path = "/v1/session", tag = "session",
+    responses(
+        (status = 204, description = "The cookie is removed and ended"),
+        (status = 202, description = "The cookie is removed, and ended on this node. Other nodes follow once PostgreSQL answers"),
+    )
+)]
+pub async fn sign_out(State(state): State<Arc<ApiState>>, headers: HeaderMap) -> Response {
+    let mut status = StatusCode::NO_CONTENT;
+    if let Some(gate) = &state.gate
+        && gate.end_session(&headers)
+        && synchronise(&state, gate).await.is_err()
+    {
+        status = StatusCode::ACCEPTED;
+    }
+    (status, [(header::SET_COOKIE, set_cookie(&headers, None))], ()).into_response()
+}
+
+async fn synchronise(state: &ApiState, gate: &Gate) -> Result<(), HistoryError> {
+    within(state.query_deadline, gate.synchronise_sessions(configured(state.postgres.as_ref())?)).await
 }
 
 fn answer(state: &ApiState, port: &PortOperations, principal: Option<Principal>) -> Response {

@@ -6,9 +6,13 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
+use chrono::NaiveDate;
 use clicktally_capture::json_scalar::text_id;
-use clicktally_database::billing::{ClosedState, IssuedInvoice, issued_invoice, issued_invoices};
-use clicktally_forms::{Invoice, Line, Party, TaxCategory, Totals};
+use clicktally_database::Day;
+use clicktally_database::billing::{
+    ClosedState, InvoiceState, IssuedInvoice, Payment, issued_invoice, issued_invoices, payments_in_force, payments_of,
+};
+use clicktally_forms::{Invoice, InvoiceKind, Line, Party, TaxCategory, Totals};
 use clicktally_proto::money::{Currency, Money};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -49,11 +53,14 @@ pub struct InvoiceSummary {
     pub state: &'static str,
     /// When it was paid in full or declared void.
     pub closed_on: Option<String>,
+    /// Something is open after `due_on`, in UTC. A credit note is never overdue.
+    pub overdue: bool,
 }
 
-impl From<IssuedInvoice> for InvoiceSummary {
-    fn from(invoice: IssuedInvoice) -> InvoiceSummary {
+impl InvoiceSummary {
+    pub(super) fn of(invoice: IssuedInvoice, today: NaiveDate) -> InvoiceSummary {
         InvoiceSummary {
+            overdue: invoice.is_overdue(today),
             number: invoice.number,
             kind: invoice.kind,
             advertiser_id: invoice.advertiser,
@@ -99,6 +106,60 @@ pub struct InvoiceOutput {
     pub evidence: Option<InvoiceEvidence>,
     /// The key with which the seller signs proofs now. Null if this node has no `[invoices] key_file`.
     pub public_key: Option<String>,
+    /// The payments and set-offs that are not undone, in the order in which they were recorded.
+    pub payments: Vec<InvoicePayment>,
+    pub how_to_pay: HowToPay,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct InvoicePayment {
+    pub amount: MoneyBody,
+    pub paid_on: String,
+    /// The bank's reference, or which credit note was set off.
+    pub reference: String,
+    /// Null for an advertiser.
+    pub recorded_by: Option<String>,
+}
+
+impl InvoicePayment {
+    fn of(payment: &Payment, currency: Currency, tenant: Tenant) -> InvoicePayment {
+        InvoicePayment {
+            amount: Money { amount_micros: payment.amount_micros, currency }.into(),
+            paid_on: payment.paid_on.to_string(),
+            reference: payment.reference.clone(),
+            recorded_by: tenant.0.is_none().then(|| payment.recorded_by.clone()),
+        }
+    }
+}
+
+/// As it was when the invoice was issued. All is null on a credit note and on a void invoice.
+#[derive(Debug, Default, Serialize, ToSchema)]
+pub struct HowToPay {
+    /// The seller's name, if there is an IBAN.
+    pub account_name: Option<String>,
+    pub iban: Option<String>,
+    pub bic: Option<String>,
+    /// What to quote with the payment: the invoice's number.
+    pub reference: Option<String>,
+    /// The seller's own text.
+    pub terms: Option<String>,
+}
+
+impl HowToPay {
+    fn of(issued: &IssuedInvoice, invoice: &Invoice) -> HowToPay {
+        if invoice.kind == InvoiceKind::CreditNote || matches!(issued.closed, Some((ClosedState::Void, _))) {
+            return HowToPay::default();
+        }
+        let payment = invoice.payment.clone().unwrap_or_default();
+        let given = |text: String| Some(text).filter(|text| !text.is_empty());
+        HowToPay {
+            account_name: (!payment.iban.is_empty()).then(|| invoice.seller.name.clone()),
+            iban: given(payment.iban),
+            bic: given(payment.bic),
+            reference: Some(invoice.number.clone()),
+            terms: given(payment.text),
+        }
+    }
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -169,6 +230,7 @@ impl InvoiceLine {
     get, path = "/v1/invoices", tag = "invoices",
     params(
         ("advertiser_id" = Option<String>, Query, description = "only those of one advertiser"),
+        ("state" = Option<String>, Query, description = "open, overdue, paid or void; open includes overdue"),
         ("cursor" = Option<String>, Query, description = "next_cursor of the previous page"),
         ("limit" = Option<u32>, Query, description = "1 to 1,000, default 100"),
     ),
@@ -183,7 +245,16 @@ pub async fn list_invoices(
     tenant: Tenant,
     QueryParameters(parameters): QueryParameters,
 ) -> Result<Json<InvoicePage>, Problem> {
-    refuse_unknown(&parameters, &["advertiser_id", "cursor", "limit"])?;
+    refuse_unknown(&parameters, &["advertiser_id", "state", "cursor", "limit"])?;
+    let today = today(&state);
+    let wanted = match parameters.get("state").map(String::as_str) {
+        None => None,
+        Some("open") => Some(InvoiceState::Open),
+        Some("overdue") => Some(InvoiceState::Overdue { today }),
+        Some("paid") => Some(InvoiceState::Closed(ClosedState::Paid)),
+        Some("void") => Some(InvoiceState::Closed(ClosedState::Void)),
+        Some(_) => return Err(Problem::invalid("state must be open, overdue, paid or void")),
+    };
     let limit = Limit::STANDARD.of(&parameters)? as usize;
     let advertiser = parameters.get("advertiser_id").map(|id| text_id("advertiser_id", id)).transpose();
     let advertiser = advertiser.map_err(Problem::invalid)?.map(|id| id.id);
@@ -193,11 +264,11 @@ pub async fn list_invoices(
     let advertiser = tenant.0.or(advertiser);
     let after = parameters.get("cursor").map_or("", String::as_str);
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
-    let found = within(state.query_deadline, issued_invoices(database, advertiser, after, limit + 1)).await;
+    let found = within(state.query_deadline, issued_invoices(database, advertiser, wanted, after, limit + 1)).await;
     let mut found = found.map_err(unavailable)?;
     let next = cut_page(&mut found, limit, |last| last.number.clone());
     Ok(Json(InvoicePage {
-        items: found.into_iter().map(InvoiceSummary::from).collect(),
+        items: found.into_iter().map(|invoice| InvoiceSummary::of(invoice, today)).collect(),
         next_cursor: next.clone(),
         next,
     }))
@@ -229,8 +300,13 @@ pub async fn get_invoice(
     let form = form.transpose()?;
     let (issued, content, totals) = look_up(&state, tenant, number).await?;
     let Some(form) = form else {
+        let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
+        let recorded = within(state.query_deadline, payments_of(database, number)).await.map_err(unavailable)?;
         let public_key = state.line_proofs.public_key().await;
-        return Ok(Json(InvoiceOutput { public_key, ..output_of(issued, content, &totals) }).into_response());
+        let payments =
+            payments_in_force(&recorded).map(|one| InvoicePayment::of(one, issued.currency, tenant)).collect();
+        let output = InvoiceOutput { public_key, payments, ..output_of(issued, content, &totals, today(&state)) };
+        return Ok(Json(output).into_response());
     };
     refuse_void(&issued)?;
     // A long invoice takes some milliseconds to draw.
@@ -259,7 +335,7 @@ pub async fn get_invoice_lines(
     PathText(number): PathText,
 ) -> Result<Json<Vec<InvoiceLine>>, Problem> {
     let (issued, content, totals) = look_up(&state, tenant, &number).await?;
-    Ok(Json(output_of(issued, content, &totals).lines))
+    Ok(Json(output_of(issued, content, &totals, today(&state)).lines))
 }
 
 /// Bookkeeping that reads a file takes it for an invoice that is owed.
@@ -285,13 +361,19 @@ pub(super) async fn look_up(
     Ok((issued, content, totals))
 }
 
-fn output_of(issued: IssuedInvoice, invoice: Invoice, totals: &Totals) -> InvoiceOutput {
+/// In UTC, as the dates of invoices are.
+pub(super) fn today(state: &ApiState) -> NaiveDate {
+    Day::of(state.clock.now_ms()).map_or(NaiveDate::MAX, Day::date)
+}
+
+fn output_of(issued: IssuedInvoice, invoice: Invoice, totals: &Totals, today: NaiveDate) -> InvoiceOutput {
     let currency = invoice.currency;
     let unit = 10_i64.pow(6 - totals.decimals);
     let money = |amount: i64| Money { amount_micros: amount.saturating_mul(unit), currency }.into();
     let lines = invoice.lines.iter().zip(&totals.lines);
     InvoiceOutput {
-        summary: issued.into(),
+        how_to_pay: HowToPay::of(&issued, &invoice),
+        summary: InvoiceSummary::of(issued, today),
         lines: lines.map(|(line, amount)| InvoiceLine::of(line, money(*amount), currency)).collect(),
         seller: invoice.seller.into(),
         buyer: invoice.buyer.into(),
@@ -301,6 +383,7 @@ fn output_of(issued: IssuedInvoice, invoice: Invoice, totals: &Totals) -> Invoic
         tax_category: invoice.tax.category,
         tax_rate_basis_points: invoice.tax.rate_basis_points,
         public_key: None,
+        payments: Vec::new(),
     }
 }
 

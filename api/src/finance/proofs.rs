@@ -24,7 +24,8 @@ static VERIFIER: &str = include_str!("../../../billing/proof/verify_invoice.py")
 /// Download the proof of an invoice line
 ///
 /// Returns the line's clicks, tied to the seller's signed Merkle tree. Save the file unchanged, and check it offline
-/// with `/v1/verify_invoice.py` and the seller's public key. It is read from the archive, so it may take seconds.
+/// with `/v1/verify_invoice.py` and the seller's public key. The first download reads the archive, so it may take
+/// seconds. The proof is then kept for a week, also if its caller has given up.
 #[utoipa::path(
     get, path = "/v1/invoices/{number}/lines/{line}/proof", tag = "invoices",
     params(("number" = String, Path), ("line" = u32, Path, description = "counts from 1")),
@@ -54,7 +55,8 @@ pub async fn get_line_proof(
         return Err(Problem::new(ProblemKind::LimitReached, detail));
     }
     let made = tokio::time::timeout(DEADLINE, state.line_proofs.proof(&number, line)).await.map_err(|_| {
-        let detail = format!("the proof took longer than {} s: try again, or {by_seller}", DEADLINE.as_secs());
+        let detail =
+            format!("the proof took longer than {} s: try again in a few minutes, or {by_seller}", DEADLINE.as_secs());
         Problem::new(ProblemKind::HistoryUnavailable, detail)
     })?;
     let proof = made.map_err(|unproven| problem_of(unproven, tenant))?;

@@ -5,9 +5,13 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
+use axum::http::header;
+use axum::response::{AppendHeaders, IntoResponse, Response};
 use clicktally_capture::json_scalar::text_id;
+use clicktally_forms::typed_table::Cells::{self, Text};
+use clicktally_forms::typed_table::to_csv;
 use clicktally_ports::Unlisted;
-use clicktally_ports::invalid_clicks::{ListPlace, ListQuery, ListedClick};
+use clicktally_ports::invalid_clicks::{InvalidClicks, ListPage, ListPlace, ListQuery, ListedClick};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::text::time::format_time;
 use clicktally_proto::verdict::VerdictTier;
@@ -23,6 +27,8 @@ use crate::state::ApiState;
 use crate::text_forms::query_parameters::{Parameters, refuse_unknown};
 
 const LIMIT: Limit = Limit { default: 1_000, max: 10_000 };
+/// A CSV file is whole unless its caller asks for pages.
+const CSV_LIMIT: Limit = Limit { default: 100_000, max: 100_000 };
 /// It includes the wait for other callers' pages.
 const DEADLINE: Duration = Duration::from_secs(60);
 
@@ -44,6 +50,11 @@ pub struct InvalidClick {
     pub event_id: String,
     /// The event time of the click.
     pub timestamp: String,
+    pub ad_id: String,
+    /// Null if the click names none.
+    pub publisher: Option<String>,
+    /// ISO 3166-1. Null if it is not known.
+    pub country: Option<String>,
     /// `givt` (general invalid traffic) or `sivt` (sophisticated invalid traffic).
     pub class: &'static str,
     /// `automated`, `unverified`, `listed`, `activity`, `origin`, `pattern`, `review` or `other`.
@@ -58,6 +69,20 @@ pub struct InvalidClick {
     pub detail: Option<String>,
 }
 
+const COLUMNS: [(&str, Cells<InvalidClick>); 11] = [
+    ("timestamp", Text(|click| Some(click.timestamp.clone()))),
+    ("click_id", Text(|click| Some(click.click_id.clone()))),
+    ("event_id", Text(|click| Some(click.event_id.clone()))),
+    ("ad_id", Text(|click| Some(click.ad_id.clone()))),
+    ("publisher", Text(|click| click.publisher.clone())),
+    ("country", Text(|click| click.country.clone())),
+    ("class", Text(|click| Some(click.class.to_owned()))),
+    ("reason", Text(|click| Some(click.reason.to_owned()))),
+    ("enforced", Text(|click| Some(click.enforced.to_string()))),
+    ("tier", Text(|click| click.tier.map(str::to_owned))),
+    ("detail", Text(|click| click.detail.clone())),
+];
+
 /// List the invalid clicks of a campaign
 ///
 /// Returns each click that capture, a scorer, the nightly run or a person has marked, once, unless a higher verdict
@@ -69,13 +94,14 @@ pub struct InvalidClick {
         ("campaign_id" = String, Query),
         ("from" = String, Query, description = "a day such as 2026-12-01, in UTC, or a time; inclusive"),
         ("to" = String, Query, description = "exclusive; at most 31 days later"),
-        ("limit" = Option<u32>, Query, description = "1 to 10,000, default 1,000"),
-        ("cursor" = Option<String>, Query, description = "next_cursor of the previous page"),
+        ("limit" = Option<u32>, Query, description = "1 to 10,000, default 1,000; for CSV up to 100,000, which is the default"),
+        ("cursor" = Option<String>, Query, description = "next_cursor of the previous page, or empty for the first. CSV is paged only with this parameter, and then has the header Next-Cursor while rows follow"),
+        ("format" = Option<String>, Query, description = "json or csv"),
     ),
     responses(
-        (status = 200, body = InvalidClickPage),
+        (status = 200, content((InvalidClickPage = "application/json"), (String = "text/csv"))),
         (status = 404, description = "The advertiser has no such campaign", body = Problem),
-        (status = 409, description = "The range has too many clicks or verdicts; the problem names a range that fits", body = Problem),
+        (status = 409, description = "The range has too many clicks or verdicts, or the CSV too many rows; the problem says what fits", body = Problem),
         (status = 503, description = "The archive or the log cannot be read, or not in time", body = Problem),
     )
 )]
@@ -83,33 +109,61 @@ pub async fn list_invalid_clicks(
     State(state): State<Arc<ApiState>>,
     tenant: Tenant,
     QueryParameters(parameters): QueryParameters,
-) -> Result<Json<InvalidClickPage>, Problem> {
+) -> Result<Response, Problem> {
     let rules = state.group_rules.of(&state.groups).and_then(<[_]>::first).copied().unwrap_or_default();
-    let (campaign, question) = question_of(&parameters, rules.max_ahead_ms).map_err(Problem::invalid)?;
+    let is_csv = match parameters.get("format").map(String::as_str) {
+        None | Some("json") => false,
+        Some("csv") => true,
+        Some(_) => return Err(Problem::invalid("format must be json or csv")),
+    };
+    let limit = if is_csv { CSV_LIMIT } else { LIMIT };
+    let (campaign, question) = question_of(&parameters, limit, rules.max_ahead_ms).map_err(Problem::invalid)?;
     if !state.shows(tenant, question.campaign_id) {
         return Err(Problem::new(ProblemKind::NotFound, "there is no such campaign: GET /v1/campaigns lists yours"));
     }
     state.require_own_id(&campaign)?;
-    let listing = state.invalid_clicks.page(question);
+    let is_whole = is_csv && !parameters.contains_key("cursor");
+    let listing = read(state.invalid_clicks.as_ref(), question, is_whole);
     let page = tokio::time::timeout(DEADLINE, listing).await.map_err(|_| {
         let detail = format!("reading the clicks took longer than {} s: ask for a shorter range", DEADLINE.as_secs());
         Problem::new(ProblemKind::HistoryUnavailable, detail)
     })?;
     let page = page.map_err(|unlisted| problem_of(unlisted, tenant))?;
+    // A download must not be cut in silence.
+    if let Some((time_ms, _)) = page.next.filter(|_| is_whole) {
+        let to = format_time(time_ms);
+        let detail =
+            format!("the file would have too many rows: ask with to={to}, or send an empty cursor to get pages");
+        return Err(Problem::new(ProblemKind::LimitReached, detail));
+    }
     let next = page.next.map(|(time_ms, click_id)| format!("{time_ms}.{click_id}"));
-    Ok(Json(InvalidClickPage {
-        items: page.items.into_iter().map(|click| item_of(click, tenant)).collect(),
-        next_cursor: next.clone(),
-        next,
-    }))
+    let items: Vec<InvalidClick> = page.items.into_iter().map(|click| item_of(click, tenant)).collect();
+    if !is_csv {
+        return Ok(Json(InvalidClickPage { items, next_cursor: next.clone(), next }).into_response());
+    }
+    let file = "attachment; filename=\"invalid-clicks.csv\"";
+    let headers = [(header::CONTENT_TYPE, "text/csv; charset=utf-8"), (header::CONTENT_DISPOSITION, file)];
+    Ok((headers, AppendHeaders(next.map(|next| ("next-cursor", next))), csv_of(&items, tenant)?).into_response())
 }
 
-fn question_of(parameters: &Parameters, max_ahead_ms: u64) -> Result<(TextId, ListQuery), String> {
-    refuse_unknown(parameters, &["campaign_id", "from", "to", "limit", "cursor"]).map_err(|error| error.to_string())?;
+/// One page. `is_whole`: and those behind it, until the range ends or an item does not fit.
+async fn read(list: &dyn InvalidClicks, question: ListQuery, is_whole: bool) -> Result<ListPage, Unlisted> {
+    let mut all = list.page(question.clone()).await?;
+    while let Some(from) = all.next.filter(|_| is_whole && all.items.len() < question.items_max) {
+        let page = list.page(ListQuery { from, items_max: question.items_max - all.items.len(), ..question }).await?;
+        all.items.extend(page.items);
+        all.next = page.next;
+    }
+    Ok(all)
+}
+
+fn question_of(parameters: &Parameters, limit: Limit, max_ahead_ms: u64) -> Result<(TextId, ListQuery), String> {
+    refuse_unknown(parameters, &["campaign_id", "from", "to", "limit", "cursor", "format"])
+        .map_err(|error| error.to_string())?;
     let campaign = parameters.get("campaign_id").ok_or("campaign_id is required: the list is of one campaign")?;
     let campaign = text_id("campaign_id", campaign)?;
     let span = span_of(parameters).map_err(|error| error.to_string())?;
-    let limit = LIMIT.of(parameters).map_err(|error| error.to_string())?;
+    let limit = limit.of(parameters).map_err(|error| error.to_string())?;
     let from = read_cursor(parameters, |text| parse_cursor(text).filter(|(time_ms, _)| span.contains(time_ms)));
     let from = from.map_err(|error| error.to_string())?.unwrap_or((span.start, 0));
     let (campaign_id, items_max) = (campaign.id, limit as usize);
@@ -121,18 +175,28 @@ fn parse_cursor(text: &str) -> Option<ListPlace> {
     Some((time_ms.parse().ok()?, click_id.parse().ok()?))
 }
 
-fn item_of(ListedClick { click_id, event_id, event_time_ms, mark }: ListedClick, tenant: Tenant) -> InvalidClick {
+fn item_of(click: ListedClick, tenant: Tenant) -> InvalidClick {
+    let ListedClick { click_id, event_id, event_time_ms, ad_id, publisher, country, mark } = click;
     let is_staff = tenant.0.is_none();
     InvalidClick {
         click_id: click_id.to_string(),
         event_id,
         timestamp: format_time(event_time_ms),
+        ad_id,
+        publisher: Some(publisher).filter(|publisher| !publisher.is_empty()),
+        country: Some(country).filter(|country| !country.is_empty()),
         class: mark.class.as_str(),
         reason: mark.group(),
         enforced: mark.is_enforced,
         tier: is_staff.then(|| mark.tier.map_or("capture", VerdictTier::as_str)),
         detail: is_staff.then_some(mark.reason),
     }
+}
+
+fn csv_of(items: &[InvalidClick], tenant: Tenant) -> Result<Vec<u8>, Problem> {
+    let is_shown = |name: &str| tenant.0.is_none() || !matches!(name, "tier" | "detail");
+    let columns: Vec<_> = COLUMNS.into_iter().filter(|column| is_shown(column.0)).collect();
+    to_csv(&columns, items).map_err(|error| Problem::new(ProblemKind::NotReady, error.to_string()))
 }
 
 fn problem_of(unlisted: Unlisted, tenant: Tenant) -> Problem {
@@ -164,7 +228,7 @@ mod tests {
 
     fn asked(query: &str) -> Result<ListQuery, String> {
         let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-        question_of(&pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(), 0)
+        question_of(&pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(), LIMIT, 0)
             .map(|(_, query)| query)
     }
 
@@ -192,12 +256,41 @@ mod tests {
         let reason = "over 100 a minute from 203.0.113.9".to_owned();
         let (class, tier) = (TrafficClass::SophisticatedInvalid, Some(VerdictTier::Review));
         let mark = Mark { class, tier, reason: reason.clone(), is_enforced: true };
-        let click = ListedClick { click_id: u64::MAX, event_id: "e".to_owned(), event_time_ms: 1_000, mark };
+        let click = ListedClick {
+            click_id: u64::MAX,
+            event_id: "e".to_owned(),
+            event_time_ms: 1_000,
+            ad_id: "7".to_owned(),
+            publisher: "=1+1".to_owned(),
+            country: String::new(),
+            mark,
+        };
         let expected = json!({
             "click_id": "18446744073709551615", "event_id": "e", "timestamp": "1970-01-01T00:00:01Z",
-            "class": "sivt", "reason": "review", "enforced": true,
+            "ad_id": "7", "publisher": "=1+1", "country": null, "class": "sivt", "reason": "review", "enforced": true,
         });
         assert_eq!(json!(item_of(click.clone(), Tenant(Some(7)))), expected);
+        let csv = csv_of(&[item_of(click.clone(), Tenant(Some(7)))], Tenant(Some(7))).unwrap();
+        let expected = "timestamp,click_id,event_id,ad_id,publisher,country,class,reason,enforced\n\
+            1970-01-01T00:00:01Z,18446744073709551615,e,7,'=1+1,,sivt,review,true\n";
+        assert_eq!(String::from_utf8(csv).unwrap(), expected);
         assert_eq!(item_of(click, Tenant(None)).detail, Some(reason));
+    }
+
+    /// Three pages without an item, as those of many valid clicks are.
+    struct ShortPages;
+
+    #[async_trait::async_trait]
+    impl InvalidClicks for ShortPages {
+        async fn page(&self, query: ListQuery) -> Result<ListPage, Unlisted> {
+            Ok(ListPage { items: Vec::new(), next: (query.from.0 < 2).then_some((query.from.0 + 1, 0)) })
+        }
+    }
+
+    #[tokio::test]
+    async fn a_whole_file_goes_on_behind_a_short_page() {
+        let question = asked("campaign_id=7&from=0&to=60").unwrap();
+        assert_eq!(read(&ShortPages, question.clone(), false).await.unwrap().next, Some((1, 0)));
+        assert_eq!(read(&ShortPages, question, true).await.unwrap().next, None);
     }
 }

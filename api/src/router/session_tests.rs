@@ -98,6 +98,17 @@ async fn a_session_and_its_open_stream_end_with_the_key() {
 }
 
 #[tokio::test]
+async fn without_postgres_signing_out_ends_the_cookie_on_this_node_and_no_other_cookie_of_its_key() {
+    let node = router(guarded_state());
+    let (ended, other) = (cookie_of(Grant::Finance).await, cookie_of(Grant::Finance).await);
+    for (cookie, status) in [(ended.as_str(), 202), ("clicktally-session=unknown", 204)] {
+        assert_eq!(ask(&node, "DELETE", "/v1/session", &[("cookie", cookie)]).await.status(), status);
+    }
+    assert_eq!(session(&node, &ended).await["role"], Value::Null);
+    assert_eq!(session(&node, &other).await["role"], "finance");
+}
+
+#[tokio::test]
 async fn a_session_lists_no_operation_that_its_port_refuses() {
     let (public, admin) = public_and_admin_routers(guarded_state());
     let cookie = cookie_of(Grant::Operator).await;

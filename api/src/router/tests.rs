@@ -13,6 +13,7 @@ use base64::engine::general_purpose::STANDARD;
 use clicktally_budget::{BudgetAnswer, LastDecision};
 use clicktally_capture::arrival::AgeLimits;
 use clicktally_capture::enrichment::Enrichment;
+use clicktally_ports::books::{Books, NewPayment, PreviewPage, PreviewQuery, Unpaid};
 use clicktally_ports::invalid_clicks::{ListPage, ListQuery};
 use clicktally_ports::privacy::{Export, PrivacyExport, Unexported};
 use clicktally_ports::{
@@ -140,6 +141,16 @@ impl LineProofs for Nothing {
 }
 
 #[async_trait]
+impl Books for Nothing {
+    async fn record_payment(&self, _: NewPayment) -> Result<(), Unpaid> {
+        Err(Unpaid::Unavailable("there is no database".to_owned()))
+    }
+    async fn preview(&self, _: PreviewQuery) -> Result<PreviewPage, String> {
+        Err("there is no database".to_owned())
+    }
+}
+
+#[async_trait]
 impl PrivacyIntake for Nothing {
     async fn count(&self, subjects: &[Subject]) -> Result<ErasureCount, IntakeError> {
         Err(IntakeError::Refused(format!("counted {subjects:?}")))
@@ -188,6 +199,7 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         invalid_clicks: Arc::new(Nothing),
         privacy_export: Arc::new(Nothing),
         line_proofs: Arc::new(Nothing),
+        books: Arc::new(Nothing),
         privacy: Arc::new(Nothing),
         hidden: Default::default(),
         postgres: None,
@@ -575,7 +587,11 @@ async fn beside_an_admin_port_the_public_one_refuses_every_route_of_operators_an
         let found = (is_refused(&public).await, is_refused(&admin).await);
         assert_eq!(
             found,
-            (matches!(route.caller, Caller::Operator | Caller::Region | Caller::Owner | Caller::Privacy), false),
+            (
+                matches!(route.caller, Caller::Operator | Caller::Region | Caller::Owner | Caller::Privacy)
+                    || route.operation == "record_payment",
+                false
+            ),
             "{} {}",
             route.method,
             route.path

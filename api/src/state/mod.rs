@@ -22,7 +22,7 @@ use clicktally_database::Database;
 use clicktally_forms::pdf::Fonts;
 use clicktally_ports::PrivacyIntake;
 use clicktally_ports::privacy::PrivacyExport;
-use clicktally_ports::{BudgetLane, ClickSpool, HaltedParts, InvalidClicks, LineProofs, OwnShards, RawClicks};
+use clicktally_ports::{Books, BudgetLane, ClickSpool, HaltedParts, InvalidClicks, LineProofs, OwnShards, RawClicks};
 use clicktally_privacy::Hidden;
 use clicktally_proto::click_log::{ClickLog, LogError, OutRecord};
 use clicktally_proto::clock::Clock;
@@ -96,6 +96,7 @@ pub struct ApiState {
     pub invalid_clicks: Arc<dyn InvalidClicks>,
     pub privacy_export: Arc<dyn PrivacyExport>,
     pub line_proofs: Arc<dyn LineProofs>,
+    pub books: Arc<dyn Books>,
     /// Connects on first use. Without it, only minutes that the replicas hold can be queried.
     pub postgres: Option<Database>,
     /// How long a request waits for a short query of PostgreSQL.

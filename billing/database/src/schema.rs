@@ -242,6 +242,7 @@ mod tests {
             (67, "b5647adae309c46e"),
             (68, "dbf649822759905b"),
             (69, "42910b1524f89832"),
+            (72, "626586b0ca2a16dd"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

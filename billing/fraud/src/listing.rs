@@ -9,6 +9,7 @@ use clicktally_archive_file::rows::{ArchivedClick, ArchivedVerdict, ClickIds, Lo
 use clicktally_archive_file::{CopyRole, CopyRules, FirstCopies, RankedVerdict, Verdicts};
 use clicktally_fraud::evidence::{InlineMark, of_click};
 use clicktally_ports::invalid_clicks::{ListPage, ListPlace, ListQuery, ListedClick, Mark};
+use clicktally_proto::click::publisher::publisher_of;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::verdict::{TrafficClass, Verdict};
 
@@ -57,6 +58,9 @@ struct CountedClick {
     place: ListPlace,
     shard: ShardId,
     event_id: String,
+    ad_id: String,
+    publisher: String,
+    country: String,
     at_capture: Option<InlineMark>,
 }
 
@@ -73,6 +77,9 @@ impl Listing {
                 place,
                 shard: copy.place.partition,
                 event_id: click.event_id.to_owned(),
+                ad_id: if click.ad_text.is_empty() { click.ad_id.to_string() } else { click.ad_text.to_owned() },
+                publisher: publisher_of(click.attributes).into_owned(),
+                country: click.country.to_owned(),
                 at_capture,
             });
         }
@@ -92,7 +99,15 @@ impl Listing {
             if items.len() >= self.candidates.query.items_max && is_new_place {
                 return ListPage { items, next: Some(click.place) };
             }
-            items.push(ListedClick { click_id, event_id: click.event_id.clone(), event_time_ms, mark });
+            items.push(ListedClick {
+                click_id,
+                event_id: click.event_id.clone(),
+                event_time_ms,
+                ad_id: click.ad_id.clone(),
+                publisher: click.publisher.clone(),
+                country: click.country.clone(),
+                mark,
+            });
         }
         ListPage { items, next: self.candidates.cut }
     }

@@ -3,7 +3,8 @@
 //! An open amount stays between zero and what is payable. Each error is the reason for an operator, with its remedy.
 
 use chrono::NaiveDate;
-use clicktally_database::billing::{IssuedInvoice, Payment};
+use clicktally_database::billing::{IssuedInvoice, Payment, payments_in_force};
+use clicktally_ports::books::PaymentFault;
 use clicktally_proto::money::{Micros, Money};
 
 use super::amount::{decimals_of, written_amount};
@@ -28,29 +29,33 @@ pub struct Transfer<'a> {
 }
 
 impl Balance {
-    pub(super) fn pay(&self, transfer: Transfer<'_>, today: NaiveDate) -> Result<Payment, String> {
+    pub(super) fn pay(&self, transfer: Transfer<'_>, today: NaiveDate) -> Result<Payment, (PaymentFault, String)> {
         let IssuedInvoice { issued_on, open_micros, currency, .. } = self.invoice;
-        self.require_open()?;
+        // This comes first, because the payment that is repeated may have closed the invoice.
+        let is_repeated = |known: &&Payment| {
+            (known.paid_on, Some(known.amount_micros)) == (transfer.on, transfer.amount_micros)
+                && known.reference == transfer.reference
+        };
+        if let Some(Payment { payment_id, .. }) = self.in_force().find(is_repeated) {
+            let reason = format!("this payment is recorded as {payment_id}; give a second one its own reference");
+            return Err((PaymentFault::Repeated, reason));
+        }
+        self.require_open().map_err(|reason| (PaymentFault::Closed, reason))?;
         if !(issued_on..=today).contains(&transfer.on) {
-            return Err(format!("it was issued on {issued_on}, and today is {today}"));
+            let reason = format!("it was issued on {issued_on}, and today is {today}: give a day in that range");
+            return Err((PaymentFault::Day, reason));
         }
         if let Some(amount_micros) = transfer.amount_micros {
-            let is_repeated = |known: &&Payment| {
-                (known.paid_on, known.amount_micros) == (transfer.on, amount_micros)
-                    && known.reference == transfer.reference
-            };
-            if let Some(Payment { payment_id, .. }) = self.in_force().find(is_repeated) {
-                return Err(format!("this payment is recorded as {payment_id}; give a second one its own reference"));
-            }
             let (amount, open) = (self.written(amount_micros), self.written(open_micros));
             if !(1..=open_micros).contains(&amount_micros) {
-                return Err(format!("{amount} cannot be paid: give an amount above zero, and at most the open {open}"));
+                let reason = format!("{amount} cannot be paid: give an amount above zero, and at most the open {open}");
+                return Err((PaymentFault::Amount, reason));
             }
             let unit_micros = 10_i64.pow(6 - decimals_of(currency));
             if amount_micros % unit_micros != 0 {
-                return Err(format!(
-                    "the amount has more decimals than an invoice in {currency}, of which {open} is open"
-                ));
+                let reason =
+                    format!("the amount has more decimals than an invoice in {currency}, of which {open} is open");
+                return Err((PaymentFault::Amount, reason));
             }
         }
         Ok(Payment {
@@ -122,8 +127,7 @@ impl Balance {
     }
 
     fn in_force(&self) -> impl Iterator<Item = &Payment> {
-        let is_undone = |id: &String| self.payments.iter().any(|other| other.undoes.as_ref() == Some(id));
-        self.payments.iter().filter(move |payment| payment.undoes.is_none() && !is_undone(&payment.payment_id))
+        payments_in_force(&self.payments)
     }
 
     fn ids_in_force(&self) -> Option<String> {

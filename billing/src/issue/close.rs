@@ -28,7 +28,7 @@ pub struct ClosedRow {
 /// are over the same documents. `by` and `reason` are recorded.
 ///
 /// # Errors
-/// `NotClosed`, which says why.
+/// `NotClosed` or `NotPaid`, which say why.
 pub async fn close(
     database: &Database,
     number: &str,

@@ -15,6 +15,7 @@ mod number_marks;
 mod numbered;
 mod parties;
 mod payments;
+mod preview_page;
 mod run;
 mod tax;
 
@@ -27,4 +28,5 @@ pub use number_marks::require_no_lost_invoices;
 pub use numbered::{Numbering, OpenAccounts};
 pub use parties::InvoiceRules;
 pub use payments::{PaidRow, pay, set_off, undo_payment};
+pub use preview_page::preview_page;
 pub use run::{IssuedRow, IssuedRun, LeftOut, issue, preview};

@@ -28,7 +28,7 @@ pub struct PaidRow {
 /// Records a payment of an invoice, or a refund of a credit note, in full or in part.
 ///
 /// # Errors
-/// `NotClosed`, which says why.
+/// `NotPaid`, which says why; `NotClosed` if there is no such invoice.
 pub async fn pay(
     database: &Database,
     number: &str,
@@ -37,7 +37,9 @@ pub async fn pay(
 ) -> Result<PaidRow, BillingError> {
     let mut issuing = Issuing::begin(database).await?;
     let balance = balance_of(&mut issuing, number).await?;
-    let payment = balance.pay(transfer, today(clock)?).map_err(|reason| refused(number, reason))?;
+    let payment = balance.pay(transfer, today(clock)?);
+    let payment =
+        payment.map_err(|(fault, reason)| BillingError::NotPaid { number: number.to_owned(), fault, reason })?;
     Ok(record(issuing, &payment, &balance.invoice, clock).await?.remove(0))
 }
 

@@ -7,7 +7,7 @@ use clicktally_database::billing::{Debtor, Issuing, NewInvoice};
 use clicktally_database::catalog::written;
 use clicktally_database::{Database, Day};
 use clicktally_proto::clock::Clock;
-use clicktally_proto::money::Money;
+use clicktally_proto::money::{Micros, Money};
 use serde::Serialize;
 
 use super::number_marks::NumberMarks;
@@ -18,7 +18,7 @@ use crate::ledger::Account;
 use crate::period::Period;
 
 /// So many debtors get their invoices in one transaction. Others that bill or finalise wait for its end.
-const DEBTORS_AT_ONCE: u32 = 200;
+pub(super) const DEBTORS_AT_ONCE: u32 = 200;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct IssuedRun {
@@ -126,16 +126,7 @@ async fn go_through(
         assert!(after != Some(*newest), "each round takes later debtors, so one that is left out holds up no other");
         after = Some(*newest);
         let numbering = Numbering::after(previewed.or(last_number), today.date());
-        let lines = issuing.open_lines(&debtors, last).await?;
-        let days: BTreeSet<Day> = lines.iter().map(|line| line.day).collect();
-        let open = OpenAccounts {
-            buyers: issuing.buyers(&debtors).await?,
-            lines,
-            evidence: issuing.evidence(&Vec::from_iter(days)).await?,
-            standing: issuing.standing(&debtors, last).await?,
-            activity: issuing.activity(&debtors, period.first(), last).await?,
-            debtors,
-        };
+        let open = open_accounts(&mut issuing, debtors, period).await?;
         let (invoices, left_out) = rules.invoices(period, &open, numbering)?;
         if mode == Mode::Issue {
             issuing.issue(&rules.series, &invoices).await?;
@@ -154,10 +145,32 @@ async fn go_through(
     }
 }
 
+pub(super) async fn open_accounts(
+    issuing: &mut Issuing<'_>,
+    debtors: Vec<Debtor>,
+    period: Period,
+) -> Result<OpenAccounts, BillingError> {
+    let lines = issuing.open_lines(&debtors, period.last()).await?;
+    let days: BTreeSet<Day> = lines.iter().map(|line| line.day).collect();
+    Ok(OpenAccounts {
+        buyers: issuing.buyers(&debtors).await?,
+        lines,
+        evidence: issuing.evidence(&Vec::from_iter(days)).await?,
+        standing: issuing.standing(&debtors, period.last()).await?,
+        activity: issuing.activity(&debtors, period.first(), period.last()).await?,
+        debtors,
+    })
+}
+
+/// Without a sign, also of a credit note.
+pub(super) fn tax_micros(invoice: &NewInvoice) -> Micros {
+    let tax = invoice.entries.iter().find(|entry| entry.account == Account::TaxPayable.as_str());
+    tax.map_or(0, |entry| entry.amount_micros.abs())
+}
+
 fn row_of(invoice: &NewInvoice) -> IssuedRow {
     let payable = Money { amount_micros: invoice.payable_micros, currency: invoice.debtor.currency };
-    let tax = invoice.entries.iter().find(|entry| entry.account == Account::TaxPayable.as_str());
-    let tax_micros = tax.map_or(0, |entry| entry.amount_micros.abs());
+    let tax_micros = tax_micros(invoice);
     IssuedRow {
         number: invoice.number.clone(),
         kind: invoice.kind,

@@ -1,5 +1,6 @@
-//! The record of requests as it gets old.
+//! The records of requests and of ended sessions as they get old.
 
+use clicktally_database::audit::sessions::{ENDED_SESSIONS_MAX, Session, end_sessions, stored_sessions};
 use clicktally_database::audit::{AuditedRequest, RequestKind, add_requests, expire_requests, verify_requests};
 use clicktally_proto::clock::{Clock, SystemClock};
 
@@ -31,4 +32,22 @@ pub(crate) async fn old_requests_expire_by_kind_and_any_other_deletion_shows(env
     run("ALTER TABLE audit.request DISABLE TRIGGER kept_until_expired").await.unwrap();
     assert_eq!(run(delete).await.unwrap().rows_affected(), 1);
     assert_eq!(verify_requests(database).await.unwrap().1[0].number, 4);
+}
+
+pub(crate) async fn ended_sessions_are_kept_until_they_expire_and_only_the_newest_of_a_caller(
+    environment: &Environment,
+) {
+    let world = environment.world().await;
+    let database = &world.database;
+    let session =
+        |caller: u8, ends_s: u8| Session { caller: [caller; 32], ends_s: ends_s.into(), cookie: [ends_s; 32] };
+    let before = stored_sessions(database, None).await.unwrap().unwrap();
+    assert!(stored_sessions(database, Some(before.version)).await.unwrap().is_none());
+    let all = Vec::from_iter((1..=120).map(|ends_s| session(1, ends_s)).chain([session(2, 1)]));
+    end_sessions(database, &all, 0).await.unwrap();
+    let mut after = stored_sessions(database, Some(before.version)).await.unwrap().unwrap();
+    after.ended.sort();
+    assert_eq!((after.ended.as_slice(), after.secret), (&all[120 - ENDED_SESSIONS_MAX..], before.secret));
+    end_sessions(database, &all, 86_400).await.unwrap();
+    assert!(stored_sessions(database, Some(after.version)).await.unwrap().unwrap().ended.is_empty());
 }

@@ -106,6 +106,7 @@ const CLAIMS: &[Claim] = claims![
     view_claims::an_upgrade_gives_the_views_to_existing_readers_and_not_to_revoked_ones,
     query_claims::a_question_in_sql_has_string_ids_names_and_amounts_and_keeps_text_harmless,
     audit_claims::old_requests_expire_by_kind_and_any_other_deletion_shows,
+    audit_claims::ended_sessions_are_kept_until_they_expire_and_only_the_newest_of_a_caller,
     tls_claims::a_password_in_a_file_may_change_while_the_pool_lives,
     tls_claims::a_server_is_believed_only_with_its_certificate,
     rollback_claims::the_previous_release_accepts_migrations_until_they_are_finalised,

@@ -1,9 +1,10 @@
 //! An invoice is previewed, paid in parts and set off, and a mistake is undone without changing the ledger's past.
 
-use clicktally_billing::issue::{Closing, PaidRow, Transfer, close, pay, preview, set_off, undo_payment};
+use clicktally_billing::issue::{Closing, PaidRow, Transfer, close, pay, preview, preview_page, set_off, undo_payment};
 use clicktally_billing::{BillingError, Day};
-use clicktally_database::billing::{issued_invoices, payments_of};
+use clicktally_database::billing::{ClosedState, InvoiceState, issued_invoices, payments_of};
 use clicktally_database::catalog::{NewAdvertiser, Precondition, set_advertiser};
+use clicktally_ports::books::PreviewQuery;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::verdict::{TrafficClass, VerdictTier};
@@ -31,6 +32,15 @@ pub(crate) async fn a_preview_is_what_will_be_issued_and_spends_no_number(enviro
     assert_eq!((running.issued.len(), running.not_ready.as_deref()), (201, Some("these days are not over")));
     let previewed = preview(day).await;
     assert_eq!(previewed.issued[200].number, "T-000201");
+    let page = async |after| {
+        let query = PreviewQuery { month: day.date(), after, items_max: 1_000 };
+        preview_page(&world.database, query, &rules(), &SystemClock).await.unwrap()
+    };
+    let first = page(None).await;
+    let second = page(first.next).await;
+    assert_eq!((first.items.len(), second.next, second.open_days.len()), (200, None, 0));
+    let paged = first.items.iter().chain(&second.items).map(|item| (&item.advertiser_id, item.net, item.tax));
+    assert!(paged.eq(previewed.issued.iter().map(|row| (&row.advertiser_id, row.net, row.tax))));
     assert_eq!(count(&world, "SELECT count(*) FROM billing.issued_invoice").await, 0);
     assert_eq!(issue_month(&world, day).await.unwrap(), previewed);
 }
@@ -59,7 +69,7 @@ async fn invoice_and_credit_note(world: &World) {
 
 /// What the invoice and the credit note have open, in cents. Their states and the ledger must agree.
 async fn open_cents(world: &World) -> [i64; 2] {
-    let issued = issued_invoices(&world.database, None, "", 9).await.unwrap();
+    let issued = issued_invoices(&world.database, None, None, "", 9).await.unwrap();
     assert!(issued.iter().all(|one| one.closed.is_some() == (one.open_micros == 0)), "{issued:?}");
     assert_eq!(count(world, RECEIVABLE).await, issued[0].open_micros - issued[1].open_micros);
     [0, 1].map(|place| issued[place].open_micros / CENT_MICROS)
@@ -86,8 +96,22 @@ pub(crate) async fn open_amounts_equal_the_ledger_whatever_is_paid_set_off_or_un
     assert_eq!((state, open_cents(&world).await), ("open", [190, 238]));
     assert_refused(pay(INVOICE, Some(1_000)).await, "is recorded as T-000001/paid");
     assert_refused(pay(INVOICE, Some(191)).await, "at most the open 1.90 USD");
+    let listed = async |state| {
+        let found = issued_invoices(database, None, Some(state), "", 9).await.unwrap();
+        Vec::from_iter(found.into_iter().map(|invoice| invoice.number))
+    };
+    let invoice = issued_invoices(database, None, None, "", 1).await.unwrap().remove(0);
+    for (today, overdue) in
+        [(invoice.due_on, &[][..]), (chrono::NaiveDate::from_ymd_opt(9000, 1, 1).unwrap(), &[INVOICE][..])]
+    {
+        assert_eq!(listed(InvoiceState::Overdue { today }).await, overdue);
+        assert_eq!(invoice.is_overdue(today), !overdue.is_empty());
+    }
 
     set_off().await.unwrap();
+    assert_eq!(listed(InvoiceState::Closed(ClosedState::Paid)).await, [INVOICE]);
+    assert_eq!(listed(InvoiceState::Open).await, [CREDIT_NOTE]);
+    assert_refused(pay(INVOICE, Some(1_000)).await, "is recorded as T-000001/paid");
     assert_eq!(open_cents(&world).await, [0, 48]);
     assert_refused(set_off().await, "T-000001 is paid since");
     let void = async || close(database, CREDIT_NOTE, Closing::Void, ("ann", "a mistake"), &SystemClock).await;

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use clicktally_archive::{ArchiveOptions, log_end_offsets};
 use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::proofs::{
-    AuditedLine, InvoiceLine, ProofRun, audit, checkpoint_in, consistency, prove, sample,
+    AuditedLine, InvoiceLine, ProofRun, audit, checkpoint_in, consistency, keep_proof, kept_proof, prove, sample,
 };
 use clicktally_billing::{BillingError, Day};
+use clicktally_database::billing::kept_proofs::expire_proofs;
 use clicktally_database::catalog::{NewAdvertiser, Precondition, set_advertiser};
 use clicktally_kafka::KafkaConnection;
 use clicktally_proof::{Checkpoint, ProofBundle, SigningKey};
@@ -72,6 +73,12 @@ pub(crate) async fn what_is_billed_is_proven_click_by_click(environment: &Enviro
     assert_eq!(prove_all(&world).await, ProofRun::default(), "each run is proven once");
     assert_eq!(proven_clicks(&world, "T-000001/1").await, on_time);
     let first_proof = audit_line(&world, "T-000001/1").await.unwrap().proof(&world.database).await.unwrap().written();
+    let line: InvoiceLine = "T-000001/1".parse().unwrap();
+    let kept = async || kept_proof(&world.database, &line).await.unwrap();
+    let keep = async |proof: &str| keep_proof(&world.database, &line, ProofBundle::read(proof).unwrap()).await;
+    keep(&first_proof.replace("\u{2014} clicktally.example", "\u{2014} former.example")).await;
+    assert_eq!(kept().await, None, "another key has signed it");
+    keep(&first_proof).await;
 
     // Five late clicks, and money for three of them.
     let late = bill(&world, day, &valid_clicks(5, NOON_MS + HOUR_MS)).await;
@@ -80,6 +87,13 @@ pub(crate) async fn what_is_billed_is_proven_click_by_click(environment: &Enviro
     let found = proven_clicks(&world, "T-000002/1").await;
     assert!(found.len() == 3 && found.is_subset(&late), "{found:?} of {late:?}");
     assert_eq!(proven_clicks(&world, "T-000001/1").await, on_time, "a larger tree proves the same");
+    assert_eq!(kept().await.as_ref(), Some(&first_proof));
+    sqlx::query("UPDATE billing.kept_proof SET made_at = now() - interval '8 days'")
+        .execute(&world.pool)
+        .await
+        .unwrap();
+    expire_proofs(&world.database).await.unwrap();
+    assert_eq!(kept().await, None);
 
     let earlier = checkpoint_in(&first_proof);
     let opened = Checkpoint::open(&earlier, &key().public()).unwrap();

@@ -71,6 +71,48 @@ async fn check_the_record(trial: &Trial, advertiser: &ClusterClient) {
     assert!(verify().await.unwrap_err().to_string().contains("request 1 of node"));
 }
 
+/// A copy of a cookie ends on every node, and its key stays valid.
+async fn check_signing_out(trial: &Trial, key: &str) {
+    let (client, nodes) = (reqwest::Client::new(), &trial.cluster.nodes);
+    let url = format!("{}/v1/session", nodes[0].url);
+    let sign_in = async || {
+        let answer = client.post(&url).bearer_auth(key).send().await.unwrap();
+        answer.headers()["set-cookie"].to_str().unwrap().split(';').next().unwrap().to_owned()
+    };
+    let (ended, other) = (sign_in().await, sign_in().await);
+    assert!(client.delete(&url).header("cookie", &ended).send().await.unwrap().status().is_success());
+    for node in nodes {
+        for (cookie, role) in [(&ended, Value::Null), (&other, json!("operator"))] {
+            eventually("the node knows who has signed out", HANG_MAX, async || {
+                let asked = client.get(format!("{}/v1/session", node.url)).header("cookie", cookie);
+                let session: Value = asked.send().await?.json().await?;
+                anyhow::ensure!(session["role"] == role, "{session}");
+                anyhow::Ok(())
+            })
+            .await
+            .unwrap();
+        }
+    }
+}
+
+/// A repeat records nothing, and the advertiser is not told who has recorded the payment.
+async fn check_payments(operator: &ClusterClient, advertiser: &ClusterClient) {
+    let (invoice, path) = ("/v1/invoices/CT-000001", "/v1/invoices/CT-000001/payments");
+    let open = advertiser.get(invoice).await.unwrap();
+    let mut payment = json!({"amount": open["open"], "paid_on": "2020-01-01", "reference": "TR-2"});
+    let refusal = operator.post(path, &payment).await.unwrap_err().to_string();
+    assert!(refusal.contains(r#""field":"paid_on""#), "{refusal}");
+    payment["paid_on"] = open["issued_on"].clone();
+    for _ in 0..2 {
+        assert_eq!(operator.post_with_key(path, &payment, Some("once")).await.unwrap()["state"], "paid");
+    }
+    assert!(operator.post(path, &payment).await.unwrap_err().to_string().contains("409"));
+    for (client, recorded_by) in [(operator, json!("ops")), (advertiser, Value::Null)] {
+        payment["recorded_by"] = recorded_by;
+        assert_eq!(client.get(invoice).await.unwrap()["payments"], json!([payment]));
+    }
+}
+
 /// The order of campaign 7 is set on one node, and read by its advertiser alone.
 async fn check_orders(trial: &Trial, operator_key: &str, [own, other]: [&ClusterClient; 2]) {
     let order = json!({"insertion_order": "IO-7", "line_item": null});
@@ -144,6 +186,8 @@ pub(crate) async fn an_advertiser_sees_its_own_alone_and_the_access_file_may_cha
         assert!(acme.get_form(path).await.unwrap().status().is_success(), "{path}");
         assert_eq!(six.get_form(path).await.unwrap().status(), 404, "{path}");
     }
+    check_payments(&operator, &acme).await;
+    check_signing_out(trial, operator_key).await;
 
     // The command line sends the key that it is given.
     let url = format!("--url={}", trial.cluster.nodes[0].url);

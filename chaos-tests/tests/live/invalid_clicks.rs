@@ -39,7 +39,7 @@ pub(crate) async fn invalid_clicks_are_listed_once_from_log_and_archive_until_a_
     let click = |event_id: &str, campaign: &str, agent: &str| {
         json!({
             "event_id": event_id, "timestamp": time_s, "campaign_id": campaign, "ad_id": 9,
-            "user_id": event_id, "user_agent": agent,
+            "user_id": event_id, "user_agent": agent, "country": "DE", "publisher": "news.example",
         })
     };
     let (robot, browser) = ("Googlebot/2.1", "Mozilla/5.0 (X11; Linux x86_64)");
@@ -61,6 +61,9 @@ pub(crate) async fn invalid_clicks_are_listed_once_from_log_and_archive_until_a_
     let day = &format_time(time_s * 1_000)[..10];
     trial.cluster.bill("run", day, &[]).await.unwrap();
     assert_eq!(listed(trial, time_s).await.unwrap(), all);
+    let file = format!("/v1/invalid_clicks?campaign_id={CAMPAIGN}&from={time_s}&to={}&format=csv", time_s + 60);
+    let file = trial.cluster.client.get_form(&file).await.unwrap().text().await.unwrap();
+    assert_eq!(file.matches(",9,news.example,DE,").count(), all.len(), "{file}");
     send().await.unwrap();
     judge(trial, &results[1..3], time_s, "valid").await;
     judge(trial, &results[3..4], time_s, "givt").await;

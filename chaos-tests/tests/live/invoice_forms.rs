@@ -40,6 +40,7 @@ pub(super) async fn issue_and_read(data: &Path, client: &ClusterClient, database
             .arg(data.join("node-1.toml"));
         let seller = [("NAME", "Clicks & Co"), ("COUNTRY", "DE"), ("POSTAL_CODE", "10119"), ("VAT_ID", "DE123456789")];
         command.envs(seller.map(|(key, value)| (format!("CLICKTALLY_INVOICES__SELLER_{key}"), value)));
+        command.env("CLICKTALLY_INVOICES__SELLER_IBAN", "DE89 3704 0044 0532 0130 00");
         let output = command.env("CLICKTALLY_INVOICES__VAT_BASIS_POINTS", "1900").output().await.unwrap();
         assert_eq!(output.status.success(), is_complete, "{}", String::from_utf8_lossy(&output.stderr));
         serde_json::from_slice::<serde_json::Value>(&output.stdout).unwrap()
@@ -48,6 +49,9 @@ pub(super) async fn issue_and_read(data: &Path, client: &ClusterClient, database
         issue(false).await["left_out"][0]["reason"],
         "no address is known: set it with PUT /v1/advertisers/acme"
     );
+    let preview = client.get("/v1/billing/preview?period=2026-11").await.unwrap()["items"][0].take();
+    assert_eq!((&preview["advertiser_id"], &preview["net"]["amount_micros"]), (&json!("acme"), &json!(999_999)));
+    assert!(preview["obstacle"].is_string(), "{preview}");
     let address =
         json!({ "street": "", "city": "Wien", "postal_code": "1010", "country": "AT", "vat_id": "ATU12345678" });
     client
@@ -61,6 +65,10 @@ pub(super) async fn issue_and_read(data: &Path, client: &ClusterClient, database
     // Within the Union the buyer pays the tax.
     assert_eq!([&invoice["payable"]["amount_micros"], &invoice["tax"]["amount_micros"]], [1_000_000, 0]);
     assert_eq!(invoice["seller"]["postal_code"], "10119");
+    let how_to_pay = json!({
+        "account_name": "Clicks & Co", "iban": "DE89370400440532013000", "bic": null, "reference": "CT-000001", "terms": null,
+    });
+    assert_eq!(invoice["how_to_pay"], how_to_pay);
     assert_eq!((&invoice["lines"][0]["campaign"], &invoice["lines"][0]["billable"]), (&json!("Frühling"), &json!(3)));
     assert_eq!(invoice["lines"][0]["campaign_id"], "spring");
     assert_eq!(invoice["lines"][0]["insertion_order"], "IO-114");

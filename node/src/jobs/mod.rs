@@ -15,6 +15,7 @@ pub mod privacy;
 mod quality;
 pub mod regions;
 mod reports;
+pub mod sessions;
 mod store_sizes;
 mod webhooks;
 

@@ -53,6 +53,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::archived_clicks::ArchivedClicks;
+use crate::books::StoredBooks;
 use crate::config::{Config, RegionSection, Role};
 use crate::fraud_lists::{self, ListsWatch};
 use crate::interface::{LinkKeysWatch, PeerInterface};
@@ -61,6 +62,7 @@ use crate::jobs::privacy::log_retention::LogRetention;
 use crate::jobs::regions::expected::ExpectedRegions;
 use crate::jobs::regions::heartbeats::{RegionHeartbeats, RegionSettings};
 use crate::jobs::regions::progress::RegionSampler;
+use crate::jobs::sessions::SessionWatch;
 use crate::jobs::{database, fraud::ScoringJobs, log_topics::LogTopics, unwritten::UnwrittenWatch};
 use crate::line_proofs::ArchivedProofs;
 use crate::secondary;
@@ -219,6 +221,9 @@ impl ClusterNode {
         let enrichment = config.enrichment()?;
         let fonts = open_fonts(&config.invoices.font_folder)?;
         let gate = open_gate(member, &config, &clock, &request_log).await?;
+        if let Some(gate) = &gate {
+            member.jobs().start(SessionWatch { database: database.clone(), gate: Arc::clone(gate) });
+        }
         let (links, link_keys) = LinkKeysWatch::open(&config.capture.link_keys, config.capture.trusted_proxies.into())?;
         if let Some(link_keys) = link_keys {
             follow_files(member, Part::LinkKeys, link_keys, &request_log);
@@ -264,7 +269,8 @@ impl ClusterNode {
             raw_clicks: Arc::new(raw_clicks),
             invalid_clicks: Arc::new(invalid_clicks),
             privacy_export: Arc::new(Exporter::new(config.privacy_settings(), Arc::clone(&log), database.clone())),
-            line_proofs: Arc::new(ArchivedProofs::new(config.clone(), database.clone())),
+            line_proofs: Arc::new(ArchivedProofs::new(config.clone(), database.clone(), member.stopped())),
+            books: Arc::new(StoredBooks { database: database.clone(), rules: config.invoices.rules() }),
             privacy: Arc::new(Intake::new(config.privacy_settings(), database.clone())),
             hidden,
             postgres: Some(database),

@@ -41,7 +41,7 @@ pub enum Fields {
     All,
     /// Enough for [`super::Rows::times_and_ids`].
     Ids,
-    /// What tells whether a copy counts and is valid. No user, address or dimension.
+    /// What tells whether a copy counts and is valid. No user or address, and no dimension but the country.
     Counting,
     /// What the review for fraud judges by. No dimension but the country, and no cost.
     Review,
@@ -90,7 +90,7 @@ impl Selection {
 
 impl Fields {
     fn columns(self) -> Option<&'static [&'static str]> {
-        const COUNTING: [&str; 16] = [
+        const COUNTING: [&str; 17] = [
             "log_offset",
             "position",
             "arrival_ms",
@@ -107,11 +107,12 @@ impl Fields {
             "ad_text",
             "campaign_text",
             "attributes",
+            "country",
         ];
         const REVIEW: [&str; 20] = {
             let mut columns = ["user_id"; 20];
             columns.split_at_mut(COUNTING.len()).0.copy_from_slice(&COUNTING);
-            (columns[17], columns[18], columns[19]) = ("ip_address", "country", "impression_token");
+            (columns[18], columns[19]) = ("ip_address", "impression_token");
             columns
         };
         const RANKING: [&str; 7] =

@@ -1,9 +1,10 @@
-//! Schema `audit`: whose revisions this database holds, who changed what, and whether commits were lost.
+//! Schema `audit`: whose revisions this database holds, who changed what, who signed out, and whether commits were lost.
 
 pub mod cluster;
 pub mod generation;
 pub mod heartbeat;
 pub mod request;
+pub mod sessions;
 
 pub use cluster::{Adoption, adopt_database, require_owner};
 pub use generation::{Generation, REVISION_END};

@@ -31,6 +31,24 @@ pub struct IssuedInvoice {
     pub closed: Option<(ClosedState, NaiveDate)>,
 }
 
+impl IssuedInvoice {
+    /// A credit note is never overdue, because the seller owes it.
+    pub fn is_overdue(&self, today: NaiveDate) -> bool {
+        self.kind == "invoice" && self.open_micros > 0 && self.due_on < today
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum InvoiceState {
+    /// Overdue invoices are open too.
+    Open,
+    /// See [`IssuedInvoice::is_overdue`].
+    Overdue {
+        today: NaiveDate,
+    },
+    Closed(ClosedState),
+}
+
 /// A query over the columns of [`of_row`].
 macro_rules! select {
     ($more:literal, $which:literal) => {
@@ -45,23 +63,35 @@ macro_rules! select {
     };
 }
 
-/// The next invoices after a number, of one advertiser or of all.
+/// The next invoices after a number, of one advertiser or of all, and in one state or in any.
 ///
 /// # Errors
 /// `Sql`; `Currency`; `OutOfRange`.
 pub async fn issued_invoices(
     database: &Database,
     advertiser_id: Option<u64>,
+    state: Option<InvoiceState>,
     after: &str,
     limit: usize,
 ) -> Result<Vec<IssuedInvoice>, DatabaseError> {
+    let (state, due_before) = match state {
+        None => (None, None),
+        Some(InvoiceState::Open) => (Some("open"), None),
+        Some(InvoiceState::Overdue { today }) => (Some("open"), Some(today)),
+        Some(InvoiceState::Closed(closed)) => (Some(closed.as_str()), None),
+    };
     let rows = sqlx::query(select!(
         "",
-        "WHERE number > $1 AND ($2::bigint IS NULL OR advertiser_id = $2) ORDER BY number LIMIT $3"
+        "WHERE number > $1 AND ($2::bigint IS NULL OR advertiser_id = $2)
+            AND ($4::text IS NULL OR coalesce(closed.state, 'open') = $4)
+            AND ($5::date IS NULL OR (kind = 'invoice' AND payable_micros > 0 AND due_on < $5))
+         ORDER BY number LIMIT $3"
     ))
     .bind(after)
     .bind(advertiser_id.map(|id| to_bigint(id, "advertiser id")).transpose()?)
     .bind(i64::try_from(limit).unwrap_or(i64::MAX))
+    .bind(state)
+    .bind(due_before)
     .fetch_all(database.pool())
     .await?;
     rows.iter().map(of_row).collect()

@@ -104,6 +104,16 @@ impl Issuing<'_> {
         Ok(Issuing { t })
     }
 
+    /// One snapshot for a preview. It takes no lock, and cannot write.
+    ///
+    /// # Errors
+    /// `Sql`.
+    pub async fn read(database: &Database) -> Result<Issuing<'static>, DatabaseError> {
+        let mut t = database.pool().begin().await?;
+        sqlx::query("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY").execute(&mut *t).await?;
+        Ok(Issuing { t })
+    }
+
     /// Days of the period whose clicks are archived, and whose newest run is not final.
     ///
     /// # Errors

@@ -30,6 +30,7 @@ pub mod evidence;
 pub mod finalisation;
 pub mod issued;
 pub mod issuing;
+pub mod kept_proofs;
 pub mod local_days;
 pub mod nights;
 pub mod past_usage;
@@ -56,7 +57,7 @@ pub use day_results::{
 pub use documents::{NewDocument, NewLine};
 pub use evidence::{BooksEvidence, DayEvidence, LogPartition};
 pub use finalisation::{DraftDocument, Finalisation, NewEntry, NewestRun, OverriddenChecks, ReconciledRun};
-pub use issued::{IssuedInvoice, issued_invoice, issued_invoices};
+pub use issued::{InvoiceState, IssuedInvoice, issued_invoice, issued_invoices};
 pub use issuing::{CampaignActivity, Debtor, Issuing, NewInvoice, OpenLine};
 pub use local_days::{LocalDayAmount, LocalDaySpan};
 pub use log_gap::{LogGap, add_gaps, log_gaps};
@@ -70,7 +71,7 @@ pub use nights::{
     newest_final_revision, newest_nights, note_stages,
 };
 pub use past_usage::{PastUsage, past_usage};
-pub use payments::{Payment, payments_of};
+pub use payments::{Payment, payments_in_force, payments_of};
 pub use proofs::{
     BilledLine, FinalLine, IssuedLine, Leaf, ProofTree, final_lines, issued_lines, newest_lines, unproven_runs,
 };

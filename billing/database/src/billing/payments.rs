@@ -28,6 +28,12 @@ pub struct Payment {
     pub undoes: Option<String>,
 }
 
+/// Those of an invoice's payments that are not undone, and undo none.
+pub fn payments_in_force(payments: &[Payment]) -> impl Iterator<Item = &Payment> {
+    let is_undone = move |id: &String| payments.iter().any(|other| other.undoes.as_ref() == Some(id));
+    payments.iter().filter(move |payment| payment.undoes.is_none() && !is_undone(&payment.payment_id))
+}
+
 /// The payments of an invoice or a credit note, in the order in which they were recorded.
 ///
 /// # Errors

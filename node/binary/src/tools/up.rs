@@ -56,8 +56,9 @@ pub struct UpOptions {
     #[arg(long)]
     pub secure: bool,
     /// Fills a new data folder with fictional advertisers, their history, fraud and invoices, and sends some live
-    /// clicks. Prints a key for each role.
-    #[arg(long, conflicts_with_all = ["secure", "settings"])]
+    /// clicks. Prints a key for each role. It sets the access file, the archive, the mode of [fraud], and the seller,
+    /// series and key of [invoices] itself.
+    #[arg(long, conflicts_with = "secure")]
     pub sample: bool,
     /// With 2, a secondary region runs too: as many nodes on the next ports, with their own Kafka and PostgreSQL.
     /// MirrorMaker 2 carries its clicks to the primary.
@@ -111,6 +112,8 @@ impl LocalSystem {
             async {
                 let mut kafka = KafkaOptions::serving(folder.join("kafka"));
                 kafka.port = Some(layout.kafka_port);
+                // The few clicks of the sample never repay the work of Java's optimising compiler.
+                kafka.is_short_lived = options.sample;
                 Ok(Kafka::start(kafka).await?)
             },
             async {
@@ -412,7 +415,7 @@ pub async fn run(options: UpOptions, tell: impl Fn(&str)) -> anyhow::Result<()> 
     }
     let mut sample = if options.sample {
         let _step = shown_step("preparing the keys of the sample".to_owned());
-        Some(Sample::open(&options.data_dir).await?)
+        Some(Sample::open(&options.data_dir, options.settings.as_deref()).await?)
     } else {
         Sample::require_absent(&options.data_dir)?;
         None

@@ -1,7 +1,8 @@
-//! The nightly run, the metrics of its reconciliation, and its alerts.
+//! The nightly run, the metrics of its reconciliation, its alerts, and the expiry of kept proofs.
 
 mod alerts;
 pub mod nights;
+mod proof_expiry;
 mod reconciliation;
 pub mod stages;
 
@@ -24,6 +25,7 @@ pub(super) fn start(jobs: &Jobs, config: &Config, database: &Database, own: &Own
         }
         Err(error) => jobs.halts.halted(reconciliation::PART, &error),
     }
+    jobs.start(proof_expiry::ProofExpiry(database.clone()));
     if !config.billing.alert_url_file.is_empty() {
         start_locked(jobs, database, alerts::Alerts { url_file: config.billing.alert_url_file.clone() });
     }

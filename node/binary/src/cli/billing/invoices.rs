@@ -7,7 +7,9 @@ use clicktally_billing::Day;
 use clicktally_billing::issue::{self, Closing, IssuedRow, IssuedRun, Transfer, parse_amount, written_amount};
 use clicktally_billing::proofs::UnprovenRun;
 use clicktally_database::Database;
-use clicktally_database::billing::{IssuedInvoice, Payment, issued_invoice, issued_invoices, payments_of};
+use clicktally_database::billing::{
+    InvoiceState, IssuedInvoice, Payment, issued_invoice, issued_invoices, payments_of,
+};
 use clicktally_proto::clock::SystemClock;
 use clicktally_proto::identity::id_text::id_of;
 use clicktally_proto::money::{Micros, Money};
@@ -118,11 +120,12 @@ impl InvoiceAction {
 
 async fn invoices(database: &Database, advertiser: Option<u64>, only_open: bool) -> anyhow::Result<Vec<Value>> {
     let (mut rows, mut after) = (Vec::new(), String::new());
+    let state = only_open.then_some(InvoiceState::Open);
     loop {
-        let page = issued_invoices(database, advertiser, &after, INVOICES_PER_QUERY).await?;
+        let page = issued_invoices(database, advertiser, state, &after, INVOICES_PER_QUERY).await?;
         let Some(last) = page.last() else { return Ok(rows) };
         after.clone_from(&last.number);
-        rows.extend(page.iter().filter(|invoice| !only_open || invoice.closed.is_none()).map(row_of));
+        rows.extend(page.iter().map(row_of));
     }
 }
 

@@ -27,6 +27,7 @@ pub(super) struct Advertiser {
     time_zone: String,
     /// Only shifts the daily rhythm, so it ignores summer time.
     pub(super) utc_offset_minutes: i64,
+    pub(super) credit_limit: u64,
     pub(super) has_paid: bool,
     pub(super) weekdays: [u64; 7],
     pub(super) places: Vec<(String, u64)>,

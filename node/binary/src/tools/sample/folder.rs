@@ -56,10 +56,14 @@ impl Sample {
     /// Opens the sample's folder, or claims an empty one, and creates the keys that it lacks.
     ///
     /// # Errors
-    /// The folder holds other data, or the environment names other services.
-    pub async fn open(folder: &Path) -> anyhow::Result<Sample> {
+    /// The folder holds other data, or the environment or the settings name other data.
+    pub async fn open(folder: &Path, settings: Option<&Path>) -> anyhow::Result<Sample> {
         for name in FOREIGN_DATA.map(|key| format!("CLICKTALLY_{key}")) {
             ensure!(std::env::var_os(&name).is_none(), "{name} could mix the sample with real data: unset it");
+        }
+        let config = Config::load(settings)?;
+        for (key, value) in [("archive.location", &config.archive.location), ("access.file", &config.access.file)] {
+            ensure!(value.is_empty(), "{key} could mix the sample with real data: remove it from the settings");
         }
         std::fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
         let path = folder.join(RECORD_FILE);
@@ -90,7 +94,7 @@ impl Sample {
         for (name, role) in advertisers.chain(staff) {
             if self.record.keys.iter().all(|key| key.name != name) {
                 let owner = if role == "advertiser" { format!(" --advertiser={name}") } else { String::new() };
-                let line = format!("access create {name} --role={role}{owner} --file={ACCESS_FILE}");
+                let line = format!("access create {name} --role={role}{owner} --file=$DATA/{ACCESS_FILE}");
                 let created: Value = serde_json::from_str(&run(&self.folder, &line).await?)?;
                 let secret = created["key"].as_str().context("no key was printed")?.to_owned();
                 self.record.keys.push(Key { name: name.to_owned(), role: role.to_owned(), secret });
@@ -98,7 +102,8 @@ impl Sample {
             }
         }
         if !self.folder.join(SIGNING_KEY_FILE).exists() {
-            run(&self.folder, &format!("billing make-key {SIGNING_KEY_FILE} --name=sample.example/invoices")).await?;
+            run(&self.folder, &format!("billing make-key $DATA/{SIGNING_KEY_FILE} --name=sample.example/invoices"))
+                .await?;
         }
         Ok(())
     }
@@ -123,6 +128,8 @@ impl Sample {
         invoices.seller_postal_code = "12345".into();
         invoices.seller_country = "DE".into();
         invoices.seller_vat_id = "DE123456789".into();
+        invoices.seller_iban = "DE89 3704 0044 0532 0130 00".into();
+        invoices.seller_bic = "COBADEFFXXX".into();
         invoices.vat_basis_points = 1_900;
         invoices.payment_text = "This invoice is a sample. Do not pay it.".into();
     }
@@ -161,8 +168,12 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path();
         std::fs::write(folder.join("layout.toml"), "").unwrap();
-        let refusal = Sample::open(folder).await.err().unwrap().to_string();
+        let refusal = Sample::open(folder, None).await.err().unwrap().to_string();
         assert!(refusal.contains("is not empty"), "{refusal}");
+        let settings = folder.join("settings.toml");
+        std::fs::write(&settings, "[archive]\nlocation = '/srv/real'").unwrap();
+        let refusal = Sample::open(folder, Some(&settings)).await.err().unwrap().to_string();
+        assert!(refusal.starts_with("archive.location could mix"), "{refusal}");
         Sample::require_absent(folder).unwrap();
         std::fs::write(folder.join(RECORD_FILE), "").unwrap();
         assert!(Sample::require_absent(folder).unwrap_err().to_string().contains("add --sample"));

@@ -1,8 +1,6 @@
 //! Loads the sample, with the steps of an operator who invoices a past month (docs/guides/billing.md).
 
 use anyhow::{Context, ensure};
-use clicktally_billing::Day;
-use clicktally_proto::clock::{Clock, SystemClock};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -34,8 +32,8 @@ const STEPS: [(Step, &str); 8] = [
     (Step::Import, "importing the history"),
     (Step::Convert, "sending conversions"),
     (Step::Bill, "finding fraud and billing each day"),
-    (Step::Finalise, "reconciling and finalising each day"),
-    (Step::Issue, "issuing invoices with proofs, and filling the reports"),
+    (Step::Finalise, "reconciling each day, filling its reports, and finalising it"),
+    (Step::Issue, "issuing invoices with proofs"),
     (Step::Pay, "recording payments"),
     (Step::Attribute, "attributing conversions to clicks"),
 ];
@@ -74,7 +72,9 @@ impl Loader<'_> {
             Step::Convert => self.convert().await,
             Step::Bill => self.command("billing run --day=all").await.map(drop),
             Step::Finalise => self.finalise().await,
-            Step::Issue => self.issue().await,
+            Step::Issue => {
+                self.command(&format!("billing issue --period={}", self.calendar.last_month)).await.map(drop)
+            }
             Step::Pay => self.pay().await,
             Step::Attribute => self.command("attribution run").await.map(drop),
         }
@@ -82,14 +82,16 @@ impl Loader<'_> {
 
     /// Returns the results that the subcommand prints.
     async fn command(&self, line: &str) -> anyhow::Result<Vec<Value>> {
-        let printed = run(&self.sample.folder, &format!("{line} --config=node-1.toml")).await?;
+        let printed = run(&self.sample.folder, &format!("{line} --config=$DATA/node-1.toml")).await?;
         Ok(printed.lines().map(serde_json::from_str::<Value>).collect::<Result<Vec<Value>, _>>()?)
     }
 
     async fn create_catalogue(&self) -> anyhow::Result<()> {
         let (cast, operator) = (&self.sample.cast, self.sample.caller(self.url, "operator")?);
         for advertiser in &cast.advertisers {
-            let body = json!({ "name": advertiser.name, "address": advertiser.address });
+            let limit =
+                json!({ "amount_micros": advertiser.credit_limit * 1_000_000, "currency": advertiser.currency });
+            let body = json!({ "name": advertiser.name, "address": advertiser.address, "credit_limit": limit });
             operator.call(Method::PUT, &format!("/v1/advertisers/{}", advertiser.id), &body).await?;
         }
         let mut ads = Vec::new();
@@ -110,7 +112,7 @@ impl Loader<'_> {
             file.serialize(click)?;
         }
         file.flush()?;
-        self.command(&format!("import {HISTORY_FILE} --format=csv --source={SOURCE}")).await.map(drop)
+        self.command(&format!("import $DATA/{HISTORY_FILE} --format=csv --source={SOURCE}")).await.map(drop)
     }
 
     async fn convert(&self) -> anyhow::Result<()> {
@@ -124,27 +126,25 @@ impl Loader<'_> {
 
     async fn finalise(&self) -> anyhow::Result<()> {
         self.command("billing reconcile --day=all").await?;
+        // Finalising spreads the billed amounts over the rows of reports. With the rows in place, that happens once.
+        let (first, last) = (self.calendar.history.first(), self.calendar.history.last());
+        self.command(&format!("recalc --from={first} --to={last} --by=sample --reason=import")).await?;
         for day in self.command("billing finalize --day=all").await? {
             ensure!(day["not_ready"] == json!([]), "a day was not finalised: {day}");
         }
         Ok(())
     }
 
-    /// Both subcommands read every day again, so they run side by side.
-    async fn issue(&self) -> anyhow::Result<()> {
-        let Calendar { last_month, history } = self.calendar;
-        let issue = format!("billing issue --period={last_month}");
-        let recalc = format!("recalc --from={} --to={} --by=sample --reason=import", history.first(), history.last());
-        tokio::try_join!(self.command(&issue), self.command(&recalc)).map(drop)
-    }
-
     async fn pay(&self) -> anyhow::Result<()> {
-        let today = Day::of(SystemClock.now_ms()).context("the clock shows no valid date")?;
+        let finance = self.sample.caller(self.url, "finance")?;
         for advertiser in self.sample.cast.advertisers.iter().filter(|advertiser| advertiser.has_paid) {
-            let listed = self.command(&format!("billing invoices --open --advertiser={}", advertiser.id)).await?;
-            for invoice in listed.iter().filter_map(|list| list["invoices"].as_array()).flatten() {
+            let path = format!("/v1/invoices?state=open&advertiser_id={}", advertiser.id);
+            let open = finance.call(Method::GET, &path, &Value::Null).await?;
+            for invoice in open["items"].as_array().into_iter().flatten() {
                 let number = invoice["number"].as_str().context("an invoice has no number")?;
-                self.command(&format!("billing pay {number} --on={today} --reference=transfer --by=sample")).await?;
+                let payment =
+                    json!({ "amount": invoice["open"], "paid_on": invoice["issued_on"], "reference": "transfer" });
+                finance.call(Method::POST, &format!("/v1/invoices/{number}/payments"), &payment).await?;
             }
         }
         Ok(())

@@ -1,0 +1,85 @@
+//! Payments and previews of invoices, by the rules of `clicktally billing`.
+
+use chrono::NaiveDate;
+use clicktally_proto::money::{Currency, Micros, Money};
+
+/// Money that arrived. Of a credit note: money that was paid back.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NewPayment {
+    pub number: String,
+    /// In the invoice's currency.
+    pub amount_micros: Micros,
+    pub paid_on: NaiveDate,
+    pub reference: String,
+    pub recorded_by: String,
+}
+
+/// The rule that a payment breaks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PaymentFault {
+    /// The invoice has a payment with this day, amount and reference.
+    Repeated,
+    /// The invoice is paid or void.
+    Closed,
+    Day,
+    Amount,
+}
+
+/// Why a payment is not recorded.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Unpaid {
+    /// With the reason and its remedy.
+    Refused(PaymentFault, String),
+    /// The cause. The payment may have been recorded.
+    Unavailable(String),
+}
+
+/// An advertiser's id and a currency: an invoice is to one of them.
+pub type DebtorKey = (i64, Currency);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PreviewQuery {
+    /// Any day of the month.
+    pub month: NaiveDate,
+    /// Exclusive.
+    pub after: Option<DebtorKey>,
+    pub items_max: u32,
+}
+
+/// A debtor's invoice less its credit notes, so the amounts may be below zero.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PreviewedInvoice {
+    /// As its user writes it.
+    pub advertiser_id: String,
+    /// Empty if the advertiser is not registered.
+    pub name: String,
+    pub net: Money,
+    pub tax: Money,
+    pub payable: Money,
+    /// Why it cannot be issued, and the remedy. The amounts are then neither rounded nor taxed.
+    pub obstacle: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PreviewPage {
+    pub items: Vec<PreviewedInvoice>,
+    /// The days of the month that are not final, in order.
+    pub open_days: Vec<NaiveDate>,
+    /// The `after` of the next page. A page that is not full may have one too.
+    pub next: Option<DebtorKey>,
+}
+
+#[async_trait::async_trait]
+pub trait Books: Send + Sync {
+    /// Waits while a day is billed or finalised. It may be cancelled.
+    ///
+    /// # Errors
+    /// A rule refuses the payment; or PostgreSQL does not answer.
+    async fn record_payment(&self, payment: NewPayment) -> Result<(), Unpaid>;
+
+    /// Changes nothing. It may take seconds, and may be cancelled.
+    ///
+    /// # Errors
+    /// The cause, for operators.
+    async fn preview(&self, query: PreviewQuery) -> Result<PreviewPage, String>;
+}

@@ -1,0 +1,106 @@
+//! `GET /v1/billing/preview`: the invoices that a month would get now.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use clicktally_database::Day;
+use clicktally_ports::books::{DebtorKey, PreviewQuery, PreviewedInvoice};
+use clicktally_proto::money::Currency;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::problem::{Problem, ProblemKind};
+use crate::request::page::{Limit, read_cursor};
+use crate::request::query::QueryParameters;
+use crate::state::ApiState;
+use crate::text_forms::money_body::MoneyBody;
+use crate::text_forms::query_parameters::{Parameters, refuse_unknown};
+
+const DEADLINE: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct InvoicePreview {
+    /// One for each advertiser and currency.
+    pub items: Vec<PreviewItem>,
+    /// The days of the month that are not final yet. The amounts lack them, and no invoice is issued while there is one.
+    pub open_days: Vec<String>,
+    /// The `cursor` of the next page; null on the last one. A page may be short and still have a next one.
+    pub next_cursor: Option<String>,
+    /// The same as `next_cursor`.
+    pub next: Option<String>,
+}
+
+/// An advertiser's invoice less its credit notes, so the amounts may be below zero.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct PreviewItem {
+    pub advertiser_id: String,
+    /// Empty if the advertiser is not registered.
+    pub name: String,
+    pub net: MoneyBody,
+    pub tax: MoneyBody,
+    pub payable: MoneyBody,
+    /// Why the invoice cannot be issued, and the remedy. The amounts are then neither rounded nor taxed.
+    pub obstacle: Option<String>,
+}
+
+impl From<PreviewedInvoice> for PreviewItem {
+    fn from(PreviewedInvoice { advertiser_id, name, net, tax, payable, obstacle }: PreviewedInvoice) -> PreviewItem {
+        PreviewItem { advertiser_id, name, net: net.into(), tax: tax.into(), payable: payable.into(), obstacle }
+    }
+}
+
+/// Preview the invoices of a month
+///
+/// Returns what `clicktally billing issue` would bill now: all final days up to the end of the month that are on no
+/// invoice yet. It changes nothing, and may take seconds.
+#[utoipa::path(
+    get, path = "/v1/billing/preview", tag = "invoices",
+    params(
+        ("period" = String, Query, description = "a month such as 2026-12, in UTC"),
+        ("cursor" = Option<String>, Query, description = "next_cursor of the previous page"),
+        ("limit" = Option<u32>, Query, description = "1 to 1,000, default 100; a page has at most 200 items"),
+    ),
+    responses(
+        (status = 200, body = InvoicePreview),
+        (status = 421, description = "This is a secondary region", body = Problem),
+        (status = 503, description = "PostgreSQL did not answer in time, or too many long reads are in flight", body = Problem),
+    )
+)]
+pub async fn preview_invoices(
+    State(state): State<Arc<ApiState>>,
+    QueryParameters(parameters): QueryParameters,
+) -> Result<Json<InvoicePreview>, Problem> {
+    let query = query_of(&parameters)?;
+    if state.region_link.primary.is_some() {
+        return Err(Problem::new(ProblemKind::NotPrimary, "this is a secondary region: ask the primary, which bills"));
+    }
+    let _turn = state.heavy_reads.long_query_turn().await?;
+    let page = tokio::time::timeout(DEADLINE, state.books.preview(query)).await;
+    let page = page.unwrap_or_else(|_| Err(format!("it took longer than {} s; lower the limit", DEADLINE.as_secs())));
+    let failed =
+        |cause: String| Problem::new(ProblemKind::DatabaseUnavailable, format!("the preview cannot be made: {cause}"));
+    let page = page.map_err(failed)?;
+    let next = page.next.map(|(advertiser_id, currency)| format!("{advertiser_id}.{currency}"));
+    Ok(Json(InvoicePreview {
+        items: page.items.into_iter().map(PreviewItem::from).collect(),
+        open_days: page.open_days.iter().map(ToString::to_string).collect(),
+        next_cursor: next.clone(),
+        next,
+    }))
+}
+
+fn query_of(parameters: &Parameters) -> Result<PreviewQuery, Problem> {
+    refuse_unknown(parameters, &["period", "cursor", "limit"])?;
+    let period = parameters.get("period").filter(|period| period.len() == "YYYY-MM".len());
+    let month = period.and_then(|period| format!("{period}-01").parse::<Day>().ok());
+    let month = month.ok_or_else(|| Problem::invalid("period must be a month, such as 2026-12"))?;
+    let after = read_cursor(parameters, parse_cursor)?;
+    Ok(PreviewQuery { month: month.date(), after, items_max: Limit::STANDARD.of(parameters)? })
+}
+
+fn parse_cursor(text: &str) -> Option<DebtorKey> {
+    let (advertiser_id, currency) = text.split_once('.')?;
+    Some((advertiser_id.parse().ok()?, Currency::try_from(currency.to_owned()).ok()?))
+}

@@ -1,0 +1,101 @@
+//! What a month's invoices would be, for one page of debtors. It reads one snapshot, and takes no lock.
+
+use clicktally_database::billing::{Debtor, Issuing, NewInvoice};
+use clicktally_database::catalog::written_all;
+use clicktally_database::{Database, Day};
+use clicktally_ports::books::{PreviewPage, PreviewQuery, PreviewedInvoice};
+use clicktally_proto::clock::Clock;
+use clicktally_proto::money::{Micros, Money};
+
+use super::numbered::{CREDIT_NOTE, Numbering, OpenAccounts};
+use super::parties::InvoiceRules;
+use super::payments::today;
+use super::run::{DEBTORS_AT_ONCE, open_accounts, tax_micros};
+use crate::error::BillingError;
+use crate::off_thread::off_thread;
+use crate::period::{Period, month_of};
+
+/// As [`super::preview`]. A fault of the seller is an obstacle of each debtor, and no error.
+///
+/// # Errors
+/// `Database`; `Overflow`.
+pub async fn preview_page(
+    database: &Database,
+    query: PreviewQuery,
+    rules: &InvoiceRules,
+    clock: &dyn Clock,
+) -> Result<PreviewPage, BillingError> {
+    let period = month_of(query.month).ok_or(BillingError::Overflow("a month"))?;
+    let today = today(clock)?;
+    let mut issuing = Issuing::read(database).await?;
+    let unfinalised = issuing.open_days(period.first(), period.last()).await?;
+    let mut open_days =
+        Vec::from_iter(period.first().date().iter_days().take_while(|day| *day <= period.last().date()));
+    open_days.retain(|day| *day >= today || unfinalised.contains(&Day::from(*day)));
+
+    let after = query.after.map(|(advertiser_id, currency)| Debtor { advertiser_id, currency });
+    let count = query.items_max.clamp(1, DEBTORS_AT_ONCE);
+    let mut debtors = issuing.debtors(after, period.last(), count + 1).await?;
+    let has_more = debtors.len() > count as usize;
+    debtors.truncate(count as usize);
+    let next = debtors.last().filter(|_| has_more).map(|last| (last.advertiser_id, last.currency));
+    let ids: Vec<i64> = debtors.iter().map(|debtor| debtor.advertiser_id).collect();
+    let open = open_accounts(&mut issuing, debtors, period).await?;
+    drop(issuing);
+
+    let accounts = written_all(database, &ids).await?;
+    let rules = rules.clone();
+    let items = off_thread(move || items_of(&rules, period, &open, accounts, Numbering::after(None, today))).await?;
+    Ok(PreviewPage { items, open_days, next })
+}
+
+/// `accounts`: the ids of the debtors, as their users write them.
+fn items_of(
+    rules: &InvoiceRules,
+    period: Period,
+    open: &OpenAccounts,
+    accounts: Vec<String>,
+    numbering: Numbering,
+) -> Result<Vec<PreviewedInvoice>, BillingError> {
+    let (invoices, left_out) = rules.invoices(period, open, numbering)?;
+    let seller_fault = rules.check_seller().err().map(|error| error.to_string());
+    let mut items = Vec::new();
+    for (debtor, advertiser_id) in open.debtors.iter().copied().zip(accounts) {
+        let own: Vec<&NewInvoice> = invoices.iter().filter(|invoice| invoice.debtor == debtor).collect();
+        let buyer_fault = left_out.contains(&debtor).then(|| rules.why_left_out(debtor, &open.buyers, &advertiser_id));
+        if own.is_empty() && buyer_fault.is_none() {
+            continue;
+        }
+        let obstacle = seller_fault.clone().or(buyer_fault);
+        let (payable, tax) = if obstacle.is_some() {
+            let lines = open.lines.iter().filter(|line| line.debtor == debtor);
+            (lines.map(|line| i128::from(line.clicks) * i128::from(line.price_micros)).sum::<i128>(), 0)
+        } else {
+            (netted(&own, |invoice| invoice.payable_micros), netted(&own, tax_micros))
+        };
+        let money = |micros: i128| {
+            let amount_micros = Micros::try_from(micros).map_err(|_| BillingError::Overflow("an invoice"))?;
+            Ok::<Money, BillingError>(Money { amount_micros, currency: debtor.currency })
+        };
+        let buyer = open.buyers.iter().find(|buyer| buyer.id.cast_signed() == debtor.advertiser_id);
+        items.push(PreviewedInvoice {
+            advertiser_id,
+            name: buyer.map(|buyer| buyer.name.clone()).unwrap_or_default(),
+            net: money(payable - tax)?,
+            tax: money(tax)?,
+            payable: money(payable)?,
+            obstacle,
+        });
+    }
+    Ok(items)
+}
+
+/// An amount of the invoices, less that of the credit notes.
+fn netted(invoices: &[&NewInvoice], amount: fn(&NewInvoice) -> Micros) -> i128 {
+    let mut sum = 0;
+    for invoice in invoices {
+        let micros = i128::from(amount(invoice));
+        sum += if invoice.kind == CREDIT_NOTE { -micros } else { micros };
+    }
+    sum
+}

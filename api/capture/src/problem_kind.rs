@@ -64,6 +64,7 @@ problem_kinds! {
     BudgetShort = "budget-short", CONFLICT, "The remaining budget is less than the requested amount";
     CreditShort = "credit-short", CONFLICT, "The credit limit does not cover the budget";
     AlreadySpent = "already-spent", CONFLICT, "The budget would be below what is spent and leased";
+    InvoiceClosed = "invoice-closed", CONFLICT, "The invoice takes no further payment";
     InvoiceVoid = "invoice-void", GONE, "The invoice is void";
     Expired = "expired", GONE, "The counts are no longer kept";
     NotFinal = "not-final", CONFLICT, "The counts are not final yet";

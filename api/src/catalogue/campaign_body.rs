@@ -17,8 +17,8 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::delivery_body::DeliveryBody;
-use super::stopped_body::StoppedBody;
 use super::fields::{bounded_amount, invalid, own_id, own_name};
+use super::stopped_body::StoppedBody;
 use crate::problem::Problem;
 use crate::text_forms::money_body::MoneyBody;
 

@@ -77,7 +77,7 @@ pub(super) async fn used_micros(
     let ids: Vec<CampaignId> = campaigns.iter().map(|view| view.campaign.terms.campaign_id).collect();
     let billed = within(api.query_deadline, billed_micros(database, &ids, currency)).await.map_err(unavailable)?;
     let used = campaigns.iter().zip(ids).map(|(view, id)| -> Result<Micros, Problem> {
-        let read = |state: &GroupState| (view.campaign.spend_micros, state.leased_micros(id));
+        let read = |state: &GroupState| (state.spent_micros(&view.campaign), state.leased_micros(id));
         let (spent_micros, leased_micros) = api.replica_of(id)?.read(read);
         Ok(spent_micros.max(billed.get(&id).copied().unwrap_or(0)).saturating_add(leased_micros))
     });

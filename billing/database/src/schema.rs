@@ -244,6 +244,7 @@ mod tests {
             (69, "42910b1524f89832"),
             (70, "e306929014ebbdd4"),
             (71, "2373a7bf097daf94"),
+            (72, "626586b0ca2a16dd"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -36,6 +36,7 @@ install_program() {
     chmod 755 "$1/bin/clicktally"
     install -m 644 LICENSE "$1/share/doc/clicktally/copyright"
     install -m 644 billing/forms/fonts/LICENSE "$1/share/doc/clicktally/copyright.noto-sans"
+    install -m 644 api/src/dashboard/cldr/LICENSE "$1/share/doc/clicktally/copyright.unicode-cldr"
 }
 
 # tar, without anything of the build machine: order, times, owners.

@@ -1,6 +1,6 @@
 //! The page with the present figures in it. Pure.
 //!
-//! Its scripts write the same rows again with each event, and add bars and colours.
+//! Its scripts replace them with the view that the URL names.
 
 use std::fmt::Write;
 
@@ -75,7 +75,6 @@ fn budget(LiveBudget { name, status }: &LiveBudget) -> Vec<TableCell<'_>> {
         ("Campaign", name.clone()),
         ("Spent of budget", format!("{} of {}", amount(&status.spent), amount(&status.budget))),
         ("At risk", at_risk),
-        ("Today", String::new()),
         ("Decision", status.answer.decision.to_owned()),
     ]
 }

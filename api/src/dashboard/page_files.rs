@@ -23,45 +23,52 @@ macro_rules! page_files {
 static FILES: &[PageFile] = page_files![
     "icon.svg" IMAGE,
     "style.css" STYLE,
-    "main.js" SCRIPT,
-    "words.js" SCRIPT,
-    "table.js" SCRIPT,
-    "chart.js" SCRIPT,
-    "stream.js" SCRIPT,
-    "live.js" SCRIPT,
-    "budgets.js" SCRIPT,
-    "campaign.js" SCRIPT,
-    "fraud.js" SCRIPT,
-    "quality.js" SCRIPT,
-    "cluster.js" SCRIPT,
-    "night.js" SCRIPT,
-    "reconciliation.js" SCRIPT,
-    "invoices.js" SCRIPT,
     "views.css" STYLE,
     "address.js" SCRIPT,
+    "ads.js" SCRIPT,
+    "advertisers.js" SCRIPT,
     "anomalies.js" SCRIPT,
     "attribution.js" SCRIPT,
+    "billing.js" SCRIPT,
+    "budgets.js" SCRIPT,
     "calendar.js" SCRIPT,
+    "campaign_form.js" SCRIPT,
     "campaign_list.js" SCRIPT,
     "campaign_view.js" SCRIPT,
+    "cluster.js" SCRIPT,
+    "csv.js" SCRIPT,
     "delivery.js" SCRIPT,
     "dom.js" SCRIPT,
+    "form.js" SCRIPT,
+    "fraud.js" SCRIPT,
     "invalid_clicks.js" SCRIPT,
     "invoice_list.js" SCRIPT,
     "invoice_view.js" SCRIPT,
+    "live.js" SCRIPT,
+    "main.js" SCRIPT,
     "metrics.js" SCRIPT,
-    "operations.js" SCRIPT,
+    "night.js" SCRIPT,
     "overview.js" SCRIPT,
+    "payment_form.js" SCRIPT,
+    "quality.js" SCRIPT,
     "question.js" SCRIPT,
     "rankings.js" SCRIPT,
+    "reconciliation.js" SCRIPT,
+    "region_names.js" SCRIPT,
+    "regions.js" SCRIPT,
     "requests.js" SCRIPT,
+    "returns.js" SCRIPT,
     "session.js" SCRIPT,
     "sign_in.js" SCRIPT,
+    "staff.js" SCRIPT,
+    "status.js" SCRIPT,
+    "stream.js" SCRIPT,
     "summary.js" SCRIPT,
     "toolbar.js" SCRIPT,
     "trend.js" SCRIPT,
     "types.js" SCRIPT,
     "views.js" SCRIPT,
+    "words.js" SCRIPT,
 ];
 
 /// The same for all files, because scripts name each other without a version.
@@ -85,7 +92,8 @@ mod tests {
 
     use super::*;
 
-    const BYTES_MAX: usize = 160_000;
+    /// About 100,000 of them are the names of regions, which only a view with regions loads.
+    const BYTES_MAX: usize = 310_000;
 
     #[test]
     fn the_page_is_small_and_every_file_of_its_folder_is_served() {

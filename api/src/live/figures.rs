@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use clicktally_proto::checkpoint::OutcomeCounts;
+use clicktally_proto::delivery::CampaignState;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::ids::{CampaignId, NodeId};
 use clicktally_proto::text::time::format_time;
@@ -53,7 +54,8 @@ pub struct LiveFigures {
     pub minutes: Vec<MinuteTotal>,
     /// As `GET /v1/ads/top_k` returns it, for 5 minutes. Null if it is in `missing`.
     pub top_ads: Option<TopAds>,
-    /// Up to 8 campaigns: those with the most at risk, then those that have spent the most of their budgets.
+    /// Up to 8 campaigns: those beyond their budget, those with the most at risk, then those that have spent the most of
+    /// their budgets.
     pub budgets: Vec<LiveBudget>,
     pub cluster: ClusterHealth,
     /// As `GET /v1/regions` lists them. Absent if there are none.
@@ -150,5 +152,18 @@ fn shown_campaigns(state: &ApiState) -> Vec<CampaignId> {
         };
         group.read(|replica| replica.campaigns().iter().map(spent).collect::<Vec<_>>())
     });
-    shown(most_at_risk.collect(), spent.collect(), BUDGETS_SHOWN)
+    shown(most_at_risk.collect(), spent.collect(), |campaign| is_running(state, campaign), BUDGETS_SHOWN)
+}
+
+/// Whether the campaign is active and has not ended.
+fn is_running(state: &ApiState, campaign_id: CampaignId) -> bool {
+    let now_ms = state.clock.now_ms();
+    state.group_of(campaign_id).is_some_and(|group| {
+        group.read(|replica| {
+            let delivery =
+                replica.campaign(campaign_id).and_then(|known| replica.delivery_of(campaign_id, known.revision));
+            replica.campaign_state(campaign_id) == CampaignState::Active
+                && delivery.is_none_or(|delivery| now_ms < delivery.ends_ms)
+        })
+    })
 }

@@ -1,4 +1,5 @@
-//! Which campaigns a short list of budgets shows: those with the most at risk, then those nearest to their end. Pure.
+//! Which campaigns a short list of budgets shows: those beyond their budget, those with the most at risk, then those
+//! nearest to their end. Pure.
 
 use std::cmp::Reverse;
 
@@ -21,12 +22,21 @@ impl Spent {
     }
 }
 
-/// At most `count` campaigns, none twice.
-pub fn shown(most_at_risk: Vec<CampaignId>, mut spent: Vec<Spent>, count: usize) -> Vec<CampaignId> {
+/// At most `count` campaigns, none twice. Beyond their budget, running campaigns come first: stopped ones stay there
+/// for good, and would hide them.
+pub fn shown(
+    most_at_risk: Vec<CampaignId>,
+    mut spent: Vec<Spent>,
+    is_running: impl Fn(CampaignId) -> bool,
+    count: usize,
+) -> Vec<CampaignId> {
     spent.sort_by_key(|campaign| (Reverse(campaign.permille()), campaign.campaign_id));
-    let mut shown = most_at_risk;
-    shown.truncate(count);
-    for Spent { campaign_id, .. } in spent {
+    let beyond = spent.iter().filter(|campaign| campaign.spent_micros > campaign.budget_micros);
+    let (running, stopped): (Vec<CampaignId>, Vec<CampaignId>) =
+        beyond.map(|campaign| campaign.campaign_id).partition(|campaign| is_running(*campaign));
+    let fullest = spent.iter().map(|campaign| campaign.campaign_id);
+    let mut shown = Vec::new();
+    for campaign_id in running.into_iter().chain(stopped).chain(most_at_risk).chain(fullest) {
         if shown.len() == count {
             break;
         }
@@ -42,11 +52,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn money_at_risk_comes_first_and_then_the_fullest_budget() {
+    fn overspending_comes_first_then_money_at_risk_and_then_the_fullest_budget() {
         let spent = |campaign_id, spent_micros, budget_micros| Spent { campaign_id, spent_micros, budget_micros };
-        let all = vec![spent(1, 10, 100), spent(2, 99, 100), spent(3, 0, 100), spent(4, 500, 1_000), spent(5, 0, 0)];
-        assert_eq!(shown(vec![3], all.clone(), 4), [3, 5, 2, 4]);
-        assert_eq!(shown(vec![3, 2, 1], all.clone(), 2), [3, 2]);
-        assert_eq!(shown(Vec::new(), all, 9), [5, 2, 4, 1, 3]);
+        let mut all =
+            vec![spent(1, 10, 100), spent(2, 99, 100), spent(3, 0, 100), spent(4, 500, 1_000), spent(5, 0, 0)];
+        assert_eq!(shown(vec![3], all.clone(), |_| true, 4), [3, 5, 2, 4]);
+        assert_eq!(shown(vec![3, 2, 1], all.clone(), |_| true, 2), [3, 2]);
+        assert_eq!(shown(Vec::new(), all.clone(), |_| true, 9), [5, 2, 4, 1, 3]);
+        all.extend([spent(6, 200, 100), spent(7, 10_001, 10_000)]);
+        assert_eq!(shown(vec![3, 2, 1], all, |campaign| campaign != 6, 3), [7, 6, 3]);
     }
 }

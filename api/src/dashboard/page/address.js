@@ -24,6 +24,18 @@ export const opened = (view, changes = {}) =>
 
 export const redraw = () => dispatchEvent(new Event("redraw"));
 
+/** A field that narrows a list as one types. @param {string} label */
+export const searchField = (label) => h("input", {
+  type: "search", "aria-label": label, placeholder: "Search", value: address().get("search") ?? "",
+  oninput: (event) => go(changed({search: event.target.value || null}), true),
+});
+
+/** Whether the search field matches one of these texts. @returns {(...texts: string[]) => boolean} */
+export function searched() {
+  const search = (address().get("search") ?? "").trim().toLowerCase();
+  return (...texts) => texts.some((text) => text.toLowerCase().includes(search));
+}
+
 /** @param {string} url @param {boolean} [replaces] whether the browser's history skips the present view */
 export function go(url, replaces) {
   history[replaces ? "replaceState" : "pushState"](null, "", url);

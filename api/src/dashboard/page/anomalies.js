@@ -14,17 +14,17 @@ import {count, words} from "./words.js";
 const HOUR_MS = DAY_MS / 24;
 /** @type {Record<string, string>} */
 const BASELINES = {
-  none: "This campaign has less than a day of history, so spikes and drops cannot be found yet.",
-  partial: "This campaign has less than three days of history, so drops cannot be found yet.",
+  none: "The search for spikes begins after a day of live clicks, and that for drops after three.",
+  partial: "The search for drops begins after three days of live clicks.",
 };
 
 /**
  * @param {Record<string, string>[]} subjects as those of reports
  * @param {import("./types.js").Report} report
- * @param {{step: string, zone: string}} period
+ * @param {{step: string, zone: string, isLive: boolean}} period
  * @param {(id: string) => string} nameOf
  */
-export async function anomaliesOf(subjects, {from, to}, {step, zone}, nameOf) {
+export async function anomaliesOf(subjects, {from, to}, {step, zone, isLive}, nameOf) {
   let failure = "";
   const paths = subjects.map((subject) => `/v1/anomalies?${new URLSearchParams({...(subject.all_campaigns ? {} : subject), from, to})}`);
   const pages = await Promise.all(paths.map((path) => read(path)))
@@ -41,7 +41,8 @@ export async function anomaliesOf(subjects, {from, to}, {step, zone}, nameOf) {
     const day = days.format(at);
     return step === "hour" ? Math.floor((at - Date.parse(from)) / HOUR_MS) : steps.filter(({key}) => key <= day).length - 1;
   };
-  const note = failure || (pages.length === 1 && BASELINES[pages[0].baseline]);
+  // The baseline is today's. It says nothing about a past period, or about marks that the chart has.
+  const note = failure || (isLive && !items.length && pages.length === 1 && BASELINES[pages[0].baseline]);
   return {
     /** @template {{key: string}} Step @param {Step[]} steps */
     marked(steps) {

@@ -1,13 +1,15 @@
 // Which campaigns and ads earned the conversions of a period: the models side by side, and the most common paths.
 
-import {choice, redraw} from "./address.js";
+import {choice} from "./address.js";
 import {date, dates, plus} from "./calendar.js";
-import {card, facts, grid, h, notify, problem, reasonOf} from "./dom.js";
+import {allRows, csv} from "./csv.js";
+import {button, card, facts, grid, h, problem} from "./dom.js";
+import {openForm, wholeNumber} from "./form.js";
 import {NONE, percent, units} from "./metrics.js";
 import {questionOf} from "./question.js";
-import {download, forget, read} from "./requests.js";
+import {download, read} from "./requests.js";
 import {advertiserChoice, advertiserNames, dateFields, periodChoices} from "./toolbar.js";
-import {ask, count, money} from "./words.js";
+import {count, money} from "./words.js";
 
 /** @import {Money, Session, View} from "./types.js" */
 /** @import {Question} from "./question.js" */
@@ -97,21 +99,35 @@ const bar = (part, whole) => h("span.gauge", {style: `--share: ${(100 * (part ??
 
 /** @param {Session} session @param {string} path @param {number} chosen */
 function windowChoice({operations}, path, chosen) {
-  const onsubmit = async (/** @type {Event & {target: HTMLFormElement}} */ event) => {
-    event.preventDefault();
-    const body = JSON.stringify({window_days: Number(event.target.days.value)});
-    await ask(path, {method: "PUT", body, headers: {"content-type": "application/json"}})
-      .then(() => notify(""), (error) => notify(`Could not change the window: ${reasonOf(error)}`, true));
-    forget();
-    redraw();
-  };
-  return operations.includes("put_attribution_window") && h("form.tools", {onsubmit},
-    h("input", {type: "number", name: "days", min: 1, max: 30, value: chosen, required: true, "aria-label": "Days of the window"}),
-    h("button", {}, "Save"));
+  const edit = () => openForm({
+    title: "Attribution window",
+    fields: [{name: "window_days", label: "Days of the window", value: String(chosen), required: true, hint: "From 1 to 30.", read: wholeNumber}],
+    save: ({values, request}) => request("PUT", path, values),
+  });
+  return operations.includes("put_attribution_window") && button("Change", edit, {class: "quiet", "aria-label": "Change the window"});
+}
+
+/** The lines of each model sum to all conversions. @param {string} path @param {Total} unattributed */
+async function creditsCsv(path, unattributed) {
+  const rest = Object.keys(MODELS).map((model) => ({...unattributed, model, campaign_name: "(unattributed)"}));
+  /** @type {Credit[]} */
+  const rows = [...await allRows(path), ...(unattributed.conversions ? rest : [])];
+  const byAd = rows.some(({ad_id}) => ad_id);
+  return csv([
+    ["Campaign", ...(byAd ? ["Ad"] : []), "Model", "Conversions", "Value", "Cost", "Currency"],
+    ...rows.flatMap(({campaign_id, campaign_name, ad_id, model, conversions, value, cost}) => {
+      // Value in another currency than the cost gets a line of its own.
+      const currencies = [...new Set([cost, ...value].flatMap((amount) => amount?.currency ?? []))];
+      return (currencies.length ? currencies : [""]).map((currency, index) => [
+        campaign_name ?? campaign_id, ...(byAd ? [ad_id] : []), Reflect.get(MODELS, model), index ? null : conversions,
+        value.find((one) => one.currency === currency), index ? null : cost, currency,
+      ]);
+    }),
+  ]);
 }
 
 /** @param {Question} question @param {Answer} answer @param {string} path */
-function modelsCard({asked, period}, {rows, next}, path) {
+function modelsCard({asked, period}, {rows, next, unattributed}, path) {
   const [name, {title, text, size}] = Object.entries(FIGURES).find(([name]) => name === asked.get("figure")) ?? ["conversions", FIGURES.conversions];
   /** @type {Map<string, Credit[]>} */
   const groups = new Map();
@@ -131,7 +147,7 @@ function modelsCard({asked, period}, {rows, next}, path) {
   const tools = h("div.tools", {},
     choice("Figure", Object.entries(FIGURES).map(([name, {title}]) => [name, title]), name, (figure) => ({figure})),
     choice("Rows", [["", "By campaign"], ["1", "By ad"]], asked.has("ads") ? "1" : "", (ads) => ({ads: ads || null})),
-    download(`${path}&format=csv`, `conversions-${period.from}-${period.last}.csv`, "Download CSV", {class: "button"}));
+    download(() => creditsCsv(path, unattributed), `conversions-${period.from}-${period.last}.csv`, "Download CSV", {class: "button"}));
   return card("models", `${title} by model`, tools,
     grid("Models", [asked.has("ads") ? "Ad" : "Campaign", "#Cost", ...Object.values(MODELS).map((model) => `#${model}`)], lines),
     h("p.note.small", {}, (next || groups.size > ROWS_MAX) && "Not all rows are shown; the API has them all. ",

@@ -1,34 +1,82 @@
-// Budgets: what is spent, what is at risk, how the day goes, and what ad servers are told.
+// Budgets of all campaigns: what is spent, what is at risk, how the day goes, and what ad servers are told.
 
-import {fill} from "./table.js";
-import {at, clock, count, money, share, words} from "./words.js";
+import {address, link, opened, searched, searchField} from "./address.js";
+import {newCampaign} from "./campaign_form.js";
+import {budgetsOf} from "./campaign_list.js";
+import {excessOf, gauge, paceOf, stateOf} from "./delivery.js";
+import {button, grid, h, heading} from "./dom.js";
+import {units} from "./metrics.js";
+import {liveFigures} from "./stream.js";
+import {advertiserChoice, advertiserNames} from "./toolbar.js";
+import {count, money} from "./words.js";
 
-export function showBudgets(budgets) {
-  at("no-budgets").hidden = budgets.length > 0;
-  at("budget-rows").closest("table").hidden = !budgets.length;
-  fill(at("budget-rows"), budgets.map((budget) => [
-    budget.name || budget.campaign_id,
-    {
-      text: `${money(budget.spent)} of ${money(budget.budget)}`,
-      share: share(budget.spent.amount_micros, budget.budget.amount_micros),
-      kind: "meter",
-    },
-    budget.at_risk ? money(budget.at_risk) : "unknown",
-    today(budget.today),
-    decision(budget),
-  ]));
+/** @import {Budget, Figures, Finding, Session, View} from "./types.js" */
+
+const ROWS_MAX = 50;
+const FINDINGS_MAX = 3;
+
+/** The stream has no state, but its reason follows it. @param {Figures} figures @returns {Budget[]} */
+const liveBudgets = ({budgets}) => budgets.map((budget) => ({...budget, state: ["paused", "archived"].includes(budget.reason) ? budget.reason : "active"}));
+
+/** @param {Session} session @returns {Promise<View>} */
+export async function budgetsView(session) {
+  const advertiser = address().get("advertiser");
+  // Only the names need PostgreSQL.
+  const [names, {items, isCut}, figures] = await Promise.all([advertiserNames().catch(() => new Map()), budgetsOf({advertiser}), liveFigures()]);
+  const all = new Map(items.map((budget) => [budget.campaign_id, budget]));
+  // The stream's few are newer, and chosen among all campaigns, also those beyond a list that is cut.
+  for (const live of liveBudgets(figures)) {
+    const listed = all.get(live.campaign_id);
+    if (listed || !advertiser) all.set(live.campaign_id, {...listed, ...live});
+  }
+  const matches = searched();
+  const found = byUrgency([...all.values()].filter(({name, campaign_id}) => matches(name, campaign_id)));
+  const rows = found.slice(0, ROWS_MAX).map((budget) => row(budget, names));
+  return {
+    title: "Budgets",
+    parts: [
+      heading("Budgets", "Campaigns beyond their budget come first, then the fullest.", searchField("Search campaigns"), advertiserChoice(session, names, advertiser),
+        session.operations.includes("create_campaign") && button("New campaign", () => newCampaign(names, advertiser, items[0]?.budget.currency), {class: "primary"})),
+      h("div.card", {id: "budget-list"},
+        rows.length ? grid("Budgets", ["Campaign", "State", "#Spent of budget", "#At risk", "#Today", "#Ad servers are told"], rows)
+          : h("p.nothing", {}, all.size ? "No campaign has such a name." : "There are no campaigns yet."),
+        rows.length > 0 && h("p.note.small", {}, "At risk is spend that may not be counted yet. ",
+          (isCut || found.length > ROWS_MAX) && `These are ${count(rows.length)} of ${isCut ? "more than " : ""}${count(found.length)}: search, or choose an advertiser.`)),
+    ],
+  };
 }
 
-function today(day) {
-  if (!day) return "no plan";
-  if (day.planned_by_now) return `${money(day.spent)}, planned by now ${money(day.planned_by_now)}`;
-  return day.budget ? `${money(day.spent)} of ${money(day.budget)}` : money(day.spent);
+/** Archived campaigns come last. @param {Budget[]} budgets */
+function byUrgency(budgets) {
+  const ranked = budgets.map((budget) => {
+    const isActive = budget.state === "active";
+    const all = units(budget.budget) ?? 0;
+    return {budget, rank: budget.state === "archived" ? 0 : (excessOf(budget) ? 3 : 1) + Number(isActive), used: all ? (units(budget.spent) ?? 0) / all : 1};
+  });
+  return ranked.sort((a, b) => b.rank - a.rank || b.used - a.used).map(({budget}) => budget);
 }
 
-function decision({decision, reason, serve_permille, decisions}) {
-  const since = decisions.length ? ` since ${clock(decisions[0].since)}` : "";
-  if (decision === "serve") return `serve${since}`;
-  if (decision === "throttle") return {text: `serve ${count(serve_permille)} of 1,000: ${words(reason)}`, kind: "warn"};
-  // A campaign that is ahead of its plan waits for a while. Any other reason to pause needs a look.
-  return {text: `pause${since}: ${words(reason)}`, kind: reason === "paced" ? "warn" : "bad"};
+/** @param {Budget} budget @param {Map<string, string>} names */
+function row(budget, names) {
+  const {campaign_id: campaign, advertiser_id: whose, name, spent, at_risk, today, decision, serve_permille} = budget;
+  const excess = excessOf(budget);
+  return [
+    h("span", {}, link(opened("campaign", {campaign}), {}, name || campaign), whose && h("small.note", {}, names.get(whose) ?? whose)),
+    stateOf(budget).pill,
+    h("span", {}, `${money(spent)} of ${money(budget.budget)}`, excess ? h("small.bad", {}, `${money(excess)} beyond`) : gauge(spent, budget.budget)),
+    at_risk ? money(at_risk) : "unknown",
+    today ? h("span", {}, money(today.spent), today.budget && ` of ${money(today.budget)}`, today.planned_by_now && h("small.note", {}, paceOf(budget).text)) : "No plan",
+    decision === "throttle" ? `serve ${(serve_permille ?? 0) / 10}%` : decision,
+  ];
+}
+
+/** A campaign that is paused or over needs nobody. @param {Figures} figures @returns {Finding[]} */
+export function budgetFindings(figures) {
+  const findings = liveBudgets(figures).flatMap((budget) => {
+    const excess = budget.state === "active" && budget.reason !== "flight_over" && excessOf(budget);
+    const text = excess && `${budget.name || budget.campaign_id} is ${money(excess)} beyond its budget. Raise the budget, or pause the campaign.`;
+    return text ? [{text, url: opened("campaign", {campaign: budget.campaign_id}), action: "Open the campaign"}] : [];
+  });
+  const more = {text: "More campaigns are beyond their budgets.", url: opened("budgets", {advertiser: null}), action: "See budgets"};
+  return findings.length > FINDINGS_MAX ? [...findings.slice(0, FINDINGS_MAX), more] : findings;
 }

@@ -11,7 +11,7 @@ const STEPS_MAX = 800;
 export const plus = (day, days) => new Date(Date.parse(day) + days * DAY_MS).toISOString().slice(0, 10);
 
 /** The first day of a month. @param {string} day @param {number} months after that of `day` */
-const month = (day, months) => new Date(Date.UTC(+day.slice(0, 4), +day.slice(5, 7) - 1 + months)).toISOString().slice(0, 10);
+export const month = (day, months) => new Date(Date.UTC(+day.slice(0, 4), +day.slice(5, 7) - 1 + months)).toISOString().slice(0, 10);
 
 /** @param {string} from @param {string} to */
 const daysBetween = (from, to) => (Date.parse(to) - Date.parse(from)) / DAY_MS;
@@ -26,6 +26,12 @@ export const date = (day) => DATE.format(Date.parse(day));
 export const dates = (first, last) => DATE.formatRange(Date.parse(first), Date.parse(last));
 /** @param {string} time @param {string} timeZone */
 export const moment = (time, timeZone) => format({dateStyle: "medium", timeStyle: "short", timeZone}).format(Date.parse(time));
+
+/** Such as 2026-12-01 09:30:00, as fields and spreadsheets read it. @param {string} timeZone @returns {(time: string) => string} */
+export function localTime(timeZone) {
+  const local = new Intl.DateTimeFormat("sv-SE", {dateStyle: "short", timeStyle: "medium", timeZone});
+  return (time) => local.format(Date.parse(time));
+}
 
 /** Each has a title, and gives its first and last day. @type {Record<string, [string, (today: string) => string[]]>} */
 export const PRESETS = {

@@ -1,7 +1,8 @@
 // All campaigns by name, with their figures of the period and their budgets now.
 
-import {changed, go, link, opened} from "./address.js";
-import {billedEver, gauge, paceOf, stateOf, useOf} from "./delivery.js";
+import {changed, go, link, opened, searched, searchField} from "./address.js";
+import {reportCsv} from "./csv.js";
+import {gauge, leftOf, paceOf, stateOf} from "./delivery.js";
 import {card, h} from "./dom.js";
 import {METRICS, NONE, textOf, units} from "./metrics.js";
 import {download, readAll} from "./requests.js";
@@ -29,18 +30,17 @@ const COLUMNS = {
   pace: {title: "Pace today", value: ({budget}) => budget && paceOf(budget).value, cell: ({budget}) => [budget ? paceOf(budget).text : NONE]},
 };
 
-/** @param {Question} question @returns {Promise<{items: Budget[], isCut: boolean}>} */
+/** @param {{advertiser: string | null}} question @returns {Promise<{items: Budget[], isCut: boolean}>} */
 export const budgetsOf = ({advertiser}) =>
   readAll(`/v1/budget/campaigns?limit=1000${advertiser ? `&advertiser_id=${encodeURIComponent(advertiser)}` : ""}`);
 
 /** @param {Question} question */
 async function entriesOf(question) {
-  const [budgets, report, billed] = await Promise.all(
-    [budgetsOf(question), question.report({dimensions: "campaign", sort: "clicks", limit: "10000"}), billedEver(question.subject)]);
+  const [budgets, report] = await Promise.all([budgetsOf(question), question.report({dimensions: "campaign", sort: "clicks", limit: "10000"})]);
   /** @type {Map<string, Entry>} */
   const entries = new Map(budgets.items.map((budget) => {
     const id = budget.campaign_id;
-    return [id, {id, name: budget.name || id, budget, left: useOf(budget, billed.get(id)).left}];
+    return [id, {id, name: budget.name || id, budget, left: leftOf(budget)}];
   }));
   for (const row of report.rows) {
     const id = row.campaign ?? "";
@@ -53,20 +53,17 @@ async function entriesOf(question) {
 export async function campaignList(question) {
   const {asked, period} = question;
   const {all, isCut} = await entriesOf(question);
-  const search = asked.get("search") ?? "";
+  const matches = searched();
   const sort = Object.keys(COLUMNS).find((key) => key === asked.get("sort")) ?? "clicks";
   const isReversed = asked.has("reversed");
   const isAscending = Boolean(COLUMNS[sort].isText) !== isReversed;
-  const found = sorted(all.filter(({id, name}) => `${name}\n${id}`.toLowerCase().includes(search.trim().toLowerCase())), COLUMNS[sort], isAscending);
+  const found = sorted(all.filter(({id, name}) => matches(name, id)), COLUMNS[sort], isAscending);
   const more = asked.getAll("more");
   const isLong = more.includes("campaign");
   const shown = found.slice(0, isLong ? ROWS_MAX : ROWS_FIRST);
   const tools = h("div.tools", {},
-    h("input", {
-      type: "search", "aria-label": "Search campaigns", placeholder: "Search", value: search,
-      oninput: (event) => go(changed({search: event.target.value || null}), true),
-    }),
-    download(question.path({dimensions: "campaign", format: "csv"}), `campaigns-${period.from}-${period.last}.csv`, "CSV", {"aria-label": "Campaigns as CSV"}));
+    searchField("Search campaigns"),
+    download(() => reportCsv(question, {dimensions: "campaign"}), `campaigns-${period.from}-${period.last}.csv`, "CSV", {"aria-label": "Campaigns as CSV"}));
   const heads = Object.entries(COLUMNS).map(([key, {title, isText}]) =>
     h(isText ? "th" : "th.n", {scope: "col", "aria-sort": key === sort && (isAscending ? "ascending" : "descending")},
       link(changed({sort: key, reversed: key === sort && !isReversed ? "1" : null}), {}, title)));

@@ -1,69 +1,81 @@
-// Nodes, who owns which shard, and what stands still.
+// Nodes, regions, who owns which shard, and what is halted.
 
-import {fill} from "./table.js";
-import {at, clock, count, element, short, words} from "./words.js";
+import {opened} from "./address.js";
+import {card, grid, h, heading, pill, tile} from "./dom.js";
+import {liveFigures} from "./stream.js";
+import {clock, count, short, words} from "./words.js";
+
+/** @import {Figures, Finding, Member, Region, Shard, View} from "./types.js" */
 
 // More than a second of a busy shard.
 const BEHIND_RECORDS = 10_000;
-const SILENT_MS = 5_000;
-let shown = "";
+const BEHIND_MS = 60_000;
 
-export function showCluster({nodes, groups, shards, shards_in_all, halted}) {
-  fill(at("nodes"), nodes.map((node) => [
-    String(node.node), state(node), count(node.groups_led), count(node.shards), count(node.clicks_per_s), count(node.lag_clicks),
-  ]));
-  const now = JSON.stringify([groups, shards, halted]);
-  if (now === shown) return;
-  shown = now;
-  showHalted(halted);
-  showMap(shards);
-  at("shard-details").hidden = false;
-  const rest = shards_in_all > shards.length ? `, the ${shards.length} of ${shards_in_all} that are furthest behind` : "";
-  at("shards").closest("table").caption.textContent = `Shards, their owners and how far they have read${rest}`;
-  fill(at("shards"), shards.map((shard) => [
-    String(shard.shard), owner(shard), count(shard.epoch), count(shard.lag_records), clock(shard.watermark),
-  ]));
+/** @returns {Promise<View>} */
+export async function clusterView() {
+  const figures = await liveFigures();
+  const {cluster: {nodes, groups, shards, shards_in_all}, regions = []} = figures;
+  const sum = (/** @type {"clicks_per_s" | "lag_clicks"} */ field) => count(nodes.reduce((all, node) => all + node[field], 0));
+  return {
+    title: "Cluster",
+    parts: [
+      heading("Cluster", "If a node fails, another resumes its shards from their last checkpoints."),
+      h("div", {id: "faults"}, clusterFindings(figures).map(({text}) => h("p.problem", {}, text))),
+      h("div.quarters", {}, tile("Nodes up", `${nodes.filter(({down}) => !down).length} of ${nodes.length}`),
+        tile("Groups led", `${groups.filter(({leader}) => leader != null).length} of ${groups.length}`),
+        tile("Clicks a second", sum("clicks_per_s")), tile("Clicks waiting", sum("lag_clicks"))),
+      card("nodes", "Nodes", null, grid("Nodes", ["Node", "State", "#Groups led", "#Shards", "#Clicks a second", "#Clicks waiting"], nodes.map((node) =>
+        [`Node ${node.node}`, stateOf(node), count(node.groups_led), count(node.shards), count(node.clicks_per_s), count(node.lag_clicks)]))),
+      regions.length > 0 && card("regions", "Secondary regions", null,
+        grid("Secondary regions", ["Region", "State", "#Lag", "#Clicks at risk", "#Gaps"], regions.map(regionRow))),
+      card("shards", "Shards", shards_in_all > shards.length && h("p.note.small", {}, `The ${shards.length} of ${shards_in_all} that are furthest behind`),
+        shardMap(shards),
+        h("details", {}, h("summary", {}, "The same as a table"), grid("Shards", ["Shard", "Owner", "#Epoch", "#Behind", "#Watermark"], shards.map((shard) =>
+          [String(shard.shard), ownerOf(shard), count(shard.epoch), count(shard.lag_records), clock(shard.watermark)])))),
+    ],
+  };
 }
 
-export function showRegions(regions = []) {
-  at("regions").closest("table").hidden = !regions.length;
-  fill(at("regions"), regions.map(({name, state, lag_ms, clicks_at_risk, gaps, misfits}) => [
-    name,
-    {text: [words(state), ...misfits].join("; "), kind: state === "current" && !misfits.length ? "" : state === "not_listed" ? "warn" : "bad"},
-    lag_ms == null ? "unknown" : `${count(Math.round(lag_ms / 1_000))} s`,
-    count(clicks_at_risk),
-    {text: count(gaps.length), kind: gaps.length ? "warn" : ""},
-  ]));
+/** @param {Figures} figures @returns {Finding[]} */
+export function clusterFindings({at, complete_to, cluster: {nodes, groups, shards, halted}, regions = []}) {
+  const behindMs = Date.parse(complete_to) ? Date.parse(at) - Date.parse(complete_to) : 0;
+  const some = (/** @type {string} */ what, /** @type {number[]} */ numbers) =>
+    (numbers.length ? [`${what}: ${numbers.slice(0, 8).join(", ")}${numbers.length > 8 ? ` and ${numbers.length - 8} more` : ""}.`] : []);
+  return [
+    ...halted.map(({part, number, consequence, reason}) => `Halted: ${part}${number == null ? "" : ` ${number}`}. ${consequence}. ${reason}`),
+    ...some("Nodes that do not answer", nodes.filter(({down}) => down).map(({node}) => node)),
+    ...some("Groups without a leader", groups.filter(({leader}) => leader == null).map(({group}) => group)),
+    ...some("Shards without an owner", shards.filter(({owner}) => owner == null).map(({shard}) => shard)),
+    ...(behindMs > BEHIND_MS ? [`Counting is ${count(Math.round(behindMs / 60_000))} min behind.`] : []),
+    ...regions.filter((region) => !isSound(region)).map(({name, state, misfits}) => [`The region ${name} is ${words(state)}.`, ...misfits].join(" ")),
+  ].map((text) => ({text, url: opened("cluster"), action: "See the cluster", isUrgent: true}));
 }
 
-function state({silent_ms, leaving, draining}) {
-  if (silent_ms == null) return {text: "no heartbeat yet", kind: "warn"};
-  if (silent_ms > SILENT_MS) return {text: `silent for ${Math.round(silent_ms / 1_000)} s`, kind: "bad"};
-  if (leaving) return {text: "stopping", kind: "warn"};
-  return draining ? {text: "draining", kind: "warn"} : "running";
+/** @param {Region} region */
+const isSound = ({state, misfits}) => state === "current" && !misfits.length;
+
+/** @param {Region} region */
+const regionRow = (region) => [
+  region.name, pill(isSound(region) ? "fine" : "due", words(region.state)),
+  region.lag_ms == null ? "unknown" : `${count(Math.round(region.lag_ms / 1_000))} s`, count(region.clicks_at_risk),
+  h(region.gaps.length ? "span.warn" : "span", {}, count(region.gaps.length)),
+];
+
+/** @param {Member} node */
+function stateOf({down, silent_ms, leaving, draining}) {
+  if (down) return pill("due", silent_ms == null ? "No heartbeat yet" : `Silent for ${Math.round(silent_ms / 1_000)} s`);
+  return leaving || draining ? pill("slow", leaving ? "Stopping" : "Draining") : pill("fine", "Running");
 }
 
-const owner = ({owner, heir}) => (owner == null ? "none" : `node ${owner}${heir == null ? "" : `, moving to node ${heir}`}`);
+/** @param {Shard} shard */
+const ownerOf = ({owner, heir}) => (owner == null ? "none" : `node ${owner}${heir == null ? "" : `, moving to node ${heir}`}`);
 
-// The table has the same. So the map is for the eye alone.
-function showMap(shards) {
-  const owners = [...new Set(shards.map((shard) => shard.owner))].sort((a, b) => (a ?? -1) - (b ?? -1));
-  at("shard-map").replaceChildren(...owners.map((owner) => {
-    const line = element("div");
-    line.append(element("b", owner == null ? "no owner" : `node ${owner}`));
-    for (const shard of shards.filter((shard) => shard.owner === owner)) {
-      const isBehind = shard.lag_records > BEHIND_RECORDS;
-      const kind = owner == null ? "bad" : shard.heir != null || isBehind ? "warn" : "";
-      line.append(element("span", isBehind ? `${shard.shard}: ${short(shard.lag_records)} behind` : shard.shard, {class: kind}));
-    }
-    return line;
-  }));
-}
-
-function showHalted(halted) {
-  at("halted").replaceChildren(...halted.map(({part, number, consequence, reason}) => {
-    const notice = element("p", null, {class: "halt"});
-    notice.append(element("strong", `${part} ${number ?? ""} is halted. `), `${consequence}. ${reason}`);
-    return notice;
-  }));
+/** The table has the same. So the map is for the eye alone. @param {Shard[]} shards */
+function shardMap(shards) {
+  const owners = [...new Set(shards.map(({owner}) => owner))].sort((a, b) => (a ?? -1) - (b ?? -1));
+  return h("div", {id: "shard-map", "aria-hidden": "true"}, owners.map((owner) => h("div", {}, h("b", {}, owner == null ? "No owner" : `Node ${owner}`),
+    shards.filter((shard) => shard.owner === owner).map(({shard, heir, lag_records}) => {
+      const isBehind = (lag_records ?? 0) > BEHIND_RECORDS;
+      return h(owner == null ? "span.bad" : heir != null || isBehind ? "span.warn" : "span", {}, isBehind ? `${shard}: ${short(lag_records)} behind` : String(shard));
+    }))));
 }

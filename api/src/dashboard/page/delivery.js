@@ -1,15 +1,11 @@
 // Whether a campaign is shown and why not, what is left of its budget, and its pace.
 
-import {plus, todayIn} from "./calendar.js";
-import {h} from "./dom.js";
+import {h, pill} from "./dom.js";
 import {percent, units} from "./metrics.js";
-import {read, SETTLED_MS} from "./requests.js";
 import {share, words} from "./words.js";
 
-/** @import {Budget, Money, Row} from "./types.js" */
+/** @import {Budget, Money} from "./types.js" */
 
-/** The longest range of a report. */
-const LIFE_DAYS = 1_090;
 const ON_PLAN = 0.1;
 
 /** A label, a tone and a sentence for the reasons of a budget check. @type {Record<string, string[]>} */
@@ -23,7 +19,7 @@ const REASONS = {
   flight_not_begun: ["Scheduled", "idle", "Its first day has not come yet."],
   flight_over: ["Ended", "idle", "Its last day is over."],
   outside_hours: ["Outside hours", "idle", "It is not scheduled for this hour of the week."],
-  paused: ["Paused", "slow", "It was paused on request. Its ads are not shown until it is resumed."],
+  paused: ["Paused", "slow", "Its ads are not shown until it is resumed."],
   archived: ["Archived", "idle", "It is archived. Its figures and invoices remain."],
 };
 
@@ -33,26 +29,19 @@ export function stateOf({state, reason}) {
   const cause = state !== "active" ? state : ["paused", "archived"].includes(reason) ? "within_budget" : reason;
   const [label, tone, why] = REASONS[cause]
     ?? ["On hold", "slow", `Its spend cannot be checked just now (${words(cause)}). It is held to protect the budget, and resumes by itself.`];
-  return {label, why, pill: h(`span.pill.${tone}`, {}, label)};
+  return {label, why, pill: pill(tone, label)};
 }
 
-/**
- * What each campaign was ever billed. Budget checks do not see late and imported clicks, which invoices charge.
- * @param {Record<string, string>} subject
- * @returns {Promise<Map<string | undefined, Money | null>>} empty where reports are not kept that long
- */
-export function billedEver(subject) {
-  const today = todayIn("UTC");
-  const question = {...subject, from: plus(today, -LIFE_DAYS), to: today, granularity: "total", dimensions: "campaign", limit: "10000"};
-  return read(`/v1/reports?${new URLSearchParams(question)}`, SETTLED_MS).then(
-    ({rows}) => new Map(rows.map((/** @type {Row} */ row) => [row.campaign, row.billed])), () => new Map());
-}
+/** Negative beyond the budget. @param {Budget} budget @returns {Money & {amount_micros: bigint}} */
+const restOf = ({budget, spent}) => ({...budget, amount_micros: BigInt(budget.amount_micros) - BigInt(spent.amount_micros)});
 
-/** @param {Budget} budget @param {Money | null | undefined} billed */
-export function useOf({budget, spent}, billed) {
-  const used = billed && BigInt(billed.amount_micros) > BigInt(spent.amount_micros) ? billed : spent;
-  const rest = BigInt(budget.amount_micros) - BigInt(used.amount_micros);
-  return {used, left: {...budget, amount_micros: rest > 0n ? rest : 0n}};
+/** @param {Budget} budget @returns {Money} */
+export const leftOf = (budget) => (excessOf(budget) ? {...budget.budget, amount_micros: 0} : restOf(budget));
+
+/** What is spent beyond the budget, if anything. @param {Budget} budget @returns {Money | null} */
+export function excessOf(budget) {
+  const rest = restOf(budget);
+  return rest.amount_micros < 0n ? {...rest, amount_micros: -rest.amount_micros} : null;
 }
 
 /** Today's spend against what pacing planned by now. @param {Budget} budget */
@@ -60,6 +49,7 @@ export function paceOf({today, state}) {
   const planned = units(today?.planned_by_now);
   if (!planned || state !== "active") return {value: null, text: planned == null ? "No plan" : "–"};
   const off = (units(today?.spent) ?? 0) / planned - 1;
+  if (off > 1) return {value: off, text: "Far ahead"};
   return {value: off, text: Math.abs(off) <= ON_PLAN ? "On plan" : `${percent(+Math.abs(off).toFixed(2))} ${off > 0 ? "ahead" : "behind"}`};
 }
 

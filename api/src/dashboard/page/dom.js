@@ -89,12 +89,26 @@ export function grid(name, heads, rows) {
       cells.map((cell, index) => h(`td.${kind(index + 1)}`, {"data-label": titles[index + 1]}, cell))))));
 }
 
+/** The head of a view. @param {string} title @param {Child | Child[]} note @param {(Child | Child[])[]} tools */
+export const heading = (title, note, ...tools) =>
+  h("div.head.top", {}, h("div", {}, h("h2", {}, title), note && h("p.note", {}, note)), h("div.tools", {}, ...tools));
+
+/** @param {string} text @param {() => unknown} onclick @param {Attributes} [attributes] */
+export const button = (text, onclick, attributes = {}) => h("button", {type: "button", onclick, ...attributes}, text);
+
+/** @param {string} tone fine, slow, due or idle @param {string} text */
+export const pill = (tone, text) => h(`span.pill.${tone}`, {}, text);
+
+/** A card with one large figure. @param {string} title @param {string} text @param {Child} [note] */
+export const tile = (title, text, note) =>
+  card(title.toLowerCase().replace(/\W+/g, "-"), title, null, h("p.amount", {}, h("strong", {}, text)), note && h("p.note.small", {}, note));
+
 /** Pairs without a value are left out. @param {[string, Child][]} pairs */
 export const facts = (pairs) =>
   h("dl.facts", {}, pairs.map(([name, value]) => value && h("div", {}, h("dt", {}, name), h("dd", {}, value))));
 
 /** Reports the progress or failure of an action. @param {string} text empty to clear @param {boolean} [isFailure] */
 export function notify(text, isFailure) {
-  const close = isFailure && h("button", {type: "button", onclick: () => notify("")}, "Close");
+  const close = isFailure && button("Close", () => notify(""));
   document.getElementById("notice")?.replaceChildren(...(text ? [h(isFailure ? "p.problem" : "p", {}, text, close)] : []));
 }

@@ -1,64 +1,54 @@
 // The share of clicks that were marked as invalid, by source, campaign, publisher and reason.
 
-import {fill, table} from "./table.js";
-import {ask, at, count, say, share, words} from "./words.js";
+import {address, choice, link, opened} from "./address.js";
+import {plus, todayIn} from "./calendar.js";
+import {card, grid, h, heading, problem, tile} from "./dom.js";
+import {read} from "./requests.js";
+import {count, share, words} from "./words.js";
 
 /** @typedef {{name: string, clicks: number, marked_clicks: number, enforced_clicks: number, rate: number | null}} Rate */
 
-const DAY_MS = 86_400_000;
 const ROWS = 10;
-/** @type {Record<string, string>} */
-const SPLITS = {source: "Source", campaign: "Campaign", publisher: "Publisher", reason: "Reason"};
-const percent = new Intl.NumberFormat("en", {style: "percent", minimumFractionDigits: 1, maximumFractionDigits: 2});
+const PERIODS = [["1", "Today"], ["2", "Today and yesterday"], ["7", "Last 7 days"], ["30", "Last 30 days"]];
+const SPLITS = ["Reason", "Campaign", "Publisher", "Source"];
+const percent = new Intl.NumberFormat("en", {style: "percent", minimumFractionDigits: 1, maximumFractionDigits: 1}).format;
 
-// Only the newest question is answered, in whatever order the answers arrive.
-let newest = 0;
-
-export function beginFraud() {
-  const form = /** @type {HTMLFormElement} */ (at("fraud-form"));
-  form.addEventListener("submit", (event) => {
-    event.preventDefault();
-    show(Number(form.days.value));
-  });
-  show(Number(form.days.value));
+/** @returns {Promise<import("./types.js").View>} */
+export async function fraudView() {
+  const [days] = PERIODS.find(([days]) => days === address().get("days")) ?? PERIODS[1];
+  return {
+    title: "Fraud",
+    parts: [
+      heading("Fraud", "Rules and models mark invalid clicks. Days go by UTC.", choice("Days", PERIODS, days, (days) => ({days}))),
+      ...await figures(Number(days)).catch((error) => [problem(error)]),
+    ],
+  };
 }
 
 /** @param {number} days */
-async function show(days) {
-  const turn = ++newest;
-  const day = (/** @type {number} */ offset) => new Date(Date.now() + offset * DAY_MS).toISOString().slice(0, 10);
-  const path = `/v1/fraud/rates?from=${day(1 - days)}&to=${day(1)}&limit=${ROWS}`;
-  let text;
-  /** @type {HTMLElement[]} */
-  let tables = [];
-  try {
-    const splits = Object.keys(SPLITS);
-    const answers = await Promise.all(splits.map((by) => ask(`${path}&by=${by}`)));
-    text = summary(answers[0].total);
-    tables = answers.flatMap(({rows}, index) => (rows.length ? [rates(splits[index], rows)] : []));
-  } catch (error) {
-    text = /** @type {Error} */ (error).message;
-  }
-  if (turn !== newest) return;
-  say(at("fraud-says"), text);
-  at("fraud-tables")?.replaceChildren(...tables);
+async function figures(days) {
+  const today = todayIn("UTC");
+  const path = `/v1/fraud/rates?from=${plus(today, 1 - days)}&to=${plus(today, 1)}&limit=${ROWS}`;
+  /** @type {{total: Rate, rows: Rate[]}[]} */
+  const answers = await Promise.all(SPLITS.map((by) => read(`${path}&by=${by.toLowerCase()}`)));
+  const {clicks, marked_clicks, enforced_clicks, rate} = answers[SPLITS.indexOf("Source")].total;
+  if (!clicks) return [h("div.card", {}, h("p.nothing", {}, "No clicks were judged in this period. Rates need a node with the role score, and a fraud mode other than off."))];
+  return [
+    h("div.thirds", {}, tile("Marked", percent(rate ?? 0), `${count(marked_clicks)} of ${count(clicks)} clicks`),
+      tile("Off the bill", count(enforced_clicks), "An enforced mark takes its click off budget and bill."),
+      tile("Only observed", count(marked_clicks - enforced_clicks), "These clicks are still billed.")),
+    h("div.halves", {}, answers.map(({rows}, index) => rows.length > 0 && rates(SPLITS[index], rows))),
+  ];
 }
 
-/** @param {Rate} total */
-function summary({clicks, marked_clicks, enforced_clicks, rate}) {
-  if (!clicks) return "No clicks were judged in this period. Rates need a node with the role score, and a fraud mode other than off.";
-  const observed = marked_clicks - enforced_clicks;
-  const marked = `${percent.format(rate ?? 0)} of ${count(clicks)} clicks are marked. Off the bill: ${count(enforced_clicks)}.`;
-  return observed ? `${marked} Only observed, and still billed: ${count(observed)}.` : marked;
-}
-
-/** @param {string} by @param {Rate[]} rows */
-function rates(by, rows) {
-  const caption = `By ${by}${rows.length === ROWS ? `: the ${ROWS} with the most marked clicks` : ""}`;
-  const [made, body] = table(caption, [SPLITS[by], "Clicks", "Marked", "Off the bill", "Rate"]);
-  fill(body, rows.map(({name, clicks, marked_clicks, enforced_clicks, rate}) => [
-    by === "reason" ? words(name) : name || "(none)", count(clicks), count(marked_clicks), count(enforced_clicks),
-    {text: percent.format(rate ?? 0), kind: "meter", share: share(marked_clicks, clicks)},
-  ]));
-  return made;
+/** @param {string} head @param {Rate[]} rows */
+function rates(head, rows) {
+  const by = head.toLowerCase();
+  const named = (/** @type {string} */ name) => (!name ? "Unknown" : by === "reason" ? words(name)
+    : by === "campaign" ? link(opened("overview", {campaign: name, advertiser: null, metric: "invalid"}), {}, name) : name);
+  return card(`by-${by}`, `By ${by}`, rows.length === ROWS && h("p.note.small", {}, `The ${ROWS} with the most marks`),
+    grid(`Marked clicks by ${by}`, [head, "#Clicks", "#Marked", "#Off the bill", "#Rate"], rows.map(({name, clicks, marked_clicks, enforced_clicks, rate}) => [
+      named(name), count(clicks), count(marked_clicks), count(enforced_clicks),
+      h("span", {}, percent(rate ?? 0), h("span.gauge", {style: `--share: ${share(marked_clicks, clicks)}%`})),
+    ])));
 }

@@ -1,27 +1,27 @@
 // The invoices and credit notes of an advertiser, newest first.
 
 import {address, link, opened} from "./address.js";
-import {date, dates, todayIn} from "./calendar.js";
-import {card, grid, h} from "./dom.js";
+import {date, dates} from "./calendar.js";
+import {grid, h, pill, tile} from "./dom.js";
 import {readAll} from "./requests.js";
 import {advertiserChoice, advertiserNames} from "./toolbar.js";
 import {money} from "./words.js";
 
-/** @import {InvoiceSummary, Session, View} from "./types.js" */
+/** @import {InvoiceSummary, Money, Session, View} from "./types.js" */
 
 /** @param {InvoiceSummary} invoice */
-const isOwed = ({state, kind}) => state === "open" && kind === "invoice";
+export const isOwed = ({state, kind}) => state === "open" && kind === "invoice";
 /** @param {InvoiceSummary} invoice */
-const isOverdue = (invoice) => isOwed(invoice) && invoice.due_on < todayIn("UTC");
+export const isOverdue = (invoice) => isOwed(invoice) && invoice.overdue;
 
 /** @param {InvoiceSummary} invoice */
 export function statePill(invoice) {
-  if (invoice.state === "open") return isOverdue(invoice) ? h("span.pill.due", {}, "Overdue") : h("span.pill.slow", {}, "Open");
-  return invoice.state === "paid" ? h("span.pill.fine", {}, "Paid") : h("span.pill.idle", {}, "Void");
+  if (invoice.state === "open") return isOverdue(invoice) ? pill("due", "Overdue") : pill("slow", "Open");
+  return invoice.state === "paid" ? pill("fine", "Paid") : pill("idle", "Void");
 }
 
-/** One sum for each currency. @param {InvoiceSummary[]} invoices @param {"open" | "payable"} field */
-function sum(invoices, field) {
+/** One sum for each currency. @template {string} Field @param {Record<Field, Money>[]} invoices @param {Field} field */
+export function sum(invoices, field) {
   /** @type {Map<string, bigint>} */
   const sums = new Map();
   for (const {[field]: {currency, amount_micros}} of invoices) sums.set(currency, (sums.get(currency) ?? 0n) + BigInt(amount_micros));
@@ -36,7 +36,6 @@ export async function invoiceList(session) {
   ]);
   /** @type {InvoiceSummary[]} */
   const invoices = page.items.reverse();
-  const total = (/** @type {string} */ title, /** @type {string} */ text) => card(title.replaceAll(" ", "-"), title, null, h("p.amount", {}, h("strong", {}, text)));
   const heads = ["Number", ...(advertiser ? [] : ["Advertiser"]), "Period", "State", "Due", "#With tax", "#Still open"];
   const rows = invoices.map((invoice) => [
     h("span", {}, link(opened("invoice", {number: invoice.number}), {}, invoice.number), invoice.kind === "credit_note" && " credit note"),
@@ -49,8 +48,8 @@ export async function invoiceList(session) {
       h("div.head.top", {}, h("h2", {}, "Invoices"), advertiserChoice(session, names, advertiser)),
       page.isCut && h("p.notice", {}, "Only the oldest invoices are shown and summed: choose an advertiser."),
       rows.length > 0 && h("div.thirds", {id: "sums"},
-        total("To pay", sum(invoices.filter(isOwed), "open")), total("Overdue", sum(invoices.filter(isOverdue), "open")),
-        total("Invoiced in all", sum(invoices.filter(({kind, state}) => kind === "invoice" && state !== "void"), "payable"))),
+        tile("To pay", sum(invoices.filter(isOwed), "open")), tile("Overdue", sum(invoices.filter(isOverdue), "open")),
+        tile("Invoiced in all", sum(invoices.filter(({kind, state}) => kind === "invoice" && state !== "void"), "payable"))),
       h("div.card", {id: "list"}, rows.length ? grid("Invoices", heads, rows) : h("p.nothing", {}, "No invoice is issued yet.")),
     ],
   };

@@ -3,7 +3,8 @@
 import {address, link, opened} from "./address.js";
 import {date, dates} from "./calendar.js";
 import {card, facts, grid, h} from "./dom.js";
-import {statePill} from "./invoice_list.js";
+import {isOwed, statePill} from "./invoice_list.js";
+import {paymentButton} from "./payment_form.js";
 import {download, read} from "./requests.js";
 import {count, money, words} from "./words.js";
 
@@ -18,7 +19,7 @@ export async function invoiceView(session) {
   const path = `/v1/invoices/${encodeURIComponent(number)}`;
   /** @type {Invoice} */
   const invoice = await read(path);
-  const {from, to, state, closed_on, corrects, tax_category, tax_rate_basis_points: rate} = invoice;
+  const {from, to, state, closed_on, corrects, tax_category, tax_rate_basis_points: rate, payments = []} = invoice;
   const title = `${invoice.kind === "credit_note" ? "Credit note" : "Invoice"} ${number}`;
   const isProven = state !== "void" && Boolean(invoice.evidence?.merkle_root) && session.operations.includes("get_line_proof");
   const report = opened("overview", {
@@ -30,7 +31,7 @@ export async function invoiceView(session) {
     parts: [
       h("div.head.top", {},
         h("div", {}, h("h2", {}, title), h("p.note", {}, statePill(invoice), closed_on ? ` since ${date(closed_on)}` : ` due on ${date(invoice.due_on)}`)),
-        state !== "void" && h("div.tools", {}, forms)),
+        state !== "void" && h("div.tools", {}, forms, paymentButton(session, invoice))),
       h("div.card.paper", {},
         h("div.thirds", {}, party("From", invoice.seller), party("To", invoice.buyer), facts([
           ["Issued", date(invoice.issued_on)], ["Period, in UTC", link(report, {}, dates(from, to))],
@@ -41,10 +42,24 @@ export async function invoiceView(session) {
           ["Net", money(invoice.net)], [tax_category === "standard" ? `Tax, ${(rate ?? 0) / 100}%` : `Tax: ${words(tax_category)}`, money(invoice.tax)],
           ["Total", h("strong", {}, money(invoice.payable))], ["Still open", money(invoice.open)],
         ]))),
+      (isOwed(invoice) || payments.length > 0) && h("div.thirds", {id: "settling"}, isOwed(invoice) && howToPay(invoice), payments.length > 0 && card("payments", "Payments", null,
+        grid("Payments", ["Paid on", "Reference", "#Amount"], payments.map(({paid_on, reference, recorded_by, amount}) =>
+          [date(paid_on), h("span", {}, reference, recorded_by && h("small.note", {}, `recorded by ${recorded_by}`)), money(amount)])))),
       state !== "void" && card("proof", "Check it yourself", null,
         isProven ? proofSteps(invoice) : h("p.note", {}, "This document was issued without a signed proof. Ask the seller if you need one.")),
     ],
   };
+}
+
+/** @param {Invoice} invoice */
+function howToPay({how_to_pay: way, number, open, due_on}) {
+  const copyable = (/** @type {string | null | undefined} */ text) => text && h("code", {}, text);
+  return card("how-to-pay", "How to pay", null,
+    facts([
+      ["Amount", money(open)], ["Due", date(due_on)], ["Account holder", way?.account_name], ["IBAN", copyable(way?.iban)],
+      ["BIC", copyable(way?.bic)], ["Reference", copyable(way?.reference ?? number)],
+    ]),
+    (way?.terms || !way?.iban) && h("p.note.small", {}, way?.terms || "Ask the seller for its bank account."));
 }
 
 /** @param {string} role @param {Party} party */
@@ -66,7 +81,8 @@ const quoted = (text) => (/^[\w.-]+$/.test(text) ? text : `'${text.replaceAll("'
 
 /** @param {Invoice} invoice */
 const proofSteps = ({number, public_key}) => [
-  h("p.note", {}, "A proof lists a line's clicks and ties them to the seller's signed books. It shows that each was billed once, at this price."),
+  h("p.note", {}, "A proof lists a line's clicks and ties them to the seller's signed books. It shows that each was billed once, at this price. ",
+    "A large proof takes a while the first time, and is then kept."),
   h("ol", {},
     h("li", {}, "Download the proof of a line, and ", download("/v1/verify_invoice.py", "verify_invoice.py", "the verifier"), ". It needs only Python, and no network."),
     h("li", {}, "Run ", h("code", {}, `python3 verify_invoice.py ${quoted(`${number}-1.proof.json`)} ${public_key ? quoted(public_key) : "PUBLIC_KEY"}`)),

@@ -1,33 +1,30 @@
 // Counts, the latest minutes and the top ads.
 
-import {barChart} from "./chart.js";
-import {fill} from "./table.js";
-import {at, count, element, hour, say, share} from "./words.js";
+import {card, grid, h} from "./dom.js";
+import {trend} from "./trend.js";
+import {count, hour, share, short} from "./words.js";
 
-const OUTCOMES = ["counted", "duplicate", "late", "invalid", "quarantined", "misrouted"];
-let drawMinutes;
+const OUTCOMES = ["Counted", "Duplicate", "Late", "Invalid", "Quarantined", "Misrouted"];
 
-export function showLive({outcomes, minutes, top_ads, cluster}) {
-  say(at("counted"), count(outcomes.counted));
+/** @param {import("./types.js").Figures} figures */
+export function liveCards({outcomes, minutes, top_ads, cluster}) {
   const rate = cluster.nodes.reduce((sum, node) => sum + node.clicks_per_s, 0);
-  say(at("rate"), `— ${count(rate)} a second now`);
-  say(at("read"), count(outcomes.read));
-  fill(at("outcomes"), OUTCOMES.map((name) =>
-    [{text: name, share: share(outcomes[name], outcomes.read)}, count(outcomes[name])]));
-
-  drawMinutes ??= barChart(at("minutes"), ["Minute", "Clicks", "State"]);
-  drawMinutes("Clicks per minute, by event time", minutes.map(({start, clicks, state}) =>
-    ({label: hour(start), clicks, state, row: [hour(start), count(clicks), state]})));
-
-  if (top_ads) showTopAds(top_ads);
+  const points = minutes.map(({clicks, state}) => ({value: clicks, text: count(clicks), mayChange: state === "open"}));
+  const steps = minutes.map(({start}) => ({label: hour(start), title: hour(start)}));
+  return [
+    card("live", "Live", null,
+      h("p.amount", {}, h("strong", {id: "counted"}, count(outcomes.counted)), ` clicks counted, ${count(rate)} a second now`),
+      trend("Clicks per minute", steps, [{name: "Clicks", points}], short),
+      h("p.note.small", {}, "Clicks per minute, by event time in UTC. Late clicks can also correct a minute that is over.")),
+    h("div.thirds", {},
+      card("outcomes", "Clicks by outcome", h("p.note.small", {}, `${count(outcomes.read)} read from the log`),
+        shares("Outcome", OUTCOMES.map((name) => [name, outcomes[name.toLowerCase()]]), outcomes.read)),
+      top_ads && card("top-ads", "Top ads", h("p.note.small", {}, `${hour(top_ads.from)} to ${hour(top_ads.to)}`),
+        top_ads.ads.length ? shares("Ad", top_ads.ads.map((ad) => [ad.ad_id, ad.click_count]), top_ads.ads[0].click_count)
+          : h("p.note", {}, "No clicks in these minutes. To send some: ", h("code", {}, `clicktally load --url ${location.origin}`)))),
+  ];
 }
 
-function showTopAds({ads, from, to}) {
-  say(at("top-window"), `${hour(from)} to ${hour(to)}`);
-  fill(at("top-ads"), ads.map(({ad_id, click_count}) =>
-    [{text: ad_id, share: share(click_count, ads[0].click_count)}, count(click_count)]));
-  at("no-ads").hidden = ads.length > 0;
-  if (!ads.length && !at("no-ads").firstChild) {
-    at("no-ads").append("No clicks in these minutes. To send some: ", element("code", `clicktally load --url ${location.origin}`));
-  }
-}
+/** @param {string} head @param {[string, number][]} rows @param {number} most */
+const shares = (head, rows, most) => h("div.shares", {}, grid(`Clicks by ${head.toLowerCase()}`, [head, "#Clicks"],
+  rows.map(([name, clicks]) => [h("span.share", {style: `--share: ${share(clicks, most)}%`}, name), count(clicks)])));

@@ -4,6 +4,7 @@ import {budgetsOf, campaignList} from "./campaign_list.js";
 import {h, problem} from "./dom.js";
 import {questionOf} from "./question.js";
 import {rankings} from "./rankings.js";
+import {returns} from "./returns.js";
 import {summary} from "./summary.js";
 import {advertiserChoice, advertiserNames, chips, dateFields, periodChoices, periodLine} from "./toolbar.js";
 
@@ -15,7 +16,8 @@ export async function overview(session) {
   const [advertisers, nameOf, parts] = await Promise.all([
     advertiserNames(), names,
     // If the figures are refused, the controls stay, so that the question can be narrowed.
-    Promise.all([summary(question, names), campaignList(question).catch(problem), rankings(question)]).catch((error) => [problem(error)]),
+    Promise.all([summary(question, names), returns(session, question), campaignList(question).catch(problem), rankings(question)])
+      .catch((error) => [problem(error)]),
   ]);
   const title = question.advertiser ? advertisers.get(question.advertiser) ?? question.advertiser : "All advertisers";
   return {

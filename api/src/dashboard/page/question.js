@@ -3,6 +3,7 @@
 import {address} from "./address.js";
 import {periodOf} from "./calendar.js";
 import {METRICS} from "./metrics.js";
+import {regionName} from "./regions.js";
 import {read, SETTLED_MS} from "./requests.js";
 import {words} from "./words.js";
 
@@ -13,13 +14,14 @@ const countries = new Intl.DisplayNames("en", {type: "region"});
 
 /** @param {string} text */
 const capital = (text) => (text === "tv" ? "TV" : text.charAt(0).toUpperCase() + words(text.slice(1)));
-/** @param {(value: string) => string} name */
-const known = (name) => (/** @type {string} */ value) => (value === "none" ? "Unknown" : value === "other" ? "Other" : name(value));
+/** @typedef {(value: string, country?: string | null) => string} Namer */
+/** @param {Namer} name @returns {Namer} */
+const known = (name) => (value, country) => (value === "none" ? "Unknown" : value === "other" ? "Other" : name(value, country));
 
 /**
  * By their parameters in the URL.
  * @type {Record<string, {title: string, field: "ad" | "country" | "region" | "device_type" | "ad_format",
- *   filter: string, name: (value: string) => string}>}
+ *   filter: string, name: Namer}>}
  */
 export const DIMENSIONS = {
   ad: {title: "Ad", field: "ad", filter: "filter_ad", name: (id) => id},
@@ -27,7 +29,7 @@ export const DIMENSIONS = {
     title: "Country", field: "country", filter: "filter_country",
     name: known((code) => (/^[A-Z]{2}$/.test(code) && countries.of(code)) || code),
   },
-  region: {title: "Region", field: "region", filter: "filter_region", name: known((code) => code)},
+  region: {title: "Region", field: "region", filter: "filter_region", name: known(regionName)},
   device: {title: "Device", field: "device_type", filter: "filter_device", name: known(capital)},
   format: {title: "Format", field: "ad_format", filter: "filter_ad_format", name: known(capital)},
 };

@@ -1,9 +1,11 @@
 // Ranked tables by ad, country, region, device and format. A click on a row filters the whole view.
 
 import {changed, link} from "./address.js";
+import {reportCsv} from "./csv.js";
 import {card, h, problem} from "./dom.js";
 import {METRICS} from "./metrics.js";
 import {DIMENSIONS} from "./question.js";
+import {loadRegions} from "./regions.js";
 import {download} from "./requests.js";
 
 /** @import {Question} from "./question.js" */
@@ -18,7 +20,7 @@ export const rankings = async (question) =>
     // Countries share the codes of their regions.
     const dimensions = key === "region" ? "country,region" : DIMENSIONS[key].field;
     const {from, last} = question.period;
-    const csv = download(question.path({dimensions, format: "csv"}), `${title.toLowerCase()}-${from}-${last}.csv`, "CSV", {"aria-label": `${title} as CSV`});
+    const csv = download(() => reportCsv(question, {dimensions}), `${title.toLowerCase()}-${from}-${last}.csv`, "CSV", {"aria-label": `${title} as CSV`});
     return card(`by-${key}`, title, csv, await ranking(question, key, title, dimensions).catch(problem));
   })));
 
@@ -28,6 +30,7 @@ async function ranking({asked, metric, report}, key, title, dimensions) {
   const ranked = metric.sort ? metric : METRICS.clicks;
   const {rows, next} = await report({dimensions, sort: ranked.sort ?? "", limit: String(ROWS_MAX)});
   if (!rows.length) return h("p.note", {}, "No clicks.");
+  await loadRegions(rows);
   const {field, name} = DIMENSIONS[key];
   const columns = [METRICS.clicks, metric === METRICS.clicks ? METRICS.spend : metric];
   const more = asked.getAll("more");
@@ -42,7 +45,7 @@ async function ranking({asked, metric, report}, key, title, dimensions) {
         return h("tr", {},
           h("th", {scope: "row", style: `--share: ${(100 * (ranked.value(row) ?? 0)) / most}%`},
             link(changed({[key]: value, ...(country && {country})}), {"data-filter": `${key}:${value}`},
-              name(value), country && h("span.note", {}, ` · ${DIMENSIONS.country.name(country)}`))),
+              name(value, country), country && h("span.note", {}, ` · ${DIMENSIONS.country.name(country)}`))),
           columns.map((column) => h("td.n", {}, column.text(row))));
       }))),
     rows.length > ROWS_FIRST && h("p.note.small", {}, isLong && next && `The first ${ROWS_MAX}; the CSV has more. `,

@@ -1,53 +1,52 @@
-// What the stream and the batch say of one day.
+// What the stream and the batch report for one day.
 
-import {showNight} from "./night.js";
-import {fill} from "./table.js";
-import {ask, at, count, money, say, words} from "./words.js";
+import {changed, go} from "./address.js";
+import {card, grid, h, problem} from "./dom.js";
+import {read} from "./requests.js";
+import {count, money, words} from "./words.js";
 
+/**
+ * @typedef {{currency: string | null} & Record<"stream_micros" | "batch_micros" | "billed_micros" | "unexplained_micros", string | number>} Amounts
+ * @typedef {{amounts: Amounts[], differences: {cause: string, scope: string, rows: number, clicks: number}[]}} Reconciliation
+ */
+
+/** @type {Record<string, string>} */
 const SCOPES = {ad_minute: "counted clicks, by ad and minute", campaign: "billed clicks, by campaign"};
 
-// Begins with the newest day that a scheduled run has billed.
-export async function beginReconciliation() {
-  const form = at("reconciliation-form");
-  form.addEventListener("submit", (event) => {
+/** @param {string} day @returns {Promise<Reconciliation>} */
+const reconciliationOf = (day) => read(`/v1/reconciliation?day=${encodeURIComponent(day)}`);
+
+/** Whether more than 0.1 % of an amount has no cause. @param {string} day */
+export const isUnexplained = async (day) =>
+  (await reconciliationOf(day)).amounts.some((row) => BigInt(row.unexplained_micros) * 1_000n > BigInt(row.batch_micros));
+
+/** @param {string | undefined} day */
+export async function reconciliationCard(day) {
+  const onsubmit = (/** @type {Event & {target: HTMLFormElement}} */ event) => {
     event.preventDefault();
-    compare(form.elements.day.value);
-  });
-  showNight();
-  const today = new Date().toISOString().slice(0, 10);
-  const runs = await ask("/v1/billing/runs?limit=10").catch(() => ({items: []}));
-  const billed = runs.items.flatMap((run) => run.days).map(({day}) => day).sort().at(-1);
-  form.elements.day.value = billed ?? today;
-  if (billed) await compare(billed);
-  else say(at("reconciliation-says"), "No scheduled run has billed a day yet. Choose a day that clicktally billing run has counted.");
+    go(changed({day: event.target.day.value}));
+  };
+  const choice = h("form.tools", {onsubmit},
+    h("input", {type: "date", name: "day", value: day, required: true, "aria-label": "Day to compare"}), h("button", {}, "Compare"));
+  return card("reconciliation", "Reconciliation", choice, day ? await reconciliationOf(day).then(tables, problem)
+    : h("p.note", {}, "The nightly run recounts the raw clicks with independent code. Choose a day that it has billed."));
 }
 
-async function compare(day) {
-  try {
-    const {differences, amounts} = await ask(`/v1/reconciliation?day=${day}`);
-    show(day, differences, amounts);
-  } catch (error) {
-    at("amounts").hidden = at("differences").hidden = true;
-    say(at("reconciliation-says"), error.message);
-  }
-}
-
-function show(day, differences, amounts) {
-  const unexplained = differences.filter(({cause}) => cause === "unexplained").length;
-  const verdict = !differences.length ? "Stream and batch agree on every click"
-    : unexplained ? "Some differences are unexplained and need investigation" : "Each difference has a cause";
-  say(at("reconciliation-says"), `${day}: ${verdict}.`);
-  at("amounts").hidden = !amounts.length;
-  fill(at("amounts").tBodies[0], amounts.map((row) => {
-    const amount = (name) => row.currency ? money({amount_micros: row[name], currency: row.currency}) : "no terms";
-    const isOff = BigInt(row.unexplained_micros) !== 0n;
-    return [
-      row.currency ?? "none", amount("stream_micros"), amount("batch_micros"), amount("billed_micros"),
-      {text: amount("unexplained_micros"), kind: isOff ? "bad" : ""},
-    ];
-  }));
-  at("differences").hidden = !differences.length;
-  fill(at("differences").tBodies[0], differences.map(({cause, scope, rows, clicks}) => [
-    {text: words(cause), kind: cause === "unexplained" ? "bad" : ""}, SCOPES[scope] ?? words(scope), count(rows), count(clicks),
-  ]));
+/** @param {Reconciliation} reconciliation */
+function tables({amounts, differences}) {
+  const verdict = differences.some(({cause}) => cause === "unexplained") ? "Some differences are unexplained, and need investigation."
+    : differences.length ? "Each difference has a cause."
+    : amounts.length ? "Stream and batch agree on every click." : "This day has no clicks, or is not reconciled yet.";
+  return [
+    h("p.note", {role: "status"}, verdict),
+    amounts.length > 0 && grid("What both sides charge", ["Currency", "#Stream", "#Batch", "#Billed", "#Unexplained"], amounts.map((row) => {
+      const amount = (/** @type {string | number} */ amount_micros) => (row.currency ? money({amount_micros, currency: row.currency}) : "no terms");
+      return [
+        row.currency ?? "none", amount(row.stream_micros), amount(row.batch_micros), amount(row.billed_micros),
+        h(BigInt(row.unexplained_micros) ? "span.bad" : "span", {}, amount(row.unexplained_micros)),
+      ];
+    })),
+    differences.length > 0 && grid("Clicks that only one side has", ["Cause", "Compared by", "#Rows", "#Batch minus stream"], differences.map(({cause, scope, rows, clicks}) =>
+      [h(cause === "unexplained" ? "span.bad" : "span", {}, words(cause)), SCOPES[scope] ?? words(scope), count(rows), count(clicks)])),
+  ];
 }

@@ -8,8 +8,15 @@ export const SETTLED_MS = 300_000;
 const PAGES_MAX = 10;
 /** @type {Map<string, {until: number, answer: Promise<any>}>} */
 const kept = new Map();
+let forgottenAt = -Infinity;
 
-export const forget = () => kept.clear();
+/** After a change, nothing that was read is current. */
+export function forget() {
+  kept.clear();
+  forgottenAt = performance.now();
+}
+
+export const forgotten = () => forgottenAt;
 
 /** @param {string} path @param {number} [keepMs] @returns {Promise<any>} */
 export function read(path, keepMs = REFRESH_MS - 1_000) {
@@ -33,29 +40,41 @@ export async function readAll(path, keepMs) {
   let cursor = "";
   for (let pages = 0; pages < PAGES_MAX; pages++) {
     const page = await read(cursor ? `${path}&cursor=${encodeURIComponent(cursor)}` : path, keepMs);
-    items.push(...page.items);
+    items.push(...(page.items ?? page.rows));
     cursor = page.next_cursor;
     if (!cursor) break;
   }
   return {items, isCut: Boolean(cursor)};
 }
 
+/** Files that are being made. */
+const pending = new Set();
+
 /**
- * A link that saves a file. A plain link would hide the reason of a refusal.
- * @param {string} path @param {string} file @param {string} text @param {import("./dom.js").Attributes} [attributes]
+ * A control that saves a file, and shows that it is being made. A plain link would hide the reason of a refusal.
+ * @param {string | (() => Promise<Blob>)} source a path, or what makes the file
+ * @param {string} file @param {string} text @param {import("./dom.js").Attributes} [attributes]
  */
-export function download(path, file, text, attributes = {}) {
+export function download(source, file, text, attributes = {}) {
   const onclick = async (/** @type {Event} */ event) => {
     event.preventDefault();
-    notify(`Preparing ${file}.`);
+    if (pending.has(file)) return;
+    const control = /** @type {HTMLElement} */ (event.currentTarget);
+    pending.add(file);
+    control.ariaBusy = "true";
+    notify(`${file} is being made.`);
     try {
-      const href = URL.createObjectURL(await (await send(path)).blob());
+      const href = URL.createObjectURL(await (typeof source === "string" ? (await send(source)).blob() : source()));
       Object.assign(document.createElement("a"), {href, download: file}).click();
       setTimeout(() => URL.revokeObjectURL(href), SETTLED_MS);
-      notify("");
+      if (pending.size === 1) notify("");
     } catch (error) {
       notify(`${file} is not saved: ${reasonOf(error)}`, true);
     }
+    pending.delete(file);
+    control.ariaBusy = null;
   };
-  return h("a", {href: path, download: file, onclick, ...attributes}, text);
+  const common = {onclick, "aria-busy": pending.has(file) && "true", ...attributes};
+  return typeof source === "string" ? h("a", {href: source, download: file, ...common}, text)
+    : h(attributes.class ? "button" : "button.quiet", {type: "button", ...common}, text);
 }

@@ -1,87 +1,102 @@
-// The live figures by GET /v1/stream, and how old they are. A hidden tab does not listen: browsers allow few connections.
+// The live figures by GET /v1/stream, and how old they are. Each change is announced by the event "figures".
+// Only a visible tab whose view shows them listens: browsers allow few connections.
 
-import {at, clock, say, send} from "./words.js";
+import {reasonOf} from "./dom.js";
+import {clock, send} from "./words.js";
 
 const OLD_AFTER_MS = 5_000;
 const RETRY_MS = 2_000;
 
-export function follow(show) {
-  let source = null;
-  let newest = null;
-  let heardAt = performance.now();
-  let problem = "";
-  let isPaused = false;
-  let wasOld = false;
+const at = (/** @type {string} */ id) => /** @type {HTMLElement} */ (document.getElementById(id));
+const announce = () => dispatchEvent(new Event("figures"));
 
-  const connect = () => {
-    if (source || isPaused || document.hidden) return;
-    source = new EventSource("/v1/stream");
-    source.onmessage = (event) => {
-      newest = JSON.parse(event.data);
-      heardAt = performance.now();
-      problem = "";
-      show(newest);
-      tell();
-    };
-    source.onerror = () => {
-      // A browser connects again by itself, unless the node refused. Then the refusal says why.
-      if (source?.readyState === EventSource.CLOSED) again();
-    };
+/** @type {EventSource | null} */
+let source = null;
+/** @type {import("./types.js").Figures | null} */
+let newest = null;
+let heardAt = 0;
+let problem = "";
+let isWanted = false;
+let isPaused = false;
+let isOld = false;
+
+/** The newest figures. It waits for the first, and fails if they do not come. */
+export async function liveFigures() {
+  if (!newest && !isOld) await new Promise((resolve) => addEventListener("figures", resolve, {once: true}));
+  if (!newest) throw new Error(`There are no live figures: ${problem || "the node does not answer"}.`);
+  return newest;
+}
+
+export const areFiguresOld = () => isOld;
+
+/** @param {boolean} wanted */
+export function follow(wanted) {
+  at("freshness").hidden = !wanted;
+  if (wanted === isWanted) return;
+  [isWanted, isPaused, isOld, newest] = [wanted, false, false, null];
+  restart();
+}
+
+function restart() {
+  heardAt = performance.now();
+  connect();
+  tell();
+}
+
+function connect() {
+  source?.close();
+  source = isWanted && !isPaused && !document.hidden ? new EventSource("/v1/stream") : null;
+  if (!source) return;
+  source.onmessage = (event) => {
+    [newest, heardAt, problem] = [JSON.parse(event.data), performance.now(), ""];
+    tell();
+    announce();
   };
-  const disconnect = () => {
-    source?.close();
-    source = null;
-  };
-  const again = async () => {
-    disconnect();
+  source.onerror = async () => {
+    // A browser connects again by itself, unless the node refused. Then the refusal says why.
+    if (source?.readyState !== EventSource.CLOSED) return;
     const refused = new AbortController();
-    try {
-      await send("/v1/stream", {signal: refused.signal});
-      problem = "";
-    } catch (error) {
-      problem = error.message;
-    }
+    problem = await send("/v1/stream", {signal: refused.signal}).then(() => "", reasonOf);
     refused.abort();
     setTimeout(connect, RETRY_MS);
   };
-
-  const tell = () => {
-    const silentMs = performance.now() - heardAt;
-    const isOld = !isPaused && silentMs > OLD_AFTER_MS;
-    at("freshness").className = `freshness ${isPaused ? "held" : isOld ? "old" : ""}`;
-    say(at("fresh"), text(newest, silentMs, isPaused, isOld, problem));
-    // Only a change is announced, not each second.
-    if (isOld !== wasOld) say(at("announcement"), isOld ? "The figures are no longer current." : "The figures are current again.");
-    wasOld = isOld;
-  };
-
-  const button = at("pause");
-  button.hidden = false;
-  button.onclick = () => {
-    isPaused = !isPaused;
-    say(button, isPaused ? "Go on" : "Pause");
-    if (isPaused) disconnect();
-    else heardAt = performance.now();
-    connect();
-    tell();
-  };
-  document.addEventListener("visibilitychange", () => {
-    if (document.hidden) return disconnect();
-    heardAt = performance.now();
-    connect();
-  });
-  setInterval(tell, 1_000);
-  connect();
 }
 
-function text(newest, silentMs, isPaused, isOld, problem) {
-  const seconds = (ms) => `${Math.max(0, Math.round(ms / 1_000))} s`;
-  if (isPaused) return newest ? `Paused at ${clock(newest.at)}.` : "Paused.";
+function tell() {
+  if (!isWanted || document.hidden) return;
+  const silentMs = performance.now() - heardAt;
+  const wasOld = isOld;
+  isOld = !isPaused && silentMs > OLD_AFTER_MS;
+  at("freshness").className = `freshness ${isPaused ? "held" : isOld ? "old" : ""}`;
+  at("pause").hidden = false;
+  say("pause", isPaused ? "Go on" : "Pause");
+  say("fresh", text(silentMs));
+  // Only a change is announced, not each second.
+  if (isOld === wasOld) return;
+  say("announcement", isOld ? "The figures are no longer current." : "The figures are current again.");
+  announce();
+}
+
+/** An unchanged text is left alone: a screen reader may be in the middle of it. @param {string} id @param {string} text */
+function say(id, text) {
+  if (at(id).textContent !== text) at(id).textContent = text;
+}
+
+/** @param {number} silentMs */
+function text(silentMs) {
+  const seconds = (/** @type {number} */ ms) => `${Math.max(0, Math.round(ms / 1_000))} s`;
+  if (isPaused) return newest ? `Paused at ${clock(newest.at)} UTC.` : "Paused.";
   if (isOld) return `These figures are ${seconds(silentMs)} old: ${problem || "the node does not answer"}. Trying again.`;
   if (!newest) return "Connecting.";
   if (!Date.parse(newest.complete_to)) return "The cluster has just started and has counted nothing yet.";
   const behindMs = Date.parse(newest.at) - Date.parse(newest.complete_to) + silentMs;
-  const counted = `Every click that arrived before ${clock(newest.complete_to)} is counted`;
   const lacks = newest.missing.length ? ` Not available now: ${newest.missing.join("; ")}.` : "";
-  return `${counted}, ${seconds(behindMs)} behind.${lacks}`;
+  return `Every click that arrived before ${clock(newest.complete_to)} UTC is counted, ${seconds(behindMs)} behind.${lacks}`;
 }
+
+at("pause").onclick = () => {
+  isPaused = !isPaused;
+  restart();
+};
+document.addEventListener("visibilitychange", restart);
+setInterval(tell, 1_000);

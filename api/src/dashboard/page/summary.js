@@ -3,6 +3,7 @@
 import {changed, choice, link} from "./address.js";
 import {anomaliesOf} from "./anomalies.js";
 import {periodBefore, stepsOf} from "./calendar.js";
+import {reportCsv} from "./csv.js";
 import {grid, h, problem} from "./dom.js";
 import {mayChange, METRICS, NONE, percent, textOf, units} from "./metrics.js";
 import {download} from "./requests.js";
@@ -28,7 +29,7 @@ export async function summary(question, names, dailyBudget) {
     chartOf(question, names, dailyBudget).catch((error) => [problem(error)]),
   ]);
   const then = earlier instanceof Error ? undefined : earlier.rows[0];
-  const csv = question.path({granularity: period.step, format: "csv", ...(compared.length && {dimensions: "campaign"})},
+  const csv = () => reportCsv(question, {granularity: period.step, ...(compared.length && {dimensions: "campaign"})},
     compared.length ? {campaign_ids: compared.join(",")} : undefined);
   return h("section.card", {id: "summary", "aria-label": "Figures of the period"},
     h("div.tiles", {}, Object.entries(METRICS).map(([name, one]) =>
@@ -86,8 +87,11 @@ async function chartOf({period, metric, compared, subject, report}, names, daily
     });
     return {name: compared.length ? nameOf(compared[number]) : metric.title, points};
   });
+  if (series.every(({points}) => points.every(({value}) => value == null))) {
+    return [h("p.nothing", {}, metric === METRICS.billed ? "No day of this period is billed yet." : "This figure is not known for these clicks."), ...anomalies.list];
+  }
   const hasLimit = dailyBudget && period.step === "day" && [METRICS.spend, METRICS.billed].includes(metric);
-  const limit = hasLimit ? {name: `Daily budget ${money(dailyBudget)}`, value: units(dailyBudget) ?? 0} : undefined;
+  const limit = hasLimit ? {name: `Daily budget now: ${money(dailyBudget)}`, value: units(dailyBudget) ?? 0} : undefined;
   const all = Object.values(METRICS);
   return [
     trend(`${metric.title} by ${period.step}`, anomalies.marked(steps), series, metric.tick, limit), ...anomalies.list,

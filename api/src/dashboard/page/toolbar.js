@@ -48,10 +48,12 @@ export function dateFields({period: {preset, from, last}}) {
     h("button", {}, "Show"));
 }
 
-/** The dates, and a switch for the refresh while they include today. @param {Question} question */
-export function periodLine({asked, period: {from, last, isLive}}) {
+/** The dates, a switch for the refresh while they include today, and one for the days of last month's invoice. @param {Question} question */
+export function periodLine({asked, period: {from, last, isLive, preset, zone}}) {
   const isPaused = asked.has("paused");
-  return h("p.note", {}, dates(from, last), isLive && h("button.live", {
+  const invoiced = preset === "last_month"
+    && (zone === "UTC" ? ", by the invoice's days" : link(changed({zone: "UTC"}), {class: "aside"}, "Use the invoice's days (UTC)"));
+  return h("p.note", {}, dates(from, last), invoiced, isLive && h("button.live", {
     type: "button", "aria-pressed": String(!isPaused), title: "Refresh the figures by themselves",
     onclick: () => go(changed({paused: isPaused ? null : "1"}), true),
   }, isPaused ? "Live off" : "Live"));
@@ -60,7 +62,7 @@ export function periodLine({asked, period: {from, last, isLive}}) {
 /** @param {Question} question @param {(id: string) => string} [nameOf] without it, the campaign is no filter */
 export function chips({asked, campaign}, nameOf) {
   const chosen = Object.entries(DIMENSIONS).filter(([key]) => asked.get(key))
-    .map(([key, {title, name}]) => [key, title, name(asked.get(key) ?? "")]);
+    .map(([key, {title, name}]) => [key, title, name(asked.get(key) ?? "", asked.get("country"))]);
   if (campaign && nameOf) chosen.unshift(["campaign", "Campaign", nameOf(campaign)]);
   return chosen.length > 0 && h("ul.chips", {id: "filters", "aria-label": "Filters"}, chosen.map(([key, title, value]) =>
     h("li", {}, link(changed({[key]: null}), {}, h("span.unseen", {}, "Remove filter "), `${title} `, h("b", {}, value),

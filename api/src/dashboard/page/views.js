@@ -8,50 +8,59 @@ import {invoiceList} from "./invoice_list.js";
 import {invoiceView} from "./invoice_view.js";
 import {overview} from "./overview.js";
 import {REFRESH_MS} from "./requests.js";
+import {follow} from "./stream.js";
 
-/** @import {Session, View} from "./types.js" */
+/** @import {Entry, Session, View} from "./types.js" */
 
-/** @type {Record<string, {show: (session: Session) => Promise<View>, needs: string, title?: string, under?: string}>} */
-const VIEWS = {
+/** @type {Record<string, Entry>} */
+export const VIEWS = {
   overview: {show: overview, needs: "get_report", title: "Overview"},
-  campaign: {show: campaignView, needs: "budget_status", under: "overview"},
+  campaign: {show: campaignView, needs: "budget_status", under: ["budgets", "overview"]},
   conversions: {show: attribution, needs: "get_attribution", title: "Conversions"},
   invoices: {show: invoiceList, needs: "list_invoices", title: "Invoices"},
-  invoice: {show: invoiceView, needs: "get_invoice", under: "invoices"},
+  invoice: {show: invoiceView, needs: "get_invoice", under: ["invoices"]},
 };
 
+/** Those that the caller may use. The first is its home. @type {Map<string, Entry>} */
+let views = new Map();
 const main = /** @type {HTMLElement} */ (document.getElementById("view"));
 // Only the newest question is shown, in whatever order the answers arrive.
 let newest = 0;
 let shown = "";
 let isStale = false;
+let isDrawing = false;
 
 /** @param {Session} session @param {boolean} [isRefresh] */
 async function draw(session, isRefresh) {
   const turn = ++newest;
-  const name = address().get("view") ?? "overview";
+  const name = address().get("view") ?? [...views.keys()][0];
+  const entry = views.get(name);
+  isDrawing = true;
+  follow(Boolean(entry?.follows));
   if (!isRefresh) main.ariaBusy = "true";
-  showNavigation(session, VIEWS[name]?.under ?? name);
+  showNavigation(entry?.under?.find((other) => views.has(other)) ?? name);
   /** @type {View} */
   let view;
   try {
-    if (!Object.hasOwn(VIEWS, name)) throw new Error("There is no such view.");
-    view = await VIEWS[name].show(session);
+    if (!entry) throw new Error("There is no such view for your role on this node.");
+    view = await entry.show(session);
     if (isStale) notify("");
     isStale = false;
   } catch (error) {
     if (turn !== newest) return;
     if (isRefresh) {
       isStale = true;
+      isDrawing = false;
       notify(`These figures are not current: ${reasonOf(error)}. Trying again.`, true);
       return refreshLater(session, turn);
     }
-    const again = link(session.advertiser_id ? "/" : "/?view=overview", {}, "Back to the overview");
+    const again = link("/", {}, "Back to the start");
     view = {title: "Not available", parts: [h("h2", {}, "Not available"), problem(error), h("p", {}, again)]};
   }
   if (turn !== newest) return;
+  isDrawing = false;
   const isOther = shown !== "" && shown !== name;
-  if (isOther) main.replaceChildren();
+  if (shown !== name) main.replaceChildren();
   const hadFocus = main.contains(document.activeElement);
   patch(main, [...h("div", {}, view.parts).childNodes]);
   document.title = `${view.title} · clicktally`;
@@ -71,16 +80,17 @@ function refreshLater(session, turn) {
   }, REFRESH_MS);
 }
 
-/** @param {Session} session @param {string} current */
-function showNavigation({operations, advertiser_id}, current) {
-  const links = Object.entries(VIEWS).filter(([, {title, needs}]) => title && operations.includes(needs))
+/** @param {string} current */
+function showNavigation(current) {
+  const links = [...views].filter(([, {title}]) => title)
     .map(([name, {title}]) => link(opened(name), {"aria-current": name === current && "page"}, title));
-  if (!advertiser_id) links.push(h("a", {href: "/"}, "Operations"));
   patch(/** @type {HTMLElement} */ (document.getElementById("views")), links);
 }
 
-/** @param {Session} session */
-export function beginViews(session) {
+/** @param {Session} session @param {Record<string, Entry>} all */
+export function beginViews(session, all) {
+  views = new Map(Object.entries(all).filter(([, {needs}]) => session.operations.includes(needs)));
   for (const event of ["redraw", "popstate"]) addEventListener(event, () => draw(session));
+  addEventListener("figures", () => !isDrawing && views.get(shown)?.follows && draw(session, true));
   draw(session);
 }

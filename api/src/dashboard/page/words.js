@@ -10,12 +10,17 @@ export const hour = (time) => time.slice(11, 16);
 export const words = (name) => name.replaceAll("_", " ");
 
 // Amounts are whole millionths, and strings where a float would round them. So they never become floats here.
-export function money({amount_micros, currency}, digits) {
-  const micros = BigInt(amount_micros);
+export function money(amount, digits) {
+  const style = {style: "currency", currency: amount.currency, ...(digits && {maximumFractionDigits: digits})};
+  return new Intl.NumberFormat("en", style).format(decimalOf(amount));
+}
+
+// The exact amount in units, with at least two decimals: for fields and spreadsheets. Empty without an amount.
+export function decimalOf(amount) {
+  if (!amount) return "";
+  const micros = BigInt(amount.amount_micros);
   const text = String(micros < 0n ? -micros : micros).padStart(7, "0");
-  const decimal = `${micros < 0n ? "-" : ""}${text.slice(0, -6)}.${text.slice(-6)}`;
-  const style = {style: "currency", currency, ...(digits && {maximumFractionDigits: digits})};
-  return new Intl.NumberFormat("en", style).format(decimal);
+  return `${micros < 0n ? "-" : ""}${text.slice(0, -6)}.${text.slice(-6).replace(/0{1,4}$/, "")}`;
 }
 
 // The part of a whole in per cent, for the length of a bar.
@@ -32,22 +37,8 @@ export async function send(path, options = {}) {
   if (response.ok) return response;
   if (response.status === 401) dispatchEvent(new Event("unauthorized"));
   const problem = await response.json().catch(() => ({}));
-  throw new Error(problem.detail ?? `the server answered with ${response.status}`);
+  const message = problem.detail ?? `the server answered with ${response.status}`;
+  throw Object.assign(new Error(message), {status: response.status, errors: problem.errors});
 }
 
 export const ask = async (path, options = {}) => (await send(path, options)).json();
-
-// Everything that is shown goes in as text, never as markup, because names come from outside.
-export function element(name, text, attributes = {}) {
-  const made = document.createElement(name);
-  if (text != null) made.textContent = text;
-  for (const [key, value] of Object.entries(attributes)) made.setAttribute(key, value);
-  return made;
-}
-
-export const at = (id) => document.getElementById(id);
-
-// An unchanged text is left alone: a screen reader may be in the middle of it.
-export function say(node, text) {
-  if (node.textContent !== text) node.textContent = text;
-}

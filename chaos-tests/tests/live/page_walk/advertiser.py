@@ -1,6 +1,6 @@
 """Uses the page as an advertiser does, on the month that advertiser.rs has made.
 
-Usage: advertiser.py FOLDER URL ADVERTISER_KEY FINANCE_KEY INVOICE. Screenshots and downloads go to FOLDER. The first
+Usage: advertiser.py FOLDER URL ADVERTISER_KEY INVOICE. Screenshots and downloads go to FOLDER. The first
 claim that does not hold ends it with an error.
 """
 
@@ -9,31 +9,17 @@ import pathlib
 import re
 import subprocess
 import sys
+from decimal import Decimal
 
-from browser import PATIENCE_MS, Browser, check_accessible, check_width, require
+from browser import PATIENCE_MS, Browser, check_screens, click, named, require, sign_in
 from playwright.sync_api import Page, expect, sync_playwright
 
-FOLDER, (URL, KEY, FINANCE_KEY, INVOICE) = pathlib.Path(sys.argv[1]), sys.argv[2:]
+FOLDER, (URL, KEY, INVOICE) = pathlib.Path(sys.argv[1]), sys.argv[2:]
 SPRING, AUTUMN = "<b>Frühling</b>", "Autumn"
-DESKTOP, PHONE = {"width": 1280, "height": 900}, {"width": 320, "height": 640}
-
-
-def named(page, role, name):
-    return page.get_by_role(role, name=name, exact=True)
 
 
 def tile(page, metric):
     return page.locator(f"[data-metric={metric}] strong")
-
-
-def click(page, control):
-    control.click()
-    page.wait_for_selector("main[aria-busy=false]")
-
-
-def sign_in(page, key):
-    page.get_by_label("Key or token").fill(key)
-    named(page, "button", "Sign in").click()
 
 
 def download(page, control):
@@ -44,16 +30,13 @@ def download(page, control):
     return path
 
 
+def read_csv(page, control):
+    return list(csv.DictReader(download(page, control).read_text(encoding="utf-8-sig").splitlines()))
+
+
 def check_view(page, name):
-    """The view has no error and nothing of the rival, and serves a phone in the dark as well as a desktop."""
-    expect(page.locator("main .problem:visible")).to_have_count(0)
     require(not re.search(r"\brival", page.content().lower()), f"{name} shows nothing of another advertiser")
-    for screen, size, colours in [("phone", PHONE, "dark"), ("desktop", DESKTOP, "light")]:
-        page.set_viewport_size(size)
-        page.emulate_media(color_scheme=colours)
-        page.screenshot(path=FOLDER / f"advertiser-{name}-{screen}.png", full_page=True)
-        check_accessible(page, f"{name} on a {screen}")
-        check_width(page, f"{name} on a {screen}")
+    check_screens(page, FOLDER / f"advertiser-{name}")
 
 
 def check_analysis(page):
@@ -61,6 +44,9 @@ def check_analysis(page):
     expect(tile(page, "clicks")).to_have_text("24")
     expect(tile(page, "billed")).to_contain_text("19.20")
     expect(tile(page, "price")).to_contain_text("0.80")
+    # The 24 clicks cost 19.20, and earned two conversions worth 128.
+    expect(page.locator("#returns strong")).to_contain_text(["2", "128.00", "9.60", "6.67×"])
+    expect(page.locator("#by-region")).to_contain_text("Bavaria")
     check_view(page, "overview")
 
     for chosen, clicks in [("country:DE", "18"), ("device:mobile", "6")]:
@@ -75,16 +61,20 @@ def check_analysis(page):
     expect(tile(page, "clicks")).to_have_text("6")
     check_view(page, "comparison")
 
-    text = download(page, named(page, "link", "Download CSV")).read_text()
-    clicks = sum(int(row["clicks"]) for row in csv.DictReader(text.splitlines()))
-    require(clicks == 6 and "rival" not in text, f"the CSV has the 6 clicks of the view: {text}")
+    rows = read_csv(page, named(page, "button", "Download CSV"))
+    lines = sorted((row["Campaign"], row["Day (UTC)"][8:], row["Clicks"], row["Spend"]) for row in rows)
+    expected = [(SPRING, day, "2", "1.60") for day in ["10", "11"]]
+    expected += [(AUTUMN, day, "1", "0.80") for day in ["10", "11"]]
+    require(lines == expected, f"the CSV has the 6 clicks of the view, by name and in units: {rows}")
 
 
 def check_pause(page):
     click(page, named(page, "link", f"Details of {AUTUMN}"))
     named(page, "button", "Pause campaign").click()
-    expect(page.locator("#campaign-state")).to_contain_text("Paused")
+    expect(page.locator("#campaign-state")).to_contain_text("Paused by Acme marketing (advertiser) on")
     expect(named(page, "button", "Resume campaign")).to_be_visible()
+    # Without a credit limit, the budget is the operator's.
+    expect(named(page, "button", "Edit budget")).to_have_count(0)
     check_view(page, "campaign")
 
 
@@ -100,12 +90,13 @@ def check_conversions(page: Page) -> None:
     named(page, "combobox", "Rows").select_option(label="By ad")
     expect(page.locator("#models")).to_contain_text("spring-ad")
 
-    text = download(page, named(page, "link", "Download CSV")).read_text()
-    value = sum(int(row["value_micros"]) for row in csv.DictReader(text.splitlines()) if row["model"] == "markov")
-    require(value == 158_000_000, f"the CSV has all value: {text}")
+    rows = read_csv(page, named(page, "button", "Download CSV"))
+    value = sum(Decimal(row["Value"] or 0) for row in rows if row["Model"] == "Data-driven")
+    require(value == 158, f"the CSV has all value: {rows}")
     named(page, "combobox", "Goal").select_option(label="renewal")
     expect(page.locator("#conversions strong")).to_have_text("1")
     expect(page.locator("#paths")).not_to_contain_text(AUTUMN)
+    named(page, "button", "Change the window").click()
     page.get_by_label("Days of the window").fill("7")
     named(page, "button", "Save").click()
     expect(page.locator("#window strong")).to_have_text("7")
@@ -115,7 +106,7 @@ def check_invoice(page):
     click(page, named(page, "link", "Invoices"))
     check_view(page, "invoices")
     click(page, named(page, "link", INVOICE))
-    for shown in ["19.20", "3.65", "22.85"]:
+    for shown in ["19.20", "3.65", "22.85", "DE89370400440532013000"]:
         expect(page.locator("main")).to_contain_text(shown)
     check_view(page, "invoice")
     require(download(page, named(page, "link", "PDF")).read_bytes().startswith(b"%PDF-"), "the PDF is one")
@@ -150,17 +141,12 @@ def main():
         sign_in(page, KEY)
         expect(page.locator("#caller")).to_contain_text("Acme marketing")
         page.wait_for_selector("main[aria-busy=false]")
-        expect(page.locator("#live, #fraud, #quality, #cluster, #reconciliation")).to_have_count(0)
+        expect(page.locator("nav a")).to_have_text(["Overview", "Conversions", "Invoices"])
         check_analysis(page)
         check_pause(page)
         check_conversions(page)
         check_invoice(page)
         check_sign_out(page)
-
-        page = browser.open()
-        sign_in(page, FINANCE_KEY)
-        expect(page.locator("#caller")).to_contain_text("books")
-        page.wait_for_selector("#invoice-list summary")
         browser.check_no_complaints()
 
         page = browser.open()

@@ -1,4 +1,5 @@
-//! An advertiser uses its page, on a month that is imported, billed, signed and invoiced beside that of a rival.
+//! An advertiser uses its page, on a month that is imported, billed, signed and invoiced beside that of a rival. Then
+//! an operator, the advertiser and finance manage a campaign and a payment on the same cluster.
 
 use std::fmt::Write;
 
@@ -13,6 +14,7 @@ use tokio::process::Command;
 use super::walk;
 use crate::access::create;
 use crate::programs::printed;
+use crate::signed_links::link;
 
 /// Advertiser, campaign, name, and how often it has each click of [`CLICKS`] on each of two days. A click costs 0.80 EUR.
 const CAMPAIGNS: [(&str, &str, &str, usize); 3] = [
@@ -20,13 +22,13 @@ const CAMPAIGNS: [(&str, &str, &str, usize); 3] = [
     ("acme", "autumn", "Autumn", 1),
     ("rival", "rival-1", "Rival's sale", 4),
 ];
-const CLICKS: [&str; 4] = ["DE,mobile", "DE,desktop", "DE,desktop", "FR,mobile"];
+const CLICKS: [&str; 4] = ["DE,BY,mobile", "DE,BY,desktop", "DE,BY,desktop", "FR,,mobile"];
 
 /// Creates the campaigns from the start of `month`, and returns the log of their clicks.
 async fn set_up(operator: &ClusterClient, month: &str) -> String {
     let money = |amount_micros: i64| json!({"amount_micros": amount_micros, "currency": "EUR"});
     let address = json!({"street": "Hauptstrasse 1", "city": "Berlin", "postal_code": "10115", "country": "DE"});
-    let mut log = "event_id,timestamp,campaign_id,ad_id,country,device_type,user_id\n".to_owned();
+    let mut log = "event_id,timestamp,campaign_id,ad_id,country,region,device_type,user_id\n".to_owned();
     for (advertiser, campaign, name, times) in CAMPAIGNS {
         let buyer = json!({"name": advertiser, "address": address});
         operator.put(&format!("/v1/advertisers/{advertiser}"), &buyer).await.unwrap();
@@ -57,6 +59,7 @@ async fn invoice(trial: &Trial, month: &str, log: &str, key_file: &str) {
         ("CLICKTALLY_INVOICES__SELLER_NAME", "Example Ads"),
         ("CLICKTALLY_INVOICES__SELLER_COUNTRY", "DE"),
         ("CLICKTALLY_INVOICES__SELLER_VAT_ID", "DE123456789"),
+        ("CLICKTALLY_INVOICES__SELLER_IBAN", "DE89370400440532013000"),
         ("CLICKTALLY_INVOICES__VAT_BASIS_POINTS", "1900"),
     ];
     let run =
@@ -96,8 +99,13 @@ async fn an_advertiser_analyses_last_month_pauses_a_campaign_and_checks_its_invo
     let (_, acme_key) = create(&file, &["Acme marketing", "--role=advertiser", "--advertiser=acme"]).await;
     let (_, rival_key) = create(&file, &["rival", "--role=advertiser", "--advertiser=rival"]).await;
     trial.cluster.billing(&["make-key", key_file, "--name=ads.example/invoices"]).await.unwrap();
-    let environment =
-        [("CLICKTALLY_ACCESS__FILE", file.to_str().unwrap()), ("CLICKTALLY_INVOICES__KEY_FILE", key_file)];
+    let link_keys = trial.folder().join("link-keys.toml").display().to_string();
+    link(&link_keys, &["add-key"]).await;
+    let environment = [
+        ("CLICKTALLY_ACCESS__FILE", file.to_str().unwrap()),
+        ("CLICKTALLY_INVOICES__KEY_FILE", key_file),
+        ("CLICKTALLY_CAPTURE__LINK_KEYS", link_keys.as_str()),
+    ];
     trial.cluster.start_nodes(&environment).await.unwrap();
     let [acme, rival, operator] =
         [&acme_key, &rival_key, &operator_key].map(|key| trial.cluster.client.with_key(key).unwrap());
@@ -129,6 +137,7 @@ async fn an_advertiser_analyses_last_month_pauses_a_campaign_and_checks_its_invo
         Ok(())
     };
     trial.until("reports have the billed amounts", has_amounts).await.unwrap();
-    walk("advertiser.py", &[&trial.cluster.nodes[0].url, &acme_key, &finance_key, number]).await;
+    walk("advertiser.py", &[&trial.cluster.nodes[0].url, &acme_key, number]).await;
     assert_eq!(operator.get("/v1/campaigns/autumn").await.unwrap()["state"], "paused");
+    walk("manage.py", &[&trial.cluster.nodes[0].url, &operator_key, &acme_key, &rival_key, &finance_key, number]).await;
 }

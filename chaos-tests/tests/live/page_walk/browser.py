@@ -3,7 +3,10 @@
 import os
 import shutil
 
+from playwright.sync_api import expect
+
 AXE, PATIENCE_MS = os.environ["AXE"], int(os.environ["PATIENCE_MS"])
+DESKTOP, PHONE = {"width": 1280, "height": 900}, {"width": 320, "height": 640}
 BROWSERS = ["chromium", "chromium-browser", "google-chrome"]
 ARGUMENTS = ["--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
              "--disable-component-update", "--disable-sync"]
@@ -29,15 +32,43 @@ class Browser:
         page.goto(self.url)
         return page
 
-    def check_no_complaints(self):
+    def check_no_complaints(self, *provoked):
+        """Each of `provoked` is the status and the path of a request that is meant to be refused."""
         strangers = [url for url in self.requests if not url.removeprefix("blob:").startswith(self.url)]
         require(not strangers, f"every request is for the node: {strangers}")
-        require(not self.complaints, f"the browser has nothing to complain about: {self.complaints}")
+        others = [said for said in self.complaints
+                  if not any(f"status of {status}" in said and path in said for status, path in provoked)]
+        require(not others, f"the browser has nothing to complain about: {others}")
 
 
 def require(is_so, claim):
     if not is_so:
         raise SystemExit(f"not so: {claim}")
+
+
+def named(page, role, name):
+    return page.get_by_role(role, name=name, exact=True)
+
+
+def click(page, control):
+    control.click()
+    page.wait_for_selector("main[aria-busy=false]")
+
+
+def sign_in(page, key):
+    page.get_by_label("Key or token").fill(key)
+    named(page, "button", "Sign in").click()
+
+
+def check_screens(page, path):
+    """The view has no error, and serves a phone in the dark as well as a desktop. `path` begins the images' names."""
+    expect(page.locator("main .problem:visible")).to_have_count(0)
+    for screen, size, colours in [("phone", PHONE, "dark"), ("desktop", DESKTOP, "light")]:
+        page.set_viewport_size(size)
+        page.emulate_media(color_scheme=colours)
+        page.screenshot(path=f"{path}-{screen}.png", full_page=not page.query_selector("dialog"))
+        check_accessible(page, f"{path.name} on a {screen}")
+        check_width(page, f"{path.name} on a {screen}")
 
 
 def check_accessible(page, name):

@@ -7,14 +7,15 @@ go to FOLDER. The first claim that does not hold ends it with an error.
 
 import os
 import pathlib
+import re
 import signal
 import sys
 
-from playwright.sync_api import sync_playwright
-
-from browser import Browser, check_accessible, check_width, require
+from browser import PATIENCE_MS, Browser, check_accessible, check_width, click, named, require
+from playwright.sync_api import expect, sync_playwright
 
 FOLDER, URL, NODE = pathlib.Path(sys.argv[1]), sys.argv[2], int(sys.argv[3])
+VIEWS = ["Status", "Budgets", "Fraud", "Quality", "Cluster", "Billing"]
 # What a keyboard can reach. A hidden element or one in a closed part is left out.
 REACHABLE = """() => {
     const all = document.querySelectorAll("a[href], button, input, select, summary");
@@ -29,15 +30,17 @@ FOCUSED = """() => {
 
 def open_live(browser, **options):
     page = browser.open(**options)
-    page.wait_for_selector("#shard-details", state="visible")
-    page.wait_for_selector("#invoice-list summary")
+    page.wait_for_selector("#verdict h3:not(:text-is('Checking'))")
     return page
 
 
-def open_all_parts(page):
-    for summary in page.query_selector_all("summary"):
-        summary.click()
-    page.wait_for_selector("#invoice-list code")
+def check_view(page, view, screen):
+    click(page, named(page, "link", view))
+    expect(page.locator("main h2")).to_have_text(view)
+    page.screenshot(path=FOLDER / f"{view.lower()}-{screen}.png", full_page=True)
+    page.evaluate("document.querySelectorAll('details').forEach(part => part.open = true)")
+    check_accessible(page, f"{view} ({screen})")
+    check_width(page, f"{view} ({screen})")
 
 
 def number(text):
@@ -53,6 +56,9 @@ def check_figures_move(page):
 
 def check_keyboard(page):
     """Every control is reached by Tab, in the order of the page, and shows that it is."""
+    # What needs a person may change with each event, and with it the links. Billing holds still.
+    page.goto(f"{URL}/?view=billing")
+    page.wait_for_selector("main[aria-busy=false]")
     names = page.evaluate(REACHABLE)
     reached = []
     while len(reached) < len(names):
@@ -65,16 +71,30 @@ def check_keyboard(page):
         require(is_outlined, f"the focus is visible on {names[index]}")
         reached.append(index)
 
+    named(page, "link", "Status").press("Enter")
+    page.wait_for_selector("#live")
     page.focus("#pause")
     page.keyboard.press("Space")
     page.wait_for_selector("#fresh:has-text('Paused')")
     page.keyboard.press("Space")
     check_figures_move(page)
-    page.focus("#campaign input")
-    page.keyboard.press("Control+A")
-    page.keyboard.type("7")
+
+
+def check_form_by_keyboard(page):
+    """A refusal is beside its field, and neither it nor the view's refresh takes what was typed."""
+    click(page, named(page, "link", "Budgets"))
+    opener = named(page, "button", "New campaign")
+    opener.press("Enter")
+    page.keyboard.type("Summer")
     page.keyboard.press("Enter")
-    page.wait_for_selector("#campaign-chart figcaption:has-text('Clicks of 7')")
+    refused = page.get_by_label("Advertiser", exact=True).and_(page.locator("dialog *"))
+    expect(refused).to_be_focused()
+    expect(refused).to_have_accessible_description(re.compile("Fill in this field"))
+    expect(page.locator("#budget-list")).not_to_have_text(page.text_content("#budget-list"))
+    expect(page.get_by_label("Name", exact=True)).to_have_value("Summer")
+    page.keyboard.press("Escape")
+    expect(opener).to_be_focused()
+    click(page, named(page, "link", "Status"))
 
 
 def check_without_scripts(browser):
@@ -88,6 +108,7 @@ def check_age_is_shown(page):
     os.kill(NODE, signal.SIGSTOP)
     try:
         page.wait_for_selector("#freshness.old")
+        expect(page.locator("#verdict")).to_contain_text("stopped sending live figures")
     finally:
         os.kill(NODE, signal.SIGCONT)
     page.wait_for_selector("#freshness:not(.old)")
@@ -95,6 +116,7 @@ def check_age_is_shown(page):
 
 
 def main():
+    expect.set_options(timeout=PATIENCE_MS)
     with sync_playwright() as playwright:
         browser = Browser(playwright, URL)
         for name, options in {
@@ -104,15 +126,14 @@ def main():
             "enlarged": {"width": 640, "height": 450, "device_scale_factor": 2},
         }.items():
             page = open_live(browser, **options)
-            page.screenshot(path=FOLDER / f"{name}.png", full_page=True)
-            open_all_parts(page)
-            check_accessible(page, name)
-            check_width(page, name)
+            for view in VIEWS:
+                check_view(page, view, name)
             page.context.close()
         check_without_scripts(browser)
         page = open_live(browser)
         check_figures_move(page)
         check_keyboard(page)
+        check_form_by_keyboard(page)
         browser.check_no_complaints()
         # From here on it has.
         check_age_is_shown(page)

@@ -1,0 +1,105 @@
+// Finance's view: open and overdue invoices, the preview of a month, the nightly run and its reconciliation.
+
+import {address, changed, choice, link, opened} from "./address.js";
+import {date, month, todayIn} from "./calendar.js";
+import {card, grid, h, heading, problem, tile} from "./dom.js";
+import {isOverdue, isOwed, statePill, sum} from "./invoice_list.js";
+import {NONE} from "./metrics.js";
+import {nightCard, runText} from "./night.js";
+import {paymentButton} from "./payment_form.js";
+import {isUnexplained, reconciliationCard} from "./reconciliation.js";
+import {read, readAll, SETTLED_MS} from "./requests.js";
+import {advertiserNames} from "./toolbar.js";
+import {count, money} from "./words.js";
+
+/** @import {Finding, InvoiceSummary, Money, Session, View} from "./types.js" */
+/** @import {Run} from "./night.js" */
+
+const ROWS_MAX = 100;
+const MONTHS_OFFERED = 13;
+const monthName = new Intl.DateTimeFormat("en-GB", {month: "long", year: "numeric", timeZone: "UTC"}).format;
+
+/** @returns {Promise<Run[]>} */
+const newestRuns = async () => (await read("/v1/billing/runs?limit=10")).items;
+/** @param {Run[]} runs */
+const newestDay = (runs) => runs.flatMap(({days}) => days).map(({day}) => day).sort().at(-1);
+/** @param {number} number */
+const invoicesText = (number) => (number === 1 ? "1 invoice" : `${count(number)} invoices`);
+
+/** @param {Session} session @returns {Promise<View>} */
+export async function billingView(session) {
+  const runs = await newestRuns();
+  const [open, preview, reconciliation] = await Promise.all([
+    openInvoices(session).catch((error) => [problem(error)]), session.operations.includes("preview_invoices") && previewCard(),
+    reconciliationCard(address().get("day") ?? newestDay(runs)),
+  ]);
+  return {
+    title: "Billing", isLive: runs[0]?.state === "running",
+    parts: [heading("Billing", "Invoices are computed from the archived raw clicks, by days in UTC."), ...open, preview, nightCard(runs[0]), reconciliation],
+  };
+}
+
+/** @param {Session} session */
+async function openInvoices(session) {
+  const [names, page] = await Promise.all([advertiserNames(), readAll("/v1/invoices?state=open&limit=1000")]);
+  /** @type {InvoiceSummary[]} */
+  const owed = page.items.filter(isOwed).sort((a, b) => a.due_on.localeCompare(b.due_on));
+  const overdue = owed.filter(isOverdue);
+  const mayRecord = session.operations.includes("record_payment");
+  const rows = owed.slice(0, ROWS_MAX).map((invoice) => [
+    link(opened("invoice", {number: invoice.number}), {}, invoice.number), names.get(invoice.advertiser_id) ?? invoice.advertiser_id,
+    statePill(invoice), date(invoice.due_on), money(invoice.open), ...(mayRecord ? [paymentButton(session, invoice, "quiet")] : []),
+  ]);
+  return [
+    page.isCut && h("p.notice", {}, "Only the oldest open invoices are summed."),
+    h("div.quarters", {id: "sums"}, tile("Open", sum(owed, "open"), invoicesText(owed.length)), tile("Overdue", sum(overdue, "open"), invoicesText(overdue.length))),
+    card("open-invoices", "Open invoices", link(opened("invoices"), {}, "All invoices"),
+      rows.length ? grid("Open invoices", ["Number", "Advertiser", "State", "Due", "#Still open", ...(mayRecord ? ["#Payment"] : [])], rows) : h("p.note", {}, "No invoice is open."),
+      owed.length > ROWS_MAX && h("p.note.small", {}, `The ${ROWS_MAX} that are due first. Choose an advertiser under all invoices for others.`)),
+  ];
+}
+
+/** A preview computes a month's invoices, so it is made only on request. */
+async function previewCard() {
+  const period = address().get("preview") ?? "";
+  const months = Array.from({length: MONTHS_OFFERED}, (_, back) => month(todayIn("UTC"), -back)).map((day) => [day.slice(0, 7), monthName(Date.parse(day))]);
+  return card("preview", "Preview of a month", choice("Month", [["", "Choose a month"], ...months], period, (preview) => ({preview: preview || null, cursor: null})),
+    period ? await preview(period).catch(problem) : h("p.note", {}, "See what would be invoiced, and what prevents it. A preview changes nothing."));
+}
+
+/** @param {string} period */
+async function preview(period) {
+  const cursor = address().get("cursor");
+  /**
+   * @type {{open_days: string[], next_cursor: string | null,
+   *   items: ({advertiser_id: string, name: string | null, obstacle: string | null} & Record<"net" | "tax" | "payable", Money | null>)[]}}
+   */
+  const {items, open_days, next_cursor} = await read(`/v1/billing/preview?${new URLSearchParams({period, ...(cursor && {cursor})})}`, SETTLED_MS);
+  const amount = (/** @type {Money | null} */ value) => (value ? money(value) : NONE);
+  return [
+    open_days.length > 0 && h("p.notice", {}, `Days that are not final yet: ${open_days.length}, from ${date(open_days[0])}. The amounts lack them, and invoices wait for them.`),
+    items.length ? grid("Preview", ["Advertiser", "#Net", "#Tax", "#With tax"], items.map(({advertiser_id, name, net, tax, payable, obstacle}) =>
+      [h("span", {}, name || advertiser_id, obstacle && h("small.warn", {}, `Cannot be issued: ${obstacle}`)), amount(net), amount(tax), amount(payable)]))
+      : !next_cursor && h("p.note", {}, cursor ? "There are no more advertisers." : "No final day of this month is left to invoice."),
+    h("p.note.small", {}, next_cursor && link(changed({cursor: next_cursor}), {}, "Next advertisers"), next_cursor && ". ",
+      items.length > 0 && h("span", {}, h("code", {}, `clicktally billing issue --period ${/^\d{4}-\d\d$/.test(period) ? period : "MONTH"}`), " issues them.")),
+  ];
+}
+
+/** @returns {Promise<Finding[]>} */
+export async function billingFindings() {
+  const runs = await newestRuns();
+  const day = newestDay(runs);
+  const findings = runs[0]?.state === "failed" ? [{text: runText(runs[0]), url: opened("billing"), action: "See billing"}] : [];
+  if (day && await isUnexplained(day)) {
+    findings.push({text: `Stream and batch differ for ${date(day)} by more than 0.1 % without a cause.`, url: opened("billing", {day}), action: "See the difference"});
+  }
+  return findings;
+}
+
+/** @returns {Promise<Finding[]>} */
+export async function overdueFindings() {
+  const {items, next_cursor} = await read("/v1/invoices?state=overdue&limit=1000");
+  const text = `Overdue: ${next_cursor ? "more than " : ""}${sum(items, "open")} in ${invoicesText(items.length)}.`;
+  return items.length ? [{text, url: opened("billing"), action: "See invoices"}] : [];
+}

@@ -2,12 +2,12 @@ use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use clicktally_proto::codec;
 use clicktally_proto::command::{
     AdEntry, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, DeliveredTerms, GroupSettings, KeepTexts, NodeRecord,
-    Outcome,
+    Outcome, StateAuthor,
 };
 use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::cell_counts::{CellDelta, CellId, CellKey, Counts};
 use clicktally_proto::counts::dimensions::Dimensions;
-use clicktally_proto::delivery::{Delivery, LocalTime, Pacing};
+use clicktally_proto::delivery::{CampaignState, Delivery, LocalTime, Pacing};
 use clicktally_proto::event_time::{EventTimeRules, Minute};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::ClickId;
@@ -88,6 +88,9 @@ fn state() -> GroupState {
         decided_at_ms: 1,
     };
     assert_eq!(apply(judged(0, 1, vec![click])), Outcome::Done);
+    let author = StateAuthor { name: "ops".to_owned(), is_operator: true, at_ms: 1 };
+    apply(Command::SetCampaignStateBy { campaign_id: 3, state: CampaignState::Paused, author });
+    apply(Command::SetBilledLate { expected_revision: 0, amounts: vec![(3, 10)] });
     state
 }
 

@@ -39,10 +39,12 @@ pub struct Problem {
     pub quota: Option<UsedQuota>,
 }
 
-/// A limit of clicks or requests a second that is used up.
+/// A limit of clicks or requests that is used up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct UsedQuota {
-    pub per_s_max: u32,
+    /// The most in `window_s`.
+    pub units_max: u32,
+    pub window_s: u32,
     pub retry_after_s: u32,
 }
 
@@ -98,7 +100,7 @@ impl Problem {
     }
 
     pub fn with_quota(mut self, per_s_max: u32, retry_after_s: u32) -> Problem {
-        self.quota = Some(UsedQuota { per_s_max, retry_after_s });
+        self.quota = Some(UsedQuota { units_max: per_s_max, window_s: 1, retry_after_s });
         self
     }
 }
@@ -127,11 +129,11 @@ impl UsedQuota {
     /// In the form of draft-ietf-httpapi-ratelimit-headers-10: `q` units in `w` seconds, of which `r` are left until
     /// `t` seconds have passed.
     fn headers(self, unit: &str) -> [(HeaderName, HeaderValue); 3] {
-        let UsedQuota { per_s_max, retry_after_s } = self;
+        let UsedQuota { units_max, window_s, retry_after_s } = self;
         let text = |text: String| HeaderValue::from_str(&text).expect("digits and signs are a header");
         [
             (header::RETRY_AFTER, HeaderValue::from(retry_after_s)),
-            (HeaderName::from_static("ratelimit-policy"), text(format!("\"{unit}\";q={per_s_max};w=1"))),
+            (HeaderName::from_static("ratelimit-policy"), text(format!("\"{unit}\";q={units_max};w={window_s}"))),
             (HeaderName::from_static("ratelimit"), text(format!("\"{unit}\";r=0;t={retry_after_s}"))),
         ]
     }

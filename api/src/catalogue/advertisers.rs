@@ -113,12 +113,13 @@ pub struct AdvertiserOutput {
     /// Null: the countries of seller and buyer decide.
     pub tax: Option<TaxBody>,
     pub buyer_reference: Option<String>,
-    /// Null: the advertiser changes no terms itself.
-    pub credit_limit: Option<MoneyBody>,
-    /// By how much the advertiser may raise its budgets now. Null without a limit. Lists leave it out.
+    /// Absent: the advertiser changes no terms itself.
+    // Release 0.1.0 refuses an answer that is sent back with this field or the next, also if it is null.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<MoneyBody>)]
-    pub credit_available: Option<Option<MoneyBody>>,
+    pub credit_limit: Option<MoneyBody>,
+    /// By how much the advertiser may raise its budgets now. Absent without a limit, and in lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub credit_available: Option<MoneyBody>,
     /// Also the ETag.
     pub revision: u64,
 }
@@ -454,14 +455,37 @@ async fn answer(
     status: StatusCode,
     advertiser: Advertiser,
 ) -> Result<Tagged<AdvertiserOutput>, Problem> {
-    let left = match advertiser.credit_limit {
+    let credit_available = match advertiser.credit_limit {
         Some(limit) => Some(MoneyBody::from(available(state, advertiser.id, limit).await?)),
         None => None,
     };
-    let output = AdvertiserOutput { credit_available: Some(left), ..AdvertiserOutput::from(advertiser) };
+    let output = AdvertiserOutput { credit_available, ..AdvertiserOutput::from(advertiser) };
     Ok(tagged(status, output.revision, output))
 }
 
 fn id_of(text: &str) -> Result<TextId, Problem> {
     text_id("advertiser_id", text).map_err(invalid("advertiser_id"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_without_a_limit_has_only_fields_that_the_first_release_accepts() {
+        let output = AdvertiserOutput {
+            advertiser_id: "acme".to_owned(),
+            name: "Acme".to_owned(),
+            address: None,
+            tax: None,
+            buyer_reference: None,
+            credit_limit: None,
+            credit_available: None,
+            revision: 1,
+        };
+        let accepted = json!({
+            "advertiser_id": "acme", "name": "Acme", "address": null, "tax": null, "buyer_reference": null, "revision": 1,
+        });
+        assert_eq!(json!(output), accepted);
+    }
 }

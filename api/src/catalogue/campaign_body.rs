@@ -75,9 +75,11 @@ pub struct CampaignOutput {
     /// active, paused or archived.
     #[schema(value_type = String)]
     pub state: CampaignState,
-    /// Null while the campaign is active.
+    /// Absent while the campaign is active, or if its author is unknown.
+    // Release 0.1.0 refuses an answer that is sent back with this field, also if it is null.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub stopped: Option<StoppedBody>,
-    /// For people, in the answer to POST and PUT: what needs attention, such as an unknown advertiser.
+    /// For people, in the answer to a change: what needs attention, such as an unknown advertiser.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

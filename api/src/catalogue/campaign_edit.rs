@@ -119,7 +119,7 @@ pub(super) fn too_contended(campaign_id: &str) -> Problem {
 }
 
 /// Whether the edit repeats what is in force, with its time: a retry, or an answer that is sent back unchanged.
-fn is_in_force(current: &CampaignView, terms: &CampaignTerms, delivery: Option<&Delivery>) -> bool {
+pub(super) fn is_in_force(current: &CampaignView, terms: &CampaignTerms, delivery: Option<&Delivery>) -> bool {
     let agreed = CampaignTerms { expected_revision: Some(current.campaign.revision), ..current.campaign.terms.clone() };
     agreed == *terms && delivery.is_none_or(|new| current.delivery.as_deref() == Some(new))
 }

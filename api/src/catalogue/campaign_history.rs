@@ -71,14 +71,19 @@ pub async fn list_campaign_history(
     let limit = Limit::STANDARD.of(&parameters)? as usize;
     let before = read_cursor(&parameters, |cursor| cursor.parse::<i64>().ok())?.unwrap_or(i64::MAX);
     let campaign_id = known_campaign(&state, tenant, &campaign).await?;
-    // The replica is read first: it forgets terms only after PostgreSQL has them.
-    let of_replica = state.replica_of(campaign_id)?.read(|group| held_revisions(group, campaign_id));
     let query = HistoryQuery { campaign_id, advertiser_id: tenant.0, before, limit: limit + 1 };
-    let history = campaign_history(database(&state)?, state.cluster_id(), query, of_replica);
-    let mut found = within(state.query_deadline, history).await.map_err(unavailable)?;
+    let mut found = revisions(&state, query).await?;
     let next = cut_page(&mut found, limit, |(position, _)| position.to_string());
     let items = found.into_iter().map(|(_, past)| output(&state, past)).collect();
     Ok(Json(CampaignHistoryPage { items, next_cursor: next.clone(), next }))
+}
+
+/// Newest first, each with its position.
+pub(super) async fn revisions(api: &ApiState, query: HistoryQuery) -> Result<Vec<(i64, TermsRevision)>, Problem> {
+    // The replica is read first: it forgets terms only after PostgreSQL has them.
+    let of_replica = api.replica_of(query.campaign_id)?.read(|group| held_revisions(group, query.campaign_id));
+    let history = campaign_history(database(api)?, api.cluster_id(), query, of_replica);
+    within(api.query_deadline, history).await.map_err(unavailable)
 }
 
 /// The terms in force, and the replaced ones that wait for PostgreSQL.

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use clicktally_database::catalog::advertiser;
-use clicktally_proto::command::Rejection;
+use clicktally_database::catalog::campaign_history::HistoryQuery;
+use clicktally_proto::command::{CampaignTerms, Rejection};
 use clicktally_proto::delivery::{CampaignState, Delivery, LocalTime};
+use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::money::Micros;
 use clicktally_proto::text::time::parse_time;
@@ -15,10 +17,11 @@ use clicktally_state::group_state::GroupState;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use super::advertiser_edit::{EditFacts, check_edit};
+use super::advertiser_edit::{DAILY_REVISIONS_MAX, EditFacts, check_edit, check_rate, unseen_micros};
 use super::advertisers::database;
 use super::campaign_body::{Begin, CampaignInput, CampaignOutput, NamedTerms, TermsOutput};
-use super::campaign_edit::{refused, too_contended, try_edit};
+use super::campaign_edit::{is_in_force, refused, too_contended, try_edit};
+use super::campaign_history::revisions;
 use super::campaign_view::{CampaignView, unknown};
 use super::campaign_warnings::{look_up_advertiser, warnings};
 use super::campaigns::id_of;
@@ -63,9 +66,10 @@ pub struct CampaignPatch {
         (status = 200, description = "The request is safe to retry", body = CampaignOutput),
         (status = 403, description = "The role may not do this, the advertiser has no credit limit, or the field is the operator's", body = Problem),
         (status = 404, body = Problem),
-        (status = 409, description = "An advertiser's budget exceeds its credit limit or is below what is spent, or the currency or the advertiser would change", body = Problem),
+        (status = 409, description = "An advertiser's budget exceeds its credit limit or is below what is spent and at risk, or the currency or the advertiser would change", body = Problem),
         (status = 412, description = "The campaign has changed in the meantime", body = Problem),
-        (status = 503, description = "PostgreSQL did not answer, or the commit timed out; the change may have been applied", body = Problem),
+        (status = 429, description = "The caller is an advertiser, and the campaign has changed 100 times in 24 hours", body = Problem),
+        (status = 503, description = "PostgreSQL did not answer, the money at risk is unknown, or the commit timed out; the change may have been applied", body = Problem),
     )
 )]
 pub async fn patch_campaign(
@@ -144,17 +148,35 @@ async fn admit(api: &Arc<ApiState>, current: &CampaignView, named: &NamedTerms) 
     if current.state == CampaignState::Archived {
         return Err(refused(&Rejection::Archived, ProblemKind::RevisionMoved));
     }
+    // The risk is read before the spend, so a click that is counted in between is not missed.
+    let unseen_micros = api.budget.check(&[agreed.campaign_id]).first().and_then(unseen_micros);
     let facts = EditFacts {
         limit_currency: limit.currency,
         is_planned: named.begin(Some(&*current.campaign)).map_err(invalid("effective_from"))? == Begin::Later,
         used_micros: used_micros(api, std::slice::from_ref(current), agreed.currency).await?[0],
         used_today_micros: api.replica_of(agreed.campaign_id)?.read(|state| used_today_micros(state, named)),
+        unseen_micros,
     };
     check_edit((agreed, current.delivery.as_deref()), (&named.terms, named.delivery.as_ref()), facts)?;
+    limit_revisions(api, current, named).await?;
     if named.terms.budget_micros <= agreed.budget_micros {
         return Ok(true);
     }
     reserve(api, current, limit, named.terms.budget_micros).await
+}
+
+/// The edit is proposed against the revision of `current`, so concurrent edits cannot pass the limit together.
+async fn limit_revisions(api: &ApiState, current: &CampaignView, named: &NamedTerms) -> Result<(), Problem> {
+    let terms = CampaignTerms { expected_revision: Some(current.campaign.revision), ..named.terms.clone() };
+    // A retry makes no revision.
+    if is_in_force(current, &terms, named.delivery.as_ref()) {
+        return Ok(());
+    }
+    let limit = DAILY_REVISIONS_MAX as usize;
+    let query = HistoryQuery { campaign_id: terms.campaign_id, advertiser_id: None, before: i64::MAX, limit };
+    let newest = revisions(api, query).await?;
+    let began_ms: Vec<UnixMillis> = newest.iter().map(|(_, past)| past.terms.effective_from_ms).collect();
+    check_rate(&began_ms, named.now_ms)
 }
 
 /// What is leased, and what is spent on the local day that the new delivery is in.

@@ -13,7 +13,7 @@ use super::campaign_body::CampaignOutput;
 use super::campaign_edit::refused;
 use super::campaign_view::{CampaignView, unknown};
 use super::campaigns::id_of;
-use super::etag::Tagged;
+use super::etag::{Tagged, tagged};
 use crate::access::principal::{Principal, Tenant};
 use crate::cluster::own_writes::commit;
 use crate::problem::{Problem, ProblemKind};
@@ -24,7 +24,8 @@ use crate::state::ApiState;
 ///
 /// Budget checks answer `pause` and no lease is granted, until the campaign is resumed. No edit and no planned terms
 /// undo a pause. Clicks that still arrive are billed. An advertiser may pause its own campaigns. An operator
-/// who pauses a campaign that its advertiser has paused takes the pause over.
+/// who pauses a campaign that its advertiser has paused takes the pause over. During an upgrade, `warnings` may
+/// report that the advertiser can end the pause.
 #[utoipa::path(
     post, path = "/v1/campaigns/{campaign_id}/pause", tag = "campaigns", params(("campaign_id" = String, Path)),
     responses(
@@ -106,7 +107,14 @@ async fn set_state(
     let author = StateAuthor { name: name.to_owned(), is_operator, at_ms: api.clock.now_ms() };
     let command = Command::SetCampaignStateBy { campaign_id: campaign.id, state: wanted, author };
     let mut outcome = commit(group, &command).await?;
-    if let (Outcome::Rejected(Rejection::NeedsUpgrade { .. }), Some(older)) = (&outcome, command.for_older_builds()) {
+    let mut warning = None;
+    if let Outcome::Rejected(held_back @ Rejection::NeedsUpgrade { .. }) = &outcome
+        && let Some(older) = command.for_older_builds()
+    {
+        warning = Some(format!(
+            "the campaign is paused, but its advertiser can resume it, because {held_back}. If every node is upgraded, \
+             run `clicktally cluster upgrade finalize`. Then pause the campaign again"
+        ));
         // The older command ends any pause. A member that has never run also holds back a finalised cluster.
         outcome = match group.read(|state| state.require_right_to_state(campaign.id, wanted, is_operator)) {
             Ok(()) => commit(group, &older).await?,
@@ -118,7 +126,10 @@ async fn set_state(
             // Another request may have followed this one: answer with the state that was decided.
             let now = CampaignView::look_up(api, campaign.id).filter(|now| now.state == wanted);
             let author = now.and_then(|now| now.author);
-            Ok(CampaignView { state: wanted, author, ..found }.answer(api, StatusCode::OK))
+            let is_protected = author.as_ref().is_some_and(|author| author.is_operator);
+            let mut output = CampaignView { state: wanted, author, ..found }.output(api);
+            output.warnings.extend(warning.filter(|_| is_operator && wanted == CampaignState::Paused && !is_protected));
+            Ok(tagged(StatusCode::OK, output.revision, output))
         }
         Outcome::Rejected(rejection) => Err(refused(&rejection, ProblemKind::RevisionMoved)),
         other => Err(Problem::new(ProblemKind::Undecided, format!("unexpected outcome {other:?}"))),

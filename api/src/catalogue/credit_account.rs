@@ -14,7 +14,7 @@ use futures::future::try_join_all;
 
 use super::campaign_view::CampaignView;
 use super::campaigns::page_of;
-use super::credit_limit::{Commitment, CreditAccount, RaiseDecision};
+use super::credit_limit::{CampaignSpend, Commitment, CreditAccount, RaiseDecision};
 use super::fields::{PageRequest, in_units};
 use crate::access::principal::Advertisers;
 use crate::problem::{Problem, ProblemKind};
@@ -67,7 +67,7 @@ pub(super) async fn reserve(
     }
 }
 
-/// What each of these campaigns has spent and leased. Its bills may have late and imported clicks that the stream lacks.
+/// What each of these campaigns has spent and leased, without overdelivery.
 pub(super) async fn used_micros(
     api: &ApiState,
     campaigns: &[CampaignView],
@@ -79,7 +79,9 @@ pub(super) async fn used_micros(
     let used = campaigns.iter().zip(ids).map(|(view, id)| -> Result<Micros, Problem> {
         let read = |state: &GroupState| (state.spent_micros(&view.campaign), state.leased_micros(id));
         let (spent_micros, leased_micros) = api.replica_of(id)?.read(read);
-        Ok(spent_micros.max(billed.get(&id).copied().unwrap_or(0)).saturating_add(leased_micros))
+        let budget_micros = view.campaign.terms.budget_micros;
+        let billed_micros = billed.get(&id).copied().unwrap_or(0);
+        Ok(CampaignSpend { budget_micros, spent_micros, billed_micros, leased_micros }.used_micros())
     });
     used.collect()
 }

@@ -11,13 +11,32 @@ use clicktally_database::catalog::credit_limit::Raise;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::money::Micros;
 
+/// Where the money of one campaign is.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct CampaignSpend {
+    /// The one in force.
+    pub(super) budget_micros: Micros,
+    /// As the stream counts it.
+    pub(super) spent_micros: Micros,
+    /// By final days, with late and imported clicks that the stream may lack.
+    pub(super) billed_micros: Micros,
+    pub(super) leased_micros: Micros,
+}
+
+impl CampaignSpend {
+    /// Spent and leased. Overdelivery is left out: it is never billed, so no payment would give its credit back.
+    pub(super) fn used_micros(self) -> Micros {
+        self.billed_micros.max(self.spent_micros.min(self.budget_micros)).saturating_add(self.leased_micros)
+    }
+}
+
 /// What one campaign may cost.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Commitment {
     pub(super) revision: u64,
     /// The largest of its current and planned budgets. `None`: it is archived.
     pub(super) budget_micros: Option<Micros>,
-    /// Spent and leased.
+    /// See [`CampaignSpend::used_micros`].
     pub(super) used_micros: Micros,
 }
 
@@ -105,6 +124,15 @@ mod tests {
         let campaigns = [(Some(300), 100), (Some(100), 150), (None, 50)];
         assert_eq!([0, 120, 9_000].map(|paid| account(paid, &campaigns).available_micros()), [500, 620, 800]);
         assert_eq!(account(0, &[(Some(2_000), 0)]).available_micros(), 0);
+    }
+
+    #[test]
+    fn overdelivery_takes_no_credit() {
+        let used = |spent_micros, billed_micros, leased_micros| {
+            CampaignSpend { budget_micros: 100, spent_micros, billed_micros, leased_micros }.used_micros()
+        };
+        assert_eq!([used(60, 40, 5), used(150, 40, 5), used(150, 120, 5)], [65, 105, 125]);
+        assert_eq!(account(100, &[(Some(100), used(150, 100, 0))]).available_micros(), 1_000);
     }
 
     #[test]

@@ -12,7 +12,9 @@ CREATE TABLE billing.region_delay (
 -- The lag is measured from the previous row, so a delay is also found if PostgreSQL was down meanwhile.
 CREATE FUNCTION billing.note_region_delay() RETURNS trigger LANGUAGE plpgsql AS $$
 DECLARE
-    since constant timestamptz := least(OLD.complete_to, NEW.complete_to);
+    -- A newly listed region is complete to 1970, and has delayed no day that is final already.
+    since constant timestamptz := greatest(least(OLD.complete_to, NEW.complete_to),
+        (SELECT (max(day) + 1)::timestamp AT TIME ZONE 'UTC' FROM billing.batch_run WHERE state = 'final'));
     lateness_ms constant bigint := (SELECT coalesce(min(allowed_lateness_ms), 0) FROM catalog.terms_export);
 BEGIN
     IF (OLD.unlisted_at IS NULL OR NEW.unlisted_at IS NULL) AND since < now() - lateness_ms * interval '0.5 ms' THEN

@@ -31,4 +31,13 @@ pub(crate) async fn a_budget_gets_only_the_billed_clicks_that_it_has_not_paid_fo
         "INSERT INTO billing.region VALUES ('us', '2024-03-01T12:00Z'); UPDATE billing.region SET complete_to = now()";
     run(&world.pool, cut).await.unwrap();
     assert_eq!(amounts().await, [(1, 1_250 / 13), (2, 200), (3, 100)]);
+
+    // A region that is listed after the day is final has not delayed it.
+    let listed = "
+        INSERT INTO billing.batch_run (day, revision, state, manifest_sha256, files, rows_read, unique_valid_clicks,
+            invalid_clicks, duplicates, conflicts, quarantined, misrouted, malformed, computed_at)
+        VALUES ('2024-03-01', 1, 'final', '', '{}', 0, 0, 0, 0, 0, 0, 0, 0, now());
+        INSERT INTO billing.region VALUES ('ap', 'epoch'); UPDATE billing.region SET complete_to = now()";
+    run(&world.pool, listed).await.unwrap();
+    assert_eq!(amounts().await, [(1, 1_250 / 13), (2, 200), (3, 100)]);
 }

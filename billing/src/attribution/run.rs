@@ -181,20 +181,6 @@ impl<'a> Run<'a> {
         Ok(text)
     }
 
-    /// A day is in 31 windows, so its inputs are not read again for each. If they have changed meanwhile, the hash that
-    /// is stored is outdated too, and the day is due again.
-    async fn touches_of(&self, day: Day, cipher: UserCipher) -> Result<DayTouches, BillingError> {
-        let stored = match self.touch_inputs.get(&day) {
-            Some(Some(sha256)) => DayTouches::stored(self.store, day, sha256, cipher).await?,
-            Some(None) => Some(DayTouches::default()),
-            None => None,
-        };
-        match stored {
-            Some(stored) => Ok(stored),
-            None => DayTouches::of(self.database, self.store, day, cipher, self.options).await,
-        }
-    }
-
     async fn attribute_day(
         &self,
         session: &mut LockSession,
@@ -208,7 +194,7 @@ impl<'a> Run<'a> {
         let DayConversions { conversions, unmatched_retractions } = conversions_of_day(database, store, day).await?;
         let (mut touches, mut unbilled_days) = (Vec::new(), Vec::new());
         for day in days_of_window(day) {
-            touches.push(self.touches_of(day, cipher).await?);
+            touches.push(DayTouches::of(database, store, day, cipher, self.options).await?);
             if self.days_with_clicks.contains(&day) && self.touch_inputs.get(&day) == Some(&None) {
                 unbilled_days.insert(0, day);
             }
@@ -216,7 +202,7 @@ impl<'a> Run<'a> {
         let late_ms = day_after(day).start_ms() - EARLY_MS_MAX;
         let (next_day, inputs_sha256) =
             if conversions.iter().any(|one| one.click_id.is_some() && one.event_time_ms >= late_ms) {
-                (self.touches_of(day_after(day), cipher).await?, with_next_day)
+                (DayTouches::of(database, store, day_after(day), cipher, self.options).await?, with_next_day)
             } else {
                 (DayTouches::default(), of_window)
             };

@@ -23,6 +23,7 @@ const INDEX: &str = "0-index.json";
 
 /// What the touches of a day are made from.
 pub(super) struct TouchInputs {
+    day: Day,
     files: Vec<ManifestFile>,
     advertisers: BTreeMap<u64, u64>,
     pub(super) sha256: String,
@@ -38,14 +39,13 @@ impl TouchInputs {
         let advertisers = advertisers_of_day(database, day).await?;
         let mut text: String = files.iter().map(|file| file.sha256.as_str()).collect();
         text.extend(advertisers.iter().map(|(campaign, advertiser)| format!(" {campaign}:{advertiser}")));
-        Ok(Some(TouchInputs { files, advertisers, sha256: sha256_of(text.as_bytes()) }))
+        Ok(Some(TouchInputs { day, files, advertisers, sha256: sha256_of(text.as_bytes()) }))
     }
-}
 
-/// `inputs_sha256`: that of [`TouchInputs`]. The files of earlier releases have folders with other prefixes, and so count
-/// as outdated.
-fn folder_of(day: Day, inputs_sha256: &str) -> String {
-    format!("{TOUCHES_FOLDER}/{day}/ranged-2-{inputs_sha256}")
+    /// The files of earlier releases have folders with other prefixes, and so count as outdated.
+    fn folder(&self) -> String {
+        format!("{TOUCHES_FOLDER}/{}/ranged-2-{}", self.day, self.sha256)
+    }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -82,18 +82,6 @@ pub(super) struct DayTouches {
 }
 
 impl DayTouches {
-    /// The files that were made of these inputs, if they exist and have this installation's key.
-    pub(super) async fn stored(
-        store: &ArchiveStore,
-        day: Day,
-        inputs_sha256: &str,
-        cipher: UserCipher,
-    ) -> Result<Option<DayTouches>, BillingError> {
-        let index = store.read_if_present(&format!("{}/{INDEX}", folder_of(day, inputs_sha256))).await?;
-        let stored: Option<DayTouches> = index.and_then(|content| serde_json::from_slice(&content).ok());
-        Ok(stored.filter(|stored| stored.key_check == cipher.encrypt(0)))
-    }
-
     /// Writes the files unless they exist. A day without a billing run has none.
     ///
     /// The caller holds the archive's files. So an erasure ends only after these are written, and then finds them.
@@ -105,16 +93,20 @@ impl DayTouches {
         options: &BatchOptions,
     ) -> Result<DayTouches, BillingError> {
         let Some(inputs) = TouchInputs::of(database, day).await? else { return Ok(DayTouches::default()) };
-        if let Some(stored) = DayTouches::stored(store, day, &inputs.sha256, cipher).await? {
+        let folder = inputs.folder();
+        let index = format!("{folder}/{INDEX}");
+        let stored = store.read_if_present(&index).await?;
+        let stored: Option<DayTouches> = stored.and_then(|content| serde_json::from_slice(&content).ok());
+        let key_check = cipher.encrypt(0);
+        if let Some(stored) = stored.filter(|stored| stored.key_check == key_check) {
             return Ok(stored);
         }
-        let folder = folder_of(day, &inputs.sha256);
         // The objects of each day are deleted before the next one begins.
         let work = options.open(database, store).await?;
         let clicks = DayClicks::of(&work, day, &RunFiles::of(inputs.files), false).await?;
         let [by_click, by_user] = write_touches(&work, (day, &folder), &clicks, &inputs.advertisers, cipher).await?;
-        let made = DayTouches { key_check: cipher.encrypt(0), by_click, by_user };
-        store.put(&format!("{folder}/{INDEX}"), serde_json::to_vec(&made).expect("numbers can be serialised")).await?;
+        let made = DayTouches { key_check, by_click, by_user };
+        store.put(&index, serde_json::to_vec(&made).expect("numbers can be serialised")).await?;
         work.close().await;
         Ok(made)
     }
@@ -139,7 +131,7 @@ pub async fn remove_outdated_touches(
         let current = match folders.get(&day) {
             Some(current) => current.clone(),
             None if Some(day) < kept_from => None,
-            None => TouchInputs::of(database, day).await?.map(|inputs| folder_of(day, &inputs.sha256)),
+            None => TouchInputs::of(database, day).await?.map(|inputs| inputs.folder()),
         };
         if current.as_ref().is_none_or(|folder| !file.starts_with(folder.as_str())) {
             store.remove(&file).await?;

@@ -54,8 +54,8 @@ pub struct LiveFigures {
     pub minutes: Vec<MinuteTotal>,
     /// As `GET /v1/ads/top_k` returns it, for 5 minutes. Null if it is in `missing`.
     pub top_ads: Option<TopAds>,
-    /// Up to 8 campaigns: those beyond their budget, those with the most at risk, then those that have spent the most of
-    /// their budgets.
+    /// Up to 8 campaigns: running ones beyond their budget, those with the most at risk, stopped ones beyond their
+    /// budget, then those that have spent the most of their budgets.
     pub budgets: Vec<LiveBudget>,
     pub cluster: ClusterHealth,
     /// As `GET /v1/regions` lists them. Absent if there are none.

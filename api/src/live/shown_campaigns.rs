@@ -1,5 +1,5 @@
-//! Which campaigns a short list of budgets shows: those beyond their budget, those with the most at risk, then those
-//! nearest to their end. Pure.
+//! Which campaigns a short list of budgets shows: running ones beyond their budget, those with the most at risk,
+//! stopped ones beyond their budget, then those nearest to their end. Pure.
 
 use std::cmp::Reverse;
 
@@ -22,8 +22,8 @@ impl Spent {
     }
 }
 
-/// At most `count` campaigns, none twice. Beyond their budget, running campaigns come first: stopped ones stay there
-/// for good, and would hide them.
+/// At most `count` campaigns, none twice. Stopped campaigns stay beyond their budget for good, so they must not hide
+/// money at risk.
 pub fn shown(
     most_at_risk: Vec<CampaignId>,
     mut spent: Vec<Spent>,
@@ -36,7 +36,7 @@ pub fn shown(
         beyond.map(|campaign| campaign.campaign_id).partition(|campaign| is_running(*campaign));
     let fullest = spent.iter().map(|campaign| campaign.campaign_id);
     let mut shown = Vec::new();
-    for campaign_id in running.into_iter().chain(stopped).chain(most_at_risk).chain(fullest) {
+    for campaign_id in running.into_iter().chain(most_at_risk).chain(stopped).chain(fullest) {
         if shown.len() == count {
             break;
         }
@@ -60,6 +60,6 @@ mod tests {
         assert_eq!(shown(vec![3, 2, 1], all.clone(), |_| true, 2), [3, 2]);
         assert_eq!(shown(Vec::new(), all.clone(), |_| true, 9), [5, 2, 4, 1, 3]);
         all.extend([spent(6, 200, 100), spent(7, 10_001, 10_000)]);
-        assert_eq!(shown(vec![3, 2, 1], all, |campaign| campaign != 6, 3), [7, 6, 3]);
+        assert_eq!(shown(vec![3, 2], all, |campaign| campaign != 6, 5), [7, 3, 2, 6, 5]);
     }
 }

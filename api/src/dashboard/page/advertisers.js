@@ -57,7 +57,7 @@ function edit(old) {
     title: old ? `Edit ${old.name || old.advertiser_id}` : "New advertiser", action: old ? "Save" : "Create",
     fields: [
       {name: "name", label: "Name", value: old?.name, required: true, isWide: Boolean(old)},
-      !old && {name: "advertiser_id", label: "Id", hint: "Keys name it. Empty for a new number."},
+      !old && {name: "advertiser_id", label: "Id", required: true, hint: "Keys name it. It cannot change later."},
       {name: "credit_limit", label: "Credit limit", value: decimalOf(old?.credit_limit), read: micros, hint: "Empty: only operators change its budgets."},
       {name: "currency", label: "Currency of the limit", value: old?.credit_limit?.currency, read: currencyCode, hint: "That of its campaigns, such as EUR."},
       ...Object.entries(ADDRESS).map(([part, label]) =>
@@ -71,13 +71,14 @@ function edit(old) {
       if (credit_limit && !currency) throw refusal("currency", "A limit needs a currency.");
       if (isChanged("tax.rate_basis_points") && !category) throw refusal("tax.category", "Choose the standard rate, or clear the rate.");
       const hasAddress = addressNames.some((field) => values[field]);
+      if (old?.address && !hasAddress) throw refusal("address.street", "An address can be changed, but not removed. Fill it in, or cancel.");
       const missing = hasAddress && addressNames.find((field) => !values[field] && field !== "address.vat_id");
       if (missing) throw refusal(missing, "An address needs this too.");
       const address = Object.fromEntries(Object.keys(ADDRESS).map((part) => [part, values[`address.${part}`]]));
       const changes = {
         ...(isChanged("name") && {name}), ...(advertiser_id && {advertiser_id}), ...(isChanged("buyer_reference") && {buyer_reference}),
         ...(isChanged("credit_limit", "currency") && {credit_limit: credit_limit && {amount_micros: credit_limit, currency}}),
-        ...(isChanged(...addressNames) && {address: hasAddress ? {...address, country: address.country.toUpperCase()} : null}),
+        ...(hasAddress && isChanged(...addressNames) && {address: {...address, country: address.country.toUpperCase()}}),
         ...(isChanged("tax.category", "tax.rate_basis_points")
           && {tax: category && {category, rate_basis_points: category === "standard" ? values["tax.rate_basis_points"] : null}}),
       };

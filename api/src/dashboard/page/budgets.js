@@ -35,23 +35,28 @@ export async function budgetsView(session) {
   return {
     title: "Budgets",
     parts: [
-      heading("Budgets", "Campaigns beyond their budget come first, then the fullest.", searchField("Search campaigns"), advertiserChoice(session, names, advertiser),
+      heading("Budgets", "Running campaigns come first: those beyond their budget, then the fullest.", searchField("Search campaigns"), advertiserChoice(session, names, advertiser),
         session.operations.includes("create_campaign") && button("New campaign", () => newCampaign(names, advertiser, items[0]?.budget.currency), {class: "primary"})),
       h("div.card", {id: "budget-list"},
         rows.length ? grid("Budgets", ["Campaign", "State", "#Spent of budget", "#At risk", "#Today", "#Ad servers are told"], rows)
-          : h("p.nothing", {}, all.size ? "No campaign has such a name." : "There are no campaigns yet."),
+          : h("p.nothing", {}, isCut ? "No campaign was found." : all.size ? "No campaign has such a name." : "There are no campaigns yet."),
         rows.length > 0 && h("p.note.small", {}, "At risk is spend that may not be counted yet. ",
-          (isCut || found.length > ROWS_MAX) && `These are ${count(rows.length)} of ${isCut ? "more than " : ""}${count(found.length)}: search, or choose an advertiser.`)),
+          found.length > ROWS_MAX && `These are ${count(rows.length)} of ${count(found.length)}: search, or choose an advertiser.`),
+        isCut && h("p.note.small", {}, `The list and its search cover only the first ${count(items.length)} campaigns. `,
+          advertiser ? "The API has them all." : "Choose an advertiser to find others.")),
     ],
   };
 }
 
-/** Archived campaigns come last. @param {Budget[]} budgets */
+/** @param {Budget} budget */
+const isOver = ({state, reason}) => state === "archived" || reason === "flight_over";
+
+/** Stopped campaigns stay beyond their budget for good, so they follow all that have money at risk. @param {Budget[]} budgets */
 function byUrgency(budgets) {
   const ranked = budgets.map((budget) => {
-    const isActive = budget.state === "active";
+    const rank = isOver(budget) ? 0 : (budget.state === "active" ? 3 : 1) + (excessOf(budget) ? 1 : 0);
     const all = units(budget.budget) ?? 0;
-    return {budget, rank: budget.state === "archived" ? 0 : (excessOf(budget) ? 3 : 1) + Number(isActive), used: all ? (units(budget.spent) ?? 0) / all : 1};
+    return {budget, rank, used: all ? (units(budget.spent) ?? 0) / all : 1};
   });
   return ranked.sort((a, b) => b.rank - a.rank || b.used - a.used).map(({budget}) => budget);
 }
@@ -73,7 +78,7 @@ function row(budget, names) {
 /** A campaign that is paused or over needs nobody. @param {Figures} figures @returns {Finding[]} */
 export function budgetFindings(figures) {
   const findings = liveBudgets(figures).flatMap((budget) => {
-    const excess = budget.state === "active" && budget.reason !== "flight_over" && excessOf(budget);
+    const excess = budget.state === "active" && !isOver(budget) && excessOf(budget);
     const text = excess && `${budget.name || budget.campaign_id} is ${money(excess)} beyond its budget. Raise the budget, or pause the campaign.`;
     return text ? [{text, url: opened("campaign", {campaign: budget.campaign_id}), action: "Open the campaign"}] : [];
   });

@@ -82,7 +82,7 @@ export function newCampaign(names, chosen, usualCurrency) {
     title: "New campaign", action: "Create", note: !names.size && "A campaign needs an advertiser. Create one under Advertisers first.",
     fields: [
       {name: "name", label: "Name", required: true},
-      {name: "campaign_id", label: "Id", hint: "Clicks name it. Empty for a new number."},
+      {name: "campaign_id", label: "Id", required: true, hint: "Clicks name it. It cannot change later."},
       {name: "advertiser_id", label: "Advertiser", value: chosen, options, required: true, hint: "It cannot change later."},
       {name: "currency", label: "Currency", value: usualCurrency, required: true, read: currencyCode, hint: "Such as EUR. It cannot change later."},
       {name: "cost_per_click", label: "Price of a click", required: true, read: micros, isWide: true},
@@ -92,7 +92,7 @@ export function newCampaign(names, chosen, usualCurrency) {
     async save(submission) {
       const {name, campaign_id, advertiser_id, currency, cost_per_click, budget} = submission.values;
       const made = await submission.request("POST", "/v1/campaigns", {
-        name, campaign_id: campaign_id ?? undefined, advertiser_id, delivery: deliveryOf(submission, currency, false),
+        name, campaign_id, advertiser_id, delivery: deliveryOf(submission, currency, false),
         cost_per_click: {amount_micros: cost_per_click, currency}, budget: {amount_micros: budget, currency},
       });
       forget();

@@ -79,17 +79,24 @@ function control({name, label, value, hint, type, options, required, isWide, rea
   return {name, input, part, first: input.value, valueOf, refuse};
 }
 
-/** One form's requests. A repeated POST takes effect once, and a change by somebody else is reported once. @returns {Submission["request"]} */
+/**
+ * One form's requests. A change by somebody else is reported once.
+ * Only the repeat of a POST that may have taken effect has a key: with one, the server calls any duplicate a success.
+ * @returns {Submission["request"]}
+ */
 function requester() {
   const key = crypto.getRandomValues(new Uint32Array(4)).join("-");
+  const bodiesInDoubt = new Set();
   let isWarned = false;
   return (method, path, body, revision) => ask(path, {
     method, body: JSON.stringify(body),
     headers: {
-      "content-type": "application/json", ...(method === "POST" && {"idempotency-key": key}),
+      "content-type": "application/json",
+      ...(method === "POST" && bodiesInDoubt.has(JSON.stringify(body)) && {"idempotency-key": key}),
       ...(revision != null && !isWarned && {"if-match": `"${revision}"`}),
     },
   }).catch((error) => {
+    if (!error.status || error.status >= 500) bodiesInDoubt.add(JSON.stringify(body));
     if (error.status !== 412) throw error;
     isWarned = true;
     throw new Error("somebody else has changed this meanwhile. Cancel to see their change, or save again to apply yours after it.");

@@ -2,7 +2,6 @@
 
 import {changed, link} from "./address.js";
 import {DAY_MS, localTime, moment} from "./calendar.js";
-import {csv} from "./csv.js";
 import {card, facts, grid, h, problem} from "./dom.js";
 import {DIMENSIONS} from "./question.js";
 import {download, readAll, SETTLED_MS} from "./requests.js";
@@ -13,7 +12,7 @@ import {count, money, words} from "./words.js";
 
 const DAYS_MAX = 31;
 const CLICKS_SHOWN = 100;
-const HEADS = ["Click", "Ad", "Publisher", "Country", "Reason", "Charged"];
+const HEADS = ["Time", "Click", "Ad", "Publisher", "Country", "Reason", "Charged"];
 
 /** @type {Record<string, string>} */
 const REASONS = {
@@ -48,24 +47,24 @@ export async function invalidClicks({operations}, question, {given_back, given_b
 async function reasons({campaign, period}, {from: first, to}) {
   const {zone} = period;
   const from = new Date(Math.max(Date.parse(first), Date.parse(to) - DAYS_MAX * DAY_MS)).toISOString();
-  const {items, isCut} = await readAll(`/v1/invalid_clicks?${new URLSearchParams({campaign_id: campaign ?? "", from, to, limit: "10000"})}`, SETTLED_MS);
+  const path = `/v1/invalid_clicks?${new URLSearchParams({campaign_id: campaign ?? "", from, to})}`;
+  const {items, isCut} = await readAll(`${path}&limit=10000`, SETTLED_MS);
   const named = (/** @type {string} */ reason) => REASONS[reason] ?? words(reason);
   const groups = [...new Set(items.map(({reason}) => reason))].map((reason) => items.filter((click) => click.reason === reason));
   const span = `from ${moment(from, zone)} to ${moment(to, zone)}`;
   if (!items.length && !isCut) return h("p.note", {}, `No click is marked ${span}.`);
   const cells = (/** @type {Record<string, string>} */ click) => [
-    click.event_id || click.click_id, click.ad_id ?? "", click.publisher || "Unknown", DIMENSIONS.country.name(click.country || "none"),
-    named(click.reason), click.enforced ? "no" : "yes",
+    moment(click.timestamp, zone), click.event_id || click.click_id, click.ad_id ?? "", click.publisher || "Unknown",
+    DIMENSIONS.country.name(click.country || "none"), named(click.reason), click.enforced ? "no" : "yes",
   ];
-  const local = localTime(zone);
-  const file = async () => csv([[`Time (${zone})`, ...HEADS], ...items.map((click) => [local(click.timestamp), ...cells(click)])]);
+  const file = `invalid-clicks-${localTime(zone)(from).slice(0, 10)}-${period.last}.csv`;
   return h("div", {id: "reasons"},
     grid("Reasons", ["Reason", "#Not charged", "#Suspected, still charged"], groups.sort((a, b) => b.length - a.length).map((clicks) => {
       const enforced = clicks.filter((click) => click.enforced).length;
       return [named(clicks[0].reason), count(enforced), count(clicks.length - enforced)];
     })),
     h("div.head", {}, h("p.note.small", {}, `Marked clicks ${span}, without filters.`, isCut && " There are more: choose a shorter period."),
-      download(file, `invalid-clicks-${period.from}-${period.last}.csv`, "CSV", {"aria-label": "Invalid clicks as CSV"})),
+      download(`${path}&format=csv`, file, "CSV", {"aria-label": "Invalid clicks as CSV"})),
     h("details", {}, h("summary", {}, "The latest of these clicks"),
-      grid("Invalid clicks", ["Time", ...HEADS], items.slice(-CLICKS_SHOWN).reverse().map((click) => [moment(click.timestamp, zone), ...cells(click)]))));
+      grid("Invalid clicks", HEADS, items.slice(-CLICKS_SHOWN).reverse().map(cells))));
 }

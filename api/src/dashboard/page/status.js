@@ -10,6 +10,7 @@ import {liveCards} from "./live.js";
 import {qualityFindings} from "./quality.js";
 import {forgotten, read} from "./requests.js";
 import {areFiguresOld, liveFigures} from "./stream.js";
+import {words} from "./words.js";
 
 /** @import {Finding, Session, View} from "./types.js" */
 
@@ -49,10 +50,13 @@ async function anomalyFindings() {
 export async function statusView(session) {
   check(session);
   const figures = await liveFigures();
+  /** @type {Finding[]} */
   const findings = [
     ...(areFiguresOld() ? [{text: "This node has stopped sending live figures.", url: "/readyz", action: "See readiness", isUrgent: true}] : []),
     ...(session.operations.includes("show_cluster") ? clusterFindings(figures) : []), ...budgetFindings(figures), ...checked ?? [],
-  ].sort((a, b) => Number(b.isUrgent ?? false) - Number(a.isUrgent ?? false));
+    ...figures.missing.map((part) => ({text: `The live figures lack ${part.replace(/^\w+/, words)}`, url: "/readyz", action: "See readiness"})),
+  ];
+  findings.sort((a, b) => Number(b.isUrgent ?? false) - Number(a.isUrgent ?? false));
   const verdict = findings.length > 1 ? `${findings.length} things need a person` : findings.length ? "One thing needs a person" : checked ? "All is well" : "Checking";
   return {
     title: "Status",

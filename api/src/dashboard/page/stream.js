@@ -22,7 +22,8 @@ let isOld = false;
 
 /** The newest figures. It waits for the first, and fails if they do not come. */
 export async function liveFigures() {
-  if (!newest && !isOld) await new Promise((resolve) => addEventListener("figures", resolve, {once: true}));
+  // The checks of the status view send this event too.
+  while (!newest && !isOld) await new Promise((resolve) => addEventListener("figures", resolve, {once: true}));
   if (!newest) throw new Error(`There are no live figures: ${problem || "the node does not answer"}.`);
   return newest;
 }

@@ -87,7 +87,7 @@ def check_form_by_keyboard(page):
     opener.press("Enter")
     page.keyboard.type("Summer")
     page.keyboard.press("Enter")
-    refused = page.get_by_label("Advertiser", exact=True).and_(page.locator("dialog *"))
+    refused = page.get_by_label("Id", exact=True).and_(page.locator("dialog *"))
     expect(refused).to_be_focused()
     expect(refused).to_have_accessible_description(re.compile("Fill in this field"))
     expect(page.locator("#budget-list")).not_to_have_text(page.text_content("#budget-list"))

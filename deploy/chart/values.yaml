@@ -16,6 +16,10 @@ kafka:
   tls: true
   user: ""
   saslMechanism: scram-sha-512
+  # For oauthbearer. user and the password are the client's id and secret. An extension is NAME=VALUE.
+  oauthTokenUrl: ""
+  oauthScope: ""
+  oauthExtensions: []
   # Key: password.
   passwordSecret: ""
   # Key: ca.crt. Empty: the public roots.
@@ -133,7 +137,7 @@ region:
   primaryKeySecret: ""
   # Key: ca.crt. Empty: the public roots.
   primaryCaSecret: ""
-  # In the primary: the Kafka of each secondary, as NAME: {brokers, tls, user, saslMechanism, passwordSecret, caSecret}.
+  # In the primary: the Kafka of each secondary, as NAME: {the keys of kafka, without replication and topicPrefix}.
   secondaries: {}
 
 # The primary runs one MirrorMaker 2 for each secondary.

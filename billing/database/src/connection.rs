@@ -157,7 +157,8 @@ impl Database {
 }
 
 fn address_of(options: &PgConnectOptions) -> String {
-    format!("{}:{}", options.get_host(), options.get_port())
+    let (host, port) = (options.get_host(), options.get_port());
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 fn options_of(url: &str) -> Result<(PgConnectOptions, Option<Arc<PasswordFile>>), DatabaseError> {
@@ -167,6 +168,11 @@ fn options_of(url: &str) -> Result<(PgConnectOptions, Option<Arc<PasswordFile>>)
     }
     let mut url = url::Url::parse(url).map_err(|e| DatabaseError::Url(e.to_string()))?;
     let password_file = PasswordFile::take_from(&mut url);
+    // The driver keeps the brackets, which the resolver, TLS and `.pgpass` reject. A later `host` still wins.
+    if let Some(url::Host::Ipv6(address)) = url.host() {
+        let given: Vec<_> = url.query_pairs().into_owned().collect();
+        url.query_pairs_mut().clear().append_pair("host", &address.to_string()).extend_pairs(given);
+    }
     let mut options = PgConnectOptions::from_str(url.as_str()).map_err(|e| DatabaseError::Url(e.to_string()))?;
     if let Some(file) = &password_file {
         file.if_changed(|password| options = options.clone().password(password))?;
@@ -183,5 +189,17 @@ mod tests {
     fn a_url_of_another_database_is_refused_before_anything_connects() {
         assert!(matches!(options_of("mysql://x"), Err(DatabaseError::Url(_))));
         assert!(options_of("postgresql://clicktally@localhost/clicktally").is_ok());
+    }
+
+    #[test]
+    fn an_ipv6_address_has_brackets_only_in_messages() {
+        for (url, host, shown) in [
+            ("postgres://me@[::1]:6432/d?sslmode=require", "::1", "[::1]:6432"),
+            ("postgres://me@[::1]:6432/d?host=db", "db", "db:6432"),
+            ("postgres:///d?host=2001:db8::1&port=6432", "2001:db8::1", "[2001:db8::1]:6432"),
+        ] {
+            let (options, _) = options_of(url).unwrap();
+            assert_eq!((options.get_host(), address_of(&options).as_str()), (host, shown));
+        }
     }
 }

@@ -1,6 +1,7 @@
 {{- define "clicktally.postgresUrl" -}}
 {{- with .Values.postgres -}}
-postgres://{{ urlquery .user }}@{{ .host }}:{{ int .port }}/{{ urlquery .database }}?sslmode={{ .sslMode }}
+{{- $host := contains ":" .host | ternary (printf "[%s]" (trimAll "[]" .host)) .host -}}
+postgres://{{ urlquery .user }}@{{ $host }}:{{ int .port }}/{{ urlquery .database }}?sslmode={{ .sslMode }}
 {{- if .caSecret }}&sslrootcert=/etc/clicktally/postgres-ca/ca.crt{{ end }}
 {{- if .passwordSecret }}&password_file=/etc/clicktally/postgres/password{{ end }}
 {{- end }}
@@ -58,6 +59,9 @@ log:
   user: {{ .user | quote }}
   sasl_mechanism: {{ .saslMechanism }}
   password_file: /etc/clicktally/kafka/password
+  {{- range $key, $value := dict "token_url" .oauthTokenUrl "scope" .oauthScope "extensions" .oauthExtensions }}{{ if $value }}
+  oauth_{{ $key }}: {{ toJson $value }}
+  {{- end }}{{ end }}
   {{- end }}
   {{- end }}
 postgres:

@@ -1,3 +1,6 @@
+{{- /* A quoted string of JAAS, escaped once more for a properties file. */}}
+{{- define "clicktally.jaasString" }}{{ replace `\` `\\` . | replace `"` `\"` | printf "%+q" }}{{ end }}
+
 {{- /* The address and the login of one Kafka cluster. Takes (list ALIAS KAFKA FOLDER). */}}
 {{- define "clicktally.mirrorLogin" -}}
 {{- $alias := first . }}{{ $kafka := index . 1 }}{{ $folder := printf "/etc/mirror/%s" (last .) -}}
@@ -10,9 +13,20 @@
 {{ $alias }}.ssl.truststore.location = {{ $folder }}-ca/ca.crt
 {{- end }}
 {{- if $kafka.user }}
-{{- $module := eq $kafka.saslMechanism "plain" | ternary "plain.PlainLoginModule" "scram.ScramLoginModule" }}
+{{- $user := include "clicktally.jaasString" $kafka.user }}
+{{- $password := printf `"${folder:/etc/mirror/escaped:%s}"` (last .) }}
 {{ $alias }}.sasl.mechanism = {{ upper $kafka.saslMechanism }}
-{{ $alias }}.sasl.jaas.config = org.apache.kafka.common.security.{{ $module }} required username={{ quote $kafka.user }} password="${folder:{{ $folder }}:password}";
+{{- if eq $kafka.saslMechanism "oauthbearer" }}
+{{ $alias }}.sasl.login.callback.handler.class = org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler
+{{ $alias }}.sasl.oauthbearer.token.endpoint.url = {{ $kafka.oauthTokenUrl }}
+{{ $alias }}.sasl.oauthbearer.header.urlencode = true
+{{ $alias }}.sasl.jaas.config = org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required clientId={{ $user }} clientSecret={{ $password }}
+  {{- with $kafka.oauthScope }} scope={{ include "clicktally.jaasString" . }}{{ end }}
+  {{- range $kafka.oauthExtensions }}{{ $pair := splitn "=" 2 . }} extension_{{ $pair._0 }}={{ include "clicktally.jaasString" $pair._1 }}{{ end }};
+{{- else }}
+{{- $module := eq $kafka.saslMechanism "plain" | ternary "plain.PlainLoginModule" "scram.ScramLoginModule" }}
+{{ $alias }}.sasl.jaas.config = org.apache.kafka.common.security.{{ $module }} required username={{ $user }} password={{ $password }};
+{{- end }}
 {{- end }}
 {{- end }}
 
@@ -25,8 +39,8 @@
   {{- if or (ne (empty $kafka.user) (empty $kafka.passwordSecret)) (and (not $kafka.tls) (or $kafka.user $kafka.caSecret)) }}
     {{- fail (printf "the mirror of %s: user and passwordSecret must both be set, or neither; they and caSecret need tls" $region) }}
   {{- end }}
-  {{- if and $kafka.user (eq $kafka.saslMechanism "oauthbearer") }}
-    {{- fail "the chart's mirror cannot log in with oauthbearer: run MirrorMaker yourself, and set mirror.enabled=false" }}
+  {{- if ne (and (not (empty $kafka.user)) (eq $kafka.saslMechanism "oauthbearer")) (not (empty $kafka.oauthTokenUrl)) }}
+    {{- fail (printf "the mirror of %s: a login by oauthbearer and oauthTokenUrl must both be set, or neither" $region) }}
   {{- end }}
 {{- end }}
 {{- $settings := $.Files.Get "mirror.properties" | replace "REGION" $region
@@ -49,6 +63,7 @@ metadata:
   labels: {{ $labels }}
 data:
   mirror.properties: | {{- trim $settings | nindent 4 }}
+  start-mirror.sh: | {{- $.Files.Get "start-mirror.sh" | trim | nindent 4 }}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -75,10 +90,15 @@ spec:
       containers:
         - name: mirror
           image: {{ $v.mirror.image | quote }}
-          command: [/opt/kafka/bin/connect-mirror-maker.sh, /etc/mirror/config/mirror.properties]
+          command: [bash, /etc/mirror/config/start-mirror.sh, /etc/mirror]
+          args: [/opt/kafka/bin/connect-mirror-maker.sh, /etc/mirror/config/mirror.properties]
           env:
             - {name: LOG_DIR, value: /tmp}
             - {name: KAFKA_HEAP_OPTS, value: "-XX:MaxRAMPercentage=60 -XX:+ExitOnOutOfMemoryError"}
+            {{- with list $from.oauthTokenUrl $to.oauthTokenUrl | compact | uniq }}
+            # Kafka's client calls no token endpoint that is not listed here.
+            - {name: KAFKA_OPTS, value: {{ join "," . | printf "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=%s" | quote }}}
+            {{- end }}
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:
             allowPrivilegeEscalation: false
@@ -87,12 +107,14 @@ spec:
           resources: {{ toJson $v.mirror.resources }}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
+            - {name: escaped, mountPath: /etc/mirror/escaped}
             - {name: config, mountPath: /etc/mirror/config, readOnly: true}
             {{- range $folder, $secret := $secrets }}{{ if $secret }}
             - {name: {{ $folder }}, mountPath: /etc/mirror/{{ $folder }}, readOnly: true}
             {{- end }}{{ end }}
       volumes:
         - {name: tmp, emptyDir: {}}
+        - {name: escaped, emptyDir: {medium: Memory, sizeLimit: 1Mi}}
         - {name: config, configMap: {name: {{ $name }}}}
         {{- range $folder, $secret := $secrets }}{{ if $secret }}
         {{- $key := hasSuffix "-ca" $folder | ternary "ca.crt" "password" }}

@@ -106,6 +106,8 @@ def check(stack: ExitStack, folder: Path) -> None:
     passed("the API server admits the chart under the restricted standard, and wrong values are refused")
     manifests.check_executors()
     passed("executors are optional, have the names that the nodes call, and get no password")
+    manifests.check_logins(folder / "mirror")
+    passed("the mirror escapes its logins, and the nodes get OAuth's settings and an IPv6 address")
     if sys.argv[1:] == ["api"]:
         install(folder, "127.0.0.1:9092", "postgres://clicktally@127.0.0.1:5432")
         for pod in NODES:

@@ -12,7 +12,12 @@ CHART = Path(__file__).parent.parent
 CLOUD = ["-f", str(CHART / "testing/cloud-values.yaml")]
 PRIMARY = "region.primaryUrl=https://eu.example.com,region.primaryKeySecret=key,region.primaryCaSecret=ca"
 EXECUTORS = [*CLOUD, "--set", "executors.count=2,executors.shardsAtOnce=3,config.billing.memory_mib=1024"]
+OAUTH = {"saslMechanism": "oauthbearer", "oauthTokenUrl": "https://id.example.com/t", "oauthExtensions": ["pool=a,b"]}
+US = {"brokers": "kafka.us.example.com:9096", "user": 'é\\"', "passwordSecret": "kafka-us"}
+LOGINS = {"kafka": OAUTH, "postgres": {"host": "2001:db8::1"}, "region": {"name": "eu", "secondaries": {"us": US}}}
+MIRROR = [*CLOUD, "--set-json", json.dumps(LOGINS)]
 VARIANTS = [
+    MIRROR,
     CLOUD,
     EXECUTORS,
     [*CLOUD, "--set", "command.args={cluster,drain,3}"],
@@ -23,6 +28,7 @@ VARIANTS = [
 REFUSED = {
     "region.name=us,region.primary=eu": "a secondary needs",
     "region.secondaries.us.brokers=kafka:9096": "region.name must be set",
+    "region.name=eu,region.secondaries.us.brokers=kafka:9096,kafka.saslMechanism=oauthbearer": "oauthTokenUrl",
     "nodes.replicas=2": "replicas",
     "nodes.replica=5": "replica",
     "kafka.brokers=kafka": "brokers",
@@ -94,6 +100,27 @@ def check_executors() -> None:
 
     assert 7090 in ports("clicktally", "egress") and ports("clicktally-executors", "ingress") == {7090}
     assert ports("clicktally-executors", "egress") == {53, 443, 7090}
+
+
+def check_logins(folder: Path) -> None:
+    objects = {(found["kind"], found["metadata"]["name"]): found for found in admitted(*MIRROR)}
+    node = tomllib.loads(objects["ConfigMap", "clicktally"]["data"]["node.toml"])
+    assert "@[2001:db8::1]:5432/" in node["postgres"]["url"] and node["log"]["oauth_extensions"] == ["pool=a,b"], node
+    files = objects["ConfigMap", "clicktally-mirror-us"]["data"]
+    for login in (
+        r'username="\u00e9\\\\\\\"" password="${folder:/etc/mirror/escaped:secondary}";',
+        'clientId="clicktally" clientSecret="${folder:/etc/mirror/escaped:primary}" extension_pool="a,b";',
+    ):
+        assert login in files["mirror.properties"], files["mirror.properties"]
+    [mirror] = objects["Deployment", "clicktally-mirror-us"]["spec"]["template"]["spec"]["containers"]
+    assert any(found["value"].endswith("allowed.urls=https://id.example.com/t") for found in mirror["env"])
+    for name in ("config", "primary", "escaped"):
+        assert f"/etc/mirror/{name}" in [mount["mountPath"] for mount in mirror["volumeMounts"]]
+        (folder / name).mkdir(parents=True)
+    (folder / "config/start-mirror.sh").write_text(files["start-mirror.sh"])
+    (folder / "primary/password").write_text(' a"b\\n&$c\nd \r\n')
+    command = [word.replace("/etc/mirror", str(folder)) for word in mirror["command"]]
+    assert run(*command, "cat", folder / "escaped/primary") == r' a\"b\\n&$c\nd '
 
 
 def check_configurations(binary: Path, folder: Path) -> None:

@@ -10,8 +10,8 @@ use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
-use rustls::version::TLS13;
-use rustls::{RootCertStore, ServerConfig};
+use rustls::version::{TLS12, TLS13};
+use rustls::{RootCertStore, ServerConfig, SupportedProtocolVersion};
 
 use crate::followed_files::{FollowedFiles, text_of};
 
@@ -41,6 +41,7 @@ pub struct CertificateWatch {
     key: PathBuf,
     client_ca: Option<PathBuf>,
     contents: Contents,
+    versions: Vec<&'static SupportedProtocolVersion>,
 }
 
 impl Contents {
@@ -72,8 +73,19 @@ impl CertificateWatch {
 
     fn read(chain: PathBuf, key: PathBuf, client_ca: Option<PathBuf>) -> anyhow::Result<CertificateWatch> {
         let contents = Contents::read(&chain, &key, client_ca.as_deref())?;
-        let certificate = Certificate(Arc::new(RwLock::new(config_of(&contents)?)));
-        Ok(CertificateWatch { certificate, chain, key, client_ca, contents })
+        let versions = vec![&TLS13];
+        let certificate = Certificate(Arc::new(RwLock::new(config_of(&contents, &versions)?)));
+        Ok(CertificateWatch { certificate, chain, key, client_ca, contents, versions })
+    }
+
+    /// Accepts TLS 1.2 beside 1.3 from now on. Its cipher suites all have forward secrecy and authenticated encryption.
+    ///
+    /// # Errors
+    /// As [`CertificateWatch::open`].
+    pub fn allow_tls_1_2(&mut self) -> anyhow::Result<()> {
+        self.versions = vec![&TLS13, &TLS12];
+        *self.certificate.0.write() = config_of(&self.contents, &self.versions)?;
+        Ok(())
     }
 
     /// The same files, for calls to nodes that ask for them. `None` unless it is [`CertificateWatch::mutual`].
@@ -92,21 +104,21 @@ impl FollowedFiles for CertificateWatch {
         let contents = Contents::read(&self.chain, &self.key, self.client_ca.as_deref())?;
         let has_changed = contents != self.contents;
         if has_changed {
-            *self.certificate.0.write() = config_of(&contents)?;
+            *self.certificate.0.write() = config_of(&contents, &self.versions)?;
             self.contents = contents;
         }
         Ok(has_changed)
     }
 }
 
-fn config_of(contents: &Contents) -> anyhow::Result<Arc<ServerConfig>> {
+fn config_of(contents: &Contents, versions: &[&'static SupportedProtocolVersion]) -> anyhow::Result<Arc<ServerConfig>> {
     let chain = CertificateDer::pem_slice_iter(contents.chain.as_bytes()).collect::<Result<Vec<_>, _>>();
     let chain = chain.context("the certificate (tls_certificate) must be a chain as PEM")?;
     let key = PrivateKeyDer::from_pem_slice(contents.key.as_bytes());
     // The library's error could repeat a part of the key.
     let key = key.ok().context("the key (tls_key) must be a private key as PEM")?;
     let provider = Arc::new(ring::default_provider());
-    let config = ServerConfig::builder_with_provider(Arc::clone(&provider)).with_protocol_versions(&[&TLS13])?;
+    let config = ServerConfig::builder_with_provider(Arc::clone(&provider)).with_protocol_versions(versions)?;
     let config = match &contents.client_ca {
         None => config.with_no_client_auth(),
         Some(ca) => {

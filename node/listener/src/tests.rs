@@ -40,7 +40,7 @@ async fn asked(client: reqwest::ClientBuilder, url: &str) -> reqwest::Result<Str
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_encrypted_port_takes_new_tls_alone_waits_for_no_silent_client_and_changes_its_certificate() {
+async fn an_encrypted_port_takes_tls_1_2_only_if_allowed_waits_for_no_silent_client_and_changes_its_certificate() {
     let folder = tempfile::tempdir().unwrap();
     make_certificate(folder.path());
     let path = |name: &str| folder.path().join(name).display().to_string();
@@ -56,14 +56,17 @@ async fn an_encrypted_port_takes_new_tls_alone_waits_for_no_silent_client_and_ch
     let silent = TcpStream::connect(address).await.unwrap();
     let url = format!("https://{address}/");
     assert_eq!(asked(client(folder.path()), &url).await.unwrap(), "hello");
-    let old = client(folder.path()).max_tls_version(reqwest::tls::Version::TLS_1_2);
-    assert!(asked(old, &url).await.is_err());
+    let old = || client(folder.path()).max_tls_version(reqwest::tls::Version::TLS_1_2);
+    assert!(asked(old(), &url).await.is_err());
+    files.allow_tls_1_2().unwrap();
+    assert_eq!(asked(old(), &url).await.unwrap(), "hello");
     assert!(asked(reqwest::Client::builder(), &format!("http://{address}/")).await.is_err());
 
     let former = client(folder.path());
     make_certificate(folder.path());
     files.look().unwrap();
     assert_eq!(asked(client(folder.path()), &url).await.unwrap(), "hello");
+    assert_eq!(asked(old(), &url).await.unwrap(), "hello", "a new certificate keeps the versions");
     assert!(asked(former, &url).await.is_err(), "the former certificate is not shown any more");
     std::fs::write(path("tls.key"), "-----BEGIN PRIVATE KEY-----").unwrap();
     assert!(files.look().unwrap_err().to_string().contains("tls_key"));

@@ -231,6 +231,9 @@ pub(super) const OPTIONAL_TEXT: Text = Text {
     is_secret: false,
 };
 
+pub(super) const TLS_VERSION: Text =
+    Text { allowed: "\"1.2\" or \"1.3\"", allows: |text| matches!(text, "1.2" | "1.3"), is_secret: false };
+
 /// The user of another system, if there is one.
 pub(super) const USER: Text = Text {
     allowed: "up to 256 characters without control characters, or empty",

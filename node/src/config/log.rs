@@ -1,5 +1,6 @@
 //! `[log]`: the Kafka of the raw clicks.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use clicktally_kafka::connection::{ClientCertificate, Login, Password, SaslMechanism, SecureConnection, TokenIssuer};
@@ -11,6 +12,7 @@ use super::section::section;
 
 /// More copies than any Kafka cluster keeps.
 const REPLICATION_MAX: i32 = 32;
+const EXTENSIONS_MAX: usize = 16;
 
 /// How shards read Kafka: its type has no other value.
 struct Fetch;
@@ -44,6 +46,35 @@ impl Bound<SaslMechanism> for Mechanism {
     fn shown(&self, _: &SaslMechanism) -> Option<String> {
         None
     }
+}
+
+/// SASL extensions in the grammar of RFC 7628, section 3.1.
+struct Extensions;
+
+impl Bound<Vec<String>> for Extensions {
+    fn allowed(&self) -> String {
+        format!(
+            "a list of up to {EXTENSIONS_MAX} NAME=VALUE, with different names of letters, other than auth, and values \
+             in printable ASCII"
+        )
+    }
+
+    fn allows(&self, pairs: &Vec<String>) -> bool {
+        pairs.len() <= EXTENSIONS_MAX && extensions_of(pairs).len() == pairs.len()
+    }
+
+    fn shown(&self, pairs: &Vec<String>) -> Option<String> {
+        Some(format!("{pairs:?}"))
+    }
+}
+
+/// Leaves out what is malformed.
+fn extensions_of(pairs: &[String]) -> BTreeMap<String, String> {
+    let is_name = |name: &str| !matches!(name, "" | "auth") && name.bytes().all(|byte| byte.is_ascii_alphabetic());
+    let is_value = |value: &str| !value.is_empty() && value.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+    let pairs = pairs.iter().filter_map(|pair| pair.split_once('='));
+    let pairs = pairs.filter(|&(name, value)| is_name(name) && is_value(value));
+    pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
 section! {
@@ -86,6 +117,8 @@ section! {
         pub oauth_token_url: String = String::new(), in TOKEN_URL;
         /// The scope that is requested there.
         pub oauth_scope: String = String::new(), in OPTIONAL_TEXT;
+        /// SASL extensions for `oauthbearer`. Confluent Cloud needs `logicalCluster` and `identityPoolId`.
+        pub oauth_extensions: Vec<String> = Vec::new(), in Extensions;
     }
 }
 
@@ -98,6 +131,9 @@ impl LogSection {
         let is_oauth = self.sasl_mechanism == SaslMechanism::OAuthBearer;
         if is_oauth && self.user.is_empty() || !is_oauth && !self.oauth_token_url.is_empty() {
             return invalid("log.oauth_token_url needs log.sasl_mechanism = \"oauthbearer\", and that needs log.user");
+        }
+        if !is_oauth && !self.oauth_extensions.is_empty() {
+            return invalid("log.oauth_extensions needs log.sasl_mechanism = \"oauthbearer\"");
         }
         let needs_tls = [&self.user, &self.ca_file, &self.certificate_file].iter().any(|key| !key.is_empty());
         if needs_tls && !self.tls {
@@ -142,7 +178,8 @@ impl LogSection {
             }),
         };
         let (chain_file, key_file) = (self.certificate_file.clone().into(), self.key_file.clone().into());
-        let login = Login { mechanism: self.sasl_mechanism, user: self.user.clone(), password };
+        let extensions = extensions_of(&self.oauth_extensions);
+        let login = Login { mechanism: self.sasl_mechanism, user: self.user.clone(), password, extensions };
         let secure = SecureConnection {
             ca_file: (!self.ca_file.is_empty()).then(|| self.ca_file.clone().into()),
             login: (!self.user.is_empty()).then_some(login),

@@ -6,7 +6,7 @@ use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::limits::NODE_ID_MAX;
 use serde::{Deserialize, Serialize};
 
-use super::bound::{ADVERTISED_ADDRESS, Bound, Folder, LISTEN_ADDRESS, OPTIONAL_FILE, Switch};
+use super::bound::{ADVERTISED_ADDRESS, Bound, Folder, LISTEN_ADDRESS, OPTIONAL_FILE, Switch, TLS_VERSION};
 use super::error::{ConfigError, invalid};
 use super::section::section;
 
@@ -53,11 +53,13 @@ section! {
         pub http_listen: String = "127.0.0.1:8080".into(), in LISTEN_ADDRESS;
         /// Where `cluster status` asks this node; empty: `admin.listen`, or else `http_listen`.
         pub http_advertise: String = String::new(), in ADVERTISED_ADDRESS;
-        /// The certificate chain as PEM, with this node's certificate first. The HTTP interface then accepts only TLS
-        /// 1.3. A new certificate takes effect within seconds. Empty: connections are not encrypted.
+        /// The certificate chain as PEM, with this node's certificate first. The HTTP interface then accepts only TLS.
+        /// A new certificate takes effect within seconds. Empty: connections are not encrypted.
         pub tls_certificate: String = String::new(), in OPTIONAL_FILE;
         /// The private key of the certificate, as PEM.
         pub tls_key: String = String::new(), in OPTIONAL_FILE;
+        /// The oldest version of TLS that `http_listen` accepts. The ports for peers and operators always require 1.3.
+        pub tls_version_min: String = "1.3".into(), in TLS_VERSION;
         /// The address of the interface for other nodes, `IP:PORT`.
         pub peer_listen: String = "127.0.0.1:7080".into(), in LISTEN_ADDRESS;
         /// Where other nodes reach `peer_listen`, spelt as in `cluster.peers`. `cluster.auto_join` needs it.

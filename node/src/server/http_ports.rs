@@ -34,12 +34,15 @@ impl HttpPorts {
     /// # Errors
     /// An address is in use, or a certificate cannot be used.
     pub(super) async fn open(config: &Config) -> anyhow::Result<HttpPorts> {
-        let NodeSection { http_listen, tls_certificate, tls_key, .. } = &config.node;
-        let public = Port {
+        let NodeSection { http_listen, tls_certificate, tls_key, tls_version_min, .. } = &config.node;
+        let mut public = Port {
             listener: bind("node.http_listen", http_listen).await?,
             files: CertificateWatch::open(tls_certificate, tls_key)?,
             limits: ClientLimits::behind(config.capture.trusted_proxies),
         };
+        if let Some(files) = public.files.as_mut().filter(|_| tls_version_min == "1.2") {
+            files.allow_tls_1_2()?;
+        }
         let AdminSection { listen, tls_ca, tls_certificate, tls_key } = &config.admin;
         if listen.is_empty() {
             return Ok(HttpPorts { public, admin: None });

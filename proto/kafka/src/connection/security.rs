@@ -3,6 +3,7 @@
 //! There are two ways to a broker, and both ask this module: the client library for its settings, and the direct
 //! fetcher for its socket and its login.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -42,6 +43,8 @@ pub struct Login {
     pub mechanism: SaslMechanism,
     pub user: String,
     pub password: Password,
+    /// SASL extensions of OAUTHBEARER by name (RFC 7628, section 3.1). Other mechanisms ignore them.
+    pub extensions: BTreeMap<String, String>,
 }
 
 /// With OAUTHBEARER it is the token.
@@ -202,8 +205,12 @@ mod tests {
 
     #[test]
     fn a_password_reaches_the_client_library_and_no_log() {
-        let login =
-            Login { mechanism: SaslMechanism::Plain, user: "me".into(), password: Password::Given("hunter2".into()) };
+        let login = Login {
+            mechanism: SaslMechanism::Plain,
+            user: "me".into(),
+            password: Password::Given("hunter2".into()),
+            extensions: BTreeMap::new(),
+        };
         let security = Security::Secure(SecureConnection { ca_file: None, login: Some(login), certificate: None });
         assert!(security.settings().contains(&("sasl.password", "hunter2".to_owned())));
         assert!(!format!("{security:?}").contains("hunter2"));

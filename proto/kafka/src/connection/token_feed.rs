@@ -10,7 +10,7 @@ use rdkafka::ClientContext;
 use rdkafka::client::Client;
 use rdkafka_sys::RDKafkaRespErr;
 
-use super::{KafkaConnection, SaslMechanism};
+use super::{KafkaConnection, Login, SaslMechanism};
 
 const FEED_EVERY: Duration = Duration::from_secs(5);
 /// What the library is told. The broker decides when a token has expired.
@@ -33,26 +33,31 @@ impl TokenFeed {
             return;
         }
         self.fed_at = Some(now);
-        if let Err(reason) = login.password.current().and_then(|token| set_token(client, &login.user, token)) {
+        if let Err(reason) = login.password.current().and_then(|token| set_token(client, login, &token)) {
             tracing::warn!(reason, "a Kafka client gets no new token");
         }
     }
 }
 
-fn set_token<C: ClientContext>(client: &Client<C>, user: &str, token: String) -> Result<(), String> {
+fn set_token<C: ClientContext>(client: &Client<C>, login: &Login, token: &str) -> Result<(), String> {
     let invalid = || "the token is not a bearer token of RFC 6750: check [log] password_file".to_owned();
-    let (token, user) = (CString::new(token).map_err(|_| invalid())?, CString::new(user).map_err(|_| invalid())?);
+    let c_string = |text: &str| CString::new(text).map_err(|_| invalid());
+    let (token, user) = (c_string(token)?, c_string(&login.user)?);
+    let names_and_values = login.extensions.iter().flat_map(|(name, value)| [c_string(name), c_string(value)]);
+    let names_and_values = names_and_values.collect::<Result<Vec<_>, _>>()?;
+    let mut extensions: Vec<_> = names_and_values.iter().map(|text| text.as_ptr()).collect();
     let expires_at_ms = i64::try_from(SystemClock.now_ms() + NOMINAL_LIFE_MS).unwrap_or(i64::MAX);
     let mut reason = [0; 256];
-    // SAFETY: the client outlives the call, the library copies both strings, and it writes at most `reason.len()` bytes.
+    // SAFETY: the client and all strings outlive the call. The library copies the strings, reads `extensions.len()`
+    // pointers, and writes at most `reason.len()` bytes.
     let outcome = unsafe {
         rdkafka_sys::rd_kafka_oauthbearer_set_token(
             client.native_ptr(),
             token.as_ptr(),
             expires_at_ms,
             user.as_ptr(),
-            std::ptr::null_mut(),
-            0,
+            extensions.as_mut_ptr(),
+            extensions.len(),
             reason.as_mut_ptr(),
             reason.len(),
         )

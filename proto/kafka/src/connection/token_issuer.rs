@@ -8,7 +8,9 @@ use std::time::Duration;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::text::cause::root_cause;
 use parking_lot::Mutex;
+use reqwest::StatusCode;
 use serde::Deserialize;
+use url::form_urlencoded::byte_serialize;
 
 use super::Password;
 
@@ -39,7 +41,25 @@ struct Cached {
 #[derive(Deserialize)]
 struct Granted {
     access_token: String,
-    expires_in: Option<u64>,
+    expires_in: Option<Seconds>,
+}
+
+/// RFC 6749 asks for a number, but some issuers send its digits as a string.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Seconds {
+    Number(u64),
+    Text(String),
+}
+
+impl Granted {
+    fn life(&self) -> Duration {
+        Duration::from_secs(match &self.expires_in {
+            Some(Seconds::Number(seconds)) => *seconds,
+            Some(Seconds::Text(digits)) => digits.parse().unwrap_or(DEFAULT_LIFE_S),
+            None => DEFAULT_LIFE_S,
+        })
+    }
 }
 
 impl TokenIssuer {
@@ -71,9 +91,13 @@ impl TokenIssuer {
         let granted = runtime.map_err(|error| error.to_string()).and_then(|runtime| runtime.block_on(self.request()));
         let now = SystemClock.monotonic();
         match granted {
-            Ok(Granted { access_token, expires_in }) => {
-                let life = Duration::from_secs(expires_in.unwrap_or(DEFAULT_LIFE_S));
-                Cached { token: Ok(access_token), expires_at: now.saturating_add(life), fetch_at: now + life / 2 }
+            Ok(granted) => {
+                let life = granted.life();
+                Cached {
+                    token: Ok(granted.access_token),
+                    expires_at: now.saturating_add(life),
+                    fetch_at: now + life / 2,
+                }
             }
             Err(reason) => {
                 let remedy = "check [log] oauth_token_url, oauth_scope, user and password";
@@ -86,12 +110,63 @@ impl TokenIssuer {
     async fn request(&self) -> Result<Granted, String> {
         let form = [("grant_type", "client_credentials"), ("scope", &self.scope)];
         let form: Vec<_> = form.into_iter().filter(|(_, value)| !value.is_empty()).collect();
-        let secret = self.client_secret.current()?;
+        let plain = [self.client_id.clone(), self.client_secret.current()?];
+        let encoded = plain.each_ref().map(|text| byte_serialize(text.as_bytes()).collect::<String>());
         let granted = async {
             let client = reqwest::Client::builder().timeout(FETCH_TIMEOUT).redirect(reqwest::redirect::Policy::none());
-            let request = client.build()?.post(&self.url).basic_auth(&self.client_id, Some(secret)).form(&form);
-            request.send().await?.error_for_status()?.json().await
+            let client = client.build()?;
+            let send =
+                |[id, secret]: &[String; 2]| client.post(&self.url).basic_auth(id, Some(secret)).form(&form).send();
+            // Section 2.3.1 requires the encoding, but some issuers do not decode.
+            let mut answer = send(&encoded).await?;
+            if encoded != plain && [StatusCode::BAD_REQUEST, StatusCode::UNAUTHORIZED].contains(&answer.status()) {
+                answer = send(&plain).await?;
+            }
+            answer.error_for_status()?.json::<Granted>().await
         };
-        granted.await.map_err(|error| root_cause(&error))
+        granted.await.map_err(|error: reqwest::Error| root_cause(&error))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::Engine;
+    use base64::engine::general_purpose::STANDARD;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    async fn issue_tokens(listener: TcpListener, credentials: &str, expires_in: &str) {
+        while let Ok((mut client, _)) = listener.accept().await {
+            let mut request = Vec::new();
+            while !request.ends_with(b"grant_type=client_credentials") {
+                assert!(client.read_buf(&mut request).await.unwrap() > 0);
+            }
+            let is_known = String::from_utf8_lossy(&request).contains(&STANDARD.encode(credentials));
+            let status = if is_known { 200 } else { 401 };
+            let body = format!(r#"{{"access_token":"t","expires_in":{expires_in}}}"#);
+            let answer = format!("HTTP/1.1 {status} -\r\nconnection: close\r\n\r\n{body}");
+            client.write_all(answer.as_bytes()).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn an_issuer_may_decode_the_credentials_or_not_and_may_quote_the_lifetime() {
+        for (credentials, expires_in, life_s) in [
+            ("urn%3Anode:a%2Bb+%25", r#""3599""#, Some(3_599)),
+            ("urn:node:a+b %", "60", Some(60)),
+            ("another:client", "60", None),
+        ] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let issuer = TokenIssuer {
+                url: format!("http://{}/token", listener.local_addr().unwrap()),
+                client_id: "urn:node".into(),
+                client_secret: Box::new(Password::Given("a+b %".into())),
+                scope: String::new(),
+            };
+            tokio::spawn(issue_tokens(listener, credentials, expires_in));
+            assert_eq!(issuer.request().await.ok().map(|granted| granted.life().as_secs()), life_s, "{credentials}");
+        }
     }
 }

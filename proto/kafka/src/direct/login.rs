@@ -1,5 +1,6 @@
 //! Logs in at a broker, over a connection that is encrypted already.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -37,7 +38,7 @@ impl BrokerConnection {
             // An issuer that is away may come back.
             let token = password.map_err(|reason| BrokerError::Io(std::io::Error::other(reason)))?;
             // RFC 7628: the broker answers a token that it accepts with nothing.
-            let refusal = self.authenticate(format!("n,,\x01auth=Bearer {token}\x01\x01")).await?;
+            let refusal = self.authenticate(bearer_message(&token, &login.extensions)).await?;
             let refused = || BrokerError::Refused(format!("it rejects the token: {refusal}"));
             return if refusal.is_empty() { Ok(()) } else { Err(refused()) };
         }
@@ -67,6 +68,12 @@ impl BrokerConnection {
     }
 }
 
+/// The client's first message of RFC 7628, section 3.1.
+fn bearer_message(token: &str, extensions: &BTreeMap<String, String>) -> String {
+    let pairs: Vec<_> = extensions.iter().map(|(name, value)| format!("{name}={value}\x01")).collect();
+    format!("n,,\x01auth=Bearer {token}\x01{}\x01", pairs.concat())
+}
+
 fn nonce() -> Result<String, BrokerError> {
     let mut random = [0_u8; 18];
     let drawn = SystemRandom::new().fill(&mut random);
@@ -77,6 +84,13 @@ fn nonce() -> Result<String, BrokerError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn extensions_follow_the_token() {
+        assert_eq!(bearer_message("t", &BTreeMap::new()), "n,,\x01auth=Bearer t\x01\x01");
+        let extensions = BTreeMap::from([("cluster".into(), "c-1".into()), ("pool".into(), "p,q".into())]);
+        assert_eq!(bearer_message("t", &extensions), "n,,\x01auth=Bearer t\x01cluster=c-1\x01pool=p,q\x01\x01");
+    }
 
     #[test]
     fn no_login_repeats_the_random_part_of_another() {

@@ -86,8 +86,12 @@ async fn secure_broker(folder: &Path, properties: String) -> (Kafka, String, Sec
     let port = port::choose_free().unwrap();
     let secure = Some(SecureListener { port, key_and_certificate, plain_user: ("node".into(), "secret".into()) });
     let kafka = Kafka::start(KafkaOptions { secure, properties, ..KafkaOptions::for_tests(folder.join("kafka")) });
-    let login =
-        Login { mechanism: SaslMechanism::Plain, user: "node".into(), password: Password::Given("secret".into()) };
+    let login = Login {
+        mechanism: SaslMechanism::Plain,
+        user: "node".into(),
+        password: Password::Given("secret".into()),
+        extensions: [].into(),
+    };
     let secure = SecureConnection { ca_file: Some(certificate), login: Some(login), certificate: None };
     (kafka.await.unwrap(), format!("127.0.0.1:{port}"), secure)
 }
@@ -189,7 +193,8 @@ async fn a_client_certificate_and_a_token_of_an_issuer_work_for_both_readers() {
     };
     let certificate = ClientCertificate { chain_file, key_file };
     let connection = |password, certificate| {
-        let login = Some(Login { mechanism: SaslMechanism::OAuthBearer, user: "node".into(), password });
+        let extensions = [("logicalCluster".into(), "lkc-1".into()), ("identityPoolId".into(), "a,b".into())].into();
+        let login = Some(Login { mechanism: SaslMechanism::OAuthBearer, user: "node".into(), password, extensions });
         KafkaConnection::secure(&address, SecureConnection { login, certificate, ..secure.clone() })
     };
     for (fetch, from) in [(FetchBy::Direct, 0), (FetchBy::Librdkafka, 10)] {

@@ -59,7 +59,12 @@ async fn a_log_is_encrypted_its_brokers_are_checked_and_every_login_works_for_bo
     let set_password = |password: &str| std::fs::write(&password_file, format!("{password}\n")).unwrap();
     let connection = |ca_file: &Path, mechanism, user: &str, password: &str| {
         set_password(password);
-        let login = Login { mechanism, user: user.to_owned(), password: Password::InFile(password_file.clone()) };
+        let login = Login {
+            mechanism,
+            user: user.to_owned(),
+            password: Password::InFile(password_file.clone()),
+            extensions: [].into(),
+        };
         let secure = SecureConnection { ca_file: Some(ca_file.to_owned()), login: Some(login), certificate: None };
         KafkaConnection::secure(format!("127.0.0.1:{port}"), secure)
     };

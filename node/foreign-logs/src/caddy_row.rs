@@ -4,9 +4,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::fields::Fields;
+use crate::https_redirect;
 use crate::json_row::value_of;
 use crate::request_fields::{VALUES_MAX, add_target, set, without_port};
 use crate::skip::SkipReason;
@@ -22,6 +24,8 @@ struct Entry<'a> {
     msg: Option<String>,
     request: Option<Request>,
     status: Option<u16>,
+    /// A filter of the log may have replaced any part of it.
+    resp_headers: Option<Value>,
 }
 
 #[derive(Deserialize)]
@@ -64,6 +68,9 @@ pub(crate) fn parse(line: &[u8]) -> Result<Fields<'static>, SkipReason> {
     for (header, values) in headers.iter().take(VALUES_MAX) {
         let name = format!("http_{}", header.to_ascii_lowercase().replace('-', "_"));
         set(&mut fields, &name, values.join(", ").as_bytes());
+    }
+    if let Some(location) = entry.resp_headers.as_ref().and_then(|headers| headers.pointer("/Location/0")?.as_str()) {
+        fields.objection = https_redirect::by_location(&fields, request.uri.as_bytes(), location.as_bytes());
     }
     add_target(&mut fields, request.uri.as_bytes());
     Ok(fields)

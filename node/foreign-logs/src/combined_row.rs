@@ -1,14 +1,17 @@
 //! The Combined log of Apache and nginx: `address ident user [time] "request" status bytes "referrer" "agent"`.
 //!
 //! Also read are the Common log, which ends after the bytes, and both with the virtual host in front. Whatever follows
-//! the agent is ignored. Source: <https://httpd.apache.org/docs/2.4/logs.html>, and nginx's `log_format combined`.
+//! the agent is ignored. lighttpd, Varnish and Squid write this format too.
+//! Source: <https://httpd.apache.org/docs/2.4/logs.html>, and nginx's `log_format combined`.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
 
+use memchr::memmem;
 use percent_encoding::percent_decode;
 
 use crate::fields::{FieldValue, Fields};
+use crate::request_fields::path_and_query;
 use crate::skip::SkipReason;
 
 /// The fields of the line itself. A parameter of the query cannot take their names: the client chooses those.
@@ -18,16 +21,23 @@ pub const OWN_FIELDS: [&str; 8] =
 /// Parameters of one query that are looked at; the rest is ignored.
 const PARAMETERS_MAX: usize = 256;
 
+/// Varnish keeps so many bytes of a path with its query, unless `vsl_reclen` is raised. Nothing else marks the cut.
+const VARNISH_TARGET_BYTES_MAX: usize = 254;
+const VARNISH_CUT: &str = "raise Varnish's vsl_reclen, and let varnishncsa log %m %U%q %H instead of %r";
+
 /// Parses one line without its end.
 pub fn parse(line: &[u8]) -> Result<Fields<'_>, SkipReason> {
     let no = SkipReason::NotCombined;
-    let (front, rest) = split_at(line, b" [").ok_or(no("it has no time in brackets"))?;
-    let (time, rest) = split_at(rest, b"]").ok_or(no("the bracket of the time is not closed"))?;
-    let rest = rest.strip_prefix(b" \"").ok_or(no("no quoted request follows the time"))?;
+    // The client chooses the user's name. It may have brackets, but its quotes are escaped.
+    let (front, rest) =
+        split_at(line, b"] \"").ok_or(no("it has no time in brackets with a quoted request behind it"))?;
+    let time_at = memmem::rfind(front, b" [").ok_or(no("it has no time in brackets"))?;
+    let (front, time) = (&front[..time_at], &front[time_at + 2..]);
     let (request, rest) = quoted(rest).ok_or(no("the quotes of the request are not closed"))?;
     let rest = rest.strip_prefix(b" ").ok_or(no("text follows the closing quote of the request"))?;
     let (status, rest) = split_at(rest, b" ").ok_or(no("no size follows the status"))?;
-    if status != b"-" && !(status.len() == 3 && status.iter().all(u8::is_ascii_digit)) {
+    // Squid writes 0 for a connection that ended without a response.
+    if !matches!(status, b"-" | b"0" | [b'0'..=b'9', b'0'..=b'9', b'0'..=b'9']) {
         return Err(no("the status has not three digits"));
     }
     let [referrer, agent] = match split_at(rest, b" ") {
@@ -47,6 +57,14 @@ pub fn parse(line: &[u8]) -> Result<Fields<'_>, SkipReason> {
         if !OWN_FIELDS.contains(&name.as_str()) {
             fields.push_once(Cow::Owned(name), FieldValue::of(Cow::Owned(value)));
         }
+    }
+    // Varnish writes every target with `http://` and its host. So does Squid, which cuts nothing and adds its result.
+    if !query.is_empty()
+        && path.len() + 1 + query.len() == VARNISH_TARGET_BYTES_MAX
+        && request[method.len()..].starts_with(b" http://")
+        && memmem::find(rest, b" TCP_").is_none()
+    {
+        fields.objection = Some(SkipReason::Cut(VARNISH_CUT));
     }
     Ok(fields)
 }
@@ -123,10 +141,15 @@ fn hex_digit(digit: u8) -> u8 {
 
 /// Tells the virtual host in front from the client. The client is an address; if the second word is one, the first is
 /// the virtual host. Without any address the client is a host name, and stands first.
+///
+/// lighttpd writes three words: the client, the `Host` that the client chose, and the user.
 fn host_and_address(front: &[u8]) -> Result<(&[u8], &[u8]), SkipReason> {
     let mut words = front.split(|byte| *byte == b' ').filter(|word| !word.is_empty());
     let is_address = |word: &[u8]| str::from_utf8(word).is_ok_and(|text| text.parse::<IpAddr>().is_ok());
     match (words.next(), words.next(), words.next()) {
+        (Some(address), Some(host), Some(_)) if is_address(address) && is_address(host) && words.next().is_none() => {
+            Ok((host, address))
+        }
         (Some(host), Some(address), Some(_)) if is_address(address) => Ok((host, address)),
         (Some(address), Some(_), _) => Ok((&[], address)),
         _ => Err(SkipReason::NotCombined("the address, ident and user in front of the time are missing")),
@@ -149,7 +172,7 @@ impl Request<'_> {
             Some(at) if rest[at + 1..].starts_with(b"HTTP/") => &rest[..at],
             _ => rest,
         };
-        let (path, query) = split_at(target, b"?").unwrap_or((target, &[]));
+        let (path, query) = path_and_query(target);
         Request { method, path, query }
     }
 }

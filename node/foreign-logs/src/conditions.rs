@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thiserror::Error;
 
+use crate::cloudflare_row::SOURCE_FIELDS;
 use crate::columns::Columns;
 use crate::fields::{FieldValue, Fields};
 use crate::header::listed;
@@ -70,7 +71,19 @@ impl Conditions {
             let is_click = |status: &[u8]| status.len() == 3 && matches!(status[0], b'2' | b'3');
             check_request("status", "200 to 399", columns.value("status", fields), is_click)?;
         }
-        Ok(())
+        match &fields.objection {
+            Some(reason) if !self.overrules(reason) => Err(reason.clone()),
+            _ => Ok(()),
+        }
+    }
+
+    /// A condition on the field that a default rests on replaces that default.
+    fn overrules(&self, objection: &SkipReason) -> bool {
+        match objection {
+            SkipReason::Subrequest => SOURCE_FIELDS.iter().any(|field| self.0.contains_key(*field)),
+            SkipReason::LikelyHttpsRedirect => self.0.contains_key("status"),
+            _ => false,
+        }
     }
 }
 

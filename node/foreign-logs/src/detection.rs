@@ -76,7 +76,8 @@ impl Detection {
         {
             return Some(Evidence::Sure(LogFormat::Csv(self.quotes)));
         }
-        (haproxy == Err(SkipReason::NoRequest)).then_some(Evidence::Likely(LogFormat::Haproxy))
+        matches!(haproxy, Err(SkipReason::NoRequest | SkipReason::Cut(_)))
+            .then_some(Evidence::Likely(LogFormat::Haproxy))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::skip::FieldFault;
+use crate::skip::{FieldFault, SkipReason};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FieldValue<'a> {
@@ -22,26 +22,38 @@ impl FieldValue<'_> {
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Fields<'a>(Vec<(Cow<'a, str>, FieldValue<'a>)>);
+pub struct Fields<'a> {
+    values: Vec<(Cow<'a, str>, FieldValue<'a>)>,
+    /// Why the row must be skipped even if its method and status are those of a click.
+    pub(crate) objection: Option<SkipReason>,
+}
 
 impl<'a> Fields<'a> {
     pub fn push(&mut self, name: Cow<'a, str>, value: FieldValue<'a>) {
-        self.0.push((name, value));
+        self.values.push((name, value));
     }
 
     /// A repeated name becomes a fault of that field: no value of it is better than another.
     pub fn push_once(&mut self, name: Cow<'a, str>, value: FieldValue<'a>) {
-        match self.0.iter_mut().find(|(known, _)| *known == name) {
+        match self.values.iter_mut().find(|(known, _)| *known == name) {
             Some((_, known)) => *known = FieldValue::Fault(FieldFault::Repeated),
-            None => self.0.push((name, value)),
+            None => self.values.push((name, value)),
         }
     }
 
     pub fn has(&self, name: &str) -> bool {
-        self.0.iter().any(|(known, _)| known == name)
+        self.values.iter().any(|(known, _)| known == name)
     }
 
     pub fn get(&self, name: &str) -> &FieldValue<'a> {
-        self.0.iter().find(|(known, _)| known == name).map_or(&FieldValue::Absent, |(_, value)| value)
+        self.values.iter().find(|(known, _)| known == name).map_or(&FieldValue::Absent, |(_, value)| value)
+    }
+
+    /// Empty if the field has no text.
+    pub(crate) fn bytes(&self, name: &str) -> &[u8] {
+        match self.get(name) {
+            FieldValue::Bytes(bytes) => bytes,
+            _ => &[],
+        }
     }
 }

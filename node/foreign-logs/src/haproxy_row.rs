@@ -8,33 +8,38 @@ use memchr::memmem;
 
 use crate::combined_row::split_at;
 use crate::fields::Fields;
+use crate::https_redirect;
 use crate::request_fields::{VALUES_MAX, add_target, set, without_port};
 use crate::skip::SkipReason;
 
+const LINE_CUT: &str = "raise len in HAProxy's log line, and tune.http.logurilen";
+const REQUEST_CUT: &str = "raise HAProxy's tune.http.logurilen";
+
 /// Parses one line without its end.
 pub(crate) fn parse(line: &[u8]) -> Result<Fields<'static>, SkipReason> {
-    request(line).map_err(|cause| {
+    request(line).map_err(|reason| {
         let is_own = memmem::find(line, b"haproxy").is_some()
             || [&b"[NOTICE]"[..], b"[WARNING]", b"[ALERT]"].iter().any(|level| line.starts_with(level));
-        if is_own && !line.contains(&b'?') {
-            SkipReason::NoRequest
-        } else {
-            SkipReason::NotInFormat { format: "HAProxy", cause }
-        }
+        let is_request = line.contains(&b'?') || matches!(reason, SkipReason::Cut(_));
+        if is_own && !is_request { SkipReason::NoRequest } else { reason }
     })
 }
 
-fn request(line: &[u8]) -> Result<Fields<'static>, &'static str> {
+fn request(line: &[u8]) -> Result<Fields<'static>, SkipReason> {
+    let no = |cause| SkipReason::NotInFormat { format: "HAProxy", cause };
     let is_time = |at: &usize| matches!(&line[at + 2..], [b'0'..=b'3', _, b'/', ..]);
-    let at = memmem::find_iter(line, b" [").find(is_time).ok_or("it has no time in brackets")?;
-    let (time, rest) = split_at(&line[at + 2..], b"] ").ok_or("the bracket of the time is not closed")?;
-    let (middle, rest) = split_at(rest, b" \"").ok_or("it has no quoted request")?;
-    let words: Vec<&[u8]> = middle.splitn(5, |byte| *byte == b' ').collect();
-    let [frontend, backend, timers, status, others] = words[..] else { return Err("it has no timers and status") };
-    if !timers.contains(&b'/') {
-        return Err("it has no timers and status");
+    let at = memmem::find_iter(line, b" [").find(is_time).ok_or(no("it has no time in brackets"))?;
+    let (time, rest) = split_at(&line[at + 2..], b"] ").ok_or(no("the bracket of the time is not closed"))?;
+    let words: Vec<&[u8]> = rest.splitn(5, |byte| *byte == b' ').collect();
+    let [frontend, backend, timers, status, rest] = words[..] else { return Err(no("it has no timers and status")) };
+    if !timers.contains(&b'/') || !timers.iter().all(|byte| b"0123456789/+-".contains(byte)) {
+        return Err(no("it has no timers and status"));
     }
-    let (request, _) = split_at(rest, b"\"").ok_or("the request is cut off: raise len in HAProxy's log line")?;
+    let Some((others, rest)) = split_at(rest, b" \"") else {
+        // Captured headers can fill the line before the request begins.
+        return Err(if rest.contains(&b'{') { SkipReason::Cut(LINE_CUT) } else { no("it has no quoted request") });
+    };
+    let (request, _) = split_at(rest, b"\"").ok_or(SkipReason::Cut(LINE_CUT))?;
 
     let prefix: Vec<&[u8]> = line[..at].split(|byte| *byte == b' ').collect();
     let mut fields = Fields::default();
@@ -51,6 +56,13 @@ fn request(line: &[u8]) -> Result<Fields<'static>, &'static str> {
     let mut parts = request.split(|byte| *byte == b' ');
     set(&mut fields, "method", parts.next().unwrap_or_default());
     add_target(&mut fields, &unescaped(parts.next().unwrap_or_default()));
+    if parts.next().is_none() {
+        // HAProxy closes the quote of a request that it has cut, so only the missing protocol shows the cut.
+        fields.objection = Some(SkipReason::Cut(REQUEST_CUT));
+    } else if !frontend.ends_with(b"~") && backend.ends_with(b"/<NOSRV>") {
+        // The name of a frontend has a `~` if the request came with TLS.
+        fields.objection = https_redirect::by_status(status);
+    }
     Ok(fields)
 }
 

@@ -32,6 +32,8 @@ pub mod combined_row;
 
 mod request_fields;
 
+mod https_redirect;
+
 pub mod nginx_format;
 
 mod w3c_row;

@@ -10,6 +10,7 @@ use thiserror::Error;
 use crate::columns::Columns;
 use crate::combined_row::{OWN_FIELDS, Request, parameters, unescaped};
 use crate::fields::{FieldValue, Fields};
+use crate::https_redirect;
 use crate::request_fields::{path_and_query, set};
 use crate::skip::{Shown, SkipReason};
 
@@ -91,6 +92,10 @@ impl NginxFormat {
             }
         }
         let query = if args.is_empty() || args == b"-" { requested } else { args };
+        if fields.has("sent_http_location") {
+            let asked = target.clone().unwrap_or_else(|| [fields.bytes("path"), &query[..]].join(&b'?'));
+            fields.objection = https_redirect::by_location(&fields, &asked, fields.bytes("sent_http_location"));
+        }
         self.add_query(&mut fields, &query, |_| false);
         if let Some(target) = target {
             let (path, query) = path_and_query(&target);

@@ -190,6 +190,142 @@ fn nginx_has_the_query_once_from_whichever_variables_hold_it() {
     }
 }
 
+/// What becomes of the last line: `click`, or the group of its reason, with a `!` if it is a fault.
+fn outcome(format: LogFormat, conditions: &[&str], log: &str) -> String {
+    let mut reader = reader(format, &[], conditions);
+    reader.push(log.as_bytes());
+    reader.end();
+    match std::iter::from_fn(|| reader.next_row().unwrap()).last().unwrap() {
+        LogRow::Click(_) => "click".to_owned(),
+        LogRow::Skipped { reason, .. } => reason.group() + if reason.is_fault() { "!" } else { "" },
+    }
+}
+
+fn cloudflare_line(status: u16, more: &str) -> String {
+    format!(
+        r#"{{"EdgeStartTimestamp":1797760800,"ClientRequestHost":"ads.example","ClientRequestURI":"/c?ad_id=7&ParentRayID=1","EdgeResponseStatus":{status},{more}}}"#
+    )
+}
+
+/// As HAProxy 2.6 logs a redirect of its own, up to its captured headers.
+const HAPROXY: &str =
+    "haproxy[1]: 127.0.0.1:33862 [01/Jan/2027:07:25:45.024] fe fe/<NOSRV> 0/-1/-1/-1/0 302 102 - - LR-- 1/1/0/0/0 0/0";
+
+#[test]
+fn a_subrequest_of_cloudflare_is_no_click_unless_it_is_asked_for() {
+    for (more, expected) in [
+        (r#""RayID":"a1""#, "click"),
+        (r#""ClientRequestSource":"eyeball","WorkerSubrequest":false,"ParentRayID":"00""#, "click"),
+        (r#""ClientRequestSource":"orangeToOrange","ParentRayID":"a1""#, "click"),
+        (r#""WorkerSubrequest":false"#, "click"),
+        (r#""ParentRayID":"00""#, "click"),
+        (r#""ClientRequestSource":"edgeWorkerFetch""#, "subrequest"),
+        (r#""ClientRequestSource":"earlyHintsCache","WorkerSubrequest":false"#, "subrequest"),
+        (r#""WorkerSubrequest":true"#, "subrequest"),
+        (r#""ParentRayID":"a1""#, "subrequest"),
+    ] {
+        assert_eq!(outcome(AUTO, &[], &cloudflare_line(302, more)), expected, "{more}");
+    }
+    let fetch = cloudflare_line(302, r#""WorkerSubrequest":true"#);
+    assert_eq!(outcome(AUTO, &["WorkerSubrequest=true"], &fetch), "click");
+}
+
+#[test]
+fn a_redirect_is_a_click_unless_its_location_is_the_same_url_with_https() {
+    let variables = NginxFormat::parse(r#"$msec $host "$request" $status "$sent_http_location""#).unwrap();
+    let nginx = LogFormat::Nginx(variables.into());
+    for (location, expected) in [
+        ("https://ads.example/c?ad_id=7&ParentRayID=1", "redirect to https"),
+        ("https://ADS.example:8443/c?ad_id=7&ParentRayID=1", "redirect to https"),
+        ("https://shop.example/c?ad_id=7&ParentRayID=1", "click"),
+        ("https://ads.example/shop?ad_id=7&ParentRayID=1", "click"),
+        ("https://ads.example/c", "click"),
+    ] {
+        let target = "/c?ad_id=7&ParentRayID=1";
+        let caddy = format!(
+            r#"{{"ts":1797760800,"request":{{"host":"ads.example:80","uri":"{target}"}},"status":308,"resp_headers":{{"Location":["{location}"],"Content-Type":[]}}}}"#
+        );
+        let headers = format!(
+            r#""ClientRequestScheme":"http","OriginResponseStatus":0,"ResponseHeaders":{{"location":"{location}"}}"#
+        );
+        for (format, line) in [
+            (nginx.clone(), format!(r#"1797760800.000 ads.example "GET {target} HTTP/1.1" 301 "{location}""#)),
+            (AUTO, caddy),
+            (AUTO, cloudflare_line(301, &headers)),
+        ] {
+            assert_eq!(outcome(format, &[], &line), expected, "{line}");
+        }
+    }
+}
+
+#[test]
+fn a_proxy_s_own_permanent_redirect_of_plain_http_is_no_click_unless_its_status_is_asked_for() {
+    let edge = r#""ClientRequestScheme":"http","OriginResponseStatus":0"#;
+    let temporary = format!("{HAPROXY} \"GET /c?ad_id=7 HTTP/1.1\"");
+    let permanent = temporary.replace(" 302 ", " 301 ");
+    let cloudfront = "#Fields: date time cs-uri-query sc-status x-edge-result-type\n2026-12-20\t10:00:00\tad_id=7\t301";
+    for line in [cloudflare_line(301, edge), permanent.clone()] {
+        assert_eq!(outcome(AUTO, &[], &line), "redirect to https", "{line}");
+        assert_eq!(outcome(AUTO, &["status=301"], &line), "click", "{line}");
+    }
+    assert_eq!(outcome(AUTO, &[], &format!("{cloudfront}\tRedirect")), "redirect to https");
+    for line in [
+        cloudflare_line(302, edge),
+        cloudflare_line(301, &edge.replace("http", "https")),
+        cloudflare_line(301, &edge.replace(":0", ":301")),
+        cloudflare_line(301, &format!(r#"{edge},"WorkerStatus":"ok""#)),
+        temporary,
+        permanent.replace(" fe ", " fe~ "),
+        permanent.replace("<NOSRV>", "s1"),
+        format!("{cloudfront}\tMiss"),
+    ] {
+        assert_eq!(outcome(AUTO, &[], &line), "click", "{line}");
+    }
+}
+
+#[test]
+fn a_request_that_the_server_has_cut_is_a_fault() {
+    let cut = "request cut off!";
+    let combined = |host: &str, target_bytes: usize, more: &str| {
+        let target = format!("{:x<target_bytes$}", "/c?ad_id=7&to=");
+        format!("127.0.0.1 - - [01/Jan/2027:07:25:55 +0000] \"GET {host}{target} HTTP/1.1\" 302 0 \"-\" \"x\"{more}")
+    };
+    for (line, expected) in [
+        (format!("{HAPROXY} \"GET /c?ad_id=7&event_id=e-12\""), cut),
+        (format!("{HAPROXY} \"GET /c?to=xx\""), cut),
+        (format!("{HAPROXY} \"GET /c?ad_id=7&event_id=e-12"), cut),
+        (format!("{HAPROXY} {{Mozilla/5.0 (X"), cut),
+        (format!("{HAPROXY} \"GET /c?ad_id=7&event_id=e-123 HT\""), "click"),
+        (format!("{HAPROXY} \"<BADREQ>\""), "no click by its method"),
+        (combined("http://ads.example", 254, ""), cut),
+        (combined("http://ads.example", 253, ""), "click"),
+        (combined("http://ads.example", 255, ""), "click"),
+        (combined("http://ads.example", 254, " TCP_MISS:HIER_DIRECT"), "click"),
+        (combined("", 254, ""), "click"),
+    ] {
+        assert_eq!(outcome(AUTO, &[], &line), expected, "{line}");
+    }
+    // Squid cuts the line end off too, so the next line is joined to the request.
+    let whole = combined("http://ads.example", 20, " TCP_MISS:HIER_DIRECT");
+    let (start, _) = whole.split_once(" HTTP/").unwrap();
+    assert_eq!(outcome(LogFormat::Combined, &[], &format!("{start} {whole}")), "not in the Combined format!");
+}
+
+/// The lines are those of nginx 1.22, lighttpd 1.4, Varnish 7.1 and Squid 5.7.
+#[test]
+fn other_servers_combined_logs_give_the_client_and_the_path() {
+    for log in [
+        r#"127.0.0.1 - a [b] \x22c [01/Jan/2027:07:25:44 +0000] "GET /click?ad_id=7 HTTP/1.1" 302 145 "-" "x""#,
+        r#"127.0.0.1 198.51.100.1 - [01/Jan/2027:07:25:50 +0000] "GET /click?ad_id=7 HTTP/1.1" 302 0 "-" "x""#,
+        r#"127.0.0.1 - - [01/Jan/2027:07:25:55 +0000] "GET http://ads.example/click?ad_id=7 HTTP/1.1" 302 0 "-" "x""#,
+        r#"127.0.0.1 - - [01/Jan/2027:07:25:56 +0000] "- error:transaction-end-before-headers NONE/0.0" 0 0 "-" "-" NONE_NONE:HIER_NONE
+127.0.0.1 - - [01/Jan/2027:07:25:56 +0000] "GET http://ads.example/click?ad_id=7 HTTP/1.1" 302 346 "-" "x" TCP_DENIED:HIER_NONE"#,
+    ] {
+        let click = only_click(reader(AUTO, &[], &["path=/click"]), &format!("{log}\n"));
+        assert_eq!((click.ip_address.as_str(), click.ad.id), ("127.0.0.1", 7), "{log}");
+    }
+}
+
 proptest! {
     #[test]
     fn a_damaged_log_is_read_alike_in_pieces_of_any_size(

@@ -35,7 +35,7 @@ impl fmt::Debug for Shown {
     }
 }
 
-/// Why a row is no click of the play. The first six are as asked; all others are faults of the row
+/// Why a row is no click of the play. The first nine are as asked; all others are faults of the row
 /// ([`SkipReason::is_fault`]).
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum SkipReason {
@@ -51,7 +51,18 @@ pub enum SkipReason {
     NoAd,
     #[error("the line is a message of the server, and no request")]
     NoRequest,
+    #[error("the request was made by a Worker or by Cloudflare itself, and not by a visitor")]
+    Subrequest,
+    #[error("the request was redirected to its own URL with https, and the request that follows is the click")]
+    HttpsRedirect,
+    #[error(
+        "the proxy itself redirected a plain http request permanently, which is taken for a redirect to https; \
+         --where status=301 or status=308 asks for it"
+    )]
+    LikelyHttpsRedirect,
 
+    #[error("the server has cut off the request: {0}")]
+    Cut(&'static str),
     #[error("the row is longer than {0} bytes")]
     TooLong(usize),
     #[error("the line is not in the Combined format: {0}")]
@@ -137,6 +148,9 @@ impl SkipReason {
                 | SkipReason::NoClick { .. }
                 | SkipReason::NoAd
                 | SkipReason::NoRequest
+                | SkipReason::Subrequest
+                | SkipReason::HttpsRedirect
+                | SkipReason::LikelyHttpsRedirect
         )
     }
 
@@ -149,6 +163,9 @@ impl SkipReason {
             SkipReason::NoClick { field, .. } => format!("no click by its {field}"),
             SkipReason::NoAd => "request without an ad_id".to_owned(),
             SkipReason::NoRequest => "message of the server".to_owned(),
+            SkipReason::Subrequest => "subrequest".to_owned(),
+            SkipReason::HttpsRedirect | SkipReason::LikelyHttpsRedirect => "redirect to https".to_owned(),
+            SkipReason::Cut(_) => "request cut off".to_owned(),
             SkipReason::NotInFormat { format, .. } => format!("not in the {format} format"),
             SkipReason::TooLong(_) => "row too long".to_owned(),
             SkipReason::NotCombined(_) => "not in the Combined format".to_owned(),

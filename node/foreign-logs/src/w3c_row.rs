@@ -83,6 +83,10 @@ impl W3cRows {
         let (path, query) = path_and_query(value("cs-uri").unwrap_or_default());
         set(&mut fields, "path", path);
         let query = value("cs-uri-query").unwrap_or(query);
+        // CloudFront has this result only for its own redirect. That of an ad server is a `Miss` or a `Hit`.
+        if fields.bytes("x-edge-result-type") == b"Redirect" && fields.bytes("cs-protocol") != b"https" {
+            fields.objection = Some(SkipReason::HttpsRedirect);
+        }
         let query = if has_tabs { encoded_once(query) } else { query.to_vec() };
         add_query(&mut fields, &query);
         fields

@@ -2,9 +2,13 @@
 //!
 //! It creates no topic, table or folder. Its only write is an empty file in the archive, which it deletes again.
 
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Context;
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::WORK_BYTES_PER_CLICK;
 use clicktally_billing_privacy::log_lifetime;
@@ -39,23 +43,69 @@ pub struct Fault {
 
 type Found = anyhow::Result<Vec<String>>;
 
+/// The files that cannot be opened. The checks that need one of them are left out, so that it is named once.
+struct MissingFiles {
+    /// By path: the settings that name it, and the cause.
+    files: BTreeMap<String, (Vec<String>, io::Error)>,
+}
+
+impl MissingFiles {
+    fn of(config: &Config) -> MissingFiles {
+        let mut files = BTreeMap::new();
+        for (setting, path) in config.named_files() {
+            let cause = match File::open(&path).and_then(|file| file.metadata()) {
+                // Docker mounts an empty folder in the place of a missing file.
+                Ok(found) if found.is_dir() && !setting.ends_with("_folder") => {
+                    io::Error::from(ErrorKind::IsADirectory)
+                }
+                Ok(_) => continue,
+                Err(error) => error,
+            };
+            let (settings, _) = files.entry(path).or_insert((Vec::new(), cause));
+            settings.push(setting);
+        }
+        MissingFiles { files }
+    }
+
+    /// Whether the file of a setting that begins with `prefix` is missing.
+    fn affect(&self, prefix: &str) -> bool {
+        self.files.values().flat_map(|(settings, _)| settings).any(|setting| setting.starts_with(prefix))
+    }
+
+    fn faults(&self) -> Vec<String> {
+        let faults = self.files.iter().map(|(path, (settings, cause))| {
+            let remedy = match cause.kind() {
+                ErrorKind::PermissionDenied => "let the node's user read it",
+                _ => "create it, or correct the setting",
+            };
+            format!("{}: cannot read {path}: {cause}; {remedy}", settings.join(", "))
+        });
+        faults.collect()
+    }
+}
+
 /// The future is boxed, so that the command line does not compile the checks again.
 pub fn examine(config: &Config) -> LocalBoxFuture<'_, Vec<Fault>> {
     Box::pin(async move {
+        let missing = &MissingFiles::of(config);
         let storage = async {
             let mut database = None;
-            let mut faults = run("postgres", postgres(config, &mut database)).await;
+            let mut faults =
+                run("postgres", unless(missing.affect("postgres."), postgres(config, &mut database))).await;
             let usable = database.filter(|_| faults.is_empty());
             faults.extend(run("archive", archive(config, usable.as_ref())).await);
             faults
         };
         let found = tokio::join!(
-            run("files", async { Ok(files(config)) }),
-            run("access", access(config)),
-            run("kafka", kafka(config)),
+            run("files", async { Ok(files(config, missing)) }),
+            run("access", access(config, missing)),
+            run("kafka", unless(missing.affect("log."), kafka(config))),
             storage,
-            run("peers", peers(config)),
-            run("region", secondary::faults(config)),
+            run("peers", unless(missing.affect("cluster."), peers(config))),
+            run(
+                "region",
+                unless(missing.affect("region.") || missing.affect("capture.link_keys"), secondary::faults(config))
+            ),
         );
         <[Vec<Fault>; 6]>::from(found).into_iter().flatten().collect()
     })
@@ -65,11 +115,14 @@ pub fn examine(config: &Config) -> LocalBoxFuture<'_, Vec<Fault>> {
 /// than the deadline of the other checks.
 pub fn lists(config: &Config) -> (Vec<Coverage>, Vec<Fault>) {
     let (mut covered, mut faults) = (Vec::new(), Vec::new());
-    for file in fraud_lists::coverage(&config.fraud) {
+    let missing = MissingFiles::of(config);
+    for (path, file) in config.fraud.list_files().zip(fraud_lists::coverage(&config.fraud)) {
         match file {
             Ok(coverage) => covered.push(coverage),
             // A node reads no list in this mode.
             Err(_) if config.fraud.mode() == Mode::Off => {}
+            // `examine` names it.
+            Err(_) if missing.files.contains_key(path) => {}
             Err(error) => faults.push(Fault { check: "files", fault: format!("{error:#}") }),
         }
     }
@@ -85,21 +138,27 @@ async fn run(check: &'static str, work: impl Future<Output = Found>) -> Vec<Faul
     faults.into_iter().map(|fault| Fault { check, fault }).collect()
 }
 
-fn files(config: &Config) -> Vec<String> {
-    let Config { node, admin, capture, .. } = config;
-    let mut opened = vec![
-        CertificateWatch::open(&node.tls_certificate, &node.tls_key).map(drop),
-        LinkKeysWatch::open(&capture.link_keys, 0).map(drop),
-        config.enrichment().map(drop),
-        config.invoices.rules().check_codes().map_err(Into::into),
-    ];
-    if !admin.listen.is_empty() {
-        opened.push(CertificateWatch::mutual(&admin.tls_certificate, &admin.tls_key, &admin.tls_ca).map(drop));
-    }
-    opened.into_iter().filter_map(Result::err).map(|error| format!("{error:#}")).collect()
+async fn unless(lacks_file: bool, work: impl Future<Output = Found>) -> Found {
+    if lacks_file { Ok(Vec::new()) } else { work.await }
 }
 
-async fn access(config: &Config) -> Found {
+fn files(config: &Config, missing: &MissingFiles) -> Vec<String> {
+    let Config { node, admin, capture, .. } = config;
+    let mut opened = vec![
+        ("node.", CertificateWatch::open(&node.tls_certificate, &node.tls_key).map(drop).context("[node]")),
+        ("capture.link_keys", LinkKeysWatch::open(&capture.link_keys, 0).map(drop)),
+        ("capture.places_file", config.enrichment().map(drop)),
+        ("invoices.seller", config.invoices.rules().check_codes().map_err(Into::into)),
+    ];
+    if !admin.listen.is_empty() {
+        let certificates = CertificateWatch::mutual(&admin.tls_certificate, &admin.tls_key, &admin.tls_ca);
+        opened.push(("admin.", certificates.map(drop).context("[admin]")));
+    }
+    let refused = opened.into_iter().filter(|(prefix, _)| !missing.affect(prefix)).filter_map(|(_, read)| read.err());
+    missing.faults().into_iter().chain(refused.map(|error| format!("{error:#}"))).collect()
+}
+
+async fn access(config: &Config, missing: &MissingFiles) -> Found {
     if config.access.file.is_empty() {
         let fault = "other hosts can reach node.http_listen, and every caller may do everything: set [access] file";
         let is_public = !config.node.http_listen.parse().is_ok_and(is_loopback);
@@ -110,6 +169,9 @@ async fn access(config: &Config) -> Found {
         let fault = "capture is open to anyone, although an access file is set: set [access] covers_capture = true, \
                      and give each ad server a key";
         faults.push(fault.to_owned());
+    }
+    if missing.affect("access.") {
+        return Ok(faults);
     }
     // The copies of key sets must not go into the node's folder, which may belong to another user.
     let copies = tempfile::tempdir()?;

@@ -28,6 +28,7 @@ mod consent;
 mod conversions;
 mod credit_limit;
 mod credits;
+mod deployment;
 mod doctor;
 mod dsp_feed;
 mod elasticity;

@@ -15,12 +15,12 @@ use crate::programs::PROJECT;
 use crate::up;
 
 #[derive(Debug, PartialEq)]
-struct Step {
-    command: String,
-    output: Vec<String>,
+pub(crate) struct Step {
+    pub(crate) command: String,
+    pub(crate) output: Vec<String>,
 }
 
-fn steps_of(page: &str) -> Vec<Step> {
+pub(crate) fn steps_of(page: &str) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
     for block in page.split("```console\n").skip(1) {
         for line in block.split("```").next().unwrap().replace("\\\n", "").lines() {
@@ -44,7 +44,7 @@ fn first_missing<'a>(expected: &'a [String], printed: &str) -> Option<&'a String
     })
 }
 
-async fn run(step: &Step, folder: &Path, url: &str) -> anyhow::Result<()> {
+pub(crate) async fn run(step: &Step, folder: &Path, url: &str) -> anyhow::Result<()> {
     let here = |text: &str| text.replace("127.0.0.1:8080", url.trim_start_matches("http://"));
     let mut shell = Command::new("bash");
     shell.args(["-o", "pipefail", "-c", &format!("exec 2>&1\n{}", here(&step.command))]).current_dir(folder);

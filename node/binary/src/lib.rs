@@ -1,5 +1,6 @@
 //! The command line of the `clicktally` binary.
 
+mod base_url;
 pub mod cli;
 mod log_output;
 pub mod tools;
@@ -42,11 +43,11 @@ enum OutputFormat {
 pub fn main(commit: &'static str) -> ExitCode {
     clicktally_metrics::COMMIT.get_or_init(|| commit);
     let version: &str = format!("{} ({commit})", env!("CARGO_PKG_VERSION")).leak();
-    let cli =
-        Cli::from_arg_matches(&Cli::command().version(version).get_matches()).unwrap_or_else(|error| error.exit());
+    let matches = Cli::command().version(version).get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let format = cli.log_output;
     log_output::start(format, default_filter(&cli.verb));
-    match run(cli) {
+    match base_url::check(&matches).and_then(|()| run(cli)) {
         Ok(code) => code,
         Err(error) => {
             complain(&error, format);

@@ -105,7 +105,7 @@ impl ClusterSection {
     pub fn certificates(&self) -> anyhow::Result<Option<CertificateWatch>> {
         let files = (!self.tls_ca.is_empty())
             .then(|| CertificateWatch::mutual(&self.tls_certificate, &self.tls_key, &self.tls_ca));
-        files.transpose().context("[cluster] tls_ca")
+        files.transpose().context("[cluster]")
     }
 
     pub(super) fn check(&self) -> Result<(), ConfigError> {

@@ -3,7 +3,7 @@
 //! To add a key: 1. Write one line in its section, with documentation, default and bound. 2. If it depends on another
 //! key, refuse what does not fit in the section's `check`. 3. Add a case to the test of impossible values. 4. Run the
 //! tests: the one that compares `docs/configuration.md` prints the new tables. Nothing else names the key, except the
-//! code that uses it.
+//! code that uses it, and `files.rs` if it names a file.
 
 mod access;
 mod admin;
@@ -16,6 +16,7 @@ mod capture;
 mod cluster;
 mod error;
 mod event_time;
+mod files;
 mod fraud;
 mod invoices;
 mod log;

@@ -210,6 +210,21 @@ fn sections() -> [(&'static str, Vec<Key>); 20] {
     ]
 }
 
+#[test]
+fn every_key_for_a_file_is_among_the_named_files() {
+    for (section, keys) in sections() {
+        for (key, allowed, _) in keys {
+            let value = match allowed.as_str() {
+                "a file, or empty" => "'x'",
+                "a list of files" => "['x']",
+                _ => continue,
+            };
+            let config: Config = toml::from_str(&format!("[{section}]\n{key} = {value}")).unwrap();
+            assert_eq!(config.named_files(), [(format!("{section}.{key}"), "x".to_owned())], "add it to files.rs");
+        }
+    }
+}
+
 /// The generated part of the page begins below this line.
 const TABLES: &str = "<!-- Generated from node/src/config: see its documentation. -->\n";
 

@@ -15,6 +15,7 @@ mod catalog;
 mod catalog_file;
 mod cluster;
 mod completions;
+mod config_init;
 mod conversions;
 mod doctor;
 mod expired_days;
@@ -45,7 +46,7 @@ use clicktally_billing::ad_hoc::AnswerForm;
 
 #[cfg(feature = "up")]
 use crate::tools::up;
-use clicktally_node::config::{Config, PRODUCTION};
+use clicktally_node::config::Config;
 use clicktally_node::server::{ClusterNode, READY_LINE};
 
 #[derive(Debug, Subcommand)]
@@ -140,7 +141,8 @@ pub enum Verb {
     /// Recounts the clicks of an invoice line from the archive, or gives auditors samples, proofs and the audit log.
     Audit(audit::AuditOptions),
     /// Checks a configuration against the real Kafka, PostgreSQL, archive and peers. Prints each fault with its remedy,
-    /// and exits with 1 if there is one.
+    /// and exits with 1 if there is one. Also prints what each fraud list covers. Its only write is an empty file in
+    /// the archive, which it deletes again.
     #[command(after_help = "Example:\n  clicktally doctor --config /etc/clicktally/node.toml")]
     Doctor {
         /// A node's configuration file.
@@ -166,8 +168,13 @@ pub enum Verb {
 #[derive(Debug, Subcommand)]
 pub enum ConfigAction {
     /// Prints a configuration for one node of a production cluster.
-    #[command(after_help = "Example:\n  clicktally config init > node.toml")]
-    Init,
+    #[command(after_help = "Example:\n  clicktally config init --clicks-per-s 100000 > node.toml")]
+    Init {
+        /// The most clicks a second that you expect, up to 500000. Chooses the number of groups, which cannot change
+        /// later, and the other sizes.
+        #[arg(long = "clicks-per-s", value_name = "N", value_parser = config_init::parse_size)]
+        size: Option<config_init::Size>,
+    },
     /// Checks a configuration file, and reports its errors.
     #[command(after_help = "Example:\n  clicktally config check /etc/clicktally/node.toml")]
     Check { file: PathBuf },
@@ -222,10 +229,7 @@ pub async fn run(verb: Verb, output: Output, program: fn() -> clap::Command) -> 
         #[cfg(feature = "chaos")]
         Verb::Chaos(command) => return Ok(clicktally_chaos::cli::run(command, output).await),
         Verb::Doctor { config } => return Ok(doctor::run(config.as_deref(), output).await),
-        Verb::Config { action: ConfigAction::Init } => match output {
-            Output::Table => say(PRODUCTION.trim_end()),
-            Output::Json => say(&serde_json::to_string(&PRODUCTION.parse::<toml::Table>()?)?),
-        },
+        Verb::Config { action: ConfigAction::Init { size } } => config_init::run(size, output)?,
         Verb::Config { action: ConfigAction::Check { file } } => {
             Config::load(Some(&file))?;
             say(&format!("{} is valid", file.display()));

@@ -20,7 +20,7 @@ const BAR_WIDTH: u128 = 40;
 pub struct ReportCommand {
     /// Base URL of a node with the role 'serve'.
     #[arg(long, env = "CLICKTALLY_URL", value_name = "URL", default_value = "http://127.0.0.1:8080")]
-    url: Url,
+    url: String,
     #[command(flatten)]
     token: TokenOptions,
     #[arg(long, value_name = "ID", group = "subject")]
@@ -79,7 +79,7 @@ impl ReportCommand {
             ("limit", "10000"),
         ];
         question.extend(optional.into_iter().filter_map(|(name, value)| Some((name, value?))));
-        let mut url = address(&self.url, &["v1", "reports"])?;
+        let mut url = address(&Url::parse(&self.url)?, &["v1", "reports"])?;
         url.query_pairs_mut().extend_pairs(question);
         Ok(url)
     }

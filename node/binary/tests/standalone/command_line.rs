@@ -2,7 +2,10 @@
 
 use std::process::Command;
 
-use crate::project::PROGRAM;
+use clicktally_node::config::Config;
+use regex::Regex;
+
+use crate::project::{PROGRAM, root};
 
 #[test]
 fn bash_completes_subcommands_options_and_their_values() {
@@ -27,4 +30,75 @@ fn a_subcommand_that_has_no_csv_refuses_it() {
         String::from_utf8_lossy(&output.stderr).contains("only report, query and privacy export print CSV"),
         "{output:?}"
     );
+}
+
+fn init(arguments: &[&str]) -> String {
+    let output = Command::new(PROGRAM).args(["config", "init"]).args(arguments).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn config_init_takes_the_smallest_size_of_terraform_that_covers_the_rate() {
+    let terraform = std::fs::read_to_string(root().join("deploy/terraform/sizes.tf")).unwrap();
+    let column = Regex::new(r"(?s)(\d+) = \{(.*?)\}").unwrap();
+    let mut rate_max = 0;
+    for size in column.captures_iter(&terraform) {
+        let keys: toml::Table = size[2].parse().unwrap();
+        let wanted = |key: &str| u64::try_from(keys[key].as_integer().unwrap()).unwrap();
+        let rate_min = rate_max + 1;
+        rate_max = size[1].parse::<u64>().unwrap();
+        let least: Config = toml::from_str(&init(&["--clicks-per-s", &rate_min.to_string()])).unwrap();
+        let most: Config = serde_json::from_str(&init(&["--clicks-per-s", &size[1], "--output=json"])).unwrap();
+        for config in [least, most] {
+            config.check().unwrap();
+            assert_eq!(u64::from(config.cluster.groups), wanted("groups"));
+            assert_eq!(config.cluster.state_bytes_max, wanted("group_state_gib") << 30);
+            assert_eq!(config.billing.shards_at_once as u64, wanted("shards_at_once"));
+            assert_eq!(config.fraud.slice_clicks_max as u64, wanted("slice_clicks_max"));
+            assert_eq!(config.reports.postgres_days, if rate_max == 500_000 { 4 } else { 7 });
+        }
+    }
+    for (rate, remedy) in [("500001", format!("largest size is {rate_max}")), ("0", "above 0".to_owned())] {
+        let output = Command::new(PROGRAM).args(["config", "init", "--clicks-per-s", rate]).output().unwrap();
+        assert!(output.stdout.is_empty() && String::from_utf8_lossy(&output.stderr).contains(&remedy), "{output:?}");
+    }
+}
+
+#[test]
+fn doctor_names_each_missing_file_once_under_its_own_setting() {
+    let folder = tempfile::tempdir().unwrap();
+    let here = folder.path().display().to_string();
+    // Takes the place of every example host. No check gets as far as calling it.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap().to_string();
+    let text = init(&[]).replace("/etc/clicktally", &here).replace("/var/lib/clicktally", &here);
+    let text = text.replace("s3://example-clicks/production", &here);
+    let text = Regex::new(r"\w+\.example\.com:\d+").unwrap().replace_all(&text, address.as_str());
+    let mut config: Config = toml::from_str(&text).unwrap();
+    config.cluster.peers.clear();
+    config.invoices.key_file = format!("{here}/signing.key");
+    config.fraud.relay_files = vec![format!("{here}/relays.txt")];
+    std::fs::create_dir(folder.path().join("node.key")).unwrap();
+    let file = folder.path().join("node.toml");
+    std::fs::write(&file, toml::to_string(&config).unwrap()).unwrap();
+
+    let output = Command::new(PROGRAM).args(["doctor", "--config"]).arg(file).output().unwrap();
+    let said = String::from_utf8(output.stdout).unwrap().replace(&format!("cannot read {here}/"), "");
+    let named: Vec<String> = said.lines().map(|line| line.split(": ").take(3).collect::<Vec<_>>().join(": ")).collect();
+    let expected = [
+        "files: access.file: access.toml",
+        "files: log.password_file: kafka.password",
+        "files: cluster.tls_certificate: node.crt",
+        "files: cluster.tls_key: node.key",
+        "files: cluster.tls_ca: nodes-ca.crt",
+        "files: admin.tls_ca: operators-ca.crt",
+        "files: postgres.url (password_file): postgres.password",
+        "files: node.tls_certificate, admin.tls_certificate: public.crt",
+        "files: node.tls_key, admin.tls_key: public.key",
+        "files: fraud.relay_files: relays.txt",
+        "files: invoices.key_file: signing.key",
+    ];
+    assert_eq!(named, expected, "{said}");
+    assert_eq!(output.status.code(), Some(1));
 }

@@ -1,0 +1,80 @@
+//! `clicktally config init`: the configuration for production, in one of the manual's sizes.
+
+use clicktally_node::config::PRODUCTION;
+use toml_edit::{DocumentMut, value};
+
+use super::{Output, say};
+
+/// A column of the sizing table in docs/operating/deployment.md. `deploy/terraform/sizes.tf` has the same ones.
+#[derive(Debug, Clone, Copy)]
+pub struct Size {
+    clicks_per_s_max: u64,
+    groups: i64,
+    group_state_gib: i64,
+    shards_at_once: i64,
+    slice_clicks_max: i64,
+    postgres_days: i64,
+}
+
+const SMALL: Size = Size {
+    clicks_per_s_max: 10_000,
+    groups: 1,
+    group_state_gib: 2,
+    shards_at_once: 1,
+    slice_clicks_max: 250_000,
+    postgres_days: 7,
+};
+const MEDIUM: Size = Size {
+    clicks_per_s_max: 100_000,
+    groups: 4,
+    group_state_gib: 3,
+    shards_at_once: 4,
+    slice_clicks_max: 400_000,
+    postgres_days: 7,
+};
+const LARGE: Size = Size {
+    clicks_per_s_max: 500_000,
+    groups: 16,
+    group_state_gib: 3,
+    shards_at_once: 8,
+    slice_clicks_max: 2_000_000,
+    postgres_days: 4,
+};
+
+/// The smallest size that takes this many clicks a second.
+pub(super) fn parse_size(text: &str) -> Result<Size, String> {
+    let rate = text.parse::<u64>().ok().filter(|rate| *rate > 0);
+    let rate = rate.ok_or("give a whole number above 0, in digits only, such as 100000")?;
+    [SMALL, MEDIUM, LARGE].into_iter().find(|size| rate <= size.clicks_per_s_max).ok_or_else(|| {
+        let largest = LARGE.clicks_per_s_max;
+        format!(
+            "the largest size is {largest}: take it, and raise [cluster] groups before the first start \
+             (docs/operating/deployment.md, \"Size\")"
+        )
+    })
+}
+
+pub(super) fn run(size: Option<Size>, output: Output) -> anyhow::Result<()> {
+    let text = match size {
+        Some(size) => sized(size)?,
+        None => PRODUCTION.to_owned(),
+    };
+    match output {
+        Output::Table => say(text.trim_end()),
+        Output::Json => say(&serde_json::to_string(&text.parse::<toml::Table>()?)?),
+    }
+    Ok(())
+}
+
+fn sized(size: Size) -> anyhow::Result<String> {
+    let mut file: DocumentMut = PRODUCTION.parse()?;
+    file["cluster"]["groups"] = value(size.groups);
+    file["cluster"]["state_bytes_max"] = value(size.group_state_gib << 30);
+    file["billing"]["shards_at_once"] = value(size.shards_at_once);
+    file["fraud"]["slice_clicks_max"] = value(size.slice_clicks_max);
+    file["reports"]["postgres_days"] = value(size.postgres_days);
+    Ok(format!(
+        "# Sized for up to {} clicks a second. docs/operating/deployment.md lists the machines for that.\n{file}",
+        size.clicks_per_s_max
+    ))
+}

@@ -10,6 +10,10 @@ image:
 # Raft groups. Fixed at the first start.
 groups: 1
 
+# Sets the lifetimes of `config init`, which delete old data for good: see docs/reference/lifetimes.md.
+# Turn it on for a new installation. `config` overrides single keys.
+lifetimes: false
+
 kafka:
   # Required: HOST:PORT, separated by commas.
   brokers: ""
@@ -50,6 +54,8 @@ tls:
   publicSecret: ""
   # Key: ca.crt, which signs operators' client certificates. It turns on the admin port.
   operatorsCaSecret: ""
+  # The oldest TLS of the public port. The health checks of Route 53 need "1.2".
+  versionMin: "1.3"
 
 # Key: access.toml.
 accessSecret: clicktally-access
@@ -75,7 +81,8 @@ nodes:
   spread:
     kubernetes.io/hostname: DoNotSchedule
     topology.kubernetes.io/zone: DoNotSchedule
-  service: {type: ClusterIP, annotations: {}}
+  # sourceRanges: the CIDRs that the load balancer and the network policy admit.
+  service: {type: ClusterIP, annotations: {}, sourceRanges: []}
   podAnnotations: {}
   nodeSelector: {}
   tolerations: []
@@ -96,7 +103,8 @@ capture:
   spread:
     kubernetes.io/hostname: ScheduleAnyway
     topology.kubernetes.io/zone: ScheduleAnyway
-  service: {type: ClusterIP, annotations: {}}
+  # sourceRanges: the CIDRs that the load balancer and the network policy admit.
+  service: {type: ClusterIP, annotations: {}, sourceRanges: []}
   podAnnotations: {}
   nodeSelector: {}
   tolerations: []
@@ -151,6 +159,7 @@ mirror:
 
 stop:
   # How long a pod still answers after it has left its Services.
+  # Behind a load balancer, outlast its health checks: 40 for an NLB.
   delaySeconds: 10
   # How long it waits for Kafka to take the clicks of its spool.
   spoolSeconds: 300

@@ -714,3 +714,56 @@ tests:
             exp_annotations:
               summary: The mirror of region us has skipped records.
               runbook_url: file:///usr/share/doc/clicktally/docs/runbooks/region-lost.md#a-gap
+
+  - interval: 1m
+    input_series:
+      # Two weeks and half an hour after the start.
+      - series: clicktally_certificate_expiry_timestamp_seconds{job="clicktally", instance="node1", file="/tls.crt"}
+        values: 1211400x60
+      # A node without TLS.
+      - series: clicktally_certificate_expiry_timestamp_seconds{job="clicktally", instance="node2"}
+        values: 0x60
+    alert_rule_test:
+      - {alertname: ClicktallyCertificateExpiring, eval_time: 40m, exp_alerts: []}
+      - alertname: ClicktallyCertificateExpiring
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally, instance: node1, file: /tls.crt}
+            exp_annotations:
+              summary: A certificate in /tls.crt of node1 has less than two weeks left.
+              runbook_url: file:///usr/share/doc/clicktally/docs/runbooks/network.md#a-certificate-expires
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_capture_client_clicks_total{job="clicktally", instance="node1", address="shared"}
+        values: 0+400x59 24000+900x60
+      - series: clicktally_capture_client_clicks_total{job="clicktally", instance="node1", address="other"}
+        values: 0+600x120
+      # An operator tries a link now and then.
+      - series: clicktally_capture_client_clicks_total{job="clicktally-idle", instance="node2", address="shared"}
+        values: 0+1x120
+    alert_rule_test:
+      - {alertname: ClicktallyClientAddressesHidden, eval_time: 59m, exp_alerts: []}
+      - alertname: ClicktallyClientAddressesHidden
+        eval_time: 100m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally}
+            exp_annotations:
+              summary: Most clicks come from a few private addresses, so a proxy probably hides the clients.
+              runbook_url: file:///usr/share/doc/clicktally/docs/runbooks/traffic.md#clients-share-a-few-addresses
+
+  - interval: 1m
+    input_series:
+      - series: clicktally_backup_age_seconds{job="clicktally", instance="node1"}
+        values: 91800+60x60
+      - series: clicktally_backup_age_seconds{job="clicktally", instance="node2"}
+        values: 0x60
+    alert_rule_test:
+      - {alertname: ClicktallyBackupOld, eval_time: 40m, exp_alerts: []}
+      - alertname: ClicktallyBackupOld
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally}
+            exp_annotations:
+              summary: No backup has succeeded for 26 hours.
+              runbook_url: file:///usr/share/doc/clicktally/docs/runbooks/disk.md#no-recent-backup

@@ -84,6 +84,14 @@ groups:
           summary: '{{ $labels.instance }} uses more than 80 % of its file descriptors.'
           runbook_url: '{{ or $externalLabels.runbooks_url "file:///usr/share/doc/clicktally/docs/runbooks" }}/overload.md#too-many-open-files'
 
+      - alert: ClicktallyCertificateExpiring
+        expr: (clicktally_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A certificate in {{ $labels.file }} of {{ $labels.instance }} has less than two weeks left.
+          runbook_url: '{{ or $externalLabels.runbooks_url "file:///usr/share/doc/clicktally/docs/runbooks" }}/network.md#a-certificate-expires'
+
       - alert: ClicktallyVersionsDiffer
         expr: count by (job) (count by (job, version, commit, command_level) (clicktally_build_info)) > 1
         for: 1d
@@ -158,6 +166,17 @@ groups:
         annotations:
           summary: One ad gets more than 30 % of the clicks.
           runbook_url: '{{ or $externalLabels.runbooks_url "file:///usr/share/doc/clicktally/docs/runbooks" }}/overload.md#a-hot-ad'
+
+      - alert: ClicktallyClientAddressesHidden
+        expr: |
+          sum by (job) (rate(clicktally_capture_client_clicks_total{address="shared"}[10m]))
+            > 0.5 * sum by (job) (rate(clicktally_capture_client_clicks_total[10m]))
+          and sum by (job) (rate(clicktally_capture_client_clicks_total[10m])) > 0.1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Most clicks come from a few private addresses, so a proxy probably hides the clients.
+          runbook_url: '{{ or $externalLabels.runbooks_url "file:///usr/share/doc/clicktally/docs/runbooks" }}/traffic.md#clients-share-a-few-addresses'
 
       - alert: ClicktallySourceIncomplete
         expr: min by (job, source) (clicktally_quality_completeness_ratio) < 0.99
@@ -366,6 +385,14 @@ groups:
         annotations:
           summary: PostgreSQL has lost commits that it had acknowledged.
           runbook_url: '{{ or $externalLabels.runbooks_url "file:///usr/share/doc/clicktally/docs/runbooks" }}/postgres-older-copy.md'
+
+      - alert: ClicktallyBackupOld
+        expr: max by (job) (clicktally_backup_age_seconds) > 26 * 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: No backup has succeeded for 26 hours.
+          runbook_url: '{{ or $externalLabels.runbooks_url "file:///usr/share/doc/clicktally/docs/runbooks" }}/disk.md#no-recent-backup'
 
       - alert: ClicktallyTrafficAnomaly
         expr: max by (job, scope, kind) (clicktally_anomalies_open{scope!="campaign"}) > 0

@@ -5,6 +5,9 @@ output "helm_values" {
     image        = { repository = aws_ecr_repository.image.repository_url }
     groups       = local.size.groups
     region       = local.region_values
+    lifetimes    = var.lifetimes
+    tls          = local.tls_values
+    stop         = local.stop_values
     storageClass = yamldecode(file("${path.module}/storage-class.yaml")).metadata.name
 
     kafka = {
@@ -35,16 +38,16 @@ output "helm_values" {
       annotations = { "eks.amazonaws.com/role-arn" = aws_iam_role.pod["nodes"].arn }
     }
 
-    nodes = {
+    nodes = merge(try(local.service_values.nodes, {}), {
       replicas = local.size.nodes
       storage  = "${local.size.node_disk_gib}Gi"
       resources = {
         requests = { cpu = tostring(local.size.node_cores), memory = "${local.node_memory_gib}Gi" }
         limits   = { memory = "${local.node_memory_gib}Gi" }
       }
-    }
+    })
 
-    capture = {
+    capture = merge(try(local.service_values.capture, {}), {
       minReplicas = local.size.captures_min
       maxReplicas = local.size.captures_max
       storage     = "${local.size.node_disk_gib}Gi"
@@ -52,7 +55,7 @@ output "helm_values" {
         requests = { cpu = tostring(local.size.capture_cores), memory = "${local.capture_memory_gib}Gi" }
         limits   = { memory = "${local.capture_memory_gib}Gi" }
       }
-    }
+    })
 
     executors = {
       count                     = var.executors.count

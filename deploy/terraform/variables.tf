@@ -90,9 +90,9 @@ variable "namespace" {
 }
 
 variable "kubernetes_version" {
-  description = "The version of EKS."
+  description = "The version of EKS. Raise it by one minor version at a time. Standard support of 1.35 ends on 2027-03-27."
   type        = string
-  default     = "1.34"
+  default     = "1.35"
 }
 
 variable "kafka_version" {
@@ -139,6 +139,12 @@ variable "backups_kept_days" {
     condition     = var.backups_kept_days >= 90
     error_message = "backups_kept_days must be at least 90: backups move to infrequent access after 60 days."
   }
+}
+
+variable "lifetimes" {
+  description = "Sets the lifetimes of `config init`, which delete old data for good. Turn it on for a new installation."
+  type        = bool
+  default     = false
 }
 
 variable "tags" {

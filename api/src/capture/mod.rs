@@ -9,6 +9,7 @@ pub mod body_items;
 pub mod capture_metrics;
 mod keyed_request;
 pub mod price_token;
+pub(crate) mod shared_addresses;
 
 pub mod post_clicks;
 

@@ -25,6 +25,7 @@ use super::body_items::{Item, read_items};
 use super::capture_metrics::{CAPTURE_CLICKS, CAPTURE_DUPLICATES, CAPTURE_SECONDS};
 use super::keyed_request::name_clicks;
 use super::price_token::with_checked_price;
+use super::shared_addresses::CLIENT_CLICKS;
 use crate::access::client_address::client_address;
 use crate::access::principal::{Advertisers, Principal};
 use crate::access::source::source_of;
@@ -123,6 +124,10 @@ pub async fn post_clicks(
     let client = peer.filter(|_| source == ANONYMOUS);
     let client = client.map(|peer| client_address(peer, &headers, state.links.trusted_proxies).unwrap_or(peer));
     if let Some(client) = client {
+        // A program of this machine has no limit to share.
+        if !client.is_loopback() {
+            CLIENT_CLICKS.count(client, items.len());
+        }
         let taken = state.address_rates.take(client, items.len(), state.clock.monotonic());
         taken.inspect_err(|_| count("limited", items.len()))?;
     }

@@ -33,6 +33,7 @@ use crate::access::signed_link::SignedLink;
 use crate::access::source::{ROBOT_ON_LINK, SIGNED_LINK, TRACKER};
 use crate::capture::post_clicks::{count, is_prefetch, minimise};
 use crate::capture::price_token::with_checked_price;
+use crate::capture::shared_addresses::CLIENT_CLICKS;
 use crate::problem::Problem;
 use crate::quality::findings::Findings;
 use crate::state::ApiState;
@@ -145,6 +146,9 @@ impl Following<'_> {
     /// Returns the id of the click, if a conversion may name it.
     async fn count(&self) -> Result<Option<u64>, ClickRefusal> {
         let Following { state, link, tracked, headers, address, .. } = *self;
+        if let Some(address) = address {
+            CLIENT_CLICKS.count(address, 1);
+        }
         // No person follows so many links. If it is one after all, the way to the destination is open.
         if address.is_some_and(|address| state.address_rates.take(address, 1, state.clock.monotonic()).is_err()) {
             count("limited", 1);

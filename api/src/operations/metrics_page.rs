@@ -11,6 +11,7 @@ use tokio::sync::Mutex;
 use super::{cluster_metrics, member_metrics, process_metrics, region_metrics, zero_series};
 use crate::budget::check_metrics::BUDGET_CHECK;
 use crate::capture::capture_metrics::{CAPTURE_CLICKS, CAPTURE_DUPLICATES, CAPTURE_SECONDS};
+use crate::capture::shared_addresses::CLIENT_CLICKS;
 use crate::state::ApiState;
 
 /// One scrape at a time: a scrape empties some gauges before it fills them, and a second one must not see them empty.
@@ -28,6 +29,7 @@ pub async fn show_metrics(State(state): State<Arc<ApiState>>) -> Response {
     LazyLock::force(&CAPTURE_CLICKS);
     LazyLock::force(&CAPTURE_DUPLICATES);
     LazyLock::force(&CAPTURE_SECONDS);
+    LazyLock::force(&CLIENT_CLICKS);
     LazyLock::force(&BUDGET_CHECK);
     let families = {
         let _alone = SCRAPE.lock().await;

@@ -423,6 +423,9 @@ async fn an_unknown_address_has_a_limit_of_clicks_and_a_source_with_a_token_has_
     assert!(is_limited(&open, "203.0.113.7:5000").await);
     assert!(!is_limited(&open, "127.0.0.1:5000").await, "a program of this machine");
     assert!(!is_limited(&closed, "203.0.113.7:5000").await);
+    assert!(is_limited(&open, "10.80.0.7:5000").await);
+    let page = prometheus::TextEncoder::new().encode_to_string(&prometheus::gather()).unwrap();
+    assert!(page.contains("{address=\"shared\"} ") && !page.contains("{address=\"shared\"} 0"), "a proxy is noticed");
 }
 
 #[tokio::test]

@@ -245,6 +245,7 @@ mod tests {
             (70, "e306929014ebbdd4"),
             (71, "2373a7bf097daf94"),
             (72, "626586b0ca2a16dd"),
+            (73, "f9e3e17cab9ff34f"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -197,7 +197,10 @@ pub(crate) async fn a_backup_and_the_archive_bring_back_terms_spend_and_an_invoi
     let time_s = SystemClock.now_ms() / 1_000 - 70;
     set_terms(trial, "spring", PRICE, json!({})).await;
     click(trial, time_s, 0..10, 10 * PRICE).await;
+    let last_backup = "SELECT finished_at::text FROM audit.last_backup";
+    let previous = ask(trial, last_backup).await;
     let backup = back_up(trial, "backups").await;
+    assert_ne!(ask(trial, last_backup).await, previous, "a backup resets the age that its alert reads");
     // Only the archive has these clicks, and these changes of the catalogue.
     click(trial, time_s, 10..20, 20 * PRICE).await;
     set_terms(trial, "later", PRICE, json!({})).await;

@@ -124,9 +124,16 @@ async fn responses_are_counted_by_route(trial: &Trial) {
 }
 
 async fn jobs_run_and_are_counted(trial: &Trial) {
-    for job in
-        ["postgresql heartbeat", "roll-ups", "log topics", "archive lag", "reconciliation metrics", "scorer", "scoring"]
-    {
+    for job in [
+        "postgresql heartbeat",
+        "roll-ups",
+        "log topics",
+        "archive lag",
+        "reconciliation metrics",
+        "backup age",
+        "scorer",
+        "scoring",
+    ] {
         let has_run = async || {
             let runs = trial.metric("clicktally_job_runs_total", &format!("name=\"{job}\",outcome=\"ok\"")).await?;
             anyhow::ensure!(runs > 0.0, "it has not");

@@ -21,6 +21,9 @@ node:
   peer_listen: 0.0.0.0:7080
   tls_certificate: /etc/clicktally/{{ $public }}/tls.crt
   tls_key: /etc/clicktally/{{ $public }}/tls.key
+  {{- if eq ($v.tls.versionMin | default "") "1.2" }}
+  tls_version_min: "1.2"
+  {{- end }}
 cluster:
   name: {{ $root.Release.Name | quote }}
   groups: {{ int $v.groups }}
@@ -96,15 +99,26 @@ region:
 {{- end }}{{ end }}
 {{- end }}
 
+{{/* What `config init` sets to bound each store, as YAML. */}}
+{{- define "clicktally.lifetimes" -}}
+billing: {writes_minutes: false}
+log: {window_counts_days: 7}
+privacy: {personal_days: 90, archive_days: 1096}
+reports: {postgres_days: 7, details_kept_days: 35}
+{{- end }}
+
 {{/*
 node.toml. Takes (list ROOT COMPONENT). Values are written as JSON, which TOML reads alike: toToml may write a whole
 number of a values file as a float.
 */}}
 {{- define "clicktally.config" -}}
 {{- $settings := include "clicktally.settings" . | fromYaml -}}
-{{- range $section, $keys := (first .).Values.config }}
-  {{- $_ := set $settings $section (get $settings $section | default dict) }}
-  {{- range $key, $value := $keys }}{{ $_ := set (get $settings $section) $key $value }}{{ end }}
+{{- $v := (first .).Values -}}
+{{- range list (and $v.lifetimes (include "clicktally.lifetimes" . | fromYaml) | default dict) $v.config }}
+  {{- range $section, $keys := . }}
+    {{- $_ := set $settings $section (get $settings $section | default dict) }}
+    {{- range $key, $value := $keys }}{{ $_ := set (get $settings $section) $key $value }}{{ end }}
+  {{- end }}
 {{- end }}
 {{- range $section, $keys := $settings -}}
 [{{ $section }}]

@@ -5,6 +5,9 @@
 {{- $members := list (dict "podSelector" (dict "matchLabels" (merge (dict "clicktally/member" "true") $labels))) }}
 {{- $executor := merge (dict "app.kubernetes.io/component" "executor") $labels }}
 {{- $toExecutors := dict "to" (list (dict "podSelector" (dict "matchLabels" $executor))) "ports" (list (dict "port" 7090)) }}
+{{- /* The agent of EKS Pod Identity gives a pod its role for S3. */}}
+{{- $agent := list (dict "ipBlock" (dict "cidr" "169.254.170.23/32")) (dict "ipBlock" (dict "cidr" "fd00:ec2::23/128")) }}
+{{- $toPodIdentity := dict "to" $agent "ports" (list (dict "port" 80)) }}
 {{- $operatorPort := include "clicktally.operatorPort" . }}
 {{- $servicePorts := list (int .Values.postgres.port) }}
 {{- range splitList "," .Values.kafka.brokers }}{{ $servicePorts = append $servicePorts (splitList ":" . | last | int) }}{{ end }}
@@ -28,6 +31,7 @@ spec:
       ports: [{port: 7080}, {port: {{ $operatorPort }}}]
     # DNS, and HTTPS for S3, identity providers and alerts.
     - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}, {port: 443}]
+    - {{ toJson $toPodIdentity }}
     - ports:
         {{- range uniq $servicePorts }}
         - port: {{ . }}
@@ -60,11 +64,16 @@ spec:
   egress:
     - {{ toJson $toExecutors }}
     - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}, {port: 443}]
+    - {{ toJson $toPodIdentity }}
     {{- with $policy.extraEgress }}{{ toYaml . | nindent 4 }}{{ end }}
 {{- end }}
 {{- range $callers, $component := dict "clients" "node" "senders" (include "clicktally.captureComponent" .) }}
+{{- $peers := get $policy $callers | default list }}
+{{- range (ternary $.Values.nodes $.Values.capture (eq $callers "clients")).service.sourceRanges }}
+  {{- $peers = append $peers (dict "ipBlock" (dict "cidr" .)) }}
+{{- end }}
 {{- /* A rule with an empty list would admit everyone. */}}
-{{- with get $policy $callers }}
+{{- with $peers }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

@@ -80,6 +80,10 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 3
             failureThreshold: 2
+            {{- if and (eq $component "node") (semverCompare "<1.34-0" $.Capabilities.KubeVersion.Version) }}
+            # These versions ignore minReadySeconds with Parallel, so the probe waits instead.
+            successThreshold: 5
+            {{- end }}
           lifecycle:
             preStop: {sleep: {seconds: {{ int $v.stop.delaySeconds }}}}
           resources: {{ toJson $set.values.resources }}

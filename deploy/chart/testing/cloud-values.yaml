@@ -12,10 +12,8 @@ tls: {publicSecret: clicktally-public-tls, operatorsCaSecret: clicktally-operato
 serviceAccount: {annotations: {eks.amazonaws.com/role-arn: "arn:aws:iam::111122223333:role/clicktally"}}
 backup: {location: s3://example-backups/production}
 storageClass: gp3
-capture: {service: {type: LoadBalancer}, podAnnotations: {team: ads}, nodeSelector: {pool: edge}}
-networkPolicy:
-  serviceCidrs: [10.0.0.0/16]
-  senders: [{ipBlock: {cidr: 0.0.0.0/0}}]
+capture: {service: {type: LoadBalancer, sourceRanges: [0.0.0.0/0]}, podAnnotations: {team: ads}, nodeSelector: {pool: edge}}
+networkPolicy: {serviceCidrs: [10.0.0.0/16]}
 config:
   cluster: {state_bytes_max: 4294967296}
   access: {covers_capture: false}

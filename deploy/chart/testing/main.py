@@ -106,6 +106,12 @@ def check(stack: ExitStack, folder: Path) -> None:
     passed("the API server admits the chart under the restricted standard, and wrong values are refused")
     manifests.check_executors()
     passed("executors are optional, have the names that the nodes call, and get no password")
+    manifests.check_policies_on_eks()
+    passed("on EKS, the policies admit each Service and the agent of Pod Identity")
+    manifests.check_load_balancers()
+    passed("a new load balancer keeps and admits the clients' addresses, and an installed one keeps its kind")
+    manifests.check_rollouts()
+    passed("a rollout waits for each node, also before Kubernetes 1.34")
     if sys.argv[1:] == ["api"]:
         install(folder, "127.0.0.1:9092", "postgres://clicktally@127.0.0.1:5432")
         for pod in NODES:
@@ -117,6 +123,8 @@ def check(stack: ExitStack, folder: Path) -> None:
     binary = Path(os.environ["CLICKTALLY_BIN"]).resolve()
     manifests.check_configurations(binary, folder)
     passed("the binary accepts each configuration")
+    manifests.check_lifetimes(binary)
+    passed("the lifetimes are those of `config init`, and off by default")
     release = Release(stack, folder, binary)
     release.start(*NODES, CAPTURE[0])
     release.send_clicks(CAPTURE[0])

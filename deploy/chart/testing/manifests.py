@@ -15,6 +15,7 @@ EXECUTORS = [*CLOUD, "--set", "executors.count=2,executors.shardsAtOnce=3,config
 VARIANTS = [
     CLOUD,
     EXECUTORS,
+    [*CLOUD, "--set", "lifetimes=true,tls.versionMin=1.2", "--kube-version", "1.30.0"],
     [*CLOUD, "--set", "command.args={cluster,drain,3}"],
     [*CLOUD, "--set", "capture.enabled=false,tls.publicSecret=,tls.operatorsCaSecret=,nodes.replicas=5"],
     [*CLOUD, "--set", "region.name=eu,region.secondaries.us.brokers=kafka.us.example.com:9096"],
@@ -25,6 +26,8 @@ REFUSED = {
     "region.secondaries.us.brokers=kafka:9096": "region.name must be set",
     "nodes.replicas=2": "replicas",
     "nodes.replica=5": "replica",
+    "nodes.service.sourceRanges={192.0.2.1}": "sourceRanges",
+    "tls.versionMin=1.1": "versionMin",
     "kafka.brokers=kafka": "brokers",
     "kafka.passwordSecret=": "must both be set",
     "image.tag=": "set image.tag or image.digest",
@@ -51,6 +54,14 @@ def admitted(*values: str) -> list[Any]:
     return objects
 
 
+def by_name(*values: str) -> dict[tuple[str, str], Any]:
+    return {(found["kind"], found["metadata"]["name"]): found for found in admitted(*values)}
+
+
+def settings(*values: str) -> dict[str, Any]:
+    return tomllib.loads(by_name(*CLOUD, *values)["ConfigMap", "clicktally"]["data"]["node.toml"])
+
+
 def check_admission() -> None:
     run("helm", "lint", "--strict", CHART, *CLOUD)
     for values in VARIANTS:
@@ -73,7 +84,7 @@ def check_admission() -> None:
 
 def check_executors() -> None:
     assert not any("executor" in found["metadata"]["name"] for found in admitted(*CLOUD)), "they are on by default"
-    objects = {(found["kind"], found["metadata"]["name"]): found for found in admitted(*EXECUTORS)}
+    objects = by_name(*EXECUTORS)
     addresses = []
     for number in range(2):
         cron = objects["CronJob", f"clicktally-executor-{number}"]["spec"]
@@ -93,7 +104,62 @@ def check_executors() -> None:
         return {port["port"] for rule in rules for port in rule["ports"]}
 
     assert 7090 in ports("clicktally", "egress") and ports("clicktally-executors", "ingress") == {7090}
-    assert ports("clicktally-executors", "egress") == {53, 443, 7090}
+    assert ports("clicktally-executors", "egress") == {53, 80, 443, 7090}
+
+
+def check_policies_on_eks() -> None:
+    """EKS sees a Service's address, not its pod's. It admits that address if a rule matches the Service's selector."""
+    objects = by_name(*EXECUTORS)
+    [members] = objects["NetworkPolicy", "clicktally"]["spec"]["egress"][0]["to"]
+    for (kind, name), found in objects.items():
+        if kind == "Service" and found["spec"].get("clusterIP") != "None":
+            assert members["podSelector"]["matchLabels"].items() <= found["spec"]["selector"].items(), name
+    for policy in ("clicktally", "clicktally-executors"):
+        rules = objects["NetworkPolicy", policy]["spec"]["egress"]
+        [agent] = [rule for rule in rules if {"port": 80, "protocol": "TCP"} in rule["ports"]]
+        assert [peer["ipBlock"]["cidr"] for peer in agent["to"]] == ["169.254.170.23/32", "fd00:ec2::23/128"]
+
+
+def check_load_balancers() -> None:
+    key, office = "service.beta.kubernetes.io/aws-load-balancer-type", "192.0.2.0/24"
+    own = {"type": "LoadBalancer", "sourceRanges": [office], "annotations": {key: "external"}}
+    objects = by_name(*CLOUD, "--set-json", f"nodes.service={json.dumps(own)}")
+    for name, callers, kind, cidr in [("clicktally-capture", "senders", "nlb", "0.0.0.0/0"),
+                                      ("clicktally", "clients", "external", office)]:
+        service, [rule] = objects["Service", name], objects["NetworkPolicy", f"clicktally-{callers}"]["spec"]["ingress"]
+        assert service["metadata"]["annotations"] == {key: kind}
+        assert service["spec"]["externalTrafficPolicy"] == "Local"
+        assert service["spec"]["loadBalancerSourceRanges"] == [cidr]
+        assert rule["from"] == [{"podSelector": {}}, {"ipBlock": {"cidr": cidr}}]
+    upgrade = [*TEMPLATE, *CLOUD, "--dry-run=server", "--take-ownership"]
+    run("kubectl", "create", "service", "loadbalancer", "clicktally-capture", "--tcp", "443")
+    assert key not in run(*upgrade), "an upgrade replaces a Classic Load Balancer"
+    run("kubectl", "annotate", "service", "clicktally-capture", f"{key}=nlb")
+    assert key in run(*upgrade), "an upgrade replaces an NLB"
+    run("kubectl", "delete", "service", "clicktally-capture")
+    assert "tls_version_min" not in settings()["node"]
+    assert settings("--set", "tls.versionMin=1.2")["node"]["tls_version_min"] == "1.2"
+
+
+def check_rollouts() -> None:
+    for version, heeds_min_ready in [("v1.33.5-eks-113cf36", False), ("v1.34.0-eks-113cf36", True)]:
+        nodes = by_name(*CLOUD, "--kube-version", version)["StatefulSet", "clicktally"]["spec"]
+        # A founder needs its peers to become ready, and Kubernetes refuses a change of this field.
+        assert nodes["podManagementPolicy"] == "Parallel"
+        probe = nodes["template"]["spec"]["containers"][0]["readinessProbe"]
+        waits_s = (probe["successThreshold"] - 1) * probe["periodSeconds"]
+        assert waits_s == 0 if heeds_min_ready else waits_s >= nodes["minReadySeconds"], version
+
+
+def check_lifetimes(binary: Path) -> None:
+    def lifetimes(config: dict[str, Any]) -> dict[str, Any]:
+        keys = {key: value for section in config.values() for key, value in section.items()}
+        return {key: value for key, value in keys.items() if value and key.endswith("_days")}
+
+    assert lifetimes(settings()) == {"set_aside_days": 30}, "an upgrade deletes more by itself"
+    production = lifetimes(tomllib.loads(run(binary, "config", "init")))
+    assert lifetimes(settings("--set", "lifetimes=true")) == production
+    assert settings("--set", "lifetimes=true,config.privacy.archive_days=0")["privacy"]["archive_days"] == 0
 
 
 def check_configurations(binary: Path, folder: Path) -> None:

@@ -92,8 +92,55 @@ run "nothing_is_public" {
   }
 
   assert {
+    condition     = !can(output.helm_values.capture.service) && !can(output.helm_values.nodes.service) && output.helm_values.tls.versionMin == "1.3"
+    error_message = "The default has a load balancer, or allows TLS 1.2."
+  }
+
+  assert {
     condition     = jsondecode(aws_eks_addon.network.configuration_values).enableNetworkPolicy == "true"
     error_message = "The chart's network policies are not enforced."
+  }
+}
+
+run "an_apply_deletes_nothing_and_skips_no_version" {
+  assert {
+    condition     = !output.helm_values.lifetimes
+    error_message = "An installed cluster gets lifetimes by itself."
+  }
+
+  assert {
+    condition     = aws_eks_cluster.main.version == "1.35"
+    error_message = "The default must have standard support, and be at most one above the previous release's 1.34."
+  }
+}
+
+run "clients_keep_their_addresses" {
+  variables {
+    load_balancers = { capture = ["0.0.0.0/0"], nodes = ["192.0.2.0/24"] }
+  }
+
+  assert {
+    condition = alltrue([for name, cidrs in var.load_balancers :
+      output.helm_values[name].service.sourceRanges == tolist(cidrs) &&
+      output.helm_values[name].service.annotations["service.beta.kubernetes.io/aws-load-balancer-type"] == "nlb"
+    ])
+    error_message = "A Service has no NLB, or admits other addresses."
+  }
+
+  assert {
+    condition     = output.helm_values.stop.delaySeconds > 30 && output.helm_values.tls.versionMin == "1.3"
+    error_message = "A pod stops before the NLB notices, or a single region allows TLS 1.2."
+  }
+}
+
+run "lifetimes_also_bound_old_versions" {
+  variables {
+    lifetimes = true
+  }
+
+  assert {
+    condition     = output.helm_values.lifetimes && contains(aws_s3_bucket_lifecycle_configuration.main["archive"].rule[*].id, "archive/reports/")
+    error_message = "The chart gets no lifetimes, or the bucket keeps expired reports."
   }
 }
 
@@ -129,7 +176,7 @@ run "audits_keep_their_files" {
   assert {
     condition = alltrue(flatten([for rule in aws_s3_bucket_lifecycle_configuration.main["archive"].rule : [
       for end in rule.noncurrent_version_expiration :
-      end.noncurrent_days > aws_db_instance.main.backup_retention_period && contains(["archive/raw/", "archive/verdicts/", "archive/conversions/", "archive/catalogue/"], rule.filter[0].prefix)
+      end.noncurrent_days > aws_db_instance.main.backup_retention_period && contains(["archive/raw/", "archive/verdicts/", "archive/conversions/", "archive/catalogue/", "archive/reports/"], rule.filter[0].prefix)
     ] if !contains(["archive/work/", "archive/touches/", "archive/people/"], rule.id)]))
     error_message = "A rule expires versions that a restored database or an audit needs."
   }
@@ -312,7 +359,13 @@ run "a_primary_reaches_its_secondary" {
 
 run "a_secondary_names_its_primary" {
   variables {
-    primary = { region = "us-east-1", url = "https://clicktally.us.example.com", number = 2 }
+    primary        = { region = "us-east-1", url = "https://clicktally.us.example.com", number = 2 }
+    load_balancers = { capture = ["0.0.0.0/0"] }
+  }
+
+  assert {
+    condition     = output.helm_values.tls.versionMin == "1.2"
+    error_message = "Route 53 cannot check the region's health."
   }
 
   assert {
@@ -332,7 +385,9 @@ run "bad_input_is_refused" {
     size_overrides   = { gruops = 2 }
     postgres_version = 14
     executors        = { hours = 24 }
+    load_balancers   = { capture = [] }
+    tls_version_min  = "1.1"
   }
 
-  expect_failures = [var.zones, var.admin_cidrs, var.admin_role_arns, var.clicks_per_s, var.size_overrides, var.postgres_version, var.executors]
+  expect_failures = [var.zones, var.admin_cidrs, var.admin_role_arns, var.clicks_per_s, var.size_overrides, var.postgres_version, var.executors, var.load_balancers, var.tls_version_min]
 }

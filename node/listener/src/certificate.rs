@@ -13,6 +13,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::version::TLS13;
 use rustls::{RootCertStore, ServerConfig};
 
+use crate::expiry;
 use crate::followed_files::{FollowedFiles, text_of};
 
 /// What new connections are answered with.
@@ -59,7 +60,7 @@ impl CertificateWatch {
         if chain.is_empty() {
             return Ok(None);
         }
-        CertificateWatch::read(chain.into(), key.into(), None).map(Some)
+        CertificateWatch::read(chain.into(), key.into(), None).inspect(CertificateWatch::show_expiry).map(Some)
     }
 
     /// The same for an interface whose clients must show a certificate as well, signed by one of `client_ca`.
@@ -67,7 +68,7 @@ impl CertificateWatch {
     /// # Errors
     /// As [`CertificateWatch::open`].
     pub fn mutual(chain: &str, key: &str, client_ca: &str) -> anyhow::Result<CertificateWatch> {
-        CertificateWatch::read(chain.into(), key.into(), Some(client_ca.into()))
+        CertificateWatch::read(chain.into(), key.into(), Some(client_ca.into())).inspect(CertificateWatch::show_expiry)
     }
 
     fn read(chain: PathBuf, key: PathBuf, client_ca: Option<PathBuf>) -> anyhow::Result<CertificateWatch> {
@@ -85,6 +86,13 @@ impl CertificateWatch {
     pub fn certificate(&self) -> Certificate {
         self.certificate.clone()
     }
+
+    fn show_expiry(&self) {
+        expiry::show(&self.chain, &self.contents.chain);
+        if let (Some(file), Some(pem)) = (&self.client_ca, &self.contents.client_ca) {
+            expiry::show(file, pem);
+        }
+    }
 }
 
 impl FollowedFiles for CertificateWatch {
@@ -94,6 +102,7 @@ impl FollowedFiles for CertificateWatch {
         if has_changed {
             *self.certificate.0.write() = config_of(&contents)?;
             self.contents = contents;
+            self.show_expiry();
         }
         Ok(has_changed)
     }

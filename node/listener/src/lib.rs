@@ -2,6 +2,7 @@
 //! server this crate is fully optimised.
 
 mod certificate;
+mod expiry;
 mod followed_files;
 
 mod connection;

@@ -12,6 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
+use crate::expiry::EXPIRY;
 use crate::{CertificateWatch, ClientLimits, FollowedFiles, serve};
 
 /// Writes a new certificate for this machine, and its key, with the program of another make.
@@ -129,4 +130,34 @@ async fn silent_and_slow_clients_are_cut_off_and_a_slow_answer_is_waited_for() {
     assert!(closed_by_the_node(large).await);
     stop.send(true).unwrap();
     served.await.unwrap().unwrap();
+}
+
+#[test]
+fn a_file_in_force_shows_the_first_expiry_of_its_certificates() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    let openssl = |arguments: &str| {
+        let done = Command::new("openssl").args(arguments.split(' ')).current_dir(folder.path()).output().unwrap();
+        assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+        String::from_utf8(done.stdout).unwrap()
+    };
+    let end = |name: &str| openssl(&format!("x509 -in {name} -noout -enddate -dateopt iso_8601"));
+    let shown = |name: &str| {
+        let time = chrono::DateTime::from_timestamp(EXPIRY.with_label_values(&[path(name)]).get(), 0).unwrap();
+        format!("notAfter={}Z\n", time.naive_utc())
+    };
+    // Dates from 2050 on have another format.
+    let authority = openssl("req -x509 -newkey ed25519 -nodes -days 36500 -subj /CN=ca -keyout ca.key");
+    std::fs::write(path("ca.pem"), &authority).unwrap();
+    make_certificate(folder.path());
+    let mut files = CertificateWatch::mutual(&path("tls.pem"), &path("tls.key"), &path("ca.pem")).unwrap();
+    assert_eq!((shown("tls.pem"), shown("ca.pem")), (end("tls.pem"), end("ca.pem")));
+
+    let own = std::fs::read_to_string(path("tls.pem")).unwrap();
+    std::fs::write(path("ca.pem"), format!("{authority}{own}")).unwrap();
+    files.look().unwrap();
+    assert_eq!(shown("ca.pem"), end("tls.pem"));
+    std::fs::write(path("tls.pem"), authority).unwrap();
+    assert!(files.look().is_err());
+    assert_eq!(shown("tls.pem"), shown("ca.pem"), "a certificate that is refused does not end the alert");
 }

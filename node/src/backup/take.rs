@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clicktally_archive::wait_until_archived;
+use clicktally_database::audit::last_backup::note_backup;
 use clicktally_database::billing::archive_identity::archive_identity;
 use clicktally_database::billing::{ArchivedStream, log_generations};
 use clicktally_database::catalog::exports;
@@ -109,6 +110,9 @@ pub async fn take(
     };
     backup.add("configuration.toml", toml::to_string(&config.masked())?.into_bytes()).await?;
     let bytes = backup.finish(&contents).await?;
+    if let Err(error) = note_backup(&database).await {
+        tracing::warn!(%error, "the backup is complete, but its time is not recorded, so its alert may fire");
+    }
     Ok(Taken { backup: location, campaigns, tables: contents.tables.len(), keys: contents.keys, bytes, warnings })
 }
 

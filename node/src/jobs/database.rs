@@ -23,6 +23,7 @@ use tokio::task::JoinSet;
 use super::archive::Archiving;
 use super::attribution::Attribution;
 use super::audit::requests;
+use super::backup_age::BackupAge;
 use super::billing::billed_late::BilledLate;
 use super::cluster_job::start_locked;
 use super::fraud::ScoringJobs;
@@ -68,6 +69,7 @@ pub async fn run(
     audit::start(&jobs, &config, &database);
     billing::start(&jobs, &config, &database, &own);
     if !config.region.is_secondary() {
+        jobs.start(BackupAge(database.clone()));
         jobs.start(BilledLate::new(&database, &groups, &own));
         let (groups, own, clock) = (Arc::clone(&groups), Arc::clone(&own), Arc::clone(&clock));
         jobs.start(RegionExport { database: database.clone(), groups, own, clock, is_idle: false });

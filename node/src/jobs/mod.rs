@@ -9,6 +9,7 @@ mod anomalies;
 mod archive;
 pub mod attribution;
 mod audit;
+mod backup_age;
 pub mod billing;
 pub mod fraud;
 pub mod privacy;

@@ -3,6 +3,7 @@
 pub mod cluster;
 pub mod generation;
 pub mod heartbeat;
+pub mod last_backup;
 pub mod request;
 pub mod sessions;
 

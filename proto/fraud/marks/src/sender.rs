@@ -26,18 +26,28 @@ const KEY_LIFE_MS: u64 = 60 * WINDOW_MS;
 const UNTAGGED_CLICKS_MAX: u8 = 5;
 const COUNTERS: usize = 1 << 22;
 
+/// Whether the address has a meaning only inside one machine, network or carrier.
+#[inline]
+pub fn is_private(address: IpAddr) -> bool {
+    match address.to_canonical() {
+        IpAddr::V4(ip) => {
+            let [first, second, ..] = ip.octets();
+            let is_inside_carrier = first == 100 && second & 0xc0 == 64;
+            ip.is_private() || ip.is_loopback() || ip.is_link_local() || is_inside_carrier
+        }
+        IpAddr::V6(ip) => ip.is_loopback() || ip.is_unique_local() || ip.is_unicast_link_local(),
+    }
+}
+
 /// 0 if the address names no single sender: a private or truncated one, or a listed relay.
 pub fn sender_of(address: IpAddr, lists: &Lists) -> u64 {
     let bits = match address.to_canonical() {
-        IpAddr::V4(ip) => {
-            let [first, second, _, last] = ip.octets();
-            let is_inside_carrier = first == 100 && second & 0xc0 == 64;
-            let is_local = ip.is_private() || ip.is_loopback() || ip.is_link_local() || is_inside_carrier;
-            if is_local || last == 0 { 0 } else { ip.to_bits().into() }
-        }
-        IpAddr::V6(ip) if ip.to_bits() << 48 == 0 || ip.is_unique_local() || ip.is_unicast_link_local() => 0,
+        ip if is_private(ip) => 0,
+        IpAddr::V4(ip) if ip.octets()[3] == 0 => 0,
+        IpAddr::V4(ip) => ip.to_bits().into(),
+        IpAddr::V6(ip) if ip.to_bits() << 48 == 0 => 0,
         IpAddr::V6(ip) if is_broken("ipv6-host-is-sender") => ip.to_bits() as u64,
-        // The loopback address and those that wrap an IPv4 address have no prefix.
+        // Addresses that wrap an IPv4 address have no prefix.
         IpAddr::V6(ip) if ip.segments()[0] < 0x2000 => 0,
         IpAddr::V6(ip) => (ip.to_bits() >> 64) as u64,
     };

@@ -31,9 +31,8 @@ locals {
       type         = "LoadBalancer"
       sourceRanges = cidrs
 
+      # The chart asks for an NLB, unless the Service already has a load balancer of another kind.
       annotations = {
-        # A Classic Load Balancer, the default, hides the clients' addresses.
-        "service.beta.kubernetes.io/aws-load-balancer-type" = "nlb"
         # A zone may have no capture pod.
         "service.beta.kubernetes.io/aws-load-balancer-cross-zone-load-balancing-enabled" = "true"
       }

@@ -83,6 +83,11 @@ output "cluster_name" {
   value       = aws_eks_cluster.main.name
 }
 
+output "nat_cidrs" {
+  description = "The addresses from which the pods call the internet. Add a secondary's to the primary's `load_balancers.nodes`."
+  value       = [for address in aws_eip.nat : "${address.public_ip}/32"]
+}
+
 output "kafka_secret_arn" {
   description = "The secret of Secrets Manager with the nodes' Kafka login."
   value       = aws_secretsmanager_secret.kafka.arn

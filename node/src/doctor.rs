@@ -52,7 +52,7 @@ struct MissingFiles {
 impl MissingFiles {
     fn of(config: &Config) -> MissingFiles {
         let mut files = BTreeMap::new();
-        for (setting, path) in config.named_files() {
+        for (setting, path) in config.named_files().into_iter().filter(|(setting, _)| config.reads_file(setting)) {
             let cause = match File::open(&path).and_then(|file| file.metadata()) {
                 // Docker mounts an empty folder in the place of a missing file.
                 Ok(found) if found.is_dir() && !setting.ends_with("_folder") => {
@@ -72,15 +72,28 @@ impl MissingFiles {
         self.files.values().flat_map(|(settings, _)| settings).any(|setting| setting.starts_with(prefix))
     }
 
-    fn faults(&self) -> Vec<String> {
+    fn faults(&self) -> Vec<Fault> {
         let faults = self.files.iter().map(|(path, (settings, cause))| {
             let remedy = match cause.kind() {
                 ErrorKind::PermissionDenied => "let the node's user read it",
                 _ => "create it, or correct the setting",
             };
-            format!("{}: cannot read {path}: {cause}; {remedy}", settings.join(", "))
+            let fault = format!("{}: cannot read {path}: {cause}; {remedy}", settings.join(", "));
+            Fault { check: check_of(&settings[0]), fault }
         });
         faults.collect()
+    }
+}
+
+/// The check that needs the file of this setting.
+fn check_of(setting: &str) -> &'static str {
+    match setting.split('.').next() {
+        Some("access") => "access",
+        Some("log") => "kafka",
+        Some("postgres") => "postgres",
+        Some("cluster") => "peers",
+        Some("region") => "region",
+        _ => "files",
     }
 }
 
@@ -107,7 +120,7 @@ pub fn examine(config: &Config) -> LocalBoxFuture<'_, Vec<Fault>> {
                 unless(missing.affect("region.") || missing.affect("capture.link_keys"), secondary::faults(config))
             ),
         );
-        <[Vec<Fault>; 6]>::from(found).into_iter().flatten().collect()
+        missing.faults().into_iter().chain(<[Vec<Fault>; 6]>::from(found).into_iter().flatten()).collect()
     })
 }
 
@@ -155,7 +168,7 @@ fn files(config: &Config, missing: &MissingFiles) -> Vec<String> {
         opened.push(("admin.", certificates.map(drop).context("[admin]")));
     }
     let refused = opened.into_iter().filter(|(prefix, _)| !missing.affect(prefix)).filter_map(|(_, read)| read.err());
-    missing.faults().into_iter().chain(refused.map(|error| format!("{error:#}"))).collect()
+    refused.map(|error| format!("{error:#}")).collect()
 }
 
 async fn access(config: &Config, missing: &MissingFiles) -> Found {

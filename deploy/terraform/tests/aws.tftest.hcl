@@ -7,6 +7,9 @@ mock_provider "aws" {
   mock_data "aws_caller_identity" {
     defaults = { account_id = "111122223333" }
   }
+  mock_resource "aws_eip" {
+    defaults = { public_ip = "198.51.100.7" }
+  }
   mock_resource "aws_kms_key" {
     defaults = { arn = "arn:aws:kms:eu-west-1:111122223333:key/data" }
   }
@@ -122,9 +125,14 @@ run "clients_keep_their_addresses" {
   assert {
     condition = alltrue([for name, cidrs in var.load_balancers :
       output.helm_values[name].service.sourceRanges == tolist(cidrs) &&
-      output.helm_values[name].service.annotations["service.beta.kubernetes.io/aws-load-balancer-type"] == "nlb"
+      !contains(keys(output.helm_values[name].service.annotations), "service.beta.kubernetes.io/aws-load-balancer-type")
     ])
-    error_message = "A Service has no NLB, or admits other addresses."
+    error_message = "A Service admits other addresses, or overrides the kind of a load balancer that exists."
+  }
+
+  assert {
+    condition     = length(output.nat_cidrs) == 3 && alltrue([for cidr in output.nat_cidrs : cidr == "198.51.100.7/32"])
+    error_message = "The primary cannot admit each zone of a secondary."
   }
 
   assert {

@@ -2,14 +2,18 @@
 //!
 //! It runs after clap. A `value_parser` would also refuse a `CLICKTALLY_URL` that a subcommand's `--url` overrides.
 
-use anyhow::bail;
 use clap::ArgMatches;
 use clicktally_agent::terminal::printable;
 use reqwest::Url;
 
+pub(crate) struct Refusal {
+    pub(crate) fault: String,
+    pub(crate) exit_code: u8,
+}
+
 /// # Errors
 /// The subcommand needs a node, and none of its URLs can name one.
-pub(crate) fn check(program: &ArgMatches) -> anyhow::Result<()> {
+pub(crate) fn check(program: &ArgMatches) -> Result<(), Refusal> {
     let Some((name, mut options)) = program.subcommand() else { return Ok(()) };
     while let Some((_, inner)) = options.subcommand() {
         options = inner;
@@ -21,10 +25,12 @@ pub(crate) fn check(program: &ArgMatches) -> anyhow::Result<()> {
         |url: &str| name == "link" && (!url.starts_with(char::is_alphanumeric) || url.contains("://"));
     let faults: Vec<String> =
         urls.iter().filter(|url| !is_printed_as_given(url)).filter_map(|url| fault_of(url)).collect();
-    // These two ask a node only about clicks without a campaign.
-    let needs_url = !matches!(name, "import" | "quarantine");
+    // `import` and `quarantine` ask a node only about clicks without a campaign.
+    let needs_url = !matches!(name, "import" | "quarantine" | "link");
     if let Some(fault) = faults.first().filter(|_| needs_url && faults.len() == urls.len()) {
-        bail!("{fault}");
+        // The exit codes are those of 0.1.0, where clap parsed the URL of `report` alone.
+        let is_usage_error = name == "report" && urls.iter().any(|url| Url::parse(url).is_err());
+        return Err(Refusal { fault: fault.clone(), exit_code: if is_usage_error { 2 } else { 1 } });
     }
     for fault in &faults {
         tracing::warn!("{}", printable(fault));
@@ -55,9 +61,9 @@ mod tests {
     use super::*;
     use crate::Cli;
 
-    fn refusal(line: &str) -> Option<String> {
+    fn refusal(line: &str) -> Option<Refusal> {
         let matches = Cli::command().try_get_matches_from(format!("clicktally {line}").split(' ')).unwrap();
-        check(&matches).err().map(|error| error.to_string())
+        check(&matches).err()
     }
 
     #[test]
@@ -69,20 +75,21 @@ mod tests {
             "cluster status",
             "cluster upgrade check",
             "conversions import orders.csv",
-            "link postback --advertiser acme",
             "load",
             "region status",
             "report --campaign spring --from 2026-11-01 --to 2026-12-01",
             "watch access.log",
         ] {
             for host in ["localhost:8080", "127.0.0.1:8080", "node1"] {
-                let said = refusal(&format!("{subcommand} --url {host}")).unwrap();
+                let Refusal { fault: said, exit_code } = refusal(&format!("{subcommand} --url {host}")).unwrap();
+                let is_usage_error = subcommand.starts_with("report") && host != "localhost:8080";
+                assert_eq!(exit_code, if is_usage_error { 2 } else { 1 }, "{subcommand} --url {host}");
                 assert!(said.contains(&format!("no scheme: write https://{host}, or")), "{subcommand}: {said}");
             }
         }
-        assert!(refusal("cluster --url [::1]:8080 status").unwrap().contains("https://[::1]:8080"));
+        assert!(refusal("cluster --url [::1]:8080 status").unwrap().fault.contains("https://[::1]:8080"));
         for url in ["", "ftp://me:hunter2@node1", "http://node1:port", "me:hunter2@node1"] {
-            let said = refusal(&format!("cluster status --url={url}")).unwrap();
+            let said = refusal(&format!("cluster status --url={url}")).unwrap().fault;
             assert!(said.contains("https://") && !said.contains("hunter2"), "{said}");
         }
     }
@@ -94,10 +101,11 @@ mod tests {
             "watch access.log --url node1 --url http://node2",
             "link postback --advertiser acme --url //clicks.example.com",
             "link postback --advertiser acme --url https://clicks.example.com:{PORT}",
+            "link postback --advertiser acme --url clicks.example.com",
             "import old.log --url node1",
             "config init",
         ] {
-            assert_eq!(refusal(line), None, "{line}");
+            assert!(refusal(line).is_none(), "{line}");
         }
     }
 }

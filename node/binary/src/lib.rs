@@ -47,7 +47,11 @@ pub fn main(commit: &'static str) -> ExitCode {
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let format = cli.log_output;
     log_output::start(format, default_filter(&cli.verb));
-    match base_url::check(&matches).and_then(|()| run(cli)) {
+    if let Err(refusal) = base_url::check(&matches) {
+        complain(&anyhow::Error::msg(refusal.fault), format);
+        return ExitCode::from(refusal.exit_code);
+    }
+    match run(cli) {
         Ok(code) => code,
         Err(error) => {
             complain(&error, format);

@@ -62,6 +62,8 @@ pub struct ClickRules {
     pub ad_id_offset: u64,
     /// Part of the identity of rows without an `event_id`: with another name, the same rows are other clicks.
     pub run_id: String,
+    /// A request that seems to be cut is a click all the same.
+    pub accepts_cut: bool,
 }
 
 /// The fields of one row under our names.

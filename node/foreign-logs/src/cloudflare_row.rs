@@ -12,6 +12,7 @@ use crate::skip::SkipReason;
 use crate::{https_redirect, json_row};
 
 pub(crate) const TARGET_FIELD: &str = "ClientRequestURI";
+pub(crate) const STATUS_FIELD: &str = "EdgeResponseStatus";
 
 /// Each of them shows whether a visitor made the request. The first that the job logs decides.
 pub(crate) const SOURCE_FIELDS: [&str; 3] = ["ClientRequestSource", "WorkerSubrequest", "ParentRayID"];
@@ -21,7 +22,7 @@ const NAMES: [(&str, &str); 9] = [
     ("EdgeStartTimestamp", "timestamp"),
     ("ClientIP", "ip_address"),
     ("ClientRequestMethod", "method"),
-    ("EdgeResponseStatus", "status"),
+    (STATUS_FIELD, "status"),
     ("ClientRequestHost", "host"),
     ("ClientRequestUserAgent", "user_agent"),
     ("ClientRequestReferer", "referrer"),

@@ -11,7 +11,7 @@ use memchr::memmem;
 use percent_encoding::percent_decode;
 
 use crate::fields::{FieldValue, Fields};
-use crate::request_fields::path_and_query;
+use crate::request_fields::{absolute_path, path_and_query};
 use crate::skip::SkipReason;
 
 /// The fields of the line itself. A parameter of the query cannot take their names: the client chooses those.
@@ -46,7 +46,7 @@ pub fn parse(line: &[u8]) -> Result<Fields<'_>, SkipReason> {
     };
 
     let (host, address) = host_and_address(front)?;
-    let Request { method, path, query } = Request::of(&request);
+    let Request { method, target, path, query } = Request::of(&request);
     let values: [&[u8]; 8] = [host, address, time, method, path, status, &referrer, &agent];
     let mut fields = Fields::default();
     for (name, value) in OWN_FIELDS.into_iter().zip(values) {
@@ -58,13 +58,14 @@ pub fn parse(line: &[u8]) -> Result<Fields<'_>, SkipReason> {
             fields.push_once(Cow::Owned(name), FieldValue::of(Cow::Owned(value)));
         }
     }
+    fields.absolute_path = absolute_path(target);
     // Varnish writes every target with `http://` and its host. So does Squid, which cuts nothing and adds its result.
     if !query.is_empty()
         && path.len() + 1 + query.len() == VARNISH_TARGET_BYTES_MAX
-        && request[method.len()..].starts_with(b" http://")
+        && target.starts_with(b"http://")
         && memmem::find(rest, b" TCP_").is_none()
     {
-        fields.objection = Some(SkipReason::Cut(VARNISH_CUT));
+        fields.cut = Some(VARNISH_CUT);
     }
     Ok(fields)
 }
@@ -160,6 +161,7 @@ fn host_and_address(front: &[u8]) -> Result<(&[u8], &[u8]), SkipReason> {
 #[derive(Default)]
 pub(crate) struct Request<'a> {
     pub(crate) method: &'a [u8],
+    pub(crate) target: &'a [u8],
     pub(crate) path: &'a [u8],
     pub(crate) query: &'a [u8],
 }
@@ -173,7 +175,7 @@ impl Request<'_> {
             _ => rest,
         };
         let (path, query) = path_and_query(target);
-        Request { method, path, query }
+        Request { method, target, path, query }
     }
 }
 

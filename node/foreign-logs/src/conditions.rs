@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thiserror::Error;
 
-use crate::cloudflare_row::SOURCE_FIELDS;
+use crate::cloudflare_row::{SOURCE_FIELDS, STATUS_FIELD};
 use crate::columns::Columns;
 use crate::fields::{FieldValue, Fields};
 use crate::header::listed;
@@ -58,6 +58,10 @@ impl Conditions {
     /// In the other formats only a mapped `method` or `status` is known to be that of a request.
     pub fn check(&self, fields: &Fields<'_>, columns: &Columns, is_access_log: bool) -> Result<(), SkipReason> {
         for (field, wanted) in &self.0 {
+            let is_wanted = |path: &[u8]| wanted.iter().any(|text| text.as_bytes() == path);
+            if field == "path" && fields.absolute_path.as_deref().is_some_and(is_wanted) {
+                continue;
+            }
             check_wanted(field, wanted, columns.value(field, fields))?;
         }
         let applies = |field: &str| {
@@ -81,7 +85,7 @@ impl Conditions {
     fn overrules(&self, objection: &SkipReason) -> bool {
         match objection {
             SkipReason::Subrequest => SOURCE_FIELDS.iter().any(|field| self.0.contains_key(*field)),
-            SkipReason::LikelyHttpsRedirect => self.0.contains_key("status"),
+            SkipReason::LikelyHttpsRedirect => self.0.contains_key("status") || self.0.contains_key(STATUS_FIELD),
             _ => false,
         }
     }

@@ -76,7 +76,7 @@ impl Detection {
         {
             return Some(Evidence::Sure(LogFormat::Csv(self.quotes)));
         }
-        matches!(haproxy, Err(SkipReason::NoRequest | SkipReason::Cut(_)))
+        matches!(haproxy, Err(SkipReason::NoRequest | SkipReason::NoAd | SkipReason::Cut(_)))
             .then_some(Evidence::Likely(LogFormat::Haproxy))
     }
 }

@@ -26,6 +26,10 @@ pub struct Fields<'a> {
     values: Vec<(Cow<'a, str>, FieldValue<'a>)>,
     /// Why the row must be skipped even if its method and status are those of a click.
     pub(crate) objection: Option<SkipReason>,
+    /// The remedy, if the server seems to have cut the request.
+    pub(crate) cut: Option<&'static str>,
+    /// The path with its scheme and host, if the server logged it so.
+    pub(crate) absolute_path: Option<Vec<u8>>,
 }
 
 impl<'a> Fields<'a> {

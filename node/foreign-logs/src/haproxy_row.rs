@@ -20,8 +20,11 @@ pub(crate) fn parse(line: &[u8]) -> Result<Fields<'static>, SkipReason> {
     request(line).map_err(|reason| {
         let is_own = memmem::find(line, b"haproxy").is_some()
             || [&b"[NOTICE]"[..], b"[WARNING]", b"[ALERT]"].iter().any(|level| line.starts_with(level));
-        let is_request = line.contains(&b'?') || matches!(reason, SkipReason::Cut(_));
-        if is_own && !is_request { SkipReason::NoRequest } else { reason }
+        match reason {
+            _ if !is_own || line.contains(&b'?') => reason,
+            SkipReason::Cut(_) => SkipReason::NoAd,
+            _ => SkipReason::NoRequest,
+        }
     })
 }
 
@@ -56,10 +59,9 @@ fn request(line: &[u8]) -> Result<Fields<'static>, SkipReason> {
     let mut parts = request.split(|byte| *byte == b' ');
     set(&mut fields, "method", parts.next().unwrap_or_default());
     add_target(&mut fields, &unescaped(parts.next().unwrap_or_default()));
-    if parts.next().is_none() {
-        // HAProxy closes the quote of a request that it has cut, so only the missing protocol shows the cut.
-        fields.objection = Some(SkipReason::Cut(REQUEST_CUT));
-    } else if !frontend.ends_with(b"~") && backend.ends_with(b"/<NOSRV>") {
+    // HAProxy closes the quote of a request that it has cut, so only the missing protocol shows the cut.
+    fields.cut = parts.next().is_none().then_some(REQUEST_CUT);
+    if !frontend.ends_with(b"~") && backend.ends_with(b"/<NOSRV>") {
         // The name of a frontend has a `~` if the request came with TLS.
         fields.objection = https_redirect::by_status(status);
     }

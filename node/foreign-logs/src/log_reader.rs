@@ -179,6 +179,13 @@ impl LogReader {
         let is_access_log = !matches!(format, LogFormat::Csv(_) | LogFormat::Jsonl);
         conditions.check(&fields, columns, is_access_log)?;
         columns.check_row(&fields)?;
+        // The cut may have taken the whole value of the ad's parameter.
+        if let Some(remedy) = fields.cut
+            && !clicks.accepts_cut
+            && columns.theirs("ad_id").is_some_and(|name| fields.has(name))
+        {
+            return Err(SkipReason::Cut(remedy));
+        }
         // An access log has many requests that are no click.
         if is_access_log && *columns.value("ad_id", &fields) == FieldValue::Absent {
             return Err(SkipReason::NoAd);

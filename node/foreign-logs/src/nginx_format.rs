@@ -11,7 +11,7 @@ use crate::columns::Columns;
 use crate::combined_row::{OWN_FIELDS, Request, parameters, unescaped};
 use crate::fields::{FieldValue, Fields};
 use crate::https_redirect;
-use crate::request_fields::{path_and_query, set};
+use crate::request_fields::{absolute_path, path_and_query, set};
 use crate::skip::{Shown, SkipReason};
 
 /// Our names of nginx's variables. Others keep their own name, for `--columns` and `--where`.
@@ -74,9 +74,10 @@ impl NginxFormat {
         for ((name, _), value) in self.variables.iter().zip(self.values(line)?) {
             match name.as_str() {
                 "request" => {
-                    let Request { method, path, query } = Request::of(&value);
+                    let Request { method, target: logged, path, query } = Request::of(&value);
                     set(&mut fields, "method", method);
                     set(&mut fields, "path", path);
+                    fields.absolute_path = absolute_path(logged);
                     requested = query.to_vec();
                 }
                 "args" | "query_string" => args = value,

@@ -25,6 +25,12 @@ pub(crate) fn path_and_query(target: &[u8]) -> (&[u8], &[u8]) {
     }
 }
 
+/// A target without its query, if it begins with a scheme and a host.
+pub(crate) fn absolute_path(target: &[u8]) -> Option<Vec<u8>> {
+    let is_absolute = target.starts_with(b"http://") || target.starts_with(b"https://");
+    is_absolute.then(|| target[..memchr::memchr(b'?', target).unwrap_or(target.len())].to_vec())
+}
+
 /// Call it last. The client chooses the parameters, so none replaces a value of the server.
 pub(crate) fn add_query(fields: &mut Fields<'static>, query: &[u8]) {
     let is_free = |name: &str| !OWN_FIELDS.contains(&name) && !fields.has(name);
@@ -38,6 +44,7 @@ pub(crate) fn add_query(fields: &mut Fields<'static>, query: &[u8]) {
 pub(crate) fn add_target(fields: &mut Fields<'static>, target: &[u8]) {
     let (path, query) = path_and_query(target);
     set(fields, "path", path);
+    fields.absolute_path = absolute_path(target);
     add_query(fields, query);
 }
 

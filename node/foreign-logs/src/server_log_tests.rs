@@ -228,6 +228,8 @@ fn a_subrequest_of_cloudflare_is_no_click_unless_it_is_asked_for() {
     }
     let fetch = cloudflare_line(302, r#""WorkerSubrequest":true"#);
     assert_eq!(outcome(AUTO, &["WorkerSubrequest=true"], &fetch), "click");
+    let fetch = cloudflare_line(302, r#""ClientRequestSource":"edgeWorkerFetch","WorkerSubrequest":true"#);
+    assert_eq!(outcome(AUTO, &["ClientRequestSource=edgeWorkerFetch"], &fetch), "click");
 }
 
 #[test]
@@ -268,6 +270,7 @@ fn a_proxy_s_own_permanent_redirect_of_plain_http_is_no_click_unless_its_status_
         assert_eq!(outcome(AUTO, &[], &line), "redirect to https", "{line}");
         assert_eq!(outcome(AUTO, &["status=301"], &line), "click", "{line}");
     }
+    assert_eq!(outcome(AUTO, &["EdgeResponseStatus=301"], &cloudflare_line(301, edge)), "click");
     assert_eq!(outcome(AUTO, &[], &format!("{cloudfront}\tRedirect")), "redirect to https");
     for line in [
         cloudflare_line(302, edge),
@@ -284,20 +287,22 @@ fn a_proxy_s_own_permanent_redirect_of_plain_http_is_no_click_unless_its_status_
 }
 
 #[test]
-fn a_request_that_the_server_has_cut_is_a_fault() {
-    let cut = "request cut off!";
+fn a_request_that_the_server_has_cut_is_a_fault_if_it_names_an_ad() {
+    let (cut, no_ad) = ("request cut off!", "request without an ad_id");
     let combined = |host: &str, target_bytes: usize, more: &str| {
         let target = format!("{:x<target_bytes$}", "/c?ad_id=7&to=");
         format!("127.0.0.1 - - [01/Jan/2027:07:25:55 +0000] \"GET {host}{target} HTTP/1.1\" 302 0 \"-\" \"x\"{more}")
     };
     for (line, expected) in [
         (format!("{HAPROXY} \"GET /c?ad_id=7&event_id=e-12\""), cut),
-        (format!("{HAPROXY} \"GET /c?to=xx\""), cut),
+        (format!("{HAPROXY} \"GET /c?to=xx\""), no_ad),
+        (format!("{HAPROXY} \"GET /c?to=xx&ad_id=\""), cut),
         (format!("{HAPROXY} \"GET /c?ad_id=7&event_id=e-12"), cut),
-        (format!("{HAPROXY} {{Mozilla/5.0 (X"), cut),
+        (format!("{HAPROXY} {{Mozilla/5.0 (X"), no_ad),
         (format!("{HAPROXY} \"GET /c?ad_id=7&event_id=e-123 HT\""), "click"),
         (format!("{HAPROXY} \"<BADREQ>\""), "no click by its method"),
         (combined("http://ads.example", 254, ""), cut),
+        (combined("http://ads.example", 254, "").replace("ad_id", "query"), no_ad),
         (combined("http://ads.example", 253, ""), "click"),
         (combined("http://ads.example", 255, ""), "click"),
         (combined("http://ads.example", 254, " TCP_MISS:HIER_DIRECT"), "click"),
@@ -305,6 +310,10 @@ fn a_request_that_the_server_has_cut_is_a_fault() {
     ] {
         assert_eq!(outcome(AUTO, &[], &line), expected, "{line}");
     }
+    let (columns, conditions) = Default::default();
+    let clicks = ClickRules { accepts_cut: true, ..ClickRules::default() };
+    let accepting = LogReader::new(LogRules { format: AUTO, columns, conditions, clicks }).unwrap();
+    assert_eq!(only_click(accepting, &(combined("http://ads.example", 254, "") + "\n")).ad.id, 7);
     // Squid cuts the line end off too, so the next line is joined to the request.
     let whole = combined("http://ads.example", 20, " TCP_MISS:HIER_DIRECT");
     let (start, _) = whole.split_once(" HTTP/").unwrap();
@@ -323,6 +332,16 @@ fn other_servers_combined_logs_give_the_client_and_the_path() {
     ] {
         let click = only_click(reader(AUTO, &[], &["path=/click"]), &format!("{log}\n"));
         assert_eq!((click.ip_address.as_str(), click.ad.id), ("127.0.0.1", 7), "{log}");
+    }
+}
+
+#[test]
+fn a_condition_on_the_path_also_matches_an_absolute_target() {
+    let line = r#"127.0.0.1 - - [01/Jan/2027:07:25:55 +0000] "GET http://ads.example/click?ad_id=7 HTTP/1.1" 302 0"#;
+    let variables = NginxFormat::parse(r#"$remote_addr - - [$time_local] "$request" $status 0"#).unwrap();
+    for format in [LogFormat::Combined, LogFormat::Nginx(variables.into())] {
+        assert_eq!(outcome(format.clone(), &["path=http://ads.example/click"], line), "click");
+        assert_eq!(outcome(format, &["path=http://shop.example/click"], line), "filtered out by --where");
     }
 }
 

@@ -3,7 +3,7 @@
 use clicktally_fraud::settings::Mode;
 use url::Url;
 
-use super::Config;
+use super::{Config, Role};
 
 /// The parameters of `[postgres] url` that name a file, in each spelling that the driver accepts.
 const POSTGRES_FILES: [&str; 8] =
@@ -50,5 +50,18 @@ impl Config {
             files.extend(self.fraud.list_files_by_key().map(|(key, file)| (format!("fraud.{key}"), file.clone())));
         }
         files
+    }
+
+    /// Whether this node reads the file of a setting. Nodes may share a configuration without sharing its secrets.
+    pub(crate) fn reads_file(&self, setting: &str) -> bool {
+        match setting.split_once('.') {
+            Some(("admin", _)) => !self.admin.listen.is_empty(),
+            Some(("anomalies", _)) => self.has(Role::Serve) && self.anomalies.enabled,
+            Some(("webhooks", _)) => self.has(Role::Serve) && !self.region.is_secondary(),
+            // One role signs with the key, and the other shows its public half on invoices.
+            Some(("invoices", "key_file")) => self.has(Role::Archive) || self.has(Role::Serve),
+            Some(("region", _)) => self.region.is_secondary(),
+            _ => true,
+        }
     }
 }

@@ -231,6 +231,18 @@ fn every_key_for_a_file_is_among_the_named_files() {
     }
 }
 
+#[test]
+fn a_node_reads_only_the_files_of_its_roles() {
+    let settings = ["access.file", "invoices.key_file", "webhooks.secret_file", "anomalies.webhook_url_file"];
+    for (role, expected) in
+        [("capture", [true, false, false, false]), ("archive", [true, true, false, false]), ("serve", [true; 4])]
+    {
+        let config: Config =
+            toml::from_str(&format!("[node]\nroles = ['{role}']\n[anomalies]\nenabled = true")).unwrap();
+        assert_eq!(settings.map(|setting| config.reads_file(setting)), expected, "{role}");
+    }
+}
+
 /// The generated part of the page begins below this line.
 const TABLES: &str = "<!-- Generated from node/src/config: see its documentation. -->\n";
 

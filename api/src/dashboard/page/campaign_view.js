@@ -95,7 +95,9 @@ function switchOf(session, path, campaign) {
   const isOver = state === "archived" || (state === "active" && Date.parse(delivery?.ends_at ?? "") <= Date.now());
   const onclick = async () => {
     document.getElementById("view")?.setAttribute("aria-busy", "true");
-    await ask(`${path}/${action}`, {method: "POST"}).then(() => notify(""), (error) => notify(`Could not ${action}: ${reasonOf(error)}`, true));
+    await ask(`${path}/${action}`, {method: "POST"}).then(
+      (/** @type {{warnings?: string[]}} */ {warnings = []}) => notify(warnings.map((warning) => `Warning: ${warning}.`).join(" "), true),
+      (error) => notify(`Could not ${action}: ${reasonOf(error)}`, true));
     forget();
     redraw();
   };

@@ -1,5 +1,6 @@
 //! The arguments that say how a log is read. The argument `from` names the log.
 
+use std::fmt;
 use std::sync::Arc;
 
 use anyhow::Context;
@@ -44,7 +45,7 @@ pub enum CsvQuotes {
     Backslash,
 }
 
-#[derive(Debug, Clone, Args)]
+#[derive(Clone, Args)]
 pub struct LogOptions {
     /// Default: nginx if --log-format is given, and otherwise detected from the first lines of each file.
     #[arg(long, value_enum, requires = "from")]
@@ -80,6 +81,29 @@ pub struct LogOptions {
     /// Added to every ad id of the file, which must be whole numbers then.
     #[arg(long, default_value_t = 0, requires = "from")]
     pub ad_id_offset: u64,
+    /// Takes a request that Varnish or HAProxy seems to have cut for a click, although its ids may be cut too.
+    #[arg(long, requires = "from")]
+    pub accept_cut: bool,
+}
+
+/// `import` stores this text to recognise a repeat. So an option that a release adds appears only if it is set.
+impl fmt::Debug for LogOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let LogOptions { format, log_format, columns, conditions, time_format, csv_quotes, ad_id_offset, accept_cut } =
+            self;
+        let mut text = f.debug_struct("LogOptions");
+        text.field("format", format)
+            .field("log_format", log_format)
+            .field("columns", columns)
+            .field("conditions", conditions)
+            .field("time_format", time_format)
+            .field("csv_quotes", csv_quotes)
+            .field("ad_id_offset", ad_id_offset);
+        if *accept_cut {
+            text.field("accept_cut", accept_cut);
+        }
+        text.finish()
+    }
 }
 
 /// For readers that decide the campaign of each row themselves.
@@ -110,6 +134,7 @@ impl LogOptions {
                 time_format: self.time_format,
                 ad_id_offset: self.ad_id_offset,
                 run_id: run_id.unwrap_or_default().to_owned(),
+                accepts_cut: self.accept_cut,
             },
         })
     }
@@ -133,5 +158,32 @@ impl LogOptions {
             Some(InputFormat::Cloudflare) => LogFormat::Cloudflare,
             Some(InputFormat::Haproxy) => LogFormat::Haproxy,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[arg(required = true)]
+        from: Vec<String>,
+        #[command(flatten)]
+        log: LogOptions,
+    }
+
+    #[test]
+    fn accept_cut_changes_the_stored_options_only_if_it_is_set() {
+        let released = "LogOptions { format: None, log_format: None, columns: [], conditions: [], time_format: Auto, \
+                        csv_quotes: Doubled, ad_id_offset: 0 }";
+        let Line { from, log } = Line::parse_from(["import", "a.log"]);
+        assert_eq!(from, ["a.log"]);
+        assert_eq!(format!("{log:?}"), released);
+        let accepting = Line::parse_from(["import", "a.log", "--accept-cut"]).log;
+        assert_ne!(format!("{accepting:?}"), released);
+        assert!(accepting.rules(None).unwrap().clicks.accepts_cut);
     }
 }

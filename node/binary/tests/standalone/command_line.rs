@@ -87,13 +87,13 @@ fn doctor_names_each_missing_file_once_under_its_own_setting() {
     let said = String::from_utf8(output.stdout).unwrap().replace(&format!("cannot read {here}/"), "");
     let named: Vec<String> = said.lines().map(|line| line.split(": ").take(3).collect::<Vec<_>>().join(": ")).collect();
     let expected = [
-        "files: access.file: access.toml",
-        "files: log.password_file: kafka.password",
-        "files: cluster.tls_certificate: node.crt",
-        "files: cluster.tls_key: node.key",
-        "files: cluster.tls_ca: nodes-ca.crt",
+        "access: access.file: access.toml",
+        "kafka: log.password_file: kafka.password",
+        "peers: cluster.tls_certificate: node.crt",
+        "peers: cluster.tls_key: node.key",
+        "peers: cluster.tls_ca: nodes-ca.crt",
         "files: admin.tls_ca: operators-ca.crt",
-        "files: postgres.url (password_file): postgres.password",
+        "postgres: postgres.url (password_file): postgres.password",
         "files: node.tls_certificate, admin.tls_certificate: public.crt",
         "files: node.tls_key, admin.tls_key: public.key",
         "files: fraud.relay_files: relays.txt",

@@ -8,7 +8,6 @@ use std::time::Duration;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::text::cause::root_cause;
 use parking_lot::Mutex;
-use reqwest::StatusCode;
 use serde::Deserialize;
 use url::form_urlencoded::byte_serialize;
 
@@ -119,7 +118,7 @@ impl TokenIssuer {
                 |[id, secret]: &[String; 2]| client.post(&self.url).basic_auth(id, Some(secret)).form(&form).send();
             // Section 2.3.1 requires the encoding, but some issuers do not decode.
             let mut answer = send(&encoded).await?;
-            if encoded != plain && [StatusCode::BAD_REQUEST, StatusCode::UNAUTHORIZED].contains(&answer.status()) {
+            if encoded != plain && answer.status().is_client_error() {
                 answer = send(&plain).await?;
             }
             answer.error_for_status()?.json::<Granted>().await
@@ -144,7 +143,7 @@ mod tests {
                 assert!(client.read_buf(&mut request).await.unwrap() > 0);
             }
             let is_known = String::from_utf8_lossy(&request).contains(&STANDARD.encode(credentials));
-            let status = if is_known { 200 } else { 401 };
+            let status = if is_known { 200 } else { 403 };
             let body = format!(r#"{{"access_token":"t","expires_in":{expires_in}}}"#);
             let answer = format!("HTTP/1.1 {status} -\r\nconnection: close\r\n\r\n{body}");
             client.write_all(answer.as_bytes()).await.unwrap();

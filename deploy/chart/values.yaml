@@ -10,12 +10,20 @@ image:
 # Raft groups. Fixed at the first start.
 groups: 1
 
+# Sets the lifetimes of `config init`, which delete old data for good: see docs/reference/lifetimes.md.
+# Turn it on for a new installation. `config` overrides single keys.
+lifetimes: false
+
 kafka:
   # Required: HOST:PORT, separated by commas.
   brokers: ""
   tls: true
   user: ""
   saslMechanism: scram-sha-512
+  # For oauthbearer. user and the password are the client's id and secret. An extension is NAME=VALUE.
+  oauthTokenUrl: ""
+  oauthScope: ""
+  oauthExtensions: []
   # Key: password.
   passwordSecret: ""
   # Key: ca.crt. Empty: the public roots.
@@ -50,6 +58,8 @@ tls:
   publicSecret: ""
   # Key: ca.crt, which signs operators' client certificates. It turns on the admin port.
   operatorsCaSecret: ""
+  # The oldest TLS of the public port. The health checks of Route 53 need "1.2".
+  versionMin: "1.3"
 
 # Key: access.toml.
 accessSecret: clicktally-access
@@ -75,7 +85,8 @@ nodes:
   spread:
     kubernetes.io/hostname: DoNotSchedule
     topology.kubernetes.io/zone: DoNotSchedule
-  service: {type: ClusterIP, annotations: {}}
+  # sourceRanges: the CIDRs that the load balancer and the network policy admit.
+  service: {type: ClusterIP, annotations: {}, sourceRanges: []}
   podAnnotations: {}
   nodeSelector: {}
   tolerations: []
@@ -96,7 +107,8 @@ capture:
   spread:
     kubernetes.io/hostname: ScheduleAnyway
     topology.kubernetes.io/zone: ScheduleAnyway
-  service: {type: ClusterIP, annotations: {}}
+  # sourceRanges: the CIDRs that the load balancer and the network policy admit.
+  service: {type: ClusterIP, annotations: {}, sourceRanges: []}
   podAnnotations: {}
   nodeSelector: {}
   tolerations: []
@@ -133,7 +145,7 @@ region:
   primaryKeySecret: ""
   # Key: ca.crt. Empty: the public roots.
   primaryCaSecret: ""
-  # In the primary: the Kafka of each secondary, as NAME: {brokers, tls, user, saslMechanism, passwordSecret, caSecret}.
+  # In the primary: the Kafka of each secondary, as NAME: {the keys of kafka, without replication and topicPrefix}.
   secondaries: {}
 
 # The primary runs one MirrorMaker 2 for each secondary.
@@ -151,6 +163,7 @@ mirror:
 
 stop:
   # How long a pod still answers after it has left its Services.
+  # Behind a load balancer, outlast its health checks: 40 for an NLB.
   delaySeconds: 10
   # How long it waits for Kafka to take the clicks of its spool.
   spoolSeconds: 300

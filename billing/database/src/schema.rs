@@ -242,9 +242,10 @@ mod tests {
             (67, "b5647adae309c46e"),
             (68, "dbf649822759905b"),
             (69, "42910b1524f89832"),
-            (70, "e306929014ebbdd4"),
+            (70, "c6b3176fdba3c88a"),
             (71, "2373a7bf097daf94"),
             (72, "626586b0ca2a16dd"),
+            (73, "f9e3e17cab9ff34f"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

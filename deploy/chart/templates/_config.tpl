@@ -1,6 +1,7 @@
 {{- define "clicktally.postgresUrl" -}}
 {{- with .Values.postgres -}}
-postgres://{{ urlquery .user }}@{{ .host }}:{{ int .port }}/{{ urlquery .database }}?sslmode={{ .sslMode }}
+{{- $host := contains ":" .host | ternary (printf "[%s]" (trimAll "[]" .host)) .host -}}
+postgres://{{ urlquery .user }}@{{ $host }}:{{ int .port }}/{{ urlquery .database }}?sslmode={{ .sslMode }}
 {{- if .caSecret }}&sslrootcert=/etc/clicktally/postgres-ca/ca.crt{{ end }}
 {{- if .passwordSecret }}&password_file=/etc/clicktally/postgres/password{{ end }}
 {{- end }}
@@ -21,6 +22,9 @@ node:
   peer_listen: 0.0.0.0:7080
   tls_certificate: /etc/clicktally/{{ $public }}/tls.crt
   tls_key: /etc/clicktally/{{ $public }}/tls.key
+  {{- if eq ($v.tls.versionMin | default "") "1.2" }}
+  tls_version_min: "1.2"
+  {{- end }}
 cluster:
   name: {{ $root.Release.Name | quote }}
   groups: {{ int $v.groups }}
@@ -58,6 +62,9 @@ log:
   user: {{ .user | quote }}
   sasl_mechanism: {{ .saslMechanism }}
   password_file: /etc/clicktally/kafka/password
+  {{- range $key, $value := dict "token_url" .oauthTokenUrl "scope" .oauthScope "extensions" .oauthExtensions }}{{ if $value }}
+  oauth_{{ $key }}: {{ toJson $value }}
+  {{- end }}{{ end }}
   {{- end }}
   {{- end }}
 postgres:
@@ -96,15 +103,26 @@ region:
 {{- end }}{{ end }}
 {{- end }}
 
+{{/* What `config init` sets to bound each store, as YAML. */}}
+{{- define "clicktally.lifetimes" -}}
+billing: {writes_minutes: false}
+log: {window_counts_days: 7}
+privacy: {personal_days: 90, archive_days: 1096}
+reports: {postgres_days: 7, details_kept_days: 35}
+{{- end }}
+
 {{/*
 node.toml. Takes (list ROOT COMPONENT). Values are written as JSON, which TOML reads alike: toToml may write a whole
 number of a values file as a float.
 */}}
 {{- define "clicktally.config" -}}
 {{- $settings := include "clicktally.settings" . | fromYaml -}}
-{{- range $section, $keys := (first .).Values.config }}
-  {{- $_ := set $settings $section (get $settings $section | default dict) }}
-  {{- range $key, $value := $keys }}{{ $_ := set (get $settings $section) $key $value }}{{ end }}
+{{- $v := (first .).Values -}}
+{{- range list (and $v.lifetimes (include "clicktally.lifetimes" . | fromYaml) | default dict) $v.config }}
+  {{- range $section, $keys := . }}
+    {{- $_ := set $settings $section (get $settings $section | default dict) }}
+    {{- range $key, $value := $keys }}{{ $_ := set (get $settings $section) $key $value }}{{ end }}
+  {{- end }}
 {{- end }}
 {{- range $section, $keys := $settings -}}
 [{{ $section }}]

@@ -10,7 +10,8 @@ use thiserror::Error;
 use crate::columns::Columns;
 use crate::combined_row::{OWN_FIELDS, Request, parameters, unescaped};
 use crate::fields::{FieldValue, Fields};
-use crate::request_fields::{path_and_query, set};
+use crate::https_redirect;
+use crate::request_fields::{absolute_path, path_and_query, set};
 use crate::skip::{Shown, SkipReason};
 
 /// Our names of nginx's variables. Others keep their own name, for `--columns` and `--where`.
@@ -73,9 +74,10 @@ impl NginxFormat {
         for ((name, _), value) in self.variables.iter().zip(self.values(line)?) {
             match name.as_str() {
                 "request" => {
-                    let Request { method, path, query } = Request::of(&value);
+                    let Request { method, target: logged, path, query } = Request::of(&value);
                     set(&mut fields, "method", method);
                     set(&mut fields, "path", path);
+                    fields.absolute_path = absolute_path(logged);
                     requested = query.to_vec();
                 }
                 "args" | "query_string" => args = value,
@@ -91,6 +93,10 @@ impl NginxFormat {
             }
         }
         let query = if args.is_empty() || args == b"-" { requested } else { args };
+        if fields.has("sent_http_location") {
+            let asked = target.clone().unwrap_or_else(|| [fields.bytes("path"), &query[..]].join(&b'?'));
+            fields.objection = https_redirect::by_location(&fields, &asked, fields.bytes("sent_http_location"));
+        }
         self.add_query(&mut fields, &query, |_| false);
         if let Some(target) = target {
             let (path, query) = path_and_query(&target);

@@ -24,6 +24,12 @@ fn impossible_values_say_what_is_possible() {
         ("[log]\ntls = true\nkey_file = 'k'", "must both be set"),
         ("[log]\noauth_token_url = 'http://login.example.com'", "https://"),
         ("[log]\noauth_token_url = 'https://login.example.com'", "oauthbearer"),
+        ("[log]\noauth_extensions = ['logicalCluster=lkc-1']", "oauthbearer"),
+        ("[log]\noauth_extensions = ['extension_logicalCluster=lkc-1']", "NAME=VALUE"),
+        ("[log]\noauth_extensions = ['auth=Bearer x']", "NAME=VALUE"),
+        ("[log]\noauth_extensions = ['pool=a', 'pool=b']", "NAME=VALUE"),
+        ("[log]\noauth_extensions = [\"pool=a\\u0001\"]", "NAME=VALUE"),
+        ("[node]\ntls_version_min = '1.1'", "node.tls_version_min must be"),
         ("[capture]\nallowed_origins = ['https://shop.example.com/']", "without a path"),
         ("[capture]\nallowed_origins = ['*']", "wildcard"),
         ("[fraud]\nmode = 'block'", "block"),
@@ -208,6 +214,33 @@ fn sections() -> [(&'static str, Vec<Key>); 20] {
         ("reports", ReportsSection::keys()),
         ("region", RegionSection::keys()),
     ]
+}
+
+#[test]
+fn every_key_for_a_file_is_among_the_named_files() {
+    for (section, keys) in sections() {
+        for (key, allowed, _) in keys {
+            let value = match allowed.as_str() {
+                "a file, or empty" => "'x'",
+                "a list of files" => "['x']",
+                _ => continue,
+            };
+            let config: Config = toml::from_str(&format!("[{section}]\n{key} = {value}")).unwrap();
+            assert_eq!(config.named_files(), [(format!("{section}.{key}"), "x".to_owned())], "add it to files.rs");
+        }
+    }
+}
+
+#[test]
+fn a_node_reads_only_the_files_of_its_roles() {
+    let settings = ["access.file", "invoices.key_file", "webhooks.secret_file", "anomalies.webhook_url_file"];
+    for (role, expected) in
+        [("capture", [true, false, false, false]), ("archive", [true, true, false, false]), ("serve", [true; 4])]
+    {
+        let config: Config =
+            toml::from_str(&format!("[node]\nroles = ['{role}']\n[anomalies]\nenabled = true")).unwrap();
+        assert_eq!(settings.map(|setting| config.reads_file(setting)), expected, "{role}");
+    }
 }
 
 /// The generated part of the page begins below this line.

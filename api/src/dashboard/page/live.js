@@ -21,6 +21,7 @@ export function liveCards({outcomes, minutes, top_ads, cluster}) {
         shares("Outcome", OUTCOMES.map((name) => [name, outcomes[name.toLowerCase()]]), outcomes.read)),
       top_ads && card("top-ads", "Top ads", h("p.note.small", {}, `${hour(top_ads.from)} to ${hour(top_ads.to)}`),
         top_ads.ads.length ? shares("Ad", top_ads.ads.map((ad) => [ad.ad_id, ad.click_count]), top_ads.ads[0].click_count)
+          : points.some(({value}) => value) ? h("p.note", {}, "Ads are ranked by the last five full minutes.")
           : h("p.note", {}, "No clicks in these minutes. To send some: ", h("code", {}, `clicktally load --url ${location.origin}`)))),
   ];
 }

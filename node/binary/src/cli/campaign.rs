@@ -13,8 +13,7 @@ use super::Output;
 use super::answer::{accepted, address, ask, readable};
 use super::result::show;
 
-const LIST_COLUMNS: [&str; 7] =
-    ["campaign_id", "advertiser_id", "name", "state", "cost_per_click", "budget", "stream_spend"];
+const LIST_COLUMNS: [&str; 6] = ["campaign_id", "advertiser_id", "name", "state", "cost_per_click", "budget"];
 const HISTORY_COLUMNS: [&str; 6] = ["revision", "effective_from", "name", "cost_per_click", "budget", "daily_budget"];
 
 #[derive(Debug, Args)]

@@ -18,6 +18,7 @@ use super::clicks::SOURCE;
 use super::program::{Caller, run};
 
 const RECORD_FILE: &str = "sample.toml";
+const LINK_KEYS_FILE: &str = "link-keys.toml";
 const ACCESS_FILE: &str = "access.toml";
 const SIGNING_KEY_FILE: &str = "invoices.key";
 /// The environment outranks the nodes' files, so each of these would put the sample among other data.
@@ -101,6 +102,9 @@ impl Sample {
                 self.save()?;
             }
         }
+        if !self.folder.join(LINK_KEYS_FILE).exists() {
+            run(&self.folder, &format!("link add-key --keys=$DATA/{LINK_KEYS_FILE}")).await?;
+        }
         if !self.folder.join(SIGNING_KEY_FILE).exists() {
             run(&self.folder, &format!("billing make-key $DATA/{SIGNING_KEY_FILE} --name=sample.example/invoices"))
                 .await?;
@@ -118,6 +122,9 @@ impl Sample {
     pub fn configure(&self, config: &mut Config) {
         config.access.file = self.folder.join(ACCESS_FILE).display().to_string();
         config.access.covers_capture = true;
+        if config.capture.link_keys.is_empty() {
+            config.capture.link_keys = self.folder.join(LINK_KEYS_FILE).display().to_string();
+        }
         config.fraud.mode = Mode::Enforce;
         let invoices = &mut config.invoices;
         invoices.key_file = self.folder.join(SIGNING_KEY_FILE).display().to_string();

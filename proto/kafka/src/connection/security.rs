@@ -113,6 +113,7 @@ impl SaslMechanism {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[allow(clippy::large_enum_variant)] // Made once for each client.
 pub(super) enum Security {
     /// Neither encrypted nor authenticated.
     Plaintext,

@@ -11,7 +11,7 @@ use memchr::memmem;
 use percent_encoding::percent_decode;
 
 use crate::fields::{FieldValue, Fields};
-use crate::request_fields::{absolute_path, path_and_query};
+use crate::request_target::{absolute_path, path_and_query};
 use crate::skip::SkipReason;
 
 /// The fields of the line itself. A parameter of the query cannot take their names: the client chooses those.

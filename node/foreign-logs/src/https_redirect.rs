@@ -4,7 +4,7 @@
 //! different files, and a resumed reader must decide as the first one did.
 
 use crate::fields::Fields;
-use crate::request_fields::path_and_query;
+use crate::request_target::path_and_query;
 use crate::skip::SkipReason;
 
 /// For a log that has the `Location` of the response. It must name the request's own host, path and query: a

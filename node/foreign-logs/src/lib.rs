@@ -32,6 +32,8 @@ pub mod combined_row;
 
 mod request_fields;
 
+mod request_target;
+
 mod https_redirect;
 
 pub mod nginx_format;

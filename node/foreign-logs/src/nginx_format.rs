@@ -11,7 +11,8 @@ use crate::columns::Columns;
 use crate::combined_row::{OWN_FIELDS, Request, parameters, unescaped};
 use crate::fields::{FieldValue, Fields};
 use crate::https_redirect;
-use crate::request_fields::{absolute_path, path_and_query, set};
+use crate::request_fields::set;
+use crate::request_target::{absolute_path, path_and_query};
 use crate::skip::{Shown, SkipReason};
 
 /// Our names of nginx's variables. Others keep their own name, for `--columns` and `--where`.

@@ -6,7 +6,8 @@
 use percent_encoding::percent_decode;
 
 use crate::fields::Fields;
-use crate::request_fields::{VALUES_MAX, add_query, path_and_query, set};
+use crate::request_fields::{VALUES_MAX, add_query, set};
+use crate::request_target::path_and_query;
 use crate::skip::SkipReason;
 
 pub(crate) const FIELDS_DIRECTIVE: &[u8] = b"#Fields:";

@@ -1,4 +1,4 @@
-# docs/operating/kubernetes.md explains these values. A key that ends in "Secret" names an existing Secret.
+# docs/operating/kubernetes.md says how to install and run the chart. A key that ends in "Secret" names an existing Secret.
 
 image:
   # Required. `make image` builds the image; push it to your registry.

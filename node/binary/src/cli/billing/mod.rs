@@ -177,8 +177,8 @@ enum BooksAction {
 
 #[derive(Debug, Args)]
 struct Days {
-    /// YYYY-MM-DD in UTC, or 'all' for every day with clicks in the archive. If 'all' leaves out a day whose files have
-    /// expired, the exit code is 2.
+    /// YYYY-MM-DD in UTC, or 'all' for every day with clicks in the archive. 'all' names and leaves out the days whose
+    /// files have expired.
     #[arg(long)]
     day: String,
 }

@@ -12,7 +12,7 @@ BUILD := $(CARGO) build --locked --workspace
 # Optimised builds name one package instead: the workspace would add the simulation's features of tokio to the product.
 # The two packages below have the same features, so `make release` and the benches share one build too.
 RELEASE := $(CARGO) build --locked --release -p clicktally
-RELEASE_REQUEST_COST := $(CARGO) build --locked --release -p clicktally-chaos-tests --bin clicktally_under_test --bin request_cost
+RELEASE_BENCH := $(CARGO) build --locked --release -p clicktally-chaos-tests --bin clicktally_under_test --bin
 # Gives the optimised binary the names of its functions, and line tables for our crates. No library is built again.
 WITH_LINES := --config 'profile.release.debug="line-tables-only"' --config 'profile.release.strip="none"' \
 	--config 'profile.release.package.clicktally.strip="none"' \
@@ -186,17 +186,17 @@ bench-flame: deps ## Draws where the CPU time of the shard path goes: docs/flame
 
 bench-budget: deps ## Measures the cost and the time of budget checks and the feed for DSPs, beside Redis and bare HTTP.
 	@deploy/install-deps redis-server
-	$(RELEASE_REQUEST_COST)
+	$(RELEASE_BENCH) request_cost
 	"$$CARGO_TARGET_DIR/release/request_cost" budget
 
 bench-capture: deps ## Measures the cost and the time of taking clicks, beside nginx and bare HTTP.
 	@deploy/install-deps nginx
-	$(RELEASE_REQUEST_COST)
+	$(RELEASE_BENCH) request_cost
 	"$$CARGO_TARGET_DIR/release/request_cost" capture
 
 bench-budget-race: deps ## A viral campaign races its budget, without and with leases: target/bench/budget-race.json.
-	$(BUILD) --bin clicktally_under_test --bin budget_race
-	"$$CARGO_TARGET_DIR/debug/budget_race"
+	$(RELEASE_BENCH) budget_race
+	"$$CARGO_TARGET_DIR/release/budget_race"
 
 bench-batch: deps ## Counts a day of 20 million clicks as the nightly run does, then asks other engines the same.
 	$(CARGO) bench --locked -p clicktally-archive-file --bench batch_day -- --folder "$(BATCH_FOLDER)" \
@@ -228,7 +228,7 @@ bench-attribution: deps ## Measures a day's attribution beside its billing run; 
 	bench/attribution-run "$$CARGO_TARGET_DIR/release/clicktally" $(BENCH_CLICKS)
 
 bench-serve: deps ## Measures reports over five million rows under load, beside DuckDB: target/bench/serve.json.
-	$(RELEASE_REQUEST_COST)
+	$(RELEASE_BENCH) request_cost
 	PYTHONPATH="$$(deploy/python-packages "$$CARGO_TARGET_DIR" duckdb==2.0.1)" "$$CARGO_TARGET_DIR/release/request_cost" serve
 
 bench-sink: deps ## Measures what the rows of windows cost PostgreSQL: target/bench/sink.json.
@@ -242,10 +242,10 @@ bench-fraud: deps ## Measures scoring beside counting, the time of one score, an
 	$(CARGO) bench --locked -p clicktally-stream --bench fraud
 
 bench-freshness: deps ## Measures the delay from a click to its count, report and spend, by checkpoint interval.
-	$(BUILD) --bin clicktally_under_test --bin freshness
-	"$$CARGO_TARGET_DIR/debug/freshness"
+	$(RELEASE_BENCH) freshness
+	"$$CARGO_TARGET_DIR/release/freshness"
 
 bench-failover: deps ## Measures the pause when a node dies or stops; RUNS=10, RAFT_GROUPS=1; COUNTERS=… restarts all.
-	$(BUILD) --bin clicktally_under_test --bin failover
-	"$$CARGO_TARGET_DIR/debug/failover" --runs $(or $(RUNS),10) --groups $(or $(RAFT_GROUPS),1) \
+	$(RELEASE_BENCH) failover
+	"$$CARGO_TARGET_DIR/release/failover" --runs $(or $(RUNS),10) --groups $(or $(RAFT_GROUPS),1) \
 		$(if $(COUNTERS),--counters $(COUNTERS)) --report target/failover/report.json

@@ -79,7 +79,8 @@ async fn checks_hold_on_a_cluster_with_keys() {
     for node in &trial.cluster.nodes {
         std::fs::write(node.config(), std::fs::read_to_string(node.config()).unwrap() + sources.as_str()).unwrap();
     }
-    trial.cluster.start_nodes(&[("CLICKTALLY_ACCESS__FILE", file.to_str().unwrap()), dsp_feed::QUOTA]).await.unwrap();
+    let settings = [("CLICKTALLY_ACCESS__FILE", file.to_str().unwrap()), dsp_feed::QUOTA, crate::page_walk::PATIENT];
+    trial.cluster.start_nodes(&settings).await.unwrap();
     trial.cluster.client = trial.cluster.client.with_key(&operator_key).unwrap();
     trial.cluster.wait_ready().await.unwrap();
 

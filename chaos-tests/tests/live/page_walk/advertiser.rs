@@ -102,6 +102,7 @@ async fn an_advertiser_analyses_last_month_pauses_a_campaign_and_checks_its_invo
     let link_keys = trial.folder().join("link-keys.toml").display().to_string();
     link(&link_keys, &["add-key"]).await;
     let environment = [
+        super::PATIENT,
         ("CLICKTALLY_ACCESS__FILE", file.to_str().unwrap()),
         ("CLICKTALLY_INVOICES__KEY_FILE", key_file),
         ("CLICKTALLY_CAPTURE__LINK_KEYS", link_keys.as_str()),

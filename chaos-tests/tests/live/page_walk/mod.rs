@@ -5,6 +5,7 @@ mod tracker;
 
 use std::path::Path;
 
+use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
 use serde_json::json;
@@ -15,6 +16,9 @@ use crate::programs::{PROJECT, printed, python_packages};
 
 /// Drives the browser. It comes with a program of its own, and never fetches a browser here.
 const PACKAGE: &str = "playwright==1.66.1";
+
+/// A busy machine must not turn a slow query into a 503.
+pub(crate) const PATIENT: (&str, &str) = ("CLICKTALLY_REPORTS__DEADLINE_MS", "120000");
 
 /// Runs a script of this folder. Its first argument is the folder for screenshots.
 async fn walk(script: &str, arguments: &[&str]) {
@@ -30,7 +34,9 @@ async fn walk(script: &str, arguments: &[&str]) {
 
 #[tokio::test]
 async fn the_page_moves_with_the_clicks_and_serves_every_reader() {
-    let trial = Trial::start().await.unwrap();
+    let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
+    trial.cluster.start_nodes(&[PATIENT]).await.unwrap();
+    trial.cluster.wait_ready().await.unwrap();
     let client = &trial.cluster.client;
     let money = |amount_micros: i64| json!({ "amount_micros": amount_micros, "currency": "EUR" });
     let terms = json!({

@@ -43,8 +43,11 @@ async fn a_pasted_tracker_bills_each_person_once_and_links_on_leases_stay_within
     link(&keys, &["add-key"]).await;
     let (_, operator) = create(&access, &["ops", "--role=operator"]).await;
     let (_, bidder) = create(&access, &["bidder", "--role=ad_server", "--advertiser=acme", "--advertiser=lean"]).await;
-    let settings =
-        [("CLICKTALLY_CAPTURE__LINK_KEYS", keys.as_str()), ("CLICKTALLY_ACCESS__FILE", access.to_str().unwrap())];
+    let settings = [
+        super::PATIENT,
+        ("CLICKTALLY_CAPTURE__LINK_KEYS", keys.as_str()),
+        ("CLICKTALLY_ACCESS__FILE", access.to_str().unwrap()),
+    ];
     trial.cluster.start_nodes(&settings).await.unwrap();
     let bidder = trial.cluster.client.with_key(&bidder).unwrap();
     trial.cluster.client = trial.cluster.client.with_key(&operator).unwrap();

@@ -12,13 +12,14 @@ use clicktally_proto::money::{Currency, Micros, Money};
 use clicktally_state::group_state::GroupState;
 use futures::future::try_join_all;
 
+use super::advertisers::database;
 use super::campaign_view::CampaignView;
 use super::campaigns::page_of;
 use super::credit_limit::{CampaignSpend, Commitment, CreditAccount, RaiseDecision};
 use super::fields::{PageRequest, in_units};
 use crate::access::principal::Advertisers;
 use crate::problem::{Problem, ProblemKind};
-use crate::queries::history_error::{configured, unavailable, within};
+use crate::queries::history_error::{unavailable, within};
 use crate::state::ApiState;
 
 /// For people: the replicas may be a moment behind.
@@ -45,7 +46,7 @@ pub(super) async fn reserve(
     match account.decide(current.campaign.terms.campaign_id, raise) {
         RaiseDecision::Reserve(raises) => {
             // 3. This fails if another raise was reserved since step 1.
-            let database = configured(api.postgres.as_ref()).map_err(unavailable)?;
+            let database = database(api)?;
             let wanted = Reservations { version, raises };
             let replace = replace_reservations(database, api.cluster_id(), advertiser, &wanted);
             within(api.query_deadline, replace).await.map_err(unavailable)
@@ -73,7 +74,7 @@ pub(super) async fn used_micros(
     campaigns: &[CampaignView],
     currency: Currency,
 ) -> Result<Vec<Micros>, Problem> {
-    let database = configured(api.postgres.as_ref()).map_err(unavailable)?;
+    let database = database(api)?;
     let ids: Vec<CampaignId> = campaigns.iter().map(|view| view.campaign.terms.campaign_id).collect();
     let billed = within(api.query_deadline, billed_micros(database, &ids, currency)).await.map_err(unavailable)?;
     let used = campaigns.iter().zip(ids).map(|(view, id)| -> Result<Micros, Problem> {
@@ -87,7 +88,7 @@ pub(super) async fn used_micros(
 }
 
 async fn reserved(api: &ApiState, advertiser: AdvertiserId) -> Result<Reservations, Problem> {
-    let database = configured(api.postgres.as_ref()).map_err(unavailable)?;
+    let database = database(api)?;
     within(api.query_deadline, reservations(database, advertiser)).await.map_err(unavailable)
 }
 
@@ -97,7 +98,7 @@ async fn account(
     limit: Money,
     raises: BTreeMap<CampaignId, Raise>,
 ) -> Result<CreditAccount, Problem> {
-    let database = configured(api.postgres.as_ref()).map_err(unavailable)?;
+    let database = database(api)?;
     let paid = paid_net_micros(database, advertiser, limit.currency);
     let paid_micros = within(api.query_deadline, paid).await.map_err(unavailable)?;
     let reader = Arc::clone(api);

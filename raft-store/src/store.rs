@@ -21,19 +21,21 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::admission::{Admission, admit, ask_founders, await_founders, bootstrap, must_found, others};
 use crate::blocking;
 use crate::fail_stop::{FailStopOnPanic, fail_stop};
 use crate::group::Group;
 use crate::group::group_core::GroupCore;
+use crate::group::pace::{beat, prove_freshness};
 use crate::group::state_machine::Raft;
 use crate::group::state_machine::StateMachine;
 use crate::group_log::GroupLog;
 use crate::healing::log::heal_log;
 use crate::healing::snapshot::fetch_snapshot;
 use crate::open_error::OpenError;
+use crate::peers::bundles::Bundler;
 use crate::peers::heartbeats::HeartbeatTable;
 use crate::peers::messages::KnownOf;
 use crate::peers::network::PeerNetwork;
@@ -104,10 +106,21 @@ impl RaftStore {
             stop: watch::Sender::new(false),
             refused: watch::Sender::new(None),
         };
+        let bundler = Bundler::new(transport.clone(), config.groups);
         let mut cores = Vec::new();
         for group in (0..config.groups).map(GroupId) {
-            match open_group(&config, group, storage.as_ref(), &log, &raft_config, &transport, &clock, &heartbeats)
-                .await
+            match open_group(
+                &config,
+                group,
+                storage.as_ref(),
+                &log,
+                &raft_config,
+                &transport,
+                &bundler,
+                &clock,
+                &heartbeats,
+            )
+            .await
             {
                 Ok(core) => {
                     store.rafts.push(core.raft.clone());
@@ -124,9 +137,22 @@ impl RaftStore {
         let runtime = Handle::current();
         store.announcer = Announcer::new(cores.clone().into(), heartbeats, runtime.clone());
         let mut tasks = Vec::new();
+        let origin = Instant::now();
+        let heartbeat = Duration::from_millis(config.timing.heartbeat_ms.max(1));
+        let election_min = Duration::from_millis(config.timing.election_min_ms);
         for core in &cores {
             store.groups.insert(core.id, Group::new(core.clone(), runtime.clone()));
-            tasks.push(runtime.spawn(prove_freshness(core.clone(), store.stop.subscribe())));
+            let beats = beat(core.clone(), origin, heartbeat, election_min);
+            let proofs = prove_freshness(core.clone(), origin, FRESHNESS_INTERVAL);
+            let mut stop = store.stop.subscribe();
+            tasks.push(runtime.spawn(async move {
+                tokio::select! {
+                    biased;
+                    _ = stop.wait_for(|stop| *stop) => {}
+                    () = beats => {}
+                    () = proofs => {}
+                }
+            }));
             if core.awaits_founders.load(Ordering::Acquire) {
                 tasks.push(runtime.spawn(await_founders(core.clone(), config.clone(), store.refused.clone())));
             }
@@ -207,6 +233,7 @@ async fn open_group(
     log: &Arc<dyn LogStorage>,
     raft_config: &Arc<openraft::Config>,
     transport: &Arc<dyn PeerTransport>,
+    bundler: &Arc<Bundler>,
     clock: &Arc<dyn Clock>,
     heartbeats: &Arc<HeartbeatTable>,
 ) -> Result<Arc<GroupCore>, OpenError> {
@@ -260,7 +287,7 @@ async fn open_group(
     let replica = state_machine.replica();
     let roster = replica.clone();
     let is_registered = Arc::new(move |node| roster.read(|state| state.nodes().contains_key(&node)));
-    let network = PeerNetwork { group, transport: transport.clone(), is_registered };
+    let network = PeerNetwork { group, transport: transport.clone(), bundler: bundler.clone(), is_registered };
     let failed = |reason: String| OpenError::Raft { group: group.0, reason };
     let raft = Raft::new(config.node, raft_config.clone(), network, log.clone(), state_machine)
         .await
@@ -270,7 +297,19 @@ async fn open_group(
     }
     let (transport, clock) = (transport.clone(), clock.clone());
     let heartbeats = Arc::clone(heartbeats);
-    let core = GroupCore::new(group, config, raft, replica, log, snapshots, transport, clock, heartbeats, is_newcomer);
+    let core = GroupCore::new(
+        group,
+        config,
+        raft,
+        replica,
+        log,
+        snapshots,
+        transport,
+        bundler.clone(),
+        clock,
+        heartbeats,
+        is_newcomer,
+    );
     core.awaits_founders.store(admission == Some(Admission::Undecided), Ordering::Release);
     Ok(Arc::new(core))
 }
@@ -296,21 +335,6 @@ fn claim(storage: &dyn Storage, config: &StoreConfig) -> Result<(), OpenError> {
         return Ok(());
     }
     Err(OpenError::ForeignFolder { path: storage.place(), found_node, found_cluster })
-}
-
-async fn prove_freshness(core: Arc<GroupCore>, mut stop: watch::Receiver<bool>) {
-    let _guard = FailStopOnPanic("proving that a replica is fresh");
-    let mut ticks = interval(FRESHNESS_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            _ = ticks.tick() => {}
-            _ = stop.wait_for(|stop| *stop) => return,
-        }
-        if let Err(error) = core.confirm_fresh().await {
-            tracing::debug!(group = core.id.0, %error, "cannot prove that this replica is fresh");
-        }
-    }
 }
 
 /// What the maintenance task remembers of a group.

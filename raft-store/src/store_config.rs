@@ -31,8 +31,8 @@ impl RaftTiming {
     /// A failover takes about half a second. For machines with spare cores.
     pub const FAST: RaftTiming = RaftTiming { heartbeat_ms: 50, election_min_ms: 150, election_max_ms: 300 };
 
-    /// A follower that has acknowledged a call within this time needs no heartbeat. The longest silence, with one tick
-    /// of openraft, stays below an election timeout.
+    /// A follower that has acknowledged a call within this time needs no heartbeat. The longest silence, with a late
+    /// timer, stays below an election timeout.
     fn heartbeat_spared_ms(self) -> u64 {
         let interval_and_tick_ms = self.heartbeat_ms + self.heartbeat_ms.div_ceil(4);
         self.election_min_ms.saturating_sub(interval_and_tick_ms + 1).min(self.heartbeat_ms)

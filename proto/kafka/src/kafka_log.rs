@@ -169,6 +169,8 @@ impl ClickLog for KafkaLog {
     }
 
     async fn written_end(&self, shard: ShardId) -> Result<u64, LogError> {
+        // The answer proves a shard complete only if its reader has come as far.
+        self.readers.hurry();
         self.written.end((RAW_CLICKS, shard.partition())).await
     }
 

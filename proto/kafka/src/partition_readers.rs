@@ -83,6 +83,13 @@ impl PartitionReaders {
     pub fn open(&self, shard: ShardId, from: u64, log: Option<LogId>) -> Result<Box<dyn ShardReader>, LogError> {
         Ok(Box::new(RereadingShardReader::open(Arc::clone(&self.reading), shard, from, log)?))
     }
+
+    /// Fetches what has arrived without the usual rest.
+    pub(crate) fn hurry(&self) {
+        if let Reading::Direct(fetcher) = &*self.reading {
+            fetcher.hurry();
+        }
+    }
 }
 
 impl Drop for PartitionReaders {

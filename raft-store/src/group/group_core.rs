@@ -17,6 +17,7 @@ use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
 use openraft::{RaftMetrics, ReadPolicy, ServerState};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::blocking::{self, Unfinished};
@@ -24,6 +25,7 @@ use crate::group::errors::ProposeError;
 use crate::group::replica::Replica;
 use crate::group::state_machine::Raft;
 use crate::group_log::GroupLog;
+use crate::peers::bundles::{Bundled, Bundler, CHECKPOINT_LINGER, CallKind};
 use crate::peers::heartbeats::HeartbeatTable;
 use crate::peers::messages::{LeaderAnswer, LeaderReply, LeaderRequest};
 use crate::peers::network::ask;
@@ -55,9 +57,12 @@ pub(crate) struct GroupCore {
     pub(crate) log: GroupLog,
     pub(crate) snapshots: GroupSnapshots,
     pub(crate) transport: Arc<dyn PeerTransport>,
+    bundler: Arc<Bundler>,
     pub(crate) clock: Arc<dyn Clock>,
     /// All groups of this node share this table.
     pub(crate) heartbeats: Arc<HeartbeatTable>,
+    /// When the last append of a valid leader arrived.
+    pub(crate) leader_heard_at: Mutex<Option<Instant>>,
     /// This node joined with an empty disk, and does not hold all committed entries yet. See [`crate::admission`].
     pub(crate) is_newcomer: AtomicBool,
     /// This founder has an empty disk, and too few of the others have answered it. It takes no part meanwhile.
@@ -78,6 +83,7 @@ impl GroupCore {
         log: GroupLog,
         snapshots: GroupSnapshots,
         transport: Arc<dyn PeerTransport>,
+        bundler: Arc<Bundler>,
         clock: Arc<dyn Clock>,
         heartbeats: Arc<HeartbeatTable>,
         is_newcomer: bool,
@@ -91,8 +97,10 @@ impl GroupCore {
             log,
             snapshots,
             transport,
+            bundler,
             clock,
             heartbeats,
+            leader_heard_at: Mutex::new(None),
             is_newcomer: AtomicBool::new(is_newcomer),
             awaits_founders: AtomicBool::new(false),
             is_rebalance_asked: AtomicBool::new(false),
@@ -141,8 +149,12 @@ impl GroupCore {
     }
 
     /// Sends the request to the leader, on whichever node that is. Retries only if the request was certainly not
-    /// carried out.
-    pub(crate) async fn ask_leader(&self, request: LeaderRequest) -> Result<LeaderAnswer, LeaderReply> {
+    /// carried out. A request with a `kind` may travel with others.
+    pub(crate) async fn ask_leader(
+        &self,
+        request: LeaderRequest,
+        kind: Option<CallKind>,
+    ) -> Result<LeaderAnswer, LeaderReply> {
         let deadline = match &request {
             LeaderRequest::ChangeMembers(_) | LeaderRequest::ChangeMembersIf { .. } => MEMBERS_DEADLINE,
             LeaderRequest::Propose { .. }
@@ -151,6 +163,10 @@ impl GroupCore {
             | LeaderRequest::MembersEntry => LEADER_DEADLINE,
         };
         let until = Instant::now() + deadline;
+        if matches!(kind, Some(CallKind::Checkpoint(_))) && self.is_leader() {
+            // Those of other nodes wait as long for their bundles. So all of them share one round of Raft.
+            sleep(CHECKPOINT_LINGER).await;
+        }
         let mut believed = self.leader();
         let mut obstacle = "no leader".to_owned();
         while Instant::now() < until {
@@ -160,7 +176,7 @@ impl GroupCore {
                     LeaderReply::NotLeader(hint) => hint.filter(|hint| *hint != self.node),
                     reply => return settle(reply),
                 },
-                Some(node) => match self.forward(node, &request, left).await {
+                Some(node) => match self.forward(node, &request, kind, left).await {
                     Ok(LeaderReply::NotLeader(hint)) => hint.filter(|hint| *hint != node),
                     Ok(reply) => return settle(seen_from_afar(node, reply)),
                     Err(error @ TransportError::Lost(..)) => return Err(LeaderReply::Undecided(error.to_string())),
@@ -186,6 +202,7 @@ impl GroupCore {
         &self,
         leader: NodeId,
         request: &LeaderRequest,
+        kind: Option<CallKind>,
         deadline: Duration,
     ) -> Result<LeaderReply, TransportError> {
         let Some(target) = self.target(leader) else {
@@ -194,7 +211,10 @@ impl GroupCore {
                 "this node does not know its address".to_owned(),
             ));
         };
-        ask(self.transport.as_ref(), &target, PeerCall::Lead, request, deadline).await
+        match kind.map(|kind| Bundled(self.bundler.clone(), kind)) {
+            Some(bundled) => ask(&bundled, &target, PeerCall::Lead, request, deadline).await,
+            None => ask(self.transport.as_ref(), &target, PeerCall::Lead, request, deadline).await,
+        }
     }
 
     /// Carries out the request of another node if this node leads. What that node proposes is decoded first: a frame
@@ -319,7 +339,7 @@ impl GroupCore {
         let asked = if is_broken("stale-read") {
             Ok(LeaderAnswer::ReadIndex(*self.replica.applied().borrow()))
         } else {
-            self.ask_leader(LeaderRequest::ReadIndex).await
+            self.ask_leader(LeaderRequest::ReadIndex, Some(CallKind::ReadIndex)).await
         };
         let index = match asked {
             Ok(LeaderAnswer::ReadIndex(index)) => index,

@@ -22,6 +22,7 @@ use tokio::time::{sleep, timeout};
 use crate::group::errors::{MemberError, ProposeError};
 use crate::group::group_core::{GroupCore, propose_error};
 use crate::group::status::GroupStatus;
+use crate::peers::bundles::CallKind;
 use crate::peers::messages::{FIRST_INDEX, LeaderAnswer, LeaderReply, LeaderRequest, MemberChange, MembersSeen};
 use clicktally_state::group_state::{FrozenState, GroupState};
 use clicktally_state::leadership::GroupReign;
@@ -77,7 +78,8 @@ impl Group {
             }
             Err(error) => return Ok(Outcome::Rejected(Rejection::Limit(error.to_string()))),
         };
-        match self.ask_leader(LeaderRequest::Propose { command: Bytes::from(frame), level }).await? {
+        let kind = command.checkpoint().map(|_| CallKind::Checkpoint(self.core.id));
+        match self.ask_leader(LeaderRequest::Propose { command: Bytes::from(frame), level }, kind).await? {
             Ok(LeaderAnswer::Outcome(outcome)) => Ok(outcome),
             Ok(other) => Err(ProposeError::Retry(format!("unexpected answer {other:?}"))),
             Err(reply) => Err(propose_error(reply)),
@@ -150,7 +152,7 @@ impl Group {
 
     /// Asks the leader to rebalance the load in its next round, even if the gain is small.
     pub async fn ask_rebalance(&self) -> Result<(), ProposeError> {
-        match self.ask_leader(LeaderRequest::Rebalance).await? {
+        match self.ask_leader(LeaderRequest::Rebalance, None).await? {
             Ok(_) => Ok(()),
             Err(reply) => Err(propose_error(reply)),
         }
@@ -163,7 +165,8 @@ impl Group {
 
     /// The leader of the group. If this node leads, also how far each member is behind.
     pub fn reign(&self) -> GroupReign {
-        let metrics = self.core.metrics();
+        let metrics = self.core.raft.metrics();
+        let metrics = metrics.borrow_watched();
         let last = metrics.last_log_index.unwrap_or(0);
         let behind =
             metrics.replication.iter().flatten().filter_map(|(&node, acknowledged)| {
@@ -271,13 +274,17 @@ impl Group {
     }
 
     async fn ask_members(&self, request: LeaderRequest) -> Result<LeaderAnswer, MemberError> {
-        let reply = self.ask_leader(request).await;
+        let reply = self.ask_leader(request, None).await;
         member_answer(reply.map_err(|error| MemberError::Halt(error.to_string()))?)
     }
 
-    async fn ask_leader(&self, request: LeaderRequest) -> Result<Result<LeaderAnswer, LeaderReply>, ProposeError> {
+    async fn ask_leader(
+        &self,
+        request: LeaderRequest,
+        kind: Option<CallKind>,
+    ) -> Result<Result<LeaderAnswer, LeaderReply>, ProposeError> {
         let core = self.core.clone();
-        self.on_runtime(async move { core.ask_leader(request).await }).await
+        self.on_runtime(async move { core.ask_leader(request, kind).await }).await
     }
 
     async fn on_runtime<T: Send + 'static>(

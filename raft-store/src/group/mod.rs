@@ -2,6 +2,7 @@
 //! machine.
 
 pub(crate) mod group_core;
+pub(crate) mod pace;
 pub(crate) mod replica;
 pub(crate) mod state_machine;
 

@@ -5,6 +5,7 @@ pub mod introduction;
 mod reachability;
 pub mod transport;
 
+pub(crate) mod bundles;
 pub(crate) mod messages;
 pub(crate) mod network;
 pub(crate) mod snapshot_transfer;

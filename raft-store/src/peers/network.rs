@@ -19,6 +19,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::blocking;
+use crate::peers::bundles::{Bundled, Bundler, CallKind};
 use crate::peers::messages::{self, FIRST_INDEX, SnapshotReply};
 use crate::peers::snapshot_transfer::OutgoingSnapshot;
 use crate::peers::transport::{PeerCall, PeerTarget, PeerTransport, TransportError};
@@ -42,6 +43,7 @@ pub(crate) type IsRegistered = Arc<dyn Fn(NodeId) -> bool + Send + Sync>;
 pub(crate) struct PeerNetwork {
     pub(crate) group: GroupId,
     pub(crate) transport: Arc<dyn PeerTransport>,
+    pub(crate) bundler: Arc<Bundler>,
     pub(crate) is_registered: IsRegistered,
 }
 
@@ -52,6 +54,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
         Peer {
             target: PeerTarget { node: target, address: node.addr.clone(), group: self.group },
             transport: self.transport.clone(),
+            bundler: self.bundler.clone(),
             is_registered: self.is_registered.clone(),
         }
     }
@@ -61,6 +64,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
 pub(crate) struct Peer {
     target: PeerTarget,
     transport: Arc<dyn PeerTransport>,
+    bundler: Arc<Bundler>,
     is_registered: IsRegistered,
 }
 
@@ -128,8 +132,13 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let deadline = if request.entries.is_empty() { option.soft_ttl() } else { APPEND_DEADLINE };
-        self.ask(PeerCall::Append, &request, deadline).await
+        let (kind, deadline) = if request.entries.is_empty() {
+            (CallKind::Heartbeat, option.soft_ttl())
+        } else {
+            (CallKind::Entries, APPEND_DEADLINE)
+        };
+        let transport = Bundled(self.bundler.clone(), kind);
+        ask(&transport, &self.target, PeerCall::Append, &request, deadline).await.map_err(rpc_error)
     }
 
     async fn vote(

@@ -51,10 +51,12 @@ pub enum PeerCall {
     Unwritten,
     /// Asks for the id of the node at an address, and for the members that it knows. Earlier builds refuse it.
     Introduce,
+    /// Several calls of one kind, each with its own group. Earlier builds refuse it.
+    Bundle,
 }
 
 impl PeerCall {
-    pub const ALL: [PeerCall; 13] = [
+    pub const ALL: [PeerCall; 14] = [
         PeerCall::Append,
         PeerCall::Vote,
         PeerCall::PreVote,
@@ -68,6 +70,7 @@ impl PeerCall {
         PeerCall::Heartbeat,
         PeerCall::Unwritten,
         PeerCall::Introduce,
+        PeerCall::Bundle,
     ];
 
     pub fn name(self) -> &'static str {
@@ -85,6 +88,7 @@ impl PeerCall {
             PeerCall::FetchSnapshot => "fetch-snapshot",
             PeerCall::Heartbeat => "heartbeat",
             PeerCall::Unwritten => "unwritten",
+            PeerCall::Bundle => "bundle",
         }
     }
 

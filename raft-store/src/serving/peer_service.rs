@@ -9,14 +9,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::GroupId;
-use openraft::raft::SnapshotResponse;
+use futures::future::join_all;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::blocking;
 use crate::group::group_core::GroupCore;
+use crate::peers::bundles::{Bundle, BundledAnswer};
 use crate::peers::introduction::Introduction;
 use crate::peers::messages::{
     self, FIRST_INDEX, FetchReply, FetchSnapshot, KnownOf, MembersSeen, SnapshotPiece, SnapshotReply, Standing,
@@ -81,6 +83,43 @@ impl PeerService {
     /// fsync or the installation of a snapshot.
     pub async fn answer(&self, node: NodeId, group: GroupId, call: PeerCall, body: &[u8]) -> Result<Bytes, Refusal> {
         self.check_address(&self.cluster, node)?;
+        if call == PeerCall::Bundle {
+            return self.answer_bundle(read(body)?).await;
+        }
+        self.answer_group(group, call, body).await
+    }
+
+    async fn answer_bundle(&self, bundle: Bundle) -> Result<Bytes, Refusal> {
+        let Bundle { call, patience, bodies } = bundle;
+        let call = PeerCall::from_name(&call).ok_or_else(|| Refusal::Unknown(format!("call {call}")))?;
+        let mut answers = Vec::new();
+        for (group, body) in bodies {
+            answers.push(self.answer_bundled(group, call, body, patience));
+        }
+        let answers: Vec<BundledAnswer> = join_all(answers).await;
+        reply(&answers)
+    }
+
+    async fn answer_bundled(
+        &self,
+        group: GroupId,
+        call: PeerCall,
+        body: Bytes,
+        patience: Option<Duration>,
+    ) -> BundledAnswer {
+        let answer = self.answer_group(group, call, &body);
+        let answer = match patience {
+            Some(patience) => timeout(patience, answer).await.ok(),
+            None => Some(answer.await),
+        };
+        match answer {
+            Some(Ok(body)) => BundledAnswer::Answered(body),
+            Some(Err(refusal)) => BundledAnswer::Refused(refusal.to_string()),
+            None => BundledAnswer::Unfinished,
+        }
+    }
+
+    async fn answer_group(&self, group: GroupId, call: PeerCall, body: &[u8]) -> Result<Bytes, Refusal> {
         let served = self.groups.get(&group).ok_or_else(|| Refusal::Unknown(format!("group {}", group.0)))?;
         served.answer(call, body).await
     }
@@ -96,7 +135,7 @@ impl ServedGroup {
                 Err(stopped("this node has an empty disk, and takes part once most founders have answered it"))
             }
             PeerCall::Vote | PeerCall::PreVote if self.core.is_newcomer() => Err(Refusal::Newcomer),
-            PeerCall::Append => reply(&raft.append_entries(read(body)?).await.map_err(stopped)?),
+            PeerCall::Append => reply(&self.append(read(body)?).await?),
             PeerCall::Vote => reply(&raft.vote(read(body)?).await.map_err(stopped)?),
             PeerCall::PreVote => reply(&raft.pre_vote(read(body)?).await.map_err(stopped)?),
             PeerCall::TransferLeader => reply(&raft.handle_transfer_leader(read(body)?).await.map_err(stopped)?),
@@ -107,6 +146,7 @@ impl ServedGroup {
             PeerCall::Introduce => reply(&self.introduction().await),
             PeerCall::CommandLevel => reply(&self.core.command_level),
             PeerCall::FetchSnapshot => reply(&self.fetch_snapshot(read(body)?).await?),
+            PeerCall::Bundle => Err(Refusal::Malformed("a bundle within a bundle".to_owned())),
             PeerCall::Unwritten => {
                 self.core.heartbeats.record_unwritten(read(body)?);
                 reply(&())
@@ -116,6 +156,19 @@ impl ServedGroup {
                 reply(&())
             }
         }
+    }
+
+    async fn append(
+        &self,
+        request: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, Refusal> {
+        let arrived_at = Instant::now();
+        let response = self.core.raft.append_entries(request).await.map_err(stopped)?;
+        // A deposed leader must not keep this replica from an election.
+        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+            *self.core.leader_heard_at.lock() = Some(arrived_at);
+        }
+        Ok(response)
     }
 
     async fn receive_snapshot(&self, piece: SnapshotPiece) -> Result<SnapshotReply, Refusal> {
@@ -300,6 +353,13 @@ mod tests {
             assert!(matches!(&reply, LeaderReply::Refused(reason) if reason.contains("cannot be read")), "{reply:?}");
         }
         assert_eq!(answered().await, before, "the replica goes on");
+
+        let request = LeaderRequest::Propose { command: readable.clone().into(), level: lease.level() };
+        let bodies = [0, 7].map(|group| (GroupId(group), messages::encode(&request).unwrap())).to_vec();
+        let bundle = messages::encode(&Bundle { call: "lead".to_owned(), patience: None, bodies }).unwrap();
+        let answers = service.answer(1, GroupId(0), PeerCall::Bundle, &bundle).await.unwrap();
+        let answers: Vec<BundledAnswer> = read(&answers).unwrap();
+        assert!(matches!(answers[..], [BundledAnswer::Answered(_), BundledAnswer::Refused(_)]), "{answers:?}");
         store.shutdown().await;
     }
 }

@@ -19,6 +19,19 @@ use futures::future::join_all;
 
 /// How often placement looks. It notices a dead node within a lease plus one of these intervals.
 const ROUND: Duration = Duration::from_millis(50);
+/// Rounds that may be skipped in a row while the [`Situation`] stays the same. Only balance waits for them.
+const SKIPPED_ROUNDS_MAX: u32 = 20;
+
+/// The facts that can make a decision urgent. Loads and the seats of other groups cannot, and cost far more to weigh.
+#[derive(Debug, PartialEq, Eq)]
+struct Situation {
+    has_listened: bool,
+    /// Each living node, whether it accepts shards, and whether it is leaving.
+    live: Vec<(NodeId, bool, bool)>,
+    members: BTreeSet<NodeId>,
+    draining: BTreeSet<NodeId>,
+    seats: Vec<(ShardId, Seat)>,
+}
 
 #[derive(Debug)]
 pub struct PlacementActor {
@@ -30,6 +43,8 @@ pub struct PlacementActor {
     /// The term in which this replica has everything that earlier leaders committed. Before that, a plan could replace
     /// one that its shard's owner is carrying out already.
     caught_up_in: Option<u64>,
+    /// The situation of the last round, if that decided nothing, and the rounds skipped since.
+    calm: Option<(Situation, u32)>,
     /// A node whose placement has ended must not go on leading.
     _guard: FailStopOnPanic,
 }
@@ -43,6 +58,7 @@ impl PlacementActor {
             rules: PlacementRules { lease },
             is_deciding: false,
             caught_up_in: None,
+            calm: None,
             _guard: guard,
         }
     }
@@ -84,18 +100,36 @@ impl PlacementActor {
         if self.caught_up_in != Some(term) {
             return self.catch_up(term, context);
         }
-        let (shards, draining, members) = self.group.read(|state| {
-            let members: BTreeSet<NodeId> = state.nodes().keys().copied().collect();
-            (state.shards().clone(), state.draining().clone(), members)
+        let (heartbeats, lease) = (self.group.heartbeats(), self.rules.lease);
+        let live = heartbeats.live(lease).map(|(node, heard)| (node, heard.accepts_shards, heard.is_leaving)).collect();
+        let (shards, situation) = self.group.read(|state| {
+            let situation = Situation {
+                has_listened: heartbeats.has_listened(lease),
+                live,
+                members: state.nodes().keys().copied().collect(),
+                draining: state.draining().clone(),
+                seats: seats(state).collect(),
+            };
+            (state.shards().clone(), situation)
         });
+        let is_balance_asked = self.group.take_rebalance();
+        if let Some((calm, skipped)) = &mut self.calm
+            && *calm == situation
+            && *skipped < SKIPPED_ROUNDS_MAX
+            && !is_balance_asked
+        {
+            *skipped += 1;
+            return;
+        }
         let decisions = self.rules.decide(&PlacementFacts {
-            heartbeats: &self.group.heartbeats(),
-            members: &members,
-            draining: &draining,
+            heartbeats: &heartbeats,
+            members: &situation.members,
+            draining: &situation.draining,
             shards: &shards,
             elsewhere: &self.seats_elsewhere(),
-            is_balance_asked: self.group.take_rebalance(),
+            is_balance_asked,
         });
+        self.calm = decisions.is_empty().then_some((situation, 0));
         if decisions.is_empty() {
             return;
         }

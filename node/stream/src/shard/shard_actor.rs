@@ -24,7 +24,7 @@ use super::meters::ShardMeters;
 use super::metrics::METRICS;
 use super::shard_life::Arrival;
 use super::shard_state::ShardState;
-use super::wake_ups::{BUSY_PAUSE, drain_pause, until_checkpoint};
+use super::wake_ups::{BUSY_PAUSE, drain_pause, until_checkpoint, until_drain};
 use crate::log_clock::LogClock;
 
 /// Records requested from the reader at a time. After a start it is one at a time, because the first checkpoint must be
@@ -119,7 +119,7 @@ impl ShardActor {
     fn plan_drain(&mut self, ctx: &mut Context<ShardActor>) {
         let clicks = std::mem::take(&mut self.drained_clicks);
         let pause = if self.awaits_first { BUSY_PAUSE } else { drain_pause(self.next_drain.1, clicks) };
-        let planned = ctx.run_later(pause, |actor, ctx| {
+        let planned = ctx.run_later(until_drain(pause, self.parts.clock.now_ms()), |actor, ctx| {
             actor.drain(ctx);
             actor.plan_drain(ctx);
         });

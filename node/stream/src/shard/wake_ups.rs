@@ -11,8 +11,8 @@ const TRICKLE_PAUSE: Duration = Duration::from_millis(50);
 const IDLE_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// With so many clicks in one pause, a longer pause could fill the reader's queue.
 const BUSY_CLICKS: u64 = 200;
-/// From the checkpoints of one group to those of the next. It spreads any number of groups over the default interval.
-const GROUP_STEP_MS: u64 = 309;
+/// The groups cut at so many moments of an interval. More moments spread the work, and fewer share more of it.
+const PHASES: u64 = 4;
 
 /// `clicks`: how many were read since the `last` pause began.
 pub(super) fn drain_pause(last: Duration, clicks: u64) -> Duration {
@@ -23,11 +23,20 @@ pub(super) fn drain_pause(last: Duration, clicks: u64) -> Duration {
     }
 }
 
-/// All shards of a group cut at the same moments, so that their entries share appends and fsyncs. Clocks that differ
-/// only lose that saving.
+/// Shards with a trickle of clicks drain at the same moments, so that their thread wakes once for all of them.
+pub(super) fn until_drain(pause: Duration, now_ms: UnixMillis) -> Duration {
+    if pause == TRICKLE_PAUSE { until_phase(0, pause, now_ms) } else { pause }
+}
+
+/// All shards of a group cut at the same moments, and so do the groups of one phase. They then share their question to
+/// Kafka, their appends and their fsyncs. Clocks that differ only lose that saving.
 pub(super) fn until_checkpoint(group: GroupId, interval: Duration, now_ms: UnixMillis) -> Duration {
+    until_phase(u64::from(group.0) % PHASES, interval, now_ms)
+}
+
+fn until_phase(phase: u64, interval: Duration, now_ms: UnixMillis) -> Duration {
     let interval_ms = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX).max(1);
-    Duration::from_millis(interval_ms - now_ms.wrapping_add(u64::from(group.0) * GROUP_STEP_MS) % interval_ms)
+    Duration::from_millis(interval_ms - now_ms.wrapping_add(interval_ms / PHASES * phase) % interval_ms)
 }
 
 #[cfg(test)]
@@ -38,6 +47,7 @@ mod tests {
     fn an_idle_shard_wakes_rarely_and_a_backlog_ends_that_at_once() {
         let idle = (0..10).fold(BUSY_PAUSE, |last, _| drain_pause(last, 0));
         assert_eq!([0, 1, 5_000].map(|clicks| drain_pause(idle, clicks).as_millis()), [1_000, 50, 10]);
+        assert_eq!([BUSY_PAUSE, TRICKLE_PAUSE].map(|pause| until_drain(pause, 1_037).as_millis()), [10, 13]);
     }
 
     #[test]
@@ -46,6 +56,6 @@ mod tests {
             u128::from(now_ms) + until_checkpoint(GroupId(group), Duration::from_millis(500), now_ms).as_millis()
         };
         assert_eq!([1_000, 1_001, 1_499, 1_500].map(|now_ms| at(0, now_ms)), [1_500, 1_500, 1_500, 2_000]);
-        assert_ne!(at(1, 1_000), at(0, 1_000));
+        assert_eq!([1, 4, 5].map(|group| at(group, 1_000)), [1_375, 1_500, 1_375]);
     }
 }

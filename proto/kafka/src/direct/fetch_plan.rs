@@ -36,6 +36,9 @@ const TRICKLE_BYTES: usize = 64 * 1024;
 const TRICKLE_PAUSE: Duration = Duration::from_millis(5);
 /// The same for readers that no budget waits for.
 const BULK_PAUSE: Duration = Duration::from_millis(200);
+/// A broker reads every partition of a Fetch, also one without news. So the rest grows with their number.
+const REST_PER_PARTITION: Duration = Duration::from_micros(500);
+const REST_MAX: Duration = Duration::from_millis(50);
 
 /// Whether a partition is asked for. `memory`: what all partitions hold, including the answer to come. Above half of
 /// its limit, only partitions that hold nothing are asked for. So partitions whose readers stand still (their
@@ -78,6 +81,15 @@ pub(super) fn pause(answer_bytes: usize, is_bulk: bool) -> Duration {
     }
 }
 
+/// How long to wait between two questions if the last answer reached the end of all `partitions`. A checkpoint or a
+/// new reader ends this wait, so it delays no count.
+pub(super) fn rest(answer_bytes: usize, partitions: usize) -> Duration {
+    match answer_bytes {
+        TRICKLE_BYTES.. => Duration::ZERO,
+        _ => REST_PER_PARTITION.saturating_mul(u32::try_from(partitions).unwrap_or(u32::MAX)).min(REST_MAX),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -101,6 +113,12 @@ mod tests {
             held.resize(HELD_BYTES_MAX + 1);
             assert!(!has_room(&partition(0, 0), &memory));
         }
+    }
+
+    #[test]
+    fn many_partitions_are_asked_less_often_unless_they_have_a_backlog() {
+        assert_eq!([6, 86, 1_000].map(|partitions| rest(100, partitions).as_millis()), [3, 43, 50]);
+        assert_eq!(rest(TRICKLE_BYTES, 86), Duration::ZERO);
     }
 
     #[test]

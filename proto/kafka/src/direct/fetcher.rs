@@ -64,6 +64,8 @@ struct Shared {
     first_log: Mutex<Option<LogId>>,
     /// Notified when the leader of a partition with a reader is not known.
     leaders_wanted: Notify,
+    /// Ends the rest between two questions.
+    hurried: Notify,
 }
 
 impl Fetcher {
@@ -83,6 +85,7 @@ impl Fetcher {
             leaders: Mutex::default(),
             first_log: Mutex::default(),
             leaders_wanted: Notify::new(),
+            hurried: Notify::new(),
         });
         let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
         let stop = CancellationToken::new();
@@ -117,7 +120,12 @@ impl Fetcher {
         }
         drop((leaders, feeds));
         self.shared.memory.tell();
+        self.hurry();
         Some(OpenFeed { feed, shared: Arc::clone(&self.shared) })
+    }
+
+    pub(crate) fn hurry(&self) {
+        self.shared.hurried.notify_waiters();
     }
 }
 
@@ -256,6 +264,8 @@ impl Shared {
             if self.leaders.lock().brokers.get(&broker).is_none_or(|known| known != address) {
                 return Ok(());
             }
+            // It hears every notification from here on.
+            let hurried = self.hurried.notified();
             // Counted before the answer comes, so that brokers asked at the same time do not exceed the limit together.
             let mut hold = self.memory.hold(ANSWER_BYTES);
             let (asked, left_out) = match self.choose(broker) {
@@ -290,11 +300,16 @@ impl Shared {
             // The answer is smaller than what was counted for it, so another broker may be asked now.
             self.memory.tell();
             answers += 1;
-            let may_rest = self.memory.pace == Pace::Bulk && left_out == 0;
-            let ends = may_rest.then(|| parts().map(|part| (part.partition_index, part.high_watermark)).collect());
+            let rest = fetch_plan::rest(answer.bytes, asked.len());
+            let ends =
+                (left_out == 0).then(|| parts().map(|part| (part.partition_index, part.high_watermark)).collect());
             self.hand_out(asked, answer.message, &Arc::new(hold), answers)?;
-            let is_bulk = ends.is_some_and(|ends| self.has_reached(&ends));
+            let may_rest = ends.is_some_and(|ends| self.has_reached(&ends));
+            let is_bulk = may_rest && self.memory.pace == Pace::Bulk;
             tokio::time::sleep_until(sent + fetch_plan::pause(answer.bytes, is_bulk)).await;
+            if may_rest && Instant::now() < sent + rest {
+                let _ = tokio::time::timeout_at(sent + rest, hurried).await;
+            }
         }
     }
 

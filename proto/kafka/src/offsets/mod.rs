@@ -22,6 +22,8 @@ use shared_requests::SharedRequests;
 
 /// How long one request may take. A caller may wait for three: the one on its way, a shared one, and one alone.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// Shards ask for their ends within this time of each other. With one answer they also commit in one round of Raft.
+const CHECKPOINT_LINGER: Duration = Duration::from_millis(2);
 
 #[derive(Clone)]
 pub(crate) struct Offsets {
@@ -73,7 +75,7 @@ impl WrittenOffsets {
 
     /// The end of what the leader has appended, at some moment during the call.
     pub(crate) async fn end(&self, partition: Partition) -> Result<u64, LogError> {
-        self.0.ask(partition).await
+        self.0.ask_after(CHECKPOINT_LINGER, partition).await
     }
 }
 

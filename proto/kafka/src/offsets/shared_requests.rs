@@ -1,6 +1,7 @@
 //! Sends the requests that `question_queue` allows, and hands their answers to the callers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use clicktally_proto::click_log::LogError;
 use parking_lot::Mutex;
@@ -35,8 +36,18 @@ impl SharedRequests {
 
     /// The answer to a request that was sent during this call.
     pub(super) async fn ask(self: &Arc<Self>, partition: Partition) -> Result<u64, LogError> {
+        self.ask_after(Duration::ZERO, partition).await
+    }
+
+    /// The same. The question first waits up to `linger` for others, which then share its request.
+    pub(super) async fn ask_after(self: &Arc<Self>, linger: Duration, partition: Partition) -> Result<u64, LogError> {
         let (caller, mut answer) = oneshot::channel();
         self.queue.lock().push(partition, caller);
+        if !linger.is_zero()
+            && let Ok(answer) = tokio::time::timeout(linger, &mut answer).await
+        {
+            return answer.unwrap_or_else(|_| Err(not_asked()));
+        }
         // Every caller sends what is due, because any other may have given up.
         loop {
             let request_ended = self.request_ended.notified();
@@ -122,6 +133,13 @@ mod tests {
         }
         let (answer, ()) = tokio::join!(biased; requests.ask(PARTITION), async { drop(freeze) });
         assert_eq!(answer, Ok(2), "the first request was sent before this call");
+    }
+
+    #[tokio::test]
+    async fn a_question_that_lingers_shares_the_request_of_the_next_one() {
+        let (requests, _) = with_frozen_brokers();
+        let lingering = requests.ask_after(Duration::from_secs(600), PARTITION);
+        assert_eq!(tokio::join!(biased; lingering, requests.ask(PARTITION)), (Ok(1), Ok(1)));
     }
 
     #[tokio::test]

@@ -23,7 +23,7 @@ use super::transport::{PeerCall, PeerReply, PeerTarget, PeerTransport, Transport
 /// A larger call goes alone, because its bytes cost more than its request.
 const CALL_BYTES_MAX: usize = 32 * 1024;
 /// Calls in one bundle.
-const CALLS_MAX: usize = 128;
+pub(crate) const CALLS_MAX: usize = 128;
 const _: () = assert!(CALLS_MAX * CALL_BYTES_MAX < PEER_BODY_BYTES_MAX / 2);
 /// How long a checkpoint waits for those of other threads.
 pub(crate) const CHECKPOINT_LINGER: Duration = Duration::from_millis(1);
@@ -142,6 +142,7 @@ impl Bundler {
             CallKind::Heartbeat | CallKind::Entries | CallKind::ReadIndex => tokio::task::yield_now().await,
         }
         let mut calls = self.waiting.lock().remove(&(to.node, to.address.clone(), kind)).unwrap_or_default();
+        calls.retain(|call| !call.answer.is_closed());
         let mut sends = Vec::new();
         // A single call that is left goes alone.
         while calls.len() > 1 {
@@ -153,10 +154,11 @@ impl Bundler {
 
     async fn send(&self, to: &PeerTarget, kind: CallKind, calls: Vec<WaitingCall>) {
         let deadline = calls.iter().map(|call| call.deadline).max().unwrap_or_default();
+        let shortest = calls.iter().map(|call| call.deadline).min().unwrap_or_default();
         let is_repeatable = !matches!(kind, CallKind::Checkpoint(_));
         let bundle = Bundle {
             call: kind.call().name().to_owned(),
-            patience: is_repeatable.then_some(PATIENCE_MAX.min(deadline / 2)),
+            patience: is_repeatable.then_some(PATIENCE_MAX.min(shortest / 2)),
             bodies: calls.iter().map(|call| (call.group, call.body.clone())).collect(),
         };
         let Ok(body) = messages::encode(&bundle) else { return };

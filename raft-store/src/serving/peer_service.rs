@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::blocking;
 use crate::group::group_core::GroupCore;
-use crate::peers::bundles::{Bundle, BundledAnswer};
+use crate::peers::bundles::{Bundle, BundledAnswer, CALLS_MAX};
 use crate::peers::introduction::Introduction;
 use crate::peers::messages::{
     self, FIRST_INDEX, FetchReply, FetchSnapshot, KnownOf, MembersSeen, SnapshotPiece, SnapshotReply, Standing,
@@ -91,6 +91,9 @@ impl PeerService {
 
     async fn answer_bundle(&self, bundle: Bundle) -> Result<Bytes, Refusal> {
         let Bundle { call, patience, bodies } = bundle;
+        if bodies.len() > CALLS_MAX {
+            return Err(Refusal::Malformed(format!("a bundle of {} calls; the limit is {CALLS_MAX}", bodies.len())));
+        }
         let call = PeerCall::from_name(&call).ok_or_else(|| Refusal::Unknown(format!("call {call}")))?;
         let mut answers = Vec::new();
         for (group, body) in bodies {
@@ -360,6 +363,9 @@ mod tests {
         let answers = service.answer(1, GroupId(0), PeerCall::Bundle, &bundle).await.unwrap();
         let answers: Vec<BundledAnswer> = read(&answers).unwrap();
         assert!(matches!(answers[..], [BundledAnswer::Answered(_), BundledAnswer::Refused(_)]), "{answers:?}");
+        let bodies = vec![(GroupId(0), Bytes::new()); CALLS_MAX + 1];
+        let bundle = messages::encode(&Bundle { call: "lead".to_owned(), patience: None, bodies }).unwrap();
+        assert!(service.answer(1, GroupId(0), PeerCall::Bundle, &bundle).await.is_err());
         store.shutdown().await;
     }
 }

@@ -82,7 +82,7 @@ pub(super) fn pause(answer_bytes: usize, is_bulk: bool) -> Duration {
 }
 
 /// How long to wait between two questions if the last answer reached the end of all `partitions`. A checkpoint or a
-/// new reader ends this wait, so it delays no count.
+/// new reader ends this wait.
 pub(super) fn rest(answer_bytes: usize, partitions: usize) -> Duration {
     match answer_bytes {
         TRICKLE_BYTES.. => Duration::ZERO,

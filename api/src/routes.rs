@@ -37,7 +37,7 @@ use crate::webhooks::endpoint;
 /// The role that a node needs for a route. A node without it answers 421 and names the role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeRole {
-    /// Every node answers.
+    /// Every node with replicas answers.
     Any,
     Capture,
     Serve,

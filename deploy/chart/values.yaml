@@ -100,10 +100,11 @@ capture:
   # The autoscaler's target, in percent of the requested CPU.
   cpuPercent: 60
   partition: 0
+  # Only for the spool: these pods hold no replica.
   storage: 20Gi
   resources:
-    requests: {cpu: "1", memory: 4Gi}
-    limits: {memory: 4Gi}
+    requests: {cpu: "1", memory: 1Gi}
+    limits: {memory: 2Gi}
   spread:
     kubernetes.io/hostname: ScheduleAnyway
     topology.kubernetes.io/zone: ScheduleAnyway

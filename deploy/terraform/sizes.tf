@@ -13,6 +13,7 @@ locals {
       captures_min      = 2
       captures_max      = 3
       capture_cores     = 1
+      capture_disk_gib  = 20
       machine_type      = "m7i.2xlarge"
       machines_per_zone = 1
       broker_type       = "kafka.m7g.large"
@@ -32,6 +33,7 @@ locals {
       captures_min      = 2
       captures_max      = 3
       capture_cores     = 2
+      capture_disk_gib  = 20
       machine_type      = "r7i.2xlarge"
       machines_per_zone = 1
       broker_type       = "kafka.m7g.2xlarge"
@@ -51,6 +53,7 @@ locals {
       captures_min      = 3
       captures_max      = 3
       capture_cores     = 8
+      capture_disk_gib  = 20
       machine_type      = "r7i.8xlarge"
       machines_per_zone = 1
       broker_type       = "kafka.m7g.2xlarge"
@@ -67,7 +70,8 @@ locals {
   # The scorers together hold 5 KB for each unit of `slice_clicks_max`. The others take over the share of a lost node.
   scorer_memory_gib = ceil(local.size.slice_clicks_max * 5000 / pow(1024, 3) / max(local.size.nodes - 1, 1))
 
-  # Every pod has a replica of every group, and two copies of one that arrives as a snapshot.
-  capture_memory_gib = 2 * local.size.groups * local.size.group_state_gib + 1
-  node_memory_gib    = local.capture_memory_gib + local.size.shards_at_once + local.scorer_memory_gib + 1
+  # Every node has a replica of every group, and two copies of one that arrives as a snapshot. Capture pods have none.
+  replica_memory_gib = 2 * local.size.groups * local.size.group_state_gib + 1
+  node_memory_gib    = local.replica_memory_gib + local.size.shards_at_once + local.scorer_memory_gib + 1
+  capture_memory_gib = 2
 }

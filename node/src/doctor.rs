@@ -239,7 +239,8 @@ async fn peers(config: &Config) -> Found {
     let transport =
         PeerInterface::open(&config.cluster.name, config.cluster.certificates()?, tokio::runtime::Handle::current())?
             .transport();
-    let has_run = config.raft_folder().exists();
+    // A node without a replica cannot start before the others.
+    let has_run = config.raft_folder().exists() || config.cluster.joins_to_capture(&config.node);
     let ask = async |(node, address): (u64, String)| {
         if let Err(error) = tokio::net::lookup_host(&address).await {
             return Some(format!("node {node}: {address} cannot be resolved: {error}; correct [cluster] peers"));
@@ -283,6 +284,11 @@ pub fn advice(config: &Config) -> Vec<String> {
             "[log] window_counts_days = 7",
         ),
         (config.privacy.archive_days == 0, "the archive keeps every click", "[privacy] archive_days = 1096"),
+        (
+            config.node.roles == [Role::Capture] && config.cluster.joins,
+            "this node only captures, but holds every replica",
+            "[cluster] auto_join = true in place of joins, after `clicktally cluster remove`",
+        ),
     ];
     unset.into_iter().filter(|(is_unset, ..)| *is_unset).map(|(_, what, key)| format!("{what}: set {key}")).collect()
 }

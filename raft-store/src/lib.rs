@@ -28,6 +28,7 @@ pub mod serving;
 mod admission;
 mod open_error;
 pub mod regions;
+pub mod remote_cluster;
 pub mod remote_group;
 pub mod seed;
 pub mod store;

@@ -21,7 +21,7 @@ const CHANGE_DEADLINE: Duration = Duration::from_secs(10);
 /// A group at one moment. Find it again after each change. Every error is a reason for people, and may pass.
 pub struct RemoteGroup<'a> {
     transport: &'a dyn PeerTransport,
-    leader: PeerTarget,
+    pub(crate) leader: PeerTarget,
     view: Introduction,
 }
 

@@ -243,7 +243,7 @@ fn sort_items(
             }
         };
         if click.event_id.is_empty() {
-            let detail = "this node has not leased a worker id yet: send event ids, or retry";
+            let detail = "this node has no lease of a worker id: send event ids, or retry";
             click.click_id = minter.mint(arrival.now_ms).ok_or_else(|| Problem::new(ProblemKind::NotReady, detail))?.0;
         }
         sorted.ignored_fields.extend(ignored);

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use clicktally_metrics::{FIXED, registered};
 use clicktally_proto::command::COMMAND_LEVEL;
@@ -13,6 +14,9 @@ use clicktally_state::liveness::HeartbeatView;
 use prometheus::{Gauge, GaugeVec, Opts};
 
 use crate::state::ApiState;
+
+/// A capture node without a replica calls every second.
+const CAPTURE_SILENCE_MAX: Duration = Duration::from_secs(10);
 
 struct Gauges {
     node_id: Gauge,
@@ -57,6 +61,10 @@ pub(super) fn refresh(state: &ApiState) {
     let present: BTreeSet<NodeId> = heard.live(state.node_lease).map(|(node, _)| node).chain([state.node]).collect();
     // A removed member loses its series.
     GAUGES.peer_absent.reset();
+    for (node, silence) in state.groups.first().map(|group| group.capture_silences()).unwrap_or_default() {
+        let is_absent = silence > CAPTURE_SILENCE_MAX;
+        GAUGES.peer_absent.with_label_values(&[&node.to_string()]).set(f64::from(u8::from(is_absent)));
+    }
     for group in &state.groups {
         let reign = group.reign();
         for member in reign.voters.union(&reign.learners) {

@@ -37,6 +37,9 @@ const PATH_CHARS_SHOWN: usize = 200;
 /// A smaller answer fits into one packet as it is.
 const COMPRESSED_BYTES_MIN: u64 = 1_024;
 
+/// The routes of the role `Any` that a node without replicas answers.
+const OF_EVERY_PROCESS: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
+
 /// Whether a port answers the routes of operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Operators {
@@ -107,13 +110,26 @@ fn table(state: &ApiState, operators: Operators) -> Router<Arc<ApiState>> {
 fn routes_of(role: NodeRole, state: &ApiState, operators: Operators) -> Router<Arc<ApiState>> {
     let rows = ROUTES.iter().filter(|route| route.role == role);
     let router = rows.fold(Router::new(), |router, route| {
-        router.route(route.path, for_browsers(recorded(route, state, operators), route, state))
+        router.route(
+            route.path,
+            for_browsers(with_replicas(recorded(route, state, operators), route, state), route, state),
+        )
     });
     // Decided once at start, so that a request to a node with the role pays nothing for it.
     if role.is_among(state.roles) {
         return router;
     }
     router.route_layer(middleware::from_fn(move |_: Request, _: Next| async move { role_absent(role) }))
+}
+
+/// A node without replicas refuses the routes of members, because it would answer as if the cluster were empty.
+fn with_replicas(handler: MethodRouter<Arc<ApiState>>, route: &Route, state: &ApiState) -> MethodRouter<Arc<ApiState>> {
+    if state.catalogue_copy.is_none() || route.role != NodeRole::Any || OF_EVERY_PROCESS.contains(&route.path) {
+        return handler;
+    }
+    let detail = "this node only captures, and holds no replica: ask a node of [cluster] peers";
+    let refuse = move |_: Request, _: Next| async move { Problem::new(ProblemKind::RoleAbsent, detail) };
+    handler.route_layer(middleware::from_fn(refuse))
 }
 
 /// Lets pages of the listed origins send clicks. A preflight request has no credentials, so this comes before the gate.

@@ -180,6 +180,7 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         node: 1,
         roles,
         groups: Vec::new(),
+        catalogue_copy: None,
         node_lease: Duration::from_secs(1),
         partitioner: Partitioner::new(1),
         group_rules: GroupRules::default(),
@@ -259,6 +260,17 @@ async fn send(node: &Router, method: &str, path: &str, body: &[u8]) -> (StatusCo
 fn concrete(path: &str) -> String {
     let parts: Vec<&str> = path.split('/').map(|part| if part.starts_with('{') { "1" } else { part }).collect();
     parts.join("/")
+}
+
+#[tokio::test]
+async fn a_node_without_replicas_answers_only_capture_and_its_own_health() {
+    let state = state_of(Roles { capture: true, serve: false }, Sources::default());
+    let node = router(ApiState { catalogue_copy: Some(Arc::default()), ..state });
+    for route in ROUTES {
+        let is_answered = route.role == NodeRole::Capture || ["/healthz", "/readyz", "/metrics"].contains(&route.path);
+        let (status, body) = ask(&node, route.method.as_str(), &concrete(route.path)).await;
+        assert_eq!(status != StatusCode::MISDIRECTED_REQUEST, is_answered, "{}: {body}", route.path);
+    }
 }
 
 #[tokio::test]

@@ -10,6 +10,11 @@ use clicktally_raft_store::group::Group;
 pub struct GroupRules(OnceLock<Vec<EventTimeRules>>);
 
 impl GroupRules {
+    /// For a node without replicas.
+    pub fn copied(rules: Vec<EventTimeRules>) -> GroupRules {
+        GroupRules(OnceLock::from(rules))
+    }
+
     /// `None` until the local replica of every group has its settings.
     pub fn of(&self, groups: &[Arc<Group>]) -> Option<&[EventTimeRules]> {
         if self.0.get().is_none() {

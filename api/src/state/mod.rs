@@ -2,6 +2,7 @@
 //!
 //! The parts are here and not beside their handlers, because handlers import the state.
 
+pub mod catalogue_copy;
 pub mod group_rules;
 pub mod id_minter;
 pub mod inline_rules;
@@ -36,6 +37,7 @@ use clicktally_raft_store::group::Group;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use self::catalogue_copy::CatalogueCopy;
 use self::group_rules::GroupRules;
 use self::id_minter::IdMinter;
 use self::inline_rules::InlineRules;
@@ -60,8 +62,8 @@ use crate::quality::tally::QualityTally;
 /// A node is not ready while a replica was last proven current longer ago than this.
 pub const READY_STALENESS_MAX: Duration = Duration::from_secs(5);
 
-/// Those roles of this node that have routes of their own. Every node answers the other routes: health, metrics,
-/// members, campaigns.
+/// Those roles of this node that have routes of their own. Every member answers the other routes: health,
+/// metrics, members, campaigns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Roles {
     /// Takes clicks.
@@ -73,8 +75,10 @@ pub struct Roles {
 pub struct ApiState {
     pub node: NodeId,
     pub roles: Roles,
-    /// The local replicas; the index is the group id, and every group has one.
+    /// The local replicas; the index is the group id, and every group has one. Empty with `catalogue_copy`.
     pub groups: Vec<Arc<Group>>,
+    /// Only a capture node without replicas has it.
+    pub catalogue_copy: Option<Arc<CatalogueCopy>>,
     /// A node that is silent for longer is considered dead.
     pub node_lease: Duration,
     pub partitioner: Partitioner,
@@ -230,6 +234,9 @@ impl ApiState {
 
     /// The campaign that the catalogue has for an ad.
     pub(crate) fn campaign_of_ad(&self, ad: AdId) -> Option<TextId> {
+        if let Some(copy) = &self.catalogue_copy {
+            return copy.campaign_of_ad(ad);
+        }
         self.group_of_ad(ad)?.read(|state| {
             let id = state.ad(ad)?.campaign_id;
             Some(TextId { id, text: state.text_of(id).unwrap_or_default().to_owned() })
@@ -257,6 +264,9 @@ impl ApiState {
     }
 
     pub(crate) fn owner_of(&self, campaign: CampaignId) -> Option<AdvertiserId> {
+        if let Some(copy) = &self.catalogue_copy {
+            return copy.owner_of(campaign);
+        }
         self.group_of(campaign)?.read(|state| Some(state.campaign(campaign)?.terms.advertiser_id))
     }
 

@@ -29,6 +29,19 @@ impl Cluster {
         Ok((NodeProcess::new(id, format!("http://{http}"), self.binary()?.to_owned(), path), peer))
     }
 
+    /// Starts a node that only captures, and holds no replica. It is not among `nodes`.
+    pub async fn start_capture_node(&mut self, id: u64) -> anyhow::Result<NodeProcess> {
+        let (mut node, _) = self.prepare_newcomer(id)?;
+        let only_captures = [
+            ("CLICKTALLY_NODE__ROLES", "[capture]"),
+            ("CLICKTALLY_CLUSTER__JOINS", "false"),
+            ("CLICKTALLY_CLUSTER__AUTO_JOIN", "true"),
+        ];
+        node.start(&only_captures).await?;
+        node.until_logged("holds no replica").await?;
+        Ok(node)
+    }
+
     /// Runs `clicktally cluster …` against this node. The command is ended if it takes longer than any wait here may.
     pub async fn command(&self, url: &str, arguments: &[&str]) -> anyhow::Result<()> {
         let mut command = tokio::process::Command::new(self.binary()?);

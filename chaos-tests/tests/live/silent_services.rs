@@ -40,7 +40,9 @@ async fn clicks_that_wait_at_one_node_pause_the_budgets_of_the_others() {
     let money = |micros: u64| json!({ "amount_micros": micros, "currency": "USD" });
     let terms = json!({ "campaign_id": 1, "advertiser_id": 1, "cost_per_click": money(1), "budget": money(5_000_000) });
     trial.until("a campaign", async || trial.cluster.client.post("/v1/campaigns", &terms).await).await.unwrap();
-    let [capture, other] = [0, 1].map(|at| trial.cluster.client.through(vec![trial.cluster.nodes[at].url.clone()]));
+    let without_replica = trial.cluster.start_capture_node(4).await.unwrap();
+    let urls = [&trial.cluster.nodes[0].url, &without_replica.url, &trial.cluster.nodes[1].url];
+    let [member, only_captures, other] = urls.map(|url| trial.cluster.client.through(vec![url.clone()]));
     let limit_records = async |bytes: &str| {
         let topic = AlterConfig::new(ResourceSpecifier::Topic(RAW_CLICKS)).set("max.message.bytes", bytes);
         trial.services.log().admin().unwrap().alter_configs([&topic], &AdminOptions::new()).await.unwrap();
@@ -50,7 +52,8 @@ async fn clicks_that_wait_at_one_node_pause_the_budgets_of_the_others() {
         anyhow::ensure!(answer["results"][0]["reason"] == reason, "{answer}");
         Ok(())
     };
-    for path in ["/v1/clicks", "/v1/clicks?ack=fast"] {
+    let (durable, fast) = ("/v1/clicks", "/v1/clicks?ack=fast");
+    for (capture, path) in [(&member, durable), (&member, fast), (&only_captures, durable), (&only_captures, fast)] {
         eventually("the campaign is served", HANG_MAX, async || answers("within_budget").await).await.unwrap();
         limit_records("1").await;
         let click = json!({ "event_id": "e", "ad_id": 1, "campaign_id": 1, "timestamp": SystemClock.now_ms() / 1_000 });

@@ -44,7 +44,8 @@ def scale_while_kafka_is_down(release: Release) -> None:
     run("kubectl", "patch", "hpa", "clicktally-capture", "-p", '{"spec": {"minReplicas": 2}}')
     release.start(pod)
     release.settle()
-    passed("a capture pod that the autoscaler adds joins without a vote")
+    assert release.call(pod, 9443, "/v1/cluster")[0] == 421
+    passed("a capture pod that the autoscaler adds holds no replica")
     kafka = release.kafka()
     os.kill(kafka, signal.SIGSTOP)
     try:
@@ -64,7 +65,7 @@ def scale_while_kafka_is_down(release: Release) -> None:
     release.expect_all_clicks(NODES[0])
     passed("a stopping capture pod waits for Kafka, empties its spool and leaves the cluster")
     release.start(pod)
-    release.settle()
+    release.send_clicks(pod)
     passed("it joins again on the same disk")
 
 

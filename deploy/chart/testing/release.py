@@ -138,8 +138,8 @@ class Release:
         return body if status == 200 else None
 
     def settle(self) -> dict[str, int]:
-        """Waits until the running pods are the members, and the nodes the voters. Returns the id of each pod."""
-        ids = {pod: self.cluster(pod)["node"] for pod in self.pods.running}
+        """Waits until the nodes are the only members, and vote. Returns the id of each node."""
+        ids = {pod: self.cluster(pod)["node"] for pod in NODES}
 
         def is_settled() -> bool:
             view, voters = self.cluster(NODES[0]), sorted(ids[pod] for pod in NODES)

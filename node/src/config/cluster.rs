@@ -63,8 +63,9 @@ section! {
         pub joins: bool = false, in Switch;
         /// This node takes its id from its data folder, or from `peers` at the founding. Otherwise it draws a new id,
         /// adds itself, and removes the member that had its address. So it returns by itself after a lost disk.
+        /// A new node with only the role `capture` does not become a member, and holds no replica.
         pub auto_join: bool = false, in Switch;
-        /// For nodes that an autoscaler starts and stops, with `auto_join`. The node is always drained, and removes
+        /// For members that an autoscaler starts and stops, with `auto_join`. The node is always drained, and removes
         /// itself from the cluster when it stops with an empty spool.
         pub transient: bool = false, in Switch;
         /// The CA certificates for node certificates, as PEM. Nodes then use only TLS 1.3, and reject a peer without
@@ -150,7 +151,16 @@ impl ClusterSection {
         }
     }
 
+    /// Whether the node holds no replica, unless it is a member already.
+    pub fn joins_to_capture(&self, own: &NodeSection) -> bool {
+        let is_founder = self.peers.is_empty() || self.peers.values().any(|address| *address == own.peer_advertise);
+        self.auto_join && own.roles == [Role::Capture] && !is_founder
+    }
+
     fn check_auto_join(&self, own: &NodeSection) -> Result<(), ConfigError> {
+        if self.joins_to_capture(own) && !self.joins {
+            return Ok(());
+        }
         if self.joins || own.peer_advertise.is_empty() {
             return invalid("cluster.auto_join needs node.peer_advertise, and no cluster.joins");
         }

@@ -65,6 +65,12 @@ pub async fn run(
         jobs.start(archive::RollCall::new(&config));
     }
     let Some(database) = connect(&config, &halts, &mut stop).await else { return };
+    jobs.start(DataQuality::new(database.clone(), config.node.id, Arc::clone(&clock), quality, quality_gauges));
+    // All other jobs are those of members.
+    if groups.is_empty() {
+        let recorded = requests::run(database, config.node.id, changes, Arc::clone(&halts), stop);
+        return supervised(Part::RequestLog, &halts, recorded).await;
+    }
     let own = own_cluster(&groups);
     audit::start(&jobs, &config, &database);
     billing::start(&jobs, &config, &database, &own);
@@ -75,7 +81,6 @@ pub async fn run(
         jobs.start(RegionExport { database: database.clone(), groups, own, clock, is_idle: false });
     }
     scoring.start(&jobs, &config, &database);
-    jobs.start(DataQuality::new(database.clone(), config.node.id, Arc::clone(&clock), quality, quality_gauges));
     anomalies::start(&jobs, &config, &database, &groups, &own);
     webhooks::start(&jobs, &config, &database, &groups, &own);
     jobs.start(StoreSizes { config: config.clone(), database: database.clone(), clock: Arc::clone(&clock) });

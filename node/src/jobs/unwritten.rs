@@ -3,12 +3,15 @@
 //! *Reads* the spool, this node's captures, and what other nodes announce. *Writes* announcements, only while clicks
 //! wait. *On restart* the wait of the spool begins at zero.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use clicktally_budget::WaitingPlace;
 use clicktally_metrics::{FIXED, registered};
+use clicktally_proto::identity::ids::NodeId;
+use clicktally_raft_store::remote_cluster::RemoteCluster;
 use clicktally_raft_store::serving::announcer::Announcer;
 use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{Job, JobError, Plan, Progress};
@@ -21,16 +24,39 @@ const PART: Part = Part::Job { name: "unwritten clicks", consequence: "budgets i
 /// A shorter wait is regular operation, and within the lag of counting.
 const NOTABLE: Duration = Duration::from_secs(1);
 
+/// How this node reaches the members.
+pub enum Peers {
+    AsMember(Announcer),
+    /// It answers no budget check, so no node announces to it.
+    WithoutReplica(Arc<RemoteCluster>),
+}
+
+impl Peers {
+    fn announce_unwritten(&self, waited: Duration) {
+        match self {
+            Peers::AsMember(announcer) => announcer.announce_unwritten(waited),
+            Peers::WithoutReplica(cluster) => cluster.announce_unwritten(waited),
+        }
+    }
+
+    fn take_unwritten(&self) -> BTreeMap<NodeId, Duration> {
+        match self {
+            Peers::AsMember(announcer) => announcer.take_unwritten(),
+            Peers::WithoutReplica(_) => BTreeMap::new(),
+        }
+    }
+}
+
 pub struct UnwrittenWatch {
     unwritten: Arc<UnwrittenClicks>,
     spool: Arc<Spool>,
-    announcer: Announcer,
+    announcer: Peers,
     announced: Duration,
     gauge: Gauge,
 }
 
 impl UnwrittenWatch {
-    pub fn new(unwritten: Arc<UnwrittenClicks>, spool: Arc<Spool>, announcer: Announcer) -> UnwrittenWatch {
+    pub fn new(unwritten: Arc<UnwrittenClicks>, spool: Arc<Spool>, announcer: Peers) -> UnwrittenWatch {
         let help = "How long clicks at this node have waited for Kafka, in the spool or unacknowledged";
         let gauge = registered(Gauge::new("clicktally_unwritten_clicks_age_seconds", help).expect(FIXED));
         UnwrittenWatch { unwritten, spool, announcer, announced: Duration::ZERO, gauge }

@@ -63,10 +63,12 @@ use crate::jobs::regions::expected::ExpectedRegions;
 use crate::jobs::regions::heartbeats::{RegionHeartbeats, RegionSettings};
 use crate::jobs::regions::progress::RegionSampler;
 use crate::jobs::sessions::SessionWatch;
-use crate::jobs::{database, fraud::ScoringJobs, log_topics::LogTopics, unwritten::UnwrittenWatch};
+use crate::jobs::unwritten::{Peers, UnwrittenWatch};
+use crate::jobs::{database, fraud::ScoringJobs, log_topics::LogTopics};
 use crate::line_proofs::ArchivedProofs;
 use crate::secondary;
 use crate::server::auto_join::AutoJoin;
+use crate::server::cluster_link::{ClusterLink, Departure};
 use crate::server::http_ports::{HttpPorts, bind, follow_files, open_gate};
 use crate::server::raft_threads::RaftThreads;
 use crate::server::startup::{self, StartupWatch};
@@ -87,6 +89,9 @@ pub struct ClusterNode {
     id: NodeId,
     member: Member,
     auto_join: Option<AutoJoin>,
+    /// Only a node without replicas has the two. The link becomes a job when the node runs.
+    link: Option<ClusterLink>,
+    departure: Option<Departure>,
     spool: Arc<Spool>,
     /// Has one task once the node serves. It outlasts the member's own tasks.
     spool_drain: JoinSet<()>,
@@ -127,7 +132,11 @@ impl ClusterNode {
         let between_nodes =
             PeerInterface::open(&config.cluster.name, config.cluster.certificates()?, raft.handle.clone())?;
         let auto_join = match config.cluster.auto_join {
-            true => Some(AutoJoin::prepare(&mut config, between_nodes.transport()).await?),
+            true => AutoJoin::prepare(&mut config, between_nodes.transport()).await?,
+            false => None,
+        };
+        let link = match config.cluster.auto_join && auto_join.is_none() {
+            true => Some(ClusterLink::enter(&mut config, between_nodes.transport()).await?),
             false => None,
         };
         let acquire_timeout = Duration::from_millis(config.reports.deadline_ms);
@@ -145,19 +154,28 @@ impl ClusterNode {
             actor_threads: threads("actors")?,
         };
         let own = member_config(&config, clock.as_ref())?;
-        crate::backup::plant_seeds(&config, &own.store, seams.storage.as_ref(), &seams.transport).await?;
-        let member = raft.handle.spawn(Member::open(own, seams)).await?;
+        let member = if link.is_some() {
+            Ok(Member::without_replicas(own, seams))
+        } else {
+            crate::backup::plant_seeds(&config, &own.store, seams.storage.as_ref(), &seams.transport).await?;
+            raft.handle.spawn(Member::open(own, seams)).await?
+        };
         if let (Some(auto_join), Err(OpenError::Wiped { .. })) = (&auto_join, &member) {
             auto_join.set_folder_aside()?;
             anyhow::bail!("node {} has lost its disk: start it again, and it joins under a new id", config.node.id);
         }
         let member = member?;
-        between_nodes.serve(member.store(), peers)?;
+        match link {
+            None => between_nodes.serve(member.store(), peers)?,
+            Some(_) => drop(peers),
+        }
         member.jobs().start(LogTopics::new(Arc::clone(&log), is_log_checked));
         let mut node = ClusterNode {
             id: config.node.id,
             member,
             auto_join,
+            departure: link.as_ref().map(ClusterLink::departure),
+            link,
             spool,
             spool_drain: JoinSet::new(),
             startup: watch::Sender::new(Startup::Waiting("the node is starting".to_owned())),
@@ -186,13 +204,24 @@ impl ClusterNode {
         } else {
             "start the other members, and check that every node has the same [cluster.peers]"
         };
-        let worker = tokio::select! {
-            joined = join(member, self.auto_join.as_ref(), &config.region) => joined?,
-            () = join_deadline(&groups) => anyhow::bail!("no leader after {} s: {cure}", JOIN_DEADLINE.as_secs()),
+        let has_replicas = self.link.is_none();
+        let (minter, group_rules, catalogue_copy, announcer) = if let Some(link) = self.link.take() {
+            let (minter, rules) = (link.minter.clone(), GroupRules::copied(link.rules.clone()));
+            let (catalogue, cluster) = (Arc::clone(&link.catalogue), Arc::clone(&link.cluster));
+            member.jobs().start(link);
+            (minter, rules, Some(catalogue), Peers::WithoutReplica(cluster))
+        } else {
+            let worker = tokio::select! {
+                joined = join(member, self.auto_join.as_ref(), &config.region) => joined?,
+                () = join_deadline(&groups) => anyhow::bail!("no leader after {} s: {cure}", JOIN_DEADLINE.as_secs()),
+            };
+            if let Some(expected) = ExpectedRegions::new(&config.region, &groups) {
+                member.jobs().start(expected);
+            }
+            let minter = IdMinter::default();
+            minter.arm(worker);
+            (minter, GroupRules::default(), None, Peers::AsMember(member.store().announcer().clone()))
         };
-        if let Some(expected) = ExpectedRegions::new(&config.region, &groups) {
-            member.jobs().start(expected);
-        }
         let shared_log = Arc::<KafkaLog>::clone(&log);
         let (request_log, changes) = RequestLog::open(Arc::clone(&clock));
         let settings = Sha256::digest(toml::to_string(&config.masked())?);
@@ -207,16 +236,16 @@ impl ClusterNode {
         let on_database =
             database::run(config.clone(), groups, shared_log, changes, Arc::clone(&quality), scoring, member.jobs());
         member.spawn(Part::PostgreSql, on_database);
-        let credits = CreditKeeper::new(Arc::clone(member.groups()), &log, Arc::clone(&clock))?;
-        member.spawn(Part::Credits, credits.run(member.halts(), member.stopped()));
+        if has_replicas {
+            let credits = CreditKeeper::new(Arc::clone(member.groups()), &log, Arc::clone(&clock))?;
+            member.spawn(Part::Credits, credits.run(member.halts(), member.stopped()));
+        }
         let partitioner = Partitioner::new(config.cluster.groups);
         let raw_log = Arc::<KafkaLog>::clone(&log);
         let raw_clicks = ArchivedClicks::new(raw_log, partitioner, database.clone(), config.archive_location());
         let invalid_clicks = InvalidClickList::new(Arc::clone(&log), database.clone(), config.archive_location());
         let hidden = Hidden::default();
         member.jobs().start(HiddenWatch { database: database.clone(), hidden: hidden.clone() });
-        let minter = IdMinter::default();
-        minter.arm(worker);
         member.jobs().start(LogRetention { config: config.clone(), log: Arc::clone(&log), hidden: hidden.clone() });
         let enrichment = config.enrichment()?;
         let fonts = open_fonts(&config.invoices.font_folder)?;
@@ -237,7 +266,6 @@ impl ClusterNode {
             startup: self.startup.clone(),
         };
         member.spawn(startup::PART, starting.run(member.stopped()));
-        let announcer = member.store().announcer().clone();
         member.jobs().start(UnwrittenWatch::new(budget.unwritten(), Arc::clone(&spool), announcer));
         let region_link = secondary::start(&config, member, &links, &hidden, &database)?;
         let reported = Arc::clone(&region_link);
@@ -250,9 +278,10 @@ impl ClusterNode {
             node: config.node.id,
             roles: Roles { capture: config.has(Role::Capture), serve: config.has(Role::Serve) },
             groups: member.shared_groups(),
+            catalogue_copy,
             node_lease: Duration::from_millis(config.cluster.node_lease_ms),
             partitioner,
-            group_rules: GroupRules::default(),
+            group_rules,
             clock,
             log: Arc::clone(&log) as _,
             spool: Arc::clone(&spool) as _,
@@ -306,7 +335,7 @@ impl ClusterNode {
             let (groups, marked) = (Arc::clone(member.groups()), state.recent_counts.marked.clone());
             member.jobs().start(RecentMarks::new(groups, Arc::clone(&log), Arc::clone(&state.clock), marked));
         }
-        if config.region.is_primary() {
+        if config.region.is_primary() && has_replicas {
             let (groups, rates) = (Arc::clone(member.groups()), Arc::clone(&state.region_rates));
             member.jobs().start(RegionSampler { groups, rates });
         }
@@ -333,11 +362,14 @@ impl ClusterNode {
     /// Hands its shards and leadership to other nodes, ends everything in order, and empties the spool. Acknowledged
     /// clicks are safe before and after.
     pub async fn stop(self) {
-        let ClusterNode { member, auto_join, spool, mut spool_drain, .. } = self;
+        let ClusterNode { member, auto_join, departure, spool, mut spool_drain, .. } = self;
         member.stop().await;
         let has_served = spool_drain.join_next().await.is_some();
         if let Some(auto_join) = auto_join.filter(|_| has_served) {
             auto_join.leave_if_transient(spool.is_empty().await).await;
+        }
+        if let Some(departure) = departure {
+            departure.leave(spool.is_empty().await).await;
         }
     }
 }

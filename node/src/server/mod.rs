@@ -1,6 +1,7 @@
 //! A node as a process: the member of the cluster on a real clock, disk, network and log, with its HTTP ports.
 
 mod auto_join;
+mod cluster_link;
 mod cluster_node;
 mod http_ports;
 mod raft_threads;

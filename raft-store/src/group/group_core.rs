@@ -17,6 +17,7 @@ use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
 use openraft::{RaftMetrics, ReadPolicy, ServerState};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::blocking::{self, Unfinished};
@@ -24,6 +25,7 @@ use crate::group::errors::ProposeError;
 use crate::group::replica::Replica;
 use crate::group::state_machine::Raft;
 use crate::group_log::GroupLog;
+use crate::peers::capture_claims::CaptureClaims;
 use crate::peers::heartbeats::HeartbeatTable;
 use crate::peers::messages::{LeaderAnswer, LeaderReply, LeaderRequest};
 use crate::peers::network::ask;
@@ -62,6 +64,8 @@ pub(crate) struct GroupCore {
     pub(crate) is_newcomer: AtomicBool,
     /// This founder has an empty disk, and too few of the others have answered it. It takes no part meanwhile.
     pub(crate) awaits_founders: AtomicBool,
+    /// Only the leader of group 0 uses it.
+    pub(crate) capture_claims: Mutex<CaptureClaims>,
     /// A caller asked this leader to rebalance the load now.
     is_rebalance_asked: AtomicBool,
     /// Monotonic time of this process in microseconds, or [`NEVER`].
@@ -95,6 +99,7 @@ impl GroupCore {
             heartbeats,
             is_newcomer: AtomicBool::new(is_newcomer),
             awaits_founders: AtomicBool::new(false),
+            capture_claims: Mutex::default(),
             is_rebalance_asked: AtomicBool::new(false),
             fresh_as_of: AtomicU64::new(NEVER),
         }

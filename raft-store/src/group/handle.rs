@@ -142,6 +142,12 @@ impl Group {
         self.core.heartbeats.view(self.core.clock.monotonic())
     }
 
+    /// How long each capture node without a replica has been silent. Only the leader of group 0 hears them.
+    pub fn capture_silences(&self) -> Vec<(NodeId, Duration)> {
+        let (_, term) = self.core.leader_and_term();
+        self.core.capture_claims.lock().silences(term, self.core.clock.monotonic())
+    }
+
     /// Whether this node has heard more than half of the group's voters within `time`.
     pub fn hears_majority(&self, time: Duration) -> bool {
         let voters = self.core.metrics().membership_config.membership().voter_ids().collect();

@@ -1,5 +1,7 @@
 //! The other nodes: what is said to them, over which transport, and what is heard from them.
 
+pub mod capture_claims;
+pub mod capture_messages;
 pub mod heartbeats;
 pub mod introduction;
 mod reachability;

@@ -51,10 +51,12 @@ pub enum PeerCall {
     Unwritten,
     /// Asks for the id of the node at an address, and for the members that it knows. Earlier builds refuse it.
     Introduce,
+    /// Supplies a capture node that holds no replica. Earlier builds refuse it.
+    Capture,
 }
 
 impl PeerCall {
-    pub const ALL: [PeerCall; 13] = [
+    pub const ALL: [PeerCall; 14] = [
         PeerCall::Append,
         PeerCall::Vote,
         PeerCall::PreVote,
@@ -68,6 +70,7 @@ impl PeerCall {
         PeerCall::Heartbeat,
         PeerCall::Unwritten,
         PeerCall::Introduce,
+        PeerCall::Capture,
     ];
 
     pub fn name(self) -> &'static str {
@@ -81,6 +84,7 @@ impl PeerCall {
             PeerCall::KnownOf => "known-of",
             PeerCall::Standing => "standing",
             PeerCall::Introduce => "introduce",
+            PeerCall::Capture => "capture",
             PeerCall::CommandLevel => "command-level",
             PeerCall::FetchSnapshot => "fetch-snapshot",
             PeerCall::Heartbeat => "heartbeat",

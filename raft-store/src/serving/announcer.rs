@@ -21,7 +21,7 @@ use crate::peers::transport::{PeerCall, PeerTarget};
 use clicktally_state::liveness::{Heartbeat, HeartbeatView};
 
 /// Deadline of one heartbeat. The next heartbeats overtake a slower one.
-const ANNOUNCE_DEADLINE: Duration = Duration::from_millis(500);
+pub(crate) const ANNOUNCE_DEADLINE: Duration = Duration::from_millis(500);
 
 #[derive(Clone)]
 pub struct Announcer {

@@ -3,4 +3,5 @@
 pub mod announcer;
 pub mod peer_service;
 
+mod capture_service;
 pub(crate) mod peer_server;

@@ -17,12 +17,14 @@ use tokio::time::timeout;
 
 use crate::blocking;
 use crate::group::group_core::GroupCore;
+use crate::peers::capture_messages::CaptureRequest;
 use crate::peers::introduction::Introduction;
 use crate::peers::messages::{
     self, FIRST_INDEX, FetchReply, FetchSnapshot, KnownOf, MembersSeen, SnapshotPiece, SnapshotReply, Standing,
 };
 use crate::peers::snapshot_transfer::{IncomingSnapshots, Taken, read_piece};
 use crate::peers::transport::PeerCall;
+use crate::serving::capture_service;
 use crate::type_config::TypeConfig;
 use clicktally_state::snapshot::SnapshotError;
 
@@ -82,12 +84,24 @@ impl PeerService {
     pub async fn answer(&self, node: NodeId, group: GroupId, call: PeerCall, body: &[u8]) -> Result<Bytes, Refusal> {
         self.check_address(&self.cluster, node)?;
         let served = self.groups.get(&group).ok_or_else(|| Refusal::Unknown(format!("group {}", group.0)))?;
-        served.answer(call, body).await
+        served.answer(call, body, self).await
+    }
+
+    async fn answer_capture(&self, request: CaptureRequest) -> Result<Bytes, Refusal> {
+        let cores: Vec<Arc<GroupCore>> = self.groups.values().map(|served| Arc::clone(&served.core)).collect();
+        match request {
+            CaptureRequest::Renew(renewal) => reply(&capture_service::renew(cores, renewal).await.map_err(stopped)?),
+            CaptureRequest::Release(incarnation) => {
+                let first = cores.first().ok_or_else(|| Refusal::Unknown("group 0".to_owned()))?;
+                capture_service::release(first, incarnation).await.map_err(stopped)?;
+                reply(&())
+            }
+        }
     }
 }
 
 impl ServedGroup {
-    async fn answer(&self, call: PeerCall, body: &[u8]) -> Result<Bytes, Refusal> {
+    async fn answer(&self, call: PeerCall, body: &[u8], service: &PeerService) -> Result<Bytes, Refusal> {
         let raft = &self.core.raft;
         match call {
             PeerCall::Append | PeerCall::Vote | PeerCall::PreVote | PeerCall::Snapshot | PeerCall::TransferLeader
@@ -105,6 +119,7 @@ impl ServedGroup {
             PeerCall::KnownOf => reply(&self.known_of(read(body)?).await?),
             PeerCall::Standing => reply(&self.standing(read(body)?)),
             PeerCall::Introduce => reply(&self.introduction().await),
+            PeerCall::Capture => Box::pin(service.answer_capture(read(body)?)).await,
             PeerCall::CommandLevel => reply(&self.core.command_level),
             PeerCall::FetchSnapshot => reply(&self.fetch_snapshot(read(body)?).await?),
             PeerCall::Unwritten => {

@@ -131,6 +131,11 @@ impl GroupState {
         self.roster.nodes()
     }
 
+    /// The node and the incarnation that hold each worker id.
+    pub fn worker_leases(&self) -> &BTreeMap<u16, (NodeId, u64)> {
+        self.roster.worker_leases()
+    }
+
     pub fn draining(&self) -> &BTreeSet<NodeId> {
         self.roster.draining()
     }

@@ -9,6 +9,7 @@ pub mod ads;
 pub mod apply;
 mod billed_late;
 pub mod catalogue;
+pub mod catalogue_changes;
 pub mod catalogue_view;
 mod check;
 pub mod credits;

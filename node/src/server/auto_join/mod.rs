@@ -7,7 +7,7 @@
 mod rules;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,7 +48,11 @@ pub(super) struct AutoJoin {
 
 impl AutoJoin {
     /// Chooses the id, before the store opens. Writes it into `config`, together with the founders' present ids.
-    pub(super) async fn prepare(config: &mut Config, transport: Arc<dyn PeerTransport>) -> anyhow::Result<AutoJoin> {
+    /// `None`: the node only captures, and does not become a member.
+    pub(super) async fn prepare(
+        config: &mut Config,
+        transport: Arc<dyn PeerTransport>,
+    ) -> anyhow::Result<Option<AutoJoin>> {
         let (address, founders, folder) =
             (config.node.peer_advertise.clone(), config.founders()?, config.raft_folder());
         let mut contacts: Vec<String> = founders.values().filter(|other| **other != address).cloned().collect();
@@ -57,6 +61,10 @@ impl AutoJoin {
         let heard: BTreeMap<_, _> = answered.collect();
         let stored = owner_of(&DiskStorage::new(&folder))?.map(|(_, node)| node);
         let start = Start { address: &address, founders: &founders, stored, heard: &heard };
+        if config.cluster.joins_to_capture(&config.node) && !start.is_member() {
+            set_aside(&folder)?;
+            return Ok(None);
+        }
         let kept = start.id_to_keep();
         let node = kept.unwrap_or_else(draw_id);
         config.node.id = node;
@@ -68,20 +76,12 @@ impl AutoJoin {
             auto_join.set_folder_aside()?;
             tracing::info!(node, previous = stored, "this node joins under a new id");
         }
-        Ok(auto_join)
+        Ok(Some(auto_join))
     }
 
     /// Makes room for a new id. The previous Raft state stays beside it until the next time.
     pub(super) fn set_folder_aside(&self) -> anyhow::Result<()> {
-        if !self.folder.exists() {
-            return Ok(());
-        }
-        let aside = self.folder.with_extension("replaced");
-        let failed = || format!("cannot move {} to {}", self.folder.display(), aside.display());
-        if aside.exists() {
-            std::fs::remove_dir_all(&aside).with_context(failed)?;
-        }
-        std::fs::rename(&self.folder, &aside).with_context(failed)
+        set_aside(&self.folder)
     }
 
     /// Makes this node the only member at its address, in every group. Waits for leaders as long as it takes.
@@ -193,6 +193,18 @@ impl AutoJoin {
         }
         Ok(())
     }
+}
+
+fn set_aside(folder: &Path) -> anyhow::Result<()> {
+    if !folder.exists() {
+        return Ok(());
+    }
+    let aside = folder.with_extension("replaced");
+    let failed = || format!("cannot move {} to {}", folder.display(), aside.display());
+    if aside.exists() {
+        std::fs::remove_dir_all(&aside).with_context(failed)?;
+    }
+    std::fs::rename(folder, &aside).with_context(failed)
 }
 
 #[allow(clippy::disallowed_methods)] // Nodes that join at the same moment must not draw the same id.

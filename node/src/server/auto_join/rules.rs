@@ -20,6 +20,13 @@ pub(super) struct Start<'a> {
 }
 
 impl Start<'_> {
+    /// Whether a node that only captures must still start as a member: the cluster may count on its vote.
+    pub(super) fn is_member(&self) -> bool {
+        let has_address = |nodes: &Addresses| nodes.values().any(|address| address == self.address);
+        let is_listed = self.heard.values().any(|peer| peer.is_fresh && has_address(&peer.members));
+        has_address(self.founders) || is_listed || self.id_to_keep().is_some()
+    }
+
     /// `None`: the node needs a new id and an empty folder.
     ///
     /// A node gives up a folder only on the word of a fresh replica: a stale one may have missed that it was added.
@@ -117,6 +124,19 @@ mod tests {
         assert_eq!(kept("d", Some(77), None), Some(77));
         assert_eq!(kept("d", Some(77), answer(false)), Some(77));
         assert_eq!(kept("d", Some(77), answer(true)), None);
+    }
+
+    #[test]
+    fn a_capture_node_stays_a_member_until_it_is_removed() {
+        let is_member = |address, stored, members: Option<Addresses>| {
+            let answer = members.map(|members| Introduction { is_fresh: true, members, ..Default::default() });
+            let heard = answer.into_iter().map(|answer| ("a".to_owned(), answer)).collect();
+            Start { address, founders: &founders(), stored, heard: &heard }.is_member()
+        };
+        let listed = || Some(addresses(&[(1, "a"), (77, "d")]));
+        assert!(is_member("c", None, None) && is_member("d", Some(77), None));
+        assert!(is_member("d", Some(77), listed()) && is_member("d", None, listed()));
+        assert!(!is_member("d", Some(77), Some(founders())) && !is_member("d", None, None));
     }
 
     #[test]

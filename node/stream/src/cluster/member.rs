@@ -82,7 +82,8 @@ pub struct Seams {
 /// A running member. End it with [`Member::stop`]; dropping it is a crash.
 pub struct Member {
     config: MemberConfig,
-    store: RaftStore,
+    /// `None` on a node without replicas.
+    store: Option<RaftStore>,
     groups: Arc<[Group]>,
     clock: Arc<dyn Clock>,
     log_clock: Arc<LogClock>,
@@ -102,13 +103,21 @@ impl Member {
     /// Opens the replicas. Serve [`RaftStore::peer_service`] of [`Member::store`] right after, then [`Member::join`].
     #[clicktally_proto::boxed]
     pub async fn open(config: MemberConfig, seams: Seams) -> Result<Member, OpenError> {
-        let Seams { clock, log, storage, transport, shard_threads, actor_threads } = seams;
-        let store = RaftStore::open(config.store.clone(), storage, transport, Arc::clone(&clock)).await?;
-        let groups = store.groups().cloned().collect();
-        Ok(Member {
+        let (storage, transport) = (Arc::clone(&seams.storage), Arc::clone(&seams.transport));
+        let store = RaftStore::open(config.store.clone(), storage, transport, Arc::clone(&seams.clock)).await?;
+        let mut member = Member::without_replicas(config, seams);
+        member.groups = store.groups().cloned().collect();
+        member.store = Some(store);
+        Ok(member)
+    }
+
+    /// For a node that only captures. It has no groups and does not join: it only runs jobs and tasks.
+    pub fn without_replicas(config: MemberConfig, seams: Seams) -> Member {
+        let Seams { clock, log, shard_threads, actor_threads, .. } = seams;
+        Member {
             config,
-            store,
-            groups,
+            store: None,
+            groups: Vec::new().into(),
             halts: Arc::new(Halts::new(Arc::clone(&clock))),
             log_clock: Arc::new(LogClock::new(Arc::clone(&clock))),
             clock,
@@ -119,11 +128,13 @@ impl Member {
             stop: watch::Sender::new(false),
             shards: None,
             presence: None,
-        })
+        }
     }
 
+    /// # Panics
+    /// Panics on a node without replicas.
     pub fn store(&self) -> &RaftStore {
-        &self.store
+        self.store.as_ref().expect("only a node with replicas uses its store")
     }
 
     /// The index is the group's id.
@@ -187,7 +198,7 @@ impl Member {
         let worker = tokio::select! {
             biased;
             joined = membership::join(&self.groups, settings, record, incarnation, level, self.stopped()) => joined?,
-            reason = self.store.refused() => return Err(JoinError::Refused(reason)),
+            reason = self.store().refused() => return Err(JoinError::Refused(reason)),
         };
         let founded = founding::found(Arc::clone(&self.groups), self.config.cluster, self.stopped());
         self.spawn(Part::Founding, founded);
@@ -198,7 +209,7 @@ impl Member {
             self.shards = Some(ShardHost::start(config, shared, log, clock, log_clock, threads, halts));
         }
         let clock = Arc::clone(&self.clock);
-        let presence = Presence::new(self.store.announcer().clone(), myself, self.meters(), Arc::clone(&clock));
+        let presence = Presence::new(self.store().announcer().clone(), myself, self.meters(), Arc::clone(&clock));
         self.spawn(Part::Presence, presence.clone().keep_alive(lease, self.stopped()));
         let keeper = LeadershipKeeper::new(node, Arc::clone(&self.groups), presence.clone(), Arc::clone(&clock), lease);
         self.spawn(Part::Leadership, keeper.run(self.stopped()));
@@ -251,7 +262,9 @@ impl Member {
             tracing::warn!("some tasks did not end in time");
         }
         self.tasks.shutdown().await;
-        self.store.shutdown().await;
+        if let Some(store) = self.store {
+            store.shutdown().await;
+        }
     }
 
     fn node(&self) -> NodeId {

@@ -33,6 +33,8 @@ pub(crate) struct Ads {
     parts: BTreeMap<u8, Arc<Part>>,
     /// As the head of a snapshot has it.
     count: u64,
+    /// The highest revision of an ad. A snapshot does not store it.
+    newest_revision: u64,
 }
 
 impl Ads {
@@ -53,6 +55,15 @@ impl Ads {
     /// In the order in which a snapshot has them.
     pub(crate) fn all(&self) -> impl Iterator<Item = (AdId, Ad)> {
         self.parts.values().flat_map(|part| part.iter()).map(|(id, ad)| (*id, *ad))
+    }
+
+    /// The parts from this number on, in order.
+    pub(crate) fn parts_from(&self, first: u8) -> impl Iterator<Item = (u8, &BTreeMap<AdId, Ad>)> {
+        self.parts.range(first..).map(|(number, part)| (*number, &**part))
+    }
+
+    pub(crate) fn newest_revision(&self) -> u64 {
+        self.newest_revision
     }
 
     /// The ads that differ from those `before`. Parts that both share are not read.
@@ -83,6 +94,7 @@ impl Ads {
 
     /// Puts an ad in its place. Returns whether it is new. The head of a snapshot has counted it.
     pub(crate) fn restore(&mut self, id: AdId, ad: Ad) -> bool {
+        self.newest_revision = self.newest_revision.max(ad.revision);
         Arc::make_mut(self.parts.entry(id as u8).or_default()).insert(id, ad).is_none()
     }
 
@@ -94,13 +106,13 @@ impl Ads {
     }
 
     pub(crate) fn put(&self, head: &mut HeadWriter) -> Result<(), HeadError> {
-        let Ads { parts: _, count } = self;
+        let Ads { parts: _, count, newest_revision: _ } = self;
         head.put(&ADS, count)
     }
 
     /// Without the ads themselves.
     pub(crate) fn take(head: &mut HeadReader) -> Result<Ads, HeadError> {
-        Ok(Ads { parts: BTreeMap::new(), count: head.take(&ADS)? })
+        Ok(Ads { parts: BTreeMap::new(), count: head.take(&ADS)?, newest_revision: 0 })
     }
 }
 

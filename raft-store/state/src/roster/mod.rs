@@ -104,6 +104,10 @@ impl Roster {
         self.levels.insert(node, level) != Some(level)
     }
 
+    pub(crate) fn worker_leases(&self) -> &BTreeMap<u16, (NodeId, u64)> {
+        self.workers.held()
+    }
+
     pub(crate) fn shares_region_worker(&self, worker: u16) -> bool {
         self.workers.shares_region_worker(worker)
     }

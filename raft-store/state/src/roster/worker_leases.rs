@@ -33,6 +33,10 @@ impl WorkerLeases {
         Some(worker)
     }
 
+    pub(crate) fn held(&self) -> &BTreeMap<u16, (NodeId, u64)> {
+        &self.held
+    }
+
     pub(crate) fn shares_region_worker(&self, worker: u16) -> bool {
         self.held.keys().any(|other| *other != worker && other % REGION_WORKERS == worker % REGION_WORKERS)
     }

@@ -1,0 +1,44 @@
+//! The call of a capture node without a replica to the leader of group 0. Append variants, and never change one.
+
+use std::collections::BTreeMap;
+
+use clicktally_proto::event_time::EventTimeRules;
+use clicktally_proto::identity::ids::NodeId;
+use clicktally_state::catalogue_changes::{CatalogueChanges, ChangeCursor};
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum CaptureRequest {
+    Renew(Renewal),
+    /// This incarnation mints no more.
+    Release(u64),
+}
+
+/// Takes or renews a worker id, and asks for changes of the catalogue.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Renewal {
+    /// Drawn at random by each process, and never 0.
+    pub incarnation: u64,
+    /// The incarnation of the previous process on this disk; 0 for none.
+    pub previous: u64,
+    /// The worker id of the last answer.
+    pub worker: Option<u16>,
+    /// A new worker id must be unique within the range of a region.
+    pub is_regional: bool,
+    /// One for each group.
+    pub cursors: Vec<ChangeCursor>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Renewed {
+    pub node: NodeId,
+    pub worker: u16,
+    /// The peer address of each member.
+    pub members: BTreeMap<NodeId, String>,
+    /// In order of group.
+    pub rules: Vec<EventTimeRules>,
+    /// By the index of the group. A group without changes is left out.
+    pub changes: Vec<(usize, CatalogueChanges)>,
+    /// More changes wait.
+    pub is_behind: bool,
+}

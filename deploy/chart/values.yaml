@@ -104,7 +104,8 @@ capture:
   storage: 20Gi
   resources:
     requests: {cpu: "1", memory: 1Gi}
-    limits: {memory: 2Gi}
+    # A pod of an earlier release keeps its replicas until it has stopped in order.
+    limits: {memory: 4Gi}
   spread:
     kubernetes.io/hostname: ScheduleAnyway
     topology.kubernetes.io/zone: ScheduleAnyway

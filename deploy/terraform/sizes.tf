@@ -13,7 +13,6 @@ locals {
       captures_min      = 2
       captures_max      = 3
       capture_cores     = 1
-      capture_disk_gib  = 20
       machine_type      = "m7i.2xlarge"
       machines_per_zone = 1
       broker_type       = "kafka.m7g.large"
@@ -33,7 +32,6 @@ locals {
       captures_min      = 2
       captures_max      = 3
       capture_cores     = 2
-      capture_disk_gib  = 20
       machine_type      = "r7i.2xlarge"
       machines_per_zone = 1
       broker_type       = "kafka.m7g.2xlarge"
@@ -53,7 +51,6 @@ locals {
       captures_min      = 3
       captures_max      = 3
       capture_cores     = 8
-      capture_disk_gib  = 20
       machine_type      = "r7i.8xlarge"
       machines_per_zone = 1
       broker_type       = "kafka.m7g.2xlarge"

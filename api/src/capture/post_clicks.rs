@@ -132,6 +132,11 @@ pub async fn post_clicks(
         taken.inspect_err(|_| count("limited", items.len()))?;
     }
 
+    if let Some(copy) = &state.catalogue_copy
+        && items.iter().flatten().any(|click| copy.lacks_ad_of(click))
+    {
+        copy.refresh().await;
+    }
     let rules = state.group_rules.of(&state.groups).ok_or_else(|| {
         Problem::new(ProblemKind::NotReady, "this node does not know the settings of every group yet: retry")
     })?;

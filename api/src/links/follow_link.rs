@@ -169,6 +169,11 @@ impl Following<'_> {
             }
             None => IncomingClick::read(signed.as_bytes())?,
         };
+        if let Some(copy) = &state.catalogue_copy
+            && copy.lacks_ad_of(&incoming)
+        {
+            copy.refresh().await;
+        }
         let once = tracked.is_none().then(|| link_of(&incoming, link.until));
         let source = if tracked.is_some() { TRACKER } else { SIGNED_LINK };
         let click = click_of(state, incoming, source, headers, address)?;

@@ -37,8 +37,8 @@ const PATH_CHARS_SHOWN: usize = 200;
 /// A smaller answer fits into one packet as it is.
 const COMPRESSED_BYTES_MIN: u64 = 1_024;
 
-/// The routes of the role `Any` that a node without replicas answers.
-const OF_EVERY_PROCESS: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
+/// The routes of the role `Any` that a node without replicas answers, by the start of their paths.
+const OF_EVERY_PROCESS: [&str; 5] = ["/healthz", "/readyz", "/metrics", "/v1/verdicts", "/v1/privacy/"];
 
 /// Whether a port answers the routes of operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -124,7 +124,8 @@ fn routes_of(role: NodeRole, state: &ApiState, operators: Operators) -> Router<A
 
 /// A node without replicas refuses the routes of members, because it would answer as if the cluster were empty.
 fn with_replicas(handler: MethodRouter<Arc<ApiState>>, route: &Route, state: &ApiState) -> MethodRouter<Arc<ApiState>> {
-    if state.catalogue_copy.is_none() || route.role != NodeRole::Any || OF_EVERY_PROCESS.contains(&route.path) {
+    let needs_none = OF_EVERY_PROCESS.iter().any(|start| route.path.starts_with(start));
+    if state.catalogue_copy.is_none() || route.role != NodeRole::Any || needs_none {
         return handler;
     }
     let detail = "this node only captures, and holds no replica: ask a node of [cluster] peers";

@@ -263,11 +263,13 @@ fn concrete(path: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_node_without_replicas_answers_only_capture_and_its_own_health() {
+async fn a_node_without_replicas_answers_only_what_needs_none() {
     let state = state_of(Roles { capture: true, serve: false }, Sources::default());
     let node = router(ApiState { catalogue_copy: Some(Arc::default()), ..state });
     for route in ROUTES {
-        let is_answered = route.role == NodeRole::Capture || ["/healthz", "/readyz", "/metrics"].contains(&route.path);
+        let is_answered = route.role == NodeRole::Capture
+            || route.path.starts_with("/v1/privacy/")
+            || ["/healthz", "/readyz", "/metrics", "/v1/verdicts"].contains(&route.path);
         let (status, body) = ask(&node, route.method.as_str(), &concrete(route.path)).await;
         assert_eq!(status != StatusCode::MISDIRECTED_REQUEST, is_answered, "{}: {body}", route.path);
     }

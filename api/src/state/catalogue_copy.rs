@@ -1,15 +1,29 @@
 //! What capture needs of the catalogue, on a node without a replica. It is about a second old.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use clicktally_capture::click_fields::IncomingClick;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::{AdId, AdvertiserId, CampaignId};
 use clicktally_state::catalogue_changes::CatalogueChanges;
 use parking_lot::RwLock;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout};
+
+/// How long a click for an unknown ad waits for a newer copy.
+const REFRESH_DEADLINE: Duration = Duration::from_millis(500);
+/// An older copy shows that the cluster does not answer, so no click waits.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(3);
 
 /// The limits of the groups' catalogues bound it.
 #[derive(Debug, Default)]
-pub struct CatalogueCopy(RwLock<Copied>);
+pub struct CatalogueCopy {
+    copied: RwLock<Copied>,
+    /// When the newest complete copy was asked for.
+    asked: watch::Sender<Option<Instant>>,
+    wanted: Notify,
+}
 
 #[derive(Debug, Default)]
 struct Copied {
@@ -20,19 +34,45 @@ struct Copied {
 
 impl CatalogueCopy {
     pub fn apply(&self, changes: CatalogueChanges) {
-        let mut copied = self.0.write();
+        let mut copied = self.copied.write();
         copied.owners.extend(changes.owners);
         copied.ads.extend(changes.ads);
         copied.texts.extend(changes.texts);
     }
 
+    /// Call it once everything that was asked for at that time is applied.
+    pub fn note_complete(&self, asked: Instant) {
+        self.asked.send_replace(Some(asked));
+    }
+
+    /// Ends when a click waits for a newer copy.
+    pub async fn until_wanted(&self) {
+        self.wanted.notified().await;
+    }
+
+    /// Whether the click would be refused, although its ad may have been created a moment ago.
+    pub(crate) fn lacks_ad_of(&self, click: &IncomingClick) -> bool {
+        let ad = click.ad_id.as_deref().filter(|_| click.campaign_id.is_none());
+        ad.and_then(|ad| TextId::of(ad).ok()).is_some_and(|ad| !self.copied.read().ads.contains_key(&ad.id))
+    }
+
+    /// Waits briefly for a copy that is newer than this call.
+    pub(crate) async fn refresh(&self) {
+        let (now, mut asked) = (Instant::now(), self.asked.subscribe());
+        let is_answered = asked.borrow().is_some_and(|at| at + ANSWERED_WITHIN > now);
+        if is_answered {
+            self.wanted.notify_one();
+            let _ = timeout(REFRESH_DEADLINE, asked.wait_for(|at| *at >= Some(now))).await;
+        }
+    }
+
     pub(super) fn campaign_of_ad(&self, ad: AdId) -> Option<TextId> {
-        let copied = self.0.read();
+        let copied = self.copied.read();
         let id = *copied.ads.get(&ad)?;
         Some(TextId { id, text: copied.texts.get(&id).cloned().unwrap_or_default() })
     }
 
     pub(super) fn owner_of(&self, campaign: CampaignId) -> Option<AdvertiserId> {
-        self.0.read().owners.get(&campaign).copied()
+        self.copied.read().owners.get(&campaign).copied()
     }
 }

@@ -1,6 +1,7 @@
 //! Supplies a capture node that holds no replica: its worker id, the groups' rules, ads, and the owners of campaigns.
 //!
-//! *Reads* the answers of the leader of group 0, every second. *Writes* its incarnation into the data folder.
+//! *Reads* the answers of the leader of group 0, every second and for a click with an unknown ad.
+//! *Writes* its incarnation into the data folder.
 //! *Promises*: without answers the node captures by its copy, and reports a halted part. It mints no id once another
 //! node may have its worker id. *On restart* it copies everything again, and takes over the previous process's id.
 
@@ -32,6 +33,8 @@ const PART: Part = Part::Job {
     consequence: "this node lacks new ads, and after 30 minutes refuses clicks without an event_id",
 };
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Bounds the calls that clicks for unknown ads cause.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
 const STALE_AFTER: Duration = Duration::from_secs(10);
 const ENTER_DEADLINE: Duration = Duration::from_secs(60);
 const LEAVE_DEADLINE: Duration = Duration::from_secs(5);
@@ -96,6 +99,7 @@ impl ClusterLink {
     }
 
     async fn catch_up(&mut self) -> Result<(), String> {
+        let began = Instant::now();
         loop {
             let asked_ms = SystemClock.now_ms();
             let renewed = self.cluster.renew(self.renewal.clone()).await?;
@@ -112,6 +116,7 @@ impl ClusterLink {
                 self.catalogue.apply(changes);
             }
             if !renewed.is_behind {
+                self.catalogue.note_complete(began);
                 return Ok(());
             }
         }
@@ -121,10 +126,11 @@ impl ClusterLink {
 #[async_trait]
 impl Job for ClusterLink {
     fn plan(&self) -> Plan {
-        Plan::every(INTERVAL, PART)
+        Plan::every(PAUSE_MIN, PART)
     }
 
     async fn run(&mut self) -> Result<Progress, JobError> {
+        let _ = timeout(INTERVAL, self.catalogue.until_wanted()).await;
         let Err(reason) = self.catch_up().await else { return Ok(Progress::Done) };
         if self.answered.elapsed() < STALE_AFTER {
             return Err(JobError::retry(reason));

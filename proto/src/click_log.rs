@@ -141,6 +141,16 @@ pub trait ClickLog: Send + Sync {
     /// Like [`ClickLog::publish`] for records of [`RAW_CLICKS`], and cheaper. Even a call that succeeds may have
     /// written a record twice. A click keeps its id, so it is counted once.
     async fn publish_clicks(&self, records: Vec<OutRecord>) -> Result<(), LogError> {
+        self.publish_clicks_reporting(records, &|_| ()).await
+    }
+
+    /// The same. Before it returns, it may call `on_written` with each partition whose records are durable, so that a
+    /// partition without a leader delays no other one.
+    async fn publish_clicks_reporting(
+        &self,
+        records: Vec<OutRecord>,
+        _on_written: &(dyn Fn(i32) + Sync),
+    ) -> Result<(), LogError> {
         self.publish(records).await
     }
 }

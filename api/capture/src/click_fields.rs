@@ -95,7 +95,11 @@ impl IncomingClick {
     /// # Errors
     /// Names the field that cannot be read, has the wrong type or occurs twice.
     pub fn read(json: &[u8]) -> Result<IncomingClick, JsonError> {
-        let mut fields = JsonObject::read(json)?;
+        IncomingClick::of(JsonObject::read(json)?)
+    }
+
+    /// The same for an object that is read already.
+    pub fn of(mut fields: JsonObject<'_>) -> Result<IncomingClick, JsonError> {
         for (other, field) in ALIASES {
             fields.rename(other, field)?;
         }

@@ -8,6 +8,7 @@ pub mod source_name;
 pub mod arrival;
 pub mod click_fields;
 pub mod enrichment;
+pub mod pack_wait;
 pub mod records;
 
 pub mod json_scalar;

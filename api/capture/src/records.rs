@@ -1,4 +1,4 @@
-//! Packs the clicks of a request into records, one for each partition.
+//! Packs clicks into records, one for each partition.
 
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::{CLICKS_PER_RECORD_MAX, Click};
@@ -9,17 +9,21 @@ use crate::limits::ITEMS_MAX;
 
 const _: () = assert!(ITEMS_MAX <= CLICKS_PER_RECORD_MAX);
 
-/// Keeps the order of the clicks within a partition. The key of a record is the identity of its first click.
+/// Keeps the order of the clicks within a partition.
 pub fn pack(mut clicks: Vec<Click>, partitioner: Partitioner) -> Vec<OutRecord> {
     let shard_of = |click: &Click| partitioner.shard(click.campaign_id, click.id());
     clicks.sort_by_cached_key(shard_of);
-    let record = |clicks: &[Click]| OutRecord {
-        topic: RAW_CLICKS,
-        partition: Some(shard_of(&clicks[0]).partition()),
-        key: clicks[0].click_id.to_be_bytes().to_vec(),
-        value: encode_record(clicks),
-    };
+    let record = |clicks: &[Click]| record_of(shard_of(&clicks[0]).partition(), clicks);
     clicks.chunk_by(|one, next| shard_of(one) == shard_of(next)).map(record).collect()
+}
+
+/// The key is the identity of the first click.
+///
+/// # Panics
+/// Without clicks, or with more than [`CLICKS_PER_RECORD_MAX`].
+pub fn record_of(partition: i32, clicks: &[Click]) -> OutRecord {
+    let key = clicks[0].click_id.to_be_bytes().to_vec();
+    OutRecord { topic: RAW_CLICKS, partition: Some(partition), key, value: encode_record(clicks) }
 }
 
 #[cfg(test)]

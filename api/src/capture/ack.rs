@@ -1,12 +1,17 @@
 //! Where clicks must be before they are acknowledged.
 
-use clicktally_proto::click_log::OutRecord;
+use std::sync::Arc;
+
+use clicktally_proto::click::record::Click;
 use serde::Serialize;
 use tokio::sync::SemaphorePermit;
 use utoipa::ToSchema;
 
+use super::packing::store_clicks;
+use crate::access::capture_slots::CaptureSlots;
 use crate::problem::{Problem, ProblemKind};
 use crate::state::ApiState;
+use crate::state::packer::Store;
 use crate::text_forms::query_parameters::Parameters;
 
 /// `durable`: in the log. `fast`: on the disk of one node, which writes them to the log as soon as it can.
@@ -26,24 +31,32 @@ impl Ack {
         }
     }
 
-    pub(super) fn free_slot(self, state: &ApiState) -> Result<SemaphorePermit<'_>, Problem> {
-        let slots = if self == Ack::Fast { &state.fast_capture_slots } else { &state.capture_slots };
-        let detail = "this node has reached its limit of captures in flight: try another node";
-        slots.take().ok_or_else(|| Problem::new(ProblemKind::Overloaded, detail))
+    fn slots(self, state: &ApiState) -> &CaptureSlots {
+        if self == Ack::Fast { &state.fast_capture_slots } else { &state.capture_slots }
     }
 
-    /// Returns where the records are. What the spool does not take goes straight to the log.
-    pub(super) async fn store(self, state: &ApiState, records: Vec<OutRecord>) -> Result<Ack, Problem> {
-        let mut of_spool = String::new();
-        if self == Ack::Fast {
-            match state.spool.keep(&records).await {
-                Ok(()) => return Ok(Ack::Fast),
-                Err(reason) => of_spool = format!("{reason}; "),
+    pub(super) fn require_room(self, state: &ApiState) -> Result<(), Problem> {
+        if self.slots(state).are_all_taken() { Err(overloaded()) } else { Ok(()) }
+    }
+
+    pub(super) fn take_slots(self, state: &ApiState, body_bytes: usize) -> Result<SemaphorePermit<'_>, Problem> {
+        self.slots(state).take_for(body_bytes).ok_or_else(overloaded)
+    }
+
+    /// Returns where the clicks are. What the spool does not take goes straight to the log.
+    pub(super) async fn store(self, state: &Arc<ApiState>, clicks: Vec<Click>, slots: usize) -> Result<Ack, Problem> {
+        let (first, second) = if self == Ack::Fast { (Store::Spool, Some(Store::Log)) } else { (Store::Log, None) };
+        match store_clicks(state, clicks, slots, first, second).await {
+            Ok(Store::Log) => Ok(Ack::Durable),
+            Ok(Store::Spool) => Ok(Ack::Fast),
+            Err(reason) => {
+                let advice = "no click is acknowledged: repeat the request with the same event ids";
+                Err(Problem::new(ProblemKind::LogUnavailable, format!("{reason}; {advice}")))
             }
         }
-        state.publish_clicks(records).await.map(|()| Ack::Durable).map_err(|of_log| {
-            let advice = "no click is acknowledged: repeat the request with the same event ids";
-            Problem::new(ProblemKind::LogUnavailable, format!("{of_spool}{of_log}; {advice}"))
-        })
     }
+}
+
+fn overloaded() -> Problem {
+    Problem::new(ProblemKind::Overloaded, "this node has reached its limit of captures in flight: try another node")
 }

@@ -1,4 +1,4 @@
-//! Capture: takes clicks by HTTP, gives each an identity, and publishes packed records to the log.
+//! Capture: takes clicks by HTTP, gives each an identity, and publishes records that many requests share.
 //!
 //! *Reads* `POST /v1/clicks`. *Writes* the topic `raw_clicks`. *Promises*: a click answered with a `click_id` is
 //! durable in the log (acks=all), or with `ack=fast` in the node's spool; a click listed under `errors` was not
@@ -8,6 +8,7 @@ pub mod ack;
 pub mod body_items;
 pub mod capture_metrics;
 mod keyed_request;
+pub(crate) mod packing;
 pub mod price_token;
 pub(crate) mod shared_addresses;
 

@@ -3,20 +3,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::Json;
-use axum::extract::{ConnectInfo, FromRequest, Request, State};
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use clicktally_capture::arrival::Arrival;
 use clicktally_capture::click_fields::{CampaignOf, ClickRefusal, IncomingClick, check};
-use clicktally_capture::records::pack;
 use clicktally_capture::source_name::ANONYMOUS;
 use clicktally_privacy::consent::Collection;
 use clicktally_privacy::strip::strip;
 use clicktally_proto::click::invalid_traffic::EVIDENCE_AUTOMATED;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::ids::ClickId;
+use prometheus::IntCounter;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -97,26 +98,27 @@ pub async fn post_clicks(
     request: Request,
 ) -> Result<(StatusCode, Json<Captured>), Problem> {
     // Who asks, and whether there is room, is decided before a byte of the body is read.
-    let headers = request.headers().clone();
-    let principal = request.extensions().get::<Principal>().cloned();
+    let (Parts { headers, extensions, .. }, body) = request.into_parts();
+    let principal = extensions.get::<Principal>();
     let unknown = || Problem::new(ProblemKind::Unauthorized, "send 'Authorization: Bearer TOKEN'");
-    let source = match &principal {
+    let source = match principal {
         Some(principal) => source_of(principal)?,
         None => state.sources.authenticate(&headers).ok_or_else(unknown)?,
     };
     let ack = Ack::of(&parameters)?;
     let key = idempotency_key(&headers)?;
-    drop(ack.free_slot(&state)?);
-    let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|ConnectInfo(peer)| peer.ip());
+    ack.require_room(&state)?;
+    let peer = extensions.get::<ConnectInfo<SocketAddr>>().map(|ConnectInfo(peer)| peer.ip());
     let note_unreadable = || state.quality.add(source, state.clock.now_ms(), Findings::of_unread("unreadable_body"));
-    let BodyBytes(body) = BodyBytes::from_request(request, &state).await.inspect_err(|problem| {
+    let BodyBytes(body) = BodyBytes::read(&headers, body).await.inspect_err(|problem| {
         if problem.status < 500 {
             note_unreadable();
         }
     })?;
     // Only now, because a client that sends slowly must not hold the slot of another.
-    let _slot = ack.free_slot(&state)?;
+    let slots = ack.take_slots(&state, body.len())?;
     let mut items = read_items(&body, is_ndjson(&headers)).inspect_err(|_| note_unreadable())?;
+    drop(body);
     if let Some(key) = key {
         name_clicks(&mut items, key);
     }
@@ -138,7 +140,7 @@ pub async fn post_clicks(
     let behind_max_ms = if source == ANONYMOUS { state.age_limits.anonymous_ms } else { state.age_limits.named_ms };
     let arrival = Arrival { now_ms: state.clock.now_ms(), partitioner: state.partitioner, rules, behind_max_ms };
     let (evidence, keys) = (evidence_of(&headers), state.links.keys());
-    let advertisers = Advertisers::of(principal.as_ref());
+    let advertisers = Advertisers::of(principal);
     // A campaign that has not reached this node yet must not lose its clicks.
     let is_foreign =
         |campaign| !advertisers.are_all() && state.owner_of(campaign).is_some_and(|owner| !advertisers.has(owner));
@@ -161,7 +163,7 @@ pub async fn post_clicks(
     }
     let Sorted { clicks, ids, errors, ignored_fields, mut findings } = sorted;
     let began = state.clock.monotonic();
-    let stored = ack.store(&state, pack(clicks, state.partitioner)).await;
+    let stored = ack.store(&state, clicks, slots.num_permits()).await;
     CAPTURE_SECONDS.observe(state.clock.monotonic().saturating_sub(began).as_secs_f64());
     let ack = stored.inspect_err(|_| count("unavailable", accepted))?;
     count("accepted", accepted);
@@ -271,14 +273,21 @@ fn evidence_of(headers: &HeaderMap) -> u32 {
 pub(crate) fn is_prefetch(headers: &HeaderMap) -> bool {
     let declares = |name: &str| {
         let value = headers.get(name).map_or(&[][..], |value| value.as_bytes());
-        let value = value.to_ascii_lowercase();
-        value.starts_with(b"prefetch") || value.starts_with(b"preview")
+        let begins = |word: &[u8]| value.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word));
+        begins(b"prefetch") || begins(b"preview")
     };
     ["sec-purpose", "purpose", "x-purpose", "x-moz"].into_iter().any(declares)
 }
 
 pub(crate) fn count(outcome: &str, clicks: usize) {
-    CAPTURE_CLICKS.with_label_values(&[outcome]).inc_by(u64::try_from(clicks).unwrap_or(u64::MAX));
+    // Looking a label up takes a lock and a hash.
+    static ACCEPTED: LazyLock<IntCounter> = LazyLock::new(|| CAPTURE_CLICKS.with_label_values(&["accepted"]));
+    let clicks = u64::try_from(clicks).unwrap_or(u64::MAX);
+    if outcome == "accepted" {
+        ACCEPTED.inc_by(clicks);
+    } else if clicks > 0 {
+        CAPTURE_CLICKS.with_label_values(&[outcome]).inc_by(clicks);
+    }
 }
 
 #[cfg(test)]

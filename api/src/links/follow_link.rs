@@ -6,7 +6,6 @@
 use std::hash::BuildHasher;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::request::Parts;
@@ -27,7 +26,7 @@ use ring::hmac;
 use super::broken_page::refusal;
 use super::followed::{link_of, write_once};
 use super::tracker::TrackerQuery;
-use super::writing::write;
+use super::writing::write_for_browser;
 use crate::access::client_address::client_address;
 use crate::access::signed_link::SignedLink;
 use crate::access::source::{ROBOT_ON_LINK, SIGNED_LINK, TRACKER};
@@ -39,8 +38,6 @@ use crate::quality::findings::Findings;
 use crate::state::ApiState;
 use crate::state::link_queue::Visit;
 
-/// How long a browser waits for the log.
-const PATIENCE: Duration = Duration::from_millis(500);
 /// Stands for the id of the click in a destination.
 const CLICK_ID: &str = "{click_id}";
 
@@ -108,8 +105,8 @@ async fn follow(state: &Arc<ApiState>, request: &Parts) -> Result<Response, Prob
         let peer = request.extensions.get::<ConnectInfo<SocketAddr>>();
         let address =
             peer.and_then(|ConnectInfo(peer)| client_address(peer.ip(), headers, state.links.trusted_proxies));
-        let following =
-            Following { state, link: &link, key, tracked: tracked.as_ref().map(|(query, _)| query), headers, address };
+        let tracked = tracked.as_ref().map(|(query, _)| query);
+        let following = Following { state, link: &link, key, tracked, source, headers, address };
         click_id = following.count().await.inspect_err(|refusal| note_refused(state, source, refusal)).ok().flatten();
     }
     // A browser that kept the answer would not report the next click.
@@ -138,6 +135,7 @@ struct Following<'a> {
     link: &'a SignedLink,
     key: &'a hmac::Key,
     tracked: Option<&'a TrackerQuery<'a>>,
+    source: &'static str,
     headers: &'a HeaderMap,
     address: Option<IpAddr>,
 }
@@ -145,7 +143,7 @@ struct Following<'a> {
 impl Following<'_> {
     /// Returns the id of the click, if a conversion may name it.
     async fn count(&self) -> Result<Option<u64>, ClickRefusal> {
-        let Following { state, link, tracked, headers, address, .. } = *self;
+        let Following { state, link, tracked, source, headers, address, .. } = *self;
         if let Some(address) = address {
             CLIENT_CLICKS.count(address, 1);
         }
@@ -162,27 +160,22 @@ impl Following<'_> {
         let user_id = tracked.and_then(TrackerQuery::user_id);
         let visitor = FixedState::default().hash_one((link.click.get(), user_id, address, told));
         let signed = link.click.get();
-        let incoming = match tracked.and_then(|query| Some((query, serde_json::from_str(signed).ok()?))) {
-            Some((query, signed)) => {
-                let click = query.click(signed, || self.event_of_visitor(state.clock.now_ms(), visitor, user_id, told));
-                IncomingClick::read(click.to_string().as_bytes())?
+        let incoming = match tracked {
+            Some(query) => {
+                query.click(signed, || self.event_of_visitor(state.clock.now_ms(), visitor, user_id, told))?
             }
             None => IncomingClick::read(signed.as_bytes())?,
         };
         let once = tracked.is_none().then(|| link_of(&incoming, link.until));
-        let source = if tracked.is_some() { TRACKER } else { SIGNED_LINK };
         let click = click_of(state, incoming, source, headers, address)?;
         // A click without consent has lost both, and its person must not be followed to a conversion.
         let click_id = (!(click.user_agent.is_empty() && click.ip_address.is_empty())).then_some(click.click_id);
         match once.filter(|_| !is_invalid(click.evidence, click.user_agent.as_bytes())) {
             Some(link) => write_once(state, link, Visit { click, visitor }).await,
             None => {
-                let (state, mut findings) = (Arc::clone(state), Findings::default());
+                let mut findings = Findings::default();
                 findings.note_unusable(tracked.map_or(&[], |query| &query.unusable));
-                let visits = vec![Visit { click, visitor }];
-                // The browser goes on after this time. The task goes on, too.
-                let writing = tokio::spawn(async move { write(&state, source, visits, findings).await });
-                let _ = tokio::time::timeout(PATIENCE, writing).await;
+                write_for_browser(state, source, Visit { click, visitor }, findings).await;
             }
         }
         Ok(click_id)
@@ -284,7 +277,8 @@ mod tests {
         let node = || Arc::new(state_of(Roles { capture: true, serve: false }, Default::default()));
         let event = |state: &Arc<ApiState>, now_ms: u64, visitor: u8| {
             let address = Some([192, 0, 2, visitor].into());
-            let following = Following { state, link: &link, key: &key, tracked: None, headers: &headers, address };
+            let following =
+                Following { state, link: &link, key: &key, tracked: None, source: TRACKER, headers: &headers, address };
             following.event_of_visitor(now_ms, u64::from(visitor) << 32, None, [None; 3])
         };
         let (one, other) = (node(), node());

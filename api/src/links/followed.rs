@@ -10,11 +10,12 @@ use std::time::Duration;
 
 use clicktally_capture::click_fields::IncomingClick;
 use clicktally_database::billing::followed_links::{FollowedLink, followed_among, note_followed};
+use futures::future::join_all;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use tokio::sync::{OwnedRwLockReadGuard, Semaphore};
 
-use super::writing::{self, write};
+use super::writing::{self, VISITS_MAX, write};
 use crate::access::source::SIGNED_LINK;
 use crate::capture::post_clicks::count;
 use crate::quality::findings::Findings;
@@ -62,7 +63,12 @@ async fn write_queued(state: Arc<ApiState>, writing: OwnedRwLockReadGuard<()>) {
     if !counted.is_empty() {
         state.quality.add(SIGNED_LINK, state.clock.now_ms(), repeats);
     }
-    if new.is_empty() || write(&state, SIGNED_LINK, new, Findings::default()).await {
+    let mut writes = Vec::new();
+    while !new.is_empty() {
+        let visits = Vec::from_iter(new.drain(..new.len().min(VISITS_MAX)));
+        writes.push(write(&state, SIGNED_LINK, visits, Findings::default()));
+    }
+    if !join_all(writes).await.contains(&false) {
         drop(writing);
         // Also the repeats: a link may have been signed again, for longer.
         note(&state, &links).await;

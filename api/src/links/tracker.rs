@@ -4,9 +4,10 @@
 
 use std::borrow::Cow;
 
+use clicktally_capture::click_fields::IncomingClick;
 use clicktally_privacy::consent::consent_word;
+use clicktally_proto::click::json_object::{JsonError, JsonObject};
 use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, LABEL_BYTES_MAX, USER_ID_BYTES_MAX};
-use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
 use url::{Url, form_urlencoded};
 
@@ -94,9 +95,7 @@ impl<'a> TrackerQuery<'a> {
             Some(url) => {
                 // The browser gets the URL as it was parsed here, so it cannot read another host in it.
                 let url = Url::parse(url).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
-                let is_signed =
-                    tracker.hosts.iter().filter_map(|host| HostPattern::parse(host)).any(|host| host.matches(&url));
-                is_signed.then(|| url.into())?
+                HostPattern::any_matches(&tracker.hosts, &url).then(|| url.into())?
             }
         };
         Some(if to.is_empty() { to } else { self.with_passed(&to) })
@@ -120,21 +119,29 @@ impl<'a> TrackerQuery<'a> {
 
     /// The signed click with the fields of this query. What is signed wins. `of_visitor` gives the event id if the
     /// query has none.
-    pub(super) fn click(&self, mut signed: Map<String, Value>, of_visitor: impl FnOnce() -> String) -> Value {
-        // Two ad servers may count alike, and the ads of one page may share a cache buster.
-        let ad = signed.get("ad_id").map(|ad| ad.as_str().map_or_else(|| ad.to_string(), str::to_owned));
-        let (ad, event) = (ad.unwrap_or_default(), self.event_id.clone().unwrap_or_else(|| of_visitor().into()));
-        let fits = ad.len() + event.len() < EVENT_ID_BYTES_MAX;
-        let event = if fits { event } else { hex::encode(Sha256::digest(event.as_bytes())).into() };
-        signed.insert("event_id".to_owned(), format!("{ad}:{event}").into());
-        let texts = [("user_id", &self.user_id), ("publisher", &self.publisher)];
-        let texts = texts.map(|(field, text)| (field, text.as_deref().map(Value::from)));
-        for (field, value) in texts.into_iter().chain([("consent", self.consent.map(Value::from))]) {
-            if let Some(value) = value {
-                signed.entry(field).or_insert(value);
+    pub(super) fn click(&self, signed: &str, of_visitor: impl FnOnce() -> String) -> Result<IncomingClick, JsonError> {
+        let quoted = |text: &str| serde_json::to_string(text).ok();
+        let user_id = self.user_id.as_deref().and_then(quoted);
+        let publisher = self.publisher.as_deref().and_then(quoted);
+        let consent = self.consent.map(|is_given| if is_given { "true" } else { "false" });
+        let mut fields = JsonObject::read(signed.as_bytes())?;
+        for (field, json) in
+            [("user_id", user_id.as_deref()), ("publisher", publisher.as_deref()), ("consent", consent)]
+        {
+            if let Some(json) = json {
+                fields.or_insert(field, json);
             }
         }
-        signed.into()
+        // A signed event id is replaced, whatever it is.
+        let _ = fields.name("event_id");
+        let mut click = IncomingClick::of(fields)?;
+        // Two ad servers may count alike, and the ads of one page may share a cache buster.
+        let ad = click.ad_id.as_deref().unwrap_or_default();
+        let event: Cow<'_, str> = self.event_id.as_deref().map_or_else(|| of_visitor().into(), Cow::Borrowed);
+        let fits = ad.len() + event.len() < EVENT_ID_BYTES_MAX;
+        let event = if fits { event } else { hex::encode(Sha256::digest(event.as_bytes())).into() };
+        click.event_id = Some(format!("{ad}:{event}"));
+        Ok(click)
     }
 }
 
@@ -200,15 +207,16 @@ mod tests {
     fn a_click_has_the_usable_values_and_an_event_id_of_its_ad() {
         let click = |query: &str| {
             let read = TrackerQuery::read(query, &tracker());
-            let signed = json!({"ad_id": "ad", "publisher": "signed"}).as_object().unwrap().clone();
-            (read.click(signed, || "visitor".to_owned()), read.unusable)
+            let signed = r#"{"ad_id": "ad", "publisher": "signed", "event_id": []}"#;
+            (read.click(signed, || "visitor".to_owned()).unwrap(), read.unusable)
         };
+        let sent = |click: serde_json::Value| IncomingClick::read(click.to_string().as_bytes()).unwrap();
         let whole =
             json!({"ad_id": "ad", "publisher": "signed", "event_id": "ad:e 1", "user_id": "u", "consent": false});
-        assert_eq!(click("event_id=e+1&user_id=u&publisher=p&consent=0&user_id="), (whole, vec![]));
+        assert_eq!(click("event_id=e+1&user_id=u&publisher=p&consent=0&user_id="), (sent(whole), vec![]));
         let bare = json!({"ad_id": "ad", "publisher": "signed", "event_id": "ad:visitor"});
         let unfilled = format!("event_id=%%CACHEBUSTER%%&user_id={}&consent=${{GDPR}}", "u".repeat(300));
-        assert_eq!(click(&unfilled), (bare, vec!["event_id", "user_id", "consent"]));
-        assert_eq!(click(&format!("event_id={}", "e".repeat(300))).0["event_id"].as_str().unwrap().len(), 3 + 64);
+        assert_eq!(click(&unfilled), (sent(bare), vec!["event_id", "user_id", "consent"]));
+        assert_eq!(click(&format!("event_id={}", "e".repeat(300))).0.event_id.unwrap().len(), 3 + 64);
     }
 }

@@ -32,6 +32,16 @@ static ARRIVING_BYTES: AtomicUsize = AtomicUsize::new(0);
 pub struct BodyBytes(pub Bytes);
 
 impl BodyBytes {
+    /// For a handler that keeps the headers.
+    pub(crate) async fn read(headers: &HeaderMap, body: Body) -> Result<BodyBytes, Problem> {
+        let coding = coding_of(headers)?;
+        let bytes = whole(body).await?;
+        Ok(BodyBytes(match coding {
+            Some(coding) => decompressed(coding, &bytes)?.into(),
+            None => bytes,
+        }))
+    }
+
     /// Reads the body as JSON, whatever its content type says.
     ///
     /// # Errors
@@ -45,12 +55,8 @@ impl<S: Send + Sync> FromRequest<S> for BodyBytes {
     type Rejection = Problem;
 
     async fn from_request(request: Request, _: &S) -> Result<BodyBytes, Problem> {
-        let coding = coding_of(request.headers())?;
-        let bytes = whole(request.into_body()).await?;
-        Ok(BodyBytes(match coding {
-            Some(coding) => decompressed(coding, &bytes)?.into(),
-            None => bytes,
-        }))
+        let (request, body) = request.into_parts();
+        BodyBytes::read(&request.headers, body).await
     }
 }
 

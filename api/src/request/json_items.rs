@@ -32,8 +32,8 @@ impl From<BodyError> for Problem {
 
 pub fn is_ndjson(headers: &HeaderMap) -> bool {
     let value = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or("");
-    let value = value.to_ascii_lowercase();
-    ["application/x-ndjson", "application/ndjson", "application/jsonl"].iter().any(|known| value.starts_with(known))
+    let begins = |known: &str| value.get(..known.len()).is_some_and(|start| start.eq_ignore_ascii_case(known));
+    ["application/x-ndjson", "application/ndjson", "application/jsonl"].into_iter().any(begins)
 }
 
 /// `declared_ndjson`: the content type names NDJSON. Otherwise the first byte decides; an object followed by another

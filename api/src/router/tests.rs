@@ -49,6 +49,7 @@ use crate::access::source::Sources;
 use crate::state::Roles;
 use crate::state::group_rules::GroupRules;
 use crate::state::id_minter::IdMinter;
+use crate::state::packer::Packers;
 use crate::state::startup::{STARTUP_WAIT_MAX, Startup};
 
 /// A node that owns nothing, with a log that is not there.
@@ -186,6 +187,7 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         clock: Arc::new(SystemClock),
         log: Arc::new(Nothing),
         spool: Arc::new(Nothing),
+        packers: Packers::new(Duration::from_millis(25)),
         recent_clicks: Default::default(),
         recent_counts: Default::default(),
         region_rates: Arc::default(),

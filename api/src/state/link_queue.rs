@@ -25,17 +25,22 @@ pub struct LinkQueue {
 impl LinkQueue {
     /// If the queue was empty, the caller must have it taken, and hold the guard until the clicks are written.
     pub(crate) async fn push(&self, link: FollowedLink, visit: Visit) -> Option<OwnedRwLockReadGuard<()>> {
-        let guard = Arc::clone(&self.writers).read_owned().await;
+        let guard = self.writing().await;
         let mut waiting = self.waiting.lock();
         waiting.push((link, visit));
         (waiting.len() == 1).then_some(guard)
+    }
+
+    /// A node that stops waits for the holder of this guard.
+    pub(crate) async fn writing(&self) -> OwnedRwLockReadGuard<()> {
+        Arc::clone(&self.writers).read_owned().await
     }
 
     pub(crate) fn take(&self) -> Vec<(FollowedLink, Visit)> {
         std::mem::take(&mut self.waiting.lock())
     }
 
-    /// For a node that stops: waits until every queued click is in the log or the spool.
+    /// For a node that stops: waits until every click of a link or a tracker is in the log or the spool.
     pub async fn until_written(&self) {
         drop(self.writers.write().await);
     }

@@ -6,6 +6,7 @@ pub mod group_rules;
 pub mod id_minter;
 pub mod inline_rules;
 pub mod link_queue;
+pub mod packer;
 pub mod recent_clicks;
 pub mod recent_counts;
 pub mod region_link;
@@ -82,6 +83,7 @@ pub struct ApiState {
     pub clock: Arc<dyn Clock>,
     pub log: Arc<dyn ClickLog>,
     pub spool: Arc<dyn ClickSpool>,
+    pub packers: packer::Packers,
     pub recent_clicks: Mutex<RecentClicks>,
     pub recent_counts: RecentCounts,
     pub region_rates: Arc<RegionRates>,
@@ -137,8 +139,6 @@ pub struct ApiState {
 /// How long a request waits for the log before its client is told to retry.
 const PUBLISH_DEADLINE: Duration = Duration::from_secs(5);
 
-/// A write that takes longer is reported to the budgets before it ends.
-const PUBLISH_SLOW: Duration = Duration::from_secs(1);
 /// How long the log may take to say where it ends.
 const LOG_DEADLINE: Duration = Duration::from_secs(1);
 
@@ -172,29 +172,6 @@ impl ApiState {
             let detail = format!("{detail}; no {item} is acknowledged: the request is safe to retry");
             Problem::new(ProblemKind::LogUnavailable, detail)
         })
-    }
-
-    /// The same for records of clicks. Until they are acknowledged, budgets count them as unseen spend.
-    pub(crate) async fn publish_clicks(&self, records: Vec<OutRecord>) -> Result<(), String> {
-        let partitions: Vec<i32> = records.iter().filter_map(|record| record.partition).collect();
-        let began = self.clock.monotonic();
-        let note_waiting = || {
-            let waited = self.clock.monotonic().saturating_sub(began);
-            self.budget.note_unwritten(&partitions, waited.max(Duration::from_millis(1)));
-        };
-        let mut publishing = std::pin::pin!(published_in_time(self.log.publish_clicks(records)));
-        let published = match tokio::time::timeout(PUBLISH_SLOW, &mut publishing).await {
-            Ok(published) => published,
-            Err(_) => {
-                note_waiting();
-                publishing.await
-            }
-        };
-        match published {
-            Ok(()) => self.budget.note_unwritten(&partitions, Duration::ZERO),
-            Err(_) => note_waiting(),
-        }
-        published
     }
 
     /// The id of the raw topic that the brokers have now; `None` if they give none.
@@ -267,7 +244,7 @@ impl ApiState {
     }
 }
 
-async fn published_in_time(publishing: impl Future<Output = Result<(), LogError>>) -> Result<(), String> {
+pub(crate) async fn published_in_time(publishing: impl Future<Output = Result<(), LogError>>) -> Result<(), String> {
     match tokio::time::timeout(PUBLISH_DEADLINE, publishing).await {
         Ok(published) => published.map_err(|error| error.to_string()),
         Err(_) => Err(format!("the log did not answer within {} s", PUBLISH_DEADLINE.as_secs())),

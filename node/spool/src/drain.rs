@@ -95,7 +95,7 @@ impl Drain {
 
     /// Each partition is repeated by itself, so that one without a leader does not fill the others with duplicates.
     async fn publish(&self, records: &[OutRecord]) {
-        while let Err(error) = self.log.publish(records.to_vec()).await {
+        while let Err(error) = self.log.publish_clicks(records.to_vec()).await {
             if error.next_move() == NextMove::Retry {
                 tracing::warn!(%error, "clicks wait in the spool");
             } else {

@@ -27,6 +27,9 @@ section! {
         pub anonymous_age_max_s: u64 = BEHIND_MAX_MS / 1_000, in 1..=7 * 24 * 60 * 60;
         /// The web origins whose pages may send clicks with `fetch` or `sendBeacon` (CORS).
         pub allowed_origins: Vec<String> = Vec::new(), in Origins;
+        /// How long a click may wait for those of other requests, to share their Kafka records. A lone sender does not
+        /// wait, and `ack=fast` waits a fifth as long. 0: each request is written by itself, which costs Kafka more.
+        pub pack_wait_ms: u64 = 25, in 0..=200;
         /// The parent of the folder `spool-ID`, where clicks with `ack=fast` wait for Kafka. Empty: `node.data_dir`.
         /// Change it only while the spool is empty.
         pub spool_dir: String = String::new(), in OPTIONAL_FOLDER;

@@ -16,6 +16,7 @@ use clicktally_api::quality::tally::QualityTally;
 use clicktally_api::state::group_rules::GroupRules;
 use clicktally_api::state::id_minter::IdMinter;
 use clicktally_api::state::inline_rules::InlineRules;
+use clicktally_api::state::packer::Packers;
 use clicktally_api::state::startup::Startup;
 use clicktally_api::state::webhook_hosts::WebhookHosts;
 use clicktally_api::{ApiState, Roles};
@@ -256,6 +257,7 @@ impl ClusterNode {
             clock,
             log: Arc::clone(&log) as _,
             spool: Arc::clone(&spool) as _,
+            packers: Packers::new(Duration::from_millis(config.capture.pack_wait_ms)),
             recent_clicks: Default::default(),
             link_queue: Default::default(),
             recent_counts: Default::default(),

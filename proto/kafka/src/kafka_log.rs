@@ -1,5 +1,6 @@
 //! [`ClickLog`] on Apache Kafka: one fetcher or consumer for all shards of a node, one durable producer.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use clicktally_proto::click_log::{ClickLog, LOG_CLOCK, LogError, OutRecord, RAW_
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
+use futures::future::join_all;
 use rdkafka::Offset;
 
 use super::client_error::log_error;
@@ -135,6 +137,29 @@ impl KafkaLog {
         TopicReaders::start(connection, topic, *fetch, self.offsets.clone(), held_bytes_max, pace)
     }
 
+    /// What the direct producer hands back goes through the client library, each partition by itself.
+    async fn write_clicks(&self, records: Vec<OutRecord>, on_written: &(dyn Fn(i32) + Sync)) -> Result<(), LogError> {
+        let partitions: BTreeSet<i32> = records.iter().filter_map(|record| record.partition).collect();
+        let records = match &self.direct_producer {
+            Some(producer) => producer.write(records).await?,
+            None => records,
+        };
+        let mut left: BTreeMap<Option<i32>, Vec<OutRecord>> = BTreeMap::new();
+        for record in records {
+            left.entry(record.partition).or_default().push(record);
+        }
+        partitions.into_iter().filter(|partition| !left.contains_key(&Some(*partition))).for_each(on_written);
+        let mut writes = Vec::new();
+        for (partition, records) in left {
+            writes.push(async move {
+                self.producer.write(&records).await?;
+                partition.into_iter().for_each(on_written);
+                Ok::<(), LogError>(())
+            });
+        }
+        join_all(writes).await.into_iter().collect()
+    }
+
     /// A broker may not know yet what its controller has just created, and a known partition may have no leader yet.
     async fn until_led(&self) -> Result<(), LogError> {
         for _ in 0..VISIBLE_ATTEMPTS_MAX {
@@ -181,11 +206,19 @@ impl ClickLog for KafkaLog {
         self.producer.write(&records).await
     }
 
-    async fn publish_clicks(&self, records: Vec<OutRecord>) -> Result<(), LogError> {
-        let left = match &self.direct_producer {
-            Some(producer) => producer.write(records).await?,
-            None => records,
+    async fn publish_clicks_reporting(
+        &self,
+        records: Vec<OutRecord>,
+        on_written: &(dyn Fn(i32) + Sync),
+    ) -> Result<(), LogError> {
+        let by_leader = match &self.direct_producer {
+            Some(producer) => producer.by_leader(records),
+            None => vec![records],
         };
-        if left.is_empty() { Ok(()) } else { self.producer.write(&left).await }
+        let mut writes = Vec::new();
+        for records in by_leader {
+            writes.push(self.write_clicks(records, on_written));
+        }
+        join_all(writes).await.into_iter().collect()
     }
 }

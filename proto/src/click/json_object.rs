@@ -160,6 +160,13 @@ impl<'a> JsonObject<'a> {
         Ok(())
     }
 
+    /// Adds a field unless the object has it, even as `null`. `json` must be one valid JSON value.
+    pub fn or_insert(&mut self, field: &'static str, json: &'a str) {
+        if !self.fields.iter().any(|(name, _)| name == field) {
+            self.fields.push((field.into(), Some(json)));
+        }
+    }
+
     /// The fields with a value that nothing has taken, as far as a click may keep them.
     pub fn others(self) -> OtherFields {
         let mut others = OtherFields::default();

@@ -63,7 +63,7 @@ impl Click {
     }
 
     /// Bytes of all its texts and its token.
-    pub(crate) fn text_bytes(&self) -> usize {
+    pub fn text_bytes(&self) -> usize {
         let Click { event_id, source, user_id, ip_address, user_agent, device_type, country, region, .. } = self;
         let Click { ad_format, ad_text, campaign_text, attributes, .. } = self;
         let texts = [event_id, source, user_id, ip_address, user_agent, device_type, country, region, ad_format];

@@ -127,8 +127,12 @@ impl ClickLog for ArchivedLog {
         self.log.publish(records).await
     }
 
-    async fn publish_clicks(&self, records: Vec<OutRecord>) -> Result<(), LogError> {
-        self.log.publish_clicks(records).await
+    async fn publish_clicks_reporting(
+        &self,
+        records: Vec<OutRecord>,
+        on_written: &(dyn Fn(i32) + Sync),
+    ) -> Result<(), LogError> {
+        self.log.publish_clicks_reporting(records, on_written).await
     }
 }
 

@@ -16,8 +16,6 @@ use crate::connection::KafkaConnection;
 const PRODUCE_VERSIONS: std::ops::RangeInclusive<i16> = 3..=12;
 /// A request takes no further parcel once it has so many bytes.
 const REQUEST_BYTES: usize = 1024 * 1024;
-/// From one request that was not full to the next. A record after a longer pause is sent at once.
-const REQUEST_SPACING: Duration = Duration::from_millis(2);
 /// Callers that may wait for one broker.
 const PARCELS_MAX: usize = 1_024;
 /// A connection that was not used for so long is opened again. Brokers and firewalls close idle ones.
@@ -74,7 +72,7 @@ impl Writing {
     async fn run(mut self, mut queue: mpsc::Receiver<Parcel>) {
         let mut sent_at = Instant::now();
         while let Some(first) = queue.recv().await {
-            let (parcels, is_full) = gather(first, &mut queue);
+            let parcels = gather(first, &mut queue);
             if std::mem::replace(&mut sent_at, Instant::now()).elapsed() > IDLE_MAX {
                 self.connection = None;
             }
@@ -91,9 +89,6 @@ impl Writing {
             parcels.into_iter().for_each(|parcel| parcel.answer(&acknowledged));
             if queue.is_closed() {
                 break;
-            }
-            if !is_full && sent_at.elapsed() < REQUEST_SPACING {
-                tokio::time::sleep_until(sent_at + REQUEST_SPACING).await;
             }
         }
         while let Some(parcel) = queue.recv().await {
@@ -113,15 +108,15 @@ impl Writing {
     }
 }
 
-/// The parcels of one request, and whether it is full.
-fn gather(first: Parcel, queue: &mut mpsc::Receiver<Parcel>) -> (Vec<Parcel>, bool) {
+/// The parcels of one request.
+fn gather(first: Parcel, queue: &mut mpsc::Receiver<Parcel>) -> Vec<Parcel> {
     let (mut parcels, mut bytes) = (Vec::new(), 0);
     for parcel in std::iter::once(first).chain(std::iter::from_fn(|| queue.try_recv().ok())) {
         bytes += parcel.records.iter().map(|record| record.value.len()).sum::<usize>();
         parcels.push(parcel);
         if bytes >= REQUEST_BYTES {
-            return (parcels, true);
+            break;
         }
     }
-    (parcels, false)
+    parcels
 }

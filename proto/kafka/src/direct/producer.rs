@@ -43,12 +43,26 @@ impl Routes {
         }
         self.leaders = leaders;
     }
+
+    fn by_leader(&self, records: Vec<OutRecord>) -> BTreeMap<Option<BrokerId>, Vec<OutRecord>> {
+        let mut by_leader: BTreeMap<Option<BrokerId>, Vec<OutRecord>> = BTreeMap::new();
+        for record in records {
+            let leader = record.partition.and_then(|partition| self.leaders.of_partition(partition));
+            by_leader.entry(leader.map(|leader| leader.broker)).or_default().push(record);
+        }
+        by_leader
+    }
 }
 
 impl DirectProducer {
     /// Asks for the leaders when the first record comes, and hands records back until it knows them.
     pub fn new(connection: KafkaConnection, topic: &'static str) -> DirectProducer {
         DirectProducer { connection, topic, routes: Arc::default() }
+    }
+
+    /// The records of each broker, for a caller that must not wait for the slowest one.
+    pub(crate) fn by_leader(&self, records: Vec<OutRecord>) -> Vec<Vec<OutRecord>> {
+        self.routes.lock().by_leader(records).into_values().collect()
     }
 
     /// Returns the records that are not acknowledged. Any of them may be in the log. All others are durable at every
@@ -64,12 +78,7 @@ impl DirectProducer {
         let (mut left, mut awaited) = (Vec::new(), Vec::new());
         {
             let mut routes = self.routes.lock();
-            let mut by_broker: BTreeMap<Option<BrokerId>, Vec<OutRecord>> = BTreeMap::new();
-            for record in records {
-                let leader = record.partition.and_then(|partition| routes.leaders.of_partition(partition));
-                by_broker.entry(leader.map(|leader| leader.broker)).or_default().push(record);
-            }
-            for (broker, records) in by_broker {
+            for (broker, records) in routes.by_leader(records) {
                 match broker.and_then(|broker| routes.writers.get(&broker)) {
                     Some(writer) => match writer.take(records) {
                         Ok(answer) => awaited.push(answer),

@@ -99,7 +99,10 @@ async fn the_client_library_writes_what_comes_back() {
     let log = KafkaLog::connect(settings(brokers.bootstrap_servers(), 1, FetchBy::Direct)).unwrap();
     for (number, leader) in (0..).zip([1, 2, 1, 2]) {
         brokers.partition_leader(RAW_CLICKS, SHARD.partition(), Some(leader)).unwrap();
-        log.publish_clicks(records(SHARD, number..number + 1)).await.unwrap();
+        let written = parking_lot::Mutex::new(Vec::new());
+        let on_written = |partition: i32| written.lock().push(partition);
+        log.publish_clicks_reporting(records(SHARD, number..number + 1), &on_written).await.unwrap();
+        assert_eq!(*written.lock(), [SHARD.partition()]);
     }
     assert_eq!(log.end_offset(SHARD).await.unwrap(), 4);
 }

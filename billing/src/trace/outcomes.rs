@@ -37,7 +37,9 @@ impl StreamOutcome {
     pub fn meaning(self) -> &'static str {
         match self {
             StreamOutcome::Counted => "counted: it arrived in time, and its window is in the reports",
-            StreamOutcome::Pending => "pending: the reports do not show it yet; a window appears after its minute ends",
+            StreamOutcome::Pending => {
+                "pending: PostgreSQL does not have its window yet, which may have to become final first"
+            }
             StreamOutcome::Late => "late: its window was final, so only the batch counts it",
             StreamOutcome::Imported => "imported: only the batch counts it",
             StreamOutcome::Expired => "expired: it was not late, and the reports no longer keep its minute",

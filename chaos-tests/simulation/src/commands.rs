@@ -55,4 +55,5 @@ commands! {
     RegionalCheckpoint
     SetCampaignStateBy
     SetBilledLate
+    PublishBlocks
 }

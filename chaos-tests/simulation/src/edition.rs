@@ -87,8 +87,10 @@ impl Edition {
     /// Tier 0: operators and advertisers pause campaigns, and budgets count what is billed for late clicks.
     /// Tiers 0 and 1: there is a seventh command level.
     pub const BILLED_LATE: Edition = Edition(30);
+    /// A group changes between publishing every revision and publishing final rows in blocks.
+    pub const WINDOW_BLOCKS: Edition = Edition(31);
     /// What fresh seeds are run with.
-    pub const NEWEST: Edition = Edition::BILLED_LATE;
+    pub const NEWEST: Edition = Edition::WINDOW_BLOCKS;
 
     /// `None` for an edition that this build does not know.
     pub fn of(number: u16) -> Option<Edition> {

@@ -11,6 +11,10 @@ use nix::sys::signal::Signal;
 
 use crate::eventually::{HANG_MAX, eventually};
 
+/// `[reports] rows`. The checks read rows in PostgreSQL before they are final, so a node gets `every_revision` unless
+/// its environment names another form.
+pub const REPORT_ROWS: &str = "CLICKTALLY_REPORTS__ROWS";
+
 #[derive(Debug)]
 pub struct NodeProcess {
     pub id: u64,
@@ -58,6 +62,11 @@ impl NodeProcess {
 
     /// Starts it with these additions to the environment (fail points, broken links); does not wait until it is ready.
     pub async fn start(&mut self, environment: &[(&str, &str)]) -> anyhow::Result<()> {
+        let mut environment = environment.to_vec();
+        // An earlier release refuses the key, and knows no other form.
+        if self.is_this_build() && environment.iter().all(|(name, _)| *name != REPORT_ROWS) {
+            environment.push((REPORT_ROWS, "every_revision"));
+        }
         let spec = ChildSpec {
             service: "clicktally node",
             program: self.binary.display().to_string(),
@@ -70,6 +79,10 @@ impl NodeProcess {
         };
         self.child = Some(Child::spawn(spec).await?);
         Ok(())
+    }
+
+    fn is_this_build(&self) -> bool {
+        self.binary.ends_with("clicktally_under_test") || std::env::current_exe().is_ok_and(|own| own == self.binary)
     }
 
     /// The same, after it has killed the node if that runs.

@@ -9,6 +9,7 @@ use clicktally_chaos_report::{
     ClusterRecord, FaultKind, NotTested, Outcome, Ownership, RecoveryGoal, RunRecord, Tally,
 };
 use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::event_time::WINDOW_MS;
 use futures::future::OptionFuture;
 
 use crate::budget_watch::{BudgetWatch, ENDLESS_MICROS, Shown, set_terms};
@@ -242,7 +243,9 @@ impl Ground {
         let database = database.of_ads(Traffic::ads(first))?;
         let audit = audit_of(client, database, kafka);
         let shared_from = Some(audit.end_offsets().await?);
-        Ok(Ground { own: None, target, first, audit: ClickAudit { shared_from, ..audit } })
+        // A cluster that publishes blocks writes the rows of a minute only when it is final.
+        let patience = PATIENCE + Duration::from_millis(WINDOW_MS + LATENESS_MS + OUT_OF_ORDERNESS_MS);
+        Ok(Ground { own: None, target, first, audit: ClickAudit { shared_from, patience, ..audit } })
     }
 }
 

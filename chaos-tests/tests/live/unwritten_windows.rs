@@ -2,8 +2,11 @@
 
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
+use clicktally_chaos_tests::node_process::REPORT_ROWS;
+use clicktally_chaos_tests::oracle::read_topic;
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_proto::click_log::WINDOW_COUNTS;
+use clicktally_proto::counts::window_block::WindowBlock;
 use clicktally_proto::counts::window_count::WindowCount;
 use prost::Message;
 use rdkafka::producer::FutureRecord;
@@ -22,6 +25,17 @@ async fn write_an_impossible_row(trial: &Trial) {
     producer.send(record, HANG_MAX).await.unwrap();
 }
 
+/// The records of `window_counts` that are not blocks.
+fn single_rows(trial: &Trial) -> usize {
+    let mut rows = 0;
+    read_topic(&trial.services.kafka.bootstrap(), WINDOW_COUNTS, |record| {
+        rows += usize::from(rdkafka::Message::payload(record).and_then(WindowBlock::of_record).is_none());
+        Ok(())
+    })
+    .unwrap();
+    rows
+}
+
 #[tokio::test]
 #[ignore = "long"]
 async fn a_count_of_windows_that_postgresql_does_not_have_yet_is_refused_and_not_too_small() {
@@ -35,7 +49,8 @@ async fn a_count_of_windows_that_postgresql_does_not_have_yet_is_refused_and_not
     let pool = sqlx::PgPool::connect(&trial.services.postgres.url()).await.unwrap();
     let mut lock = pool.begin().await.unwrap();
     sqlx::query("LOCK TABLE reports.ad_minute IN EXCLUSIVE MODE").execute(&mut *lock).await.unwrap();
-    trial.cluster.start().await.unwrap();
+    trial.cluster.start_nodes(&[(REPORT_ROWS, "auto")]).await.unwrap();
+    trial.cluster.wait_ready().await.unwrap();
 
     let oldest = summary.tally.expected().map(|line| line.minute).min().unwrap();
     let window =
@@ -65,4 +80,5 @@ async fn a_count_of_windows_that_postgresql_does_not_have_yet_is_refused_and_not
     let count = count.await.unwrap();
     assert!(count["state"] == "final" && count["click_count"] == clicks, "{clicks} clicks, and {count}");
     trial.settle_and_check(&summary).await.unwrap();
+    assert_eq!(single_rows(&trial), 1, "a new cluster publishes only blocks");
 }

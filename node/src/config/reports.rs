@@ -1,8 +1,9 @@
 //! `[reports]`: whose numbers reports show, and how far back they go.
 
 use clicktally_database::reports::RetentionDays;
+use clicktally_proto::counts::window_block::ReportRows;
 
-use super::bound::Switch;
+use super::bound::{Bound, Switch};
 use super::error::{ConfigError, invalid};
 use super::section::section;
 
@@ -16,8 +17,14 @@ section! {
     ["reports"] pub struct ReportsSection {
         /// Each nightly run gives reports its counts, so that they show late clicks and verdicts as invoices do.
         pub follows_batch: bool = true, in Switch;
-        /// PostgreSQL gets each row once, when it is final. SQL readers then see a minute only after the allowed lateness,
-        /// and restatements do not list the stream's corrections. Give every node the same value.
+        /// What the topic `window_counts` and PostgreSQL get. `final_blocks`: each row once, when it is final, in blocks
+        /// that only clicktally reads. `every_revision`: one record for each change of a row, which your own consumers
+        /// need. `auto`: blocks in a new cluster, and no change in any other. A choice takes effect once an upgrade is
+        /// finalised, and stays in the cluster and its backups. Give every node the same value.
+        pub rows: ReportRows = ReportRows::Auto, in RowForms;
+        /// PostgreSQL gets only final rows also with `every_revision`. As with blocks, SQL readers then see a minute only
+        /// after the allowed lateness, and restatements do not list the stream's corrections. Give every node the same
+        /// value.
         pub final_rows_only: bool = false, in Switch;
         /// How long a request waits for PostgreSQL before it answers 503. Reports over long ranges get at least 30 s.
         pub deadline_ms: u64 = 2_000, in 100..=600_000;
@@ -33,6 +40,22 @@ section! {
         /// Retention of the records that explain a day in detail, such as the differing windows of its reconciliation.
         /// 0: for ever.
         pub details_kept_days: u16 = 0, in 0..=KEPT_DAYS_MAX;
+    }
+}
+
+struct RowForms;
+
+impl Bound<ReportRows> for RowForms {
+    fn allowed(&self) -> String {
+        "auto, every_revision or final_blocks".to_owned()
+    }
+
+    fn allows(&self, _: &ReportRows) -> bool {
+        true
+    }
+
+    fn shown(&self, _: &ReportRows) -> Option<String> {
+        None
     }
 }
 

@@ -426,6 +426,7 @@ fn member_config(config: &Config, clock: &dyn Clock) -> anyhow::Result<MemberCon
         },
         incarnation: membership::new_incarnation(clock),
         cluster: draw_cluster_id(),
+        report_rows: config.reports.rows,
         lease: Duration::from_millis(config.cluster.node_lease_ms),
         voters: config.cluster.voters.into(),
         auto_finalize: config.cluster.auto_finalize,

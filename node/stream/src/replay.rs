@@ -13,7 +13,6 @@ use clicktally_proto::command::{
     AdEntry, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, DeliveredTerms, GroupSettings,
     KeepTexts, NodeRecord, Outcome, PlannedTerms, Rejection,
 };
-use clicktally_proto::counts::window_count::WindowCount;
 use clicktally_proto::delivery::CampaignState;
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::ids::NodeId;
@@ -22,7 +21,6 @@ use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use clicktally_proto::identity::text_list::TextList;
 use clicktally_proto::log_time::LogMillis;
 use clicktally_state::group_state::GroupState;
-use prost::Message;
 use thiserror::Error;
 
 use crate::shard::shard_state::{Cut, ShardState, ShardTerms};
@@ -147,12 +145,9 @@ impl Replay {
     /// Returns the records for the outbound topics. The state counts them as published.
     pub fn end_round(&mut self) -> Result<Vec<OutRecord>, ReplayError> {
         (0..self.shards.len()).try_for_each(|salt| self.commit(salt))?;
-        let news = WindowNews::of(&self.state);
-        let complete_before = self.exported.rows_complete_before;
-        let is_complete = |record: &OutRecord| {
-            WindowCount::decode(record.value.as_slice()).is_ok_and(|row| Minute(row.minute) < complete_before)
-        };
-        self.out_records.extend(news.records().filter(|record| !is_complete(record)));
+        let mut news = WindowNews::of(&self.state);
+        news.skip_before(self.exported.rows_complete_before);
+        self.out_records.extend(news.records());
         self.apply(&Command::SinkProgress { published_revision: news.newest_revision() })?;
         Ok(std::mem::take(&mut self.out_records))
     }
@@ -287,13 +282,18 @@ mod tests {
     use clicktally_proto::click::encode::encode_record;
     use clicktally_proto::click::record::Click;
     use clicktally_proto::command::StateAuthor;
+    use clicktally_proto::counts::window_block::BLOCK_CELLS_MAX;
+    use clicktally_proto::counts::window_count::{WindowCount, WindowState};
     use clicktally_proto::event_time::EventTimeRules;
+    use clicktally_proto::identity::id_text::TextId;
     use clicktally_proto::identity::ids::ClickId;
     use clicktally_proto::identity::shard_key::GroupId;
     use clicktally_state::catalogue_view::CatalogueView;
+    use prost::Message;
 
     use super::*;
     use crate::sink::catalogue_news::Written;
+    use crate::sink::window_rows::WindowRows;
 
     const BEGIN_MS: UnixMillis = 1_800_000_000_000;
     const LOG: LogId = LogId([1; 16]);
@@ -325,21 +325,30 @@ mod tests {
         replay
     }
 
-    /// Counts clicks, each an id and the milliseconds after the begin. Returns the rows that are published.
-    fn count(replay: &mut Replay, clicks: &[(u64, u64)]) -> Vec<WindowCount> {
+    fn click(click_id: u64, after_ms: u64) -> Click {
+        let (event_time_ms, ingest_time_ms) = (BEGIN_MS + after_ms, BEGIN_MS + after_ms);
+        Click { click_id, campaign_id: 7, ad_id: 9, event_time_ms, ingest_time_ms, ..Click::default() }
+    }
+
+    /// Counts the clicks, and returns the records that are published.
+    fn publish(replay: &mut Replay, clicks: impl Iterator<Item = Click>) -> Vec<OutRecord> {
         let (mut until_ms, mut records) = (0, Vec::new());
-        for (offset, &(click_id, after_ms)) in (0..).zip(clicks) {
-            let arrival_ms = BEGIN_MS + after_ms;
+        for (offset, click) in (0..).zip(clicks) {
+            let arrival_ms = click.ingest_time_ms;
             if arrival_ms >= until_ms {
                 records.extend(replay.end_round().unwrap());
                 until_ms = replay.begin_round(arrival_ms).unwrap();
             }
-            let (event_time_ms, ingest_time_ms) = (arrival_ms, arrival_ms);
-            let click = Click { click_id, campaign_id: 7, ad_id: 9, event_time_ms, ingest_time_ms, ..Click::default() };
-            let (shard, value) = (Partitioner::new(1).shard(7, ClickId(click_id)), encode_record(&[click]));
-            replay.take(shard, LogRecord { offset, arrival_ms, value: &value }).unwrap();
+            let shard = Partitioner::new(1).shard(7, ClickId(click.click_id));
+            replay.take(shard, LogRecord { offset, arrival_ms, value: &encode_record(&[click]) }).unwrap();
         }
         records.extend(replay.end_round().unwrap());
+        records
+    }
+
+    /// Counts clicks, each an id and the milliseconds after the begin. Returns the rows that are published.
+    fn count(replay: &mut Replay, clicks: &[(u64, u64)]) -> Vec<WindowCount> {
+        let records = publish(replay, clicks.iter().map(|&(click_id, after_ms)| click(click_id, after_ms)));
         records.iter().map(|record| WindowCount::decode(record.value.as_slice()).unwrap()).collect()
     }
 
@@ -416,5 +425,29 @@ mod tests {
         let rows: Vec<_> =
             rows.iter().map(|row| (Minute(row.minute), row.clicks, row.revision > FIRST_INDEX)).collect();
         assert_eq!(rows, [(second, 1, true)]);
+    }
+
+    #[test]
+    fn blocks_bring_the_writer_the_same_final_rows_and_no_others() {
+        let [(_, of_rows), (records, of_blocks)] = [false, true].map(|is_on| {
+            let mut replay = replay(Exported::default());
+            replay.apply(&Command::PublishBlocks { is_on }).unwrap();
+            let first_minute = (0..=BLOCK_CELLS_MAX as u64).map(|number| {
+                let TextId { id: ad_id, text: ad_text } = TextId::of(format!("ad_{number}")).unwrap();
+                let (user_id, country) = (format!("user {number}"), "DE".to_owned());
+                Click { ad_id, ad_text, user_id, country, cost_per_click_micros: 5, ..click(10 + number, 1_000) }
+            });
+            // The minute of click 1 fires, and does not become final.
+            let records = publish(&mut replay, first_minute.chain([click(1, 600_000), click(2, 1_200_000)]));
+            let mut rows = WindowRows::default();
+            (0..).zip(&records).for_each(|(offset, record)| rows.take(record.topic, 0, offset, &record.value));
+            assert_eq!(replay.finish().unwrap().1.publishes_blocks(), is_on, "a restore keeps the form");
+            (records, rows.windows.into_values().collect::<Vec<_>>())
+        });
+        let (finals, others): (Vec<_>, Vec<_>) = of_rows.into_iter().partition(|row| row.state() == WindowState::Final);
+        assert_eq!((finals.len(), others.len()), (BLOCK_CELLS_MAX + 1, 1));
+        assert!(finals.iter().all(|row| row.ad_text.starts_with("ad_") && row.spend_micros == 1));
+        assert!(of_blocks == finals, "the rows differ");
+        assert!(records.len() == 2 && records[0].key != records[1].key, "compaction keeps both blocks");
     }
 }

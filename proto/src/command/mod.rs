@@ -52,7 +52,7 @@ pub enum Command {
     Checkpoint(Checkpoint),
     /// Creates or replaces a campaign's terms and budget. Its delivery stays as it is.
     SetCampaign(CampaignTerms),
-    /// Reports that every row up to this revision is in the `window_counts` topic.
+    /// Reports that every row up to this revision is in the `window_counts` topic. With blocks: every final row.
     SinkProgress {
         published_revision: u64,
     },
@@ -179,6 +179,10 @@ pub enum Command {
         /// so an older reading never replaces a newer one.
         expected_revision: u64,
         amounts: Vec<(CampaignId, Micros)>,
+    },
+    /// From now on the group publishes only final rows, in blocks; or again every revision of each row.
+    PublishBlocks {
+        is_on: bool,
     },
 }
 
@@ -327,7 +331,7 @@ impl Command {
             | Command::JudgeManyClicks { .. }
             | Command::ExpectRegions { .. }
             | Command::RegionalCheckpoint { .. } => 6,
-            Command::SetCampaignStateBy { .. } | Command::SetBilledLate { .. } => 7,
+            Command::SetCampaignStateBy { .. } | Command::SetBilledLate { .. } | Command::PublishBlocks { .. } => 7,
         }
     }
 }

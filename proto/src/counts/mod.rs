@@ -13,4 +13,5 @@ pub mod user_sketch;
 pub mod cell_block;
 pub mod window_cells;
 
+pub mod window_block;
 pub mod window_count;

@@ -217,6 +217,7 @@ fn commands() -> Vec<(Command, &'static str)> {
             "24070103616e6e01fb2c01",
         ),
         (Command::SetBilledLate { expected_revision: 9, amounts: vec![(7, 100), (8, 0)] }, "25090207c80800"),
+        (Command::PublishBlocks { is_on: true }, "2601"),
     ]
 }
 

@@ -123,6 +123,11 @@ impl GroupState {
         self.cluster_id.is_none() && self.published_revision() == 0 && !self.roster.has_announced_below(level)
     }
 
+    /// The group has neither an id nor a published row, and no node has announced a build that cannot read blocks.
+    pub fn may_begin_with_blocks(&self) -> bool {
+        self.awaits_cluster_id() && !self.roster.has_announced_below(Command::PublishBlocks { is_on: true }.level())
+    }
+
     pub(crate) fn event_time(&self) -> EventTimeRules {
         self.settings.map(|settings| settings.event_time).unwrap_or_default()
     }
@@ -322,6 +327,11 @@ impl GroupState {
     /// Everything up to here is in the `window_counts` topic.
     pub fn published_revision(&self) -> u64 {
         self.publication.published_revision()
+    }
+
+    /// Whether that topic gets only final rows, in blocks.
+    pub fn publishes_blocks(&self) -> bool {
+        self.publication.publishes_blocks()
     }
 
     /// Wall time before which every arrived click of this group is in the counts and in the spend.

@@ -49,6 +49,7 @@ pub(crate) enum Tag {
     Regions = 28,
     StateAuthors = 29,
     BilledLate = 30,
+    PublishesBlocks = 31,
 }
 
 impl Tag {
@@ -81,7 +82,7 @@ impl Tag {
             | Tag::PlannedDeliveries
             | Tag::Credits => 4,
             Tag::CampaignStates | Tag::CreditBound | Tag::Regions => 5,
-            Tag::StateAuthors | Tag::BilledLate => 6,
+            Tag::StateAuthors | Tag::BilledLate | Tag::PublishesBlocks => 6,
         }
     }
 }

@@ -1,10 +1,11 @@
-//! How far the windows of a group are published.
+//! How far the windows of a group are published, and in which form.
 
 use crate::check::{BrokenInvariant, require};
 use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
 
 const NEWEST_REVISION: Field<u64> = Field { tag: Tag::NewestRevision, before: u64::default };
 const PUBLISHED_REVISION: Field<u64> = Field { tag: Tag::PublishedRevision, before: u64::default };
+const PUBLISHES_BLOCKS: Field<bool> = Field { tag: Tag::PublishesBlocks, before: bool::default };
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Publication {
@@ -12,6 +13,8 @@ pub(crate) struct Publication {
     newest_revision: u64,
     /// The `window_counts` topic holds every revision up to this one.
     published_revision: u64,
+    /// The topic gets only final rows, in blocks. Other revisions count as published.
+    publishes_blocks: bool,
 }
 
 impl Publication {
@@ -21,6 +24,15 @@ impl Publication {
 
     pub(crate) fn published_revision(&self) -> u64 {
         self.published_revision
+    }
+
+    pub(crate) fn publishes_blocks(&self) -> bool {
+        self.publishes_blocks
+    }
+
+    /// Returns whether that is a change.
+    pub(crate) fn choose_blocks(&mut self, is_on: bool) -> bool {
+        std::mem::replace(&mut self.publishes_blocks, is_on) != is_on
     }
 
     /// The entry at `index` changed a fired window.
@@ -48,14 +60,15 @@ impl Publication {
     }
 
     pub(crate) fn put(&self, head: &mut HeadWriter) -> Result<(), HeadError> {
-        let Publication { newest_revision, published_revision } = self;
+        let Publication { newest_revision, published_revision, publishes_blocks } = self;
+        head.put_if_set(&PUBLISHES_BLOCKS, publishes_blocks)?;
         head.put(&NEWEST_REVISION, newest_revision)?;
         head.put(&PUBLISHED_REVISION, published_revision)
     }
 
     pub(crate) fn take(head: &mut HeadReader) -> Result<Publication, HeadError> {
         let (newest_revision, published_revision) = (head.take(&NEWEST_REVISION)?, head.take(&PUBLISHED_REVISION)?);
-        Ok(Publication { newest_revision, published_revision })
+        Ok(Publication { newest_revision, published_revision, publishes_blocks: head.take_if_set(&PUBLISHES_BLOCKS)? })
     }
 }
 
@@ -76,7 +89,7 @@ mod tests {
 
     #[test]
     fn each_rule_is_broken_once() {
-        let ahead = Publication { newest_revision: 0, published_revision: 1 };
+        let ahead = Publication { newest_revision: 0, published_revision: 1, publishes_blocks: false };
         assert_breaks(ahead.check(), "only revisions that exist are published");
     }
 }

@@ -35,6 +35,8 @@ pub(super) struct Kind {
     pub(super) happen: fn(&mut World, &mut Stream),
 }
 
+const PUBLISH_BLOCKS: &str = "PublishBlocks";
+
 /// Rows are appended.
 pub(super) const KINDS: &[Kind] = &[
     Kind {
@@ -215,6 +217,13 @@ pub(super) const KINDS: &[Kind] = &[
         every_ms: (1_000, 10_000),
         happen: campaign_life::set_billed_late,
     },
+    Kind {
+        name: PUBLISH_BLOCKS,
+        since: Edition::WINDOW_BLOCKS,
+        seeds_permille: 250,
+        every_ms: (1_000, 30_000),
+        happen: publish_blocks,
+    },
 ];
 
 /// A kind in a seed in which it occurs.
@@ -235,6 +244,11 @@ impl Happening {
 }
 
 impl World {
+    /// Whether rows that are not final may have been left out of the topic.
+    pub(super) fn may_publish_blocks(&self) -> bool {
+        self.happenings.iter().any(|happening| happening.kind.name == PUBLISH_BLOCKS)
+    }
+
     /// Schedules the first of each kind.
     pub(super) fn await_happenings(&mut self) {
         (0..self.happenings.len()).for_each(|at| self.await_happening(at));
@@ -356,6 +370,14 @@ fn adopt_log(world: &mut World, _: &mut Stream) {
     world.log.shards().for_each(|shard| world.watch.read_on(&world.log, shard));
     if world.commit_unannounced(world.log.adoption(world.log_ms())) == Outcome::Done {
         world.log.adopt();
+    }
+}
+
+/// An operator chooses the form of the report rows, mostly blocks.
+fn publish_blocks(world: &mut World, random: &mut Stream) {
+    let is_on = random.permille(750);
+    if world.consensus.leader.is_some() {
+        world.commit_unannounced(Command::PublishBlocks { is_on });
     }
 }
 

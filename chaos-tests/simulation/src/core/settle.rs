@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clicktally_proto::counts::window_count::WindowCount;
+use clicktally_proto::counts::window_count::{WindowCount, WindowState};
 use clicktally_proto::identity::shard_key::ShardId;
 
 use super::plan::HEAL_MS;
@@ -177,7 +177,10 @@ impl World {
         }));
         // A verdict on such a copy gives its price back, whatever the first click was.
         found.extend(self.watch.credits.check_charged(&(&expected.charged | &expected.valid_copies)));
-        let held = rows_held(&self.consensus.state);
+        let mut held = rows_held(&self.consensus.state);
+        if self.may_publish_blocks() {
+            held.retain(|_, row| row.state() == WindowState::Final);
+        }
         found.extend(ct4_published_is_held::check(
             &held,
             before.published_revision,

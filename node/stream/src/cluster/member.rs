@@ -13,6 +13,7 @@ use clicktally_budget::BudgetRules;
 use clicktally_proto::click_log::ClickLog;
 use clicktally_proto::clock::Clock;
 use clicktally_proto::command::{GroupSettings, NodeRecord};
+use clicktally_proto::counts::window_block::ReportRows;
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::Partitioner;
@@ -57,6 +58,7 @@ pub struct MemberConfig {
     pub incarnation: u64,
     /// The cluster's id, if it is new and this node is the first to propose one.
     pub cluster: ClusterId,
+    pub report_rows: ReportRows,
     /// A node that is silent for longer is considered dead.
     pub lease: Duration,
     /// How many members of each group vote.
@@ -189,7 +191,8 @@ impl Member {
             joined = membership::join(&self.groups, settings, record, incarnation, level, self.stopped()) => joined?,
             reason = self.store.refused() => return Err(JoinError::Refused(reason)),
         };
-        let founded = founding::found(Arc::clone(&self.groups), self.config.cluster, self.stopped());
+        let founded =
+            founding::found(Arc::clone(&self.groups), self.config.cluster, self.config.report_rows, self.stopped());
         self.spawn(Part::Founding, founded);
         if can_aggregate && let Some(threads) = self.shard_threads.take() {
             let (shared, log, clock) = (self.shared_groups(), Arc::clone(&self.log), Arc::clone(&self.clock));

@@ -103,7 +103,7 @@ impl WriterSession for PostgresSession {
             doubtful: rows.doubtful.iter().collect(),
             late: rows.late.values().collect(),
             progress,
-            is_final_only,
+            is_final_only: is_final_only || rows.has_blocks,
         };
         match reports::write_shared(&self.tables.database, &mut self.session, batch).await? {
             BatchOutcome::Committed { strays, refused } => {

@@ -1,7 +1,8 @@
 //! Reads: fired windows of the group this node leads. Writes: `window_counts`, then `SinkProgress`.
 //!
-//! Promises: every revision that replicated state reports as published is in the topic. Values are absolute and carry
-//! their revision, so that publishing twice is harmless. On restart: continues after the replicated progress.
+//! Promises: every revision that replicated state reports as published is in the topic; with blocks, every final one.
+//! Values are absolute and carry their revision, so that publishing twice is harmless. On restart: continues after the
+//! replicated progress.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +19,7 @@ use futures::FutureExt;
 use tokio::sync::watch;
 
 use super::window_news::WindowNews;
+use super::window_writer::CORRECTIONS;
 
 /// Records handed to the log at once. This bounds memory, and the records that a failed publish repeats.
 const RECORDS_MAX: usize = 20_000;
@@ -103,5 +105,6 @@ async fn publish_news(group: &Group, log: &dyn ClickLog) -> Result<(), PublishEr
     }
     fault::point("sink.after_publish");
     group.propose(&report()).await?;
+    CORRECTIONS.inc_by(news.withheld_corrections());
     Ok(())
 }

@@ -8,6 +8,7 @@ use clicktally_database::audit::REVISION_END;
 use clicktally_proto::click_log::{LATE_CLICKS, WINDOW_COUNTS};
 use clicktally_proto::counts::dimensions::Dimensions;
 use clicktally_proto::counts::user_sketch::DENSE_BYTES;
+use clicktally_proto::counts::window_block::WindowBlock;
 use clicktally_proto::counts::window_count::{LateClick, WindowCount, WindowState};
 use clicktally_proto::identity::cluster_id::ClusterId;
 use prost::Message;
@@ -39,6 +40,8 @@ pub struct WindowRows {
     pub late: BTreeMap<u64, LateClick>,
     /// (topic, partition) → (first offset read, next offset).
     pub progress: BTreeMap<(&'static str, i32), (i64, i64)>,
+    /// Some rows came in a block, so the table has no earlier revision of them.
+    pub has_blocks: bool,
     /// Records that were skipped.
     pub undecodable: u64,
     /// The bytes of all sketches taken, including those that a newer revision replaced.
@@ -78,27 +81,37 @@ impl WindowRows {
             }
             return;
         }
+        if let Some(block) = WindowBlock::of_record(value) {
+            self.has_blocks = true;
+            match block.into_rows() {
+                Some(rows) => rows.into_iter().for_each(|row| self.take_row(row)),
+                None => self.undecodable += 1,
+            }
+            return;
+        }
         match WindowCount::decode(value) {
-            Ok(row) if !is_possible(&row) => {
-                self.sketch_bytes += row.user_sketch.len();
-                self.doubtful.push(row);
-            }
-            Ok(row) => {
-                self.sketch_bytes += row.user_sketch.len();
-                let cluster = ClusterId::from_bytes(&row.cluster);
-                let key = (row.minute, row.ad_id, row.campaign_id, row.dimensions(), cluster);
-                let counts = |row: &WindowCount| (row.clicks, row.invalid_clicks);
-                match self.windows.entry(key) {
-                    Entry::Occupied(held) if held.get().revision >= row.revision => {}
-                    Entry::Occupied(mut held) if counts(held.get()) != counts(&row) => {
-                        self.superseded.entry(key).or_insert(held.insert(row));
-                    }
-                    entry => {
-                        entry.insert_entry(row);
-                    }
-                }
-            }
+            Ok(row) => self.take_row(row),
             Err(_) => self.undecodable += 1,
+        }
+    }
+
+    fn take_row(&mut self, row: WindowCount) {
+        self.sketch_bytes += row.user_sketch.len();
+        if !is_possible(&row) {
+            self.doubtful.push(row);
+            return;
+        }
+        let cluster = ClusterId::from_bytes(&row.cluster);
+        let key = (row.minute, row.ad_id, row.campaign_id, row.dimensions(), cluster);
+        let counts = |row: &WindowCount| (row.clicks, row.invalid_clicks);
+        match self.windows.entry(key) {
+            Entry::Occupied(held) if held.get().revision >= row.revision => {}
+            Entry::Occupied(mut held) if counts(held.get()) != counts(&row) => {
+                self.superseded.entry(key).or_insert(held.insert(row));
+            }
+            entry => {
+                entry.insert_entry(row);
+            }
         }
     }
 }
@@ -193,5 +206,8 @@ mod tests {
         let mut rows = WindowRows::default();
         rows.take(WINDOW_COUNTS, 0, 7, b"\xff\xff");
         assert_eq!((rows.undecodable, rows.progress[&(WINDOW_COUNTS, 0)]), (1, (7, 8)));
+        let damaged = WindowBlock { cells: vec![5, 1], spend_micros: vec![1], ..WindowBlock::default() };
+        rows.take(WINDOW_COUNTS, 0, 8, &damaged.encode_to_vec());
+        assert_eq!((rows.undecodable, rows.windows.len()), (2, 0));
     }
 }

@@ -26,9 +26,10 @@ use tokio::sync::watch;
 use super::window_coverage::WindowCoverage;
 use super::window_rows::{OutProgress, WindowRows};
 
-/// A correction counts again if its write is repeated because the outcome of the first commit is unknown.
-static CORRECTIONS: LazyLock<IntCounter> = LazyLock::new(|| {
-    let help = "rows written to PostgreSQL that correct a window which had fired";
+/// A correction counts again if its write is repeated because the outcome of the first commit is unknown. A group
+/// that publishes blocks counts its corrections itself.
+pub(super) static CORRECTIONS: LazyLock<IntCounter> = LazyLock::new(|| {
+    let help = "rows that correct a window which had fired";
     registered(IntCounter::new("clicktally_corrections_total", help).expect(FIXED))
 });
 

@@ -157,6 +157,15 @@ impl CellBlock {
         Ok(self.unpack_windows()?.iter().flat_map(WindowCells::deltas).collect())
     }
 
+    /// The bytes are checked when they are unpacked.
+    pub fn from_bytes(packed: Vec<u8>) -> CellBlock {
+        CellBlock { packed }
+    }
+
+    pub fn into_bytes(self) -> Vec<u8> {
+        self.packed
+    }
+
     pub fn packed_bytes(&self) -> usize {
         self.packed.len()
     }

@@ -18,6 +18,7 @@ mod lease_worker;
 mod leases;
 mod plan_move;
 mod priced_runs;
+mod publish_blocks;
 mod regions;
 mod register_node;
 mod remove_node;
@@ -139,6 +140,7 @@ impl GroupState {
             Command::SetBilledLate { expected_revision, amounts } => {
                 self.set_billed_late(index, expected_revision, &amounts)
             }
+            Command::PublishBlocks { is_on } => Ok(self.publish_blocks(is_on)),
         };
         // Only in the tests of this crate: the check takes far longer than the apply.
         #[cfg(test)]

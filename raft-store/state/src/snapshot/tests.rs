@@ -91,6 +91,7 @@ fn state() -> GroupState {
     let author = StateAuthor { name: "ops".to_owned(), is_operator: true, at_ms: 1 };
     apply(Command::SetCampaignStateBy { campaign_id: 3, state: CampaignState::Paused, author });
     apply(Command::SetBilledLate { expected_revision: 0, amounts: vec![(3, 10)] });
+    apply(Command::PublishBlocks { is_on: true });
     state
 }
 

@@ -1,0 +1,13 @@
+//! Chooses the form in which the group publishes its windows.
+
+use clicktally_proto::command::Outcome;
+
+use crate::group_state::GroupState;
+
+impl GroupState {
+    /// The latest choice counts. Either form publishes every row of a window when it becomes final, so a change loses
+    /// no final row.
+    pub(super) fn publish_blocks(&mut self, is_on: bool) -> Outcome {
+        if self.publication.choose_blocks(is_on) { Outcome::Done } else { Outcome::AlreadyApplied }
+    }
+}

@@ -245,7 +245,7 @@ bench-freshness: deps ## Measures the delay from a click to its count, report an
 	$(RELEASE_BENCH) freshness
 	"$$CARGO_TARGET_DIR/release/freshness"
 
-bench-failover: deps ## Measures the pause when a node dies or stops; RUNS=10, RAFT_GROUPS=1; COUNTERS=… restarts all.
+bench-failover: deps ## Measures the pause when a node dies or stops; RUNS=10, RAFT_GROUPS=1; COUNTERS=… restarts all, and adds nodes.
 	$(RELEASE_BENCH) failover
-	"$$CARGO_TARGET_DIR/release/failover" --runs $(or $(RUNS),10) --groups $(or $(RAFT_GROUPS),1) \
+	"$$CARGO_TARGET_DIR/release/failover" --runs $(or $(RUNS),$(if $(COUNTERS),1,10)) --groups $(or $(RAFT_GROUPS),1) \
 		$(if $(COUNTERS),--counters $(COUNTERS)) --report target/failover/report.json

@@ -160,9 +160,9 @@ pub trait LogStorage: Send + Sync {
     /// writes.
     fn used_bytes(&self) -> u64;
 
-    /// Frees space that holds no live entry. Returns the groups whose old entries prevent that: snapshot and purge
-    /// them. May block on a disk.
-    fn purge_files(&self) -> Result<Vec<GroupId>, StorageError>;
+    /// Frees space that holds no live entry. If old entries prevent that for ten calls, it copies them elsewhere. May
+    /// block on a disk.
+    fn purge_files(&self) -> Result<(), StorageError>;
 
     /// Finishes the queued writes and releases the log, so that it can be opened again. Idempotent. Blocks for at
     /// most one fsync.

@@ -53,6 +53,8 @@ pub const FRESHNESS_INTERVAL: Duration = Duration::from_millis(250);
 const CLOSE_DEADLINE: Duration = Duration::from_secs(2);
 /// Maintenance rounds between two searches for log files to delete.
 const PURGE_FILES_EVERY: u32 = 10;
+/// The log holds two intervals between snapshots. Above this many, old entries of some group keep files alive.
+const LOG_INTERVALS_MAX: u64 = 3;
 
 /// All Raft groups of a node. Call [`RaftStore::shutdown`] before you drop it.
 pub struct RaftStore {
@@ -313,14 +315,6 @@ async fn prove_freshness(core: Arc<GroupCore>, mut stop: watch::Receiver<bool>) 
     }
 }
 
-/// What the maintenance task remembers of a group.
-#[derive(Default)]
-struct Upkeep {
-    snapshot: Option<u64>,
-    /// The value of `appended_bytes` when that snapshot was first seen, or when one was last requested.
-    bytes_then: u64,
-}
-
 async fn maintain(
     cores: Vec<Arc<GroupCore>>,
     log: Arc<dyn LogStorage>,
@@ -330,7 +324,7 @@ async fn maintain(
     let _guard = FailStopOnPanic("keeping snapshots and the log within their limits");
     let mut ticks = interval(rules.check_interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut upkeep: BTreeMap<GroupId, Upkeep> = BTreeMap::new();
+    let mut purged_before = Vec::new();
     let mut round = 0_u32;
     loop {
         tokio::select! {
@@ -338,55 +332,54 @@ async fn maintain(
             _ = stop.wait_for(|stop| *stop) => return,
         }
         round = round.wrapping_add(1);
-        METRICS.log_used(log.used_bytes());
-        let mut blocking = Vec::new();
+        let used_bytes = log.used_bytes();
+        METRICS.log_used(used_bytes);
         if round.is_multiple_of(PURGE_FILES_EVERY) {
-            blocking = purge_files(&log).await;
+            // Repeated searches make the storage copy live entries, so each search needs a reason.
+            let purged: Vec<_> = cores.iter().map(|core| core.metrics().purged).collect();
+            let intervals = cores.iter().map(|core| rules.every_bytes.max(core.snapshots.newest_bytes()));
+            let is_oversized = used_bytes / LOG_INTERVALS_MAX > intervals.fold(0, u64::saturating_add);
+            if is_oversized || purged != purged_before {
+                purge_files(&log).await;
+                purged_before = purged;
+            }
         }
+        let due = next_to_snapshot(&cores, &rules);
         for core in &cores {
-            let upkeep = upkeep.entry(core.id).or_default();
-            if let Err(error) = tend(core, upkeep, &rules, blocking.contains(&core.id)).await {
+            if let Err(error) = tend(core, due == Some(core.id)).await {
                 tracing::warn!(group = core.id.0, error, "maintenance of a group failed; the next round tries again");
             }
         }
     }
 }
 
-async fn purge_files(log: &Arc<dyn LogStorage>) -> Vec<GroupId> {
+async fn purge_files(log: &Arc<dyn LogStorage>) {
     let log = log.clone();
-    match blocking::run(move || log.purge_files()).await {
-        Ok(Ok(blocking)) => blocking,
-        Ok(Err(error)) => {
-            tracing::warn!(%error, "cannot delete old log files; a later round tries again");
-            Vec::new()
-        }
-        Err(_) => Vec::new(),
+    if let Ok(Err(error)) = blocking::run(move || log.purge_files()).await {
+        tracing::warn!(%error, "cannot delete old log files; a later round tries again");
     }
 }
 
-/// Maintains one group. Requests a snapshot if the log has grown by enough bytes or if its old entries keep log files
-/// from being deleted. Then purges the log up to the older of the two kept snapshots.
-async fn tend(
-    core: &Arc<GroupCore>,
-    upkeep: &mut Upkeep,
-    rules: &SnapshotRules,
-    blocks_files: bool,
-) -> Result<(), String> {
+/// The groups take turns, because all grow alike, and each snapshot takes a core. The longest log goes first.
+fn next_to_snapshot(cores: &[Arc<GroupCore>], rules: &SnapshotRules) -> Option<GroupId> {
+    if cores.iter().any(|core| core.snapshots.is_busy()) {
+        return None;
+    }
+    let due = cores.iter().filter(|core| core.replica.growth().needs_snapshot(rules, core.snapshots.newest_bytes()));
+    due.max_by_key(|core| core.replica.growth().entries).map(|core| core.id)
+}
+
+/// Maintains one group. Requests a snapshot if it is due. Then purges the log up to the older of the two kept
+/// snapshots, except for what the receiver of a snapshot still needs.
+async fn tend(core: &Arc<GroupCore>, is_snapshot_due: bool) -> Result<(), String> {
     let metrics = core.metrics();
     if let Err(fatal) = &metrics.running_state {
         // This task ends before an orderly shutdown begins, so this error is not part of one. A half-dead node would
         // keep its connections and answer nothing.
         fail_stop("running a Raft group", fatal);
     }
-    let snapshot = metrics.snapshot.map(|id| id.index);
-    let appended = core.log.appended_bytes();
-    if snapshot != upkeep.snapshot {
-        *upkeep = Upkeep { snapshot, bytes_then: appended };
-    }
     let applied = metrics.last_applied.map(|id| id.index);
-    let grown = appended - upkeep.bytes_then >= rules.every_bytes;
-    if (grown || blocks_files) && applied > snapshot {
-        upkeep.bytes_then = appended;
+    if is_snapshot_due {
         core.raft.trigger().snapshot().await.map_err(|e| e.to_string())?;
     }
     if is_broken("purge-beyond-snapshot")
@@ -399,7 +392,9 @@ async fn tend(
         .await
         .map_err(|e| e.to_string())?
         .map_err(|e| e.to_string())?;
-    if let Some(upto) = purgeable
+    let acknowledged: BTreeMap<NodeId, u64> =
+        metrics.replication.iter().flatten().map(|(node, last)| (*node, last.map_or(0, |last| last.index))).collect();
+    if let Some(upto) = purgeable.map(|index| core.snapshots.limit_purge(index, &acknowledged))
         && metrics.purged.map(|id| id.index) < Some(upto)
     {
         core.raft.trigger().purge_log(upto).await.map_err(|e| e.to_string())?;

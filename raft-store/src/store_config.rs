@@ -39,18 +39,26 @@ impl RaftTiming {
     }
 }
 
-/// When to build a snapshot: at the first limit that is reached. The log holds at most two such intervals.
+/// When to build a snapshot: at the first limit that is reached, but not before the log has grown by the size of the
+/// previous snapshot. The log holds two such intervals, and more while a member catches up after a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SnapshotRules {
     pub every_entries: u64,
     pub every_bytes: u64,
+    /// After this many times `every_entries`, a snapshot is built even if the log is smaller than the previous one.
+    pub stretch_max: u64,
     /// How often the rules are checked.
     pub check_interval: Duration,
 }
 
 impl Default for SnapshotRules {
     fn default() -> SnapshotRules {
-        SnapshotRules { every_entries: 5_000, every_bytes: 64 * 1024 * 1024, check_interval: Duration::from_secs(1) }
+        SnapshotRules {
+            every_entries: 5_000,
+            every_bytes: 64 * 1024 * 1024,
+            stretch_max: 20,
+            check_interval: Duration::from_secs(1),
+        }
     }
 }
 
@@ -95,8 +103,8 @@ impl StoreConfig {
         if self.groups == 0 || self.groups > GROUPS_MAX {
             return Err(StoreConfigError::Groups(self.groups));
         }
-        let SnapshotRules { every_entries, every_bytes, check_interval } = self.snapshots;
-        if every_entries == 0 || every_bytes == 0 || check_interval.is_zero() {
+        let SnapshotRules { every_entries, every_bytes, stretch_max, check_interval } = self.snapshots;
+        if every_entries == 0 || every_bytes == 0 || stretch_max == 0 || check_interval.is_zero() {
             return Err(StoreConfigError::SnapshotRules);
         }
         Ok(())
@@ -115,7 +123,8 @@ impl StoreConfig {
             // The state machine is in memory, and the committed index is not fsynced. So a restarted leader must win
             // an election before it serves. Otherwise it could serve an older state than before.
             enable_leader_restore: Some(false),
-            snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshots.every_entries),
+            // The store decides, by the growth of the log.
+            snapshot_policy: SnapshotPolicy::Never,
             // openraft purges by count. We purge up to the older of the two kept snapshots, so that one of them may
             // rot.
             max_in_snapshot_log_to_keep: u64::MAX / 2,

@@ -42,9 +42,9 @@ pub async fn add_member(State(state): State<Arc<ApiState>>, body: BodyBytes) -> 
         let detail = format!("give a node id from 1 to {NODE_ID_MAX} and a peer_address as host:port");
         return Err(Problem::invalid(detail));
     }
-    for group in &state.groups {
-        group.add_member(member.node, &member.peer_address).await.map_err(|error| refused(&error))?;
-    }
+    // All at once: the node then catches up in every group, also if this request ends before that.
+    let added: Vec<_> = state.groups.iter().map(|group| group.add_member(member.node, &member.peer_address)).collect();
+    futures::future::try_join_all(added).await.map_err(|error| refused(&error))?;
     Ok(StatusCode::NO_CONTENT)
 }
 

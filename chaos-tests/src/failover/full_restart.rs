@@ -45,7 +45,7 @@ pub(super) async fn measure(cluster: &mut Cluster, probe: &mut Probe) -> anyhow:
     Ok(Restart { counters: counters_of(cluster).await?, recovered_ms: took.as_millis() })
 }
 
-async fn counters_of(cluster: &Cluster) -> anyhow::Result<u64> {
+pub(super) async fn counters_of(cluster: &Cluster) -> anyhow::Result<u64> {
     let view = eventually("a node answers", HANG_MAX, async || cluster.client.cluster().await).await?;
     Ok(view.groups.iter().map(|group| group.cells).sum())
 }

@@ -9,6 +9,7 @@ mod probe;
 mod report;
 
 mod full_restart;
+mod new_nodes;
 
 pub use options::FailoverOptions;
 pub use report::{FailoverReport, KindReport};
@@ -55,12 +56,14 @@ pub async fn run(options: &FailoverOptions) -> anyhow::Result<FailoverReport> {
     let mut cluster = Cluster::prepare(dir.path(), &binary_beside_this_program()?, &services, cluster_options)?;
     cluster.start().await?;
     let mut probe = Probe::new(&services.kafka.bootstrap(), options.groups)?;
-    let mut report = FailoverReport { groups: options.groups, kinds: Vec::new(), restarts: Vec::new() };
+    let mut report =
+        FailoverReport { groups: options.groups, kinds: Vec::new(), restarts: Vec::new(), new_nodes: Vec::new() };
     if let Some(counters) = options.counters {
         full_restart::fill(&cluster, &mut probe, services.kafka.bootstrap(), counters).await?;
         for _ in 0..options.runs {
             report.restarts.push(full_restart::measure(&mut cluster, &mut probe).await?);
         }
+        report.new_nodes = new_nodes::measure(&mut cluster, &services.kafka.bootstrap()).await?;
         return Ok(report);
     }
     for farewell in [Farewell::Killed, Farewell::Stopped] {

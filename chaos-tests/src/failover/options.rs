@@ -14,7 +14,7 @@ pub struct FailoverOptions {
     /// Raft groups of the cluster; sixteen shards each.
     #[arg(long, default_value_t = 1)]
     pub groups: u16,
-    /// Measures a restart of all nodes instead, with at least so many counters in their state.
+    /// Measures a restart of all nodes and the start of new ones instead, with at least so many counters in the state.
     #[arg(long)]
     pub counters: Option<u64>,
     /// Where the numbers go, as JSON.

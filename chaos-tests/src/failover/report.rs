@@ -15,6 +15,20 @@ pub struct FailoverReport {
     pub groups: u16,
     pub kinds: Vec<KindReport>,
     pub restarts: Vec<Restart>,
+    pub new_nodes: Vec<NewNode>,
+}
+
+/// A node with an empty disk joined after the restarts.
+#[derive(Debug, Clone, Serialize)]
+pub struct NewNode {
+    /// `counting` or `capture`.
+    pub kind: &'static str,
+    /// In the cluster's state just before.
+    pub counters: u64,
+    /// From its start until it had joined and was ready.
+    pub ready_ms: u128,
+    /// Its peak resident memory. The capture node has taken clicks by then.
+    pub peak_mib: u64,
 }
 
 /// All nodes were killed, and started again.
@@ -88,7 +102,12 @@ impl FailoverReport {
         if !self.restarts.is_empty() {
             table.set_header(["counters", "ms from the start of all nodes until all shards count (goal: 30000)"]);
             table.add_rows(self.restarts.iter().map(|run| [run.counters.to_string(), run.recovered_ms.to_string()]));
-            return table.to_string();
+            let mut joins = Table::new();
+            joins.set_header(["new node", "counters", "ms until ready", "peak MiB (goal for capture: 300)"]);
+            for NewNode { kind, counters, ready_ms, peak_mib } in &self.new_nodes {
+                joins.add_row([(*kind).to_owned(), counters.to_string(), ready_ms.to_string(), peak_mib.to_string()]);
+            }
+            return format!("{table}\n{joins}");
         }
         table.set_header(["what happens to the leader", "runs", "its shards", "all shards", "undisturbed"]);
         for KindReport { kind, all, moved, undisturbed, runs } in &self.kinds {

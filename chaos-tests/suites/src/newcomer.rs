@@ -1,4 +1,4 @@
-//! Nodes that join a running cluster by the command line, as an operator adds them.
+//! Nodes that join a running cluster by the command line, as an operator adds them, or by themselves.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -27,6 +27,22 @@ impl Cluster {
         let path = folder.with_extension("toml");
         std::fs::write(&path, joining_config(&founder, id, &own)?)?;
         Ok((NodeProcess::new(id, format!("http://{http}"), self.binary()?.to_owned(), path), peer))
+    }
+
+    /// The same node with `[cluster] auto_join`, so that it adds itself.
+    pub fn prepare_auto_joiner(&mut self, id: u64, only_captures: bool) -> anyhow::Result<NodeProcess> {
+        let (process, peer) = self.prepare_newcomer(id)?;
+        let mut config: toml::Table = std::fs::read_to_string(process.config())?.parse()?;
+        let node = config.get_mut("node").and_then(toml::Value::as_table_mut).context("no [node]")?;
+        node.insert("peer_advertise".into(), peer.to_string().into());
+        if only_captures {
+            node.insert("roles".into(), toml::Value::Array(vec!["capture".into()]));
+        }
+        let cluster = config.get_mut("cluster").and_then(toml::Value::as_table_mut).context("no [cluster]")?;
+        cluster.insert("joins".into(), false.into());
+        cluster.insert("auto_join".into(), true.into());
+        std::fs::write(process.config(), config.to_string())?;
+        Ok(process)
     }
 
     /// Runs `clicktally cluster …` against this node. The command is ended if it takes longer than any wait here may.

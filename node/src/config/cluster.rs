@@ -10,6 +10,7 @@ use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::GROUPS_MAX;
 use clicktally_proto::limits::NODE_ID_MAX;
 use clicktally_raft_store::store_config::SnapshotRules;
+use clicktally_state::limits::STATE_BYTES_MAX_LIMIT;
 
 use super::bound::{Bound, CLUSTER_NAME, OPTIONAL_FILE, OneOf, RESTORE_NAME, Switch, is_host_and_port};
 use super::error::{ConfigError, invalid};
@@ -18,10 +19,10 @@ use super::section::section;
 
 /// Below this, a node spends most of its time on snapshots; above it, a restart replays for long.
 const SNAPSHOT_EVERY_ENTRIES: RangeInclusive<u64> = 10..=1_000_000;
-/// Each group's log takes up to two such stretches on the disk.
+/// Each group's log takes two such stretches on the disk, or twice its snapshot if that is more.
 const SNAPSHOT_EVERY_BYTES: RangeInclusive<u64> = 1024 * 1024..=1024 * 1024 * 1024;
 /// Below this, a single checkpoint of one shard might not fit.
-const STATE_BYTES: RangeInclusive<u64> = 16 * 1024 * 1024..=1024 * 1024 * 1024 * 1024;
+const STATE_BYTES: RangeInclusive<u64> = 16 * 1024 * 1024..=STATE_BYTES_MAX_LIMIT;
 /// An hour. A longer time would be a mistake of unit.
 const ELECTION_MS_MAX: u64 = 60 * 60 * 1_000;
 
@@ -87,7 +88,8 @@ section! {
         /// A node silent for this long loses its shards. At least `election_max_ms`.
         pub node_lease_ms: u64 = 1_000, in 3..=ELECTION_MS_MAX;
         /// A group snapshots its state after this many Raft log entries, or after `snapshot_every_bytes`, whichever
-        /// comes first. Its Raft log holds at most two such intervals.
+        /// comes first. A large state waits until the log has grown by the size of its last snapshot, but at most for
+        /// 20 times as many entries. The Raft log holds two such intervals, and up to six while a node catches up.
         pub snapshot_every_entries: u64 = SnapshotRules::default().every_entries, in SNAPSHOT_EVERY_ENTRIES;
         /// See `snapshot_every_entries`.
         pub snapshot_every_bytes: u64 = SnapshotRules::default().every_bytes, in SNAPSHOT_EVERY_BYTES;

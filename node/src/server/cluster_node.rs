@@ -364,9 +364,10 @@ fn open_fonts(folder: &str) -> anyhow::Result<Fonts> {
     }
 }
 
-/// Ends when the deadline has passed. While a new node receives its first snapshot, that time does not count.
+/// Ends when the deadline has passed. While a replica receives a snapshot or catches up, that time does not count.
 async fn join_deadline(groups: &[Group]) {
-    let is_receiving = |group: &Group| group.leader().is_some() && group.status().last_log.is_none();
+    let is_receiving =
+        |group: &Group| group.take_catch_up() || (group.leader().is_some() && group.status().last_log.is_none());
     let mut waited = Duration::ZERO;
     while waited < JOIN_DEADLINE {
         tokio::time::sleep(JOIN_LOOK).await;

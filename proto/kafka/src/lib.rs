@@ -25,6 +25,7 @@ mod topic_settings;
 mod topics;
 
 mod direct;
+mod fetch_watch;
 mod librdkafka_reader;
 #[cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
 mod monotonic_wait;

@@ -7,11 +7,10 @@ use std::time::Duration;
 use clicktally_proto::click_log::{LogError, ShardReader};
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::ShardId;
-use rdkafka::consumer::{BaseConsumer, Consumer};
 use serde::{Deserialize, Serialize};
 
 use super::client_error::log_error;
-use super::connection::{KafkaConnection, TokenFeed};
+use super::connection::{KafkaConnection, ReadingClient};
 use super::direct::{DirectShardReader, Fetcher, Pace};
 use super::librdkafka_reader::LibrdkafkaShardReader;
 use super::rereading::RereadingShardReader;
@@ -38,7 +37,7 @@ pub struct PartitionReaders {
 /// Opens readers that end at the first damaged batch.
 pub(crate) enum Reading {
     Direct(Fetcher),
-    Librdkafka { topic: Arc<str>, consumer: Arc<BaseConsumer> },
+    Librdkafka { topic: Arc<str>, client: Arc<ReadingClient> },
 }
 
 impl Reading {
@@ -46,9 +45,7 @@ impl Reading {
     pub(crate) fn open(&self, shard: ShardId, from: u64, log: Option<LogId>) -> Result<Box<dyn ShardReader>, LogError> {
         Ok(match self {
             Reading::Direct(fetcher) => Box::new(DirectShardReader::open(fetcher, shard, from, log)?),
-            Reading::Librdkafka { topic, consumer } => {
-                Box::new(LibrdkafkaShardReader::open(consumer, topic, shard, from)?)
-            }
+            Reading::Librdkafka { topic, client } => Box::new(LibrdkafkaShardReader::open(client, topic, shard, from)?),
         })
     }
 }
@@ -71,9 +68,9 @@ impl PartitionReaders {
                 Reading::Direct(fetcher.map_err(fatal)?)
             }
             FetchBy::Librdkafka => {
-                let consumer = Arc::new(connection.partition_reader().map_err(log_error)?);
-                serve_events(connection.clone(), Arc::clone(&consumer), Arc::clone(&is_stopping)).map_err(fatal)?;
-                Reading::Librdkafka { topic: connection.topic(topic).into(), consumer }
+                let client = Arc::new(ReadingClient::new(connection).map_err(log_error)?);
+                serve_events(Arc::clone(&client), Arc::clone(&is_stopping)).map_err(fatal)?;
+                Reading::Librdkafka { topic: connection.topic(topic).into(), client }
             }
         };
         Ok(PartitionReaders { reading: Arc::new(reading), is_stopping })
@@ -91,19 +88,11 @@ impl Drop for PartitionReaders {
     }
 }
 
-/// Serves the client's own news (errors, statistics) until the readers are dropped. Records never come this way.
-fn serve_events(
-    connection: KafkaConnection,
-    consumer: Arc<BaseConsumer>,
-    is_stopping: Arc<AtomicBool>,
-) -> std::io::Result<()> {
+/// Serves the client's own events until the readers are dropped.
+fn serve_events(client: Arc<ReadingClient>, is_stopping: Arc<AtomicBool>) -> std::io::Result<()> {
     let serve = move || {
-        let mut tokens = TokenFeed::default();
         while !is_stopping.load(Ordering::Relaxed) {
-            tokens.feed(&connection, consumer.client());
-            if let Some(Err(error)) = consumer.poll(EVENTS_POLL) {
-                tracing::warn!(%error, "the Kafka client reports an error");
-            }
+            client.serve_events(EVENTS_POLL);
         }
     };
     std::thread::Builder::new().name("log-events".into()).spawn(serve).map(|_| ())

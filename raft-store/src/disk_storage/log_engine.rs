@@ -179,10 +179,10 @@ impl LogStorage for LogEngine {
         self.with(Engine::get_used_size).map_or(0, |bytes| bytes as u64)
     }
 
-    fn purge_files(&self) -> Result<Vec<GroupId>, StorageError> {
-        let blocking = self.with(Engine::purge_expired_files)?.map_err(|error| StorageError::Write(error.into()))?;
-        // `submit` wrote every region, so each region number is a group number.
-        Ok(blocking.into_iter().filter_map(|region| u16::try_from(region).ok().map(GroupId)).collect())
+    fn purge_files(&self) -> Result<(), StorageError> {
+        // raft-engine names the groups that it wants purged. It names them whenever the log is above its threshold,
+        // which is normal for a large state, so they get no snapshot for that.
+        self.with(Engine::purge_expired_files)?.map(drop).map_err(|error| StorageError::Write(error.into()))
     }
 
     fn close(&self) {

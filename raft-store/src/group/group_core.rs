@@ -62,6 +62,10 @@ pub(crate) struct GroupCore {
     pub(crate) is_newcomer: AtomicBool,
     /// This founder has an empty disk, and too few of the others have answered it. It takes no part meanwhile.
     pub(crate) awaits_founders: AtomicBool,
+    /// Pieces of snapshots that have arrived since the process started.
+    pub(crate) received_pieces: AtomicU64,
+    /// Those pieces plus the applied index, at the last [`GroupCore::take_catch_up`].
+    progress_seen: AtomicU64,
     /// A caller asked this leader to rebalance the load now.
     is_rebalance_asked: AtomicBool,
     /// Monotonic time of this process in microseconds, or [`NEVER`].
@@ -95,6 +99,8 @@ impl GroupCore {
             heartbeats,
             is_newcomer: AtomicBool::new(is_newcomer),
             awaits_founders: AtomicBool::new(false),
+            received_pieces: AtomicU64::new(0),
+            progress_seen: AtomicU64::new(0),
             is_rebalance_asked: AtomicBool::new(false),
             fresh_as_of: AtomicU64::new(NEVER),
         }
@@ -130,6 +136,12 @@ impl GroupCore {
     /// once.
     pub(crate) fn take_rebalance(&self) -> bool {
         self.is_rebalance_asked.swap(false, Ordering::AcqRel)
+    }
+
+    pub(super) fn take_catch_up(&self) -> bool {
+        let progress = self.received_pieces.load(Ordering::Relaxed) + *self.replica.applied().borrow();
+        let has_advanced = self.progress_seen.swap(progress, Ordering::Relaxed) != progress;
+        self.staleness().is_none() && (has_advanced || self.snapshots.is_busy())
     }
 
     /// The peer address of a member, from the newest membership that this node knows.

@@ -161,6 +161,12 @@ impl Group {
         self.core.take_rebalance()
     }
 
+    /// Whether this replica, which was never proven fresh, has come closer since the last call: it has received a piece
+    /// of a snapshot, is decoding one, or has applied entries.
+    pub fn take_catch_up(&self) -> bool {
+        self.core.take_catch_up()
+    }
+
     /// The leader of the group. If this node leads, also how far each member is behind.
     pub fn reign(&self) -> GroupReign {
         let metrics = self.core.metrics();

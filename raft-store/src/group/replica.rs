@@ -17,6 +17,7 @@ use tokio::sync::{oneshot, watch};
 
 use crate::blocking::{self, Unfinished};
 use crate::raft_metrics::METRICS;
+use crate::snapshots::schedule::LogGrowth;
 use crate::type_config::{Entry, LogId, SnapshotMeta, StoredMembership};
 use clicktally_state::apply::NewerCommand;
 use clicktally_state::group_state::{FrozenState, GroupState};
@@ -27,6 +28,7 @@ pub(crate) struct Replica {
     /// The index of the last applied entry; 0 before the first entry too.
     applied: watch::Sender<u64>,
     audit: Mutex<Audit>,
+    growth: Mutex<LogGrowth>,
     /// The callers of [`Replica::freeze_at`] that wait, each with its index.
     awaited: Mutex<Vec<(u64, oneshot::Sender<FrozenState>)>>,
     clock: Arc<dyn Clock>,
@@ -45,7 +47,15 @@ impl Replica {
         let index = meta.last_log_id.map_or(0, |last| last.index);
         let applied = AppliedState { state, last_applied: meta.last_log_id, membership: meta.last_membership };
         let (applied_state, audit) = (RwLock::new(applied), Mutex::default());
-        Replica { applied_state, applied: watch::Sender::new(index), audit, awaited: Mutex::default(), clock, level }
+        Replica {
+            applied_state,
+            applied: watch::Sender::new(index),
+            audit,
+            growth: Mutex::default(),
+            awaited: Mutex::default(),
+            clock,
+            level,
+        }
     }
 
     pub(crate) fn read<R>(&self, look: impl FnOnce(&GroupState) -> R) -> R {
@@ -95,6 +105,7 @@ impl Replica {
 
     fn apply_one(&self, entry: Entry) -> Result<Outcome, NewerCommand> {
         fault::point("raft.before_apply");
+        self.count_growth(&entry);
         let begun = self.clock.monotonic();
         let mut applied = self.applied_state.write();
         let outcome = match entry.payload {
@@ -116,6 +127,19 @@ impl Replica {
         Ok(outcome)
     }
 
+    fn count_growth(&self, entry: &Entry) {
+        let mut growth = self.growth.lock();
+        growth.entries += 1;
+        if let EntryPayload::Normal(command) = &entry.payload {
+            growth.bytes += command.0.len() as u64;
+        }
+    }
+
+    /// What was applied since the last [`Replica::freeze`] or [`Replica::replace`].
+    pub(crate) fn growth(&self) -> LogGrowth {
+        *self.growth.lock()
+    }
+
     /// Readers go on meanwhile: it takes the lock as one of them.
     fn audit(&self, index: u64) {
         let applied = self.applied_state.read();
@@ -134,8 +158,10 @@ impl Replica {
         }
     }
 
+    /// The state for a snapshot.
     pub(crate) fn freeze(&self) -> (SnapshotMeta, FrozenState) {
         let applied = self.applied_state.read();
+        *self.growth.lock() = LogGrowth::default();
         let meta = SnapshotMeta { last_log_id: applied.last_applied, last_membership: applied.membership.clone() };
         (meta, applied.state.freeze())
     }
@@ -172,6 +198,7 @@ impl Replica {
             applied.membership = meta.last_membership.clone();
             std::mem::replace(&mut applied.state, state)
         };
+        *self.growth.lock() = LogGrowth::default();
         self.applied.send_replace(meta.last_log_id.map_or(0, |last| last.index));
         replaced
     }

@@ -19,7 +19,6 @@ mod tests;
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use clicktally_proto::codec::CodecError;
 use clicktally_proto::identity::shard_key::GroupId;
@@ -73,8 +72,6 @@ struct Shared {
     /// The damage that was found when the log was opened.
     damage: Option<LogDamage>,
     book: Mutex<Book>,
-    /// Counts the appended bytes. The snapshot policy compares it with its value at the last snapshot.
-    appended_bytes: AtomicU64,
 }
 
 impl GroupLog {
@@ -123,8 +120,7 @@ impl GroupLog {
             promises.keep_vote(vote)?;
         }
         let book = Mutex::new(book);
-        let appended_bytes = AtomicU64::new(0);
-        Ok(GroupLog { shared: Arc::new(Shared { group, storage, promises, damage, book, appended_bytes }) })
+        Ok(GroupLog { shared: Arc::new(Shared { group, storage, promises, damage, book }) })
     }
 
     /// Rewrites the storage's copy of the vote if it is older or cannot be read, so that two copies exist again.
@@ -254,11 +250,6 @@ impl GroupLog {
         // Without the mark of a leader's vote, which this replica has not seen.
         let vote = Vote::new(vote.leader_id.term, vote.leader_id.node_id);
         if self.vote() < Some(vote) { self.put_vote(vote).await } else { Ok(()) }
-    }
-
-    /// Bytes of entries appended since the process started.
-    pub(crate) fn appended_bytes(&self) -> u64 {
-        self.shared.appended_bytes.load(Ordering::Relaxed)
     }
 
     /// Bytes on disk of the logs of all groups of this node.

@@ -3,7 +3,6 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::atomic::Ordering;
 
 use clicktally_proto::fault::is_broken;
 use openraft::OptionalSend;
@@ -102,10 +101,8 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
         let shared = self.shared.clone();
         let prepare = || {
             let mut frames = Vec::with_capacity(entries.len());
-            let mut bytes = 0;
             for entry in &entries {
                 let frame = encode(entry, shared.group)?;
-                bytes += frame.len();
                 frames.push(LogEntry { index: entry.log_id.index, frame });
             }
             let mut write = LogWrite::new(shared.group);
@@ -126,10 +123,9 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
                 }
             }
             write.entries(frames);
-            Ok((write, bytes))
+            Ok(write)
         };
-        let (write, bytes) = or_fail_stop(prepare(), "encoding entries for the Raft log")?;
-        shared.appended_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        let write = or_fail_stop(prepare(), "encoding entries for the Raft log")?;
         let append = {
             let mut book = shared.book.lock();
             debug_assert!(

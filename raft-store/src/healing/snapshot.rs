@@ -10,19 +10,19 @@ use std::io::Write;
 use std::time::Duration;
 
 use clicktally_proto::codec::CodecError;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::peers::messages::{FetchReply, FetchSnapshot};
 use crate::peers::network::ask;
+use crate::peers::snapshot_transfer::piece_deadline;
 use crate::peers::transport::{PeerCall, PeerTarget, PeerTransport, TransportError};
 use crate::snapshots::group_snapshots::{GroupSnapshots, ReceivedSnapshot};
 use crate::storage::SnapshotName;
 use clicktally_state::snapshot::SnapshotError;
 
-/// Deadline of one piece.
-const PIECE_DEADLINE: Duration = Duration::from_secs(5);
-/// How long peers that have applied enough entries, but have no snapshot of them yet, may take to build one.
-const HEALED_WITHIN: Duration = Duration::from_secs(60);
+/// How long peers that have applied enough entries, but have no snapshot of them yet, may take to build one. A transfer
+/// that has begun takes as long as it needs.
+const BUILT_WITHIN: Duration = Duration::from_secs(60);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
 /// Fetches a snapshot that reaches at least index `at_least`, from the first of `peers` that has a valid one. Returns
@@ -33,24 +33,22 @@ pub(crate) async fn fetch_snapshot(
     snapshots: &GroupSnapshots,
     at_least: u64,
 ) -> Option<ReceivedSnapshot> {
-    let search = async {
-        loop {
-            // A peer that is itself starting may not have applied enough entries yet.
-            let mut will_have_one = false;
-            for peer in peers {
-                match fetch_from(peer, transport, snapshots, at_least).await {
-                    Ok(Fetched::Whole(received)) => return Some(*received),
-                    Ok(Fetched::NotYet) => will_have_one = true,
-                    Err(error) => tracing::warn!(peer = peer.node, %error, "cannot fetch a snapshot from this peer"),
-                }
+    let until = Instant::now() + BUILT_WITHIN;
+    loop {
+        // A peer that is itself starting may not have applied enough entries yet.
+        let mut will_have_one = false;
+        for peer in peers {
+            match fetch_from(peer, transport, snapshots, at_least).await {
+                Ok(Fetched::Whole(received)) => return Some(*received),
+                Ok(Fetched::NotYet) => will_have_one = true,
+                Err(error) => tracing::warn!(peer = peer.node, %error, "cannot fetch a snapshot from this peer"),
             }
-            if !will_have_one {
-                return None;
-            }
-            sleep(LOOK_AGAIN).await;
         }
-    };
-    timeout(HEALED_WITHIN, search).await.unwrap_or(None)
+        if !will_have_one || Instant::now() >= until {
+            return None;
+        }
+        sleep(LOOK_AGAIN).await;
+    }
 }
 
 enum Fetched {
@@ -77,14 +75,16 @@ async fn fetch_from(
     let mut writer = snapshots.begin().map_err(SnapshotError::from)?;
     let mut name: Option<SnapshotName> = None;
     let mut offset = 0;
+    let mut deadline = piece_deadline(0);
     loop {
         let request = FetchSnapshot { at_least, name, offset };
-        match ask(transport, peer, PeerCall::FetchSnapshot, &request, PIECE_DEADLINE).await? {
+        match ask(transport, peer, PeerCall::FetchSnapshot, &request, deadline).await? {
             // The peer also answers this if it has deleted the snapshot whose transfer had begun. The next round
             // takes the newest.
             FetchReply::NotYet => return Ok(Fetched::NotYet),
             FetchReply::Piece { name: of, total_bytes, bytes } => {
                 name = Some(of);
+                deadline = piece_deadline(total_bytes);
                 offset += bytes.len() as u64;
                 writer.write_all(&bytes).map_err(SnapshotError::from)?;
                 if offset >= total_bytes || bytes.is_empty() {

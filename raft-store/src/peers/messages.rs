@@ -5,6 +5,7 @@ use bytes::Bytes;
 use clicktally_proto::codec::{self, CodecError};
 use clicktally_proto::command::Outcome;
 use clicktally_proto::identity::ids::NodeId;
+use clicktally_state::limits::STATE_BYTES_MAX_LIMIT;
 use openraft::raft::SnapshotResponse;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -14,8 +15,9 @@ use crate::type_config::{LogId, SnapshotMeta, TypeConfig, Vote};
 
 /// Bytes of a snapshot in one call. The sender and the receiver each hold at most this much of a snapshot in memory.
 pub(crate) const SNAPSHOT_PIECE_BYTES: usize = 1024 * 1024;
-/// The largest snapshot that a member accepts onto its disk.
-pub(crate) const SNAPSHOT_BYTES_MAX: u64 = 16 * 1024 * 1024 * 1024;
+/// The largest snapshot that a member accepts onto its disk. The reserve, judged clicks and campaigns come on top of
+/// the limit of a state.
+pub(crate) const SNAPSHOT_BYTES_MAX: u64 = 2 * STATE_BYTES_MAX_LIMIT;
 /// The largest body that a peer accepts: several times the size of a replication call, with room for one large
 /// command.
 pub(crate) const PEER_BODY_BYTES_MAX: usize = 32 * 1024 * 1024;

@@ -20,7 +20,7 @@ use serde::de::DeserializeOwned;
 
 use crate::blocking;
 use crate::peers::messages::{self, FIRST_INDEX, SnapshotReply};
-use crate::peers::snapshot_transfer::OutgoingSnapshot;
+use crate::peers::snapshot_transfer::{OutgoingSnapshot, install_deadline, piece_deadline};
 use crate::peers::transport::{PeerCall, PeerTarget, PeerTransport, TransportError};
 use crate::snapshots::snapshot_data::{Snapshot, SnapshotData};
 use crate::type_config::{TypeConfig, Vote};
@@ -28,10 +28,6 @@ use crate::type_config::{TypeConfig, Vote};
 /// Deadline of an append that carries entries: the follower fsyncs before it answers. It is far above openraft's own
 /// deadline (three quarters of a heartbeat), because an early timeout only sends the same megabytes again.
 const APPEND_DEADLINE: Duration = Duration::from_secs(3);
-/// Deadline of each snapshot piece except the last.
-const PIECE_DEADLINE: Duration = Duration::from_secs(5);
-/// Deadline of the last piece. The peer answers it after it has decoded, fsynced and installed the snapshot.
-const INSTALL_DEADLINE: Duration = Duration::from_secs(60);
 /// Pause before the next call to an unreachable peer. A restarted peer hears from the leader within this time.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
@@ -186,6 +182,7 @@ impl Peer {
             return Err(failed("only a stored snapshot can be sent".to_owned()));
         };
         let (name, total) = (stored.name, stored.bytes);
+        snapshots.hold_log(self.target.node, name);
         let mut outgoing = OutgoingSnapshot::new(vote, meta, stored);
         loop {
             let read = move || outgoing.next_piece().map(|piece| (outgoing, piece));
@@ -196,7 +193,7 @@ impl Peer {
             };
             outgoing = next;
             let end = piece.offset + piece.bytes.len() as u64;
-            let deadline = if end == total { INSTALL_DEADLINE } else { PIECE_DEADLINE };
+            let deadline = if end == total { install_deadline(total) } else { piece_deadline(total) };
             match self.ask(PeerCall::Snapshot, &piece, deadline).await? {
                 SnapshotReply::Installed(response) => return Ok(response),
                 SnapshotReply::Continue(next) if next == end && end < total && !piece.bytes.is_empty() => {}

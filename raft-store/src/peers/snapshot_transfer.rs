@@ -5,10 +5,12 @@
 //! snapshot and a number, so the pieces of two transfers never mix. A transfer that breaks off starts again.
 
 use std::io::{self, Read, Write};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 
 use crate::blocking;
 use crate::peers::messages::{SNAPSHOT_BYTES_MAX, SNAPSHOT_PIECE_BYTES, SnapshotPiece, TransferId};
@@ -17,6 +19,25 @@ use crate::snapshots::snapshot_data::{Snapshot, SnapshotData};
 use crate::storage::SnapshotWriter;
 use crate::type_config::{SnapshotMeta, Vote};
 use clicktally_state::snapshot::SnapshotError;
+
+/// How many received snapshots a node decodes at once. Each takes a core, and the memory of a second state.
+pub(crate) const DECODES_AT_ONCE_MAX: usize = 2;
+/// Far below the speed of decoding, because the snapshots of all groups may wait for their turn. A long deadline delays
+/// nothing: the pings of the connection detect a dead peer.
+const INSTALLED_BYTES_PER_S_MIN: u64 = 256 * 1024;
+const INSTALL_DEADLINE_MIN: Duration = Duration::from_secs(60);
+const PIECE_DEADLINE_MIN: Duration = Duration::from_secs(5);
+const PIECE_DEADLINE_MAX: Duration = Duration::from_secs(60);
+
+/// Deadline of the last piece. The peer answers it after it has decoded, fsynced and installed the snapshot.
+pub(crate) fn install_deadline(total_bytes: u64) -> Duration {
+    INSTALL_DEADLINE_MIN + Duration::from_secs(total_bytes / INSTALLED_BYTES_PER_S_MIN)
+}
+
+/// Deadline of any other piece. One late piece restarts the transfer, so the pieces of a large snapshot get longer.
+pub(crate) fn piece_deadline(total_bytes: u64) -> Duration {
+    PIECE_DEADLINE_MAX.min(PIECE_DEADLINE_MIN + Duration::from_secs(total_bytes / INSTALLED_BYTES_PER_S_MIN))
+}
 
 /// A snapshot being sent.
 pub(crate) struct OutgoingSnapshot {
@@ -58,6 +79,8 @@ pub(crate) struct IncomingSnapshots {
     /// The slot is empty while a piece is written. If the call is cancelled, the snapshot is dropped with it, and the
     /// transfer starts again.
     slot: Mutex<Option<IncomingSnapshot>>,
+    /// All groups of a node share these [`DECODES_AT_ONCE_MAX`] permits.
+    decodes: Arc<Semaphore>,
 }
 
 struct IncomingSnapshot {
@@ -76,8 +99,8 @@ pub(crate) enum Taken {
 }
 
 impl IncomingSnapshots {
-    pub(crate) fn new(snapshots: GroupSnapshots) -> IncomingSnapshots {
-        IncomingSnapshots { snapshots, slot: Mutex::new(None) }
+    pub(crate) fn new(snapshots: GroupSnapshots, decodes: Arc<Semaphore>) -> IncomingSnapshots {
+        IncomingSnapshots { snapshots, slot: Mutex::new(None), decodes }
     }
 
     /// Adds a piece. Ignores a piece that does not continue the current transfer.
@@ -100,8 +123,12 @@ impl IncomingSnapshots {
             *slot = Some(incoming);
             return Ok(Taken::Continue(received));
         }
+        let is_last = end == Some(incoming.id.total_bytes);
+        let turn = if is_last { Arc::clone(&self.decodes).acquire_owned().await.ok() } else { None };
         let snapshots = self.snapshots.clone();
         let written = blocking::run(move || -> Result<_, SnapshotError> {
+            // The work goes on if the call is cancelled, so it keeps the permit.
+            let _turn = turn;
             incoming.writer.write_all(&piece.bytes)?;
             incoming.received += piece.bytes.len() as u64;
             if incoming.received < incoming.id.total_bytes {
@@ -126,6 +153,49 @@ impl IncomingSnapshots {
             }
             Err(SnapshotError::Damaged(reason)) => Ok(Taken::Damaged(reason)),
             Err(error) => Err(error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use clicktally_proto::command::COMMAND_LEVEL;
+    use clicktally_proto::identity::shard_key::GroupId;
+    use clicktally_state::limits::STATE_BYTES_MAX_LIMIT;
+
+    use super::*;
+    use crate::disk_storage::DiskStorage;
+    use crate::storage::Storage;
+
+    #[tokio::test]
+    async fn the_largest_state_is_accepted_and_a_last_piece_waits_for_its_turn() {
+        let folder = tempfile::tempdir().unwrap();
+        let storage = DiskStorage::new(folder.path()).open_snapshots(GroupId(0)).unwrap();
+        let decodes = Arc::new(Semaphore::new(0));
+        let incoming = IncomingSnapshots::new(GroupSnapshots::new(GroupId(0), storage, COMMAND_LEVEL), decodes.clone());
+        let first_piece = |total_bytes| SnapshotPiece {
+            id: TransferId { vote: Vote::new(1, 1), meta: SnapshotMeta::default(), number: 0, total_bytes },
+            offset: 0,
+            bytes: Bytes::from_static(b"no snapshot"),
+        };
+        assert!(matches!(incoming.take(first_piece(STATE_BYTES_MAX_LIMIT / 2 * 3)).await, Ok(Taken::Continue(11))));
+        assert!(matches!(incoming.take(first_piece(u64::MAX)).await, Ok(Taken::Damaged(_))));
+
+        let mut last = pin!(incoming.take(first_piece(11)));
+        assert!(futures::poll!(last.as_mut()).is_pending());
+        decodes.add_permits(1);
+        assert_eq!(decodes.available_permits(), 0, "the piece has waited for this permit");
+        assert!(!matches!(last.await, Ok(Taken::Continue(_) | Taken::Whole(..))));
+        assert_eq!(decodes.available_permits(), 1);
+    }
+
+    #[test]
+    fn the_last_of_sixteen_groups_has_time_to_decode_on_a_slow_machine() {
+        const DECODED_BYTES_PER_S: u64 = 4 << 20;
+        for bytes in [1 << 20, 3 << 30, SNAPSHOT_BYTES_MAX] {
+            assert!(install_deadline(bytes).as_secs() > 16 * bytes / DECODED_BYTES_PER_S, "{bytes} bytes");
         }
     }
 }

@@ -13,6 +13,7 @@ use openraft::raft::SnapshotResponse;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::blocking;
@@ -21,7 +22,7 @@ use crate::peers::introduction::Introduction;
 use crate::peers::messages::{
     self, FIRST_INDEX, FetchReply, FetchSnapshot, KnownOf, MembersSeen, SnapshotPiece, SnapshotReply, Standing,
 };
-use crate::peers::snapshot_transfer::{IncomingSnapshots, Taken, read_piece};
+use crate::peers::snapshot_transfer::{DECODES_AT_ONCE_MAX, IncomingSnapshots, Taken, read_piece};
 use crate::peers::transport::PeerCall;
 use crate::type_config::TypeConfig;
 use clicktally_state::snapshot::SnapshotError;
@@ -61,8 +62,9 @@ struct ServedGroup {
 
 impl PeerService {
     pub(crate) fn new(cluster: &str, node: NodeId, cores: &[Arc<GroupCore>]) -> PeerService {
+        let decodes = Arc::new(Semaphore::new(DECODES_AT_ONCE_MAX));
         let served = |core: &Arc<GroupCore>| {
-            let incoming = IncomingSnapshots::new(core.snapshots.clone());
+            let incoming = IncomingSnapshots::new(core.snapshots.clone(), Arc::clone(&decodes));
             (core.id, ServedGroup { core: core.clone(), incoming })
         };
         PeerService { cluster: cluster.to_owned(), node, groups: cores.iter().map(served).collect() }
@@ -119,6 +121,7 @@ impl ServedGroup {
     }
 
     async fn receive_snapshot(&self, piece: SnapshotPiece) -> Result<SnapshotReply, Refusal> {
+        self.core.received_pieces.fetch_add(1, Ordering::Relaxed);
         let (vote, snapshot) = match self.incoming.take(piece).await.map_err(stopped)? {
             Taken::Whole(vote, snapshot) => (vote, snapshot),
             Taken::Continue(at) => return Ok(SnapshotReply::Continue(at)),

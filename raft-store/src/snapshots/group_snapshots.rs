@@ -5,14 +5,18 @@
 //! valid snapshot is used. The one before it is kept, and the log is purged only up to that older one. So if the
 //! newest snapshot rots, the only cost is a longer replay.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_state::group_state::{FrozenState, GroupState};
 use clicktally_state::snapshot::{self, SnapshotError};
+use parking_lot::Mutex;
 
+use crate::snapshots::schedule::LogHolds;
 use crate::snapshots::snapshot_meta;
 use crate::storage::{SnapshotName, SnapshotReader, SnapshotStorage, SnapshotWriter};
 use crate::type_config::SnapshotMeta;
@@ -27,8 +31,18 @@ pub(crate) struct GroupSnapshots {
     storage: Arc<dyn SnapshotStorage>,
     /// The command level of this build: it reads the formats of this level and below.
     level: u16,
-    /// Whether a damaged snapshot was found since the process started.
-    found_damage: Arc<AtomicBool>,
+    activity: Arc<Activity>,
+}
+
+/// What has happened to the snapshots since the process started.
+#[derive(Default)]
+struct Activity {
+    found_damage: AtomicBool,
+    /// The size of the snapshot that was last loaded, saved or adopted.
+    newest_bytes: AtomicU64,
+    /// The number of snapshots that are being encoded or decoded.
+    in_progress: AtomicU64,
+    holds: Mutex<LogHolds>,
 }
 
 /// A durable snapshot, open for reading.
@@ -43,6 +57,7 @@ pub(crate) struct StoredSnapshot {
 pub(crate) struct ReceivedSnapshot {
     pub(crate) meta: SnapshotMeta,
     pub(crate) state: GroupState,
+    bytes: u64,
     writer: Box<dyn SnapshotWriter>,
 }
 
@@ -52,7 +67,7 @@ fn name_of(meta: &SnapshotMeta) -> Option<SnapshotName> {
 
 impl GroupSnapshots {
     pub(crate) fn new(group: GroupId, storage: Arc<dyn SnapshotStorage>, level: u16) -> GroupSnapshots {
-        GroupSnapshots { group, storage, level, found_damage: Arc::default() }
+        GroupSnapshots { group, storage, level, activity: Arc::default() }
     }
 
     /// Makes a state durable, deletes all snapshots but the newest [`SNAPSHOTS_KEPT`], and returns the size of the
@@ -60,8 +75,10 @@ impl GroupSnapshots {
     pub(crate) fn save(&self, meta: &SnapshotMeta, frozen: &FrozenState) -> Result<Option<u64>, SnapshotError> {
         let Some(name) = name_of(meta) else { return Ok(None) };
         let mut writer = self.storage.create()?;
-        let bytes = snapshot_meta::encode(meta, frozen.state(), &mut *writer)?;
+        let bytes = self.busy_with(|| snapshot_meta::encode(meta, frozen.state(), &mut *writer))?;
         writer.commit(name)?;
+        self.activity.newest_bytes.store(bytes, Ordering::Relaxed);
+        self.activity.holds.lock().snapshot_built();
         self.remove_old()?;
         Ok(Some(bytes))
     }
@@ -74,15 +91,16 @@ impl GroupSnapshots {
     /// Reads a received snapshot back from the storage and decodes it, so that the stored bytes are the checked
     /// bytes.
     pub(crate) fn check(&self, writer: Box<dyn SnapshotWriter>) -> Result<ReceivedSnapshot, SnapshotError> {
-        let (meta, state) = snapshot_meta::decode(self.group, &mut *writer.reread()?, self.level)?;
-        Ok(ReceivedSnapshot { meta, state, writer })
+        let (meta, state, bytes) = self.decode(writer.reread()?)?;
+        Ok(ReceivedSnapshot { meta, state, bytes, writer })
     }
 
     /// Makes a received snapshot durable and returns its state.
     pub(crate) fn adopt(&self, received: ReceivedSnapshot) -> Result<GroupState, SnapshotError> {
-        let ReceivedSnapshot { meta, state, writer } = received;
+        let ReceivedSnapshot { meta, state, bytes, writer } = received;
         if let Some(name) = name_of(&meta) {
             writer.commit(name)?;
+            self.activity.newest_bytes.store(bytes, Ordering::Relaxed);
             self.remove_old()?;
         }
         Ok(state)
@@ -90,8 +108,30 @@ impl GroupSnapshots {
 
     /// The state of the newest valid snapshot. Damaged snapshots are set aside with a warning.
     pub(crate) fn newest_state(&self) -> Result<Option<(SnapshotMeta, GroupState)>, SnapshotError> {
-        let decode = |name| snapshot_meta::decode(self.group, &mut *self.storage.open(name)?, self.level);
-        Ok(self.newest_whole(decode)?.map(|(_, found)| found))
+        let found = self.newest_whole(|name| self.decode(self.storage.open(name)?))?;
+        let Some((_, (meta, state, bytes))) = found else { return Ok(None) };
+        self.activity.newest_bytes.store(bytes, Ordering::Relaxed);
+        Ok(Some((meta, state)))
+    }
+
+    /// The size of the newest snapshot, or 0 without one.
+    pub(crate) fn newest_bytes(&self) -> u64 {
+        self.activity.newest_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Whether a snapshot is being encoded or decoded.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.activity.in_progress.load(Ordering::Relaxed) > 0
+    }
+
+    /// Keeps the log after this snapshot for the member that is about to receive it. See [`LogHolds`].
+    pub(crate) fn hold_log(&self, node: NodeId, name: SnapshotName) {
+        self.activity.holds.lock().transfer_begun(node, name.index);
+    }
+
+    /// As [`LogHolds::limit`].
+    pub(crate) fn limit_purge(&self, purgeable: u64, acknowledged: &BTreeMap<NodeId, u64>) -> u64 {
+        self.activity.holds.lock().limit(purgeable, acknowledged)
     }
 
     /// The newest snapshot. Only its first chunk is checked.
@@ -119,7 +159,7 @@ impl GroupSnapshots {
 
     /// Whether a snapshot was set aside since the process started. Then fewer than [`SNAPSHOTS_KEPT`] may be left.
     pub(crate) fn found_damage(&self) -> bool {
-        self.found_damage.load(Ordering::Relaxed)
+        self.activity.found_damage.load(Ordering::Relaxed)
     }
 
     /// The index up to which the log may be purged: that of the oldest kept snapshot, once there are
@@ -127,6 +167,19 @@ impl GroupSnapshots {
     pub(crate) fn purgeable_index(&self) -> io::Result<Option<u64>> {
         let names = self.newest_first()?;
         Ok(names.get(SNAPSHOTS_KEPT - 1).map(|oldest| oldest.index))
+    }
+
+    /// Also returns the size in bytes.
+    fn decode(&self, mut reader: Box<dyn SnapshotReader>) -> Result<(SnapshotMeta, GroupState, u64), SnapshotError> {
+        let (meta, state) = self.busy_with(|| snapshot_meta::decode(self.group, &mut *reader, self.level))?;
+        Ok((meta, state, reader.seek(io::SeekFrom::End(0))?))
+    }
+
+    fn busy_with<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.activity.in_progress.fetch_add(1, Ordering::Relaxed);
+        let result = work();
+        self.activity.in_progress.fetch_sub(1, Ordering::Relaxed);
+        result
     }
 
     fn newest_whole<T>(
@@ -145,7 +198,7 @@ impl GroupSnapshots {
 
     fn set_aside(&self, name: SnapshotName, reason: &str) -> Result<(), SnapshotError> {
         tracing::warn!(group = self.group.0, ?name, reason, "a snapshot is damaged and was quarantined");
-        self.found_damage.store(true, Ordering::Relaxed);
+        self.activity.found_damage.store(true, Ordering::Relaxed);
         Ok(self.storage.set_aside(name)?)
     }
 
@@ -207,7 +260,10 @@ mod tests {
         }
         assert_eq!(storage.names().unwrap().len(), SNAPSHOTS_KEPT);
         assert_eq!(snapshots.purgeable_index().unwrap(), Some(20));
-        assert_eq!(index_of(snapshots.newest_state().unwrap()), Some(30));
+        let restarted = GroupSnapshots::new(GROUP, storage.clone(), COMMAND_LEVEL);
+        assert_eq!(index_of(restarted.newest_state().unwrap()), Some(30));
+        let bytes = snapshots.newest().unwrap().unwrap().bytes;
+        assert_eq!((snapshots.newest_bytes(), restarted.newest_bytes()), (bytes, bytes));
 
         // The end of the snapshot is damaged. Opening does not detect that; reading to the end does.
         let newest = snapshots.newest_first().unwrap()[0];

@@ -14,6 +14,9 @@ pub use crate::windows::cell_run::CELL_BYTES;
 /// The largest command that may be proposed, so that an entry always fits a call between peers.
 pub const COMMAND_BYTES_MAX: usize = 16 * 1024 * 1024;
 
+/// The highest `[cluster] state_bytes_max`.
+pub const STATE_BYTES_MAX_LIMIT: u64 = 1024 * 1024 * 1024 * 1024;
+
 /// How many entries the tables of one group may have. Apply rejects a command that would exceed a limit.
 pub const CAMPAIGNS_MAX: usize = 1_000_000;
 pub const NODES_MAX: usize = 1_000;

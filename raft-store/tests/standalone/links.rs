@@ -1,4 +1,5 @@
-//! The links between the nodes of a test. A link may change one bit of a call. It counts the requests for votes.
+//! The links between the nodes of a test. A link may change one bit of a call, or hold snapshots back. It counts
+//! the requests for votes.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,12 +9,16 @@ use bytes::Bytes;
 use clicktally_raft_store::peers::transport::{
     HttpTransport, PeerCall, PeerReply, PeerTarget, PeerTransport, TransportError,
 };
+use tokio::sync::RwLock;
 
 #[derive(Default)]
 pub struct Links {
     damages: Mutex<Option<PeerCall>>,
     damaged: AtomicU64,
     votes_asked: AtomicU64,
+    /// Pieces of snapshots wait while a test holds this for writing.
+    pub snapshot_gate: RwLock<()>,
+    pieces_sent: AtomicU64,
 }
 
 impl Links {
@@ -30,6 +35,11 @@ impl Links {
     /// The number of requests for votes that have reached a node so far.
     pub fn votes_asked(&self) -> u64 {
         self.votes_asked.load(Ordering::SeqCst)
+    }
+
+    /// The number of pieces of snapshots that have come to the gate so far.
+    pub fn pieces_sent(&self) -> u64 {
+        self.pieces_sent.load(Ordering::SeqCst)
     }
 
     fn carry(&self, call: PeerCall, body: Bytes) -> Bytes {
@@ -52,6 +62,10 @@ pub struct DamagingTransport {
 impl PeerTransport for DamagingTransport {
     fn call<'a>(&'a self, to: &'a PeerTarget, call: PeerCall, body: Bytes, deadline: Duration) -> PeerReply<'a> {
         Box::pin(async move {
+            if call == PeerCall::Snapshot {
+                self.links.pieces_sent.fetch_add(1, Ordering::SeqCst);
+                drop(self.links.snapshot_gate.read().await);
+            }
             let answer = self.http.call(to, call, self.links.carry(call, body), deadline).await;
             let is_answered = !matches!(answer, Err(TransportError::Unreachable(..)));
             if matches!(call, PeerCall::Vote | PeerCall::PreVote) && is_answered {

@@ -53,8 +53,16 @@ async fn a_log_of_large_entries_is_purged_by_its_bytes() {
     let folder = tempfile::tempdir().unwrap();
     let storage = Arc::new(DiskStorage::new(store_folder(folder.path())));
     let check_interval = Duration::from_millis(20);
-    let store =
-        open_with(storage, SnapshotRules { every_entries: 1_000_000, every_bytes: EVERY_BYTES, check_interval }).await;
+    let store = open_with(
+        storage,
+        SnapshotRules {
+            every_entries: 1_000_000,
+            every_bytes: EVERY_BYTES,
+            check_interval,
+            ..SnapshotRules::default()
+        },
+    )
+    .await;
     let group = store.group(GROUP).unwrap();
     let (command, bytes) = large();
     let mut appended = 0;

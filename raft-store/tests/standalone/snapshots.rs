@@ -21,6 +21,12 @@ pub(crate) fn snapshot_files(world: &World, node: NodeId) -> Vec<PathBuf> {
     files
 }
 
+/// The last entry of the newest snapshot. The status of a group shows it a moment later.
+fn newest_on_disk(world: &World, node: NodeId) -> Option<u64> {
+    let file = snapshot_files(world, node).pop()?;
+    file.file_name()?.to_str()?.split('-').nth(1)?.parse().ok()
+}
+
 /// Proposes until a node has purged more. A node that received all entries at once has built only one snapshot of
 /// them. It purges after the second.
 async fn until_purged(world: &World, node: NodeId, more_than: Option<u64>) {
@@ -30,7 +36,7 @@ async fn until_purged(world: &World, node: NodeId, more_than: Option<u64>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_member_behind_the_purged_log_gets_a_snapshot_and_equals() {
+async fn a_new_member_behind_the_purged_log_gets_a_snapshot_and_the_log_after_it_and_equals() {
     let mut world = World::start(1, often()).await;
     world.configure(1).await;
     world.set_campaigns(1, 0, 0..60).await;
@@ -39,7 +45,26 @@ async fn a_new_member_behind_the_purged_log_gets_a_snapshot_and_equals() {
 
     let address = world.reserve_address(4);
     world.run(4).await;
-    world.group(2, 0).add_member(4, &address).await.unwrap();
+    assert!(!world.group(4, 0).take_catch_up());
+    let gate = world.links.snapshot_gate.write().await;
+    let pieces_before = world.links.pieces_sent();
+    let slow_transfer = async {
+        let begun = world.status_when(leader, 0, |_| world.links.pieces_sent() > pieces_before).await;
+        let sent_at_most = newest_on_disk(&world, leader);
+        // Without the transfer, the second of these snapshots would purge the entries that the new member needs.
+        for _ in 0..3 {
+            let before = world.group(leader, 0).status().snapshot;
+            while world.group(leader, 0).status().snapshot == before {
+                world.set_campaigns(1, 0, 0..1).await;
+            }
+        }
+        let status = world.group(leader, 0).status();
+        let has_led = begun.leader == Some(leader) && (status.leader, status.term) == (begun.leader, begun.term);
+        assert!(!has_led || status.purged <= sent_at_most, "{status:?} while it sends {sent_at_most:?}");
+        drop(gate);
+    };
+    let (added, ()) = tokio::join!(world.group(2, 0).add_member(4, &address), slow_transfer);
+    added.unwrap();
     world.assert_equal_states(0).await;
     let status = world.status_when(4, 0, |status| status.learners.contains_key(&4)).await;
     assert!(status.snapshot.is_some(), "the new member needs a snapshot, because the log is purged: {status:?}");
@@ -129,6 +154,29 @@ async fn a_replica_that_lost_every_snapshot_refuses_to_start_alone() {
     world.stop_all().await;
     ruin_snapshots(&world, 3);
     assert!(matches!(world.open(3).await, Err(OpenError::SnapshotLost { group: 0, .. })));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_replica_counts_the_replayed_log_as_growth() {
+    let mut world = World::start(2, SnapshotRules::default()).await;
+    world.configure(1).await;
+    for group in 0..2 {
+        world.set_campaigns(1, group, 0..5).await;
+        world.assert_equal_states(group).await;
+    }
+    world.stop_all().await;
+    // The campaigns have more than 100 bytes. The entries that an election adds have none.
+    world.snapshots = SnapshotRules { every_entries: 1_000_000, every_bytes: 100, ..often() };
+    world.run(1).await;
+    world.status_when(1, 0, |status| status.applied > Some(0)).await;
+    assert!(world.group(1, 0).take_catch_up(), "it has applied entries, and no majority has proven it fresh");
+    for node in 2..=3 {
+        world.run(node).await;
+    }
+    for group in 0..2 {
+        world.status_when(1, group, |status| status.snapshot.is_some()).await;
+    }
+    world.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

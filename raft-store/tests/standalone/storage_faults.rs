@@ -112,7 +112,7 @@ impl LogStorage for FaultyLog {
         self.disk.used_bytes()
     }
 
-    fn purge_files(&self) -> Result<Vec<GroupId>, StorageError> {
+    fn purge_files(&self) -> Result<(), StorageError> {
         self.disk.purge_files()
     }
 

@@ -1,13 +1,14 @@
 //! A client that outlives its faults: it is never repaired, it is replaced.
 //!
-//! The producer and the client that asks questions are both held here. `replacement_rule` decides when one is replaced.
+//! The producer, the client that asks questions and that of the readers are held here. `replacement_rule` decides when
+//! one is replaced.
 //!
 //! A replaced client ends once no caller waits for it any more. Each caller gets the truth from it: the record was
 //! acknowledged, or the outcome is unknown and the caller sends the record again. So nothing is dropped, and a repeat
 //! is absorbed by the identity of what the record holds.
 //!
-//! A reader is not held here. It ends with its first error, because records behind the error may lie behind a hole. Its
-//! owner opens another one at the offset that is due.
+//! A reader moves to the new client at its position. But it ends with its first error, because records behind the error
+//! may lie behind a hole. Its owner opens another one at the offset that is due.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,6 +87,11 @@ impl<C: Send + Sync + 'static> LastingClient<C> {
 
     pub(super) fn ask_through(&self, client: Arc<C>, destination: Destination) -> Question<'_, C> {
         Question { of: self, client, destination, asked_at: self.clock.monotonic(), is_answered: false }
+    }
+
+    /// The outcome of a question that its caller has kept track of itself.
+    pub(super) fn report(&self, client: &Arc<C>, destination: Destination, asked_at: Duration, is_answered: bool) {
+        drop(Question { of: self, client: Arc::clone(client), destination, asked_at, is_answered });
     }
 
     /// Replaces a client that says itself that it failed for good.

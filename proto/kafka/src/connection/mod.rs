@@ -2,7 +2,7 @@
 //!
 //! `clients` has one constructor for each role, with the settings of that role; no other module knows a setting of the
 //! client library. `security` protects the connections, with tokens of `token_issuer` that `token_feed` hands to the
-//! library. `durable_producer` and `query_client` last as long as a node:
+//! library. `durable_producer`, `query_client` and `reading_client` last as long as a node:
 //! `lasting_client` holds the client of each, and replaces it when `replacement_rule` says so.
 
 mod acknowledgement;
@@ -11,6 +11,7 @@ mod durable_producer;
 mod lasting_client;
 mod polled_producer;
 mod query_client;
+mod reading_client;
 mod replacement_rule;
 pub(crate) mod scram;
 mod security;
@@ -19,6 +20,7 @@ mod token_issuer;
 
 pub use durable_producer::{DurableProducer, Lane};
 pub use query_client::QueryClient;
+pub(crate) use reading_client::ReadingClient;
 pub use replacement_rule::Destination;
 pub use security::{ClientCertificate, Login, Password, SaslMechanism, SecureConnection};
 pub use token_feed::TokenFeed;

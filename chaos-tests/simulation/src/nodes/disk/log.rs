@@ -50,8 +50,8 @@ impl LogStorage for SimLogStorage {
         self.disk.with(self.life, |held| held.written.bytes()).unwrap_or(0)
     }
 
-    fn purge_files(&self) -> Result<Vec<GroupId>, StorageError> {
-        self.disk.with(self.life, |_| Vec::new())
+    fn purge_files(&self) -> Result<(), StorageError> {
+        self.disk.with(self.life, |_| ())
     }
 
     fn close(&self) {

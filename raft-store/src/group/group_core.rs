@@ -17,6 +17,7 @@ use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
 use openraft::{RaftMetrics, ReadPolicy, ServerState};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::blocking::{self, Unfinished};
@@ -24,6 +25,7 @@ use crate::group::errors::ProposeError;
 use crate::group::replica::Replica;
 use crate::group::state_machine::Raft;
 use crate::group_log::GroupLog;
+use crate::peers::capture_claims::CaptureClaims;
 use crate::peers::heartbeats::HeartbeatTable;
 use crate::peers::messages::{LeaderAnswer, LeaderReply, LeaderRequest};
 use crate::peers::network::ask;
@@ -66,6 +68,8 @@ pub(crate) struct GroupCore {
     pub(crate) received_pieces: AtomicU64,
     /// Those pieces plus the applied index, at the last [`GroupCore::take_catch_up`].
     progress_seen: AtomicU64,
+    /// Only the leader of group 0 uses it.
+    pub(crate) capture_claims: Mutex<CaptureClaims>,
     /// A caller asked this leader to rebalance the load now.
     is_rebalance_asked: AtomicBool,
     /// Monotonic time of this process in microseconds, or [`NEVER`].
@@ -101,6 +105,7 @@ impl GroupCore {
             awaits_founders: AtomicBool::new(false),
             received_pieces: AtomicU64::new(0),
             progress_seen: AtomicU64::new(0),
+            capture_claims: Mutex::default(),
             is_rebalance_asked: AtomicBool::new(false),
             fresh_as_of: AtomicU64::new(NEVER),
         }

@@ -600,7 +600,24 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: clicktally}
             exp_annotations:
-              summary: Clicks wait for the archive, and it has written no file for 30 minutes.
+              summary: Clicks wait for the archive, and their shard has got no file for 30 minutes.
+              runbook_url: file:///usr/share/doc/clicktally/docs/runbooks/archive-behind.md
+
+  # The other groups still get files.
+  - interval: 1m
+    input_series:
+      - series: clicktally_archive_stalled_seconds{job="clicktally", instance="node1"}
+        values: 0+60x60
+      - series: clicktally_archive_files_total{job="clicktally", instance="node2"}
+        values: 0+16x60
+    alert_rule_test:
+      - {alertname: ClicktallyArchiveStalled, eval_time: 35m, exp_alerts: []}
+      - alertname: ClicktallyArchiveStalled
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: clicktally}
+            exp_annotations:
+              summary: Clicks wait for the archive, and their shard has got no file for 30 minutes.
               runbook_url: file:///usr/share/doc/clicktally/docs/runbooks/archive-behind.md
 
   - interval: 1m

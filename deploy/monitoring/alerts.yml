@@ -365,10 +365,11 @@ groups:
         expr: |
           max by (job) (clicktally_archive_lag_offsets) > 0
           and sum by (job) (increase(clicktally_archive_files_total[30m])) == 0
+          or max by (job) (clicktally_archive_stalled_seconds) > 1800
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: Clicks wait for the archive, and it has written no file for 30 minutes.
+          summary: Clicks wait for the archive, and their shard has got no file for 30 minutes.
           runbook_url: '{{ or $externalLabels.runbooks_url "file:///usr/share/doc/clicktally/docs/runbooks" }}/archive-behind.md'
 
       - alert: ClicktallyPostgresUnreachable

@@ -9,6 +9,7 @@ const ZEROES: &[(&str, &str, &str)] = &[
     ("clicktally_archive_backlog_seconds", "gauge", ""),
     ("clicktally_archive_files_total", "counter", ""),
     ("clicktally_archive_lag_offsets", "gauge", ""),
+    ("clicktally_archive_stalled_seconds", "gauge", ""),
     ("clicktally_attribution_done_timestamp_seconds", "gauge", ""),
     ("clicktally_backup_age_seconds", "gauge", ""),
     ("clicktally_billing_night_done_timestamp_seconds", "gauge", ""),

@@ -7,6 +7,7 @@ pub struct ArchiveMetrics {
     /// `None`: not shown.
     pub(crate) archive_backlog_seconds: Option<Gauge>,
     pub(crate) archive_lag_offsets: IntGauge,
+    pub(crate) archive_stalled_seconds: Gauge,
     pub(crate) archived_records: IntCounter,
     pub(crate) archive_files: IntCounter,
 }
@@ -25,11 +26,16 @@ impl ArchiveMetrics {
                 "clicktally_archive_lag_offsets",
                 "Offsets of the raw log that are readable and not in the archive, over all shards",
             )?,
+            archive_stalled_seconds: Gauge::new(
+                "clicktally_archive_stalled_seconds",
+                "Longest time that a shard has had offsets to archive and has got no file",
+            )?,
             archived_records: IntCounter::new("clicktally_archive_records_total", "Records committed to the archive")?,
             archive_files: IntCounter::new("clicktally_archive_files_total", "Files committed to the archive")?,
         };
         registry.register(Box::new(backlog_seconds))?;
         registry.register(Box::new(metrics.archive_lag_offsets.clone()))?;
+        registry.register(Box::new(metrics.archive_stalled_seconds.clone()))?;
         registry.register(Box::new(metrics.archived_records.clone()))?;
         registry.register(Box::new(metrics.archive_files.clone()))?;
         Ok(metrics)

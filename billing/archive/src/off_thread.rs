@@ -1,4 +1,7 @@
-//! Runs blocking work off the threads that serve.
+//! Runs work beside its caller: blocking work off the threads that serve, and other work as a task.
+
+use futures::FutureExt;
+use futures::future::RemoteHandle;
 
 use crate::error::ArchiveError;
 
@@ -8,4 +11,11 @@ pub async fn off_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ArchiveError> + Send + 'static,
 ) -> Result<T, ArchiveError> {
     tokio::task::spawn_blocking(work).await?
+}
+
+/// Starts the work now. Dropping the handle cancels it, and its panic is that of the task that awaits the handle.
+pub(crate) fn spawned<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> RemoteHandle<T> {
+    let (task, handle) = work.remote_handle();
+    tokio::spawn(task);
+    handle
 }

@@ -28,6 +28,8 @@ pub enum DatabaseError {
     ReadOnly { address: String },
     #[error("another cluster has adopted the database meanwhile, or this one has; reading its owner again")]
     OwnerChanged,
+    #[error("another archiver has begun with a new topic, so the previous one takes no more files")]
+    GenerationEnded,
     #[error("files of this run were merged and deleted while it ran, so nothing was committed: run the day again")]
     FilesDeleted,
     #[error("the rows by ad of older days are in the archive, which cannot be used: {0}")]
@@ -133,6 +135,7 @@ impl DatabaseError {
             | DatabaseError::ReadOnly { .. }
             | DatabaseError::Unnamed { .. }
             | DatabaseError::OwnerChanged
+            | DatabaseError::GenerationEnded
             | DatabaseError::Archive(_)
             | DatabaseError::FilesDeleted => NextMove::Retry,
             DatabaseError::Expired { .. }

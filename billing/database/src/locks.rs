@@ -29,12 +29,15 @@ pub enum AdvisoryLock {
     CatalogWriter = 7_002,
     /// Writes the journal of the catalogue into the archive: "jour" in ASCII.
     CatalogueJournal = 0x6a6f_7572,
-    /// Writes the archive: "arch" in ASCII.
+    /// Shared by the archivers of clicks, so its owner stops them all: "arch" in ASCII. With the number of a group as a
+    /// second key, it is owned by that group's archiver.
     Archiver = 0x6172_6368,
     /// Writes the archive of verdicts: "verd" in ASCII.
     VerdictArchiver = 0x7665_7264,
     /// Writes the archive of conversions: "conv" in ASCII.
     ConversionArchiver = 0x636f_6e76,
+    /// Begins a generation of an archived topic: "gene" in ASCII.
+    LogGeneration = 0x6765_6e65,
     /// Writes imported clicks into the archive: "impo" in ASCII.
     Importer = 0x696d_706f,
     /// Merges or rewrites files of the archive, or deletes those that the manifest lacks: "comp" in ASCII.
@@ -49,6 +52,8 @@ pub enum AdvisoryLock {
     Billing = 0x6269_6c6c,
     /// Bills a scheduled night: "nigh" in ASCII.
     Nights = 0x6e69_6768,
+    /// Deletes old proofs of invoice lines: "prof" in ASCII.
+    ProofExpiry = 0x7072_6f66,
     /// Attributes conversions: "attr" in ASCII.
     Attribution = 0x6174_7472,
     /// Sends alerts to the webhook: "alrt" in ASCII.
@@ -202,6 +207,18 @@ impl Database {
         let mut connection = self.detached().await?;
         while !is_true("SELECT pg_try_advisory_lock($1)", &mut connection, lock).await? {
             tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        Ok(LockSession { lock, connection, epoch: self.lifeline().epoch() })
+    }
+
+    /// Shares the lock of a duty with other sessions. Waits while one owns it.
+    ///
+    /// # Errors
+    /// `Sql` when PostgreSQL does not answer.
+    pub async fn share_lock(&self, lock: AdvisoryLock) -> Result<LockSession, DatabaseError> {
+        let mut connection = self.detached().await?;
+        while !is_true("SELECT pg_try_advisory_lock_shared($1)", &mut connection, lock).await? {
+            tokio::time::sleep(STANDBY_PAUSE).await;
         }
         Ok(LockSession { lock, connection, epoch: self.lifeline().epoch() })
     }

@@ -1,19 +1,23 @@
 //! Every record of the log is in the archive exactly once by manifest, whichever process dies at any moment.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_archive::ArchiveError;
 use clicktally_archive::{ArchiveOptions, ArchivedRecords, remove_orphans, verify_archive, wait_until_archived};
-use clicktally_database::AdvisoryLock;
+use clicktally_archive::{Archiver, RunEnd, log_end_offsets, take_groups};
 use clicktally_database::billing::{ArchivedStream, all_files, archived_offsets};
+use clicktally_database::{AdvisoryLock, LockSession};
 use clicktally_kafka::{FetchBy, KafkaConnection, Pace, PartitionReaders};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click::view::decode_record_owned;
 use clicktally_proto::click_log::ShardReader;
+use clicktally_proto::clock::SystemClock;
+use clicktally_proto::identity::shard_key::{GroupId, Partitioner, ShardId};
 use sqlx::Row;
 
 use crate::clicks::{HANG_MAX, generate, produce, produce_transaction};
-use crate::environment::{Environment, World, is_killed_at};
+use crate::environment::{Environment, World, eventually, is_killed_at};
 use crate::recount::recount;
 
 /// Ranges of each shard follow each other from 0 to the end of the log, and hold as many rows as were produced.
@@ -123,6 +127,78 @@ pub(crate) async fn a_second_archiver_stands_by_and_the_manifest_takes_nothing_o
     ] {
         assert!(sqlx::query(forged).execute(&world.pool).await.is_err(), "{forged}");
     }
+}
+
+/// Takes a share of two groups, as a node does. No file is written for its age.
+async fn archiver_of_share(world: &World, mut session: LockSession) -> (Archiver, Vec<GroupId>) {
+    let partitioner = Partitioner::new(2);
+    let groups = tokio::time::timeout(HANG_MAX, take_groups(&mut session, partitioner)).await.unwrap().unwrap();
+    let options = ArchiveOptions {
+        partitioner,
+        groups: Some(groups.clone()),
+        file_age_max: Duration::from_secs(86_400),
+        ..world.archive_options(1_000_000)
+    };
+    let (store, metrics) = (world.store.clone(), world.metrics.clone());
+    let started = Archiver::start(options, session, &world.database, store, Arc::new(SystemClock), metrics);
+    (started.await.unwrap(), groups)
+}
+
+/// Returns the number of rows. Every other record goes to the second group.
+fn produce_in_two_groups(world: &World, seed: u64) -> i64 {
+    let mut records = generate(seed, 300);
+    for record in records.iter_mut().step_by(2) {
+        record.shard = ShardId::new(GroupId(1), record.shard.salt());
+    }
+    produce(world, &records);
+    recount(&records).rows
+}
+
+pub(crate) async fn archivers_share_the_groups_and_take_over_from_one_that_is_gone(environment: &Environment) {
+    let (world, partitioner) = (environment.world().await, Partitioner::new(2));
+    world.add_partitions(partitioner).await;
+    let (database, log) = (&world.database, KafkaConnection::plaintext(&world.brokers));
+    let (_stop, stopped) = tokio::sync::watch::channel(false);
+    let run = |mut archiver: Archiver| {
+        let stopped = stopped.clone();
+        tokio::spawn(async move {
+            assert_eq!(archiver.run(stopped).await.unwrap(), RunEnd::ShareChanged);
+            archiver.into_session()
+        })
+    };
+    let mut rows = produce_in_two_groups(&world, 14);
+
+    let (first, groups) = archiver_of_share(&world, database.share_lock(AdvisoryLock::Archiver).await.unwrap()).await;
+    assert_eq!(groups, [GroupId(0), GroupId(1)]);
+    assert!(database.try_lock(AdvisoryLock::Archiver).await.unwrap().is_none(), "an earlier release stands by");
+    let first = run(first);
+    let joined = database.share_lock(AdvisoryLock::Archiver).await.unwrap();
+    let (first, kept) = archiver_of_share(&world, tokio::time::timeout(HANG_MAX, first).await.unwrap().unwrap()).await;
+    let (second, given) = archiver_of_share(&world, joined).await;
+    assert!(kept.len() == 1 && given.len() == 1 && kept != given, "{kept:?} and {given:?}");
+
+    // One request reaches both.
+    let (first, second) = (run(first), run(second));
+    rows += produce_in_two_groups(&world, 15);
+    let ends = log_end_offsets(&log, &world.topic, partitioner).await.unwrap();
+    wait_until_archived(database, ArchivedStream::Clicks, None, &ends, HANG_MAX).await.unwrap();
+
+    // The second dies with what it has read. The first writes those clicks without a request.
+    rows += produce_in_two_groups(&world, 16);
+    second.abort();
+    let (first, groups) =
+        archiver_of_share(&world, tokio::time::timeout(HANG_MAX, first).await.unwrap().unwrap()).await;
+    assert_eq!(groups, [GroupId(0), GroupId(1)]);
+    let first = run(first);
+    let mut ends = log_end_offsets(&log, &world.topic, partitioner).await.unwrap();
+    ends.retain(|_, end| *end > 0);
+    eventually("the archive has every click", HANG_MAX, || async {
+        (archived_offsets(database, ArchivedStream::Clicks).await.unwrap() == ends).then_some(())
+    })
+    .await;
+    first.abort();
+    let verified = verify_archive(database, &world.store).await.unwrap();
+    assert!(verified.faults.is_empty() && verified.rows == rows.unsigned_abs(), "{verified:?}");
 }
 
 pub(crate) async fn waiting_for_the_archive_does_not_wait_for_its_age(environment: &Environment) {

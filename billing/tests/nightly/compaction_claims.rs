@@ -30,7 +30,7 @@ pub(crate) async fn archive_in_pieces(world: &World, seed: u64) {
 
 /// As it is planned once the present hour is over.
 async fn plan(database: &Database) -> Compaction {
-    Compaction::plan(database, 128 << 20, SystemClock.now_ms() + 2 * HOUR_MS).await.unwrap()
+    Compaction::plan(database, 128 << 20, SystemClock.now_ms() + 2 * HOUR_MS).await.unwrap().at_once(3)
 }
 
 async fn carry_out(database: &Database, store: &ArchiveStore, mut compaction: Compaction) {

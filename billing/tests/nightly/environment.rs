@@ -14,7 +14,7 @@ use clicktally_embedded::{Kafka, KafkaOptions, Postgres, PostgresOptions};
 use clicktally_kafka::KafkaConnection;
 use clicktally_proto::clock::SystemClock;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
-use rdkafka::admin::{AdminOptions, NewTopic, TopicReplication};
+use rdkafka::admin::{AdminOptions, NewPartitions, NewTopic, TopicReplication};
 use sqlx::{AssertSqlSafe, PgPool};
 
 use crate::clicks::HANG_MAX;
@@ -120,6 +120,17 @@ impl World {
 
     pub(crate) async fn log_ends(&self) -> BTreeMap<ShardId, u64> {
         log_end_offsets(&KafkaConnection::plaintext(&self.brokers), &self.topic, partitioner()).await.unwrap()
+    }
+
+    /// Gives the topic the partitions of more groups.
+    pub(crate) async fn add_partitions(&self, partitioner: Partitioner) {
+        let kafka = KafkaConnection::plaintext(&self.brokers);
+        let more = NewPartitions::new(&self.topic, partitioner.partitions().try_into().unwrap());
+        for outcome in kafka.admin().unwrap().create_partitions([&more], &AdminOptions::new()).await.unwrap() {
+            outcome.unwrap();
+        }
+        let ends = || log_end_offsets(&kafka, &self.topic, partitioner);
+        eventually("the new partitions answer", HANG_MAX, || async { ends().await.ok() }).await;
     }
 
     /// Archives everything that is in the log now.

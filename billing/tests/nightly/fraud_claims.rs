@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use clicktally_archive::ArchiveError;
-use clicktally_archive::{ArchiveOptions, Archiver, verdict_end_offsets, wait_until_archived};
+use clicktally_archive::{ArchiveOptions, Archiver, RunEnd, verdict_end_offsets, wait_until_archived};
 use clicktally_billing::Day;
 use clicktally_billing::batch::BatchOptions;
 use clicktally_billing_fraud::FraudError;
@@ -40,7 +40,7 @@ pub(crate) fn reviewer(world: &World, mode: Mode) -> Reviewer {
 pub(crate) struct VerdictLog {
     log: KafkaConnection,
     stop: watch::Sender<bool>,
-    archiving: JoinHandle<Result<(), ArchiveError>>,
+    archiving: JoinHandle<Result<RunEnd, ArchiveError>>,
 }
 
 impl VerdictLog {

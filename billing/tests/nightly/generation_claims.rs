@@ -5,15 +5,18 @@ use std::collections::BTreeMap;
 
 use clicktally_archive::ArchiveError;
 use clicktally_archive::ArchiveOptions;
-use clicktally_database::billing::{ArchivedStream, CountedTopic, archived_days, archived_offsets};
+use clicktally_database::DatabaseError;
+use clicktally_database::billing::manifest::add_file;
+use clicktally_database::billing::{ArchivedStream, CountedTopic, NewFile, archived_days, archived_offsets};
 use clicktally_kafka::{KafkaConnection, topic_id};
 use clicktally_proto::click_log::LogError;
 use clicktally_proto::identity::log_id::LogId;
+use clicktally_proto::identity::shard_key::ShardId;
 use rdkafka::admin::AdminOptions;
 
 use crate::billing_claims::{run_day, windows_of_batch};
 use crate::clicks::{Logged, generate, produce};
-use crate::environment::{Environment, World, create_topic};
+use crate::environment::{Environment, World, create_topic, duty};
 use crate::recount::recount;
 
 async fn id_of_topic(world: &World) -> LogId {
@@ -32,6 +35,7 @@ pub(crate) async fn a_topic_that_was_made_again_is_archived_beside_the_former_on
     let before = generate(21, 1_500);
     produce(&world, &before);
     archive_counted(&world, CountedTopic { id: first, first }).await.unwrap();
+    let first_end = world.log_ends().await[&ShardId(0)];
 
     let admin = KafkaConnection::plaintext(&world.brokers).admin().unwrap();
     for deleted in admin.delete_topics(&[&world.topic], &AdminOptions::new()).await.unwrap() {
@@ -55,6 +59,25 @@ pub(crate) async fn a_topic_that_was_made_again_is_archived_beside_the_former_on
         .await
         .unwrap();
     assert_eq!(rows, recount(&before).rows + recount(&again).rows);
+
+    // The archiver of another group may still hold records of the first topic.
+    let late = NewFile {
+        file: "late".to_owned(),
+        stream: ArchivedStream::Clicks,
+        log_generation: 0,
+        shard: ShardId(0),
+        offset_from: first_end,
+        offset_to: first_end + 1,
+        rows: 0,
+        malformed_rows: 0,
+        bytes: 1,
+        sha256: "0".repeat(64),
+        hour: Default::default(),
+        event_times_ms: None,
+        days: Vec::new(),
+    };
+    let fenced = add_file(&mut duty(&world.database).await, &late).await;
+    assert!(matches!(fenced, Err(DatabaseError::GenerationEnded)), "{fenced:?}");
 
     // Each file is compared with its hash, so none was overwritten.
     for day in archived_days(&world.database).await.unwrap() {

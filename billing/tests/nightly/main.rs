@@ -91,6 +91,7 @@ macro_rules! claims {
 const CLAIMS: &[Claim] = claims![
     archive_claims::a_kill_between_upload_and_manifest_leaves_no_gap_and_no_copy,
     archive_claims::a_second_archiver_stands_by_and_the_manifest_takes_nothing_out_of_order,
+    archive_claims::archivers_share_the_groups_and_take_over_from_one_that_is_gone,
     archive_claims::transactions_of_other_producers_leave_no_gap_and_aborted_clicks_are_not_archived,
     archive_claims::waiting_for_the_archive_does_not_wait_for_its_age,
     archive_identity_claims::of_two_new_folders_one_becomes_the_archive,

@@ -15,11 +15,10 @@ use clicktally_proof::{Checkpoint, ProofBundle, SigningKey};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner};
-use rdkafka::admin::{AdminOptions, NewPartitions};
 
 use crate::billing_claims::{count, finalize_by_override, run_day, set_terms, valid_clicks, valid_clicks_of};
-use crate::clicks::{HANG_MAX, HOUR_MS, Logged, NOON_MS, produce};
-use crate::environment::{Environment, World, eventually, partitioner};
+use crate::clicks::{HOUR_MS, Logged, NOON_MS, produce};
+use crate::environment::{Environment, World, partitioner};
 use crate::issue_claims::{berlin, issue_month};
 
 const PRICE_MICROS: i64 = 250_000;
@@ -161,19 +160,14 @@ pub(crate) async fn lost_leaves_are_signed_again_and_no_others_in_their_place(en
 /// Archives these clicks as a later cluster does, which spreads its campaigns over more groups.
 async fn archive_regrouped(world: &World, partitioner: Partitioner, mut records: Vec<Logged>) {
     let kafka = KafkaConnection::plaintext(&world.brokers);
-    let more = NewPartitions::new(&world.topic, partitioner.partitions().try_into().unwrap());
-    for outcome in kafka.admin().unwrap().create_partitions([&more], &AdminOptions::new()).await.unwrap() {
-        outcome.unwrap();
-    }
-    let ends = || log_end_offsets(&kafka, &world.topic, partitioner);
-    eventually("the new partitions answer", HANG_MAX, || async { ends().await.ok() }).await;
+    world.add_partitions(partitioner).await;
     for record in &mut records {
         record.shard = partitioner.shard(record.clicks[0].campaign_id, record.clicks[0].id());
     }
     produce(world, &records);
     let options = ArchiveOptions { topic: world.topic.clone(), ..ArchiveOptions::new(kafka.clone(), partitioner) };
     let mut archiver = world.archiver_with(options).await.unwrap();
-    archiver.archive_until(&ends().await.unwrap()).await.unwrap();
+    archiver.archive_until(&log_end_offsets(&kafka, &world.topic, partitioner).await.unwrap()).await.unwrap();
 }
 
 pub(crate) async fn more_groups_leave_old_proofs_and_sign_no_wrong_one(environment: &Environment) {

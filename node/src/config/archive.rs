@@ -17,12 +17,13 @@ section! {
         /// A folder, or `s3://bucket/prefix`; the same archive on every node. Empty: `archive` below the node's data
         /// folder, which suits a single node.
         pub location: String = String::new(), in ARCHIVE_LOCATION;
-        /// A file is written once it has this many rows, or earlier if the buffers are full: 64 MiB a group, 256 at most.
+        /// A file is written once it has this many rows, or earlier if the buffers are full: 64 MiB a group, 1 GiB at
+        /// most on a node.
         pub flush_rows: usize = 1_000_000, in 1..=FLUSH_ROWS_MAX;
         /// A file is written at the latest this long after its first row.
         pub flush_ms: u64 = 60_000, in 100..=DAY_MS;
         /// The files of an hour that is over are merged into files of up to this size, which takes twice as much
-        /// memory. 0: they stay as they are.
+        /// memory for every four groups, up to 16. 0: they stay as they are.
         pub compact_mib: u64 = 128, in 0..=COMPACT_MIB_MAX;
     }
 }

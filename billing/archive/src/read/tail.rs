@@ -22,6 +22,8 @@ use crate::error::ArchiveError;
 
 /// One read takes at most so much of a topic. The archive is normally less than a minute behind.
 const TAIL_BYTES_MAX: usize = 1 << 30;
+/// Or so much for each group, if that is more. A group gets about 300 MiB in a minute of the peak.
+const TAIL_BYTES_PER_GROUP: usize = 384 << 20;
 
 pub(crate) struct Tail {
     stream: ArchivedStream,
@@ -103,8 +105,9 @@ impl Tail {
 
     fn decode(&self, partition: ShardId, records: &[RawRecord], selection: &Selection) -> Result<Rows, ArchiveError> {
         let bytes = records.iter().map(|record| record.value.len()).sum();
-        if self.read_bytes.fetch_add(bytes, Ordering::Relaxed) > TAIL_BYTES_MAX {
-            return Err(ArchiveError::FarBehind { mib: TAIL_BYTES_MAX >> 20 });
+        let bytes_max = TAIL_BYTES_MAX.max(usize::from(self.partitioner.groups()) * TAIL_BYTES_PER_GROUP);
+        if self.read_bytes.fetch_add(bytes, Ordering::Relaxed) > bytes_max {
+            return Err(ArchiveError::FarBehind { mib: bytes_max >> 20 });
         }
         let batch = match self.stream {
             ArchivedStream::Clicks => click_batch(partition, records, self.partitioner)?,

@@ -1,13 +1,13 @@
-//! Reads: the topic of one stream, from where the manifest ends. Writes: a file, durably; then its manifest row.
-//! Promises: only one archiver at a time, fenced by PostgreSQL; at most [`ArchiveOptions::buffered_bytes_max`] of
-//! records held; what the log does not give is passed only by an operator's word. On restart: nothing to recover; it
-//! reads on from the manifest.
+//! Reads: the topic of one stream, or the shards of some groups in it, from where the manifest ends. Writes: a file,
+//! durably; then its manifest row. Promises: a shard has one archiver at a time, fenced by PostgreSQL; the records held
+//! are bounded by [`ArchiveOptions::buffered_bytes_max`]; what the log does not give is passed only by an operator's
+//! word. On restart: nothing to recover; it reads on from the manifest.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use clicktally_database::billing::archivers::archivers;
 use clicktally_database::billing::manifest::archived_offsets_of;
 use clicktally_database::billing::{ArchivedStream, LogGap, add_gaps, take_generation};
 use clicktally_database::notifications::{Channel, Listener};
@@ -17,41 +17,53 @@ use clicktally_proto::clock::Clock;
 use clicktally_proto::identity::shard_key::ShardId;
 use tokio::sync::watch;
 
-use super::buffer::{Repeat, Segment, ShardBuffer};
+use super::buffer::{Repeat, ShardBuffer};
 use super::fetcher::{Fetcher, Read};
 use super::gap::gap_at;
-use super::offsets::{end_offsets, log_start_offset};
+use super::offsets::{end_offsets_of, log_start_offset};
 use super::options::ArchiveOptions;
-use super::write_file::{Place, Withheld, write_files};
+use super::pipeline::Pipeline;
+use super::share::due_groups;
+use super::write_file::Withheld;
 use crate::error::ArchiveError;
 use crate::metrics::ArchiveMetrics;
 use crate::store::ArchiveStore;
 
 /// How often buffers are looked at for age.
 const AGE_CHECK_EVERY: Duration = Duration::from_millis(250);
-/// How often an archiver asks whether it still has its duty. One that is idle writes nothing that would tell.
+/// How often an archiver asks whether it still has its duty, and which groups. One that is idle writes nothing that
+/// would tell.
 const DUTY_CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// Why [`Archiver::run`] has returned. Everything that it had read is in the manifest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RunEnd {
+    Stopped,
+    /// An archiver has come or gone. Take groups again with [`Archiver::into_session`].
+    ShareChanged,
+}
 
 pub struct Archiver {
     options: ArchiveOptions,
-    store: ArchiveStore,
+    /// Before the session, so that its uploads are cancelled before the lock ends.
+    pipeline: Pipeline,
     /// Holds the lock for as long as it lives; every commit goes through it.
     session: LockSession,
     database: Database,
-    withheld: Withheld,
     requests: Listener,
     fetcher: Fetcher,
     /// Which generation of the topic is read.
     log_generation: u32,
     buffers: BTreeMap<ShardId, ShardBuffer>,
-    /// A waiter asked for these offsets (exclusive): write everything out once all of them are read.
-    wanted: Option<BTreeMap<ShardId, u64>>,
+    /// A waiter asked for these offsets (exclusive): write a shard out once it is read up to there.
+    wanted: BTreeMap<ShardId, u64>,
     clock: Arc<dyn Clock>,
     metrics: ArchiveMetrics,
 }
 
 impl Archiver {
-    /// Reads on from the manifest. The session holds the lock of the stream, so no other archiver of it lives.
+    /// Reads on from the manifest. The session owns the lock of the stream or those of the groups, so no other archiver
+    /// writes these shards.
     ///
     /// Dropping the archiver releases the lock; nothing buffered is lost, it is read again.
     #[clicktally_proto::boxed]
@@ -67,10 +79,15 @@ impl Archiver {
         let requests = database.listen(Channel::FlushArchive).await?;
         let log_generation = take_generation(&mut session, options.stream, options.counted).await?;
         let archived = archived_offsets_of(&mut session, options.stream, log_generation).await?;
-        let partitions = options.partitions()?;
-        let from: BTreeMap<ShardId, u64> = (0..partitions)
-            .map(|shard| (ShardId(shard), archived.get(&ShardId(shard)).copied().unwrap_or(0)))
-            .collect();
+        let shards = options.shards()?;
+        let partitions = shards.len();
+        let from: BTreeMap<ShardId, u64> =
+            shards.iter().map(|&shard| (shard, archived.get(&shard).copied().unwrap_or(0))).collect();
+        // A request may have come while the groups had no archiver. The waiter does not repeat it while others commit.
+        let wanted = match options.groups {
+            Some(_) => end_offsets_of(&options.log, &options.topic, shards).await?,
+            None => BTreeMap::new(),
+        };
         let buffers = from.iter().map(|(&shard, &next)| (shard, ShardBuffer::new(shard, next))).collect();
         let fetcher = Fetcher::start(&options, from)?;
         let stream = options.stream.as_str();
@@ -80,63 +97,86 @@ impl Archiver {
             log_generation,
             "the archiver acquired the lock and resumes from the manifest"
         );
+        let withheld = Withheld::new(database, options.truncates_addresses);
         Ok(Archiver {
-            withheld: Withheld::new(database, options.truncates_addresses),
+            pipeline: Pipeline::new(&options, log_generation, store, withheld, metrics.clone()),
             options,
-            store,
             session,
             database: database.clone(),
             requests,
             fetcher,
             log_generation,
             buffers,
-            wanted: None,
+            wanted,
             clock,
             metrics,
         })
     }
 
-    /// Archives until `stop` turns true (or its sender is gone), then writes out what it holds.
+    /// Archives until `stop` turns true (or its sender is gone) or its share of the groups changes, then writes out
+    /// what it holds.
     ///
     /// # Errors Any: the archiver is used up then, unless [`Archiver::pass_gap`] lets it go on. After a `Retry` error
     /// start another one.
     #[clicktally_proto::boxed]
-    pub async fn run(&mut self, mut stop: watch::Receiver<bool>) -> Result<(), ArchiveError> {
+    pub async fn run(&mut self, stop: watch::Receiver<bool>) -> Result<RunEnd, ArchiveError> {
+        let ended = self.archive(stop).await;
+        // Another node may take over, and an alert goes by the largest backlog of all.
+        self.show_backlog(Duration::ZERO);
+        ended
+    }
+
+    /// The session still holds its locks.
+    pub fn into_session(self) -> LockSession {
+        self.session
+    }
+
+    async fn archive(&mut self, mut stop: watch::Receiver<bool>) -> Result<RunEnd, ArchiveError> {
         let mut age_check = tokio::time::interval(AGE_CHECK_EVERY);
         age_check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut duty_check = tokio::time::interval(DUTY_CHECK_EVERY);
         duty_check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut reads = Vec::new();
-        loop {
+        let end = loop {
+            self.start_files().await?;
+            let has_room = self.options.limits().has_room(&self.buffers);
             tokio::select! {
-                taken = self.fetcher.next(&mut reads) => {
-                    self.take_in(taken, &mut reads)?;
-                    self.flush_due().await?;
+                taken = self.fetcher.next(&mut reads), if has_room => self.take_in(taken, &mut reads).await?,
+                finished = self.pipeline.finished() => self.pipeline.advance(finished?, &mut self.session).await?,
+                _ = age_check.tick() => {}
+                _ = duty_check.tick() => {
+                    if self.has_share_changed().await? {
+                        break RunEnd::ShareChanged;
+                    }
                 }
-                _ = age_check.tick() => self.flush_due().await?,
-                _ = duty_check.tick() => self.session.require_held().await?,
                 request = self.requests.next() => {
                     request?;
-                    self.wanted = Some(self.ask_log_ends().await?);
+                    self.wanted = end_offsets_of(&self.options.log, &self.options.topic, self.options.shards()?).await?;
                 }
-                () = stopped(&mut stop) => return self.flush_all().await,
+                () = stopped(&mut stop) => break RunEnd::Stopped,
             }
-            self.flush_wanted().await?;
-        }
+        };
+        self.wanted = self.read_to();
+        self.finish_files().await?;
+        Ok(end)
     }
 
-    /// Archives exactly as [`Archiver::run`] does, until every shard of `ends` is archived up to there (exclusive).
+    /// Archives exactly as [`Archiver::run`] does, until each of its shards in `ends` is archived up to there
+    /// (exclusive).
     pub async fn archive_until(&mut self, ends: &BTreeMap<ShardId, u64>) -> Result<(), ArchiveError> {
         let mut reads = Vec::new();
-        self.wanted = Some(ends.clone());
-        self.flush_wanted().await?;
-        while self.wanted.is_some() {
-            let taken = self.fetcher.next(&mut reads).await;
-            self.take_in(taken, &mut reads)?;
-            self.flush_due().await?;
-            self.flush_wanted().await?;
+        self.wanted.clone_from(ends);
+        loop {
+            self.start_files().await?;
+            if ends.iter().all(|(shard, end)| self.buffers.get(shard).is_none_or(|buffer| buffer.taken_to() >= *end)) {
+                return self.finish_files().await;
+            }
+            let has_room = self.options.limits().has_room(&self.buffers);
+            tokio::select! {
+                taken = self.fetcher.next(&mut reads), if has_room => self.take_in(taken, &mut reads).await?,
+                finished = self.pipeline.finished() => self.pipeline.advance(finished?, &mut self.session).await?,
+            }
         }
-        Ok(())
     }
 
     /// Goes on after an error of the log, if an operator has let the stream skip what the log does not give. Returns
@@ -157,8 +197,7 @@ impl Archiver {
             .pass_to(gap.offset_to, self.clock.monotonic())
             .map_err(|Repeat { due, found }| ArchiveError::OffsetRepeated { shard: shard.0, due, found })?;
         // The fetcher ended with the error, after it had handed over everything that it had read.
-        let from = self.buffers.iter().map(|(&shard, buffer)| (shard, buffer.next())).collect();
-        self.fetcher = Fetcher::start(&self.options, from)?;
+        self.fetcher = Fetcher::start(&self.options, self.read_to())?;
         let LogGap { offset_from, offset_to, decided_by, reason, .. } = gap;
         tracing::warn!(shard = shard.0, offset_from, offset_to, decided_by, reason, "the archive resumes after a gap");
         Ok(true)
@@ -184,22 +223,38 @@ impl Archiver {
             "the log has lost {} before they were archived: send them again, or the nightly run goes on without them",
             self.options.stream.as_str()
         );
-        let from = self.buffers.iter().map(|(&shard, buffer)| (shard, buffer.next())).collect();
-        self.fetcher = Fetcher::start(&self.options, from)?;
+        self.fetcher = Fetcher::start(&self.options, self.read_to())?;
         Ok(())
     }
 
-    async fn ask_log_ends(&self) -> Result<BTreeMap<ShardId, u64>, ArchiveError> {
-        end_offsets(&self.options.log, &self.options.topic, self.options.partitions()?).await
+    /// The next offset due of each shard.
+    fn read_to(&self) -> BTreeMap<ShardId, u64> {
+        self.buffers.iter().map(|(&shard, buffer)| (shard, buffer.next())).collect()
     }
 
-    fn take_in(&mut self, taken: usize, reads: &mut Vec<Result<Read, LogError>>) -> Result<(), ArchiveError> {
+    /// Fails once the session is gone, and with it the duty.
+    async fn has_share_changed(&mut self) -> Result<bool, ArchiveError> {
+        let Some(held) = &self.options.groups else {
+            self.session.require_held().await?;
+            return Ok(false);
+        };
+        Ok(due_groups(&archivers(&mut self.session).await?, self.options.partitioner) != *held)
+    }
+
+    async fn take_in(&mut self, taken: usize, reads: &mut Vec<Result<Read, LogError>>) -> Result<(), ArchiveError> {
         if taken == 0 {
             return Err(ArchiveError::FetcherEnded);
         }
         let now = self.clock.monotonic();
-        for read in reads.drain(..) {
-            let Read { shard, records, next } = read?;
+        for read in std::mem::take(reads) {
+            let Read { shard, records, next } = match read {
+                Ok(read) => read,
+                Err(error) => {
+                    // The caller may repair the manifest before it goes on, so no file is left half written.
+                    self.finish_files().await?;
+                    return Err(error.into());
+                }
+            };
             let Some(buffer) = self.buffers.get_mut(&shard) else { continue };
             let mut records = records.into_iter();
             records
@@ -210,58 +265,37 @@ impl Archiver {
         Ok(())
     }
 
-    async fn flush_due(&mut self) -> Result<(), ArchiveError> {
-        let now = self.clock.monotonic();
-        let limits = self.options.limits();
-        let due: Vec<ShardId> =
-            self.buffers.iter().filter(|(_, buffer)| buffer.is_due(&limits, now)).map(|(shard, _)| *shard).collect();
-        self.flush(&due).await?;
-        while self.buffers.values().map(ShardBuffer::bytes).sum::<usize>() > self.options.buffered_bytes_max {
-            let mut largest: Vec<ShardId> = self.buffers.keys().copied().collect();
-            largest.sort_by_key(|shard| Reverse(self.buffers[shard].bytes()));
-            largest.truncate(self.options.files_at_once);
-            self.flush(&largest).await?;
+    /// Hands the buffers that are due to the pipeline, as far as it has room.
+    async fn start_files(&mut self) -> Result<(), ArchiveError> {
+        let (limits, now) = (self.options.limits(), self.clock.monotonic());
+        while self.pipeline.has_room() {
+            let due = limits.next_due(&self.buffers, &self.wanted, now);
+            let Some(buffer) = due.and_then(|shard| self.buffers.get_mut(&shard)) else { break };
+            let read_at = now.saturating_sub(buffer.age(now));
+            self.pipeline.push(buffer.take(self.clock.now_ms()), read_at);
         }
-        let oldest = self.buffers.values().map(|buffer| buffer.age(now)).max().unwrap_or_default();
+        self.show_backlog(self.buffers.values().map(|buffer| buffer.age(now)).fold(self.pipeline.age(now), Ord::max));
+        self.pipeline.start_encoding().await
+    }
+
+    /// Commits every file that is begun or due, and reads nothing meanwhile.
+    async fn finish_files(&mut self) -> Result<(), ArchiveError> {
+        self.start_files().await?;
+        while !self.pipeline.is_empty() {
+            // The backlog must grow while an upload hangs.
+            let waited = tokio::time::timeout(AGE_CHECK_EVERY, self.pipeline.finished()).await;
+            if let Ok(finished) = waited {
+                self.pipeline.advance(finished?, &mut self.session).await?;
+            }
+            self.start_files().await?;
+        }
+        Ok(())
+    }
+
+    fn show_backlog(&self, oldest: Duration) {
         if let Some(backlog) = &self.metrics.archive_backlog_seconds {
             backlog.set(oldest.as_secs_f64());
         }
-        Ok(())
-    }
-
-    async fn flush_wanted(&mut self) -> Result<(), ArchiveError> {
-        let is_read =
-            |(shard, end): (&ShardId, &u64)| self.buffers.get(shard).is_none_or(|buffer| buffer.next() >= *end);
-        if self.wanted.as_ref().is_some_and(|wanted| wanted.iter().all(is_read)) {
-            self.wanted = None;
-            self.flush_all().await?;
-        }
-        Ok(())
-    }
-
-    async fn flush_all(&mut self) -> Result<(), ArchiveError> {
-        let filled: Vec<ShardId> =
-            self.buffers.iter().filter(|(_, b)| !b.is_empty()).map(|(shard, _)| *shard).collect();
-        self.flush(&filled).await
-    }
-
-    async fn flush(&mut self, shards: &[ShardId]) -> Result<(), ArchiveError> {
-        let ArchiveOptions { stream, partitioner, files_at_once, .. } = self.options;
-        let place = Place { stream, log_generation: self.log_generation, partitioner };
-        let now_ms = self.clock.now_ms();
-        let mut waiting: Vec<Segment> = Vec::new();
-        for shard in shards {
-            waiting.extend(self.buffers.get_mut(shard).map(|buffer| buffer.take(now_ms)).unwrap_or_default());
-        }
-        while !waiting.is_empty() {
-            let segments: Vec<Segment> = waiting.drain(..files_at_once.min(waiting.len())).collect();
-            let (files, records) =
-                (segments.len(), segments.iter().map(|segment| segment.records.len()).sum::<usize>());
-            write_files(&mut self.session, &self.store, place, &self.withheld, segments).await?;
-            self.metrics.archived_records.inc_by(records as u64);
-            self.metrics.archive_files.inc_by(files as u64);
-        }
-        Ok(())
     }
 }
 

@@ -1,5 +1,6 @@
 //! Records read and not yet archived, per shard; and the rule of when they go.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chrono::{DateTime, DurationRound, TimeDelta, Utc};
@@ -16,6 +17,35 @@ pub(super) struct FlushLimits {
     pub(super) records_max: usize,
     pub(super) bytes_max: usize,
     pub(super) age_max: Duration,
+    /// Of all buffers together. Beyond it, the largest one goes.
+    pub(super) all_bytes_max: usize,
+}
+
+impl FlushLimits {
+    /// Whether more records may be read. If not, [`FlushLimits::next_due`] names a buffer.
+    pub(super) fn has_room(&self, buffers: &BTreeMap<ShardId, ShardBuffer>) -> bool {
+        !self.is_exceeded_by(buffers) && !buffers.values().any(|buffer| buffer.is_full(self))
+    }
+
+    /// The buffer that becomes a file next. The oldest of those that are due goes first, so none starves. `wanted`:
+    /// offsets (exclusive) that a waiter needs in the archive as soon as they are read.
+    pub(super) fn next_due(
+        &self,
+        buffers: &BTreeMap<ShardId, ShardBuffer>,
+        wanted: &BTreeMap<ShardId, u64>,
+        now: Duration,
+    ) -> Option<ShardId> {
+        let due = buffers.values().filter(|buffer| {
+            let is_wanted = wanted.get(&buffer.shard).is_some_and(|end| buffer.from < *end && *end <= buffer.next);
+            !buffer.is_empty() && (is_wanted || buffer.is_due(self, now))
+        });
+        let largest = || buffers.values().max_by_key(|buffer| buffer.bytes).filter(|_| self.is_exceeded_by(buffers));
+        due.min_by_key(|buffer| buffer.oldest).or_else(largest).map(|buffer| buffer.shard)
+    }
+
+    fn is_exceeded_by(&self, buffers: &BTreeMap<ShardId, ShardBuffer>) -> bool {
+        buffers.values().map(|buffer| buffer.bytes).sum::<usize>() > self.all_bytes_max
+    }
 }
 
 /// All readable records of one shard in `[offset_from, offset_to)`, taken by the log within one hour. They are the
@@ -42,7 +72,7 @@ impl Segment {
 #[derive(Debug)]
 pub(super) struct ShardBuffer {
     shard: ShardId,
-    /// Everything below is archived.
+    /// Everything below is archived, or is being written.
     from: u64,
     /// The next offset due.
     next: u64,
@@ -94,8 +124,12 @@ impl ShardBuffer {
         Ok(())
     }
 
-    pub(super) fn is_due(&self, limits: &FlushLimits, now: Duration) -> bool {
-        self.records.len() >= limits.records_max || self.bytes >= limits.bytes_max || self.age(now) >= limits.age_max
+    fn is_full(&self, limits: &FlushLimits) -> bool {
+        self.records.len() >= limits.records_max || self.bytes >= limits.bytes_max
+    }
+
+    fn is_due(&self, limits: &FlushLimits, now: Duration) -> bool {
+        self.is_full(limits) || self.age(now) >= limits.age_max
     }
 
     /// Zero when empty.
@@ -103,12 +137,13 @@ impl ShardBuffer {
         self.oldest.map_or(Duration::ZERO, |oldest| now.saturating_sub(oldest))
     }
 
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
+    fn is_empty(&self) -> bool {
+        self.from == self.next
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.from == self.next
+    /// The first offset that no segment has.
+    pub(super) fn taken_to(&self) -> u64 {
+        self.from
     }
 
     /// The next offset due.
@@ -178,7 +213,8 @@ mod tests {
         RawRecord { offset, arrival_ms, value: vec![0; 10] }
     }
 
-    const LIMITS: FlushLimits = FlushLimits { records_max: 3, bytes_max: 1_000, age_max: Duration::from_secs(5) };
+    const LIMITS: FlushLimits =
+        FlushLimits { records_max: 3, bytes_max: 1_000, age_max: Duration::from_secs(5), all_bytes_max: 45 };
 
     fn offsets(segments: &[Segment]) -> Vec<(u64, u64, usize)> {
         segments.iter().map(|segment| (segment.offset_from, segment.offset_to, segment.records.len())).collect()
@@ -246,6 +282,46 @@ mod tests {
         buffer.push(record(1, 0), Duration::from_secs(10)).unwrap();
         buffer.push(record(2, 0), Duration::from_secs(10)).unwrap();
         assert!(buffer.is_due(&LIMITS, Duration::from_secs(10)));
+    }
+
+    #[test]
+    fn the_oldest_due_buffer_goes_first_and_the_largest_when_all_hold_too_much() {
+        let mut buffers = BTreeMap::from([0, 1, 2].map(|shard| (ShardId(shard), ShardBuffer::new(ShardId(shard), 0))));
+        let at = Duration::from_secs;
+        for (shard, offset, now_s) in [(2, 0, 1), (1, 0, 2), (1, 1, 2), (0, 0, 3)] {
+            buffers.get_mut(&ShardId(shard)).unwrap().push(record(offset, 0), at(now_s)).unwrap();
+        }
+        let wanted = |end: u64| BTreeMap::from([(ShardId(0), end)]);
+        assert!(LIMITS.has_room(&buffers));
+        assert_eq!([0, 1, 2].map(|end| LIMITS.next_due(&buffers, &wanted(end), at(4))), [None, Some(ShardId(0)), None]);
+        assert_eq!(LIMITS.next_due(&buffers, &wanted(1), at(9)), Some(ShardId(2)));
+        for smaller in [FlushLimits { all_bytes_max: 39, ..LIMITS }, FlushLimits { records_max: 2, ..LIMITS }] {
+            assert!(!smaller.has_room(&buffers));
+            assert_eq!(smaller.next_due(&buffers, &wanted(0), at(4)), Some(ShardId(1)));
+        }
+    }
+
+    /// Sixteen groups at 500,000 clicks a second for five minutes, scaled down: a byte stands for 1,024.
+    #[test]
+    fn the_peak_makes_a_file_a_minute_on_three_nodes_and_ten_a_second_on_one() {
+        let files_per_s = |shards: u16| {
+            let (records_max, age_max) = (usize::MAX, Duration::from_secs(60));
+            let limits = FlushLimits { records_max, bytes_max: 64 << 10, age_max, all_bytes_max: 1 << 20 };
+            let mut buffers = BTreeMap::from_iter((0..shards).map(|n| (ShardId(n), ShardBuffer::new(ShardId(n), 0))));
+            let mut files = 0;
+            for offset in 0..300 {
+                let (now, value) = (Duration::from_secs(offset), vec![0; 500_000 / 256 * 165 / 1_024]);
+                for buffer in buffers.values_mut() {
+                    buffer.push(RawRecord { offset, arrival_ms: 0, value: value.clone() }, now).unwrap();
+                }
+                while let Some(shard) = limits.next_due(&buffers, &BTreeMap::new(), now) {
+                    files += buffers.get_mut(&shard).unwrap().take(0).len();
+                }
+            }
+            files * 256 / usize::from(shards) / 300
+        };
+        let (shared, alone) = (files_per_s(6 * 16), files_per_s(16 * 16));
+        assert!((3..=4).contains(&shared) && (8..=10).contains(&alone), "{shared} and {alone} files a second");
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! its parts. Promises: every query finds each record once, and a run finds the files that it was computed from. On
 //! restart: a merged file without a row is an orphan, and is written again.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -14,9 +15,11 @@ use clicktally_database::billing::{IMPORTS, ManifestFile};
 use clicktally_database::{Database, LockSession};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault;
+use futures::future::{RemoteHandle, try_join_all};
 
 use super::buffer::Segment;
 use crate::error::{ArchiveError, bigint};
+use crate::off_thread::spawned;
 use crate::store::{ArchiveStore, sha256_of};
 
 /// An hour is merged so long after its begin. The archiver has written its last file by then.
@@ -24,11 +27,24 @@ const HOUR_CLOSED: TimeDelta = TimeDelta::minutes(70);
 const _: () = assert!(HOUR_CLOSED.num_minutes() > 60, "only hours that are over are merged");
 /// Older files are those of runs, or were left while compaction was off.
 const HOURS_SEARCHED: TimeDelta = TimeDelta::days(7);
+/// Parts that one merge reads at a time. A bucket takes longer to answer than to send a small file.
+const READS_AT_ONCE: usize = 8;
+
+/// The files that one group has become, before their upload.
+#[derive(Debug)]
+struct MergedGroup {
+    files: Vec<ManifestFile>,
+    /// Each with its SHA-256.
+    merged: Vec<(String, MergedFile)>,
+}
 
 /// What is left to merge.
 #[derive(Debug)]
 pub struct Compaction {
     groups: std::vec::IntoIter<Vec<ManifestFile>>,
+    /// Begun, in order. They only read, so they need no lock.
+    merges: VecDeque<RemoteHandle<Result<MergedGroup, ArchiveError>>>,
+    merges_max: usize,
 }
 
 impl Compaction {
@@ -38,7 +54,13 @@ impl Compaction {
     /// `Database`.
     pub async fn plan(database: &Database, bytes_max: u64, now_ms: UnixMillis) -> Result<Compaction, ArchiveError> {
         let files = mergeable_files(database, closed_hours(now_ms)?).await?;
-        Ok(Compaction { groups: groups(files, bytes_max).into_iter() })
+        Ok(Compaction { groups: groups(files, bytes_max).into_iter(), merges: VecDeque::new(), merges_max: 1 })
+    }
+
+    /// Works on so many groups at a time, each with a core and memory of its own.
+    #[must_use]
+    pub fn at_once(self, merges_max: usize) -> Compaction {
+        Compaction { merges_max: merges_max.max(1), ..self }
     }
 }
 
@@ -78,16 +100,12 @@ pub async fn compact_next(
     store: &ArchiveStore,
     compaction: &mut Compaction,
 ) -> Result<bool, ArchiveError> {
-    let Some(files) = compaction.groups.next() else { return Ok(false) };
-    let mut contents = Vec::new();
-    for file in &files {
-        contents.push(store.read_verified(file).await?);
+    while compaction.merges.len() < compaction.merges_max {
+        let Some(files) = compaction.groups.next() else { break };
+        compaction.merges.push_back(spawned(merge_group(store.clone(), files)));
     }
-    let merging = tokio::task::spawn_blocking(move || {
-        let hashed = |merged: MergedFile| (sha256_of(&merged.content), merged);
-        Ok::<_, ArchiveError>((merge(&contents)?.into_iter().map(hashed).collect::<Vec<_>>(), files))
-    });
-    let (merged, files) = merging.await??;
+    let Some(merging) = compaction.merges.pop_front() else { return Ok(false) };
+    let MergedGroup { files, merged } = merging.await?;
     for (sha256, MergedFile { parts, content }) in merged {
         let parts = &files[parts];
         let (file, bytes) = (name_of(parts), content.len() as u64);
@@ -99,6 +117,19 @@ pub async fn compact_next(
         tracing::debug!(file, parts = parts.len(), bytes, "merged");
     }
     Ok(true)
+}
+
+async fn merge_group(store: ArchiveStore, files: Vec<ManifestFile>) -> Result<MergedGroup, ArchiveError> {
+    let mut contents = Vec::new();
+    for some in files.chunks(READS_AT_ONCE) {
+        let reads = Vec::from_iter(some.iter().map(|file| store.read_verified(file)));
+        contents.extend(try_join_all(reads).await?);
+    }
+    let merging = tokio::task::spawn_blocking(move || {
+        let hashed = |merged: MergedFile| (sha256_of(&merged.content), merged);
+        Ok::<_, ArchiveError>(MergedGroup { files, merged: merge(&contents)?.into_iter().map(hashed).collect() })
+    });
+    merging.await?
 }
 
 /// As if the archiver had written the records at once.

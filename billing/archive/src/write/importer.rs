@@ -18,7 +18,7 @@ use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 
 use super::buffer::{Segment, hour_of};
-use super::write_file::{Place, Withheld, write_files};
+use super::write_file::{Place, Withheld, write_file};
 use crate::error::ArchiveError;
 use crate::store::ArchiveStore;
 
@@ -146,7 +146,7 @@ impl Importer {
         let segment = Segment { shard, hour, offset_from, offset_to, records };
         let place = Place { stream: ArchivedStream::Clicks, log_generation: IMPORTS, partitioner: self.partitioner };
         claim_file(&mut self.session, self.id, &segment.file_name(place.stream, IMPORTS)).await?;
-        write_files(&mut self.session, &self.store, place, &self.withheld, vec![segment]).await?;
+        write_file(&mut self.session, &self.store, place, &self.withheld, segment).await?;
         *next = offset_to;
         Ok(())
     }

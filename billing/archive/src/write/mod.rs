@@ -19,12 +19,15 @@ mod importer;
 mod inventory;
 mod offsets;
 mod options;
+mod pipeline;
 mod relink;
 mod repair;
+mod share;
+mod stalls;
 mod verify;
 mod write_file;
 
-pub use archiver::Archiver;
+pub use archiver::{Archiver, RunEnd};
 pub(crate) use buffer::hour_of;
 pub use compaction::{Compaction, compact_next, remove_replaced};
 pub(crate) use file_name::successor_name;
@@ -37,4 +40,6 @@ pub use offsets::{
 pub use options::ArchiveOptions;
 pub use relink::{RelinkOptions, Relinked, relink};
 pub use repair::repair;
+pub use share::take_groups;
+pub use stalls::Stalls;
 pub use verify::{ArchiveFault, VerifiedArchive, verify_archive};

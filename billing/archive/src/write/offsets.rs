@@ -14,6 +14,7 @@ use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 
 use super::fetcher;
+use super::stalls::Stalls;
 use crate::error::ArchiveError;
 use crate::metrics::ArchiveMetrics;
 
@@ -34,13 +35,21 @@ pub async fn verdict_end_offsets(log: &KafkaConnection) -> Result<BTreeMap<Shard
     end_offsets(log, VERDICTS, VERDICT_PARTITIONS).await
 }
 
-pub(super) async fn end_offsets(
+async fn end_offsets(
     log: &KafkaConnection,
     topic: &str,
     partitions: u16,
 ) -> Result<BTreeMap<ShardId, u64>, ArchiveError> {
+    end_offsets_of(log, topic, (0..partitions).map(ShardId).collect()).await
+}
+
+pub(super) async fn end_offsets_of(
+    log: &KafkaConnection,
+    topic: &str,
+    shards: Vec<ShardId>,
+) -> Result<BTreeMap<ShardId, u64>, ArchiveError> {
     let (log, topic) = (log.clone(), topic.to_owned());
-    tokio::task::spawn_blocking(move || fetcher::end_offsets(&log, &topic, (0..partitions).map(ShardId))).await?
+    tokio::task::spawn_blocking(move || fetcher::end_offsets(&log, &topic, shards.into_iter())).await?
 }
 
 /// The first offset that a shard's partition still has, asked of the broker now.
@@ -80,12 +89,15 @@ pub async fn lost_offsets(
 }
 
 /// Shows how far the archive is behind the log. It asks both, so the answer is right also while no archiver runs.
+/// `now` is monotonic.
 pub async fn show_lag(
     log: &KafkaConnection,
     topic: &str,
     partitioner: Partitioner,
     database: &Database,
     metrics: &ArchiveMetrics,
+    stalls: &mut Stalls,
+    now: Duration,
 ) -> Result<(), ArchiveError> {
     // In this order, a lag that has just been made up for still shows: the archive never leads the log.
     let archived = archived_of(database, ArchivedStream::Clicks, topic_id(log, topic).await?).await?;
@@ -93,10 +105,11 @@ pub async fn show_lag(
     let behind = |(shard, end): (&ShardId, &u64)| end.saturating_sub(archived.get(shard).copied().unwrap_or(0));
     let lag: u64 = ends.iter().map(behind).sum();
     metrics.archive_lag_offsets.set(i64::try_from(lag).unwrap_or(i64::MAX));
+    metrics.archive_stalled_seconds.set(stalls.observe(&archived, &ends, now).as_secs_f64());
     Ok(())
 }
 
-/// Asks the archiver, wherever it runs, to write out what it holds, and returns once the manifest covers `ends`
+/// Asks the archivers, wherever they run, to write out what they hold, and returns once the manifest covers `ends`
 /// (exclusive) of the topic with the id `log`.
 ///
 /// # Errors

@@ -7,14 +7,17 @@ use clicktally_attribution::conversion;
 use clicktally_database::billing::{ArchivedStream, CountedTopic};
 use clicktally_kafka::{CONVERSION_PARTITIONS, FetchBy, KafkaConnection};
 use clicktally_proto::click_log::{RAW_CLICKS, VERDICT_PARTITIONS, VERDICTS};
-use clicktally_proto::identity::shard_key::Partitioner;
+use clicktally_proto::identity::shard_key::{GroupId, Partitioner, ShardId};
 
 use super::buffer::FlushLimits;
 use crate::error::ArchiveError;
 
 /// The largest of a group's 16 buffers then has about 50,000 clicks.
 const BUFFERED_BYTES_PER_GROUP: usize = 64 << 20;
-const BUFFERED_BYTES_MAX: usize = 256 << 20;
+/// Of one node. A click takes about 165 bytes here and 36 in a file. With 16 groups and 500,000 clicks a second, each
+/// of three nodes has room for a file a minute from every shard: 117,000 clicks, and 4.3 files a second in all. One
+/// node alone writes ten files of 50,000 clicks a second.
+const BUFFERED_BYTES_MAX: usize = 1 << 30;
 
 #[derive(Debug, Clone)]
 pub struct ArchiveOptions {
@@ -26,6 +29,9 @@ pub struct ArchiveOptions {
     /// the topic that it finds.
     pub counted: Option<CountedTopic>,
     pub partitioner: Partitioner,
+    /// What `take_groups` has returned. `None`: the session owns the stream's lock, and the archiver
+    /// reads every partition.
+    pub groups: Option<Vec<GroupId>>,
     pub truncates_addresses: bool,
     /// A shard's buffer becomes a file at this many records,
     pub file_records_max: usize,
@@ -33,9 +39,10 @@ pub struct ArchiveOptions {
     pub file_bytes_max: usize,
     /// or this long after its first record was read: what a lost machine makes us read again, and what a query may lag.
     pub file_age_max: Duration,
-    /// Over all shards; the largest buffer goes first. At least `file_bytes_max`.
+    /// Over all shards; the largest buffer goes first. At least `file_bytes_max`. The files that are being written hold
+    /// half as much again, and one buffer more.
     pub buffered_bytes_max: usize,
-    /// How many files are encoded and uploaded at once; at least one.
+    /// How many files are encoded at once; at least one.
     pub files_at_once: usize,
 }
 
@@ -48,6 +55,7 @@ impl ArchiveOptions {
             fetch: FetchBy::default(),
             counted: None,
             partitioner,
+            groups: None,
             truncates_addresses: false,
             file_records_max: 250_000,
             file_bytes_max: 64 << 20,
@@ -73,7 +81,14 @@ impl ArchiveOptions {
         ArchiveOptions { stream, topic, ..ArchiveOptions::of_verdicts(log, partitioner) }
     }
 
-    pub(super) fn partitions(&self) -> Result<u16, ArchiveError> {
+    pub(super) fn shards(&self) -> Result<Vec<ShardId>, ArchiveError> {
+        Ok(match &self.groups {
+            Some(groups) => groups.iter().copied().flat_map(ShardId::of_group).collect(),
+            None => (0..self.partitions()?).map(ShardId).collect(),
+        })
+    }
+
+    fn partitions(&self) -> Result<u16, ArchiveError> {
         match self.stream {
             ArchivedStream::Clicks => {
                 u16::try_from(self.partitioner.partitions()).map_err(|_| ArchiveError::Overflow("partitions"))
@@ -88,6 +103,7 @@ impl ArchiveOptions {
             records_max: self.file_records_max,
             bytes_max: self.file_bytes_max.min(self.buffered_bytes_max),
             age_max: self.file_age_max,
+            all_bytes_max: self.buffered_bytes_max,
         }
     }
 }

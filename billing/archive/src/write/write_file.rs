@@ -9,7 +9,6 @@ use clicktally_privacy::Hidden;
 use clicktally_privacy::consent::Collection;
 use clicktally_proto::fault;
 use clicktally_proto::identity::shard_key::Partitioner;
-use futures::future::try_join_all;
 
 use super::buffer::Segment;
 use crate::error::{ArchiveError, bigint};
@@ -42,26 +41,27 @@ impl Withheld {
     }
 }
 
-/// 1. Encode, each on a thread of its own. 2. The files, durably. 3. The manifest rows, in order. A crash after 2 leaves
-///    orphans that no query reads.
-pub(super) async fn write_files(
+/// 1. Encode. 2. The file, durably. 3. The manifest row. A crash after 2 leaves an orphan that no query reads.
+pub(super) async fn write_file(
     session: &mut LockSession,
     store: &ArchiveStore,
     place: Place,
     withheld: &Withheld,
-    segments: Vec<Segment>,
+    segment: Segment,
 ) -> Result<(), ArchiveError> {
-    let collection = withheld.now().await?;
-    let encoded = try_join_all(segments.into_iter().map(|segment| encode(place, collection.clone(), segment))).await?;
+    let (new, content) = encode(place, withheld.now().await?, segment).await?;
     // A dead session has lost the lock: another one may be writing a file of this name already.
     session.require_held().await?;
-    let upload = |(new, content): (NewFile, Vec<u8>)| async move { store.put(&new.file, content).await.map(|_| new) };
-    for new in try_join_all(encoded.into_iter().map(upload)).await? {
-        fault::point("archive.after_upload");
-        manifest::add_file(session, &new).await?;
-        fault::point("archive.after_manifest");
-        tracing::debug!(file = new.file, rows = new.rows, "archived");
-    }
+    store.put(&new.file, content).await?;
+    commit(session, &new).await
+}
+
+/// The file is durable already.
+pub(super) async fn commit(session: &mut LockSession, new: &NewFile) -> Result<(), ArchiveError> {
+    fault::point("archive.after_upload");
+    manifest::add_file(session, new).await?;
+    fault::point("archive.after_manifest");
+    tracing::debug!(file = new.file, rows = new.rows, "archived");
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! What the archive keeps. Each stream has a topic, files, offsets and an archiver of its own.
+//! What the archive keeps. Each stream has a topic, files, offsets and archivers of its own.
 
 use serde::{Deserialize, Serialize};
 

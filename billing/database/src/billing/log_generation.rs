@@ -8,7 +8,7 @@ use super::archived_stream::ArchivedStream;
 use crate::column::{generation_from_integer, generation_to_integer};
 use crate::connection::Database;
 use crate::error::DatabaseError;
-use crate::locks::LockSession;
+use crate::locks::{AdvisoryLock, LockSession, lock_in_transaction};
 
 /// The generation of clicks that were imported, and never in the log. It is behind all others.
 pub const IMPORTS: u32 = i32::MAX.unsigned_abs();
@@ -69,6 +69,8 @@ pub async fn take_generation(
 ) -> Result<u32, DatabaseError> {
     assert_eq!(session.lock(), stream.lock(), "only the archiver begins a generation");
     let mut transaction = session.connection().begin().await?;
+    // The archivers of clicks may start at the same moment.
+    lock_in_transaction(&mut transaction, AdvisoryLock::LogGeneration).await?;
     let LogGenerations(mut known) = generations_in(&mut transaction, stream).await?;
     let missing = match (topic, known.last()) {
         (None, _) => Vec::new(),
@@ -88,6 +90,17 @@ pub async fn take_generation(
     }
     transaction.commit().await?;
     Ok(LogGenerations(known).newest())
+}
+
+/// Fences an archiver that still has records of the previous topic, when another one has begun with the next. A repair
+/// and an erasure rely on it: an earlier generation has no writer.
+pub(super) async fn require_not_ended(
+    connection: &mut PgConnection,
+    stream: ArchivedStream,
+    generation: u32,
+) -> Result<(), DatabaseError> {
+    let is_ended = generations_in(connection, stream).await?.newest() > generation;
+    if is_ended { Err(DatabaseError::GenerationEnded) } else { Ok(()) }
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use sqlx::{Connection, PgConnection, Row};
 
 use super::archived_stream::ArchivedStream;
 use super::expired_files::require_unexpired;
-use super::log_generation::{IMPORTS, log_generations};
+use super::log_generation::{IMPORTS, log_generations, require_not_ended};
 use crate::column::{from_bigint, generation_from_integer, generation_to_integer, to_bigint, to_shard};
 use crate::connection::Database;
 use crate::day::Day;
@@ -82,11 +82,12 @@ pub struct NewFile {
 /// gone, so is the lock, and this fails. The table itself refuses a file that does not continue its shard.
 ///
 /// # Errors
-/// `ManifestRefused` when a rule of the table fires; `Sql`; `OutOfRange`.
+/// `ManifestRefused` when a rule of the table fires; `GenerationEnded`; `Sql`; `OutOfRange`.
 pub async fn add_file(session: &mut LockSession, new: &NewFile) -> Result<(), DatabaseError> {
     let writer = if new.log_generation == IMPORTS { AdvisoryLock::Importer } else { new.stream.lock() };
-    assert_eq!(session.lock(), writer, "each generation has one writer at a time");
+    assert_eq!(session.lock(), writer, "each shard of a generation has one writer at a time");
     let mut transaction = session.connection().begin().await?;
+    require_not_ended(&mut transaction, new.stream, new.log_generation).await?;
     insert_file(&mut transaction, new).await?;
     notify(&mut transaction, Channel::Archived).await?;
     transaction.commit().await?;

@@ -5,6 +5,7 @@
 
 pub mod archive_identity;
 pub mod archived_stream;
+pub mod archivers;
 pub mod followed_links;
 pub mod imports;
 pub mod known_files;

@@ -1,24 +1,25 @@
-//! The archivers: one in the whole cluster for each of clicks, verdicts and conversions.
+//! The archivers. The nodes share the groups of the clicks. Verdicts and conversions each have one archiver in the
+//! cluster.
 //!
-//! *Reads* the topics, and what operators let the shards skip. *Writes* what [`Archiver`] writes. *Promises*: a stream
-//! has one archiver at a time. *On restart* it reads on from the manifest.
+//! *Reads* the topics, and what operators let the shards skip. *Writes* what [`Archiver`] writes. *Promises*: a
+//! partition has one archiver at a time. *On restart* it reads on from the manifest.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_archive::ArchiveError;
 use clicktally_archive::metrics::ArchiveMetrics;
-use clicktally_archive::{ArchiveOptions, ArchiveStore, Archiver, RelinkOptions, repair};
+use clicktally_archive::{ArchiveOptions, ArchiveStore, Archiver, RelinkOptions, RunEnd, repair, take_groups};
 use clicktally_attribution::conversion;
 use clicktally_database::audit::require_owner;
 use clicktally_database::billing::{
     ArchivedStream, CountedTopic, LogGap, LogGenerations, add_gaps, log_gaps, log_generations,
 };
-use clicktally_database::{Database, DatabaseError, LockSession};
+use clicktally_database::{AdvisoryLock, Database, DatabaseError, LockSession};
 use clicktally_kafka::topic_id;
 use clicktally_proto::click_log::{ClickLog, LogError, VERDICTS};
 use clicktally_proto::clock::Clock;
-use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
+use clicktally_proto::identity::shard_key::{GroupId, Partitioner, ShardId};
 use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::group::Group;
 use clicktally_runtime::halts::{Halts, Part};
@@ -28,11 +29,15 @@ use clicktally_state::shards::skips::Skip;
 use clicktally_stream::shard::log_identity::{Recognised, recognise};
 use clicktally_stream::sink::postgres_tables::OwnCluster;
 use clicktally_stream::sink::singleton;
+use futures::{FutureExt, TryFutureExt};
 use tokio::sync::watch;
 
 use crate::config::Config;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// After a failure that may be its own, a node leaves the groups to the other nodes for so long. If it took its share
+/// back at once, a node that cannot upload would keep those groups out of the archive.
+const STAND_BACK: Duration = Duration::from_secs(120);
 
 /// What one node needs to archive.
 #[derive(Clone)]
@@ -57,7 +62,7 @@ pub(crate) fn part_of(stream: ArchivedStream) -> Part {
 }
 
 impl Archiving {
-    /// Archives the stream whenever this node has its lock, until stopped.
+    /// Archives the stream whenever this node has its lock or a share of it, until stopped.
     pub(crate) async fn run(
         self,
         stream: ArchivedStream,
@@ -68,13 +73,18 @@ impl Archiving {
         let part = part_of(stream);
         let metrics = if stream == ArchivedStream::Clicks { metrics } else { metrics.without_backlog() };
         let mut backoff = Backoff::steady(RETRY_PAUSE);
+        let mut stands_back = false;
         loop {
             // Before the lock, so that a node with another archive neither holds it nor seems to be a standby.
             let ended = match self.store().await {
                 Ok(store) => {
-                    let obtained = singleton::obtain(&self.database, stream.lock(), part, &halts, &mut stop);
-                    let Some(session) = obtained.await else { return };
-                    let mut attempt = Box::pin(self.archive(stream, session, store, metrics.clone(), stop.clone()));
+                    let mut attempt = if stream == ArchivedStream::Clicks {
+                        self.archive_shares(stands_back, store, metrics.clone(), stop.clone()).boxed()
+                    } else {
+                        let obtained = singleton::obtain(&self.database, stream.lock(), part, &halts, &mut stop);
+                        let Some(session) = obtained.await else { return };
+                        self.archive(stream, session, None, store, metrics.clone(), stop.clone()).map_ok(drop).boxed()
+                    };
                     tokio::select! {
                         ended = &mut attempt => ended,
                         () = tokio::time::sleep(HALT_PAUSE) => {
@@ -86,6 +96,8 @@ impl Archiving {
                 Err(error) => Err(error),
             };
             let Err(error) = ended else { return };
+            // An outage of PostgreSQL ends the sessions of all nodes.
+            stands_back = !matches!(&error, ArchiveError::Database(cause) if cause.next_move() == NextMove::Retry);
             if error.next_move() == NextMove::Retry {
                 tracing::warn!(part = part.name(), %error, "the archive was interrupted; it resumes from its manifest");
             } else {
@@ -101,30 +113,71 @@ impl Archiving {
         ArchiveStore::open_own(&self.config.archive_location(), &self.database).await
     }
 
-    /// Until stopped, or until an error that it cannot pass.
-    async fn archive(
+    /// Archives this node's share of the clicks, as other nodes come and go. One session holds all its locks.
+    async fn archive_shares(
         &self,
-        stream: ArchivedStream,
-        session: LockSession,
+        stands_back: bool,
         store: ArchiveStore,
         metrics: ArchiveMetrics,
         mut stop: watch::Receiver<bool>,
     ) -> Result<(), ArchiveError> {
+        let partitioner = Partitioner::new(self.config.cluster.groups);
+        let mut joined = tokio::select! {
+            joined = self.join(stands_back) => Some(joined?),
+            _ = stop.wait_for(|stop| *stop) => None,
+        };
+        while let Some(mut session) = joined {
+            let groups = tokio::select! {
+                groups = take_groups(&mut session, partitioner) => Some(groups?),
+                _ = stop.wait_for(|stop| *stop) => return Ok(()),
+            };
+            let stream = ArchivedStream::Clicks;
+            joined = self.archive(stream, session, groups, store.clone(), metrics.clone(), stop.clone()).await?;
+        }
+        Ok(())
+    }
+
+    async fn join(&self, stands_back: bool) -> Result<LockSession, ArchiveError> {
+        // A node of another cluster must not count as an archiver.
+        require_owner(&self.database, (self.own)()).await?;
+        if stands_back {
+            // The lock is free once no other node archives.
+            let freed = self.database.wait_until_free(AdvisoryLock::Archiver);
+            tokio::time::timeout(STAND_BACK, freed).await.unwrap_or(Ok(()))?;
+        }
+        Ok(self.database.share_lock(AdvisoryLock::Archiver).await?)
+    }
+
+    /// Until stopped, or until an error that it cannot pass. Returns the session if its share of the groups has
+    /// changed.
+    async fn archive(
+        &self,
+        stream: ArchivedStream,
+        session: LockSession,
+        groups: Option<Vec<GroupId>>,
+        store: ArchiveStore,
+        metrics: ArchiveMetrics,
+        mut stop: watch::Receiver<bool>,
+    ) -> Result<Option<LockSession>, ArchiveError> {
         // The manifest has no revisions. Two clusters over one log would write the same into it.
         require_owner(&self.database, (self.own)()).await?;
-        let options = self.options(stream).await?;
+        let options = ArchiveOptions { groups, ..self.options(stream).await? };
         let mut archiver = tokio::select! {
             started = Archiver::start(options, session, &self.database, store.clone(), Arc::clone(&self.clock), metrics) => started?,
-            _ = stop.wait_for(|stop| *stop) => return Ok(()),
+            _ = stop.wait_for(|stop| *stop) => return Ok(None),
         };
         loop {
-            let ended = archiver.run(stop.clone()).await;
-            let Err(ArchiveError::Log(error)) = &ended else { return ended };
-            let is_passed = match (stream, error) {
+            let error = match archiver.run(stop.clone()).await {
+                Ok(RunEnd::Stopped) => return Ok(None),
+                Ok(RunEnd::ShareChanged) => return Ok(Some(archiver.into_session())),
+                Err(ArchiveError::Log(error)) => error,
+                Err(error) => return Err(error),
+            };
+            let is_passed = match (stream, &error) {
                 // Where an operator has let the stream, or the archive alone, skip what the log does not give.
                 (ArchivedStream::Clicks, _) => {
                     self.export_skips().await?;
-                    archiver.pass_gap(error, &log_gaps(&self.database).await?).await?
+                    archiver.pass_gap(&error, &log_gaps(&self.database).await?).await?
                 }
                 (_, LogError::OffsetLost { shard, .. }) => {
                     // PostgreSQL may be an older copy, and the archive may have what Kafka has lost.
@@ -134,7 +187,7 @@ impl Archiving {
                     // It waits for the compactor's lock, which an erasure may hold for long.
                     let repaired = tokio::select! {
                         repaired = repair(&self.database, &store, options) => repaired?,
-                        _ = stop.wait_for(|stop| *stop) => return Ok(()),
+                        _ = stop.wait_for(|stop| *stop) => return Ok(None),
                     };
                     if repaired.added > 0 {
                         return Err(
@@ -147,7 +200,7 @@ impl Archiving {
                 _ => false,
             };
             if !is_passed {
-                return ended;
+                return Err(error.into());
             }
         }
     }

@@ -18,6 +18,9 @@ const PART: Part =
     Part::Job { name: "compaction", consequence: "the archive keeps its small files, and billing runs take longer" };
 /// A billing run that has listed a file may read it for so long.
 const REPLACED_KEPT: Duration = Duration::from_secs(24 * 60 * 60);
+/// Merging encodes every click again, so its cores grow with the cluster: one for four groups, and four at most.
+const GROUPS_PER_MERGE: u16 = 4;
+const MERGES_MAX: u16 = 4;
 
 pub(crate) struct Compactor(pub Archiving);
 
@@ -36,7 +39,8 @@ impl ClusterJob for Compactor {
         require_owner(database, own()).await?;
         let store = self.0.store().await?;
         remove_replaced(session, &store, REPLACED_KEPT).await?;
-        let mut compaction = Compaction::plan(database, config.archive.compact_mib << 20, clock.now_ms()).await?;
+        let planned = Compaction::plan(database, config.archive.compact_mib << 20, clock.now_ms()).await?;
+        let mut compaction = planned.at_once(config.cluster.groups.div_ceil(GROUPS_PER_MERGE).min(MERGES_MAX).into());
         while compact_next(session, &store, &mut compaction).await? {}
         Ok(Progress::Done)
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use clicktally_archive::metrics::ArchiveMetrics;
-use clicktally_archive::show_lag;
+use clicktally_archive::{Stalls, show_lag};
 use clicktally_proto::click_log::RAW_CLICKS;
 use clicktally_proto::identity::shard_key::Partitioner;
 use clicktally_runtime::halts::Part;
@@ -20,6 +20,7 @@ const PART: Part = Part::Job { name: "archive lag", consequence: "/metrics shows
 pub(crate) struct ArchiveLag {
     pub archiving: Archiving,
     pub metrics: ArchiveMetrics,
+    pub stalls: Stalls,
 }
 
 #[async_trait]
@@ -30,9 +31,10 @@ impl Job for ArchiveLag {
 
     /// The archiver halts for the same causes, so no error halts this job.
     async fn run(&mut self) -> Result<Progress, JobError> {
-        let Archiving { config, database, .. } = &self.archiving;
+        let Archiving { config, database, clock, .. } = &self.archiving;
         let (log, partitioner) = (config.log.connection(), Partitioner::new(config.cluster.groups));
-        let shown = show_lag(&log, RAW_CLICKS, partitioner, database, &self.metrics).await;
+        let now = clock.monotonic();
+        let shown = show_lag(&log, RAW_CLICKS, partitioner, database, &self.metrics, &mut self.stalls, now).await;
         self.archiving.export_skips().await.map_err(JobError::retry)?;
         shown.map(|_| Progress::Done).map_err(JobError::retry)
     }

@@ -8,6 +8,7 @@ mod roll_call;
 
 use std::sync::Arc;
 
+use clicktally_archive::Stalls;
 use clicktally_archive::metrics::ArchiveMetrics;
 use clicktally_database::billing::ArchivedStream;
 use clicktally_runtime::halts::Part;
@@ -28,7 +29,7 @@ pub(super) fn start(jobs: &Jobs, archiving: &Archiving, tasks: &mut JoinSet<()>)
         Ok(metrics) => metrics,
         Err(error) => return jobs.halts.halted(Part::Archive, &error),
     };
-    jobs.start(lag::ArchiveLag { archiving: archiving.clone(), metrics: metrics.clone() });
+    jobs.start(lag::ArchiveLag { archiving: archiving.clone(), metrics: metrics.clone(), stalls: Stalls::default() });
     for stream in ArchivedStream::ALL {
         let halts = Arc::clone(&jobs.halts);
         let archive = archiving.clone().run(stream, metrics.clone(), Arc::clone(&halts), jobs.stop.clone());

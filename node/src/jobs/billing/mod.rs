@@ -27,7 +27,7 @@ pub(super) fn start(jobs: &Jobs, config: &Config, database: &Database, own: &Own
         }
         Err(error) => jobs.halts.halted(reconciliation::PART, &error),
     }
-    jobs.start(proof_expiry::ProofExpiry(database.clone()));
+    start_locked(jobs, database, proof_expiry::ProofExpiry);
     if !config.billing.alert_url_file.is_empty() {
         start_locked(jobs, database, alerts::Alerts { url_file: config.billing.alert_url_file.clone() });
     }

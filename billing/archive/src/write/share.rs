@@ -1,0 +1,58 @@
+//! Divides the Raft groups among the archivers of clicks.
+//!
+//! Every archiver computes its share from the same list of sessions, so there is no coordinator. The locks of the
+//! groups keep two archivers apart while their views differ. An archiver whose share has changed writes out what it
+//! holds, frees its groups, and takes the new ones.
+
+use std::time::Duration;
+
+use clicktally_database::LockSession;
+use clicktally_database::billing::archivers::{Archivers, archivers, try_lock_groups, unlock_groups};
+use clicktally_proto::identity::shard_key::{GroupId, Partitioner};
+
+use crate::error::ArchiveError;
+
+/// How often an archiver without a group looks for one.
+const STANDBY_PAUSE: Duration = Duration::from_secs(2);
+
+/// Frees the session's groups, and waits until it holds at least one group of its present share. The session shares
+/// `AdvisoryLock::Archiver`.
+///
+/// # Errors
+/// `Database`.
+pub async fn take_groups(session: &mut LockSession, partitioner: Partitioner) -> Result<Vec<GroupId>, ArchiveError> {
+    unlock_groups(session).await?;
+    loop {
+        let due = due_groups(&archivers(session).await?, partitioner);
+        let held = if due.is_empty() { due } else { try_lock_groups(session, &due).await? };
+        if !held.is_empty() {
+            return Ok(held);
+        }
+        tokio::time::sleep(STANDBY_PAUSE).await;
+    }
+}
+
+/// The groups of an archiver's share that no other one holds, in order. So a slow handover delays no other group.
+pub(super) fn due_groups(archivers: &Archivers, partitioner: Partitioner) -> Vec<GroupId> {
+    let is_own = |group: &GroupId| u64::from(group.0).checked_rem(archivers.count) == Some(archivers.rank);
+    (0..partitioner.groups()).map(GroupId).filter(|group| is_own(group) && !archivers.taken.contains(group)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shares_cover_each_group_once_and_differ_by_at_most_one() {
+        let partitioner = Partitioner::new(16);
+        for count in 1..=20 {
+            let share = |rank| due_groups(&Archivers { count, rank, taken: Vec::new() }, partitioner);
+            let mut all = Vec::from_iter((0..count).flat_map(share));
+            all.sort();
+            assert_eq!(all, Vec::from_iter((0..16).map(GroupId)));
+            assert!((0..count).all(|rank| share(rank).len() as u64 <= 16_u64.div_ceil(count)));
+        }
+        let handing_over = Archivers { count: 8, rank: 1, taken: vec![GroupId(1), GroupId(2)] };
+        assert_eq!(due_groups(&handing_over, partitioner), [GroupId(9)]);
+    }
+}

@@ -1,0 +1,51 @@
+//! Finds the shard that has waited longest for a file. Pure.
+//!
+//! The cluster's count of files does not show it, because the archivers of other groups go on.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clicktally_proto::identity::shard_key::ShardId;
+
+/// For each shard that is behind: where its manifest ends, and the monotonic time at which that was first seen.
+#[derive(Debug, Default)]
+pub struct Stalls(BTreeMap<ShardId, (u64, Duration)>);
+
+impl Stalls {
+    /// Takes in one look at the manifest and the log. Returns the longest time that a shard has been behind without a
+    /// new file.
+    pub(super) fn observe(
+        &mut self,
+        archived: &BTreeMap<ShardId, u64>,
+        ends: &BTreeMap<ShardId, u64>,
+        now: Duration,
+    ) -> Duration {
+        let before = std::mem::take(&mut self.0);
+        for (shard, end) in ends {
+            let offset = archived.get(shard).copied().unwrap_or(0);
+            if offset < *end {
+                let unchanged = before.get(shard).copied().filter(|(seen, _)| *seen == offset);
+                self.0.insert(*shard, unchanged.unwrap_or((offset, now)));
+            }
+        }
+        self.0.values().map(|(_, since)| now.saturating_sub(*since)).max().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shard_without_files_shows_while_another_advances_and_an_idle_one_does_not() {
+        let mut stalls = Stalls::default();
+        let offsets = |offsets: [u64; 2]| BTreeMap::from([(ShardId(0), offsets[0]), (ShardId(16), offsets[1])]);
+        let mut look = |archived: [u64; 2], ends: [u64; 2], now_s: u64| {
+            stalls.observe(&offsets(archived), &offsets(ends), Duration::from_secs(now_s)).as_secs()
+        };
+        assert_eq!(look([1, 5], [2, 5], 0), 0);
+        assert_eq!(look([2, 5], [3, 6], 100), 0);
+        assert_eq!(look([3, 5], [4, 7], 160), 60);
+        assert_eq!(look([4, 6], [4, 7], 220), 0);
+    }
+}

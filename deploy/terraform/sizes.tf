@@ -64,8 +64,8 @@ locals {
   # Overrides arrive as strings.
   size = { for key, value in merge(local.sizes[var.clicks_per_s], var.size_overrides) : key => try(tonumber(value), value) }
 
-  # The scorers together hold 5 KB for each unit of `slice_clicks_max`. The others take over the share of a lost node.
-  scorer_memory_gib = ceil(local.size.slice_clicks_max * 5000 / pow(1024, 3) / max(local.size.nodes - 1, 1))
+  # One scorer works at a time, on any node. It holds 6.5 KB for each unit of `slice_clicks_max`.
+  scorer_memory_gib = ceil(local.size.slice_clicks_max * 6500 / pow(1024, 3))
 
   # Every pod has a replica of every group, and two copies of one that arrives as a snapshot.
   capture_memory_gib = 2 * local.size.groups * local.size.group_state_gib + 1

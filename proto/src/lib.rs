@@ -7,6 +7,7 @@
 pub mod clock;
 pub mod event_time;
 
+pub mod charge;
 pub mod click;
 pub mod identity;
 pub mod judged_clicks;

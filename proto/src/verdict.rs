@@ -6,6 +6,7 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::charge::ChargeNote;
 use crate::event_time::UnixMillis;
 use crate::fault::is_broken;
 use crate::limits::{REASON_BYTES_MAX, WHO_BYTES_MAX};
@@ -160,6 +161,9 @@ pub struct Verdict {
     /// The offset of the click's record in that partition.
     #[prost(uint64, optional, tag = "10")]
     pub offset: Option<u64>,
+    /// Only a scorer sets it, for a click that the stream certainly charges.
+    #[prost(message, optional, tag = "11")]
+    pub charge: Option<ChargeNote>,
 }
 
 /// Why a record is no verdict.
@@ -240,6 +244,7 @@ mod tests {
             campaign_id: 3,
             shard: Some(0),
             offset: Some(0),
+            charge: Some(ChargeNote { ad_id: 9, price_micros: 0, fingerprint: 1 }),
         }
     }
 

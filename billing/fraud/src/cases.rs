@@ -129,10 +129,18 @@ impl Rule {
         let decided_at_ms = now_ms.max(ruled.earliest_ms);
         let judge = if self.is_rescore { RESCORE_JUDGE } else { NIGHTLY_JUDGE };
         let verdict = match ruled.found {
-            Some(Found { reason, is_candidate }) => {
-                Finding { click_id, campaign_id, event_time_ms, shard, offset, decided_at_ms, reason, is_candidate }
-                    .verdict(self.mode, VerdictTier::Nightly, judge)
+            Some(Found { reason, is_candidate }) => Finding {
+                click_id,
+                campaign_id,
+                event_time_ms,
+                shard,
+                offset,
+                decided_at_ms,
+                reason,
+                is_candidate,
+                charge: None,
             }
+            .verdict(self.mode, VerdictTier::Nightly, judge),
             None => Verdict {
                 click_id,
                 campaign_id,

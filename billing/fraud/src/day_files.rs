@@ -84,6 +84,7 @@ pub(crate) fn sighting_of<'a>(copy: &Logged<ArchivedClick<'a>>, publisher: &'a s
         ad_id: click.ad_id,
         shard: copy.place.partition.0.into(),
         offset: copy.place.offset,
+        charge: None,
         evidence: click.evidence,
         suspected: observed(click.attributes),
         sender_tag: tag_of(click.attributes),

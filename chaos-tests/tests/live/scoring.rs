@@ -46,7 +46,7 @@ fn verdicts(trial: &Trial, from: &[u64]) -> anyhow::Result<BTreeMap<u64, BTreeSe
         let value = record.payload().unwrap();
         let verdict = Verdict::read(value)?;
         assert_eq!(verdict.campaign_id, BOT_CAMPAIGN, "{verdict:?}");
-        assert!(verdict.shard.is_some() && verdict.offset.is_some(), "{verdict:?}");
+        assert!(verdict.shard.is_some() && verdict.offset.is_some() && verdict.charge.is_some(), "{verdict:?}");
         if record.offset().unsigned_abs() >= from.get(usize::try_from(record.partition())?).copied().unwrap_or(0) {
             found.entry(verdict.click_id).or_default().insert(value.to_vec());
         }
@@ -102,7 +102,7 @@ async fn a_bot_gets_its_price_given_back_and_a_crowd_behind_one_address_does_not
 
 #[tokio::test]
 #[ignore = "long"]
-async fn three_scorers_of_which_one_is_killed_give_the_verdicts_of_one_scorer() {
+async fn one_of_three_scorers_works_and_its_successor_leaves_no_gap() {
     const WAVES: u32 = 30;
     let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
     trial.cluster.start_nodes(&[ENFORCE]).await.unwrap();
@@ -118,12 +118,16 @@ async fn three_scorers_of_which_one_is_killed_give_the_verdicts_of_one_scorer() 
         trial.until(&question, is_true).await.unwrap();
     };
     let now = async || sqlx::query_scalar::<_, String>("SELECT now()::text").fetch_one(&pool).await.unwrap();
-    until_true(&trial, "SELECT count(DISTINCT node) = 3 FROM audit.scored_slice".to_owned()).await;
+    let is_alone = "SELECT count(*) = 16 FROM audit.scored_slice JOIN audit.scorer USING (node)
+        WHERE node = ALL (SELECT node FROM audit.scorer WHERE seen_at > now() - interval '10 seconds')";
+    until_true(&trial, is_alone.to_owned()).await;
+    until_metric(&trial, "clicktally_scorer_slices", "", |slices| slices == 16.0).await;
+    let working: i64 = sqlx::query_scalar("SELECT min(node) FROM audit.scored_slice").fetch_one(&pool).await.unwrap();
     let began = now().await;
     for wave in 0..WAVES {
         if wave == WAVES / 2 {
             // Its last clicks are in its memory, and not judged yet.
-            trial.cluster.node(3).unwrap().kill().await;
+            trial.cluster.node(working.unsigned_abs()).unwrap().kill().await;
         }
         send_wave(&trial, wave).await;
     }
@@ -147,6 +151,6 @@ async fn three_scorers_of_which_one_is_killed_give_the_verdicts_of_one_scorer() 
     first.kill().await;
     first.start(&[ENFORCE]).await.unwrap();
     until_true(&trial, is_settled).await;
-    assert!(verdicts(&trial, &from).unwrap() == of_three, "one scorer and three differ");
+    assert!(verdicts(&trial, &from).unwrap() == of_three, "the takeover has changed the verdicts");
     until_said_everywhere(&trial, &[]).await;
 }

@@ -315,7 +315,7 @@ run "overrides_change_a_size" {
   }
 
   assert {
-    condition     = output.helm_values.nodes.resources.limits.memory == "17Gi"
+    condition     = output.helm_values.nodes.resources.limits.memory == "19Gi"
     error_message = "The memory does not follow the state."
   }
 }
@@ -342,7 +342,7 @@ run "scorers_grow_with_the_rate" {
   }
 
   assert {
-    condition     = output.helm_values.nodes.resources.limits.memory == "111Gi"
+    condition     = output.helm_values.nodes.resources.limits.memory == "119Gi"
     error_message = "The memory leaves no room for the scorers."
   }
 }

@@ -18,7 +18,7 @@ section! {
         /// robots are never billed. All of `[fraud]` should be the same on every node.
         pub mode: Mode = Mode::Observe, in Modes;
         /// How many clicks of a minute the scorers judge in each of the 16 slices. The nightly run judges the rest.
-        /// Take four times your clicks a second. The scorers together hold 20 KB for each click a second that they judge.
+        /// Take four times your clicks a second. The working scorer holds 26 KB for each click a second that it judges.
         pub slice_clicks_max: usize = SLICE_CLICKS_MAX, in 1_000..=10_000_000;
         /// The most clicks of one subject in any minute. A subject is a user id, or else an address with its agent. 0
         /// turns this rule off, as it does each of the following.

@@ -1,5 +1,6 @@
 //! An invalid click, and the verdict that it becomes.
 
+use clicktally_proto::charge::Charge;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::verdict::{Verdict, VerdictTier};
 
@@ -18,6 +19,7 @@ pub struct Finding {
     pub reason: Reason,
     /// Only the candidate model found the click. Such a finding never changes money.
     pub is_candidate: bool,
+    pub charge: Option<Charge>,
 }
 
 impl Finding {
@@ -25,6 +27,7 @@ impl Finding {
         mode == Mode::Enforce && !self.is_candidate
     }
 
+    /// It has no note of the charge, which depends on the raw topic.
     pub fn verdict(&self, mode: Mode, tier: VerdictTier, judge: &str) -> Verdict {
         let class = self.reason.class();
         let traffic = if self.is_enforced(mode) { class } else { class.observed() };
@@ -39,6 +42,7 @@ impl Finding {
             campaign_id: self.campaign_id,
             shard: Some(self.shard),
             offset: Some(self.offset),
+            charge: None,
         }
     }
 }

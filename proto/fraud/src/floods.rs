@@ -1,7 +1,7 @@
 //! The rule that counts the clicks of one sender, whatever their subjects.
 //!
-//! A robot with ever new cookies is in all slices. So every scorer counts the senders of all clicks, and marks the
-//! clicks of its own slices.
+//! A robot with ever new cookies is in all slices. So a scorer counts the senders of all clicks together, and each
+//! slice marks its own clicks.
 
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};

@@ -19,6 +19,7 @@ mod floods;
 mod risks;
 mod rules;
 
+pub mod intake;
 pub mod review;
 pub mod scorer;
 

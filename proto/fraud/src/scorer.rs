@@ -6,8 +6,8 @@
 //!   later, when no rule can mark a click any more.
 //! * Promises: clicks wait for the watermark and are judged in a fixed order. An untimely click waits by its arrival,
 //!   and is compared by event time with the untimely clicks that arrive within a minute of it. So results do not depend
-//!   on the interleaving of partitions, or on which slices share a scorer, while the watermark keeps its delay and
-//!   [`Judged::dropped`] is 0. A full slice drops its latest clicks and counts them; the caller reports that count.
+//!   on the interleaving of partitions, or on which slices share a scorer or a thread, while the watermark keeps its
+//!   delay and [`Judged::dropped`] is 0. A full slice drops its latest clicks and counts them; the caller reports that.
 //! * On restart: a scorer from [`Scorer::settled_ms`] repeats the findings of its predecessor exactly.
 
 use std::collections::BTreeMap;
@@ -17,11 +17,12 @@ use clicktally_proto::fault::is_broken;
 use foldhash::{HashMap, HashSet};
 
 use crate::floods::{Flooded, Floods, Hit};
+use crate::intake::Intake;
 use crate::judges::{Judged, Judges};
 use crate::reason::Reason;
 use crate::risks::Risks;
 use crate::rules::{MinuteRules, may_be_crowd};
-use crate::seen::{Reader, Seen, judged_sender};
+use crate::seen::{Reader, Seen};
 use crate::settings::Mode;
 use crate::sighting::{SLICES, Sighting, slice_of};
 use crate::tally::Tallier;
@@ -29,18 +30,20 @@ use crate::tally::Tallier;
 /// A scorer needs the clicks of so much event time before its `from_ms`: one minute for the rules, and one more to
 /// recognise the copies in that minute.
 pub const WARM_UP_MS: u64 = 2 * WINDOW_MS;
-/// The default bound for [`Scorer::new`]. A slice holds up to four times as many clicks, of about 180 bytes each.
+/// The default bound for [`Scorer::new`]. A slice holds up to four times as many clicks, of about 200 bytes each.
 pub const SLICE_CLICKS_MAX: usize = 250_000;
 /// A click that is dated further ahead of its arrival is untimely, so that it cannot occupy memory.
 pub const AHEAD_MS_MAX: u64 = WINDOW_MS;
 const SECOND_MS: u64 = 1_000;
 
 pub struct Scorer {
-    /// By number; `None` for those of other scorers.
-    slices: Vec<Option<Slice>>,
+    /// By number; `None` for those that it does not judge.
+    slices: Vec<Option<(Slice, Bench)>>,
     reader: Reader,
     floods: Floods,
-    bench: Bench,
+    judges: Judges,
+    from_ms: UnixMillis,
+    clicks_max: usize,
     /// Earlier clicks are ignored.
     start_ms: UnixMillis,
     event_time: Option<EventTimeRules>,
@@ -48,7 +51,8 @@ pub struct Scorer {
     watermark_ms: UnixMillis,
 }
 
-/// What the slices share. It holds nothing about any subject.
+/// What a slice judges with, and its results. It holds nothing about any subject.
+#[derive(Default)]
 struct Bench {
     judges: Judges,
     from_ms: UnixMillis,
@@ -59,23 +63,45 @@ struct Bench {
     judged: Judged,
 }
 
+/// One slice's part of [`Scorer::advance_by`]. The parts may run in any order, on any threads.
+pub struct SliceWork<'a> {
+    slice: &'a mut Slice,
+    bench: &'a mut Bench,
+    /// The ends of the ticks that are due, and the senders that flood in each.
+    ticks: &'a [(UnixMillis, Flooded)],
+    watermark_ms: UnixMillis,
+}
+
+impl SliceWork<'_> {
+    pub fn run(&mut self) {
+        for (end_ms, flooded) in self.ticks {
+            self.slice.tick(*end_ms, flooded, self.bench);
+        }
+        self.slice.judge_until(self.watermark_ms, self.bench);
+        self.slice.turn_to(Minute::of(self.watermark_ms).start_ms(), self.bench);
+    }
+}
+
 impl Scorer {
     /// Reports on the clicks of `slices` from the minute of `from_ms` on. The caller shows it all clicks from
     /// [`WARM_UP_MS`] before that minute. A slice judges the first `slice_clicks_max` clicks of each minute.
     pub fn new(judges: Judges, slices: &[u16], from_ms: UnixMillis, slice_clicks_max: usize) -> Scorer {
         let from_ms = Minute::of(from_ms).start_ms();
         let start_ms = if is_broken("scorer-starts-cold") { from_ms } else { from_ms.saturating_sub(WARM_UP_MS) };
-        let slice =
-            |number| slices.contains(&number).then(|| Slice { number, minute_ms: start_ms, ..Slice::default() });
-        let (mut rules, risks, tallier, judged): (MinuteRules, _, _, _) = Default::default();
-        rules.spares_crowds = true;
+        let slice = |number| {
+            let mut bench = Bench { judges: judges.clone(), from_ms, clicks_max: slice_clicks_max, ..Bench::default() };
+            bench.rules.spares_crowds = true;
+            slices.contains(&number).then(|| (Slice { number, minute_ms: start_ms, ..Slice::default() }, bench))
+        };
         Scorer {
             slices: (0..SLICES).map(slice).collect(),
             reader: Reader::default(),
             floods: Floods::default(),
+            judges,
+            from_ms,
+            clicks_max: slice_clicks_max,
             start_ms,
             event_time: None,
-            bench: Bench { judges, from_ms, clicks_max: slice_clicks_max, rules, risks, tallier, judged },
             watermark_ms: start_ms,
         }
     }
@@ -94,93 +120,96 @@ impl Scorer {
 
     /// New lists or models apply from now on.
     pub fn set_judges(&mut self, judges: Judges) {
-        self.bench.judges = judges;
-        self.bench.risks = Risks::default();
+        for (_, bench) in self.slices.iter_mut().flatten() {
+            bench.judges = judges.clone();
+            bench.risks = Risks::default();
+        }
+        self.judges = judges;
     }
 
     /// Takes every click of every partition, in any order. Those of other slices only count against their senders.
     pub fn see(&mut self, click: &Sighting<'_>) {
-        self.admit(click, None);
+        let seen = self.reader.read(click, click.subject(), &self.judges.lists);
+        self.admit(seen, click.ingest_time_ms);
     }
 
-    /// As [`Scorer::see`], but `publisher` and `suspected` come from the click's `attributes`. They are parsed only for
-    /// the clicks of this scorer's slices.
-    pub fn see_with_attributes(&mut self, click: &Sighting<'_>, attributes: &str) {
-        self.admit(click, Some(attributes));
+    /// As [`Scorer::see`] for each click of the intake, which it empties. Returns how many there were.
+    pub fn take(&mut self, intake: &mut Intake) -> usize {
+        let clicks = intake.rows.len();
+        intake.rows.drain(..).for_each(|(ingest_time_ms, click)| self.admit(click, ingest_time_ms));
+        clicks
     }
 
-    fn admit(&mut self, click: &Sighting<'_>, attributes: Option<&str>) {
-        let Some(held_ms) = self.held_ms(click) else { return };
-        let is_untimely = held_ms != click.event_time_ms;
+    fn admit(&mut self, click: Seen, ingest_time_ms: UnixMillis) {
+        let event_time_ms = click.event_time_ms;
+        let Some(held_ms) = self.held_ms(event_time_ms, ingest_time_ms) else { return };
+        let is_untimely = held_ms != event_time_ms;
         if is_untimely && is_broken("late-clicks-unscored") {
             return;
         }
-        let subject = click.subject();
-        let bench = &mut self.bench;
-        let slice = self.slices[usize::from(slice_of(subject))].as_mut();
-        let is_reported = slice.is_some() && held_ms >= bench.from_ms;
-        let is_uncounted = |rules: EventTimeRules| !rules.is_counted(click.event_time_ms, click.ingest_time_ms);
-        if is_untimely && self.event_time.is_some_and(is_uncounted) {
-            return bench.judged.uncounted += u64::from(is_reported);
-        }
-        let sender = if let Some(slice) = slice {
-            let seen = self.reader.read_with_attributes(click, attributes, subject, &bench.judges.lists);
-            let seen = Seen { is_untimely, is_warm_up: !is_reported, ..seen };
-            let sender = if seen.is_judged() { seen.sender } else { 0 };
-            slice.hold(held_ms, seen, bench);
-            sender
+        let is_uncounted =
+            is_untimely && self.event_time.is_some_and(|rules| !rules.is_counted(event_time_ms, ingest_time_ms));
+        let has_sender = click.is_judged() && click.sender != 0;
+        let has_room = self.floods.held() < self.clicks_max.saturating_mul(2 * usize::from(SLICES));
+        let mut hit = (has_sender && has_room).then(|| Hit {
+            sender: click.sender,
+            event_time_ms,
+            fingerprint: click.fingerprint(),
+        });
+        if let Some((slice, bench)) = &mut self.slices[usize::from(slice_of(click.subject))] {
+            let is_reported = held_ms >= self.from_ms;
+            if is_uncounted {
+                bench.judged.uncounted += u64::from(is_reported);
+            } else {
+                bench.judged.dropped += u64::from(is_reported && has_sender && !has_room);
+                slice.hold(held_ms, Seen { is_untimely, is_warm_up: !is_reported, ..click }, bench);
+            }
         } else if is_broken("senders-counted-by-slice") {
-            0
-        } else {
-            judged_sender(click, &bench.judges.lists)
-        };
-        self.count_sender(click, sender, held_ms, is_reported);
+            hit = None;
+        }
+        if !is_uncounted {
+            // The tick is judged also without a hit.
+            self.floods.hold(held_ms, hit);
+        }
     }
 
     /// The click waits until the watermark passes this time. `None`: the scorer ignores the click.
-    fn held_ms(&self, click: &Sighting<'_>) -> Option<UnixMillis> {
-        let Sighting { event_time_ms, ingest_time_ms, .. } = *click;
+    fn held_ms(&self, event_time_ms: UnixMillis, ingest_time_ms: UnixMillis) -> Option<UnixMillis> {
         let in_time = ingest_time_ms.saturating_sub(self.delay_ms())..=ingest_time_ms.saturating_add(AHEAD_MS_MAX);
         let due_ms = if in_time.contains(&event_time_ms) { event_time_ms } else { ingest_time_ms };
-        let is_ignored = self.bench.judges.mode == Mode::Off || due_ms < self.start_ms;
+        let is_ignored = self.judges.mode == Mode::Off || due_ms < self.start_ms;
         (!is_ignored).then_some(due_ms.max(self.watermark_ms))
-    }
-
-    /// `sender`: 0 if the click counts against none. Its tick is judged even then.
-    fn count_sender(&mut self, click: &Sighting<'_>, sender: u64, held_ms: UnixMillis, is_reported: bool) {
-        let bench = &mut self.bench;
-        let event_time_ms = click.event_time_ms;
-        let has_room = self.floods.held() < bench.clicks_max.saturating_mul(2 * usize::from(SLICES));
-        bench.judged.dropped += u64::from(is_reported && sender != 0 && !has_room);
-        let hit = (sender != 0 && has_room).then(|| Hit { sender, event_time_ms, fingerprint: click.fingerprint() });
-        self.floods.hold(held_ms, hit);
     }
 
     /// Judges the whole seconds below `watermark_ms`. How often it is called changes no result.
     pub fn advance(&mut self, watermark_ms: UnixMillis) -> Judged {
+        self.advance_by(watermark_ms, |works| works.iter_mut().for_each(|work| work.run()))
+    }
+
+    /// As [`Scorer::advance`], for a caller with threads. `run_all` must call [`SliceWork::run`] once on each part.
+    pub fn advance_by(&mut self, watermark_ms: UnixMillis, run_all: impl FnOnce(&mut [SliceWork<'_>])) -> Judged {
         self.watermark_ms = self.watermark_ms.max(watermark_ms - watermark_ms % SECOND_MS);
-        let bench = &mut self.bench;
-        while let Some((end_ms, flooded)) =
-            self.floods.tick(self.watermark_ms, bench.judges.thresholds.address_clicks_per_minute)
-        {
-            self.slices.iter_mut().flatten().for_each(|slice| slice.tick(end_ms, &flooded, bench));
-        }
-        for slice in self.slices.iter_mut().flatten() {
-            slice.judge_until(self.watermark_ms, bench);
-            slice.turn_to(Minute::of(self.watermark_ms).start_ms(), bench);
-        }
-        std::mem::take(&mut bench.judged)
+        let watermark_ms = self.watermark_ms;
+        let sender_clicks_max = self.judges.thresholds.address_clicks_per_minute;
+        let ticks: Vec<_> = std::iter::from_fn(|| self.floods.tick(watermark_ms, sender_clicks_max)).collect();
+        let slices = self.slices.iter_mut().flatten();
+        let mut works: Vec<_> =
+            slices.map(|(slice, bench)| SliceWork { slice, bench, ticks: &ticks, watermark_ms }).collect();
+        run_all(&mut works);
+        let mut all = Judged::default();
+        works.into_iter().for_each(|work| all.append(std::mem::take(&mut work.bench.judged)));
+        all
     }
 
     /// All findings and tallies of earlier clicks have been handed out. The next scorer takes this as its `from_ms`.
     pub fn settled_ms(&self) -> UnixMillis {
         let unsettled_ms = if is_broken("scorer-settles-early") { 0 } else { WINDOW_MS };
-        Minute::of(self.watermark_ms).start_ms().saturating_sub(unsettled_ms).max(self.bench.from_ms)
+        Minute::of(self.watermark_ms).start_ms().saturating_sub(unsettled_ms).max(self.from_ms)
     }
 
     /// The clicks in memory.
     pub fn clicks_held(&self) -> usize {
-        self.slices.iter().flatten().map(|slice| slice.waiting_count + slice.clicks.len()).sum()
+        self.slices.iter().flatten().map(|(slice, _)| slice.waiting_count + slice.clicks.len()).sum()
     }
 }
 

@@ -3,18 +3,19 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use clicktally_proto::charge::Charge;
 use clicktally_proto::click::invalid_traffic::is_invalid;
 use clicktally_proto::event_time::{Minute, UnixMillis, WINDOW_MS};
 use clicktally_proto::limits::NAME_BYTES_MAX;
 use foldhash::HashMap;
 use twox_hash::XxHash64;
 
-use crate::evidence::{observed, of_evidence};
+use crate::evidence::of_evidence;
 use crate::finding::Finding;
 use crate::lists::Lists;
 use crate::reason::Reason;
 use crate::sender::{AGENT_BITS, sender_of};
-use crate::sighting::{Sighting, fingerprint, hash, publisher_of};
+use crate::sighting::{Sighting, fingerprint, hash};
 
 /// So many pairs of source and publisher are shared between clicks.
 const ORIGINS_MAX: usize = 10_000;
@@ -39,6 +40,7 @@ pub(crate) struct Seen {
     pub(crate) click_id: u64,
     pub(crate) campaign_id: u64,
     pub(crate) offset: u64,
+    pub(crate) charge: Option<Charge>,
     /// The /24 or /48 of the address.
     pub(crate) network: u64,
     /// See [`crate::sender`].
@@ -132,9 +134,9 @@ impl Seen {
     }
 
     fn finding(&self, reason: Reason, decided_at_ms: UnixMillis) -> Finding {
-        let Seen { click_id, campaign_id, event_time_ms, shard, offset, .. } = *self;
+        let Seen { click_id, campaign_id, event_time_ms, shard, offset, charge, .. } = *self;
         let is_candidate = self.standing == Standing::Suspect;
-        Finding { click_id, campaign_id, event_time_ms, shard, offset, decided_at_ms, reason, is_candidate }
+        Finding { click_id, campaign_id, event_time_ms, shard, offset, decided_at_ms, reason, is_candidate, charge }
     }
 }
 
@@ -161,6 +163,7 @@ impl Reader {
             click_id: click.click_id,
             campaign_id: click.campaign_id,
             offset: click.offset,
+            charge: click.charge,
             network: ip.map_or(0, network_of),
             sender: sender(click, ip, lists),
             origin: self.origin(click.source, click.publisher),
@@ -183,19 +186,6 @@ impl Reader {
             suspected: click.suspected,
         }
     }
-
-    /// `attributes`, if present, replace the sighting's `publisher` and `suspected`.
-    pub(crate) fn read_with_attributes(
-        &mut self,
-        click: &Sighting<'_>,
-        attributes: Option<&str>,
-        subject: u64,
-        lists: &Lists,
-    ) -> Seen {
-        let Some(attributes) = attributes else { return self.read(click, subject, lists) };
-        let publisher = publisher_of(attributes);
-        self.read(&Sighting { publisher: &publisher, suspected: observed(attributes), ..*click }, subject, lists)
-    }
 }
 
 fn standing_of(click: &Sighting<'_>, lists: &Lists) -> (Option<IpAddr>, Standing) {
@@ -212,12 +202,6 @@ fn standing_of(click: &Sighting<'_>, lists: &Lists) -> (Option<IpAddr>, Standing
 
 fn sender(click: &Sighting<'_>, ip: Option<IpAddr>, lists: &Lists) -> u64 {
     if click.sender_tag == 0 { ip.map_or(0, |ip| sender_of(ip, lists)) } else { click.sender_tag & !AGENT_BITS }
-}
-
-/// The sender against which a click counts, or 0. It costs less than the whole row.
-pub(crate) fn judged_sender(click: &Sighting<'_>, lists: &Lists) -> u64 {
-    let (ip, standing) = standing_of(click, lists);
-    if standing == Standing::Open { sender(click, ip, lists) } else { 0 }
 }
 
 /// 0 for an address that names no sender.

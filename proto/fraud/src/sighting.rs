@@ -1,5 +1,6 @@
 //! A click as the rules see it, and its subject.
 
+use clicktally_proto::charge::Charge;
 pub use clicktally_proto::click::publisher::publisher_of;
 use clicktally_proto::click::shared_id::is_placeholder;
 use clicktally_proto::event_time::UnixMillis;
@@ -8,7 +9,7 @@ use twox_hash::XxHash64;
 use crate::reason::Reason;
 
 /// Subjects are divided into so many slices. Tables and their bounds are per slice, so a verdict does not depend on
-/// which slices share a scorer.
+/// which slices share a scorer or a thread.
 pub const SLICES: u16 = 16;
 
 /// A borrowed click. A string that the click lacks is empty.
@@ -22,6 +23,8 @@ pub struct Sighting<'a> {
     pub shard: u32,
     /// The offset of the click's record in the raw log.
     pub offset: u64,
+    /// No rule reads it. A finding carries it.
+    pub charge: Option<Charge>,
     pub evidence: u32,
     /// What capture found while it only observed.
     pub suspected: Option<Reason>,
@@ -49,11 +52,6 @@ impl Sighting<'_> {
     /// False also for a placeholder that many people share, such as the zeros of a device that refuses tracking.
     pub fn has_user(&self) -> bool {
         !is_placeholder(self.user_id.as_bytes())
-    }
-
-    /// Equal for the copies of a click.
-    pub(crate) fn fingerprint(&self) -> u64 {
-        fingerprint(self.click_id, self.campaign_id)
     }
 }
 

@@ -6,6 +6,7 @@ use clicktally_proto::event_time::EventTimeRules;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use clicktally_fraud::intake::Intake;
 use clicktally_fraud::judges::{Judged, Judges};
 use clicktally_fraud::lists::{Lists, Range};
 use clicktally_fraud::model::Model;
@@ -200,7 +201,7 @@ fn fresh_users_of_one_network_are_found_unless_their_ad_is_popular_elsewhere() {
     };
     assert_eq!(nightly(&day(true)), []);
     assert_eq!(nightly(&day(false)), [(Reason::FreshUsers, 51)]);
-    assert_eq!(review(30_000, &day(false)).findings, review(ALL_MEMORY, &day(false)).findings);
+    assert_eq!(review(36_000, &day(false)).findings, review(ALL_MEMORY, &day(false)).findings);
 }
 
 #[test]
@@ -211,7 +212,7 @@ fn a_full_table_drops_the_same_clicks_in_any_order_and_counts_them() {
         let mut scorer = scorer(judges(), 200);
         flood.iter().for_each(|click| scorer.see(click));
         assert!((200..=400).contains(&scorer.clicks_held()));
-        let (scored, reviewed) = (scorer.advance(u64::MAX), review(50_000, &flood));
+        let (scored, reviewed) = (scorer.advance(u64::MAX), review(60_000, &flood));
         assert_eq!((scored.clicks, scored.dropped), (200, 4_800));
         assert!(reviewed.clicks < 300 && reviewed.findings.len() as u64 == reviewed.clicks);
         assert_eq!(reviewed.dropped, 2 * (5_000 - reviewed.clicks), "by network and by subject");
@@ -245,10 +246,11 @@ fn untimely_clicks_are_judged_by_their_event_times_in_any_order_of_arrival() {
 
 #[test]
 fn a_scorer_takes_the_publisher_and_the_observed_mark_from_the_attributes() {
-    let mut scorer = scorer(judges(), 10_000);
+    let (mut scorer, mut intake) = (scorer(judges(), 10_000), Intake::default());
     for click in clicks(3, 1_000, |_, _| ()) {
-        scorer.see_with_attributes(&click, r#"{"suspected:denied_user":null,"publisher":"news"}"#);
+        intake.see(&click, r#"{"suspected:denied_user":null,"publisher":"news"}"#, &judges().lists);
     }
+    assert_eq!([scorer.take(&mut intake), scorer.take(&mut intake)], [3, 0]);
     let parsed = clicks(3, 1_000, |click, _| (click.publisher, click.suspected) = ("news", Some(Reason::DeniedUser)));
     let judged = scorer.advance(u64::MAX);
     assert!(judged.tallies.iter().any(|tally| tally.name == "news"));

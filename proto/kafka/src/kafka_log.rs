@@ -115,6 +115,11 @@ impl KafkaLog {
         self.offsets.start((RAW_CLICKS, shard.partition())).await
     }
 
+    /// [`ClickLog::written_end`] of every shard, by one request to each broker. Callers do not share it.
+    pub async fn written_ends(&self) -> Result<Vec<u64>, LogError> {
+        self.written.all(self.settings.partitioner.partitions()).await
+    }
+
     /// Readers of a topic that do not get in the way of the shards' own.
     pub fn topic_readers(&self, topic: &'static str) -> Result<TopicReaders, LogError> {
         self.topic_readers_holding(topic, 0, Pace::Prompt)

@@ -1,4 +1,4 @@
-//! `audit.scorer` and `audit.scored_slice`: which scorers live, and how far each slice is judged.
+//! `audit.scorer` and `audit.scored_slice`: which scorer works, and how far each slice is judged.
 //!
 //! Ages are measured by the clock of PostgreSQL alone.
 
@@ -11,19 +11,23 @@ use crate::column::{from_bigint, from_timestamp, to_bigint, to_timestamp};
 use crate::connection::Database;
 use crate::error::DatabaseError;
 
-/// A scorer that is silent for longer loses its slices.
-const LEASE_S: i32 = 10;
+/// If a scorer is silent for longer, another one takes over.
+pub const LEASE_S: u16 = 10;
 
-/// Notes that the node's scorer lives. Returns the other scorers that live.
+/// Takes or renews the lease of scoring. Returns false, and writes nothing, if the node is to stand by.
+///
+/// Of two nodes that take it at once, the higher id yields at its next call. Scorers of older builds share the slices
+/// among all nodes with a lease. So a node that stands by must have none, and they then cover all slices.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
-pub async fn announce_scorer(database: &Database, node: NodeId) -> Result<Vec<NodeId>, DatabaseError> {
-    let sql = "WITH announced AS (
-            INSERT INTO audit.scorer VALUES ($1, now()) ON CONFLICT (node) DO UPDATE SET seen_at = now())
-        SELECT node FROM audit.scorer WHERE node <> $1 AND seen_at > now() - $2::integer * interval '1 second'";
-    let others = sqlx::query_scalar(sql).bind(to_bigint(node, "node id")?).bind(LEASE_S);
-    others.fetch_all(database.pool()).await?.into_iter().map(|node| from_bigint(node, "node id")).collect()
+pub async fn claim_scoring(database: &Database, node: NodeId) -> Result<bool, DatabaseError> {
+    let sql = "INSERT INTO audit.scorer SELECT $1::bigint, now()
+        WHERE $1 = (SELECT coalesce(min(node), $1) FROM audit.scorer
+            WHERE seen_at > now() - $2::integer * interval '1 second')
+        ON CONFLICT (node) DO UPDATE SET seen_at = now()";
+    let claim = sqlx::query(sql).bind(to_bigint(node, "node id")?).bind(i32::from(LEASE_S));
+    Ok(claim.execute(database.pool()).await?.rows_affected() == 1)
 }
 
 /// The event time up to which all of these slices are judged, except those that never had a scorer.
@@ -75,7 +79,7 @@ pub async fn scoring_health(database: &Database) -> Result<ScoringHealth, Databa
     let sql = "SELECT count(*) FILTER (WHERE seen_at > now() - $1::integer * interval '1 second'),
             greatest(max(lag_ms + extract(epoch FROM now() - reported_at) * 1000), 0)::bigint
         FROM audit.scored_slice LEFT JOIN audit.scorer USING (node)";
-    let (slices, lag_ms): (i64, i64) = sqlx::query_as(sql).bind(LEASE_S).fetch_one(database.pool()).await?;
+    let (slices, lag_ms): (i64, i64) = sqlx::query_as(sql).bind(i32::from(LEASE_S)).fetch_one(database.pool()).await?;
     Ok(ScoringHealth { scored_slices: from_bigint(slices, "slices")?, lag_ms: from_bigint(lag_ms, "lag")? })
 }
 

@@ -3,15 +3,19 @@
 use std::collections::BTreeMap;
 
 use clicktally_chaos::checks::{Invariant, Violation};
+use clicktally_proto::charge::ChargeNote;
+use clicktally_proto::click::borrowed::BorrowedClick;
+use clicktally_proto::click::invalid_traffic::is_invalid;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click::view::decode_record_owned;
 use clicktally_proto::click_log::LogRecord;
 use clicktally_proto::command::Command;
 use clicktally_proto::event_time::{Minute, UnixMillis};
-use clicktally_proto::identity::shard_key::ShardId;
+use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use clicktally_proto::judged_clicks::JudgedClick;
 use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
 use clicktally_state::credits::CREDIT_MS_MAX;
+use clicktally_stream::verdicts::click_search::charge_of;
 use clicktally_stream::verdicts::verdict_batch::{GroupVerdicts, VerdictBatch};
 
 use super::happenings::a_replica;
@@ -81,14 +85,32 @@ fn a_named_click(world: &World, random: &mut Stream) -> Option<Verdict> {
     let shard = a_shard(world, random)?;
     let held = world.log.held(shard);
     let offset = (held.len() as u64).checked_sub(1 + random.below(NEWEST_RECORDS))?;
-    let clicks = decode_record_owned(&held.get(usize::try_from(offset).ok()?)?.value).ok()?;
+    let record = held.get(usize::try_from(offset).ok()?)?;
+    let clicks = decode_record_owned(&record.value).ok()?;
     let click = random.pick(&clicks)?;
+    let campaign_id = click.campaign_id.wrapping_add(u64::from(random.permille(150)));
+    let named = offset + u64::from(random.permille(150));
+    let is_right = campaign_id == click.campaign_id && named == offset && record.is_handed_over();
     Some(Verdict {
-        campaign_id: click.campaign_id.wrapping_add(u64::from(random.permille(150))),
+        campaign_id,
         shard: Some(u32::from(shard.0)),
-        offset: Some(offset + u64::from(random.permille(150))),
+        offset: Some(named),
+        charge: note_of(world, click, shard, record.arrival_ms).filter(|_| is_right),
         ..verdict_on(click)
     })
+}
+
+/// What a scorer notes in its verdict on the click.
+fn note_of(world: &World, click: &Click, shard: ShardId, arrival_ms: UnixMillis) -> Option<ChargeNote> {
+    let state = &world.consensus.state;
+    let settings = state.settings()?;
+    let is_own = Partitioner::new(settings.groups).shard(click.campaign_id, click.id()) == shard;
+    if !is_own || is_invalid(click.evidence, click.user_agent.as_bytes()) {
+        return None;
+    }
+    let click = BorrowedClick::of(click);
+    let charge = charge_of(&click, [click.ad.resolve(), click.campaign.resolve()], arrival_ms, &settings.event_time)?;
+    Some(charge.note(state.log_id(), &settings.event_time))
 }
 
 /// Offsets of a topic that was cut or made again name other clicks than those that were counted.

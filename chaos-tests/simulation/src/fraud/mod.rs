@@ -41,7 +41,7 @@ fn run(story: Story, report: &mut SeedReport, trace: &mut Trace) -> Result<(), V
     check("the findings of three scorers with kills", &set(&three.findings), &set(&one.findings))?;
     check("the tallies of three scorers with kills", &set(&three.tallies), &set(&one.tallies))?;
 
-    let (whole, in_passes) = (review(&traffic, usize::MAX), review(&traffic, draws.between(40_000, 100_000) as usize));
+    let (whole, in_passes) = (review(&traffic, usize::MAX), review(&traffic, draws.between(48_000, 120_000) as usize));
     check("the findings of a review in passes", &set(&in_passes.findings), &set(&whole.findings))?;
     check("the tallies of a review in passes", &set(&in_passes.tallies), &set(&whole.tallies))?;
     // A scorer decides on a sender while its flood lasts, and the review at its end.

@@ -1,10 +1,10 @@
-//! Reads all partitions of the raw log in one order that every reader repeats: second by second of arrival, and within
+//! Reads some partitions of the raw log in one order that every reader repeats: second by second of arrival, and within
 //! a second partition by partition.
 
-use clicktally_kafka::TopicReaders;
+use std::sync::Arc;
+
 use clicktally_proto::click_log::{LogError, LogRecord, ShardReader};
 use clicktally_proto::event_time::UnixMillis;
-use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::ShardId;
 
 const SECOND_MS: u64 = 1_000;
@@ -13,8 +13,8 @@ const SECOND_MS: u64 = 1_000;
 pub(super) enum Read {
     /// A record was read. Ask again.
     More,
-    /// Every record that arrived before this time was handed over.
-    SecondEnded(UnixMillis),
+    /// Every record that arrived before [`OrderedLog::read_to_ms`] was handed over.
+    SecondEnded,
     /// Records of this second are on their way from a broker.
     Waiting,
     /// The next second needs a newer proof.
@@ -24,10 +24,22 @@ pub(super) enum Read {
 struct Partition {
     shard: ShardId,
     reader: Box<dyn ShardReader>,
-    /// The offset, arrival and value of the first record that belongs to a later second.
+    /// The offset, arrival and value of a record that was read ahead.
     held: Option<(u64, UnixMillis, Vec<u8>)>,
     /// Every record that arrived before the proven time lies below this offset.
     end: u64,
+}
+
+impl Partition {
+    /// Takes the next record off the reader, unless one is held. Returns whether one is held now.
+    fn hold_next(&mut self) -> Result<bool, LogError> {
+        if self.held.is_none() {
+            let held = &mut self.held;
+            self.reader
+                .drain(1, &mut |record| *held = Some((record.offset, record.arrival_ms, record.value.to_vec())))?;
+        }
+        Ok(self.held.is_some())
+    }
 }
 
 pub(super) struct OrderedLog {
@@ -37,28 +49,17 @@ pub(super) struct OrderedLog {
     /// The start of the second that is being read.
     read_to_ms: UnixMillis,
     proven_ms: UnixMillis,
-    open: Box<Open>,
+    open: Arc<Open>,
 }
 
-type Open = dyn Fn(ShardId, u64) -> Result<Box<dyn ShardReader>, LogError> + Send;
+/// Opens the reader of a partition at an offset.
+pub(super) type Open = dyn Fn(ShardId, u64) -> Result<Box<dyn ShardReader>, LogError> + Send + Sync;
 
 impl OrderedLog {
-    /// Begins with the records that arrived at `from_ms`, a whole second.
-    pub(super) async fn open(readers: TopicReaders, shards: u16, from_ms: UnixMillis) -> Result<OrderedLog, LogError> {
-        let topic: Option<LogId> = readers.topic_id().await?;
-        let mut offsets = Vec::new();
-        for shard in (0..shards).map(ShardId) {
-            // Without a record of that time the answer is the end, which may have moved on since the search.
-            let end = readers.end_offset(shard).await?;
-            offsets.push(end.min(readers.offset_at(shard, from_ms).await?));
-        }
-        OrderedLog::at(Box::new(move |shard, from| readers.open(shard, from, topic)), &offsets, from_ms)
-    }
-
-    fn at(open: Box<Open>, offsets: &[u64], from_ms: UnixMillis) -> Result<OrderedLog, LogError> {
+    /// `starts`: its partitions, each with its first offset that arrived at `from_ms`, a whole second, or later.
+    pub(super) fn at(open: Arc<Open>, starts: &[(ShardId, u64)], from_ms: UnixMillis) -> Result<OrderedLog, LogError> {
         let mut partitions = Vec::new();
-        for (number, &from) in (0..).zip(offsets) {
-            let shard = ShardId(number);
+        for &(shard, from) in starts {
             partitions.push(Partition { shard, reader: open(shard, from)?, held: None, end: from });
         }
         Ok(OrderedLog { partitions, current: 0, read_to_ms: from_ms, proven_ms: 0, open })
@@ -68,18 +69,28 @@ impl OrderedLog {
         self.read_to_ms
     }
 
-    /// `ends`: those of all partitions, asked for after the log's clock had reached `time_ms`.
+    /// `ends`: those of all partitions of the topic, asked for after the log's clock had reached `time_ms`.
     pub(super) fn prove(&mut self, time_ms: UnixMillis, ends: &[u64]) {
-        self.partitions.iter_mut().zip(ends).for_each(|(partition, end)| partition.end = *end);
+        self.partitions.iter_mut().for_each(|partition| partition.end = ends[usize::from(partition.shard.0)]);
         self.proven_ms = time_ms;
+    }
+
+    /// Whether the next second needs a newer proof.
+    pub(super) fn is_caught_up(&self) -> bool {
+        self.read_to_ms + SECOND_MS > self.proven_ms
+    }
+
+    /// Whether a fetched record waits, or an error, which [`OrderedLog::read`] meets again. It asks no broker.
+    pub(super) fn has_news(&mut self) -> bool {
+        self.partitions.iter_mut().any(|partition| partition.hold_next().unwrap_or(true))
     }
 
     /// Hands over at most one record. Never waits.
     pub(super) fn read(&mut self, take: &mut dyn FnMut(ShardId, LogRecord<'_>)) -> Result<Read, LogError> {
-        let until_ms = self.read_to_ms + SECOND_MS;
-        if until_ms > self.proven_ms {
+        if self.is_caught_up() {
             return Ok(Read::CaughtUp);
         }
+        let until_ms = self.read_to_ms + SECOND_MS;
         while let Some(Partition { shard, reader, held, end }) = self.partitions.get_mut(self.current) {
             if let Some((offset, arrival_ms, value)) = held.take_if(|(_, arrival_ms, _)| *arrival_ms < until_ms) {
                 take(*shard, LogRecord { offset, arrival_ms, value: &value });
@@ -104,7 +115,7 @@ impl OrderedLog {
             self.current += 1;
         }
         (self.current, self.read_to_ms) = (0, until_ms);
-        Ok(Read::SecondEnded(until_ms))
+        Ok(Read::SecondEnded)
     }
 
     /// One damaged batch must not stop the scoring of all partitions. Its shard halts, and tells the operator more.
@@ -161,13 +172,14 @@ mod tests {
                 let at = usize::from(shard.0);
                 Ok(Box::new(SlowReader { arrivals: ARRIVALS[at], position, slowness: slowness[at], calls: 0 }))
             };
-            let mut log = OrderedLog::at(Box::new(open), &[0, 0, 0], 0).unwrap();
+            let mut log = OrderedLog::at(Arc::new(open), &[0, 1, 2].map(|shard| (ShardId(shard), 0)), 0).unwrap();
+            assert!(log.has_news());
             log.prove(2_900, &[2, 0, 3]);
             let mut seen = Vec::new();
             loop {
                 let read = log.read(&mut |_, record| seen.push(record.arrival_ms.to_string())).unwrap();
                 match read {
-                    Read::SecondEnded(time_ms) => seen.push(format!("<{time_ms}")),
+                    Read::SecondEnded => seen.push(format!("<{}", log.read_to_ms())),
                     Read::CaughtUp => break,
                     Read::More | Read::Waiting => {}
                 }

@@ -1,46 +1,50 @@
-//! The scorer of one node: it takes its share of the slices, judges their clicks, and writes the results.
+//! The scorer of one node. While it has the lease, it judges all clicks and writes the results. Otherwise it stands by,
+//! and reads nothing from Kafka.
 
+use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use clicktally_database::Database;
-use clicktally_database::fraud::scorers::{announce_scorer, report_slices, settled_ms};
+use clicktally_database::fraud::scorers::{LEASE_S, claim_scoring, report_slices, settled_ms};
 use clicktally_database::fraud::write_minute_rates;
 use clicktally_fraud::finding::Finding;
 use clicktally_fraud::judges::{Judged, Judges, RULES_JUDGE, model_judge};
 use clicktally_fraud::reason::Reason;
 use clicktally_fraud::scorer::{Scorer, WARM_UP_MS};
 use clicktally_fraud::sighting::SLICES;
-use clicktally_kafka::{KafkaLog, Pace};
+use clicktally_kafka::{KafkaLog, Pace, TopicReaders};
 use clicktally_metrics::clamped;
-use clicktally_proto::click_log::{ClickLog, OutRecord, RAW_CLICKS, VERDICTS};
+use clicktally_proto::click_log::{ClickLog, LogError, OutRecord, RAW_CLICKS, VERDICTS};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis, WINDOW_MS};
 use clicktally_proto::identity::ids::NodeId;
+use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::{Partitioner, SALTS, ShardId};
 use clicktally_proto::text::time::format_time;
-use clicktally_proto::verdict::VerdictTier;
+use clicktally_proto::verdict::{Verdict, VerdictTier};
 use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{Job, JobError, Plan, Progress};
 use clicktally_runtime::retry::Backoff;
-use futures::future::try_join_all;
+use futures::future::{join, try_join_all};
 use prost::Message;
 
 use super::metrics::METRICS;
-use super::ordered_log::OrderedLog;
-use super::sweep::Sweep;
+use super::sweep::{Start, Sweep};
 use crate::log_clock::LogClock;
 
 const PART: Part = Part::Job { name: "scorer", consequence: "this node judges no clicks" };
 
 /// A scorer resumes at most so far back, so that new clicks do not wait behind old ones.
 const CATCH_UP_MAX_MS: u64 = 60 * WINDOW_MS;
-/// How often progress is reported while it stays in one minute.
+/// How often progress is reported while it stays in one minute. An idle scorer asks Kafka for a proof no more often.
 const REPORT_EVERY_MS: u64 = 5_000;
 /// Fetched bytes for each partition. Partitions that wait for their turn must leave room for the one that has it.
 const HELD_BYTES_PER_PARTITION: usize = 4 << 20;
 const VERDICTS_PER_WRITE_MAX: usize = 5_000;
+/// A flood can get millions of verdicts in one turn. The lease is renewed after so many writes.
+const WRITES_PER_CLAIM: usize = 10;
 
 /// The judges in force; `None` until they are known.
 pub type JudgesInForce = Box<dyn Fn() -> Option<Judges> + Send + Sync>;
@@ -62,59 +66,85 @@ pub struct Scoring {
 pub struct ScorerJob {
     scoring: Scoring,
     /// An error drops it, because its results may be unwritten. The next one resumes at the last report.
-    sweep: Option<Sweep>,
-    /// The log's time and the settled time at the last report of this sweep.
+    shift: Option<Shift>,
+}
+
+/// What a scorer has from taking the lease until it yields or fails.
+struct Shift {
+    sweep: Sweep,
+    /// The raw topic that the sweep reads.
+    topic: Option<LogId>,
+    /// A scorer that is behind writes the results of a turn during the next one.
+    unwritten: Option<Results>,
+    /// The log's time and the settled time at the last report.
     reported: (UnixMillis, UnixMillis),
+}
+
+/// What one turn has decided.
+struct Results {
+    judged: Judged,
+    judges: Judges,
+    /// The log's time when the turn began.
+    now_ms: UnixMillis,
+    settled_ms: UnixMillis,
+    read_to_ms: UnixMillis,
 }
 
 impl ScorerJob {
     pub fn new(scoring: Scoring) -> ScorerJob {
-        ScorerJob { scoring, sweep: None, reported: (0, 0) }
+        ScorerJob { scoring, shift: None }
     }
 
     /// Returns whether the scorer has caught up.
     async fn turn(&mut self) -> Result<bool, JobError> {
         let scoring = &self.scoring;
-        // A node that cannot judge does not announce itself, so the others take its slices.
+        // A node that cannot judge does not renew its lease, so another one takes over.
         let (Some(judges), Some(now)) = ((scoring.judges)(), scoring.log_clock.reached()) else { return Ok(true) };
         let now_ms = now.0;
-        let slices = slices_of(scoring.node, &announce_scorer(&scoring.database, scoring.node).await?);
-        METRICS.slices.set(clamped(slices.len() as u64));
-        let ends = (0..scoring.shards()).map(|shard| scoring.log.written_end(ShardId(shard)));
-        let ends = try_join_all(ends).await?;
-        let kept = self.sweep.take().filter(|sweep| sweep.slices == slices);
-        let mut sweep = match kept {
-            Some(sweep) => sweep,
-            None if slices.is_empty() => return Ok(true),
-            None => {
-                self.reported = (0, 0);
-                scoring.begin(slices, judges.clone(), now_ms).await?
+        let has_lease = claim_scoring(&scoring.database, scoring.node).await?;
+        METRICS.slices.set(if has_lease { SLICES.into() } else { 0 });
+        if !has_lease {
+            if self.shift.take().is_some() {
+                tracing::info!("another node scores; this one stands by");
             }
-        };
-        sweep.scorer.set_judges(judges.clone());
-        sweep.log.prove(now_ms, &ends);
-        let clock = Arc::clone(&scoring.clock);
-        let turn = tokio::task::spawn_blocking(move || sweep.turn(clock.as_ref()).map(|turned| (sweep, turned)));
-        let (sweep, (judged, is_caught_up)) = turn.await.map_err(JobError::retry)??;
-        scoring.write(&judged, &judges).await?;
-        METRICS.clicks_held.set(clamped(sweep.scorer.clicks_held() as u64));
-        let settled_ms = sweep.scorer.settled_ms();
-        if now_ms.abs_diff(self.reported.0) >= REPORT_EVERY_MS || Minute::of(settled_ms) != Minute::of(self.reported.1)
-        {
-            let lag_ms = now_ms.saturating_sub(sweep.log.read_to_ms().max(settled_ms));
-            report_slices(&scoring.database, scoring.node, &sweep.slices, settled_ms, lag_ms).await?;
-            self.reported = (now_ms, settled_ms);
+            METRICS.clicks_held.set(0);
+            return Ok(true);
         }
-        self.sweep = Some(sweep);
+        if let Some(Shift { sweep, unwritten: None, reported, .. }) = &mut self.shift
+            && now_ms.abs_diff(reported.0) < REPORT_EVERY_MS
+            && sweep.is_idle()
+        {
+            return Ok(true);
+        }
+        let ends = scoring.log.written_ends().await?;
+        let Shift { mut sweep, topic, mut unwritten, mut reported } = match self.shift.take() {
+            Some(shift) => shift,
+            None => scoring.begin(judges.clone(), now_ms).await?,
+        };
+        sweep.prove(now_ms, &ends);
+        let (clock, in_force) = (Arc::clone(&scoring.clock), judges.clone());
+        let turn =
+            tokio::task::spawn_blocking(move || sweep.turn(&in_force, clock.as_ref()).map(|turned| (sweep, turned)));
+        let (turned, written) = join(turn, scoring.write(unwritten.take(), topic, &mut reported)).await;
+        written?;
+        let (sweep, (judged, is_caught_up)) = turned.map_err(JobError::retry)??;
+        METRICS.clicks_held.set(clamped(sweep.scorer.clicks_held() as u64));
+        let (settled_ms, read_to_ms) = (sweep.scorer.settled_ms(), sweep.read_to_ms());
+        unwritten = Some(Results { judged, judges, now_ms, settled_ms, read_to_ms });
+        if is_caught_up {
+            scoring.write(unwritten.take(), topic, &mut reported).await?;
+        }
+        self.shift = Some(Shift { sweep, topic, unwritten, reported });
         Ok(is_caught_up)
     }
 }
 
 #[async_trait]
 impl Job for ScorerJob {
+    /// A scorer that keeps failing pauses for longer than its lease, so that another node tries.
     fn plan(&self) -> Plan {
         let second = Duration::from_secs(1);
-        Plan::every(second, PART).with_backoff(Backoff::growing(second, 5 * second))
+        Plan::every(second, PART).with_backoff(Backoff::growing(second, u32::from(LEASE_S + 2) * second))
     }
 
     /// A new sweep finds its offsets by time, so it passes lost records and a new topic. No error halts this job:
@@ -126,31 +156,49 @@ impl Job for ScorerJob {
 }
 
 impl Scoring {
-    fn shards(&self) -> u16 {
-        self.partitioner.groups() * SALTS
-    }
-
-    async fn begin(&self, slices: Vec<u16>, judges: Judges, now_ms: UnixMillis) -> Result<Sweep, JobError> {
+    async fn begin(&self, judges: Judges, now_ms: UnixMillis) -> Result<Shift, JobError> {
+        let slices = Vec::from_iter(0..SLICES);
         let settled_ms = settled_ms(&self.database, &slices).await?;
         let from_ms = resume_ms(settled_ms, now_ms);
         let from = format_time(from_ms);
         if let Some(since) = settled_ms.filter(|settled_ms| *settled_ms < from_ms).map(format_time) {
             tracing::warn!(%since, until = %from, "no scorer has judged these clicks; they are left to the nightly run");
         }
-        tracing::info!(?slices, %from, "this node scores these slices");
+        tracing::info!(%from, "this node scores");
         // One more minute has the clicks that arrived before their event time.
         let arrival_ms = from_ms.saturating_sub(WARM_UP_MS + WINDOW_MS);
-        let held_bytes_max = usize::from(self.shards()) * HELD_BYTES_PER_PARTITION;
+        let shards = self.partitioner.groups() * SALTS;
+        let held_bytes_max = usize::from(shards) * HELD_BYTES_PER_PARTITION;
         let readers = self.log.topic_readers_holding(RAW_CLICKS, held_bytes_max, Pace::Bulk)?;
-        let log = OrderedLog::open(readers, self.shards(), arrival_ms).await?;
-        let scorer = Scorer::new(judges, &slices, from_ms, self.slice_clicks_max).with_event_time(self.event_time);
-        Ok(Sweep { slices, log, scorer, partitioner: self.partitioner })
+        let topic = readers.topic_id().await?;
+        let mut offsets = Vec::new();
+        // A group at a time: one by one, 256 partitions could outlast the lease.
+        for first in (0..shards).step_by(SALTS.into()) {
+            let starts = (first..first + SALTS).map(|shard| start_of(&readers, ShardId(shard), arrival_ms));
+            offsets.extend(try_join_all(starts).await?);
+        }
+        let open = Arc::new(move |shard: ShardId, offset: u64| readers.open(shard, offset, topic));
+        let start = Start { open, arrival_ms, offsets };
+        let scorer = Scorer::new(judges, &slices, from_ms, self.slice_clicks_max);
+        let threads_max = std::thread::available_parallelism().map_or(1, NonZero::get).div_ceil(2);
+        let sweep = Sweep::new(&start, scorer, self.partitioner, self.event_time, threads_max)?;
+        Ok(Shift { sweep, topic, unwritten: None, reported: (0, 0) })
     }
 
-    async fn write(&self, judged: &Judged, judges: &Judges) -> Result<(), JobError> {
-        for findings in judged.findings.chunks(VERDICTS_PER_WRITE_MAX) {
-            self.log.publish(records_of(findings, judges)).await?;
+    /// 1. Writes the verdicts and the rates, 2. reports the progress, if that is due.
+    async fn write(
+        &self,
+        results: Option<Results>,
+        topic: Option<LogId>,
+        reported: &mut (UnixMillis, UnixMillis),
+    ) -> Result<(), JobError> {
+        let Some(Results { judged, judges, now_ms, settled_ms, read_to_ms }) = results else { return Ok(()) };
+        for (earlier, findings) in judged.findings.chunks(VERDICTS_PER_WRITE_MAX).enumerate() {
+            self.log.publish(records_of(findings, &judges, topic, &self.event_time)).await?;
             METRICS.verdicts.inc_by(findings.len() as u64);
+            if (earlier + 1).is_multiple_of(WRITES_PER_CLAIM) {
+                claim_scoring(&self.database, self.node).await?;
+            }
         }
         write_minute_rates(&self.database, &judged.tallies).await?;
         METRICS.judged.inc_by(judged.clicks);
@@ -162,28 +210,36 @@ impl Scoring {
                 "a scorer's table is full; the clicks are left to the nightly run: raise [fraud] slice_clicks_max"
             );
         }
+        if now_ms.abs_diff(reported.0) >= REPORT_EVERY_MS || Minute::of(settled_ms) != Minute::of(reported.1) {
+            let lag_ms = now_ms.saturating_sub(read_to_ms.max(settled_ms));
+            report_slices(&self.database, self.node, &Vec::from_iter(0..SLICES), settled_ms, lag_ms).await?;
+            *reported = (now_ms, settled_ms);
+        }
         Ok(())
     }
 }
 
+/// The shard, with its first offset that arrived at this time or later.
+async fn start_of(readers: &TopicReaders, shard: ShardId, arrival_ms: UnixMillis) -> Result<(ShardId, u64), LogError> {
+    // Without a record of that time the answer is the end, which may have moved on since the search.
+    let end = readers.end_offset(shard).await?;
+    Ok((shard, end.min(readers.offset_at(shard, arrival_ms).await?)))
+}
+
 /// The key puts all verdicts on a click into one partition.
-fn records_of(findings: &[Finding], judges: &Judges) -> Vec<OutRecord> {
+fn records_of(findings: &[Finding], judges: &Judges, topic: Option<LogId>, rules: &EventTimeRules) -> Vec<OutRecord> {
     let has_model = findings.iter().any(|finding| finding.reason == Reason::Model);
     let [model, candidate] =
         [&judges.model, &judges.candidate].map(|model| model.as_deref().filter(|_| has_model).map(model_judge));
     let record = |finding: &Finding| {
         let model = if finding.is_candidate { &candidate } else { &model };
         let judge = model.as_deref().filter(|_| finding.reason == Reason::Model).unwrap_or(RULES_JUDGE);
-        let value = finding.verdict(judges.mode, VerdictTier::Scoring, judge).encode_to_vec();
+        let charge =
+            finding.charge.filter(|_| finding.is_enforced(judges.mode)).map(|charge| charge.note(topic, rules));
+        let value = Verdict { charge, ..finding.verdict(judges.mode, VerdictTier::Scoring, judge) }.encode_to_vec();
         OutRecord { topic: VERDICTS, partition: None, key: finding.click_id.to_be_bytes().to_vec(), value }
     };
     findings.iter().map(record).collect()
-}
-
-/// Deals the slices to the living scorers, in the order of their ids.
-fn slices_of(node: NodeId, others: &[NodeId]) -> Vec<u16> {
-    let rank = others.iter().filter(|other| **other < node).count();
-    (0..SLICES).skip(rank).step_by(others.len() + 1).collect()
 }
 
 /// The minute with which a scorer begins. The first one leaves the past to the nightly run.
@@ -195,19 +251,6 @@ fn resume_ms(settled_ms: Option<UnixMillis>, now_ms: UnixMillis) -> UnixMillis {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn every_slice_has_one_scorer_and_the_shares_are_even() {
-        for scorers in 1..=20 {
-            let nodes: Vec<NodeId> = (1..=scorers).map(|number| number * 37 % 101).collect();
-            let others = |node| nodes.iter().copied().filter(|other| *other != node).collect::<Vec<_>>();
-            let shares: Vec<Vec<u16>> = nodes.iter().map(|node| slices_of(*node, &others(*node))).collect();
-            assert!(shares.iter().all(|share| share.len().abs_diff(usize::from(SLICES) / nodes.len()) <= 1));
-            let mut all = shares.concat();
-            all.sort_unstable();
-            assert_eq!(all, (0..SLICES).collect::<Vec<_>>());
-        }
-    }
 
     #[test]
     fn a_scorer_resumes_where_the_last_one_stopped_but_not_in_the_distant_past() {

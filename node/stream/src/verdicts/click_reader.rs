@@ -50,6 +50,9 @@ impl ClickReader {
     }
 
     async fn search(&self, search: &mut ClickSearch, raw_topic: Option<LogId>) -> Result<(), LogError> {
+        if search.next_ms().is_none() {
+            return Ok(());
+        }
         let shard = search.shard();
         let end = self.clicks.end_offset(shard).await?;
         self.read_named(search, raw_topic, end).await?;

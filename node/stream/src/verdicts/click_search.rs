@@ -1,7 +1,9 @@
 //! Finds the clicks that verdicts are about among the records of one shard. Pure.
 //!
-//! A verdict that names the position of its click needs only that record. The position is checked, not trusted: if the
-//! record does not settle the verdict, the click is searched for.
+//! A verdict with a note of its charge needs no record. That is the usual case, because a scorer writes such notes.
+//!
+//! Another verdict that names the position of its click needs only that record. The position is checked, not trusted:
+//! if the record does not settle the verdict, the click is searched for.
 //!
 //! A click's record arrived when its id was minted, or soon after the click if its producer chose the id. So a search
 //! begins there, and ends when a click that arrives would be too late to be charged.
@@ -9,6 +11,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use clicktally_proto::charge::Charge;
+use clicktally_proto::click::borrowed::BorrowedClick;
 use clicktally_proto::click::record_texts::{ClickTexts, LazyTexts};
 use clicktally_proto::click::view::ClickView;
 use clicktally_proto::click_log::LogRecord;
@@ -65,6 +69,25 @@ fn minted_ms(click: ClickId) -> UnixMillis {
     SNOWFLAKE_EPOCH_MS.saturating_add(click.minted_millis())
 }
 
+/// A foreign id is a hash of its campaign. A minted id that arrives late may be a copy with another one.
+fn may_be_copy(click: ClickId, arrival_ms: UnixMillis) -> bool {
+    !click.is_foreign() && arrival_ms > minted_ms(click).saturating_add(CLOCK_AHEAD_MS_MAX)
+}
+
+/// The charge of a click that is in its own shard and that capture has not marked. `None`: the stream may not count it,
+/// or only a search can tell. `ids`: its ad and its campaign, resolved.
+pub fn charge_of(
+    click: &BorrowedClick<'_>,
+    ids: [(u64, &str); 2],
+    arrival_ms: UnixMillis,
+    rules: &EventTimeRules,
+) -> Option<Charge> {
+    let [(ad_id, ad_text), (_, campaign_text)] = ids;
+    let is_certain =
+        rules.is_counted(click.event_time_ms, arrival_ms) && !may_be_copy(ClickId(click.click_id), arrival_ms);
+    is_certain.then(|| Charge::new(ad_id, SignedPrice::of_token(click.impression_token), [ad_text, campaign_text]))
+}
+
 impl ClickSearch {
     pub fn new(shard: ShardId, partitioner: Partitioner, rules: EventTimeRules, texts: Arc<IdTexts>) -> ClickSearch {
         ClickSearch {
@@ -104,6 +127,9 @@ impl ClickSearch {
     /// The same for a click that an earlier search has not found among the records that arrived before `from_ms`.
     pub fn want_from(&mut self, verdict: &Verdict, from_ms: UnixMillis) {
         let (wanted, arrival_ms) = (wanted_by(verdict), self.earliest_arrival_ms(verdict).max(from_ms));
+        if self.found.contains_key(&wanted) {
+            return;
+        }
         if let Some((_, offset)) = verdict.position().filter(|(shard, _)| *shard == u32::from(self.shard.0)) {
             self.positions.insert((offset, wanted));
         }
@@ -114,6 +140,18 @@ impl ClickSearch {
         }
         self.wanted.insert(wanted, arrival_ms);
         self.due.insert((arrival_ms, wanted));
+    }
+
+    /// Takes the click of a verdict as the verdict notes it, in place of its record. Call it before the first record.
+    pub(super) fn take_noted(&mut self, verdict: &Verdict, click: FoundClick) {
+        let wanted = wanted_by(verdict);
+        if *self.campaigns.entry(wanted.0).or_insert(click.campaign_id) != click.campaign_id {
+            return;
+        }
+        if let Some(arrival_ms) = self.wanted.remove(&wanted) {
+            self.due.remove(&(arrival_ms, wanted));
+        }
+        self.found.entry(wanted).or_insert(click);
     }
 
     /// The lowest offset from `from` on that a verdict names. Read these records before [`ClickSearch::next_ms`].
@@ -128,9 +166,8 @@ impl ClickSearch {
         }
         self.look_through(&record, |search, click| {
             let id = click.click_id;
-            // A foreign id is a hash of its campaign. A minted id that arrives late may be a copy with another one.
-            let may_be_copy = !id.is_foreign() && record.arrival_ms > minted_ms(id).saturating_add(CLOCK_AHEAD_MS_MAX);
-            !may_be_copy && search.positions.contains(&(record.offset, (id, Minute::of(click.event_time_ms))))
+            let wanted = (id, Minute::of(click.event_time_ms));
+            !may_be_copy(id, record.arrival_ms) && search.positions.contains(&(record.offset, wanted))
         });
     }
 

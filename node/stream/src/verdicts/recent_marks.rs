@@ -1,8 +1,8 @@
 //! Counts the recent clicks that verdicts have made invalid, for the feed for DSPs.
 //!
-//! *Reads* the topic `verdicts` as far as a group has read it, and the judged clicks in the raw log. *Writes* only
-//! this node's memory. *Promises*: a click counts once, by the verdict that ranks highest; without verdicts, Kafka is
-//! not asked. *On restart* it reads the recent verdicts again.
+//! *Reads* the topic `verdicts` as far as a group has read it, and the raw log only for a verdict without a note
+//! of its charge. *Writes* only this node's memory. *Promises*: a click counts once, by the verdict that ranks highest;
+//! without verdicts, Kafka is not asked. *On restart* it reads the recent verdicts again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

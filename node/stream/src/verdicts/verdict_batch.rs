@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use clicktally_proto::charge::Charge;
 use clicktally_proto::command::{Command, STATE_BYTES_MAX_DEFAULT};
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
@@ -17,7 +18,7 @@ use clicktally_state::group_state::GroupState;
 use clicktally_state::id_texts::IdTexts;
 use clicktally_state::limits::{JUDGED_CLICKS_MAX, judged_clicks_max};
 
-use super::click_search::ClickSearch;
+use super::click_search::{ClickSearch, FoundClick};
 
 /// The verdicts `[from, to)` of one partition, without the records that are none.
 #[derive(Debug, Clone, Default)]
@@ -40,6 +41,8 @@ pub struct GroupVerdicts {
     partitioner: Partitioner,
     rules: EventTimeRules,
     texts: Arc<IdTexts>,
+    /// How far each shard has counted.
+    committed_offsets: BTreeMap<ShardId, u64>,
     searches: BTreeMap<ShardId, ClickSearch>,
     /// How many judged clicks the group may remember.
     pub judged_max: u64,
@@ -69,6 +72,7 @@ impl GroupVerdicts {
             partitioner: partitioner_of(state),
             rules: rules_of(state),
             texts: Arc::new(state.id_texts().clone()),
+            committed_offsets: state.shards().iter().map(|(shard, entry)| (*shard, entry.committed_offset)).collect(),
             searches: BTreeMap::new(),
             judged_max: judged_clicks_max(
                 state.settings().map_or(STATE_BYTES_MAX_DEFAULT, |settings| settings.state_bytes_max),
@@ -90,8 +94,27 @@ impl GroupVerdicts {
             return;
         }
         let shard = self.shard_of(verdict);
+        let noted = self.noted_click(verdict, shard);
         let begin = || ClickSearch::new(shard, self.partitioner, self.rules, Arc::clone(&self.texts));
-        self.searches.entry(shard).or_insert_with(begin).want_from(verdict, from_ms);
+        let search = self.searches.entry(shard).or_insert_with(begin);
+        match noted {
+            Some(click) => search.take_noted(verdict, click),
+            None => search.want_from(verdict, from_ms),
+        }
+    }
+
+    /// A note holds if the shard has counted its offset, and the group has the topic, the rules and the texts that the
+    /// scorer had. So a click that was quarantined because another text has its id is still read, and not credited.
+    fn noted_click(&self, verdict: &Verdict, shard: ShardId) -> Option<FoundClick> {
+        let note = verdict.charge?;
+        let (_, offset) = verdict.position().filter(|(named, _)| *named == u32::from(shard.0))?;
+        let (campaign_id, ad_id) = (verdict.campaign_id, note.ad_id);
+        let signed_price = SignedPrice::of_micros(note.price_micros);
+        let texts = [ad_id, campaign_id].map(|id| self.texts.get(id).unwrap_or_default());
+        let agrees = Charge::new(ad_id, signed_price, texts).note(self.raw_topic, &self.rules) == note
+            || is_broken("charge-note-unchecked");
+        let is_counted = self.committed_offsets.get(&shard).is_some_and(|committed| offset < *committed);
+        (agrees && is_counted && campaign_id != 0).then_some(FoundClick { campaign_id, ad_id, offset, signed_price })
     }
 
     fn shard_of(&self, verdict: &Verdict) -> ShardId {
@@ -188,5 +211,29 @@ mod tests {
         assert_eq!(of_both(7, TrafficClass::GeneralInvalid), [1, 0]);
         assert_eq!(of_both(0, TrafficClass::GeneralInvalid), [1, 1]);
         assert_eq!(of_both(7, TrafficClass::SuspectedGeneral), [0, 0]);
+    }
+
+    #[test]
+    fn a_note_that_agrees_with_the_group_spares_reading_the_click() {
+        let (shard, rules) = (ShardId(salt(ClickId(5))), EventTimeRules::default());
+        let signed_price = SignedPrice::of_micros(30_000);
+        let note = |ad_text, topic, rules| Charge::new(9, signed_price, [ad_text, ""]).note(topic, &rules);
+        // Returns whether the raw log must be read, and the click without that.
+        let take = |note, offset| {
+            let (named, offset) = (Some(u32::from(shard.0)), Some(offset));
+            let verdict =
+                Verdict { click_id: 5, campaign_id: 7, shard: named, offset, charge: Some(note), ..Verdict::default() };
+            let mut taken = GroupVerdicts::of(&GroupState::new(GroupId(0)), None, &[]);
+            taken.committed_offsets.insert(shard, 4);
+            taken.want_from(&verdict, 0);
+            let search = taken.search_of(&verdict).unwrap();
+            (search.next_ms().is_some(), search.found(&verdict))
+        };
+        let click = FoundClick { campaign_id: 7, ad_id: 9, offset: 3, signed_price };
+        assert_eq!(take(note("", None, rules), 3), (false, Some(click)));
+        assert_eq!(take(note("", None, rules), 4), (true, None), "the shard has not counted it");
+        assert_eq!(take(note("another", None, rules), 3), (true, None));
+        assert_eq!(take(note("", Some(LogId([1; 16])), rules), 3), (true, None));
+        assert_eq!(take(note("", None, EventTimeRules { allowed_lateness_ms: 1, ..rules }), 3), (true, None));
     }
 }

@@ -35,6 +35,7 @@ pub(super) fn unpack(bytes: &mut &[u8], reader: &mut Reader) -> Option<Seen> {
         click_id,
         campaign_id,
         offset,
+        charge: None,
         network,
         sender,
         origin: reader.origin(take_name(bytes)?, take_name(bytes)?),

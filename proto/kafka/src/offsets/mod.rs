@@ -63,12 +63,21 @@ impl Offsets {
 }
 
 /// The log-end offsets of one topic.
-pub(crate) struct WrittenOffsets(Arc<SharedRequests>);
+pub(crate) struct WrittenOffsets(Arc<SharedRequests>, Arc<WrittenEnds>);
 
 impl WrittenOffsets {
     pub(crate) fn new(ends: WrittenEnds) -> WrittenOffsets {
         let numbers = |partitions: &[Partition]| partitions.iter().map(|(_, number)| *number).collect::<Vec<_>>();
-        WrittenOffsets(SharedRequests::new(move |partitions| ends.of(&numbers(partitions))))
+        let ends = Arc::new(ends);
+        let shared = Arc::clone(&ends);
+        WrittenOffsets(SharedRequests::new(move |partitions| shared.of(&numbers(partitions))), ends)
+    }
+
+    /// The ends of the first `partitions`, in a request of their own.
+    pub(crate) async fn all(&self, partitions: i32) -> Result<Vec<u64>, LogError> {
+        let ends = Arc::clone(&self.1);
+        let asked = tokio::task::spawn_blocking(move || ends.of(&Vec::from_iter(0..partitions)));
+        asked.await.map_err(|error| LogError::Unavailable(error.to_string()))?
     }
 
     /// The end of what the leader has appended, at some moment during the call.

@@ -5,6 +5,7 @@ mod table_claims;
 use std::sync::Arc;
 
 use clicktally_database::Database;
+use clicktally_database::fraud::scorers::claim_scoring;
 use clicktally_embedded::{Postgres, PostgresOptions};
 use clicktally_proto::click_log::{LATE_CLICKS, WINDOW_COUNTS};
 use clicktally_proto::clock::SystemClock;
@@ -85,6 +86,23 @@ async fn large_batches_arrive_whole_and_final_rows_can_be_the_only_ones(tables: 
     }
 }
 
+/// Older builds share the slices among the nodes that are in the table, so one that stands by must not be.
+async fn one_scorer_has_the_lease_and_the_others_leave_no_trace(url: &str, pool: &sqlx::PgPool) {
+    let database = Database::connect_and_migrate(url).await.unwrap();
+    let run = async |sql: &'static str| sqlx::query(sql).execute(pool).await.unwrap().rows_affected();
+    let claim = async |node: u64| claim_scoring(&database, node).await.unwrap();
+    // A lease in the future outlasts any pause of this test.
+    let prolong = "UPDATE audit.scorer SET seen_at = now() + interval '1 day'";
+    assert!(claim(2).await);
+    run(prolong).await;
+    assert_eq!([claim(1).await, claim(3).await], [false, false]);
+    assert_eq!(run(prolong).await, 1);
+    run("INSERT INTO audit.scorer VALUES (3, now() + interval '1 day')").await;
+    assert_eq!([claim(3).await, claim(2).await], [false, true], "of two that began at once, one yields");
+    run("UPDATE audit.scorer SET seen_at = now() - interval '11 seconds'").await;
+    assert!(claim(3).await, "a silent scorer is replaced");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn postgresql_keeps_what_the_window_writer_relies_on() {
     let folder = tempfile::tempdir().unwrap();
@@ -105,5 +123,6 @@ async fn postgresql_keeps_what_the_window_writer_relies_on() {
     one_writes_as_long_as_its_session_lasts(&tables).await;
     an_impossible_row_is_set_aside_and_the_others_are_written(&tables, &pool).await;
     large_batches_arrive_whole_and_final_rows_can_be_the_only_ones(&tables, &pool).await;
+    one_scorer_has_the_lease_and_the_others_leave_no_trace(&postgres.url(), &pool).await;
     postgres.stop().await.unwrap();
 }

@@ -16,6 +16,7 @@ use clicktally_api::quality::tally::QualityTally;
 use clicktally_api::state::group_rules::GroupRules;
 use clicktally_api::state::id_minter::IdMinter;
 use clicktally_api::state::inline_rules::InlineRules;
+use clicktally_api::state::packer::Packers;
 use clicktally_api::state::startup::Startup;
 use clicktally_api::state::webhook_hosts::WebhookHosts;
 use clicktally_api::{ApiState, Roles};
@@ -285,6 +286,7 @@ impl ClusterNode {
             clock,
             log: Arc::clone(&log) as _,
             spool: Arc::clone(&spool) as _,
+            packers: Packers::new(Duration::from_millis(config.capture.pack_wait_ms)),
             recent_clicks: Default::default(),
             link_queue: Default::default(),
             recent_counts: Default::default(),
@@ -396,9 +398,10 @@ fn open_fonts(folder: &str) -> anyhow::Result<Fonts> {
     }
 }
 
-/// Ends when the deadline has passed. While a new node receives its first snapshot, that time does not count.
+/// Ends when the deadline has passed. While a replica receives a snapshot or catches up, that time does not count.
 async fn join_deadline(groups: &[Group]) {
-    let is_receiving = |group: &Group| group.leader().is_some() && group.status().last_log.is_none();
+    let is_receiving =
+        |group: &Group| group.take_catch_up() || (group.leader().is_some() && group.status().last_log.is_none());
     let mut waited = Duration::ZERO;
     while waited < JOIN_DEADLINE {
         tokio::time::sleep(JOIN_LOOK).await;
@@ -458,6 +461,7 @@ fn member_config(config: &Config, clock: &dyn Clock) -> anyhow::Result<MemberCon
         },
         incarnation: membership::new_incarnation(clock),
         cluster: draw_cluster_id(),
+        report_rows: config.reports.rows,
         lease: Duration::from_millis(config.cluster.node_lease_ms),
         voters: config.cluster.voters.into(),
         auto_finalize: config.cluster.auto_finalize,

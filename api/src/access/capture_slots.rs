@@ -9,6 +9,8 @@ pub const CAPTURES_IN_FLIGHT_MAX: usize = 128;
 
 /// A request with a body of at most this size takes one slot. Many of them wait together for their pack.
 const SMALL_BODY_BYTES_MAX: usize = 4 * 1024;
+/// A small body has room for fewer valid clicks. More items are errors, which take far more memory than their bytes.
+pub(crate) const SMALL_ITEMS_MAX: usize = 100;
 /// Any other request takes so many.
 const LARGE_SLOTS: u32 = 32;
 const SLOTS: usize = CAPTURES_IN_FLIGHT_MAX * LARGE_SLOTS as usize;

@@ -27,6 +27,7 @@ use super::capture_metrics::{CAPTURE_CLICKS, CAPTURE_DUPLICATES, CAPTURE_SECONDS
 use super::keyed_request::name_clicks;
 use super::price_token::with_checked_price;
 use super::shared_addresses::CLIENT_CLICKS;
+use crate::access::capture_slots::SMALL_ITEMS_MAX;
 use crate::access::client_address::client_address;
 use crate::access::principal::{Advertisers, Principal};
 use crate::access::source::source_of;
@@ -116,9 +117,12 @@ pub async fn post_clicks(
         }
     })?;
     // Only now, because a client that sends slowly must not hold the slot of another.
-    let slots = ack.take_slots(&state, body.len())?;
+    let mut slots = ack.take_slots(&state, body.len())?;
     let mut items = read_items(&body, is_ndjson(&headers)).inspect_err(|_| note_unreadable())?;
     drop(body);
+    if items.len() > SMALL_ITEMS_MAX && slots.num_permits() == 1 {
+        slots = ack.take_slots(&state, usize::MAX)?;
+    }
     if let Some(key) = key {
         name_clicks(&mut items, key);
     }

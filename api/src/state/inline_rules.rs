@@ -33,10 +33,10 @@ impl InlineRules {
     /// has no name, and so may claim any address.
     pub fn mark_posted(&self, clicks: &mut [Click], source: &str, client: Option<IpAddr>, keys: &LinkKeys) {
         let (lists, needs_token) = (self.lists.in_force(), self.token_sources.iter().any(|name| name == source));
+        let of_client = lists.denies("", client);
         for click in clicks {
             self.agents.apply(click);
-            let denied = lists.denies(&click.user_id, click.ip_address.parse::<IpAddr>().ok());
-            let denied = denied.or_else(|| lists.denies("", client));
+            let denied = lists.denies(&click.user_id, click.ip_address.parse::<IpAddr>().ok()).or(of_client);
             if let Some(reason) = denied.or_else(|| needs_token.then(|| token_fault(click, keys)).flatten()) {
                 mark(click, reason, self.mode);
             }

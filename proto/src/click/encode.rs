@@ -15,7 +15,7 @@ const OTHER_BYTES: usize = 32;
 pub fn encode_record(clicks: &[Click]) -> Vec<u8> {
     assert!(!clicks.is_empty() && clicks.len() <= CLICKS_PER_RECORD_MAX, "readers refuse any other number of clicks");
     if let [click] = clicks {
-        return click.recorded().encode_to_vec();
+        return encode_single(click);
     }
     let text_bytes: usize = clicks.iter().map(Click::text_bytes).sum();
     if text_bytes > COLUMN_BYTES_MAX {
@@ -23,6 +23,23 @@ pub fn encode_record(clicks: &[Click]) -> Vec<u8> {
     }
     let mut record = Vec::with_capacity(text_bytes + OTHER_BYTES * (clicks.len() + 2));
     write_columns(clicks, &mut record);
+    record
+}
+
+/// The bytes of [`Click::recorded`], without a copy of every text: an id that has a text is cut out.
+fn encode_single(click: &Click) -> Vec<u8> {
+    let bytes = |tag: u32, id: u64| if id == 0 { 0 } else { prost::encoding::uint64::encoded_len(tag, &id) };
+    // The ids are the first three fields.
+    let campaign_at = bytes(1, click.click_id);
+    let ad_at = campaign_at + bytes(2, click.campaign_id);
+    let mut record = click.encode_to_vec();
+    if !click.ad_text.is_empty() {
+        record.drain(ad_at..ad_at + bytes(3, click.ad_id));
+    }
+    if !click.campaign_text.is_empty() {
+        record.drain(campaign_at..ad_at);
+    }
+    debug_assert_eq!(record, click.recorded().encode_to_vec());
     record
 }
 

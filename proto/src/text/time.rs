@@ -11,6 +11,12 @@ const WITHOUT_OFFSET: [&str; 4] = ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%dT%H:%M", "%Y
 
 /// Milliseconds since the epoch; `None` if `text` is no time, or one before the epoch.
 pub fn parse_time(text: &str) -> Option<UnixMillis> {
+    // Most clicks have whole seconds.
+    if let [b'1'..=b'9', ..] = text.as_bytes()
+        && let Ok(seconds) = text.parse::<u32>()
+    {
+        return Some(u64::from(seconds) * 1_000);
+    }
     let millis = if text.contains(':') {
         moment(text)?.timestamp_millis()
     } else {

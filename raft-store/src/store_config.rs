@@ -62,6 +62,15 @@ impl Default for SnapshotRules {
     }
 }
 
+impl SnapshotRules {
+    /// Fewer entries than the default ask for frequent snapshots, so that limit is not stretched.
+    pub fn configured(every_entries: u64, every_bytes: u64) -> SnapshotRules {
+        let default = SnapshotRules::default();
+        let stretch_max = if every_entries < default.every_entries { 1 } else { default.stretch_max };
+        SnapshotRules { every_entries, every_bytes, stretch_max, ..default }
+    }
+}
+
 #[derive(Debug, Clone)]
 pub struct StoreConfig {
     /// The name of the cluster. Nodes of another cluster are refused. It may contain letters, digits, `-` and `_`.

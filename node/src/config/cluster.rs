@@ -89,7 +89,8 @@ section! {
         pub node_lease_ms: u64 = 1_000, in 3..=ELECTION_MS_MAX;
         /// A group snapshots its state after this many Raft log entries, or after `snapshot_every_bytes`, whichever
         /// comes first. A large state waits until the log has grown by the size of its last snapshot, but at most for
-        /// 20 times as many entries. The Raft log holds two such intervals, and up to six while a node catches up.
+        /// 20 times as many entries, and not if this is below its default. The Raft log holds two such intervals, and
+        /// up to six while a node catches up.
         pub snapshot_every_entries: u64 = SnapshotRules::default().every_entries, in SNAPSHOT_EVERY_ENTRIES;
         /// See `snapshot_every_entries`.
         pub snapshot_every_bytes: u64 = SnapshotRules::default().every_bytes, in SNAPSHOT_EVERY_BYTES;

@@ -455,11 +455,10 @@ fn store_config(config: &Config) -> anyhow::Result<StoreConfig> {
             election_min_ms: config.cluster.election_min_ms,
             election_max_ms: config.cluster.election_max_ms,
         },
-        snapshots: SnapshotRules {
-            every_entries: config.cluster.snapshot_every_entries,
-            every_bytes: config.cluster.snapshot_every_bytes,
-            ..SnapshotRules::default()
-        },
+        snapshots: SnapshotRules::configured(
+            config.cluster.snapshot_every_entries,
+            config.cluster.snapshot_every_bytes,
+        ),
         // The node was frozen if it missed two of its own beats.
         heartbeat_gap_max: heartbeat_interval(Duration::from_millis(config.cluster.node_lease_ms)) * 2,
         command_level: COMMAND_LEVEL,

@@ -77,6 +77,12 @@ mod tests {
         assert!(is_due(10, 50, 50) && is_due(1, 1_000, 50), "a small state follows the settings");
         assert!(!is_due(199, 4_999, 5_000));
         assert!(is_due(1, 5_000, 5_000) && is_due(200, 0, 5_000));
+
+        let is_due_with = |every_entries| {
+            let growth = LogGrowth { entries: every_entries, bytes: 0 };
+            growth.needs_snapshot(&SnapshotRules::configured(every_entries, 1_000), 5_000)
+        };
+        assert!(is_due_with(4_999) && !is_due_with(5_000), "only a lowered setting holds for a large state");
     }
 
     #[test]

@@ -50,11 +50,7 @@ fn config(world: &World, node: NodeId, life: u64) -> MemberConfig {
             groups: world.shape.group_count(),
             founders,
             timing: RaftTiming::default(),
-            snapshots: SnapshotRules {
-                every_entries: SNAPSHOT_EVERY_ENTRIES,
-                stretch_max: 1,
-                ..SnapshotRules::default()
-            },
+            snapshots: SnapshotRules::configured(SNAPSHOT_EVERY_ENTRIES, SnapshotRules::default().every_bytes),
             heartbeat_gap_max: LEASE / 2,
             command_level: world.host(node, |host| host.build).command_level(),
         },

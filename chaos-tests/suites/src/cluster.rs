@@ -34,6 +34,8 @@ pub struct ClusterOptions {
     /// Each node is known to the others by the address of a door before it, which
     /// [`PeerLinks`](crate::peer_links::PeerLinks) must keep open.
     pub has_doors: bool,
+    /// The nodes name no form of report rows, so a new cluster chooses blocks: PostgreSQL gets only final rows.
+    pub has_default_rows: bool,
     /// How the nodes reach PostgreSQL; `None` for its own address.
     pub database_url: Option<String>,
 }
@@ -51,6 +53,7 @@ impl Default for ClusterOptions {
             state_bytes_max: None,
             node_lease_ms: None,
             has_doors: false,
+            has_default_rows: false,
             database_url: None,
         }
     }
@@ -75,7 +78,9 @@ impl Cluster {
             std::fs::create_dir_all(&data).with_context(|| format!("cannot create {}", data.display()))?;
             std::fs::write(&config, config_text(id, &data, dir, &ports, services, &options))
                 .with_context(|| format!("cannot write {}", config.display()))?;
-            nodes.push(NodeProcess::new(id, ports.url(id), binary.to_owned(), config));
+            let mut node = NodeProcess::new(id, ports.url(id), binary.to_owned(), config);
+            node.has_default_rows = options.has_default_rows;
+            nodes.push(node);
         }
         let client = ClusterClient::new(nodes.iter().map(|node| node.url.clone()).collect())?;
         Ok(Cluster { options, nodes, client, ports })

@@ -11,14 +11,12 @@ use nix::sys::signal::Signal;
 
 use crate::eventually::{HANG_MAX, eventually};
 
-/// `[reports] rows`. The checks read rows in PostgreSQL before they are final, so a node gets `every_revision` unless
-/// its environment names another form.
-pub const REPORT_ROWS: &str = "CLICKTALLY_REPORTS__ROWS";
-
 #[derive(Debug)]
 pub struct NodeProcess {
     pub id: u64,
     pub url: String,
+    /// Otherwise it gets `[reports] rows = "every_revision"`, for checks that read rows before they are final.
+    pub(crate) has_default_rows: bool,
     binary: PathBuf,
     config: PathBuf,
     log: PathBuf,
@@ -28,7 +26,7 @@ pub struct NodeProcess {
 impl NodeProcess {
     pub fn new(id: u64, url: String, binary: PathBuf, config: PathBuf) -> NodeProcess {
         let log = config.with_extension("log");
-        NodeProcess { id, url, binary, config, log, child: None }
+        NodeProcess { id, url, has_default_rows: false, binary, config, log, child: None }
     }
 
     pub fn binary(&self) -> &Path {
@@ -64,8 +62,8 @@ impl NodeProcess {
     pub async fn start(&mut self, environment: &[(&str, &str)]) -> anyhow::Result<()> {
         let mut environment = environment.to_vec();
         // An earlier release refuses the key, and knows no other form.
-        if self.is_this_build() && environment.iter().all(|(name, _)| *name != REPORT_ROWS) {
-            environment.push((REPORT_ROWS, "every_revision"));
+        if self.is_this_build() && !self.has_default_rows {
+            environment.push(("CLICKTALLY_REPORTS__ROWS", "every_revision"));
         }
         let spec = ChildSpec {
             service: "clicktally node",

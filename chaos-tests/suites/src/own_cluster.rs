@@ -54,19 +54,13 @@ pub fn this_program() -> anyhow::Result<PathBuf> {
 }
 
 impl OwnCluster {
-    /// Returns when all nodes run the program and are ready. `snapshot_every_entries`: `None` for the default.
-    pub async fn start(program: &Path, snapshot_every_entries: Option<u64>) -> anyhow::Result<OwnCluster> {
+    /// Returns when all nodes run the program and are ready. Of the options, it chooses nodes and links itself.
+    pub async fn start(program: &Path, options: ClusterOptions) -> anyhow::Result<OwnCluster> {
         let dir = tempfile::Builder::new().prefix("clicktally-chaos-").tempdir()?;
         let services = Services::for_tests(dir.path()).await?;
         let database_link = DatabaseLink::open(&services.postgres).await?;
         let database_url = Some(database_link.url().to_owned());
-        let options = ClusterOptions {
-            nodes: NODES,
-            has_doors: true,
-            snapshot_every_entries,
-            database_url,
-            ..ClusterOptions::default()
-        };
+        let options = ClusterOptions { nodes: NODES, has_doors: true, database_url, ..options };
         let mut cluster = Cluster::prepare(dir.path(), program, &services, options)?;
         let links = PeerLinks::open(&cluster).await?;
         cluster.start().await?;

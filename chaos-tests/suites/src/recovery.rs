@@ -88,6 +88,19 @@ pub async fn until_reports_go_on(
     Ok(elapsed_ms(since))
 }
 
+/// The same for a cluster that publishes blocks. They come once a minute, but the same writer brings the late clicks
+/// of the steady load all the time.
+pub async fn until_late_clicks_go_on(database: &Database, deadline: Duration) -> anyhow::Result<u64> {
+    let since = SystemClock.monotonic();
+    let before = eventually("PostgreSQL answers", deadline, async || database.late_valid().await).await?;
+    eventually("PostgreSQL gets late clicks", deadline, async || {
+        anyhow::ensure!(database.late_valid().await? > before, "it still has {before}");
+        Ok(())
+    })
+    .await?;
+    Ok(elapsed_ms(since))
+}
+
 /// Waits until the nodes of the client name a leader of the first group other than `lost`. Returns how long that took,
 /// in milliseconds.
 pub async fn until_another_leads(client: ClusterClient, lost: u64, deadline: Duration) -> anyhow::Result<u64> {

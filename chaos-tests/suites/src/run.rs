@@ -14,6 +14,7 @@ use futures::future::OptionFuture;
 
 use crate::budget_watch::{BudgetWatch, ENDLESS_MICROS, Shown, set_terms};
 use crate::click_audit::ClickAudit;
+use crate::cluster::ClusterOptions;
 use crate::cluster_client::ClusterClient;
 use crate::database::Database;
 use crate::faults::Stage;
@@ -37,6 +38,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// The bounds of event time that `clicktally` has by default.
 const LATENESS_MS: u64 = 900_000;
 const OUT_OF_ORDERNESS_MS: u64 = 5_000;
+/// With blocks. A click is up to 75 s and a quarter of this old when it is sent, which leaves a minute for faults.
+const SHORT_LATENESS_MS: u64 = 180_000;
 /// Ads and campaigns of a run on a cluster of others, per second since the epoch. No other run has the same.
 const NUMBERS_PER_S: u64 = 1_000_000;
 /// Every quarter of a minute, at the load of a run.
@@ -134,7 +137,10 @@ pub async fn run(plan: &RunPlan, report: &Path, tell: &(dyn Fn(&str) + Sync)) ->
         let billed = own.as_ref().filter(|_| suite.is_billed);
         let (shown, isolations) = (shown.as_ref(), &played.isolations);
         let (leases, prices, reports) = (leases.as_ref(), prices.as_ref(), (question, &read));
-        let evidence = Evidence { audit: &audit, sent: &sent, shown, isolations, leases, prices, reports, billed };
+        let with_blocks = own.as_ref().map(|own| &own.cluster.options).filter(|options| options.has_default_rows);
+        let rows_after_ms = with_blocks.map_or(0, |options| options.allowed_lateness_ms);
+        let evidence =
+            Evidence { audit: &audit, sent: &sent, rows_after_ms, shown, isolations, leases, prices, reports, billed };
         match unless_interrupted(evidence.judge(tell)).await {
             Some(judged) => verdicts = judged?,
             None => is_interrupted = true,
@@ -209,7 +215,15 @@ impl Ground {
         let needs_snapshots =
             suite.faults.iter().any(|kind| matches!(kind, FaultKind::BitRot | FaultKind::CrashWriters));
         let snapshot_every_entries = needs_snapshots.then_some(SNAPSHOT_EVERY_ENTRIES);
-        let own = OwnCluster::start(&former.map_or_else(this_program, Ok)?, snapshot_every_entries).await?;
+        let has_default_rows = suite.has_default_rows();
+        let allowed_lateness_ms = if has_default_rows { SHORT_LATENESS_MS } else { LATENESS_MS };
+        let options = ClusterOptions {
+            allowed_lateness_ms,
+            snapshot_every_entries,
+            has_default_rows,
+            ..ClusterOptions::default()
+        };
+        let own = OwnCluster::start(&former.map_or_else(this_program, Ok)?, options).await?;
         let client = own.cluster.client.clone();
         let first = 1;
         if suite.is_billed {

@@ -25,7 +25,7 @@ impl Suite {
     pub const ALL: &'static [Suite] = &[
         Suite {
             name: "smoke",
-            does: "The most frequent faults, within five minutes with all checks.",
+            does: "The most frequent faults, with all checks, on report rows in blocks. It takes about five minutes.",
             length_s: 80,
             faults: &[Kill, Pause, Partition, PostgresDown, DuplicateStorm, PoisonRecords],
             is_billed: false,
@@ -165,6 +165,12 @@ impl Suite {
     /// Such a suite is run by [`crate::regions`].
     pub fn has_two_regions(&self) -> bool {
         self.faults.iter().all(|kind| kind.target() == FaultTarget::Regions)
+    }
+
+    /// Its cluster publishes blocks, as a new one does by default. The run must then wait until its last minute is
+    /// final, so the allowed lateness is short. The faults of other suites hold clicks back for longer than that.
+    pub fn has_default_rows(&self) -> bool {
+        self.name == "smoke"
     }
 
     pub fn of_name(name: &str) -> Option<&'static Suite> {

@@ -17,7 +17,7 @@ use crate::cluster_client::ClusterView;
 use crate::eventually::eventually;
 use crate::faults::{self, Impossible, Injected, Stage};
 use crate::goals::Goal;
-use crate::recovery::{CountingWatch, until_another_leads, until_reports_go_on};
+use crate::recovery::{CountingWatch, until_another_leads, until_late_clicks_go_on, until_reports_go_on};
 use crate::schedule::{PlannedFault, stops_all_counting};
 
 /// A cluster that does not go on by then has not recovered.
@@ -236,7 +236,11 @@ impl Timeline<'_> {
         let client = self.stage.audit.client.clone();
         if kind.target() == FaultTarget::Postgres {
             let database = self.stage.audit.database.clone();
+            let has_blocks = self.stage.own.as_ref().is_some_and(|own| own.cluster.options.has_default_rows);
             return Progress::Undone(spawn_local(async move {
+                if has_blocks {
+                    return until_late_clicks_go_on(&database, RECOVERY_DEADLINE).await;
+                }
                 until_reports_go_on(&client, &database, RECOVERY_DEADLINE).await
             }));
         }

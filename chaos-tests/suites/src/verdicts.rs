@@ -34,6 +34,8 @@ pub struct Evidence<'a> {
     pub audit: &'a ClickAudit,
     /// All clicks of the run.
     pub sent: &'a Sent,
+    /// How long after its end a minute is published, at least.
+    pub rows_after_ms: u64,
     /// `None` on a cluster of others.
     pub shown: Option<&'a Shown>,
     pub isolations: &'a [Isolation],
@@ -98,11 +100,11 @@ impl Evidence<'_> {
         Ok(verdicts)
     }
 
-    /// The window of a click that is dated ahead cannot fire before its minute has ended.
+    /// The window of a click that is dated ahead cannot fire before its minute has ended. A block comes later still.
     async fn until_minutes_are_over(&self, tell: &(dyn Fn(&str) + Sync)) {
         let end_ms = self.sent.counts.keys().map(|(_, minute)| (minute + 1) * 60_000).max().unwrap_or(0);
-        if let left_ms @ 1.. = end_ms.saturating_sub(SystemClock.now_ms()) {
-            tell("Waiting for the minute of the newest click to end …");
+        if let left_ms @ 1.. = (end_ms + self.rows_after_ms).saturating_sub(SystemClock.now_ms()) {
+            tell(&format!("Waiting {} s for the rows of the newest minute …", left_ms.div_ceil(1_000)));
             tokio::time::sleep(Duration::from_millis(left_ms)).await;
         }
     }

@@ -2,7 +2,6 @@
 
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
-use clicktally_chaos_tests::node_process::REPORT_ROWS;
 use clicktally_chaos_tests::oracle::read_topic;
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_proto::click_log::WINDOW_COUNTS;
@@ -37,9 +36,9 @@ fn single_rows(trial: &Trial) -> usize {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn a_count_of_windows_that_postgresql_does_not_have_yet_is_refused_and_not_too_small() {
-    let options = ClusterOptions { nodes: 1, allowed_lateness_ms: 60_000, ..ClusterOptions::default() };
+    let options =
+        ClusterOptions { nodes: 1, allowed_lateness_ms: 60_000, has_default_rows: true, ..ClusterOptions::default() };
     let mut trial = Trial::prepare(options).await.unwrap();
     trial.make_topics().await.unwrap();
     let backlog = ["--behind-s=7300", "--span-s=7200", "--clicks=30000", "--rate=0", "--ads=20"];
@@ -49,8 +48,7 @@ async fn a_count_of_windows_that_postgresql_does_not_have_yet_is_refused_and_not
     let pool = sqlx::PgPool::connect(&trial.services.postgres.url()).await.unwrap();
     let mut lock = pool.begin().await.unwrap();
     sqlx::query("LOCK TABLE reports.ad_minute IN EXCLUSIVE MODE").execute(&mut *lock).await.unwrap();
-    trial.cluster.start_nodes(&[(REPORT_ROWS, "auto")]).await.unwrap();
-    trial.cluster.wait_ready().await.unwrap();
+    trial.cluster.start().await.unwrap();
 
     let oldest = summary.tally.expected().map(|line| line.minute).min().unwrap();
     let window =

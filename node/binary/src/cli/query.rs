@@ -23,7 +23,7 @@ use super::say;
 
 #[derive(Debug, Args)]
 pub struct QueryCommand {
-    /// One SELECT. The tables are clicks (every logged record), verdicts and windows (what the stream counted);
+    /// One SELECT. The tables are clicks (every logged record), verdicts and windows (by default, final minutes);
     /// `DESCRIBE clicks` shows the columns of one. String ids, names and billed amounts are in bi_clicks, bi_campaigns,
     /// bi_campaign_days, bi_ad_days, bi_ad_hours, bi_invoices and bi_invoice_lines, and conversions in bi_attribution and
     /// bi_conversion_days; bi_columns explains their columns.

@@ -186,6 +186,14 @@ impl Database {
         Ok((number(&row, 0)?, number(&row, 1)?))
     }
 
+    /// How many groups each archiver of clicks holds, the most first.
+    pub async fn archiver_shares(&self) -> anyhow::Result<Vec<i64>> {
+        let sql = "SELECT count(*) FROM pg_locks JOIN pg_database ON oid = database
+            WHERE locktype = 'advisory' AND datname = current_database() AND classid::bigint = x'61726368'::bigint
+            GROUP BY pid ORDER BY 1 DESC";
+        Ok(sqlx::query_scalar(sql).fetch_all(&self.pool).await?)
+    }
+
     /// Files whose range does not continue the one before it in its shard.
     pub async fn archive_breaks(&self) -> anyhow::Result<u64> {
         let row = self

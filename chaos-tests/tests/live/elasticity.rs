@@ -65,11 +65,23 @@ async fn until_logged(trial: &Trial, gone: u64, text: &str) {
         .unwrap();
 }
 
+async fn until_archivers_hold(trial: &Trial, groups: &[i64]) {
+    trial
+        .until("the archivers share the groups", async || {
+            let held = trial.database.archiver_shares().await?;
+            anyhow::ensure!(held == groups, "they hold {held:?}");
+            Ok(())
+        })
+        .await
+        .unwrap();
+}
+
 #[tokio::test]
 #[ignore = "long"]
 async fn four_groups_spread_their_leaders_and_count_exactly_when_a_node_is_killed() {
     let mut trial = start(4).await;
     until(&trial, "leaders are spread", |view| is_spread(view, &[1, 2, 3])).await;
+    until_archivers_hold(&trial, &[2, 1, 1]).await;
     let load = trial.start_load(&[]).unwrap();
     until(&trial, "every shard has counted", |view| view.shards().values().all(|shard| shard.committed_offset > 0))
         .await;
@@ -84,8 +96,13 @@ async fn four_groups_spread_their_leaders_and_count_exactly_when_a_node_is_kille
     // The trial of a planned stop requires that this line is absent. Here it must be present, or the other trial proves
     // nothing.
     until_logged(&trial, victim, "counting resumed after a failover move").await;
+    until_archivers_hold(&trial, &[2, 2]).await;
+    trial.cluster.node(victim).unwrap().start(&[]).await.unwrap();
+    trial.cluster.wait_ready().await.unwrap();
+    until_archivers_hold(&trial, &[2, 1, 1]).await;
     let summary = load.end().await.unwrap();
     trial.settle_and_check(&summary).await.unwrap();
+    trial.check_archive().await.unwrap();
 }
 
 #[tokio::test]

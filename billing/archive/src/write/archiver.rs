@@ -15,6 +15,9 @@ use clicktally_database::{Database, LockSession};
 use clicktally_proto::click_log::LogError;
 use clicktally_proto::clock::Clock;
 use clicktally_proto::identity::shard_key::ShardId;
+use futures::future::RemoteHandle;
+use futures::stream::FuturesOrdered;
+use futures::{FutureExt, StreamExt};
 use tokio::sync::watch;
 
 use super::buffer::{Repeat, ShardBuffer};
@@ -27,6 +30,7 @@ use super::share::due_groups;
 use super::write_file::Withheld;
 use crate::error::ArchiveError;
 use crate::metrics::ArchiveMetrics;
+use crate::off_thread::spawned;
 use crate::store::ArchiveStore;
 
 /// How often buffers are looked at for age.
@@ -137,6 +141,8 @@ impl Archiver {
         let mut duty_check = tokio::time::interval(DUTY_CHECK_EVERY);
         duty_check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut reads = Vec::new();
+        // Kafka names the ends one shard at a time. Files go on meanwhile, however often a waiter asks.
+        let mut asking: FuturesOrdered<RemoteHandle<Result<_, ArchiveError>>> = FuturesOrdered::new();
         let end = loop {
             self.start_files().await?;
             let has_room = self.options.limits().has_room(&self.buffers);
@@ -149,10 +155,15 @@ impl Archiver {
                         break RunEnd::ShareChanged;
                     }
                 }
-                request = self.requests.next() => {
+                request = self.requests.next(), if asking.is_empty() => {
                     request?;
-                    self.wanted = end_offsets_of(&self.options.log, &self.options.topic, self.options.shards()?).await?;
+                    // One answer serves all requests so far.
+                    while self.requests.next().now_or_never().transpose()?.is_some() {}
+                    let ArchiveOptions { log, topic, .. } = self.options.clone();
+                    let shards = self.options.shards()?;
+                    asking.push_back(spawned(async move { end_offsets_of(&log, &topic, shards).await }));
                 }
+                Some(ends) = asking.next() => self.wanted = ends?,
                 () = stopped(&mut stop) => break RunEnd::Stopped,
             }
         };

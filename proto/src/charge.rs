@@ -41,13 +41,15 @@ impl Charge {
         Charge { ad_id, signed_price, texts_hash: NonZeroU32::MIN | hash as u32 }
     }
 
-    /// `topic`: the raw topic that has the click. `rules`: those by which the click is counted.
-    pub fn note(self, topic: Option<LogId>, rules: &EventTimeRules) -> ChargeNote {
+    /// `click`: the numbers by which a verdict names the click.
+    pub(crate) fn note(self, click: [u64; 4], topic: Option<LogId>, rules: &EventTimeRules) -> ChargeNote {
+        let (ad_id, price_micros) = (self.ad_id, self.signed_price.map_or(0, SignedPrice::micros));
+        let terms = [ad_id, price_micros.unsigned_abs(), rules.allowed_lateness_ms, rules.max_ahead_ms];
         let topic = topic.map_or([0; 16], |topic| topic.0);
         let mut fingerprint = XxHash64::oneshot(self.texts_hash.get().into(), &topic);
-        for limit_ms in [rules.allowed_lateness_ms, rules.max_ahead_ms] {
-            fingerprint = XxHash64::oneshot(fingerprint, &limit_ms.to_le_bytes());
+        for number in click.into_iter().chain(terms) {
+            fingerprint = XxHash64::oneshot(fingerprint, &number.to_le_bytes());
         }
-        ChargeNote { ad_id: self.ad_id, price_micros: self.signed_price.map_or(0, SignedPrice::micros), fingerprint }
+        ChargeNote { ad_id, price_micros, fingerprint }
     }
 }

@@ -6,9 +6,10 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::charge::ChargeNote;
-use crate::event_time::UnixMillis;
+use crate::charge::{Charge, ChargeNote};
+use crate::event_time::{EventTimeRules, UnixMillis};
 use crate::fault::is_broken;
+use crate::identity::log_id::LogId;
 use crate::limits::{REASON_BYTES_MAX, WHO_BYTES_MAX};
 
 /// The classes of the Media Rating Council.
@@ -217,6 +218,12 @@ impl Verdict {
     /// The shard and the offset of the click's record, if the verdict names both.
     pub fn position(&self) -> Option<(u32, u64)> {
         self.shard.zip(self.offset)
+    }
+
+    /// The note fits no verdict on another click. `topic`: the raw topic that has the click. `rules`: those by which
+    /// it is counted.
+    pub fn note_of(&self, charge: Charge, topic: Option<LogId>, rules: &EventTimeRules) -> ChargeNote {
+        charge.note([self.click_id, self.event_time_ms, self.campaign_id, self.offset.unwrap_or(0)], topic, rules)
     }
 
     /// The verdict on a click that ranks highest counts. If two rank alike, the later one in the log does.

@@ -108,7 +108,7 @@ mutants! {
         UnchargedCredited = "uncharged-credited": "an invalid or late click that no budget has paid for is given back",
         CreditOutranked = "credit-outranked": "a late score takes back what the review of a click has decided",
         NamedCampaignTrusted = "named-campaign-trusted": "a click is given back to the campaign that its verdict names, and not to its own",
-        ChargeNoteUnchecked = "charge-note-unchecked": "a click is given back by the note in its verdict, although another text has its id",
+        ChargeNoteUnchecked = "charge-note-unchecked": "a click is given back by a note that does not fit its verdict or its group",
         ObservedCredited = "observed-credited": "a mark of the mode observe gives money back",
         ModelOverrulesPerson = "model-overrules-person": "a later nightly verdict takes back what a person has decided",
         ForgottenCreditedAgain = "forgotten-credited-again": "a click that a full group has forgotten is given back again",

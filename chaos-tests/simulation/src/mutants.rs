@@ -33,7 +33,6 @@ pub fn tier(mutant: Mutant) -> Tier {
 pub fn seeds_max(mutant: Mutant) -> u64 {
     match mutant {
         Mutant::LostTailProves | Mutant::GapTakenForSuccess | Mutant::ReconciledEarly => 1_000,
-        Mutant::ChargeNoteUnchecked => 1_000,
         // The command of the newest level must meet a build of a level below.
         Mutant::VoteNotDurable | Mutant::NewerRejected => 300,
         Mutant::NewcomerVotes => 100,

@@ -80,7 +80,7 @@ pub(super) fn judge_many(world: &mut World, random: &mut Stream) {
     take_verdicts(world, random, judged_max);
 }
 
-/// One of the newest clicks with its campaign and position. Either may be wrong.
+/// One of the newest clicks with its campaign, its position and a scorer's note. The first two may be wrong.
 fn a_named_click(world: &World, random: &mut Stream) -> Option<Verdict> {
     let shard = a_shard(world, random)?;
     let held = world.log.held(shard);
@@ -88,20 +88,24 @@ fn a_named_click(world: &World, random: &mut Stream) -> Option<Verdict> {
     let record = held.get(usize::try_from(offset).ok()?)?;
     let clicks = decode_record_owned(&record.value).ok()?;
     let click = random.pick(&clicks)?;
-    let campaign_id = click.campaign_id.wrapping_add(u64::from(random.permille(150)));
-    let named = offset + u64::from(random.permille(150));
-    let is_right = campaign_id == click.campaign_id && named == offset && record.is_handed_over();
+    let right = Verdict { campaign_id: click.campaign_id, offset: Some(offset), ..verdict_on(click) };
     Some(Verdict {
-        campaign_id,
+        campaign_id: click.campaign_id.wrapping_add(u64::from(random.permille(150))),
         shard: Some(u32::from(shard.0)),
-        offset: Some(named),
-        charge: note_of(world, click, shard, record.arrival_ms).filter(|_| is_right),
-        ..verdict_on(click)
+        offset: Some(offset + u64::from(random.permille(150))),
+        charge: note_of(world, &right, click, shard, record.arrival_ms).filter(|_| record.is_handed_over()),
+        ..right
     })
 }
 
 /// What a scorer notes in its verdict on the click.
-fn note_of(world: &World, click: &Click, shard: ShardId, arrival_ms: UnixMillis) -> Option<ChargeNote> {
+fn note_of(
+    world: &World,
+    verdict: &Verdict,
+    click: &Click,
+    shard: ShardId,
+    arrival_ms: UnixMillis,
+) -> Option<ChargeNote> {
     let state = &world.consensus.state;
     let settings = state.settings()?;
     let is_own = Partitioner::new(settings.groups).shard(click.campaign_id, click.id()) == shard;
@@ -110,7 +114,7 @@ fn note_of(world: &World, click: &Click, shard: ShardId, arrival_ms: UnixMillis)
     }
     let click = BorrowedClick::of(click);
     let charge = charge_of(&click, [click.ad.resolve(), click.campaign.resolve()], arrival_ms, &settings.event_time)?;
-    Some(charge.note(state.log_id(), &settings.event_time))
+    Some(verdict.note_of(charge, state.log_id(), &settings.event_time))
 }
 
 /// Offsets of a topic that was cut or made again name other clicks than those that were counted.

@@ -234,9 +234,10 @@ fn records_of(findings: &[Finding], judges: &Judges, topic: Option<LogId>, rules
     let record = |finding: &Finding| {
         let model = if finding.is_candidate { &candidate } else { &model };
         let judge = model.as_deref().filter(|_| finding.reason == Reason::Model).unwrap_or(RULES_JUDGE);
-        let charge =
-            finding.charge.filter(|_| finding.is_enforced(judges.mode)).map(|charge| charge.note(topic, rules));
-        let value = Verdict { charge, ..finding.verdict(judges.mode, VerdictTier::Scoring, judge) }.encode_to_vec();
+        let verdict = finding.verdict(judges.mode, VerdictTier::Scoring, judge);
+        let charge = finding.charge.filter(|_| finding.is_enforced(judges.mode));
+        let charge = charge.map(|charge| verdict.note_of(charge, topic, rules));
+        let value = Verdict { charge, ..verdict }.encode_to_vec();
         OutRecord { topic: VERDICTS, partition: None, key: finding.click_id.to_be_bytes().to_vec(), value }
     };
     findings.iter().map(record).collect()

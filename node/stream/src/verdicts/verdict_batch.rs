@@ -103,15 +103,16 @@ impl GroupVerdicts {
         }
     }
 
-    /// A note holds if the shard has counted its offset, and the group has the topic, the rules and the texts that the
-    /// scorer had. So a click that was quarantined because another text has its id is still read, and not credited.
+    /// A note holds if it was made for this click, the shard has counted its offset, and the group has the topic, the
+    /// rules and the texts that the scorer had. So a click that was quarantined because another text has its id is still
+    /// read, and not credited.
     fn noted_click(&self, verdict: &Verdict, shard: ShardId) -> Option<FoundClick> {
         let note = verdict.charge?;
         let (_, offset) = verdict.position().filter(|(named, _)| *named == u32::from(shard.0))?;
         let (campaign_id, ad_id) = (verdict.campaign_id, note.ad_id);
         let signed_price = SignedPrice::of_micros(note.price_micros);
         let texts = [ad_id, campaign_id].map(|id| self.texts.get(id).unwrap_or_default());
-        let agrees = Charge::new(ad_id, signed_price, texts).note(self.raw_topic, &self.rules) == note
+        let agrees = verdict.note_of(Charge::new(ad_id, signed_price, texts), self.raw_topic, &self.rules) == note
             || is_broken("charge-note-unchecked");
         let is_counted = self.committed_offsets.get(&shard).is_some_and(|committed| offset < *committed);
         (agrees && is_counted && campaign_id != 0).then_some(FoundClick { campaign_id, ad_id, offset, signed_price })
@@ -217,12 +218,14 @@ mod tests {
     fn a_note_that_agrees_with_the_group_spares_reading_the_click() {
         let (shard, rules) = (ShardId(salt(ClickId(5))), EventTimeRules::default());
         let signed_price = SignedPrice::of_micros(30_000);
-        let note = |ad_text, topic, rules| Charge::new(9, signed_price, [ad_text, ""]).note(topic, &rules);
+        let noted = |offset, ad_text, topic, rules| {
+            let (shard, offset) = (Some(u32::from(shard.0)), Some(offset));
+            let verdict = Verdict { click_id: 5, campaign_id: 7, shard, offset, ..Verdict::default() };
+            let note = verdict.note_of(Charge::new(9, signed_price, [ad_text, ""]), topic, &rules);
+            Verdict { charge: Some(note), ..verdict }
+        };
         // Returns whether the raw log must be read, and the click without that.
-        let take = |note, offset| {
-            let (named, offset) = (Some(u32::from(shard.0)), Some(offset));
-            let verdict =
-                Verdict { click_id: 5, campaign_id: 7, shard: named, offset, charge: Some(note), ..Verdict::default() };
+        let take = |verdict: Verdict| {
             let mut taken = GroupVerdicts::of(&GroupState::new(GroupId(0)), None, &[]);
             taken.committed_offsets.insert(shard, 4);
             taken.want_from(&verdict, 0);
@@ -230,10 +233,11 @@ mod tests {
             (search.next_ms().is_some(), search.found(&verdict))
         };
         let click = FoundClick { campaign_id: 7, ad_id: 9, offset: 3, signed_price };
-        assert_eq!(take(note("", None, rules), 3), (false, Some(click)));
-        assert_eq!(take(note("", None, rules), 4), (true, None), "the shard has not counted it");
-        assert_eq!(take(note("another", None, rules), 3), (true, None));
-        assert_eq!(take(note("", Some(LogId([1; 16])), rules), 3), (true, None));
-        assert_eq!(take(note("", None, EventTimeRules { allowed_lateness_ms: 1, ..rules }), 3), (true, None));
+        assert_eq!(take(noted(3, "", None, rules)), (false, Some(click)));
+        assert_eq!(take(noted(4, "", None, rules)), (true, None), "the shard has not counted it");
+        assert_eq!(take(noted(3, "another", None, rules)), (true, None));
+        assert_eq!(take(noted(3, "", Some(LogId([1; 16])), rules)), (true, None));
+        assert_eq!(take(noted(3, "", None, EventTimeRules { allowed_lateness_ms: 1, ..rules })), (true, None));
+        assert_eq!(take(Verdict { campaign_id: 8, ..noted(3, "", None, rules) }), (true, None), "a copied note");
     }
 }

@@ -100,9 +100,11 @@ capture:
   # The autoscaler's target, in percent of the requested CPU.
   cpuPercent: 60
   partition: 0
+  # Only for the spool: these pods hold no replica.
   storage: 20Gi
   resources:
-    requests: {cpu: "1", memory: 4Gi}
+    requests: {cpu: "1", memory: 1Gi}
+    # A pod of an earlier release keeps its replicas until it has stopped in order.
     limits: {memory: 4Gi}
   spread:
     kubernetes.io/hostname: ScheduleAnyway

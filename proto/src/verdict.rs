@@ -6,8 +6,10 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::event_time::UnixMillis;
+use crate::charge::{Charge, ChargeNote};
+use crate::event_time::{EventTimeRules, UnixMillis};
 use crate::fault::is_broken;
+use crate::identity::log_id::LogId;
 use crate::limits::{REASON_BYTES_MAX, WHO_BYTES_MAX};
 
 /// The classes of the Media Rating Council.
@@ -160,6 +162,9 @@ pub struct Verdict {
     /// The offset of the click's record in that partition.
     #[prost(uint64, optional, tag = "10")]
     pub offset: Option<u64>,
+    /// Only a scorer sets it, for a click that the stream certainly charges.
+    #[prost(message, optional, tag = "11")]
+    pub charge: Option<ChargeNote>,
 }
 
 /// Why a record is no verdict.
@@ -215,6 +220,12 @@ impl Verdict {
         self.shard.zip(self.offset)
     }
 
+    /// The note fits no verdict on another click. `topic`: the raw topic that has the click. `rules`: those by which
+    /// it is counted.
+    pub fn note_of(&self, charge: Charge, topic: Option<LogId>, rules: &EventTimeRules) -> ChargeNote {
+        charge.note([self.click_id, self.event_time_ms, self.campaign_id, self.offset.unwrap_or(0)], topic, rules)
+    }
+
     /// The verdict on a click that ranks highest counts. If two rank alike, the later one in the log does.
     /// Observed marks have no rank.
     pub fn rank(tier: VerdictTier, decided_at_ms: UnixMillis) -> (VerdictTier, UnixMillis) {
@@ -240,6 +251,7 @@ mod tests {
             campaign_id: 3,
             shard: Some(0),
             offset: Some(0),
+            charge: Some(ChargeNote { ad_id: 9, price_micros: 0, fingerprint: 1 }),
         }
     }
 

@@ -49,6 +49,7 @@ use crate::access::source::Sources;
 use crate::state::Roles;
 use crate::state::group_rules::GroupRules;
 use crate::state::id_minter::IdMinter;
+use crate::state::packer::Packers;
 use crate::state::startup::{STARTUP_WAIT_MAX, Startup};
 
 /// A node that owns nothing, with a log that is not there.
@@ -180,12 +181,14 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         node: 1,
         roles,
         groups: Vec::new(),
+        catalogue_copy: None,
         node_lease: Duration::from_secs(1),
         partitioner: Partitioner::new(1),
         group_rules: GroupRules::default(),
         clock: Arc::new(SystemClock),
         log: Arc::new(Nothing),
         spool: Arc::new(Nothing),
+        packers: Packers::new(Duration::from_millis(25)),
         recent_clicks: Default::default(),
         recent_counts: Default::default(),
         region_rates: Arc::default(),
@@ -259,6 +262,19 @@ async fn send(node: &Router, method: &str, path: &str, body: &[u8]) -> (StatusCo
 fn concrete(path: &str) -> String {
     let parts: Vec<&str> = path.split('/').map(|part| if part.starts_with('{') { "1" } else { part }).collect();
     parts.join("/")
+}
+
+#[tokio::test]
+async fn a_node_without_replicas_answers_only_what_needs_none() {
+    let state = state_of(Roles { capture: true, serve: false }, Sources::default());
+    let node = router(ApiState { catalogue_copy: Some(Arc::default()), ..state });
+    for route in ROUTES {
+        let is_answered = route.role == NodeRole::Capture
+            || route.path.starts_with("/v1/privacy/")
+            || ["/healthz", "/readyz", "/metrics", "/v1/verdicts"].contains(&route.path);
+        let (status, body) = ask(&node, route.method.as_str(), &concrete(route.path)).await;
+        assert_eq!(status != StatusCode::MISDIRECTED_REQUEST, is_answered, "{}: {body}", route.path);
+    }
 }
 
 #[tokio::test]

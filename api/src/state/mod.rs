@@ -2,10 +2,12 @@
 //!
 //! The parts are here and not beside their handlers, because handlers import the state.
 
+pub mod catalogue_copy;
 pub mod group_rules;
 pub mod id_minter;
 pub mod inline_rules;
 pub mod link_queue;
+pub mod packer;
 pub mod recent_clicks;
 pub mod recent_counts;
 pub mod region_link;
@@ -36,6 +38,7 @@ use clicktally_raft_store::group::Group;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use self::catalogue_copy::CatalogueCopy;
 use self::group_rules::GroupRules;
 use self::id_minter::IdMinter;
 use self::inline_rules::InlineRules;
@@ -60,8 +63,8 @@ use crate::quality::tally::QualityTally;
 /// A node is not ready while a replica was last proven current longer ago than this.
 pub const READY_STALENESS_MAX: Duration = Duration::from_secs(5);
 
-/// Those roles of this node that have routes of their own. Every node answers the other routes: health, metrics,
-/// members, campaigns.
+/// Those roles of this node that have routes of their own. Every member answers the other routes: health,
+/// metrics, members, campaigns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Roles {
     /// Takes clicks.
@@ -73,8 +76,10 @@ pub struct Roles {
 pub struct ApiState {
     pub node: NodeId,
     pub roles: Roles,
-    /// The local replicas; the index is the group id, and every group has one.
+    /// The local replicas; the index is the group id, and every group has one. Empty with `catalogue_copy`.
     pub groups: Vec<Arc<Group>>,
+    /// Only a capture node without replicas has it.
+    pub catalogue_copy: Option<Arc<CatalogueCopy>>,
     /// A node that is silent for longer is considered dead.
     pub node_lease: Duration,
     pub partitioner: Partitioner,
@@ -82,6 +87,7 @@ pub struct ApiState {
     pub clock: Arc<dyn Clock>,
     pub log: Arc<dyn ClickLog>,
     pub spool: Arc<dyn ClickSpool>,
+    pub packers: packer::Packers,
     pub recent_clicks: Mutex<RecentClicks>,
     pub recent_counts: RecentCounts,
     pub region_rates: Arc<RegionRates>,
@@ -137,8 +143,6 @@ pub struct ApiState {
 /// How long a request waits for the log before its client is told to retry.
 const PUBLISH_DEADLINE: Duration = Duration::from_secs(5);
 
-/// A write that takes longer is reported to the budgets before it ends.
-const PUBLISH_SLOW: Duration = Duration::from_secs(1);
 /// How long the log may take to say where it ends.
 const LOG_DEADLINE: Duration = Duration::from_secs(1);
 
@@ -174,29 +178,6 @@ impl ApiState {
         })
     }
 
-    /// The same for records of clicks. Until they are acknowledged, budgets count them as unseen spend.
-    pub(crate) async fn publish_clicks(&self, records: Vec<OutRecord>) -> Result<(), String> {
-        let partitions: Vec<i32> = records.iter().filter_map(|record| record.partition).collect();
-        let began = self.clock.monotonic();
-        let note_waiting = || {
-            let waited = self.clock.monotonic().saturating_sub(began);
-            self.budget.note_unwritten(&partitions, waited.max(Duration::from_millis(1)));
-        };
-        let mut publishing = std::pin::pin!(published_in_time(self.log.publish_clicks(records)));
-        let published = match tokio::time::timeout(PUBLISH_SLOW, &mut publishing).await {
-            Ok(published) => published,
-            Err(_) => {
-                note_waiting();
-                publishing.await
-            }
-        };
-        match published {
-            Ok(()) => self.budget.note_unwritten(&partitions, Duration::ZERO),
-            Err(_) => note_waiting(),
-        }
-        published
-    }
-
     /// The id of the raw topic that the brokers have now; `None` if they give none.
     ///
     /// # Errors
@@ -230,6 +211,9 @@ impl ApiState {
 
     /// The campaign that the catalogue has for an ad.
     pub(crate) fn campaign_of_ad(&self, ad: AdId) -> Option<TextId> {
+        if let Some(copy) = &self.catalogue_copy {
+            return copy.campaign_of_ad(ad);
+        }
         self.group_of_ad(ad)?.read(|state| {
             let id = state.ad(ad)?.campaign_id;
             Some(TextId { id, text: state.text_of(id).unwrap_or_default().to_owned() })
@@ -257,6 +241,9 @@ impl ApiState {
     }
 
     pub(crate) fn owner_of(&self, campaign: CampaignId) -> Option<AdvertiserId> {
+        if let Some(copy) = &self.catalogue_copy {
+            return copy.owner_of(campaign);
+        }
         self.group_of(campaign)?.read(|state| Some(state.campaign(campaign)?.terms.advertiser_id))
     }
 
@@ -267,7 +254,7 @@ impl ApiState {
     }
 }
 
-async fn published_in_time(publishing: impl Future<Output = Result<(), LogError>>) -> Result<(), String> {
+pub(crate) async fn published_in_time(publishing: impl Future<Output = Result<(), LogError>>) -> Result<(), String> {
     match tokio::time::timeout(PUBLISH_DEADLINE, publishing).await {
         Ok(published) => published.map_err(|error| error.to_string()),
         Err(_) => Err(format!("the log did not answer within {} s", PUBLISH_DEADLINE.as_secs())),

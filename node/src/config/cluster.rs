@@ -10,6 +10,7 @@ use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::GROUPS_MAX;
 use clicktally_proto::limits::NODE_ID_MAX;
 use clicktally_raft_store::store_config::SnapshotRules;
+use clicktally_state::limits::STATE_BYTES_MAX_LIMIT;
 
 use super::bound::{Bound, CLUSTER_NAME, OPTIONAL_FILE, OneOf, RESTORE_NAME, Switch, is_host_and_port};
 use super::error::{ConfigError, invalid};
@@ -18,10 +19,10 @@ use super::section::section;
 
 /// Below this, a node spends most of its time on snapshots; above it, a restart replays for long.
 const SNAPSHOT_EVERY_ENTRIES: RangeInclusive<u64> = 10..=1_000_000;
-/// Each group's log takes up to two such stretches on the disk.
+/// Each group's log takes two such stretches on the disk, or twice its snapshot if that is more.
 const SNAPSHOT_EVERY_BYTES: RangeInclusive<u64> = 1024 * 1024..=1024 * 1024 * 1024;
 /// Below this, a single checkpoint of one shard might not fit.
-const STATE_BYTES: RangeInclusive<u64> = 16 * 1024 * 1024..=1024 * 1024 * 1024 * 1024;
+const STATE_BYTES: RangeInclusive<u64> = 16 * 1024 * 1024..=STATE_BYTES_MAX_LIMIT;
 /// An hour. A longer time would be a mistake of unit.
 const ELECTION_MS_MAX: u64 = 60 * 60 * 1_000;
 
@@ -63,8 +64,9 @@ section! {
         pub joins: bool = false, in Switch;
         /// This node takes its id from its data folder, or from `peers` at the founding. Otherwise it draws a new id,
         /// adds itself, and removes the member that had its address. So it returns by itself after a lost disk.
+        /// A new node with only the role `capture` does not become a member, and holds no replica.
         pub auto_join: bool = false, in Switch;
-        /// For nodes that an autoscaler starts and stops, with `auto_join`. The node is always drained, and removes
+        /// For members that an autoscaler starts and stops, with `auto_join`. The node is always drained, and removes
         /// itself from the cluster when it stops with an empty spool.
         pub transient: bool = false, in Switch;
         /// The CA certificates for node certificates, as PEM. Nodes then use only TLS 1.3, and reject a peer without
@@ -87,7 +89,9 @@ section! {
         /// A node silent for this long loses its shards. At least `election_max_ms`.
         pub node_lease_ms: u64 = 1_000, in 3..=ELECTION_MS_MAX;
         /// A group snapshots its state after this many Raft log entries, or after `snapshot_every_bytes`, whichever
-        /// comes first. Its Raft log holds at most two such intervals.
+        /// comes first. A large state waits until the log has grown by the size of its last snapshot, but at most for
+        /// 20 times as many entries, and not if this is below its default. The Raft log holds two such intervals, and
+        /// up to six while a node catches up.
         pub snapshot_every_entries: u64 = SnapshotRules::default().every_entries, in SNAPSHOT_EVERY_ENTRIES;
         /// See `snapshot_every_entries`.
         pub snapshot_every_bytes: u64 = SnapshotRules::default().every_bytes, in SNAPSHOT_EVERY_BYTES;
@@ -150,7 +154,16 @@ impl ClusterSection {
         }
     }
 
+    /// Whether the node holds no replica, unless it is a member already.
+    pub fn joins_to_capture(&self, own: &NodeSection) -> bool {
+        let is_founder = self.peers.is_empty() || self.peers.values().any(|address| *address == own.peer_advertise);
+        self.auto_join && own.roles == [Role::Capture] && !is_founder
+    }
+
     fn check_auto_join(&self, own: &NodeSection) -> Result<(), ConfigError> {
+        if self.joins_to_capture(own) && !self.joins {
+            return Ok(());
+        }
         if self.joins || own.peer_advertise.is_empty() {
             return invalid("cluster.auto_join needs node.peer_advertise, and no cluster.joins");
         }

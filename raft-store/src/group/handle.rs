@@ -144,6 +144,12 @@ impl Group {
         self.core.heartbeats.view(self.core.clock.monotonic())
     }
 
+    /// How long each capture node without a replica has been silent. Only the leader of group 0 hears them.
+    pub fn capture_silences(&self) -> Vec<(NodeId, Duration)> {
+        let (_, term) = self.core.leader_and_term();
+        self.core.capture_claims.lock().silences(term, self.core.clock.monotonic())
+    }
+
     /// Whether this node has heard more than half of the group's voters within `time`.
     pub fn hears_majority(&self, time: Duration) -> bool {
         let voters = self.core.metrics().membership_config.membership().voter_ids().collect();
@@ -161,6 +167,12 @@ impl Group {
     /// On the leader: whether it was asked to rebalance since the last call.
     pub fn take_rebalance(&self) -> bool {
         self.core.take_rebalance()
+    }
+
+    /// Whether this replica, which was never proven fresh, has come closer since the last call: it has received a piece
+    /// of a snapshot, is decoding one, or has applied entries.
+    pub fn take_catch_up(&self) -> bool {
+        self.core.take_catch_up()
     }
 
     /// The leader of the group. If this node leads, also how far each member is behind.

@@ -53,6 +53,8 @@ pub enum PeerCall {
     Introduce,
     /// Several calls of one kind, each with its own group. Earlier builds refuse it.
     Bundle,
+    /// Supplies a capture node that holds no replica. Earlier builds refuse it.
+    Capture,
 }
 
 impl PeerCall {
@@ -71,6 +73,7 @@ impl PeerCall {
         PeerCall::Unwritten,
         PeerCall::Introduce,
         PeerCall::Bundle,
+        PeerCall::Capture,
     ];
 
     pub fn name(self) -> &'static str {
@@ -84,6 +87,7 @@ impl PeerCall {
             PeerCall::KnownOf => "known-of",
             PeerCall::Standing => "standing",
             PeerCall::Introduce => "introduce",
+            PeerCall::Capture => "capture",
             PeerCall::CommandLevel => "command-level",
             PeerCall::FetchSnapshot => "fetch-snapshot",
             PeerCall::Heartbeat => "heartbeat",

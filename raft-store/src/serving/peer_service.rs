@@ -14,17 +14,20 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotRespon
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use crate::blocking;
 use crate::group::group_core::GroupCore;
 use crate::peers::bundles::{Bundle, BundledAnswer, CALLS_MAX};
+use crate::peers::capture_messages::CaptureRequest;
 use crate::peers::introduction::Introduction;
 use crate::peers::messages::{
     self, FIRST_INDEX, FetchReply, FetchSnapshot, KnownOf, MembersSeen, SnapshotPiece, SnapshotReply, Standing,
 };
-use crate::peers::snapshot_transfer::{IncomingSnapshots, Taken, read_piece};
+use crate::peers::snapshot_transfer::{DECODES_AT_ONCE_MAX, IncomingSnapshots, Taken, read_piece};
 use crate::peers::transport::PeerCall;
+use crate::serving::capture_service;
 use crate::type_config::TypeConfig;
 use clicktally_state::snapshot::SnapshotError;
 
@@ -63,8 +66,9 @@ struct ServedGroup {
 
 impl PeerService {
     pub(crate) fn new(cluster: &str, node: NodeId, cores: &[Arc<GroupCore>]) -> PeerService {
+        let decodes = Arc::new(Semaphore::new(DECODES_AT_ONCE_MAX));
         let served = |core: &Arc<GroupCore>| {
-            let incoming = IncomingSnapshots::new(core.snapshots.clone());
+            let incoming = IncomingSnapshots::new(core.snapshots.clone(), Arc::clone(&decodes));
             (core.id, ServedGroup { core: core.clone(), incoming })
         };
         PeerService { cluster: cluster.to_owned(), node, groups: cores.iter().map(served).collect() }
@@ -124,12 +128,24 @@ impl PeerService {
 
     async fn answer_group(&self, group: GroupId, call: PeerCall, body: &[u8]) -> Result<Bytes, Refusal> {
         let served = self.groups.get(&group).ok_or_else(|| Refusal::Unknown(format!("group {}", group.0)))?;
-        served.answer(call, body).await
+        served.answer(call, body, self).await
+    }
+
+    async fn answer_capture(&self, request: CaptureRequest) -> Result<Bytes, Refusal> {
+        let cores: Vec<Arc<GroupCore>> = self.groups.values().map(|served| Arc::clone(&served.core)).collect();
+        match request {
+            CaptureRequest::Renew(renewal) => reply(&capture_service::renew(cores, renewal).await.map_err(stopped)?),
+            CaptureRequest::Release(incarnation) => {
+                let first = cores.first().ok_or_else(|| Refusal::Unknown("group 0".to_owned()))?;
+                capture_service::release(first, incarnation).await.map_err(stopped)?;
+                reply(&())
+            }
+        }
     }
 }
 
 impl ServedGroup {
-    async fn answer(&self, call: PeerCall, body: &[u8]) -> Result<Bytes, Refusal> {
+    async fn answer(&self, call: PeerCall, body: &[u8], service: &PeerService) -> Result<Bytes, Refusal> {
         let raft = &self.core.raft;
         match call {
             PeerCall::Append | PeerCall::Vote | PeerCall::PreVote | PeerCall::Snapshot | PeerCall::TransferLeader
@@ -147,6 +163,7 @@ impl ServedGroup {
             PeerCall::KnownOf => reply(&self.known_of(read(body)?).await?),
             PeerCall::Standing => reply(&self.standing(read(body)?)),
             PeerCall::Introduce => reply(&self.introduction().await),
+            PeerCall::Capture => Box::pin(service.answer_capture(read(body)?)).await,
             PeerCall::CommandLevel => reply(&self.core.command_level),
             PeerCall::FetchSnapshot => reply(&self.fetch_snapshot(read(body)?).await?),
             PeerCall::Bundle => Err(Refusal::Malformed("a bundle within a bundle".to_owned())),
@@ -175,6 +192,7 @@ impl ServedGroup {
     }
 
     async fn receive_snapshot(&self, piece: SnapshotPiece) -> Result<SnapshotReply, Refusal> {
+        self.core.received_pieces.fetch_add(1, Ordering::Relaxed);
         let (vote, snapshot) = match self.incoming.take(piece).await.map_err(stopped)? {
             Taken::Whole(vote, snapshot) => (vote, snapshot),
             Taken::Continue(at) => return Ok(SnapshotReply::Continue(at)),

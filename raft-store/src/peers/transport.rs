@@ -58,7 +58,7 @@ pub enum PeerCall {
 }
 
 impl PeerCall {
-    pub const ALL: [PeerCall; 14] = [
+    pub const ALL: [PeerCall; 15] = [
         PeerCall::Append,
         PeerCall::Vote,
         PeerCall::PreVote,

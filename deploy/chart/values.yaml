@@ -80,8 +80,8 @@ nodes:
   partition: 0
   storage: 50Gi
   resources:
-    requests: {cpu: "2", memory: 8Gi}
-    limits: {memory: 8Gi}
+    requests: {cpu: "2", memory: 9Gi}
+    limits: {memory: 9Gi}
   spread:
     kubernetes.io/hostname: DoNotSchedule
     topology.kubernetes.io/zone: DoNotSchedule
@@ -100,11 +100,12 @@ capture:
   # The autoscaler's target, in percent of the requested CPU.
   cpuPercent: 60
   partition: 0
-  # Only for the spool: these pods hold no replica.
+  # false: the pods need about 2 GiB at any size, but their Service refuses the routes of the catalogue, invoices and
+  # operators. Lower only the request: a pod that starts during an upgrade may hold replicas until its next restart.
+  holdsReplicas: true
   storage: 20Gi
   resources:
-    requests: {cpu: "1", memory: 1Gi}
-    # A pod of an earlier release keeps its replicas until it has stopped in order.
+    requests: {cpu: "1", memory: 4Gi}
     limits: {memory: 4Gi}
   spread:
     kubernetes.io/hostname: ScheduleAnyway

@@ -48,12 +48,13 @@ output "helm_values" {
     })
 
     capture = merge(try(local.service_values.capture, {}), {
-      minReplicas = local.size.captures_min
-      maxReplicas = local.size.captures_max
-      storage     = "${local.size.node_disk_gib}Gi"
+      holdsReplicas = false
+      minReplicas   = local.size.captures_min
+      maxReplicas   = local.size.captures_max
+      storage       = "${local.size.node_disk_gib}Gi"
       resources = {
         requests = { cpu = tostring(local.size.capture_cores), memory = "${local.capture_memory_gib}Gi" }
-        limits   = { memory = "${local.capture_memory_gib}Gi" }
+        limits   = { memory = "${local.replica_memory_gib}Gi" }
       }
     })
 

@@ -67,8 +67,13 @@ locals {
   # One scorer works at a time, on any node. It holds 6.5 KB for each unit of `slice_clicks_max`.
   scorer_memory_gib = ceil(local.size.slice_clicks_max * 6500 / pow(1024, 3))
 
-  # Every node has a replica of every group, and two copies of one that arrives as a snapshot. Capture pods have none.
+  # The archive's buffers and files grow with the groups, to 3 GiB with 16.
+  archive_memory_gib = ceil(3 * min(local.size.groups, 16) / 16)
+
+  # Every member has a replica of every group, and two copies of one that arrives as a snapshot.
   replica_memory_gib = 2 * local.size.groups * local.size.group_state_gib + 1
-  node_memory_gib    = local.replica_memory_gib + local.size.shards_at_once + local.scorer_memory_gib + 1
+  node_memory_gib    = local.replica_memory_gib + local.size.shards_at_once + local.scorer_memory_gib + local.archive_memory_gib
+
+  # What a capture pod requests. Its limit is that of a member, which it may be from an upgrade until its next restart.
   capture_memory_gib = 2
 }

@@ -240,7 +240,7 @@ async fn peers(config: &Config) -> Found {
         PeerInterface::open(&config.cluster.name, config.cluster.certificates()?, tokio::runtime::Handle::current())?
             .transport();
     // A node without a replica cannot start before the others.
-    let has_run = config.raft_folder().exists() || config.cluster.joins_to_capture(&config.node);
+    let has_run = config.raft_folder().exists() || !config.cluster.holds_replicas;
     let ask = async |(node, address): (u64, String)| {
         if let Err(error) = tokio::net::lookup_host(&address).await {
             return Some(format!("node {node}: {address} cannot be resolved: {error}; correct [cluster] peers"));

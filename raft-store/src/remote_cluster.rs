@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::GroupId;
+use futures::future::join_all;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
+use crate::peers::capture_claims::FREE;
 use crate::peers::capture_messages::{CaptureRequest, Renewal, Renewed};
 use crate::peers::network::ask;
 use crate::peers::transport::{PeerCall, PeerTarget, PeerTransport, TransportError};
@@ -16,6 +18,7 @@ use crate::remote_group::RemoteGroup;
 use crate::serving::announcer::ANNOUNCE_DEADLINE;
 
 const CALL_DEADLINE: Duration = Duration::from_secs(10);
+const PROBE_DEADLINE: Duration = Duration::from_secs(2);
 
 pub struct RemoteCluster {
     transport: Arc<dyn PeerTransport>,
@@ -51,6 +54,28 @@ impl RemoteCluster {
         self.ask_leader(CaptureRequest::Release(incarnation)).await
     }
 
+    /// Whether a voter of group 0 says that it does not know [`PeerCall::Capture`]. Any voter may lead next.
+    pub async fn has_earlier_voter(&self) -> bool {
+        let Ok(first) = RemoteGroup::find(self.transport.as_ref(), &self.founders, GroupId(0)).await else {
+            return false;
+        };
+        let mut probes = Vec::new();
+        for (&node, address) in &first.view().members {
+            if first.view().voters.contains(&node) {
+                probes.push(self.is_earlier(PeerTarget { node, address: address.clone(), group: GroupId(0) }));
+            }
+        }
+        join_all(probes).await.contains(&true)
+    }
+
+    async fn is_earlier(&self, peer: PeerTarget) -> bool {
+        // It frees nothing.
+        let request = CaptureRequest::Release(FREE);
+        let answer: Result<(), _> =
+            ask(self.transport.as_ref(), &peer, PeerCall::Capture, &request, PROBE_DEADLINE).await;
+        answer.is_err_and(|error| is_unknown_call(&error))
+    }
+
     /// Tells every member how long clicks at this node have waited for the log. It needs no leader, and does not wait.
     pub fn announce_unwritten(&self, waited: Duration) {
         let known = self.known.lock();
@@ -78,7 +103,7 @@ impl RemoteCluster {
                 self.known.lock().leader = Some(leader);
                 Ok(answer)
             }
-            Err(TransportError::Refused(_, reason)) if reason.starts_with("404") => {
+            Err(error) if is_unknown_call(&error) => {
                 Err(format!("node {} runs an earlier release: upgrade the counting nodes first", leader.node))
             }
             Err(error) => Err(error.to_string()),
@@ -94,4 +119,8 @@ impl RemoteCluster {
         self.known.lock().members.clone_from(&first.view().members);
         Ok(first.leader)
     }
+}
+
+fn is_unknown_call(error: &TransportError) -> bool {
+    matches!(error, TransportError::Refused(_, reason) if reason.starts_with("404"))
 }

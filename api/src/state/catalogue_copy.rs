@@ -76,3 +76,35 @@ impl CatalogueCopy {
         self.copied.read().owners.get(&campaign).copied()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use clicktally_state::catalogue_changes::ChangeCursor;
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_click_for_a_new_ad_waits_for_a_copy_that_is_newer_than_the_click() {
+        let copy = CatalogueCopy::default();
+        let click = IncomingClick { ad_id: Some("7".into()), ..IncomingClick::default() };
+        assert!(copy.lacks_ad_of(&click));
+        assert!(copy.refresh().now_or_never().is_some(), "no click waits for a cluster that does not answer");
+
+        let before = Instant::now() - Duration::from_millis(1);
+        copy.note_complete(before);
+        let mut refresh = pin!(copy.refresh());
+        assert!(refresh.as_mut().now_or_never().is_none());
+        assert!(copy.until_wanted().now_or_never().is_some());
+        copy.note_complete(before);
+        assert!(refresh.as_mut().now_or_never().is_none(), "that copy was asked for before the click");
+
+        let (owners, texts, next) = (Vec::new(), BTreeMap::new(), ChangeCursor::default());
+        copy.apply(CatalogueChanges { owners, ads: vec![(7, 1)], texts, next });
+        copy.note_complete(Instant::now());
+        assert!(refresh.now_or_never().is_some());
+        assert!(!copy.lacks_ad_of(&click));
+    }
+}

@@ -1,6 +1,9 @@
 //! What operators watch of the archive. Registered once, in the process's one registry.
 
+use std::sync::Arc;
+
 use prometheus::{Gauge, IntCounter, IntGauge, Registry};
+use tokio::sync::Notify;
 
 #[derive(Debug, Clone)]
 pub struct ArchiveMetrics {
@@ -10,6 +13,8 @@ pub struct ArchiveMetrics {
     pub(crate) archive_stalled_seconds: Gauge,
     pub(crate) archived_records: IntCounter,
     pub(crate) archive_files: IntCounter,
+    /// Of one stream.
+    pub(crate) committed: Arc<Notify>,
 }
 
 impl ArchiveMetrics {
@@ -32,6 +37,7 @@ impl ArchiveMetrics {
             )?,
             archived_records: IntCounter::new("clicktally_archive_records_total", "Records committed to the archive")?,
             archive_files: IntCounter::new("clicktally_archive_files_total", "Files committed to the archive")?,
+            committed: Arc::default(),
         };
         registry.register(Box::new(backlog_seconds))?;
         registry.register(Box::new(metrics.archive_lag_offsets.clone()))?;
@@ -44,6 +50,11 @@ impl ArchiveMetrics {
     /// For the archiver of another stream, which adds to the same counters.
     #[must_use]
     pub fn without_backlog(&self) -> ArchiveMetrics {
-        ArchiveMetrics { archive_backlog_seconds: None, ..self.clone() }
+        ArchiveMetrics { archive_backlog_seconds: None, committed: Arc::default(), ..self.clone() }
+    }
+
+    /// Ends when the archiver with these metrics commits its next file.
+    pub async fn until_committed(&self) {
+        self.committed.notified().await;
     }
 }

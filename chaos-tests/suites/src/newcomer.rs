@@ -29,7 +29,7 @@ impl Cluster {
         Ok((NodeProcess::new(id, format!("http://{http}"), self.binary()?.to_owned(), path), peer))
     }
 
-    /// The same node with `[cluster] auto_join`, so that it adds itself.
+    /// The same node with `[cluster] auto_join`, so that it adds itself. One that only captures holds no replica.
     pub fn prepare_auto_joiner(&mut self, id: u64, only_captures: bool) -> anyhow::Result<NodeProcess> {
         let (process, peer) = self.prepare_newcomer(id)?;
         let mut config: toml::Table = std::fs::read_to_string(process.config())?.parse()?;
@@ -41,21 +41,11 @@ impl Cluster {
         let cluster = config.get_mut("cluster").and_then(toml::Value::as_table_mut).context("no [cluster]")?;
         cluster.insert("joins".into(), false.into());
         cluster.insert("auto_join".into(), true.into());
+        if only_captures {
+            cluster.insert("holds_replicas".into(), false.into());
+        }
         std::fs::write(process.config(), config.to_string())?;
         Ok(process)
-    }
-
-    /// Starts a node that only captures, and holds no replica. It is not among `nodes`.
-    pub async fn start_capture_node(&mut self, id: u64) -> anyhow::Result<NodeProcess> {
-        let (mut node, _) = self.prepare_newcomer(id)?;
-        let only_captures = [
-            ("CLICKTALLY_NODE__ROLES", "[capture]"),
-            ("CLICKTALLY_CLUSTER__JOINS", "false"),
-            ("CLICKTALLY_CLUSTER__AUTO_JOIN", "true"),
-        ];
-        node.start(&only_captures).await?;
-        node.until_logged("holds no replica").await?;
-        Ok(node)
     }
 
     /// Runs `clicktally cluster …` against this node. The command is ended if it takes longer than any wait here may.

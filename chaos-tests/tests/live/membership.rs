@@ -35,7 +35,9 @@ async fn a_node_joins_and_another_leaves_under_load_and_the_count_is_exact() {
 
 /// Its clicks name neither a campaign nor an event id, so they need its copy of the ads and its worker id.
 async fn a_capture_node_needs_no_replica(trial: &mut Trial) {
-    let node = trial.cluster.start_capture_node(5).await.unwrap();
+    let mut node = trial.cluster.prepare_auto_joiner(5, true).unwrap();
+    node.start(&[]).await.unwrap();
+    node.until_logged("holds no replica").await.unwrap();
     let (members, capture) = (trial.cluster.client.clone(), trial.cluster.client.through(vec![node.url.clone()]));
     let money = |micros: u64| json!({ "amount_micros": micros, "currency": "USD" });
     let terms =

@@ -40,7 +40,9 @@ async fn clicks_that_wait_at_one_node_pause_the_budgets_of_the_others() {
     let money = |micros: u64| json!({ "amount_micros": micros, "currency": "USD" });
     let terms = json!({ "campaign_id": 1, "advertiser_id": 1, "cost_per_click": money(1), "budget": money(5_000_000) });
     trial.until("a campaign", async || trial.cluster.client.post("/v1/campaigns", &terms).await).await.unwrap();
-    let without_replica = trial.cluster.start_capture_node(4).await.unwrap();
+    let mut without_replica = trial.cluster.prepare_auto_joiner(4, true).unwrap();
+    without_replica.start(&[]).await.unwrap();
+    without_replica.until_logged("holds no replica").await.unwrap();
     let urls = [&trial.cluster.nodes[0].url, &without_replica.url, &trial.cluster.nodes[1].url];
     let [member, only_captures, other] = urls.map(|url| trial.cluster.client.through(vec![url.clone()]));
     let limit_records = async |bytes: &str| {

@@ -30,6 +30,9 @@ cluster:
   groups: {{ int $v.groups }}
   auto_join: true
   transient: {{ $isCapture }}
+  {{- if and $isCapture (eq (toString $v.capture.holdsReplicas) "false") }}
+  holds_replicas: false
+  {{- end }}
   peers:
     {{- range until 3 }}
     "{{ add1 . }}": {{ $root.Release.Name }}-{{ . }}.{{ include "clicktally.podDomain" $root }}:7080

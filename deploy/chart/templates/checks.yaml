@@ -46,7 +46,7 @@
     {{- fail (printf "a folder in %s must be in a volume that all pods share: see extraVolumes and extraVolumeMounts" $key) }}
   {{- end }}
 {{- end }}
-{{- range $section, $keys := dict "node" (list "roles" "data_dir") "cluster" (list "peers" "auto_join" "transient") "capture" (list "spool_stop_s") "log" (list "password") }}
+{{- range $section, $keys := dict "node" (list "roles" "data_dir") "cluster" (list "peers" "auto_join" "holds_replicas" "transient") "capture" (list "spool_stop_s") "log" (list "password") }}
   {{- range $keys }}
     {{- if hasKey (get $v.config $section | default dict) . }}
       {{- fail (printf "config.%s.%s cannot be set: the chart derives it from its other values" $section .) }}

@@ -33,7 +33,7 @@ def install(folder: Path, kafka: str, postgres_url: str) -> Path:
         "archive": {"location": "/shared/archive"},
         "backup": {"location": "/shared/backups"},
         "tls": {"operatorsCaSecret": "operators-ca"},
-        "capture": {"minReplicas": 1},
+        "capture": {"minReplicas": 1, "holdsReplicas": False},
         "executors": {"count": 1, "shardsAtOnce": 1},
         "extraVolumes": [{"name": "shared", "persistentVolumeClaim": {"claimName": "shared"}}],
         "extraVolumeMounts": [{"name": "shared", "mountPath": "/shared"}],

@@ -342,8 +342,13 @@ run "scorers_grow_with_the_rate" {
   }
 
   assert {
-    condition     = output.helm_values.nodes.resources.limits.memory == "119Gi"
-    error_message = "The memory leaves no room for the scorers."
+    condition     = output.helm_values.nodes.resources.limits.memory == "121Gi"
+    error_message = "The memory leaves no room for the scorer and the archive."
+  }
+
+  assert {
+    condition     = !output.helm_values.capture.holdsReplicas && output.helm_values.capture.resources.limits.memory == "97Gi"
+    error_message = "Capture pods hold replicas, or their limit kills one that is still a member."
   }
 }
 

@@ -64,8 +64,12 @@ section! {
         pub joins: bool = false, in Switch;
         /// This node takes its id from its data folder, or from `peers` at the founding. Otherwise it draws a new id,
         /// adds itself, and removes the member that had its address. So it returns by itself after a lost disk.
-        /// A new node with only the role `capture` does not become a member, and holds no replica.
         pub auto_join: bool = false, in Switch;
+        /// false, with `auto_join` and only the role `capture`: the node does not become a member, and needs little
+        /// memory. It answers only capture, verdicts, privacy requests, health and metrics. A member converts at its
+        /// next orderly restart. While a voter runs an earlier release, a node with `node.peer_advertise` joins as a
+        /// member.
+        pub holds_replicas: bool = true, in Switch;
         /// For members that an autoscaler starts and stops, with `auto_join`. The node is always drained, and removes
         /// itself from the cluster when it stops with an empty spool.
         pub transient: bool = false, in Switch;
@@ -135,6 +139,9 @@ impl ClusterSection {
         if self.transient && (!self.auto_join || own.roles.contains(&Role::Aggregate)) {
             return invalid("cluster.transient needs cluster.auto_join, and node.roles without aggregate");
         }
+        if !self.holds_replicas {
+            return self.check_without_replicas(own);
+        }
         if self.auto_join {
             return self.check_auto_join(own);
         }
@@ -154,16 +161,25 @@ impl ClusterSection {
         }
     }
 
-    /// Whether the node holds no replica, unless it is a member already.
-    pub fn joins_to_capture(&self, own: &NodeSection) -> bool {
-        let is_founder = self.peers.is_empty() || self.peers.values().any(|address| *address == own.peer_advertise);
-        self.auto_join && own.roles == [Role::Capture] && !is_founder
+    fn check_without_replicas(&self, own: &NodeSection) -> Result<(), ConfigError> {
+        if own.roles != [Role::Capture] {
+            return invalid("cluster.holds_replicas = false needs node.roles = [\"capture\"]: the others read them");
+        }
+        if !self.auto_join || self.joins {
+            return invalid("cluster.holds_replicas = false needs cluster.auto_join, and no cluster.joins");
+        }
+        if self.peers.is_empty() || self.peers.values().any(|address| *address == own.peer_advertise) {
+            return invalid("cluster.holds_replicas = false needs the founders in cluster.peers, without this node");
+        }
+        Ok(())
+    }
+
+    /// Whether `auto_join` has what it needs to make this node a member.
+    pub(crate) fn can_join_as_member(&self, own: &NodeSection) -> bool {
+        self.check_auto_join(own).is_ok()
     }
 
     fn check_auto_join(&self, own: &NodeSection) -> Result<(), ConfigError> {
-        if self.joins_to_capture(own) && !self.joins {
-            return Ok(());
-        }
         if self.joins || own.peer_advertise.is_empty() {
             return invalid("cluster.auto_join needs node.peer_advertise, and no cluster.joins");
         }

@@ -132,14 +132,16 @@ impl ClusterNode {
         let raft = RaftThreads::start(config.cluster.groups).context("starting the threads of Raft")?;
         let between_nodes =
             PeerInterface::open(&config.cluster.name, config.cluster.certificates()?, raft.handle.clone())?;
-        let auto_join = match config.cluster.auto_join {
-            true => AutoJoin::prepare(&mut config, between_nodes.transport()).await?,
-            false => None,
-        };
-        let link = match config.cluster.auto_join && auto_join.is_none() {
-            true => Some(ClusterLink::enter(&mut config, between_nodes.transport()).await?),
-            false => None,
-        };
+        let (mut auto_join, mut link) = (None, None);
+        if config.cluster.auto_join {
+            auto_join = AutoJoin::prepare(&mut config, between_nodes.transport(), false).await?;
+            if auto_join.is_none() {
+                link = ClusterLink::enter(&mut config, between_nodes.transport()).await?;
+                if link.is_none() {
+                    auto_join = AutoJoin::prepare(&mut config, between_nodes.transport(), true).await?;
+                }
+            }
+        }
         let acquire_timeout = Duration::from_millis(config.reports.deadline_ms);
         let limits = PoolLimits { connections_max: QUERY_CONNECTIONS_MAX, acquire_timeout };
         let database = Database::connect_lazy(&config.postgres.url, limits).context("[postgres] url")?;

@@ -143,6 +143,7 @@ impl Pipeline {
                 let records = self.uncommitted.pop_front().map_or(0, |file| file.records);
                 self.metrics.archived_records.inc_by(records as u64);
                 self.metrics.archive_files.inc();
+                self.metrics.committed.notify_waiters();
             }
         }
         Ok(())

@@ -38,6 +38,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// After a failure that may be its own, a node leaves the groups to the other nodes for so long. If it took its share
 /// back at once, a node that cannot upload would keep those groups out of the archive.
 const STAND_BACK: Duration = Duration::from_secs(120);
+/// How long after a file was due its failure may still come.
+const FAILS_WITHIN: Duration = Duration::from_secs(60);
 
 /// What one node needs to archive.
 #[derive(Clone)]
@@ -73,7 +75,7 @@ impl Archiving {
         let part = part_of(stream);
         let metrics = if stream == ArchivedStream::Clicks { metrics } else { metrics.without_backlog() };
         let mut backoff = Backoff::steady(RETRY_PAUSE);
-        let mut stands_back = false;
+        let (mut stands_back, mut has_own_fault) = (false, false);
         loop {
             // Before the lock, so that a node with another archive neither holds it nor seems to be a standby.
             let ended = match self.store().await {
@@ -85,13 +87,17 @@ impl Archiving {
                         let Some(session) = obtained.await else { return };
                         self.archive(stream, session, None, store, metrics.clone(), stop.clone()).map_ok(drop).boxed()
                     };
-                    tokio::select! {
+                    let recovered = self.until_recovered(has_own_fault, &metrics);
+                    let ended = tokio::select! {
                         ended = &mut attempt => ended,
-                        () = tokio::time::sleep(HALT_PAUSE) => {
+                        () = recovered => {
+                            has_own_fault = false;
                             halts.works(part);
                             attempt.await
                         }
-                    }
+                    };
+                    has_own_fault |= stream == ArchivedStream::Clicks && ended.as_ref().is_err_and(is_own_fault);
+                    ended
                 }
                 Err(error) => Err(error),
             };
@@ -106,6 +112,17 @@ impl Archiving {
             if retry::pause(backoff.after(error.next_move()), &mut stop).await.is_none() {
                 return;
             }
+        }
+    }
+
+    /// A node with a fault of its own meets no error while it stands back, so only a file shows that it works. A node
+    /// without a share or without clicks writes none: its halt ends once a file is overdue.
+    async fn until_recovered(&self, has_own_fault: bool, metrics: &ArchiveMetrics) {
+        if has_own_fault {
+            let overdue = STAND_BACK + Duration::from_millis(self.config.archive.flush_ms) + FAILS_WITHIN;
+            let _ = tokio::time::timeout(overdue, metrics.until_committed()).await;
+        } else {
+            tokio::time::sleep(HALT_PAUSE).await;
         }
     }
 
@@ -241,6 +258,11 @@ impl Archiving {
         let generations = log_generations(&self.database, ArchivedStream::Clicks).await?;
         Ok(self.groups.iter().flat_map(|group| group.read(|state| skips_of(state, &generations))).collect())
     }
+}
+
+/// A fault of PostgreSQL or of the log also halts the node that takes the groups over.
+fn is_own_fault(error: &ArchiveError) -> bool {
+    error.next_move() != NextMove::Retry && !matches!(error, ArchiveError::Database(_) | ArchiveError::Log(_))
 }
 
 /// The manifest goes by offsets, too, so the archive reads the topic that the shards count, and no other. A group that

@@ -48,10 +48,11 @@ pub(super) struct AutoJoin {
 
 impl AutoJoin {
     /// Chooses the id, before the store opens. Writes it into `config`, together with the founders' present ids.
-    /// `None`: the node only captures, and does not become a member.
+    /// `None`: the node only captures, and does not become a member, unless `must_be_member`.
     pub(super) async fn prepare(
         config: &mut Config,
         transport: Arc<dyn PeerTransport>,
+        must_be_member: bool,
     ) -> anyhow::Result<Option<AutoJoin>> {
         let (address, founders, folder) =
             (config.node.peer_advertise.clone(), config.founders()?, config.raft_folder());
@@ -61,7 +62,7 @@ impl AutoJoin {
         let heard: BTreeMap<_, _> = answered.collect();
         let stored = owner_of(&DiskStorage::new(&folder))?.map(|(_, node)| node);
         let start = Start { address: &address, founders: &founders, stored, heard: &heard };
-        if config.cluster.joins_to_capture(&config.node) && !start.is_member() {
+        if !config.cluster.holds_replicas && !must_be_member && !start.is_member() {
             set_aside(&folder)?;
             return Ok(None);
         }
@@ -70,7 +71,9 @@ impl AutoJoin {
         config.node.id = node;
         config.cluster.peers = start.present_founders(node).into_iter().map(|(id, at)| (id.to_string(), at)).collect();
         contacts.push(address.clone());
-        let (is_new, is_transient, groups) = (kept.is_none(), config.cluster.transient, config.cluster.groups);
+        // A member that is to hold no replicas leaves at its stop, and so converts.
+        let is_transient = config.cluster.transient || !config.cluster.holds_replicas;
+        let (is_new, groups) = (kept.is_none(), config.cluster.groups);
         let auto_join = AutoJoin { node, is_new, is_transient, address, contacts, groups, folder, transport };
         if is_new {
             auto_join.set_folder_aside()?;

@@ -29,6 +29,7 @@ use clicktally_runtime::job::{Job, JobError, Plan, Progress};
 use clicktally_runtime::retry::Backoff;
 use futures::future::{join, try_join_all};
 use prost::Message;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::metrics::METRICS;
 use super::sweep::{Start, Sweep};
@@ -45,6 +46,9 @@ const HELD_BYTES_PER_PARTITION: usize = 4 << 20;
 const VERDICTS_PER_WRITE_MAX: usize = 5_000;
 /// A flood can get millions of verdicts in one turn. The lease is renewed after so many writes.
 const WRITES_PER_CLAIM: usize = 10;
+/// The first turn of a shift renews the lease at this interval. One that hangs gives it up after five minutes.
+const RENEW_EVERY: Duration = Duration::from_secs(2);
+const RENEWALS_MAX: usize = 150;
 
 /// The judges in force; `None` until they are known.
 pub type JudgesInForce = Box<dyn Fn() -> Option<Judges> + Send + Sync>;
@@ -117,6 +121,9 @@ impl ScorerJob {
             return Ok(true);
         }
         let ends = scoring.log.written_ends().await?;
+        // A start may outlast the lease. Without renewals, the nodes would displace each other before any has judged.
+        let renew = || AbortOnDropHandle::new(tokio::spawn(keep_lease(scoring.database.clone(), scoring.node)));
+        let _renewal = self.shift.is_none().then(renew);
         let Shift { mut sweep, topic, mut unwritten, mut reported } = match self.shift.take() {
             Some(shift) => shift,
             None => scoring.begin(judges.clone(), now_ms).await?,
@@ -172,7 +179,7 @@ impl Scoring {
         let readers = self.log.topic_readers_holding(RAW_CLICKS, held_bytes_max, Pace::Bulk)?;
         let topic = readers.topic_id().await?;
         let mut offsets = Vec::new();
-        // A group at a time: one by one, 256 partitions could outlast the lease.
+        // A group at a time: one by one, 256 partitions would take long.
         for first in (0..shards).step_by(SALTS.into()) {
             let starts = (first..first + SALTS).map(|shard| start_of(&readers, ShardId(shard), arrival_ms));
             offsets.extend(try_join_all(starts).await?);
@@ -216,6 +223,15 @@ impl Scoring {
             *reported = (now_ms, settled_ms);
         }
         Ok(())
+    }
+}
+
+async fn keep_lease(database: Database, node: NodeId) {
+    for _ in 0..RENEWALS_MAX {
+        tokio::time::sleep(RENEW_EVERY).await;
+        if let Err(error) = claim_scoring(&database, node).await {
+            tracing::debug!(%error, "the scorer's lease was not renewed");
+        }
     }
 }
 

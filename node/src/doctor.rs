@@ -97,8 +97,10 @@ fn check_of(setting: &str) -> &'static str {
     }
 }
 
+/// Returns the faults, and what each list of `[fraud]` covers.
+///
 /// The future is boxed, so that the command line does not compile the checks again.
-pub fn examine(config: &Config) -> LocalBoxFuture<'_, Vec<Fault>> {
+pub fn examine(config: &Config) -> LocalBoxFuture<'_, (Vec<Fault>, Vec<Coverage>)> {
     Box::pin(async move {
         let missing = &MissingFiles::of(config);
         let storage = async {
@@ -120,15 +122,16 @@ pub fn examine(config: &Config) -> LocalBoxFuture<'_, Vec<Fault>> {
                 unless(missing.affect("region.") || missing.affect("capture.link_keys"), secondary::faults(config))
             ),
         );
-        missing.faults().into_iter().chain(<[Vec<Fault>; 6]>::from(found).into_iter().flatten()).collect()
+        let (covered, refused) = lists(config, missing);
+        let found = <[Vec<Fault>; 6]>::from(found).into_iter().flatten();
+        (missing.faults().into_iter().chain(found).chain(refused).collect(), covered)
     })
 }
 
 /// What each list of `[fraud]` covers, and a fault for each that a node refuses. It blocks, and a large list takes longer
 /// than the deadline of the other checks.
-pub fn lists(config: &Config) -> (Vec<Coverage>, Vec<Fault>) {
+fn lists(config: &Config, missing: &MissingFiles) -> (Vec<Coverage>, Vec<Fault>) {
     let (mut covered, mut faults) = (Vec::new(), Vec::new());
-    let missing = MissingFiles::of(config);
     for (path, file) in config.fraud.list_files().zip(fraud_lists::coverage(&config.fraud)) {
         match file {
             Ok(coverage) => covered.push(coverage),

@@ -24,9 +24,9 @@ pub(super) struct EditFacts {
     pub(super) limit_currency: Currency,
     /// The new terms are for a later time.
     pub(super) is_planned: bool,
-    /// Spent and leased.
+    /// Spent and leased. Only a lowered budget needs it.
     pub(super) used_micros: Micros,
-    /// The same for the local day that the new delivery is in.
+    /// Spent and leased on the local day that the new delivery is in.
     pub(super) used_today_micros: Micros,
     /// See [`unseen_micros`].
     pub(super) unseen_micros: Option<Micros>,

@@ -117,7 +117,8 @@ pub struct AdvertiserOutput {
     // Release 0.1.0 refuses an answer that is sent back with this field or the next, also if it is null.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub credit_limit: Option<MoneyBody>,
-    /// By how much the advertiser may raise its budgets now. Absent without a limit, and in lists.
+    /// By how much the advertiser may raise its budgets now. Absent without a limit, in lists, and after a change if the
+    /// account cannot be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub credit_available: Option<MoneyBody>,
     /// Also the ETag.
@@ -243,9 +244,9 @@ pub async fn create_advertiser(
     let may_be_a_repeat = idempotency_key(&headers)?.is_some();
     let input = body.json::<AdvertiserInput>()?.checked(None)?;
     match change(&state, &input, Precondition::Absent).await? {
-        Ok(created) => answer(&state, StatusCode::CREATED, created).await,
+        Ok(created) => Ok(answer_change(&state, StatusCode::CREATED, created).await),
         Err(Some(there)) if may_be_a_repeat && input.creates(&there) => {
-            answer(&state, StatusCode::CREATED, there).await
+            Ok(answer_change(&state, StatusCode::CREATED, there).await)
         }
         Err(_) => {
             let detail = format!("advertiser {} already exists: change it with PUT", input.id.written());
@@ -281,7 +282,7 @@ pub async fn put_advertiser(
     let input = body.json::<AdvertiserInput>()?.checked(Some(path))?;
     let precondition = IfMatch::of(&headers)?.into();
     match change(&state, &input, precondition).await? {
-        Ok(changed) => answer(&state, StatusCode::OK, changed).await,
+        Ok(changed) => Ok(answer_change(&state, StatusCode::OK, changed).await),
         Err(Some(there)) => Err(moved(&there)),
         Err(None) => {
             let detail = format!("advertiser {advertiser_id} does not exist: create it with POST");
@@ -326,7 +327,7 @@ pub async fn patch_advertiser(
         let input: AdvertiserInput = merged(json!({ "name": current.name, "address": address }), &patch, "address")?;
         let input = input.checked(Some(id.clone()))?;
         if let Ok(changed) = change(&state, &input, Precondition::Revision(current.revision)).await? {
-            return answer(&state, StatusCode::OK, changed).await;
+            return Ok(answer_change(&state, StatusCode::OK, changed).await);
         }
     }
     let detail = format!("advertiser {advertiser_id} changes faster than this edit can be merged: send it again");
@@ -356,7 +357,8 @@ pub async fn get_advertiser(
     PathText(advertiser_id): PathText,
 ) -> Result<Tagged<AdvertiserOutput>, Problem> {
     let found = known_advertiser(&state, tenant, &advertiser_id).await?;
-    answer(&state, StatusCode::OK, found).await
+    let credit = credit_available(&state, &found).await?;
+    Ok(answer(StatusCode::OK, found, credit))
 }
 
 async fn known_advertiser(state: &ApiState, tenant: Tenant, text: &str) -> Result<Advertiser, Problem> {
@@ -450,17 +452,20 @@ pub(super) fn database(state: &ApiState) -> Result<&Database, Problem> {
     configured(state.postgres.as_ref()).map_err(unavailable)
 }
 
-async fn answer(
-    state: &Arc<ApiState>,
-    status: StatusCode,
-    advertiser: Advertiser,
-) -> Result<Tagged<AdvertiserOutput>, Problem> {
-    let credit_available = match advertiser.credit_limit {
-        Some(limit) => Some(MoneyBody::from(available(state, advertiser.id, limit).await?)),
-        None => None,
-    };
+async fn credit_available(state: &Arc<ApiState>, advertiser: &Advertiser) -> Result<Option<MoneyBody>, Problem> {
+    let Some(limit) = advertiser.credit_limit else { return Ok(None) };
+    Ok(Some(MoneyBody::from(available(state, advertiser.id, limit).await?)))
+}
+
+/// The change is committed, so a failure to read the credit only leaves that field out.
+async fn answer_change(state: &Arc<ApiState>, status: StatusCode, advertiser: Advertiser) -> Tagged<AdvertiserOutput> {
+    let credit = credit_available(state, &advertiser).await.unwrap_or_default();
+    answer(status, advertiser, credit)
+}
+
+fn answer(status: StatusCode, advertiser: Advertiser, credit_available: Option<MoneyBody>) -> Tagged<AdvertiserOutput> {
     let output = AdvertiserOutput { credit_available, ..AdvertiserOutput::from(advertiser) };
-    Ok(tagged(status, output.revision, output))
+    tagged(status, output.revision, output)
 }
 
 fn id_of(text: &str) -> Result<TextId, Problem> {
@@ -469,7 +474,31 @@ fn id_of(text: &str) -> Result<TextId, Problem> {
 
 #[cfg(test)]
 mod tests {
+    use clicktally_proto::money::Currency;
+
     use super::*;
+    use crate::access::source::Sources;
+    use crate::router::tests::state_of;
+    use crate::state::Roles;
+
+    #[tokio::test]
+    async fn a_committed_change_is_answered_although_the_credit_cannot_be_read() {
+        let without_postgres = Arc::new(state_of(Roles { capture: false, serve: true }, Sources::default()));
+        let changed = Advertiser {
+            id: 7,
+            written: "7".to_owned(),
+            name: "Acme".to_owned(),
+            address: None,
+            tax: None,
+            buyer_reference: None,
+            credit_limit: Some(Money { amount_micros: 1_000_000, currency: Currency::USD }),
+            revision: 2,
+        };
+        assert!(credit_available(&without_postgres, &changed).await.is_err());
+        let (status, _, Json(output)) = answer_change(&without_postgres, StatusCode::OK, changed).await;
+        assert_eq!((status, output.revision), (StatusCode::OK, 2));
+        assert!(output.credit_limit.is_some() && output.credit_available.is_none());
+    }
 
     #[test]
     fn an_answer_without_a_limit_has_only_fields_that_the_first_release_accepts() {

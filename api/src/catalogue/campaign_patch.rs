@@ -150,10 +150,15 @@ async fn admit(api: &Arc<ApiState>, current: &CampaignView, named: &NamedTerms) 
     }
     // The risk is read before the spend, so a click that is counted in between is not missed.
     let unseen_micros = api.budget.check(&[agreed.campaign_id]).first().and_then(unseen_micros);
+    let used_micros = if named.terms.budget_micros < agreed.budget_micros {
+        used_micros(api, std::slice::from_ref(current), agreed.currency).await?[0]
+    } else {
+        0
+    };
     let facts = EditFacts {
         limit_currency: limit.currency,
         is_planned: named.begin(Some(&*current.campaign)).map_err(invalid("effective_from"))? == Begin::Later,
-        used_micros: used_micros(api, std::slice::from_ref(current), agreed.currency).await?[0],
+        used_micros,
         used_today_micros: api.replica_of(agreed.campaign_id)?.read(|state| used_today_micros(state, named)),
         unseen_micros,
     };

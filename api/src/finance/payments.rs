@@ -16,7 +16,7 @@ use utoipa::ToSchema;
 
 use super::invoices::{InvoiceSummary, look_up, refuse_void, today};
 use crate::access::principal::{Principal, Tenant, UNNAMED};
-use crate::problem::{ItemError, Problem, ProblemKind};
+use crate::problem::{Problem, ProblemKind};
 use crate::queries::history_error::{configured, unavailable, within};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::idempotency::idempotency_key;
@@ -95,7 +95,7 @@ pub async fn record_payment(
 
 /// `caller` is empty on a node without an access file.
 fn payment_of(input: PaymentInput, number: String, currency: Currency, caller: &str) -> Result<NewPayment, Problem> {
-    let invalid = |field: &str, detail: String| refusal(ProblemKind::InvalidRequest, field, detail);
+    let invalid = |field: &str, detail: String| Problem::invalid(detail).at(field);
     let amount = input.amount.and_then(|amount| serde_json::from_value::<MoneyBody>(amount).ok());
     let amount_micros =
         amount.filter(|amount| amount.currency == currency).and_then(|amount| amount.amount_micros.to_i64());
@@ -118,19 +118,17 @@ fn payment_of(input: PaymentInput, number: String, currency: Currency, caller: &
 
 fn problem_of(unpaid: Unpaid) -> Problem {
     match unpaid {
-        Unpaid::Refused(PaymentFault::Repeated, reason) => refusal(ProblemKind::AlreadyExists, "reference", reason),
+        Unpaid::Refused(PaymentFault::Repeated, reason) => {
+            Problem::new(ProblemKind::AlreadyExists, reason).at("reference")
+        }
         Unpaid::Refused(PaymentFault::Closed, reason) => Problem::new(ProblemKind::InvoiceClosed, reason),
-        Unpaid::Refused(PaymentFault::Day, reason) => refusal(ProblemKind::InvalidRequest, "paid_on", reason),
-        Unpaid::Refused(PaymentFault::Amount, reason) => refusal(ProblemKind::InvalidRequest, "amount", reason),
+        Unpaid::Refused(PaymentFault::Day, reason) => Problem::invalid(reason).at("paid_on"),
+        Unpaid::Refused(PaymentFault::Amount, reason) => Problem::invalid(reason).at("amount"),
         Unpaid::Unavailable(cause) => {
             let detail = format!("{cause}; the payment may have been recorded, so repeat the request unchanged");
             Problem::new(ProblemKind::DatabaseUnavailable, detail)
         }
     }
-}
-
-fn refusal(kind: ProblemKind, field: &str, detail: String) -> Problem {
-    Problem::new(kind, &detail).with_errors(vec![ItemError::new(0, Some(field), kind, detail)])
 }
 
 #[cfg(test)]

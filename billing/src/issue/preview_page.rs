@@ -1,5 +1,7 @@
 //! What a month's invoices would be, for one page of debtors. It reads one snapshot, and takes no lock.
 
+use std::collections::BTreeMap;
+
 use clicktally_database::billing::{Debtor, Issuing, NewInvoice};
 use clicktally_database::catalog::written_all;
 use clicktally_database::{Database, Day};
@@ -59,6 +61,10 @@ fn items_of(
 ) -> Result<Vec<PreviewedInvoice>, BillingError> {
     let (invoices, left_out) = rules.invoices(period, open, numbering)?;
     let seller_fault = rules.check_seller().err().map(|error| error.to_string());
+    let mut untaxed_micros: BTreeMap<Debtor, i128> = BTreeMap::new();
+    for line in &open.lines {
+        *untaxed_micros.entry(line.debtor).or_default() += i128::from(line.clicks) * i128::from(line.price_micros);
+    }
     let mut items = Vec::new();
     for (debtor, advertiser_id) in open.debtors.iter().copied().zip(accounts) {
         let own: Vec<&NewInvoice> = invoices.iter().filter(|invoice| invoice.debtor == debtor).collect();
@@ -68,8 +74,7 @@ fn items_of(
         }
         let obstacle = seller_fault.clone().or(buyer_fault);
         let (payable, tax) = if obstacle.is_some() {
-            let lines = open.lines.iter().filter(|line| line.debtor == debtor);
-            (lines.map(|line| i128::from(line.clicks) * i128::from(line.price_micros)).sum::<i128>(), 0)
+            (untaxed_micros.get(&debtor).copied().unwrap_or(0), 0)
         } else {
             (netted(&own, |invoice| invoice.payable_micros), netted(&own, tax_micros))
         };

@@ -6,6 +6,8 @@ use clap::ArgMatches;
 use clicktally_agent::terminal::printable;
 use reqwest::Url;
 
+use crate::cli::Verb;
+
 pub(crate) struct Refusal {
     pub(crate) fault: String,
     pub(crate) exit_code: u8,
@@ -13,8 +15,8 @@ pub(crate) struct Refusal {
 
 /// # Errors
 /// The subcommand needs a node, and none of its URLs can name one.
-pub(crate) fn check(program: &ArgMatches) -> Result<(), Refusal> {
-    let Some((name, mut options)) = program.subcommand() else { return Ok(()) };
+pub(crate) fn check(verb: &Verb, program: &ArgMatches) -> Result<(), Refusal> {
+    let mut options = program;
     while let Some((_, inner)) = options.subcommand() {
         options = inner;
     }
@@ -22,14 +24,14 @@ pub(crate) fn check(program: &ArgMatches) -> Result<(), Refusal> {
     let urls: Vec<&String> = given.flatten().collect();
     // A link is only printed. It may be relative to its page, or begin with a macro of the ad server.
     let is_printed_as_given =
-        |url: &str| name == "link" && (!url.starts_with(char::is_alphanumeric) || url.contains("://"));
+        |url: &str| matches!(verb, Verb::Link(_)) && (!url.starts_with(char::is_alphanumeric) || url.contains("://"));
     let faults: Vec<String> =
         urls.iter().filter(|url| !is_printed_as_given(url)).filter_map(|url| fault_of(url)).collect();
     // `import` and `quarantine` ask a node only about clicks without a campaign.
-    let needs_url = !matches!(name, "import" | "quarantine" | "link");
+    let needs_url = !matches!(verb, Verb::Import(_) | Verb::Quarantine(_) | Verb::Link(_));
     if let Some(fault) = faults.first().filter(|_| needs_url && faults.len() == urls.len()) {
         // The exit codes are those of 0.1.0, where clap parsed the URL of `report` alone.
-        let is_usage_error = name == "report" && urls.iter().any(|url| Url::parse(url).is_err());
+        let is_usage_error = matches!(verb, Verb::Report(_)) && urls.iter().any(|url| Url::parse(url).is_err());
         return Err(Refusal { fault: fault.clone(), exit_code: if is_usage_error { 2 } else { 1 } });
     }
     for fault in &faults {
@@ -56,14 +58,14 @@ fn fault_of(url: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
+    use clap::{CommandFactory, FromArgMatches};
 
     use super::*;
     use crate::Cli;
 
     fn refusal(line: &str) -> Option<Refusal> {
         let matches = Cli::command().try_get_matches_from(format!("clicktally {line}").split(' ')).unwrap();
-        check(&matches).err()
+        check(&Cli::from_arg_matches(&matches).unwrap().verb, &matches).err()
     }
 
     #[test]

@@ -47,7 +47,7 @@ pub fn main(commit: &'static str) -> ExitCode {
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let format = cli.log_output;
     log_output::start(format, default_filter(&cli.verb));
-    if let Err(refusal) = base_url::check(&matches) {
+    if let Err(refusal) = base_url::check(&cli.verb, &matches) {
         complain(&anyhow::Error::msg(refusal.fault), format);
         return ExitCode::from(refusal.exit_code);
     }

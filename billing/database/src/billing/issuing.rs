@@ -109,8 +109,7 @@ impl Issuing<'_> {
     /// # Errors
     /// `Sql`.
     pub async fn read(database: &Database) -> Result<Issuing<'static>, DatabaseError> {
-        let mut t = database.pool().begin().await?;
-        sqlx::query("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY").execute(&mut *t).await?;
+        let t = database.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY").await?;
         Ok(Issuing { t })
     }
 

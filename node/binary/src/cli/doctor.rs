@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clicktally_node::config::Config;
-use clicktally_node::doctor::{Fault, advice, examine, lists};
+use clicktally_node::doctor::{Fault, advice, examine};
 use serde_json::json;
 
 use super::{Output, say};
@@ -13,9 +13,7 @@ use super::{Output, say};
 pub(super) async fn run(file: Option<&Path>, output: Output) -> ExitCode {
     let (faults, advice, lists) = match Config::load(file) {
         Ok(config) => {
-            let mut faults = examine(&config).await;
-            let (lists, refused) = lists(&config);
-            faults.extend(refused);
+            let (faults, lists) = examine(&config).await;
             (faults, advice(&config), lists)
         }
         Err(error) => (vec![Fault { check: "files", fault: error.to_string() }], Vec::new(), Vec::new()),

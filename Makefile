@@ -45,6 +45,9 @@ CHAOS_PACKAGES := strace libfaketime
 
 FLAME_PACKAGES := linux-perf
 
+# Installs ClickHouse as a package of Python, and prints its folder.
+CLICKHOUSE := mkdir -p "$$CARGO_TARGET_DIR" && deploy/python-packages "$$CARGO_TARGET_DIR" chdb==4.6.0
+
 # Where `bench-batch` keeps the day that it makes, and the engines that it asks.
 BATCH_FOLDER := $(HOME)/.cache/clicktally/batch
 
@@ -167,10 +170,12 @@ bench: deps ## Measures the shard path and bare reading; BENCH_CLICKS=…, IDS=n
 	"$$CARGO_TARGET_DIR/release/clicktally" bench $(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS)) $(if $(IDS),--ids $(IDS)) \
 		$(if $(DIMENSIONS),--dimensions)
 
-bench-system: deps ## Measures a click's whole cost on real processes: target/bench/system.json; BASELINE=… is another binary.
+bench-system: deps ## Measures a click's whole cost on real processes, beside ClickHouse: target/bench/system.json; GROUPS=1, REQUEST_CLICKS=500, BASELINE=….
 	@deploy/install-deps procps
 	$(if $(BINARY),,$(RELEASE))
-	bench/system "$(PACKED)" $(if $(BASELINE),--baseline "$(BASELINE)") $(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS))
+	PYTHONPATH="$$($(CLICKHOUSE))" bench/system "$(PACKED)" \
+		$(if $(BASELINE),--baseline "$(BASELINE)") $(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS)) \
+		$(if $(GROUPS),--groups $(GROUPS)) $(if $(REQUEST_CLICKS),--request-clicks $(REQUEST_CLICKS))
 
 bench-peers: deps ## Measures the same for Apache Flink and Kafka Streams, in one run; DIMENSIONS=1 keys Flink by them.
 	@deploy/install-deps $(PEER_PACKAGES)
@@ -189,10 +194,10 @@ bench-budget: deps ## Measures the cost and the time of budget checks and the fe
 	$(RELEASE_BENCH) request_cost
 	"$$CARGO_TARGET_DIR/release/request_cost" budget
 
-bench-capture: deps ## Measures the cost and the time of taking clicks, beside nginx and bare HTTP.
+bench-capture: deps ## Measures the cost and the time of taking clicks, beside nginx and bare HTTP; ROWS=single,single_axum runs only those.
 	@deploy/install-deps nginx
 	$(RELEASE_BENCH) request_cost
-	"$$CARGO_TARGET_DIR/release/request_cost" capture
+	"$$CARGO_TARGET_DIR/release/request_cost" capture $(if $(ROWS),--rows $(ROWS))
 
 bench-budget-race: deps ## A viral campaign races its budget, without and with leases: target/bench/budget-race.json.
 	$(RELEASE_BENCH) budget_race
@@ -220,7 +225,7 @@ bench-night: deps ## Measures a whole nightly run on executors, beside DuckDB: t
 
 bench-year: deps ## Lives through 400 small days, beside ClickHouse: target/bench/year.json; DAYS=…, BENCH_CLICKS=… a day.
 	$(if $(BINARY),,$(CARGO) build --locked --release -p clicktally-chaos-tests --bin year)
-	PYTHONPATH="$$(deploy/python-packages "$$CARGO_TARGET_DIR" chdb==4.6.0)" bench/year "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/year)" \
+	PYTHONPATH="$$($(CLICKHOUSE))" bench/year "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/year)" \
 		$(if $(DAYS),--days $(DAYS)) $(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS))
 
 bench-attribution: deps ## Measures a day's attribution beside its billing run; BENCH_CLICKS=… a day.

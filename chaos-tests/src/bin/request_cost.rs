@@ -12,7 +12,13 @@ enum Subject {
     /// Budget checks, beside Redis and the feed for DSPs.
     Budget(CostOptions),
     /// Taking clicks, beside nginx.
-    Capture(CostOptions),
+    Capture {
+        #[command(flatten)]
+        options: CostOptions,
+        /// Measures only these rows, as single,single_axum.
+        #[arg(long, value_delimiter = ',')]
+        rows: Vec<String>,
+    },
     /// Reports, beside DuckDB.
     Serve(CostOptions),
     #[command(hide = true)]
@@ -26,7 +32,9 @@ async fn main() -> ExitCode {
         Subject::Budget(options) => {
             budget_costs(&options).await.map(|costs| print!("{}\n{}", table(&costs, "campaigns"), feed_ratios(&costs)))
         }
-        Subject::Capture(options) => capture_costs(&options).await.map(|costs| println!("{}", table(&costs, "clicks"))),
+        Subject::Capture { options, rows } => {
+            capture_costs(&options, &rows).await.map(|costs| println!("{}", table(&costs, "clicks")))
+        }
         Subject::Serve(options) => serve_costs(&options).await.map(|served| println!("{}", serve_table(&served))),
         Subject::BareServer { port } => bare_server(port).await,
     };

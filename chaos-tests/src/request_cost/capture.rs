@@ -14,6 +14,7 @@ use clicktally_node::interface::read_link_keys;
 use clicktally_node::server::READY_LINE;
 use clicktally_program::tools::local_certificates::LocalCertificates;
 use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_runtime::cpu_time;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
@@ -31,8 +32,8 @@ use crate::token_issuer::{ISSUER_ENTRY, IssuerKey};
 
 const LINK_KEYS: &str = "link-keys.toml";
 const KEY: IssuerKey = IssuerKey(1);
-/// Each request waits some milliseconds for the log.
-const CONNECTIONS: usize = 64;
+/// Each request waits for its record and for Kafka. At 5,000 requests a second, these allow 25 ms.
+const CONNECTIONS: usize = 128;
 
 /// Where clicks go, and whose CPU time that is.
 #[derive(Clone, Copy)]
@@ -41,9 +42,11 @@ struct Receiver<'a> {
     path: &'static str,
     tls: Option<&'a Arc<ClientConfig>>,
     cpu: CpuTime<'a>,
+    kafka: Option<CpuTime<'a>>,
 }
 
-pub async fn capture_costs(options: &CostOptions) -> anyhow::Result<Vec<Cost>> {
+/// `rows`: the forms to measure; all if it is empty.
+pub async fn capture_costs(options: &CostOptions, rows: &[String]) -> anyhow::Result<Vec<Cost>> {
     let dir = tempfile::Builder::new().prefix("clicktally-capture-").tempdir()?;
     let (bare, nginx) = (start_bare_server(dir.path()).await?, start_nginx(dir.path()).await?);
     let mut services = Services::serving(dir.path()).await?;
@@ -54,25 +57,32 @@ pub async fn capture_costs(options: &CostOptions) -> anyhow::Result<Vec<Cost>> {
     let tls = start_nodes(&mut cluster, dir.path()).await?;
 
     let address = |node: usize| cluster.nodes[node].url.trim_start_matches("http://").parse::<SocketAddr>();
-    let plain = Receiver { address: address(0)?, path: "/v1/clicks", tls: None, cpu: &|| cluster.nodes[0].cpu_time() };
+    let broker = services.kafka.pid();
+    let kafka: CpuTime<'_> = &|| broker.and_then(cpu_time::of).context("Kafka has no CPU time in procfs");
+    let plain = Receiver {
+        address: address(0)?,
+        path: "/v1/clicks",
+        tls: None,
+        cpu: &|| cluster.nodes[0].cpu_time(),
+        kafka: Some(kafka),
+    };
     let secure = Receiver { address: address(1)?, tls: Some(&tls), cpu: &|| cluster.nodes[1].cpu_time(), ..plain };
     let fast = Receiver { path: "/v1/clicks?ack=fast", ..plain };
     let all_nodes = Receiver { cpu: &|| cluster.cpu_time(), ..plain };
-    let bare = Receiver { address: bare.address, cpu: &|| bare.cpu_time(), ..plain };
-    let nginx = Receiver { address: nginx.address, cpu: &|| nginx.cpu_time(), ..plain };
+    let bare = Receiver { address: bare.address, cpu: &|| bare.cpu_time(), kafka: None, ..plain };
+    let nginx = Receiver { address: nginx.address, cpu: &|| nginx.cpu_time(), kafka: None, ..plain };
 
     let (batches, singles) = (Pace::PerSecond(options.rate / 100), Pace::PerSecond(options.rate / 4));
     let (full_speed, clicks_made) = (Pace::FullSpeed(5 * batches.questions(options.seconds)), Cell::new(0));
-    // Kafka compiles its own code during its first seconds of work.
-    ask(&questions(plain, 1, 50_000, &clicks_made), 50_000, Some(5_000))?;
-    let mut costs = Vec::new();
-    for (form, receiver, clicks, pace) in [
+    let batches_as_singles = Pace::PerSecond(options.rate.div_ceil(400));
+    let posts = [
         ("ndjson100", plain, 100, batches),
         ("ndjson100_tls_jwt", secure, 100, batches),
         ("ndjson100_fast", fast, 100, batches),
         ("ndjson100_all_nodes", all_nodes, 100, batches),
         ("ndjson100_axum", bare, 100, batches),
         ("ndjson100_nginx", nginx, 100, batches),
+        ("ndjson100_single_rate", plain, 100, batches_as_singles),
         ("single", plain, 1, singles),
         ("single_tls_jwt", secure, 1, singles),
         ("single_fast", fast, 1, singles),
@@ -80,15 +90,24 @@ pub async fn capture_costs(options: &CostOptions) -> anyhow::Result<Vec<Cost>> {
         ("single_nginx", nginx, 1, singles),
         ("full_speed_axum", bare, 100, full_speed),
         ("full_speed", plain, 100, full_speed),
-    ] {
-        let questions = questions(receiver, clicks, pace.questions(options.seconds), &clicks_made);
-        costs.push(options.measure(form, &questions, pace, receiver.cpu)?);
+    ];
+    let redirects = [("tracker", plain, true), ("link", plain, false), ("redirect_axum", bare, true)];
+    let forms: Vec<&str> = posts.iter().map(|post| post.0).chain(redirects.iter().map(|redirect| redirect.0)).collect();
+    if let Some(unknown) = rows.iter().find(|row| !forms.contains(&row.as_str())) {
+        anyhow::bail!("there is no row {unknown}: choose from {}", forms.join(", "));
     }
-    for (form, receiver, is_tracker) in
-        [("tracker", plain, true), ("link", plain, false), ("redirect_axum", bare, true)]
-    {
+    let is_wanted = |form: &str| rows.is_empty() || rows.iter().any(|row| row == form);
+
+    // Kafka compiles its own code during its first seconds of work.
+    ask(&questions(plain, 1, 50_000, &clicks_made), 50_000, Some(5_000))?;
+    let mut costs = Vec::new();
+    for (form, receiver, clicks, pace) in posts.into_iter().filter(|post| is_wanted(post.0)) {
+        let questions = questions(receiver, clicks, pace.questions(options.seconds), &clicks_made);
+        costs.push(options.measure_with_kafka(form, &questions, pace, receiver.cpu, receiver.kafka)?);
+    }
+    for (form, receiver, is_tracker) in redirects.into_iter().filter(|redirect| is_wanted(redirect.0)) {
         let questions = visits(receiver, &keys, is_tracker, singles.questions(options.seconds))?;
-        costs.push(options.measure(form, &questions, singles, receiver.cpu)?);
+        costs.push(options.measure_with_kafka(form, &questions, singles, receiver.cpu, receiver.kafka)?);
     }
     cluster.stop().await?;
     services.postgres.stop().await?;

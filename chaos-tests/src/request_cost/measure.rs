@@ -60,19 +60,37 @@ impl CostOptions {
         pace: Pace,
         cpu: CpuTime<'_>,
     ) -> anyhow::Result<Cost> {
+        self.measure_with_kafka(form, questions, pace, cpu, None)
+    }
+
+    /// As [`Self::measure`], and the same for the broker.
+    pub(super) fn measure_with_kafka(
+        &self,
+        form: &str,
+        questions: &Questions,
+        pace: Pace,
+        cpu: CpuTime<'_>,
+        kafka: Option<CpuTime<'_>>,
+    ) -> anyhow::Result<Cost> {
+        let read = || anyhow::Ok([cpu()?, kafka.map_or(Ok(Duration::ZERO), |kafka| kafka())?]);
         let rest = Duration::from_secs(self.seconds.into()) / 2;
         // What the form before has left to do must not count as idle work.
         std::thread::sleep(rest);
-        let idle_since = cpu()?;
+        let idle_since = read()?;
         std::thread::sleep(rest);
-        let (cpu_before, begun) = (cpu()?, SystemClock.monotonic());
+        let (before, begun) = (read()?, SystemClock.monotonic());
         let per_second = if let Pace::PerSecond(rate) = pace { Some(rate) } else { None };
-        let times = ask(questions, pace.questions(self.seconds) as usize, per_second)
-            .with_context(|| format!("asking {form}"))?;
+        let count = pace.questions(self.seconds);
+        let times = ask(questions, count as usize, per_second).with_context(|| format!("asking {form}"))?;
         let length = SystemClock.monotonic() - begun;
-        let idle = cpu_before.saturating_sub(idle_since).mul_f64(length.div_duration_f64(rest));
-        let used = cpu()?.saturating_sub(cpu_before).saturating_sub(idle);
-        Ok(Cost::of(form, times, questions.items_of_each, length, used))
+        let after = read()?;
+        let [used, kafka_used] = [0_usize, 1].map(|server| {
+            let idle = before[server].saturating_sub(idle_since[server]).mul_f64(length.div_duration_f64(rest));
+            after[server].saturating_sub(before[server]).saturating_sub(idle)
+        });
+        let items = f64::from(count) * f64::from(questions.items_of_each);
+        let kafka_cpu_s_per_million = kafka.map(|_| kafka_used.as_secs_f64() * 1e6 / items);
+        Ok(Cost { kafka_cpu_s_per_million, ..Cost::of(form, times, questions.items_of_each, length, used) })
     }
 
     pub(super) fn write(&self, file: &str, costs: &[Cost]) -> anyhow::Result<()> {

@@ -17,6 +17,9 @@ pub struct Cost {
     pub p999_us: u64,
     /// For a million items.
     pub cpu_s_per_million: f64,
+    /// The broker's, for the same: writing them, and serving their readers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kafka_cpu_s_per_million: Option<f64>,
 }
 
 impl Cost {
@@ -41,22 +44,26 @@ impl Cost {
             p99_us: at(990),
             p999_us: at(999),
             cpu_s_per_million: cpu.as_secs_f64() * 1e6 / items,
+            kafka_cpu_s_per_million: None,
         }
     }
 }
 
 pub fn table(costs: &[Cost], items: &str) -> Table {
     let mut table = Table::new();
-    table.set_header(["form", &format!("{items}/s"), "p50, µs", "p99", "p99.9", &format!("CPU-s/M {items}")]);
+    let (rate, cpu) = (format!("{items}/s"), format!("CPU-s/M {items}"));
+    let kafka = costs.iter().any(|cost| cost.kafka_cpu_s_per_million.is_some()).then_some("Kafka's");
+    table.set_header(["form", rate.as_str(), "p50, µs", "p99", "p99.9", cpu.as_str()].into_iter().chain(kafka));
     for cost in costs {
-        table.add_row([
+        let cells = [
             cost.form.clone(),
             format!("{:.0}", cost.rate_per_s),
             cost.p50_us.to_string(),
             cost.p99_us.to_string(),
             cost.p999_us.to_string(),
             format!("{:.2}", cost.cpu_s_per_million),
-        ]);
+        ];
+        table.add_row(cells.into_iter().chain(cost.kafka_cpu_s_per_million.map(|kafka| format!("{kafka:.2}"))));
     }
     table
 }

@@ -12,8 +12,8 @@ use crate::token::TokenOptions;
 
 const REQUEST_DEADLINE: Duration = Duration::from_secs(10);
 const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
-/// Connections to one node that are kept open.
-const IDLE_CONNECTIONS_MAX: usize = 4;
+/// Connections to one node that are kept open: as many as a load has requests in flight.
+const IDLE_CONNECTIONS_MAX: usize = 256;
 
 /// Capture's answer to a batch.
 #[derive(Debug, Deserialize)]

@@ -16,8 +16,11 @@ use super::plan::{Fate, PlannedClick};
 use super::progress::LoadWatch;
 use crate::capture_client::{Attempt, CaptureClient, RefusedItem};
 
-/// Requests in flight at once.
-const REQUESTS_MAX: usize = 4;
+/// Bounds of the requests in flight at once. A node allows one address 256 connections.
+const REQUESTS_MIN: usize = 4;
+const REQUESTS_MAX: usize = 256;
+/// A load keeps its rate while answers take at most this long.
+const ANSWER_MS: u64 = 100;
 /// The pause between two attempts of one batch. Nodes that are down answer at once, and must not be asked in a tight
 /// loop.
 const PAUSE_BEFORE_REPEAT: Duration = Duration::from_millis(100);
@@ -29,11 +32,17 @@ pub(super) fn open(options: &LoadOptions, watch: &Arc<LoadWatch>) -> anyhow::Res
     let sender = HttpSender::new(options, watch)?;
     let (queue, batches) = mpsc::channel(QUEUE_BATCHES_MAX);
     let workers = Arc::new(Workers { sender, batches: Mutex::new(batches) });
+    let requests = requests_in_flight(options.rate, options.http_batch);
     let task = tokio::spawn(async move {
-        let workers = (0..REQUESTS_MAX).map(|worker| workers.clone().work(worker));
+        let workers = (0..requests).map(|worker| workers.clone().work(worker));
         futures::future::try_join_all(workers).await.map(|_| ())
     });
     Ok(Door::new("HTTP", options.http_batch, queue, task))
+}
+
+fn requests_in_flight(clicks_per_s: u64, request_clicks: usize) -> usize {
+    let clicks = usize::try_from(clicks_per_s.saturating_mul(ANSWER_MS) / 1_000).unwrap_or(usize::MAX);
+    clicks.div_ceil(request_clicks).clamp(REQUESTS_MIN, REQUESTS_MAX)
 }
 
 struct Workers {
@@ -176,6 +185,12 @@ mod tests {
 
     use super::super::plan::DoorKind;
     use super::*;
+
+    #[test]
+    fn small_requests_at_a_high_rate_get_more_connections() {
+        let loads = [(0, 500), (20_000, 500), (20_000, 100), (u64::MAX, 1)];
+        assert_eq!(loads.map(|(rate, clicks)| requests_in_flight(rate, clicks)), [4, 4, 20, 256]);
+    }
 
     #[test]
     fn a_line_is_one_json_object_with_the_contracts_names() {

@@ -25,6 +25,9 @@ use crate::serving::peer_service::{PeerService, Refusal};
 
 /// The sender makes a system call for each frame, and the usual ones have 16 KiB. A heartbeat may wait behind one.
 const FRAME_BYTES_MAX: u32 = 256 * 1024;
+/// Calls of one peer at a time. Each shard and each group may have some, and after a stall all may be cancelled at once.
+/// The library's limits would make a heartbeat wait, or close the connection.
+const CALLS_AT_ONCE_MAX: u16 = 4_096;
 
 /// Ends once `stop` is set and every connection is closed. An open one would keep answering for a stopped node.
 ///
@@ -59,6 +62,8 @@ async fn answer_peer(
     let mut builder = Builder::new(TokioExecutor::new());
     builder
         .http2()
+        .max_concurrent_streams(u32::from(CALLS_AT_ONCE_MAX))
+        .max_pending_accept_reset_streams(usize::from(CALLS_AT_ONCE_MAX))
         .max_frame_size(FRAME_BYTES_MAX)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES);

@@ -32,8 +32,8 @@ use crate::token_issuer::{ISSUER_ENTRY, IssuerKey};
 
 const LINK_KEYS: &str = "link-keys.toml";
 const KEY: IssuerKey = IssuerKey(1);
-/// Each request waits for its record and for Kafka. At 5,000 requests a second, these allow 25 ms.
-const CONNECTIONS: usize = 128;
+/// Each request waits for its record and for Kafka. At 5,000 requests a second, these allow 50 ms.
+const CONNECTIONS: usize = 256;
 
 /// Where clicks go, and whose CPU time that is.
 #[derive(Clone, Copy)]

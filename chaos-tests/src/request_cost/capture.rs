@@ -34,6 +34,8 @@ const LINK_KEYS: &str = "link-keys.toml";
 const KEY: IssuerKey = IssuerKey(1);
 /// Each request waits for its record and for Kafka. At 5,000 requests a second, these allow 50 ms.
 const CONNECTIONS: usize = 256;
+/// A node refuses large requests beyond its capture slots.
+const BATCH_CONNECTIONS: usize = 64;
 
 /// Where clicks go, and whose CPU time that is.
 #[derive(Clone, Copy)]
@@ -165,7 +167,7 @@ fn questions(receiver: Receiver<'_>, clicks: u32, requests: u32, clicks_made: &C
     let texts =
         (0..requests).map(|_| http_post(receiver.path, header, (0..clicks).map(line).collect::<String>().as_bytes()));
     Questions {
-        connections: CONNECTIONS,
+        connections: if clicks == 1 { CONNECTIONS } else { BATCH_CONNECTIONS },
         tls: receiver.tls.cloned(),
         ..Questions::by_http(receiver.address, clicks, texts.collect())
     }

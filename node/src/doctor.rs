@@ -290,7 +290,7 @@ pub fn advice(config: &Config) -> Vec<String> {
         (
             config.node.roles == [Role::Capture] && config.cluster.joins,
             "this node only captures, but holds every replica",
-            "[cluster] auto_join = true in place of joins, after `clicktally cluster remove`",
+            "[cluster] holds_replicas = false, and auto_join in place of joins, after `clicktally cluster remove`",
         ),
     ];
     unset.into_iter().filter(|(is_unset, ..)| *is_unset).map(|(_, what, key)| format!("{what}: set {key}")).collect()

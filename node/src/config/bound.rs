@@ -83,6 +83,23 @@ impl Bound<bool> for Switch {
     }
 }
 
+/// An enum, whose type has no other value. The text lists the variants.
+pub(super) struct Variants(pub(super) &'static str);
+
+impl<T> Bound<T> for Variants {
+    fn allowed(&self) -> String {
+        self.0.to_owned()
+    }
+
+    fn allows(&self, _: &T) -> bool {
+        true
+    }
+
+    fn shown(&self, _: &T) -> Option<String> {
+        None
+    }
+}
+
 /// A text that the other texts below constrain: what is allowed, and the test for it.
 pub(super) struct Text {
     allowed: &'static str,

@@ -6,47 +6,15 @@ use std::fmt;
 use clicktally_kafka::connection::{ClientCertificate, Login, Password, SaslMechanism, SecureConnection, TokenIssuer};
 use clicktally_kafka::{FetchBy, KafkaConnection};
 
-use super::bound::{BROKERS, Bound, OPTIONAL_FILE, OPTIONAL_TEXT, PASSWORD, Switch, TOKEN_URL, TOPIC_PREFIX, USER};
+use super::bound::{
+    BROKERS, Bound, OPTIONAL_FILE, OPTIONAL_TEXT, PASSWORD, Switch, TOKEN_URL, TOPIC_PREFIX, USER, Variants,
+};
 use super::error::{ConfigError, invalid};
 use super::section::section;
 
 /// More copies than any Kafka cluster keeps.
 const REPLICATION_MAX: i32 = 32;
 const EXTENSIONS_MAX: usize = 16;
-
-/// How shards read Kafka: its type has no other value.
-struct Fetch;
-
-impl Bound<FetchBy> for Fetch {
-    fn allowed(&self) -> String {
-        "direct or librdkafka".to_owned()
-    }
-
-    fn allows(&self, _: &FetchBy) -> bool {
-        true
-    }
-
-    fn shown(&self, _: &FetchBy) -> Option<String> {
-        None
-    }
-}
-
-/// How a user of the brokers proves who it is: its type has no other value.
-struct Mechanism;
-
-impl Bound<SaslMechanism> for Mechanism {
-    fn allowed(&self) -> String {
-        "scram-sha-512, scram-sha-256, plain or oauthbearer".to_owned()
-    }
-
-    fn allows(&self, _: &SaslMechanism) -> bool {
-        true
-    }
-
-    fn shown(&self, _: &SaslMechanism) -> Option<String> {
-        None
-    }
-}
 
 /// SASL extensions in the grammar of RFC 7628, section 3.1.
 struct Extensions;
@@ -88,7 +56,7 @@ section! {
         /// start.
         pub topic_prefix: String = String::new(), in TOPIC_PREFIX;
         /// The Kafka client that reads and writes clicks: `direct`, or `librdkafka` for batches older than Kafka 0.11.
-        pub fetch: FetchBy = FetchBy::default(), in Fetch;
+        pub fetch: FetchBy = FetchBy::default(), in Variants("direct or librdkafka");
         /// Retention of the topic `window_counts`, which nodes give it. A reader that is away for longer loses rows. 0:
         /// the topic stays as it is, and a new one keeps the newest record of each window for ever.
         pub window_counts_days: u16 = 0, in 0..=36_500;
@@ -108,7 +76,7 @@ section! {
         /// The SASL password.
         pub password: String = String::new(), in PASSWORD;
         /// The SASL mechanism.
-        pub sasl_mechanism: SaslMechanism = SaslMechanism::default(), in Mechanism;
+        pub sasl_mechanism: SaslMechanism = SaslMechanism::default(), in Variants("scram-sha-512, scram-sha-256, plain or oauthbearer");
         /// A file with the password, instead of `password`. It may change while the node runs, unless `fetch` is
         /// `librdkafka`.
         pub password_file: String = String::new(), in OPTIONAL_FILE;

@@ -3,7 +3,7 @@
 use clicktally_database::reports::RetentionDays;
 use clicktally_proto::counts::window_block::ReportRows;
 
-use super::bound::{Bound, Switch};
+use super::bound::{Switch, Variants};
 use super::error::{ConfigError, invalid};
 use super::section::section;
 
@@ -21,7 +21,7 @@ section! {
         /// that only clicktally reads. `every_revision`: one record for each change of a row, which your own consumers
         /// need. `auto`: blocks in a new cluster, and no change in any other. A choice takes effect once an upgrade is
         /// finalised, and stays in the cluster and its backups. Give every node the same value.
-        pub rows: ReportRows = ReportRows::Auto, in RowForms;
+        pub rows: ReportRows = ReportRows::Auto, in Variants("auto, every_revision or final_blocks");
         /// PostgreSQL gets only final rows also with `every_revision`. As with blocks, SQL readers then see a minute only
         /// after the allowed lateness, and restatements do not list the stream's corrections. Give every node the same
         /// value.
@@ -40,22 +40,6 @@ section! {
         /// Retention of the records that explain a day in detail, such as the differing windows of its reconciliation.
         /// 0: for ever.
         pub details_kept_days: u16 = 0, in 0..=KEPT_DAYS_MAX;
-    }
-}
-
-struct RowForms;
-
-impl Bound<ReportRows> for RowForms {
-    fn allowed(&self) -> String {
-        "auto, every_revision or final_blocks".to_owned()
-    }
-
-    fn allows(&self, _: &ReportRows) -> bool {
-        true
-    }
-
-    fn shown(&self, _: &ReportRows) -> Option<String> {
-        None
     }
 }
 

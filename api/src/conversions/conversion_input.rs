@@ -49,14 +49,14 @@ pub(super) struct ConversionInput {
 }
 
 /// The field that is wrong, and a message that never repeats a user id.
-pub(super) type Refusal = (Option<&'static str>, String);
+pub type Refusal = (Option<&'static str>, String);
 
 fn wrong(field: &'static str, detail: &str) -> Refusal {
     (Some(field), format!("{field} {detail}"))
 }
 
 /// `may_link` is false if the request as a whole refuses consent.
-pub(super) fn read_conversion(json: &[u8], now_ms: UnixMillis, may_link: bool) -> Result<Conversion, Refusal> {
+pub fn read_conversion(json: &[u8], now_ms: UnixMillis, may_link: bool) -> Result<Conversion, Refusal> {
     if !json.trim_ascii_start().starts_with(b"{") {
         return Err((None, "a conversion must be a JSON object".to_owned()));
     }

@@ -1,5 +1,5 @@
 //! The way in for conversions and their retractions.
 
-mod conversion_input;
+pub mod conversion_input;
 pub mod post_conversions;
 pub mod postback;

@@ -4,5 +4,5 @@
 //! of reports, a DSP sees only the advertisers of its key, and no answer names an amount of money.
 
 pub mod post_signals;
-mod question;
+pub mod question;
 mod spans;

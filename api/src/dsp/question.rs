@@ -11,7 +11,7 @@ use crate::state::recent_counts::Subject;
 
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct SignalsRequest {
+pub struct SignalsRequest {
     /// 1 to 1,000 ids.
     campaign_ids: Option<Vec<Scalar>>,
     /// Instead of `campaign_ids`: 1 to 1,000 ids.

@@ -23,7 +23,7 @@ fn found_in_pages(pattern: &str) -> Vec<(PathBuf, String)> {
 }
 
 /// Fails with every match that `fault_of` objects to.
-fn check_pages(pattern: &str, fault_of: impl Fn(&PathBuf, &str) -> Option<String>) {
+pub(crate) fn check_pages(pattern: &str, fault_of: impl Fn(&PathBuf, &str) -> Option<String>) {
     let faults = found_in_pages(pattern).into_iter().filter_map(|(page, text)| {
         Some(format!("\n{}: {text}: {}", page.strip_prefix(root()).unwrap().display(), fault_of(&page, &text)?))
     });
@@ -132,11 +132,6 @@ fn configuration_keys_exist() {
     check_pages(r"\bCLICKTALLY_([A-Z_]+__[A-Z_]+)", |_, name| {
         let name = name.to_lowercase();
         absent_unless(name == "section__key" || name.split_once("__").is_some_and(|(section, key)| has(section, key)))
-    });
-    // Other files in TOML, such as the access file, have no section of a node's configuration.
-    check_pages(r"(?s)```toml\n(.*?)```", |_, block| match block.parse::<toml::Table>() {
-        Ok(table) if table.keys().all(|section| known.get(section).is_none()) => None,
-        _ => toml::from_str::<Config>(block).err().map(|error| error.to_string()),
     });
 }
 

@@ -7,6 +7,8 @@ mod attribution_paths;
 mod command_line;
 mod compatibility;
 mod documents;
+mod examples;
 mod fraud_history;
+mod installations;
 mod layering;
 mod project;

@@ -27,6 +27,7 @@ use serde::Serialize;
 use crate::config::{Config, Role, is_loopback};
 use crate::fraud_lists::{self, Coverage};
 use crate::interface::{AccessPaths, AccessWatch, CertificateWatch, IssuerKeys, LinkKeysWatch, PeerInterface};
+use crate::profile_gaps::profile_gaps;
 use crate::secondary;
 
 /// For each service. Their clients would retry for minutes.
@@ -267,31 +268,23 @@ async fn peers(config: &Config) -> Found {
     Ok(join_all(others.map(ask)).await.into_iter().flatten().collect())
 }
 
-/// The keys without which a store grows for ever. They are no fault: an upgrade deletes nothing by itself.
+/// What the settings lack against the profile, and the periods without which a store grows for ever. These are no
+/// faults, because an upgrade changes no bill and deletes nothing by itself.
 pub fn advice(config: &Config) -> Vec<String> {
-    let unset = [
-        (config.reports.postgres_days == 0, "PostgreSQL keeps all rows by ad", "[reports] postgres_days = 7"),
-        (
-            config.reports.details_kept_days == 0,
-            "PostgreSQL keeps the details of every day",
-            "[reports] details_kept_days = 35",
-        ),
-        (
-            config.billing.writes_minutes,
-            "each run copies its minutes into PostgreSQL",
-            "[billing] writes_minutes = false",
-        ),
-        (
-            config.log.window_counts_days == 0,
-            "the topic window_counts keeps every window",
-            "[log] window_counts_days = 7",
-        ),
-        (config.privacy.archive_days == 0, "the archive keeps every click", "[privacy] archive_days = 1096"),
-        (
-            config.node.roles == [Role::Capture] && config.cluster.joins,
-            "this node only captures, but holds every replica",
-            "[cluster] holds_replicas = false, and auto_join in place of joins, after `clicktally cluster remove`",
-        ),
-    ];
-    unset.into_iter().filter(|(is_unset, ..)| *is_unset).map(|(_, what, key)| format!("{what}: set {key}")).collect()
+    let Config { reports, privacy, .. } = Config::production();
+    let gaps = profile_gaps(config).into_iter();
+    let mut advice: Vec<String> = gaps.map(|gap| format!("{}: set {}", gap.consequence, gap.setting)).collect();
+    if config.reports.details_kept_days == 0 {
+        let days = reports.details_kept_days;
+        advice.push(format!("PostgreSQL keeps the details of every day: set [reports] details_kept_days = {days}"));
+    }
+    if config.privacy.archive_days == 0 {
+        advice.push(format!("the archive keeps every click: set [privacy] archive_days = {}", privacy.archive_days));
+    }
+    if config.node.roles == [Role::Capture] && config.cluster.joins {
+        let text = "this node only captures, but holds every replica: set [cluster] holds_replicas = false, and \
+                    auto_join in place of joins, after `clicktally cluster remove`";
+        advice.push(text.to_owned());
+    }
+    advice
 }

@@ -23,6 +23,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::state::ApiState;
+use crate::state::profile_gap::ProfileGap;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ClusterView {
@@ -33,6 +34,9 @@ pub struct ClusterView {
     pub groups: Vec<GroupStatus>,
     /// Components of this node that are halted until an operator acts.
     pub halted: Vec<HaltedPart>,
+    /// What the settings of this node lack against the recommended profile. Absent if they lack nothing.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub profile_gaps: Vec<ProfileGap>,
 }
 
 /// A node over all groups, as the answering node sees it.
@@ -204,7 +208,8 @@ pub async fn show_cluster(State(state): State<Arc<ApiState>>) -> Json<ClusterVie
     let (own, heard, ends) = (state.shards.shards(), heard(&state), log_ends(&state).await);
     let groups = state.groups.iter().map(|group| status_of(group, &own, &heard, &ends)).collect();
     let halted = state.halted.halted();
-    Json(ClusterView { node: state.node, nodes: members_of(&state, &heard), groups, halted })
+    let profile_gaps = state.profile_gaps.clone();
+    Json(ClusterView { node: state.node, nodes: members_of(&state, &heard), groups, halted, profile_gaps })
 }
 
 /// The ends of all shards' logs, as far as the log answers in time.

@@ -214,6 +214,7 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         gate: None,
         gate_covers_capture: false,
         insecure_listeners: Vec::new(),
+        profile_gaps: Vec::new(),
         request_log,
         enrichment: Enrichment::default(),
         truncates_addresses: false,

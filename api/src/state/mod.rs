@@ -8,6 +8,7 @@ pub mod id_minter;
 pub mod inline_rules;
 pub mod link_queue;
 pub mod packer;
+pub mod profile_gap;
 pub mod recent_clicks;
 pub mod recent_counts;
 pub mod region_link;
@@ -42,6 +43,7 @@ use self::catalogue_copy::CatalogueCopy;
 use self::group_rules::GroupRules;
 use self::id_minter::IdMinter;
 use self::inline_rules::InlineRules;
+use self::profile_gap::ProfileGap;
 use self::recent_clicks::RecentClicks;
 use self::recent_counts::RecentCounts;
 use self::region_link::RegionLink;
@@ -121,6 +123,7 @@ pub struct ApiState {
     pub gate_covers_capture: bool,
     /// The keys of the interfaces that other hosts can reach without TLS.
     pub insecure_listeners: Vec<&'static str>,
+    pub profile_gaps: Vec<ProfileGap>,
     pub request_log: RequestLog,
     pub enrichment: Enrichment,
     pub truncates_addresses: bool,

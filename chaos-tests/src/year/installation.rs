@@ -24,6 +24,7 @@ use clicktally_database::{AdvisoryLock, Database, Day};
 use clicktally_forms::Party;
 use clicktally_fraud::settings::{Mode, Thresholds};
 use clicktally_kafka::KafkaConnection;
+use clicktally_node::config::Config;
 use clicktally_proof::SigningKey;
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
@@ -39,7 +40,6 @@ use super::traffic::{CAMPAIGNS, PRICE_MICROS, clicks_of, is_late, windows_of};
 /// Monday, 1 January 2024, and some weeks. Far in the past, so that the real time decides nothing.
 const FIRST_DAY_MS: u64 = 1_704_067_200_000 + 35 * DAY_MS;
 const ADVERTISERS: u64 = 4;
-const DETAILS_KEPT_DAYS: u16 = 35;
 
 /// No replica holds a window.
 pub struct AllWritten;
@@ -69,6 +69,7 @@ pub struct Installation {
     /// What the days' valid clicks are, by their own day.
     pub valid_clicks: BTreeMap<Day, u64>,
     pub clock: ManualClock,
+    config: Config,
     clicks_per_day: u64,
     offsets: BTreeMap<ShardId, u64>,
 }
@@ -88,14 +89,16 @@ impl Installation {
         }
         let clock = ManualClock::default();
         clock.advance(Duration::from_millis(FIRST_DAY_MS));
+        let config = Config::production();
         Ok(Installation {
             database: ReportFiles::attach(&database, &store),
             store,
             sql,
-            retention: RetentionDays { minutes: 90, sums: 1_098, in_postgres: 7 },
+            retention: config.reports.retention(),
             days: Vec::new(),
             valid_clicks: BTreeMap::new(),
             clock,
+            config,
             clicks_per_day,
             offsets: BTreeMap::new(),
         })
@@ -198,7 +201,7 @@ impl Installation {
         };
         let key = SigningKey::of_seed("clicktally.example", &[7; 32]);
         let nightly = Nightly { groups: 1, lateness_ms: 0, key, retain_final_ms: 0, restates_reports: true, reviewer };
-        let options = BatchOptions { writes_minutes: false, ..BatchOptions::default() };
+        let options = self.config.batch_options();
         let days = run_night(&self.database, &self.store, &nightly, &options, &self.clock).await?;
         ensure!(days.iter().all(|day| day.is_final), "{days:?}");
         Ok(())
@@ -210,7 +213,8 @@ impl Installation {
         let mut session = self.database.lock(AdvisoryLock::RollUps).await?;
         reports::expire(&mut session, None, self.retention).await?;
         self.sql.let_a_day_pass().await?;
-        while reports::delete_expired(&mut session).await? || delete_details(&mut session, DETAILS_KEPT_DAYS).await? {}
+        let details_days = self.config.reports.details_kept_days;
+        while reports::delete_expired(&mut session).await? || delete_details(&mut session, details_days).await? {}
         session.unlock_all().await?;
         while make_move(&self.database, None, self.retention).await? {}
         Ok(())

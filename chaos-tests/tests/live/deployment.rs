@@ -37,12 +37,13 @@ fn configure(file: &Path, id: u64, addresses: &Addresses, services: &Services) {
     let own = file.parent().unwrap();
     let text = std::fs::read_to_string(file).unwrap().replace("/etc/clicktally", own.to_str().unwrap());
     let text = addresses.put_into(&text.replace("0.0.0.0", &format!("node{id}.example.com")));
-    let mut config: Config = toml::from_str(&text).unwrap();
+    let mut config = Config::from_toml(&text).unwrap();
     for listen in [&mut config.node.http_listen, &mut config.node.peer_listen, &mut config.admin.listen] {
         *listen = listen.replace("localhost", "127.0.0.1");
     }
     config.node.data_dir = own.join("data");
-    config.log = LogSection { brokers: services.kafka.bootstrap(), ..LogSection::default() };
+    let window_counts_days = config.log.window_counts_days;
+    config.log = LogSection { brokers: services.kafka.bootstrap(), window_counts_days, ..LogSection::default() };
     config.postgres.url = services.postgres.url();
     config.archive.location = own.with_file_name("archive").display().to_string();
     let text = toml::to_string(&config).unwrap();
@@ -94,6 +95,7 @@ async fn the_deployment_page_leads_from_config_init_to_a_counted_click() {
         let step = Step { output, ..script(&format!("{environment}{command}")) };
         eventually(&command, HANG_MAX, async || run(&step, folder, &url).await).await.unwrap();
     }
+    nodes[0].until_logged("final_blocks").await.unwrap();
     for node in &mut nodes {
         node.kill().await;
     }

@@ -65,8 +65,7 @@ async fn follow(pages: &[&str]) {
     let folder = folder.path();
     std::os::unix::fs::symlink(binary_beside_this_program().unwrap(), folder.join("clicktally")).unwrap();
     std::os::unix::fs::symlink(format!("{PROJECT}/docs"), folder.join("docs")).unwrap();
-    let program = Command::new(binary_beside_this_program().unwrap());
-    let (system, addresses) = up::start_program(program, &folder.join("data"), &folder.join("up.log"), &[]).await;
+    let (system, addresses) = up::start(&folder.join("data"), &folder.join("up.log"), &[]).await;
     for page in pages {
         let steps = steps_of(&std::fs::read_to_string(format!("{PROJECT}/{page}")).unwrap());
         assert!(steps.iter().any(|step| !step.output.is_empty()), "{page} shows no command with its output");

@@ -24,10 +24,13 @@ pub(crate) fn folder() -> tempfile::TempDir {
     tempfile::Builder::new().prefix("clicktally-up-").tempdir().unwrap()
 }
 
-/// This build, without a schedule: a nightly run would race with what a test imports, bills and recalculates.
+/// This build on the profile. Its nightly run at 03:00 would race with what a test imports, bills and recalculates, so
+/// the schedule gets a time zone in which that is at least eleven hours away.
 pub(crate) async fn start(data: &Path, log_path: &Path, more: &[&str]) -> (Child, BTreeMap<String, String>) {
+    let hour = SystemClock.now_ms() / 3_600_000 % 24;
+    let time_zone = if (4..16).contains(&hour) { "UTC" } else { "Etc/GMT+12" };
     let mut program = tokio::process::Command::new(binary_beside_this_program().unwrap());
-    program.env("CLICKTALLY_LOG", "warn");
+    program.env("CLICKTALLY_NIGHTLY__TIME_ZONE", time_zone).env("CLICKTALLY_LOG", "warn");
     start_program(program, data, log_path, more).await
 }
 
@@ -231,6 +234,8 @@ async fn a_local_system_prints_its_addresses_takes_a_click_and_goes_on_where_it_
     until_counted(&client, 1).await;
     until_status_knows_every_lag(&first["CLICKTALLY_URL"]).await;
     issue_and_read(&data, &client, &first["DATABASE_URL"]).await;
+    let runs = client.get("/v1/billing/runs").await.unwrap();
+    assert_eq!(runs["items"], serde_json::json!([]), "no run is made up for that was due before the first start");
     stop(up).await;
 
     // One run is due each year, so no second one races with the imports below.
@@ -243,6 +248,9 @@ async fn a_local_system_prints_its_addresses_takes_a_click_and_goes_on_where_it_
     .await
     .unwrap();
     until_counted(&client, 1).await;
+    let gaps = client.get("/v1/cluster").await.unwrap()["profile_gaps"].take();
+    let keys: Vec<_> = gaps.as_array().unwrap().iter().map(|gap| &gap["key"]).collect();
+    assert_eq!(keys, ["reports.postgres_days", "billing.writes_minutes"], "the folder keeps its profile");
     until_a_nightly_run_is_done_without_a_day(&client, clicked_day).await;
     send_click(&client, "one").await;
     let two = send_click(&client, "two").await;

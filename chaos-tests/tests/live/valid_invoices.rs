@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use sqlx::PgPool;
 use tokio::process::Command;
 
-use crate::up::{folder, start_program, stop};
+use crate::up::{folder, start, stop};
 
 /// The least that issues invoices, and every key. Each issues one month.
 const SELLERS: [(&str, &[(&str, &str)]); 2] = [
@@ -123,8 +123,7 @@ async fn issue(data: &Path, month: &str, settings: &[(&str, &str)]) -> Value {
 async fn whatever_the_catalogue_and_the_settings_accept_gives_a_valid_invoice() {
     let (folder, documents) = (folder(), tempfile::tempdir().unwrap());
     let (data, log) = (folder.path().join("data"), folder.path().join("up.log"));
-    let program = Command::new(binary_beside_this_program().unwrap());
-    let (up, environment) = start_program(program, &data, &log, &["--nodes=1"]).await;
+    let (up, environment) = start(&data, &log, &["--nodes=1"]).await;
     let client = ClusterClient::new(vec![environment["CLICKTALLY_URL"].clone()]).unwrap();
     let pool = PgPool::connect(&environment["DATABASE_URL"]).await.unwrap();
 

@@ -24,6 +24,7 @@ mod nightly;
 mod node;
 mod postgres;
 mod privacy;
+mod profile;
 mod region;
 mod reports;
 mod section;
@@ -76,6 +77,7 @@ pub use self::node::{NodeSection, Role};
 pub use self::postgres::PostgresSection;
 use self::postgres::{MASK, masked_url};
 pub use self::privacy::PrivacySection;
+pub use self::profile::RECOMMENDED_PROFILE;
 pub use self::region::RegionSection;
 pub use self::reports::ReportsSection;
 pub use self::source::SourceSection;
@@ -89,6 +91,9 @@ pub const PRODUCTION: &str = include_str!("production.toml");
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
+    /// The name of the profile, or empty. [`Config::load`] and [`Config::from_toml`] apply it; plain serde does not.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub profile: String,
     pub node: NodeSection,
     pub cluster: ClusterSection,
     pub log: LogSection,
@@ -114,19 +119,48 @@ pub struct Config {
 }
 
 impl Config {
-    /// Loads the defaults, then the file, then the environment, and checks the result.
+    /// Loads the defaults, then the profile, then the file, then the environment, and checks the result.
     pub fn load(path: Option<&Path>) -> Result<Config, ConfigError> {
-        let mut figment = Figment::from(Serialized::defaults(Config::default()));
-        if let Some(path) = path {
+        Config::load_all(path)
+    }
+
+    /// Like [`Config::load`]. A later file overrides an earlier file.
+    pub fn load_all<'a>(paths: impl IntoIterator<Item = &'a Path>) -> Result<Config, ConfigError> {
+        let mut chosen = Figment::new();
+        for path in paths {
             let text = std::fs::read_to_string(path)
                 .map_err(|source| ConfigError::Unreadable { path: path.display().to_string(), source })?;
-            toml::from_str::<toml::Table>(&text).map_err(|error| not_toml(&text, &error))?;
-            figment = figment.merge(Toml::string(&text));
+            chosen = chosen.merge(layer_of(&text)?);
         }
         // Read only keys with a section: CLICKTALLY_URL and the like are not configuration.
         let environment = Env::prefixed("CLICKTALLY_").filter(|key| key.as_str().contains("__")).split("__");
-        let texts = texts_of(&environment);
-        figment = texts.into_iter().fold(figment.merge(environment), |figment, text| figment.merge(text));
+        let mut texts = texts_of(&environment);
+        // Templates pass an unset variable on as an empty one, which must not remove the file's profile.
+        let profile = Env::var("CLICKTALLY_PROFILE").filter(|name| !name.is_empty());
+        texts.extend(profile.map(|name| (profile::KEY.to_owned(), name)));
+        Config::complete(texts.into_iter().fold(chosen.merge(environment), |chosen, text| chosen.merge(text)))
+    }
+
+    /// Like [`Config::load`] for the text of a file, but without the environment.
+    pub fn from_toml(text: &str) -> Result<Config, ConfigError> {
+        Config::complete(layer_of(text)?)
+    }
+
+    /// The defaults with the profile for new installations.
+    pub fn recommended() -> Config {
+        Config::complete(Figment::from((profile::KEY, RECOMMENDED_PROFILE))).expect("a test loads the profile")
+    }
+
+    /// The settings of `config init`. They add the periods that erase data to the recommended profile.
+    pub fn production() -> Config {
+        Config::from_toml(PRODUCTION).expect("a test loads this file")
+    }
+
+    /// Takes each key that the operator has not chosen from the profile, or else from the defaults.
+    fn complete(chosen: Figment) -> Result<Config, ConfigError> {
+        let (name, settings) = profile::named_in(&chosen)?;
+        let defaults = Figment::from(Serialized::defaults(Config::default()));
+        let figment = defaults.merge(Toml::string(settings)).merge(chosen).merge((profile::KEY, name));
         let config: Config = figment.extract().map_err(|error| explain(&error))?;
         config.check()?;
         Ok(config)
@@ -353,6 +387,11 @@ impl Config {
 /// Whether only this machine can reach the address.
 pub(crate) fn is_loopback(address: SocketAddr) -> bool {
     address.ip().to_canonical().is_loopback()
+}
+
+fn layer_of(text: &str) -> Result<Figment, ConfigError> {
+    toml::from_str::<toml::Table>(text).map_err(|error| not_toml(text, &error))?;
+    Ok(Figment::from(Toml::string(text)))
 }
 
 /// Those values of the environment that are texts and look like numbers, as a postal code does.

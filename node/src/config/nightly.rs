@@ -6,6 +6,8 @@ use super::bound::{SCHEDULE, TIME_ZONE};
 use super::error::ConfigError;
 use super::section::section;
 
+const YEAR_2100_MS: u64 = 4_102_444_800_000;
+
 section! {
     #[derive(Debug)]
     ["nightly"] pub struct NightlySection {
@@ -14,6 +16,9 @@ section! {
         pub schedule: String = String::new(), in SCHEDULE;
         /// The time zone of `schedule`.
         pub time_zone: String = "UTC".to_owned(), in TIME_ZONE;
+        /// A run that was due before this Unix time does not start. 0: a node that starts makes up for the newest run
+        /// at once.
+        pub not_before_ms: u64 = 0, in 0..=YEAR_2100_MS;
     }
 }
 

@@ -109,6 +109,13 @@ fn impossible_values_say_what_is_possible() {
         ("[region]\nname = 'us'\nprimary = 'eu'", "region.number must be 1 to 7"),
         ("[region]\nname = 'eu'\nsecondaries = ['eu']", "which is the primary"),
         ("[region]\nname = 'eu'\nsecondaries = ['us', 'us']", "different names"),
+        ("[nightly]\nnot_before_ms = 4102444800001", "nightly.not_before_ms"),
+        ("profile = '0.9'", "profile must be \"0.3\", or empty for none, and is \"0.9\""),
+        ("profile = true", "profile must be \"0.3\""),
+        ("[profile]\nname = '0.3'", "profile must be \"0.3\""),
+        ("[fraud]\nprofile = '0.3'", "'profile' in [fraud]; move it to the top of the file"),
+        ("[[sources]]\nname = 'a'\ntoken = '0123456789abcdef'\nprofile = '0.3'", "move it to the top"),
+        ("profil = '0.3'", "did you mean 'profile'"),
         ("not toml at all", "line 1 is not TOML"),
     ] {
         let error = load(text).unwrap_err().to_string();
@@ -144,6 +151,36 @@ fn the_configuration_for_production_is_valid_and_closed() {
     let periods = |config: &Config| (config.privacy.personal_days, config.privacy.archive_days);
     assert_eq!([&config, &load("").unwrap()].map(periods), [(90, 1_096), (0, 0)]);
     assert_eq!(config.fraud.thresholds(), Default::default());
+}
+
+/// The lines of `config show` that differ from the defaults.
+fn changed_by(text: &str) -> Vec<String> {
+    let defaults = toml::to_string(&Config::default()).unwrap();
+    let shown = toml::to_string(&load(text).unwrap()).unwrap();
+    shown.lines().filter(|line| !defaults.lines().any(|default| default == *line)).map(str::to_owned).collect()
+}
+
+/// After its release, a change of this profile would reach installations through an upgrade.
+#[test]
+fn the_profile_0_3_is_frozen() {
+    let expected = [
+        "profile = \"0.3\"",
+        "window_counts_days = 7",
+        "mode = \"enforce\"",
+        "log_days_max = 10",
+        "writes_minutes = false",
+        "schedule = \"0 3 * * *\"",
+        "postgres_days = 7",
+    ];
+    assert_eq!(changed_by("profile = '0.3'"), expected);
+    assert_eq!(changed_by("profile = 0.3"), expected);
+    let page = include_str!("../../../docs/operating/profile.md");
+    assert!(expected.iter().all(|setting| page.contains(setting)), "the manual lacks a setting");
+}
+
+#[test]
+fn without_a_profile_the_defaults_apply() {
+    assert_eq!([changed_by(""), changed_by("profile = ''")].concat(), [""; 0]);
 }
 
 #[test]

@@ -67,6 +67,7 @@ use crate::jobs::sessions::SessionWatch;
 use crate::jobs::unwritten::{Peers, UnwrittenWatch};
 use crate::jobs::{database, fraud::ScoringJobs, log_topics::LogTopics};
 use crate::line_proofs::ArchivedProofs;
+use crate::profile_gaps::profile_gaps;
 use crate::secondary;
 use crate::server::auto_join::AutoJoin;
 use crate::server::cluster_link::{ClusterLink, Departure};
@@ -168,9 +169,9 @@ impl ClusterNode {
             anyhow::bail!("node {} has lost its disk: start it again, and it joins under a new id", config.node.id);
         }
         let member = member?;
-        match link {
-            None => between_nodes.serve(member.store(), peers)?,
-            Some(_) => drop(peers),
+        match member.store() {
+            Some(store) => between_nodes.serve(store, peers)?,
+            None => drop(peers),
         }
         member.jobs().start(LogTopics::new(Arc::clone(&log), is_log_checked));
         let mut node = ClusterNode {
@@ -202,7 +203,7 @@ impl ClusterNode {
     ) -> anyhow::Result<()> {
         let (member, spool) = (&mut self.member, Arc::clone(&self.spool));
         let groups = Arc::clone(member.groups());
-        let cure = if config.cluster.joins {
+        let remedy = if config.cluster.joins {
             "start it again, and run `clicktally cluster add` against a member"
         } else {
             "start the other members, and check that every node has the same [cluster.peers]"
@@ -216,14 +217,15 @@ impl ClusterNode {
         } else {
             let worker = tokio::select! {
                 joined = join(member, self.auto_join.as_ref(), &config.region) => joined?,
-                () = join_deadline(&groups) => anyhow::bail!("no leader after {} s: {cure}", JOIN_DEADLINE.as_secs()),
+                () = join_deadline(&groups) => anyhow::bail!("no leader after {} s: {remedy}", JOIN_DEADLINE.as_secs()),
             };
             if let Some(expected) = ExpectedRegions::new(&config.region, &groups) {
                 member.jobs().start(expected);
             }
             let minter = IdMinter::default();
             minter.arm(worker);
-            (minter, GroupRules::default(), None, Peers::AsMember(member.store().announcer().clone()))
+            let store = member.store().ok_or(membership::JoinError::NoReplicas)?;
+            (minter, GroupRules::default(), None, Peers::AsMember(store.announcer().clone()))
         };
         let shared_log = Arc::<KafkaLog>::clone(&log);
         let (request_log, changes) = RequestLog::open(Arc::clone(&clock));
@@ -315,6 +317,7 @@ impl ClusterNode {
             gate,
             gate_covers_capture: config.access.covers_capture,
             insecure_listeners: config.insecure_listeners(),
+            profile_gaps: profile_gaps(&config),
             request_log,
             enrichment,
             truncates_addresses: config.privacy.truncate_addresses,

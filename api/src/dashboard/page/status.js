@@ -7,6 +7,7 @@ import {plus, todayIn} from "./calendar.js";
 import {clusterFindings} from "./cluster.js";
 import {h, heading, pill, reasonOf} from "./dom.js";
 import {liveCards} from "./live.js";
+import {profileCard, profileFindings} from "./profile.js";
 import {qualityFindings} from "./quality.js";
 import {forgotten, read} from "./requests.js";
 import {areFiguresOld, liveFigures} from "./stream.js";
@@ -19,6 +20,7 @@ const ANOMALIES_SHOWN = 3;
 
 /** What the stream does not carry: an operation, a name, and its findings. @type {[string, string, () => Promise<Finding[]>][]} */
 const CHECKS = [
+  ["show_cluster", "the settings", profileFindings],
   ["show_quality", "data quality", qualityFindings], ["list_anomalies", "spikes and drops", anomalyFindings],
   ["list_billing_runs", "the nightly run", billingFindings], ["list_invoices", "invoices", overdueFindings],
 ];
@@ -67,6 +69,7 @@ export async function statusView(session) {
         findings.length ? h("ul.findings", {}, findings.map(line))
           : checked && h("p.note", {}, "Clicks are counted, no running campaign is beyond its budget, and no check has found anything.")),
       ...liveCards(figures),
+      profileCard(),
     ],
   };
 }

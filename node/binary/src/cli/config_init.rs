@@ -1,7 +1,7 @@
 //! `clicktally config init`: the configuration for production, in one of the manual's sizes.
 
 use clicktally_node::config::PRODUCTION;
-use toml_edit::{DocumentMut, value};
+use toml_edit::{DocumentMut, table, value};
 
 use super::{Output, say};
 
@@ -13,7 +13,8 @@ pub struct Size {
     group_state_gib: i64,
     shards_at_once: i64,
     slice_clicks_max: i64,
-    postgres_days: i64,
+    /// `None`: the value of the profile.
+    postgres_days: Option<i64>,
 }
 
 const SMALL: Size = Size {
@@ -22,7 +23,7 @@ const SMALL: Size = Size {
     group_state_gib: 2,
     shards_at_once: 1,
     slice_clicks_max: 250_000,
-    postgres_days: 7,
+    postgres_days: None,
 };
 const MEDIUM: Size = Size {
     clicks_per_s_max: 100_000,
@@ -30,7 +31,7 @@ const MEDIUM: Size = Size {
     group_state_gib: 3,
     shards_at_once: 4,
     slice_clicks_max: 400_000,
-    postgres_days: 7,
+    postgres_days: None,
 };
 const LARGE: Size = Size {
     clicks_per_s_max: 500_000,
@@ -38,7 +39,7 @@ const LARGE: Size = Size {
     group_state_gib: 3,
     shards_at_once: 8,
     slice_clicks_max: 2_000_000,
-    postgres_days: 4,
+    postgres_days: Some(4),
 };
 
 /// The smallest size that takes this many clicks a second.
@@ -70,9 +71,11 @@ fn sized(size: Size) -> anyhow::Result<String> {
     let mut file: DocumentMut = PRODUCTION.parse()?;
     file["cluster"]["groups"] = value(size.groups);
     file["cluster"]["state_bytes_max"] = value(size.group_state_gib << 30);
-    file["billing"]["shards_at_once"] = value(size.shards_at_once);
-    file["fraud"]["slice_clicks_max"] = value(size.slice_clicks_max);
-    file["reports"]["postgres_days"] = value(size.postgres_days);
+    file["billing"].or_insert(table())["shards_at_once"] = value(size.shards_at_once);
+    file["fraud"].or_insert(table())["slice_clicks_max"] = value(size.slice_clicks_max);
+    if let Some(days) = size.postgres_days {
+        file["reports"]["postgres_days"] = value(days);
+    }
     Ok(format!(
         "# Sized for up to {} clicks a second. docs/operating/deployment.md lists the machines for that.\n{file}",
         size.clicks_per_s_max

@@ -14,3 +14,5 @@ pub mod sample;
 mod shown_step;
 #[cfg(feature = "up")]
 pub mod up;
+#[cfg(feature = "up")]
+pub mod up_settings;

@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use crate::tools::local_certificates::LocalCertificates;
 use crate::tools::sample::{self, Sample};
 use crate::tools::shown_step::shown_step;
+use crate::tools::up_settings::up_settings;
 
 /// A node that takes longer is reported. It keeps running, so that an operator can repair it.
 const NODE_READY_DEADLINE: Duration = Duration::from_secs(60);
@@ -45,7 +46,7 @@ pub struct UpOptions {
     #[arg(long, default_value_t = 8080)]
     pub http_port: u16,
     /// Settings for every node, as in a node's configuration file. `up` itself sets [node], [cluster.peers], [log] and
-    /// [postgres].
+    /// [postgres]. They override the recommended profile, which a new data folder gets.
     #[arg(long, value_name = "FILE")]
     pub settings: Option<PathBuf>,
     /// Print CLICKTALLY_URL, CLICKTALLY_KAFKA and DATABASE_URL once ready, for scripts.
@@ -100,8 +101,8 @@ struct LocalNode {
 }
 
 impl LocalSystem {
-    /// `configure` has the last word on the settings of each node.
-    pub async fn start(options: &UpOptions, configure: impl Fn(&mut Config)) -> anyhow::Result<LocalSystem> {
+    /// Each node gets `settings`, with its own addresses and folders.
+    pub async fn start(options: &UpOptions, settings: &Config) -> anyhow::Result<LocalSystem> {
         let folder = &options.data_dir;
         std::fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
         let folder = folder.canonicalize().with_context(|| format!("opening {}", folder.display()))?;
@@ -129,7 +130,7 @@ impl LocalSystem {
         let _step = shown_step("waiting for the nodes to answer budget checks and reports".to_owned());
         let mut system = LocalSystem { kafka, postgres, certificates, nodes: Vec::new() };
         for number in 0..layout.nodes.len() {
-            let node = system.prepare_node(&folder, &layout, number, options, &configure)?;
+            let node = system.prepare_node(&folder, &layout, number, options, settings.clone())?;
             system.nodes.push(node);
         }
         for node in &mut system.nodes {
@@ -150,11 +151,10 @@ impl LocalSystem {
         layout: &Layout,
         number: usize,
         options: &UpOptions,
-        configure: impl Fn(&mut Config),
+        mut config: Config,
     ) -> anyhow::Result<LocalNode> {
         let id = number as u64 + 1;
         let ports = layout.nodes[number];
-        let mut config = Config::load(options.settings.as_deref())?;
         config.node.id = id;
         config.node.http_listen = format!("127.0.0.1:{}", ports.http);
         config.node.http_advertise = String::new();
@@ -175,7 +175,6 @@ impl LocalSystem {
             certificates.secure(&mut config);
             config.admin.listen = format!("127.0.0.1:{admin}");
         }
-        configure(&mut config);
         let path = folder.join(format!("node-{id}.toml"));
         std::fs::write(&path, toml::to_string(&config)?).with_context(|| format!("writing {}", path.display()))?;
         let program = std::env::current_exe().context("finding this program's own file")?;
@@ -230,20 +229,19 @@ struct Secondary {
 }
 
 impl Secondary {
-    async fn start(options: &UpOptions, primary: &LocalSystem) -> anyhow::Result<Secondary> {
+    async fn start(options: &UpOptions, mut config: Config, primary: &LocalSystem) -> anyhow::Result<Secondary> {
         let folder = options.data_dir.canonicalize().context("opening the data folder")?;
         let http_port = match options.http_port {
             0 => 0,
             first => first.saturating_add(u16::try_from(options.nodes)?),
         };
         let own = UpOptions { data_dir: folder.join(SECONDARY), http_port, ..options.clone() };
-        let configure = |config: &mut Config| {
-            config.archive.location = own.data_dir.join("archive").display().to_string();
-            let region = &mut config.region;
-            (region.name, region.number, region.primary) = (SECONDARY.to_owned(), 1, PRIMARY.to_owned());
-            region.primary_url.clone_from(&primary.nodes[0].http);
-        };
-        let system = LocalSystem::start(&own, configure).await?;
+        config.archive.location = own.data_dir.join("archive").display().to_string();
+        let region = &mut config.region;
+        (region.name, region.number, region.primary) = (SECONDARY.to_owned(), 1, PRIMARY.to_owned());
+        region.secondaries.clear();
+        region.primary_url.clone_from(&primary.nodes[0].http);
+        let system = LocalSystem::start(&own, &config).await?;
         let (from, to) = (system.kafka.bootstrap(), primary.kafka.bootstrap());
         let _step = shown_step("waiting for MirrorMaker to start".to_owned());
         let mirror = Mirror::start(&folder.join("mirror"), SECONDARY, &from, &to).await?;
@@ -420,17 +418,17 @@ pub async fn run(options: UpOptions, tell: impl Fn(&str)) -> anyhow::Result<()> 
         Sample::require_absent(&options.data_dir)?;
         None
     };
-    let configure = |config: &mut Config| {
-        if let Some(sample) = &sample {
-            sample.configure(config);
-        }
-        if options.regions == 2 {
-            (config.region.name, config.region.secondaries) = (PRIMARY.to_owned(), vec![SECONDARY.to_owned()]);
-        }
-    };
-    let mut system = LocalSystem::start(&options, configure).await?;
+    let mut config = up_settings(&options.data_dir, options.settings.as_deref(), options.sample)?;
+    if let Some(sample) = &sample {
+        sample.configure(&mut config);
+    }
+    if options.regions == 2 {
+        (config.region.name, config.region.secondaries) = (PRIMARY.to_owned(), vec![SECONDARY.to_owned()]);
+    }
+    let mut system = LocalSystem::start(&options, &config).await?;
     let (mut lines, url) = (ready_lines(&system, &options, sample.as_ref())?, system.nodes[0].http.clone());
-    let mut secondary = if options.regions == 2 { Some(Secondary::start(&options, &system).await?) } else { None };
+    let mut secondary =
+        if options.regions == 2 { Some(Secondary::start(&options, config, &system).await?) } else { None };
     if let Some(secondary) = &secondary {
         lines.insert(lines.len() - 1, secondary.ready_line(&options));
     }

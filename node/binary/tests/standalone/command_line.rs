@@ -48,9 +48,9 @@ fn config_init_takes_the_smallest_size_of_terraform_that_covers_the_rate() {
         let wanted = |key: &str| u64::try_from(keys[key].as_integer().unwrap()).unwrap();
         let rate_min = rate_max + 1;
         rate_max = size[1].parse::<u64>().unwrap();
-        let least: Config = toml::from_str(&init(&["--clicks-per-s", &rate_min.to_string()])).unwrap();
-        let most: Config = serde_json::from_str(&init(&["--clicks-per-s", &size[1], "--output=json"])).unwrap();
-        for config in [least, most] {
+        let least = Config::from_toml(&init(&["--clicks-per-s", &rate_min.to_string()])).unwrap();
+        let most: toml::Table = serde_json::from_str(&init(&["--clicks-per-s", &size[1], "--output=json"])).unwrap();
+        for config in [least, Config::from_toml(&most.to_string()).unwrap()] {
             config.check().unwrap();
             assert_eq!(u64::from(config.cluster.groups), wanted("groups"));
             assert_eq!(config.cluster.state_bytes_max, wanted("group_state_gib") << 30);
@@ -66,6 +66,22 @@ fn config_init_takes_the_smallest_size_of_terraform_that_covers_the_rate() {
 }
 
 #[test]
+fn the_environment_overrides_the_file_and_the_file_overrides_the_profile() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let shown = |text: &str, name: &str, value: &str| {
+        std::fs::write(&file, text).unwrap();
+        let output = Command::new(PROGRAM).args(["config", "show"]).arg(file.path()).env(name, value).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let config: Config = toml::from_str(&String::from_utf8(output.stdout).unwrap()).unwrap();
+        format!("{} {} {}", config.profile, config.fraud.mode.as_str(), config.reports.postgres_days)
+    };
+    assert_eq!(shown("", "CLICKTALLY_PROFILE", "0.3"), "0.3 enforce 7");
+    assert_eq!(shown("profile = '0.3'", "CLICKTALLY_PROFILE", ""), "0.3 enforce 7");
+    assert_eq!(shown("fraud.mode = 'observe'", "CLICKTALLY_PROFILE", "0.3"), "0.3 observe 7");
+    assert_eq!(shown("profile = '0.3'\nfraud.mode = 'observe'", "CLICKTALLY_FRAUD__MODE", "off"), "0.3 off 7");
+}
+
+#[test]
 fn doctor_names_each_missing_file_once_under_its_own_setting() {
     let folder = tempfile::tempdir().unwrap();
     let here = folder.path().display().to_string();
@@ -74,9 +90,9 @@ fn doctor_names_each_missing_file_once_under_its_own_setting() {
     let address = silent.local_addr().unwrap().to_string();
     let text = init(&[]).replace("/etc/clicktally", &here).replace("/var/lib/clicktally", &here);
     let text = text.replace("s3://example-clicks/production", &here);
+    let text = text.replace("\npeers =", "\n# peers =");
     let text = Regex::new(r"\w+\.example\.com:\d+").unwrap().replace_all(&text, address.as_str());
-    let mut config: Config = toml::from_str(&text).unwrap();
-    config.cluster.peers.clear();
+    let mut config = Config::from_toml(&text).unwrap();
     config.invoices.key_file = format!("{here}/signing.key");
     config.fraud.relay_files = vec![format!("{here}/relays.txt")];
     std::fs::create_dir(folder.path().join("node.key")).unwrap();

@@ -84,7 +84,7 @@ impl ClusterJob for Nights {
 impl Nights {
     /// The newest night, unless it is done. `/metrics` of every node shows how late it is.
     async fn due(&self, database: &Database) -> Result<Option<UnixMillis>, BillingError> {
-        let due = self.schedule.due(self.clock.now_ms());
+        let due = self.schedule.due(self.clock.now_ms()).filter(|due| *due >= self.config.nightly.not_before_ms);
         let done = newest_done_night(database).await?;
         DUE.set(seconds(due));
         DONE.set(seconds(done));

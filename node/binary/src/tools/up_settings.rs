@@ -1,0 +1,103 @@
+//! The settings of the nodes of `up`: the defaults of its data folder, then `--settings`, then the environment.
+//!
+//! A new data folder gets a file that names the recommended profile. A folder that already holds a system never gets
+//! that file, because an upgrade must not change what the system bills.
+
+use std::path::Path;
+
+use anyhow::Context;
+use clicktally_node::config::{Config, RECOMMENDED_PROFILE};
+use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_runtime::whole_file;
+
+const DEFAULTS_FILE: &str = "up-defaults.toml";
+/// Any of these shows that a system was started in the folder.
+const SIGNS_OF_USE: [&str; 3] = [DEFAULTS_FILE, "layout.toml", "postgres"];
+
+/// Call it before a system writes to `folder`, so that an interrupted first start keeps its profile.
+///
+/// # Errors
+/// The settings are invalid, or the folder cannot be used.
+pub fn up_settings(folder: &Path, settings: Option<&Path>, is_sample: bool) -> anyhow::Result<Config> {
+    let chosen = Config::load(settings)?;
+    let path = folder.join(DEFAULTS_FILE);
+    if !SIGNS_OF_USE.iter().any(|name| folder.join(name).exists()) {
+        std::fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
+        whole_file::replace(&path, defaults(is_sample).as_bytes(), whole_file::PUBLIC)
+            .with_context(|| format!("writing {}", path.display()))?;
+    }
+    if !path.exists() {
+        return Ok(chosen);
+    }
+    let mut config = Config::load_all([path.as_path()].into_iter().chain(settings))
+        .with_context(|| format!("reading {}", path.display()))?;
+    if chosen.profile.is_empty() && !chosen.nightly.schedule.is_empty() {
+        // Scripts of earlier releases set a schedule, and rely on the newest due run beginning at once.
+        config.nightly = chosen.nightly;
+    }
+    Ok(config)
+}
+
+fn defaults(is_sample: bool) -> String {
+    let nightly = if is_sample {
+        "# The sample bills its own history, and a nightly run would race with that.\nnightly.schedule = \"\""
+            .to_owned()
+    } else {
+        format!(
+            "# Otherwise a nightly run would begin at the first start, and finalise days while you import them.\n\
+             nightly.not_before_ms = {}",
+            SystemClock.now_ms()
+        )
+    };
+    format!(
+        "# `clicktally up` wrote this at its first start, and reads it at each start. --settings overrides it.\n\
+         profile = \"{RECOMMENDED_PROFILE}\"\n\
+         # Scripts may read every table by SQL, for all days.\n\
+         billing.writes_minutes = true\n\
+         reports.postgres_days = 0\n\
+         {nightly}\n"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_fraud::settings::Mode;
+
+    use super::*;
+
+    #[test]
+    fn a_new_folder_keeps_its_profile_and_a_used_folder_never_gets_one() {
+        for sign in ["layout.toml", "postgres"] {
+            for (is_new, mode) in [(true, Mode::Enforce), (false, Mode::Observe)] {
+                let folder = tempfile::tempdir().unwrap();
+                let start = || up_settings(folder.path(), None, false).unwrap();
+                let first = if is_new { start() } else { Config::default() };
+                std::fs::write(folder.path().join(sign), "").unwrap();
+                assert_eq!(toml::to_string(&start()), toml::to_string(&first));
+                assert_eq!(start().fraud.mode, mode);
+            }
+        }
+    }
+
+    #[test]
+    fn settings_override_the_profile_and_the_defaults_of_the_folder() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("settings.toml");
+        let with = |text: &str| {
+            std::fs::write(&file, text).unwrap();
+            up_settings(folder.path(), Some(&file), false).unwrap()
+        };
+        let config = with("fraud.mode = 'off'\nbilling.writes_minutes = false");
+        assert_eq!((&*config.profile, config.fraud.mode, config.billing.writes_minutes), ("0.3", Mode::Off, false));
+        assert!(config.nightly.schedule().is_some() && config.nightly.not_before_ms > 0);
+        assert_eq!(with("nightly.schedule = '0 3 * * *'").nightly.not_before_ms, 0);
+        assert_eq!(with("profile = '0.3'").nightly.not_before_ms, config.nightly.not_before_ms);
+        assert_eq!(with("profile = ''").fraud.mode, Mode::Observe);
+    }
+
+    #[test]
+    fn no_nightly_run_races_with_the_sample() {
+        let folder = tempfile::tempdir().unwrap();
+        assert!(up_settings(folder.path(), None, true).unwrap().nightly.schedule().is_none());
+    }
+}

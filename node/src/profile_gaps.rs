@@ -1,0 +1,84 @@
+//! What a node's settings lack against the recommended profile. `doctor` and the status page show it.
+//!
+//! Another period or another hour is the operator's choice, and no gap. A gap is a protection that is off or weaker.
+
+use clicktally_api::state::profile_gap::ProfileGap;
+
+use crate::config::{Config, RECOMMENDED_PROFILE, Role};
+
+/// The gaps that change money come first. The last entry proposes the profile, if the node has gaps and names none.
+pub(crate) fn profile_gaps(config: &Config) -> Vec<ProfileGap> {
+    let Config { fraud, nightly, reports, billing, log, privacy, .. } = Config::recommended();
+    let region_bills = !config.region.is_secondary();
+    let mut gaps = Vec::new();
+    if config.fraud.mode != fraud.mode {
+        gaps.push(gap("fraud.mode", fraud.mode.as_str(), "suspected fraud is billed to advertisers"));
+    }
+    if region_bills && config.has(Role::Archive) && config.nightly.schedule.is_empty() {
+        gaps.push(gap("nightly.schedule", nightly.schedule, "days are billed only when an operator starts a run"));
+    }
+    if config.reports.postgres_days == 0 {
+        gaps.push(gap("reports.postgres_days", u32::from(reports.postgres_days), "PostgreSQL keeps all rows by ad"));
+    }
+    if region_bills && config.billing.writes_minutes != billing.writes_minutes {
+        gaps.push(gap("billing.writes_minutes", billing.writes_minutes, "each run copies its minutes into PostgreSQL"));
+    }
+    if config.log.window_counts_days == 0 {
+        let consequence = "the topic window_counts keeps every window";
+        gaps.push(gap("log.window_counts_days", u32::from(log.window_counts_days), consequence));
+    }
+    if !(1..=privacy.log_days_max).contains(&config.privacy.log_days_max) {
+        let consequence =
+            format!("Kafka may keep personal data beyond {} days without a warning", privacy.log_days_max);
+        gaps.push(gap("privacy.log_days_max", privacy.log_days_max, &consequence));
+    }
+    if !gaps.is_empty() && config.profile.is_empty() {
+        let consequence = "one key gives all of these settings (first read docs/operating/profile.md)";
+        gaps.push(gap("profile", RECOMMENDED_PROFILE, consequence));
+    }
+    gaps
+}
+
+fn gap(key: &str, recommended: impl Into<toml::Value>, consequence: &str) -> ProfileGap {
+    let value = recommended.into();
+    let setting = match key.split_once('.') {
+        Some((section, name)) => format!("[{section}] {name} = {value}"),
+        None => format!("{key} = {value}"),
+    };
+    ProfileGap { key: key.to_owned(), consequence: consequence.to_owned(), setting }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn keys(text: &str) -> Vec<String> {
+        profile_gaps(&Config::from_toml(text).unwrap()).into_iter().map(|gap| gap.key).collect()
+    }
+
+    #[test]
+    fn following_every_gap_of_the_defaults_gives_the_profile() {
+        let mut gaps = profile_gaps(&Config::default());
+        assert_eq!(gaps[0].consequence, "suspected fraud is billed to advertisers");
+        assert_eq!(gaps.pop().unwrap().setting, "profile = \"0.3\"");
+        let text: String = gaps.iter().map(|gap| gap.setting.replace('[', "\n").replace("] ", ".")).collect();
+        assert_eq!(keys(&text), [""; 0]);
+        let followed = Config { profile: RECOMMENDED_PROFILE.to_owned(), ..Config::from_toml(&text).unwrap() };
+        assert_eq!(toml::to_string(&followed), toml::to_string(&Config::recommended()));
+    }
+
+    #[test]
+    fn an_override_is_a_gap_only_if_it_weakens_the_profile() {
+        assert_eq!(keys("profile = '0.3'\nreports.postgres_days = 4\nnightly.schedule = '0 1 * * *'"), [""; 0]);
+        assert_eq!(keys("profile = '0.3'\nfraud.mode = 'off'"), ["fraud.mode"]);
+        assert_eq!(keys("profile = '0.3'\nprivacy.log_days_max = 0"), ["privacy.log_days_max"]);
+    }
+
+    #[test]
+    fn a_node_that_never_bills_needs_no_schedule() {
+        let unscheduled = |more: &str| keys(&format!("profile = '0.3'\nnightly.schedule = ''\n{more}"));
+        assert_eq!(unscheduled(""), ["nightly.schedule"]);
+        assert_eq!(unscheduled("node.roles = ['capture']"), [""; 0]);
+        assert_eq!(unscheduled("region = { name = 'us', number = 1, primary = 'eu' }"), [""; 0]);
+    }
+}

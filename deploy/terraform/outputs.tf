@@ -1,7 +1,8 @@
 output "helm_values" {
   description = "The values of deploy/chart. They name Secrets, and hold no secret."
 
-  value = {
+  # An empty profile is left out, so that it does not override one in another file of values.
+  value = merge(var.profile == "" ? {} : { profile = var.profile }, {
     image        = { repository = aws_ecr_repository.image.repository_url }
     groups       = local.size.groups
     region       = local.region_values
@@ -75,8 +76,9 @@ output "helm_values" {
       fraud   = { slice_clicks_max = local.size.slice_clicks_max }
       nightly = local.has_executors ? { schedule = "0 ${var.executors.nightly_hour} * * *" } : {}
       privacy = { old_versions_days = local.old_versions_days }
+      reports = local.reports_config
     }
-  }
+  })
 }
 
 output "cluster_name" {

@@ -64,6 +64,9 @@ locals {
   # Overrides arrive as strings.
   size = { for key, value in merge(local.sizes[var.clicks_per_s], var.size_overrides) : key => try(tonumber(value), value) }
 
+  # The largest size keeps fewer days in PostgreSQL than the profile does, as with `config init`: a week exceeds its disk.
+  reports_config = var.profile != "" && var.clicks_per_s == 500000 ? { postgres_days = 4 } : {}
+
   # One scorer works at a time, on any node. It holds 6.5 KB for each unit of `slice_clicks_max`.
   scorer_memory_gib = ceil(local.size.slice_clicks_max * 6500 / pow(1024, 3))
 

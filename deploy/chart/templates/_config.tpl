@@ -76,7 +76,7 @@ archive:
   location: {{ $v.archive.location | quote }}
 privacy:
   set_aside_days: 30
-{{- if not $v.region.primary }}
+{{- if not (or $v.profile $v.region.primary) }}
 nightly:
   schedule: "0 3 * * *"
 {{- end }}
@@ -106,12 +106,19 @@ region:
 {{- end }}{{ end }}
 {{- end }}
 
-{{/* What `config init` sets to bound each store, as YAML. */}}
+{{/*
+The periods of `config init` that erase data, as YAML. A profile bounds the other stores, and the chart must not override
+it. Without a profile, the switch bounds those too. Takes the values.
+*/}}
 {{- define "clicktally.lifetimes" -}}
+privacy: {personal_days: 90, archive_days: 1096}
+reports:
+  details_kept_days: 35
+{{- if not .profile }}
+  postgres_days: 7
 billing: {writes_minutes: false}
 log: {window_counts_days: 7}
-privacy: {personal_days: 90, archive_days: 1096}
-reports: {postgres_days: 7, details_kept_days: 35}
+{{- end }}
 {{- end }}
 
 {{/*
@@ -121,12 +128,16 @@ number of a values file as a float.
 {{- define "clicktally.config" -}}
 {{- $settings := include "clicktally.settings" . | fromYaml -}}
 {{- $v := (first .).Values -}}
-{{- range list (and $v.lifetimes (include "clicktally.lifetimes" . | fromYaml) | default dict) $v.config }}
+{{- range list (and $v.lifetimes (include "clicktally.lifetimes" $v | fromYaml) | default dict) $v.config }}
   {{- range $section, $keys := . }}
     {{- $_ := set $settings $section (get $settings $section | default dict) }}
     {{- range $key, $value := $keys }}{{ $_ := set (get $settings $section) $key $value }}{{ end }}
   {{- end }}
 {{- end }}
+{{- with $v.profile -}}
+profile = {{ quote . }}
+
+{{ end }}
 {{- range $section, $keys := $settings -}}
 [{{ $section }}]
 {{- range $key, $value := $keys }}

@@ -128,6 +128,8 @@ def check(stack: ExitStack, folder: Path) -> None:
     passed("the binary accepts each configuration")
     manifests.check_lifetimes(binary)
     passed("the lifetimes are those of `config init`, and off by default")
+    manifests.check_profile(folder)
+    passed("the first installation of the manual has the settings of `config init`, and an upgrade gets no profile")
     release = Release(stack, folder, binary)
     release.start(*NODES, CAPTURE[0])
     release.send_clicks(CAPTURE[0])

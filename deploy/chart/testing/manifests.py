@@ -1,6 +1,7 @@
 """What the API server and the binary make of the rendered chart, before any pod runs."""
 
 import json
+import re
 import tomllib
 from pathlib import Path
 from typing import Any
@@ -21,12 +22,14 @@ VARIANTS = [
     CLOUD,
     EXECUTORS,
     [*CLOUD, "--set", "lifetimes=true,tls.versionMin=1.2", "--kube-version", "1.30.0"],
+    [*CLOUD, "--set-json", "profile=0.3"],
     [*CLOUD, "--set", "command.args={cluster,drain,3}"],
     [*CLOUD, "--set", "capture.enabled=false,tls.publicSecret=,tls.operatorsCaSecret=,nodes.replicas=5"],
     [*CLOUD, "--set", "region.name=eu,region.secondaries.us.brokers=kafka.us.example.com:9096"],
     [*CLOUD, "--set", "region.name=us,region.number=1,region.primary=eu", "--set", PRIMARY],
 ]
 REFUSED = {
+    "profile=0.9": "profile",
     "region.name=us,region.primary=eu": "a secondary needs",
     "region.secondaries.us.brokers=kafka:9096": "region.name must be set",
     "region.name=eu,region.secondaries.us.brokers=kafka:9096,kafka.saslMechanism=oauthbearer": "oauthTokenUrl",
@@ -159,13 +162,24 @@ def check_rollouts() -> None:
 
 def check_lifetimes(binary: Path) -> None:
     def lifetimes(config: dict[str, Any]) -> dict[str, Any]:
-        keys = {key: value for section in config.values() for key, value in section.items()}
+        keys = {key: value for table in config.values() if isinstance(table, dict) for key, value in table.items()}
         return {key: value for key, value in keys.items() if value and key.endswith("_days")}
 
     assert lifetimes(settings()) == {"set_aside_days": 30}, "an upgrade deletes more by itself"
     production = lifetimes(tomllib.loads(run(binary, "config", "init")))
-    assert lifetimes(settings("--set", "lifetimes=true")) == production
+    assert lifetimes(settings("--set", "lifetimes=true,profile=0.3")) == production
+    assert lifetimes(settings("--set", "lifetimes=true")) == production | {"postgres_days": 7, "window_counts_days": 7}
     assert settings("--set", "lifetimes=true,config.privacy.archive_days=0")["privacy"]["archive_days"] == 0
+
+
+def check_profile(folder: Path) -> None:
+    assert "profile" not in settings("--set", "lifetimes=true"), "an upgrade sets the profile"
+    page = (CHART / "../../docs/operating/kubernetes.md").read_text()
+    values = folder / "first-install.yaml"
+    values.write_text(re.findall(r"(?s)```yaml\n(.*?)```", page)[0])
+    objects = by_name("-f", str(values))
+    for name in ("clicktally", "clicktally-capture"):
+        run(CHART.parent / "same-settings", stdin=objects["ConfigMap", name]["data"]["node.toml"])
 
 
 def check_logins(folder: Path) -> None:

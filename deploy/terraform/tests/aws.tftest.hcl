@@ -112,6 +112,11 @@ run "an_apply_deletes_nothing_and_skips_no_version" {
   }
 
   assert {
+    condition     = !can(output.helm_values.profile)
+    error_message = "An installed cluster gets a profile by itself."
+  }
+
+  assert {
     condition     = aws_eks_cluster.main.version == "1.35"
     error_message = "The default must have standard support, and be at most one above the previous release's 1.34."
   }
@@ -138,6 +143,33 @@ run "clients_keep_their_addresses" {
   assert {
     condition     = output.helm_values.stop.delaySeconds > 30 && output.helm_values.tls.versionMin == "1.3"
     error_message = "A pod stops before the NLB notices, or a single region allows TLS 1.2."
+  }
+}
+
+# render-chart compares these two with `config init`, for the rate that ends their names.
+run "first_installation_10000" {
+  variables {
+    profile      = "0.3"
+    lifetimes    = true
+    clicks_per_s = 10000
+  }
+
+  assert {
+    condition     = output.helm_values.profile == "0.3"
+    error_message = "The chart gets no profile."
+  }
+}
+
+run "first_installation_500000" {
+  variables {
+    profile      = "0.3"
+    lifetimes    = true
+    clicks_per_s = 500000
+  }
+
+  assert {
+    condition     = output.helm_values.profile == "0.3"
+    error_message = "The chart gets no profile."
   }
 }
 

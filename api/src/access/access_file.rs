@@ -7,6 +7,7 @@ use thiserror::Error;
 
 use super::api_key::OfferedKey;
 use super::issuer::Issuer;
+pub use super::issuer::IssuerRecord;
 use super::principal::Principal;
 use super::role::Grant;
 
@@ -31,48 +32,6 @@ pub struct KeyRecord {
     pub advertiser_ids: Vec<String>,
     pub created_at: String,
     pub secret_sha256: String,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct IssuerRecord {
-    /// As the claim `iss` has it.
-    pub issuer: String,
-    /// What the claim `aud` must name.
-    pub audience: String,
-    pub algorithm: String,
-    /// A JSON Web Key Set, relative to the access file.
-    #[serde(default)]
-    pub keys_file: String,
-    /// Where the issuer publishes that set, instead of `keys_file`.
-    #[serde(default)]
-    pub keys_url: String,
-    /// How often it is fetched from there.
-    #[serde(default = "keys_refresh_s")]
-    pub keys_refresh_s: u32,
-    #[serde(default = "role_claim")]
-    pub role_claim: String,
-    #[serde(default = "advertiser_claim")]
-    pub advertiser_claim: String,
-}
-
-impl IssuerRecord {
-    /// The file or the URL of its keys.
-    pub fn keys(&self) -> &str {
-        if self.keys_url.is_empty() { &self.keys_file } else { &self.keys_url }
-    }
-}
-
-fn keys_refresh_s() -> u32 {
-    60
-}
-
-fn role_claim() -> String {
-    "role".to_owned()
-}
-
-fn advertiser_claim() -> String {
-    "advertiser_id".to_owned()
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

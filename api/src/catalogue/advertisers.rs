@@ -6,7 +6,6 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use clicktally_capture::json_scalar::{Scalar, text_id};
-use clicktally_database::Database;
 use clicktally_database::catalog::{
     Address, Advertiser, AdvertiserChange, ChosenTax, NewAdvertiser, Precondition, advertiser, set_advertiser,
     some_advertisers,
@@ -23,9 +22,10 @@ use utoipa::ToSchema;
 use super::credit_account::available;
 use super::etag::{IfMatch, Tagged, tagged};
 use super::fields::{PATCHES_TRIED_MAX, PageRequest, bounded_amount, invalid, own_id, own_name, printable};
+use super::postgres::database;
 use crate::access::principal::Tenant;
 use crate::problem::{Problem, ProblemKind};
-use crate::queries::history_error::{configured, unavailable, within};
+use crate::queries::history_error::{unavailable, within};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::idempotency::idempotency_key;
 use crate::request::json_fields::{Patch, merged};
@@ -448,10 +448,6 @@ async fn change(
     }
 }
 
-pub(super) fn database(state: &ApiState) -> Result<&Database, Problem> {
-    configured(state.postgres.as_ref()).map_err(unavailable)
-}
-
 async fn credit_available(state: &Arc<ApiState>, advertiser: &Advertiser) -> Result<Option<MoneyBody>, Problem> {
     let Some(limit) = advertiser.credit_limit else { return Ok(None) };
     Ok(Some(MoneyBody::from(available(state, advertiser.id, limit).await?)))
@@ -459,7 +455,14 @@ async fn credit_available(state: &Arc<ApiState>, advertiser: &Advertiser) -> Res
 
 /// The change is committed, so a failure to read the credit only leaves that field out.
 async fn answer_change(state: &Arc<ApiState>, status: StatusCode, advertiser: Advertiser) -> Tagged<AdvertiserOutput> {
-    let credit = credit_available(state, &advertiser).await.unwrap_or_default();
+    let credit = credit_available(state, &advertiser).await.unwrap_or_else(|problem| {
+        tracing::warn!(
+            advertiser = advertiser.id,
+            ?problem,
+            "the change is saved, but its answer lacks credit_available"
+        );
+        None
+    });
     answer(status, advertiser, credit)
 }
 

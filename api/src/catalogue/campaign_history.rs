@@ -11,9 +11,9 @@ use clicktally_state::group_state::GroupState;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::advertisers::database;
 use super::campaign_body::TermsOutput;
 use super::orders::known_campaign;
+use super::postgres::database;
 use crate::access::principal::Tenant;
 use crate::problem::Problem;
 use crate::queries::history_error::{unavailable, within};

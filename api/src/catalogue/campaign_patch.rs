@@ -18,7 +18,6 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use super::advertiser_edit::{DAILY_REVISIONS_MAX, EditFacts, check_edit, check_rate, unseen_micros};
-use super::advertisers::database;
 use super::campaign_body::{Begin, CampaignInput, CampaignOutput, NamedTerms, TermsOutput};
 use super::campaign_edit::{is_in_force, refused, too_contended, try_edit};
 use super::campaign_history::revisions;
@@ -29,6 +28,7 @@ use super::credit_account::{reserve, used_micros};
 use super::delivery_body::DeliveryBody;
 use super::etag::{IfMatch, Tagged, tagged};
 use super::fields::{PATCHES_TRIED_MAX, invalid};
+use super::postgres::database;
 use crate::access::principal::Tenant;
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::history_error::{unavailable, within};

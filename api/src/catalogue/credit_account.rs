@@ -12,11 +12,11 @@ use clicktally_proto::money::{Currency, Micros, Money};
 use clicktally_state::group_state::GroupState;
 use futures::future::try_join_all;
 
-use super::advertisers::database;
 use super::campaign_view::CampaignView;
 use super::campaigns::page_of;
 use super::credit_limit::{CampaignSpend, Commitment, CreditAccount, RaiseDecision};
 use super::fields::{PageRequest, in_units};
+use super::postgres::database;
 use crate::access::principal::Advertisers;
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::history_error::{unavailable, within};

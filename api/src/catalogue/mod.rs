@@ -24,5 +24,6 @@ mod etag;
 pub(crate) mod fields;
 pub mod orders;
 pub mod planned_terms;
+mod postgres;
 pub mod stopped_body;
 pub(crate) mod time_zone;

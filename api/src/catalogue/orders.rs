@@ -11,10 +11,10 @@ use clicktally_proto::identity::ids::CampaignId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::advertisers::database;
 use super::campaign_view::{CampaignView, unknown};
 use super::etag::{IfMatch, Tagged, tagged};
 use super::fields::printable;
+use super::postgres::database;
 use crate::access::principal::Tenant;
 use crate::cluster::own_writes::catch_up;
 use crate::problem::{Problem, ProblemKind};

@@ -33,11 +33,6 @@ impl ExactNumber {
     pub fn to_i64(self) -> Option<i64> {
         self.0.try_into().ok()
     }
-
-    /// `None`: it does not fit.
-    pub fn to_u64(self) -> Option<u64> {
-        self.0.try_into().ok()
-    }
 }
 
 impl Serialize for ExactNumber {

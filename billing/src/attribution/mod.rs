@@ -5,6 +5,7 @@
 //! rows; a revision grows only when the rows change; no path crosses advertisers; the ledger is never touched.
 //! *On restart*: run it again.
 
+mod touch_file;
 mod touch_files;
 mod write_touches;
 

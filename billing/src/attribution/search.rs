@@ -17,7 +17,8 @@ use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
 
 use super::paths::{Converted, Windows};
-use super::touch_files::{DayTouches, TouchFile};
+use super::touch_file::TouchFile;
+use super::touch_files::DayTouches;
 use super::write_touches::{put_touch, take_touch};
 
 /// The sample has about so many of the day's clicks at most. A smaller day is taken whole.

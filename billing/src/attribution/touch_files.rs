@@ -4,22 +4,18 @@
 //! are never read again. The index is written last, and lists the files with their checksums.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 
-use clicktally_archive::work::Context;
-use clicktally_archive::{ArchiveError, ArchiveStore, sha256_of};
-use clicktally_archive_file::touches::{TOUCHES_FOLDER, Touch, TouchSearch, UserCipher};
+use clicktally_archive::{ArchiveStore, sha256_of};
+use clicktally_archive_file::touches::{TOUCHES_FOLDER, UserCipher};
 use clicktally_database::billing::attribution::advertisers_of_day;
 use clicktally_database::billing::{ManifestFile, files_of_newest_run};
 use clicktally_database::{Database, DatabaseError, Day};
 use serde::{Deserialize, Serialize};
 
+use super::touch_file::{INDEX, TouchFile};
 use super::write_touches::write_touches;
 use crate::batch::{BatchOptions, DayClicks, RunFiles};
 use crate::error::BillingError;
-
-/// It sorts before the names of the files.
-const INDEX: &str = "0-index.json";
 
 /// What the touches of a day are made from.
 pub(super) struct TouchInputs {
@@ -45,30 +41,6 @@ impl TouchInputs {
     /// The files of earlier releases have folders with other prefixes, and so count as outdated.
     fn folder(&self) -> String {
         format!("{TOUCHES_FOLDER}/{}/ranged-2-{}", self.day, self.sha256)
-    }
-}
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct TouchFile {
-    pub(super) name: String,
-    /// Those of click ids, or encrypted users.
-    pub(super) keys: RangeInclusive<u64>,
-    pub(super) touches: u64,
-    /// CRC-32C.
-    pub(super) checksum: u32,
-}
-
-impl TouchFile {
-    /// # Errors
-    /// `TouchesLost`: the next run writes the day's files again.
-    pub(super) fn find(&self, search: &TouchSearch, context: &mut Context<'_>) -> Result<Vec<Touch>, ArchiveError> {
-        if let Some(content) = context.read_file(&self.name)?.filter(|content| crc32c::crc32c(content) == self.checksum)
-        {
-            return Ok(search.find_in(content)?);
-        }
-        let (folder, _) = self.name.rsplit_once('/').unwrap_or_default();
-        context.block_on(context.store.remove(&format!("{folder}/{INDEX}")))?;
-        Err(ArchiveError::TouchesLost(self.name.clone()))
     }
 }
 

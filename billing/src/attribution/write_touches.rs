@@ -12,7 +12,7 @@ use clicktally_database::Day;
 use foldhash::HashMap;
 use serde::{Deserialize, Serialize};
 
-use super::touch_files::TouchFile;
+use super::touch_file::TouchFile;
 use crate::batch::{DayClicks, OWN_INPUT, each_copy};
 
 /// The touches, their columns, and their file.

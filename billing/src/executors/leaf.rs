@@ -20,7 +20,7 @@ use datafusion_distributed::DistributedTaskContext;
 use datafusion_proto::physical_plan::{PhysicalExtensionCodec, PhysicalProtoConverterExtension};
 use futures::stream::FuturesUnordered;
 
-use super::service::stages;
+use super::stages::stages;
 
 /// How a task has ended. The number in its row is the index in [`ENDS`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

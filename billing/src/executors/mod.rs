@@ -10,7 +10,9 @@ mod fleet;
 mod leaf;
 mod links;
 mod service;
+mod stages;
 
 pub use fleet::Fleet;
 pub use links::ExecutorTls;
-pub use service::{executor_service, stages};
+pub use service::executor_service;
+pub use stages::stages;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use clicktally_archive::ArchiveStore;
-use clicktally_archive::work::{ListSource, Stage, Worker, edition};
+use clicktally_archive::work::{ListSource, Worker, edition};
 use datafusion::common::exec_err;
 use datafusion::error::DataFusionError;
 use datafusion::execution::SessionState;
@@ -18,18 +18,6 @@ use crate::error::BillingError;
 
 /// Tasks have memory of their own.
 const PLAN_BYTES_MAX: usize = 64 << 20;
-
-/// Every stage that an executor can run.
-pub fn stages() -> impl Iterator<Item = Stage> {
-    let shared = clicktally_archive::day::STAGES.into_iter().chain(clicktally_billing_fraud::STAGES);
-    shared
-        .chain(clicktally_archive::erasure::STAGES)
-        .chain(crate::batch::STAGES)
-        .chain(crate::reconcile::STAGES)
-        .chain(crate::recalculation::STAGES)
-        .chain(crate::proofs::STAGES)
-        .chain(crate::attribution::STAGES)
-}
 
 /// An executor, as a service of gRPC. It reads and writes the archive for its callers, so only coordinators may reach it.
 ///

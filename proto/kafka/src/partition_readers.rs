@@ -11,9 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::client_error::log_error;
 use super::connection::{KafkaConnection, ReadingClient};
-use super::direct::{DirectShardReader, Fetcher, Pace};
-use super::librdkafka_reader::LibrdkafkaShardReader;
-use super::rereading::RereadingShardReader;
+use super::direct::{Fetcher, Pace};
+use super::rereading::{Reading, RereadingShardReader};
 
 const EVENTS_POLL: Duration = Duration::from_millis(500);
 
@@ -32,22 +31,6 @@ pub enum FetchBy {
 pub struct PartitionReaders {
     reading: Arc<Reading>,
     is_stopping: Arc<AtomicBool>,
-}
-
-/// Opens readers that end at the first damaged batch.
-pub(crate) enum Reading {
-    Direct(Fetcher),
-    Librdkafka { topic: Arc<str>, client: Arc<ReadingClient> },
-}
-
-impl Reading {
-    /// `log`: as in [`clicktally_proto::click_log::ClickLog::open`]. The client library does not check it.
-    pub(crate) fn open(&self, shard: ShardId, from: u64, log: Option<LogId>) -> Result<Box<dyn ShardReader>, LogError> {
-        Ok(match self {
-            Reading::Direct(fetcher) => Box::new(DirectShardReader::open(fetcher, shard, from, log)?),
-            Reading::Librdkafka { topic, client } => Box::new(LibrdkafkaShardReader::open(client, topic, shard, from)?),
-        })
-    }
 }
 
 impl PartitionReaders {

@@ -7,10 +7,28 @@ use clicktally_proto::click_log::{LogError, LogRecord, ShardReader};
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::ShardId;
 
-use crate::partition_readers::Reading;
+use crate::connection::ReadingClient;
+use crate::direct::{DirectShardReader, Fetcher};
+use crate::librdkafka_reader::LibrdkafkaShardReader;
 
 /// Each read asks the broker anew. A shard pauses between two reads, so this takes a tenth of a second at least.
 const READS_MAX: u32 = 10;
+
+/// Opens readers that end at the first damaged batch.
+pub(crate) enum Reading {
+    Direct(Fetcher),
+    Librdkafka { topic: Arc<str>, client: Arc<ReadingClient> },
+}
+
+impl Reading {
+    /// `log`: as in [`clicktally_proto::click_log::ClickLog::open`]. The client library does not check it.
+    fn open(&self, shard: ShardId, from: u64, log: Option<LogId>) -> Result<Box<dyn ShardReader>, LogError> {
+        Ok(match self {
+            Reading::Direct(fetcher) => Box::new(DirectShardReader::open(fetcher, shard, from, log)?),
+            Reading::Librdkafka { topic, client } => Box::new(LibrdkafkaShardReader::open(client, topic, shard, from)?),
+        })
+    }
+}
 
 /// How often damage was met at one offset.
 #[derive(Debug, Default)]

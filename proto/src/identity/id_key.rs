@@ -118,6 +118,23 @@ impl IdKey {
     }
 }
 
+/// An id, and a mark by which its text can be compared with another one. The mark is 0 if there is no text. Marks are
+/// those of this process.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct MarkedId {
+    pub id: u64,
+    pub mark: u32,
+}
+
+impl MarkedId {
+    /// # Errors
+    /// The text cannot name anything.
+    pub fn of(text: &[u8]) -> Result<MarkedId, IdTextError> {
+        let key = IdKey::of(text)?;
+        Ok(MarkedId { id: key.id_of(text), mark: key.mark() })
+    }
+}
+
 /// What a thread remembers of texts with similar keys: one line of a core's cache.
 #[derive(Debug, Clone, Default)]
 #[repr(align(64))]

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use thiserror::Error;
 
-use super::id_key::IdKey;
 use crate::event_time::Minute;
 use crate::text::ascii;
 
@@ -136,26 +135,10 @@ pub(super) fn number_of(text: &[u8]) -> Option<u64> {
     (number < TEXT_IDS_FROM).then_some(number)
 }
 
-/// An id, and a mark by which its text can be compared with another one. The mark is 0 if there is no text. Marks are
-/// those of this process.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct MarkedId {
-    pub id: u64,
-    pub mark: u32,
-}
-
-impl MarkedId {
-    /// # Errors
-    /// The text cannot name anything.
-    pub fn of(text: &[u8]) -> Result<MarkedId, IdTextError> {
-        let key = IdKey::of(text)?;
-        Ok(MarkedId { id: key.id_of(text), mark: key.mark() })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::identity::id_key::MarkedId;
 
     #[test]
     fn a_number_is_its_own_id_and_every_other_text_is_hashed() {

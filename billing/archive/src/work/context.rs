@@ -16,8 +16,8 @@ use clicktally_proto::fault;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 
+use super::job::{Job, Piece, Receipt, decode, encode};
 use super::objects::{READS_AT_ONCE, RECEIPT, bytes_of, object_of, requests};
-use super::task::{Job, Piece, Receipt, Stage, decode, encode};
 use crate::error::ArchiveError;
 use crate::store::{ArchiveStore, require_hash, sha256_of};
 
@@ -52,7 +52,7 @@ pub struct Context<'a> {
 impl<'a> Context<'a> {
     /// Runs the job, and writes its receipt last.
     pub(super) fn run(
-        stage: Stage,
+        run_task: impl FnOnce(&[u8], &mut Context<'_>) -> Result<Vec<u8>, ArchiveError>,
         job: &Job,
         store: &ArchiveStore,
         lists: Arc<Lists>,
@@ -62,10 +62,10 @@ impl<'a> Context<'a> {
         let (outputs, starts, receipt) = Default::default();
         let mut context = Context { store, lists, outputs, starts, job, receipt, is_abandoned, newest_shared };
         let cpu_before = thread_cpu_micros();
-        context.receipt.output = (stage.run)(&job.task, &mut context)?;
+        context.receipt.output = run_task(&job.task, &mut context)?;
         context.write_outputs()?;
         context.receipt.cpu_micros = thread_cpu_micros().saturating_sub(cpu_before);
-        fault::point(&format!("task.{}", stage.name));
+        fault::point(&format!("task.{}", job.stage));
         context.put(&format!("{}{RECEIPT}", job.name), encode(&context.receipt)?)
     }
 

@@ -7,6 +7,7 @@
 //!
 //! In data-path order.
 
+mod job;
 mod objects;
 mod progress;
 mod task;
@@ -21,6 +22,7 @@ mod shuffle;
 mod sweep;
 
 pub use context::Context;
+pub use job::{Dataset, Job, Piece};
 pub use objects::{WORK_BYTES_PER_CLICK, WORK_FOLDER, disk_bytes};
 pub use options::{Executors, ReadOptions, Verified};
 pub use progress::{Progress, Step};
@@ -28,5 +30,5 @@ pub use session::Work;
 pub(crate) use shuffle::{Divide, FoldTask};
 pub use shuffle::{Fold, Part};
 pub use sweep::{forget_rewritten, forget_until};
-pub use task::{Dataset, Finished, Job, Piece, Planned, Stage, Task, edition, pieces_of};
+pub use task::{Finished, Planned, Stage, Task, edition, pieces_of};
 pub use worker::{ListSource, Worker};

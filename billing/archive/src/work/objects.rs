@@ -14,7 +14,7 @@ use clicktally_database::Day;
 use futures::TryStreamExt;
 use object_store::ObjectStoreExt;
 
-use super::task::{Piece, Receipt, decode};
+use super::job::{Piece, Receipt, decode};
 use crate::error::ArchiveError;
 use crate::off_thread::off_thread;
 use crate::store::ArchiveStore;

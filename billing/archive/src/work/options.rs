@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use super::job::Job;
 use super::progress::Progress;
-use super::task::Job;
 use crate::error::ArchiveError;
 
 /// Other machines that run tasks.

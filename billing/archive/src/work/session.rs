@@ -13,11 +13,12 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
 use serde::Serialize;
 
+use super::job::{Dataset, Job, Piece, Receipt, decode, encode};
 use super::objects::{READS_AT_ONCE, day_of, object_of, requests, task_name};
 use super::options::ReadOptions;
 use super::progress::Step;
 use super::sweep::{sweep_kept, sweep_transient};
-use super::task::{Dataset, Finished, Job, Piece, Planned, Receipt, Stage, Task, decode, encode};
+use super::task::{Finished, Planned, Stage, Task};
 use super::worker::Worker;
 use crate::error::ArchiveError;
 use crate::off_thread::off_thread;

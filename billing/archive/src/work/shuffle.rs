@@ -11,9 +11,10 @@ use clicktally_database::Day;
 use serde::{Deserialize, Serialize};
 
 use super::context::Context;
+use super::job::{Dataset, Piece};
 use super::objects::{bytes_of, name_up_to};
 use super::session::Work;
-use super::task::{Dataset, Piece, Planned, Task, pieces_of};
+use super::task::{Planned, Task, pieces_of};
 use crate::error::ArchiveError;
 
 /// A stage has about so many tasks at least, so that many cores share it, and few late clicks repeat little of it.

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
-use clicktally_archive_file::records::{Extent, Label, Put, checksum};
+use clicktally_archive_file::records::{Label, Put, checksum};
 use clicktally_database::Day;
 use clicktally_proto::click::robots::ROBOT_LIST;
-use clicktally_proto::codec;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 use super::context::Context;
+use super::job::{Dataset, Job, decode, encode};
 use super::objects::task_name;
 use crate::error::ArchiveError;
 use crate::store::sha256_of;
@@ -62,16 +62,6 @@ pub trait Task: Serialize + DeserializeOwned {
     }
 }
 
-/// Sorted records in an object.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Piece {
-    pub object: Arc<str>,
-    pub extent: Extent,
-}
-
-/// Records of one kind. Their pieces may overlap in their keys.
-pub type Dataset = Vec<Piece>;
-
 /// A task with its inputs.
 #[derive(Debug)]
 pub struct Planned<T> {
@@ -80,19 +70,6 @@ pub struct Planned<T> {
     /// With the stage, these two name its place. Only the newest task of a place is kept.
     pub day: Day,
     pub place: String,
-}
-
-/// A task as a worker gets it.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Job {
-    /// Its objects begin with it.
-    pub name: String,
-    pub stage: String,
-    #[serde(with = "serde_bytes")]
-    pub(super) task: Vec<u8>,
-    pub(super) inputs: Vec<Dataset>,
-    pub(super) lists: Option<String>,
-    pub(super) memory_bytes_max: usize,
 }
 
 impl Job {
@@ -128,21 +105,6 @@ impl Stage {
     }
 }
 
-/// The object that a task writes last.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Receipt {
-    /// The files of the archive that it has read.
-    pub(super) files: Vec<String>,
-    /// Each object with its pieces.
-    pub(super) objects: Vec<(String, Vec<(Label, Extent)>)>,
-    #[serde(with = "serde_bytes")]
-    pub(super) output: Vec<u8>,
-    pub(super) cpu_micros: u64,
-    pub(super) bytes_read: u64,
-    #[serde(skip)]
-    pub(super) is_new: bool,
-}
-
 #[derive(Debug)]
 pub struct Finished<T> {
     pub output: T,
@@ -151,32 +113,7 @@ pub struct Finished<T> {
     pub datasets: BTreeMap<Label, Dataset>,
 }
 
-impl Receipt {
-    pub(super) fn bytes_written(&self) -> u64 {
-        self.objects.iter().flat_map(|(_, pieces)| pieces).map(|(_, extent)| extent.bytes).sum()
-    }
-
-    pub(super) fn datasets(&self) -> BTreeMap<Label, Dataset> {
-        let mut datasets: BTreeMap<Label, Dataset> = BTreeMap::new();
-        for (object, pieces) in &self.objects {
-            let object: Arc<str> = object.as_str().into();
-            for &(label, extent) in pieces {
-                datasets.entry(label).or_default().push(Piece { object: Arc::clone(&object), extent });
-            }
-        }
-        datasets
-    }
-}
-
 /// What all of them have written under a label, in their order.
 pub fn pieces_of<T>(finished: &[Finished<T>], label: Label) -> Dataset {
     finished.iter().filter_map(|task| task.datasets.get(&label)).flatten().cloned().collect()
-}
-
-pub(super) fn encode(value: &impl Serialize) -> Result<Vec<u8>, ArchiveError> {
-    codec::encode(value).map_err(ArchiveError::TaskCodec)
-}
-
-pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ArchiveError> {
-    codec::decode(bytes).map_err(ArchiveError::TaskCodec)
 }

@@ -8,7 +8,8 @@ use clicktally_fraud_marks::lists::Lists;
 use tokio::sync::{Mutex, Semaphore};
 
 use super::context::{Context, NewestShared};
-use super::task::{Job, Stage};
+use super::job::Job;
+use super::task::Stage;
 use crate::error::ArchiveError;
 use crate::off_thread::off_thread;
 use crate::store::ArchiveStore;
@@ -82,7 +83,7 @@ impl Worker {
         let (is_abandoned, newest_shared) = (Arc::clone(&waiting.0), Arc::clone(&self.newest_shared));
         let run = off_thread(move || {
             let _thread = thread;
-            Context::run(stage, &job, &store, lists, &is_abandoned, &newest_shared)
+            Context::run(stage.run, &job, &store, lists, &is_abandoned, &newest_shared)
         });
         match run.await {
             Err(error) => Err(self.store.after_error(error).await),

@@ -3,34 +3,10 @@
 use chrono::NaiveDate;
 use clicktally_proto::event_time::UnixMillis;
 
-use super::issued::{IssuedInvoice, issued_together};
+use super::issued::{ClosedState, IssuedInvoice, issued_together};
 use super::issuing::Issuing;
 use crate::column::to_timestamp;
 use crate::error::DatabaseError;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ClosedState {
-    Paid,
-    Void,
-}
-
-impl ClosedState {
-    pub fn as_str(self) -> &'static str {
-        match self {
-            ClosedState::Paid => "paid",
-            ClosedState::Void => "void",
-        }
-    }
-
-    pub(super) fn from_column(state: &str) -> Result<ClosedState, DatabaseError> {
-        [ClosedState::Paid, ClosedState::Void].into_iter().find(|known| known.as_str() == state).ok_or_else(|| {
-            DatabaseError::Damaged {
-                table: "billing.closed_invoice",
-                detail: format!("'{state}' is not a valid state"),
-            }
-        })
-    }
-}
 
 /// Who voids an invoice, when, and why.
 #[derive(Debug, Clone, Copy)]

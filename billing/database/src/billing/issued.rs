@@ -6,10 +6,33 @@ use sqlx::postgres::PgRow;
 use sqlx::types::JsonValue;
 use sqlx::{PgConnection, Row};
 
-use super::closing::ClosedState;
 use crate::column::{to_bigint, to_currency};
 use crate::connection::Database;
 use crate::error::DatabaseError;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClosedState {
+    Paid,
+    Void,
+}
+
+impl ClosedState {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            ClosedState::Paid => "paid",
+            ClosedState::Void => "void",
+        }
+    }
+
+    fn from_column(state: &str) -> Result<ClosedState, DatabaseError> {
+        [ClosedState::Paid, ClosedState::Void].into_iter().find(|known| known.as_str() == state).ok_or_else(|| {
+            DatabaseError::Damaged {
+                table: "billing.closed_invoice",
+                detail: format!("'{state}' is not a valid state"),
+            }
+        })
+    }
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IssuedInvoice {

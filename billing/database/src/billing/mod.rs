@@ -52,7 +52,7 @@ pub use amounts::{Amounts, CampaignAmounts, CurrencyAmounts};
 pub use archived_stream::ArchivedStream;
 pub use billed_late::{billed_late_totals, billed_late_version};
 pub use click_facts::{ClickFacts, click_facts, number_of_document};
-pub use closing::{ClosedState, Decision};
+pub use closing::Decision;
 pub use conversion_files::{conversion_days, conversion_files};
 pub use day_results::{
     BilledByCampaign, BilledElsewhere, CampaignDay, DayReplacement, LineKey, NewRun, SettledLine, Usage,
@@ -60,7 +60,7 @@ pub use day_results::{
 pub use documents::{NewDocument, NewLine};
 pub use evidence::{BooksEvidence, DayEvidence, LogPartition};
 pub use finalisation::{DraftDocument, Finalisation, NewEntry, NewestRun, OverriddenChecks, ReconciledRun};
-pub use issued::{InvoiceState, IssuedInvoice, issued_invoice, issued_invoices};
+pub use issued::{ClosedState, InvoiceState, IssuedInvoice, issued_invoice, issued_invoices};
 pub use issuing::{CampaignActivity, Debtor, Issuing, NewInvoice, OpenLine};
 pub use local_days::{LocalDayAmount, LocalDaySpan};
 pub use log_gap::{LogGap, add_gaps, log_gaps};

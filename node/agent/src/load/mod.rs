@@ -11,6 +11,7 @@
 pub mod options;
 pub mod plan;
 pub mod playback;
+pub mod playback_options;
 pub mod tally;
 
 mod ad_mix;

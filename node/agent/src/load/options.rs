@@ -6,7 +6,7 @@ use clap::Args;
 use clicktally_proto::identity::shard_key::SALTS;
 use thiserror::Error;
 
-use super::playback::options::PlaybackOptions;
+use super::playback_options::PlaybackOptions;
 use crate::id_form::IdForm;
 use crate::token::TokenOptions;
 

@@ -10,8 +10,8 @@ use std::thread::{self, ThreadId};
 
 use clicktally_proto::click::record_texts::ClickTexts;
 use clicktally_proto::click::view::ClickView;
-use clicktally_proto::identity::id_key::IdKey;
-use clicktally_proto::identity::id_text::{MarkedId, TextSpan};
+use clicktally_proto::identity::id_key::{IdKey, MarkedId};
+use clicktally_proto::identity::id_text::TextSpan;
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 use clicktally_proto::number_set::NumberSet;
 use foldhash::fast::RandomState;

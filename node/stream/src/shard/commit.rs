@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use clicktally_proto::checkpoint::OutcomeCounts;
 use clicktally_proto::click_log::ClickLog;
 use clicktally_proto::command::{Command, Outcome, Rejection};
-use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault;
 use clicktally_proto::identity::seen_ids::SeenBlock;
 use clicktally_proto::next_move::NextMove;
@@ -16,20 +14,8 @@ use tokio::time::Instant;
 
 use super::commit_answer::{BACKOFF_MAX, BACKOFF_MIN, CommitAttempts, CommitEnd, NextStep, TextsStep};
 use super::group_memory::GroupMemory;
-use super::metrics::METRICS;
+use super::metrics::{Committed, METRICS};
 use super::shard_state::Cut;
-
-/// What a cut adds to replicated state.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Committed {
-    pub(super) outcomes: OutcomeCounts,
-    /// Partial counts, one for each cell of the checkpoint.
-    pub(super) partials: u64,
-    /// Packed bytes of the partial counts, and of the seen ids.
-    pub(super) cell_bytes: usize,
-    pub(super) seen_bytes: usize,
-    pub(super) oldest_arrival_ms: Option<UnixMillis>,
-}
 
 /// Tries for as long as the outcome is unknown. Dropping the future abandons the attempt. The offsets of the next
 /// proposal then settle what this one left undecided.

@@ -14,7 +14,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use clicktally_proto::command::{KeepTexts, TEXTS_PER_COMMAND_MAX};
 use clicktally_proto::fault::is_broken;
-use clicktally_proto::identity::id_text::{MarkedId, TextId, TextSpan};
+use clicktally_proto::identity::id_key::MarkedId;
+use clicktally_proto::identity::id_text::{TextId, TextSpan};
 use clicktally_proto::identity::text_list::TextList;
 use foldhash::fast::RandomState;
 use parking_lot::RwLock;

@@ -9,10 +9,21 @@ use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::shard_key::ShardId;
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 
-use super::commit::Committed;
 use super::shard_state::ShardState;
 
 pub(super) static METRICS: LazyLock<ShardMetrics> = LazyLock::new(ShardMetrics::register);
+
+/// What a cut adds to replicated state.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Committed {
+    pub(super) outcomes: OutcomeCounts,
+    /// Partial counts, one for each cell of the checkpoint.
+    pub(super) partials: u64,
+    /// Packed bytes of the partial counts, and of the seen ids.
+    pub(super) cell_bytes: usize,
+    pub(super) seen_bytes: usize,
+    pub(super) oldest_arrival_ms: Option<UnixMillis>,
+}
 
 pub(super) struct ShardMetrics {
     events: IntCounterVec,

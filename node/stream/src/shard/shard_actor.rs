@@ -17,12 +17,11 @@ use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::group::Group;
 use tokio::sync::oneshot;
 
-use super::commit::{Committed, commit};
+use super::commit::commit;
 use super::commit_answer::CommitEnd;
 use super::group_memory::GroupMemory;
 use super::meters::ShardMeters;
-use super::metrics::METRICS;
-use super::shard_life::Arrival;
+use super::metrics::{Committed, METRICS, MoveCause};
 use super::shard_state::ShardState;
 use super::wake_ups::{BUSY_PAUSE, drain_pause, until_checkpoint, until_drain};
 use crate::log_clock::LogClock;
@@ -31,6 +30,14 @@ use crate::log_clock::LogClock;
 /// small. After `CLICKS_PER_TURN_MAX` clicks, the other shards of the thread get their turn.
 const RECORDS_PER_DRAIN: usize = 128;
 const CLICKS_PER_TURN_MAX: u64 = 20_000;
+
+/// How a shard came here from another node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Arrival {
+    pub(super) cause: MoveCause,
+    /// When this node's replica saw the former owner's last commit, in monotonic time.
+    pub(super) committed_at: Duration,
+}
 
 /// Why this node stopped counting a shard.
 #[derive(Debug)]

@@ -24,7 +24,8 @@ use tokio_util::task::TaskTracker;
 use super::group_memory::GroupMemory;
 use super::meters::ShardMeters;
 use super::metrics::{METRICS, MoveCause};
-use super::shard_life::{Arrival, Orders, ShardLife};
+use super::shard_actor::Arrival;
+use super::shard_life::{Orders, ShardLife};
 use super::shard_state::FIRST_CLICKS_MAX;
 use crate::log_clock::LogClock;
 

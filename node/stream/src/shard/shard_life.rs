@@ -35,7 +35,7 @@ use super::group_memory::GroupMemory;
 use super::log_identity::{Recognised, recognise};
 use super::meters::ShardMeters;
 use super::metrics::{METRICS, MoveCause};
-use super::shard_actor::{Finish, ShardActor, ShardEnd, ShardParts, Stop};
+use super::shard_actor::{Arrival, Finish, ShardActor, ShardEnd, ShardParts, Stop};
 use super::shard_state::{ShardState, ShardTerms};
 use crate::log_clock::LogClock;
 
@@ -52,14 +52,6 @@ pub(super) enum Orders {
     HandTo(NodeId),
     /// Commit what is read, and end.
     Finish,
-}
-
-/// How a shard came here from another node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Arrival {
-    pub(super) cause: MoveCause,
-    /// When this node's replica saw the former owner's last commit, in monotonic time.
-    pub(super) committed_at: Duration,
 }
 
 pub(super) struct ShardLife {

@@ -1,7 +1,7 @@
 //! How this system reaches Kafka, and every client that it makes for that.
 //!
 //! `clients` has one constructor for each role, with the settings of that role; no other module knows a setting of the
-//! client library. `security` protects the connections, with tokens of `token_issuer` that `token_feed` hands to the
+//! client library. `security` protects the connections, with tokens of `password` that `token_feed` hands to the
 //! library. `durable_producer`, `query_client` and `reading_client` last as long as a node:
 //! `lasting_client` holds the client of each, and replaces it when `replacement_rule` says so.
 
@@ -9,6 +9,7 @@ mod acknowledgement;
 mod clients;
 mod durable_producer;
 mod lasting_client;
+mod password;
 mod polled_producer;
 mod query_client;
 mod reading_client;
@@ -16,15 +17,14 @@ mod replacement_rule;
 pub(crate) mod scram;
 mod security;
 mod token_feed;
-mod token_issuer;
 
 pub use durable_producer::{DurableProducer, Lane};
+pub use password::{Password, TokenIssuer};
 pub use query_client::QueryClient;
 pub(crate) use reading_client::ReadingClient;
 pub use replacement_rule::Destination;
-pub use security::{ClientCertificate, Login, Password, SaslMechanism, SecureConnection};
+pub use security::{ClientCertificate, Login, SaslMechanism, SecureConnection};
 pub use token_feed::TokenFeed;
-pub use token_issuer::TokenIssuer;
 
 use acknowledgement::require_offset;
 use security::Security;

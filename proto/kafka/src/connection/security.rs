@@ -16,8 +16,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use super::password::Password;
 use super::scram::ScramHash;
-use super::token_issuer::TokenIssuer;
 
 /// An encrypted connection, and who this client is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,30 +45,6 @@ pub struct Login {
     pub password: Password,
     /// SASL extensions of OAUTHBEARER by name (RFC 7628, section 3.1). Other mechanisms ignore them.
     pub extensions: BTreeMap<String, String>,
-}
-
-/// With OAUTHBEARER it is the token.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Password {
-    Given(String),
-    /// Read for each login of the direct fetcher, and for each new client of the library. A client that can no longer
-    /// log in gets no answers, and is replaced for that.
-    InFile(PathBuf),
-    FromIssuer(TokenIssuer),
-}
-
-impl Password {
-    /// # Errors
-    /// Why the file or the issuer gives none, for people.
-    pub(crate) fn current(&self) -> Result<String, String> {
-        match self {
-            Password::Given(password) => Ok(password.clone()),
-            Password::FromIssuer(issuer) => issuer.token(),
-            Password::InFile(file) => std::fs::read_to_string(file)
-                .map(|line| line.trim_end_matches(['\r', '\n']).to_owned())
-                .map_err(|error| format!("cannot read [log] password_file, {}: {error}", file.display())),
-        }
-    }
 }
 
 impl fmt::Debug for Login {

@@ -7,8 +7,6 @@
 //!
 //! Batches go one after the other, so that the first row of an `event_id` is the one that counts, here and there.
 
-pub mod options;
-
 pub mod totals;
 
 mod pace;

@@ -1,5 +1,5 @@
 //! What `ARCHITECTURE.md` says must be absent is absent: crates depend in one direction, libraries stay in their room,
-//! and no two folders of a crate import each other.
+//! and modules with the same parent form no import cycle.
 
 mod dependency_table;
 mod import_circles;
@@ -221,7 +221,7 @@ fn what_has_one_home_is_written_nowhere_else() {
 
 /// Each circle would tie its members together: none could be understood, tested or moved without the others.
 #[test]
-fn no_two_files_or_folders_of_a_crate_import_each_other() {
+fn modules_with_the_same_parent_form_no_import_cycle() {
     let circles = import_circles::all(&production_sources(&workspace().folders()));
     assert!(circles.is_empty(), "import circles:\n{}", circles.join("\n"));
 }

@@ -1,8 +1,10 @@
-//! Access tokens for OAUTHBEARER, by the client credentials grant of OAuth 2.0 (RFC 6749, section 4.4).
+//! The secret of a login: given, read from a file, or an access token for OAUTHBEARER.
 //!
+//! Tokens come by the client credentials grant of OAuth 2.0 (RFC 6749, section 4.4).
 //! All clients of a process share one token. It is renewed in the background after half of its life.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clicktally_proto::clock::{Clock, SystemClock};
@@ -11,8 +13,6 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use url::form_urlencoded::byte_serialize;
 
-use super::Password;
-
 const FETCH_TIMEOUT: Duration = Duration::from_secs(4);
 /// Between two requests, so that an issuer that fails is not flooded.
 const FETCH_PAUSE: Duration = Duration::from_secs(5);
@@ -20,6 +20,30 @@ const FETCH_PAUSE: Duration = Duration::from_secs(5);
 const DEFAULT_LIFE_S: u64 = 300;
 
 static TOKENS: Mutex<BTreeMap<TokenIssuer, Cached>> = Mutex::new(BTreeMap::new());
+
+/// With OAUTHBEARER it is the token.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Password {
+    Given(String),
+    /// Read for each login of the direct fetcher, and for each new client of the library. A client that can no longer
+    /// log in gets no answers, and is replaced for that.
+    InFile(PathBuf),
+    FromIssuer(TokenIssuer),
+}
+
+impl Password {
+    /// # Errors
+    /// Why the file or the issuer gives none, for people.
+    pub(crate) fn current(&self) -> Result<String, String> {
+        match self {
+            Password::Given(password) => Ok(password.clone()),
+            Password::FromIssuer(issuer) => issuer.token(),
+            Password::InFile(file) => std::fs::read_to_string(file)
+                .map(|line| line.trim_end_matches(['\r', '\n']).to_owned())
+                .map_err(|error| format!("cannot read [log] password_file, {}: {error}", file.display())),
+        }
+    }
+}
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TokenIssuer {

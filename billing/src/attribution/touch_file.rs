@@ -1,0 +1,36 @@
+//! One file of a day's touches, as the day's index describes it.
+
+use std::ops::RangeInclusive;
+
+use clicktally_archive::ArchiveError;
+use clicktally_archive::work::Context;
+use clicktally_archive_file::touches::{Touch, TouchSearch};
+use serde::{Deserialize, Serialize};
+
+/// It sorts before the names of the files.
+pub(super) const INDEX: &str = "0-index.json";
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct TouchFile {
+    pub(super) name: String,
+    /// Those of click ids, or encrypted users.
+    pub(super) keys: RangeInclusive<u64>,
+    pub(super) touches: u64,
+    /// CRC-32C.
+    pub(super) checksum: u32,
+}
+
+impl TouchFile {
+    /// # Errors
+    /// `TouchesLost`: the next run writes the day's files again.
+    pub(super) fn find(&self, search: &TouchSearch, context: &mut Context<'_>) -> Result<Vec<Touch>, ArchiveError> {
+        if let Some(content) = context.read_file(&self.name)?.filter(|content| crc32c::crc32c(content) == self.checksum)
+        {
+            return Ok(search.find_in(content)?);
+        }
+        let (folder, _) = self.name.rsplit_once('/').unwrap_or_default();
+        context.block_on(context.store.remove(&format!("{folder}/{INDEX}")))?;
+        Err(ArchiveError::TouchesLost(self.name.clone()))
+    }
+}
+

@@ -77,6 +77,14 @@ impl LogError {
         (counted != found).then_some(LogError::OtherLog { counted, found })
     }
 
+    /// The shard whose records are lost or damaged. `None`: the error concerns the whole log.
+    pub fn unreadable_shard(&self) -> Option<ShardId> {
+        match self {
+            LogError::OffsetLost { shard, .. } | LogError::Damaged { shard, .. } => Some(*shard),
+            LogError::Unavailable(_) | LogError::OtherLog { .. } | LogError::Fatal(_) => None,
+        }
+    }
+
     /// Never [`NextMove::Reject`]: whatever the log refuses, going on without it would lose clicks or counts.
     pub fn next_move(&self) -> NextMove {
         match self {

@@ -31,6 +31,28 @@ pub(crate) fn gap(shard: ShardId, offset_from: u64, offset_to: u64) -> LogGap {
     LogGap { log_generation: 0, shard, offset_from, offset_to, decided_by, reason, decided_at_ms: 1_700_000_000_000 }
 }
 
+pub(crate) async fn a_shard_with_lost_records_holds_up_no_other_shard(environment: &Environment) {
+    let world = environment.world().await;
+    produce(&world, &generate(14, 600));
+    let mut lost = TopicPartitionList::new();
+    lost.add_partition_offset(&world.topic, 0, Offset::End).unwrap();
+    let admin = KafkaConnection::plaintext(&world.brokers).admin().unwrap();
+    admin.delete_records(&lost, &AdminOptions::new()).await.unwrap();
+    let mut archiver = world.archiver(200).await;
+    let is_the_loss =
+        |error: &ArchiveError| matches!(error, ArchiveError::Log(LogError::OffsetLost { shard: ShardId(0), .. }));
+    let error = archiver.archive_until(&world.log_ends().await).await.unwrap_err();
+    assert!(is_the_loss(&error), "{error}");
+
+    produce(&world, &generate(15, 600));
+    let mut others = world.log_ends().await;
+    others.remove(&ShardId(0));
+    while let Err(error) = archiver.archive_until(&others).await {
+        assert!(is_the_loss(&error), "{error}");
+    }
+    assert_eq!(archived_offsets(&world.database, ArchivedStream::Clicks).await.unwrap(), others);
+}
+
 pub(crate) async fn offsets_that_an_operator_gave_up_are_passed_and_named(environment: &Environment) {
     let world = environment.world().await;
     let (first, lost, last) = (generate(11, 600), generate(12, 600), generate(13, 600));

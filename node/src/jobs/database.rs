@@ -98,7 +98,7 @@ pub async fn run(
         tasks.spawn(supervised(Part::CatalogueWriter, &halts, terms));
     }
     if config.has(Role::Archive) {
-        let archiving = Archiving { config, groups, click_log, database, own, clock };
+        let archiving = Archiving { config, groups, click_log, database, own, clock, halts };
         archive::start(&jobs, &archiving, &mut tasks);
         privacy::start(&jobs, &archiving);
         reports::start_with_archive(&jobs, &archiving);

@@ -120,8 +120,9 @@ impl Archiver {
     /// Archives until `stop` turns true (or its sender is gone) or its share of the groups changes, then writes out
     /// what it holds.
     ///
-    /// # Errors Any: the archiver is used up then, unless [`Archiver::pass_gap`] lets it go on. After a `Retry` error
-    /// start another one.
+    /// # Errors
+    /// After an error with a [`LogError::unreadable_shard`], call this again: the other shards go on. The error recurs
+    /// until the log is repaired or [`Archiver::pass_gap`] passes it. After any other error, start another archiver.
     #[clicktally_proto::boxed]
     pub async fn run(&mut self, stop: watch::Receiver<bool>) -> Result<RunEnd, ArchiveError> {
         let ended = self.archive(stop).await;
@@ -196,7 +197,7 @@ impl Archiver {
     /// # Errors
     /// `Log` while the log does not answer; `Database`.
     pub async fn pass_gap(&mut self, error: &LogError, skips: &[LogGap]) -> Result<bool, ArchiveError> {
-        let (LogError::OffsetLost { shard, .. } | LogError::Damaged { shard, .. }) = error else { return Ok(false) };
+        let Some(shard) = &error.unreadable_shard() else { return Ok(false) };
         let is_here = |skip: &&LogGap| (skip.log_generation, skip.shard) == (self.log_generation, *shard);
         let skips: Vec<LogGap> = skips.iter().filter(is_here).cloned().collect();
         let Some(buffer) = self.buffers.get_mut(shard).filter(|_| !skips.is_empty()) else { return Ok(false) };
@@ -207,7 +208,7 @@ impl Archiver {
         buffer
             .pass_to(gap.offset_to, self.clock.monotonic())
             .map_err(|Repeat { due, found }| ArchiveError::OffsetRepeated { shard: shard.0, due, found })?;
-        // The fetcher ended with the error, after it had handed over everything that it had read.
+        // The new fetcher reads again what the previous one had not handed over.
         self.fetcher = Fetcher::start(&self.options, self.read_to())?;
         let LogGap { offset_from, offset_to, decided_by, reason, .. } = gap;
         tracing::warn!(shard = shard.0, offset_from, offset_to, decided_by, reason, "the archive resumes after a gap");

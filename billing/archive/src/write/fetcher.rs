@@ -2,6 +2,8 @@
 //!
 //! The archive reads with the same code as the stream (`clicktally_kafka::PartitionReaders`), so that both read the
 //! same records: the same codecs, and the same committed transactions.
+//!
+//! A shard with lost or damaged records holds up no other shard. Its error is handed over, and it is tried again later.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +13,7 @@ use std::time::Duration;
 use clicktally_archive_file::RawRecord;
 use clicktally_kafka::{KafkaConnection, Pace, PartitionReaders, log_error};
 use clicktally_proto::click_log::{LogError, ShardReader};
-use clicktally_proto::identity::log_id::LogId;
+use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::shard_key::ShardId;
 use rdkafka::consumer::Consumer;
 use tokio::sync::mpsc;
@@ -30,6 +32,8 @@ const HELD_BYTES_MAX: usize = 32 << 20;
 /// the thread takes to notice that its fetcher was dropped.
 const IDLE_PAUSE_MIN: Duration = Duration::from_millis(20);
 const IDLE_PAUSE_MAX: Duration = Duration::from_millis(320);
+/// How long an unreadable shard rests before it is opened again, and its error is repeated.
+const REOPEN_PAUSE: Duration = Duration::from_secs(10);
 const BROKER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What was read of one shard since the read before.
@@ -59,7 +63,8 @@ impl Fetcher {
         std::thread::Builder::new()
             .name("archive-fetch".to_owned())
             .spawn(move || {
-                if let Err(error) = fetch_all(&readers, &from, log, &sender, &stop) {
+                let open = |shard, from| readers.open(shard, from, log);
+                if let Err(error) = fetch_all(&open, &from, &sender, &stop) {
                     // The archiver may be gone already. Then no error reaches it.
                     let _ = sender.blocking_send(Err(error));
                 }
@@ -69,9 +74,16 @@ impl Fetcher {
     }
 
     /// Waits for the first read, then takes what has arrived already, and returns how many; none if the thread has
-    /// ended. Safe to drop while waiting.
+    /// ended. An error is the last that it takes, so a caller that returns it drops no read. Safe to drop while waiting.
     pub(super) async fn next(&mut self, into: &mut Vec<Result<Read, LogError>>) -> usize {
-        self.reads.recv_many(into, QUEUE_READS_MAX).await
+        into.extend(self.reads.recv().await);
+        while into.len() < QUEUE_READS_MAX
+            && into.last().is_some_and(Result::is_ok)
+            && let Ok(read) = self.reads.try_recv()
+        {
+            into.push(read);
+        }
+        into.len()
     }
 }
 
@@ -81,23 +93,56 @@ impl Drop for Fetcher {
     }
 }
 
-/// Reads the shards in turn until the fetcher is dropped.
+type Open<'a> = &'a dyn Fn(ShardId, u64) -> Result<Box<dyn ShardReader>, LogError>;
+
+/// How far one shard was handed over.
+struct ShardCursor {
+    shard: ShardId,
+    next: u64,
+    /// `None` at first, and after an error.
+    reader: Option<Box<dyn ShardReader>>,
+    /// The monotonic time before which no reader is opened.
+    opens_at: Duration,
+}
+
+impl ShardCursor {
+    fn new(shard: ShardId, next: u64) -> ShardCursor {
+        ShardCursor { shard, next, reader: None, opens_at: Duration::ZERO }
+    }
+
+    /// `None` if the shard has no news, or rests after an error.
+    fn read(&mut self, open: Open<'_>, now: Duration) -> Result<Option<Read>, LogError> {
+        if self.reader.is_none() && now < self.opens_at {
+            return Ok(None);
+        }
+        self.opens_at = now + REOPEN_PAUSE;
+        let mut reader = self.reader.take().map_or_else(|| open(self.shard, self.next), Ok)?;
+        let read = read_some(self.shard, reader.as_mut())?;
+        self.next = reader.position();
+        self.reader = Some(reader);
+        Ok(read)
+    }
+}
+
+/// Reads the shards in turn until the fetcher is dropped, or until an error concerns the whole log.
 fn fetch_all(
-    readers: &PartitionReaders,
+    open: Open<'_>,
     from: &BTreeMap<ShardId, u64>,
-    log: Option<LogId>,
     sender: &mpsc::Sender<Result<Read, LogError>>,
     stop: &AtomicBool,
 ) -> Result<(), LogError> {
-    let open = |(shard, from): (&ShardId, &u64)| Ok((*shard, readers.open(*shard, *from, log)?));
-    let mut shards = from.iter().map(open).collect::<Result<Vec<_>, LogError>>()?;
+    let mut cursors = Vec::from_iter(from.iter().map(|(&shard, &next)| ShardCursor::new(shard, next)));
     let mut pause = IDLE_PAUSE_MIN;
     while !stop.load(Ordering::Relaxed) {
         let mut is_idle = true;
-        for (shard, reader) in &mut shards {
-            let Some(read) = read_some(*shard, reader.as_mut())? else { continue };
+        for cursor in &mut cursors {
+            let read = match cursor.read(open, SystemClock.monotonic()).transpose() {
+                None => continue,
+                Some(Err(error)) if error.unreadable_shard().is_none() => return Err(error),
+                Some(read) => read,
+            };
             is_idle = false;
-            if sender.blocking_send(Ok(read)).is_err() {
+            if sender.blocking_send(read).is_err() {
                 return Ok(());
             }
         }
@@ -186,5 +231,22 @@ mod tests {
             let read = read_some(ShardId(0), &mut Backlog { record: vec![0; bytes], next: 0 }).unwrap().unwrap();
             assert_eq!((read.records.len(), read.next), (records, records as u64));
         }
+    }
+
+    fn damaged(shard: ShardId, offset: u64) -> Result<Box<dyn ShardReader>, LogError> {
+        Err(LogError::Damaged { shard, offset, detail: "a wrong checksum".to_owned() })
+    }
+
+    fn whole(_: ShardId, next: u64) -> Result<Box<dyn ShardReader>, LogError> {
+        Ok(Box::new(Backlog { record: vec![0], next }))
+    }
+
+    #[test]
+    fn an_unreadable_shard_rests_repeats_its_error_and_resumes_at_its_offset() {
+        let mut cursor = ShardCursor::new(ShardId(0), 7);
+        assert!(cursor.read(&damaged, Duration::ZERO).is_err());
+        assert!(cursor.read(&damaged, REOPEN_PAUSE / 2).unwrap().is_none());
+        assert!(cursor.read(&damaged, REOPEN_PAUSE).is_err());
+        assert_eq!(cursor.read(&whole, REOPEN_PAUSE * 2).unwrap().unwrap().records[0].offset, 7);
     }
 }

@@ -2,7 +2,8 @@
 //! cluster.
 //!
 //! *Reads* the topics, and what operators let the shards skip. *Writes* what [`Archiver`] writes. *Promises*: a
-//! partition has one archiver at a time. *On restart* it reads on from the manifest.
+//! partition has one archiver at a time, and an unreadable partition holds up no other. *On restart* it reads on from
+//! the manifest.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,6 +41,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const STAND_BACK: Duration = Duration::from_secs(120);
 /// How long after a file was due its failure may still come.
 const FAILS_WITHIN: Duration = Duration::from_secs(60);
+/// An unreadable shard repeats its error within this time.
+const NAMED_FOR: Duration = Duration::from_secs(15);
 
 /// What one node needs to archive.
 #[derive(Clone)]
@@ -50,6 +53,7 @@ pub(crate) struct Archiving {
     pub database: Database,
     pub own: OwnCluster,
     pub clock: Arc<dyn Clock>,
+    pub halts: Arc<Halts>,
 }
 
 pub(crate) fn part_of(stream: ArchivedStream) -> Part {
@@ -65,14 +69,9 @@ pub(crate) fn part_of(stream: ArchivedStream) -> Part {
 
 impl Archiving {
     /// Archives the stream whenever this node has its lock or a share of it, until stopped.
-    pub(crate) async fn run(
-        self,
-        stream: ArchivedStream,
-        metrics: ArchiveMetrics,
-        halts: Arc<Halts>,
-        mut stop: watch::Receiver<bool>,
-    ) {
+    pub(crate) async fn run(self, stream: ArchivedStream, metrics: ArchiveMetrics, mut stop: watch::Receiver<bool>) {
         let part = part_of(stream);
+        let halts = &self.halts;
         let metrics = if stream == ArchivedStream::Clicks { metrics } else { metrics.without_backlog() };
         let mut backoff = Backoff::steady(RETRY_PAUSE);
         let (mut stands_back, mut has_own_fault) = (false, false);
@@ -83,7 +82,7 @@ impl Archiving {
                     let mut attempt = if stream == ArchivedStream::Clicks {
                         self.archive_shares(stands_back, store, metrics.clone(), stop.clone()).boxed()
                     } else {
-                        let obtained = singleton::obtain(&self.database, stream.lock(), part, &halts, &mut stop);
+                        let obtained = singleton::obtain(&self.database, stream.lock(), part, halts, &mut stop);
                         let Some(session) = obtained.await else { return };
                         self.archive(stream, session, None, store, metrics.clone(), stop.clone()).map_ok(drop).boxed()
                     };
@@ -92,8 +91,13 @@ impl Archiving {
                         ended = &mut attempt => ended,
                         () = recovered => {
                             has_own_fault = false;
-                            halts.works(part);
-                            attempt.await
+                            // The halt lasts while an unreadable shard repeats its error.
+                            loop {
+                                halts.seems_to_work(part);
+                                if let Ok(ended) = tokio::time::timeout(RETRY_PAUSE, &mut attempt).await {
+                                    break ended;
+                                }
+                            }
                         }
                     };
                     has_own_fault |= stream == ArchivedStream::Clicks && ended.as_ref().is_err_and(is_own_fault);
@@ -165,8 +169,8 @@ impl Archiving {
         Ok(self.database.share_lock(AdvisoryLock::Archiver).await?)
     }
 
-    /// Until stopped, or until an error that it cannot pass. Returns the session if its share of the groups has
-    /// changed.
+    /// Until stopped, or until an error that concerns all its shards. Returns the session if its share of the groups
+    /// has changed.
     async fn archive(
         &self,
         stream: ArchivedStream,
@@ -183,6 +187,7 @@ impl Archiving {
             started = Archiver::start(options, session, &self.database, store.clone(), Arc::clone(&self.clock), metrics) => started?,
             _ = stop.wait_for(|stop| *stop) => return Ok(None),
         };
+        let mut named: Option<(ShardId, Duration)> = None;
         loop {
             let error = match archiver.run(stop.clone()).await {
                 Ok(RunEnd::Stopped) => return Ok(None),
@@ -190,13 +195,14 @@ impl Archiving {
                 Err(ArchiveError::Log(error)) => error,
                 Err(error) => return Err(error),
             };
+            let Some(shard) = error.unreadable_shard() else { return Err(error.into()) };
             let is_passed = match (stream, &error) {
                 // Where an operator has let the stream, or the archive alone, skip what the log does not give.
                 (ArchivedStream::Clicks, _) => {
                     self.export_skips().await?;
                     archiver.pass_gap(&error, &log_gaps(&self.database).await?).await?
                 }
-                (_, LogError::OffsetLost { shard, .. }) => {
+                (_, LogError::OffsetLost { .. }) => {
                     // PostgreSQL may be an older copy, and the archive may have what Kafka has lost.
                     let log = self.config.kafka_reader()?;
                     let truncates_addresses = self.config.privacy.truncate_addresses;
@@ -211,13 +217,18 @@ impl Archiving {
                             LogError::Unavailable("the manifest has got files that it lacked".to_owned()).into()
                         );
                     }
-                    archiver.pass_lost_records(*shard).await?;
+                    archiver.pass_lost_records(shard).await?;
                     true
                 }
                 _ => false,
             };
-            if !is_passed {
-                return Err(error.into());
+            // The halt keeps naming one shard while that one fails, because each change of its reason is logged.
+            let now = self.clock.monotonic();
+            if is_passed {
+                named = None;
+            } else if named.is_none_or(|(other, at)| other == shard || now > at + NAMED_FOR) {
+                named = Some((shard, now));
+                self.halts.halted(part_of(stream), &ArchiveError::from(error));
             }
         }
     }

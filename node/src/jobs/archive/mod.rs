@@ -32,7 +32,7 @@ pub(super) fn start(jobs: &Jobs, archiving: &Archiving, tasks: &mut JoinSet<()>)
     jobs.start(lag::ArchiveLag { archiving: archiving.clone(), metrics: metrics.clone(), stalls: Stalls::default() });
     for stream in ArchivedStream::ALL {
         let halts = Arc::clone(&jobs.halts);
-        let archive = archiving.clone().run(stream, metrics.clone(), Arc::clone(&halts), jobs.stop.clone());
+        let archive = archiving.clone().run(stream, metrics.clone(), jobs.stop.clone());
         tasks.spawn(async move { halts.supervise(archiver::part_of(stream), archive).await });
     }
 }

@@ -82,8 +82,8 @@ impl CatalogueJournal {
         read_at_ms: UnixMillis,
         mut changes: Vec<CatalogueChange>,
     ) -> Result<JournalPosition, ArchiveError> {
-        let mut terms = terms_after(database, self.cluster, 0).await?;
-        terms.retain(|old| old.revision <= index && self.partitioner.group(old.terms.campaign_id) == self.group);
+        let mut terms = terms_after(database, self.cluster, self.partitioner, self.group, 0).await?;
+        terms.retain(|old| old.revision <= index);
         let stored: BTreeSet<u64> = terms.iter().map(|old| old.revision).collect();
         changes.retain(|change| !matches!(change, CatalogueChange::Terms(new) if stored.contains(&new.revision)));
         changes.extend(terms.into_iter().map(|old| CatalogueChange::Terms(Box::new(old))));
@@ -150,7 +150,7 @@ impl CatalogueJournal {
         database: &Database,
         catalogue: &ExportedCatalogue,
     ) -> Result<(usize, Vec<RefusedTerms>), ArchiveError> {
-        let stored = terms_after(database, self.cluster, 0).await?;
+        let stored = terms_after(database, self.cluster, self.partitioner, self.group, 0).await?;
         let stored: BTreeSet<_> = stored.into_iter().map(|old| (old.terms.campaign_id, old.revision)).collect();
         let mut rows: Vec<_> = catalogue.terms.values().map(|revision| revision.as_row()).collect();
         rows.retain(|row| !stored.contains(&(row.campaign_id, row.revision)));

@@ -6,6 +6,8 @@ use clicktally_proto::delivery::Delivery;
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::log_id::LogId;
+use clicktally_proto::identity::shard_key::{GroupId, Partitioner};
+use futures::TryStreamExt;
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 use sqlx::types::Json;
@@ -31,18 +33,21 @@ pub async fn owner(database: &Database) -> Result<Option<ClusterId>, DatabaseErr
     Ok(id.flatten().and_then(|id| ClusterId::from_bytes(&id)))
 }
 
-/// The cluster's terms of all groups above this revision, in the order of their revisions.
+/// One group's terms above this revision, in the order of their revisions. The terms of other groups are not held in
+/// memory.
 ///
 /// # Errors
 /// `ForeignDatabase`; `Sql`; `Currency`; `OutOfRange`.
 pub async fn terms_after(
     database: &Database,
     cluster: ClusterId,
+    partitioner: Partitioner,
+    group: GroupId,
     revision: u64,
 ) -> Result<Vec<ExportedRevision>, DatabaseError> {
     let mut transaction = database.pool().begin().await?;
     let generation = claim(&mut transaction, Some(cluster)).await?.generation();
-    let rows = sqlx::query(
+    let mut rows = sqlx::query(
         "SELECT terms.*, campaign.text AS campaign_text, advertiser.text AS advertiser_text
          FROM catalog.campaign_terms terms
          LEFT JOIN catalog.id_text campaign ON campaign.id = campaign_id
@@ -50,10 +55,16 @@ pub async fn terms_after(
          WHERE revision > $1 ORDER BY revision",
     )
     .bind(generation.store(revision)?)
-    .fetch_all(&mut *transaction)
-    .await?;
+    .fetch(&mut *transaction);
+    let mut revisions = Vec::new();
+    while let Some(row) = rows.try_next().await? {
+        if partitioner.group(row.try_get::<i64, _>("campaign_id")?.cast_unsigned()) == group {
+            revisions.push(revision_of(&row, generation)?);
+        }
+    }
+    drop(rows);
     transaction.commit().await?;
-    rows.iter().map(|row| revision_of(row, generation)).collect()
+    Ok(revisions)
 }
 
 fn revision_of(row: &PgRow, generation: Generation) -> Result<ExportedRevision, DatabaseError> {

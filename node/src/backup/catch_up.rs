@@ -72,8 +72,7 @@ impl CatchUp<'_> {
     async fn exported(&self, state: &GroupState, journal: Option<ExportedCatalogue>) -> anyhow::Result<Exported> {
         let (group, partitioner) = (state.group(), Partitioner::new(self.settings.groups));
         let cluster = state.cluster_id().context("the backup names no cluster")?;
-        let mut terms = restoration::terms_after(self.database, cluster, state.newest_terms()).await?;
-        terms.retain(|later| partitioner.group(later.terms.campaign_id) == group);
+        let terms = restoration::terms_after(self.database, cluster, partitioner, group, state.newest_terms()).await?;
         let export = exports(self.database).await?.into_iter().find(|export| export.group == group);
         Ok(Exported {
             terms: terms.into(),

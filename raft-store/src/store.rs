@@ -45,6 +45,7 @@ use crate::serving::announcer::Announcer;
 use crate::serving::peer_server;
 use crate::serving::peer_service::PeerService;
 use crate::snapshots::group_snapshots::GroupSnapshots;
+use crate::snapshots::schedule::log_bytes_max;
 use crate::storage::{LogStorage, Storage};
 use crate::store_config::{SnapshotRules, StoreConfig};
 
@@ -55,8 +56,6 @@ pub const FRESHNESS_INTERVAL: Duration = Duration::from_millis(250);
 const CLOSE_DEADLINE: Duration = Duration::from_secs(2);
 /// Maintenance rounds between two searches for log files to delete.
 const PURGE_FILES_EVERY: u32 = 10;
-/// The log holds two intervals between snapshots. Above this many, old entries of some group keep files alive.
-const LOG_INTERVALS_MAX: u64 = 3;
 
 /// All Raft groups of a node. Call [`RaftStore::shutdown`] before you drop it.
 pub struct RaftStore {
@@ -361,8 +360,8 @@ async fn maintain(
         if round.is_multiple_of(PURGE_FILES_EVERY) {
             // Repeated searches make the storage copy live entries, so each search needs a reason.
             let purged: Vec<_> = cores.iter().map(|core| core.metrics().purged).collect();
-            let intervals = cores.iter().map(|core| rules.every_bytes.max(core.snapshots.newest_bytes()));
-            let is_oversized = used_bytes / LOG_INTERVALS_MAX > intervals.fold(0, u64::saturating_add);
+            let groups = cores.iter().map(|core| (core.replica.growth(), core.snapshots.newest_bytes()));
+            let is_oversized = used_bytes > log_bytes_max(&rules, groups);
             if is_oversized || purged != purged_before {
                 purge_files(&log).await;
                 purged_before = purged;

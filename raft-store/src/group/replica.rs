@@ -161,7 +161,7 @@ impl Replica {
     /// The state for a snapshot.
     pub(crate) fn freeze(&self) -> (SnapshotMeta, FrozenState) {
         let applied = self.applied_state.read();
-        *self.growth.lock() = LogGrowth::default();
+        self.growth.lock().restart();
         let meta = SnapshotMeta { last_log_id: applied.last_applied, last_membership: applied.membership.clone() };
         (meta, applied.state.freeze())
     }
@@ -198,7 +198,7 @@ impl Replica {
             applied.membership = meta.last_membership.clone();
             std::mem::replace(&mut applied.state, state)
         };
-        *self.growth.lock() = LogGrowth::default();
+        self.growth.lock().restart();
         self.applied.send_replace(meta.last_log_id.map_or(0, |last| last.index));
         replaced
     }

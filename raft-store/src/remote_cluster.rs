@@ -73,7 +73,7 @@ impl RemoteCluster {
         let request = CaptureRequest::Release(FREE);
         let answer: Result<(), _> =
             ask(self.transport.as_ref(), &peer, PeerCall::Capture, &request, PROBE_DEADLINE).await;
-        answer.is_err_and(|error| is_unknown_call(&error))
+        matches!(answer, Err(TransportError::Unknown(..)))
     }
 
     /// Tells every member how long clicks at this node have waited for the log. It needs no leader, and does not wait.
@@ -103,7 +103,7 @@ impl RemoteCluster {
                 self.known.lock().leader = Some(leader);
                 Ok(answer)
             }
-            Err(error) if is_unknown_call(&error) => {
+            Err(TransportError::Unknown(..)) => {
                 Err(format!("node {} runs an earlier release: upgrade the counting nodes first", leader.node))
             }
             Err(error) => Err(error.to_string()),
@@ -121,6 +121,3 @@ impl RemoteCluster {
     }
 }
 
-fn is_unknown_call(error: &TransportError) -> bool {
-    matches!(error, TransportError::Refused(_, reason) if reason.starts_with("404"))
-}

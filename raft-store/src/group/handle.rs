@@ -23,6 +23,7 @@ use crate::group::errors::{MemberError, ProposeError};
 use crate::group::group_core::{GroupCore, propose_error};
 use crate::group::status::GroupStatus;
 use crate::peers::bundles::CallKind;
+use crate::peers::capture_claims::FREE;
 use crate::peers::messages::{FIRST_INDEX, LeaderAnswer, LeaderReply, LeaderRequest, MemberChange, MembersSeen};
 use clicktally_state::group_state::{FrozenState, GroupState};
 use clicktally_state::leadership::GroupReign;
@@ -146,8 +147,19 @@ impl Group {
 
     /// How long each capture node without a replica has been silent. Only the leader of group 0 hears them.
     pub fn capture_silences(&self) -> Vec<(NodeId, Duration)> {
-        let (_, term) = self.core.leader_and_term();
-        self.core.capture_claims.lock().silences(term, self.core.clock.monotonic())
+        let (leader, term) = self.core.leader_and_term();
+        if leader != Some(self.core.node) {
+            return Vec::new();
+        }
+        let leased: Vec<NodeId> = self.read(|state| {
+            state
+                .worker_leases()
+                .values()
+                .filter(|(_, incarnation)| *incarnation != FREE)
+                .map(|(node, _)| *node)
+                .collect()
+        });
+        Vec::from_iter(self.core.capture_claims.lock().silences(&leased, term, self.core.clock.monotonic()))
     }
 
     /// Whether this node has heard more than half of the group's voters within `time`.

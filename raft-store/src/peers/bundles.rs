@@ -178,7 +178,7 @@ impl Bundler {
                     let _ = call.answer.send(answer);
                 }
             }
-            Err(TransportError::Refused(..)) => {
+            Err(TransportError::Refused(..) | TransportError::Unknown(..)) => {
                 let now = Instant::now();
                 let mut refused = self.refused.lock();
                 refused.retain(|_, until| *until > now);
@@ -216,7 +216,7 @@ mod tests {
                     let bundle: Bundle = messages::decode(&body).unwrap();
                     Ok(messages::encode(&bundle.bodies.into_iter().map(echo).collect::<Vec<_>>()).unwrap())
                 }
-                PeerCall::Bundle => Err(TransportError::Refused(to.address.clone(), "no such call".to_owned())),
+                PeerCall::Bundle => Err(TransportError::Unknown(to.address.clone(), "no such call".to_owned())),
                 _ => Ok(body),
             };
             Box::pin(std::future::ready(answer))

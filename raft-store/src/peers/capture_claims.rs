@@ -17,6 +17,10 @@ use clicktally_proto::identity::ids::NodeId;
 pub(crate) const CAPTURE_IDS: RangeInclusive<NodeId> = 10_000_000_001..=10_000_000_064;
 pub const MINTING_LIFE: Duration = Duration::from_secs(30 * 60);
 const ABANDONED_AFTER: Duration = MINTING_LIFE.saturating_mul(2);
+/// A node that fell silent with clicks in its spool is reported for so long, so that an operator recovers its disk.
+const STRANDED_REPORTED_FOR: Duration = Duration::from_secs(7 * 24 * 3_600);
+/// A running node repeats well within this time that its clicks wait.
+const ANNOUNCEMENT_LIFE: Duration = Duration::from_secs(5);
 /// The incarnation of an id that no process has.
 pub(crate) const FREE: u64 = 0;
 
@@ -27,6 +31,8 @@ pub(crate) struct CaptureClaims {
     listening: Option<(u64, Duration)>,
     /// The last claim of each id in that term. It is ahead of replicated state while its lease is proposed.
     heard: BTreeMap<NodeId, (u64, Duration)>,
+    /// When each id last announced that its clicks wait for Kafka. Every member hears that, so the next leader knows.
+    unwritten: BTreeMap<NodeId, Duration>,
 }
 
 impl CaptureClaims {
@@ -40,7 +46,8 @@ impl CaptureClaims {
         now: Duration,
     ) -> Option<NodeId> {
         if self.listening.is_none_or(|(known, _)| known != term) {
-            *self = CaptureClaims { listening: Some((term, now)), heard: BTreeMap::new() };
+            self.listening = Some((term, now));
+            self.heard.clear();
         }
         let since = self.listening.map_or(now, |(_, since)| since);
         let holders: Vec<(NodeId, (u64, Duration))> =
@@ -50,7 +57,17 @@ impl CaptureClaims {
         let [own, previous] = incarnations;
         let (id, _) = *held_by(own).or_else(|| held_by(previous)).or_else(|| held_by(FREE)).or_else(abandoned)?;
         self.heard.insert(id, (own, now));
+        self.unwritten.retain(|other, at| *other != id || now.saturating_sub(*at) < ANNOUNCEMENT_LIFE);
         Some(id)
+    }
+
+    /// Notes how long the clicks of a node have waited for Kafka. Zero: they are all written.
+    pub(crate) fn note_unwritten(&mut self, id: NodeId, waited: Duration, now: Duration) {
+        if waited.is_zero() {
+            self.unwritten.remove(&id);
+        } else if CAPTURE_IDS.contains(&id) {
+            self.unwritten.insert(id, now);
+        }
     }
 
     /// Call it once the release is committed.
@@ -58,13 +75,16 @@ impl CaptureClaims {
         self.heard.remove(&id);
     }
 
-    /// How long each process that this leader has heard is silent. One that has abandoned its id is left out.
-    pub(crate) fn silences(&self, term: u64, now: Duration) -> Vec<(NodeId, Duration)> {
-        if self.listening.is_none_or(|(known, _)| known != term) {
-            return Vec::new();
+    /// How long each process is silent, for the leader of `term`. A process that has abandoned its id is left out,
+    /// unless it had unwritten clicks. `leased`: the ids that a process holds in replicated state.
+    pub(crate) fn silences(&self, leased: &[NodeId], term: u64, now: Duration) -> BTreeMap<NodeId, Duration> {
+        let silence = |id, at, limit| Some((id, now.saturating_sub(at))).filter(|(_, silence)| *silence < limit);
+        let stranded = leased.iter().filter_map(|id| silence(*id, *self.unwritten.get(id)?, STRANDED_REPORTED_FOR));
+        let mut silences = BTreeMap::from_iter(stranded);
+        if self.listening.is_some_and(|(known, _)| known == term) {
+            silences.extend(self.heard.iter().filter_map(|(id, (_, at))| silence(*id, *at, ABANDONED_AFTER)));
         }
-        let silences = self.heard.iter().map(|(id, (_, at))| (*id, now.saturating_sub(*at)));
-        silences.filter(|(_, silence)| *silence < ABANDONED_AFTER).collect()
+        silences
     }
 }
 
@@ -84,7 +104,23 @@ mod tests {
         assert_eq!(claims.claim([11, 10], &leased, 2, ABANDONED_AFTER * 2), Some(1), "a restart");
         assert_eq!(claims.claim([30, FREE], &leased, 2, ABANDONED_AFTER * 2), Some(2));
         assert_eq!(claims.claim([20, FREE], &leased, 2, ABANDONED_AFTER * 2), None, "it returns too late");
-        assert_eq!(claims.silences(2, ABANDONED_AFTER * 2).len(), 2);
-        assert!(claims.silences(2, ABANDONED_AFTER * 3).is_empty());
+        assert_eq!(claims.silences(&[1, 2], 2, ABANDONED_AFTER * 2).len(), 2);
+        assert!(claims.silences(&[1, 2], 2, ABANDONED_AFTER * 3).is_empty());
+    }
+
+    #[test]
+    fn a_node_that_vanished_with_unwritten_clicks_is_missed_until_it_returns() {
+        let ids = [0, 1].map(|number| CAPTURE_IDS.start() + number);
+        let [stranded, drained] = ids;
+        let mut claims = CaptureClaims::default();
+        for (id, waited_s) in [(stranded, 3), (drained, 3), (drained, 0)] {
+            claims.note_unwritten(id, Duration::from_secs(waited_s), Duration::ZERO);
+        }
+        let later = ABANDONED_AFTER * 24;
+        assert_eq!(claims.silences(&ids, 2, later), BTreeMap::from([(stranded, later)]), "also by a new leader");
+        assert!(claims.silences(&[drained], 2, later).is_empty(), "it has left in order");
+        assert!(claims.silences(&ids, 2, STRANDED_REPORTED_FOR).is_empty());
+        assert_eq!(claims.claim([11, 10], &BTreeMap::from([(stranded, 10)]), 2, later), Some(stranded));
+        assert!(claims.silences(&ids, 2, later + ABANDONED_AFTER).is_empty());
     }
 }

@@ -115,7 +115,9 @@ fn rpc_error(error: TransportError) -> RPCError<TypeConfig> {
     match error {
         // openraft retries a network error at once, and backs off from an unreachable node. A peer that refuses a
         // call will refuse it again a millisecond later, so back off from it too.
-        TransportError::Unreachable(..) | TransportError::Refused(..) => Unreachable::new(&error).into(),
+        TransportError::Unreachable(..) | TransportError::Refused(..) | TransportError::Unknown(..) => {
+            Unreachable::new(&error).into()
+        }
         TransportError::Lost(..) => NetworkError::new(&error).into(),
     }
 }

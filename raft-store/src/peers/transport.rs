@@ -122,6 +122,9 @@ pub enum TransportError {
     /// The peer did not carry it out.
     #[error("{0} refused the call: {1}")]
     Refused(String, String),
+    /// The peer knows no such call or group. An earlier release answers so to a call that was added later.
+    #[error("{0} refused the call: {1}")]
+    Unknown(String, String),
 }
 
 pub type PeerReply<'a> = Pin<Box<dyn Future<Output = Result<Bytes, TransportError>> + Send + 'a>>;
@@ -187,7 +190,8 @@ impl HttpTransport {
     }
 
     fn log_change(&self, to: &PeerTarget, failure: Option<&TransportError>) {
-        let silence = failure.filter(|error| !matches!(error, TransportError::Refused(..)));
+        let silence =
+            failure.filter(|error| !matches!(error, TransportError::Refused(..) | TransportError::Unknown(..)));
         if to.node != ANY_NODE && self.peers.lock().has_changed(to.node, silence.is_none(), SystemClock.monotonic()) {
             match silence {
                 Some(error) => tracing::warn!(peer = to.node, %error, "a peer has stopped answering"),
@@ -219,7 +223,10 @@ impl PeerTransport for HttpTransport {
                 return Ok(body);
             }
             let reason = format!("{status} {}", String::from_utf8_lossy(&body));
-            Err(TransportError::Refused(address.clone(), reason))
+            Err(match status {
+                StatusCode::NOT_FOUND => TransportError::Unknown(address.clone(), reason),
+                _ => TransportError::Refused(address.clone(), reason),
+            })
         };
         Box::pin(async move {
             let answer = called.await;

@@ -34,7 +34,7 @@ use clicktally_state::snapshot::SnapshotError;
 /// Well below the time that a starting node waits for the answer.
 const CONFIRM_DEADLINE: Duration = Duration::from_millis(500);
 
-/// Why a call was not carried out. The caller receives [`crate::peers::transport::TransportError::Refused`].
+/// Why a call was not carried out. The caller receives it as a [`crate::peers::transport::TransportError`].
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Refusal {
     /// The call is for another node or cluster: the address now belongs to another node, or is misconfigured.
@@ -168,7 +168,9 @@ impl ServedGroup {
             PeerCall::FetchSnapshot => reply(&self.fetch_snapshot(read(body)?).await?),
             PeerCall::Bundle => Err(Refusal::Malformed("a bundle within a bundle".to_owned())),
             PeerCall::Unwritten => {
-                self.core.heartbeats.record_unwritten(read(body)?);
+                let (node, waited) = read(body)?;
+                self.core.heartbeats.record_unwritten((node, waited));
+                self.core.capture_claims.lock().note_unwritten(node, waited, self.core.clock.monotonic());
                 reply(&())
             }
             PeerCall::Heartbeat => {

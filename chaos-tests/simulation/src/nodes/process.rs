@@ -8,7 +8,6 @@ use std::time::Duration;
 use clicktally_budget::BudgetRules;
 use clicktally_proto::clock::Clock;
 use clicktally_proto::command::{GroupSettings, NodeRecord};
-use clicktally_proto::counts::window_block::ReportRows;
 use clicktally_proto::event_time::EventTimeRules;
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::ids::NodeId;
@@ -59,7 +58,7 @@ fn config(world: &World, node: NodeId, life: u64) -> MemberConfig {
         record: NodeRecord { node, http_address: String::new(), peer_address: address(node), can_aggregate: true },
         incarnation: life,
         cluster: ClusterId((u128::from(node) << 64 | u128::from(life)).to_be_bytes()),
-        report_rows: ReportRows::EveryRevision,
+        report_rows: world.report_rows,
         lease: LEASE,
         voters: world.shape.voters(),
         auto_finalize: true,
@@ -122,7 +121,7 @@ async fn run(world: Arc<World>, node: NodeId, life: u64) -> Ended {
             return refused(&error);
         }
     };
-    service.send_replace(Some(member.store().peer_service()));
+    service.send_replace(member.store().map(|store| store.peer_service()));
     world.host(node, |host| host.groups = Some(Arc::clone(member.groups())));
     let joined = tokio::select! {
         joined = member.join() => joined,

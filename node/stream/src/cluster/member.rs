@@ -133,10 +133,9 @@ impl Member {
         }
     }
 
-    /// # Panics
-    /// Panics on a node without replicas.
-    pub fn store(&self) -> &RaftStore {
-        self.store.as_ref().expect("only a node with replicas uses its store")
+    /// `None` on a node without replicas.
+    pub fn store(&self) -> Option<&RaftStore> {
+        self.store.as_ref()
     }
 
     /// The index is the group's id.
@@ -183,6 +182,9 @@ impl Member {
     }
 
     async fn register_and_start(&mut self) -> Result<u16, JoinError> {
+        let store = self.store().ok_or(JoinError::NoReplicas)?;
+        let refused = store.refused();
+        let announcer = store.announcer().clone();
         let MemberConfig { settings, record, incarnation, lease, voters, .. } = self.config.clone();
         let node = record.node;
         let myself = Heartbeat {
@@ -200,7 +202,7 @@ impl Member {
         let worker = tokio::select! {
             biased;
             joined = membership::join(&self.groups, settings, record, incarnation, level, self.stopped()) => joined?,
-            reason = self.store().refused() => return Err(JoinError::Refused(reason)),
+            reason = refused => return Err(JoinError::Refused(reason)),
         };
         let founded =
             founding::found(Arc::clone(&self.groups), self.config.cluster, self.config.report_rows, self.stopped());
@@ -212,7 +214,7 @@ impl Member {
             self.shards = Some(ShardHost::start(config, shared, log, clock, log_clock, threads, halts));
         }
         let clock = Arc::clone(&self.clock);
-        let presence = Presence::new(self.store().announcer().clone(), myself, self.meters(), Arc::clone(&clock));
+        let presence = Presence::new(announcer, myself, self.meters(), Arc::clone(&clock));
         self.spawn(Part::Presence, presence.clone().keep_alive(lease, self.stopped()));
         let keeper = LeadershipKeeper::new(node, Arc::clone(&self.groups), presence.clone(), Arc::clone(&clock), lease);
         self.spawn(Part::Leadership, keeper.run(self.stopped()));

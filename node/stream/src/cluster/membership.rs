@@ -42,6 +42,8 @@ pub enum JoinError {
     Refused(String),
     #[error(transparent)]
     Halted(ProposeError),
+    #[error("a node without replicas cannot join as a member")]
+    NoReplicas,
     #[error("shutting down")]
     Stopped,
 }

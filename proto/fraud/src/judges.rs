@@ -35,6 +35,14 @@ pub struct Judges {
     pub candidate: Option<Arc<Model>>,
 }
 
+impl Judges {
+    /// Whether both have the same models and threshold, so that remembered answers of the models stay valid.
+    pub(crate) fn rates_risks_like(&self, other: &Judges) -> bool {
+        let models = |judges: &Judges| [&judges.model, &judges.candidate].map(|model| model.as_ref().map(Arc::as_ptr));
+        self.thresholds.risk == other.thresholds.risk && models(self) == models(other)
+    }
+}
+
 /// What was decided since the last call.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Judged {
@@ -59,5 +67,24 @@ impl Judged {
         self.clicks += later.clicks;
         self.uncounted += later.uncounted;
         self.dropped += later.dropped;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn remembered_risks_outlive_new_lists_but_no_new_model_or_threshold() {
+        let model = |labels: [bool; 2]| Some(Arc::new(Model::train(&[[0.0; _], [1.0; _]], &labels).unwrap()));
+        let judges = Judges { model: model([false, true]), ..Judges::default() };
+        assert!(judges.rates_risks_like(&Judges { lists: Arc::default(), ..judges.clone() }));
+        for changed in [
+            Judges { model: model([true, false]), ..judges.clone() },
+            Judges { candidate: model([true, false]), ..judges.clone() },
+            Judges { thresholds: Thresholds { risk: 0.123, ..judges.thresholds }, ..judges.clone() },
+        ] {
+            assert!(!judges.rates_risks_like(&changed));
+        }
     }
 }

@@ -11,7 +11,7 @@ use crate::seen::{Seen, Standing};
 
 const KNOWN_MAX: usize = 4_096;
 
-/// Valid for one [`Judges`].
+/// Valid while [`Judges::rates_risks_like`] holds.
 #[derive(Default)]
 pub(crate) struct Risks {
     /// Most minutes have one click, and those have few different rows. A model costs several microseconds a row.

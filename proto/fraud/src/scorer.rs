@@ -120,9 +120,12 @@ impl Scorer {
 
     /// New lists or models apply from now on.
     pub fn set_judges(&mut self, judges: Judges) {
+        let keeps_risks = self.judges.rates_risks_like(&judges);
         for (_, bench) in self.slices.iter_mut().flatten() {
             bench.judges = judges.clone();
-            bench.risks = Risks::default();
+            if !keeps_risks {
+                bench.risks = Risks::default();
+            }
         }
         self.judges = judges;
     }

@@ -1,10 +1,12 @@
 //! The run as JUnit XML, which most build servers show as tests: one case for each invariant and each fault.
+//! Recovery goals fail no run, so they are in the output of the suite and are no cases.
 //!
 //! <https://github.com/testmoapp/junitxml> describes the elements and attributes that such servers read.
 
 use crate::figures::{duration, since_start, utc};
 use crate::markup::markup;
 use crate::outcome::Tally;
+use crate::percentiles::Percentiles;
 use crate::record::{FaultOutcome, FaultRecord, Finding, RunRecord, Verdict};
 
 /// How a case ended: the element, a message in one line, and the details.
@@ -49,6 +51,7 @@ pub fn junit(record: &RunRecord) -> String {
     }
     out.push_str("</properties>\n");
     cases.iter().for_each(|case| write(&mut out, case));
+    write_goals(&mut out, record);
     out.push_str("</testsuite>\n</testsuites>\n");
     out
 }
@@ -110,6 +113,24 @@ fn write(out: &mut String, case: &Case) {
         End::Skipped(reason) => markup!(out, "<skipped message=\"{}\"/>", reason),
     }
     out.push_str("</testcase>\n");
+}
+
+fn write_goals(out: &mut String, record: &RunRecord) {
+    out.push_str("<system-out>");
+    for goal in &record.recovery_goals {
+        for comparison in Percentiles::of(&goal.measured_ms).iter().flat_map(|times| times.against(goal)) {
+            let measured = duration(comparison.measured_ms);
+            markup!(
+                out,
+                "{}: {} against a goal of {}, {}\n",
+                goal.name,
+                measured,
+                comparison.goal(),
+                comparison.verdict()
+            );
+        }
+    }
+    out.push_str("</system-out>\n");
 }
 
 fn seconds(ms: u64) -> String {

@@ -1,5 +1,6 @@
 //! Measured times in two numbers.
 
+use crate::figures::duration;
 use crate::record::RecoveryGoal;
 
 /// Both are times that were measured, never means between two.
@@ -20,8 +21,37 @@ impl Percentiles {
         Some(Percentiles { median_ms: at(50)?, p99_ms: at(99)? })
     }
 
+    /// The goal for the median, if there is one, and the goal for the 99th percentile.
+    pub(crate) fn against(&self, goal: &RecoveryGoal) -> impl Iterator<Item = Comparison> + use<> {
+        let median =
+            goal.median_goal_ms.map(|goal_ms| Comparison { figure: "median", measured_ms: self.median_ms, goal_ms });
+        median.into_iter().chain([Comparison { figure: "p99", measured_ms: self.p99_ms, goal_ms: goal.p99_goal_ms }])
+    }
+
     pub fn meet(&self, goal: &RecoveryGoal) -> bool {
-        self.p99_ms <= goal.p99_goal_ms && goal.median_goal_ms.is_none_or(|median_ms| self.median_ms <= median_ms)
+        self.against(goal).all(|comparison| comparison.is_met())
+    }
+}
+
+/// One measured figure and its goal. Every form of the report shows all of them.
+pub(crate) struct Comparison {
+    pub(crate) figure: &'static str,
+    pub(crate) measured_ms: u64,
+    pub(crate) goal_ms: u64,
+}
+
+impl Comparison {
+    pub(crate) fn is_met(&self) -> bool {
+        self.measured_ms <= self.goal_ms
+    }
+
+    pub(crate) fn verdict(&self) -> &'static str {
+        if self.is_met() { "met" } else { "MISSED" }
+    }
+
+    /// Such as `2 s median`.
+    pub(crate) fn goal(&self) -> String {
+        format!("{} {}", duration(self.goal_ms), self.figure)
     }
 }
 

@@ -87,8 +87,8 @@ fn recovery(record: &RunRecord) -> Table {
             goal.measured_ms.len().to_string(),
             duration(times.median_ms),
             duration(times.p99_ms),
-            duration(goal.p99_goal_ms),
-            if times.meet(goal) { "met" } else { "MISSED" }.to_owned(),
+            Vec::from_iter(times.against(goal).map(|comparison| comparison.goal())).join("\n"),
+            Vec::from_iter(times.against(goal).map(|comparison| comparison.verdict())).join("\n"),
         ]);
     }
     table

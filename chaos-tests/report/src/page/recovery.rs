@@ -8,8 +8,8 @@ use crate::percentiles::Percentiles;
 use crate::record::{RecoveryGoal, RunRecord};
 
 pub(super) fn section(out: &mut String, record: &RunRecord) {
-    let about = "A thin line is a measured time, the thick one is the goal. Times depend on the machine, so a missed goal does \
-                 not break a run.";
+    let about = "A thin line is a measured time, the thick one is the goal for p99. Times depend on the machine, so a \
+                 missed goal does not break a run.";
     begin_section(out, "recovery", "Recovery times", about);
     if record.recovery_goals.is_empty() {
         out.push_str("<p class=\"says\">This suite has no recovery goals.</p>\n");
@@ -33,8 +33,12 @@ fn row(out: &mut String, goal: &RecoveryGoal) {
     strip(out, goal);
     markup!(out, "</div></td><td data-label=\"Median\">{}</td>", duration(times.median_ms));
     markup!(out, "<td data-label=\"p99\">{}</td>", duration(times.p99_ms));
-    let (class, says) = if times.meet(goal) { ("good", "\u{2713} met") } else { ("warn", "\u{2715} missed") };
-    markup!(out, "<td data-label=\"Goal\"><span class=\"{}\">{}</span> {}</td></tr>\n", class, says, in_words(goal));
+    out.push_str("<td data-label=\"Goal\"><div>");
+    for comparison in times.against(goal) {
+        let (class, says) = if comparison.is_met() { ("good", "\u{2713} met") } else { ("warn", "\u{2715} missed") };
+        markup!(out, "<div><span class=\"{}\">{}</span> {}</div>", class, says, comparison.goal());
+    }
+    out.push_str("</div></td></tr>\n");
 }
 
 fn in_words(goal: &RecoveryGoal) -> String {

@@ -114,6 +114,19 @@ fn the_last_line_of_the_summary_is_the_verdict() {
 }
 
 #[test]
+fn every_form_names_a_missed_median_beside_a_met_p99() {
+    let mut record = good();
+    let name = "takeover".to_owned();
+    record.recovery_goals =
+        vec![RecoveryGoal { name, median_goal_ms: Some(200), p99_goal_ms: 500, measured_ms: vec![370] }];
+    for text in [summary(&record), junit::junit(&record), page::page(&record).replace("<div>", "\n")] {
+        let line_of = |goal| text.lines().find(|line| line.contains(goal)).expect(&text).to_lowercase();
+        assert!(line_of("200 ms median").contains("missed"), "{text}");
+        assert!(line_of("500 ms p99").contains("met") && !line_of("500 ms p99").contains("missed"), "{text}");
+    }
+}
+
+#[test]
 fn a_missed_goal_is_said_and_does_not_break_the_run() {
     let mut record = good();
     let RecoveryGoal { p99_goal_ms, measured_ms, .. } = &mut record.recovery_goals[0];

@@ -150,10 +150,13 @@ async fn archive(
     for _ in 0..LISTINGS_MAX {
         let mut is_whole = true;
         let mut names = reader.store.files("").await?;
-        // Its objects have hashes that no search for text finds, and come and go with each run.
-        names.retain(|name| name.split('/').next() != Some(WORK_FOLDER) && seen.insert(name.clone()));
+        names.retain(|name| seen.insert(name.clone()));
         for name in names {
+            let is_work = name.split('/').next() == Some(WORK_FOLDER);
             match reader.store.read_if_present(&name).await? {
+                Some(object) if is_work => findings.see_work(targets, &name, &object, cipher),
+                // A nightly run deletes its objects when it ends, and no file replaces them.
+                None if is_work => {}
                 Some(file) => {
                     let fault = if is_file_of_touches(&name) {
                         findings.see_touches(targets, &file, cipher).err()

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read};
 
 use clicktally_archive_file::rows::{TextFields, each_text_row};
-use clicktally_archive_file::touches::{UserCipher, touches_of_users};
+use clicktally_archive_file::touches::{UserCipher, touches_of_users, user_key};
 use clicktally_attribution::conversion::{self, Conversion};
 use clicktally_privacy::Subject;
 use clicktally_proto::click::view::decode_record_owned;
@@ -14,7 +14,7 @@ use clicktally_proto::click_log::{QUARANTINE, RAW_CLICKS, VERDICTS};
 use clicktally_proto::counts::window_count::Quarantined;
 use clicktally_proto::verdict::Verdict;
 use flate2::read::MultiGzDecoder;
-use memchr::memmem::Finder;
+use memchr::memmem::{self, Finder};
 use prost::Message;
 use serde::Serialize;
 
@@ -54,6 +54,10 @@ impl ScanTargets {
             return Err("give at least one --user-id, --ip-address or --text, and no empty one".to_owned());
         }
         Ok(targets)
+    }
+
+    fn user_ids(&self) -> Vec<String> {
+        self.subjects.iter().filter(|subject| subject.field() == "user_id").map(Subject::expose).collect()
     }
 
     fn is_in(&self, field: &str, bytes: &[u8]) -> bool {
@@ -179,13 +183,26 @@ impl Findings {
     }
 
     pub(crate) fn see_touches(&mut self, targets: &ScanTargets, file: &[u8], cipher: UserCipher) -> anyhow::Result<()> {
-        let users = targets.subjects.iter().filter(|subject| subject.field() == "user_id");
-        let found = touches_of_users(file.to_vec().into(), &users.map(Subject::expose).collect::<Vec<_>>(), cipher)?;
+        self.add_found("user_key", touches_of_users(file.to_vec().into(), &targets.user_ids(), cipher)?);
+        Ok(())
+    }
+
+    /// An object of the nightly run counts as one record. Only the build that wrote it can decode it, so its bytes are
+    /// searched for the hash of each user, which is too long to occur by chance.
+    pub(crate) fn see_work(&mut self, targets: &ScanTargets, name: &str, object: &[u8], cipher: UserCipher) {
+        let keys = targets.user_ids().into_iter().map(|user_id| user_key(&user_id));
+        let is_found = keys
+            .flat_map(|key| [key, cipher.encrypt(key)])
+            .any(|key| memmem::find(object, &key.to_le_bytes()).is_some());
+        self.records += 1;
+        self.add_found(name, is_found.into());
+    }
+
+    fn add_found(&mut self, place: &str, found: u64) {
         self.found += found;
         if found > 0 && self.places.len() < PLACES_MAX {
-            self.places.insert("user_key".to_owned());
+            self.places.insert(place.to_owned());
         }
-        Ok(())
     }
 
     pub(crate) fn see_lines(&mut self, targets: &ScanTargets, place: &str, lines: &mut dyn Read) -> anyhow::Result<()> {
@@ -246,5 +263,19 @@ mod tests {
         assert_eq!((findings.records, findings.found), (5, 2));
         assert_eq!(Vec::from_iter(findings.places), ["table.zst", "user_id"]);
         assert!(Findings::default().see_file(&targets(), "cut", &mut "PAR1 and no footer".as_bytes()).is_err());
+    }
+
+    #[test]
+    fn a_user_is_found_by_its_hash_in_the_objects_of_the_nightly_run() {
+        use clicktally_archive_file::records::Put;
+
+        let mut findings = Findings::default();
+        for user_id in ["ann", "bo"] {
+            let mut object = vec![7];
+            object.hash(user_key(user_id));
+            findings.see_work(&targets(), &format!("work/{user_id}"), &object, UserCipher(Default::default()));
+        }
+        assert_eq!((findings.records, findings.found), (2, 1));
+        assert_eq!(Vec::from_iter(findings.places), ["work/ann"]);
     }
 }

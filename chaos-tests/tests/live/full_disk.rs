@@ -31,10 +31,11 @@ fn assert_last_words(said: &str, words: &[&str]) {
 }
 
 #[tokio::test]
-async fn a_node_whose_disk_is_full_stops_and_comes_back_with_space_and_the_count_is_exact() {
+#[ignore = "needs the right to mount a tmpfs"]
+async fn a_node_whose_disk_is_full_stops_and_comes_back_with_space_and_the_count_is_exact_needing_tmpfs() {
     let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
     let config = trial.cluster.node(VICTIM).unwrap().config().to_owned();
-    let Some(disk) = SmallDisk::mount(&config.with_extension(""), SMALL) else { return };
+    let disk = SmallDisk::mount(&config.with_extension(""), SMALL);
     trial.cluster.start().await.unwrap();
     let load = trial.start_load(&[]).unwrap();
     let victim = trial.cluster.node(VICTIM).unwrap();

@@ -1,6 +1,5 @@
 //! A disk that a trial can fill.
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -10,15 +9,10 @@ pub(crate) struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// `size`: as in `64m`. `None`: this machine does not let us, and the output of the tests says so.
-    pub(crate) fn mount(folder: &Path, size: &str) -> Option<SmallDisk> {
-        if let Err(reason) = mount(&["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"], folder) {
-            // Not through a macro that the test harness captures: a trial not held must be seen.
-            let mut uncaptured = std::io::stderr();
-            writeln!(uncaptured, "SKIPPED a full disk, none can be mounted here: {reason}").unwrap();
-            return None;
-        }
-        Some(SmallDisk { folder: folder.to_owned() })
+    /// `size`: as in `64m`. A test that calls this is ignored, and its name ends in `_needing_tmpfs`.
+    pub(crate) fn mount(folder: &Path, size: &str) -> SmallDisk {
+        mount(&["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"], folder).unwrap();
+        SmallDisk { folder: folder.to_owned() }
     }
 
     pub(crate) fn resize(&self, size: &str) {

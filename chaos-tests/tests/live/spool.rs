@@ -34,13 +34,24 @@ async fn send(client: ClusterClient, requests: u64, acknowledged: watch::Sender<
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn every_click_that_was_acknowledged_without_the_log_is_counted_once() {
+    count_through_an_outage(None).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the right to mount a tmpfs"]
+async fn every_acknowledged_click_is_counted_once_although_the_spool_runs_full_needing_tmpfs() {
+    count_through_an_outage(Some("128k")).await;
+}
+
+async fn count_through_an_outage(disk_size: Option<&str>) {
     let outage_s: u64 = std::env::var("CLICKTALLY_OUTAGE_S").map_or(15, |seconds| seconds.parse().unwrap());
     let requests = outage_s * REQUESTS_PER_S;
     let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
     let folder = trial.folder().join("spools");
     std::fs::create_dir(&folder).unwrap();
-    let disk = SmallDisk::mount(&folder, "128k");
+    let disk = disk_size.map(|size| SmallDisk::mount(&folder, size));
     let environment = [("CLICKTALLY_CAPTURE__SPOOL_DIR", folder.to_str().unwrap())];
     trial.cluster.start_nodes(&environment).await.unwrap();
     trial.cluster.wait_ready().await.unwrap();

@@ -141,12 +141,10 @@ fn a_changed_file_takes_effect_and_a_bad_one_leaves_the_previous_list_in_force()
 }
 
 #[test]
-#[allow(clippy::print_stderr, reason = "says why nothing was tested")]
-fn published_lists_load_and_no_exit_of_apples_relay_is_a_data_centre() {
+#[ignore = "needs ../shared/data/datacenter-ranges"]
+fn published_lists_load_and_no_exit_of_apples_relay_is_a_data_centre_needing_ranges_data() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/data/datacenter-ranges");
-    let Ok(relays) = std::fs::read_to_string(folder.join("apple-private-relay.txt")) else {
-        return eprintln!("skipped: {} is absent", folder.display());
-    };
+    let relays = std::fs::read_to_string(folder.join("apple-private-relay.txt")).unwrap();
     let files = |names: &[&str]| names.iter().map(|name| folder.join(name).display().to_string()).collect();
     let data_centre_files = files(&["datacenter-ipv4.txt", "datacenter-ipv6.txt"]);
     let mut section = FraudSection { data_centre_files, ..FraudSection::default() };

@@ -185,10 +185,7 @@ fn two_programs_that_share_no_code_agree() {
     for (bundle, is_good) in std::iter::once((&good, true)).chain(bad.iter().map(|bundle| (bundle, false))) {
         std::fs::write(&path, bundle.written()).unwrap();
         assert_eq!(run(&mut Command::new(env!("CARGO_BIN_EXE_verify-invoice")), &path), Some(is_good));
-        match run(Command::new("python3").arg(&script), &path) {
-            Some(judged) => assert_eq!(judged, is_good),
-            None => println!("python3 is not installed: the second program was NOT run"),
-        }
+        assert_eq!(run(Command::new("python3").arg(&script), &path), Some(is_good), "it needs python3");
     }
     std::fs::remove_file(&path).unwrap();
 }
@@ -210,9 +207,7 @@ fn the_program_sees_whether_earlier_records_were_changed() {
     others.swap(0, 1);
     assert_eq!([judged(&leaves[..5]), judged(&others[..5])], [Some(true), Some(false)]);
     let script = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("verify_invoice.py");
-    match Command::new("python3").arg(script).arg(&path).arg(key().public().to_string()).output() {
-        Ok(output) => assert!(String::from_utf8_lossy(&output.stderr).contains("this is a consistency proof")),
-        Err(_) => println!("python3 is not installed: the second program was NOT run"),
-    }
+    let output = Command::new("python3").arg(script).arg(&path).arg(key().public().to_string()).output();
+    assert!(String::from_utf8_lossy(&output.expect("python3").stderr).contains("this is a consistency proof"));
     std::fs::remove_file(&path).unwrap();
 }

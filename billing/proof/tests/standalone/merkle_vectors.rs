@@ -1,8 +1,6 @@
 //! The test vectors of `transparency-dev/merkle` (Apache-2.0, in `../shared/data/merkle`): what must pass passes,
 //! and what must fail fails.
 
-use std::io::Write;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clicktally_proof::merkle::{Hash, leaf_hash};
@@ -64,12 +62,9 @@ fn is_proven(kind: &str, case: &Case) -> bool {
 }
 
 #[test]
-fn published_vectors_pass_and_fail_as_they_must() {
-    let Ok(vectors) = std::fs::read_to_string(VECTORS) else {
-        // `eprintln!` of a passing test is not shown.
-        let notice = b"SKIPPED: ../shared/data/merkle is absent, so the published vectors were NOT checked\n";
-        return std::io::stderr().write_all(notice).unwrap();
-    };
+#[ignore = "needs ../shared/data/merkle"]
+fn published_vectors_pass_and_fail_as_they_must_needing_merkle_data() {
+    let vectors = std::fs::read_to_string(VECTORS).expect(VECTORS);
     let (mut passed, mut refused) = (0, 0);
     for line in vectors.lines() {
         let Vector { name, case } = serde_json::from_str(line).unwrap();

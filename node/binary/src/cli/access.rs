@@ -246,15 +246,12 @@ mod tests {
     }
 
     #[test]
-    #[allow(clippy::print_stderr)] // A skipped test says so.
-    fn a_change_by_root_leaves_the_file_readable_for_the_node() {
+    #[ignore = "needs the right to give a file to another user"]
+    fn a_change_by_root_leaves_the_file_readable_for_the_node_needing_chown() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("access.toml");
         run_on(&file, create("operator", None)).unwrap();
-        if std::os::unix::fs::chown(&file, Some(901), Some(902)).is_err() {
-            eprintln!("SKIPPED: only root can give a file to another user");
-            return;
-        }
+        std::os::unix::fs::chown(&file, Some(901), Some(902)).unwrap();
         std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o644)).unwrap();
         run_on(&file, create("finance", None)).unwrap();
         let changed = std::fs::metadata(&file).unwrap();

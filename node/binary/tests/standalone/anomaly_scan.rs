@@ -81,13 +81,10 @@ fn points(alarms: &[f64], windows: &[(f64, f64)]) -> (f64, usize) {
 }
 
 #[test]
-fn the_benchmark_scores_at_least_62_with_at_most_32_false_alarms() {
+#[ignore = "needs ../shared/data/nab"]
+fn the_benchmark_scores_at_least_62_with_at_most_32_false_alarms_needing_nab_data() {
     let folder = root().join("../shared/data/nab");
-    let Ok(labels) = std::fs::read_to_string(folder.join("windows.json")) else {
-        // `eprintln!` of a passing test is not shown.
-        let notice = b"SKIPPED: ../shared/data/nab is absent, so the rule for anomalies was NOT scored\n";
-        return std::io::stderr().write_all(notice).unwrap();
-    };
+    let labels = std::fs::read_to_string(folder.join("windows.json")).unwrap();
     let labels: BTreeMap<String, Vec<[String; 2]>> = serde_json::from_str(&labels).unwrap();
     let (mut sum, mut false_alarms, mut all_windows) = (0.0, 0, 0.0);
     for (name, windows) in labels {

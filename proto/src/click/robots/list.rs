@@ -103,19 +103,15 @@ mod tests {
         assert!(list.matches(b"camscan, scan") && list.matches(b"java; java 8"));
     }
 
-    /// The agents that the list's own tests go by, if they are there (`../shared/data/agents`).
+    /// The agents that the list's own tests go by.
     #[test]
-    fn the_published_browsers_are_people_and_the_published_robots_are_not() {
+    #[ignore = "needs ../shared/data/agents"]
+    fn the_published_browsers_are_people_and_the_published_robots_are_not_needing_agents_data() {
         let published = |name: &str| {
             let path = format!("{}/../../shared/data/agents/{name}.txt", env!("CARGO_MANIFEST_DIR"));
-            std::fs::read_to_string(path).ok()
+            std::fs::read_to_string(&path).expect(&path)
         };
-        let (Some(browsers), Some(crawlers)) = (published("browsers"), published("crawlers")) else {
-            // `eprintln!` of a passing test is not shown.
-            let notice = b"SKIPPED: ../shared/data/agents is absent, so the published agents were NOT compared\n";
-            std::io::Write::write_all(&mut std::io::stderr(), notice).unwrap();
-            return;
-        };
+        let [browsers, crawlers] = ["browsers", "crawlers"].map(published);
         let robots = |text: &str| text.lines().filter(|line| declares_a_robot(line.as_bytes())).count();
         let all = |text: &str| text.lines().filter(|line| !line.is_empty()).count();
         assert!(all(&browsers) > 200 && all(&crawlers) > 200);

@@ -6,6 +6,7 @@ use clicktally_database::billing::amounts_by_currency;
 use crate::billing_claims::{finalize_day, reconcile_day, run_day, set_terms, valid_clicks};
 use crate::clicks::{HOUR_MS, NOON_MS, produce};
 use crate::environment::{Environment, World};
+use crate::stream::{counted_rows, write_rows};
 
 const CLICKS: i64 = 20;
 
@@ -23,12 +24,7 @@ pub(crate) async fn a_price_that_never_arrived_pages_until_it_does(environment: 
     produce(&world, &valid_clicks(CLICKS, clicked_ms));
     world.archive_all().await;
     run_day(&world, day).await;
-    execute(
-        &world,
-        "INSERT INTO reports.ad_minute
-         SELECT minute, ad_id, campaign_id, clicks, invalid_clicks, clicks * 300, 25, 'final' FROM billing.batch_ad_minute_total",
-    )
-    .await;
+    write_rows(&world, counted_rows(&world), 25, |_, _| 300).await;
 
     let lost = reconcile_day(&world, day).await;
     assert_eq!((lost.unexplained, lost.unexplained_amounts, lost.pages()), (0, 1, true));

@@ -1,7 +1,6 @@
 //! Over whole days, the amounts of reports sum to the invoices less credits, at every level.
 
 use clicktally_billing::Day;
-use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::issue::{Closing, close};
 use clicktally_billing::recalculation::{RecalculationOptions, recalculate};
 use clicktally_database::AdvisoryLock;
@@ -16,6 +15,7 @@ use crate::clicks::{HOUR_MS, NOON_MS, produce};
 use crate::correction_claims::{amounts, issue_period, set_buyer};
 use crate::environment::{Environment, World, hold};
 use crate::issue_claims::rules;
+use crate::profile::batch_options;
 use crate::report_claims::{DAY, HOUR, ask, complete_before, roll_up_all};
 use crate::verdict_claims::Judges;
 
@@ -63,7 +63,7 @@ async fn summed_world(environment: &Environment) -> (World, Day) {
 }
 
 async fn recount(world: &World, day: Day) {
-    let options = RecalculationOptions { batch: BatchOptions::default(), workers: 1 };
+    let options = RecalculationOptions { batch: batch_options(), workers: 1 };
     let purpose = Purpose::Restate(Decision { by: "ann", reason: "a test" });
     recalculate(&world.database, &world.store, &[day], &options, purpose).await.unwrap();
 }

@@ -16,9 +16,13 @@ use clicktally_proto::next_move::NextMove;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
+use crate::batch_rows::assert_batch_equals;
 use crate::clicks::{HOUR_MS, Logged, NOON_MS, UNKNOWN_CAMPAIGN, generate, produce, random_click, record, sign};
 use crate::environment::{Environment, World, partitioner};
-use crate::recount::{Recount, Window, recount, window};
+use crate::minute_table_claims::{minute_tables, with_minute_tables};
+use crate::profile::batch_options;
+use crate::recount::{Recount, recount, window};
+use crate::stream::write_rows;
 
 const PRICE_MICROS: i64 = 100_000;
 /// What campaign 6 can pay: less than its clicks.
@@ -55,7 +59,7 @@ pub(crate) async fn set_catalogue(world: &World) {
 }
 
 pub(crate) async fn run_day(world: &World, day: Day) -> BatchSummary {
-    run(&world.database, &world.store, day, &BatchOptions::default(), &SystemClock).await.unwrap()
+    run(&world.database, &world.store, day, &batch_options(), &SystemClock).await.unwrap()
 }
 
 /// How long a day's windows take clicks in these claims; all their days are long over.
@@ -75,15 +79,13 @@ pub(crate) async fn count(world: &World, sql: &'static str) -> i64 {
 }
 
 pub(crate) async fn reconcile_day(world: &World, day: Day) -> ReconciliationSummary {
-    reconcile(&world.database, &world.store, day, &BatchOptions::default(), partitioner()).await.unwrap()
+    reconcile(&world.database, &world.store, day, &batch_options(), partitioner()).await.unwrap()
 }
 
 /// Every row of the results, as text.
 pub(crate) async fn dump(world: &World) -> Vec<String> {
     sqlx::query_scalar(
         "SELECT 'run ' || (to_jsonb(t) - 'computed_at')::text FROM billing.batch_run t
-         UNION ALL SELECT 'window ' || t::text FROM billing.batch_ad_minute t
-         UNION ALL SELECT 'price ' || t::text FROM billing.batch_signed_price t
          UNION ALL SELECT 'campaign ' || t::text FROM billing.batch_campaign_day t
          UNION ALL SELECT 'document ' || t::text FROM billing.invoice t
          UNION ALL SELECT 'line ' || t::text FROM billing.invoice_line t
@@ -94,22 +96,6 @@ pub(crate) async fn dump(world: &World) -> Vec<String> {
     .fetch_all(&world.pool)
     .await
     .unwrap()
-}
-
-pub(crate) async fn windows_of_batch(world: &World) -> BTreeMap<Window, (i64, i64, i64)> {
-    let rows: Vec<(i64, i64, i64, i64, i64, i64)> = sqlx::query_as(
-        "SELECT (extract(epoch FROM minute) / 60)::bigint, ad_id, campaign_id, clicks, invalid_clicks, duplicates
-         FROM billing.batch_ad_minute_total",
-    )
-    .fetch_all(&world.pool)
-    .await
-    .unwrap();
-    let unsigned = |value: i64| u64::try_from(value).unwrap();
-    rows.into_iter()
-        .map(|(minute, ad, campaign, clicks, invalid, copies)| {
-            ((unsigned(minute), unsigned(ad), unsigned(campaign)), (clicks, invalid, copies))
-        })
-        .collect()
 }
 
 /// Clicks the recount says campaign and revision have, by day.
@@ -166,32 +152,20 @@ async fn assert_billed(world: &World, recount: &Recount, days: [Day; 2]) {
     assert_eq!(over_budget, 0);
 }
 
-/// Each click is in the rows of its own country.
-async fn assert_countries(world: &World, recount: &Recount) {
-    let by_country = "SELECT country, sum(clicks)::bigint FROM billing.batch_ad_minute GROUP BY 1 ORDER BY 1";
-    let found: Vec<(String, i64)> = sqlx::query_as(by_country).fetch_all(&world.pool).await.unwrap();
-    let mut expected: BTreeMap<String, i64> = BTreeMap::new();
-    recount.winners.iter().for_each(|(click, ..)| *expected.entry(click.country.clone()).or_default() += 1);
-    assert!(expected.len() == 3 && found.into_iter().eq(expected));
-}
-
 /// One story, told in order: each step starts from what the one before left.
 pub(crate) async fn a_day_is_billed_as_a_naive_recount_says_and_never_changes_but_by_memo(environment: &Environment) {
     let world = environment.world().await;
     set_catalogue(&world).await;
     let mut records = generate(4, 8_000);
+    // Naming the clicks that differ takes a query for each shard.
+    records.retain(|logged| logged.shard.0 < 4);
     produce(&world, &records);
     world.archive_all().await;
     let recounted = recount(&records);
     let days = [Day::of(NOON_MS).unwrap(), Day::of(NOON_MS + 12 * HOUR_MS).unwrap()];
     assert_eq!(archived_days(&world.database).await.unwrap()[..2], days);
 
-    // The batch equals the recount, window by window.
     let summaries = [run_day(&world, days[0]).await, run_day(&world, days[1]).await];
-    let expected: BTreeMap<_, _> =
-        recounted.windows.iter().map(|(key, tally)| (*key, (tally.clicks, tally.invalid, tally.copies))).collect();
-    assert_eq!(windows_of_batch(&world).await, expected);
-    assert_countries(&world, &recounted).await;
     let valid: u64 = summaries.iter().map(|summary| summary.unique_valid_clicks).sum();
     assert_eq!(valid, u64::try_from(recounted.winners.len()).unwrap());
     assert!(summaries.iter().all(|s| s.duplicates > 0 && s.conflicts > 0 && s.quarantined > 0 && s.misrouted > 0));
@@ -209,6 +183,10 @@ pub(crate) async fn a_day_is_billed_as_a_naive_recount_says_and_never_changes_bu
 
     reconciliation_names_every_difference(&world, &recounted, days).await;
     a_finalised_day_is_immutable(&world, days[0]).await;
+
+    // The batch equals the recount in each window and country, whatever the stream had reported.
+    assert_eq!(BTreeSet::from_iter(recounted.winners.iter().map(|(click, ..)| &click.country)).len(), 3);
+    assert_batch_equals(&world, &recounted).await;
 
     // A day finalised and run again over the same log needs no memo and is no new revision, whatever other days bill.
     let before = dump(&world).await;
@@ -262,7 +240,7 @@ pub(crate) fn valid_clicks_of(campaign_id: u64, count: i64, event_time_ms: u64) 
 
 /// Plays the stream: it counted what the recount says, but for some clicks it found late, each in its side output.
 async fn reconciliation_names_every_difference(world: &World, recounted: &Recount, days: [Day; 2]) {
-    let mut stream = recounted.windows.clone();
+    let mut stream = recounted.windows();
     let late: Vec<_> = recounted.winners.iter().step_by(100).collect();
     for (click, shard, offset) in &late {
         stream.get_mut(&window(click)).unwrap().clicks -= 1;
@@ -271,20 +249,8 @@ async fn reconciliation_names_every_difference(world: &World, recounted: &Recoun
     // A late copy of a click that was counted in time: it explains nothing.
     let (counted, shard, offset) = &recounted.winners[1];
     insert_late(world, counted.click_id, shard.0, offset + 1, counted.event_time_ms).await;
-    for ((minute, ad, campaign), tally) in &stream {
-        sqlx::query(
-            "INSERT INTO reports.ad_minute VALUES (to_timestamp($1::bigint * 60), $2, $3, $4, $5, $6, 9, 'final')",
-        )
-        .bind(i64::try_from(*minute).unwrap())
-        .bind(i64::try_from(*ad).unwrap())
-        .bind(i64::try_from(*campaign).unwrap())
-        .bind(tally.clicks)
-        .bind(tally.invalid)
-        .bind(tally.clicks * price_of_stream(*campaign, *minute * 60_000))
-        .execute(&world.pool)
-        .await
-        .unwrap();
-    }
+    let rows = stream.into_iter().map(|(window, tally)| ((window, String::new()), tally)).collect();
+    write_rows(world, rows, 9, price_of_stream).await;
     let summaries = [reconcile_day(world, days[0]).await, reconcile_day(world, days[1]).await];
     let named: u64 = summaries.iter().map(|summary| summary.late).sum();
     assert_eq!(named, u64::try_from(late.len()).unwrap());
@@ -302,7 +268,7 @@ async fn reconciliation_names_every_difference(world: &World, recounted: &Recoun
     let mut named = BTreeSet::new();
     for day in days {
         let (database, store) = (&world.database, &world.store);
-        let clicks = differing_clicks(database, store, day, &BatchOptions::default(), 10_000).await.unwrap();
+        let clicks = differing_clicks(database, store, day, &batch_options(), 10_000).await.unwrap();
         named
             .extend(clicks.iter().filter(|click| click.cause == "late").map(|of| (of.click.click_id, of.click.offset)));
     }
@@ -354,7 +320,7 @@ async fn reconciliation_names_every_difference(world: &World, recounted: &Recoun
 }
 
 /// What the stream charges for a click that it counts at the time of the click.
-fn price_of_stream(campaign: u64, at_ms: u64) -> i64 {
+pub(crate) fn price_of_stream(campaign: u64, at_ms: u64) -> i64 {
     match campaign {
         UNKNOWN_CAMPAIGN => 0,
         2 if at_ms >= RAISE_MS => PRICE_MICROS * 3 / 2,
@@ -449,14 +415,16 @@ pub(crate) async fn every_way_of_counting_gives_the_same_rows(environment: &Envi
         [(Counting::Sql, 64 << 20, 1), (Counting::Scan, 64 << 20, 1), (Counting::Scan, 32 << 10, 3)]
     {
         let shards_at_once = shards_at_once.try_into().unwrap();
-        let options = BatchOptions { counting, memory_bytes_max, shards_at_once, ..BatchOptions::default() };
+        // Only these tables show the rows that SQL counts: reports are always restated by a scan.
+        let options =
+            with_minute_tables(BatchOptions { counting, memory_bytes_max, shards_at_once, ..batch_options() });
         for day in &days {
             run(&world.database, &world.store, *day, &options, &SystemClock).await.unwrap();
             let stages = options.progress.stages();
             assert!(stages.iter().all(|stage| stage.done_tasks == stage.tasks), "{stages:?}");
             assert_eq!(stages.iter().any(|stage| stage.stage == "count"), counting == Counting::Scan);
         }
-        dumps.push(dump(&world).await);
+        dumps.push([dump(&world).await, minute_tables(&world).await].concat());
     }
     assert!(dumps[0].len() > 1_000, "{} rows", dumps[0].len());
     assert!(dumps.iter().all(|dump| *dump == dumps[0]));
@@ -477,7 +445,7 @@ pub(crate) async fn a_file_that_changed_stops_the_batch(environment: &Environmen
     content[100] ^= 1;
     std::fs::write(&path, content).unwrap();
     let store = ArchiveStore::open(world.folder.path().to_str().unwrap()).unwrap();
-    let outcome = run(&world.database, &store, day, &BatchOptions::default(), &SystemClock).await.unwrap_err();
+    let outcome = run(&world.database, &store, day, &batch_options(), &SystemClock).await.unwrap_err();
     assert!(matches!(outcome, BillingError::Archive(clicktally_archive::ArchiveError::FileChanged { .. })));
     assert_eq!(outcome.next_move(), NextMove::Halt);
     assert_eq!(dump(&world).await, before);
@@ -514,7 +482,7 @@ pub(crate) async fn a_table_changed_by_hand_is_an_error_that_names_it(environmen
          FROM (SELECT DISTINCT campaign_id FROM billing.batch_campaign_day) AS campaigns",
     )
     .await;
-    let outcome = run(&world.database, &world.store, day, &BatchOptions::default(), &SystemClock).await;
+    let outcome = run(&world.database, &world.store, day, &batch_options(), &SystemClock).await;
     damaged(outcome.unwrap_err(), "billing.invoice_line");
 
     by_hand(
@@ -524,7 +492,7 @@ pub(crate) async fn a_table_changed_by_hand_is_an_error_that_names_it(environmen
          UPDATE catalog.campaign_terms SET cost_per_click_micros = -1",
     )
     .await;
-    let outcome = run(&world.database, &world.store, day, &BatchOptions::default(), &SystemClock).await;
+    let outcome = run(&world.database, &world.store, day, &batch_options(), &SystemClock).await;
     damaged(outcome.unwrap_err(), "cost per click");
 }
 

@@ -129,6 +129,7 @@ pub(crate) fn sign(logged: &mut Logged, micros: i64) {
 /// Appends the records in order; returns once all are durable.
 pub(crate) fn produce(world: &World, records: &[Logged]) {
     send(&producer(world, &[]), world, records);
+    world.produced.lock().extend_from_slice(records);
 }
 
 /// Appends the records in one transaction, as the exactly-once sinks of Flink and Kafka Connect do.

@@ -4,16 +4,18 @@ use std::time::Duration;
 
 use clicktally_archive::{ArchiveStore, Compaction, compact_next, remove_orphans, remove_replaced, verify_archive};
 use clicktally_billing::Day;
-use clicktally_billing::batch::{BatchOptions, run};
+use clicktally_billing::batch::run;
 use clicktally_database::billing::compaction::stored_files;
 use clicktally_database::billing::{all_files, files_of_newest_run};
 use clicktally_database::{AdvisoryLock, Database};
 use clicktally_proto::clock::{Clock, SystemClock};
 
 use crate::archive_claims::assert_complete;
-use crate::billing_claims::{count, run_day, set_catalogue, windows_of_batch};
+use crate::batch_rows::assert_batch_equals;
+use crate::billing_claims::{count, run_day, set_catalogue};
 use crate::clicks::{HOUR_MS, NOON_MS, generate, produce};
 use crate::environment::{Environment, World, child, hold, is_killed_at};
+use crate::profile::batch_options;
 use crate::recount::recount;
 
 /// Set for a child process that merges until it dies: `database-url folder`.
@@ -97,7 +99,8 @@ pub(crate) async fn merged_files_give_the_same_bill_whatever_dies(environment: &
         assert!(expected.billed_clicks > 100);
         assert_eq!((found.billed_clicks, found.duplicates), (expected.billed_clicks, expected.duplicates));
     }
-    assert_eq!(windows_of_batch(&world).await, windows_of_batch(&plain).await);
+    assert_batch_equals(&world, &expected).await;
+    assert_batch_equals(&plain, &expected).await;
     // The archiver goes on behind a merged file.
     archive_in_pieces(&world, 42).await;
     assert_sound(&world).await;
@@ -136,7 +139,7 @@ pub(crate) async fn a_run_keeps_the_files_that_it_has_read(environment: &Environ
 pub(crate) async fn a_run_whose_files_are_gone_commits_nothing(environment: &Environment) {
     let world = environment.world().await;
     archive_in_pieces(&world, 45).await;
-    let (billing, options) = (hold(&world.database, AdvisoryLock::Billing).await, BatchOptions::default());
+    let (billing, options) = (hold(&world.database, AdvisoryLock::Billing).await, batch_options());
     let overtake = async {
         while !options.progress.stages().iter().any(|stage| stage.stage == "write bills") {
             tokio::task::yield_now().await;

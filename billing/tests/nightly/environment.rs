@@ -14,10 +14,12 @@ use clicktally_embedded::{Kafka, KafkaOptions, Postgres, PostgresOptions};
 use clicktally_kafka::KafkaConnection;
 use clicktally_proto::clock::SystemClock;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
+use parking_lot::Mutex;
 use rdkafka::admin::{AdminOptions, NewPartitions, NewTopic, TopicReplication};
 use sqlx::{AssertSqlSafe, PgPool};
+use tokio::sync::OnceCell;
 
-use crate::clicks::HANG_MAX;
+use crate::clicks::{HANG_MAX, Logged};
 
 /// Set for a child process that archives until it dies: `brokers topic database-url folder records-per-file`.
 const CHILD: &str = "CLICKTALLY_TEST_ARCHIVER";
@@ -40,6 +42,8 @@ pub(crate) struct Environment {
     pub(crate) brokers: String,
     pub(crate) database_url: String,
     worlds: AtomicU32,
+    /// The name of a migrated database. Copying it is much quicker than running the migrations for each claim.
+    template: OnceCell<String>,
 }
 
 /// One claim's own corner.
@@ -53,6 +57,8 @@ pub(crate) struct World {
     pub(crate) folder: tempfile::TempDir,
     pub(crate) store: ArchiveStore,
     pub(crate) metrics: ArchiveMetrics,
+    /// The records that [`crate::clicks::produce`] has appended to the topic.
+    pub(crate) produced: Mutex<Vec<Logged>>,
 }
 
 pub(crate) fn partitioner() -> Partitioner {
@@ -69,20 +75,45 @@ impl Environment {
     }
 
     pub(crate) fn of(brokers: String, database_url: String, first_world: u32) -> Environment {
-        Environment { brokers, database_url, worlds: AtomicU32::new(first_world) }
+        Environment { brokers, database_url, worlds: AtomicU32::new(first_world), template: OnceCell::new() }
     }
 
     /// Returns its URL.
     pub(crate) async fn empty_database(&self) -> String {
+        self.copy_database("template1").await
+    }
+
+    async fn copy_database(&self, template: &str) -> String {
         let name = format!("world_{}", self.worlds.fetch_add(1, Ordering::Relaxed));
         let admin = PgPool::connect(&self.database_url).await.unwrap();
-        sqlx::query(AssertSqlSafe(format!("CREATE DATABASE {name}"))).execute(&admin).await.unwrap();
+        sqlx::query(AssertSqlSafe(format!("CREATE DATABASE {name} TEMPLATE {template}")))
+            .execute(&admin)
+            .await
+            .unwrap();
         let (server, _) = self.database_url.rsplit_once('/').unwrap();
         format!("{server}/{name}")
     }
 
+    async fn make_template(&self) -> String {
+        let url = self.empty_database().await;
+        drop(Database::connect_and_migrate(&url).await.unwrap());
+        let (_, name) = url.rsplit_once('/').unwrap();
+        // PostgreSQL copies only a database without sessions.
+        let admin = PgPool::connect(&self.database_url).await.unwrap();
+        for statement in [
+            format!("ALTER DATABASE {name} ALLOW_CONNECTIONS false"),
+            format!(
+                "SELECT pg_terminate_backend(pid, {}) FROM pg_stat_activity WHERE datname = '{name}'",
+                HANG_MAX.as_millis()
+            ),
+        ] {
+            sqlx::query(AssertSqlSafe(statement)).execute(&admin).await.unwrap();
+        }
+        name.to_owned()
+    }
+
     pub(crate) async fn world(&self) -> World {
-        let database_url = self.empty_database().await;
+        let database_url = self.copy_database(self.template.get_or_init(|| self.make_template()).await).await;
         let topic = format!("raw_{}", database_url.rsplit('_').next().unwrap());
         create_topic(&self.brokers, &topic).await;
         World::open(self.brokers.clone(), topic, database_url).await
@@ -101,6 +132,7 @@ impl World {
             database_url,
             store: ArchiveStore::open(folder.path().to_str().unwrap()).unwrap(),
             folder,
+            produced: Mutex::default(),
             metrics: ArchiveMetrics::register(&prometheus::Registry::new()).unwrap(),
         }
     }

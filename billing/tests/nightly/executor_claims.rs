@@ -22,9 +22,11 @@ use datafusion_distributed::Worker;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
+use crate::batch_rows::restated_rows;
 use crate::billing_claims::{dump, finalize_by_override, set_catalogue, valid_clicks};
 use crate::clicks::{NOON_MS, generate, produce, record, sign};
 use crate::environment::{Environment, World, partitioner};
+use crate::profile::batch_options;
 use crate::proof_claims::key;
 use crate::verdict_claims::Judges;
 
@@ -73,7 +75,7 @@ impl Fleet {
 
 /// Each run has many tasks, and leaves none for the next one.
 fn unkept() -> BatchOptions {
-    BatchOptions { kept_days: 0, memory_bytes_max: 256 << 10, ..BatchOptions::default() }
+    BatchOptions { kept_days: 0, memory_bytes_max: 256 << 10, ..batch_options() }
 }
 
 /// A day with all that the batch has a rule for, in four shards of several files.
@@ -118,12 +120,18 @@ pub(crate) async fn executors_give_the_rows_and_proofs_of_one_machine_although_o
     assert!(fleet.tasks()[2] > fails_at, "it has failed");
     assert_eq!(fleet.asked_in_vain.load(Ordering::Relaxed), 0, "it is left out from then on");
 
+    // A fourth one fails while the rows of the reports are counted.
+    let reported = restated_rows(&world, unkept()).await;
+    fleet.add(&world.store, fails_at).await;
+    assert!(reported.len() > 100 && restated_rows(&world, fleet.options()).await == reported);
+    assert!(fleet.tasks()[3] > fails_at, "it has failed");
+
     // An audit on one machine finds the clicks that the executors have proven, in the same order.
     finalize_by_override(&world, day).await;
     let proven = prove(&world.database, &world.store, &fleet.options(), &key()).await.unwrap();
     assert!(proven.left_out.is_empty(), "{proven:?}");
     let period = format!("{day}..{day}").parse().unwrap();
-    let all = sample(&world.database, &world.store, period, ("dice", 10_000), &BatchOptions::default()).await.unwrap();
+    let all = sample(&world.database, &world.store, period, ("dice", 10_000), &batch_options()).await.unwrap();
     assert_eq!(all.clicks.iter().filter(|click| click.leaf.is_some()).count() as u64, scanned.billed_clicks);
 }
 
@@ -171,6 +179,6 @@ pub(crate) async fn a_run_without_executors_says_why_and_writes_nothing(environm
     assert_eq!(dump(&world).await, Vec::<String>::new());
 
     let optional: Arc<dyn Executors> = Arc::new(executors::Fleet::new(vec![absent.to_owned()], None, false));
-    let options = BatchOptions { executors: Some(optional), ..BatchOptions::default() };
+    let options = BatchOptions { executors: Some(optional), ..batch_options() };
     assert_eq!(run(&world.database, &world.store, day, &options, &SystemClock).await.unwrap().unique_valid_clicks, 1);
 }

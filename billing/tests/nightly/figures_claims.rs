@@ -11,6 +11,7 @@ use prometheus::{Encoder, Registry, TextEncoder};
 use crate::billing_claims::{reconcile_day, run_day, set_terms, valid_clicks};
 use crate::clicks::{NOON_MS, produce};
 use crate::environment::{Environment, World};
+use crate::stream::{counted_rows, write_rows};
 
 fn page(registry: &Registry) -> Vec<String> {
     let mut page = Vec::new();
@@ -71,9 +72,7 @@ pub(crate) async fn the_last_reconciliation_of_each_day_is_shown_and_an_absent_s
     assert_eq!(page(&registry), shown);
 
     // A new reconciliation of the day replaces the old one.
-    let corrected = "INSERT INTO reports.ad_minute SELECT minute, ad_id, campaign_id, clicks, invalid_clicks, clicks * 100, 1, 'final'
-        FROM billing.batch_ad_minute_total";
-    sqlx::query(corrected).execute(&world.pool).await.unwrap();
+    write_rows(&world, counted_rows(&world), 1, |_, _| 100).await;
     assert!(!reconcile_day(&world, day).await.pages());
     figures.refresh(&world.database, 4_000).await.unwrap();
     let shown = page(&registry);

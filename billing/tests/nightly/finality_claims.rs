@@ -8,22 +8,10 @@ use crate::billing_claims::{
     count, finalize_by_override, finalize_day, reconcile_day, run_day, set_terms, valid_clicks,
 };
 use crate::clicks::{HOUR_MS, NOON_MS, produce};
-use crate::environment::{Environment, World};
+use crate::environment::Environment;
+use crate::stream::stream_counts;
 
 const CLICKS: i64 = 20;
-
-/// The stream counted what the batch counted of a minute, at the same price.
-pub(crate) async fn stream_counts(world: &World, minute_ms: u64) {
-    sqlx::query(
-        "INSERT INTO reports.ad_minute
-         SELECT minute, ad_id, campaign_id, clicks, invalid_clicks, clicks * 100, 1, 'final' FROM billing.batch_ad_minute_total
-         WHERE minute = to_timestamp($1::bigint / 1000) ON CONFLICT DO NOTHING",
-    )
-    .bind(i64::try_from(minute_ms).unwrap())
-    .execute(&world.pool)
-    .await
-    .unwrap();
-}
 
 pub(crate) fn refusal(outcome: Result<impl std::fmt::Debug, BillingError>) -> String {
     match outcome {

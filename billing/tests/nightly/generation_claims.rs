@@ -1,8 +1,6 @@
 //! A raw topic that was deleted and made again has offsets of its own. The archive keeps both, and the batch counts a
 //! click of both once.
 
-use std::collections::BTreeMap;
-
 use clicktally_archive::ArchiveError;
 use clicktally_archive::ArchiveOptions;
 use clicktally_database::DatabaseError;
@@ -14,7 +12,8 @@ use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::ShardId;
 use rdkafka::admin::AdminOptions;
 
-use crate::billing_claims::{run_day, windows_of_batch};
+use crate::batch_rows::assert_batch_equals;
+use crate::billing_claims::run_day;
 use crate::clicks::{Logged, generate, produce};
 use crate::environment::{Environment, World, create_topic, duty};
 use crate::recount::recount;
@@ -83,8 +82,5 @@ pub(crate) async fn a_topic_that_was_made_again_is_archived_beside_the_former_on
     for day in archived_days(&world.database).await.unwrap() {
         run_day(&world, day).await;
     }
-    let expected = recount(&[before, again].concat()).windows;
-    let expected: BTreeMap<_, _> =
-        expected.into_iter().map(|(key, tally)| (key, (tally.clicks, tally.invalid, tally.copies))).collect();
-    assert_eq!(windows_of_batch(&world).await, expected);
+    assert_batch_equals(&world, &recount(&[before, again].concat())).await;
 }

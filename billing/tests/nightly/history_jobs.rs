@@ -1,6 +1,5 @@
 //! What nodes and operators do to an archive, in this process or in one that is killed on the way.
 
-use clicktally_billing::batch::BatchOptions;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +26,7 @@ use serde::{Deserialize, Serialize};
 use crate::clicks::HOUR_MS;
 use crate::environment::{child, duty, hold, is_killed_at, partitioner};
 use crate::gap_claims::gap;
+use crate::profile::batch_options;
 
 /// Set for a child process that does one job: its site and the job, in JSON.
 const CHILD: &str = "CLICKTALLY_TEST_JOB";
@@ -103,7 +103,7 @@ impl Site {
                 let (key, open) = (requests.secret().await?.subject_key(), open_erasures(database).await?);
                 let subjects = Subjects::new(key, open.iter().flat_map(|(_, hashes)| hashes.iter().copied()));
                 if !open.is_empty() {
-                    erase(database, store, &BatchOptions::default().reading(), &subjects).await?;
+                    erase(database, store, &batch_options().reading(), &subjects).await?;
                 }
                 for erasure in open {
                     requests.close(erasure, &requests.own_signer().await?, now_ms, None).await?;
@@ -119,7 +119,7 @@ impl Site {
                     database,
                     &mut compactor().await,
                     store,
-                    &BatchOptions::default().reading(),
+                    &batch_options().reading(),
                     periods,
                     now_ms + 72 * HOUR_MS,
                 )

@@ -1,7 +1,6 @@
 //! A click id is a hash of 63 bits. What makes two records one click is their source and their event id.
 
 use clicktally_billing::Day;
-use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::reconcile::{conflicting_copies, differing_clicks};
 use clicktally_database::billing::add_gaps;
 use clicktally_database::catalog::{NewAdvertiser, Precondition, set_advertiser};
@@ -16,7 +15,10 @@ use crate::environment::{Environment, World, partitioner};
 use crate::gap_claims::gap;
 use crate::issue_claims::{berlin, issue_month};
 use crate::price_claims::proven;
+use crate::profile::batch_options;
 use crate::proof_claims::prove_all;
+use crate::recount::Tally;
+use crate::stream::{counted_rows, write_rows};
 use crate::verdict_claims::{Judges, run_both_ways};
 
 const CENT: i64 = 10_000;
@@ -43,7 +45,7 @@ pub(crate) async fn clicks_with_one_id_are_billed_explained_and_proven_each_for_
     assert_eq!((later.billed_clicks, later.collisions, later.duplicates), (1, 1, 0));
     let run = run_both_ways(&world, day).await;
     assert_eq!((run.billed_clicks, run.collisions, run.duplicates, run.conflicts), (3, 2, 3, 1));
-    let options = BatchOptions::default();
+    let options = batch_options();
     let conflicts = conflicting_copies(&world.database, &world.store, day, &options, 10).await.unwrap();
     assert_eq!(conflicts.iter().map(|copy| copy.offset).collect::<Vec<_>>(), [5]);
 
@@ -149,14 +151,14 @@ pub(crate) async fn a_copy_explains_a_click_too_many_only_if_the_stream_has_coun
     assert_eq!(causes_and_offsets(&world, day).await, [("invalid", 0), ("duplicate", 3)]);
 }
 
-/// Gives each window of the batch a final row of the stream with so many clicks, of a cent each.
+/// Gives each window of the log a final row of the stream with so many clicks, of a cent each.
 async fn let_stream_count(world: &World, clicks: i64) {
-    let rows = "INSERT INTO reports.ad_minute SELECT minute, ad_id, campaign_id, $1, 0, $2, 1, 'final'
-        FROM billing.batch_ad_minute_total";
-    sqlx::query(rows).bind(clicks).bind(clicks * CENT).execute(&world.pool).await.unwrap();
+    let mut rows = counted_rows(world);
+    rows.values_mut().for_each(|tally| *tally = Tally { clicks, ..Tally::default() });
+    write_rows(world, rows, 1, |_, _| CENT).await;
 }
 
 async fn causes_and_offsets(world: &World, day: Day) -> Vec<(&'static str, u64)> {
-    let differing = differing_clicks(&world.database, &world.store, day, &BatchOptions::default(), 10).await.unwrap();
+    let differing = differing_clicks(&world.database, &world.store, day, &batch_options(), 10).await.unwrap();
     differing.iter().map(|of| (of.cause, of.click.offset)).collect()
 }

@@ -12,7 +12,7 @@ use crate::billing_claims::{
 };
 use crate::clicks::{HOUR_MS, Logged, NOON_MS, produce};
 use crate::environment::{Environment, World, hold, partitioner};
-use crate::finality_claims::stream_counts;
+use crate::stream::stream_counts;
 
 /// The clicks are the lines from `first_line` on of the log with this hash. Nothing counts before it is finished.
 async fn start(world: &World, sha256: &str, first_line: u64, clicks: &[Click]) -> Importer {

@@ -10,6 +10,7 @@ mod archive_identity_claims;
 mod attribution_claims;
 mod attribution_report_claims;
 mod audit_claims;
+mod batch_rows;
 mod billed_claims;
 mod billed_late_claims;
 mod billing_claims;
@@ -39,10 +40,12 @@ mod issue_claims;
 mod lifetime_claims;
 mod listing_claims;
 mod lock_claims;
+mod minute_table_claims;
 mod month_claims;
 mod night_claims;
 mod payment_claims;
 mod price_claims;
+mod profile;
 mod proof_claims;
 mod query_claims;
 mod reader_claims;
@@ -56,8 +59,10 @@ mod retention_claims;
 mod rollback_claims;
 mod runner;
 mod s3_claims;
+mod s3_server;
 mod search_claims;
 mod stage_claims;
+mod stream;
 mod terms_claims;
 mod tls_claims;
 mod top_ads_claims;
@@ -97,6 +102,7 @@ const CLAIMS: &[Claim] = claims![
     archive_identity_claims::of_two_new_folders_one_becomes_the_archive,
     archive_identity_claims::an_archive_without_an_id_is_known_by_its_files_and_may_be_moved,
     gap_claims::offsets_that_an_operator_gave_up_are_passed_and_named,
+    gap_claims::a_shard_with_lost_records_holds_up_no_other_shard,
     generation_claims::a_topic_that_was_made_again_is_archived_beside_the_former_one,
     archive_claims::a_file_that_is_not_as_it_was_written_is_named,
     archive_claims::what_is_read_back_is_what_the_log_delivered,
@@ -122,6 +128,7 @@ const CLAIMS: &[Claim] = claims![
     billing_claims::a_day_is_billed_as_a_naive_recount_says_and_never_changes_but_by_memo,
     #[long]
     billing_claims::every_way_of_counting_gives_the_same_rows,
+    minute_table_claims::writes_minutes_fills_its_tables_until_they_expire_or_it_is_turned_off,
     identity_claims::clicks_with_one_id_are_billed_explained_and_proven_each_for_itself,
     identity_claims::a_click_with_several_causes_hides_no_lost_one,
     identity_claims::a_skipped_record_explains_only_a_click_that_the_stream_lacks,
@@ -131,6 +138,8 @@ const CLAIMS: &[Claim] = claims![
     crash_claims::a_commit_that_arrives_when_its_work_is_begun_again_doubles_nothing,
     executor_claims::executors_give_the_rows_and_proofs_of_one_machine_although_one_fails,
     executor_claims::a_run_without_executors_says_why_and_writes_nothing,
+    stage_claims::a_kill_in_a_task_and_in_a_commit_changes_no_result_and_leaves_nothing,
+    #[long]
     stage_claims::a_kill_in_each_stage_changes_no_result_and_leaves_nothing,
     stage_claims::a_late_click_repeats_few_tasks_and_an_erasure_leaves_no_hash_in_them,
     stage_claims::a_day_whose_file_is_given_up_keeps_its_reconciliation,
@@ -168,6 +177,8 @@ const CLAIMS: &[Claim] = claims![
     search_claims::two_texts_with_one_id_are_not_billed_together,
     listing_claims::rates_count_each_click_once_however_often_they_are_written,
     reading_claims::trace_list_and_review_agree_with_the_bill_on_every_click,
+    #[long]
+    reading_claims::trace_list_and_review_agree_with_the_bill_for_more_seeds,
     reading_claims::an_erasure_deletes_no_file_under_a_trace_or_a_list,
     listing_claims::a_list_that_would_read_too_much_is_told_a_range_that_fits,
     hiding_claims::an_erasure_hides_at_once_and_returns_from_the_archive_with_its_receipt,

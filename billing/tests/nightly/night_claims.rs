@@ -1,28 +1,27 @@
 //! A night closes the books of every day that is over, and names what keeps a day open.
 
 use clicktally_billing::Day;
-use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::nights::{Nightly, run_night};
 use clicktally_database::billing::{NightState, begin_night, end_night, newest_done_night, newest_nights};
-use clicktally_fraud::settings::Mode;
 use clicktally_proof::SigningKey;
 use clicktally_proto::clock::SystemClock;
 
 use crate::billing_claims::{count, set_terms, valid_clicks};
 use crate::clicks::{HOUR_MS, NOON_MS, produce};
 use crate::environment::{Environment, World, partitioner};
-use crate::finality_claims::stream_counts;
-use crate::fraud_claims::reviewer;
+use crate::fraud_claims::{VerdictLog, reviewer};
+use crate::profile::{batch_options, fraud_mode};
+use crate::stream::stream_counts;
 
 pub(crate) fn nightly(world: &World, key: Option<SigningKey>) -> Nightly {
-    let (groups, reviewer) = (partitioner().groups(), reviewer(world, Mode::Off));
+    let (groups, reviewer) = (partitioner().groups(), reviewer(world, fraud_mode()));
     Nightly { groups, lateness_ms: 0, key, retain_final_ms: 0, restates_reports: true, reviewer }
 }
 
 /// Each day with the reason for which it is open.
 pub(crate) async fn bill(world: &World) -> Vec<(Day, Option<String>)> {
     let nightly = nightly(world, SigningKey::of_seed("clicktally.example", &[7; 32]));
-    let options = BatchOptions::default();
+    let options = batch_options();
     let days = run_night(&world.database, &world.store, &nightly, &options, &SystemClock).await.unwrap();
     assert!(days.iter().all(|day| day.is_final == day.reason.is_none()), "{days:?}");
     days.into_iter().map(|day| (day.day, day.reason)).collect()
@@ -30,6 +29,7 @@ pub(crate) async fn bill(world: &World) -> Vec<(Day, Option<String>)> {
 
 pub(crate) async fn a_night_closes_what_is_over_and_names_what_stays_open(environment: &Environment) {
     let world = environment.world().await;
+    let verdicts = VerdictLog::start(&world).await;
     let tomorrow_ms = NOON_MS + 24 * HOUR_MS;
     let [first, second] = [NOON_MS, tomorrow_ms].map(|at_ms| Day::of(at_ms).unwrap());
     set_terms(&world, 1, 1, 100, 1_000_000, 0).await;
@@ -54,6 +54,7 @@ pub(crate) async fn a_night_closes_what_is_over_and_names_what_stays_open(enviro
     produce(&world, &valid_clicks(1, NOON_MS + HOUR_MS));
     world.archive_all().await;
     assert_eq!(bill(&world).await.len(), 1, "a late click opens its day");
+    verdicts.stop().await;
 }
 
 pub(crate) async fn a_night_that_broke_off_is_begun_again(environment: &Environment) {

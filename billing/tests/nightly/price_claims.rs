@@ -17,6 +17,7 @@ use crate::environment::{Environment, World};
 use crate::issue_claims::{berlin, content, issue_month};
 use crate::proof_claims::{audit_line, key, prove_all};
 use crate::recalculation_claims::count_again;
+use crate::stream::{counted_rows, write_rows};
 
 const CENT: i64 = 10_000;
 
@@ -65,9 +66,7 @@ pub(crate) async fn clicks_are_billed_proven_and_reconciled_at_their_signed_pric
     run_day(&world, day).await;
 
     // The stream has charged the campaign's price for every click.
-    let charge = "INSERT INTO reports.ad_minute
-        SELECT minute, ad_id, campaign_id, clicks, invalid_clicks, clicks * 500000, 7, 'final' FROM billing.batch_ad_minute_total";
-    sqlx::query(charge).execute(&world.pool).await.unwrap();
+    write_rows(&world, counted_rows(&world), 7, |_, _| 50 * CENT).await;
     let wrong = reconcile_day(&world, day).await;
     assert_eq!((wrong.unexplained, wrong.amounts[0].amounts.unexplained_micros), (0, 200 * CENT));
     count_again(&world, &[day], 1, Purpose::Restate(Decision { by: "ann", reason: "the prices were ignored" })).await;

@@ -60,6 +60,7 @@ pub(crate) async fn an_advertiser_reads_its_own_reports_and_nothing_else(environ
         "TABLE reports.late_click",
         "TABLE catalog.campaign",
         "TABLE billing.batch_ad_minute",
+        "TABLE billing.batch_campaign_day",
         "SELECT catalog.campaigns_of(8)",
         "SELECT catalog.grant_reports(current_user, 8)",
         "UPDATE reports.ad_minute SET clicks = 0",

@@ -3,28 +3,20 @@
 use std::collections::BTreeSet;
 
 use clicktally_billing::Day;
-use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::recalculation::{RecalculationOptions, recalculate, require_released};
 use clicktally_database::billing::{LogGap, add_gaps};
 use clicktally_database::reports::{Decision, Purpose, Recalculated};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::shard_key::ShardId;
 
-use crate::billing_claims::{count, reconcile_day, run_day, set_catalogue};
+use crate::billing_claims::{count, price_of_stream, reconcile_day, run_day, set_catalogue};
 use crate::clicks::{HOUR_MS, NOON_MS, generate, produce, random_click, record};
 use crate::environment::{Environment, World, partitioner};
+use crate::profile::batch_options;
+use crate::stream::{counted_rows, write_rows};
 
 /// Its clicks have users and costs. The rows that the test writes for the stream have none.
 const AD_WITH_USERS: u64 = 500;
-
-/// Writes what a stream without mistakes reports: the windows of the batch, at the prices of the catalogue.
-const RIGHT: &str = "INSERT INTO reports.ad_minute (minute, ad_id, campaign_id, clicks, invalid_clicks, spend_micros, revision,
-        state, unique_users, user_sketch, device_type, country, region, ad_format)
-    SELECT minute, ad_id, campaign_id, clicks, invalid_clicks,
-        clicks * CASE WHEN campaign_id = 77 THEN 0
-            WHEN campaign_id = 2 AND minute >= (SELECT max(effective_from) FROM catalog.campaign_terms WHERE campaign_id = 2)
-            THEN 150000 ELSE 100000 END,
-        7, 'final', 0, '', device_type, country, region, ad_format FROM billing.batch_ad_minute";
 
 /// Ad 3 is counted twice, ad 4 not at all, and ad 99 was never clicked.
 const MISTAKES: &str =
@@ -46,7 +38,7 @@ async fn windows(world: &World) -> Vec<String> {
 }
 
 pub(crate) async fn count_again(world: &World, days: &[Day], workers: usize, purpose: Purpose<'_>) -> Recalculated {
-    let options = RecalculationOptions { batch: BatchOptions::default(), workers };
+    let options = RecalculationOptions { batch: batch_options(), workers };
     recalculate(&world.database, &world.store, days, &options, purpose).await.unwrap()
 }
 
@@ -93,7 +85,7 @@ pub(crate) async fn a_mistake_of_the_stream_is_counted_again(environment: &Envir
     for day in days {
         run_day(&world, day).await;
     }
-    sqlx::raw_sql(RIGHT).execute(&world.pool).await.unwrap();
+    write_rows(&world, counted_rows(&world), 7, price_of_stream).await;
     let right = windows(&world).await;
     let clicks_of = async |ad_id: i64| -> i64 {
         let sum = "SELECT coalesce(sum(clicks), 0)::bigint FROM reports.ad_minute WHERE ad_id = $1";
@@ -155,7 +147,7 @@ async fn refuses_what_it_cannot_count(world: &World, [day, next]: [Day; 2]) {
         .unwrap();
         assert_eq!(refusal().await.is_none(), is_released);
     }
-    let options = RecalculationOptions { batch: BatchOptions::default(), workers: 1 };
+    let options = RecalculationOptions { batch: batch_options(), workers: 1 };
     let refusal = async |day: Day| {
         recalculate(&world.database, &world.store, &[day], &options, Purpose::Show).await.unwrap_err().to_string()
     };

@@ -21,11 +21,25 @@ pub(crate) struct Tally {
 
 #[derive(Debug, Default)]
 pub(crate) struct Recount {
-    pub(crate) windows: BTreeMap<Window, Tally>,
+    pub(crate) rows_by_country: BTreeMap<(Window, String), Tally>,
     /// Valid clicks with the offset of the record that counted.
     pub(crate) winners: Vec<(Click, ShardId, u64)>,
     pub(crate) rows: i64,
     pub(crate) malformed: i64,
+}
+
+impl Recount {
+    /// The sums over all countries.
+    pub(crate) fn windows(&self) -> BTreeMap<Window, Tally> {
+        let mut windows = BTreeMap::<Window, Tally>::new();
+        for ((window, _), tally) in &self.rows_by_country {
+            let sum = windows.entry(*window).or_default();
+            sum.clicks += tally.clicks;
+            sum.invalid += tally.invalid;
+            sum.copies += tally.copies;
+        }
+        windows
+    }
 }
 
 pub(crate) fn window(click: &Click) -> Window {
@@ -46,7 +60,7 @@ pub(crate) fn recount(records: &[Logged]) -> Recount {
             if !is_home || is_from_the_future {
                 continue;
             }
-            let tally = recount.windows.entry(window(click)).or_default();
+            let tally = recount.rows_by_country.entry((window(click), click.country.clone())).or_default();
             if !seen.insert((click.click_id, &click.source, &click.event_id)) {
                 tally.copies += 1;
             } else if click.evidence != 0 || ["BOT", "Spider"].iter().any(|robot| click.user_agent.contains(robot)) {

@@ -24,6 +24,8 @@ pub(crate) const DAY: u32 = 24 * HOUR;
 pub(crate) const FIRST: u32 = 20_758 * DAY;
 const DAYS: u32 = 30;
 pub(crate) const END: u32 = FIRST + DAYS * DAY;
+/// For claims that need no whole month.
+const EARLY_END: u32 = FIRST + 4 * DAY;
 
 /// A click in each minute for each of two devices, of campaign 1, and as many of campaign 2.
 const MINUTES: &str =
@@ -50,18 +52,18 @@ impl WrittenMinutes for All {
 }
 
 pub(crate) async fn fill(world: &World) {
-    sqlx::query(MINUTES)
-        .bind(i32::try_from(FIRST).unwrap())
-        .bind(i32::try_from(END).unwrap())
-        .execute(&world.pool)
-        .await
-        .unwrap();
-    complete_before(world, END).await;
+    fill_before(world, END).await;
+}
+
+async fn fill_before(world: &World, end: u32) {
+    sqlx::query(MINUTES).bind(FIRST.cast_signed()).bind(end.cast_signed()).execute(&world.pool).await.unwrap();
+    complete_before(world, end).await;
 }
 
 /// The stream has written every window before this minute.
 pub(crate) async fn complete_before(world: &World, minute: u32) {
     let complete = "INSERT INTO reports.complete_before VALUES (0, to_timestamp($1::bigint * 60))";
+    sqlx::query("DELETE FROM reports.complete_before").execute(&world.pool).await.unwrap();
     sqlx::query(complete).bind(i64::from(minute)).execute(&world.pool).await.unwrap();
 }
 
@@ -173,7 +175,7 @@ pub(crate) async fn a_month_of_a_campaign_by_hour_reads_720_rows(environment: &E
 
 pub(crate) async fn a_stored_number_of_users_answers_only_for_a_row_without_other_parts(environment: &Environment) {
     let world = environment.world().await;
-    fill(&world).await;
+    fill_before(&world, EARLY_END).await;
     let run = async |sql: &'static str| sqlx::raw_sql(sql).execute(&world.pool).await.unwrap();
     // Each minute has one user, who comes back after 97 minutes. The campaigns share most of them.
     run("UPDATE reports.ad_minute
@@ -223,7 +225,7 @@ pub(crate) async fn a_stored_number_of_users_answers_only_for_a_row_without_othe
 /// One question that reads a day, hours and minutes of the same change.
 pub(crate) async fn a_recalculated_day_is_right_at_every_level_at_once(environment: &Environment) {
     let world = environment.world().await;
-    fill(&world).await;
+    fill_before(&world, EARLY_END).await;
     roll_up_all(&world.database).await;
     let (from, to) = (FIRST, FIRST + DAY + 90);
     let all = async || {
@@ -261,7 +263,7 @@ pub(crate) async fn a_recalculated_day_is_right_at_every_level_at_once(environme
         assert_eq!(clicks(&ask(&world, step as usize, from, to).await), after, "by {step} minutes");
     }
     let untouched = FIRST + 2 * DAY;
-    assert_eq!(clicks(&ask(&world, DAY as usize, untouched, END).await), u64::from(2 * (END - untouched)));
+    assert_eq!(clicks(&ask(&world, DAY as usize, untouched, EARLY_END).await), u64::from(2 * (EARLY_END - untouched)));
 }
 
 /// If this process was started to roll up, it does, and this returns true.
@@ -273,13 +275,13 @@ pub(crate) fn roll_up_as_child(runtime: &tokio::runtime::Runtime) -> bool {
 
 pub(crate) async fn a_kill_between_sums_and_mark_leaves_nothing_doubled(environment: &Environment) {
     let world = environment.world().await;
-    fill(&world).await;
+    fill_before(&world, EARLY_END).await;
     assert!(is_killed_at("roll_up.before_mark", child(CHILD, &world.database_url)), "the point is reached");
     assert_eq!(count(&world, "SELECT count(*) FROM reports.ad_hour").await, 0, "all or nothing");
     roll_up_all(&world.database).await;
     for table in ["ad_minute", "ad_hour", "ad_day", "campaign_hour", "campaign_day", "cube_hour", "cube_day"] {
         let sum = sqlx::AssertSqlSafe(format!("SELECT sum(clicks)::bigint FROM reports.{table}"));
         let sum: i64 = sqlx::query_scalar(sum).fetch_one(&world.pool).await.unwrap();
-        assert_eq!(sum, i64::from(4 * DAYS * DAY), "{table}");
+        assert_eq!(sum, i64::from(4 * (EARLY_END - FIRST)), "{table}");
     }
 }

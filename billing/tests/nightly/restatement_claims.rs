@@ -2,12 +2,14 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use clicktally_archive::ReportFiles;
 use clicktally_billing::Day;
-use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::nights::run_night;
 use clicktally_database::reports::RestatementCause::{Batch, Correction};
+use clicktally_database::reports::cold::make_move;
 use clicktally_database::reports::{
-    BatchOutcome, RestatementCause, WindowBatch, days_to_restate, movements, restatements_of_window, write_batch,
+    BatchOutcome, RestatementCause, RetentionDays, WindowBatch, days_to_restate, movements, restatements_of_window,
+    write_batch,
 };
 use clicktally_database::{AdvisoryLock, RowFilter};
 use clicktally_proto::clock::SystemClock;
@@ -19,9 +21,10 @@ use clicktally_proto::verdict::VerdictTier::Review;
 use crate::billing_claims::{count, reconcile_day, run_day, set_terms, valid_clicks};
 use crate::clicks::{HANG_MAX, NOON_MS, produce};
 use crate::environment::{Environment, World, hold};
-use crate::finality_claims::stream_counts;
 use crate::night_claims::{bill, nightly};
+use crate::profile::{batch_options, postgres_days};
 use crate::report_claims::{DAY, FIRST, HOUR, ask, clicks, complete_before, roll_up_all};
+use crate::stream::stream_counts;
 use crate::verdict_claims::Judges;
 
 /// (Cause, clicks added, clicks removed) of the day that begins at `first`.
@@ -48,7 +51,7 @@ pub(crate) async fn one_scan_serves_the_bill_and_the_reports(environment: &Envir
     a_counted_day(&world).await;
     complete_before(&world, Minute::of(NOON_MS).0 + 2 * DAY).await;
     sqlx::query("UPDATE reports.ad_minute SET cost_count = 999").execute(&world.pool).await.unwrap();
-    let (nightly, options) = (nightly(&world, None), BatchOptions::default());
+    let (nightly, options) = (nightly(&world, None), batch_options());
     let billing = hold(&world.database, AdvisoryLock::Billing).await;
     let remove_files = async {
         while !options.progress.stages().iter().any(|stage| stage.stage == "write bills") {
@@ -64,8 +67,16 @@ pub(crate) async fn one_scan_serves_the_bill_and_the_reports(environment: &Envir
     assert_eq!(count(&world, "SELECT sum(clicks)::bigint FROM reports.ad_minute WHERE cost_count < 999").await, 20);
 }
 
+async fn move_old_rows_to_files(world: &World) {
+    roll_up_all(&world.database).await;
+    let days = RetentionDays { minutes: 90, sums: 1_098, in_postgres: postgres_days() };
+    while make_move(&world.database, None, days).await.unwrap() {}
+    assert_eq!(count(world, "SELECT count(*) FROM reports.ad_minute").await, 0);
+}
+
 pub(crate) async fn reports_follow_the_books_and_reconciliation_still_sees_the_stream(environment: &Environment) {
     let world = environment.world().await;
+    let world = World { database: ReportFiles::attach(&world.database, &world.store), ..world };
     let day = Day::of(NOON_MS).unwrap();
     let first = Minute::of(day.start_ms()).0;
     let ids = a_counted_day(&world).await;
@@ -99,8 +110,15 @@ pub(crate) async fn reports_follow_the_books_and_reconciliation_still_sees_the_s
     assert_eq!(shown().await, (18, 2, 2, 1_800));
     let billed = "SELECT sum(amount_micros)::bigint FROM billing.invoice WHERE state = 'final'";
     assert_eq!(count(&world, billed).await, 1_800);
+
+    // The day grows cold, and still follows a verdict.
+    complete_before(&world, first + (2 + u32::from(postgres_days())) * DAY).await;
+    move_old_rows_to_files(&world).await;
+    assert_eq!(shown().await, (18, 2, 2, 1_800));
     judges.judge(&world, &[(ids[0], GeneralInvalid, Review)]).await;
     bill(&world).await;
+    assert_eq!(shown().await, (18, 2, 1, 1_800));
+    move_old_rows_to_files(&world).await;
     assert_eq!(shown().await, (18, 2, 1, 1_800));
 
     let found = reconcile_day(&world, day).await;

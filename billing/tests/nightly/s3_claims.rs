@@ -1,7 +1,6 @@
-//! An archive in a bucket does all that one in a folder does. The server is moto, from PyPI.
+//! An archive in a bucket does all that one in a folder does.
 
-use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use clicktally_archive::ArchiveStore;
@@ -13,32 +12,20 @@ use crate::billing_claims::{run_day, set_catalogue};
 use crate::clicks::{NOON_MS, generate};
 use crate::compaction_claims::{archive_in_pieces, assert_sound, compact, delete_replaced};
 use crate::environment::{Environment, World};
+use crate::profile::batch_options;
 use crate::recount::recount;
+use crate::s3_server::S3Server;
 
 /// Set for a child process, whose environment names the server: `brokers topic database-url`.
 const CHILD: &str = "CLICKTALLY_TEST_BUCKET";
-const PACKAGES: [&str; 3] = ["moto[s3]==5.2.7", "flask", "flask-cors"];
 
 pub(crate) async fn a_day_is_archived_merged_and_billed_in_a_bucket(environment: &Environment) {
     let world = environment.world().await;
-    let mut install = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/python-packages"));
-    let installed = install.arg(env!("CARGO_TARGET_TMPDIR")).args(PACKAGES).output().unwrap();
-    assert!(installed.status.success(), "the server cannot be fetched: {installed:?}");
-    let mut server = Command::new("python3")
-        .args([concat!(env!("CARGO_MANIFEST_DIR"), "/tests/nightly/s3_server.py"), "clicks"])
-        .env("PYTHONPATH", String::from_utf8(installed.stdout).unwrap())
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let url = BufReader::new(server.stdout.take().unwrap()).lines().next().expect("the server starts").unwrap();
+    let server = S3Server::start(&[]);
     let billed = Command::new(std::env::current_exe().unwrap())
         .env(CHILD, format!("{} {} {}", world.brokers, world.topic, world.database_url))
-        .envs([("AWS_ENDPOINT", url.as_str()), ("AWS_ALLOW_HTTP", "true"), ("AWS_REGION", "us-east-1")])
-        .envs([("AWS_ACCESS_KEY_ID", "trial"), ("AWS_SECRET_ACCESS_KEY", "trial")])
+        .envs(server.client_environment())
         .status();
-    // This closes its input.
-    server.wait().unwrap();
     assert!(billed.unwrap().success());
 }
 
@@ -65,7 +52,7 @@ pub(crate) fn use_bucket_as_child(runtime: &tokio::runtime::Runtime) -> bool {
         assert_sound(&world).await;
 
         let day = Day::of(NOON_MS).unwrap();
-        let by_sql = BatchOptions { counting: Counting::Sql, ..BatchOptions::default() };
+        let by_sql = BatchOptions { counting: Counting::Sql, ..batch_options() };
         let by_sql = run(&world.database, &world.store, day, &by_sql, &SystemClock).await.unwrap();
         assert_eq!(run_day(&world, day).await, by_sql);
         let winners = recount(&generate(46, 1_500)).winners;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use clicktally_billing::Day;
 use clicktally_billing::search::count_chosen;
+use clicktally_database::catalog::written;
 use clicktally_proto::click::click_rule::{ClickRule, RawQuestion};
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::invalid_traffic::is_invalid;
@@ -11,10 +12,13 @@ use clicktally_proto::click::record::Click;
 use clicktally_proto::click::view::decode_record_owned;
 use clicktally_proto::counts::dimensions::Dimension;
 use clicktally_proto::identity::id_text::TWINS;
+use clicktally_proto::identity::id_text::TextId;
 
+use crate::batch_rows::restated_rows;
 use crate::billing_claims::run_day;
 use crate::clicks::{HOUR_MS, NOON_MS, generate, produce, record};
 use crate::environment::{Environment, partitioner};
+use crate::profile::batch_options;
 
 pub(crate) async fn chosen_clicks_are_those_of_a_naive_recount(environment: &Environment) {
     let world = environment.world().await;
@@ -69,10 +73,14 @@ async fn billed_ads(environment: &Environment, ads: &[&str]) -> Vec<String> {
         let summary = run_day(&world, Day::of(NOON_MS).unwrap()).await;
         assert_eq!(summary.unique_valid_clicks + summary.quarantined, ads.len() as u64, "{summary:?}");
     }
-    let written = "SELECT catalog.written(ad_id) || ' of ' || catalog.written(campaign_id) || ': ' || sum(clicks)
-        FROM billing.batch_ad_minute GROUP BY ad_id, campaign_id";
-    let mut billed: Vec<String> = sqlx::query_scalar(written).fetch_all(&world.pool).await.unwrap();
-    billed.sort();
+    let mut billed = Vec::new();
+    for row in restated_rows(&world, batch_options()).await {
+        for text in [&row.ad_id, &row.campaign_id] {
+            let id = TextId::of(text).unwrap().id.cast_signed();
+            assert_eq!(written(&world.database, id).await.unwrap(), *text, "the catalogue has the string id");
+        }
+        billed.push(format!("{} of {}: {}", row.ad_id, row.campaign_id, row.clicks));
+    }
     billed
 }
 

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 
 use clicktally_archive::ArchiveStore;
-use clicktally_archive::work::{Executors, WORK_FOLDER, forget_rewritten};
+use clicktally_archive::work::{Executors, WORK_FOLDER, forget_rewritten, forget_until};
 use clicktally_archive_file::touches::user_key;
 use clicktally_billing::attribution::{AttributionOptions, attribute};
 use clicktally_billing::batch::{BatchOptions, run};
@@ -16,7 +16,7 @@ use clicktally_billing::{BillingError, Day};
 use clicktally_billing_fraud::Reviewer;
 use clicktally_database::billing::{StageReport, archived_days};
 use clicktally_database::{AdvisoryLock, Database};
-use clicktally_fraud::settings::{Mode, Thresholds};
+use clicktally_fraud::settings::Thresholds;
 use clicktally_kafka::KafkaConnection;
 use clicktally_privacy::{Subject, Subjects};
 use clicktally_proto::click::record::Click;
@@ -31,9 +31,11 @@ use crate::billing_claims::{count, finalize_by_override, reconcile_day, set_term
 use crate::clicks::{HANG_MAX, HOUR_MS, NOON_MS, produce, record};
 use crate::environment::{Environment, World, child, create_topic, partitioner};
 use crate::fraud_claims::{VerdictLog, drip};
+use crate::profile::{batch_options, fraud_mode};
 use crate::proof_claims::key;
 use crate::report_claims::{DAY, complete_before};
 use crate::restatement_claims::a_counted_day;
+use crate::stream::{counted_rows, write_rows};
 
 /// Set for a child process: `executor folder`, or `night folder database-url brokers topic`.
 const CHILD: &str = "CLICKTALLY_TEST_STAGES";
@@ -51,7 +53,7 @@ const RESULTS: &str = "SELECT (row - '{computed_at, finalized_at, manifest_sha25
     UNION ALL SELECT to_jsonb(t) - 'revision' FROM reports.ad_minute t) rows ORDER BY 1";
 
 fn options() -> BatchOptions {
-    BatchOptions { memory_bytes_max: 128 << 10, ..BatchOptions::default() }
+    BatchOptions { memory_bytes_max: 128 << 10, ..batch_options() }
 }
 
 async fn night(
@@ -60,7 +62,7 @@ async fn night(
     batch: BatchOptions,
 ) -> Result<Vec<StageReport>, BillingError> {
     let log = KafkaConnection::plaintext(brokers).with_topic_prefix(&format!("{topic}_"));
-    let (mode, thresholds) = (Mode::Enforce, Thresholds::default());
+    let (mode, thresholds) = (fraud_mode(), Thresholds::default());
     let reviewer = Reviewer { mode, thresholds, lists: Ok(Arc::default()), log, deadline: HANG_MAX };
     let nightly =
         Nightly { groups: 1, lateness_ms: 0, key: Some(key()), retain_final_ms: 0, restates_reports: true, reviewer };
@@ -122,9 +124,7 @@ async fn two_days(environment: &Environment) -> (World, VerdictLog) {
             .await
             .unwrap();
     }
-    let counted = "INSERT INTO reports.ad_minute
-        SELECT minute, ad_id, campaign_id, clicks, invalid_clicks, clicks * 100, 1, 'final' FROM billing.batch_ad_minute_total";
-    sqlx::query(counted).execute(&world.pool).await.unwrap();
+    write_rows(&world, counted_rows(&world), 1, |_, _| 100).await;
     finalize_by_override(&world, Day::of(early_ms).unwrap()).await;
     complete_before(&world, Minute::of(NOON_MS).0 + 2 * DAY).await;
     (world, verdicts)
@@ -135,6 +135,14 @@ async fn results(world: &World) -> Vec<String> {
 }
 
 pub(crate) async fn a_kill_in_each_stage_changes_no_result_and_leaves_nothing(environment: &Environment) {
+    kill_in_stages(environment, |_| true).await;
+}
+
+pub(crate) async fn a_kill_in_a_task_and_in_a_commit_changes_no_result_and_leaves_nothing(environment: &Environment) {
+    kill_in_stages(environment, |stage| ["count", "write bills", "write reports", "credits"].contains(&stage)).await;
+}
+
+async fn kill_in_stages(environment: &Environment, is_chosen: fn(&str) -> bool) {
     let (undisturbed, verdicts) = two_days(environment).await;
     let all = night_of(&undisturbed, options()).await.unwrap();
     verdicts.stop().await;
@@ -154,7 +162,7 @@ pub(crate) async fn a_kill_in_each_stage_changes_no_result_and_leaves_nothing(en
     };
     let mut in_turn = Vec::from_iter(all.iter().map(|stage| stage.stage.as_str()));
     in_turn.insert(in_turn.iter().position(|stage| *stage == "pack").unwrap() + 1, "verify");
-    for stage in in_turn {
+    for stage in in_turn.into_iter().filter(|stage| is_chosen(stage)) {
         if of_tasks.contains(stage) {
             let mut executor = start(format!("executor {folder}"), format!("task.{stage}"));
             let address = BufReader::new(executor.stdout.take().unwrap()).lines().next_line().await.unwrap().unwrap();
@@ -176,8 +184,7 @@ pub(crate) async fn a_kill_in_each_stage_changes_no_result_and_leaves_nothing(en
     assert!(last.iter().all(|stage| stage.stage != "pack" || stage.reused_tasks == stage.tasks), "{last:?}");
     assert_eq!(results(&world).await, results(&undisturbed).await);
     let period = "2024-02-29..2024-03-01".parse().unwrap();
-    let audited =
-        sample(&world.database, &world.store, period, ("dice", 10_000), &BatchOptions::default()).await.unwrap();
+    let audited = sample(&world.database, &world.store, period, ("dice", 10_000), &batch_options()).await.unwrap();
     assert_eq!(audited.clicks.iter().filter(|click| click.leaf.is_some()).count(), 1_501, "SQL finds the same roots");
     assert_eq!(world.store.files(WORK_FOLDER).await.unwrap(), Vec::<String>::new());
 }
@@ -207,11 +214,15 @@ pub(crate) async fn a_late_click_repeats_few_tasks_and_an_erasure_leaves_no_hash
     };
     assert!(has_hash("latecomer").await);
     let subjects = Subjects::of(&[Subject::user("latecomer").unwrap()]);
-    clicktally_archive::erase(&world.database, &world.store, &BatchOptions::default().reading(), &subjects)
-        .await
-        .unwrap();
+    clicktally_archive::erase(&world.database, &world.store, &batch_options().reading(), &subjects).await.unwrap();
     forget_rewritten(&world.database, &world.store).await.unwrap();
     assert_eq!((has_hash("latecomer").await, has_hash("buyer").await), (false, true));
+
+    // Expiry deletes the objects of its days, and no later ones.
+    for (last_ms, is_kept) in [(NOON_MS - 72 * HOUR_MS, true), (NOON_MS + 72 * HOUR_MS, false)] {
+        forget_until(&world.database, &world.store, Day::of(last_ms).unwrap()).await.unwrap();
+        assert_eq!(has_hash("buyer").await, is_kept);
+    }
 }
 
 pub(crate) async fn a_day_whose_file_is_given_up_keeps_its_reconciliation(environment: &Environment) {

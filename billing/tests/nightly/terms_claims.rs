@@ -17,6 +17,7 @@ use clicktally_proto::money::Currency;
 use crate::billing_claims::{set_terms, valid_clicks};
 use crate::clicks::{HOUR_MS, NOON_MS, produce};
 use crate::environment::Environment;
+use crate::profile::batch_options;
 
 const NO_TIME: Duration = Duration::from_millis(100);
 
@@ -60,9 +61,8 @@ pub(crate) async fn first_terms_are_dated_back_and_never_into_a_final_day(enviro
     };
     produce(&world, &valid_clicks(10, NOON_MS));
     world.archive_all().await;
-    let billed = async || {
-        run(&world.database, &world.store, day, &BatchOptions::default(), &SystemClock).await.unwrap().billed_clicks
-    };
+    let billed =
+        async || run(&world.database, &world.store, day, &batch_options(), &SystemClock).await.unwrap().billed_clicks;
     assert_eq!(billed().await, 0);
     for _ in 0..2 {
         assert_eq!(date_back(1, day.start_ms()).await, Ok(()), "a draft is not final");
@@ -95,7 +95,7 @@ pub(crate) async fn the_parts_of_a_local_day_share_its_budget(environment: &Envi
     world.archive_all().await;
     let (first, second) = (Day::of(NOON_MS).unwrap(), Day::of(midnight_ms).unwrap());
     for (day, billed) in [(first, 10), (second, 5 + 10), (first, 10), (second, 15)] {
-        let summary = run(&world.database, &world.store, day, &BatchOptions::default(), &SystemClock).await.unwrap();
+        let summary = run(&world.database, &world.store, day, &batch_options(), &SystemClock).await.unwrap();
         assert_eq!(summary.billed_clicks, billed, "{day}");
     }
 }
@@ -133,7 +133,7 @@ pub(crate) async fn a_click_further_ahead_than_the_stream_counts_is_not_billed(e
     world.archive_all().await;
     let day = Day::of(ahead_ms).unwrap();
     for (max_ahead_ms, billed, quarantined) in [(30_000, 0, 20), (300_000, 20, 0)] {
-        let options = BatchOptions { max_ahead_ms, ..BatchOptions::default() };
+        let options = BatchOptions { max_ahead_ms, ..batch_options() };
         let summary = run(&world.database, &world.store, day, &options, &SystemClock).await.unwrap();
         assert_eq!((summary.billed_clicks, summary.quarantined), (billed, quarantined), "bound {max_ahead_ms} ms");
     }
@@ -146,7 +146,7 @@ pub(crate) async fn a_click_that_arrives_before_the_first_terms_is_not_billed_an
     world.archive_all().await;
     // The clicks of campaign 1 arrive now. Its terms come an hour later.
     set_terms(&world, 1, 1, 100, 1_000_000, SystemClock.now_ms() + HOUR_MS).await;
-    let early = run(&world.database, &world.store, day, &BatchOptions::default(), &SystemClock).await.unwrap();
+    let early = run(&world.database, &world.store, day, &batch_options(), &SystemClock).await.unwrap();
     assert_eq!((early.unique_valid_clicks, early.billed_clicks), (20, 0));
     let causes: Vec<String> = sqlx::query_scalar("SELECT unbilled_cause FROM billing.batch_campaign_day")
         .fetch_all(&world.pool)
@@ -155,6 +155,6 @@ pub(crate) async fn a_click_that_arrives_before_the_first_terms_is_not_billed_an
     assert_eq!(causes, ["unknown_campaign"]);
     // Terms that are older than their arrival bill them, although the clicks are dated years before.
     set_terms(&world, 1, 2, 100, 1_000_000, NOON_MS + HOUR_MS).await;
-    let agreed = run(&world.database, &world.store, day, &BatchOptions::default(), &SystemClock).await.unwrap();
+    let agreed = run(&world.database, &world.store, day, &batch_options(), &SystemClock).await.unwrap();
     assert_eq!(agreed.billed_clicks, 20);
 }

@@ -21,7 +21,8 @@ use prost::Message;
 use crate::billing_claims::{count, finalize_day, reconcile_day, run_day, set_terms, valid_clicks};
 use crate::clicks::{HOUR_MS, Logged, NOON_MS, produce, produce_to, record};
 use crate::environment::{Environment, World, create_topic, hold, partitioner};
-use crate::finality_claims::stream_counts;
+use crate::profile::batch_options;
+use crate::stream::{counted_rows, stream_counts, write_rows};
 
 const PRICE_MICROS: i64 = 100;
 const PARTITIONS: u64 = 4;
@@ -77,9 +78,14 @@ fn clicks_of(records: &[Logged]) -> Vec<Click> {
     records.iter().flat_map(|record| record.clicks.clone()).collect()
 }
 
+/// Valid clicks. Counting by SQL takes a query for each shard that has one.
+fn clicks_in_two_shards(count: usize, event_time_ms: u64) -> Vec<Logged> {
+    valid_clicks(1_000, event_time_ms).into_iter().filter(|logged| logged.shard.0 < 2).take(count).collect()
+}
+
 /// By both ways of counting, which must agree.
 pub(crate) async fn run_both_ways(world: &World, day: Day) -> BatchSummary {
-    let by_sql = BatchOptions { counting: Counting::Sql, ..BatchOptions::default() };
+    let by_sql = BatchOptions { counting: Counting::Sql, ..batch_options() };
     let by_sql = run(&world.database, &world.store, day, &by_sql, &SystemClock).await.unwrap();
     let scanned = run_day(world, day).await;
     assert_eq!(scanned, by_sql);
@@ -99,7 +105,7 @@ pub(crate) async fn a_verdict_changes_the_bill_and_is_taken_back(environment: &E
     let world = environment.world().await;
     let (day, today) = (Day::of(NOON_MS).unwrap(), Day::of(NOON_MS + 48 * HOUR_MS).unwrap());
     set_terms(&world, 1, 1, PRICE_MICROS, 1_000_000, 0).await;
-    let mut records = valid_clicks(21, NOON_MS);
+    let mut records = clicks_in_two_shards(21, NOON_MS);
     let robot = Click { evidence: EVIDENCE_AUTOMATED, ..records.pop().unwrap().clicks.remove(0) };
     records.push(record(partitioner().shard(robot.campaign_id, robot.id()), vec![robot.clone()]));
     produce(&world, &records);
@@ -166,18 +172,21 @@ pub(crate) async fn a_click_that_comes_again_as_one_of_another_day_is_billed_onc
     set_terms(&world, 1, 1, PRICE_MICROS, 1_000_000, 0).await;
     let later_ms = NOON_MS + 72 * HOUR_MS;
     let [first, later] = [NOON_MS, later_ms].map(|at_ms| Day::of(at_ms).unwrap());
-    let records = valid_clicks(12, NOON_MS);
+    let records = clicks_in_two_shards(12, NOON_MS);
     produce(&world, &records);
     world.archive_all().await;
     let again = clicks_of(&records[..5]).into_iter().map(|click| Click { event_time_ms: later_ms, ..click });
     let again = again.map(|click| record(partitioner().shard(click.campaign_id, click.id()), vec![click]));
-    produce(&world, &again.chain(valid_clicks(7, later_ms)).collect::<Vec<_>>());
+    produce(&world, &again.chain(clicks_in_two_shards(7, later_ms)).collect::<Vec<_>>());
     world.archive_all().await;
 
     assert_eq!(run_both_ways(&world, first).await.unique_valid_clicks, 12);
     let summary = run_both_ways(&world, later).await;
     assert_eq!((summary.unique_valid_clicks, summary.duplicates, summary.conflicts), (7, 5, 5));
     // The stream may have counted them again. Then the difference has its cause.
-    let strayed = "SELECT sum(strayed_copies)::bigint FROM billing.batch_ad_minute";
-    assert_eq!(count(&world, strayed).await, 5);
+    let mut rows = counted_rows(&world);
+    rows.values_mut().for_each(|tally| tally.clicks += tally.copies);
+    write_rows(&world, rows, 1, |_, _| PRICE_MICROS).await;
+    let reconciled = reconcile_day(&world, later).await;
+    assert_eq!((reconciled.duplicate, reconciled.unexplained), (5, 0));
 }

@@ -17,8 +17,10 @@ use crate::billing_claims::{dump, finalize_day, run_day, set_terms, valid_clicks
 use crate::clicks::{NOON_MS, produce, record};
 use crate::environment::{Environment, partitioner};
 use crate::executor_claims::Fleet;
-use crate::finality_claims::stream_counts;
+use crate::minute_table_claims::{minute_tables, with_minute_tables};
+use crate::profile::batch_options;
 use crate::proof_claims::key;
+use crate::stream::stream_counts;
 use crate::verdict_claims::Judges;
 
 const PRICE_MICROS: i64 = 100;
@@ -74,18 +76,25 @@ pub(crate) async fn a_day_whose_verdicts_exceed_the_memory_is_billed(environment
     assert_eq!((roomy.billed_clicks, roomy.invalid_clicks), (5 * EACH, 5 * EACH));
     assert_eq!((roomy.judged_clicks, roomy.stray_verdicts), (6 * EACH, 2 * EACH));
     let rows = dump(&world).await;
-    let tight = BatchOptions { verdict_bytes_max: Some(MEMORY_BYTES), ..BatchOptions::default() };
+    let tight = BatchOptions { verdict_bytes_max: Some(MEMORY_BYTES), ..batch_options() };
     let mut fleet = Fleet::default();
     for _ in 0..2 {
         fleet.add(store, u32::MAX).await;
     }
+    // Only the tables by minute show the rows that SQL counts.
+    run(database, store, day, &with_minute_tables(batch_options()), &SystemClock).await.unwrap();
+    let minutes = minute_tables(&world).await;
     for (way, options) in [
         ("executors", BatchOptions { memory_bytes_max: 2 * MEMORY_BYTES, ..fleet.options() }),
         ("SQL", BatchOptions { counting: Counting::Sql, ..tight.clone() }),
-        ("scan", BatchOptions { memory_bytes_max: MEMORY_BYTES, ..BatchOptions::default() }),
+        ("scan", BatchOptions { memory_bytes_max: MEMORY_BYTES, ..batch_options() }),
     ] {
-        assert_eq!(run(database, store, day, &options, &SystemClock).await.unwrap(), roomy, "{way}");
-        assert!(dump(&world).await == rows, "{way}");
+        assert_eq!(
+            run(database, store, day, &with_minute_tables(options), &SystemClock).await.unwrap(),
+            roomy,
+            "{way}"
+        );
+        assert!(dump(&world).await == rows && minute_tables(&world).await == minutes, "{way}");
     }
 
     let reconciled = reconcile(database, store, day, &tight, partitioner()).await.unwrap();
@@ -96,6 +105,6 @@ pub(crate) async fn a_day_whose_verdicts_exceed_the_memory_is_billed(environment
     finalize_day(&world, day).await.unwrap();
     assert!(prove(database, store, &tight, &key()).await.unwrap().left_out.is_empty());
     let period = format!("{day}..{day}").parse().unwrap();
-    let all = sample(database, store, period, ("dice", 10_000), &BatchOptions::default()).await.unwrap();
+    let all = sample(database, store, period, ("dice", 10_000), &batch_options()).await.unwrap();
     assert_eq!(all.clicks.iter().filter(|click| click.leaf.is_some()).count() as u64, 5 * EACH);
 }

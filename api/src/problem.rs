@@ -197,7 +197,7 @@ mod tests {
     }
 
     /// Clients match on these. A new type needs no entry here before it is released; an entry is never removed.
-    const RELEASED: [&str; 20] = [
+    const RELEASED: [&str; 41] = [
         "/problems/invalid-request",
         "/problems/no-valid-click",
         "/problems/click-malformed",
@@ -206,17 +206,38 @@ mod tests {
         "/problems/click-field-too-long",
         "/problems/click-timestamp-out-of-range",
         "/problems/unauthorized",
+        "/problems/forbidden",
         "/problems/not-found",
         "/problems/method-not-allowed",
         "/problems/role-absent",
+        "/problems/not-primary",
+        "/problems/unsupported-encoding",
+        "/problems/body-too-slow",
         "/problems/body-too-large",
         "/problems/already-exists",
+        "/problems/currency-fixed",
+        "/problems/advertiser-fixed",
+        "/problems/campaign-archived",
+        "/problems/day-final",
         "/problems/revision-moved",
+        "/problems/not-shown",
+        "/problems/budget-short",
+        "/problems/credit-short",
+        "/problems/already-spent",
+        "/problems/invoice-closed",
+        "/problems/invoice-void",
+        "/problems/expired",
+        "/problems/not-final",
+        "/problems/not-proven",
         "/problems/limit-reached",
+        "/problems/too-many-clicks",
+        "/problems/too-many-requests",
         "/problems/overloaded",
         "/problems/log-unavailable",
         "/problems/history-unavailable",
+        "/problems/database-unavailable",
         "/problems/undecided",
+        "/problems/primary-unreachable",
         "/problems/not-ready",
     ];
 

@@ -96,7 +96,7 @@ async fn until_spent(trial: &Trial, spent: i64) {
 
 async fn until_reported(trial: &Trial, clicks: u64) {
     let is_reported = async || {
-        let counts = trial.database.stream_counts().await?;
+        let counts = trial.stream_counts().await?;
         anyhow::ensure!(counts.values().sum::<u64>() == clicks, "{counts:?}");
         Ok(())
     };
@@ -314,14 +314,25 @@ async fn after_the_loss_of_every_disk_a_restore_gives_equal_invoices_terms_and_s
 
 #[tokio::test]
 #[ignore = "long"]
+async fn a_backup_of_b11ca86d_is_restored_with_its_archive() {
+    restore_backup_of("b11ca86d", true).await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
 async fn a_backup_of_8859a04f_is_restored_with_its_archive() {
+    restore_backup_of("8859a04f", false).await;
+}
+
+async fn restore_backup_of(release: &str, has_journal: bool) {
     let released =
-        printed(tokio::process::Command::new(format!("{PROJECT}/chaos-tests/releases/build")).arg("8859a04f")).await;
+        printed(tokio::process::Command::new(format!("{PROJECT}/chaos-tests/releases/build")).arg(release)).await;
     let options = ClusterOptions { nodes: 1, groups: 2, ..ClusterOptions::default() };
     let mut trial = Trial::prepare(options.clone()).await.unwrap();
     let (folder, this_build) = (trial.folder().to_owned(), trial.cluster.binary().unwrap().to_owned());
     empty_database(&mut trial).await;
-    trial.cluster = Cluster::prepare(&folder, Path::new(&released), &trial.services, options.clone()).unwrap();
+    let as_released = ClusterOptions { has_profile: false, ..options.clone() };
+    trial.cluster = Cluster::prepare(&folder, Path::new(&released), &trial.services, as_released).unwrap();
     trial.cluster.start().await.unwrap();
     make_key(&trial).await;
     let time_s = SystemClock.now_ms() / 1_000 - 70;
@@ -335,7 +346,7 @@ async fn a_backup_of_8859a04f_is_restored_with_its_archive() {
     trial.cluster = Cluster::prepare(&folder, &this_build, &trial.services, options).unwrap();
     lose_every_disk(&mut trial, "second").await;
     let (code, restored, said) = restore(&trial, &backup, &[]).await;
-    assert!(code == 0 && said.contains("the archive has no journal"), "{said}");
+    assert!(code == 0 && said.contains("the archive has no journal") != has_journal, "{said}");
     start_restored(&mut trial, &restored).await;
     // Half of these are repeats.
     click(&trial, time_s, 15..25, 25 * PRICE).await;

@@ -1,4 +1,5 @@
-//! What a release stored opens whole in this build: campaigns, clicks, the archive and a bill.
+//! What a release stored opens whole in this build: campaigns, clicks, the archive and a bill. This build also bills
+//! the reference day as the release did.
 
 use anyhow::ensure;
 use clicktally_chaos_tests::cluster::binary_beside_this_program;
@@ -131,6 +132,12 @@ async fn upgrade_from(release: &str, keeps_ids: bool) {
 
 #[tokio::test]
 #[ignore = "long"]
+async fn what_b11ca86d_stored_opens_and_a_click_repeated_across_the_upgrade_counts_once() {
+    upgrade_from("b11ca86d", true).await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
 async fn what_8859a04f_stored_opens_and_a_click_repeated_across_the_upgrade_counts_once() {
     upgrade_from("8859a04f", true).await;
 }
@@ -145,4 +152,12 @@ async fn what_94ddde46_stored_opens_and_a_click_repeated_across_the_upgrade_coun
 #[ignore = "long"]
 async fn what_e9eb842_stored_opens() {
     upgrade_from("e9eb842", false).await;
+}
+
+/// It needs a system of its own, because invoice numbers and the signed root cover all books of a database.
+#[tokio::test]
+async fn the_reference_day_has_the_bills_invoices_roots_reports_and_attribution_of_b11ca86d() {
+    let _turn = turn().await.unwrap();
+    let mut day = Command::new(format!("{PROJECT}/chaos-tests/releases/reference/day.py"));
+    printed(day.arg("check").arg(binary_beside_this_program().unwrap())).await;
 }

@@ -28,8 +28,12 @@ async fn previous_release() -> PathBuf {
 /// Three nodes with campaigns, on a database that only `binary` has migrated.
 async fn cluster_of(binary: &Path) -> Trial {
     // Each build must read the other's snapshots.
-    let options =
-        ClusterOptions { snapshot_every_entries: Some(300), node_lease_ms: Some(4_000), ..ClusterOptions::default() };
+    let options = ClusterOptions {
+        snapshot_every_entries: Some(300),
+        node_lease_ms: Some(4_000),
+        has_profile: binary == this_build(),
+        ..ClusterOptions::default()
+    };
     let mut trial = Trial::prepare(options.clone()).await.unwrap();
     trial.make_topics().await.unwrap();
     trial.forget_all_but_the_log(options).await.unwrap();

@@ -37,10 +37,7 @@ fn configure(file: &Path, id: u64, addresses: &Addresses, services: &Services) {
     let own = file.parent().unwrap();
     let text = std::fs::read_to_string(file).unwrap().replace("/etc/clicktally", own.to_str().unwrap());
     let text = addresses.put_into(&text.replace("0.0.0.0", &format!("node{id}.example.com")));
-    let mut config = Config::from_toml(&text).unwrap();
-    for listen in [&mut config.node.http_listen, &mut config.node.peer_listen, &mut config.admin.listen] {
-        *listen = listen.replace("localhost", "127.0.0.1");
-    }
+    let mut config = Config::from_toml(&text.replace("listen = \"localhost", "listen = \"127.0.0.1")).unwrap();
     config.node.data_dir = own.join("data");
     let window_counts_days = config.log.window_counts_days;
     config.log = LogSection { brokers: services.kafka.bootstrap(), window_counts_days, ..LogSection::default() };

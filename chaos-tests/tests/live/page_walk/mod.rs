@@ -35,7 +35,8 @@ async fn walk(script: &str, arguments: &[&str]) {
 #[tokio::test]
 async fn the_page_moves_with_the_clicks_and_serves_every_reader() {
     let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
-    trial.cluster.start_nodes(&[PATIENT]).await.unwrap();
+    // The page must report this gap against the profile.
+    trial.cluster.start_nodes(&[PATIENT, ("CLICKTALLY_FRAUD__MODE", "observe")]).await.unwrap();
     trial.cluster.wait_ready().await.unwrap();
     let client = &trial.cluster.client;
     let money = |amount_micros: i64| json!({ "amount_micros": amount_micros, "currency": "EUR" });

@@ -131,6 +131,8 @@ def main():
             page.context.close()
         check_without_scripts(browser)
         page = open_live(browser)
+        expect(page.locator("#verdict")).to_contain_text("Suspected fraud is billed")
+        expect(page.locator("#profile")).to_contain_text('[fraud] mode = "enforce"')
         check_figures_move(page)
         check_keyboard(page)
         check_form_by_keyboard(page)

@@ -245,7 +245,10 @@ impl CampaignInput {
             effective_from_ms: effective_from_ms.unwrap_or(now_ms),
             expected_revision,
         };
-        let delivery = self.delivery.map(|delivery| delivery.into_delivery(currency, now_ms)).transpose()?;
+        let delivery = self
+            .delivery
+            .map(|delivery| delivery.into_delivery(currency, terms.effective_from_ms, now_ms))
+            .transpose()?;
         let texts = [campaign, advertiser].into_iter().filter(|id| !id.text.is_empty()).collect();
         let read = ReadBefore { revision: self.revision, state: self.state, planned: self.planned };
         Ok(NamedTerms { terms, delivery, texts, effective_from_ms, now_ms, read })

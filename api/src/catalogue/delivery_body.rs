@@ -90,10 +90,15 @@ impl DeliveryBody {
 
     /// # Errors
     /// Names the field that is wrong.
-    pub(super) fn into_delivery(self, currency: Currency, now_ms: UnixMillis) -> Result<Delivery, Problem> {
+    pub(super) fn into_delivery(
+        self,
+        currency: Currency,
+        from_ms: UnixMillis,
+        now_ms: UnixMillis,
+    ) -> Result<Delivery, Problem> {
         let zone = zone_of(&self.time_zone).map_err(invalid("delivery.time_zone"))?;
-        let local_time =
-            local_time_of(zone, now_ms).ok_or_else(|| format!("time_zone '{zone}' changes its clocks too often"));
+        let local_time = local_time_of(zone, from_ms, now_ms)
+            .ok_or_else(|| format!("time_zone '{zone}' changes its clocks too often"));
         let local_time = local_time.map_err(invalid("delivery.time_zone"))?;
         let bound = |field: &str, text: &str, word: &str, without: UnixMillis| {
             let moment = if text == word { Some(without) } else { moment_in(zone, text) };
@@ -201,7 +206,7 @@ mod tests {
         });
         change(&mut body);
         let body: DeliveryBody = serde_json::from_value(body).map_err(|error| error.to_string())?;
-        body.into_delivery(Currency::USD, 1_800_000_000_000).map_err(|problem| problem.detail)
+        body.into_delivery(Currency::USD, 0, 1_800_000_000_000).map_err(|problem| problem.detail)
     }
 
     #[test]
@@ -218,7 +223,7 @@ mod tests {
             })
             .unwrap();
             let written = DeliveryBody::of(&delivery, Currency::USD);
-            assert_eq!(written.clone().into_delivery(Currency::USD, 1_800_000_000_000), Ok(delivery), "{written:?}");
+            assert_eq!(written.clone().into_delivery(Currency::USD, 0, 1_800_000_000_000), Ok(delivery), "{written:?}");
         }
         let written = DeliveryBody::of(&read(|_| {}).unwrap(), Currency::USD);
         assert_eq!(written.hours[0], json!({"days": ["mon", "fri"], "from": 9, "to": 12}));

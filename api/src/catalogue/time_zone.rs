@@ -8,6 +8,8 @@ use clicktally_proto::event_time::{Minute, UnixMillis};
 const DAY_MINUTES: u32 = 1_440;
 /// Late clicks may be older than the terms.
 const DAYS_BEFORE: u32 = 60;
+/// With the days ahead, the offsets of every zone still fit a `LocalTime`.
+const DAYS_BEFORE_MAX: u32 = 3_660;
 /// Offsets are written down for ten years. After that the last one stays, until the terms are set again.
 const DAYS_AHEAD: u32 = 3_660;
 /// Twice the longest name of a zone. The search for a similar name takes time for each byte.
@@ -30,10 +32,12 @@ pub(crate) fn zone_of(name: &str) -> Result<Tz, String> {
     })
 }
 
-/// The offsets of a zone from some weeks before this time on.
-pub(super) fn local_time_of(zone: Tz, now_ms: UnixMillis) -> Option<LocalTime> {
-    let today = Minute::of(now_ms).0 / DAY_MINUTES * DAY_MINUTES;
-    local_time_over(zone, Minute(today.saturating_sub(DAYS_BEFORE * DAY_MINUTES)), DAYS_BEFORE + DAYS_AHEAD)
+/// The offsets of a zone for terms that apply from `from_ms` on. They begin some weeks ago, or with terms that are dated
+/// further back, so that the daily budgets of imported history end at the local midnight of their own season.
+pub(super) fn local_time_of(zone: Tz, from_ms: UnixMillis, now_ms: UnixMillis) -> Option<LocalTime> {
+    let [first_day, today] = [from_ms.min(now_ms), now_ms].map(|at_ms| Minute::of(at_ms).0 / DAY_MINUTES);
+    let days_before = (today - first_day + 1).clamp(DAYS_BEFORE, DAYS_BEFORE_MAX);
+    local_time_over(zone, Minute(today.saturating_sub(days_before) * DAY_MINUTES), days_before + DAYS_AHEAD)
 }
 
 /// The offsets of a zone over so many days. The first one holds before them as well, and the last one after them.
@@ -97,7 +101,8 @@ mod tests {
     fn offsets_are_those_of_the_database_for_years() {
         // 2027-01-15.
         let now_ms = 1_800_000_000_000;
-        let local_time = local_time_of(zone_of("America/New_York").unwrap(), now_ms).unwrap();
+        let from_ms = moment_in(Tz::UTC, "2024-03-01T00:00").unwrap();
+        let local_time = local_time_of(zone_of("America/New_York").unwrap(), from_ms, now_ms).unwrap();
         let minutes_of = |day: &str| {
             let begins = |text: &str| moment_in(Tz::UTC, &format!("{text}T00:00")).unwrap() / 60_000 / 1_440;
             let day = u32::try_from(begins(day)).unwrap();
@@ -108,8 +113,9 @@ mod tests {
             ["2027-03-13", "2027-03-14", "2027-11-07", "2036-03-09"].map(minutes_of),
             [1_440, 1_380, 1_500, 1_380]
         );
+        assert_eq!(["2024-03-10", "2024-11-03"].map(minutes_of), [1_380, 1_500], "the terms are dated back");
         for zone in TZ_VARIANTS {
-            assert!(local_time_of(zone, now_ms).is_some(), "{zone}");
+            assert!(local_time_of(zone, 0, now_ms).is_some(), "{zone}");
         }
     }
 

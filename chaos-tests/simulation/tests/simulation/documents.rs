@@ -70,7 +70,7 @@ fn the_planted_mutants_are_those_of_the_table() {
     let code: String = files.iter().map(|path| std::fs::read_to_string(path).unwrap()).collect();
     let call = Regex::new(r#"is_broken\("([^"]+)"\)"#).unwrap();
     let planted: BTreeSet<&str> = call.captures_iter(&code).map(|found| found.get(1).unwrap().as_str()).collect();
-    // The histories of `billing/tests/nightly` hunt these, on real services.
-    let of_archive = ["older-version-ignored", "parts-deleted-unchecked"];
+    // The histories of `billing/tests/nightly` and the live journey hunt these, on real services.
+    let of_archive = ["older-version-ignored", "parts-deleted-unchecked", "outdated-copy-reused"];
     assert_eq!(planted, Mutant::ALL.iter().map(|mutant| mutant.name()).chain(of_archive).collect());
 }

@@ -102,6 +102,8 @@ async fn publish_news(group: &Group, log: &dyn ClickLog) -> Result<(), PublishEr
     }
     if !records.is_empty() {
         log.publish(records).await?;
+        // With blocks, only final windows have records. The next point is also reached for a window that has just fired.
+        fault::point("sink.after_records");
     }
     fault::point("sink.after_publish");
     group.propose(&report()).await?;

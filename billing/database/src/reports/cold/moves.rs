@@ -61,7 +61,9 @@ pub(super) async fn copy(database: &Database, session: &mut LockSession, day: Da
     let has_minutes = has_minutes(&mut t, day).await?;
     // While there are minutes, PostgreSQL may have only some of the quarters.
     let is_copied = |kind: &Kind| if has_minutes { *kind != Kind::Quarter } else { !kind.is_by_minute() };
-    for kind in Kind::ALL.into_iter().filter(is_copied) {
+    let reuse = format!("UPDATE reports.day_file SET replaced_at = NULL WHERE day = '{day}'");
+    let is_reused = fault::is_broken("outdated-copy-reused") && execute(&mut t, reuse).await? > 0;
+    for kind in Kind::ALL.into_iter().filter(is_copied).filter(|_| !is_reused) {
         // These columns tell any two rows apart, so the same rows give the same files.
         let order = Vec::from_iter((1..=kind.columns().len().min(8)).map(|place| place.to_string())).join(", ");
         let rows = format!("{} WHERE {} ORDER BY {order}", kind.source(), within(day, kind.time()));
@@ -99,7 +101,7 @@ pub(super) async fn cool(session: &mut LockSession, day: Day) -> Result<bool, Da
         let copied: i64 = copied.bind(day.date()).bind(kind.name()).fetch_one(&mut *t).await?;
         let delete = format!("DELETE FROM reports.{} WHERE {}", kind.name(), within(day, kind.time()));
         // Late clicks, or windows of a restored cluster, have come since the copy was made.
-        if execute(&mut t, delete).await? != copied.cast_unsigned() {
+        if execute(&mut t, delete).await? != copied.cast_unsigned() && !fault::is_broken("outdated-copy-reused") {
             t.rollback().await?;
             sqlx::query("SELECT reports.forget_copy($1)").bind(day.date()).execute(session.connection()).await?;
             return Ok(true);

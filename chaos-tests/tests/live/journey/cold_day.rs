@@ -1,0 +1,35 @@
+//! A billed day whose rows by ad are only in the archive, and a click that changes it.
+
+use super::calendar::{self, FIRST_DAY, INVOICE_DAY, SECOND_DAY};
+use super::installation::Journey;
+use super::model::Clicker::Person;
+use super::reports;
+use super::senders::{clicks, post};
+
+async fn until_cold(journey: &Journey) {
+    journey
+        .until_true(&format!("NOT EXISTS (SELECT FROM reports.ad_minute WHERE minute < '{SECOND_DAY}T00:00Z')"))
+        .await;
+}
+
+pub(super) async fn the_first_day_turns_cold(journey: &mut Journey) {
+    calendar::advance_to(INVOICE_DAY).await;
+    reports::until_summed_before(journey, INVOICE_DAY).await;
+    until_cold(journey).await;
+    reports::assert_as_modelled(journey).await;
+}
+
+pub(super) async fn a_late_click_arrives(journey: &mut Journey) {
+    let mut late = clicks(Person, 50..51, "autumn", "coat");
+    late[0].time = format!("{FIRST_DAY}T23:59:59Z");
+    post(journey, &late).await;
+    journey.until_true("EXISTS (SELECT FROM reports.late_click)").await;
+}
+
+pub(super) async fn the_cold_day_has_its_late_click(journey: &mut Journey) {
+    until_cold(journey).await;
+    reports::assert_as_modelled(journey).await;
+    let reconciliation = journey.get(&format!("/v1/reconciliation?day={FIRST_DAY}")).await;
+    let mut differences = reconciliation["differences"].as_array().unwrap().iter();
+    assert!(differences.any(|found| found["cause"] == "late" && found["clicks"] == 1), "{reconciliation}");
+}

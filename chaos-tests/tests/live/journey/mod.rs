@@ -1,0 +1,92 @@
+//! One installation with the profile, from the first click to the paid invoice: three nodes, two executors, Kafka,
+//! PostgreSQL and an S3 server, over the last two days of a month.
+//!
+//! The steps use only what a user has: routes, subcommands and documented tables. They tell the [`model`] what they
+//! send, and the model gives every expected number. All processes share a [`calendar`] that the steps move forward.
+
+mod calendar;
+mod installation;
+mod launch;
+mod model;
+mod reports;
+#[path = "../../../../billing/tests/nightly/s3_server.rs"]
+mod s3_server;
+mod senders;
+
+// The steps.
+mod blocks;
+mod budgets;
+mod cold_day;
+mod erasure;
+mod invoice;
+mod nightly;
+mod restore;
+mod traffic;
+
+use installation::Journey;
+
+/// Runs the steps in order, and announces each by its name.
+macro_rules! steps {
+    ($journey:ident: $($file:ident::$step:ident,)+) => {$(
+        launch::announce(stringify!($step));
+        Box::pin($file::$step(&mut $journey)).await;
+    )+};
+}
+
+async fn run_steps() {
+    let mut journey = Journey::install(&[blocks::FAIL_POINT]).await;
+    steps! { journey:
+        // 29 November
+        budgets::an_advertiser_gets_campaigns,
+        traffic::people_and_bots_click,
+        budgets::a_budget_is_spent_and_raised,
+        budgets::budgets_count_only_valid_clicks,
+        // 30 November
+        blocks::a_leader_dies_while_it_writes_a_block,
+        blocks::reports_count_the_block_once,
+        nightly::executors_bill_the_finished_days,
+        nightly::reports_show_what_was_billed,
+        traffic::people_and_bots_click,
+        // 1 December
+        cold_day::the_first_day_turns_cold,
+        cold_day::a_late_click_arrives,
+        nightly::executors_bill_the_finished_days,
+        cold_day::the_cold_day_has_its_late_click,
+        budgets::budgets_count_only_valid_clicks,
+        restore::a_backup_is_taken,
+        erasure::a_person_is_erased,
+        restore::every_disk_is_lost_and_the_backup_restored,
+        budgets::budgets_count_only_valid_clicks,
+        erasure::no_store_has_the_erased_person,
+        invoice::the_month_is_invoiced,
+        invoice::each_line_is_proven,
+        invoice::the_invoice_is_paid,
+    }
+}
+
+#[tokio::test]
+async fn clicks_become_a_paid_invoice() {
+    if calendar::is_in_force() {
+        run_steps().await;
+    } else if let Err(failure) = launch::journey_with(&[]).await {
+        panic!("the journey failed at {}", failure.step);
+    }
+}
+
+async fn assert_reports_differ(mutant: &str, step: &str) {
+    let failure = launch::journey_with(&[("CLICKTALLY_BREAK", mutant)]).await.expect_err("the mistake went unnoticed");
+    assert_eq!(failure.step, step);
+    assert!(failure.output.contains(reports::DIFFERS), "the step failed for another reason");
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn it_fails_if_a_block_is_written_twice() {
+    assert_reports_differ("sink", "reports_count_the_block_once").await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn it_fails_if_a_cold_day_loses_its_late_click() {
+    assert_reports_differ("outdated-copy-reused", "the_cold_day_has_its_late_click").await;
+}

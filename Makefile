@@ -12,13 +12,15 @@ BUILD := $(CARGO) build --locked --workspace
 # Optimised builds name one package instead: the workspace would add the simulation's features of tokio to the product.
 # The two packages below have the same features, so `make release` and the benches share one build too.
 RELEASE := $(CARGO) build --locked --release -p clicktally
-RELEASE_BENCH := $(CARGO) build --locked --release -p clicktally-chaos-tests --bin clicktally_under_test --bin
+RELEASE_BENCH := $(CARGO) build --locked --release -p clicktally-chaos-tests --bins
 # Gives the optimised binary the names of its functions, and line tables for our crates. No library is built again.
 WITH_LINES := --config 'profile.release.debug="line-tables-only"' --config 'profile.release.strip="none"' \
 	--config 'profile.release.package.clicktally.strip="none"' \
 	--config 'profile.release.package."*".debug=false' --config 'profile.release.package."*".strip="symbols"'
 # Property tests draw the same cases in every run, except in `make test-long`.
-RUN_TESTS := PROPTEST_RNG_SEED=1 $(CARGO) test --locked --no-fail-fast
+# Tests of real processes wait for about half of their time, so two run for each core.
+RUST_TEST_THREADS ?= $(shell echo $$((2 * $$(nproc 2>/dev/null || echo 2))))
+RUN_TESTS := PROPTEST_RNG_SEED=1 RUST_TEST_THREADS=$(RUST_TEST_THREADS) $(CARGO) test --locked --no-fail-fast
 # Some shells export NAME, which must not filter the tests.
 FILTER = $(if $(findstring command,$(origin NAME)),$(NAME))
 PACKAGE = $(or $(shell grep -m1 '^name = ' $(CRATE)/Cargo.toml | cut -d'"' -f2),$(error CRATE must be the folder of a crate, such as api))
@@ -33,7 +35,7 @@ DEBIAN_PACKAGES := build-essential cmake pkg-config libcurl4-openssl-dev libssl-
 
 # The browser in which a test uses the page, clients of TLS that share no code with our servers, npm for axe-core, and a pooler.
 # Then a reader of PDF files, and fonts for invoices in other scripts.
-TEST_PACKAGES := chromium curl openssl npm pgbouncer poppler-utils fonts-noto-core fonts-noto-cjk
+TEST_PACKAGES := chromium curl libfaketime openssl npm pgbouncer poppler-utils fonts-noto-core fonts-noto-cjk
 
 LINT_PACKAGES := shellcheck npm
 
@@ -95,8 +97,8 @@ verifier: ## Builds verify-invoice for advertisers: on Linux one static file, wh
 		echo "$$CARGO_TARGET_DIR/$$host/release/verify-invoice"
 
 demo: deps ## Runs the main job on three nodes with a kill in mid-stream; KEEP=1 keeps it up, CLICKS=… is the size.
-	$(BUILD) --bin clicktally_under_test --bin demo
-	"$$CARGO_TARGET_DIR/debug/demo" --report target/demo/report.json $(if $(KEEP),--keep) $(if $(CLICKS),--clicks $(CLICKS)) \
+	$(BUILD) --bin clicktally_under_test --bin scenario
+	"$$CARGO_TARGET_DIR/debug/scenario" demo --report target/demo/report.json $(if $(KEEP),--keep) $(if $(CLICKS),--clicks $(CLICKS)) \
 		$(if $(SEED),--seed $(SEED))
 
 # chaos-tests/features explains the second package.
@@ -106,6 +108,7 @@ test-unit: deps ## Runs the tests that need no service; CRATE=api runs the unit 
 test: deps ## Runs the tests that gate a change, on real Kafka and PostgreSQL and in a real browser; NAME=… filters.
 	@deploy/install-deps $(TEST_PACKAGES)
 	$(RUN_TESTS) --workspace --tests -- $(FILTER)
+	CARGO="$(CARGO)" chaos-tests/test-needs "$(FILTER)"
 	$(RUN_TESTS) -p clicktally-client -p clicktally-features --doc
 
 test-long: deps ## Runs the rest, for hours: long tests, upgrades, fresh seeds, mutants, chaos suites; NAME=… filters.
@@ -191,17 +194,17 @@ bench-flame: deps ## Draws where the CPU time of the shard path goes: docs/flame
 
 bench-budget: deps ## Measures the cost and the time of budget checks and the feed for DSPs, beside Redis and bare HTTP.
 	@deploy/install-deps redis-server
-	$(RELEASE_BENCH) request_cost
-	"$$CARGO_TARGET_DIR/release/request_cost" budget
+	$(RELEASE_BENCH)
+	"$$CARGO_TARGET_DIR/release/scenario" budget
 
 bench-capture: deps ## Measures the cost and the time of taking clicks, beside nginx and bare HTTP; ROWS=single,single_axum runs only those.
 	@deploy/install-deps nginx
-	$(RELEASE_BENCH) request_cost
-	"$$CARGO_TARGET_DIR/release/request_cost" capture $(if $(ROWS),--rows $(ROWS))
+	$(RELEASE_BENCH)
+	"$$CARGO_TARGET_DIR/release/scenario" capture $(if $(ROWS),--rows $(ROWS))
 
 bench-budget-race: deps ## A viral campaign races its budget, without and with leases: target/bench/budget-race.json.
-	$(RELEASE_BENCH) budget_race
-	"$$CARGO_TARGET_DIR/release/budget_race"
+	$(RELEASE_BENCH)
+	"$$CARGO_TARGET_DIR/release/scenario" budget-race
 
 bench-batch: deps ## Counts a day of 20 million clicks as the nightly run does, then asks other engines the same.
 	$(CARGO) bench --locked -p clicktally-archive-file --bench batch_day -- --folder "$(BATCH_FOLDER)" \
@@ -224,8 +227,8 @@ bench-night: deps ## Measures a whole nightly run on executors, beside DuckDB: t
 		$(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS))
 
 bench-year: deps ## Lives through 400 small days, beside ClickHouse: target/bench/year.json; DAYS=…, BENCH_CLICKS=… a day.
-	$(if $(BINARY),,$(CARGO) build --locked --release -p clicktally-chaos-tests --bin year)
-	PYTHONPATH="$$($(CLICKHOUSE))" bench/year "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/year)" \
+	$(if $(BINARY),,$(CARGO) build --locked --release -p clicktally-chaos-tests --bin scenario)
+	PYTHONPATH="$$($(CLICKHOUSE))" bench/year "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/scenario)" year \
 		$(if $(DAYS),--days $(DAYS)) $(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS))
 
 bench-attribution: deps ## Measures a day's attribution beside its billing run; BENCH_CLICKS=… a day.
@@ -233,12 +236,12 @@ bench-attribution: deps ## Measures a day's attribution beside its billing run; 
 	bench/attribution-run "$$CARGO_TARGET_DIR/release/clicktally" $(BENCH_CLICKS)
 
 bench-serve: deps ## Measures reports over five million rows under load, beside DuckDB: target/bench/serve.json.
-	$(RELEASE_BENCH) request_cost
-	PYTHONPATH="$$(deploy/python-packages "$$CARGO_TARGET_DIR" duckdb==2.0.1)" "$$CARGO_TARGET_DIR/release/request_cost" serve
+	$(RELEASE_BENCH)
+	PYTHONPATH="$$(deploy/python-packages "$$CARGO_TARGET_DIR" duckdb==2.0.1)" "$$CARGO_TARGET_DIR/release/scenario" serve
 
 bench-sink: deps ## Measures what the rows of windows cost PostgreSQL: target/bench/sink.json.
-	$(BUILD) --bin sink_cost
-	"$$CARGO_TARGET_DIR/debug/sink_cost"
+	$(BUILD) --bin scenario
+	"$$CARGO_TARGET_DIR/debug/scenario" sink
 
 bench-pacing: ## Paces a hundred campaigns over seven days under three policies: target/bench/pacing.json.
 	$(CARGO) bench --locked -p clicktally-budget --bench pacing
@@ -247,10 +250,10 @@ bench-fraud: deps ## Measures scoring beside counting, the time of one score, an
 	$(CARGO) bench --locked -p clicktally-stream --bench fraud
 
 bench-freshness: deps ## Measures the delay from a click to its count, report and spend, by checkpoint interval.
-	$(RELEASE_BENCH) freshness
-	"$$CARGO_TARGET_DIR/release/freshness"
+	$(RELEASE_BENCH)
+	"$$CARGO_TARGET_DIR/release/scenario" freshness
 
 bench-failover: deps ## Measures the pause when a node dies or stops; RUNS=10, RAFT_GROUPS=1; COUNTERS=… restarts all, and adds nodes.
-	$(RELEASE_BENCH) failover
-	"$$CARGO_TARGET_DIR/release/failover" --runs $(or $(RUNS),$(if $(COUNTERS),1,10)) --groups $(or $(RAFT_GROUPS),1) \
+	$(RELEASE_BENCH)
+	"$$CARGO_TARGET_DIR/release/scenario" failover --runs $(or $(RUNS),$(if $(COUNTERS),1,10)) --groups $(or $(RAFT_GROUPS),1) \
 		$(if $(COUNTERS),--counters $(COUNTERS)) --report target/failover/report.json

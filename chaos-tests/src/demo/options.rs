@@ -6,7 +6,6 @@ use clap::Parser;
 
 /// The main job of clicktally on three nodes, with a kill in mid-stream; exits 0 only if the numbers agree.
 #[derive(Debug, Clone, Parser)]
-#[command(name = "demo")]
 pub struct DemoOptions {
     /// Clicks to send, at least.
     #[arg(long, default_value_t = 200_000)]

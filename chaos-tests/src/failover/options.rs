@@ -6,7 +6,6 @@ use clap::Parser;
 
 /// How long counting stands still when a node dies, and when it is stopped.
 #[derive(Debug, Clone, Parser)]
-#[command(name = "failover")]
 pub struct FailoverOptions {
     /// How many runs of each kind.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1_000))]

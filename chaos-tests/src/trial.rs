@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 use anyhow::Context;
 use clicktally_agent::load::{LoadSummary, run};
 use clicktally_chaos::click_audit::ClickAudit;
+use clicktally_chaos::stream_rows::counts_of;
 use clicktally_chaos::trial_load::{LoadTarget, TrialLoad, load_options};
 use tempfile::TempDir;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -15,18 +16,18 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::checks::{self, Violation};
 use crate::cluster::{Cluster, ClusterOptions, binary_beside_this_program};
 use crate::cluster_client::ClusterView;
-use crate::database::Database;
+use crate::database::{AdMinute, Database};
 use crate::eventually::{HANG_MAX, eventually};
-use crate::oracle::DeletedRecords;
+use crate::oracle::Counts;
 use crate::sent::Sent;
 use crate::services::Services;
 
-/// How many trials run at once: one for every two cores, and at least two, because a trial waits for half of its time.
+/// How many trials run at once: one for every two cores, and at least three, because a trial waits for half of its time.
 /// `CLICKTALLY_TRIALS_AT_ONCE` says another number.
 static TRIALS: LazyLock<Semaphore> = LazyLock::new(|| {
     let asked = std::env::var("CLICKTALLY_TRIALS_AT_ONCE").ok().and_then(|number| number.parse().ok());
     let cores = || std::thread::available_parallelism().map_or(1, NonZero::get);
-    Semaphore::new(asked.unwrap_or_else(|| (cores() / 2).max(2)).max(1))
+    Semaphore::new(asked.unwrap_or_else(|| (cores() / 2).max(3)).max(1))
 });
 
 pub struct Trial {
@@ -58,7 +59,11 @@ impl Trial {
 
     /// Three nodes, ready.
     pub async fn start() -> anyhow::Result<Trial> {
-        let mut trial = Trial::prepare(ClusterOptions::default()).await?;
+        Trial::start_with(ClusterOptions::default()).await
+    }
+
+    pub async fn start_with(options: ClusterOptions) -> anyhow::Result<Trial> {
+        let mut trial = Trial::prepare(options).await?;
         trial.cluster.start().await?;
         Ok(trial)
     }
@@ -134,17 +139,25 @@ impl Trial {
         self.start_load(more)?.end().await
     }
 
+    /// Writes an hour of old clicks into the log, before the first node starts. Their windows become final as soon as
+    /// they are counted, so a test has blocks without waiting for the allowed lateness.
+    pub async fn load_backlog(&self) -> anyhow::Result<LoadSummary> {
+        self.make_topics().await?;
+        self.start_log_load(&["--behind-s=7200", "--span-s=3600", "--rate=0"])?.end().await
+    }
+
     /// A load by these arguments alone, as a user would type them.
     pub async fn load_exactly(&self, arguments: &[String]) -> anyhow::Result<LoadSummary> {
         run(load_options(arguments)?).await
     }
 
-    /// Waits until every shard has read to the end of the log and PostgreSQL holds at least as many clicks as
+    /// Waits until every shard has read to the end of the log and the rows hold at least as many clicks as
     /// expected; then checks that they are exactly those.
-    pub async fn settle_and_check(&self, summary: &LoadSummary) -> anyhow::Result<()> {
-        let settled = self.settle(summary).await;
+    pub async fn settle_and_check(&self, sent: impl Into<Sent>) -> anyhow::Result<()> {
+        let sent = sent.into();
+        let settled = self.audit().settle(&sent).await;
         // Also where it never settled: which windows are wrong says more than that it took too long.
-        let checked = checks::require_none(&self.violations(summary).await?);
+        let checked = checks::require_none(&self.violations(sent).await?);
         match (settled, checked) {
             (Err(late), Err(wrong)) => Err(wrong.context(late)),
             (settled, checked) => settled.and(checked),
@@ -156,9 +169,9 @@ impl Trial {
         self.audit().settle(&sent.into()).await
     }
 
-    /// What differs between the generator's tally, a naive recount of the log, and the rows in PostgreSQL.
-    pub async fn violations(&self, summary: &LoadSummary) -> anyhow::Result<Vec<Violation>> {
-        let checked = self.audit().check(&summary.into()).await?;
+    /// What differs between the generator's tally, a naive recount of the log, and the stream's rows.
+    pub async fn violations(&self, sent: impl Into<Sent>) -> anyhow::Result<Vec<Violation>> {
+        let checked = self.audit().check(&sent.into()).await?;
         Ok(checked.into_iter().flat_map(|checked| checked.violations).collect())
     }
 
@@ -167,15 +180,24 @@ impl Trial {
         checks::require_none(&self.audit().check_archive().await?.violations)
     }
 
+    /// Waits until PostgreSQL has the final rows of all these clicks: see [`ClusterOptions::soon_final`].
+    pub async fn until_final(&self, sent: impl Into<Sent>) -> anyhow::Result<()> {
+        self.audit().until_final(sent.into().minutes().max().context("no click was sent")?).await
+    }
+
+    /// The stream's rows as they are now: the final ones of PostgreSQL, and the recent ones of the reports.
+    pub async fn stream_rows(&self) -> anyhow::Result<Vec<AdMinute>> {
+        self.until("the rows are read", async || self.audit().rows().all().await).await
+    }
+
+    pub async fn stream_counts(&self) -> anyhow::Result<Counts> {
+        Ok(counts_of(&self.stream_rows().await?))
+    }
+
     fn audit(&self) -> ClickAudit {
-        ClickAudit {
-            client: self.cluster.client.clone(),
-            database: self.database.clone(),
-            kafka: self.services.kafka.bootstrap(),
-            patience: HANG_MAX,
-            shared_from: None,
-            deleted: DeletedRecords::default(),
-        }
+        let Cluster { client, options, .. } = &self.cluster;
+        let audit = ClickAudit::new(client.clone(), self.database.clone(), self.services.kafka.bootstrap(), options);
+        ClickAudit { patience: HANG_MAX, ..audit }
     }
 
     /// Who owns what, by node.

@@ -89,8 +89,10 @@ impl Edition {
     pub const BILLED_LATE: Edition = Edition(30);
     /// A group changes between publishing every revision and publishing final rows in blocks.
     pub const WINDOW_BLOCKS: Edition = Edition(31);
+    /// Tier 1: nodes name no form of report rows, as with the profile. A cluster without older builds publishes blocks.
+    pub const NODES_WITH_BLOCKS: Edition = Edition(32);
     /// What fresh seeds are run with.
-    pub const NEWEST: Edition = Edition::WINDOW_BLOCKS;
+    pub const NEWEST: Edition = Edition::NODES_WITH_BLOCKS;
 
     /// `None` for an edition that this build does not know.
     pub fn of(number: u16) -> Option<Edition> {

@@ -11,8 +11,8 @@ use clicktally_chaos::checks::{
     Violation, ct1_conservation, ct5_budget, ct10_read_once, ct12_users_and_costs, ct13_watermark_honest,
 };
 use clicktally_chaos::cluster_client::OutcomesView;
-use clicktally_chaos::database::AdMinute;
-use clicktally_chaos::oracle::Counts;
+use clicktally_chaos::database::{AdMinute, ShownCosts};
+use clicktally_chaos::stream_rows::counts_of;
 
 /// Judges one group after the other.
 pub struct RecountComparison<'a> {
@@ -57,12 +57,7 @@ impl<'a> RecountComparison<'a> {
 
     /// `declared`: the clicks of the late topic.
     pub fn finish(self, declared: &BTreeSet<Instance>) -> Vec<Violation> {
-        let mut counts = Counts::new();
-        for row in self.rows.iter().filter(|row| row.clicks > 0) {
-            *counts.entry((row.ad_id.unsigned_abs(), row.minute.unsigned_abs())).or_default() +=
-                row.clicks.unsigned_abs();
-        }
-        let mut found = ct1_conservation::check(&self.expected.counts, &counts);
+        let mut found = ct1_conservation::check(&self.expected.counts, &counts_of(&self.rows));
         found.extend(ct13_watermark_honest::check_late(&self.expected.late, declared));
         found.extend(ct12_users_and_costs::check(&self.expected.measures, &self.rows));
         found.extend(self.found);
@@ -84,6 +79,7 @@ pub fn ad_minute(row: &WindowCount) -> AdMinute {
         cost_sum_micros: row.cost_sum_micros,
         cost_count: row.cost_count.cast_signed(),
         labels: labels(row),
+        shown_costs: ShownCosts::SumAndCount,
     }
 }
 

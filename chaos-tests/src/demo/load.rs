@@ -26,7 +26,8 @@ pub(super) async fn drive(
     options: &DemoOptions,
     screen: &Screen,
 ) -> anyhow::Result<(LoadSummary, Option<Killed>)> {
-    let watch = Arc::new(LoadWatch::default());
+    // A small load must not end before the kill is overcome: shards show their recovery by counting further.
+    let watch = Arc::new(LoadWatch::held_open());
     let load = tokio::spawn(run_watched(options_of(stage, options)?, watch.clone()));
     let mut progress = Progress { watch, total: options.clicks, redraws: 0 };
 
@@ -34,6 +35,7 @@ pub(super) async fn drive(
     screen.end_progress();
     screen.say("kill -9 of the Raft leader …");
     let killed = kill::kill_the_leader(stage).await?;
+    progress.watch.let_end();
     screen.say(&format!(
         "Node {} is gone; its {} shards, and all others, counted on after {} ms.",
         killed.node, killed.shards, killed.recovered_ms

@@ -30,8 +30,8 @@ pub(super) async fn stream(stage: &Stage, summary: &LoadSummary, screen: &Screen
     .await?;
     let lateness = Duration::from_millis(stage.cluster.options.allowed_lateness_ms);
     eventually("all windows are final in PostgreSQL", lateness + MINUTE + SLACK, async || {
-        let (clicks, not_final) = stage.database.stream_progress().await?;
-        anyhow::ensure!(not_final == 0, "{not_final} rows are not final");
+        let final_before = stage.database.complete_before(stage.cluster.options.groups.into()).await?;
+        let clicks = stage.database.clicks_before(Some(final_before)).await?;
         // Too few rows: some are still on their way. Too many: the verdict reports them.
         anyhow::ensure!(clicks >= counted, "{clicks} of {counted} clicks are there");
         Ok(())

@@ -31,16 +31,9 @@ impl Stage {
         let services = Services::serving(&dir).await?;
         screen.say("Starting three nodes …");
         let binary = binary_beside_this_program()?;
-        let cluster_options = ClusterOptions {
-            allowed_lateness_ms: options.allowed_lateness_s * 1_000,
-            has_default_rows: true,
-            ..ClusterOptions::default()
-        };
+        let cluster_options =
+            ClusterOptions { allowed_lateness_ms: options.allowed_lateness_s * 1_000, ..ClusterOptions::default() };
         let mut cluster = Cluster::prepare(&dir, &binary, &services, cluster_options)?;
-        for node in &cluster.nodes {
-            let text = std::fs::read_to_string(node.config())?;
-            std::fs::write(node.config(), text + "\n[fraud]\nmode = \"enforce\"\n")?;
-        }
         cluster.start().await?;
         let database = Database::new(&services.postgres.url())?;
         let stage = Stage { services, cluster, database };

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use clicktally_agent::load::LoadSummary;
 use clicktally_chaos::books;
+use clicktally_chaos::stream_rows::counts_of;
 use clicktally_proto::identity::id_text::id_of;
 
 use super::report::Bots;
@@ -65,7 +66,7 @@ pub(super) async fn reach(
     let mut expected: Counts = summary.tally.expected().map(|line| ((line.ad_id, line.minute), line.clicks)).collect();
     expected.extend(wave);
     let (bots, bots_billed) = bots::outcome(stage).await?;
-    let counted = database.stream_counts().await?;
+    let counted = counts_of(&database.ad_minutes().await?);
     let billed = database.billed().await?;
     let (archived, archived_malformed) = database.archived_rows().await?;
     let late_valid = database.late_valid().await?;

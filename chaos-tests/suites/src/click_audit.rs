@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clicktally_proto::click_log::RAW_CLICKS;
+use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::event_time::WINDOW_MS;
 use futures::future::join_all;
 
 use crate::checks::ct8_archive_is_whole::{self, ArchiveFacts};
@@ -12,11 +14,16 @@ use crate::checks::{
     self, Invariant, Violation, ct1_conservation, ct2_offset_chain, ct10_read_once, ct11_acknowledged_is_logged,
     ct12_users_and_costs,
 };
+use crate::cluster::ClusterOptions;
 use crate::cluster_client::{ClusterClient, ClusterView};
 use crate::database::Database;
-use crate::eventually::{eventually, while_it_progresses};
+use crate::eventually::{HANG_MAX, eventually, while_it_progresses};
 use crate::oracle::{self, DeletedRecords, Recount};
 use crate::sent::Sent;
+use crate::stream_rows::{RecentRows, StreamRows, counts_of};
+
+/// The checks wait for the cluster as long as it makes progress. It has recovered from every fault by then.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What one check found.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,15 +50,59 @@ pub struct ClickAudit {
     /// has had no click before the load, and has none beside it.
     pub shared_from: Option<Vec<u64>>,
     pub deleted: DeletedRecords,
+    pub recent_rows: RecentRows,
+    /// How long after its end a minute becomes final.
+    pub final_after_ms: u64,
 }
 
 impl ClickAudit {
-    /// Waits until every shard has read to the end of the log, and PostgreSQL holds at least as many clicks as must be
-    /// counted.
+    /// For a cluster with these options that has no clicks of others.
+    pub fn new(client: ClusterClient, database: Database, kafka: String, options: &ClusterOptions) -> ClickAudit {
+        ClickAudit {
+            client,
+            database,
+            kafka,
+            patience: PATIENCE,
+            shared_from: None,
+            deleted: DeletedRecords::default(),
+            recent_rows: options.recent_rows(),
+            final_after_ms: options.allowed_lateness_ms + options.out_of_orderness_ms,
+        }
+    }
+
+    pub fn rows(&self) -> StreamRows<'_> {
+        StreamRows { client: &self.client, database: &self.database, recent: self.recent_rows.clone() }
+    }
+
+    /// How long it is, by the clock, until this minute becomes final.
+    pub fn final_in(&self, minute: u64) -> Duration {
+        Duration::from_millis(((minute + 1) * WINDOW_MS + self.final_after_ms).saturating_sub(SystemClock.now_ms()))
+    }
+
+    /// Waits until PostgreSQL has the final rows of this minute, and of all earlier ones.
+    pub async fn until_final(&self, minute: u64) -> anyhow::Result<()> {
+        tokio::time::sleep(self.final_in(minute)).await;
+        while_it_progresses("PostgreSQL has the final rows", self.patience, async || {
+            let complete_before = self.rows().complete_before().await?;
+            anyhow::ensure!(complete_before > minute, "it lacks the minutes {complete_before} to {minute}");
+            Ok(())
+        })
+        .await
+    }
+
+    /// Waits until every shard has read to the end of the log, PostgreSQL has the minutes that are final, and the rows
+    /// hold at least as many clicks as must be counted.
     pub async fn settle(&self, sent: &Sent) -> anyhow::Result<()> {
         self.until_read(&self.end_offsets().await?).await?;
-        while_it_progresses("PostgreSQL has the windows", self.patience, async || {
-            let (clicks, _) = self.database.stream_progress().await?;
+        if let Some(newest_final) = sent.minutes().filter(|minute| self.final_in(*minute).is_zero()).max() {
+            self.until_final(newest_final).await?;
+        }
+        // The table has no row of a minute before its window fires, and a click may be dated ahead.
+        if let (RecentRows::Table, Some(newest)) = (&self.recent_rows, sent.minutes().max()) {
+            tokio::time::sleep(self.final_in(newest).saturating_sub(Duration::from_millis(self.final_after_ms))).await;
+        }
+        while_it_progresses("the rows have all clicks", self.patience, async || {
+            let clicks = self.rows().clicks().await?;
             let late = self.database.late_valid().await?;
             anyhow::ensure!(clicks >= sent.counted(), "{clicks} of {} clicks are there", sent.counted());
             anyhow::ensure!(late >= sent.late_beyond, "{late} of {} late clicks are there", sent.late_beyond);
@@ -108,13 +159,13 @@ impl ClickAudit {
         .await
     }
 
-    /// What differs between the load's tally, a naive recount of the log, and the rows in PostgreSQL. What explains the
+    /// What differs between the load's tally, a naive recount of the log, and the stream's rows. What explains the
     /// rest comes first.
     pub async fn check(&self, sent: &Sent) -> anyhow::Result<Vec<Checked>> {
         let (recount, kafka) = (self.recount().await?, self.kafka.clone());
         let late = tokio::task::spawn_blocking(move || oracle::late_clicks(&kafka)).await??;
-        let counted = self.database.stream_counts().await?;
-        let rows = self.database.ad_minutes().await?;
+        let rows = eventually("the rows are read", HANG_MAX, async || self.rows().all().await).await?;
+        let counted = counts_of(&rows);
         let late_valid = self.database.late_valid().await?;
         let is_shared = self.shared_from.is_some();
         let is_ours = |ad: u64| !is_shared || sent.counts.range((ad, 0)..=(ad, u64::MAX)).next().is_some();
@@ -138,6 +189,7 @@ impl ClickAudit {
 
         let mut measures = recount.measures_without(&late);
         measures.retain(|(_, ad, _, _), _| is_ours(*ad));
+        let final_rows = rows.iter().filter(|row| row.state == "final").count();
         let mut found = vec![
             Checked {
                 invariant: Invariant::AcknowledgedIsLogged,
@@ -151,7 +203,7 @@ impl ClickAudit {
             },
             Checked {
                 invariant: Invariant::UsersAndCosts,
-                compared: format!("{} rows", rows.len()),
+                compared: format!("{} rows, of which {final_rows} are final", rows.len()),
                 violations: ct12_users_and_costs::check(&measures, &rows),
             },
         ];

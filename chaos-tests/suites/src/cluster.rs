@@ -8,56 +8,11 @@ use anyhow::Context;
 use clicktally_embedded::port;
 
 use crate::cluster_client::ClusterClient;
+pub use crate::cluster_options::{ClusterOptions, EVERY_REVISION, OBSERVE_FRAUD, PROFILE};
 use crate::eventually::{HANG_MAX, eventually};
 use crate::node_process::NodeProcess;
 use crate::services::Services;
 use crate::trial_load::LoadTarget;
-
-/// What a test may choose; the rest is the product's defaults.
-#[derive(Debug, Clone)]
-pub struct ClusterOptions {
-    pub nodes: u64,
-    pub groups: u16,
-    pub allowed_lateness_ms: u64,
-    pub out_of_orderness_ms: u64,
-    /// The product's default where it is not set; tests take less, to be done sooner.
-    pub checkpoint_interval_ms: Option<u64>,
-    /// How long arrived clicks may wait before the archive writes its files.
-    pub archive_flush_ms: u64,
-    /// Log entries between two snapshots of a group; the product's default where it is not set.
-    pub snapshot_every_entries: Option<u64>,
-    /// What one group's state may take in memory; the product's default where it is not set.
-    pub state_bytes_max: Option<u64>,
-    /// `None`: the product's default. A trial that must not see a lease run out takes one far longer than any delay
-    /// of a busy machine; elections then wait as long as the lease allows.
-    pub node_lease_ms: Option<u64>,
-    /// Each node is known to the others by the address of a door before it, which
-    /// [`PeerLinks`](crate::peer_links::PeerLinks) must keep open.
-    pub has_doors: bool,
-    /// The nodes name no form of report rows, so a new cluster chooses blocks: PostgreSQL gets only final rows.
-    pub has_default_rows: bool,
-    /// How the nodes reach PostgreSQL; `None` for its own address.
-    pub database_url: Option<String>,
-}
-
-impl Default for ClusterOptions {
-    fn default() -> ClusterOptions {
-        ClusterOptions {
-            nodes: 3,
-            groups: 1,
-            allowed_lateness_ms: 15 * 60_000,
-            out_of_orderness_ms: 5_000,
-            checkpoint_interval_ms: Some(250),
-            archive_flush_ms: 1_000,
-            snapshot_every_entries: None,
-            state_bytes_max: None,
-            node_lease_ms: None,
-            has_doors: false,
-            has_default_rows: false,
-            database_url: None,
-        }
-    }
-}
 
 #[derive(Debug)]
 pub struct Cluster {
@@ -76,11 +31,9 @@ impl Cluster {
             let config = dir.join(format!("node-{id}.toml"));
             let data = dir.join(format!("node-{id}"));
             std::fs::create_dir_all(&data).with_context(|| format!("cannot create {}", data.display()))?;
-            std::fs::write(&config, config_text(id, &data, dir, &ports, services, &options))
+            std::fs::write(&config, config_text(id, &data, dir, &ports, services, &options)?)
                 .with_context(|| format!("cannot write {}", config.display()))?;
-            let mut node = NodeProcess::new(id, ports.url(id), binary.to_owned(), config);
-            node.has_default_rows = options.has_default_rows;
-            nodes.push(node);
+            nodes.push(NodeProcess::new(id, ports.url(id), binary.to_owned(), config));
         }
         let client = ClusterClient::new(nodes.iter().map(|node| node.url.clone()).collect())?;
         Ok(Cluster { options, nodes, client, ports })
@@ -251,65 +204,31 @@ fn config_text(
     ports: &Ports,
     services: &Services,
     options: &ClusterOptions,
-) -> String {
-    let mut peers = String::new();
-    for peer in 1..=options.nodes {
-        // Writing to a string cannot fail.
-        let _ = writeln!(peers, "{peer} = \"127.0.0.1:{}\"", ports.of(&ports.door, peer));
-    }
-    // What is not set has no line: the product's default then.
-    let line = |key: &str, value: Option<u64>| value.map(|value| format!("{key} = {value}\n")).unwrap_or_default();
-    format!(
-        "\
-[node]
-id = {id}
-http_listen = \"127.0.0.1:{http}\"
-peer_listen = \"127.0.0.1:{peer}\"
-data_dir = {data:?}
+) -> anyhow::Result<String> {
+    let address = |kind: &[u16], id: u64| format!("127.0.0.1:{}", ports.of(kind, id));
+    let peers: toml::Table = (1..=options.nodes).map(|id| (id.to_string(), address(&ports.door, id).into())).collect();
+    let mut file = toml::toml! {
+        [node]
+        id = (i64::try_from(id)?)
+        http_listen = (address(&ports.http, id))
+        peer_listen = (address(&ports.peer, id))
+        data_dir = (data.display().to_string())
 
-[cluster]
-groups = {groups}
-{snapshots}{memory}{lease}{elections}
-[cluster.peers]
-{peers}
-[log]
-brokers = \"{brokers}\"
+        [cluster]
+        peers = peers
 
-[postgres]
-url = \"{url}\"
+        [log]
+        brokers = (services.kafka.bootstrap())
 
-[event_time]
-out_of_orderness_ms = {out_of_orderness_ms}
-allowed_lateness_ms = {allowed_lateness_ms}
+        [postgres]
+        url = (options.database_url.clone().unwrap_or_else(|| services.postgres.url()))
 
-[stream]
-{stream}
-[archive]
-location = {archive:?}
-flush_ms = {flush_ms}
-",
-        http = ports.of(&ports.http, id),
-        peer = ports.of(&ports.peer, id),
-        data = data.display().to_string(),
-        groups = options.groups,
-        snapshots = line("snapshot_every_entries", options.snapshot_every_entries),
-        memory = line("state_bytes_max", options.state_bytes_max),
-        lease = line("node_lease_ms", options.node_lease_ms),
-        elections = options.node_lease_ms.map(election_lines).unwrap_or_default(),
-        brokers = services.kafka.bootstrap(),
-        url = options.database_url.clone().unwrap_or_else(|| services.postgres.url()),
-        out_of_orderness_ms = options.out_of_orderness_ms,
-        allowed_lateness_ms = options.allowed_lateness_ms,
-        stream = line("checkpoint_ms", options.checkpoint_interval_ms),
         // One folder for all: whichever node archives, the batch finds the files.
-        archive = dir.join("archive").display().to_string(),
-        flush_ms = options.archive_flush_ms,
-    )
-}
-
-/// Elections that are called for as late as a lease of so many milliseconds allows.
-fn election_lines(lease_ms: u64) -> String {
-    format!("election_min_ms = {}\nelection_max_ms = {lease_ms}\n", lease_ms / 2)
+        [archive]
+        location = (dir.join("archive").display().to_string())
+    };
+    options.add_to(&mut file)?;
+    Ok(file.to_string())
 }
 
 /// The `clicktally` binary: beside the running program (the demo), or one folder up (a test).

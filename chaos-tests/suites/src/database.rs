@@ -11,7 +11,7 @@ use chrono::NaiveDate;
 use sqlx::postgres::{PgPool, PgPoolOptions};
 use sqlx::{FromRow, Row};
 
-use crate::oracle::{Counts, RowKey};
+use crate::oracle::RowKey;
 
 const CONNECTIONS_MAX: u32 = 4;
 
@@ -32,7 +32,7 @@ pub async fn archiver_session(url: &str) -> anyhow::Result<Option<String>> {
     Ok(sqlx::query_scalar(holder).fetch_optional(&mut connection).await?)
 }
 
-/// One row of `reports.ad_minute`.
+/// One row of `reports.ad_minute`, or the same row of a report.
 #[derive(Debug, Clone, Default, PartialEq, Eq, FromRow)]
 pub struct AdMinute {
     pub minute: i64,
@@ -47,6 +47,19 @@ pub struct AdMinute {
     pub cost_count: i64,
     /// Device type, country, region and ad format.
     pub labels: String,
+    #[sqlx(skip)]
+    pub shown_costs: ShownCosts,
+}
+
+/// How much a row shows of the costs that its clicks named.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum ShownCosts {
+    #[default]
+    SumAndCount,
+    /// A report has only the average in micros, if some click named a cost.
+    Average(Option<i64>),
+    /// A report has no amounts for a campaign without terms, because their currency is unknown.
+    Nothing,
 }
 
 impl AdMinute {
@@ -123,26 +136,23 @@ impl Database {
         texts.bind(ad_id).fetch_optional(&self.pool).await.context("cannot read reports.ad_minute")
     }
 
-    /// The stream's counts, summed over campaigns; rows without a valid click are left out, as in a recount.
-    pub async fn stream_counts(&self) -> anyhow::Result<Counts> {
-        let mut counts = Counts::new();
-        for row in self.ad_minutes().await? {
-            if row.clicks > 0 {
-                let key = (u64::try_from(row.ad_id)?, u64::try_from(row.minute)?);
-                *counts.entry(key).or_default() += u64::try_from(row.clicks)?;
-            }
-        }
-        Ok(counts)
+    /// The valid clicks of the rows before this minute, or of all rows.
+    pub async fn clicks_before(&self, minute: Option<u64>) -> anyhow::Result<u64> {
+        let sum = sqlx::query(
+            "SELECT coalesce(sum(clicks), 0)::bigint FROM reports.ad_minute \
+             WHERE ad_id BETWEEN $1 AND $2 AND minute < coalesce(to_timestamp($3::bigint * 60), 'infinity')",
+        );
+        let sum = sum.bind(self.ads.start()).bind(self.ads.end()).bind(minute.map(u64::cast_signed));
+        number(&sum.fetch_one(&self.pool).await?, 0)
     }
 
-    /// Sum of clicks, and how many rows are not final yet.
-    pub async fn stream_progress(&self) -> anyhow::Result<(u64, u64)> {
-        let sums = sqlx::query(
-            "SELECT coalesce(sum(clicks), 0)::bigint, count(*) FILTER (WHERE state <> 'final') FROM reports.ad_minute \
-             WHERE ad_id BETWEEN $1 AND $2",
+    /// The minute before which the table has the final rows of so many groups. 0 until each group has reported one.
+    pub async fn complete_before(&self, groups: usize) -> anyhow::Result<u64> {
+        let earliest = sqlx::query(
+            "SELECT CASE WHEN count(*) >= $1 THEN extract(epoch FROM min(minute))::bigint / 60 ELSE 0 END \
+             FROM reports.complete_before",
         );
-        let row = sums.bind(self.ads.start()).bind(self.ads.end()).fetch_one(&self.pool).await?;
-        Ok((number(&row, 0)?, number(&row, 1)?))
+        number(&earliest.bind(i64::try_from(groups)?).fetch_one(&self.pool).await?, 0)
     }
 
     pub async fn late_valid(&self) -> anyhow::Result<u64> {

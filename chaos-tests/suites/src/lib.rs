@@ -13,10 +13,12 @@ mod service_proxy;
 pub mod services;
 
 pub mod cluster_client;
+mod cluster_options;
 pub mod eventually;
 pub mod executor;
 
 pub mod sent;
+pub mod stream_rows;
 pub mod trial_load;
 
 pub mod database;

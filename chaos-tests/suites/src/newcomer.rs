@@ -26,9 +26,7 @@ impl Cluster {
         ];
         let path = folder.with_extension("toml");
         std::fs::write(&path, joining_config(&founder, id, &own)?)?;
-        let mut node = NodeProcess::new(id, format!("http://{http}"), self.binary()?.to_owned(), path);
-        node.has_default_rows = self.options.has_default_rows;
-        Ok((node, peer))
+        Ok((NodeProcess::new(id, format!("http://{http}"), self.binary()?.to_owned(), path), peer))
     }
 
     /// The same node with `[cluster] auto_join`, so that it adds itself. One that only captures holds no replica.

@@ -15,8 +15,6 @@ use crate::eventually::{HANG_MAX, eventually};
 pub struct NodeProcess {
     pub id: u64,
     pub url: String,
-    /// Otherwise it gets `[reports] rows = "every_revision"`, for checks that read rows before they are final.
-    pub(crate) has_default_rows: bool,
     binary: PathBuf,
     config: PathBuf,
     log: PathBuf,
@@ -26,7 +24,7 @@ pub struct NodeProcess {
 impl NodeProcess {
     pub fn new(id: u64, url: String, binary: PathBuf, config: PathBuf) -> NodeProcess {
         let log = config.with_extension("log");
-        NodeProcess { id, url, has_default_rows: false, binary, config, log, child: None }
+        NodeProcess { id, url, binary, config, log, child: None }
     }
 
     pub fn binary(&self) -> &Path {
@@ -60,11 +58,6 @@ impl NodeProcess {
 
     /// Starts it with these additions to the environment (fail points, broken links); does not wait until it is ready.
     pub async fn start(&mut self, environment: &[(&str, &str)]) -> anyhow::Result<()> {
-        let mut environment = environment.to_vec();
-        // An earlier release refuses the key, and knows no other form.
-        if self.is_this_build() && !self.has_default_rows {
-            environment.push(("CLICKTALLY_REPORTS__ROWS", "every_revision"));
-        }
         let spec = ChildSpec {
             service: "clicktally node",
             program: self.binary.display().to_string(),
@@ -77,10 +70,6 @@ impl NodeProcess {
         };
         self.child = Some(Child::spawn(spec).await?);
         Ok(())
-    }
-
-    fn is_this_build(&self) -> bool {
-        self.binary.ends_with("clicktally_under_test") || std::env::current_exe().is_ok_and(|own| own == self.binary)
     }
 
     /// The same, after it has killed the node if that runs.

@@ -9,7 +9,6 @@ use clicktally_chaos_report::{
     ClusterRecord, FaultKind, NotTested, Outcome, Ownership, RecoveryGoal, RunRecord, Tally,
 };
 use clicktally_proto::clock::{Clock, SystemClock};
-use clicktally_proto::event_time::WINDOW_MS;
 use futures::future::OptionFuture;
 
 use crate::budget_watch::{BudgetWatch, ENDLESS_MICROS, Shown, set_terms};
@@ -21,10 +20,10 @@ use crate::faults::Stage;
 use crate::goals::{self, Goal, millis};
 use crate::lease_watch::LeaseWatch;
 use crate::observer::{Observed, Observer};
-use crate::oracle::DeletedRecords;
 use crate::other_cluster::OtherCluster;
 use crate::own_cluster::{OwnCluster, this_program};
 use crate::report_watch::Question;
+use crate::stream_rows::RecentRows;
 use crate::suite::Suite;
 use crate::timeline::{Played, Timeline};
 use crate::traffic::{CAMPAIGNS, Traffic};
@@ -33,13 +32,6 @@ use crate::verdicts::{Evidence, of_checked};
 use crate::workload::Workload;
 use crate::{schedule, terms_watch};
 
-/// The checks wait for the cluster as long as it makes progress. It has recovered from every fault by then.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// The bounds of event time that `clicktally` has by default.
-const LATENESS_MS: u64 = 900_000;
-const OUT_OF_ORDERNESS_MS: u64 = 5_000;
-/// With blocks. A click is up to 75 s and a quarter of this old when it is sent, which leaves a minute for faults.
-const SHORT_LATENESS_MS: u64 = 180_000;
 /// Ads and campaigns of a run on a cluster of others, per second since the epoch. No other run has the same.
 const NUMBERS_PER_S: u64 = 1_000_000;
 /// Every quarter of a minute, at the load of a run.
@@ -89,7 +81,10 @@ pub async fn run(plan: &RunPlan, report: &Path, tell: &(dyn Fn(&str) + Sync)) ->
     let Ground { own, target, first, audit } = ground;
     let (client, groups) = (audit.client.clone(), target.groups);
     let question = Question::about(first);
-    let traffic = Traffic::start(target, first, *seed, plan.rate)?;
+    let mut traffic = Traffic::start(target, first, *seed, plan.rate)?;
+    if own.is_some() {
+        traffic.fill_open_minutes().await?;
+    }
     let budget = match &own {
         Some(own) => Some(BudgetWatch::start(&own.cluster, *length, traffic.gate()).await?),
         None => None,
@@ -137,10 +132,7 @@ pub async fn run(plan: &RunPlan, report: &Path, tell: &(dyn Fn(&str) + Sync)) ->
         let billed = own.as_ref().filter(|_| suite.is_billed);
         let (shown, isolations) = (shown.as_ref(), &played.isolations);
         let (leases, prices, reports) = (leases.as_ref(), prices.as_ref(), (question, &read));
-        let with_blocks = own.as_ref().map(|own| &own.cluster.options).filter(|options| options.has_default_rows);
-        let rows_after_ms = with_blocks.map_or(0, |options| options.allowed_lateness_ms);
-        let evidence =
-            Evidence { audit: &audit, sent: &sent, rows_after_ms, shown, isolations, leases, prices, reports, billed };
+        let evidence = Evidence { audit: &audit, sent: &sent, shown, isolations, leases, prices, reports, billed };
         match unless_interrupted(evidence.judge(tell)).await {
             Some(judged) => verdicts = judged?,
             None => is_interrupted = true,
@@ -215,27 +207,18 @@ impl Ground {
         let needs_snapshots =
             suite.faults.iter().any(|kind| matches!(kind, FaultKind::BitRot | FaultKind::CrashWriters));
         let snapshot_every_entries = needs_snapshots.then_some(SNAPSHOT_EVERY_ENTRIES);
-        let has_default_rows = suite.has_default_rows();
-        let allowed_lateness_ms = if has_default_rows { SHORT_LATENESS_MS } else { LATENESS_MS };
-        let options = ClusterOptions {
-            allowed_lateness_ms,
-            snapshot_every_entries,
-            has_default_rows,
-            ..ClusterOptions::default()
-        };
+        let options = ClusterOptions { snapshot_every_entries, has_profile: former.is_none(), ..suite.cluster() };
         let own = OwnCluster::start(&former.map_or_else(this_program, Ok)?, options).await?;
         let client = own.cluster.client.clone();
         let first = 1;
-        if suite.is_billed {
-            // A price, so that their clicks are billed.
-            for campaign in first..first + CAMPAIGNS {
-                set_terms(&client, campaign, ENDLESS_MICROS, 0).await?;
-            }
+        // With a price their clicks are billed, and reports show their costs.
+        for campaign in first..first + CAMPAIGNS {
+            set_terms(&client, campaign, ENDLESS_MICROS, 0).await?;
         }
         let kafka = own.services.kafka.bootstrap();
         let target = own.cluster.load_target(client.urls.clone(), kafka.clone());
         let database = Database::new(&own.services.postgres.url())?;
-        let audit = audit_of(client, database, kafka);
+        let audit = ClickAudit::new(client, database, kafka, &own.cluster.options);
         Ok(Ground { own: Some(own), target, first, audit })
     }
 
@@ -246,25 +229,21 @@ impl Ground {
         let groups = client.cluster().await.context("asking the cluster")?.groups.len();
         let kafka = other.brokers.clone().context("--brokers is missing")?;
         let first = SystemClock.now_ms() / 1_000 * NUMBERS_PER_S;
+        let defaults = ClusterOptions::default();
         let target = LoadTarget {
             urls,
             kafka: kafka.clone(),
             groups: u16::try_from(groups)?,
-            allowed_lateness_ms: LATENESS_MS,
-            out_of_orderness_ms: OUT_OF_ORDERNESS_MS,
+            allowed_lateness_ms: defaults.allowed_lateness_ms,
+            out_of_orderness_ms: defaults.out_of_orderness_ms,
         };
         let database = Database::new(other.postgres.as_deref().context("--postgres is missing")?)?;
         let database = database.of_ads(Traffic::ads(first))?;
-        let audit = audit_of(client, database, kafka);
+        let audit = ClickAudit::new(client, database, kafka, &defaults);
         let shared_from = Some(audit.end_offsets().await?);
-        // A cluster that publishes blocks writes the rows of a minute only when it is final.
-        let patience = PATIENCE + Duration::from_millis(WINDOW_MS + LATENESS_MS + OUT_OF_ORDERNESS_MS);
-        Ok(Ground { own: None, target, first, audit: ClickAudit { shared_from, patience, ..audit } })
+        let recent_rows = RecentRows::RouteForCampaigns(first..=first + CAMPAIGNS - 1);
+        Ok(Ground { own: None, target, first, audit: ClickAudit { shared_from, recent_rows, ..audit } })
     }
-}
-
-pub(crate) fn audit_of(client: ClusterClient, database: Database, kafka: String) -> ClickAudit {
-    ClickAudit { client, database, kafka, patience: PATIENCE, shared_from: None, deleted: DeletedRecords::default() }
 }
 
 fn not_tested(suite: &Suite) -> Vec<NotTested> {

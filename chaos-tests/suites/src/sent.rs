@@ -52,6 +52,11 @@ impl Sent {
         self.malformed += other.malformed;
     }
 
+    /// The minutes that have counted clicks, once for each ad.
+    pub fn minutes(&self) -> impl Iterator<Item = u64> {
+        self.counts.keys().map(|(_, minute)| *minute)
+    }
+
     pub fn counted(&self) -> u64 {
         self.counts.values().sum()
     }

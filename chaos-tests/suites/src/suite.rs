@@ -4,6 +4,8 @@ use clicktally_chaos_report::{FaultKind, FaultTarget};
 
 use FaultKind::*;
 
+use crate::cluster::ClusterOptions;
+
 #[derive(Debug, PartialEq, Eq)]
 pub struct Suite {
     pub name: &'static str,
@@ -25,7 +27,7 @@ impl Suite {
     pub const ALL: &'static [Suite] = &[
         Suite {
             name: "smoke",
-            does: "The most frequent faults, with all checks, on report rows in blocks. It takes about five minutes.",
+            does: "The most frequent faults, with all checks. It takes about two minutes.",
             length_s: 80,
             faults: &[Kill, Pause, Partition, PostgresDown, DuplicateStorm, PoisonRecords],
             is_billed: false,
@@ -34,7 +36,7 @@ impl Suite {
         },
         Suite {
             name: "standard",
-            does: "Faults of nodes, services and traffic, overlapping.",
+            does: "Faults of nodes, services and traffic, overlapping, on a cluster that publishes every revision of a row.",
             length_s: 160,
             faults: &[
                 Kill,
@@ -167,10 +169,13 @@ impl Suite {
         self.faults.iter().all(|kind| kind.target() == FaultTarget::Regions)
     }
 
-    /// Its cluster publishes blocks, as a new one does by default. The run must then wait until its last minute is
-    /// final, so the allowed lateness is short. The faults of other suites hold clicks back for longer than that.
-    pub fn has_default_rows(&self) -> bool {
-        self.name == "smoke"
+    /// Every suite runs the profile. `standard` keeps the older form of rows under test.
+    pub fn cluster(&self) -> ClusterOptions {
+        match self.name {
+            "standard" => ClusterOptions::every_revision(),
+            _ if self.is_billed => ClusterOptions::soon_final(),
+            _ => ClusterOptions::default(),
+        }
     }
 
     pub fn of_name(name: &str) -> Option<&'static Suite> {

@@ -19,6 +19,7 @@ use crate::faults::{self, Impossible, Injected, Stage};
 use crate::goals::Goal;
 use crate::recovery::{CountingWatch, until_another_leads, until_late_clicks_go_on, until_reports_go_on};
 use crate::schedule::{PlannedFault, stops_all_counting};
+use crate::stream_rows::RecentRows;
 
 /// A cluster that does not go on by then has not recovered.
 const RECOVERY_DEADLINE: Duration = Duration::from_secs(60);
@@ -236,7 +237,7 @@ impl Timeline<'_> {
         let client = self.stage.audit.client.clone();
         if kind.target() == FaultTarget::Postgres {
             let database = self.stage.audit.database.clone();
-            let has_blocks = self.stage.own.as_ref().is_some_and(|own| own.cluster.options.has_default_rows);
+            let has_blocks = !matches!(self.stage.audit.recent_rows, RecentRows::Table);
             return Progress::Undone(spawn_local(async move {
                 if has_blocks {
                     return until_late_clicks_go_on(&database, RECOVERY_DEADLINE).await;

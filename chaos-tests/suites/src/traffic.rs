@@ -13,6 +13,8 @@ use crate::trial_load::{LoadTarget, TrialLoad};
 /// How far event times are behind the wall clock. Their minute is over, so their windows fire at once. Nodes refuse
 /// clicks that are five minutes old, and the rest of that time is for outages.
 pub const BEHIND_S: u64 = 75;
+/// The oldest click of [`Traffic::fill_open_minutes`] may take this long to reach the log before it is late.
+const FILL_MARGIN_S: u64 = 20;
 /// Clicks per second of the steady load, unless a run names another rate.
 pub const RATE: u64 = 1_000;
 /// The ads of one load. Each load has its own, so that a wrong count names its load.
@@ -73,6 +75,19 @@ impl Traffic {
         };
         traffic.go_on()?;
         Ok(traffic)
+    }
+
+    /// Gives clicks to every minute that is not final yet, as in a cluster that has run for long. So a block is
+    /// published and written in each minute of the run, amid the faults.
+    pub async fn fill_open_minutes(&mut self) -> anyhow::Result<()> {
+        let behind_s = self.target.allowed_lateness_ms / 1_000 - FILL_MARGIN_S;
+        let arguments = format!(
+            "--behind-s={behind_s} --span-s={} --clicks=5000 --rate=0 --http-percent=0 --late-percent=0 \
+             --beyond-horizon-percent=0",
+            behind_s - BEHIND_S
+        );
+        self.begin_storm(&Vec::from_iter(arguments.split(' '))).await?;
+        self.end_storm().await
     }
 
     pub fn gate(&self) -> Gate {

@@ -1,10 +1,8 @@
 //! What a run found: one verdict for each promise that it checks.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use clicktally_chaos_report::{Finding, Verdict};
-use clicktally_proto::clock::{Clock, SystemClock};
 
 use crate::budget_watch::{Isolation, PRICE_MICROS, SHOWN, Shown};
 use crate::checks::{Invariant, Violation, ct5_budget};
@@ -34,8 +32,6 @@ pub struct Evidence<'a> {
     pub audit: &'a ClickAudit,
     /// All clicks of the run.
     pub sent: &'a Sent,
-    /// How long after its end a minute is published, at least.
-    pub rows_after_ms: u64,
     /// `None` on a cluster of others.
     pub shown: Option<&'a Shown>,
     pub isolations: &'a [Isolation],
@@ -54,8 +50,7 @@ impl Evidence<'_> {
     /// # Errors
     /// Fails if the log or PostgreSQL cannot be read.
     pub async fn judge(&self, tell: &(dyn Fn(&str) + Sync)) -> anyhow::Result<Vec<Verdict>> {
-        self.until_minutes_are_over(tell).await;
-        let settled = self.audit.settle(self.sent).await;
+        let settled = self.settle(tell).await;
         let ends = self.audit.end_offsets().await?;
         let halted: BTreeSet<String> = halted_parts(&self.audit.client).await.into_iter().collect();
         let silent = silence::check(&self.audit.client.cluster().await?, &ends, &halted);
@@ -100,13 +95,17 @@ impl Evidence<'_> {
         Ok(verdicts)
     }
 
-    /// The window of a click that is dated ahead cannot fire before its minute has ended. A block comes later still.
-    async fn until_minutes_are_over(&self, tell: &(dyn Fn(&str) + Sync)) {
-        let end_ms = self.sent.counts.keys().map(|(_, minute)| (minute + 1) * 60_000).max().unwrap_or(0);
-        if let left_ms @ 1.. = (end_ms + self.rows_after_ms).saturating_sub(SystemClock.now_ms()) {
-            tell(&format!("Waiting {} s for the rows of the newest minute …", left_ms.div_ceil(1_000)));
-            tokio::time::sleep(Duration::from_millis(left_ms)).await;
+    /// A bill is reconciled with final rows, so a billed run waits for its newest minute. Any other run on a cluster of
+    /// its own waits for its oldest minute, so that it checks final rows too.
+    async fn settle(&self, tell: &(dyn Fn(&str) + Sync)) -> anyhow::Result<()> {
+        let awaited = if self.billed.is_some() { self.sent.minutes().max() } else { self.sent.minutes().min() };
+        if let Some(minute) = awaited.filter(|_| self.audit.shared_from.is_none()) {
+            if let left_s @ 1.. = self.audit.final_in(minute).as_secs() {
+                tell(&format!("Waiting {left_s} s until the rows are final …"));
+            }
+            self.audit.until_final(minute).await?;
         }
+        self.audit.settle(self.sent).await
     }
 
     async fn check_money(&self, own: &OwnCluster, tell: &(dyn Fn(&str) + Sync)) -> anyhow::Result<Vec<Verdict>> {

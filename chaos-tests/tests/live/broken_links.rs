@@ -5,8 +5,8 @@ use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
 
-async fn assert_the_check_notices(environment: &[(&str, &str)]) {
-    let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
+async fn assert_the_check_notices(options: ClusterOptions, environment: &[(&str, &str)]) {
+    let mut trial = Trial::prepare(options).await.unwrap();
     trial.cluster.start_nodes(environment).await.unwrap();
     trial.cluster.wait_ready().await.unwrap();
     let summary = trial.load(&["--duplicate-percent=10"]).await.unwrap();
@@ -23,19 +23,23 @@ async fn assert_the_check_notices(environment: &[(&str, &str)]) {
 #[tokio::test]
 #[ignore = "long"]
 async fn without_identity_duplicates_are_counted_and_noticed() {
-    assert_the_check_notices(&[("CLICKTALLY_BREAK", "identity")]).await;
+    assert_the_check_notices(ClusterOptions::default(), &[("CLICKTALLY_BREAK", "identity")]).await;
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn without_the_offset_fence_a_retried_checkpoint_counts_twice_and_is_noticed() {
-    assert_the_check_notices(&[("CLICKTALLY_BREAK", "offset"), ("CLICKTALLY_LOSE", "checkpoint.ack:3")]).await;
+    assert_the_check_notices(
+        ClusterOptions::default(),
+        &[("CLICKTALLY_BREAK", "offset"), ("CLICKTALLY_LOSE", "checkpoint.ack:3")],
+    )
+    .await;
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn without_the_revision_guard_rows_add_up_and_are_noticed() {
-    assert_the_check_notices(&[("CLICKTALLY_BREAK", "sink")]).await;
+    assert_the_check_notices(ClusterOptions::every_revision(), &[("CLICKTALLY_BREAK", "sink")]).await;
 }
 
 #[tokio::test]

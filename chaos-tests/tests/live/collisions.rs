@@ -1,6 +1,7 @@
 //! Two clicks whose event ids have one hash, from capture to the bill.
 
 use clicktally_chaos::budget_watch::{PRICE_MICROS, set_terms};
+use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_proto::clock::{Clock, SystemClock};
 use serde_json::json;
@@ -22,7 +23,7 @@ async fn the_stream_takes_a_click_for_a_copy_also_in_the_next_minute_and_the_dif
 
 /// The first twin, and a click that is repeated, are 150 s old. The second twin and the repeat have this age.
 async fn bill_twins(second_ago_s: u64) {
-    let trial = Trial::start().await.unwrap();
+    let trial = Trial::start_with(ClusterOptions::soon_final()).await.unwrap();
     let client = &trial.cluster.client;
     set_terms(client, 1, 9 * PRICE_MICROS, 9 * PRICE_MICROS).await.unwrap();
     let now_s = SystemClock.now_ms() / 1_000;

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use anyhow::Context;
+use clicktally_chaos::stream_rows::counts_of;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
+use clicktally_chaos_tests::oracle::Counts;
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
@@ -39,9 +41,16 @@ async fn write_to_log(trial: &Trial, name: &str, ad_id: u64, event_time_ms: u64)
     shard.0
 }
 
-async fn until_published(trial: &Trial, ad_id: u64, minute: u64, clicks: u64) {
-    eventually("the window is in PostgreSQL", HANG_MAX, async || {
-        let counted = trial.database.stream_counts().await?.get(&(ad_id, minute)).copied();
+/// The counts of the windows that have fired.
+async fn fired_counts(trial: &Trial) -> Counts {
+    let mut rows = trial.stream_rows().await.unwrap();
+    rows.retain(|row| row.state != "open");
+    counts_of(&rows)
+}
+
+async fn until_fired(trial: &Trial, ad_id: u64, minute: u64, clicks: u64) {
+    eventually("the window has fired", HANG_MAX, async || {
+        let counted = fired_counts(trial).await.get(&(ad_id, minute)).copied();
         anyhow::ensure!(counted == Some(clicks), "{counted:?}");
         Ok::<_, anyhow::Error>(())
     })
@@ -50,12 +59,10 @@ async fn until_published(trial: &Trial, ad_id: u64, minute: u64, clicks: u64) {
 }
 
 /// Fifteen of sixteen partitions have never had a record, and the sixteenth gets one and falls silent.
-#[tokio::test]
-async fn a_window_fires_although_nearly_all_partitions_never_had_a_click() {
-    let trial = Trial::start().await.unwrap();
+pub(crate) async fn a_window_fires_although_nearly_all_partitions_never_had_a_click(trial: &Trial) {
     let event_time_ms = SystemClock.now_ms() - 2 * MINUTE_MS;
-    write_to_log(&trial, "only", 77, event_time_ms).await;
-    until_published(&trial, 77, event_time_ms / MINUTE_MS, 1).await;
+    write_to_log(trial, "only", 77, event_time_ms).await;
+    until_fired(trial, 77, event_time_ms / MINUTE_MS, 1).await;
 }
 
 /// Were it believed, a click dated three hours ahead would make everything else of its shard late.
@@ -82,8 +89,8 @@ async fn one_clock_far_ahead_is_put_aside_and_makes_nobody_late() {
     for number in 0..64 {
         write_to_log(&trial, &format!("honest-{number}"), 79, event_time_ms).await;
     }
-    until_published(&trial, 79, event_time_ms / MINUTE_MS, 64).await;
-    assert!(trial.database.stream_counts().await.unwrap().keys().all(|(ad, _)| *ad != 78));
+    until_fired(&trial, 79, event_time_ms / MINUTE_MS, 64).await;
+    assert!(trial.stream_counts().await.unwrap().keys().all(|(ad, _)| *ad != 78));
 }
 
 /// Restarts all nodes with a lease that cannot run out in a trial. Placement moves no shard before it has listened for
@@ -150,13 +157,13 @@ async fn a_stalled_owner_holds_windows_back_and_nothing_is_lost_or_late() {
     })
     .await
     .unwrap();
-    assert_eq!(trial.database.stream_counts().await.unwrap().get(&(80, minute)), None, "a timer has closed the window");
+    assert_eq!(fired_counts(&trial).await.get(&(80, minute)), None, "a timer has closed the window");
 
     trial.cluster.node(stalled).unwrap().resume();
     for shard in &held {
         write_to_log(&trial, &name_for(*shard, "younger"), 81, event_time_ms + 3 * MINUTE_MS).await;
     }
-    until_published(&trial, 80, minute, 64).await;
+    until_fired(&trial, 80, minute, 64).await;
     let shards = trial.view().await.unwrap().shards();
     assert_eq!(shards.values().map(|shard| shard.outcomes.late).sum::<u64>(), 0);
 }

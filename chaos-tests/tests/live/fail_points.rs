@@ -2,6 +2,7 @@
 
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::HANG_MAX;
+use clicktally_chaos_tests::sent::Sent;
 use clicktally_chaos_tests::trial::Trial;
 
 /// Which nodes die when they reach the point.
@@ -16,6 +17,7 @@ enum Armed {
 /// Starts all nodes, armed; under load one dies at the point; restarted without it, it comes back.
 async fn assert_exact_after_dying_at(point: &str, armed: Armed) {
     let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
+    let mut sent = Sent::from(&trial.load_backlog().await.unwrap());
     for node in &mut trial.cluster.nodes {
         let is_armed = armed == Armed::All || node.id == 2;
         let environment: &[(&str, &str)] = if is_armed { &[("CLICKTALLY_FAIL_AT", point)] } else { &[] };
@@ -42,7 +44,8 @@ async fn assert_exact_after_dying_at(point: &str, armed: Armed) {
         node.start(&[]).await.unwrap();
     }
     trial.cluster.wait_ready().await.unwrap();
-    trial.settle_and_check(&summary).await.unwrap();
+    sent.add(&summary);
+    trial.settle_and_check(sent).await.unwrap();
     trial.check_archive().await.unwrap();
 }
 
@@ -62,7 +65,7 @@ async fn exact_after_all_nodes_die_before_a_proposal() {
     assert_exact_after_dying_at("checkpoint.before_propose:150", Armed::All).await;
 }
 
-// The counts let some clicks be counted before a node dies.
+// The counts let some clicks be counted before a node dies. The blocks of the backlog are among the first writes.
 dying_at! {
     exact_after_dying_with_polled_records_in_hand: One "shard.after_poll:400",
     exact_after_dying_with_folded_clicks_in_hand: One "shard.after_fold:150",
@@ -71,9 +74,9 @@ dying_at! {
     exact_after_dying_between_append_and_commit: One "raft.after_append:400",
     exact_after_dying_before_an_apply: One "raft.before_apply:400",
     exact_after_dying_after_an_apply: One "raft.after_apply:400",
-    exact_after_dying_between_a_publication_and_its_progress: All "sink.after_publish:4",
-    exact_after_dying_before_rows_are_committed: All "writer.before_commit:3",
-    exact_after_dying_after_rows_are_committed: All "writer.after_commit:3",
+    exact_after_dying_between_a_publication_and_its_progress: All "sink.after_publish",
+    exact_after_dying_before_rows_are_committed: All "writer.before_commit:2",
+    exact_after_dying_after_rows_are_committed: All "writer.after_commit:2",
     exact_after_dying_between_an_upload_and_its_manifest: All "archive.after_upload:3",
     exact_after_dying_after_a_manifest: All "archive.after_manifest:3",
 }

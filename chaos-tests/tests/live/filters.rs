@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use clicktally_agent::load::LoadSummary;
 use clicktally_capture::records::pack;
+use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::oracle::{self, Recount, SeenClick};
 use clicktally_chaos_tests::trial::Trial;
@@ -67,11 +68,12 @@ impl Question {
 #[tokio::test]
 #[ignore = "long"]
 async fn a_naive_recount_agrees_on_a_thousand_random_questions() {
-    let trial = Trial::start().await.unwrap();
+    let trial = Trial::start_with(ClusterOptions::soon_final()).await.unwrap();
     let mut summary = trial.load(&[&format!("--ads={ADS}")]).await.unwrap();
     let mut random = ChaCha8Rng::seed_from_u64(1);
     let clicks: Vec<Click> = (0..2_000).map(|number| click_with_any_labels(number, &mut random)).collect();
     write_and_expect(&trial, clicks, &mut summary).await;
+    trial.until_final(&summary).await.unwrap();
     trial.settle_and_check(&summary).await.unwrap();
     let rows = trial.database.ad_minutes().await.unwrap();
     let minutes = || rows.iter().map(|row| row.minute.unsigned_abs());

@@ -7,6 +7,7 @@ use std::process::Stdio;
 
 use clicktally_agent::load::LoadSummary;
 use clicktally_agent::load::plan::Fate;
+use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::HANG_MAX;
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_embedded::Kafka;
@@ -124,7 +125,7 @@ pub(crate) fn expect(summary: &mut LoadSummary, clicks: Vec<Click>) {
 #[tokio::test]
 #[ignore = "long"]
 async fn clicks_of_other_makes_are_counted_archived_and_billed_like_our_own() {
-    let trial = Trial::start().await.unwrap();
+    let trial = Trial::start_with(ClusterOptions::soon_final()).await.unwrap();
     let load = trial.start_load(&[]).unwrap();
     let [java, script, plain] = ["java", "script", "librdkafka"].map(clicks);
     write_in_transactions(&trial, &java).await;
@@ -135,6 +136,7 @@ async fn clicks_of_other_makes_are_counted_archived_and_billed_like_our_own() {
     for clicks in [java, script, plain] {
         expect(&mut summary, clicks);
     }
+    trial.until_final(&summary).await.unwrap();
     trial.settle_and_check(&summary).await.unwrap();
     assert_batch_agrees(&trial).await;
 }

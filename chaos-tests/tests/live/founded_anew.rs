@@ -33,11 +33,12 @@ async fn bill(trial: &Trial) {
 #[tokio::test]
 #[ignore = "long"]
 async fn a_cluster_founded_anew_halts_until_it_adopts_the_database_and_bills_on() {
-    let mut trial = Trial::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::default() }).await.unwrap();
+    let mut trial = Trial::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::soon_final() }).await.unwrap();
     trial.cluster.start().await.unwrap();
     set_price(&trial, FORMER_PRICE).await;
     let campaigns = format!("--campaigns={CAMPAIGNS}");
     let summary = trial.load(&[&campaigns]).await.unwrap();
+    trial.until_final(&summary).await.unwrap();
     trial.settle_and_check(&summary).await.unwrap();
     bill(&trial).await;
     let documents = trial.database.final_documents().await.unwrap();
@@ -69,6 +70,7 @@ async fn a_cluster_founded_anew_halts_until_it_adopts_the_database_and_bills_on(
 
     trial.cluster.billing(&["adopt-database", "--by", "trial", "--reason", "the disks are gone"]).await.unwrap();
     until_said_everywhere(&trial, &[]).await;
+    trial.until_final(&summary).await.unwrap();
     trial.settle_and_check(&summary).await.unwrap();
     set_price(&trial, PRESENT_PRICE).await;
     let now = ["--behind-s=0", "--late-percent=0", "--beyond-horizon-percent=0", "--out-of-order-percent=0"];

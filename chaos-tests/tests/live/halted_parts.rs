@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use clicktally_chaos_tests::cluster::binary_beside_this_program;
+use clicktally_chaos_tests::cluster::{ClusterOptions, EVERY_REVISION, binary_beside_this_program};
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_proto::click_log::{RAW_CLICKS, WINDOW_COUNTS};
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 /// Tables without which a part cannot work, and that part.
 const TABLES: [(&str, &str); 3] = [
-    ("reports.ad_minute", "window writer"),
+    ("reports.late_click", "window writer"),
     ("catalog.campaign_terms", "catalogue writer"),
     ("billing.archive_manifest", "archive"),
 ];
@@ -132,7 +132,9 @@ async fn shards_whose_records_are_lost_say_so_show_their_lag_and_move_when_told(
 #[tokio::test]
 #[ignore = "long"]
 async fn a_topic_that_takes_no_windows_or_would_lose_them_is_named() {
-    let trial = Trial::start().await.unwrap();
+    // With a retention, the nodes would set the topic's policy themselves.
+    let settings = format!("{EVERY_REVISION}log.window_counts_days = 0");
+    let trial = Trial::start_with(ClusterOptions { settings, ..ClusterOptions::default() }).await.unwrap();
     let admin = trial.services.log().admin().unwrap();
     let set = async |bytes, cleanup| {
         let topic = AlterConfig::new(ResourceSpecifier::Topic(WINDOW_COUNTS));

@@ -59,7 +59,7 @@ async fn a_viral_ad_is_shared_evenly_counted_exactly_and_named() {
     // many checkpoints there are depends on the time that counting takes.
     let partials = metric("clicktally_partials_total", "").await;
     let checkpoints = metric("clicktally_checkpoint_seconds_count", "").await;
-    let rows = trial.database.ad_minutes().await.unwrap().len();
+    let rows = trial.stream_rows().await.unwrap().len();
     assert!(partials > 0.0 && partials <= checkpoints * rows as f64, "{partials} in {checkpoints} checkpoints");
 
     // What an operator can see of it: memory of ids, bytes on the way, freshness.

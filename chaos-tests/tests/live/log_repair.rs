@@ -32,14 +32,14 @@ async fn log_ends(trial: &Trial) -> Vec<u64> {
     tokio::task::spawn_blocking(move || oracle::end_offsets(&bootstrap, RAW_CLICKS)).await.unwrap().unwrap()
 }
 
-/// Waits until the counts in PostgreSQL are those of all loads together, and the archive is as long as the log.
+/// Waits until the stream's counts are those of all loads together, and the archive is as long as the log.
 async fn check_counts_and_archive(trial: &Trial, loads: &[&LoadSummary]) {
     let mut expected = Counts::new();
     for line in loads.iter().flat_map(|load| load.tally.expected()) {
         *expected.entry((line.ad_id, line.minute)).or_default() += line.clicks;
     }
     let counted = async || {
-        let counted = trial.database.stream_counts().await?;
+        let counted = trial.stream_counts().await?;
         checks::require_none(&ct1_conservation::check(&expected, &counted))
     };
     let counted = eventually_by_progress("all clicks of all loads are counted", counted).await;
@@ -64,8 +64,9 @@ async fn reconcile(trial: &Trial) -> Vec<Value> {
 
 #[tokio::test]
 async fn halted_shards_go_on_where_an_operator_says_and_the_reconciliation_names_the_gap() {
-    let mut trial = Trial::start().await.unwrap();
-    let before = trial.load(&[]).await.unwrap();
+    let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
+    let before = trial.load_backlog().await.unwrap();
+    trial.cluster.start().await.unwrap();
     trial.settle_and_check(&before).await.unwrap();
     trial.check_archive().await.unwrap();
     trial.cluster.stop().await.unwrap();
@@ -101,7 +102,7 @@ async fn halted_shards_go_on_where_an_operator_says_and_the_reconciliation_names
 #[tokio::test]
 #[ignore = "long"]
 async fn a_topic_that_was_made_again_is_counted_from_its_beginning_once_an_operator_adopts_it() {
-    let mut trial = Trial::prepare(ClusterOptions { groups: 2, ..ClusterOptions::default() }).await.unwrap();
+    let mut trial = Trial::prepare(ClusterOptions { groups: 2, ..ClusterOptions::soon_final() }).await.unwrap();
     trial.cluster.start().await.unwrap();
     let before = trial.load(&[]).await.unwrap();
     trial.settle_and_check(&before).await.unwrap();
@@ -129,6 +130,7 @@ async fn a_topic_that_was_made_again_is_counted_from_its_beginning_once_an_opera
     let recount = tokio::task::spawn_blocking(move || Recount::of_log(&bootstrap)).await.unwrap().unwrap();
     let (archived, _) = trial.database.archived_rows().await.unwrap();
     assert_eq!(archived, archived_before + recount.clicks_in_log, "both topics are archived, each once");
+    trial.until_final(&after).await.unwrap();
     let days = reconcile(&trial).await;
     assert!(days.iter().all(|day| day["unexplained"] == 0), "{days:?}");
 }

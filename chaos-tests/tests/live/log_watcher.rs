@@ -192,6 +192,6 @@ async fn every_line_of_a_rotated_log_is_counted_once_while_the_watcher_is_killed
     assert_eq!((&totals["lost_parts"], &totals["out_of_time"]), (&0.into(), &0.into()), "{totals}\n{said}");
     assert_eq!(server.set_aside(), server.hostile);
     trial.settle(Sent { counts: server.expected.clone(), ..Sent::default() }).await.unwrap();
-    let counted = trial.database.stream_counts().await.unwrap();
+    let counted = trial.stream_counts().await.unwrap();
     checks::require_none(&ct1_conservation::check(&server.expected, &counted)).unwrap();
 }

@@ -1,5 +1,5 @@
 //! Whole clusters of real processes on real Kafka and real PostgreSQL. One program, so that it links once. On two
-//! cores two trials run at once.
+//! cores three trials run at once.
 //!
 //! A trial's verdict must not depend on the speed of the machine. So a trial makes its condition happen:
 //!
@@ -28,6 +28,7 @@ mod consent;
 mod conversions;
 mod credit_limit;
 mod credits;
+mod demo;
 mod deployment;
 mod doctor;
 mod dsp_feed;
@@ -46,6 +47,7 @@ mod halted_parts;
 mod hot_key;
 mod invalid_clicks;
 mod invoice_forms;
+mod journey;
 mod lease_history;
 mod load_generator;
 mod log_repair;

@@ -5,9 +5,7 @@ use serde_json::{Value, json};
 
 use crate::credits::money;
 
-#[tokio::test]
-async fn a_night_by_hand_bills_a_past_day_and_shows_its_stages() {
-    let trial = Trial::start().await.unwrap();
+pub(crate) async fn a_night_by_hand_bills_a_past_day_and_shows_its_stages(trial: &Trial) {
     let terms = json!({
         "advertiser_id": 1, "cost_per_click": money(10_000), "budget": money(20_000), "effective_from": "2024-02-01T00:00:00Z",
     });

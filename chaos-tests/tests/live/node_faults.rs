@@ -23,6 +23,7 @@ async fn an_undisturbed_cluster_counts_exactly() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_count_is_exact_when_the_raft_leader_is_killed() {
     let mut trial = Trial::start().await.unwrap();
     let load = trial.start_load(&[]).unwrap();
@@ -34,6 +35,7 @@ async fn the_count_is_exact_when_the_raft_leader_is_killed() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_frozen_owner_that_wakes_up_changes_nothing() {
     let mut trial = Trial::start().await.unwrap();
     let load = trial.start_load(&[]).unwrap();

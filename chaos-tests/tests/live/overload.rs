@@ -99,7 +99,7 @@ fn clicks_per_s(requests: usize, time: Duration) -> f64 {
 async fn until_counted(trial: &Trial, answers: &Answers) {
     let acknowledged = ads_with(answers, |answer| answer == Answer::Acknowledged);
     let counted = eventually_by_progress("every acknowledged click is in the reports", async || {
-        let counts = trial.database.stream_counts().await?;
+        let counts = trial.stream_counts().await?;
         let by_ad: BTreeMap<u64, u64> = counts.into_iter().map(|((ad, _), clicks)| (ad, clicks)).collect();
         for (ad, clicks) in &by_ad {
             assert!(*clicks <= CLICKS_PER_REQUEST && answers[ad] != Answer::Shed, "{clicks} of {:?}", answers[ad]);

@@ -35,13 +35,13 @@ async fn a_shard_counts_from_the_archive_what_the_log_has_lost() {
 
     let expected: Counts = summary.tally.expected().map(|line| ((line.ad_id, line.minute), line.clicks)).collect();
     eventually_by_progress("every click is counted", async || {
-        let (clicks, _) = trial.database.stream_progress().await?;
+        let clicks: u64 = trial.stream_counts().await?.values().sum();
         anyhow::ensure!(clicks >= summary.counted, "{clicks} of {} clicks are there", summary.counted);
         anyhow::Ok(())
     })
     .await
     .unwrap_or_else(|error| panic!("{error:#}\n{}", trial.cluster.log_tails()));
-    require_none(&ct1_conservation::check(&expected, &trial.database.stream_counts().await.unwrap())).unwrap();
+    require_none(&ct1_conservation::check(&expected, &trial.stream_counts().await.unwrap())).unwrap();
     trial.cluster.nodes[0].until_logged("counting them from the archive").await.unwrap();
     // The shard goes on in the log.
     trial.load(&["--seed=2"]).await.unwrap();

@@ -98,5 +98,5 @@ async fn an_access_log_is_played_row_by_row_and_a_rerun_counts_nothing_twice() {
     ];
     let third = trial.load_exactly(&arguments).await.unwrap();
     trial.settle_and_check(&third).await.unwrap();
-    assert_eq!(trial.database.stream_counts().await.unwrap().values().sum::<u64>(), 402);
+    assert_eq!(trial.stream_counts().await.unwrap().values().sum::<u64>(), 402);
 }

@@ -85,7 +85,7 @@ async fn a_real_week_is_counted_exactly_per_item_and_minute() {
     let summary = trial.load_exactly(&arguments).await.unwrap();
     assert_eq!((summary.sent, summary.skipped_rows), (10_000, 0));
     trial.settle_and_check(&summary).await.unwrap();
-    let counted = trial.database.stream_counts().await.unwrap();
+    let counted = trial.stream_counts().await.unwrap();
     checks::require_none(&ct1_conservation::check(&count_independently(&file, anchor_ms), &counted)).unwrap();
     assert_eq!(counted.values().sum::<u64>(), 10_000);
 }

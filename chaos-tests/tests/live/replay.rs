@@ -18,7 +18,7 @@ struct Conclusions {
 }
 
 async fn conclusions(trial: &Trial) -> Conclusions {
-    let rows = trial.database.ad_minutes().await.unwrap();
+    let rows = trial.stream_rows().await.unwrap();
     let bootstrap = trial.services.kafka.bootstrap();
     let late = tokio::task::spawn_blocking(move || oracle::late_clicks(&bootstrap)).await.unwrap().unwrap();
     let mut late_ids: Vec<u64> = late.into_keys().collect();

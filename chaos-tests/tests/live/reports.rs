@@ -304,7 +304,7 @@ async fn ask(trial: &Trial, question: &Question) -> Vec<Value> {
 #[tokio::test]
 #[ignore = "long"]
 async fn a_naive_sum_agrees_on_thousands_of_random_reports() {
-    let options = ClusterOptions { nodes: 1, groups: 2, ..ClusterOptions::default() };
+    let options = ClusterOptions { nodes: 1, groups: 2, ..ClusterOptions::soon_final() };
     let mut trial = Trial::prepare(options).await.unwrap();
     trial.cluster.start().await.unwrap();
     for campaign_id in 1..=20 {
@@ -317,6 +317,7 @@ async fn a_naive_sum_agrees_on_thousands_of_random_reports() {
         eventually("the campaign is registered", HANG_MAX, register).await.unwrap();
     }
     let summary = trial.load(&["--ads=40", "--clicks=6000", "--users=2000"]).await.unwrap();
+    trial.until_final(&summary).await.unwrap();
     trial.settle_and_check(&summary).await.unwrap();
 
     let mut random = ChaCha8Rng::seed_from_u64(7);

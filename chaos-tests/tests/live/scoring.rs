@@ -14,7 +14,6 @@ use serde_json::{Value, json};
 use crate::credits::money;
 use crate::halted_parts::{sql, until_said_everywhere};
 
-const ENFORCE: (&str, &str) = ("CLICKTALLY_FRAUD__MODE", "enforce");
 const NO_SCORER: (&str, &str) = ("CLICKTALLY_NODE__ROLES", "[capture,aggregate,serve,archive]");
 const PRICE_MICROS: i64 = 2_000;
 const BOT_CAMPAIGN: u64 = 7;
@@ -64,11 +63,7 @@ async fn until_metric(trial: &Trial, name: &str, labelled: &str, is_expected: im
     trial.until(name, shown).await.unwrap();
 }
 
-#[tokio::test]
-async fn a_bot_gets_its_price_given_back_and_a_crowd_behind_one_address_does_not() {
-    let mut trial = Trial::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::default() }).await.unwrap();
-    trial.cluster.start_nodes(&[ENFORCE]).await.unwrap();
-    trial.cluster.wait_ready().await.unwrap();
+pub(crate) async fn a_bot_gets_its_price_given_back_and_a_crowd_behind_one_address_does_not(trial: &Trial) {
     let client = &trial.cluster.client;
     let page = reqwest::get(format!("{}/metrics", client.urls[0])).await.unwrap().text().await.unwrap();
     assert!(page.contains("clicktally_fraud_rate{source=\"anonymous\"} 0"), "{page}");
@@ -79,11 +74,11 @@ async fn a_bot_gets_its_price_given_back_and_a_crowd_behind_one_address_does_not
         });
         trial.until("the campaign is there", async || client.post("/v1/campaigns", &terms).await).await.unwrap();
     }
-    send_wave(&trial, 0).await;
+    send_wave(trial, 0).await;
 
     // No click follows, so the partitions are idle while the scorer decides. The crowd is judged no later than the bot.
     let is_given_back = async || {
-        let marked = verdicts(&trial, &[])?.len();
+        let marked = verdicts(trial, &[])?.len();
         anyhow::ensure!(marked >= CLICKS - 10, "{marked} clicks have a verdict");
         for (campaign, given_back) in [(BOT_CAMPAIGN, marked), (CROWD_CAMPAIGN, 0)] {
             let budget = client.get_from(&client.urls[0], &format!("/v1/campaigns/{campaign}/budget")).await?;
@@ -105,8 +100,7 @@ async fn a_bot_gets_its_price_given_back_and_a_crowd_behind_one_address_does_not
 async fn one_of_three_scorers_works_and_its_successor_leaves_no_gap() {
     const WAVES: u32 = 30;
     let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
-    trial.cluster.start_nodes(&[ENFORCE]).await.unwrap();
-    trial.cluster.wait_ready().await.unwrap();
+    trial.cluster.start().await.unwrap();
     let pool = sqlx::PgPool::connect(&trial.services.postgres.url()).await.unwrap();
     let until_true = async |trial: &Trial, question: String| {
         let is_true = async || {
@@ -138,7 +132,7 @@ async fn one_of_three_scorers_works_and_its_successor_leaves_no_gap() {
 
     // A cluster without a scorer stays ready, and says what it lacks.
     trial.cluster.kill().await;
-    trial.cluster.start_nodes(&[ENFORCE, NO_SCORER]).await.unwrap();
+    trial.cluster.start_nodes(&[NO_SCORER]).await.unwrap();
     trial.cluster.wait_ready().await.unwrap();
     until_said_everywhere(&trial, &["scoring"]).await;
     until_metric(&trial, "clicktally_scoring_unscored_slices", "", |slices| slices > 0.0).await;
@@ -149,7 +143,7 @@ async fn one_of_three_scorers_works_and_its_successor_leaves_no_gap() {
     sql(&trial, format!("UPDATE audit.scored_slice SET settled_at = '{began}'")).await;
     let first = trial.cluster.node(1).unwrap();
     first.kill().await;
-    first.start(&[ENFORCE]).await.unwrap();
+    first.start(&[]).await.unwrap();
     until_true(&trial, is_settled).await;
     assert!(verdicts(&trial, &from).unwrap() == of_three, "the takeover has changed the verdicts");
     until_said_everywhere(&trial, &[]).await;

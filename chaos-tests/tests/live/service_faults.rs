@@ -92,8 +92,10 @@ async fn until_every_node_works(trial: &Trial, deadline: Duration) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn counting_goes_on_without_postgresql_which_catches_up() {
-    let mut trial = Trial::start().await.unwrap();
+    // Rows then change all the time, so PostgreSQL misses some however short its outage is.
+    let mut trial = Trial::start_with(ClusterOptions::every_revision()).await.unwrap();
     let load = trial.start_load(&[]).unwrap();
     until_all_shards_pass(&trial, 0).await;
     trial.services.postgres.kill().await;

@@ -1,7 +1,7 @@
-//! The checks that do no harm to a cluster share one of two: an open one, and one that asks for keys. Each check uses
-//! ids of its own.
+//! The checks that do no harm to a cluster share one of four: an open one, one that asks for keys, a new one, and one
+//! with the older form of report rows. Each check uses ids of its own.
 
-use clicktally_chaos_tests::cluster::ClusterOptions;
+use clicktally_chaos_tests::cluster::{ClusterOptions, EVERY_REVISION};
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
 use regex::Regex;
@@ -9,8 +9,8 @@ use tokio::process::Command;
 
 use crate::programs::{PROJECT, printed};
 use crate::{
-    access, anomalies, backup, consent, credit_limit, dsp_feed, feed, invalid_clicks, log_topics, privacy, quality,
-    signed_links, text_ids, trace,
+    access, anomalies, backup, consent, credit_limit, dsp_feed, event_time, feed, invalid_clicks, log_topics, night,
+    privacy, quality, scoring, signed_links, text_ids, trace,
 };
 
 /// No leader is lost meanwhile, however busy the machine is.
@@ -19,7 +19,18 @@ fn options() -> ClusterOptions {
 }
 
 #[tokio::test]
-async fn checks_hold_on_an_open_cluster_and_its_backup_is_restored() {
+async fn checks_hold_on_an_open_cluster() {
+    Box::pin(check_an_open_cluster()).await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn the_backup_of_an_open_cluster_is_restored_after_its_checks() {
+    let mut trial = Box::pin(check_an_open_cluster()).await;
+    backup::a_backup_and_the_archive_bring_back_terms_spend_and_an_invoice(&mut trial).await;
+}
+
+async fn check_an_open_cluster() -> Trial {
     let mut trial = Trial::prepare(options()).await.unwrap();
     let link_keys = trial.folder().join("link-keys.toml").display().to_string();
     signed_links::link(&link_keys, &["add-key"]).await;
@@ -44,8 +55,7 @@ async fn checks_hold_on_an_open_cluster_and_its_backup_is_restored() {
     );
     // Now the most metrics have a series.
     metrics_and_columns_of_every_release_are_still_offered(&trial).await;
-    // Last, because it destroys the cluster.
-    backup::a_backup_and_the_archive_bring_back_terms_spend_and_an_invoice(&mut trial).await;
+    trial
 }
 
 async fn check_the_stream(trial: &Trial, link_keys: &str) {
@@ -54,7 +64,6 @@ async fn check_the_stream(trial: &Trial, link_keys: &str) {
         text_ids::a_node_shows_each_change_of_the_catalogue_that_it_has_acknowledged(trial),
         text_ids::two_texts_with_one_id_are_never_added_together(trial),
         signed_links::a_link_counts_once_leads_only_where_it_was_signed_to_and_outlives_its_successor(trial, link_keys),
-        feed::the_api_shows_the_corrections_of_a_window(trial),
         log_topics::a_wrong_setting_is_reported_in_every_run_until_it_is_fixed(trial),
         jobs_run_and_are_counted(trial),
         responses_are_counted_by_route(trial),
@@ -99,6 +108,22 @@ async fn checks_hold_on_a_cluster_with_keys() {
     );
     Box::pin(credit_limit::an_advertiser_raises_its_own_budgets_within_its_credit_limit(&trial, &file, &operator_key))
         .await;
+}
+
+/// In this order, each check finds unused what it needs: the archive, the raw log, and the topic of verdicts.
+#[tokio::test]
+async fn checks_hold_on_a_new_cluster() {
+    let trial = Trial::start_with(options()).await.unwrap();
+    night::a_night_by_hand_bills_a_past_day_and_shows_its_stages(&trial).await;
+    event_time::a_window_fires_although_nearly_all_partitions_never_had_a_click(&trial).await;
+    scoring::a_bot_gets_its_price_given_back_and_a_crowd_behind_one_address_does_not(&trial).await;
+}
+
+#[tokio::test]
+async fn checks_hold_on_a_cluster_that_publishes_every_revision() {
+    let trial = Trial::start_with(ClusterOptions { settings: EVERY_REVISION.to_owned(), ..options() }).await.unwrap();
+    text_ids::a_text_comes_back_from_every_endpoint_and_table(&trial).await;
+    feed::the_api_shows_the_corrections_of_a_window(&trial).await;
 }
 
 async fn every_metric_of_an_alert_has_a_series(trial: &Trial) {

@@ -1,6 +1,6 @@
 //! A sender of `ad_456` reads `ad_456`: in every answer, in the topics and in the tables.
 
-use clicktally_chaos_tests::cluster::binary_beside_this_program;
+use clicktally_chaos_tests::cluster::{ClusterOptions, binary_beside_this_program};
 use clicktally_chaos_tests::cluster_client::ClusterView;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
@@ -21,9 +21,8 @@ fn click(event_id: &str, at_s: u64) -> Value {
     })
 }
 
-#[tokio::test]
-async fn a_text_comes_back_from_every_endpoint_and_table() {
-    let trial = Trial::start().await.unwrap();
+/// Needs a cluster without campaigns and clicks that publishes every revision.
+pub(crate) async fn a_text_comes_back_from_every_endpoint_and_table(trial: &Trial) {
     let client = &trial.cluster.client;
     let money = |micros: i64| json!({"amount_micros": micros, "currency": "USD"});
     // A zone in which midnight is far away. The day's budget is for two clicks.
@@ -58,7 +57,7 @@ async fn a_text_comes_back_from_every_endpoint_and_table() {
     let answer = client.post("/v1/clicks", &click("9f1c", minute_s)).await.unwrap();
     assert_eq!((&answer["accepted"], &answer["ignored_fields"]), (&json!(1), &json!(["contry"])));
     assert_eq!(answer["misspelt_fields"], json!({"contry": "country"}));
-    write_to_log(&trial, &click("9f1d", minute_s)).await;
+    write_to_log(trial, &click("9f1d", minute_s)).await;
 
     let range = format!("from={minute_s}&to={}", minute_s + 60);
     eventually("both clicks are counted", HANG_MAX, async || {
@@ -300,7 +299,7 @@ pub(crate) async fn two_texts_with_one_id_are_never_added_together(trial: &Trial
 #[tokio::test]
 #[ignore = "long"]
 async fn clicks_with_text_ids_are_counted_exactly_over_a_kill() {
-    let mut trial = Trial::start().await.unwrap();
+    let mut trial = Trial::start_with(ClusterOptions::soon_final()).await.unwrap();
     let load = trial.start_load(&["--ids=text"]).unwrap();
     eventually("every shard has counted", HANG_MAX, async || {
         let view = trial.cluster.client.cluster().await?;
@@ -312,6 +311,7 @@ async fn clicks_with_text_ids_are_counted_exactly_over_a_kill() {
     trial.cluster.node(1).unwrap().kill().await;
     trial.cluster.node(1).unwrap().start(&[]).await.unwrap();
     let summary = load.end().await.unwrap();
+    trial.until_final(&summary).await.unwrap();
     trial.settle_and_check(&summary).await.unwrap();
     let ad_id = i64::try_from(id_of("ad_1").unwrap()).unwrap();
     let (ad, campaign) = trial.database.texts_of_ad(ad_id).await.unwrap().unwrap();

@@ -37,8 +37,7 @@ fn single_rows(trial: &Trial) -> usize {
 
 #[tokio::test]
 async fn a_count_of_windows_that_postgresql_does_not_have_yet_is_refused_and_not_too_small() {
-    let options =
-        ClusterOptions { nodes: 1, allowed_lateness_ms: 60_000, has_default_rows: true, ..ClusterOptions::default() };
+    let options = ClusterOptions { nodes: 1, allowed_lateness_ms: 60_000, ..ClusterOptions::default() };
     let mut trial = Trial::prepare(options).await.unwrap();
     trial.make_topics().await.unwrap();
     let backlog = ["--behind-s=7300", "--span-s=7200", "--clicks=30000", "--rate=0", "--ads=20"];

@@ -1,6 +1,7 @@
 //! Unique users and costs as the API answers them, from the replicas and from PostgreSQL alike.
 
 use clicktally_chaos_tests::checks::ct12_users_and_costs::is_within_bound;
+use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::oracle::{self, Recount};
 use clicktally_chaos_tests::trial::Trial;
@@ -13,7 +14,7 @@ const MINUTES_PER_DAY: u64 = 24 * 60;
 #[tokio::test]
 #[ignore = "long"]
 async fn an_ads_users_over_several_minutes_are_counted_once_each_and_its_costs_summed() {
-    let trial = Trial::start().await.unwrap();
+    let trial = Trial::start_with(ClusterOptions::soon_final()).await.unwrap();
     for campaign_id in 1..=20 {
         let money = |micros: i64| json!({"amount_micros": micros, "currency": "EUR"});
         let terms = json!({
@@ -24,6 +25,7 @@ async fn an_ads_users_over_several_minutes_are_counted_once_each_and_its_costs_s
         eventually("the campaign is registered", HANG_MAX, register).await.unwrap();
     }
     let summary = trial.load(&["--users=3000", "--late-percent=20"]).await.unwrap();
+    trial.until_final(&summary).await.unwrap();
     trial.settle_and_check(&summary).await.unwrap();
 
     let bootstrap = trial.services.kafka.bootstrap();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use clicktally_proto::counts::window_count::WindowState;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_raft_store::group::Group;
 use clicktally_state::shards::ShardEntry;
@@ -39,7 +40,8 @@ pub(super) fn judge(world: &World, oracle: &mut ClickOracle, groups: &[Group]) -
         let of_group = written.values().filter(|row| partitioner.group(row.campaign_id) == group.id());
         group.read(|state| {
             recount.group(state, of_group);
-            held.extend(rows_held(state));
+            let rows = rows_held(state).into_iter();
+            held.extend(rows.filter(|(_, row)| !state.publishes_blocks() || row.state() == WindowState::Final));
         });
     }
     let found = recount.finish(&declared).into_iter();

@@ -8,6 +8,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use clicktally_proto::counts::window_block::ReportRows;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::{CampaignId, NodeId};
 use clicktally_proto::identity::shard_key::GroupId;
@@ -41,6 +42,7 @@ pub(super) struct World {
     pub(super) wire: Mutex<Wire>,
     /// The groups of earlier editions do not name their log.
     pub(super) names_its_log: bool,
+    pub(super) report_rows: ReportRows,
     /// `None` if no ad server leases.
     pub(super) leases: Option<Arc<Mutex<LeaseBook>>>,
     pub(super) database: Mutex<SimDatabase>,
@@ -137,6 +139,11 @@ impl World {
             }),
             wire: Mutex::new(Wire::new(seed.stream("network"))),
             names_its_log: story.edition >= Edition::LOG_IDENTITY,
+            report_rows: if story.edition >= Edition::NODES_WITH_BLOCKS {
+                ReportRows::Auto
+            } else {
+                ReportRows::EveryRevision
+            },
             leases: LeaseBook::draw(story).map(|book| Arc::new(Mutex::new(book))),
             database: Mutex::new(SimDatabase::new(seed.stream("database"))),
             disks: nodes.iter().map(disk).collect(),

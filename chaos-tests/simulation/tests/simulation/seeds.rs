@@ -129,10 +129,17 @@ fn fresh_seeds_of_billing_keep_every_invariant() {
 
 #[test]
 fn seeds_that_failed_once_keep_every_invariant() {
-    for FailedOnce { tier, story, .. } in FAILED_ONCE {
-        let report = tier.run_story(story, simulator());
-        assert!(report.violation.is_none(), "{}", explain(&report, tier));
-    }
+    // One thread would still play them long after all other tests have ended.
+    std::thread::scope(|threads| {
+        for seeds in FAILED_ONCE.chunks(5) {
+            threads.spawn(move || {
+                for &FailedOnce { tier, story, .. } in seeds {
+                    let report = tier.run_story(story, simulator());
+                    assert!(report.violation.is_none(), "{}", explain(&report, tier));
+                }
+            });
+        }
+    });
 }
 
 /// A seed guards a fixed bug only while it tells the story in which the bug showed.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Invariant, Violation};
-use crate::database::AdMinute;
+use crate::database::{AdMinute, ShownCosts};
 use crate::oracle::{Measures, RowKey};
 
 /// Five standard errors (1.04 / √4096 each) never occur in practice. Two more users are allowed either way, because a
@@ -38,8 +38,16 @@ fn check_row(exact: &Measures, row: &AdMinute) -> Vec<String> {
     }
     let costs = (row.cost_sum_micros, row.cost_count.unsigned_abs());
     let expected = (exact.cost_sum_micros, exact.cost_count);
-    if costs != expected {
-        details.push(format!("cost sum and count {costs:?}, {expected:?} expected"));
+    match row.shown_costs {
+        ShownCosts::SumAndCount if costs != expected => {
+            details.push(format!("cost sum and count {costs:?}, {expected:?} expected"));
+        }
+        ShownCosts::Average(average)
+            if average != exact.cost_sum_micros.checked_div(exact.cost_count.cast_signed()) =>
+        {
+            details.push(format!("average cost {average:?}, where sum and count are {expected:?}"));
+        }
+        _ => {}
     }
     details
 }
@@ -62,6 +70,10 @@ mod tests {
         assert!(check(&exact, &[row(Some(1_080), 500, 3)]).is_empty());
         for wrong in [row(Some(1_090), 500, 3), row(Some(900), 500, 3), row(None, 500, 3), row(Some(1_000), 499, 3)] {
             assert_eq!(check(&exact, &[wrong]).len(), 1);
+        }
+        for (average, violations) in [(Some(166), 0), (Some(167), 1), (None, 1)] {
+            let reported = AdMinute { shown_costs: ShownCosts::Average(average), ..row(Some(1_000), 0, 0) };
+            assert_eq!(check(&exact, &[reported]).len(), violations, "{average:?}");
         }
         assert_eq!(check(&exact, &[]).len(), 2, "a row that is not there");
         assert_eq!(check(&BTreeMap::new(), &[row(Some(3), 1, 1)]).len(), 2, "a row without clicks");

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use clicktally_chaos_report::{ClusterRecord, NotTested, Outcome, Ownership, RunRecord, Tally, Verdict};
 use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::event_time::WINDOW_MS;
 use tokio::time::sleep;
 
 use super::faults::{Played, SECONDARY_NODE};
@@ -21,7 +22,7 @@ use crate::database::Database;
 use crate::eventually::{eventually, while_it_progresses};
 use crate::lease_watch::LeaseWatch;
 use crate::observer::{Observed, Observer};
-use crate::run::{RunPlan, audit_of, unless_interrupted};
+use crate::run::{RunPlan, unless_interrupted};
 use crate::traffic::{Acknowledged, Gate};
 use crate::trial_load::TrialLoad;
 use crate::verdicts::{check_fail_closed, of_checked, of_invariant};
@@ -89,14 +90,16 @@ async fn play(plan: &RunPlan, regions: &mut TwoRegions, tell: Tell<'_>) -> anyho
     }
     let Played { faults, isolations, mut verdicts } = played;
 
-    tell("All faults are undone. Waiting for the last clicks, and for the end of their minute …");
+    tell("All faults are undone. Waiting for the last clicks, and until their minute is final …");
     let (shown, leases) = (budget.end().await?, leases.end().await?);
     let mut unique_valid = promises::CLICKS + shown.sent.unique_valid;
     for load in loads {
         unique_valid += load.end().await?.unique_valid;
     }
     let services = &regions.primary.services;
-    let audit = audit_of(primary.clone(), Database::new(&services.postgres.url())?, services.kafka.bootstrap());
+    let database = Database::new(&services.postgres.url())?;
+    let audit =
+        ClickAudit::new(primary.clone(), database, services.kafka.bootstrap(), &regions.primary.cluster.options);
     // Heartbeats keep the log growing.
     let audit = ClickAudit { shared_from: Some(Vec::new()), ..audit };
     settle(regions, &audit).await?;
@@ -160,9 +163,10 @@ async fn settle(regions: &TwoRegions, audit: &ClickAudit) -> anyhow::Result<()> 
     let ends = audit.end_offsets().await?;
     audit.until_read(&ends).await?;
     audit.until_archived(&ends).await?;
+    audit.until_final(ended_ms / WINDOW_MS).await?;
     while_it_progresses("PostgreSQL has the windows", PATIENCE, async || {
         let counted = promises::total(&audit.client, |outcomes| outcomes.counted).await?;
-        let (reported, _) = audit.database.stream_progress().await?;
+        let reported = audit.database.clicks_before(None).await?;
         ensure!(reported >= counted, "{reported} of {counted} clicks are there");
         anyhow::Ok(())
     })

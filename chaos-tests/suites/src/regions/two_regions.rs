@@ -43,12 +43,9 @@ impl Region {
         let dir = dir.join(name);
         std::fs::create_dir(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
         let services = Services::for_tests(&dir).await?;
-        let options = ClusterOptions { nodes, allowed_lateness_ms: LATENESS_MS, ..ClusterOptions::default() };
+        let settings = format!("[region]\nname = {name:?}\n{keys}");
+        let options = ClusterOptions { nodes, settings, allowed_lateness_ms: LATENESS_MS, ..ClusterOptions::default() };
         let mut cluster = Cluster::prepare(&dir, &this_program()?, &services, options)?;
-        for node in &cluster.nodes {
-            let config = std::fs::read_to_string(node.config())?;
-            std::fs::write(node.config(), format!("{config}\n[region]\nname = {name:?}\n{keys}\n"))?;
-        }
         cluster.start().await?;
         Ok(Region { cluster, services })
     }

@@ -35,7 +35,7 @@ async fn correct_twice(trial: &Trial) -> u64 {
         let click = json!({ "event_id": clicks, "timestamp": minute * 60 + 59, "campaign_id": 1, "ad_id": AD });
         trial.cluster.client.post("/v1/clicks", &click).await.unwrap();
         eventually("the click is in PostgreSQL", HANG_MAX, async || {
-            let counted = trial.database.stream_counts().await?.get(&(AD, minute)).copied();
+            let counted = trial.stream_counts().await?.get(&(AD, minute)).copied();
             anyhow::ensure!(counted == Some(clicks), "{counted:?}");
             Ok(())
         })
@@ -78,7 +78,7 @@ async fn other_programs_load_the_topic(trial: &Trial) {
     let arguments = [&script, PROJECT, folder.path().to_str().unwrap(), &brokers];
     let found = printed(Command::new("python3").args(arguments).env("PYTHONPATH", packages)).await;
     let found: Value = serde_json::from_str(&found).unwrap();
-    let counts = trial.database.stream_counts().await.unwrap();
+    let counts = trial.stream_counts().await.unwrap();
     let expected: Vec<[u64; 3]> = counts.iter().map(|((ad, minute), clicks)| [*ad, *minute, *clicks]).collect();
     assert!(expected.len() > 20);
     for way in ["redelivered", "from Kafka", "ClickHouse"] {
@@ -131,7 +131,7 @@ async fn a_failure_is_logged_under_the_trace_of_its_caller(trial: &mut Trial) {
 #[tokio::test]
 #[ignore = "long"]
 async fn every_reader_of_counts_finds_a_correction_once() {
-    let mut trial = Trial::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::default() }).await.unwrap();
+    let mut trial = Trial::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::every_revision() }).await.unwrap();
     trial.cluster.start().await.unwrap();
     let summary = trial.load(&["--ads=40", "--clicks=3000"]).await.unwrap();
     trial.settle_and_check(&summary).await.unwrap();

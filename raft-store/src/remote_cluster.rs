@@ -120,4 +120,3 @@ impl RemoteCluster {
         Ok(first.leader)
     }
 }
-

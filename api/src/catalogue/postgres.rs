@@ -9,4 +9,3 @@ use crate::state::ApiState;
 pub(super) fn database(state: &ApiState) -> Result<&Database, Problem> {
     configured(state.postgres.as_ref()).map_err(unavailable)
 }
-

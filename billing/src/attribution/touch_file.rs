@@ -33,4 +33,3 @@ impl TouchFile {
         Err(ArchiveError::TouchesLost(self.name.clone()))
     }
 }
-

@@ -13,4 +13,3 @@ pub fn stages() -> impl Iterator<Item = Stage> {
         .chain(crate::proofs::STAGES)
         .chain(crate::attribution::STAGES)
 }
-

@@ -72,4 +72,3 @@ pub(super) fn encode(value: &impl Serialize) -> Result<Vec<u8>, ArchiveError> {
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ArchiveError> {
     codec::decode(bytes).map_err(ArchiveError::TaskCodec)
 }
-

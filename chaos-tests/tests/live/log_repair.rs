@@ -14,6 +14,8 @@ use rdkafka::admin::AdminOptions;
 use rdkafka::{Offset, TopicPartitionList};
 use serde_json::Value;
 
+use crate::backup::succeed;
+
 /// Runs `clicktally cluster …` as an operator who signs.
 async fn operate(trial: &Trial, arguments: &[&str]) -> anyhow::Result<String> {
     let output = tokio::process::Command::new(binary_beside_this_program()?)
@@ -30,6 +32,15 @@ async fn operate(trial: &Trial, arguments: &[&str]) -> anyhow::Result<String> {
 async fn log_ends(trial: &Trial) -> Vec<u64> {
     let bootstrap = trial.services.kafka.bootstrap();
     tokio::task::spawn_blocking(move || oracle::end_offsets(&bootstrap, RAW_CLICKS)).await.unwrap().unwrap()
+}
+
+async fn lose_all_records(trial: &Trial) {
+    let admin = trial.services.log().admin().unwrap();
+    let mut lost = TopicPartitionList::new();
+    for shard in 0..16 {
+        lost.add_partition_offset(RAW_CLICKS, shard, Offset::End).unwrap();
+    }
+    admin.delete_records(&lost, &AdminOptions::new()).await.unwrap();
 }
 
 /// Waits until the stream's counts are those of all loads together, and the archive is as long as the log.
@@ -72,12 +83,7 @@ async fn halted_shards_go_on_where_an_operator_says_and_the_reconciliation_names
     trial.cluster.stop().await.unwrap();
     trial.start_log_load(&[]).unwrap().end().await.unwrap();
     // Retention overtakes the shards while no node runs.
-    let admin = trial.services.log().admin().unwrap();
-    let mut lost = TopicPartitionList::new();
-    for shard in 0..16 {
-        lost.add_partition_offset(RAW_CLICKS, shard, Offset::End).unwrap();
-    }
-    admin.delete_records(&lost, &AdminOptions::new()).await.unwrap();
+    lose_all_records(&trial).await;
     let starts = log_ends(&trial).await;
     trial.cluster.start().await.unwrap();
 
@@ -97,6 +103,34 @@ async fn halted_shards_go_on_where_an_operator_says_and_the_reconciliation_names
     let gaps: Vec<&Value> = days.iter().flat_map(|day| day["gaps"].as_array().unwrap()).collect();
     assert!(gaps.len() >= 16 && gaps.iter().all(|gap| gap["decided_by"] == "eve"), "{gaps:?}");
     assert!(days.iter().all(|day| day["unexplained"] == 0), "{days:?}");
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_halted_archiver_goes_on_once_a_repair_has_completed_its_manifest() {
+    let mut trial = Trial::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::default() }).await.unwrap();
+    let before = trial.load_backlog().await.unwrap();
+    trial.cluster.start().await.unwrap();
+    trial.settle_and_check(&before).await.unwrap();
+    trial.check_archive().await.unwrap();
+    trial.cluster.stop().await.unwrap();
+    // As in an older copy of PostgreSQL. The role turns off the triggers that guard the manifest.
+    let forget = "SET session_replication_role = replica;
+                  DELETE FROM billing.archive_manifest WHERE stream = 'clicks' AND shard = 0";
+    let pool = sqlx::PgPool::connect(&trial.services.postgres.url()).await.unwrap();
+    assert!(sqlx::raw_sql(forget).execute(&pool).await.unwrap().rows_affected() > 0);
+    lose_all_records(&trial).await;
+    trial.cluster.start().await.unwrap();
+    let is_halted = async || {
+        let view = trial.cluster.client.get("/v1/cluster").await?;
+        anyhow::ensure!(view["halted"].as_array().unwrap().iter().any(|halt| halt["part"] == "archive"), "it works");
+        Ok(())
+    };
+    trial.until("the archive is halted", is_halted).await.unwrap();
+
+    succeed(&trial, &["archive", "repair"]).await;
+    let after = trial.load(&[]).await.unwrap();
+    check_counts_and_archive(&trial, &[&before, &after]).await;
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ use clicktally_archive::{ArchiveOptions, ArchiveStore, Archiver, RelinkOptions, 
 use clicktally_attribution::conversion;
 use clicktally_database::audit::require_owner;
 use clicktally_database::billing::{
-    ArchivedStream, CountedTopic, LogGap, LogGenerations, add_gaps, log_gaps, log_generations,
+    ArchivedStream, CountedTopic, LogGap, LogGenerations, add_gaps, archived_offsets, log_gaps, log_generations,
 };
 use clicktally_database::{AdvisoryLock, Database, DatabaseError, LockSession};
 use clicktally_kafka::topic_id;
@@ -183,6 +183,7 @@ impl Archiving {
         // The manifest has no revisions. Two clusters over one log would write the same into it.
         require_owner(&self.database, (self.own)()).await?;
         let options = ArchiveOptions { groups, ..self.options(stream).await? };
+        let counted = options.counted;
         let mut archiver = tokio::select! {
             started = Archiver::start(options, session, &self.database, store.clone(), Arc::clone(&self.clock), metrics) => started?,
             _ = stop.wait_for(|stop| *stop) => return Ok(None),
@@ -196,6 +197,9 @@ impl Archiving {
                 Err(error) => return Err(error),
             };
             let Some(shard) = error.unreadable_shard() else { return Err(error.into()) };
+            if self.is_outdated(stream, counted, &error).await? {
+                return Err(LogError::Unavailable("the topic or the manifest has changed".to_owned()).into());
+            }
             let is_passed = match (stream, &error) {
                 // Where an operator has let the stream, or the archive alone, skip what the log does not give.
                 (ArchivedStream::Clicks, _) => {
@@ -231,6 +235,19 @@ impl Archiving {
                 self.halts.halted(part_of(stream), &ArchiveError::from(error));
             }
         }
+    }
+
+    /// Whether the archiver asked for an offset that is no longer due, so that a new archiver must start. A repair may
+    /// have added the records to the manifest, and librdkafka reports a recreated topic only as a lost offset.
+    async fn is_outdated(
+        &self,
+        stream: ArchivedStream,
+        counted: Option<CountedTopic>,
+        error: &LogError,
+    ) -> Result<bool, ArchiveError> {
+        let LogError::OffsetLost { shard, offset, .. } = error else { return Ok(false) };
+        let archived = archived_offsets(&self.database, stream).await?;
+        Ok(archived.get(shard).is_some_and(|end| end > offset) || self.options(stream).await?.counted != counted)
     }
 
     async fn options(&self, stream: ArchivedStream) -> Result<ArchiveOptions, ArchiveError> {

@@ -274,12 +274,18 @@ pub fn advice(config: &Config) -> Vec<String> {
     let Config { reports, privacy, .. } = Config::production();
     let gaps = profile_gaps(config).into_iter();
     let mut advice: Vec<String> = gaps.map(|gap| format!("{}: set {}", gap.consequence, gap.setting)).collect();
+    let mut propose = |kept: &str, key: &str, days: u32| {
+        advice.push(format!("{kept}: set {key} = {days}, which deletes older data for good"));
+    };
     if config.reports.details_kept_days == 0 {
-        let days = reports.details_kept_days;
-        advice.push(format!("PostgreSQL keeps the details of every day: set [reports] details_kept_days = {days}"));
+        let days = reports.details_kept_days.into();
+        propose("PostgreSQL keeps the details of every day", "[reports] details_kept_days", days);
+    }
+    if config.personal_days().is_none() {
+        propose("the archive keeps all personal fields", "[privacy] personal_days", privacy.personal_days);
     }
     if config.privacy.archive_days == 0 {
-        advice.push(format!("the archive keeps every click: set [privacy] archive_days = {}", privacy.archive_days));
+        propose("the archive keeps every click", "[privacy] archive_days", privacy.archive_days);
     }
     if config.node.roles == [Role::Capture] && config.cluster.joins {
         let text = "this node only captures, but holds every replica: set [cluster] holds_replicas = false, and \

@@ -3,6 +3,8 @@
 //! Another period or another hour is the operator's choice, and no gap. A gap is a protection that is off or weaker.
 
 use clicktally_api::state::profile_gap::ProfileGap;
+use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::text::time::format_time;
 
 use crate::config::{Config, RECOMMENDED_PROFILE, Role};
 
@@ -16,6 +18,10 @@ pub(crate) fn profile_gaps(config: &Config) -> Vec<ProfileGap> {
     }
     if region_bills && config.has(Role::Archive) && config.nightly.schedule.is_empty() {
         gaps.push(gap("nightly.schedule", nightly.schedule, "days are billed only when an operator starts a run"));
+    }
+    if region_bills && config.nightly.not_before_ms > SystemClock.now_ms() {
+        let consequence = format!("no nightly run starts before {}", format_time(config.nightly.not_before_ms));
+        gaps.push(gap("nightly.not_before_ms", 0, &consequence));
     }
     if config.reports.postgres_days == 0 {
         gaps.push(gap("reports.postgres_days", u32::from(reports.postgres_days), "PostgreSQL keeps all rows by ad"));
@@ -71,6 +77,7 @@ mod tests {
     fn an_override_is_a_gap_only_if_it_weakens_the_profile() {
         assert_eq!(keys("profile = '0.3'\nreports.postgres_days = 4\nnightly.schedule = '0 1 * * *'"), [""; 0]);
         assert_eq!(keys("profile = '0.3'\nfraud.mode = 'off'"), ["fraud.mode"]);
+        assert_eq!(keys("profile = '0.3'\nnightly.not_before_ms = 4102444800000"), ["nightly.not_before_ms"]);
         assert_eq!(keys("profile = '0.3'\nprivacy.log_days_max = 0"), ["privacy.log_days_max"]);
     }
 

@@ -3,9 +3,11 @@
 use clicktally_billing::nights::Schedule;
 
 use super::bound::{SCHEDULE, TIME_ZONE};
-use super::error::ConfigError;
+use super::error::{ConfigError, invalid};
 use super::section::section;
 
+/// A Unix time in seconds is below this time in milliseconds.
+const YEAR_2000_MS: u64 = 946_684_800_000;
 const YEAR_2100_MS: u64 = 4_102_444_800_000;
 
 section! {
@@ -24,6 +26,11 @@ section! {
 
 impl NightlySection {
     pub(super) fn check(&self) -> Result<(), ConfigError> {
+        if (1..YEAR_2000_MS).contains(&self.not_before_ms) {
+            return invalid(
+                "nightly.not_before_ms is before the year 2000, and would postpone nothing: give milliseconds",
+            );
+        }
         self.check_keys()
     }
 

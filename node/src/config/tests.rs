@@ -109,6 +109,7 @@ fn impossible_values_say_what_is_possible() {
         ("[region]\nname = 'us'\nprimary = 'eu'", "region.number must be 1 to 7"),
         ("[region]\nname = 'eu'\nsecondaries = ['eu']", "which is the primary"),
         ("[region]\nname = 'eu'\nsecondaries = ['us', 'us']", "different names"),
+        ("[nightly]\nnot_before_ms = 1799000000", "nightly.not_before_ms"),
         ("[nightly]\nnot_before_ms = 4102444800001", "nightly.not_before_ms"),
         ("profile = '0.9'", "profile must be \"0.3\", or empty for none, and is \"0.9\""),
         ("profile = true", "profile must be \"0.3\""),

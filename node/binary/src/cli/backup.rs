@@ -85,6 +85,12 @@ pub(super) async fn restore(command: RestoreCommand, output: Output) -> anyhow::
     let decision = Decision { by, reason, at_ms: SystemClock.now_ms() };
     let restored = backup::restore(&config, &from, scope, &decision).await?;
     let code = finish(&restored, &restored.warnings, output)?;
+    if restored.database_loaded && config.nightly.schedule().is_some() {
+        tracing::warn!(
+            "the nightly run finalises the open days as soon as a node starts: if you must repeat imports or orders \
+             first, start the nodes with an empty [nightly] schedule"
+        );
+    }
     if let (Some(name), Output::Table) = (&restored.restore, output) {
         say(&format!("Start the nodes with empty data folders, and with restore = \"{name}\" in [cluster]."));
     }

@@ -422,6 +422,9 @@ pub async fn run(options: UpOptions, tell: impl Fn(&str)) -> anyhow::Result<()> 
     if let Some(sample) = &sample {
         sample.configure(&mut config);
     }
+    if config.profile.is_empty() && config.fraud.mode != Config::recommended().fraud.mode {
+        tracing::warn!("this system has no profile, and bills suspected fraud: see docs/operating/profile.md");
+    }
     if options.regions == 2 {
         (config.region.name, config.region.secondaries) = (PRIMARY.to_owned(), vec![SECONDARY.to_owned()]);
     }

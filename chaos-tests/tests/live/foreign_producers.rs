@@ -24,8 +24,8 @@ use tokio::time::timeout;
 const CLICKS: u64 = 300;
 /// The tool draws lines, so each is sent several times, and the chance that one is left out is 300 · e⁻²⁰.
 const JAVA_RECORDS: u64 = 20 * CLICKS;
-/// As old as the clicks of the load.
-const BEHIND_MS: u64 = 150_000;
+/// Most of the allowed lateness is left for the tools, which start slowly on a busy machine.
+const BEHIND_MS: u64 = 30_000;
 
 fn clicks(source: &str) -> Vec<Click> {
     let now_ms = SystemClock.now_ms();

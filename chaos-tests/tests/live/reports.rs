@@ -304,7 +304,9 @@ async fn ask(trial: &Trial, question: &Question) -> Vec<Value> {
 #[tokio::test]
 #[ignore = "long"]
 async fn a_naive_sum_agrees_on_thousands_of_random_reports() {
-    let options = ClusterOptions { nodes: 1, groups: 2, ..ClusterOptions::soon_final() };
+    // The naive sum reads the table, and the old rows are planted there, so no day may move to the archive.
+    let settings = "reports.postgres_days = 0".to_owned();
+    let options = ClusterOptions { nodes: 1, settings, groups: 2, ..ClusterOptions::soon_final() };
     let mut trial = Trial::prepare(options).await.unwrap();
     trial.cluster.start().await.unwrap();
     for campaign_id in 1..=20 {

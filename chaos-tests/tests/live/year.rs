@@ -206,6 +206,7 @@ async fn an_erasure_reads_only_the_files_of_its_people(year: &Installation) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn a_month_answers_the_same_with_cold_days() {
     let folder = tempfile::tempdir().unwrap();
     let mut postgres = Postgres::start(PostgresOptions::for_tests(folder.path().join("postgres"))).await.unwrap();

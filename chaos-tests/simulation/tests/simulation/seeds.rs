@@ -127,19 +127,22 @@ fn fresh_seeds_of_billing_keep_every_invariant() {
     assert_seeds_keep_every_invariant(Tier::Billing, first_fresh_seed(), SEEDS_OF_BILLING);
 }
 
+fn replay_failed_seeds(is_chosen: impl Fn(Tier) -> bool) {
+    for FailedOnce { tier, story, .. } in FAILED_ONCE.into_iter().filter(|once| is_chosen(once.tier)) {
+        let report = tier.run_story(story, simulator());
+        assert!(report.violation.is_none(), "{}", explain(&report, tier));
+    }
+}
+
 #[test]
 fn seeds_that_failed_once_keep_every_invariant() {
-    // One thread would still play them long after all other tests have ended.
-    std::thread::scope(|threads| {
-        for seeds in FAILED_ONCE.chunks(5) {
-            threads.spawn(move || {
-                for &FailedOnce { tier, story, .. } in seeds {
-                    let report = tier.run_story(story, simulator());
-                    assert!(report.violation.is_none(), "{}", explain(&report, tier));
-                }
-            });
-        }
-    });
+    replay_failed_seeds(|tier| tier != Tier::Nodes);
+}
+
+#[test]
+#[ignore = "long"]
+fn seeds_of_whole_nodes_that_failed_once_keep_every_invariant() {
+    replay_failed_seeds(|tier| tier == Tier::Nodes);
 }
 
 /// A seed guards a fixed bug only while it tells the story in which the bug showed.

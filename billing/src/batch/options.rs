@@ -40,6 +40,8 @@ pub struct BatchOptions {
     pub kept_days: u32,
     /// A run fills `billing.batch_ad_minute` and `billing.batch_signed_price`. Nothing of ours reads them.
     pub writes_minutes: bool,
+    /// PostgreSQL gets a copy of the rows by ad and by window that tasks write as files. Otherwise it gets only sums.
+    pub fills_tables: bool,
     /// A click that is dated further ahead of its arrival is not billed. This must be the bound of the stream:
     /// [`super::wait_until_terms_exported`] tells it.
     pub max_ahead_ms: u64,
@@ -85,6 +87,7 @@ impl Default for BatchOptions {
             executors: None,
             kept_days: 8,
             writes_minutes: true,
+            fills_tables: true,
             max_ahead_ms: EventTimeRules::default().max_ahead_ms,
             regions_complete_to: RegionTimes::new(),
             progress: Arc::default(),

@@ -254,7 +254,7 @@ impl Config {
     }
 
     pub fn batch_options(&self) -> BatchOptions {
-        self.billing.options(self.executor_tls())
+        BatchOptions { fills_tables: self.reports.postgres_hours == 0, ..self.billing.options(self.executor_tls()) }
     }
 
     /// For the tasks that erase personal data. They wait for no executor, because those may run only at night.

@@ -37,6 +37,10 @@ section! {
         /// it. Routes and `clicktally query` answer the same; SQL on PostgreSQL sees only these days by ad. 0: all.
         /// Give every node the same value.
         pub postgres_days: u16 = 0, in 0..=KEPT_DAYS_MAX;
+        /// The hours for which rows by ad stay in PostgreSQL after their hour is final, in place of `postgres_days`. The
+        /// nightly run then gives PostgreSQL only sums by campaign. Routes and `clicktally query` answer the same; SQL on
+        /// PostgreSQL sees by ad only the stream's recent minutes. 0: off. Give every node the same value.
+        pub postgres_hours: u16 = 0, in 0..=24;
         /// Retention of the records that explain a day in detail, such as the differing windows of its reconciliation.
         /// 0: for ever.
         pub details_kept_days: u16 = 0, in 0..=KEPT_DAYS_MAX;

@@ -223,8 +223,9 @@ bench-run: deps ## Bills the day that bench-batch has made, with PostgreSQL, and
 
 bench-night: deps ## Measures a whole nightly run on executors, beside DuckDB: target/bench/night.json; BENCH_CLICKS=… a day.
 	$(if $(BINARY),,$(RELEASE))
-	PYTHONPATH="$$(deploy/python-packages "$$CARGO_TARGET_DIR" duckdb==2.0.1)" bench/night "$(PACKED)" \
-		$(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS))
+	PATH="$$(deploy/conda-packages night minio-server=2025.01.20.14.49.07 rclone=1.73.3)/bin:$$PATH" \
+		PYTHONPATH="$$(deploy/python-packages "$$CARGO_TARGET_DIR" duckdb==2.0.1)" bench/night "$(PACKED)" \
+		$(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS)) $(NIGHT_OPTIONS)
 
 bench-year: deps ## Lives through 400 small days, beside ClickHouse: target/bench/year.json; DAYS=…, BENCH_CLICKS=… a day.
 	$(if $(BINARY),,$(CARGO) build --locked --release -p clicktally-chaos-tests --bin scenario)

@@ -24,6 +24,7 @@ pub mod proofs;
 pub mod recalculation;
 pub mod reconcile;
 
+pub mod deferral;
 pub mod nights;
 
 pub mod attribution;

@@ -31,6 +31,9 @@ pub struct Report {
     pub next_cursor: Option<String>,
     /// The same as `next_cursor`.
     pub next: Option<String>,
+    /// The billed days (UTC) of the range on which late clicks are waiting to be billed, so that their figures may
+    /// still grow. It covers the subject's campaigns, whatever the ad or the filter.
+    pub late_click_days: Vec<String>,
     #[serde(flatten)]
     pub finality: Finality,
 }

@@ -163,6 +163,7 @@ async fn report(state: &ApiState, question: Question) -> Result<Report, Problem>
         next_cursor: next.clone(),
         next,
         rows,
+        late_click_days: page.late_click_days.iter().map(ToString::to_string).collect(),
         finality: Finality::of(&concerned, question.range, counted, state.clock.now_ms().saturating_sub(started_ms)),
     })
 }

@@ -136,6 +136,7 @@ mod tests {
             rows: vec![ReportRow::of(ReportKey::default(), &counts, context)],
             next_cursor: None,
             next: None,
+            late_click_days: Vec::new(),
             finality: Finality {
                 state: "final",
                 revision: 9,

@@ -17,6 +17,7 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
 
 use crate::file_error::FileError;
+use crate::late_days::LateDays;
 use crate::raw_record::RawRecord;
 use crate::schema::schema;
 
@@ -25,7 +26,7 @@ pub(crate) const ROWS_PER_BATCH: usize = 16_384;
 const ROWS_PER_GROUP: usize = 131_072;
 
 /// A file's bytes and what the manifest says of them.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct EncodedFile {
     pub content: Vec<u8>,
     pub rows: u64,
@@ -34,6 +35,7 @@ pub struct EncodedFile {
     pub event_times_ms: Option<(u64, u64)>,
     /// Starts of the days, in UTC, that have a click.
     pub days: BTreeSet<UnixMillis>,
+    pub late: LateDays,
 }
 
 /// Gives the same bytes for the same records. `shard`: whose partition the records come from. This takes long, so call
@@ -80,6 +82,7 @@ pub fn encode_collected(
         malformed_rows: columns.malformed_rows,
         event_times_ms: columns.event_times_ms,
         days: columns.days,
+        late: columns.late,
     })
 }
 
@@ -129,6 +132,7 @@ struct Columns {
     malformed_rows: u64,
     event_times_ms: Option<(u64, u64)>,
     days: BTreeSet<UnixMillis>,
+    late: LateDays,
 
     shard: UInt16Builder,
     log_offset: UInt64Builder,
@@ -161,6 +165,7 @@ impl Columns {
             malformed_rows: 0,
             event_times_ms: None,
             days: BTreeSet::new(),
+            late: LateDays::default(),
             shard: UInt16Builder::new(),
             log_offset: UInt64Builder::new(),
             position: UInt32Builder::new(),
@@ -186,6 +191,9 @@ impl Columns {
         let decoded = each_click(&record.value, |click| {
             self.push_place(record, position);
             position += 1;
+            if let Some(day) = self.late.count(click.event_time_ms, record.arrival_ms) {
+                day.campaigns.insert(click.campaign.resolve().0);
+            }
             match collection.applied_to(click) {
                 Some(changed) => {
                     let is_refused = collection.refused.covers(click.source, click.user_id, click.ip_address);

@@ -8,6 +8,7 @@ mod erase;
 mod file_error;
 mod identity_part;
 mod inspect;
+mod late_days;
 mod merge;
 mod ranked_verdict;
 mod raw_record;
@@ -25,6 +26,7 @@ pub use erase::{ERASED, ErasedFile, SubjectCount, Whose, erase, found_in_verdict
 pub use file_error::FileError;
 pub use identity_part::IdentityPart;
 pub use inspect::{FileFacts, inspect};
+pub use late_days::{LateDay, LateDays};
 pub use merge::{MergedFile, cut, merge};
 pub use ranked_verdict::RankedVerdict;
 pub use raw_record::RawRecord;

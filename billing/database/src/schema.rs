@@ -246,6 +246,8 @@ mod tests {
             (71, "2373a7bf097daf94"),
             (72, "626586b0ca2a16dd"),
             (73, "f9e3e17cab9ff34f"),
+            (74, "0b65b997ca1f239b"),
+            (75, "bb95cb4f4673f0ac"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

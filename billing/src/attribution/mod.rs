@@ -15,6 +15,7 @@ mod search;
 mod credits;
 
 mod run;
+mod weekly;
 
 use clicktally_archive::work::Stage;
 pub use run::{AttributedDay, AttributionOptions, attribute};

@@ -23,6 +23,7 @@ use super::credits::{ALL_GOALS, rows_of};
 use super::paths::{EARLY_MS_MAX, Windows};
 use super::search::Join;
 use super::touch_files::{DayTouches, TouchInputs, remove_outdated_touches};
+use super::weekly::WeeklyStamps;
 use crate::batch::BatchOptions;
 use crate::error::BillingError;
 
@@ -85,13 +86,21 @@ pub async fn attribute(
     days.retain(|day| *day < today && !(stored.contains_key(day) && is_kept(*day)));
     let days: Vec<Day> = only.map_or_else(|| days.into_iter().rev().collect(), |day| vec![day]);
     let (mut attributed, mut first_error) = (Vec::new(), None);
+    let stamps = WeeklyStamps::read(database, &days, today).await?;
     for day in days {
+        if only.is_none() && stamps.may_wait(day) {
+            continue;
+        }
         let inputs_sha256 = run.inputs_sha256(day).await?;
         if only.is_none() && stored.get(&day).is_some_and(|stored| inputs_sha256.contains(stored)) {
+            stamps.note_current(database, day).await?;
             continue;
         }
         match run.attribute_day(session, day, inputs_sha256, clock).await {
-            Ok(day) => attributed.push(day),
+            Ok(result) => {
+                stamps.note_current(database, day).await?;
+                attributed.push(result);
+            }
             Err(error) if error.next_move() == NextMove::Retry => return Err(error),
             Err(error) => {
                 tracing::error!(%day, %error, "this day is not attributed until an operator acts");

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use clicktally_database::billing::deferral::deferred_days;
 use clicktally_database::billing::{Debtor, Issuing, NewInvoice};
 use clicktally_database::catalog::written_all;
 use clicktally_database::{Database, Day};
@@ -29,8 +30,9 @@ pub async fn preview_page(
 ) -> Result<PreviewPage, BillingError> {
     let period = month_of(query.month).ok_or(BillingError::Overflow("a month"))?;
     let today = today(clock)?;
+    let mut unfinalised = deferred_days(database).await?;
     let mut issuing = Issuing::read(database).await?;
-    let unfinalised = issuing.open_days(period.first(), period.last()).await?;
+    unfinalised.extend(issuing.open_days(period.first(), period.last()).await?);
     let mut open_days =
         Vec::from_iter(period.first().date().iter_days().take_while(|day| *day <= period.last().date()));
     open_days.retain(|day| *day >= today || unfinalised.contains(&Day::from(*day)));

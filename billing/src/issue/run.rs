@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use clicktally_archive::ArchiveStore;
+use clicktally_database::billing::deferral::deferred_days;
 use clicktally_database::billing::{Debtor, Issuing, NewInvoice};
 use clicktally_database::catalog::written;
 use clicktally_database::{Database, Day};
@@ -52,7 +53,8 @@ pub struct IssuedRow {
 /// Puts every final document up to the end of the period on an invoice, if none has it yet. So a repeat issues nothing.
 ///
 /// # Errors
-/// `NoSeller`; `PeriodOpen` while the period lasts, or while one of its days is not final; `InvoicesLost`.
+/// `NoSeller`; `PeriodOpen` while the period lasts, or while one of its days is not final, or while a nightly run has
+/// deferred a day up to its end; `InvoicesLost`.
 pub async fn issue(
     database: &Database,
     store: &ArchiveStore,
@@ -99,6 +101,12 @@ async fn go_through(
         Mode::Preview => Ok(Some(reason)),
     };
     let today = Day::of(clock.now_ms()).ok_or(BillingError::Overflow("the time"))?;
+    let deferred = deferred_days(database).await?;
+    let deferred = Vec::from_iter(deferred.iter().filter(|day| **day <= last).map(Day::to_string));
+    if !deferred.is_empty() {
+        let remedy = "bill them with `clicktally billing night --late-clicks`";
+        run.not_ready = open(format!("late clicks of {} are waiting: {remedy}", deferred.join(", ")))?;
+    }
     if today <= last {
         run.not_ready = open("these days are not over".to_owned())?;
     }

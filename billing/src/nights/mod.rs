@@ -7,6 +7,7 @@
 mod inputs;
 mod night;
 mod outlook;
+mod plan;
 mod schedule;
 
 pub use inputs::wait_for_inputs;

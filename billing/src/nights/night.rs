@@ -3,7 +3,7 @@
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Work;
 use clicktally_billing_fraud::{Reviewer, train_if_due};
-use clicktally_database::billing::{NightlyDay, days_to_bill};
+use clicktally_database::billing::NightlyDay;
 use clicktally_database::reports::cold::warm;
 use clicktally_database::reports::{Purpose, days_to_restate};
 use clicktally_database::{Database, Day};
@@ -12,7 +12,9 @@ use clicktally_proto::clock::Clock;
 use clicktally_proto::identity::shard_key::Partitioner;
 use clicktally_proto::next_move::NextMove;
 
+use super::plan::plan_night;
 use crate::batch::{BatchOptions, run_in};
+use crate::deferral::Deferral;
 use crate::error::BillingError;
 use crate::invoice::{finalize_books, show_amounts};
 use crate::proofs::prove_in;
@@ -32,6 +34,8 @@ pub struct Nightly {
     pub restates_reports: bool,
     /// Reviews each day for fraud before it is billed, and trains the models.
     pub reviewer: Reviewer,
+    /// `None`: late clicks never wait.
+    pub deferral: Option<Deferral>,
 }
 
 /// Reviews, runs, reconciles, finalises, proves and restates each day, then trains the weekly model.
@@ -47,9 +51,8 @@ pub async fn run_night(
     options: &BatchOptions,
     clock: &dyn Clock,
 ) -> Result<Vec<NightlyDay>, BillingError> {
-    let today = Day::of(clock.now_ms()).ok_or(BillingError::Overflow("the time"))?;
     let mut days = Vec::new();
-    for day in days_to_bill(database, today).await? {
+    for day in plan_night(database, nightly.deferral, clock.now_ms()).await? {
         let mut nightly_day = NightlyDay { day, clicks: 0, is_final: false, reason: None };
         // An erasure waits for open work, and the objects of a day take room until it is closed.
         let work = options.open(database, store).await?;

@@ -59,7 +59,7 @@ impl VerdictLog {
         VerdictLog { log, stop, archiving: tokio::spawn(async move { archiver.run(stopped).await }) }
     }
 
-    async fn judge(&self, world: &World, click: &Click, traffic: TrafficClass, tier: VerdictTier) {
+    pub(crate) async fn judge(&self, world: &World, click: &Click, traffic: TrafficClass, tier: VerdictTier) {
         let Click { click_id, event_time_ms, .. } = *click;
         let verdict =
             Verdict { click_id, event_time_ms, traffic: traffic.into(), tier: tier.into(), ..Verdict::default() };

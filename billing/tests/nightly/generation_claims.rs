@@ -74,6 +74,7 @@ pub(crate) async fn a_topic_that_was_made_again_is_archived_beside_the_former_on
         hour: Default::default(),
         event_times_ms: None,
         days: Vec::new(),
+        late: Vec::new(),
     };
     let fenced = add_file(&mut duty(&world.database).await, &late).await;
     assert!(matches!(fenced, Err(DatabaseError::GenerationEnded)), "{fenced:?}");

@@ -4,6 +4,7 @@
 #![allow(clippy::print_stdout, clippy::unwrap_used)]
 
 mod advertiser_claims;
+mod advertiser_sum_claims;
 mod amounts_claims;
 mod archive_claims;
 mod archive_identity_claims;
@@ -22,6 +23,7 @@ mod correction_claims;
 mod crash_claims;
 mod cube_claims;
 mod currency_claims;
+mod deferral_claims;
 mod environment;
 mod erasure_claims;
 mod executor_claims;
@@ -169,6 +171,8 @@ const CLAIMS: &[Claim] = claims![
     night_claims::a_night_closes_what_is_over_and_names_what_stays_open,
     attribution_claims::conversions_follow_the_billed_clicks_and_every_late_input,
     night_claims::a_night_that_broke_off_is_begun_again,
+    deferral_claims::late_clicks_of_seven_days_let_a_night_bill_two,
+    advertiser_sum_claims::a_chart_reads_as_many_rows_for_100_campaigns_as_for_10,
     fraud_claims::a_review_writes_only_what_changes_and_never_over_a_person,
     fraud_claims::a_final_day_changes_only_by_a_rescore_and_its_memos_match_the_dry_run,
     fraud_claims::a_model_learns_from_people_alone_and_observes_until_it_is_promoted,

@@ -15,7 +15,7 @@ use crate::stream::stream_counts;
 
 pub(crate) fn nightly(world: &World, key: Option<SigningKey>) -> Nightly {
     let (groups, reviewer) = (partitioner().groups(), reviewer(world, fraud_mode()));
-    Nightly { groups, lateness_ms: 0, key, retain_final_ms: 0, restates_reports: true, reviewer }
+    Nightly { groups, lateness_ms: 0, key, retain_final_ms: 0, restates_reports: true, reviewer, deferral: None }
 }
 
 /// Each day with the reason for which it is open.

@@ -64,8 +64,15 @@ async fn night(
     let log = KafkaConnection::plaintext(brokers).with_topic_prefix(&format!("{topic}_"));
     let (mode, thresholds) = (fraud_mode(), Thresholds::default());
     let reviewer = Reviewer { mode, thresholds, lists: Ok(Arc::default()), log, deadline: HANG_MAX };
-    let nightly =
-        Nightly { groups: 1, lateness_ms: 0, key: Some(key()), retain_final_ms: 0, restates_reports: true, reviewer };
+    let nightly = Nightly {
+        groups: 1,
+        lateness_ms: 0,
+        key: Some(key()),
+        retain_final_ms: 0,
+        restates_reports: true,
+        reviewer,
+        deferral: None,
+    };
     let days = run_night(database, store, &nightly, &batch, &SystemClock).await?;
     assert!(days.iter().all(|day| day.is_final), "{days:?}");
     let (mut session, options) =

@@ -180,6 +180,7 @@ impl Installation {
                 hour: format!("{day}T00:00:00Z").parse()?,
                 event_times_ms: encoded.event_times_ms,
                 days: encoded.days.into_iter().filter_map(Day::of).collect(),
+                late: Vec::new(),
             };
             self.store.put(&new.file, encoded.content).await?;
             add_file(&mut archiver, &new).await?;
@@ -200,7 +201,15 @@ impl Installation {
             deadline: Duration::ZERO,
         };
         let key = SigningKey::of_seed("clicktally.example", &[7; 32]);
-        let nightly = Nightly { groups: 1, lateness_ms: 0, key, retain_final_ms: 0, restates_reports: true, reviewer };
+        let nightly = Nightly {
+            groups: 1,
+            lateness_ms: 0,
+            key,
+            retain_final_ms: 0,
+            restates_reports: true,
+            reviewer,
+            deferral: None,
+        };
         let options = self.config.batch_options();
         let days = run_night(&self.database, &self.store, &nightly, &options, &self.clock).await?;
         ensure!(days.iter().all(|day| day.is_final), "{days:?}");

@@ -2,7 +2,7 @@
 
 use clicktally_billing::nights::Schedule;
 
-use super::bound::{SCHEDULE, TIME_ZONE};
+use super::bound::{SCHEDULE, Switch, TIME_ZONE};
 use super::error::{ConfigError, invalid};
 use super::section::section;
 
@@ -21,6 +21,9 @@ section! {
         /// A run that was due before this Unix time does not start. 0: a node that starts makes up for the newest run
         /// at once.
         pub not_before_ms: u64 = 0, in 0..=YEAR_2100_MS;
+        /// A final day with few late clicks is billed again once a week, before an invoice, or with
+        /// `billing night --late-clicks`, instead of every night. Reports name the days that wait.
+        pub defers_late_clicks: bool = false, in Switch;
     }
 }
 

@@ -2,7 +2,7 @@
 
 import {changed, choice, link} from "./address.js";
 import {anomaliesOf} from "./anomalies.js";
-import {periodBefore, stepsOf} from "./calendar.js";
+import {dates, periodBefore, stepsOf} from "./calendar.js";
 import {reportCsv} from "./csv.js";
 import {grid, h, problem} from "./dom.js";
 import {mayChange, METRICS, NONE, percent, textOf, units} from "./metrics.js";
@@ -22,7 +22,7 @@ import {money} from "./words.js";
 export async function summary(question, names, dailyBudget) {
   const {period, metric, compared, report} = question;
   const before = periodBefore(period);
-  const [{rows: [now]}, earlier, chart] = await Promise.all([
+  const [{rows: [now], late_click_days: late = []}, earlier, chart] = await Promise.all([
     report({}),
     // The period before may have expired. The note below the chart then says why no change is shown.
     report({from: before.from, to: before.to}).catch((/** @type {Error} */ error) => error),
@@ -40,6 +40,8 @@ export async function summary(question, names, dailyBudget) {
       choice("Step of the chart", period.steps.map((step) => [step, `By ${step}`]), period.step, (by) => ({by})),
       download(csv, `clicks-${period.from}-${period.last}.csv`, "Download CSV", {class: "button"}))),
     chart,
+    late.length > 0 && h("p.note", {id: "late-clicks"},
+      `Late clicks of ${dates(late[0], late[late.length - 1])} (UTC) are waiting to be billed, so these figures may still grow.`),
     h("p.note.small", {}, earlier instanceof Error ? `No comparison with ${before.title}: ${earlier.message}. `
       : then ? `Changes are from ${before.title}. ` : `No clicks to compare with in ${before.title}. `, notes(question, now)));
 }

@@ -13,7 +13,7 @@
  *   unique_users: number | null, spend: Money | null, billed: Money | null, given_away: Money | null,
  *   billed_in_full: boolean, average_price: Money | null, campaign?: string, campaign_name?: string, ad?: string,
  *   country?: string, region?: string, device_type?: string, ad_format?: string}} Row
- * @typedef {{from: string, to: string, state: string, rows: Row[], next: string | null}} Report
+ * @typedef {{from: string, to: string, state: string, rows: Row[], next: string | null, late_click_days?: string[]}} Report
  */
 
 /**
@@ -58,7 +58,7 @@
  *   top_ads: {from: string, to: string, ads: {ad_id: string, click_count: number}[]} | null}} Figures
  */
 
-/** @typedef {{title: string, parts: import("./dom.js").Child[], isLive?: boolean}} View */
+/** @typedef {{title: string, parts: import("./dom.js").Child[], isLive?: boolean, whole?: Promise<View>}} View */
 
 /**
  * A view and the operation that it needs. With a `title` it is in the navigation; otherwise it is `under` the first of

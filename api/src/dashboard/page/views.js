@@ -44,6 +44,13 @@ async function draw(session, isRefresh) {
   try {
     if (!entry) throw new Error("There is no such view for your role on this node.");
     view = await entry.show(session);
+    // A part of the view comes first, unless it would take away the tables that the user is working with.
+    const usesTables = shown === name && (scrollY > 0 || document.activeElement?.closest("#summary ~ *"));
+    if (view.whole && !isRefresh && turn === newest && !usesTables) {
+      if (shown !== name) main.replaceChildren();
+      patch(main, [...h("div", {}, view.parts).childNodes]);
+    }
+    view = await (view.whole ?? view);
     if (isStale) notify("");
     isStale = false;
   } catch (error) {

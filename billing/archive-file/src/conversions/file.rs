@@ -3,7 +3,6 @@
 //! A published format, which only grows. A record that is not a conversion has a row without its bytes, which may be
 //! personal.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use arrow::array::{Array, ArrayRef, BooleanArray, Int64Array, StringArray, UInt16Array, UInt32Array, UInt64Array};
@@ -57,8 +56,7 @@ pub fn conversion_schema() -> SchemaRef {
 /// `Parquet`; `Columns`.
 pub fn encode_conversions(partition: u16, records: &[RawRecord], refused: &Subjects) -> Result<EncodedFile, FileError> {
     let mut writer = ArrowWriter::try_new(Vec::new(), conversion_schema(), Some(writer_properties()?))?;
-    let mut file =
-        EncodedFile { content: Vec::new(), rows: 0, malformed_rows: 0, event_times_ms: None, days: BTreeSet::new() };
+    let mut file = EncodedFile::default();
     for records in records.chunks(ROWS_PER_BATCH) {
         let mut read: Vec<Option<Conversion>> = records.iter().map(|record| Conversion::read(&record.value)).collect();
         for conversion in &mut read {

@@ -3,14 +3,13 @@
 //!
 //! A published format, which only grows.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use arrow::array::{ArrayRef, BinaryArray, StringArray, UInt16Array, UInt32Array, UInt64Array};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use clicktally_proto::event_time::DAY_MS;
-use clicktally_proto::verdict::{MalformedVerdict, Verdict};
+use clicktally_proto::verdict::{MalformedVerdict, Verdict, VerdictTier};
 use parquet::arrow::ArrowWriter;
 
 use crate::encode::{EncodedFile, ROWS_PER_BATCH, writer_properties};
@@ -58,11 +57,10 @@ pub fn verdict_schema() -> SchemaRef {
 /// `Parquet`; `Columns`.
 pub fn encode_verdicts(partition: u16, records: &[RawRecord]) -> Result<EncodedFile, FileError> {
     let mut writer = ArrowWriter::try_new(Vec::new(), verdict_schema(), Some(writer_properties()?))?;
-    let mut file =
-        EncodedFile { content: Vec::new(), rows: 0, malformed_rows: 0, event_times_ms: None, days: BTreeSet::new() };
+    let mut file = EncodedFile::default();
     for records in records.chunks(ROWS_PER_BATCH) {
         let read: Vec<ReadVerdict> = records.iter().map(|record| Verdict::read(&record.value)).collect();
-        for verdict in &read {
+        for (record, verdict) in records.iter().zip(&read) {
             file.rows += 1;
             match verdict {
                 Ok(verdict) => {
@@ -70,6 +68,9 @@ pub fn encode_verdicts(partition: u16, records: &[RawRecord]) -> Result<EncodedF
                     let (earliest, latest) = file.event_times_ms.unwrap_or((time, time));
                     file.event_times_ms = Some((earliest.min(time), latest.max(time)));
                     file.days.insert(time - time % DAY_MS);
+                    if let Some(day) = file.late.count(time, record.arrival_ms) {
+                        day.has_decision |= verdict.tier() != VerdictTier::Scoring;
+                    }
                 }
                 Err(_) => file.malformed_rows += 1,
             }

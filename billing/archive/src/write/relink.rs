@@ -351,6 +351,7 @@ fn hole(name: &FileName) -> NewFile {
         hour: name.hour,
         event_times_ms: None,
         days: Vec::new(),
+        late: Vec::new(),
     }
 }
 

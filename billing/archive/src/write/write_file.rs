@@ -1,10 +1,10 @@
 //! Files of the archive, from their records to their rows in the manifest.
 
 use bytes::Bytes;
-use clicktally_archive_file::{Whose, encode_collected, encode_conversions, encode_verdicts, erase};
+use clicktally_archive_file::{LateDay, Whose, encode_collected, encode_conversions, encode_verdicts, erase};
 use clicktally_database::billing::{ArchivedStream, NewFile, manifest};
 use clicktally_database::privacy::refresh_hidden;
-use clicktally_database::{Database, Day, LockSession};
+use clicktally_database::{Database, Day, LateRecords, LockSession};
 use clicktally_privacy::Hidden;
 use clicktally_privacy::consent::Collection;
 use clicktally_proto::fault;
@@ -113,6 +113,12 @@ pub(super) async fn encode(
         hour,
         event_times_ms: encoded.event_times_ms,
         days: encoded.days.into_iter().filter_map(Day::of).collect(),
+        late: encoded.late.0.into_iter().filter_map(late_records).collect(),
     };
     Ok((new, encoded.content))
+}
+
+fn late_records((day_ms, late): (u64, LateDay)) -> Option<LateRecords> {
+    let LateDay { records, has_decision, campaigns } = late;
+    Some(LateRecords { day: Day::of(day_ms)?, records, has_decision, campaigns: Vec::from_iter(campaigns) })
 }

@@ -20,6 +20,7 @@ use crate::column::{from_bigint, generation_from_integer, generation_to_integer,
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
+use crate::late_clicks::{LateRecords, note_late};
 use crate::locks::{AdvisoryLock, LockSession};
 use crate::notifications::{Channel, notify};
 
@@ -76,6 +77,8 @@ pub struct NewFile {
     pub hour: DateTime<Utc>,
     pub event_times_ms: Option<(u64, u64)>,
     pub days: Vec<Day>,
+    /// In order of their days.
+    pub late: Vec<LateRecords>,
 }
 
 /// Commits one file, and notifies those who wait for it. The archiver's lock session commits it: once that session is
@@ -89,6 +92,9 @@ pub async fn add_file(session: &mut LockSession, new: &NewFile) -> Result<(), Da
     let mut transaction = session.connection().begin().await?;
     require_not_ended(&mut transaction, new.stream, new.log_generation).await?;
     insert_file(&mut transaction, new).await?;
+    if new.log_generation != IMPORTS {
+        note_late(&mut transaction, &new.file, &new.late).await?;
+    }
     notify(&mut transaction, Channel::Archived).await?;
     transaction.commit().await?;
     Ok(())

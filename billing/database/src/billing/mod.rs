@@ -26,6 +26,7 @@ mod activity;
 pub mod click_facts;
 pub mod closing;
 pub mod day_results;
+pub mod deferral;
 pub mod documents;
 pub mod evidence;
 pub mod finalisation;

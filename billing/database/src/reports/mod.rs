@@ -1,5 +1,7 @@
 //! Schema `reports`: what the stream said of each window, how far its writer has come, and sums for reports.
 
+mod advertiser_report;
+mod advertiser_sums;
 pub mod attribution;
 pub mod batch_day;
 mod bi_views;
@@ -27,6 +29,7 @@ pub mod top_ads;
 pub mod window_batch;
 pub mod window_row;
 
+pub use advertiser_sums::{group_campaigns, sum_advertisers_next};
 pub use batch_day::days_to_restate;
 pub use bi_views::{BiRows, BiView, bi_views};
 pub use billed::{allocate_day, allocate_next};

@@ -22,6 +22,16 @@ pub enum ReportSubject {
     AllCampaigns,
 }
 
+impl ReportSubject {
+    /// `None`: any campaign may be concerned.
+    pub(super) fn campaigns(&self) -> Option<&[CampaignId]> {
+        match self {
+            ReportSubject::Campaigns(ids) | ReportSubject::AdInCampaigns(_, ids) => Some(ids),
+            ReportSubject::Ad(_) | ReportSubject::AllCampaigns => None,
+        }
+    }
+}
+
 /// By what the rows of a report differ besides their time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Breakdown {

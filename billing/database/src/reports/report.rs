@@ -13,6 +13,7 @@ use futures::TryStreamExt;
 use sqlx::postgres::PgRow;
 use sqlx::{PgConnection, Row};
 
+use super::advertiser_report::SummedSets;
 use super::cold_report::{ColdRows, take_cold};
 use super::quarters::are_summed;
 use super::question::{Breakdown, PERIODS_GROWTH, ReportQuestion};
@@ -24,6 +25,7 @@ use crate::column::{from_bigint, to_bigint, to_minute, to_timestamp};
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
+use crate::late_clicks::days_with_late_clicks;
 use crate::row_filter::{RowFilter, wanted_rows};
 use crate::row_stream::yielding;
 
@@ -38,6 +40,8 @@ pub struct ReportPage {
     pub batch_days: BTreeSet<Minute>,
     /// The end of the last billed day. The page has all minutes before it, also those that a replica still holds.
     pub billed_before: Minute,
+    /// The final days on which late clicks of the subject's campaigns wait to be billed.
+    pub late_click_days: Vec<Day>,
 }
 
 /// Which minutes of a report PostgreSQL answers for.
@@ -87,7 +91,9 @@ impl ReportSnapshot {
         if !are_summed(&mut transaction, &all.quarters, &cold).await? {
             kept.require_minute(question.minutes().start)?;
         }
-        let page = ReportPage { batch_days, billed_before, ..ReportPage::default() };
+        let late_click_days =
+            days_with_late_clicks(&mut transaction, &self.late_days, question.subject.campaigns()).await?;
+        let page = ReportPage { batch_days, billed_before, late_click_days, ..ReportPage::default() };
         let mut page = PageBuilder { question, billed_days, database, cold, page, open: None };
         // A page may be full after few periods, and PostgreSQL sorts and sends all that it was asked for.
         let (mut left, mut periods) = (question.bounds.as_slice(), question.first_periods());
@@ -135,6 +141,10 @@ impl PageBuilder<'_> {
         cold.read(t, &self.database, &self.cold, &cold_parts).await?;
         let ColdRows { mut rows, rows_read, .. } = cold;
         self.page.rows_read += rows_read;
+        if let Some(sets) = SummedSets::of(t, question).await? {
+            let summed = sets.take(&mut parts);
+            self.page.rows_read += sets.read(t, &summed, bounds, &self.billed_days, &mut rows).await?;
+        }
         self.read_tables(t, bounds, &parts, &is_written, &mut rows).await?;
         self.add_cold(&mut rows, None);
         Ok(())

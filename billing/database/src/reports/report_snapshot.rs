@@ -28,7 +28,10 @@ const PROGRESS: &str = "SELECT (SELECT before FROM reports.rolled_up WHERE level
     ARRAY(SELECT minute FROM reports.complete_before ORDER BY group_id),
     ARRAY(SELECT group_id FROM reports.complete_before ORDER BY group_id),
     ARRAY(SELECT day FROM reports.copied_day
-        WHERE is_cold AND day >= ($1 AT TIME ZONE 'UTC')::date AND day < $2 AT TIME ZONE 'UTC' ORDER BY day)";
+        WHERE is_cold AND day >= ($1 AT TIME ZONE 'UTC')::date AND day < $2 AT TIME ZONE 'UTC' ORDER BY day),
+    ARRAY(SELECT day FROM billing.batch_run run
+        WHERE revision = 1 AND state = 'final' AND day >= ($1 AT TIME ZONE 'UTC')::date AND day < $2 AT TIME ZONE 'UTC'
+            AND day = (SELECT min(day) FROM billing.late_file WHERE day >= run.day)) AS late_days";
 
 /// It holds a connection of the pool.
 #[derive(Debug)]
@@ -43,6 +46,8 @@ pub struct ReportSnapshot {
     pub(super) billed_days: BTreeSet<Minute>,
     /// In order.
     pub(super) cold: Vec<Day>,
+    /// The final days that have late records of any campaign.
+    pub(super) late_days: Vec<NaiveDate>,
     pub(super) database: Database,
 }
 
@@ -82,6 +87,7 @@ impl ReportSnapshot {
             batch_days: BTreeSet::from_iter(list(4)?),
             billed_days: BTreeSet::from_iter(list(5)?),
             cold: row.try_get::<Vec<NaiveDate>, _>(8)?.into_iter().map(Day::from).collect(),
+            late_days: row.try_get("late_days")?,
             database: database.clone(),
         })
     }

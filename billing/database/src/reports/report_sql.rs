@@ -105,7 +105,7 @@ impl Level {
 }
 
 /// Only the index that begins with the campaign fits this condition.
-const BY_CAMPAIGN_INDEX: &str = "campaign_id = ANY($2) AND begins AT TIME ZONE 'UTC' >= since AT TIME ZONE 'UTC' \
+pub(super) const BY_CAMPAIGN_INDEX: &str = "campaign_id = ANY($2) AND begins AT TIME ZONE 'UTC' >= since AT TIME ZONE 'UTC' \
     AND begins AT TIME ZONE 'UTC' < before AT TIME ZONE 'UTC'";
 
 /// `None`: there is nothing to read. `is_billed`: some of the days are billed. `key_columns`: how many of the first

@@ -11,6 +11,7 @@ use super::quarters::hours_to_split;
 use super::roll_up::split;
 use crate::audit::cluster::claim;
 use crate::error::DatabaseError;
+use crate::late_clicks;
 use crate::locks::{AdvisoryLock, LockSession};
 
 /// Moves the bound of a level to the begin of a week or a day. It moves only if rows expire, so a young cluster can
@@ -124,6 +125,7 @@ pub async fn expire(
     let once = "WITH noted AS (DELETE FROM billing.changed_day RETURNING day)
         INSERT INTO billing.changed_day SELECT DISTINCT day FROM noted";
     sqlx::query(once).execute(session.connection()).await?;
+    late_clicks::delete_outdated(session.connection()).await?;
     sqlx::query("SELECT reports.add_partitions(now())").execute(session.connection()).await?;
     Ok(())
 }

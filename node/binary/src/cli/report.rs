@@ -14,6 +14,7 @@ use super::{Output, say};
 
 /// The longest bar of the chart.
 const BAR_WIDTH: u128 = 40;
+const LATE_CLICK_DAYS: &str = "late_click_days";
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("subject").required(true)))]
@@ -118,6 +119,8 @@ pub(super) async fn run(command: ReportCommand, output: Output) -> anyhow::Resul
         };
         rows.extend(more);
         page.insert("rows".to_owned(), rows.into());
+        // A later page covers only the rest of the range.
+        page.extend(report.remove_entry(LATE_CLICK_DAYS));
         report = page;
     }
     if output == Output::Json {
@@ -126,6 +129,11 @@ pub(super) async fn run(command: ReportCommand, output: Output) -> anyhow::Resul
     say(&table(&report).to_string());
     let field = |name: &str| report.get(name).and_then(Value::as_str).unwrap_or("unknown").to_owned();
     say(&format!("{}; final at {}; counted up to {}", field("state"), field("final_at"), field("watermark")));
+    let late_days = report.get(LATE_CLICK_DAYS).and_then(Value::as_array).into_iter().flatten();
+    let late_days = Vec::from_iter(late_days.filter_map(Value::as_str)).join(", ");
+    if !late_days.is_empty() {
+        say(&format!("late clicks of {late_days} (UTC) are waiting to be billed, so these figures may still grow"));
+    }
     Ok(())
 }
 

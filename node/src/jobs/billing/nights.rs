@@ -9,12 +9,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use clicktally_archive::{ArchiveStore, work};
 use clicktally_billing::batch::BatchOptions;
+use clicktally_billing::deferral::Deferral;
 use clicktally_billing::nights::{Nightly, Schedule, run_night, wait_for_inputs};
 use clicktally_billing::{BillingError, proofs};
 use clicktally_billing_fraud::Reviewer;
 use clicktally_database::audit::require_owner;
 use clicktally_database::billing::{NightlyDay, begin_night, end_night, newest_done_night};
-use clicktally_database::{AdvisoryLock, Database, LockSession};
+use clicktally_database::{AdvisoryLock, Database, Day, LockSession};
 use clicktally_metrics::{FIXED, registered};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::event_time::UnixMillis;
@@ -76,7 +77,7 @@ impl ClusterJob for Nights {
         // Another node may have done it since.
         let Some(due) = self.due(database).await? else { return Ok(Progress::Done) };
         require_owner(database, (self.own)()).await?;
-        bill_night(database, &self.config, due, INPUTS_DEADLINE, &Arc::default(), self.clock.as_ref()).await?;
+        bill_night(database, &self.config, due, None, INPUTS_DEADLINE, &Arc::default(), self.clock.as_ref()).await?;
         Ok(Progress::Done)
     }
 }
@@ -93,7 +94,7 @@ impl Nights {
 }
 
 /// Runs a night, and notes it in `billing.night`. The caller holds `AdvisoryLock::Nights`. `deadline`: for the archive
-/// and the terms to catch up.
+/// and the terms to catch up. `demanded_through`: the last day whose late clicks must not wait.
 ///
 /// # Errors
 /// Those of [`wait_for_inputs`] and [`run_night`]; `KeyFile`.
@@ -101,6 +102,7 @@ pub async fn bill_night(
     database: &Database,
     config: &Config,
     due: UnixMillis,
+    demanded_through: Option<Day>,
     deadline: Duration,
     progress: &Arc<work::Progress>,
     clock: &dyn Clock,
@@ -108,6 +110,7 @@ pub async fn bill_night(
     begin_night(database, due, config.node.id, clock.now_ms()).await?;
     let bill = async {
         let key_file = &config.invoices.key_file;
+        let deferral = Deferral::new(config.reports.minutes_kept_days, config.personal_days(), demanded_through);
         let nightly = Nightly {
             groups: config.cluster.groups,
             lateness_ms: config.event_time.lateness_ms(),
@@ -115,6 +118,7 @@ pub async fn bill_night(
             retain_final_ms: config.event_time.retain_final_ms,
             restates_reports: config.reports.follows_batch,
             reviewer: reviewer(config, deadline).await,
+            deferral: config.nightly.defers_late_clicks.then_some(deferral),
         };
         let store = ArchiveStore::open_own(&config.archive_location(), database).await?;
         let options = BatchOptions { progress: Arc::clone(progress), ..config.batch_options() };

@@ -15,7 +15,7 @@ use super::cluster_job::start_locked;
 use crate::config::Config;
 
 pub(super) fn start(jobs: &Jobs, config: &Config, database: &Database, own: &OwnCluster) {
-    start_locked(jobs, database, roll_ups::RollUps { own: Arc::clone(own), groups: config.cluster.groups });
+    start_locked(jobs, database, roll_ups::RollUps { own: Arc::clone(own), groups: config.cluster.groups, runs: 0 });
     start_locked(
         jobs,
         database,

@@ -85,6 +85,9 @@ enum BooksAction {
         /// How long to wait for another run to end, and for the archive and the terms to catch up.
         #[arg(long, default_value_t = 300)]
         wait_seconds: u64,
+        /// Also bills the late clicks that [nightly] defers_late_clicks lets wait.
+        #[arg(long)]
+        late_clicks: bool,
     },
     /// Reviews the day for fraud, and computes draft invoices from the archive; a rerun replaces them. On a finalised
     /// day it writes memos.
@@ -132,6 +135,10 @@ enum BooksAction {
         /// the final days, and exits with 2.
         #[arg(long)]
         dry_run: bool,
+        /// If deferred late clicks must be billed first: how long to wait for another nightly run to end, and for the
+        /// archive and the terms to catch up.
+        #[arg(long, default_value_t = 300)]
+        wait_seconds: u64,
     },
     #[command(flatten)]
     Invoices(InvoiceAction),
@@ -271,7 +278,9 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
     let clock = SystemClock;
     let mut code = ExitCode::SUCCESS;
     match action {
-        BooksAction::Night { wait_seconds } => code = night::run(&database, &config, wait_seconds, output).await?,
+        BooksAction::Night { wait_seconds, late_clicks } => {
+            code = night::run(&database, &config, wait_seconds, late_clicks, output).await?;
+        }
         BooksAction::Run { days, wait_seconds, by_sql } => {
             let day = if days.are_all() { None } else { Some(days.day.parse::<Day>().map_err(BillingError::from)?) };
             run_days(&database, &config, day, (wait_seconds, by_sql), output).await?;
@@ -310,7 +319,7 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
                 show(&finalized, output)?;
             }
         }
-        BooksAction::Issue { period, dry_run } => {
+        BooksAction::Issue { period, dry_run, wait_seconds } => {
             let period: Period = period.parse().map_err(BillingError::NotAPeriod)?;
             let (store, rules) = (store().await?, config.invoices.rules());
             let mut unproven = Vec::new();
@@ -320,6 +329,7 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
                 }
                 issue::preview(&database, &store, period, &rules, &clock).await?
             } else {
+                night::bill_deferred(&database, &config, period.last(), wait_seconds).await?;
                 // An invoice never changes, so it has the signed root only if its days are proven before.
                 if !config.invoices.key_file.is_empty() {
                     use_exported_rules(&mut options, &database, &config).await?;

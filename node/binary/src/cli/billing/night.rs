@@ -7,8 +7,9 @@ use std::time::Duration;
 use anyhow::Context;
 use clicktally_archive::work::Progress;
 use clicktally_database::billing::attribution::note_attributed_night;
+use clicktally_database::billing::deferral::deferred_days;
 use clicktally_database::billing::{StageReport, unproven_runs};
-use clicktally_database::{AdvisoryLock, Database};
+use clicktally_database::{AdvisoryLock, Database, Day, LockSession};
 use clicktally_node::config::Config;
 use clicktally_node::jobs::attribution::attribute_archived;
 use clicktally_node::jobs::billing::nights::bill_night;
@@ -25,28 +26,33 @@ pub(super) async fn run(
     database: &Database,
     config: &Config,
     wait_seconds: u64,
+    bills_late_clicks: bool,
     output: Output,
 ) -> anyhow::Result<ExitCode> {
     let (deadline, clock, progress) =
         (Duration::from_secs(wait_seconds.max(1)), &SystemClock, Arc::<Progress>::default());
-    let lock = async |lock| {
-        let session = tokio::time::timeout(deadline, database.lock(lock)).await;
-        anyhow::Ok(session.context("another nightly run has not ended: try again later, or raise --wait-seconds")??)
-    };
+    let _night = lock(database, AdvisoryLock::Nights, deadline).await?;
     // A node would attribute the days as soon as they are billed.
-    let (_night, mut attribution) = (lock(AdvisoryLock::Nights).await?, lock(AdvisoryLock::Attribution).await?);
+    let mut attribution = lock(database, AdvisoryLock::Attribution, deadline).await?;
     let due = clock.now_ms();
-    let days = with_stage_bar(&progress, bill_night(database, config, due, deadline, &progress, clock)).await?;
+    let demanded = Day::of(due).filter(|_| bills_late_clicks);
+    let days =
+        with_stage_bar(&progress, bill_night(database, config, due, demanded, deadline, &progress, clock)).await?;
     let attributing = attribute_archived(config, database, &mut attribution, None, deadline, &progress, clock);
     let attributed = with_stage_bar(&progress, noting_stages(database, due, &progress, clock, attributing)).await;
     let unproven = if config.invoices.key_file.is_empty() { Vec::new() } else { unproven_runs(database).await? };
     let unproven = Vec::from_iter(unproven.into_iter().map(|(day, _)| day));
     let attributed_days = Vec::from_iter(attributed.iter().flatten().map(|attributed| attributed.day));
+    let mut deferred = deferred_days(database).await?;
+    deferred.retain(|deferred| days.iter().all(|billed| billed.day != *deferred));
     match output {
         Output::Json => {
             let stages = progress.stages();
             show(
-                &json!({ "days": days, "unproven_days": unproven, "attributed_days": attributed_days, "stages": stages }),
+                &json!({
+                    "days": days, "deferred_days": deferred, "unproven_days": unproven,
+                    "attributed_days": attributed_days, "stages": stages,
+                }),
                 output,
             )?;
         }
@@ -58,7 +64,8 @@ pub(super) async fn run(
                     |reason| format!("{} stays open: {}", day.day, clicktally_agent::terminal::printable(reason)),
                 ));
             }
-            days.is_empty().then(|| say("no day before today has clicks that are not billed"));
+            deferred.iter().for_each(|day| say(&format!("{day} has late clicks that wait: --late-clicks bills them")));
+            (days.is_empty() && deferred.is_empty()).then(|| say("no day before today has clicks that are not billed"));
             unproven.iter().for_each(|day| say(&format!("{day} is not proven: `clicktally billing prove` tells why")));
             attributed_days.iter().for_each(|day| say(&format!("{day} is attributed")));
         }
@@ -67,6 +74,32 @@ pub(super) async fn run(
     note_attributed_night(database, due).await?;
     let is_done = days.iter().all(|day| day.is_final) && unproven.is_empty();
     Ok(if is_done { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_OPERATOR) })
+}
+
+/// Starts a nightly run if late clicks wait on a day up to `last`, so that the invoices of a period include them.
+pub(super) async fn bill_deferred(
+    database: &Database,
+    config: &Config,
+    last: Day,
+    wait_seconds: u64,
+) -> anyhow::Result<()> {
+    let clock = &SystemClock;
+    let is_over = last.end_ms() <= clock.now_ms();
+    if !is_over || deferred_days(database).await?.iter().all(|day| *day > last) {
+        return Ok(());
+    }
+    tracing::warn!("late clicks are waiting, so a nightly run bills them before the invoices are issued");
+    let deadline = Duration::from_secs(wait_seconds.max(1));
+    let progress = Arc::<Progress>::default();
+    let _night = lock(database, AdvisoryLock::Nights, deadline).await?;
+    let billing = bill_night(database, config, clock.now_ms(), Some(last), deadline, &progress, clock);
+    with_stage_bar(&progress, billing).await?;
+    Ok(())
+}
+
+async fn lock(database: &Database, lock: AdvisoryLock, deadline: Duration) -> anyhow::Result<LockSession> {
+    let session = tokio::time::timeout(deadline, database.lock(lock)).await;
+    Ok(session.context("another nightly run has not ended: try again later, or raise --wait-seconds")??)
 }
 
 fn say_stages(stages: &[StageReport]) {

@@ -1,0 +1,89 @@
+//! When a final day is billed again for its late clicks. Pure.
+//!
+//! A run costs a whole day, however few clicks are new, and senders may retry for a week. So a steady trickle of late
+//! clicks would make eight days due every night. Each day therefore has its own weeks, counted from its end, and few
+//! late clicks wait for the end of the week. Only one of the last eight days ends a week in any night.
+
+use clicktally_attribution::WINDOW_DAYS_MAX;
+use clicktally_database::Day;
+use clicktally_database::billing::deferral::ChangeSinceRun;
+use clicktally_proto::event_time::{DAY_MS, UnixMillis};
+
+const WEEK_MS: u64 = 7 * DAY_MS;
+/// Late records are few up to this share of the day's clicks, or up to [`FEW_RECORDS`] if that is more.
+const FEW_PERCENT: u64 = 1;
+const FEW_RECORDS: u64 = 1_000;
+/// Time for the run at the end of a week, and for one more attempt.
+const SPARE_MS: u64 = 2 * DAY_MS;
+
+/// The limits within which late clicks may wait.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Deferral {
+    /// For how many days a day keeps all that its run and its attribution need.
+    kept_days: u32,
+    /// The days up to this one do not wait, for example because their invoices are about to be issued.
+    demanded_through: Option<Day>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Turn {
+    Now,
+    WeekEnded,
+    Later,
+}
+
+/// How many whole weeks have passed since the end of the day.
+pub(crate) fn weeks_after(day: Day, at_ms: UnixMillis) -> u64 {
+    at_ms.saturating_sub(day.end_ms()) / WEEK_MS
+}
+
+impl Deferral {
+    /// `personal_days`: how long the archive keeps user ids, if not for ever. The attribution of a day needs them for
+    /// its whole window.
+    pub fn new(minutes_kept_days: u16, personal_days: Option<u32>, demanded_through: Option<Day>) -> Deferral {
+        let attributed_days = personal_days.map_or(u32::MAX, |days| days.saturating_sub(WINDOW_DAYS_MAX));
+        Deferral { kept_days: attributed_days.min(minutes_kept_days.into()), demanded_through }
+    }
+
+    /// Decides about a final day that is due.
+    pub(crate) fn turn(self, day: Day, change: ChangeSinceRun, now_ms: UnixMillis) -> Turn {
+        let are_few = change.late_records <= FEW_RECORDS.max(change.counted_clicks / 100 * FEW_PERCENT);
+        let week_end_ms = day.end_ms() + (weeks_after(day, change.computed_at_ms.min(now_ms)) + 1) * WEEK_MS;
+        let expires_ms = day.start_ms() + u64::from(self.kept_days) * DAY_MS;
+        if change.has_other_changes || !are_few || Some(day) <= self.demanded_through {
+            Turn::Now
+        } else if now_ms >= week_end_ms {
+            Turn::WeekEnded
+        } else if week_end_ms + SPARE_MS > expires_ms {
+            Turn::Now
+        } else {
+            Turn::Later
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_few_late_clicks_wait_and_at_most_a_week() {
+        let day: Day = "2026-11-01".parse().unwrap();
+        let night = |number: u64| day.start_ms() + number * DAY_MS + DAY_MS / 8;
+        let rule = Deferral { kept_days: 90, demanded_through: None };
+        let few = ChangeSinceRun {
+            computed_at_ms: night(1),
+            counted_clicks: 1_000_000,
+            late_records: 10_000,
+            has_other_changes: false,
+        };
+        assert_eq!([7, 8].map(|number| rule.turn(day, few, night(number))), [Turn::Later, Turn::WeekEnded]);
+        let again = ChangeSinceRun { computed_at_ms: night(8), ..few };
+        assert_eq!([14, 15].map(|number| rule.turn(day, again, night(number))), [Turn::Later, Turn::WeekEnded]);
+        assert_eq!(rule.turn(day, ChangeSinceRun { late_records: 10_001, ..few }, night(2)), Turn::Now);
+        assert_eq!(rule.turn(day, ChangeSinceRun { has_other_changes: true, ..few }, night(2)), Turn::Now);
+        assert_eq!(Deferral { demanded_through: Some(day), ..rule }.turn(day, few, night(2)), Turn::Now);
+        let kept = |personal_days| Deferral::new(90, Some(personal_days), None).turn(day, few, night(2));
+        assert_eq!([39, 40].map(kept), [Turn::Now, Turn::Later]);
+    }
+}

@@ -1,0 +1,124 @@
+//! Few late clicks wait for the end of their day's week, and nothing else does.
+
+use std::time::Duration;
+
+use clicktally_billing::attribution::{AttributionOptions, attribute};
+use clicktally_billing::deferral::Deferral;
+use clicktally_billing::issue::issue;
+use clicktally_billing::nights::{Nightly, run_night};
+use clicktally_billing::{BillingError, Day};
+use clicktally_database::AdvisoryLock;
+use clicktally_database::reports::{Breakdown, ReportQuestion, ReportSubject, report_page};
+use clicktally_proto::clock::ManualClock;
+use clicktally_proto::event_time::{DAY_MS, Minute};
+use clicktally_proto::verdict::{TrafficClass, VerdictTier};
+
+use crate::attribution_claims::{archive, click, conversion};
+use crate::billing_claims::{count, set_terms};
+use crate::clicks::{HOUR_MS, NOON_MS, produce, record};
+use crate::environment::{Environment, World, create_topic, hold, partitioner};
+use crate::fraud_claims::VerdictLog;
+use crate::issue_claims::rules;
+use crate::night_claims::nightly;
+use crate::profile::batch_options;
+use crate::report_claims::All;
+use crate::stream::{counted_rows, write_rows};
+
+/// Days are named by their number since that of `NOON_MS`.
+fn day(number: u64) -> Day {
+    Day::of(NOON_MS + number * DAY_MS).unwrap()
+}
+
+fn numbers(days: impl IntoIterator<Item = Day>) -> Vec<u64> {
+    days.into_iter().map(|other| (other.start_ms() - day(0).start_ms()) / DAY_MS).collect()
+}
+
+fn night_of(today: u64) -> ManualClock {
+    let clock = ManualClock::default();
+    clock.advance(Duration::from_millis(day(today).start_ms() + 3 * HOUR_MS));
+    clock
+}
+
+/// Archives a click of campaign 1 on each of the days, and `copies` more of it. Each call needs a `minute` of its own.
+async fn send(world: &World, days: impl IntoIterator<Item = u64>, minute: u64, copies: usize) {
+    let logged = |number: u64| {
+        let click = click(&format!("user-{number}-{minute}"), 1, day(number).start_ms() + HOUR_MS + minute * 60_000);
+        vec![record(partitioner().shard(1, click.id()), vec![click]); 1 + copies]
+    };
+    produce(world, &Vec::from_iter(days.into_iter().flat_map(logged)));
+    world.archive_all().await;
+    write_rows(world, counted_rows(world), 1, |_, _| 100).await;
+}
+
+async fn billed(world: &World, today: u64, demanded_through: Option<Day>) -> Vec<u64> {
+    let deferral = Some(Deferral::new(90, None, demanded_through));
+    let nightly = Nightly { deferral, restates_reports: false, ..nightly(world, None) };
+    let days = run_night(&world.database, &world.store, &nightly, &batch_options(), &night_of(today)).await.unwrap();
+    assert!(days.iter().all(|day| day.is_final), "{days:?}");
+    numbers(days.iter().map(|billed| billed.day))
+}
+
+async fn attributed(world: &World, today: u64) -> Vec<u64> {
+    let mut session = hold(&world.database, AdvisoryLock::Attribution).await;
+    let options = AttributionOptions::default();
+    let days = attribute(&world.database, &mut session, &world.store, &options, None, &night_of(today)).await.unwrap();
+    numbers(days.iter().map(|attributed| attributed.day))
+}
+
+async fn waiting(world: &World, subject: ReportSubject) -> Vec<u64> {
+    let question = ReportQuestion {
+        subject,
+        filter: Default::default(),
+        breakdown: Breakdown::default(),
+        bounds: vec![Minute::of(day(0).start_ms()), Minute::of(day(10).start_ms())],
+        after: None,
+        rows_max: 1,
+    };
+    numbers(report_page(&world.database, &question, &All).await.unwrap().late_click_days)
+}
+
+pub(crate) async fn late_clicks_of_seven_days_let_a_night_bill_two(environment: &Environment) {
+    let world = &environment.world().await;
+    let verdicts = VerdictLog::start(world).await;
+    set_terms(world, 1, 1, 100, 1_000_000, 0).await;
+    let topic = format!("{}_conversions", world.topic);
+    create_topic(&world.brokers, &topic).await;
+    let order = |number: u64, event_id: &str| {
+        let mut order = conversion(10, event_id, "user-0-8", 90);
+        order.event_time_ms += number * DAY_MS;
+        order
+    };
+    archive(world, &topic, &[order(0, "a"), order(2, "b"), order(5, "c")], 3).await;
+    send(world, 0..7, 7, 0).await;
+    assert_eq!(billed(world, 7, None).await, Vec::from_iter(0..7), "a first bill never waits");
+    assert_eq!(attributed(world, 7).await, [5, 2, 0]);
+
+    for (today, restated) in [(8, vec![]), (9, vec![0])] {
+        send(world, today - 8..today, today, 0).await;
+        assert_eq!(billed(world, today, None).await, [today - 8, today - 1]);
+        assert_eq!(attributed(world, today).await, restated);
+        assert_eq!(waiting(world, ReportSubject::Campaigns(vec![1])).await, Vec::from_iter(today - 7..today - 1));
+    }
+    assert!(waiting(world, ReportSubject::Campaigns(vec![4])).await.is_empty(), "another advertiser learns nothing");
+    archive(world, &topic, &[order(5, "d")], 4).await;
+    assert_eq!(attributed(world, 9).await, [5], "a late conversion does not wait");
+
+    for (number, tier) in [(4, VerdictTier::Review), (5, VerdictTier::Scoring)] {
+        verdicts.judge(world, &click("", 1, NOON_MS + number * DAY_MS), TrafficClass::Valid, tier).await;
+    }
+    send(world, [6], 10, 1_000).await;
+    // An import, or the archiver of an earlier release, leaves no such rows.
+    sqlx::query("DELETE FROM billing.late_file WHERE day = $1").bind(day(7).date()).execute(&world.pool).await.unwrap();
+    assert_eq!(billed(world, 9, None).await, [4, 6, 7]);
+    assert_eq!(attributed(world, 9).await, [5], "a person's verdict does not wait");
+
+    let period = format!("{}..{}", day(0), day(2)).parse().unwrap();
+    let refused = issue(&world.database, &world.store, period, &rules(), &night_of(9)).await;
+    assert!(matches!(refused, Err(BillingError::PeriodOpen { .. })), "{refused:?}");
+    assert_eq!(billed(world, 9, Some(day(2))).await, [2]);
+    issue(&world.database, &world.store, period, &rules(), &night_of(9)).await.unwrap();
+    assert_eq!(waiting(world, ReportSubject::AllCampaigns).await, [3, 5]);
+    let billed_micros = count(world, "SELECT sum(amount_micros)::bigint FROM billing.invoice").await;
+    assert_eq!(billed_micros, (7 + 8 + 8 + 1 - 4) * 100, "only the two late clicks of days 3 and 5 are left");
+    verdicts.stop().await;
+}

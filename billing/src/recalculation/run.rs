@@ -1,6 +1,7 @@
 //! One recalculation of some days.
 
 use clicktally_database::reports::cold::{count_cold, warm};
+use std::collections::BTreeMap;
 use std::num::NonZero;
 
 use clicktally_archive::ArchiveStore;
@@ -102,11 +103,20 @@ pub(crate) async fn recalculate_in<'a>(
             part.with(day, restate)
         };
         let compared = work.run(work.parts(day, inputs, MEMORY_FACTOR).await?.into_iter().map(task).collect()).await?;
+        let mut texts = BTreeMap::new();
+        let mut names = work.read(&packed.names);
+        while let Some(pieces) = names.try_next().await? {
+            let named = each_in_piece(&pieces).map(|(_, mut fields)| {
+                fields.number();
+                (fields.number(), fields.text().to_owned())
+            });
+            texts.extend(named.filter(|name| !packed.rules.texts_without_id.contains(name)));
+        }
         let (_step, mut read) = (work.options.progress.step(WRITING, 0), work.read(&pieces_of(&compared, (0, 0))));
         while let Some(pieces) = read.try_next().await? {
             let mut rows = Vec::from_iter(each_in_piece(&pieces).map(|(_, fields)| differing_row(fields)));
             for window in rows.iter_mut().map(|row| &mut row.window) {
-                let text_of = |id| packed.texts.get(&id).cloned().unwrap_or_default();
+                let text_of = |id| texts.get(&id).cloned().unwrap_or_default();
                 (window.ad_text, window.campaign_text) = (text_of(window.ad_id), text_of(window.campaign_id));
             }
             recalculation.add_differing(&rows).await?;

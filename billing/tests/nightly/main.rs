@@ -179,6 +179,7 @@ const CLAIMS: &[Claim] = claims![
     proof_claims::what_is_billed_is_proven_click_by_click,
     search_claims::the_rows_of_the_batch_can_be_read_in_the_words_of_users,
     search_claims::two_texts_with_one_id_are_not_billed_together,
+    search_claims::only_new_string_ids_reach_postgresql_also_after_a_restore,
     listing_claims::rates_count_each_click_once_however_often_they_are_written,
     reading_claims::trace_list_and_review_agree_with_the_bill_on_every_click,
     #[long]

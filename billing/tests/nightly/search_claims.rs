@@ -17,7 +17,7 @@ use clicktally_proto::identity::id_text::TextId;
 use crate::batch_rows::restated_rows;
 use crate::billing_claims::run_day;
 use crate::clicks::{HOUR_MS, NOON_MS, generate, produce, record};
-use crate::environment::{Environment, partitioner};
+use crate::environment::{Environment, World, partitioner};
 use crate::profile::batch_options;
 
 pub(crate) async fn chosen_clicks_are_those_of_a_naive_recount(environment: &Environment) {
@@ -53,22 +53,26 @@ pub(crate) async fn chosen_clicks_are_those_of_a_naive_recount(environment: &Env
     assert_eq!(found.keys().collect::<Vec<_>>(), [&3]);
 }
 
-/// Archives a click of each ad, in this order, and bills the day. Returns each billed ad as users write it.
-async fn billed_ads(environment: &Environment, ads: &[&str]) -> Vec<String> {
-    let world = environment.world().await;
-    for (click_id, ad) in (1..).zip(ads) {
+async fn archive_ads(world: &World, ads: &[&str], event_time_ms: u64) {
+    for (click_id, ad) in (event_time_ms..).zip(ads) {
         let click = Click {
             click_id,
             ad_text: (*ad).to_owned(),
             campaign_text: "spring".to_owned(),
-            event_time_ms: NOON_MS,
+            event_time_ms,
             ..Click::default()
         };
         // Readers derive the ids.
         let click = decode_record_owned(&encode_record(&[click])).unwrap().remove(0);
-        produce(&world, &[record(partitioner().shard(click.campaign_id, click.id()), vec![click])]);
+        produce(world, &[record(partitioner().shard(click.campaign_id, click.id()), vec![click])]);
     }
     world.archive_all().await;
+}
+
+/// Archives a click of each ad, in this order, and bills the day. Returns each billed ad as users write it.
+async fn billed_ads(environment: &Environment, ads: &[&str]) -> Vec<String> {
+    let world = environment.world().await;
+    archive_ads(&world, ads, NOON_MS).await;
     for _ in 0..2 {
         let summary = run_day(&world, Day::of(NOON_MS).unwrap()).await;
         assert_eq!(summary.unique_valid_clicks + summary.quarantined, ads.len() as u64, "{summary:?}");
@@ -96,4 +100,40 @@ pub(crate) async fn two_texts_with_one_id_are_not_billed_together(environment: &
     let [second, first] = TWINS;
     let billed = billed_ads(environment, &[first, second, second, first, second]).await;
     assert_eq!(billed, [format!("{first} of spring: 2")]);
+}
+
+pub(crate) async fn only_new_string_ids_reach_postgresql_also_after_a_restore(environment: &Environment) {
+    let world = environment.world().await;
+    let execute = async |sql: &'static str| sqlx::raw_sql(sql).execute(&world.pool).await.unwrap();
+    execute(
+        "CREATE TABLE public.sent (text text);
+         CREATE FUNCTION public.note() RETURNS trigger LANGUAGE plpgsql AS
+            'BEGIN INSERT INTO public.sent VALUES (NEW.text); RETURN NEW; END';
+         CREATE TRIGGER sent BEFORE INSERT ON catalog.id_text FOR EACH ROW EXECUTE FUNCTION public.note()",
+    )
+    .await;
+    // Returns the strings that PostgreSQL was sent, and how many clicks were left out.
+    let bill = async |later_days: u64, ads: Vec<&'static str>| {
+        let time_ms = NOON_MS - (9 - later_days) * 24 * HOUR_MS;
+        archive_ads(&world, &ads, time_ms).await;
+        let quarantined = run_day(&world, Day::of(time_ms).unwrap()).await.quarantined;
+        let sent = "WITH sent AS (DELETE FROM public.sent RETURNING text) SELECT DISTINCT text FROM sent ORDER BY 1";
+        (sqlx::query_scalar::<_, String>(sent).fetch_all(&world.pool).await.unwrap().join(" "), quarantined)
+    };
+    let [second, first] = TWINS;
+    assert_eq!(bill(0, vec!["old"]).await, ("old spring".to_owned(), 0));
+    execute("CREATE TABLE public.backup AS TABLE catalog.id_text_copy").await;
+    assert_eq!(bill(1, vec![first]).await, (first.to_owned(), 0));
+    assert_eq!(bill(2, vec!["old", first, second]).await, (second.to_owned(), 1));
+
+    // The restored catalogue has neither twin, so the other twin can get the id.
+    execute("DELETE FROM catalog.id_text WHERE text LIKE 'ad%'; INSERT INTO catalog.id_text_copy TABLE public.backup")
+        .await;
+    assert_eq!(bill(3, vec!["old", second]).await, (second.to_owned(), 0));
+    assert_eq!(bill(4, vec![first, second]).await, (first.to_owned(), 1));
+
+    for name in world.store.files("work").await.unwrap().iter().filter(|name| name.contains(".fold.names-")) {
+        std::fs::write(world.folder.path().join(name), "damaged").unwrap();
+    }
+    assert_eq!(bill(5, vec!["old"]).await, ("old spring".to_owned(), 0));
 }

@@ -22,6 +22,7 @@ use clicktally_privacy::{Subject, Subjects};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::SystemClock;
 use clicktally_proto::event_time::Minute;
+use clicktally_proto::identity::id_text::id_of;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::TcpListener;
 use tokio::process::Command;
@@ -119,7 +120,7 @@ async fn two_days(environment: &Environment) -> (World, VerdictLog) {
         set_terms(&world, campaign, 1, 100, 1_000_000, 0).await;
     }
     let early_ms = NOON_MS - 24 * HOUR_MS;
-    let early = click("buyer", 1, early_ms);
+    let early = Click { ad_id: id_of("banner").unwrap(), ad_text: "banner".to_owned(), ..click("buyer", 1, early_ms) };
     add_clicks(&world, [early.clone()]).await;
     let honest = (0..1_500).map(|number| click(&format!("user-{number}"), 1 + number % 3, NOON_MS - number * 20_000));
     add_clicks(&world, honest.chain([Click { event_time_ms: NOON_MS + 1, ..early }])).await;

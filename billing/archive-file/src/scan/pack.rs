@@ -32,7 +32,8 @@ use crate::touches::user_key_of_click;
 
 /// The kind of output that has the clicks of a day, under its [`day_number`].
 pub const CLICKS: u8 = 0;
-/// The kind of output that has, under 0, the texts that name ads and campaigns: an arrival, the id and the text.
+/// The kind of output that has, under 0, the texts that name ads and campaigns: an arrival, the id, the text and
+/// the id of the campaign.
 pub const TEXTS: u8 = 1;
 
 /// Rows decoded at once. Their columns stay in the processor's cache.
@@ -116,8 +117,8 @@ pub struct ClickPacker {
     is_robot: Labels<bool>,
     /// In the order of [`Dimension::ALL`].
     dimensions: [Labels<Dimensions>; 4],
-    /// For each id, the text that was written last, and with which arrival.
-    texts: HashMap<u64, (Vec<u8>, UnixMillis), FixedState>,
+    /// For each campaign and id, the text that was written last, and with which arrival.
+    texts: HashMap<(u64, u64), (Vec<u8>, UnixMillis), FixedState>,
 }
 
 impl ClickPacker {
@@ -161,13 +162,14 @@ impl ClickPacker {
             let (event_time_ms, arrival_ms) = (times.value(row), arrivals.value(row));
             let names = [(campaigns.value(row), campaign_text), (ads.value(row), ad_text)];
             for (id, text) in names.into_iter().filter(|(id, text)| *id <= ID_MAX && !text.is_empty()) {
-                let (known, first_ms) = self.texts.entry(id).or_default();
+                let (known, first_ms) = self.texts.entry((campaigns.value(row), id)).or_default();
                 if known != text.as_bytes() || arrival_ms < *first_ms {
                     (*known, *first_ms) = (text.into(), arrival_ms);
                     outputs.of((TEXTS, 0)).push(click_key(id), |fields| {
                         fields.number(arrival_ms);
                         fields.number(id);
                         fields.bytes(text.as_bytes());
+                        fields.number(campaigns.value(row));
                     });
                 }
             }

@@ -1,24 +1,19 @@
 //! The clicks of a day as records.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use clicktally_archive_file::CopyRules;
-use clicktally_archive_file::records::each_in_piece;
 use clicktally_archive_file::scan::{CLICKS, SetAside, TEXTS, day_number};
+use clicktally_database::Day;
 use clicktally_database::billing::ManifestFile;
-use clicktally_database::catalog::{keep_texts, texts_without_id};
-use clicktally_database::{Database, Day};
-use clicktally_proto::event_time::UnixMillis;
-use futures::TryStreamExt;
 
 use super::chunks::label_of_day;
 use super::pack::{Copies, Pack};
 use super::repeats::order;
 use crate::error::ArchiveError;
-use crate::work::{Dataset, Fold, Planned, Work, pieces_of};
+use crate::work::{Dataset, Planned, Work, pieces_of};
 
-/// Both datasets have [`clicktally_archive_file::scan::PackedClick`]s.
+/// `clicks` and `copies` have [`clicktally_archive_file::scan::PackedClick`]s.
 #[derive(Debug)]
 pub struct PackedDay {
     day: Day,
@@ -30,36 +25,9 @@ pub struct PackedDay {
     pub clicks: Dataset,
     /// The copies that are dated on other days, and have the id of one of those.
     pub copies: Dataset,
-    /// The string of each id that has one.
-    pub texts: BTreeMap<u64, String>,
-}
-
-/// The texts that name ads and campaigns, each with its id and its first arrival. Of two texts with one id, the one that
-/// arrived first has it, whatever shard it came to.
-#[derive(Debug, Default)]
-pub struct ArrivedTexts(pub Vec<(UnixMillis, u64, String)>);
-
-impl ArrivedTexts {
-    /// The texts whose ids belong to others. Their clicks are left out. `keeps`: a text whose id is free gets it first.
-    ///
-    /// # Errors
-    /// `Database`.
-    pub async fn without_id(&mut self, database: &Database, keeps: bool) -> Result<Vec<(i64, String)>, ArchiveError> {
-        self.0.sort_unstable();
-        let by_arrival = Vec::from_iter(self.0.iter().map(|(_, id, text)| (id.cast_signed(), text.clone())));
-        if keeps {
-            keep_texts(database, &by_arrival).await?;
-        }
-        let without_id = texts_without_id(database, &by_arrival).await?;
-        for (id, text) in &without_id {
-            tracing::warn!(
-                id,
-                text,
-                "this string id has a hash collision with another one, so its clicks are excluded"
-            );
-        }
-        Ok(without_id)
-    }
+    /// The string ids of each campaign and of its ads, under the campaign's first key. A record has the number 0, the id
+    /// and the string. Readers skip those in `rules.texts_without_id`.
+    pub names: Dataset,
 }
 
 impl Work {
@@ -82,16 +50,14 @@ impl Work {
         }
         let mut rules = CopyRules { max_ahead_ms: self.options.max_ahead_ms, ..CopyRules::default() };
         // Two texts share an id once in 2^62 pairs. So the clicks are packed first, and packed again if it happened.
-        let (tasks, texts) = loop {
+        let (tasks, names) = loop {
             let pack = |files| Pack { files, rules: rules.clone() };
             let tasks = self.read_files(files, pack).await?;
-            let mut texts = self.texts(day, pieces_of(&tasks, (TEXTS, 0))).await?;
-            let without_id = texts.without_id(&self.database, keeps_texts).await?;
-            let without_id = BTreeSet::from_iter(without_id.into_iter().map(|(id, text)| (id.cast_unsigned(), text)));
-            if without_id == rules.texts_without_id {
-                break (tasks, texts.0.into_iter().map(|(_, id, text)| (id, text)));
+            let names = self.names(day, pieces_of(&tasks, (TEXTS, 0)), keeps_texts).await?;
+            if names.without_id == rules.texts_without_id {
+                break (tasks, names.by_campaign);
             }
-            rules.texts_without_id = without_id;
+            rules.texts_without_id = names.without_id;
         };
         let (label, mut set_aside) = (label_of_day(CLICKS, day), SetAside::default());
         tasks.iter().for_each(|task| set_aside += task.output);
@@ -104,21 +70,11 @@ impl Work {
             set_aside,
             clicks: pieces_of(&tasks, label),
             copies: if has_other_days { self.copies(day, files, &rules).await? } else { Vec::new() },
-            texts: texts.filter(|named| !rules.texts_without_id.contains(named)).collect(),
+            names,
             rules,
         });
         *self.packed.lock() = Some(Arc::<PackedDay>::clone(&packed));
         Ok(packed)
-    }
-
-    async fn texts(&self, day: Day, records: Dataset) -> Result<ArrivedTexts, ArchiveError> {
-        let (first, mut texts) = (self.fold(day, "texts", records, Fold::Minimum).await?, ArrivedTexts::default());
-        let mut read = self.read(&first);
-        while let Some(pieces) = read.try_next().await? {
-            let records = each_in_piece(&pieces);
-            texts.0.extend(records.map(|(_, mut fields)| (fields.number(), fields.number(), fields.text().to_owned())));
-        }
-        Ok(texts)
     }
 
     /// Late clicks put a day into the files of the whole next week. Only the few that share an id matter to it.

@@ -1,8 +1,10 @@
 //! `catalog.id_text`: ads, campaigns and advertisers as their users write them. `catalog.written(id)` reads it.
 
+use chrono::NaiveDate;
 use sqlx::PgConnection;
 
 use crate::connection::Database;
+use crate::day::Day;
 use crate::error::DatabaseError;
 
 /// So many rows are sent at once.
@@ -50,6 +52,36 @@ pub async fn texts_without_id(
         without.extend(found);
     }
     Ok(without)
+}
+
+/// The row of `catalog.id_text_copy`.
+#[derive(Debug)]
+pub struct TextCopy {
+    pub day: Day,
+    pub pieces: Vec<u8>,
+}
+
+/// `None`: this build has written no copy.
+///
+/// # Errors
+/// `Sql`.
+pub async fn text_copy(database: &Database, edition: &str) -> Result<Option<TextCopy>, DatabaseError> {
+    let copy = sqlx::query_as("SELECT day, pieces FROM catalog.id_text_copy WHERE edition = $1").bind(edition);
+    let copy: Option<(NaiveDate, Vec<u8>)> = copy.fetch_optional(database.pool()).await?;
+    Ok(copy.map(|(day, pieces)| TextCopy { day: day.into(), pieces }))
+}
+
+/// Every text of the copy must be in `catalog.id_text` already.
+///
+/// # Errors
+/// `Sql`.
+pub async fn set_text_copy(database: &Database, edition: &str, copy: &TextCopy) -> Result<(), DatabaseError> {
+    let set = sqlx::query(
+        "INSERT INTO catalog.id_text_copy VALUES (true, $1, $2, $3)
+         ON CONFLICT (is_only) DO UPDATE SET edition = $1, day = $2, pieces = $3",
+    );
+    set.bind(edition).bind(copy.day.date()).bind(&copy.pieces).execute(database.pool()).await?;
+    Ok(())
 }
 
 /// An id as its user writes it.

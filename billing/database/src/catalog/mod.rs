@@ -24,6 +24,6 @@ pub use backdating::note_backdating;
 pub use campaign_order::{CampaignOrder, Order, campaign_order, set_order};
 pub use campaign_terms::{NewTerms, RefusedTerms, Terms, add_terms, all_terms, newest_revisions, terms_since};
 pub use change::{CatalogueChange, ExportedAd, ExportedCatalogue, ExportedRevision};
-pub use id_text::{keep_texts, texts_without_id, written, written_all};
+pub use id_text::{TextCopy, keep_texts, set_text_copy, text_copy, texts_without_id, written, written_all};
 pub use report_reader::{grant_reports, revoke_reports};
 pub use terms_export::{TermsExport, exports, note_exports};

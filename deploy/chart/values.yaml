@@ -134,7 +134,7 @@ executors:
   schedule: ""
   # How long they exist. A node finishes a run that takes longer.
   hours: 3
-  # For the account NAME-executor: a cloud role that reads the archive, and writes and deletes in work/, touches/ and people/.
+  # For the account NAME-executor: a cloud role that reads the archive, and writes and deletes in work/, touches/, attribution/ and people/.
   serviceAccountAnnotations: {}
   nodeSelector: {}
   tolerations: []

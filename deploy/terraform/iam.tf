@@ -113,7 +113,7 @@ resource "aws_iam_role_policy" "executors" {
       {
         Effect   = "Allow"
         Action   = ["s3:PutObject", "s3:AbortMultipartUpload", "s3:DeleteObject"]
-        Resource = [for folder in local.derived_folders : "${aws_s3_bucket.main["archive"].arn}/${folder}*"]
+        Resource = [for folder in concat(local.derived_folders, ["archive/attribution/"]) : "${aws_s3_bucket.main["archive"].arn}/${folder}*"]
       },
       local.use_key_through_s3,
     ]

@@ -95,7 +95,7 @@ resource "aws_s3_bucket_lifecycle_configuration" "main" {
   }
 
   dynamic "rule" {
-    for_each = each.key == "archive" ? ["archive/raw/", "archive/verdicts/", "archive/conversions/", "archive/catalogue/", "archive/reports/"] : ["backups/"]
+    for_each = each.key == "archive" ? ["archive/raw/", "archive/verdicts/", "archive/conversions/", "archive/catalogue/", "archive/reports/", "archive/attribution/"] : ["backups/"]
 
     content {
       id     = rule.value

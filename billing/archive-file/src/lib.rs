@@ -19,7 +19,10 @@ mod schema;
 pub mod touches;
 mod verdicts;
 
-pub use conversions::{ConversionsInForce, DayConversions, conversion_batch, conversion_schema, encode_conversions};
+pub use conversions::{
+    COPIES_WITHIN_MS, ConversionsInForce, LoggedConversion, conversion_batch, conversion_schema, each_conversion,
+    encode_conversions, put_value, take_value,
+};
 pub use copy_rules::{CopyRole, CopyRules, FirstCopies};
 pub use encode::{EncodedFile, click_batch, encode, encode_collected};
 pub use erase::{ERASED, ErasedFile, SubjectCount, Whose, erase, found_in_verdict, marks_of};

@@ -29,7 +29,7 @@ pub use erasure::{Erased, Matches, Periods, count_matches, erase, expire, index_
 pub use error::ArchiveError;
 pub use off_thread::off_thread;
 pub use read::*;
-pub use report_files::ReportFiles;
+pub use report_files::{ReportFiles, encode_rows};
 pub use roll_call::ROLL_CALL_POLL;
 pub use store::{ArchiveStore, require_hash, sha256_of};
 pub use work::ReadOptions;

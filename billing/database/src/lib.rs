@@ -13,6 +13,7 @@ pub mod notifications;
 pub mod schema;
 
 pub mod anomalies;
+pub mod attribution;
 pub mod audit;
 pub mod billing;
 pub mod catalog;

@@ -58,11 +58,13 @@ const IN_PARTS: [&str; 4] = [
      ON CONFLICT (day, cause) DO UPDATE SET rows = excluded.rows, clicks = excluded.clicks, differing_clicks = excluded.differing_clicks",
 ];
 
-const AT_ONCE: [&str; 8] = [
+const AT_ONCE: [&str; 9] = [
     "DELETE FROM reports.refused_row WHERE refused_at < $1",
     "DELETE FROM billing.night WHERE due_at < $1 AND due_at < (SELECT max(due_at) FROM billing.night WHERE error IS NULL)",
     "DELETE FROM reports.source_quality WHERE span = 'day'
         AND begins < least($1, (SELECT since FROM reports.kept WHERE level = 'sums'))",
+    "UPDATE billing.attribution_file SET replaced_at = now() WHERE replaced_at IS NULL
+        AND day < least($1, (SELECT since AT TIME ZONE 'UTC' FROM reports.kept WHERE level = 'sums'))",
     with_sums!("billing.attribution_credit"),
     with_sums!("billing.attribution_path"),
     with_sums!("billing.attribution_goal_total"),

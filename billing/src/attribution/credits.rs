@@ -1,208 +1,333 @@
-//! The stage that turns the paths of a day into its rows. An advertiser's paths are all in one task.
+//! The stage that turns the paths of a day into its rows.
+//!
+//! Rounding and the Markov chain need all paths of an advertiser, so one task has them all. It holds about 200 bytes
+//! for each ad on those paths. Every other sum takes as many [`Passes`] over the paths as its memory demands.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::identity;
+use std::sync::Arc;
 
 use clicktally_archive::ArchiveError;
-use clicktally_archive::work::{Context, Part, Task, Work};
-use clicktally_attribution::goal::{OTHER_GOAL, kept_goals};
-use clicktally_attribution::{CONVERSION_MICROS, Credit, Model, Tally, TallyError, Touch};
+use clicktally_archive::work::{Context, Task};
+use clicktally_archive_file::records::Cursor;
+use clicktally_attribution::goal::{KeptGoals, OTHER_GOAL};
+use clicktally_attribution::{CONVERSION_MICROS, Chain, Earned, Model, Transitions};
 use clicktally_database::Day;
-use clicktally_database::billing::attribution::{AttributionRows, CreditRow, PathRow, TotalRow};
-use clicktally_proto::money::Money;
+use clicktally_database::attribution::{ALL_ADS, ALL_GOALS, CreditRow, PathRow, TotalRow};
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::money::Currency;
+use itertools::Itertools;
 use serde::{Deserialize, Serialize};
 
-use super::paths::{Converted, Paths, Windows};
-use super::search::{Joined, found_touch};
+use super::advertiser_paths::AdvertiserPaths;
+use super::passes::Passes;
+use super::paths::Windows;
+use super::records::{Channel, Path};
+use super::result_rows::{ResultRows, Written};
 
 /// How many paths of an advertiser's day are stored, and how many of the last steps of each.
-const PATHS_MAX: u32 = 100;
+const PATHS_MAX: usize = 100;
 const STEPS_MAX: usize = 10;
 
-/// A campaign and an ad.
-type Channel = (u64, u64);
+/// The paths with their index leave most memory to the sums and the rows.
+pub(super) const MEMORY_FACTOR: u64 = 16;
+/// The memory of a task for each sum of a pass. A sum takes up to a third of it.
+const SUM_BYTES: usize = 512;
 
-type RowsByGoal = BTreeMap<String, AttributionRows>;
-/// The key of the rows of all conversions together. No goal is empty.
-pub(super) const ALL_GOALS: &str = "";
-
-/// The touches in their table.
-const MEMORY_FACTOR: u64 = 6;
-
-/// The conversions are sorted by advertiser, and so are the rows.
-pub(super) async fn rows_of(
-    work: &Work,
-    day: Day,
-    joined: Joined,
-    windows: &Windows,
-) -> Result<RowsByGoal, ArchiveError> {
-    let Joined { converted, unconverted, sample_weight, touches } = joined;
-    let mut parts = work.parts(day, vec![touches], MEMORY_FACTOR).await?;
-    parts.extend(parts.is_empty().then(|| Part { keys: 0..=u64::MAX, inputs: vec![Vec::new()] }));
-    // An advertiser without a touch may lie between the parts.
-    let mut lasts = Vec::from_iter(parts.iter().map(|part| *part.keys.end()));
-    lasts.last_mut().into_iter().for_each(|last| *last = u64::MAX);
-    let (mut converted, mut unconverted) = (converted.into_iter().peekable(), unconverted.into_iter().peekable());
-    let task = |(part, last): (Part, u64)| {
-        let converted = Vec::from_iter(std::iter::from_fn(|| converted.next_if(|one| one.advertiser_id <= last)));
-        let unconverted =
-            std::iter::from_fn(|| unconverted.next_if(|(advertiser_id, _)| *advertiser_id <= last)).collect();
-        let own = converted.iter().filter_map(|one| windows.0.get_key_value(&one.advertiser_id));
-        let windows = Windows(own.map(|(advertiser_id, days)| (*advertiser_id, *days)).collect());
-        part.with(day, Credits { day, converted, unconverted, sample_weight, windows })
-    };
-    let finished = work.run(parts.into_iter().zip(lasts).map(task).collect()).await?;
-    let mut by_goal = RowsByGoal::new();
-    for (goal, more) in finished.into_iter().flat_map(|task| task.output) {
-        let rows = by_goal.entry(goal).or_default();
-        rows.totals.extend(more.totals);
-        rows.credits.extend(more.credits);
-        rows.paths.extend(more.paths);
-    }
-    Ok(by_goal)
-}
-
-#[derive(Serialize, Deserialize)]
+/// Its inputs are paths, and the shared windows.
+#[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Credits {
-    day: Day,
-    converted: Vec<Converted>,
-    unconverted: BTreeSet<(u64, u64)>,
-    sample_weight: u64,
-    windows: Windows,
+    pub(super) day: Day,
+    /// How many users each one of the sample stands for.
+    pub(super) sample_weight: u64,
+    /// No later attempt reuses the task, because the files of a failed attempt are deleted.
+    pub(super) attempt_ms: UnixMillis,
 }
 
 impl Task for Credits {
     const STAGE: &'static str = "credits";
     const IS_KEPT: bool = false;
-    type Output = RowsByGoal;
+    type Output = Written;
 
-    fn run(self, context: &mut Context<'_>) -> Result<RowsByGoal, ArchiveError> {
-        let mut paths = Paths::new(self.windows.clone(), &self.converted);
-        context.each_record(0, &mut |_, fields| paths.add(found_touch(fields)))?;
-        paths.finish();
-        Ok(rows_of_task(&self, &paths))
-    }
-}
-
-fn rows_of_task(task: &Credits, paths: &Paths) -> RowsByGoal {
-    let (day, mut by_goal) = (task.day, RowsByGoal::new());
-    for conversions in task.converted.chunk_by(|one, next| one.advertiser_id == next.advertiser_id) {
-        let advertiser_id = conversions[0].advertiser_id;
-        let (all, goals) = sums_of(task, conversions, paths);
-        for (goal, sums) in goals.iter().map(|(goal, sums)| (*goal, sums)).chain([(ALL_GOALS, &all)]) {
-            let rows = by_goal.entry(goal.to_owned()).or_default();
-            add_totals(rows, (advertiser_id, day), paths.windows.of(advertiser_id).days(), &sums.tally);
-            for model in Model::ALL {
-                for ((campaign_id, ad_id), credit) in all.tally.credits_of(&sums.tally, model) {
-                    rows.credits.extend(by_currency(&credit).map(|(currency, conversions_micros, value_micros)| {
-                        let model = model.as_str().into();
-                        CreditRow {
-                            advertiser_id,
-                            day,
-                            model,
-                            campaign_id,
-                            ad_id,
-                            currency,
-                            conversions_micros,
-                            value_micros,
-                        }
-                    }));
-                }
-            }
-            let mut common = Vec::from_iter(&sums.common);
-            common.sort_by_key(|(_, conversions)| Reverse(**conversions));
-            for (rank, (steps, &conversions)) in (1..=PATHS_MAX).zip(common) {
-                rows.paths.push(PathRow { advertiser_id, day, rank, campaign_ids: steps.clone(), conversions });
+    fn run(self, context: &mut Context<'_>) -> Result<Written, ArchiveError> {
+        let windows: Arc<Windows> = context.shared(1, identity)?;
+        let mut rows = ResultRows::new(self.day);
+        let extents = || context.input(0).iter().map(|piece| piece.extent);
+        let bytes: u64 = extents().map(|extent| extent.bytes).sum();
+        let only_key = extents().flat_map(|extent| [extent.first_key, extent.last_key]).all_equal_value().ok();
+        if let Some(advertiser_id) = only_key.filter(|_| bytes > context.memory_bytes_max() as u64 / MEMORY_FACTOR) {
+            rows.advertiser_id = advertiser_id;
+            self.add_advertiser(context, None, &windows, &mut rows)?;
+        } else {
+            let mut records = context.load(&[0])?;
+            let mut sorted = records.sorted();
+            while let Some(advertiser_id) = sorted.key() {
+                rows.advertiser_id = advertiser_id;
+                self.add_advertiser(context, Some(sorted.take_key(advertiser_id)), &windows, &mut rows)?;
             }
         }
+        rows.finish(context)
     }
-    by_goal
 }
 
-/// The conversions of an advertiser, or those with one goal.
-#[derive(Default)]
-struct PathSums {
-    tally: Tally<Channel>,
-    /// How many conversions each sequence of campaigns has.
-    common: BTreeMap<Vec<u64>, u64>,
-}
-
-impl PathSums {
-    /// An error leaves the sums unchanged.
-    fn add(&mut self, path: &[Touch<Channel>], value: Option<Money>) -> Result<(), TallyError> {
-        self.tally.add_converted(path, 1, value)?;
-        let mut steps: Vec<u64> = path.iter().map(|touch| touch.channel.0).collect();
-        steps.dedup();
-        if !steps.is_empty() {
-            *self.common.entry(steps.split_off(steps.len().saturating_sub(STEPS_MAX))).or_default() += 1;
+impl Credits {
+    fn add_advertiser(
+        &self,
+        context: &mut Context<'_>,
+        loaded: Option<Cursor<'_>>,
+        windows: &Windows,
+        rows: &mut ResultRows,
+    ) -> Result<(), ArchiveError> {
+        let paths = AdvertiserPaths::new(context, loaded)?;
+        let goals = Goals::of(context, &paths)?;
+        let window_days = windows.of(rows.advertiser_id).days();
+        let mut advertiser = Advertiser { task: self, context, paths, goals, rows };
+        let attributed = advertiser.add_totals(window_days)?;
+        if !attributed.is_empty() {
+            advertiser.add_credits(&attributed)?;
+            advertiser.add_common_paths()?;
         }
         Ok(())
     }
 }
 
-/// `conversions` are those of one advertiser. Returns the sums of all, and those of each goal.
-fn sums_of<'a>(task: &Credits, conversions: &'a [Converted], paths: &Paths) -> (PathSums, BTreeMap<&'a str, PathSums>) {
-    let (day, advertiser_id) = (task.day, conversions[0].advertiser_id);
-    let kept = kept_goals(conversions.iter().map(|conversion| conversion.goal.as_str()));
-    let mut goals: BTreeMap<&str, PathSums> = BTreeMap::new();
-    let (mut all, mut values_left_out) = (PathSums::default(), 0_u64);
-    for conversion in conversions {
-        let path = paths.converted(conversion).into_iter();
-        let path: Vec<Touch<Channel>> =
-            path.map(|(touch, age_ms)| Touch { channel: (touch.campaign_id, touch.ad_id), age_ms }).collect();
-        let mut value = conversion.value;
-        // The values of one advertiser must not stop the day of all others.
-        if all.add(&path, value).is_err() {
-            values_left_out += 1;
-            value = None;
-            all.add(&path, value).expect("the conversions fit into memory, so their number is small");
-        }
-        if !conversion.goal.is_empty() {
-            let goal = kept.get(conversion.goal.as_str()).copied().unwrap_or(OTHER_GOAL);
-            goals.entry(goal).or_default().add(&path, value).expect("a goal's sums are at most those of all");
-        }
-    }
-    for path in
-        task.unconverted.range((advertiser_id, 0)..=(advertiser_id, u64::MAX)).filter_map(|one| paths.unconverted(one))
-    {
-        let path: Vec<Channel> = path.iter().map(|touch| (touch.campaign_id, touch.ad_id)).collect();
-        all.tally.add_unconverted(&path, task.sample_weight);
-    }
-    if values_left_out > 0 {
-        tracing::error!(%day, advertiser_id, values_left_out, "the sum of an advertiser's values overflows, so \
-            some conversions count without their value; take back those with a wrong value");
-    }
-    let pooled = all.tally.pooled_channels();
-    if pooled > 0 {
-        tracing::info!(%day, advertiser_id, pooled, "the Markov model pooled the rarest ads into one state");
-    }
-    (all, goals)
+/// One amount that the models divide among the channels.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Unit {
+    /// Its place in [`Goals`].
+    goal: usize,
+    /// `None` stands for the conversions themselves, and sorts before their values.
+    currency: Option<Currency>,
 }
 
-/// The currency, conversions and value of each row of a credit.
-fn by_currency(credit: &Credit) -> impl Iterator<Item = (String, i64, i64)> {
-    let values = credit.value_micros.iter().map(|(currency, micros)| (currency.as_str().to_owned(), 0, *micros));
-    std::iter::once((String::new(), credit.conversions_micros, 0)).chain(values)
+impl Unit {
+    fn currency_code(&self) -> &str {
+        self.currency.as_ref().map_or("", Currency::as_str)
+    }
+
+    /// An amount of this unit as millionths of a conversion, and as value.
+    fn split(&self, micros: i64) -> [i64; 2] {
+        if self.currency.is_none() { [micros, 0] } else { [0, micros] }
+    }
 }
 
-fn add_totals(rows: &mut AttributionRows, (advertiser_id, day): (u64, Day), window_days: u32, tally: &Tally<Channel>) {
-    let (attributed, unattributed) = (tally.attributed(), tally.unattributed());
-    // A tally refuses a value that would overflow the sum of both.
-    let row = |currency: &str, conversions: [i64; 2], micros: [i64; 2]| TotalRow {
-        advertiser_id,
-        day,
-        currency: currency.to_owned(),
-        window_days,
-        conversions: conversions[0] + conversions[1],
-        value_micros: micros[0] + micros[1],
-        unattributed_conversions: conversions[1],
-        unattributed_value_micros: micros[1],
-    };
-    let both = [attributed, unattributed];
-    rows.totals.push(row("", both.map(|credit| credit.conversions_micros / CONVERSION_MICROS), [0, 0]));
-    let currencies: BTreeSet<_> = attributed.value_micros.keys().chain(unattributed.value_micros.keys()).collect();
-    for currency in currencies {
-        let micros = both.map(|credit| credit.value_micros.get(currency).copied().unwrap_or(0));
-        rows.totals.push(row(currency.as_str(), [0, 0], micros));
+/// The goals that have rows. The first is [`ALL_GOALS`], and the last is [`OTHER_GOAL`].
+struct Goals(Vec<String>);
+
+impl Goals {
+    fn of(context: &mut Context<'_>, paths: &AdvertiserPaths<'_>) -> Result<Goals, ArchiveError> {
+        let mut counts = Passes::<String, u64>::new(context.memory_bytes_max() / SUM_BYTES);
+        let mut kept = KeptGoals::default();
+        while counts.needs_pass() {
+            paths.each(context, &mut |path| {
+                if let Some(outcome) = path.outcome {
+                    counts.update(outcome.goal.to_owned(), |conversions| *conversions += 1);
+                }
+            })?;
+            counts.end_pass().into_iter().for_each(|(goal, conversions)| kept.add(goal, conversions));
+        }
+        Ok(Goals([ALL_GOALS.to_owned()].into_iter().chain(kept.into_goals()).chain([OTHER_GOAL.to_owned()]).collect()))
+    }
+
+    /// The places of the goals that a path counts for. A path without a conversion has none.
+    fn of_path(&self, path: Path<'_>) -> impl Iterator<Item = usize> + use<> {
+        let place = |goal| self.0.iter().position(|kept| kept == goal).unwrap_or(self.0.len() - 1);
+        path.outcome.map(|outcome| [0, place(outcome.goal)]).into_iter().flatten().dedup()
+    }
+
+    /// What a path adds to each unit. No amount is 0.
+    fn amounts(&self, path: Path<'_>) -> impl Iterator<Item = (Unit, i64)> + use<> {
+        let value = path.outcome.and_then(|outcome| outcome.value).filter(|value| value.amount_micros > 0);
+        self.of_path(path).flat_map(move |goal| {
+            let value = value.map(|value| (Unit { goal, currency: Some(value.currency) }, value.amount_micros));
+            [(Unit { goal, currency: None }, CONVERSION_MICROS)].into_iter().chain(value)
+        })
+    }
+}
+
+#[derive(Default)]
+struct Total {
+    micros: i64,
+    unattributed_micros: i64,
+}
+
+/// The ads on an advertiser's paths.
+struct Channels {
+    /// In order.
+    names: Vec<Channel>,
+    chain: Chain,
+    /// For each channel and model, whether the current goal has its row without a currency.
+    has_row: Vec<[bool; Model::ALL.len()]>,
+}
+
+fn place_of(names: &[Channel], channel: Channel) -> usize {
+    names.binary_search(&channel).expect("every pass reads the same paths")
+}
+
+struct Advertiser<'a, 'b> {
+    task: &'a Credits,
+    context: &'a mut Context<'b>,
+    paths: AdvertiserPaths<'a>,
+    goals: Goals,
+    rows: &'a mut ResultRows,
+}
+
+impl Advertiser<'_, '_> {
+    /// Returns the amounts that have a click.
+    fn add_totals(&mut self, window_days: u32) -> Result<BTreeMap<Unit, i64>, ArchiveError> {
+        let mut totals: BTreeMap<Unit, Total> = BTreeMap::new();
+        let values_left_out = self.paths.each_valued(self.context, &mut |path| {
+            for (unit, micros) in self.goals.amounts(path) {
+                let total = totals.entry(unit).or_default();
+                total.micros += micros;
+                total.unattributed_micros += if path.clicks().next().is_none() { micros } else { 0 };
+            }
+        })?;
+        if values_left_out > 0 {
+            tracing::error!(day = %self.task.day, advertiser_id = self.rows.advertiser_id, values_left_out, "the sum \
+                of an advertiser's values overflows, so some conversions count without their value; take back those \
+                with a wrong value");
+        }
+        for (unit, total) in &totals {
+            let [conversions_micros, value_micros] = unit.split(total.micros);
+            let [unattributed_micros, unattributed_value_micros] = unit.split(total.unattributed_micros);
+            let row = TotalRow {
+                window_days,
+                conversions: conversions_micros / CONVERSION_MICROS,
+                value_micros,
+                unattributed_conversions: unattributed_micros / CONVERSION_MICROS,
+                unattributed_value_micros,
+                currency: unit.currency_code(),
+                goal: &self.goals.0[unit.goal],
+            };
+            self.rows.add_total(self.context, &row)?;
+        }
+        let attributed = totals.into_iter().map(|(unit, total)| (unit, total.micros - total.unattributed_micros));
+        Ok(attributed.filter(|(_, micros)| *micros > 0).collect())
+    }
+
+    /// The first pass decides which channels the chain pools, so the second pass needs no table of all pairs.
+    fn channels(&mut self) -> Result<Channels, ArchiveError> {
+        let weight = |path: Path<'_>| u128::from(if path.outcome.is_some() { 1 } else { self.task.sample_weight });
+        let mut visits: BTreeMap<Channel, u128> = BTreeMap::new();
+        self.paths.each(self.context, &mut |path| {
+            for channel in path.clicks().map(|click| click.channel).dedup() {
+                *visits.entry(channel).or_default() += weight(path);
+            }
+        })?;
+        let (names, visits): (Vec<Channel>, Vec<u128>) = visits.into_iter().unzip();
+        let mut transitions = Transitions::new(&visits);
+        self.paths.each(self.context, &mut |path| {
+            let mut places = path.clicks().map(|click| place_of(&names, click.channel)).dedup().peekable();
+            while let Some(from) = places.next() {
+                transitions.add(from, places.peek().copied(), weight(path));
+            }
+        })?;
+        let pooled = transitions.pooled_channels();
+        if pooled > 0 {
+            tracing::info!(day = %self.task.day, advertiser_id = self.rows.advertiser_id, pooled, "the Markov model \
+                pooled the rarest ads into one state");
+        }
+        Ok(Channels { has_row: vec![Default::default(); names.len()], names, chain: transitions.solve() })
+    }
+
+    fn add_credits(&mut self, attributed: &BTreeMap<Unit, i64>) -> Result<(), ArchiveError> {
+        let mut channels = self.channels()?;
+        let mut sums = Passes::<(Unit, usize), Earned>::new(self.context.memory_bytes_max() / SUM_BYTES);
+        // The sums come unit by unit, and those of one unit may take several passes.
+        let mut current = Unit { goal: 0, currency: None };
+        let mut earned = vec![Earned::default(); channels.names.len()];
+        while sums.needs_pass() {
+            self.paths.each_valued(self.context, &mut |path| {
+                for (unit, micros) in self.goals.amounts(path) {
+                    let shares = Earned::of_path(path.clicks().map(|click| click.age_ms), micros);
+                    for (click, share) in path.clicks().zip(shares) {
+                        sums.update((unit, place_of(&channels.names, click.channel)), |sum| *sum += share);
+                    }
+                }
+            })?;
+            for ((unit, place), sum) in sums.end_pass() {
+                if unit != current {
+                    self.add_unit(current, attributed[&current], &earned, &mut channels)?;
+                    earned.fill(Earned::default());
+                    current = unit;
+                }
+                earned[place] = sum;
+            }
+        }
+        self.add_unit(current, attributed[&current], &earned, &mut channels)
+    }
+
+    fn add_unit(
+        &mut self,
+        unit: Unit,
+        total_micros: i64,
+        earned: &[Earned],
+        channels: &mut Channels,
+    ) -> Result<(), ArchiveError> {
+        if unit.currency.is_none() {
+            channels.has_row.fill(Default::default());
+        }
+        for model in Model::ALL {
+            let row = |Channel { campaign_id, ad_id }, micros| {
+                let [conversions_micros, value_micros] = unit.split(micros);
+                let goal = &self.goals.0[unit.goal];
+                let currency = unit.currency_code();
+                CreditRow {
+                    campaign_id,
+                    ad_id,
+                    conversions_micros,
+                    value_micros,
+                    model: model.as_str(),
+                    currency,
+                    goal,
+                }
+            };
+            let credits = Earned::credits(earned, total_micros, model, || &channels.chain);
+            let mut by_campaign: BTreeMap<u64, i64> = BTreeMap::new();
+            for (place, micros) in credits.into_iter().enumerate().filter(|(_, micros)| *micros > 0) {
+                let channel = channels.names[place];
+                // An ad with a value has a row of conversions too, even if they round to 0.
+                let has_row = std::mem::replace(&mut channels.has_row[place][model as usize], true);
+                if !has_row && unit.currency.is_some() {
+                    self.rows.add_credit(self.context, &CreditRow { currency: "", ..row(channel, 0) })?;
+                }
+                self.rows.add_credit(self.context, &row(channel, micros))?;
+                *by_campaign.entry(channel.campaign_id).or_default() += micros;
+            }
+            for (campaign_id, micros) in by_campaign {
+                self.rows.add_campaign_sum(self.context, &row(Channel { campaign_id, ad_id: ALL_ADS }, micros))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn add_common_paths(&mut self) -> Result<(), ArchiveError> {
+        // How many conversions each goal and sequence of campaigns has.
+        let mut counts = Passes::<(usize, Vec<u64>), i64>::new(self.context.memory_bytes_max() / SUM_BYTES);
+        let mut common = vec![BTreeSet::new(); self.goals.0.len()];
+        while counts.needs_pass() {
+            self.paths.each(self.context, &mut |path| {
+                let steps = Vec::from_iter(path.clicks().map(|click| click.channel.campaign_id).dedup());
+                for goal in self.goals.of_path(path).filter(|_| !steps.is_empty()) {
+                    let last = steps[steps.len().saturating_sub(STEPS_MAX)..].to_vec();
+                    counts.update((goal, last), |conversions| *conversions += 1);
+                }
+            })?;
+            for ((goal, steps), conversions) in counts.end_pass() {
+                common[goal].insert((Reverse(conversions), steps));
+                if common[goal].len() > PATHS_MAX {
+                    common[goal].pop_last();
+                }
+            }
+        }
+        for (goal, common) in self.goals.0.iter().zip(common) {
+            for (rank, (Reverse(conversions), steps)) in (1..).zip(common) {
+                let campaign_ids = &format!("{{{}}}", steps.iter().join(","));
+                self.rows.add_path(self.context, &PathRow { rank, conversions, campaign_ids, goal })?;
+            }
+        }
+        Ok(())
     }
 }

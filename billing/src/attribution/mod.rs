@@ -1,8 +1,9 @@
 //! Attribution: which clicks earned the conversions of a day.
 //!
 //! *Reads* the archived conversions, and the clicks and verdicts of each day's newest billing run. *Writes* files of
-//! touches, and one transaction for each day in `billing.attribution_*`. *Promises*: the same inputs give the same
-//! rows; a revision grows only when the rows change; no path crosses advertisers; the ledger is never touched.
+//! touches and of results, and one transaction for each day in `billing.attribution_*`. *Promises*: no conversion
+//! reaches the coordinator; the same inputs give the same rows;
+//! a revision grows only when the rows change; no path crosses advertisers; the ledger is never touched.
 //! *On restart*: run it again.
 
 mod touch_file;
@@ -10,7 +11,16 @@ mod touch_files;
 mod write_touches;
 
 mod paths;
+mod records;
+
+mod conversions;
 mod search;
+
+mod join;
+
+mod advertiser_paths;
+mod passes;
+mod result_rows;
 
 mod credits;
 
@@ -21,9 +31,13 @@ use clicktally_archive::work::Stage;
 pub use run::{AttributedDay, AttributionOptions, attribute};
 pub use touch_files::remove_outdated_touches;
 
-pub(crate) const STAGES: [Stage; 4] = [
+pub(crate) const STAGES: [Stage; 8] = [
     Stage::of::<write_touches::ByClick>(),
     Stage::of::<write_touches::ByUser>(),
-    Stage::of::<search::Search>(),
+    Stage::of::<conversions::Read>(),
+    Stage::of::<conversions::Events>(),
+    Stage::of::<search::Named>(),
+    Stage::of::<search::Visitors>(),
+    Stage::of::<join::Join>(),
     Stage::of::<credits::Credits>(),
 ];

@@ -1,12 +1,14 @@
-//! The paths of some advertisers, from the touches of their visitors. Pure.
+//! Which touches are on a path. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use clicktally_archive_file::LoggedConversion;
 use clicktally_archive_file::touches::Touch;
 use clicktally_attribution::Window;
 use clicktally_proto::event_time::DAY_MS;
-use clicktally_proto::money::Money;
 use serde::{Deserialize, Serialize};
+
+use super::records::{Converted, Link, Outcome};
 
 /// The newest touches of a user that are kept, for each advertiser.
 const USER_TOUCHES_MAX: usize = 500;
@@ -36,80 +38,66 @@ impl Windows {
     }
 }
 
-/// A conversion.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Converted {
-    pub(super) advertiser_id: u64,
-    pub(super) event_time_ms: u64,
-    pub(super) value: Option<Money>,
-    /// Empty if it has none.
-    pub(super) goal: String,
-    /// The user that it names, and the user of the click that it names, in order.
-    pub(super) users: Vec<u64>,
-    /// The user and the id of the click that it names.
-    pub(super) click: Option<(u64, u64)>,
-}
-
-#[derive(Debug)]
-pub(super) struct Paths {
-    pub(super) windows: Windows,
-    /// By advertiser and user.
-    touches: BTreeMap<(u64, u64), Vec<Touch>>,
-    /// The clicks that conversions name, by advertiser, user and id. They count even if their user is a crowd.
-    named: BTreeMap<(u64, (u64, u64)), Option<Touch>>,
-}
-
-impl Paths {
-    pub(super) fn new(windows: Windows, conversions: &[Converted]) -> Paths {
-        let named = conversions.iter().filter_map(|one| Some(((one.advertiser_id, one.click?), None))).collect();
-        Paths { windows, touches: BTreeMap::new(), named }
+/// A conversion before its first link. `named`: the click that it names, if [`Windows::time_after`] allows that click.
+pub(super) fn converted<'a>(conversion: &LoggedConversion<'a>, named: Option<&Touch>) -> Converted<'a> {
+    let LoggedConversion { advertiser_id, event_id, event_time_ms, value, goal, .. } = *conversion;
+    let users = BTreeSet::from_iter(conversion.user_key.into_iter().chain(named.map(|touch| touch.user_key)));
+    let users = users.into_iter().map(|user_key| Link { advertiser_id, user_key, click_id: None });
+    Converted {
+        advertiser_id,
+        end_ms: named.map_or(event_time_ms, |touch| touch.event_time_ms.max(event_time_ms)),
+        outcome: Outcome { event_time_ms, event_id, value, goal },
+        links: users.chain(named.map(|touch| Link::to(touch, true))).collect(),
+        touches: Vec::new(),
     }
+}
 
-    pub(super) fn add(&mut self, touch: Touch) {
-        if let Some(newest) = self.named.get_mut(&(touch.advertiser_id, (touch.user_key, touch.click_id))) {
-            *newest = (*newest).max(Some(touch));
-        }
-        let touches = self.touches.entry((touch.advertiser_id, touch.user_key)).or_default();
+/// The newest touches of each link. A named click has a link of its own, so it counts even if its user is a crowd.
+#[derive(Debug, Default)]
+pub(super) struct LinkedTouches(BTreeMap<Link, Vec<Touch>>);
+
+impl LinkedTouches {
+    pub(super) fn add(&mut self, link: Link, touch: Touch) {
+        let touches = self.0.entry(link).or_insert_with(|| Vec::with_capacity(1));
         touches.push(touch);
         if touches.len() >= 2 * USER_TOUCHES_MAX {
-            keep_newest(touches);
+            keep_newest(&link, touches);
         }
     }
 
     /// After the last touch.
     pub(super) fn finish(&mut self) {
-        self.touches.values_mut().for_each(keep_newest);
-        self.touches.retain(|_, touches| {
+        self.0.retain(|link, touches| {
+            keep_newest(link, touches);
             let mut days = touches.chunk_by(|one, next| one.event_time_ms / DAY_MS == next.event_time_ms / DAY_MS);
             days.all(|day| day.len() <= PERSON_TOUCHES_PER_DAY_MAX)
         });
     }
 
-    /// The touches of a conversion's window with their ages, oldest first.
-    pub(super) fn converted(&self, conversion: &Converted) -> Vec<(Touch, u64)> {
-        let touches =
-            conversion.users.iter().filter_map(|user| self.touches.get(&(conversion.advertiser_id, *user))).flatten();
-        let named = conversion.click.and_then(|click| self.named.get(&(conversion.advertiser_id, click))?.as_ref());
-        let named = named.filter(|named| !touches.clone().any(|touch| touch == *named));
-        let mut path: Vec<(Touch, u64)> = touches
-            .chain(named)
-            .filter_map(|touch| Some((*touch, self.windows.age_ms(touch, conversion.event_time_ms)?)))
-            .collect();
-        path.sort_by_key(|(touch, _)| (touch.event_time_ms, touch.click_id));
-        path
+    /// Takes the first link off a conversion, and adds that link's touches within the window.
+    pub(super) fn follow_link(&self, conversion: &mut Converted<'_>, windows: &Windows) {
+        let link = conversion.links.remove(0);
+        for touch in self.0.get(&link).into_iter().flatten() {
+            let is_known = link.click_id.is_some() && conversion.touches.contains(touch);
+            if !is_known && windows.age_ms(touch, conversion.end_ms).is_some() {
+                conversion.touches.push(*touch);
+            }
+        }
     }
 
-    /// The path of a visitor who did not convert. Its window ends at its last touch.
-    pub(super) fn unconverted(&self, visitor: &(u64, u64)) -> Option<Vec<Touch>> {
-        let touches = self.touches.get(visitor)?;
-        let end_ms = touches.last()?.event_time_ms;
-        Some(touches.iter().filter(|touch| self.windows.age_ms(touch, end_ms).is_some()).copied().collect())
+    /// The paths of users who did not convert. A window ends at its user's last touch, so no path is empty.
+    pub(super) fn unconverted(self, windows: &Windows) -> impl Iterator<Item = Vec<Touch>> {
+        self.0.into_values().map(|mut touches| {
+            let end_ms = touches[touches.len() - 1].event_time_ms;
+            touches.retain(|touch| windows.age_ms(touch, end_ms).is_some());
+            touches
+        })
     }
 }
 
-fn keep_newest(touches: &mut Vec<Touch>) {
+fn keep_newest(link: &Link, touches: &mut Vec<Touch>) {
     touches.sort_unstable();
-    touches.drain(..touches.len().saturating_sub(USER_TOUCHES_MAX));
+    touches.drain(..touches.len().saturating_sub(if link.click_id.is_some() { 1 } else { USER_TOUCHES_MAX }));
 }
 
 #[cfg(test)]
@@ -129,23 +117,28 @@ mod tests {
 
     #[test]
     fn the_id_of_a_crowd_links_only_the_named_click() {
-        let path_length = |clicks: u64, click: Option<(u64, u64)>| {
-            let converted = [Converted {
+        let path_length = |clicks: u64, named: Option<Touch>| {
+            let conversion = LoggedConversion {
                 advertiser_id: 1,
+                event_id: "order",
                 event_time_ms: 2 * DAY_MS,
+                user_key: Some(2),
+                click_id: None,
                 value: None,
-                goal: String::new(),
-                users: vec![2],
-                click,
-            }];
-            let mut paths = Paths::new(Windows::default(), &converted);
-            (0..clicks).for_each(|click_id| paths.add(touch(click_id)));
-            paths.finish();
-            paths.converted(&converted[0]).len()
+                goal: "",
+            };
+            let mut touches = LinkedTouches::default();
+            for touch in (0..clicks).map(touch) {
+                [false, true].into_iter().for_each(|is_named| touches.add(Link::to(&touch, is_named), touch));
+            }
+            touches.finish();
+            let mut conversion = converted(&conversion, named.as_ref());
+            while !conversion.links.is_empty() {
+                touches.follow_link(&mut conversion, &Windows::default());
+            }
+            conversion.touches.len()
         };
-        assert_eq!(
-            [path_length(20, Some((2, 0))), path_length(21, None), path_length(2_000, Some((2, 0)))],
-            [20, 0, 1]
-        );
+        let named = Some(touch(0));
+        assert_eq!([path_length(20, named), path_length(21, None), path_length(2_000, named)], [20, 0, 1]);
     }
 }

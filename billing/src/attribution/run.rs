@@ -2,26 +2,31 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clicktally_archive::conversions_of_day;
-use clicktally_archive::{ArchiveStore, sha256_of};
-use clicktally_archive_file::DayConversions;
+use clicktally_archive::work::{Finished, Piece, Work, pieces_of};
+use clicktally_archive::{ArchiveStore, ReportFiles, remove_unused_attribution, sha256_of};
+use clicktally_archive_file::records::each_in_piece;
 use clicktally_archive_file::touches::UserCipher;
 use clicktally_attribution::{WINDOW_DAYS_MAX, Window};
 use clicktally_billing_privacy::PrivacyRequests;
-use clicktally_database::billing::attribution::{
-    NewAttribution, attributed_inputs, attribution_windows, replace_attribution,
+use clicktally_database::attribution::{
+    NewAttribution, Tuples, each_stored_tuple, fill_tables, replace_attribution, stored_result,
 };
+use clicktally_database::billing::attribution::{attributed_inputs, attribution_windows};
 use clicktally_database::billing::expired_files::{expired_days, lacks_files};
 use clicktally_database::billing::{ArchivedStream, archived_days, conversion_days, conversion_files};
 use clicktally_database::{Database, DatabaseError, Day, LockSession};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::next_move::NextMove;
+use futures::{StreamExt, TryStreamExt};
 use serde::Serialize;
 
-use super::credits::{ALL_GOALS, rows_of};
-use super::paths::{EARLY_MS_MAX, Windows};
-use super::search::Join;
+use super::conversions::{DayConversions, DayFacts};
+use super::credits::{Credits, MEMORY_FACTOR};
+use super::join::paths_of;
+use super::paths::Windows;
+use super::result_rows::{CAMPAIGN_SUMS, RowsHash, TOTALS, Written};
+use super::search::Search;
 use super::touch_files::{DayTouches, TouchInputs, remove_outdated_touches};
 use super::weekly::WeeklyStamps;
 use crate::batch::BatchOptions;
@@ -109,6 +114,10 @@ pub async fn attribute(
         }
     }
     remove_outdated_touches(database, store, Some(days_before(today, TOUCHES_KEPT_DAYS))).await?;
+    remove_unused_attribution(session, store).await?;
+    if options.batch.fills_tables {
+        fill_tables(&ReportFiles::attach(database, store), session).await?;
+    }
     first_error.map_or(Ok(attributed), Err)
 }
 
@@ -132,6 +141,27 @@ fn days_of_window(day: Day) -> Vec<Day> {
     let mut days: Vec<Day> = (0..=WINDOW_DAYS_MAX).map(|days| days_before(day, days)).collect();
     days.dedup();
     days
+}
+
+/// The tuples that tasks wrote as records.
+fn tuples<'a>(work: &'a Work, records: &[Piece]) -> Tuples<'a> {
+    let read = work.read(records).map_err(|error| DatabaseError::Archive(error.into()));
+    read.map_ok(|pieces| Vec::from_iter(each_in_piece(&pieces).map(|(_, tuple)| tuple.0)).concat()).boxed()
+}
+
+/// The rows of a day that an earlier release stored are hashed again, so that an upgrade restates nothing.
+async fn stored_hash(
+    database: &Database,
+    session: &mut LockSession,
+    day: Day,
+) -> Result<Option<RowsHash>, DatabaseError> {
+    let Some(text) = stored_result(database, day).await? else { return Ok(None) };
+    if let Some(hash) = RowsHash::of_text(&text) {
+        return Ok(Some(hash));
+    }
+    let mut hash = RowsHash::default();
+    each_stored_tuple(session, day, &mut |tuple| hash.add(tuple)).await?;
+    Ok(Some(hash))
 }
 
 struct Run<'a> {
@@ -190,6 +220,21 @@ impl<'a> Run<'a> {
         Ok(text)
     }
 
+    async fn credit(
+        &self,
+        search: &Search<'_>,
+        conversions: DayConversions,
+        clock: &dyn Clock,
+    ) -> Result<Vec<Finished<Written>>, BillingError> {
+        let Search { work, day, .. } = *search;
+        let windows = work.share(day, &self.windows).await?;
+        let paths = paths_of(search, conversions, &windows).await?;
+        let mut parts = work.parts(day, vec![paths], MEMORY_FACTOR).await?;
+        parts.iter_mut().for_each(|part| part.inputs.push(windows.clone()));
+        let credits = Credits { day, sample_weight: search.sample_weight(), attempt_ms: clock.now_ms() };
+        Ok(work.run(parts.into_iter().map(|part| part.with(day, credits)).collect()).await?)
+    }
+
     async fn attribute_day(
         &self,
         session: &mut LockSession,
@@ -200,7 +245,6 @@ impl<'a> Run<'a> {
         let (database, store) = (self.database, self.store);
         let cipher = UserCipher(PrivacyRequests { database, store }.secret().await?.subject_key());
         let held = database.hold_archive_files().await?;
-        let DayConversions { conversions, unmatched_retractions } = conversions_of_day(database, store, day).await?;
         let (mut touches, mut unbilled_days) = (Vec::new(), Vec::new());
         for day in days_of_window(day) {
             touches.push(DayTouches::of(database, store, day, cipher, self.options).await?);
@@ -208,28 +252,37 @@ impl<'a> Run<'a> {
                 unbilled_days.insert(0, day);
             }
         }
-        let late_ms = day_after(day).start_ms() - EARLY_MS_MAX;
-        let (next_day, inputs_sha256) =
-            if conversions.iter().any(|one| one.click_id.is_some() && one.event_time_ms >= late_ms) {
-                (DayTouches::of(database, store, day_after(day), cipher, self.options).await?, with_next_day)
-            } else {
-                (DayTouches::default(), of_window)
-            };
         let work = self.options.open(database, store).await?;
-        let joined = Join { work: &work, day, days: &touches, next_day: &next_day, cipher }
-            .of(conversions, &self.windows)
-            .await?;
-        let mut goals = rows_of(&work, day, joined, &self.windows).await?;
-        let rows = goals.remove(ALL_GOALS).unwrap_or_default();
+        let conversions = DayConversions::of(&work, day, cipher).await?;
+        let DayFacts { unmatched_retractions, needs_next_day } = conversions.facts;
+        let (next_day, inputs_sha256) = if needs_next_day {
+            (DayTouches::of(database, store, day_after(day), cipher, self.options).await?, with_next_day)
+        } else {
+            (DayTouches::default(), of_window)
+        };
+        let search = Search { work: &work, day, days: &touches, next_day: &next_day, cipher };
+        let credited = self.credit(&search, conversions, clock).await?;
+        let step = self.options.progress.step("write credits", 1);
+        let totals = tuples(&work, &pieces_of(&credited, TOTALS));
+        let campaign_sums = tuples(&work, &pieces_of(&credited, CAMPAIGN_SUMS));
+        let Written { files, hash, conversions, unattributed_conversions } =
+            credited.into_iter().map(|task| task.output).fold(Written::default(), Written::and);
+        let is_unchanged = stored_hash(database, session, day).await? == Some(hash);
+        let new = NewAttribution {
+            day,
+            inputs_sha256,
+            result_sha256: hash.to_text(),
+            is_unchanged,
+            computed_at_ms: clock.now_ms(),
+            files,
+            totals,
+            campaign_sums,
+            fills_tables: self.options.fills_tables,
+        };
+        let revision = replace_attribution(&work.database, session, new).await?;
+        step.finish_task();
         work.close_part().await;
         drop(held);
-        let step = self.options.progress.step("write credits", 1);
-        // A day without goals has the hash that earlier releases stored, and so keeps its revision.
-        let result = if goals.is_empty() { serde_json::to_vec(&rows) } else { serde_json::to_vec(&(&rows, &goals)) };
-        let result_sha256 = sha256_of(&result.expect("numbers and texts can be serialised"));
-        let new = NewAttribution { day, inputs_sha256, result_sha256, computed_at_ms: clock.now_ms(), rows, goals };
-        let (revision, is_unchanged) = replace_attribution(session, &new).await?;
-        step.finish_task();
         if let Some(first) = unbilled_days.first() {
             tracing::warn!(%day, %first, days = unbilled_days.len(), "attribution leaves out the clicks of days \
                 without a billing run; run `clicktally billing run`, and the next attribution restates the day");
@@ -238,8 +291,6 @@ impl<'a> Run<'a> {
             tracing::warn!(%day, unmatched_retractions, "retractions match no conversion: send them with the \
                 advertiser_id, event_id and timestamp of their conversions");
         }
-        let conversions: i64 = new.rows.totals.iter().map(|total| total.conversions).sum();
-        let unattributed_conversions: i64 = new.rows.totals.iter().map(|total| total.unattributed_conversions).sum();
         tracing::info!(%day, revision, conversions, unattributed_conversions, "attribution run");
         Ok(AttributedDay {
             day,

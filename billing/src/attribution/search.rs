@@ -1,50 +1,34 @@
-//! The join of a day's conversions with the touches of their windows.
+//! The stages that search the touches of a day's window. A task takes one range of keys through the files of all days.
 //!
-//! Only the touches of two kinds of users are kept: those who converted on the day, and a sample of those who clicked on
-//! it. So memory follows from the day's conversions, and not from its clicks or the length of the history.
+//! `named` finds the users of the clicks that conversions name. `visitors` finds the touches of two kinds of users:
+//! those who converted on the day, and a sample of those who clicked on it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::identity;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use clicktally_archive::ArchiveError;
-use clicktally_archive::work::{Context, Dataset, Planned, Task, Work, pieces_of};
-use clicktally_archive_file::records::{Put, Take, click_id_of, click_key, each_in_piece};
-use clicktally_archive_file::touches::{Touch, TouchSearch, UserCipher, user_key};
-use clicktally_attribution::conversion::Conversion;
+use clicktally_archive::work::{Context, Dataset, Finished, Part, Task, Work};
+use clicktally_archive_file::LoggedConversion;
+use clicktally_archive_file::touches::{Touch, TouchSearch, UserCipher};
 use clicktally_database::Day;
-use clicktally_proto::click::shared_id::is_placeholder;
-use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
 
-use super::paths::{Converted, Windows};
+use super::paths::{Windows, converted};
+use super::records::{LINKED, SAMPLED, put_linked};
 use super::touch_file::TouchFile;
 use super::touch_files::DayTouches;
-use super::write_touches::{put_touch, take_touch};
 
 /// The sample has about so many of the day's clicks at most. A smaller day is taken whole.
 const SAMPLE_TOUCHES_MAX: u64 = 1 << 16;
-/// A task reads files until they have so many.
-const TOUCHES_PER_TASK: u64 = 1 << 22;
+/// A range of keys is halved while its files have more touches.
+const TOUCHES_PER_TASK: u64 = 1 << 25;
+/// The wanted keys in their tables, beside a file and the outputs.
+const MEMORY_FACTOR: u64 = 24;
 
-/// Keys of files, each with an advertiser.
-type Keys = BTreeSet<(u64, u64)>;
-
-/// Reads a record of [`Search`].
-pub(super) fn found_touch(mut fields: Take<'_>) -> Touch {
-    take_touch(fields.hash(), fields)
-}
-
-/// What [`super::credits`] needs.
-pub(super) struct Joined {
-    pub(super) converted: Vec<Converted>,
-    /// The advertiser and the user of those of the sample who clicked on the day and did not convert on it.
-    pub(super) unconverted: BTreeSet<(u64, u64)>,
-    /// How many users each one of the sample stands for.
-    pub(super) sample_weight: u64,
-    pub(super) touches: Dataset,
-}
-
-pub(super) struct Join<'a> {
+/// The touches that a day's conversions may have.
+pub(super) struct Search<'a> {
     pub(super) work: &'a Work,
     pub(super) day: Day,
     /// The touches of the day, and of the days before it, newest first.
@@ -54,141 +38,184 @@ pub(super) struct Join<'a> {
     pub(super) cipher: UserCipher,
 }
 
-impl Join<'_> {
-    pub(super) async fn of(&self, conversions: Vec<Conversion>, windows: &Windows) -> Result<Joined, ArchiveError> {
-        let named = self.named_clicks(&conversions).await?;
-        let converted = |conversion: Conversion| {
-            let Conversion { advertiser_id, event_time_ms, value, goal, .. } = conversion;
-            let user = (!is_placeholder(conversion.user_id.as_bytes())).then(|| user_key(&conversion.user_id));
-            let click = conversion.click_id.and_then(|click_id| named.get(&(click_key(click_id), advertiser_id)));
-            let timed = click.and_then(|touch| Some((Some(touch), windows.time_after(touch, event_time_ms)?)));
-            let (click, event_time_ms) = timed.unwrap_or((None, event_time_ms));
-            let users = BTreeSet::from_iter(user.into_iter().chain(click.map(|touch| touch.user_key)));
-            let click = click.map(|touch| (touch.user_key, touch.click_id));
-            Converted { advertiser_id, event_time_ms, value, goal, users: users.into_iter().collect(), click }
-        };
-        let converted = Vec::from_iter(conversions.into_iter().map(converted));
-        let stored = |advertiser_id: u64, user: u64| (self.cipher.encrypt(user), advertiser_id);
-        let mut visitors = Keys::new();
-        converted.iter().for_each(|one| visitors.extend(one.users.iter().map(|user| stored(one.advertiser_id, *user))));
+/// The files that may have some keys.
+#[derive(Serialize, Deserialize)]
+struct RangeFiles {
+    keys: RangeInclusive<u64>,
+    days: Vec<Vec<TouchFile>>,
+    next_day: Vec<TouchFile>,
+}
 
-        let own = self.days.first().map_or(&[][..], |day| &day.by_user);
-        let sample_weight = own.iter().map(|file| file.touches).sum::<u64>().div_ceil(SAMPLE_TOUCHES_MAX).max(1);
-        let sample = self.search(own, |_| Some(Wanted::UsersBelow(u64::MAX / sample_weight))).await?;
-        let (advertisers, mut unconverted) =
-            (BTreeSet::from_iter(converted.iter().map(|one| one.advertiser_id)), BTreeSet::new());
-        self.each(&sample, |Touch { advertiser_id, user_key, .. }| {
-            if advertisers.contains(&advertiser_id) && !visitors.contains(&stored(advertiser_id, user_key)) {
-                unconverted.insert((advertiser_id, user_key));
-            }
-        })
-        .await?;
-        // The path of a user who did not convert ends on the day.
-        let mut touches =
-            self.search(&self.next_day.by_user, |keys| within(&visitors, keys).map(Wanted::Users)).await?;
-        visitors.extend(unconverted.iter().map(|(advertiser_id, user)| stored(*advertiser_id, *user)));
-        for day in self.days {
-            touches.extend(self.search(&day.by_user, |keys| within(&visitors, keys).map(Wanted::Users)).await?);
-        }
-        Ok(Joined { converted, unconverted, sample_weight, touches })
+impl Search<'_> {
+    /// How many users each one of the sample stands for.
+    pub(super) fn sample_weight(&self) -> u64 {
+        self.days[0].by_user.iter().map(|file| file.touches).sum::<u64>().div_ceil(SAMPLE_TOUCHES_MAX).max(1)
     }
 
-    /// The newest touch with the id of each click that a conversion names.
-    async fn named_clicks(&self, conversions: &[Conversion]) -> Result<BTreeMap<(u64, u64), Touch>, ArchiveError> {
-        let mut missing: Keys =
-            conversions.iter().filter_map(|one| Some((click_key(one.click_id?), one.advertiser_id))).collect();
-        let mut named: BTreeMap<(u64, u64), Touch> = BTreeMap::new();
-        for day in self.days.iter().chain([self.next_day]) {
-            let found = self.search(&day.by_click, |keys| within(&missing, keys).map(Wanted::Clicks)).await?;
-            self.each(&found, |touch| {
-                let click = (click_key(touch.click_id), touch.advertiser_id);
-                missing.remove(&click);
-                // Two clicks may share an id. The order of the files must not decide between them.
-                let newest = named.entry(click).or_insert(touch);
-                *newest = std::cmp::max_by_key(*newest, touch, |touch| (touch.event_time_ms, touch.user_key));
-            })
-            .await?;
-        }
-        Ok(named)
-    }
-
-    /// `wanted`: of some files that follow each other, by their keys. `None`: they are not read.
-    async fn search(
-        &self,
-        mut files: &[TouchFile],
-        wanted: impl Fn(RangeInclusive<u64>) -> Option<Wanted>,
-    ) -> Result<Dataset, ArchiveError> {
+    /// Gives the conversions that name a click their links. `windows` is shared.
+    pub(super) async fn named(&self, naming: Dataset, windows: &Dataset) -> Result<Vec<Finished<()>>, ArchiveError> {
+        let parts = self.work.parts(self.day, vec![naming], MEMORY_FACTOR).await?;
         let mut tasks = Vec::new();
-        while !files.is_empty() {
-            let mut touches = 0;
-            let has_room = |file: &&TouchFile| {
-                touches += file.touches;
-                touches - file.touches < TOUCHES_PER_TASK
+        for (mut part, files) in self.ranges(parts, |day| &day.by_click) {
+            if !part.inputs[0].is_empty() {
+                part.inputs.push(windows.clone());
+                tasks.push(part.with(self.day, Named { files, cipher: self.cipher }));
+            }
+        }
+        self.work.run(tasks).await
+    }
+
+    pub(super) async fn visitors(&self, visitors: Dataset) -> Result<Vec<Finished<()>>, ArchiveError> {
+        // The sample has users between the parts too. Without a visitor nothing is attributed, so no sample is needed.
+        let mut parts = self.work.parts(self.day, vec![visitors], MEMORY_FACTOR).await?;
+        let mut last = u64::MAX;
+        for (index, part) in parts.iter_mut().enumerate().rev() {
+            part.keys = if index == 0 { 0 } else { *part.keys.start() }..=last;
+            last = part.keys.start().saturating_sub(1);
+        }
+        let sampled_below = u64::MAX / self.sample_weight();
+        let task =
+            |(part, files): (Part, _)| part.with(self.day, Visitors { files, cipher: self.cipher, sampled_below });
+        let tasks = self.ranges(parts, |day| &day.by_user).into_iter().map(task).collect();
+        self.work.run(tasks).await
+    }
+
+    /// Divides the parts further, so that few conversions still spread many touches over many tasks. The input of such
+    /// a part may have keys outside its range.
+    fn ranges(&self, mut parts: Vec<Part>, files: fn(&DayTouches) -> &Vec<TouchFile>) -> Vec<(Part, RangeFiles)> {
+        let touches_max = TOUCHES_PER_TASK.min(self.work.options.memory_bytes_max as u64 / 16);
+        let mut ranges = Vec::new();
+        while let Some(mut part) = parts.pop() {
+            let (first, last) = part.keys.clone().into_inner();
+            part.inputs[0].retain(|piece| piece.extent.first_key <= last && piece.extent.last_key >= first);
+            let within = |day: &DayTouches| {
+                let later = &files(day)[files(day).partition_point(|file| *file.keys.end() < first)..];
+                later[..later.partition_point(|file| *file.keys.start() <= last)].to_vec()
             };
-            let some;
-            (some, files) = files.split_at(files.iter().take_while(has_room).count());
-            let Some(wanted) = wanted(*some[0].keys.start()..=*some[some.len() - 1].keys.end()) else { continue };
-            let task = Search { files: some.to_vec(), cipher: self.cipher, wanted };
-            tasks.push(Planned { task, inputs: Vec::new(), day: self.day, place: "0".to_owned() });
+            let days = Vec::from_iter(self.days.iter().map(within));
+            // Files begin at round binary keys. A file that reaches over the border would be read by both halves.
+            let border = (first ^ last).checked_ilog2().map(|bit| last >> bit << bit);
+            let is_worth_it = |border: &u64| {
+                let is_on_one_side = |file: &&TouchFile| file.keys.start() >= border || file.keys.end() < border;
+                let divisible = days.iter().flatten().filter(|file| file.keys.start() < file.keys.end());
+                divisible.filter(is_on_one_side).map(|file| file.touches).sum::<u64>() > touches_max
+            };
+            match border.filter(is_worth_it) {
+                Some(border) => parts
+                    .extend([first..=border - 1, border..=last].map(|keys| Part { keys, inputs: part.inputs.clone() })),
+                None => ranges.push((part, RangeFiles { keys: first..=last, days, next_day: within(self.next_day) })),
+            }
         }
-        Ok(pieces_of(&self.work.run(tasks).await?, (0, 0)))
+        ranges
     }
-
-    async fn each(&self, found: &Dataset, mut see: impl FnMut(Touch)) -> Result<(), ArchiveError> {
-        let mut read = self.work.read(found);
-        while let Some(pieces) = read.try_next().await? {
-            each_in_piece(&pieces).for_each(|(_, fields)| see(found_touch(fields)));
-        }
-        Ok(())
-    }
-}
-
-fn within(all: &Keys, keys: RangeInclusive<u64>) -> Option<Keys> {
-    Some(Keys::from_iter(all.range((*keys.start(), 0)..=(*keys.end(), u64::MAX)).copied()))
-        .filter(|some| !some.is_empty())
 }
 
 #[derive(Serialize, Deserialize)]
-enum Wanted {
-    Clicks(Keys),
-    Users(Keys),
-    /// The keys that are not encrypted.
-    UsersBelow(u64),
-}
-
-/// Writes the touches that it finds under their advertiser.
-#[derive(Serialize, Deserialize)]
-pub(super) struct Search {
-    files: Vec<TouchFile>,
+pub(super) struct Named {
+    files: RangeFiles,
     cipher: UserCipher,
-    wanted: Wanted,
 }
 
-impl Task for Search {
-    const STAGE: &'static str = "paths";
+impl Task for Named {
+    const STAGE: &'static str = "named";
     const IS_KEPT: bool = false;
     type Output = ();
 
     fn run(self, context: &mut Context<'_>) -> Result<(), ArchiveError> {
-        let mut search = TouchSearch { cipher: self.cipher, ..TouchSearch::default() };
-        match &self.wanted {
-            Wanted::Clicks(keys) => search.click_ids.extend(keys.iter().map(|(key, _)| click_id_of(*key))),
-            Wanted::Users(keys) => search.stored_user_keys.extend(keys.iter().map(|(key, _)| *key)),
-            Wanted::UsersBelow(key) => search.user_keys_below = *key,
-        }
-        let is_wanted = |touch: &Touch| match &self.wanted {
-            Wanted::Clicks(keys) => keys.contains(&(click_key(touch.click_id), touch.advertiser_id)),
-            Wanted::Users(keys) => keys.contains(&(self.cipher.encrypt(touch.user_key), touch.advertiser_id)),
-            Wanted::UsersBelow(_) => true,
-        };
-        for file in &self.files {
-            for touch in file.find(&search, context)?.into_iter().filter(is_wanted) {
-                context.outputs.of((0, 0)).push(touch.advertiser_id, |fields| {
-                    fields.hash(touch.user_key);
-                    put_touch(&touch, fields);
-                });
+        let windows: Arc<Windows> = context.shared(1, identity)?;
+        let RangeFiles { keys, days, next_day } = &self.files;
+        // Both are by click and advertiser. The newest day that has a click decides.
+        let mut missing = BTreeSet::new();
+        let mut named: BTreeMap<(u64, u64), Touch> = BTreeMap::new();
+        let wanted = |conversion: &LoggedConversion<'_>| (conversion.click_id.unwrap_or(0), conversion.advertiser_id);
+        context.each_record(0, &mut |key, fields| {
+            missing.extend(keys.contains(&key).then(|| wanted(&LoggedConversion::take(fields))));
+        })?;
+        for files in days.iter().chain([next_day]) {
+            let click_ids = missing.iter().map(|(click_id, _)| *click_id).collect();
+            let search = TouchSearch { cipher: self.cipher, click_ids, ..TouchSearch::default() };
+            for file in files.iter().filter(|_| !missing.is_empty()) {
+                for touch in file.find(&search, context)? {
+                    let click = (touch.click_id, touch.advertiser_id);
+                    if missing.contains(&click) {
+                        // Two clicks may share an id. The order of the files must not decide between them.
+                        let newest = named.entry(click).or_insert(touch);
+                        *newest = std::cmp::max_by_key(*newest, touch, |touch| (touch.event_time_ms, touch.user_key));
+                    }
+                }
             }
-            context.write_if_full()?;
+            missing.retain(|click| !named.contains_key(click));
+        }
+        context.try_each_record(0, &mut |context, key, fields| {
+            if keys.contains(&key) {
+                let conversion = LoggedConversion::take(fields);
+                let click = named.get(&wanted(&conversion));
+                let click = click.filter(|click| windows.time_after(click, conversion.event_time_ms).is_some());
+                converted(&conversion, click).start(self.cipher, &mut context.outputs);
+            }
+            context.write_if_full()
+        })
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Visitors {
+    files: RangeFiles,
+    cipher: UserCipher,
+    /// The sample has the users whose keys are lower before encryption.
+    sampled_below: u64,
+}
+
+/// Why the touches of a user with an advertiser are wanted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reason {
+    Sampled,
+    Converted,
+    HasNamedClick,
+}
+
+impl Task for Visitors {
+    const STAGE: &'static str = "visitors";
+    const IS_KEPT: bool = false;
+    type Output = ();
+
+    fn run(self, context: &mut Context<'_>) -> Result<(), ArchiveError> {
+        let RangeFiles { keys, days, next_day } = &self.files;
+        // By encrypted user and advertiser.
+        let mut wanted = BTreeMap::new();
+        let mut search = TouchSearch { cipher: self.cipher, ..TouchSearch::default() };
+        context.each_record(0, &mut |user, mut fields| {
+            if keys.contains(&user) {
+                let reason = wanted.entry((user, fields.number())).or_insert(Reason::Converted);
+                if fields.number() == 1 {
+                    *reason = Reason::HasNamedClick;
+                }
+                search.stored_user_keys.insert(user);
+            }
+        })?;
+        // The path of a user who did not convert ends on the day, so the next day is read before the sample is drawn.
+        let earlier = days[1..].iter().map(|files| (files, 0));
+        for (files, sampled_below) in [(next_day, 0), (&days[0], self.sampled_below)].into_iter().chain(earlier) {
+            search.user_keys_below = sampled_below;
+            if sampled_below == 0 && wanted.is_empty() {
+                continue;
+            }
+            for file in files {
+                for touch in file.find(&search, context)? {
+                    let user = self.cipher.encrypt(touch.user_key);
+                    if touch.user_key < sampled_below && keys.contains(&user) {
+                        wanted.entry((user, touch.advertiser_id)).or_insert(Reason::Sampled);
+                        search.stored_user_keys.insert(user);
+                    }
+                    let Some(&reason) = wanted.get(&(user, touch.advertiser_id)) else { continue };
+                    let label = if reason == Reason::Sampled { SAMPLED } else { LINKED };
+                    put_linked(&mut context.outputs, label, &touch, false);
+                    if reason == Reason::HasNamedClick {
+                        put_linked(&mut context.outputs, label, &touch, true);
+                    }
+                    context.write_if_full()?;
+                }
+            }
         }
         Ok(())
     }

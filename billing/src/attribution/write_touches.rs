@@ -19,14 +19,14 @@ use crate::batch::{DayClicks, OWN_INPUT, each_copy};
 const MEMORY_FACTOR: u64 = 6;
 
 /// All but the user.
-pub(super) fn put_touch(touch: &Touch, fields: &mut Vec<u8>) {
+fn put_touch(touch: &Touch, fields: &mut Vec<u8>) {
     fields.hash(touch.click_id);
     [touch.advertiser_id, touch.event_time_ms, touch.campaign_id, touch.ad_id]
         .into_iter()
         .for_each(|n| fields.number(n));
 }
 
-pub(super) fn take_touch(user_key: u64, mut fields: Take<'_>) -> Touch {
+fn take_touch(user_key: u64, mut fields: Take<'_>) -> Touch {
     let (click_id, [advertiser_id, event_time_ms, campaign_id, ad_id]) =
         (fields.hash(), [(); 4].map(|()| fields.number()));
     Touch { advertiser_id, user_key, event_time_ms, click_id, campaign_id, ad_id }
@@ -59,7 +59,8 @@ pub(super) async fn write_touches(
     };
     let parts = work.parts(day, vec![pieces_of(&by_click, (0, 0))], MEMORY_FACTOR).await?;
     let by_user = work.run(parts.into_iter().map(task).collect()).await?;
-    Ok([by_click, by_user].map(|tasks| tasks.into_iter().map(|task| task.output).collect()))
+    let by_user = by_user.into_iter().flat_map(|task| task.output).collect();
+    Ok([by_click.into_iter().map(|task| task.output).collect(), by_user])
 }
 
 fn write(file: TouchFile, stored: &[Touch], context: &Context<'_>) -> Result<TouchFile, ArchiveError> {
@@ -106,12 +107,26 @@ pub(super) struct ByUser(TouchFile);
 impl Task for ByUser {
     const STAGE: &'static str = "users";
     const IS_KEPT: bool = false;
-    type Output = TouchFile;
+    /// Only a user whose touches outgrow a task has several files. They all have the same keys.
+    type Output = Vec<TouchFile>;
 
-    fn run(self, context: &mut Context<'_>) -> Result<TouchFile, ArchiveError> {
+    fn run(self, context: &mut Context<'_>) -> Result<Vec<TouchFile>, ArchiveError> {
+        let touches_max = context.memory_bytes_max() / (3 * size_of::<Touch>());
+        let mut files = Vec::new();
+        let mut write_next = |mut stored: Vec<Touch>, context: &Context<'_>| {
+            stored.sort_unstable();
+            let name = self.0.name.replace(".parquet", &format!("-{}.parquet", files.len()));
+            write(TouchFile { name, ..self.0.clone() }, &stored, context).map(|file| files.push(file))
+        };
         let mut stored = Vec::new();
-        context.each_record(0, &mut |user_key, fields| stored.push(take_touch(user_key, fields)))?;
-        stored.sort_unstable();
-        write(self.0, &stored, context)
+        context.try_each_record(0, &mut |context, user_key, fields| {
+            if stored.len() > touches_max {
+                write_next(std::mem::take(&mut stored), context)?;
+            }
+            stored.push(take_touch(user_key, fields));
+            Ok(())
+        })?;
+        write_next(stored, context)?;
+        Ok(files)
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::{Executors, WORK_FOLDER, forget_rewritten, forget_until};
 use clicktally_archive_file::touches::user_key;
+use clicktally_attribution::conversion::Conversion;
 use clicktally_billing::attribution::{AttributionOptions, attribute};
 use clicktally_billing::batch::{BatchOptions, run};
 use clicktally_billing::executors::{Fleet, executor_service, stages};
@@ -126,7 +127,8 @@ async fn two_days(environment: &Environment) -> (World, VerdictLog) {
     add_clicks(&world, honest.chain([Click { event_time_ms: NOON_MS + 1, ..early }])).await;
     drip(&world, 30, NOON_MS).await;
     create_topic(&world.brokers, &topic).await;
-    archive(&world, &topic, &[conversion(10, "a", "buyer", 90), conversion(10, "b", "user-7", 5)], 2).await;
+    let named = Conversion { click_id: Some(early.click_id), ..conversion(10, "a", "buyer", 90) };
+    archive(&world, &topic, &[named, conversion(10, "b", "user-7", 5)], 2).await;
     for day in archived_days(&world.database).await.unwrap() {
         run(&world.database, &world.store, day, &BatchOptions { kept_days: 0, ..options() }, &SystemClock)
             .await

@@ -1,12 +1,14 @@
 //! Conversions by every way in reach the archive once, and exports and erasures cover them.
 
-use clicktally_archive::ArchiveStore;
-use clicktally_archive::{conversions_of_day, wait_for_conversions};
+use clicktally_archive::{ArchiveStore, wait_for_conversions};
+use clicktally_archive_file::records::Records;
+use clicktally_archive_file::touches::user_key;
+use clicktally_archive_file::{ConversionsInForce, FileError, each_conversion};
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::HANG_MAX;
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_client::{Conversion, ConversionClient};
-use clicktally_database::billing::{archived_days, days_to_bill};
+use clicktally_database::billing::{archived_days, conversion_files, days_to_bill};
 use clicktally_database::{Database, Day};
 use clicktally_node::config::Config;
 use reqwest::redirect::Policy;
@@ -78,14 +80,26 @@ async fn conversions_count_once_by_every_way_in_and_leave_with_their_user() {
     let counted = async || {
         wait_for_conversions(&database, &config.log.connection(), HANG_MAX).await.unwrap();
         let store = ArchiveStore::open_own(&config.archive_location(), &database).await.unwrap();
-        let all = conversions_of_day(&database, &store, day).await.unwrap().conversions.into_iter();
-        json!(all.map(|c| json!([c.event_id, c.user_id, c.click_id, c.value])).collect::<Vec<_>>())
+        let _held = database.hold_archive_files().await.unwrap();
+        let mut records = Records::default();
+        let mut place = 0;
+        for file in conversion_files(&database, "2025-02-01".parse().unwrap()..=day).await.unwrap() {
+            each_conversion::<FileError>(&store.read_verified(&file).await.unwrap(), |conversion| {
+                ConversionsInForce::put(&conversion, place, &(day.start_ms()..day.end_ms()), &mut records);
+                place += 1;
+                Ok(())
+            })
+            .unwrap();
+        }
+        let mut in_force = ConversionsInForce::default();
+        records.sorted().for_each(|fields| in_force.add(fields));
+        json!(in_force.conversions().map(|c| json!([c.event_id, c.user_key, c.click_id, c.value])).collect::<Vec<_>>())
     };
-    let expected = |user_id: &str| {
+    let expected = |user_id: Option<&str>| {
         json!([
-            ["imported", user_id, null, { "amount_micros": 19_990_000, "currency": "EUR" }],
-            ["linked", "", click_id.parse::<u64>().unwrap(), null],
-            ["no consent", "", null, null],
+            ["imported", user_id.map(user_key), null, { "amount_micros": 19_990_000, "currency": "EUR" }],
+            ["linked", null, click_id.parse::<u64>().unwrap(), null],
+            ["no consent", null, null, null],
         ])
     };
     let file = format!("--config={}", node.config().display());
@@ -95,7 +109,7 @@ async fn conversions_count_once_by_every_way_in_and_leave_with_their_user() {
         serde_json::from_str::<Value>(printed.lines().last().unwrap()).unwrap()
     };
     let unarchived = privacy(&["export"]).await["conversions"].clone();
-    assert_eq!(counted().await, expected("planted-ann"));
+    assert_eq!(counted().await, expected(Some("planted-ann")));
     assert!(unarchived[0]["event_id"] == "imported" && unarchived[1].is_null(), "{unarchived}");
     assert_eq!(unarchived[0]["goal"], "purchase");
     assert_eq!(privacy(&["export"]).await["conversions"], unarchived);
@@ -107,7 +121,7 @@ async fn conversions_count_once_by_every_way_in_and_leave_with_their_user() {
 
     assert_eq!(privacy(&["erase", "--wait"]).await["state"], "erased");
     client.send(&[order("later", "2025-03-03T09:00:00Z", "planted-ann")]).await.unwrap();
-    assert_eq!(counted().await, expected(""));
+    assert_eq!(counted().await, expected(None));
     assert_eq!(privacy(&["export"]).await["conversions"], json!([]));
     let scan = privacy(&["scan"]).await;
     let found = scan["stores"].as_array().unwrap().iter().filter(|store| store["found"] != 0);

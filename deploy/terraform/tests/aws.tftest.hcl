@@ -216,7 +216,7 @@ run "audits_keep_their_files" {
   assert {
     condition = alltrue(flatten([for rule in aws_s3_bucket_lifecycle_configuration.main["archive"].rule : [
       for end in rule.noncurrent_version_expiration :
-      end.noncurrent_days > aws_db_instance.main.backup_retention_period && contains(["archive/raw/", "archive/verdicts/", "archive/conversions/", "archive/catalogue/", "archive/reports/"], rule.filter[0].prefix)
+      end.noncurrent_days > aws_db_instance.main.backup_retention_period && contains(["archive/raw/", "archive/verdicts/", "archive/conversions/", "archive/catalogue/", "archive/reports/", "archive/attribution/"], rule.filter[0].prefix)
     ] if !contains(["archive/work/", "archive/touches/", "archive/people/"], rule.id)]))
     error_message = "A rule expires versions that a restored database or an audit needs."
   }
@@ -294,7 +294,7 @@ run "executors_exist_only_at_night" {
   assert {
     condition = toset(flatten([for rule in jsondecode(aws_iam_role_policy.executors[0].policy).Statement :
       rule.Resource if length(setintersection(rule.Action, ["s3:PutObject", "s3:DeleteObject"])) > 0
-    ])) == toset(["arn:aws:s3:::mock/archive/work/*", "arn:aws:s3:::mock/archive/touches/*", "arn:aws:s3:::mock/archive/people/*"])
+    ])) == toset(["arn:aws:s3:::mock/archive/work/*", "arn:aws:s3:::mock/archive/touches/*", "arn:aws:s3:::mock/archive/people/*", "arn:aws:s3:::mock/archive/attribution/*"])
     error_message = "Executors cannot write exactly their own folders."
   }
 

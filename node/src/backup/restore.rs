@@ -12,7 +12,9 @@ use clicktally_database::reports::cold::note_lost_files;
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
-use clicktally_archive::{ArchiveStore, CatalogueJournal, RelinkOptions, Relinked, mark_expired, relink};
+use clicktally_archive::{
+    ArchiveStore, CatalogueJournal, RelinkOptions, Relinked, mark_expired, note_lost_attribution, relink,
+};
 use clicktally_billing::error::BillingError;
 use clicktally_billing::issue::require_no_lost_invoices;
 use clicktally_billing_privacy::PrivacyRequests;
@@ -134,6 +136,7 @@ pub async fn restore(config: &Config, from: &str, scope: Scope, decision: &Decis
             lost.len()
         ));
     }
+    restored.warnings.extend(note_lost_attribution(&database, &archive, &[]).await?);
     if present_log != counted_log {
         restoration::forget_sink_progress(&database).await?;
     }

@@ -15,16 +15,18 @@ use std::cmp::Reverse;
 /// The inversion takes up to 10^9 steps and 8 MB at this size. Beyond it, the least clicked channels share one state.
 pub const MARKOV_CHANNELS_MAX: usize = 1_000;
 
-/// What follows the clicks of one channel.
-pub(crate) struct Exits {
-    /// Paths that end here, with or without a conversion.
-    pub ends: u128,
-    /// Steps to other channels, by their place.
-    pub steps: Vec<(usize, u128)>,
+/// How many paths go from each state to each other state. The counts are exact below 2^53, so their order is free.
+#[derive(Debug)]
+pub struct Transitions {
+    /// As in [`Chain`].
+    states: Vec<usize>,
+    rows: Vec<Vec<f64>>,
+    /// Paths that end in each state, with or without a conversion.
+    ends: Vec<f64>,
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Chain {
+pub struct Chain {
     /// The state of each channel. State 0 is the pool, which is usually empty.
     states: Vec<usize>,
     /// The rows of `G`.
@@ -32,33 +34,46 @@ pub(crate) struct Chain {
 }
 
 /// Channels with equally many clicks are pooled together, so their names do not matter.
-pub(crate) fn states(channels: &[Exits]) -> Vec<usize> {
-    let clicks = |exits: &Exits| exits.ends + exits.steps.iter().map(|(_, paths)| paths).sum::<u128>();
-    let mut ranked: Vec<u128> = channels.iter().map(clicks).collect();
+fn states(visits: &[u128]) -> Vec<usize> {
+    let mut ranked = visits.to_vec();
     ranked.sort_unstable_by_key(|clicks| Reverse(*clicks));
     let pooled_clicks_max = ranked.get(MARKOV_CHANNELS_MAX).copied().unwrap_or(0);
     let mut last = 0;
-    let state = |exits: &Exits| {
-        if clicks(exits) <= pooled_clicks_max {
+    let state = |clicks: &u128| {
+        if *clicks <= pooled_clicks_max {
             return 0;
         }
         last += 1;
         last
     };
-    channels.iter().map(state).collect()
+    visits.iter().map(state).collect()
 }
 
-impl Chain {
-    pub(crate) fn solve(channels: &[Exits]) -> Chain {
-        let states = states(channels);
+impl Transitions {
+    /// `visits`: how often paths enter each channel. Consecutive clicks of one channel are one visit.
+    pub fn new(visits: &[u128]) -> Transitions {
+        let states = states(visits);
         let size = states.iter().max().map_or(1, |last| last + 1);
-        let (mut rows, mut ends) = (vec![vec![0.0_f64; size]; size], vec![0.0_f64; size]);
-        for (exits, &from) in channels.iter().zip(&states) {
-            ends[from] += exits.ends as f64;
-            for &(to, paths) in &exits.steps {
-                rows[from][states[to]] += paths as f64;
-            }
+        Transitions { states, rows: vec![vec![0.0; size]; size], ends: vec![0.0; size] }
+    }
+
+    /// Counts paths that leave a channel, by its place. `to` is another channel, or `None` if they end.
+    pub fn add(&mut self, from: usize, to: Option<usize>, paths: u128) {
+        match to {
+            Some(to) => self.rows[self.states[from]][self.states[to]] += paths as f64,
+            None => self.ends[self.states[from]] += paths as f64,
         }
+    }
+
+    /// How many channels share one state.
+    pub fn pooled_channels(&self) -> usize {
+        self.states.iter().filter(|state| **state == 0).count()
+    }
+
+    /// Takes time cubic in the number of states.
+    pub fn solve(self) -> Chain {
+        let Transitions { states, mut rows, mut ends } = self;
+        let size = rows.len();
         if !states.contains(&0) {
             // Keeps the pivot of the empty pool above 0.
             ends[0] = 1.0;
@@ -82,7 +97,9 @@ impl Chain {
         }
         Chain { states, inverse: rows }
     }
+}
 
+impl Chain {
     /// The effect of each channel, from the rewards of the paths that end in it. Pooled channels divide the effect of
     /// the pool in proportion to `pool_weights`.
     pub(crate) fn removal_effects(&self, rewards: &[f64], pool_weights: &[f64]) -> Vec<f64> {

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use clicktally_proto::money::{Currency, Micros, Money};
 use thiserror::Error;
 
-use crate::markov::{Chain, Exits, states};
-use crate::model::{Model, decayed_weight};
-use crate::shares::{Share, divide, round, share, weight};
+use crate::earned::Earned;
+use crate::markov::{Chain, Transitions};
+use crate::model::Model;
 
 /// One conversion, in the unit of credits.
 pub const CONVERSION_MICROS: i64 = 1_000_000;
@@ -57,15 +57,6 @@ impl Credit {
             Some(currency) => *self.value_micros.entry(currency).or_default() += micros,
         }
     }
-}
-
-/// What a channel has earned of one unit.
-#[derive(Debug, Clone, Copy, Default)]
-struct Earned {
-    first: Share,
-    last: Share,
-    linear: Share,
-    time_decay: Share,
 }
 
 #[derive(Debug, Clone)]
@@ -146,21 +137,11 @@ impl<C: Ord + Clone> Tally<C> {
     pub fn credits_of(&self, part: &Tally<C>, model: Model) -> BTreeMap<C, Credit> {
         let mut credits: BTreeMap<C, Credit> = BTreeMap::new();
         for (unit, total) in part.attributed.amounts() {
-            let earned = |of_model: fn(&Earned) -> Share| -> Vec<Share> {
-                let channels = self.channels.keys().map(|name| part.channels.get(name));
-                channels.map(|found| found.and_then(|channel| channel.earned.get(&unit)).map_or(0, of_model)).collect()
-            };
-            let shares = match model {
-                Model::First => earned(|earned| earned.first),
-                Model::Last => earned(|earned| earned.last),
-                Model::Linear => earned(|earned| earned.linear),
-                Model::TimeDecay => earned(|earned| earned.time_decay),
-                Model::Markov => {
-                    let chain = self.chain.get_or_init(|| Chain::solve(&self.exits()));
-                    markov_shares(chain, total, &earned(|earned| earned.last), &earned(|earned| earned.linear))
-                }
-            };
-            for (name, micros) in self.channels.keys().zip(round(total, &shares)).filter(|(_, micros)| *micros > 0) {
+            let earned = |name| part.channels.get(name).and_then(|channel| channel.earned.get(&unit)).copied();
+            let earned = Vec::from_iter(self.channels.keys().map(|name| earned(name).unwrap_or_default()));
+            let rounded =
+                Earned::credits(&earned, total, model, || self.chain.get_or_init(|| self.transitions().solve()));
+            for (name, micros) in self.channels.keys().zip(rounded).filter(|(_, micros)| *micros > 0) {
                 credits.entry(name.clone()).or_default().add(unit, micros);
             }
         }
@@ -178,7 +159,7 @@ impl<C: Ord + Clone> Tally<C> {
 
     /// How many channels share one state of the Markov chain, because there are too many. Their credit is approximate.
     pub fn pooled_channels(&self) -> usize {
-        states(&self.exits()).into_iter().filter(|state| *state == 0).count()
+        self.transitions().pooled_channels()
     }
 
     fn channel(&mut self, name: &C) -> &mut Channel<C> {
@@ -187,15 +168,8 @@ impl<C: Ord + Clone> Tally<C> {
     }
 
     fn earn(&mut self, path: &[Touch<C>], unit: Unit, micros: i64) {
-        let Some(newest_ms) = path.iter().map(|touch| touch.age_ms).min() else { return };
-        let weights: Vec<u128> = path.iter().map(|touch| decayed_weight(touch.age_ms - newest_ms)).collect();
-        let whole = share(micros);
-        for (place, (touch, decayed)) in path.iter().zip(divide(micros, &weights)).enumerate() {
-            let earned = self.channel(&touch.channel).earned.entry(unit).or_default();
-            earned.first += if place == 0 { whole } else { 0 };
-            earned.last += if place + 1 == path.len() { whole } else { 0 };
-            earned.linear += whole / path.len() as u128;
-            earned.time_decay += decayed;
+        for (touch, earned) in path.iter().zip(Earned::of_path(path.iter().map(|touch| touch.age_ms), micros)) {
+            *self.channel(&touch.channel).earned.entry(unit).or_default() += earned;
         }
     }
 
@@ -218,21 +192,14 @@ impl<C: Ord + Clone> Tally<C> {
         }
     }
 
-    fn exits(&self) -> Vec<Exits> {
+    fn transitions(&self) -> Transitions {
         let places: BTreeMap<&C, usize> = self.channels.keys().zip(0..).collect();
-        let exits = |channel: &Channel<C>| Exits {
-            ends: channel.ends,
-            steps: channel.steps.iter().map(|(next, paths)| (places[next], *paths)).collect(),
-        };
-        self.channels.values().map(exits).collect()
+        let visits = self.channels.values().map(|channel| channel.ends + channel.steps.values().sum::<u128>());
+        let mut transitions = Transitions::new(&Vec::from_iter(visits));
+        for (from, channel) in self.channels.values().enumerate() {
+            transitions.add(from, None, channel.ends);
+            channel.steps.iter().for_each(|(next, paths)| transitions.add(from, Some(places[next]), *paths));
+        }
+        transitions
     }
-}
-
-/// A path's reward comes after its last click, so the last-click shares are the rewards of the chain.
-fn markov_shares(chain: &Chain, total_micros: i64, last: &[Share], linear: &[Share]) -> Vec<Share> {
-    let floats = |shares: &[Share]| shares.iter().map(|share| *share as f64).collect::<Vec<f64>>();
-    let effects = chain.removal_effects(&floats(last), &floats(linear));
-    let largest = effects.iter().copied().fold(0.0, f64::max);
-    let weights: Vec<u128> = effects.iter().map(|effect| weight(effect / largest)).collect();
-    divide(total_micros, &weights).collect()
 }

@@ -113,20 +113,22 @@ fn batch(partition: u16, records: &[RawRecord], read: &[Option<Conversion>]) -> 
     Ok(RecordBatch::try_new(conversion_schema(), columns)?)
 }
 
-pub(super) fn column<'a, T: 'static>(rows: &'a RecordBatch, name: &'static str) -> Result<&'a T, FileError> {
+fn column<'a, T: 'static>(rows: &'a RecordBatch, name: &'static str) -> Result<&'a T, FileError> {
     rows.column_by_name(name).and_then(|column| column.as_any().downcast_ref()).ok_or(FileError::Mistyped(name))
 }
 
 /// Every conversion and retraction of a file, in the order of the log, copies too.
 ///
 /// # Errors
-/// `Parquet`; `Columns`; `Mistyped`.
-pub(super) fn read_conversions(content: &Bytes) -> Result<Vec<Conversion>, FileError> {
-    let mut conversions = Vec::new();
+/// `Parquet`; `Columns`; `Mistyped`; that of `see`.
+pub fn each_conversion<E: From<FileError>>(
+    content: &Bytes,
+    mut see: impl FnMut(Conversion) -> Result<(), E>,
+) -> Result<(), E> {
     for rows in rows_of(content)? {
-        conversions.extend(conversions_in(&rows?)?.into_iter().flatten());
+        conversions_in(&rows.map_err(FileError::from)?)?.into_iter().flatten().try_for_each(&mut see)?;
     }
-    Ok(conversions)
+    Ok(())
 }
 
 impl Rows {

@@ -3,110 +3,175 @@
 //! Of the records with one advertiser and event id, the one with the earliest time is the conversion. Among equals, the
 //! first in the log is. A retraction of the same day removes it for good, whichever of the two arrived first.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
-use arrow::array::{Array, BooleanArray, StringArray, UInt64Array};
-use bytes::Bytes;
 use clicktally_attribution::conversion::Conversion;
-use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::click::shared_id::is_placeholder;
+use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 use clicktally_proto::identity::ids::AdvertiserId;
-use hashbrown::HashMap;
-use parquet::arrow::ProjectionMask;
-use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+use clicktally_proto::money::{Currency, Money};
 
-use super::file::{column, read_conversions};
-use crate::encode::ROWS_PER_BATCH;
-use crate::file_error::FileError;
+use crate::records::{Put, Records, Take, checksum, click_key};
+use crate::touches::user_key;
 
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct DayConversions {
-    /// Ordered by advertiser, time and event id.
-    pub conversions: Vec<Conversion>,
-    /// Retractions of the day that name no conversion of it.
-    pub unmatched_retractions: u64,
+/// A conversion is a copy if one with its event id is dated at most this long before its day.
+pub const COPIES_WITHIN_MS: u64 = 30 * DAY_MS;
+
+/// The first field of a record. A candidate adds its place in the log to its number.
+const EARLIER_COPY: u64 = 0;
+const RETRACTION: u64 = 1;
+const CANDIDATE: u64 = 2;
+
+/// A conversion as tasks hand it on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LoggedConversion<'a> {
+    pub advertiser_id: AdvertiserId,
+    pub event_id: &'a str,
+    pub event_time_ms: UnixMillis,
+    /// `None`: it has no user id, or a placeholder.
+    pub user_key: Option<u64>,
+    pub click_id: Option<u64>,
+    pub value: Option<Money>,
+    pub goal: &'a str,
 }
 
-/// Holds the conversions of one day, and nothing of earlier days.
-#[derive(Debug)]
-pub struct ConversionsInForce {
-    day: Range<UnixMillis>,
-    by_event: BTreeMap<AdvertiserId, HashMap<String, Conversion>>,
-    retracted: BTreeSet<(AdvertiserId, String)>,
+pub fn put_value(value: Option<Money>, fields: &mut Vec<u8>) {
+    fields.bytes(value.as_ref().map_or("", |value| value.currency.as_str()).as_bytes());
+    value.into_iter().for_each(|value| fields.number(value.amount_micros.cast_unsigned()));
 }
+
+pub fn take_value(fields: &mut Take<'_>) -> Option<Money> {
+    let code = Some(fields.text()).filter(|code| !code.is_empty())?;
+    let currency = Currency::try_from(code.to_owned()).expect("the code was a currency");
+    Some(Money { currency, amount_micros: fields.number().cast_signed() })
+}
+
+impl<'a> LoggedConversion<'a> {
+    fn of(conversion: &'a Conversion) -> LoggedConversion<'a> {
+        let Conversion { advertiser_id, ref event_id, event_time_ms, ref user_id, click_id, value, ref goal, .. } =
+            *conversion;
+        let user_key = (!is_placeholder(user_id.as_bytes())).then(|| user_key(user_id));
+        LoggedConversion { advertiser_id, event_id, event_time_ms, user_key, click_id, value, goal }
+    }
+
+    fn put_identity(&self, fields: &mut Vec<u8>) {
+        fields.number(self.advertiser_id);
+        fields.bytes(self.event_id.as_bytes());
+    }
+
+    pub fn put(&self, fields: &mut Vec<u8>) {
+        self.put_identity(fields);
+        fields.number(self.event_time_ms);
+        for id in [self.user_key, self.click_id] {
+            fields.number(id.is_some().into());
+            id.into_iter().for_each(|id| fields.hash(id));
+        }
+        put_value(self.value, fields);
+        fields.bytes(self.goal.as_bytes());
+    }
+
+    pub fn take(mut fields: Take<'a>) -> LoggedConversion<'a> {
+        LoggedConversion {
+            advertiser_id: fields.number(),
+            event_id: fields.text(),
+            event_time_ms: fields.number(),
+            user_key: (fields.number() == 1).then(|| fields.hash()),
+            click_id: (fields.number() == 1).then(|| fields.hash()),
+            value: take_value(&mut fields),
+            goal: fields.text(),
+        }
+    }
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    event_time_ms: UnixMillis,
+    place: u64,
+    fields: Vec<u8>,
+}
+
+/// What the records of one advertiser and event id say.
+#[derive(Debug, Default)]
+struct Event {
+    first: Option<Box<Candidate>>,
+    has_earlier_copy: bool,
+    is_retracted: bool,
+}
+
+impl Event {
+    fn of_day(&self) -> Option<&Candidate> {
+        self.first.as_deref().filter(|_| !self.has_earlier_copy)
+    }
+}
+
+/// Takes all records of some events, in any order. A repeated record needs no further memory.
+#[derive(Debug, Default)]
+pub struct ConversionsInForce(BTreeMap<(AdvertiserId, Box<str>), Event>);
 
 impl ConversionsInForce {
-    pub fn new(day: Range<UnixMillis>) -> ConversionsInForce {
-        ConversionsInForce { day, by_event: BTreeMap::new(), retracted: BTreeSet::new() }
-    }
-
-    /// Takes the day's records from a file. Add files in the order of the log.
-    ///
-    /// # Errors
-    /// `Parquet`; `Columns`; `Mistyped`.
-    pub fn add_file(&mut self, content: &Bytes) -> Result<(), FileError> {
-        for read in read_conversions(content)?.into_iter().filter(|read| self.day.contains(&read.event_time_ms)) {
-            if read.retracted {
-                self.retracted.insert((read.advertiser_id, read.event_id));
-                continue;
-            }
-            let known = self.by_event.entry(read.advertiser_id).or_default();
-            if known.get(&read.event_id).is_none_or(|first| read.event_time_ms < first.event_time_ms) {
-                known.insert(read.event_id.clone(), read);
-            }
-        }
-        Ok(())
-    }
-
-    /// Drops the conversions that this file dates from `since_ms` up to the day. Call it after all files were added.
-    ///
-    /// # Errors
-    /// `Parquet`; `Columns`; `Mistyped`.
-    pub fn drop_copies_of(&mut self, content: &Bytes, since_ms: UnixMillis) -> Result<(), FileError> {
-        let file = ParquetRecordBatchReaderBuilder::try_new(content.clone())?;
-        let names = ["advertiser_id", "event_id", "event_time_ms", "retracted"];
-        let columns = ProjectionMask::columns(file.parquet_schema(), names);
-        for rows in file.with_projection(columns).with_batch_size(ROWS_PER_BATCH).build()? {
-            let rows = rows?;
-            let advertisers = column::<UInt64Array>(&rows, "advertiser_id")?;
-            let events = column::<StringArray>(&rows, "event_id")?;
-            let times = column::<UInt64Array>(&rows, "event_time_ms")?;
-            let retracted = column::<BooleanArray>(&rows, "retracted")?;
-            for row in (0..rows.num_rows()).filter(|row| times.is_valid(*row) && !retracted.value(*row)) {
-                if (since_ms..self.day.start).contains(&times.value(row))
-                    && let Some(known) = self.by_event.get_mut(&advertisers.value(row))
-                {
-                    known.remove(events.value(row));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    pub fn finish(mut self) -> DayConversions {
-        let mut day = DayConversions::default();
-        for (advertiser, event_id) in &self.retracted {
-            let removed = self.by_event.get_mut(advertiser).and_then(|known| known.remove(event_id));
-            day.unmatched_retractions += u64::from(removed.is_none());
-        }
-        day.conversions = self.by_event.into_values().flat_map(HashMap::into_values).collect();
-        day.conversions.sort_unstable_by(|a, b| {
-            (a.advertiser_id, a.event_time_ms, &a.event_id).cmp(&(b.advertiser_id, b.event_time_ms, &b.event_id))
+    /// Writes a record under the key of its event, if it matters to the day. `place` grows in the order of the log.
+    pub fn put(conversion: &Conversion, place: u64, day: &Range<UnixMillis>, records: &mut Records) {
+        let earlier = day.start.saturating_sub(COPIES_WITHIN_MS)..day.start;
+        let role = match conversion.retracted {
+            true if day.contains(&conversion.event_time_ms) => RETRACTION,
+            false if day.contains(&conversion.event_time_ms) => CANDIDATE + place,
+            false if earlier.contains(&conversion.event_time_ms) => EARLIER_COPY,
+            _ => return,
+        };
+        let logged = LoggedConversion::of(conversion);
+        records.push(checksum(logged.event_id.as_bytes()) ^ click_key(logged.advertiser_id), |fields| {
+            fields.number(role);
+            if role < CANDIDATE { logged.put_identity(fields) } else { logged.put(fields) }
         });
-        day
+    }
+
+    pub fn add(&mut self, mut fields: Take<'_>) {
+        let role = fields.number();
+        let conversion = fields.0;
+        let event = self.0.entry((fields.number(), fields.text().into())).or_default();
+        match role {
+            EARLIER_COPY => event.has_earlier_copy = true,
+            RETRACTION => event.is_retracted = true,
+            place => {
+                let candidate = Candidate { event_time_ms: fields.number(), place, fields: conversion.to_vec() };
+                event.first = event.first.take().into_iter().chain([Box::new(candidate)]).min();
+            }
+        }
+    }
+
+    /// Ordered by advertiser and event id.
+    pub fn conversions(&self) -> impl Iterator<Item = LoggedConversion<'_>> {
+        let counted = self.0.values().filter(|event| !event.is_retracted).filter_map(Event::of_day);
+        counted.map(|first| LoggedConversion::take(Take(&first.fields)))
+    }
+
+    /// Retractions of the day that name no conversion of it.
+    pub fn unmatched_retractions(&self) -> u64 {
+        self.0.values().filter(|event| event.is_retracted && event.of_day().is_none()).count() as u64
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use clicktally_privacy::{Subject, Subjects};
-    use clicktally_proto::money::{Currency, Money};
     use parquet::arrow::ArrowWriter;
 
-    use super::super::file::{conversion_batch, encode_conversions};
+    use super::super::file::{conversion_batch, each_conversion, encode_conversions};
     use super::*;
     use crate::erase::{Whose, erase};
+    use crate::file_error::FileError;
     use crate::raw_record::RawRecord;
+
+    fn read_conversions(content: &Bytes) -> Result<Vec<Conversion>, FileError> {
+        let mut all = Vec::new();
+        each_conversion::<FileError>(content, |conversion| {
+            all.push(conversion);
+            Ok(())
+        })?;
+        Ok(all)
+    }
 
     fn order(advertiser_id: u64, event_id: &str, event_time_ms: u64, user_id: &str) -> Conversion {
         let (event_id, user_id) = (event_id.to_owned(), user_id.to_owned());
@@ -128,7 +193,7 @@ mod tests {
     #[test]
     fn an_event_id_counts_once_for_its_advertiser_until_it_is_retracted() {
         let retraction = |event_id, time| Conversion { retracted: true, ..order(1, event_id, time, "") };
-        let counted = [
+        let mut counted = [
             order(1, "too old a copy", 100, "a"),
             order(1, "twice", 110, "first"),
             order(1, "earlier", 120, "b"),
@@ -147,11 +212,22 @@ mod tests {
             retraction("retracted on another day", 99),
             retraction("unknown", 150),
         ]);
-        let file = file_of(&records, &Subjects::default());
-        let mut in_force = ConversionsInForce::new(100..200);
-        in_force.add_file(&file).unwrap();
-        in_force.drop_copies_of(&file, 50).unwrap();
-        assert_eq!(in_force.finish(), DayConversions { conversions: counted.to_vec(), unmatched_retractions: 1 });
+        // The day is from 100 to 200, and copies count from 50 on.
+        let shift_ms = COPIES_WITHIN_MS - 50;
+        for conversion in records.iter_mut().chain(&mut counted).filter(|conversion| conversion.event_time_ms >= 50) {
+            conversion.event_time_ms += shift_ms;
+        }
+        let mut keyed = Records::default();
+        for (place, read) in
+            read_conversions(&file_of(&records, &Subjects::default())).unwrap().iter().enumerate().rev()
+        {
+            ConversionsInForce::put(read, place as u64, &(shift_ms + 100..shift_ms + 200), &mut keyed);
+        }
+        let mut in_force = ConversionsInForce::default();
+        keyed.sorted().for_each(|fields| in_force.add(fields));
+        counted.sort_by_key(|conversion| (conversion.advertiser_id, conversion.event_id.clone()));
+        assert_eq!(Vec::from_iter(in_force.conversions()), counted.each_ref().map(LoggedConversion::of));
+        assert_eq!(in_force.unmatched_retractions(), 1);
     }
 
     #[test]

@@ -3,5 +3,5 @@
 mod file;
 mod in_force;
 
-pub use file::{conversion_batch, conversion_schema, encode_conversions};
-pub use in_force::{ConversionsInForce, DayConversions};
+pub use file::{conversion_batch, conversion_schema, each_conversion, encode_conversions};
+pub use in_force::{COPIES_WITHIN_MS, ConversionsInForce, LoggedConversion, put_value, take_value};

@@ -6,14 +6,11 @@ mod tail;
 
 mod reader;
 
-mod conversions;
-
 mod archived_log;
 mod archived_records;
 
 pub use archived_log::ArchivedLog;
 pub use archived_records::ArchivedRecords;
-pub use conversions::conversions_of_day;
 pub use reader::{Reader, RowStream, Scope};
 pub use records_to_end::RecordsToEnd;
 pub(crate) use tail::Tail;

@@ -5,4 +5,5 @@ mod parquet_rows;
 
 mod stored;
 
+pub use parquet_rows::encode as encode_rows;
 pub use stored::ReportFiles;

@@ -26,7 +26,9 @@ const KEYS: usize = 3;
 const EPOCH_MICROS: i64 = 946_684_800_000_000;
 const NULL: i32 = -1;
 
-pub(super) fn encode(columns: &[Column], mut tuples: &[u8]) -> Result<Vec<u8>> {
+/// # Errors
+/// A text is not UTF-8.
+pub fn encode(columns: &[Column], mut tuples: &[u8]) -> Result<Vec<u8>> {
     let mut properties = WriterProperties::builder()
         .set_compression(Compression::ZSTD(ZstdLevel::try_new(3)?))
         .set_max_row_group_row_count(Some(ROWS_PER_GROUP))

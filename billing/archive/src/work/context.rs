@@ -108,19 +108,34 @@ impl<'a> Context<'a> {
     }
 
     fn each_request(&mut self, input: usize, see: &mut dyn FnMut(&[u8])) -> Done {
+        self.try_each_request(input, &mut |_, pieces| {
+            see(pieces);
+            Ok(())
+        })
+    }
+
+    fn try_each_request(&mut self, input: usize, see: &mut dyn FnMut(&mut Context<'a>, &[u8]) -> Done) -> Done {
+        // A piece with one busy key may be as large as the outputs of a task.
+        let mut bytes_in_flight = 0;
         let (mut unread, mut reads) = (requests(self.input(input)), VecDeque::new());
         self.receipt.bytes_read += bytes_of(self.input(input));
         loop {
             while reads.len() < READS_AT_ONCE
+                && bytes_in_flight < READ_AHEAD_BYTES
                 && let Some(request) = unread.next()
             {
                 match self.store.read_local(request) {
-                    Some(content) => see(&content?),
-                    None => reads.push_back(tokio::spawn(self.store.clone().read_request(request.to_vec()))),
+                    Some(content) => see(self, &content?)?,
+                    None => {
+                        bytes_in_flight += bytes_of(request);
+                        reads.push_back(tokio::spawn(self.store.clone().read_request(request.to_vec())));
+                    }
                 }
             }
             let Some(read) = reads.pop_front() else { return Ok(()) };
-            see(&self.block_on(read)??);
+            let content = self.block_on(read)??;
+            bytes_in_flight -= content.len() as u64;
+            see(self, &content)?;
         }
     }
 
@@ -130,6 +145,20 @@ impl<'a> Context<'a> {
     /// `WorkLost`; `Store`.
     pub fn each_record(&mut self, input: usize, see: &mut dyn FnMut(u64, Take<'_>)) -> Done {
         self.each_request(input, &mut |pieces| each_in_piece(pieces).for_each(|(key, fields)| see(key, fields)))
+    }
+
+    /// As [`Context::each_record`], for a task that writes while it reads.
+    ///
+    /// # Errors
+    /// `WorkLost`; `Store`; that of `see`.
+    pub fn try_each_record(
+        &mut self,
+        input: usize,
+        see: &mut dyn FnMut(&mut Context<'a>, u64, Take<'_>) -> Done,
+    ) -> Done {
+        self.try_each_request(input, &mut |context, pieces| {
+            each_in_piece(pieces).try_for_each(|(key, fields)| see(context, key, fields))
+        })
     }
 
     /// Whether [`Context::load`] takes these inputs. Otherwise they have one key.

@@ -9,6 +9,7 @@
 //! left. Small files are merged once their hour is over.
 
 mod archiver;
+mod attribution_files;
 mod buffer;
 mod compaction;
 mod fetcher;
@@ -28,6 +29,7 @@ mod verify;
 mod write_file;
 
 pub use archiver::{Archiver, RunEnd};
+pub use attribution_files::{ATTRIBUTION_FOLDER, note_lost_attribution, remove_unused_attribution};
 pub(crate) use buffer::hour_of;
 pub use compaction::{Compaction, compact_next, remove_replaced};
 pub(crate) use file_name::successor_name;

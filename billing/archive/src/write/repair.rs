@@ -3,8 +3,9 @@
 use crate::report_files::ReportFiles;
 use clicktally_database::billing::known_files::{Life, known_files};
 use clicktally_database::reports::cold::{current_files, note_lost_files};
-use clicktally_database::{AdvisoryLock, Database};
+use clicktally_database::{AdvisoryLock, Database, attribution};
 
+use super::attribution_files::{ATTRIBUTION_FOLDER, note_lost_attribution};
 use super::inventory::delete_orphans;
 use super::relink::{RelinkOptions, Relinked, relink};
 use super::verify::fault_of;
@@ -24,7 +25,7 @@ pub async fn repair<'a>(
 ) -> Result<Relinked, ArchiveError> {
     let mut session = database.lock(AdvisoryLock::Compactor).await?;
     let known = if options.damaged.is_empty() { Vec::new() } else { known_files(database).await? };
-    let is_report = |file: &&String| file.starts_with("reports/");
+    let is_report = |file: &&String| file.starts_with("reports/") || file.starts_with(ATTRIBUTION_FOLDER);
     for file in options.damaged.iter().filter(|file| !is_report(file)) {
         let named = known.iter().find(|known| known.file.file == *file && known.life != Life::Expired);
         let Some(named) = named else { return Err(ArchiveError::NotDamaged { file: file.clone() }) };
@@ -41,6 +42,7 @@ pub async fn repair<'a>(
         }
     }
     let mut damaged = current_files(database).await?;
+    damaged.extend(attribution::current_files(database).await?);
     damaged.retain(|copy| options.damaged.contains(&copy.file));
     for copy in &damaged {
         if store.size(&copy.file).await?.is_some() && store.sha256(&copy.file).await? == copy.sha256 {
@@ -49,6 +51,9 @@ pub async fn repair<'a>(
     }
     for day in note_lost_files(&ReportFiles::attach(database, store), options.damaged).await? {
         tracing::warn!(%day, "the reports of this day have lost a file: a node counts it again from the raw clicks");
+    }
+    if let Some(warning) = note_lost_attribution(database, store, options.damaged).await? {
+        tracing::warn!("{warning}");
     }
     Ok(relinked)
 }

@@ -1,10 +1,10 @@
 //! Reads the whole archive again, and says whether it is what its manifest says.
 
 use clicktally_archive_file::{FileFacts, inspect};
-use clicktally_database::Database;
 use clicktally_database::billing::ManifestFile;
 use clicktally_database::billing::known_files::{KnownFile, Life};
 use clicktally_database::reports::cold::current_files;
+use clicktally_database::{Database, attribution};
 use serde::Serialize;
 
 use super::file_life::Unnamed;
@@ -65,7 +65,7 @@ pub async fn verify_archive(database: &Database, store: &ArchiveStore) -> Result
             found.faults.extend(faults.into_iter().map(|fault| ArchiveFault { file: file.file.clone(), fault }));
         }
     }
-    for copy in current_files(database).await? {
+    for copy in [current_files(database).await?, attribution::current_files(database).await?].concat() {
         let fault = match store.size(&copy.file).await? {
             None => Some(GONE),
             Some(_) => (store.sha256(&copy.file).await? != copy.sha256).then_some("it differs from its hash"),

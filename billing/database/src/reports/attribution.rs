@@ -3,14 +3,19 @@
 //! Promises: an answer is made of one state of PostgreSQL. Sums saturate at 2^63 - 1, as those of other reports do.
 
 use super::cold::{Kind, Selection, cold_days, lend};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use chrono::NaiveDate;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::ids::AdvertiserId;
+use futures::TryStreamExt;
+use serde::Serialize;
+use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, FromRow};
 
 use super::kept::kept_in;
+use crate::attribution::{CreditRow, PathRow, RowKind, Tuples, read_rows};
 use crate::column::to_bigint;
 use crate::connection::Database;
 use crate::day::Day;
@@ -51,6 +56,7 @@ pub struct CreditSums {
     /// It and `currency` are `None` if the campaign belongs to another advertiser now.
     pub campaign_name: Option<String>,
     pub currency: Option<String>,
+    /// Also `None` for what a campaign earned on a day whose credits by ad are lost.
     pub ad: Option<String>,
     pub conversions_micros: i64,
     pub value_currencies: Vec<String>,
@@ -107,14 +113,20 @@ const TOTALS: &str = "
     FROM (SELECT *, ''::text AS goal FROM billing.attribution_total UNION ALL TABLE billing.attribution_goal_total) stored
     WHERE advertiser_id = $1 AND day >= $2 AND day < $3 AND goal = $4 GROUP BY 1 ORDER BY 1";
 
-/// The arrays of days and campaigns let the index of the sums skip other advertisers.
+/// The arrays of days and campaigns let the index of the sums skip other advertisers. `$9` has the rows by ad
+/// from files, which take the place of their sums by campaign.
 const CREDITS: &str = "
     WITH own AS (SELECT campaign_id, name, currency FROM catalog.campaign WHERE advertiser_id = $1),
     part AS (
         SELECT campaign_id, CASE WHEN $5 THEN ad_id ELSE 0 END AS ad_id, model::text, currency::text,
             sum(conversions_micros) AS conversions_micros, sum(value_micros) AS value_micros, 0 AS clicks, 0 AS cost_micros
-        FROM (SELECT *, ''::text AS goal FROM billing.attribution_credit UNION ALL TABLE billing.attribution_goal_credit) stored
-        WHERE advertiser_id = $1 AND day >= $2 AND day < $3 AND goal = $8 AND model = ANY ($4)
+        FROM (
+            SELECT * FROM (SELECT *, ''::text AS goal FROM billing.attribution_credit
+                UNION ALL TABLE billing.attribution_goal_credit) stored
+            WHERE advertiser_id = $1 AND day >= $2 AND day < $3 AND goal = $8 AND model = ANY ($4)
+                AND NOT ($5 AND day IN (SELECT day FROM billing.uncopied_attribution_file
+                    WHERE day >= $2 AND day < $3 AND kind = 'credit' AND $1 BETWEEN first_id AND last_id))
+            UNION ALL SELECT * FROM jsonb_populate_recordset(NULL::billing.attribution_goal_credit, $9)) credits
         GROUP BY 1, 2, 3, 4
         UNION ALL
         SELECT campaign_id, ad_id, model, '', 0, 0, clicks, cost_micros FROM unnest($4) model, (
@@ -134,7 +146,7 @@ const CREDITS: &str = "
         FROM part WHERE ARRAY[campaign_id, ad_id, array_position($4, model)] > $6
         GROUP BY campaign_id, ad_id, model ORDER BY 1 LIMIT $7)
     SELECT page.*, catalog.written(campaign_id) AS campaign, nullif(name, '') AS campaign_name, currency::text,
-        CASE WHEN $5 THEN catalog.written(ad_id) END AS ad
+        CASE WHEN $5 AND ad_id >= 0 THEN catalog.written(ad_id) END AS ad
     FROM page LEFT JOIN own USING (campaign_id) ORDER BY key";
 
 const PATHS: &str = "
@@ -142,15 +154,58 @@ const PATHS: &str = "
     SELECT array_agg(catalog.written(campaign_id) ORDER BY place) AS campaigns,
         array_agg(nullif(name, '') ORDER BY place) AS campaign_names, conversions
     FROM (SELECT campaign_ids, sum(conversions)::bigint AS conversions
-            FROM (SELECT *, ''::text AS goal FROM billing.attribution_path UNION ALL TABLE billing.attribution_goal_path) stored
-            WHERE advertiser_id = $1 AND day >= $2 AND day < $3 AND goal = $5 GROUP BY 1 ORDER BY 2 DESC, 1 LIMIT $4) common
+            FROM (SELECT campaign_ids, conversions FROM (SELECT *, ''::text AS goal FROM billing.attribution_path
+                    UNION ALL TABLE billing.attribution_goal_path) stored
+                WHERE advertiser_id = $1 AND day >= $2 AND day < $3 AND goal = $5
+                UNION ALL SELECT key::bigint[], value::bigint FROM jsonb_each_text($6)) paths
+            GROUP BY 1 ORDER BY 2 DESC, 1 LIMIT $4) common
         CROSS JOIN unnest(campaign_ids) WITH ORDINALITY AS step (campaign_id, place) LEFT JOIN own USING (campaign_id)
     GROUP BY campaign_ids, conversions ORDER BY conversions DESC, campaign_ids";
+
+/// Fields are named as the columns are.
+#[derive(Default, Serialize)]
+struct AdCredit {
+    campaign_id: u64,
+    ad_id: u64,
+    model: &'static str,
+    currency: String,
+    conversions_micros: i64,
+    value_micros: i64,
+}
+
+/// Sums the rows of files over their days. It keeps only the keys that may be on the page.
+async fn page_of_files(mut files: Tuples<'_>, question: &AttributionQuestion) -> Result<Vec<AdCredit>, DatabaseError> {
+    let mut page: BTreeMap<[i64; 3], Vec<AdCredit>> = BTreeMap::new();
+    while let Some(tuples) = files.try_next().await? {
+        for row in CreditRow::each_in(&tuples).filter(|row| row.goal == question.goal) {
+            let CreditRow { campaign_id, ad_id, .. } = row;
+            let Some((position, &model)) = (1..).zip(&question.models).find(|(_, model)| **model == row.model) else {
+                continue;
+            };
+            let key = [campaign_id.cast_signed(), ad_id.cast_signed(), position];
+            if key[..] <= question.after[..] {
+                continue;
+            }
+            let sums = page.entry(key).or_default();
+            let place = sums.iter().position(|sum| sum.currency == row.currency).unwrap_or(sums.len());
+            if place == sums.len() {
+                sums.push(AdCredit { campaign_id, ad_id, model, currency: row.currency.into(), ..AdCredit::default() });
+            }
+            sums[place].conversions_micros += row.conversions_micros;
+            sums[place].value_micros = sums[place].value_micros.saturating_add(row.value_micros);
+            if page.len() > question.rows_max as usize {
+                page.pop_last();
+            }
+        }
+        tokio::task::yield_now().await;
+    }
+    Ok(page.into_values().flatten().collect())
+}
 
 /// A campaign or ad with clicks has a row even if it has earned nothing.
 ///
 /// # Errors
-/// `Expired` if the cost of the first day is no longer kept; `Sql`; `OutOfRange`.
+/// `Expired` if the cost of the first day is no longer kept; `Sql`; `OutOfRange`; `Archive`; `DayFileLost`.
 pub async fn attribution_page(
     database: &Database,
     question: &AttributionQuestion,
@@ -179,6 +234,11 @@ pub async fn attribution_page(
         let selection = Selection::of(&mut t, database, &cold, &[minutes], (Some(&own), None)).await?;
         lend(&mut t, database, Kind::Day, &selection).await?;
     }
+    let mut of_files = Vec::new();
+    if question.by_ad {
+        let files = read_rows(&mut t, database, RowKind::Credit, from..to, Some(advertiser), Some(&question.goal));
+        of_files = page_of_files(files.await?, question).await?;
+    }
     let cost = if question.by_ad { "catalog.ad_cost" } else { "catalog.campaign_cost" };
     let rows = sqlx::query_as(AssertSqlSafe(CREDITS.replace("{cost}", cost)))
         .bind(advertiser)
@@ -189,6 +249,7 @@ pub async fn attribution_page(
         .bind(&question.after)
         .bind(i64::from(question.rows_max))
         .bind(&question.goal)
+        .bind(Json(of_files))
         .fetch_all(&mut *t)
         .await?;
     t.commit().await?;
@@ -199,7 +260,7 @@ pub async fn attribution_page(
 /// `goal` selects all conversions.
 ///
 /// # Errors
-/// `Sql`; `OutOfRange`.
+/// `Sql`; `OutOfRange`; `Archive`; `DayFileLost`.
 pub async fn common_paths(
     database: &Database,
     advertiser: AdvertiserId,
@@ -207,7 +268,18 @@ pub async fn common_paths(
     goal: &str,
     paths_max: u32,
 ) -> Result<Vec<CommonPath>, DatabaseError> {
-    let paths = sqlx::query_as(PATHS).bind(to_bigint(advertiser, "advertiser id")?);
-    let paths = paths.bind(days.start.date()).bind(days.end.date()).bind(i64::from(paths_max)).bind(goal);
-    Ok(paths.fetch_all(database.pool()).await?)
+    let advertiser = to_bigint(advertiser, "advertiser id")?;
+    let days = days.start.date()..days.end.date();
+    let mut t = database.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ").await?;
+    let mut files = read_rows(&mut t, database, RowKind::Path, days.clone(), Some(advertiser), Some(goal)).await?;
+    let mut of_files: BTreeMap<String, i64> = BTreeMap::new();
+    while let Some(tuples) = files.try_next().await? {
+        for row in PathRow::each_in(&tuples).filter(|row| row.goal == goal) {
+            *of_files.entry(row.campaign_ids.to_owned()).or_default() += row.conversions;
+        }
+    }
+    let paths = sqlx::query_as(PATHS).bind(advertiser).bind(days.start).bind(days.end).bind(i64::from(paths_max));
+    let paths = paths.bind(goal).bind(Json(of_files)).fetch_all(&mut *t).await?;
+    t.commit().await?;
+    Ok(paths)
 }

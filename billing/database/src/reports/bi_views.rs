@@ -3,12 +3,13 @@
 use super::cold::{Kind, Selection, cold_days, lend};
 use super::kept::kept_in;
 use crate::day::Day;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use sqlx::{AssertSqlSafe, Postgres, Transaction};
 
+use crate::attribution::{days_in_files, lend_credits};
 use crate::column::to_timestamp;
 use crate::connection::Database;
 use crate::error::DatabaseError;
@@ -25,8 +26,9 @@ pub struct BiRows {
     transaction: Transaction<'static, Postgres>,
     database: Database,
     view: BiView,
-    /// Those that are still to be read. Each cold day is one of its own.
+    /// Those that are still to be read. Each day that needs files is one of its own.
     spans: VecDeque<(Range<UnixMillis>, Option<Day>)>,
+    cold: Vec<Day>,
     is_open: bool,
 }
 
@@ -55,10 +57,17 @@ impl BiView {
     pub async fn rows(&self, database: &Database, span: Range<UnixMillis>) -> Result<BiRows, DatabaseError> {
         let mut transaction = database.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ").await?;
         let (mut spans, mut from_ms) = (VecDeque::new(), span.start);
+        let mut cold = Vec::new();
         if self.sums_by_ad().is_some() {
             let kept_since = kept_in(&mut transaction).await?.sums_since;
             let minutes = Minute::of(span.start).max(kept_since)..Minute::of(span.end);
-            for day in cold_days(&mut transaction, &minutes).await? {
+            cold = cold_days(&mut transaction, &minutes).await?;
+            let mut in_files = BTreeSet::from_iter(cold.iter().copied());
+            if self.has_credits() {
+                let days = days_in_files(&mut transaction).await?;
+                in_files.extend(days.into_iter().filter(|day| span.contains(&day.start_ms())));
+            }
+            for day in in_files {
                 let own = day.start_ms().max(span.start)..day.end_ms().min(span.end);
                 spans.extend([(from_ms..own.start, None), (own.clone(), Some(day))]);
                 from_ms = own.end;
@@ -66,7 +75,11 @@ impl BiView {
         }
         spans.push_back((from_ms..span.end, None));
         spans.retain(|(span, _)| !span.is_empty());
-        Ok(BiRows { transaction, database: database.clone(), view: self.clone(), spans, is_open: false })
+        Ok(BiRows { transaction, database: database.clone(), view: self.clone(), spans, cold, is_open: false })
+    }
+
+    fn has_credits(&self) -> bool {
+        self.name() == "bi_attribution"
     }
 
     /// Those that it is made of.
@@ -95,12 +108,16 @@ impl BiRows {
                 sqlx::query("CLOSE shown").execute(&mut *self.transaction).await?;
                 self.is_open = false;
             }
-            let Some((span, cold)) = self.spans.pop_front() else { return Ok(Vec::new()) };
-            self.open(span, cold).await?;
+            let Some((span, day)) = self.spans.pop_front() else { return Ok(Vec::new()) };
+            self.open(span, day).await?;
         }
     }
 
-    async fn open(&mut self, span: Range<UnixMillis>, cold: Option<Day>) -> Result<(), DatabaseError> {
+    async fn open(&mut self, span: Range<UnixMillis>, day: Option<Day>) -> Result<(), DatabaseError> {
+        if let Some(day) = day.filter(|_| self.view.has_credits()) {
+            lend_credits(&mut self.transaction, &self.database, day).await?;
+        }
+        let cold = day.filter(|day| self.cold.contains(day));
         if let Some((day, kind)) = cold.zip(self.view.sums_by_ad()) {
             lend(&mut self.transaction, &self.database, kind, &Selection::of_day(day)).await?;
         }

@@ -1,0 +1,115 @@
+//! The stages that find the conversions of a day: `conversions` reads the files, and `events` brings the records of each
+//! event id together.
+
+use clicktally_archive::ArchiveError;
+use clicktally_archive::day::chunk_tasks;
+use clicktally_archive::work::{Context, Dataset, Task, Work, pieces_of};
+use clicktally_archive_file::records::click_key;
+use clicktally_archive_file::touches::UserCipher;
+use clicktally_archive_file::{COPIES_WITHIN_MS, ConversionsInForce, each_conversion};
+use clicktally_database::Day;
+use clicktally_database::billing::{ManifestFile, conversion_files};
+use serde::{Deserialize, Serialize};
+
+use super::paths::{EARLY_MS_MAX, converted};
+use super::records::{NAMING, PATHS, PENDING, VISITORS};
+
+/// The events in their table, and the outputs.
+const MEMORY_FACTOR: u64 = 16;
+
+/// Without copies and retracted conversions. A user whose erasure is not finished is still named. Each dataset has the
+/// records of the label of its name.
+pub(super) struct DayConversions {
+    pub(super) naming: Dataset,
+    pub(super) pending: Dataset,
+    pub(super) visitors: Dataset,
+    pub(super) paths: Dataset,
+    pub(super) facts: DayFacts,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct DayFacts {
+    pub(super) unmatched_retractions: u64,
+    /// A conversion is so close to midnight that the click which it names may be dated after it.
+    pub(super) needs_next_day: bool,
+}
+
+impl DayConversions {
+    pub(super) async fn of(work: &Work, day: Day, cipher: UserCipher) -> Result<DayConversions, ArchiveError> {
+        let since = Day::of(day.start_ms().saturating_sub(COPIES_WITHIN_MS)).unwrap_or(day);
+        let files = conversion_files(&work.database, since..=day).await?;
+        let mut reads = chunk_tasks(&files, work.options.memory_bytes_max, |files| Read { files, day, first_place: 0 });
+        let mut rows = 0;
+        for read in &mut reads {
+            read.day = day;
+            read.task.first_place = rows;
+            rows += read.task.files.iter().map(|file| file.rows).sum::<u64>();
+        }
+        let records = pieces_of(&work.run(reads).await?, (0, 0));
+        let parts = work.parts(day, vec![records], MEMORY_FACTOR).await?;
+        let tasks = work.run(parts.into_iter().map(|part| part.with(day, Events { day, cipher })).collect()).await?;
+        Ok(DayConversions {
+            naming: pieces_of(&tasks, NAMING),
+            pending: pieces_of(&tasks, PENDING),
+            visitors: pieces_of(&tasks, VISITORS),
+            paths: pieces_of(&tasks, PATHS),
+            facts: DayFacts {
+                unmatched_retractions: tasks.iter().map(|task| task.output.unmatched_retractions).sum(),
+                needs_next_day: tasks.iter().any(|task| task.output.needs_next_day),
+            },
+        })
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Read {
+    files: Vec<ManifestFile>,
+    day: Day,
+    /// How many rows the earlier files have.
+    first_place: u64,
+}
+
+impl Task for Read {
+    const STAGE: &'static str = "conversions";
+    const IS_KEPT: bool = false;
+    type Output = ();
+
+    fn run(self, context: &mut Context<'_>) -> Result<(), ArchiveError> {
+        let day = self.day.start_ms()..self.day.end_ms();
+        let mut place = self.first_place;
+        context.each_file(&self.files, &mut |context, _, content| {
+            each_conversion(&content, |conversion| {
+                ConversionsInForce::put(&conversion, place, &day, context.outputs.of((0, 0)));
+                place += 1;
+                context.write_if_full()
+            })
+        })
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Events {
+    day: Day,
+    cipher: UserCipher,
+}
+
+impl Task for Events {
+    const STAGE: &'static str = "events";
+    const IS_KEPT: bool = false;
+    type Output = DayFacts;
+
+    fn run(self, context: &mut Context<'_>) -> Result<DayFacts, ArchiveError> {
+        let mut in_force = ConversionsInForce::default();
+        context.each_record(0, &mut |_, fields| in_force.add(fields))?;
+        let mut facts = DayFacts { unmatched_retractions: in_force.unmatched_retractions(), needs_next_day: false };
+        for conversion in in_force.conversions() {
+            if let Some(click_id) = conversion.click_id {
+                facts.needs_next_day |= conversion.event_time_ms >= self.day.end_ms() - EARLY_MS_MAX;
+                context.outputs.of(NAMING).push(click_key(click_id), |fields| conversion.put(fields));
+            } else {
+                converted(&conversion, None).start(self.cipher, &mut context.outputs);
+            }
+        }
+        Ok(facts)
+    }
+}

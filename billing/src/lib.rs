@@ -12,6 +12,7 @@ mod off_thread;
 mod period;
 
 mod archive_session;
+mod report_rows;
 
 pub mod batch;
 pub mod bill;

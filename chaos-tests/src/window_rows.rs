@@ -34,6 +34,6 @@ pub(crate) async fn write(writer: &mut LockSession, rows: &[WindowCount]) -> any
 pub(crate) async fn roll_up(database: &Database, writer: &mut LockSession, end: Minute) -> anyhow::Result<()> {
     note_complete(writer, None, Generation::default(), &BTreeMap::from([(GroupId(0), end)])).await?;
     let mut roll_ups = database.lock(AdvisoryLock::RollUps).await?;
-    while roll_up_next(&mut roll_ups, None, 1).await? {}
+    while roll_up_next(database, &mut roll_ups, None, 1, false).await? {}
     Ok(())
 }

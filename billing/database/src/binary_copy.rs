@@ -159,14 +159,20 @@ impl BinaryCopy {
         BinaryCopy { columns, missing: 0, buffer }
     }
 
-    /// One row, without a header.
-    pub(crate) fn tuple(columns: i16) -> BinaryCopy {
-        let mut tuple = BinaryCopy { columns, missing: 0, buffer: Vec::new() };
-        tuple.begin_row();
-        tuple
+    pub(crate) fn without_header(columns: i16) -> BinaryCopy {
+        BinaryCopy { columns, missing: 0, buffer: Vec::new() }
     }
 
-    fn begin_row(&mut self) {
+    pub(crate) fn add_tuple(&mut self, tuple: &[u8]) {
+        self.buffer.extend_from_slice(tuple);
+    }
+
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
+        assert_eq!(self.missing, 0, "the last row has all its fields");
+        self.buffer
+    }
+
+    pub(crate) fn begin_row(&mut self) {
         assert_eq!(self.missing, 0, "a row begins after all fields of the row before it");
         self.missing = self.columns;
         self.buffer.extend_from_slice(&self.columns.to_be_bytes());
@@ -174,6 +180,19 @@ impl BinaryCopy {
 
     pub(crate) fn int8(&mut self, value: i64) {
         self.field(&value.to_be_bytes());
+    }
+
+    pub(crate) fn bigints(&mut self, values: impl IntoIterator<Item = i64>) {
+        values.into_iter().for_each(|value| self.int8(value));
+    }
+
+    /// A field with the bytes that `write` appends.
+    pub(crate) fn written(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
+        self.field(&[]);
+        let start = self.buffer.len();
+        write(&mut self.buffer);
+        let length = i32::try_from(self.buffer.len() - start).expect("a field is far below 1 GiB");
+        self.buffer[start - size_of::<i32>()..start].copy_from_slice(&length.to_be_bytes());
     }
 
     /// # Errors
@@ -248,6 +267,7 @@ impl BinaryCopy {
         self.buffer.extend_from_slice(&TRAILER.to_be_bytes());
     }
 
+    #[inline]
     fn field(&mut self, bytes: &[u8]) {
         let length = i32::try_from(bytes.len()).expect("a field is far below PostgreSQL's limit of 1 GiB");
         assert!(self.missing > 0, "a row has no more fields than its table has columns");

@@ -1,10 +1,11 @@
 //! A day of event time, UTC: the unit of billing.
 
 use std::fmt;
+use std::ops::Range;
 use std::str::FromStr;
 
 use chrono::{DateTime, Days, NaiveDate, NaiveTime, Utc};
-use clicktally_proto::event_time::{DAY_MS, UnixMillis};
+use clicktally_proto::event_time::{DAY_MS, Minute, UnixMillis};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -28,6 +29,10 @@ impl Day {
 
     pub fn date(self) -> NaiveDate {
         self.0
+    }
+
+    pub fn minutes(self) -> Range<Minute> {
+        Minute::of(self.start_ms())..Minute::of(self.end_ms())
     }
 
     pub fn start(self) -> DateTime<Utc> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use clicktally_proto::event_time::Minute;
 use futures::future::BoxFuture;
+use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
 
 use crate::day::Day;
@@ -26,7 +27,7 @@ pub struct Column {
 }
 
 /// A row of `reports.day_file`.
-#[derive(Debug, Clone, FromRow)]
+#[derive(Debug, Clone, FromRow, Serialize, Deserialize)]
 pub struct DayFile {
     pub file: String,
     pub rows: i64,

@@ -5,7 +5,7 @@
 //! schema by the migrations that the dumped database had, and needs no right but that of the database's owner.
 
 use crate::reports::cold::copied_tables;
-use chrono::NaiveDate;
+use chrono::{DateTime, Utc};
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,14 @@ const TABLES: &str = "SELECT nspname::text, relname::text, ARRAY(
         WHERE attrelid = pg_class.oid AND attnum > 0 AND NOT attisdropped AND attgenerated = '' ORDER BY attnum)
     FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
     WHERE nspname::text = ANY ($1) AND relkind IN ('r', 'p') AND NOT relispartition ORDER BY 1, 2";
+
+/// The schema of an earlier release lacks the column `hours`.
+const COPIED: &str = "SELECT day::timestamp AT TIME ZONE 'UTC',
+        (day + coalesce(to_jsonb(copied) ->> 'hours', '24')::integer * interval '1 hour') AT TIME ZONE 'UTC'
+    FROM reports.copied_day copied ORDER BY day";
+
+/// A begin, and the end that it excludes.
+type Span = (DateTime<Utc>, DateTime<Utc>);
 
 /// Statements to run before and after a load. Triggers would judge and derive rows a second time. Foreign keys are
 /// checked at the end, so that the order of the tables does not matter.
@@ -73,8 +81,8 @@ pub fn knows_schema(version: i64) -> bool {
 /// One snapshot of the database.
 pub struct Dump {
     transaction: Transaction<'static, Postgres>,
-    /// The days whose rows by ad the archive has, in order.
-    copied: Vec<NaiveDate>,
+    /// The spans whose rows by ad the archive has, in order.
+    copied: Vec<Span>,
 }
 
 impl Dump {
@@ -89,9 +97,7 @@ impl Dump {
         let tables = tables(&mut transaction).await?;
         let mut copied = Vec::new();
         if tables.iter().any(Table::lists_copies) {
-            copied = sqlx::query_scalar("SELECT day FROM reports.copied_day ORDER BY day")
-                .fetch_all(&mut *transaction)
-                .await?;
+            copied = sqlx::query_as(COPIED).fetch_all(&mut *transaction).await?;
         }
         Ok((Dump { transaction, copied }, tables))
     }
@@ -113,13 +119,10 @@ impl Dump {
     }
 }
 
-/// The condition for a time on none of the days, as ranges that an index can find.
-fn outside(days: &[NaiveDate], time: &str) -> String {
-    let runs = days.chunk_by(|day, next| day.succ_opt() == Some(*next));
-    let gaps = runs.map(|run| {
-        let (first, last) = (run[0], run[run.len() - 1]);
-        format!("{time} < '{first}T00:00Z' OR {time} >= timestamptz '{last}T00:00Z' + interval '24 hours' AND ")
-    });
+/// The condition for a time in none of the spans, as ranges that an index can find.
+fn outside(spans: &[Span], time: &str) -> String {
+    let runs = spans.chunk_by(|span, next| span.1 == next.0);
+    let gaps = runs.map(|run| format!("{time} < '{}' OR {time} >= '{}' AND ", run[0].0, run[run.len() - 1].1));
     gaps.collect::<String>() + "true"
 }
 

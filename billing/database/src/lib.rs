@@ -27,7 +27,6 @@ pub mod store_sizes;
 pub mod webhooks;
 
 pub mod dump;
-pub mod export;
 pub mod restoration;
 
 mod examination;

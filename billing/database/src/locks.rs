@@ -69,7 +69,7 @@ pub enum AdvisoryLock {
     /// Rolls up final minutes, or replaces them: "roll" in ASCII.
     RollUps = 0x726f_6c6c,
     /// Moves reports to the archive and back, and counts incomplete days again: "cold" in ASCII. With the number of a
-    /// day as a second key, it is shared by what needs that day in PostgreSQL.
+    /// day as a second key, it is owned by what compares, replaces or moves the rows of that day.
     ColdDays = 0x636f_6c64,
     /// Erases people from the archive, and keeps the index that finds them: "eras" in ASCII.
     Erasure = 0x6572_6173,
@@ -297,32 +297,26 @@ pub(crate) async fn lock_in_transaction(t: &mut PgConnection, lock: AdvisoryLock
     Ok(())
 }
 
-/// A query for the days of [`share_days`].
-pub(crate) const SHARED_DAYS: &str =
+/// A query for the days of [`own_days`].
+pub(crate) const OWNED_DAYS: &str =
     "SELECT date '1970-01-01' + objid::integer FROM pg_locks JOIN pg_database ON oid = database
     WHERE locktype = 'advisory' AND datname = current_database() AND objsubid = 2 AND classid = x'636f6c64'::integer";
 
-/// While the session lives, no row of these days leaves PostgreSQL. Waits while some are leaving.
-pub(crate) async fn share_days(database: &Database, days: &[Day]) -> Result<LockSession, DatabaseError> {
+/// Owns the reports of these days while the session lives. Waits for other owners.
+pub(crate) async fn own_days(database: &Database, days: &[Day]) -> Result<LockSession, DatabaseError> {
     let (lock, mut connection) = (AdvisoryLock::ColdDays, database.detached().await?);
-    for day in days {
-        let share = "SELECT pg_try_advisory_lock_shared($1::bigint::integer, $2 - date '1970-01-01')";
-        while !sqlx::query_scalar::<_, bool>(share)
-            .bind(lock as i64)
-            .bind(day.date())
-            .fetch_one(&mut connection)
-            .await?
-        {
+    for &day in days {
+        while !try_own_day(&mut connection, day).await? {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
     Ok(LockSession { lock, connection, epoch: database.lifeline().epoch() })
 }
 
-/// Until the transaction ends. False while a session of [`share_days`] has the day.
-pub(crate) async fn try_own_day(t: &mut PgConnection, day: Day) -> Result<bool, DatabaseError> {
-    let own = sqlx::query_scalar("SELECT pg_try_advisory_xact_lock($1::bigint::integer, $2 - date '1970-01-01')");
-    Ok(own.bind(AdvisoryLock::ColdDays as i64).bind(day.date()).fetch_one(t).await?)
+/// Until the session frees its locks. False while another session has the day.
+pub(crate) async fn try_own_day(connection: &mut PgConnection, day: Day) -> Result<bool, DatabaseError> {
+    let own = sqlx::query_scalar("SELECT pg_try_advisory_lock($1::bigint::integer, $2 - date '1970-01-01')");
+    Ok(own.bind(AdvisoryLock::ColdDays as i64).bind(day.date()).fetch_one(connection).await?)
 }
 
 async fn is_true(

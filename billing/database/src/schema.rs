@@ -89,6 +89,12 @@ impl Database {
         Ok(self.newest_in(FINALIZED).await? < COLD_DAYS_MIGRATION)
     }
 
+    /// Whether a release may still run, or come back, that takes the files of some hours for a whole day.
+    pub(crate) async fn may_run_release_without_hour_files(&self) -> Result<bool, DatabaseError> {
+        const REPORT_FILES_MIGRATION: i64 = 78;
+        Ok(self.newest_in(FINALIZED).await? < REPORT_FILES_MIGRATION)
+    }
+
     /// From now on, older releases refuse the database. Safe to repeat.
     ///
     /// # Errors

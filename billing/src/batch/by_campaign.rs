@@ -29,6 +29,10 @@ impl<T: Clone> ByCampaign<T> {
         ByCampaign(self.slice(keys).to_vec())
     }
 
+    pub(crate) fn all(&self) -> impl Iterator<Item = &T> {
+        self.0.iter().map(|(_, fact)| fact)
+    }
+
     pub(crate) fn of(&self, campaign_id: u64) -> impl Iterator<Item = &T> {
         self.slice(&campaign_keys(campaign_id)).iter().filter(move |(id, _)| *id == campaign_id).map(|(_, fact)| fact)
     }

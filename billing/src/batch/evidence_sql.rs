@@ -6,7 +6,7 @@ use arrow::array::UInt64Array;
 use arrow::datatypes::{DataType, Field, Schema, UInt16Type, UInt64Type};
 use arrow::record_batch::RecordBatch;
 use clicktally_database::billing::{IMPORTS, LogGap};
-use clicktally_database::export::LateRecord;
+use clicktally_database::reports::cold::LateRecord;
 use clicktally_proto::event_time::{UnixMillis, WINDOW_MS};
 
 use super::cell_columns::{numbers, texts};

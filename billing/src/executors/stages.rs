@@ -8,6 +8,7 @@ pub fn stages() -> impl Iterator<Item = Stage> {
     shared
         .chain(clicktally_archive::erasure::STAGES)
         .chain(crate::batch::STAGES)
+        .chain(crate::report_rows::STAGES)
         .chain(crate::reconcile::STAGES)
         .chain(crate::recalculation::STAGES)
         .chain(crate::proofs::STAGES)

@@ -1,7 +1,6 @@
 //! Finalising a day: from here on its documents never change, and the ledger holds them.
 
 use clicktally_database::billing::{Finalisation, NewEntry, OverriddenChecks, delivering_regions};
-use clicktally_database::reports::allocate_day;
 use clicktally_database::{Database, Day};
 use clicktally_proto::clock::Clock;
 use serde::Serialize;
@@ -37,6 +36,7 @@ impl FinalizedDay {
 }
 
 /// Makes the day's draft run and its documents final, and posts them to the ledger. Repeating it is harmless.
+/// Reports get the billed amounts afterwards, from `recalculation::show_amounts`.
 ///
 /// `lateness_ms`: for how long after its end a day's windows take clicks.
 ///
@@ -44,27 +44,6 @@ impl FinalizedDay {
 /// `NotRun` when the day has no run at all; `NotReady` when clicks of the day may still come, or its newest run is not
 /// reconciled or differs too much from the stream, unless that is overridden.
 pub async fn finalize(
-    database: &Database,
-    day: Day,
-    lateness_ms: u64,
-    overriding: Option<&Override>,
-    clock: &dyn Clock,
-) -> Result<FinalizedDay, BillingError> {
-    let finalized = finalize_books(database, day, lateness_ms, overriding, clock).await?;
-    show_amounts(database, day).await;
-    Ok(finalized)
-}
-
-/// Gives reports the billed amounts of a final day, unless they have them. That is much work for each campaign whose
-/// rows differ from its bill.
-pub(crate) async fn show_amounts(database: &Database, day: Day) {
-    if let Err(error) = allocate_day(database, day).await {
-        tracing::warn!(%day, %error, "reports do not show the billed amounts yet; the nodes retry");
-    }
-}
-
-/// [`finalize`] without [`show_amounts`].
-pub(crate) async fn finalize_books(
     database: &Database,
     day: Day,
     lateness_ms: u64,

@@ -8,6 +8,5 @@ mod readiness;
 pub use clicktally_database::billing::{DraftDocument, NewestRun, ReconciledRun, SettledLine};
 pub use documents::{Document, DocumentKind, InvoiceBuilder, Line};
 pub use finalise::{FinalizedDay, Override, finalize};
-pub(crate) use finalise::{finalize_books, show_amounts};
 pub use finalising::{Finalising, Posting};
 pub use readiness::{DayFacts, NotReady, missing};

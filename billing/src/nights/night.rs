@@ -4,7 +4,6 @@ use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Work;
 use clicktally_billing_fraud::{Reviewer, train_if_due};
 use clicktally_database::billing::NightlyDay;
-use clicktally_database::reports::cold::warm;
 use clicktally_database::reports::{Purpose, days_to_restate};
 use clicktally_database::{Database, Day};
 use clicktally_proof::SigningKey;
@@ -16,9 +15,9 @@ use super::plan::plan_night;
 use crate::batch::{BatchOptions, run_in};
 use crate::deferral::Deferral;
 use crate::error::BillingError;
-use crate::invoice::{finalize_books, show_amounts};
+use crate::invoice::finalize;
 use crate::proofs::prove_in;
-use crate::recalculation::{recalculate_in, require_released};
+use crate::recalculation::{recalculate_in, require_released, show_amounts_in};
 use crate::reconcile::reconcile_in;
 
 /// What a night needs besides PostgreSQL and the archive.
@@ -56,8 +55,6 @@ pub async fn run_night(
         let mut nightly_day = NightlyDay { day, clicks: 0, is_final: false, reason: None };
         // An erasure waits for open work, and the objects of a day take room until it is closed.
         let work = options.open(database, store).await?;
-        // Several steps need the rows of a cold day. They report a file that is lost.
-        let warm = warm(&work.database, &[day]).await?;
         match bill_day(&work, nightly, options, &mut nightly_day, clock).await {
             Ok(()) => nightly_day.is_final = true,
             Err(error) if error.next_move() == NextMove::Retry => return Err(error),
@@ -66,18 +63,21 @@ pub async fn run_night(
                 nightly_day.reason = Some(error.to_string());
             }
         }
-        match follow_bills(&work, nightly, Some(day)).await {
-            Err(error) if error.next_move() == NextMove::Retry => return Err(error),
-            // Any other error comes again when all days are billed.
-            _ => work.close_part().await,
+        // An error that does not pass comes again when all days are billed.
+        if let Err(error) = follow_bills(&work, nightly, options, Some(day)).await
+            && error.next_move() == NextMove::Retry
+        {
+            return Err(error);
         }
-        // Not before reports are restated: until then, fraud and late clicks make most campaigns differ.
-        show_amounts(database, day).await;
-        warm.release().await;
+        // A day that was restated has its amounts already.
+        if let Err(error) = show_amounts_in(&work, day, options.fills_tables).await {
+            tracing::warn!(%day, %error, "reports do not show the billed amounts yet; the nodes retry");
+        }
+        work.close_part().await;
         days.push(nightly_day);
     }
     let work = options.open(database, store).await?;
-    follow_bills(&work, nightly, None).await?;
+    follow_bills(&work, nightly, options, None).await?;
     work.close().await;
     if let Err(error) = train_if_due(database, store, &nightly.reviewer, &options.reading(), clock).await {
         tracing::error!(%error, "no fraud model was trained; the next nightly run tries again");
@@ -87,7 +87,12 @@ pub async fn run_night(
 
 /// Proves the final runs that are not proven yet, and gives reports their numbers. `only`: those of this day. A day that
 /// cannot have this now waits for the next night.
-async fn follow_bills(work: &Work, nightly: &Nightly, only: Option<Day>) -> Result<(), BillingError> {
+async fn follow_bills(
+    work: &Work,
+    nightly: &Nightly,
+    options: &BatchOptions,
+    only: Option<Day>,
+) -> Result<(), BillingError> {
     if let Some(key) = &nightly.key {
         prove_in(work, key, only).await?;
     }
@@ -96,7 +101,7 @@ async fn follow_bills(work: &Work, nightly: &Nightly, only: Option<Day>) -> Resu
     for (day, revision) in due {
         let restated = async {
             require_released(&work.database, day, nightly.groups, nightly.retain_final_ms).await?;
-            recalculate_in(work, &[day], Purpose::FollowRun(revision)).await
+            recalculate_in(work, &[day], Purpose::FollowRun(revision), options.fills_tables).await
         };
         match restated.await {
             Ok(_) => {}
@@ -117,7 +122,7 @@ async fn bill_day(
     let day = of_night.day;
     nightly.reviewer.before_billing(work, day, clock).await?;
     of_night.clicks = run_in(work, day, options, clock).await?.unique_valid_clicks;
-    let found = reconcile_in(work, day, Partitioner::new(nightly.groups)).await?;
+    let found = reconcile_in(work, day, Partitioner::new(nightly.groups), options.fills_tables).await?;
     if !found.is_whole() {
         let reasons = format!(
             "the stream has not reported {} of its {} clicks: does /readyz of a node name a halted window writer?",
@@ -126,7 +131,7 @@ async fn bill_day(
         return Err(BillingError::NotReady { day, reasons });
     }
     let step = work.options.progress.step("finalise", 1);
-    finalize_books(&work.database, day, nightly.lateness_ms, None, clock).await?;
+    finalize(&work.database, day, nightly.lateness_ms, None, clock).await?;
     step.finish_task();
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use clicktally_archive::{ArchiveStore, ReportFiles};
 use clicktally_database::Database;
-use clicktally_database::reports::cold::{IncompleteDay, forget_incomplete, incomplete_days, warm};
+use clicktally_database::reports::cold::{IncompleteDay, forget_incomplete, has_its_files_again, incomplete_days};
 use clicktally_database::reports::{Decision, Purpose};
 use clicktally_proto::next_move::NextMove;
 
@@ -23,9 +23,7 @@ pub async fn count_incomplete_days(
 ) -> Result<(), BillingError> {
     let (database, mut failure) = (&ReportFiles::attach(database, store), None);
     for IncompleteDay { day, lacks_files } in incomplete_days(database).await? {
-        // An operator may have put the files back.
-        let is_whole = lacks_files && warm(database, &[day]).await?.lost.is_none();
-        if is_whole && !incomplete_days(database).await?.iter().any(|other| other.day == day) {
+        if lacks_files && has_its_files_again(database, day).await? {
             continue;
         }
         match require_released(database, day, groups, retain_final_ms).await {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use clicktally_archive::ArchiveStore;
 use clicktally_database::billing::{IMPORTS, LogGap, ManifestFile, files_of_newest_run, log_gaps};
 use clicktally_database::catalog::exports;
-use clicktally_database::export::{LateRecord, late_records};
+use clicktally_database::reports::cold::{LateRecord, late_records};
 use clicktally_database::{Database, Day};
 use clicktally_proto::identity::shard_key::ShardId;
 

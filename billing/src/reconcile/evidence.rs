@@ -10,7 +10,7 @@ use clicktally_archive_file::records::{Put, Take, window_key};
 use clicktally_archive_file::scan::CountedCopy;
 use clicktally_database::Day;
 use clicktally_database::billing::IMPORTS;
-use clicktally_database::export::LateRecord;
+use clicktally_database::reports::cold::LateRecord;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::shard_key::ShardId;
 use foldhash::HashSet;
@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::compare::OneSided;
 use crate::batch::{OWN_INPUT, each_id};
+use crate::report_rows::take_late_click;
 
 /// Its own input has the late clicks.
 #[derive(Clone, Serialize, Deserialize)]
@@ -110,7 +111,7 @@ impl Task for FindEvidence {
 
     fn run(self, context: &mut Context<'_>) -> Result<(), ArchiveError> {
         let (mut late, mut streamed, span) = (HashSet::default(), Vec::new(), self.day.start_ms()..self.day.end_ms());
-        context.each_record(OWN_INPUT, &mut |_, row| late.extend([LateRecord::of(row.0)]))?;
+        context.each_record(OWN_INPUT, &mut |key, fields| late.extend([take_late_click(key, fields)]))?;
         let mut windows: BTreeMap<(u64, u64, Minute), OneSided> = BTreeMap::new();
         each_id(context, self.day, &mut |copies, _| {
             self.stream(copies, &late, &mut streamed);

@@ -16,12 +16,14 @@ use serde::{Deserialize, Serialize};
 pub struct FinalBefore {
     partitioner: Partitioner,
     newest: BTreeMap<GroupId, Minute>,
+    /// All groups are known to be past the minutes before this one.
+    pub(super) of_all: Minute,
 }
 
 impl FinalBefore {
     /// From the newest final window of each campaign.
     pub fn new(partitioner: Partitioner, windows: &[(CampaignId, Minute)]) -> FinalBefore {
-        let mut final_before = FinalBefore { partitioner, newest: BTreeMap::new() };
+        let mut final_before = FinalBefore { partitioner, newest: BTreeMap::new(), of_all: Minute(0) };
         for &(campaign, minute) in windows {
             let newest = final_before.newest.entry(final_before.group(campaign)).or_insert(minute);
             *newest = (*newest).max(minute);
@@ -30,7 +32,7 @@ impl FinalBefore {
     }
 
     pub(super) fn covers(&self, campaign: CampaignId, minute: Minute) -> bool {
-        self.newest.get(&self.group(campaign)).is_some_and(|newest| minute < *newest)
+        minute < self.of_all || self.newest.get(&self.group(campaign)).is_some_and(|newest| minute < *newest)
     }
 
     fn group(&self, campaign: CampaignId) -> GroupId {

@@ -1,6 +1,6 @@
 //! Where the stream's and the batch's view of a day differ, and why.
 //!
-//! Reads: `reports.ad_minute`, `reports.late_click`, the batch's results, the terms and the files of its run.
+//! Reads: the stream's rows and late clicks, as files, the batch's results, the terms and the files of its run.
 //! Writes: `billing.reconciliation` and `billing.reconciled_amount`, the day's rows replaced.
 //! Promises: every click and every amount that differs has a cause, or is *unexplained* and pages. On restart: run it
 //! again.

@@ -1,35 +1,31 @@
 //! One reconciliation of one day.
 
-use clicktally_database::reports::cold::warm;
-use std::collections::BTreeMap;
-
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::{Dataset, Part, Work, pieces_of};
-use clicktally_archive_file::records::each_in_piece;
 use clicktally_database::billing::known_files::lost_clicks;
 use clicktally_database::billing::{
     LogGap, Reconciliation, amounts_by_currency, backdatings, differing_clicks, files_of_run, final_windows, log_gaps,
     newest_results, reconciled_before_loss,
 };
 use clicktally_database::catalog::terms_since;
-use clicktally_database::export::Export;
+use clicktally_database::reports::cold::{HeldDays, Kind};
 use clicktally_database::reports::kept;
 use clicktally_database::{Database, Day};
 use clicktally_proto::fault;
 use clicktally_proto::identity::shard_key::Partitioner;
-use futures::TryStreamExt;
 
-use super::compare::{ComparedCampaign, Repriced};
+use super::compare::Repriced;
 use super::day_evidence::{allowed_lateness_ms, gaps_in};
 use super::evidence::FindEvidence;
 use super::explain::Cause;
 use super::final_before::FinalBefore;
 use super::judgement::ComparedDay;
 use super::summary::{ReconciliationSummary, report};
-use super::windows::{Compare, MEMORY_FACTOR, difference_of};
-use crate::batch::{BatchOptions, ByCampaign, CountedDay, DayClicks, RunFiles, export};
+use super::windows::{Compare, Compared, MEMORY_FACTOR};
+use crate::batch::{BatchOptions, ByCampaign, CountedDay, DayClicks, RunFiles};
 use crate::bill::TermsTimeline;
 use crate::error::BillingError;
+use crate::report_rows::{ShownRows, late_clicks};
 
 /// Compares the newest batch run of a day with what the stream reported of it, and replaces the day's differences.
 /// `partitioner` is the cluster's.
@@ -45,7 +41,7 @@ pub async fn reconcile(
     partitioner: Partitioner,
 ) -> Result<ReconciliationSummary, BillingError> {
     let work = options.open(database, store).await?;
-    let summary = reconcile_in(&work, day, partitioner).await?;
+    let summary = reconcile_in(&work, day, partitioner, options.fills_tables).await?;
     work.close().await;
     Ok(summary)
 }
@@ -55,18 +51,22 @@ pub(crate) async fn reconcile_in(
     work: &Work,
     day: Day,
     partitioner: Partitioner,
+    fills_tables: bool,
 ) -> Result<ReconciliationSummary, BillingError> {
-    let mut warm = warm(&work.database, &[day]).await?;
-    if let Some(lost) = warm.lost.take() {
-        return Err(lost.into());
-    }
-    let summary = compare(work, day, partitioner).await;
-    warm.release().await;
+    let mut held = HeldDays::hold(&work.database, &[day]).await?;
+    let summary = compare(work, &mut held, day, partitioner, fills_tables).await;
+    held.release().await;
     summary
 }
 
 #[clicktally_proto::boxed]
-async fn compare(work: &Work, day: Day, partitioner: Partitioner) -> Result<ReconciliationSummary, BillingError> {
+async fn compare(
+    work: &Work,
+    held: &mut HeldDays,
+    day: Day,
+    partitioner: Partitioner,
+    fills_tables: bool,
+) -> Result<ReconciliationSummary, BillingError> {
     let (database, max_ahead_ms) = (&work.database, work.options.max_ahead_ms);
     let mut run = newest_results(database, day).await?.ok_or(BillingError::NotRun(day))?;
     let (files, terms) =
@@ -83,22 +83,26 @@ async fn compare(work: &Work, day: Day, partitioner: Partitioner) -> Result<Reco
     }
 
     // The stream's writer continues meanwhile. A window that was final before its rows are read has all of them.
-    let final_before = FinalBefore::new(partitioner, &final_windows(database, day, partitioner).await?);
-    let rows = export(work, day, Export::StreamRows).await?;
+    let mut final_before = FinalBefore::new(partitioner, &final_windows(database, day, partitioner).await?);
+    let rows = ShownRows::of(work, held, day, &[Kind::Minute, Kind::Overruled, Kind::LateClick], false).await?;
+    final_before.of_all = rows.source.cold_before;
     let gaps = gaps_in(&files.clicks, log_gaps(database).await?);
-    let inputs = vec![counted.cells, rows, evidence(work, day, &clicks, &gaps).await?];
+    let inputs = vec![counted.cells, rows.records, evidence(work, day, &clicks, &gaps).await?];
     let repriced = ByCampaign::new(Repriced::all(day, &terms, &backdatings(database).await?));
     let task = |part: Part| {
-        let compare =
-            Compare { final_before: final_before.clone(), repriced: repriced.within(&part.keys), max_ahead_ms };
+        let compare = Compare {
+            day,
+            at_ms: held.since_ms,
+            final_before: final_before.clone(),
+            repriced: repriced.within(&part.keys),
+            max_ahead_ms,
+        };
         part.with(day, compare)
     };
     let compared = work.run(work.parts(day, inputs, MEMORY_FACTOR).await?.into_iter().map(task).collect()).await?;
-    let (differences, mut campaigns) = (pieces_of(&compared, (0, 0)), BTreeMap::<i64, ComparedCampaign>::new());
-    for (campaign_id, more) in compared.into_iter().flat_map(|task| task.output) {
-        campaigns.entry(campaign_id).or_default().merge(more);
-    }
-
+    let Compared { campaigns, causes, files: differences } =
+        compared.into_iter().map(|task| task.output).fold(Compared::default(), Compared::merge);
+    held.scratch.extend_from_slice(&differences);
     let gaps = [gaps, lost_clicks(database, day).await?].concat();
     let (unbilled, batch_amounts) = (std::mem::take(&mut run.unbilled), std::mem::take(&mut run.amounts));
     let judgement = ComparedDay { day, campaigns, gaps, unbilled, terms, batch_amounts }.judge(max_ahead_ms)?;
@@ -108,9 +112,12 @@ async fn compare(work: &Work, day: Day, partitioner: Partitioner) -> Result<Reco
         return Err(BillingError::StreamExpired(day));
     }
     let step = work.options.progress.step("write differences", 1);
-    let (mut reconciliation, mut read) = (Reconciliation::begin(database, day).await?, work.read(&differences));
-    while let Some(pieces) = read.try_next().await? {
-        reconciliation.add(&Vec::from_iter(each_in_piece(&pieces).map(|(_, fields)| difference_of(fields)))).await?;
+    let mut reconciliation = Reconciliation::begin(database, day).await?;
+    if fills_tables {
+        reconciliation.copy_windows(database, &differences).await?;
+    } else {
+        let sums = Vec::from_iter(causes.into_iter().map(|(cause, sums)| (cause.as_str(), sums)));
+        reconciliation.list_windows(&differences, &sums).await?;
     }
     reconciliation.add(&judgement.differences).await?;
     fault::point("stage.write differences");
@@ -149,6 +156,6 @@ async fn before_loss(
 async fn evidence(work: &Work, day: Day, clicks: &DayClicks, gaps: &[LogGap]) -> Result<Dataset, BillingError> {
     let gaps = gaps.iter().map(|gap| (gap.log_generation, gap.shard, gap.offset_from..gap.offset_to)).collect();
     let task = FindEvidence { day, gaps, allowed_lateness_ms: allowed_lateness_ms(&work.database).await? };
-    let parts = clicks.parts(work, Some(export(work, day, Export::LateClicks).await?)).await?;
+    let parts = clicks.parts(work, Some(late_clicks(work, day).await?)).await?;
     Ok(pieces_of(&work.run(parts.into_iter().map(|part| part.with(day, task.clone())).collect()).await?, (0, 0)))
 }

@@ -1,15 +1,16 @@
 //! The stage that compares the cells of the batch with the rows of the stream, window by window.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_archive::ArchiveError;
 use clicktally_archive::work::{Context, Task};
-use clicktally_archive_file::records::{Cursor, Put, Records, Take};
+use clicktally_archive_file::records::{Cursor, Records};
 use clicktally_archive_file::scan::ScannedCell;
-use clicktally_database::DatabaseError;
-use clicktally_database::billing::{ClicksAtPrice, DifferingWindow, NewDifference, PricedClicks};
-use clicktally_database::export::StreamRow;
-use clicktally_proto::event_time::Minute;
+use clicktally_database::billing::{ClicksAtPrice, DifferingWindow, PricedClicks, WindowSums};
+use clicktally_database::reports::cold::{AdRow, Kind, ReportFile};
+use clicktally_database::{DatabaseError, Day};
+use clicktally_proto::counts::window_count::WindowState;
+use clicktally_proto::event_time::UnixMillis;
 use serde::{Deserialize, Serialize};
 
 use super::compare::{ComparedCampaign, OneSided, Repriced};
@@ -17,28 +18,41 @@ use super::evidence::evidence_of;
 use super::explain::Cause;
 use super::final_before::FinalBefore;
 use crate::batch::ByCampaign;
+use crate::report_rows::{RowRecord, Tag, TaskFiles};
 
 /// The records with their index, and a difference for each.
 pub(super) const MEMORY_FACTOR: u64 = 5;
 
-/// Its inputs are cells, rows of the stream, and evidence. It writes the differences of windows.
+/// Its inputs are cells, rows of the stream, and evidence. It writes the differences of windows as files.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Compare {
+    pub(super) day: Day,
+    /// See [`TaskFiles`].
+    pub(super) at_ms: UnixMillis,
     pub(super) final_before: FinalBefore,
     pub(super) repriced: ByCampaign<Repriced>,
     pub(super) max_ahead_ms: u64,
 }
 
-/// Reads a record of its output.
-pub(super) fn difference_of(mut fields: Take<'_>) -> NewDifference {
-    let (cause, minute) = (Cause::ALL[fields.narrow::<usize>()].as_str(), Minute(fields.narrow()));
-    let [campaign_id, ad_id, stream_clicks, batch_clicks, clicks] = [(); 5].map(|()| fields.number().cast_signed());
-    NewDifference { campaign_id, window: Some((ad_id, minute)), cause, stream_clicks, batch_clicks, clicks }
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Compared {
+    pub(super) campaigns: BTreeMap<i64, ComparedCampaign>,
+    pub(super) causes: BTreeMap<Cause, WindowSums>,
+    pub(super) files: Vec<ReportFile>,
+}
+
+impl Compared {
+    pub(super) fn merge(mut self, other: Compared) -> Compared {
+        other.campaigns.into_iter().for_each(|(id, more)| self.campaigns.entry(id).or_default().merge(more));
+        other.causes.into_iter().for_each(|(cause, more)| self.causes.entry(cause).or_default().add(more));
+        self.files.extend(other.files);
+        self
+    }
 }
 
 enum Side {
     Batch(ScannedCell),
-    Stream(StreamRow),
+    Stream(AdRow),
     Evidence(OneSided),
 }
 
@@ -49,8 +63,15 @@ fn take_key(key: u64, [cells, rows, evidence]: &mut [Cursor<'_>; 3], entries: &m
     entries.clear();
     let cells = cells.take_key(key).map(ScannedCell::take);
     entries.extend(cells.map(|cell| (cell.campaign_id.cast_signed(), cell.ad_id.cast_signed(), Side::Batch(cell))));
-    let rows = rows.take_key(key).map(|row| StreamRow::of(row.0));
-    entries.extend(rows.map(|row| (row.campaign_id, row.ad_id, Side::Stream(row))));
+    // What the stream said of a row takes the place of what a nightly run has made of it.
+    let rows = rows.take_key(key);
+    let overruled = rows.clone().filter(|fields| Tag::of(*fields) == Tag::Overruled);
+    let overruled = BTreeSet::from_iter(overruled.map(|fields| RowRecord::take(fields).row.key()));
+    for RowRecord { tag, row, .. } in rows.map(RowRecord::take) {
+        if tag == Tag::Overruled || !overruled.contains(&row.key()) {
+            entries.push((row.campaign_id.cast_signed(), row.ad_id.cast_signed(), Side::Stream(row)));
+        }
+    }
     let evidence = evidence.take_key(key).map(evidence_of);
     entries.extend(evidence.map(|(campaign_id, ad_id, found)| (campaign_id, ad_id, Side::Evidence(found))));
     entries.sort_unstable_by_key(|(campaign_id, ad_id, _)| (*campaign_id, *ad_id));
@@ -75,10 +96,10 @@ fn window_of(entries: &[Entry], minute: &mut PricedClicks) -> Result<(DifferingW
                 return Err(DatabaseError::OutOfRange("clicks"));
             }
             Side::Stream(row) => {
-                window.minute = row.minute;
+                window.minute = row.begins;
                 window.stream_clicks = window.stream_clicks.saturating_add(row.clicks);
                 window.stream_invalid = window.stream_invalid.saturating_add(row.invalid_clicks);
-                is_final = Some(row.is_final && is_final != Some(false));
+                is_final = Some(row.state == WindowState::Final && is_final != Some(false));
                 minute.stream_micros = minute.stream_micros.saturating_add(row.spend_micros);
                 minute.newest_revision = minute.newest_revision.max(row.revision);
             }
@@ -94,30 +115,30 @@ fn window_of(entries: &[Entry], minute: &mut PricedClicks) -> Result<(DifferingW
 impl Task for Compare {
     const STAGE: &'static str = "compare";
     const IS_KEPT: bool = false;
-    type Output = BTreeMap<i64, ComparedCampaign>;
+    type Output = Compared;
 
     fn run(self, context: &mut Context<'_>) -> Result<Self::Output, ArchiveError> {
         let mut inputs = [context.load(&[0])?, context.load(&[1])?, context.load(&[2])?];
-        let (mut inputs, differences) = (inputs.each_mut().map(Records::sorted), context.outputs.of((0, 0)));
-        let (mut campaigns, mut entries) = (Self::Output::new(), Vec::new());
+        let mut inputs = inputs.each_mut().map(Records::sorted);
+        let mut files = TaskFiles::new(context, self.day);
+        let mut compared = Compared::default();
+        let mut entries = Vec::new();
         while let Some(key) = inputs.iter().filter_map(Cursor::key).min() {
             take_key(key, &mut inputs, &mut entries);
             for entries in entries.chunk_by(|one, next| one.0 == next.0) {
                 let mut minute = PricedClicks { campaign_id: entries[0].0, ..PricedClicks::default() };
-                let campaign = campaigns.entry(minute.campaign_id).or_default();
+                let campaign = compared.campaigns.entry(minute.campaign_id).or_default();
                 for entries in entries.chunk_by(|one, next| one.1 == next.1) {
                     let (window, one_sided) = window_of(entries, &mut minute)?;
                     for (cause, clicks) in campaign.add_window(&window, one_sided, &self.final_before) {
-                        let DifferingWindow { campaign_id, ad_id, stream_clicks, batch_clicks, .. } = window;
-                        let numbers = [campaign_id, ad_id, stream_clicks, batch_clicks, clicks].map(i64::cast_unsigned);
-                        let numbers = [cause as u64, window.minute.0.into()].into_iter().chain(numbers);
-                        differences.push(key, |fields| numbers.for_each(|number| fields.number(number)));
+                        window.add_to(files.of(Kind::Difference)?, cause.as_str(), clicks)?;
+                        compared.causes.entry(cause).or_default().add(WindowSums::of(clicks));
                     }
                 }
                 let repriced = self.repriced.of(minute.campaign_id.cast_unsigned()).next();
                 campaign.add_minute(minute, repriced, self.max_ahead_ms);
             }
         }
-        Ok(campaigns)
+        Ok(Compared { files: files.finish()?, ..compared })
     }
 }

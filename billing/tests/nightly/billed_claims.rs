@@ -2,9 +2,8 @@
 
 use clicktally_billing::Day;
 use clicktally_billing::issue::{Closing, close};
-use clicktally_billing::recalculation::{RecalculationOptions, recalculate};
-use clicktally_database::AdvisoryLock;
-use clicktally_database::reports::{Decision, Purpose, allocate_next};
+use clicktally_billing::recalculation::{RecalculationOptions, recalculate, show_amounts};
+use clicktally_database::reports::{Decision, Purpose, days_without_amounts};
 use clicktally_proto::clock::SystemClock;
 use clicktally_proto::delivery::{Delivery, LocalTime};
 use clicktally_proto::event_time::Minute;
@@ -13,7 +12,7 @@ use clicktally_proto::verdict::{TrafficClass, VerdictTier};
 use crate::billing_claims::{finalize_by_override, run_day, set_terms, valid_clicks};
 use crate::clicks::{HOUR_MS, NOON_MS, produce};
 use crate::correction_claims::{amounts, issue_period, set_buyer};
-use crate::environment::{Environment, World, hold};
+use crate::environment::{Environment, World};
 use crate::issue_claims::rules;
 use crate::profile::batch_options;
 use crate::report_claims::{DAY, HOUR, ask, complete_before, roll_up_all};
@@ -115,9 +114,9 @@ pub(crate) async fn reports_sum_to_the_invoices_less_credits(environment: &Envir
     let earlier = "DELETE FROM reports.billed_day; DELETE FROM reports.ad_minute;
         UPDATE reports.kept SET since = '2024-03-04Z' WHERE level = 'minutes'";
     sqlx::raw_sql(earlier).execute(&world.pool).await.unwrap();
-    let mut session = hold(&world.database, AdvisoryLock::RollUps).await;
-    assert!(allocate_next(&mut session).await.unwrap());
-    assert!(!allocate_next(&mut session).await.unwrap());
+    assert_eq!(days_without_amounts(&world.database).await.unwrap(), [day]);
+    show_amounts(&world.database, &world.store, day, &batch_options()).await.unwrap();
+    assert_eq!(days_without_amounts(&world.database).await.unwrap(), []);
     assert_eq!(hours(&world).await, expected);
 }
 

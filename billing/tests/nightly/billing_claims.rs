@@ -6,6 +6,7 @@ use chrono::DateTime;
 use clicktally_archive::ArchiveStore;
 use clicktally_billing::batch::{BatchOptions, BatchSummary, Counting, run};
 use clicktally_billing::invoice::{FinalizedDay, Override, finalize};
+use clicktally_billing::recalculation::show_amounts;
 use clicktally_billing::reconcile::{ReconciliationSummary, differing_clicks, reconcile};
 use clicktally_billing::{BillingError, Day};
 use clicktally_database::Database;
@@ -71,7 +72,9 @@ pub(crate) async fn finalize_day(world: &World, day: Day) -> Result<FinalizedDay
 
 pub(crate) async fn finalize_by_override(world: &World, day: Day) -> FinalizedDay {
     let overriding = Override { by: "ann".to_owned(), reason: "the planted differences are known".to_owned() };
-    finalize(&world.database, day, LATENESS_MS, Some(&overriding), &SystemClock).await.unwrap()
+    let finalized = finalize(&world.database, day, LATENESS_MS, Some(&overriding), &SystemClock).await.unwrap();
+    show_amounts(&world.database, &world.store, day, &batch_options()).await.unwrap();
+    finalized
 }
 
 pub(crate) async fn count(world: &World, sql: &'static str) -> i64 {

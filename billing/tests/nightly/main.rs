@@ -57,6 +57,7 @@ mod recalculation_claims;
 mod recount;
 mod region_claims;
 mod report_claims;
+mod report_file_claims;
 mod restatement_claims;
 mod retention_claims;
 mod rollback_claims;
@@ -241,7 +242,8 @@ const CLAIMS: &[Claim] = claims![
     proof_claims::lost_leaves_are_signed_again_and_no_others_in_their_place,
     proof_claims::more_groups_leave_old_proofs_and_sign_no_wrong_one,
     cube_claims::the_cube_has_one_row_for_all_campaigns_and_is_never_out_of_date,
-    cube_claims::a_renewal_of_what_changed_equals_a_full_roll_up,
+    report_file_claims::tasks_sum_and_allocate_as_postgresql_does,
+    report_file_claims::with_hours_postgresql_stays_small_and_answers_are_the_same,
     restatement_claims::fired_rows_are_written_once_whatever_comes_with_them,
     billing_claims::the_schema_comes_up_twice_and_an_absent_server_is_named,
 ];

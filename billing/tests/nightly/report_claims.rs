@@ -1,19 +1,18 @@
 //! Minutes are summed up by hour and by day, once, and reports read as few rows as they can.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 
-use clicktally_database::reports::recalculation::Recalculation;
 use clicktally_database::reports::{
-    Breakdown, Decision, Purpose, RecountedWindow, ReportCounts, ReportKey, ReportPage, ReportQuestion, ReportSubject,
-    Users, WrittenMinutes, report_page, roll_up_next,
+    Breakdown, Decision, Purpose, ReportCounts, ReportKey, ReportPage, ReportQuestion, ReportSubject, Users,
+    WrittenMinutes, report_page, roll_up_next,
 };
-use clicktally_database::{AdvisoryLock, Database, DatabaseError};
-use clicktally_proto::counts::window_count::WindowCount;
+use clicktally_database::{AdvisoryLock, Database, DatabaseError, Day};
 use clicktally_proto::event_time::Minute;
 
-use crate::billing_claims::count;
+use crate::billing_claims::{count, valid_clicks};
+use crate::clicks::produce;
 use crate::environment::{Environment, World, child, eventually, hold, is_killed_at};
+use crate::recalculation_claims::count_again;
 
 /// Set for a child process that rolls up until it dies: the URL of its database.
 const CHILD: &str = "CLICKTALLY_TEST_ROLL_UP";
@@ -69,34 +68,12 @@ pub(crate) async fn complete_before(world: &World, minute: u32) {
 
 pub(crate) async fn roll_up_all(database: &Database) {
     let mut session = hold(database, AdvisoryLock::RollUps).await;
-    while roll_up_next(&mut session, None, 1).await.unwrap() {}
+    while roll_up_next(database, &mut session, None, 1, false).await.unwrap() {}
 }
 
-/// The stored rows of some minutes, with zeros. Their only dimension is the device.
-async fn emptied(world: &World, minutes: Range<Minute>) -> Vec<RecountedWindow> {
-    let keys = sqlx::query_as::<_, (i64, i64, i64, String)>(
-        "SELECT extract(epoch FROM minute)::bigint / 60, ad_id, campaign_id, device_type FROM reports.ad_minute
-         WHERE minute >= to_timestamp($1 * 60) AND minute < to_timestamp($2 * 60)",
-    );
-    let keys = keys.bind(i64::from(minutes.start.0)).bind(i64::from(minutes.end.0)).fetch_all(&world.pool).await;
-    let empty = |(minute, ad_id, campaign_id, device_type): (i64, i64, i64, String)| {
-        let [ad_id, campaign_id] = [ad_id, campaign_id].map(i64::cast_unsigned);
-        let minute = u32::try_from(minute).unwrap();
-        let window = WindowCount { minute, ad_id, campaign_id, device_type, ..WindowCount::default() };
-        RecountedWindow { window, ..RecountedWindow::default() }
-    };
-    keys.unwrap().into_iter().map(empty).collect()
-}
-
-pub(crate) async fn restate(world: &World, minutes: Range<Minute>, rows: &[RecountedWindow]) {
-    let purpose = Purpose::Restate(Decision { by: "ann", reason: "a test sent these" });
-    let mut recalculation = Recalculation::begin(&world.database, minutes, purpose).await.unwrap();
-    recalculation.add_differing(rows).await.unwrap();
-    recalculation.finish().await.unwrap();
-}
-
-pub(crate) async fn take_all_clicks(world: &World, minutes: Range<Minute>) {
-    restate(world, minutes.clone(), &emptied(world, minutes).await).await;
+/// Reports follow a run that has counted no click on the day which begins at this minute.
+pub(crate) async fn take_all_clicks(world: &World, first: u32) {
+    count_again(world, &[Day::of(Minute(first).start_ms()).unwrap()], 1, Purpose::FollowRun(1)).await;
 }
 
 pub(crate) async fn ask(world: &World, step: usize, from: u32, to: u32) -> ReportPage {
@@ -236,27 +213,23 @@ pub(crate) async fn a_recalculated_day_is_right_at_every_level_at_once(environme
     let before = u64::from(2 * (to - from));
     assert_eq!(all().await, before);
 
-    // Each minute of the two days gets three clicks of one device instead.
-    let minutes = Minute(FIRST)..Minute(FIRST + 2 * DAY);
+    // The day, the hour and the half hour have had three clicks each instead.
+    for minute in [FIRST, FIRST + DAY, to - 1] {
+        produce(&world, &valid_clicks(3, Minute(minute).start_ms()));
+    }
+    world.archive_all().await;
+    let days = [FIRST, FIRST + DAY].map(|first| Day::of(Minute(first).start_ms()).unwrap());
     let purpose = Purpose::Restate(Decision { by: "ann", reason: "a device was counted twice" });
-    let mut recalculation = Recalculation::begin(&world.database, minutes.clone(), purpose).await.unwrap();
-    let rows: Vec<RecountedWindow> = (minutes.start.0..minutes.end.0)
-        .map(|minute| WindowCount { minute, ad_id: 10, campaign_id: 1, clicks: 3, ..WindowCount::default() })
-        .map(|window| RecountedWindow { window, ..RecountedWindow::default() })
-        .collect();
-    recalculation.add_differing(&rows).await.unwrap();
-    recalculation.add_differing(&emptied(&world, minutes).await).await.unwrap();
     let mut seen = BTreeSet::new();
-    let replace = recalculation.finish();
+    let replace = count_again(&world, &days, 1, purpose);
     let read_until_replaced = async {
         while count(&world, "SELECT count(*) FROM reports.recalculation").await == 0 {
             let page = ask(&world, (to - from) as usize, from, to).await;
             seen.insert(clicks(&page));
         }
     };
-    let (replaced, ()) = tokio::join!(replace, read_until_replaced);
-    replaced.unwrap();
-    let after = u64::from(3 * (to - from));
+    tokio::join!(replace, read_until_replaced);
+    let after = 3 * 3;
     assert!(seen.is_subset(&BTreeSet::from([before, after])), "{seen:?}");
     // The emptied rows of both devices stay, with zeros.
     for step in [1, HOUR, DAY, to - from] {

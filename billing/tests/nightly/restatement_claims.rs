@@ -69,7 +69,7 @@ pub(crate) async fn one_scan_serves_the_bill_and_the_reports(environment: &Envir
 
 async fn move_old_rows_to_files(world: &World) {
     roll_up_all(&world.database).await;
-    let days = RetentionDays { minutes: 90, sums: 1_098, in_postgres: postgres_days() };
+    let days = RetentionDays { minutes: 90, sums: 1_098, in_postgres: postgres_days(), postgres_hours: 0 };
     while make_move(&world.database, None, days).await.unwrap() {}
     assert_eq!(count(world, "SELECT count(*) FROM reports.ad_minute").await, 0);
 }

@@ -18,7 +18,7 @@ const ROWS: &str = "SELECT count(*) FROM reports.ad_minute";
 
 async fn take_turn(world: &World, minutes: u16, sums: u16) {
     let mut session = hold(&world.database, AdvisoryLock::RollUps).await;
-    expire(&mut session, None, RetentionDays { minutes, sums, in_postgres: 0 }).await.unwrap();
+    expire(&mut session, None, RetentionDays { minutes, sums, in_postgres: 0, postgres_hours: 0 }).await.unwrap();
     while delete_expired(&mut session).await.unwrap() {}
 }
 

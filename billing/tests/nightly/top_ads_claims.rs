@@ -40,6 +40,6 @@ pub(crate) async fn the_lists_of_a_day_are_within_their_bound(environment: &Envi
     assert_eq!((stored.left_out_clicks, stored.ads.len()), (listed.left_out_clicks, listed.ads.len()));
     assert!(stored.ads.iter().all(|(ad_id, (clicks, _))| listed.ads[ad_id].0 == *clicks));
 
-    take_all_clicks(&world, Minute(FIRST)..Minute(FIRST + 20)).await;
+    take_all_clicks(&world, FIRST).await;
     assert_eq!(listed_ads(database, &minutes).await.unwrap(), Default::default());
 }

@@ -24,9 +24,10 @@ pub(crate) const ROWS: &str = r#"
         SELECT day AT TIME ZONE 'UTC', id, 1, '', 'DE', '', '', '', 'banner', 9, 1, 7200000, 0, 0, 1, 3200000, 3200000
         FROM generate_series(1, 2) id, generate_series(timestamp '2026-01-01', '2026-01-03', '1 day') day;
     INSERT INTO reports.ad_day SELECT * FROM reports.ad_hour WHERE begins < '2026-01-03Z';
-    INSERT INTO reports.campaign_day (begins, campaign_id, campaign_text, clicks, invalid_clicks, spend_micros,
+    INSERT INTO reports.campaign_hour (begins, campaign_id, campaign_text, clicks, invalid_clicks, spend_micros,
             cost_sum_micros, cost_count, revision, unbilled_micros, given_away_micros, unique_users)
-        SELECT begins, campaign_id, '', 9, 1, 7200000, 0, 0, 1, 3200000, 3200000, 10 FROM reports.ad_day;
+        SELECT begins, campaign_id, '', 9, 1, 7200000, 0, 0, 1, 3200000, 3200000, 10 FROM reports.ad_hour;
+    INSERT INTO reports.campaign_day SELECT * FROM reports.campaign_hour WHERE begins < '2026-01-03Z';
     INSERT INTO reports.ad_minute (minute, ad_id, campaign_id, ad_text, country, clicks, invalid_clicks, spend_micros, revision, state)
         SELECT minute, 1, id, 'banner', 'DE', 1, 0, 800000, 1, 'final'
         FROM generate_series(1, 2) id, unnest('{2026-01-03 00:59Z, 2026-01-03 01:00Z}'::timestamptz[]) minute;

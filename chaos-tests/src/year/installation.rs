@@ -130,7 +130,7 @@ impl Installation {
         let mut roll_ups = self.database.lock(AdvisoryLock::RollUps).await?;
         // 24 hours and the day. The lists of top ads are left out.
         while !self.sql.has_summed_day(day.start_ms()).await? {
-            reports::roll_up_next(&mut roll_ups, None, 1).await?;
+            reports::roll_up_next(&self.database, &mut roll_ups, None, 1, false).await?;
         }
         Ok(roll_ups.unlock_all().await?)
     }

@@ -257,9 +257,15 @@ impl Config {
         BatchOptions { fills_tables: self.reports.postgres_hours == 0, ..self.billing.options(self.executor_tls()) }
     }
 
-    /// For the tasks that erase personal data. They wait for no executor, because those may run only at night.
+    /// For tasks outside the nightly run. They wait for no executor, because those may run only at night.
+    pub fn daytime_options(&self) -> BatchOptions {
+        let billing = BillingSection { executors_required: false, ..self.billing.clone() };
+        BatchOptions { executors: billing.options(self.executor_tls()).executors, ..self.batch_options() }
+    }
+
+    /// For the tasks that erase personal data.
     pub fn erasure_options(&self) -> ReadOptions {
-        BillingSection { executors_required: false, ..self.billing.clone() }.options(self.executor_tls()).reading()
+        self.daytime_options().reading()
     }
 
     /// Executors trust each other as nodes do.

@@ -59,6 +59,11 @@ impl ReportsSection {
     }
 
     pub fn retention(&self) -> RetentionDays {
-        RetentionDays { minutes: self.minutes_kept_days, sums: self.sums_kept_days, in_postgres: self.postgres_days }
+        RetentionDays {
+            minutes: self.minutes_kept_days,
+            sums: self.sums_kept_days,
+            in_postgres: self.postgres_days,
+            postgres_hours: self.postgres_hours,
+        }
     }
 }

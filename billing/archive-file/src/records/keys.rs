@@ -38,6 +38,11 @@ pub fn window_key(campaign_id: u64, minute: Minute) -> u64 {
     campaign_keys(campaign_id).start() | u64::from(minute.0 % DAY_MINUTES)
 }
 
+/// All keys of the campaigns that have one of these.
+pub fn whole_campaigns(keys: &RangeInclusive<u64>) -> RangeInclusive<u64> {
+    keys.start() & !MINUTE_BITS..=keys.end() | MINUTE_BITS
+}
+
 /// The same on every machine.
 #[inline]
 pub fn checksum(bytes: &[u8]) -> u64 {

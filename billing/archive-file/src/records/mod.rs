@@ -11,5 +11,5 @@ mod ranges;
 
 pub use buffer::{Cursor, Extent, Label, Outputs, Records, each_in_piece};
 pub use fields::{Put, Take};
-pub use keys::{campaign_keys, checksum, click_id_of, click_key, window_key};
+pub use keys::{campaign_keys, checksum, click_id_of, click_key, whole_campaigns, window_key};
 pub use ranges::range_starts;

@@ -31,23 +31,43 @@ const FOOTER_BYTES: usize = 64 << 10;
 #[derive(Debug)]
 pub struct ReportFiles {
     store: OnceCell<ArchiveStore>,
-    location: String,
-    database: Database,
+    /// Where the archive is, and whose, unless it is open from the start.
+    unopened: Option<(String, Database)>,
+    /// A task has a thread of its own, on which it encodes and decodes.
+    may_block: bool,
 }
 
 impl ReportFiles {
     pub fn attach(database: &Database, store: &ArchiveStore) -> Database {
         let store = OnceCell::from(store.clone());
-        database.with_day_files(Arc::new(ReportFiles { store, location: String::new(), database: database.clone() }))
+        database.with_day_files(Arc::new(ReportFiles { store, unopened: None, may_block: false }))
     }
 
     /// The archive is opened when a cold day is first asked for.
     pub fn attach_at(database: &Database, location: String) -> Database {
-        database.with_day_files(Arc::new(ReportFiles { store: OnceCell::new(), location, database: database.clone() }))
+        let unopened = Some((location, database.clone()));
+        database.with_day_files(Arc::new(ReportFiles { store: OnceCell::new(), unopened, may_block: false }))
+    }
+
+    pub fn in_task(store: &ArchiveStore) -> ReportFiles {
+        ReportFiles { store: OnceCell::from(store.clone()), unopened: None, may_block: true }
+    }
+
+    /// Awaits work that keeps a processor busy.
+    async fn compute<T: Send + 'static>(&self, work: BoxFuture<'static, T>) -> Result<T, DatabaseError> {
+        if self.may_block {
+            return Ok(work.await);
+        }
+        let runtime = Handle::current();
+        tokio::task::spawn_blocking(move || runtime.block_on(work)).await.map_err(unusable)
     }
 
     async fn store(&self) -> Result<&ArchiveStore, DatabaseError> {
-        self.store.get_or_try_init(|| ArchiveStore::open_own(&self.location, &self.database)).await.map_err(unusable)
+        let open = || {
+            let (location, database) = self.unopened.as_ref().expect("an archive that is not open has a location");
+            ArchiveStore::open_own(location, database)
+        };
+        self.store.get_or_try_init(open).await.map_err(unusable)
     }
 }
 
@@ -64,8 +84,8 @@ impl DayFiles for ReportFiles {
         tuples: Vec<u8>,
     ) -> BoxFuture<'_, Result<WrittenFile, DatabaseError>> {
         Box::pin(async move {
-            let hashed = move || encode(&columns, &tuples).map(|content| (sha256_of(&content), content));
-            let (sha256, content) = tokio::task::spawn_blocking(hashed).await.map_err(unusable)?.map_err(unusable)?;
+            let hashed = async move { encode(&columns, &tuples).map(|content| (sha256_of(&content), content)) };
+            let (sha256, content) = self.compute(hashed.boxed()).await?.map_err(unusable)?;
             let file = format!("{FOLDER}/day={day}/{name}-{}.parquet", &sha256[..16]);
             let (store, bytes) = (self.store().await?, i64::try_from(content.len()).map_err(unusable)?);
             store.put(&file, content).await.map_err(unusable)?;
@@ -81,9 +101,8 @@ impl DayFiles for ReportFiles {
     fn read(&self, file: DayFile, wanted: Wanted) -> BoxFuture<'_, Result<Vec<u8>, DatabaseError>> {
         Box::pin(async move {
             let (store, name) = (self.store().await?, file.file.clone());
-            let (own, runtime) = (store.clone(), Handle::current());
-            let read = tokio::task::spawn_blocking(move || runtime.block_on(read_rows(own, file, wanted)));
-            let fault: Box<dyn std::error::Error + Send + Sync> = match read.await.map_err(unusable)? {
+            let read = self.compute(read_rows(store.clone(), file, wanted).boxed());
+            let fault: Box<dyn std::error::Error + Send + Sync> = match read.await? {
                 Ok(tuples) => return Ok(tuples),
                 Err(ParquetError::External(cause)) => match cause.downcast::<object_store::Error>().map(|cause| *cause)
                 {

@@ -12,7 +12,10 @@ use crate::locks::LockSession;
 const BOUNDS: &str = "SELECT
     (SELECT extract(epoch FROM least(min(minute), now() - interval '1 minute'))::bigint
         FROM reports.complete_before WHERE group_id < $1::integer HAVING count(*) = $1::integer),
-    (SELECT extract(epoch FROM before)::bigint FROM reports.rolled_up WHERE level = 'hour')";
+    (SELECT extract(epoch FROM before)::bigint FROM reports.rolled_up WHERE level = 'hour'),
+    (SELECT coalesce(extract(epoch FROM max(begins))::bigint + 3600, 0) FROM reports.campaign_hour
+        WHERE begins < least((SELECT date_trunc('hour', min(minute), 'UTC') FROM reports.ad_minute),
+            (SELECT coalesce(max(before), 'epoch') FROM reports.cold_span)))";
 
 /// The clicks of each series in a range.
 macro_rules! sums {
@@ -60,6 +63,8 @@ pub type Counts = BTreeMap<Series, u64>;
 pub struct Complete {
     pub minutes_before_s: i64,
     pub hours_before_s: i64,
+    /// Earlier minutes have left PostgreSQL.
+    pub minutes_since_s: i64,
 }
 
 /// `None` until each of the cluster's `groups` has written its final windows once.
@@ -68,8 +73,13 @@ pub struct Complete {
 /// `Sql`.
 pub async fn complete(session: &mut LockSession, groups: usize) -> Result<Option<Complete>, DatabaseError> {
     let bounds = sqlx::query_as(BOUNDS).bind(i32::try_from(groups).unwrap_or(i32::MAX));
-    let (minutes, hours): (Option<i64>, Option<i64>) = bounds.fetch_one(session.connection()).await?;
-    Ok(minutes.zip(hours).map(|(minutes_before_s, hours_before_s)| Complete { minutes_before_s, hours_before_s }))
+    let (minutes, hours, minutes_since_s): (Option<i64>, Option<i64>, i64) =
+        bounds.fetch_one(session.connection()).await?;
+    Ok(minutes.zip(hours).map(|(minutes_before_s, hours_before_s)| Complete {
+        minutes_before_s,
+        hours_before_s,
+        minutes_since_s,
+    }))
 }
 
 /// # Errors

@@ -86,7 +86,8 @@ pub fn without_goal_key(tuple: &[u8]) -> [&[u8]; 2] {
 }
 
 fn tuple(advertiser_id: u64, goal: &str, numbers: &[i64], texts: &[&str]) -> Vec<u8> {
-    let mut tuple = BinaryCopy::tuple((3 + numbers.len() + texts.len()) as i16);
+    let mut tuple = BinaryCopy::without_header((3 + numbers.len() + texts.len()) as i16);
+    tuple.begin_row();
     [advertiser_id.cast_signed(), goal_key(goal)].iter().chain(numbers).for_each(|number| tuple.int8(*number));
     texts.iter().chain([&goal]).for_each(|text| tuple.text(text));
     tuple.chunk().to_vec()

@@ -86,8 +86,8 @@ pub use reconciled_days::{
     ReconciledDay, days_to_alert, differing_clicks, newest_reconciled_days, note_alerted, reconciled_before_loss,
 };
 pub use reconciliation::{
-    CauseTotals, DayTotals, DayVerdict, DifferingWindow, NewDifference, Reconciliation, differences_by_cause,
-    final_windows,
+    CauseTotals, DayTotals, DayVerdict, DifferingWindow, NewDifference, Reconciliation, WindowSums,
+    differences_by_cause, final_windows,
 };
 pub use regions::{DeliveringRegion, RegionTimes, delivering_regions, note_regions};
 pub use stage::{BatchMinute, BatchPrice, Stage};

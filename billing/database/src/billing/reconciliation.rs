@@ -6,17 +6,20 @@ use chrono::{DateTime, Utc};
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::identity::shard_key::Partitioner;
+use serde::{Deserialize, Serialize};
 use sqlx::{FromRow, Postgres, Transaction};
 
 use super::amounts::CampaignAmounts;
 use super::day_rows::{DayRows, DayTable, day_table};
 use super::reconciled_amounts::{RunResults, replace_amounts};
-use crate::binary_copy::copy_rows;
+use crate::binary_copy::{Fields, copy_rows};
 use crate::column::{to_bigint, to_minute, to_timestamp};
 use crate::connection::Database;
 use crate::day::Day;
+use crate::day_files::Wanted;
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, lock_in_transaction};
+use crate::reports::cold::{FileRows, ReportFile, cold_spans, list_files};
 
 const DIFFERENCES: DayTable = day_table!(
     "reconciliation",
@@ -78,6 +81,42 @@ impl NewDifference {
     }
 }
 
+impl DifferingWindow {
+    /// Adds the part of its difference that one cause explains to the rows of a file of differences.
+    ///
+    /// # Errors
+    /// `OutOfRange`.
+    pub fn add_to(&self, rows: &mut FileRows, cause: &str, clicks: i64) -> Result<(), DatabaseError> {
+        let fields = rows.begin_row(self.campaign_id.cast_unsigned());
+        fields.bigints([self.campaign_id, self.ad_id]);
+        fields.timestamptz(self.minute.start_ms())?;
+        fields.text(cause);
+        fields.bigints([self.stream_clicks, self.batch_clicks, clicks]);
+        Ok(())
+    }
+}
+
+/// The differences that the windows of a day have by one cause.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub struct WindowSums {
+    rows: i64,
+    clicks: i64,
+    /// Differences of opposite sign do not cancel.
+    differing_clicks: i64,
+}
+
+impl WindowSums {
+    pub fn of(clicks: i64) -> WindowSums {
+        WindowSums { rows: 1, clicks, differing_clicks: clicks.saturating_abs() }
+    }
+
+    pub fn add(&mut self, other: WindowSums) {
+        self.rows += other.rows;
+        self.clicks = self.clicks.saturating_add(other.clicks);
+        self.differing_clicks = self.differing_clicks.saturating_add(other.differing_clicks);
+    }
+}
+
 /// The differences of a day by one cause, summed.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub struct CauseTotals {
@@ -90,7 +129,7 @@ pub struct CauseTotals {
 }
 
 /// Final windows of the stream, by campaign. For each group, the newest of them is either after the day, or the newest
-/// one that the group has.
+/// one that the group has. A cold day needs none, because all its windows are final.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -100,6 +139,9 @@ pub async fn final_windows(
     partitioner: Partitioner,
 ) -> Result<Vec<(CampaignId, Minute)>, DatabaseError> {
     let mut windows = Vec::new();
+    if cold_spans(&mut *database.pool().acquire().await?, &day.minutes()).await? == [day.minutes()] {
+        return Ok(windows);
+    }
     for (since_ms, limit) in [(day.end_ms(), Some(LATER_ROWS)), (day.start_ms(), None)] {
         let newest = "SELECT campaign_id, max(minute)
             FROM ((SELECT campaign_id, minute FROM reports.ad_minute WHERE state = 'final' AND minute >= $1 LIMIT $2)
@@ -135,6 +177,8 @@ impl Reconciliation {
         let mut t = database.pool().begin().await?;
         lock_in_transaction(&mut t, AdvisoryLock::DayRows).await?;
         sqlx::query("DELETE FROM billing.reconciled_cause WHERE day = $1").bind(day.date()).execute(&mut *t).await?;
+        let outdated = "UPDATE reports.day_file SET replaced_at = now() WHERE day = $1 AND kind = 'difference' AND replaced_at IS NULL";
+        sqlx::query(outdated).bind(day.date()).execute(&mut *t).await?;
         let differences = DayRows::begin(&mut t, DIFFERENCES, format!("day = '{day}'")).await?;
         Ok(Reconciliation { t, day, differences })
     }
@@ -156,6 +200,43 @@ impl Reconciliation {
             Ok(())
         })
         .await
+    }
+
+    /// Adds the differences of windows from their files.
+    ///
+    /// # Errors
+    /// `Sql`; `Archive`; `DayFileLost`.
+    pub async fn copy_windows(&mut self, database: &Database, files: &[ReportFile]) -> Result<(), DatabaseError> {
+        for file in files {
+            let tuples = database.day_files()?.read(file.stored.clone(), Wanted::default()).await?;
+            let rows = Vec::from_iter(Fields::of_tuples(&tuples));
+            copy_rows(&mut self.t, self.differences.target(), &rows, |fields, row| {
+                fields.date(self.day);
+                fields.text("ad_minute");
+                let mut row = Fields(row.0);
+                (2..DIFFERENCES.own.columns).for_each(|_| fields.bytea(row.bytes()));
+                Ok(())
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    /// Leaves the differences of windows in their files, and records their sums by cause.
+    ///
+    /// # Errors
+    /// `Sql`.
+    pub async fn list_windows(
+        &mut self,
+        files: &[ReportFile],
+        sums: &[(&str, WindowSums)],
+    ) -> Result<(), DatabaseError> {
+        for &(cause, WindowSums { rows, clicks, differing_clicks }) in sums {
+            let add =
+                sqlx::query("INSERT INTO billing.reconciled_cause VALUES ($1, $2, $3, $4, $5)").bind(self.day.date());
+            add.bind(cause).bind(rows).bind(clicks).bind(differing_clicks).execute(&mut *self.t).await?;
+        }
+        list_files(&mut self.t, self.day, None, files).await
     }
 
     /// Replaces the day's differences by the added ones, and its amounts. Records which run was compared.

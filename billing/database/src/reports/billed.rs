@@ -1,53 +1,78 @@
-//! What report rows are billed and give away (docs/decisions/089-billed-amounts.md). `reports.allocate` has the rule.
-//!
-//! Promises: on a day of `reports.billed_day`, the rows of a campaign sum at every level to its final documents. The
-//! amounts of a day change in one transaction.
+//! What reports need of the final documents of a day (docs/decisions/089-billed-amounts.md).
 
-use std::ops::Range;
-
+use chrono::{DateTime, NaiveDate, Utc};
 use clicktally_proto::event_time::Minute;
-use sqlx::PgConnection;
+use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::money::Micros;
+use serde::{Deserialize, Serialize};
 
-use crate::column::to_timestamp;
+use crate::column::to_minute;
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
-use crate::locks::{AdvisoryLock, LockSession};
 
-/// Gives reports the amounts of the newest day that lacks them. Returns `false` if there is none.
-///
-/// # Errors
-/// `Sql`.
-pub async fn allocate_next(session: &mut LockSession) -> Result<bool, DatabaseError> {
-    assert_eq!(session.lock(), AdvisoryLock::RollUps, "no sum changes meanwhile");
-    let next =
-        "SELECT reports.allocate(day) FROM (SELECT day FROM reports.day_to_allocate ORDER BY day DESC LIMIT 1) due";
-    Ok(sqlx::query(next).fetch_optional(session.connection()).await?.is_some())
+/// What the final documents of a day charge a campaign. Amounts saturate.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CampaignBill {
+    pub campaign_id: CampaignId,
+    /// Empty for a numeric id.
+    pub campaign_text: String,
+    pub billed_micros: Micros,
+    pub given_away_micros: Micros,
+    /// When the campaign may have got a new budget, and what the day had billed by then. In order.
+    pub renewals: Vec<(Minute, Micros)>,
 }
 
-/// Gives reports the amounts of a day that was just finalised. Does nothing if the day is not summed up yet.
+const BILLS: &str = "SELECT campaign_id, coalesce((SELECT text FROM catalog.id_text WHERE id = campaign_id), ''),
+        least(sum(billed), 9223372036854775807)::bigint, least(sum(given_away), 9223372036854775807)::bigint
+    FROM billing.final_amounts($1) GROUP BY 1 ORDER BY 1";
+
+const RENEWALS: &str = "SELECT campaign_id, moment, least(billed_before, 9223372036854775807)::bigint
+    FROM billing.budget_renewals($1) ORDER BY 1, 2, 3";
+
+/// The revision of the newest final run, and the bills of all campaigns. `None`: the day is not final.
 ///
 /// # Errors
-/// `Sql`.
-pub async fn allocate_day(database: &Database, day: Day) -> Result<(), DatabaseError> {
-    let is_due = sqlx::query_scalar("SELECT EXISTS (SELECT FROM reports.day_to_allocate WHERE day = $1)");
-    let is_due: bool = is_due.bind(day.date()).fetch_one(database.pool()).await?;
-    if is_due {
-        let mut session = database.lock(AdvisoryLock::RollUps).await?;
-        allocate_within(session.connection(), &(Minute::of(day.start_ms())..Minute::of(day.end_ms()))).await?;
+/// `Sql`; `OutOfRange`.
+pub async fn final_bills(database: &Database, day: Day) -> Result<Option<(i32, Vec<CampaignBill>)>, DatabaseError> {
+    let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL jit = off; SET LOCAL work_mem = '64MB'";
+    let mut t = database.pool().begin_with(begin).await?;
+    let newest = sqlx::query_scalar("SELECT max(revision) FROM billing.batch_run WHERE day = $1 AND state = 'final'");
+    let Some(revision): Option<i32> = newest.bind(day.date()).fetch_one(&mut *t).await? else { return Ok(None) };
+    let bill = |(campaign_id, campaign_text, billed_micros, given_away_micros): (i64, String, Micros, Micros)| {
+        let campaign_id = campaign_id.cast_unsigned();
+        CampaignBill { campaign_id, campaign_text, billed_micros, given_away_micros, renewals: Vec::new() }
+    };
+    let mut bills =
+        Vec::from_iter(sqlx::query_as(BILLS).bind(day.date()).fetch_all(&mut *t).await?.into_iter().map(bill));
+    let renewals: Vec<(i64, DateTime<Utc>, Micros)> =
+        sqlx::query_as(RENEWALS).bind(day.date()).fetch_all(&mut *t).await?;
+    for (campaign_id, moment, billed_micros) in renewals {
+        if let Ok(index) = bills.binary_search_by_key(&campaign_id, |bill| bill.campaign_id.cast_signed()) {
+            bills[index].renewals.push((to_minute(moment)?, billed_micros));
+        }
     }
-    Ok(())
+    t.commit().await?;
+    Ok(Some((revision, bills)))
 }
 
-/// The same for each day that overlaps the minutes. The caller holds the lock of roll-ups.
-pub(super) async fn allocate_within(t: &mut PgConnection, minutes: &Range<Minute>) -> Result<(), DatabaseError> {
-    sqlx::query(
-        "SELECT reports.allocate(day) FROM reports.day_to_allocate
-         WHERE day >= ($1 AT TIME ZONE 'UTC')::date AND day < $2 AT TIME ZONE 'UTC'",
-    )
-    .bind(to_timestamp(minutes.start.start_ms())?)
-    .bind(to_timestamp(minutes.end.start_ms())?)
-    .execute(t)
-    .await?;
-    Ok(())
+/// Each campaign of the catalogue, with the lowest campaign that has its currency.
+///
+/// # Errors
+/// `Sql`.
+pub async fn currency_peers(database: &Database) -> Result<Vec<(i64, i64)>, DatabaseError> {
+    let peers = "SELECT campaign_id, min(campaign_id) OVER (PARTITION BY currency) FROM catalog.campaign";
+    Ok(sqlx::query_as(peers).fetch_all(database.pool()).await?)
+}
+
+/// The days that are summed up, and have a final run that their amounts do not include. The newest comes first. A day
+/// that has lost a file is left out, because it gets its amounts when it is counted again.
+///
+/// # Errors
+/// `Sql`.
+pub async fn days_without_amounts(database: &Database) -> Result<Vec<Day>, DatabaseError> {
+    let due = "TABLE reports.day_without_amounts EXCEPT SELECT day FROM reports.incomplete_day WHERE lacks = 'files'
+        ORDER BY day DESC";
+    let days: Vec<NaiveDate> = sqlx::query_scalar(due).fetch_all(database.pool()).await?;
+    Ok(days.into_iter().map(Day::from).collect())
 }

@@ -18,14 +18,18 @@ use crate::error::DatabaseError;
 use crate::row_filter::has_dimensions;
 
 /// Moves the times on the `cold` days out of `parts`. Unless a report `is_by_ad`, PostgreSQL has its hours and days.
-pub(super) fn take_cold(parts: &mut Parts, cold: &[Day], is_by_ad: bool) -> Parts {
+/// `ends`: from each of these minutes on, PostgreSQL has the rest of that day.
+pub(super) fn take_cold(parts: &mut Parts, cold: &[Day], ends: &[Minute], is_by_ad: bool) -> Parts {
     let take = |ranges: &mut Vec<Range<Minute>>| {
         let mut sides = [Vec::<Range<Minute>>::new(), Vec::new()];
         for mut range in std::mem::take(ranges) {
             while !range.is_empty() {
                 let begin = Minute(range.start.0 - range.start.0 % DAY_MINUTES);
-                let end = range.end.min(Minute(begin.0 + DAY_MINUTES));
-                let is_cold = cold.binary_search_by_key(&begin.start_ms(), |day| day.start_ms()).is_ok();
+                let next_day = Minute(begin.0 + DAY_MINUTES);
+                let cold_end = ends.iter().copied().find(|end| (begin..next_day).contains(end)).unwrap_or(next_day);
+                let is_cold = range.start < cold_end
+                    && cold.binary_search_by_key(&begin.start_ms(), |day| day.start_ms()).is_ok();
+                let end = range.end.min(if is_cold { cold_end } else { next_day });
                 let side = &mut sides[usize::from(is_cold)];
                 match side.last_mut().filter(|last| last.end == range.start) {
                     Some(last) => last.end = end,

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use clicktally_proto::counts::cell_counts::CostSum;
 use clicktally_proto::identity::ids::CampaignId;
 
 use super::report_counts::{ReportCounts, ReportKey};
@@ -49,30 +48,6 @@ impl Cube {
         };
         std::mem::take(&mut self.sums).into_iter().map(row).collect()
     }
-}
-
-/// The row that turns `before` into `after` when it is merged. `None` if the cube can have no such row.
-pub(super) fn gain(before: &ReportCounts, after: &ReportCounts) -> Option<ReportCounts> {
-    let more = |before: i64, after: i64| after.checked_sub(before).filter(|more| *more >= 0);
-    let mut users = before.users.clone();
-    users.merge(&after.users);
-    let gain = ReportCounts {
-        clicks: after.clicks.checked_sub(before.clicks)?,
-        invalid_clicks: after.invalid_clicks.checked_sub(before.invalid_clicks)?,
-        sophisticated_clicks: after.sophisticated_clicks.checked_sub(before.sophisticated_clicks)?,
-        spend_micros: more(before.spend_micros, after.spend_micros)?,
-        costs: CostSum {
-            sum_micros: more(before.costs.sum_micros, after.costs.sum_micros)?,
-            count: after.costs.count.checked_sub(before.costs.count)?,
-        },
-        users,
-        revision: after.revision,
-        ..ReportCounts::default()
-    };
-    // Readers ignore the users of a row without clicks, and the currency of one that is not paid.
-    let has_users = gain.users == after.users && (gain.clicks > 0 || before.users == after.users);
-    let has_currency = gain.is_paid() || gain.costs.sum_micros == 0;
-    (has_users && has_currency).then_some(gain)
 }
 
 #[cfg(test)]

@@ -16,6 +16,8 @@ pub struct RetentionDays {
     pub sums: u16,
     /// The finished days whose rows by ad stay in PostgreSQL. 0: all.
     pub in_postgres: u16,
+    /// The hours for which rows by ad stay in PostgreSQL, in place of those days. 0: the days apply.
+    pub postgres_hours: u16,
 }
 
 /// Both are the begin of a day, and inclusive. Minute 0: nothing has expired yet.

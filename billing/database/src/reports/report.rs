@@ -94,7 +94,8 @@ impl ReportSnapshot {
         let late_click_days =
             days_with_late_clicks(&mut transaction, &self.late_days, question.subject.campaigns()).await?;
         let page = ReportPage { batch_days, billed_before, late_click_days, ..ReportPage::default() };
-        let mut page = PageBuilder { question, billed_days, database, cold, page, open: None };
+        let mut page =
+            PageBuilder { question, billed_days, database, cold, cold_ends: self.cold_ends, page, open: None };
         // A page may be full after few periods, and PostgreSQL sorts and sends all that it was asked for.
         let (mut left, mut periods) = (question.bounds.as_slice(), question.first_periods());
         while left.len() > 1 && !page.page.has_more {
@@ -118,6 +119,7 @@ struct PageBuilder<'a> {
     billed_days: BTreeSet<Minute>,
     database: Database,
     cold: Vec<Day>,
+    cold_ends: Vec<Minute>,
     page: ReportPage,
     /// The row that is being summed up.
     open: Option<(ReportKey, ReportCounts)>,
@@ -135,7 +137,8 @@ impl PageBuilder<'_> {
         let (question, billed_before) = (self.question, self.page.billed_before);
         // What a replica still holds is counted from there.
         let is_written = |campaign_id, at| at < written.end_of(campaign_id).max(billed_before);
-        let cold_parts = take_cold(&mut parts, &self.cold, matches!(question.scope().0, Scope::Details(_)));
+        let cold_parts =
+            take_cold(&mut parts, &self.cold, &self.cold_ends, matches!(question.scope().0, Scope::Details(_)));
         let (billed_days, rows) = (&self.billed_days, BTreeMap::new());
         let mut cold = ColdRows { question, billed_days, is_written: &is_written, rows, rows_read: 0, end: None };
         cold.read(t, &self.database, &self.cold, &cold_parts).await?;

@@ -29,6 +29,7 @@ const PROGRESS: &str = "SELECT (SELECT before FROM reports.rolled_up WHERE level
     ARRAY(SELECT group_id FROM reports.complete_before ORDER BY group_id),
     ARRAY(SELECT day FROM reports.copied_day
         WHERE is_cold AND day >= ($1 AT TIME ZONE 'UTC')::date AND day < $2 AT TIME ZONE 'UTC' ORDER BY day),
+    ARRAY(SELECT before FROM reports.cold_span WHERE before < since + interval '24 hours'),
     ARRAY(SELECT day FROM billing.batch_run run
         WHERE revision = 1 AND state = 'final' AND day >= ($1 AT TIME ZONE 'UTC')::date AND day < $2 AT TIME ZONE 'UTC'
             AND day = (SELECT min(day) FROM billing.late_file WHERE day >= run.day)) AS late_days";
@@ -46,6 +47,8 @@ pub struct ReportSnapshot {
     pub(super) billed_days: BTreeSet<Minute>,
     /// In order.
     pub(super) cold: Vec<Day>,
+    /// Where the files of a cold day end, if that is within the day.
+    pub(super) cold_ends: Vec<Minute>,
     /// The final days that have late records of any campaign.
     pub(super) late_days: Vec<NaiveDate>,
     pub(super) database: Database,
@@ -87,6 +90,7 @@ impl ReportSnapshot {
             batch_days: BTreeSet::from_iter(list(4)?),
             billed_days: BTreeSet::from_iter(list(5)?),
             cold: row.try_get::<Vec<NaiveDate>, _>(8)?.into_iter().map(Day::from).collect(),
+            cold_ends: list(9)?,
             late_days: row.try_get("late_days")?,
             database: database.clone(),
         })

@@ -1,6 +1,7 @@
-//! `reports.restatement`: each change of a row of `reports.ad_minute` after its window fired. Triggers write it.
+//! `reports.restatement`: each change of a row of `reports.ad_minute` after its window fired. Triggers write
+//! the stream's changes, and tasks the others.
 
-use super::cold::{Kind, Selection, cold_days};
+use super::cold::{Kind, Selection, cold_days, cold_spans};
 use crate::binary_copy::Fields;
 use futures::TryStreamExt;
 use sqlx::PgConnection;
@@ -11,6 +12,7 @@ use chrono::NaiveDate;
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 use clicktally_proto::money::Micros;
+use serde::{Deserialize, Serialize};
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 
@@ -21,7 +23,7 @@ use crate::day::Day;
 use crate::error::DatabaseError;
 use crate::row_filter::{RowFilter, has_dimensions, has_wanted_dimensions, is_of_wanted_advertiser, wanted_rows};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestatementCause {
     /// The stream counted a click after its window had fired.
     Correction,
@@ -107,7 +109,7 @@ pub async fn movements(
         sum.invalid_clicks_added += invalid_clicks.1.saturating_sub(invalid_clicks.0);
         sum.invalid_clicks_removed += invalid_clicks.0.saturating_sub(invalid_clicks.1);
     };
-    let cold = each_cold(&mut t, database, filter, (campaign_id, None), &minutes, &mut add).await?;
+    each_cold(&mut t, database, filter, (campaign_id, None), &minutes, &mut add).await?;
     let mut moved = Vec::from_iter(moved.into_values());
     moved.sort_by_key(|(first_at_ms, sum)| (sum.day, *first_at_ms));
     let rows = sqlx::query(concat!(
@@ -116,7 +118,8 @@ pub async fn movements(
             sum(greatest(clicks_before - clicks_after, 0))::bigint AS removed,
             sum(greatest(invalid_after - invalid_before, 0))::bigint AS invalid_added,
             sum(greatest(invalid_before - invalid_after, 0))::bigint AS invalid_removed
-         FROM reports.restatement WHERE minute >= $2 AND minute < $3 AND ($4::bigint IS NULL OR campaign_id = $4) AND ",
+         FROM reports.restatement WHERE minute >= $2 AND minute < $3 AND ($4::bigint IS NULL OR campaign_id = $4)
+            AND NOT EXISTS (SELECT FROM reports.cold_span WHERE day = (minute AT TIME ZONE 'UTC')::date AND minute < before) AND ",
         has_wanted_dimensions!(),
         is_of_wanted_advertiser!("restatement"),
         " GROUP BY 1, 2 ORDER BY 1, min(restated_at), 2"
@@ -140,8 +143,19 @@ pub async fn movements(
         })
     };
     let mut all = rows.iter().map(movement).collect::<Result<Vec<DayMovement>, DatabaseError>>()?;
-    all.retain(|sum| !cold.contains(&sum.day));
-    all.extend(moved.into_iter().map(|(_, sum)| sum));
+    for (_, cold) in moved {
+        // Files may have the first hours of a day, and PostgreSQL the rest.
+        let Some(sum) = all.iter_mut().find(|sum| (sum.day, sum.cause) == (cold.day, cold.cause)) else {
+            all.push(cold);
+            continue;
+        };
+        sum.changes += cold.changes;
+        sum.clicks_added += cold.clicks_added;
+        sum.clicks_removed += cold.clicks_removed;
+        sum.invalid_clicks_added += cold.invalid_clicks_added;
+        sum.invalid_clicks_removed += cold.invalid_clicks_removed;
+        sum.last_at_ms = sum.last_at_ms.max(cold.last_at_ms);
+    }
     all.sort_by_key(|sum| sum.day);
     Ok(all)
 }
@@ -160,9 +174,9 @@ pub async fn restatements_of_window(
     kept_in(&mut t).await?.require_minute(minute)?;
     let (mut found, minutes) = (Vec::new(), minute..Minute(minute.0 + 1));
     let mut add = |_, change| found.push(change);
-    if !each_cold(&mut t, database, filter, (None, Some(ad_id)), &minutes, &mut add).await?.is_empty() {
-        // Within a revision they are in the order of their files.
-        found.sort_by_key(|change| change.revision);
+    if !cold_spans(&mut t, &minutes).await?.is_empty() {
+        each_cold(&mut t, database, filter, (None, Some(ad_id)), &minutes, &mut add).await?;
+        found.sort_by_cached_key(|change| (change.revision, change.campaign_id, change.dimensions.clone()));
         found.truncate(limit as usize);
         return Ok(found);
     }
@@ -197,7 +211,7 @@ pub async fn restatements_of_window(
 
 const SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
 
-/// Hands over the changes of cold days, and returns those days.
+/// Hands over the changes of cold days.
 async fn each_cold(
     t: &mut PgConnection,
     database: &Database,
@@ -205,7 +219,7 @@ async fn each_cold(
     (campaign_id, ad_id): (Option<CampaignId>, Option<AdId>),
     minutes: &Range<Minute>,
     see: &mut (dyn FnMut(Day, Restatement) + Send),
-) -> Result<Vec<Day>, DatabaseError> {
+) -> Result<(), DatabaseError> {
     let cold = cold_days(t, minutes).await?;
     let mut campaigns = campaign_id.map(|id| vec![id]);
     if let Some(advertiser) = filter.advertiser.filter(|_| !cold.is_empty()) {
@@ -237,7 +251,7 @@ async fn each_cold(
             tokio::task::coop::consume_budget().await;
         }
     }
-    Ok(cold)
+    Ok(())
 }
 
 fn number(row: &PgRow, column: &'static str) -> Result<u64, DatabaseError> {

@@ -126,7 +126,10 @@ pub async fn expire(
         INSERT INTO billing.changed_day SELECT DISTINCT day FROM noted";
     sqlx::query(once).execute(session.connection()).await?;
     late_clicks::delete_outdated(session.connection()).await?;
-    sqlx::query("SELECT reports.add_partitions(now())").execute(session.connection()).await?;
+    // The roll-up adds partitions by hour.
+    if days.postgres_hours == 0 {
+        sqlx::query("SELECT reports.add_partitions(now())").execute(session.connection()).await?;
+    }
     Ok(())
 }
 

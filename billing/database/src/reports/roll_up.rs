@@ -2,8 +2,8 @@
 //! `reports.cube_hour`, and the same three by day.
 //!
 //! Promises: an hour is rolled up once, after all groups are past it, in the transaction that says so. A final minute
-//! changes only by a recalculation, and that renews the sums in its own transaction. Both lock the rows of
-//! `reports.rolled_up`, so neither misses what the other writes.
+//! changes only when its day is restated, which replaces the sums too. Both hold the lock of roll-ups, so neither misses
+//! what the other writes.
 
 use std::ops::Range;
 
@@ -14,17 +14,32 @@ use clicktally_proto::identity::cluster_id::ClusterId;
 use sqlx::postgres::PgRow;
 use sqlx::{Connection, PgConnection, Row};
 
+use super::cold::{HourFiles, Summing, add_hour_partitions, summing_of};
 use super::cube::Cube;
 use super::report_parts::{HOUR_MINUTES, QUARTER_MINUTES, RolledUp};
+use super::spans::{WITHOUT_TIMEOUTS, execute};
 use super::sums::{KEY, Level, SUMMED, SumTables, at, declare, fetch, sum_of};
 use super::top_ads::keep_lists;
 use crate::audit::cluster::claim;
 use crate::column::{to_minute, to_timestamp};
+use crate::connection::Database;
+use crate::day::Day;
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, LockSession};
 
-/// How far the levels have come. No other transaction rolls anything up or changes a final minute until this one ends.
-pub(super) async fn locked(t: &mut PgConnection) -> Result<RolledUp, DatabaseError> {
+/// Rows that are summed, and their column with the time.
+type Source = (&'static str, &'static str);
+const MINUTES: Source = ("reports.classed_minute", "minute");
+const AD_HOURS: Source = ("reports.ad_hour", "begins");
+const CUBE_HOURS: Source = ("reports.cube_hour", "begins");
+const CAMPAIGN_HOURS: Source = (
+    "(SELECT *, 0::bigint AS ad_id, '' AS ad_text, '' AS device_type, '' AS country, '' AS region, '' AS ad_format
+      FROM reports.campaign_hour) hours",
+    "begins",
+);
+
+/// How far the levels have come. No other transaction rolls anything up until this one ends.
+async fn locked(t: &mut PgConnection) -> Result<RolledUp, DatabaseError> {
     of_levels(sqlx::query("SELECT before FROM reports.rolled_up ORDER BY level DESC FOR UPDATE").fetch_all(t).await?)
 }
 
@@ -38,45 +53,80 @@ fn of_levels(rows: Vec<PgRow>) -> Result<RolledUp, DatabaseError> {
 }
 
 /// Rolls up the next hour or day that is complete, or else lists the top ads of some minutes. Returns `false` if
-/// nothing is left to do. `groups`: how many the cluster has.
+/// nothing is left to do. `groups`: how many the cluster has. `wants_files`: `[reports] postgres_hours` is set.
 ///
 /// # Errors
-/// `ForeignDatabase`; `Sql`; `OutOfRange` for a damaged sketch.
+/// `ForeignDatabase`; `Sql`; `Archive`; `OutOfRange` for a damaged sketch.
 pub async fn roll_up_next(
+    database: &Database,
     session: &mut LockSession,
     cluster: Option<ClusterId>,
     groups: u16,
+    wants_files: bool,
 ) -> Result<bool, DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::RollUps, "the duty has a lock of its own");
+    let wants_files = wants_files && !database.may_run_release_without_hour_files().await?;
     let mut transaction = session.connection().begin().await?;
     let t = &mut *transaction;
     claim(t, cluster).await?;
+    let complete = complete_for_all(t, groups).await?;
+    let has_worked =
+        step(t, database, Level::Hour.begin(complete), wants_files).await? || keep_lists(t, complete).await?;
+    transaction.commit().await?;
+    if wants_files && !has_worked {
+        add_hour_partitions(session.connection()).await?;
+    }
+    Ok(has_worked)
+}
+
+/// Rolls up what the nodes have not yet, up to the end of a day that all groups are past.
+///
+/// # Errors
+/// As [`roll_up_next`].
+pub async fn roll_up_day(database: &Database, day: Day, wants_files: bool) -> Result<(), DatabaseError> {
+    let wants_files = wants_files && !database.may_run_release_without_hour_files().await?;
+    let is_behind = "SELECT before <= $1 FROM reports.rolled_up WHERE level = 'day'";
+    if !sqlx::query_scalar::<_, bool>(is_behind).bind(day.start()).fetch_one(database.pool()).await? {
+        return Ok(());
+    }
+    let mut session = database.lock(AdvisoryLock::RollUps).await?;
+    let mut has_worked = true;
+    while has_worked {
+        let mut t = session.connection().begin().await?;
+        has_worked = step(&mut t, database, day.minutes().end, wants_files).await?;
+        t.commit().await?;
+    }
+    session.unlock_all().await
+}
+
+/// Rolls up the next hour or day before `complete`. Returns `false` if there is none.
+async fn step(
+    t: &mut PgConnection,
+    database: &Database,
+    complete: Minute,
+    wants_files: bool,
+) -> Result<bool, DatabaseError> {
     let RolledUp { hours_before, days_before } = locked(t).await?;
-    let complete_minutes = complete_for_all(t, groups).await?;
-    let complete = Level::Hour.begin(complete_minutes);
     // Days without clicks are passed in one step.
     let (level, before, next) = if Level::Day.begin(hours_before) > days_before {
-        let first = "SELECT min(begins) FROM reports.ad_hour WHERE begins >= $1 AND begins < $2";
+        let first = "SELECT min(begins) FROM reports.campaign_hour WHERE begins >= $1 AND begins < $2";
         (Level::Day, days_before, next(t, first, Level::Day, days_before..Level::Day.begin(hours_before)).await?)
     } else if complete > hours_before {
         let first = "SELECT min(minute) FROM reports.classed_minute WHERE minute >= $1 AND minute < $2";
         (Level::Hour, hours_before, next(t, first, Level::Hour, hours_before..complete).await?)
     } else {
-        let has_listed = keep_lists(t, complete_minutes).await?;
-        transaction.commit().await?;
-        return Ok(has_listed);
+        return Ok(false);
     };
     assert!(next.end > before, "each step goes on");
     if !next.is_empty() {
-        roll_up(t, level, next.start).await?;
+        roll_up(t, database, level, next.clone(), wants_files).await?;
     }
     fault::point("roll_up.before_mark");
     sqlx::query("UPDATE reports.rolled_up SET before = $2 WHERE level = $1")
         .bind(level.name())
         .bind(to_timestamp(next.end.start_ms())?)
-        .execute(&mut *t)
+        .execute(t)
         .await?;
-    transaction.commit().await?;
     Ok(true)
 }
 
@@ -111,38 +161,78 @@ async fn next(
 /// Adds the quarters of an hour that has none.
 pub(super) async fn split(t: &mut PgConnection, hour: Minute) -> Result<(), DatabaseError> {
     for begin in (hour.0..hour.0 + HOUR_MINUTES).step_by(QUARTER_MINUTES as usize).map(Minute) {
-        declare_sums(t, Level::Hour, begin, QUARTER_MINUTES).await?;
+        declare_sums(t, MINUTES, begin..Minute(begin.0 + QUARTER_MINUTES)).await?;
         while let Some(sums) = fetch(t, sum_of).await? {
-            SumTables { unit: "quarter", begin, replaces: false }.write_ads(t, &sums).await?;
+            SumTables { unit: "quarter", begin }.write_ads(t, &sums).await?;
         }
     }
     Ok(())
 }
 
 /// Replaces all sums of an hour or a day. Memory is bounded, however many there are.
-pub(super) async fn roll_up(t: &mut PgConnection, level: Level, begin: Minute) -> Result<(), DatabaseError> {
-    let unit = level.name();
+async fn roll_up(
+    t: &mut PgConnection,
+    database: &Database,
+    level: Level,
+    minutes: Range<Minute>,
+    wants_files: bool,
+) -> Result<(), DatabaseError> {
+    let tables = SumTables { unit: level.name(), begin: minutes.start };
+    let day = Day::of(minutes.start.start_ms()).ok_or(DatabaseError::OutOfRange("minute"))?;
+    let summing = summing_of(t, day, (level == Level::Hour).then_some(minutes.start), wants_files).await?;
+    if summing == Summing::Done {
+        return Ok(());
+    }
     // A trigger lets the cube go with the campaigns.
     for kind in ["ad", "campaign"] {
-        at(begin, format!("DELETE FROM reports.{kind}_{unit} WHERE begins = $1"))?.execute(&mut *t).await?;
+        let delete = format!("DELETE FROM reports.{kind}_{} WHERE begins = $1", tables.unit);
+        at(tables.begin, delete)?.execute(&mut *t).await?;
     }
-    declare_sums(t, level, begin, level.minutes()).await?;
-    let tables = SumTables { unit, begin, replaces: false };
+    let mut files = None;
+    if summing == Summing::ToFiles {
+        sqlx::raw_sql(WITHOUT_TIMEOUTS).execute(&mut *t).await?;
+        if level == Level::Day {
+            return sum_day_without_ads(t, tables, day).await;
+        }
+        files = Some(HourFiles::new(database, day, minutes.start)?);
+    }
+    declare_sums(t, if level == Level::Hour { MINUTES } else { AD_HOURS }, minutes).await?;
     let (mut cube, mut campaign) = (Cube::default(), None);
-    while let Some(sums) = fetch(t, sum_of).await? {
-        tables.write_ads(t, &sums).await?;
+    while let Some(mut sums) = fetch(t, sum_of).await? {
+        match &mut files {
+            Some(files) => files.add(&mut sums).await?,
+            None => tables.write_ads(t, &sums).await?,
+        }
         tables.add_to_cube(t, &mut cube, &sums).await?;
         tables.add_to_campaigns(t, &mut campaign, sums).await?;
+    }
+    if let Some(files) = files {
+        files.finish(t).await?;
     }
     tables.write_cube(t, &mut cube).await?;
     tables.write_campaigns(t, campaign.as_slice()).await
 }
 
-/// Opens the cursor over the sums of so many minutes of the level below, in the order of campaigns.
-async fn declare_sums(t: &mut PgConnection, level: Level, begin: Minute, minutes: u32) -> Result<(), DatabaseError> {
-    let (below, time, _) = level.below();
+/// For a day whose hours are in files. Readers sum its ads from those, until tasks restate the day.
+async fn sum_day_without_ads(t: &mut PgConnection, tables: SumTables, day: Day) -> Result<(), DatabaseError> {
+    declare_sums(t, CAMPAIGN_HOURS, day.minutes()).await?;
+    while let Some(sums) = fetch(t, sum_of).await? {
+        let sums = Vec::from_iter(sums.into_iter().map(|(key, counts)| (key.campaign_id, counts)));
+        tables.write_campaigns(t, &sums).await?;
+    }
+    declare_sums(t, CUBE_HOURS, day.minutes()).await?;
+    let mut cube = Cube::default();
+    while let Some(sums) = fetch(t, sum_of).await? {
+        tables.add_to_cube(t, &mut cube, &sums).await?;
+    }
+    tables.write_cube(t, &mut cube).await?;
+    execute(t, format!("UPDATE reports.copied_day SET hours = 24 WHERE day = '{day}'")).await.map(drop)
+}
+
+/// Opens the cursor over the sums of some minutes, in the order of campaigns.
+async fn declare_sums(t: &mut PgConnection, (rows, time): Source, minutes: Range<Minute>) -> Result<(), DatabaseError> {
     let sums =
-        format!("SELECT {KEY}, {SUMMED} FROM {below} WHERE {time} >= $1 AND {time} < $2 GROUP BY {KEY} ORDER BY 1");
-    declare(begin, &sums)?.bind(to_timestamp(Minute(begin.0 + minutes).start_ms())?).execute(t).await?;
+        format!("SELECT {KEY}, {SUMMED} FROM {rows} WHERE {time} >= $1 AND {time} < $2 GROUP BY {KEY} ORDER BY 1, 2");
+    declare(minutes.start, &sums)?.bind(to_timestamp(minutes.end.start_ms())?).execute(t).await?;
     Ok(())
 }

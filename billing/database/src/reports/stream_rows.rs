@@ -17,7 +17,7 @@ use crate::pieces::Pieces;
 const AD_MINUTE: CopyTarget = CopyTarget { table: "reports.ad_minute", columns: MINUTE_COLUMNS };
 /// Takes the columns of `reports.ad_minute`.
 const NEW_MINUTE: CopyTarget = CopyTarget { table: "new_minute", columns: MINUTE_COLUMNS };
-pub(super) const MINUTE_COLUMNS: i16 = 18;
+const MINUTE_COLUMNS: i16 = 18;
 /// Takes the columns of `reports.late_click`.
 const NEW_LATE: CopyTarget = CopyTarget { table: "new_late", columns: 10 };
 
@@ -178,11 +178,7 @@ async fn copy_windows(t: &mut PgConnection, to: CopyTarget, rows: &[&StoredWindo
 }
 
 /// The columns of `reports.ad_minute`.
-pub(super) fn encode_minute(
-    fields: &mut BinaryCopy,
-    window: &WindowCount,
-    stored_revision: i64,
-) -> Result<(), DatabaseError> {
+fn encode_minute(fields: &mut BinaryCopy, window: &WindowCount, stored_revision: i64) -> Result<(), DatabaseError> {
     fields.timestamptz(Minute(window.minute).start_ms())?;
     fields.int8(window.ad_id.cast_signed());
     fields.int8(window.campaign_id.cast_signed());
@@ -239,7 +235,7 @@ impl StreamRow for &LateClick {
 }
 
 /// Puts the rows of `new_minute` in the place of older ones.
-pub(super) const UPSERT: &str = "INSERT INTO reports.ad_minute SELECT * FROM new_minute \
+const UPSERT: &str = "INSERT INTO reports.ad_minute SELECT * FROM new_minute \
     ON CONFLICT (minute, ad_id, campaign_id, device_type, country, region, ad_format) DO UPDATE SET clicks = excluded.clicks, \
     invalid_clicks = excluded.invalid_clicks, spend_micros = excluded.spend_micros, revision = excluded.revision, \
     state = excluded.state, unique_users = excluded.unique_users, user_sketch = excluded.user_sketch, \

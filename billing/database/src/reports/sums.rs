@@ -1,4 +1,4 @@
-//! Reads and writes the sums of an hour or a day, some thousands at a time. Roll-ups and renewals share it.
+//! Reads and writes the sums of an hour or a day, some thousands at a time.
 
 use std::collections::BTreeMap;
 
@@ -54,14 +54,6 @@ impl Level {
         }
     }
 
-    /// The table that it sums, the time column of that table, and the minutes of one row there.
-    pub(super) fn below(self) -> (&'static str, &'static str, u32) {
-        match self {
-            Level::Hour => ("reports.classed_minute", "minute", 1),
-            Level::Day => ("reports.ad_hour", "begins", HOUR_MINUTES),
-        }
-    }
-
     /// The one that the minute is in.
     pub(super) fn begin(self, minute: Minute) -> Minute {
         Minute(minute.0 - minute.0 % self.minutes())
@@ -113,7 +105,7 @@ pub(super) fn sum_of(row: &PgRow) -> Result<AdSum, DatabaseError> {
 }
 
 /// From the columns [`SUMMED`], which begin at `first`.
-pub(super) fn counts_of(row: &PgRow, first: usize) -> Result<ReportCounts, DatabaseError> {
+fn counts_of(row: &PgRow, first: usize) -> Result<ReportCounts, DatabaseError> {
     let number = |place: usize| -> Result<u64, DatabaseError> { from_bigint(row.try_get(first + place)?, "clicks") };
     let sketches: Vec<Option<Vec<u8>>> = row.try_get(first + 8)?;
     let mut users = Users::default();
@@ -140,21 +132,13 @@ pub(super) struct SumTables {
     /// The end of their names.
     pub(super) unit: &'static str,
     pub(super) begin: Minute,
-    /// A sum of an ad or a campaign replaces the stored one. Otherwise none is stored.
-    pub(super) replaces: bool,
 }
 
 const COUNT_ARRAYS: [&str; 8] = ["bigint", "bigint", "bigint", "bigint", "bigint", "bytea", "bigint", "bigint"];
-const REPLACE_COUNTS: &str = "campaign_text = excluded.campaign_text, clicks = excluded.clicks,
-    invalid_clicks = excluded.invalid_clicks, spend_micros = excluded.spend_micros,
-    cost_sum_micros = excluded.cost_sum_micros, cost_count = excluded.cost_count, user_sketch = excluded.user_sketch,
-    revision = excluded.revision, sophisticated_clicks = excluded.sophisticated_clicks";
 
 impl SumTables {
     pub(super) async fn write_ads(self, t: &mut PgConnection, sums: &[AdSum]) -> Result<(), DatabaseError> {
-        let conflict =
-            format!("ON CONFLICT (begins, {KEY}) DO UPDATE SET {REPLACE_COUNTS}, ad_text = excluded.ad_text");
-        self.write_with_dimensions(t, "ad", if self.replaces { &conflict } else { "" }, sums).await
+        self.write_with_dimensions(t, "ad", sums).await
     }
 
     /// Adds sums to `cube`, and writes it when it is full.
@@ -173,7 +157,7 @@ impl SumTables {
 
     /// Empties `cube`.
     pub(super) async fn write_cube(self, t: &mut PgConnection, cube: &mut Cube) -> Result<(), DatabaseError> {
-        self.write_with_dimensions(t, "cube", "", &cube.take()).await
+        self.write_with_dimensions(t, "cube", &cube.take()).await
     }
 
     /// Merges sums that come in the order of campaigns, and writes each campaign that has ended. `open` holds the last
@@ -202,11 +186,8 @@ impl SumTables {
         if sums.is_empty() {
             return Ok(());
         }
-        let conflict = format!(
-            "ON CONFLICT (begins, campaign_id) DO UPDATE SET {REPLACE_COUNTS}, unique_users = excluded.unique_users"
-        );
         let arrays = [&["bigint", "text"][..], &COUNT_ARRAYS, &["bigint"]].concat();
-        let insert = self.insert("campaign", &arrays, if self.replaces { &conflict } else { "" })?;
+        let insert = self.insert("campaign", &arrays)?;
         let ids = sums.iter().map(|(id, _)| to_bigint(*id, "campaign id")).collect::<Result<Vec<i64>, _>>()?;
         let texts: Vec<&str> = sums.iter().map(|(_, counts)| counts.campaign_text.as_str()).collect();
         let counts = sums.iter().map(|(_, counts)| counts);
@@ -220,7 +201,6 @@ impl SumTables {
         self,
         t: &mut PgConnection,
         kind: &str,
-        conflict: &str,
         sums: &[AdSum],
     ) -> Result<(), DatabaseError> {
         if sums.is_empty() {
@@ -230,8 +210,7 @@ impl SumTables {
             sums.iter().map(|(key, _)| to_bigint(id(key), "id")).collect::<Result<Vec<i64>, _>>()
         };
         let arrays = [&["bigint"; 2][..], &["text"; 6], &COUNT_ARRAYS].concat();
-        let insert =
-            self.insert(kind, &arrays, conflict)?.bind(ids(|key| key.campaign_id)?).bind(ids(|key| key.ad_id)?);
+        let insert = self.insert(kind, &arrays)?.bind(ids(|key| key.campaign_id)?).bind(ids(|key| key.ad_id)?);
         let insert = bind_dimensions(insert, sums.iter().map(|(key, _)| &key.dimensions))
             .bind(sums.iter().map(|(_, counts)| counts.campaign_text.as_str()).collect::<Vec<_>>())
             .bind(sums.iter().map(|(_, counts)| counts.ad_text.as_str()).collect::<Vec<_>>());
@@ -241,10 +220,10 @@ impl SumTables {
 
     /// Each column goes as one array of the given type. A COPY sends its end apart from its rows, and for few rows that
     /// costs 40 ms: the end waits until the other side acknowledges the rows.
-    fn insert(self, kind: &str, arrays: &[&str], conflict: &str) -> Result<Statement, DatabaseError> {
+    fn insert(self, kind: &str, arrays: &[&str]) -> Result<Statement, DatabaseError> {
         let arrays: Vec<String> = (2..).zip(arrays).map(|(number, of)| format!("${number}::{of}[]")).collect();
         let (unit, arrays) = (self.unit, arrays.join(", "));
-        at(self.begin, format!("INSERT INTO reports.{kind}_{unit} SELECT $1, * FROM unnest({arrays}) {conflict}"))
+        at(self.begin, format!("INSERT INTO reports.{kind}_{unit} SELECT $1, * FROM unnest({arrays})"))
     }
 }
 
@@ -260,10 +239,7 @@ async fn currencies_of(t: &mut PgConnection, sums: &[AdSum]) -> Result<BTreeMap<
 }
 
 /// Binds one array for each dimension.
-pub(super) fn bind_dimensions<'d>(
-    statement: Statement,
-    dimensions: impl Iterator<Item = &'d [String; 4]> + Clone,
-) -> Statement {
+fn bind_dimensions<'d>(statement: Statement, dimensions: impl Iterator<Item = &'d [String; 4]> + Clone) -> Statement {
     let column = |place: usize| dimensions.clone().map(|values| values[place].as_str()).collect::<Vec<_>>();
     (0..4).fold(statement, |statement, place| statement.bind(column(place)))
 }

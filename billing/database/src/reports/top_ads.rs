@@ -14,14 +14,17 @@ use crate::connection::Database;
 use crate::error::DatabaseError;
 use crate::row_stream::yielding;
 
-/// The columns of `reports.top_ads` for the minute `asked`: the first 1,000 ads, and the clicks of the next one.
+/// The columns of `reports.top_ads` for the minute `asked`: the first 1,000 ads, the clicks of the next one, and
+/// their texts.
 macro_rules! ranked {
     () => {
         "SELECT asked, coalesce(array_agg(ad_id ORDER BY place) FILTER (WHERE place <= 1000), '{}'),
             coalesce(array_agg(clicks ORDER BY place) FILTER (WHERE place <= 1000), '{}'),
-            coalesce(max(clicks) FILTER (WHERE place > 1000), 0)
-         FROM (SELECT ad_id, sum(clicks)::bigint AS clicks, row_number() OVER (ORDER BY sum(clicks) DESC, ad_id) AS place
-            FROM reports.classed_minute WHERE minute = asked AND clicks > 0 GROUP BY ad_id ORDER BY 3 LIMIT 1001) ads"
+            coalesce(max(clicks) FILTER (WHERE place > 1000), 0),
+            array_agg(ad_text ORDER BY place) FILTER (WHERE place <= 1000)
+         FROM (SELECT ad_id, max(ad_text) AS ad_text, sum(clicks)::bigint AS clicks,
+                row_number() OVER (ORDER BY sum(clicks) DESC, ad_id) AS place
+            FROM reports.classed_minute WHERE minute = asked AND clicks > 0 GROUP BY ad_id ORDER BY place LIMIT 1001) ads"
     };
 }
 
@@ -40,7 +43,7 @@ pub struct ListedAds {
 /// `Sql`; `OutOfRange`.
 pub async fn listed_ads(database: &Database, minutes: &[Minute]) -> Result<ListedAds, DatabaseError> {
     let lists = sqlx::query_as::<_, (DateTime<Utc>, Vec<i64>, Vec<i64>, i64)>(concat!(
-        "SELECT minute, ad_ids, clicks, left_out_clicks FROM reports.top_ads WHERE minute = ANY ($1)
+        "SELECT minute, ad_ids, clicks, left_out_clicks, NULL FROM reports.top_ads WHERE minute = ANY ($1)
          UNION ALL
          SELECT list.* FROM (SELECT unnest($1::timestamptz[]) EXCEPT SELECT minute FROM reports.top_ads) missing (asked),
             LATERAL (",
@@ -68,7 +71,9 @@ pub async fn texts_of_ads(database: &Database, ads: &[(AdId, Minute)]) -> Result
     let (ad_ids, minutes): (Vec<AdId>, Vec<Minute>) = ads.iter().copied().unzip();
     let texts: Vec<(i64, String)> = sqlx::query_as(
         "SELECT asked.ad_id, ad_text FROM unnest($1::bigint[], $2::timestamptz[]) asked (ad_id, minute), LATERAL (
-            SELECT ad_text FROM reports.ad_minute WHERE (minute, ad_id) = (asked.minute, asked.ad_id) LIMIT 1) named
+            SELECT ad_text FROM reports.ad_minute WHERE (minute, ad_id) = (asked.minute, asked.ad_id)
+            UNION ALL SELECT ad_texts[array_position(ad_ids, asked.ad_id)] FROM reports.top_ads WHERE minute = asked.minute
+            LIMIT 1) named
          WHERE ad_text <> ''",
     )
     .bind(ad_ids.into_iter().map(|id| to_bigint(id, "ad id")).collect::<Result<Vec<i64>, _>>()?)
@@ -94,10 +99,4 @@ pub(super) async fn keep_lists(t: &mut PgConnection, complete: Minute) -> Result
         ") list"
     ));
     Ok(added.bind(to_timestamp(complete.start_ms())?).execute(t).await?.rows_affected() > 0)
-}
-
-/// Drops the lists of minutes that have changed.
-pub(super) async fn forget_lists(t: &mut PgConnection, minutes: &[Minute]) -> Result<(), DatabaseError> {
-    sqlx::query("DELETE FROM reports.top_ads WHERE minute = ANY($1)").bind(starts(minutes)?).execute(t).await?;
-    Ok(())
 }

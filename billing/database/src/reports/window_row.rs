@@ -1,6 +1,6 @@
 //! `reports.ad_minute` row by row, for questions that only SQL can ask.
 
-use super::cold::{CountsRow, Kind, Selection, cold_days};
+use super::cold::{CountsRow, Kind, Selection, cold_spans};
 use super::kept::kept_in;
 use crate::binary_copy::Fields;
 use crate::day::Day;
@@ -44,11 +44,15 @@ pub async fn windows_of_day(
     day: Day,
 ) -> Result<BoxStream<'static, Result<Vec<WindowRow>, DatabaseError>>, DatabaseError> {
     let mut t = database.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY").await?;
-    let minutes = Minute::of(day.start_ms())..Minute::of(day.end_ms());
-    if !cold_days(&mut t, &minutes).await?.is_empty() && kept_in(&mut t).await?.minutes_since <= minutes.start {
+    let mut minutes = day.minutes();
+    let mut copied = stream::empty().boxed();
+    if let Some(cold) = cold_spans(&mut t, &minutes).await?.pop()
+        && kept_in(&mut t).await?.minutes_since <= minutes.start
+    {
         let files = Selection::of_day(day).read(&mut t, database, Kind::Minute).await?;
         let rows = |tuples: Vec<u8>| std::future::ready(Fields::of_tuples(&tuples).map(copied_row).collect());
-        return Ok(files.and_then(rows).boxed());
+        copied = files.and_then(rows).boxed();
+        minutes.start = cold.end;
     }
     let next = move |(mut t, minute): (sqlx::Transaction<'static, sqlx::Postgres>, Minute)| async move {
         if minute == minutes.end {
@@ -56,7 +60,7 @@ pub async fn windows_of_day(
         }
         Ok(Some((windows_of_minute(&mut t, minute).await?, (t, Minute(minute.0 + 1)))))
     };
-    Ok(stream::try_unfold((t, minutes.start), next).boxed())
+    Ok(copied.chain(stream::try_unfold((t, minutes.start), next)).boxed())
 }
 
 fn copied_row(fields: Fields<'_>) -> Result<WindowRow, DatabaseError> {

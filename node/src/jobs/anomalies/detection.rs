@@ -87,14 +87,16 @@ impl Job for Detection {
 impl Owner {
     async fn take_over(database: &Database, groups: usize) -> Result<Option<Owner>, JobError> {
         let Some(mut session) = database.try_lock(AdvisoryLock::Anomalies).await? else { return Ok(None) };
-        let Some(Complete { minutes_before_s, .. }) = complete(&mut session, groups).await? else { return Ok(None) };
+        let Some(Complete { minutes_before_s, minutes_since_s, .. }) = complete(&mut session, groups).await? else {
+            return Ok(None);
+        };
         let checked_s = checked_before_s(database).await?;
         let from_s = checked_s.unwrap_or(minutes_before_s - FIRST_CATCH_UP_S).max(minutes_before_s - CATCH_UP_MAX_S);
         // A new cluster reports the first minute of all until its watermarks move.
         if from_s < HISTORY_S {
             return Ok(None);
         }
-        let next_s = from_s - from_s % HOUR_S;
+        let next_s = (from_s - from_s % HOUR_S).max(minutes_since_s);
         let open = open_since(&mut session, next_s).await?.into_iter().map(|open| (open.series, open.episode));
         let list = Watchlist::resuming(open.collect(), checked_s.unwrap_or(0));
         tracing::info!("this node now looks for anomalies");
@@ -113,6 +115,9 @@ impl Owner {
             self.holds_sampled_s = now_s;
         }
         let Some(bounds) = complete(&mut self.session, groups.len()).await? else { return Ok(Progress::Done) };
+        if self.next_s < bounds.minutes_since_s {
+            return Err(JobError::retry("unchecked minutes have left PostgreSQL; the check goes on behind them"));
+        }
         for _ in 0..STEPS_PER_RUN {
             if self.next_s + STEP_S > bounds.minutes_before_s {
                 return Ok(Progress::Done);

@@ -52,7 +52,7 @@ impl ClusterJob for ColdDays {
 
 pub(crate) struct IncompleteDays {
     pub archiving: Archiving,
-    /// Why a day cannot be counted, and when it is tried again. A try may load most of that day.
+    /// Why a day cannot be counted, and when it is tried again. A try may read all files of that day.
     pub failure: Option<(String, UnixMillis)>,
 }
 

@@ -1,5 +1,6 @@
 //! Sums the final minutes of reports, moves old days to the archive, and deletes old rows.
 
+mod billed_amounts;
 mod cold_days;
 mod retention;
 mod roll_ups;
@@ -7,6 +8,7 @@ mod roll_ups;
 use super::archive::Archiving;
 use std::sync::Arc;
 
+use clicktally_archive::ReportFiles;
 use clicktally_database::Database;
 use clicktally_runtime::job::Jobs;
 use clicktally_stream::sink::postgres_tables::OwnCluster;
@@ -15,7 +17,9 @@ use super::cluster_job::start_locked;
 use crate::config::Config;
 
 pub(super) fn start(jobs: &Jobs, config: &Config, database: &Database, own: &OwnCluster) {
-    start_locked(jobs, database, roll_ups::RollUps { own: Arc::clone(own), groups: config.cluster.groups, runs: 0 });
+    let wants_files = config.reports.postgres_hours > 0;
+    let roll_ups = roll_ups::RollUps { own: Arc::clone(own), groups: config.cluster.groups, wants_files, runs: 0 };
+    start_locked(jobs, &ReportFiles::attach_at(database, config.archive_location()), roll_ups);
     start_locked(
         jobs,
         database,
@@ -29,6 +33,7 @@ pub(super) fn start(jobs: &Jobs, config: &Config, database: &Database, own: &Own
 
 /// The jobs that need the archive.
 pub(super) fn start_with_archive(jobs: &Jobs, archiving: &Archiving) {
+    start_locked(jobs, &archiving.database, billed_amounts::BilledAmounts(archiving.clone()));
     start_locked(jobs, &archiving.database, cold_days::ColdDays(archiving.clone()));
     start_locked(jobs, &archiving.database, cold_days::IncompleteDays { archiving: archiving.clone(), failure: None });
 }

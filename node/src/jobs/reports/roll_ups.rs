@@ -1,13 +1,14 @@
 //! Sums final minutes up by hour and by day, on one node of the cluster.
 //!
 //! *Reads* `reports.ad_minute`, and how far all groups are complete. *Writes* `reports.ad_hour`, `reports.ad_day` and
-//! the same by campaign and advertiser, and the billed amounts of finalised days. *Promises*: each hour is rolled up once, whole or not
-//! at all. Reports never wait for it: they read the minutes instead. *On restart* it goes on behind the last hour.
+//! the same by campaign and advertiser, or files in place of the sums by ad. *Promises*: each hour is
+//! rolled up once, whole or not at all. Reports never wait for it: they read the minutes instead. *On restart* it
+//! goes on behind the last hour.
 
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clicktally_database::reports::{allocate_next, group_campaigns, roll_up_next, sum_advertisers_next};
+use clicktally_database::reports::{group_campaigns, roll_up_next, sum_advertisers_next};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{JobError, Plan, Progress};
@@ -25,6 +26,8 @@ pub(crate) struct RollUps {
     pub own: OwnCluster,
     /// How many groups the cluster has.
     pub groups: u16,
+    /// `[reports] postgres_hours` is set.
+    pub wants_files: bool,
     /// How many runs have begun on this node.
     pub runs: u64,
 }
@@ -40,15 +43,12 @@ impl ClusterJob for RollUps {
     }
 
     async fn run(&mut self, database: &Database, session: &mut LockSession) -> Result<Progress, JobError> {
-        // A nightly run allocates its days itself, once it has restated them.
-        let is_night = database.is_taken(AdvisoryLock::Nights).await?;
         if self.runs.is_multiple_of(RUNS_PER_GROUPING) {
             group_campaigns(session).await?;
         }
         self.runs += 1;
         for _ in 0..STEPS_PER_RUN {
-            if !roll_up_next(session, (self.own)(), self.groups).await?
-                && (is_night || !allocate_next(session).await?)
+            if !roll_up_next(database, session, (self.own)(), self.groups, self.wants_files).await?
                 && !sum_advertisers_next(session).await?
             {
                 return Ok(Progress::Done);

@@ -1,30 +1,30 @@
-//! Reads and writes the files of copies.
+//! Reads the files of copies.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use chrono::NaiveDate;
+use chrono::{DateTime, NaiveDate, Utc};
 use clicktally_proto::counts::cell_counts::CostSum;
 use clicktally_proto::event_time::Minute;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
-use sqlx::{AssertSqlSafe, PgConnection};
+use sqlx::PgConnection;
 
 use super::kinds::Kind;
+use super::writer::{ReportFile, key_of};
 use crate::binary_copy::{Fields, copy_tuples};
-use crate::column::{from_bigint, to_timestamp};
+use crate::column::{from_bigint, to_minute, to_timestamp};
 use crate::connection::Database;
 use crate::day::Day;
-use crate::day_files::{DayFile, DayFiles, Wanted, WrittenFile};
+use crate::day_files::{DayFile, Wanted};
 use crate::error::DatabaseError;
 use crate::reports::report_counts::{ReportCounts, Users};
+use crate::reports::spans::execute;
 
-/// A file is in memory while it is written or read: some 50 MB of tuples.
-const ROWS_PER_FILE: i64 = 1 << 18;
 /// So many files are read at once, and four times as many if all are small.
 const READS_AT_ONCE: usize = 4;
-const SMALL_FILE_ROWS: i64 = ROWS_PER_FILE / 4;
+const SMALL_FILE_ROWS: i64 = 1 << 16;
 
 /// The files of all copies.
 ///
@@ -35,7 +35,32 @@ pub async fn current_files(database: &Database) -> Result<Vec<DayFile>, Database
     Ok(sqlx::query_as(all).fetch_all(database.pool()).await?)
 }
 
-/// The cold days that overlap the minutes, in order.
+/// The current files of some kinds.
+pub(super) async fn listed_files(
+    t: &mut PgConnection,
+    day: Day,
+    kinds: &[Kind],
+) -> Result<Vec<ReportFile>, DatabaseError> {
+    let files = sqlx::query_as(
+        "SELECT * FROM reports.day_file WHERE day = $1 AND kind = ANY ($2) AND replaced_at IS NULL
+         ORDER BY kind, hour, part, file",
+    );
+    Ok(files.bind(day.date()).bind(Vec::from_iter(kinds.iter().map(|kind| kind.name()))).fetch_all(t).await?)
+}
+
+/// The parts of cold days for which files answer, as far as they overlap the minutes. In order.
+pub(crate) async fn cold_spans(
+    t: &mut PgConnection,
+    minutes: &Range<Minute>,
+) -> Result<Vec<Range<Minute>>, DatabaseError> {
+    let spans =
+        sqlx::query_as("SELECT since, before FROM reports.cold_span WHERE before > $1 AND since < $2 ORDER BY day");
+    let spans = spans.bind(to_timestamp(minutes.start.start_ms())?).bind(to_timestamp(minutes.end.start_ms())?);
+    let spans: Vec<(DateTime<Utc>, DateTime<Utc>)> = spans.fetch_all(t).await?;
+    spans.into_iter().map(|(since, before)| Ok(to_minute(since)?..to_minute(before)?)).collect()
+}
+
+/// The cold days that overlap the minutes, in order. PostgreSQL may answer for the last hours of the present day.
 pub(crate) async fn cold_days(t: &mut PgConnection, minutes: &Range<Minute>) -> Result<Vec<Day>, DatabaseError> {
     let days = sqlx::query_scalar(
         "SELECT day FROM reports.copied_day
@@ -73,7 +98,7 @@ impl Selection {
         let (days, ad) = (Vec::from_iter(cold.iter().copied().filter(is_wanted)), ad.map(u64::cast_signed));
         let mut campaigns: Option<BTreeSet<i64>> = campaigns.map(|ids| ids.iter().map(|id| id.cast_signed()).collect());
         if let Some(ad) = ad.filter(|_| campaigns.is_none()) {
-            let of_ad = Wanted { first_ids: Some([ad].into()), ..Wanted::default() };
+            let of_ad = Wanted { first_ids: Some([ad].into()), second_id: None, times: Some(times.into()) };
             let mut pairs = Selection { days: days.clone(), wanted: of_ad }.read(t, database, Kind::AdCampaign).await?;
             let found = campaigns.insert(BTreeSet::new());
             while let Some(tuples) = pairs.try_next().await? {
@@ -84,7 +109,7 @@ impl Selection {
         Ok(Selection { days, wanted: Wanted { first_ids, second_id: ad, times: Some(times.into()) } })
     }
 
-    /// The tuples of each file, by day, and then in the order of their kind.
+    /// The tuples of each file, by day. A day whose files are by hour gives its hours in place of its sums by day.
     pub(crate) async fn read(
         &self,
         t: &mut PgConnection,
@@ -95,14 +120,26 @@ impl Selection {
             return Ok(stream::empty().boxed());
         }
         let files = sqlx::query_as(
-            "SELECT * FROM reports.day_file WHERE day = ANY ($1) AND kind = $2 AND replaced_at IS NULL
-                AND ($3::bigint[] IS NULL OR ($3::bigint[])[width_bucket(last_id, $3::bigint[])] >= first_id)
-             ORDER BY day, part",
+            "SELECT * FROM reports.day_file WHERE day = ANY ($1) AND kind IN ($2, replace($2, 'ad_day', 'ad_hour'))
+                AND (kind = $2 OR hour IS NOT NULL) AND replaced_at IS NULL
+                AND ($3::bigint[] IS NULL OR ($3::bigint[])[width_bucket(last_id, $3::bigint[])] >= first_id
+                    AND ($4::bigint[])[width_bucket(last_key, $4::bigint[])] >= first_key)
+                AND (hour IS NULL OR $5::bigint[] IS NULL OR EXISTS (SELECT FROM unnest($5::bigint[], $6::bigint[]) span (since, before)
+                    WHERE hour > to_timestamp((since - 60) * 60) AND hour < to_timestamp(before * 60)))
+             ORDER BY day, hour, part",
         );
+        let ids = self.wanted.first_ids.as_deref();
+        let keys = Vec::from_iter(BTreeSet::from_iter(ids.unwrap_or_default().iter().copied().map(key_of)));
+        let times = |of: fn(&Range<Minute>) -> Minute| {
+            self.wanted.times.as_ref().map(|times| Vec::from_iter(times.iter().map(|range| i64::from(of(range).0))))
+        };
         let files = files.bind(Vec::from_iter(self.days.iter().map(|day| day.date()))).bind(kind.name());
-        let files: Vec<DayFile> = files.bind(self.wanted.first_ids.as_deref()).fetch_all(t).await?;
+        let files = files.bind(ids).bind(keys).bind(times(|range| range.start)).bind(times(|range| range.end));
+        let files: Vec<DayFile> = files.fetch_all(t).await?;
         let are_small = files.iter().all(|file| file.rows <= SMALL_FILE_ROWS);
-        let (store, wanted) = (Arc::clone(database.day_files()?), self.wanted.clone());
+        let (store, mut wanted) = (Arc::clone(database.day_files()?), self.wanted.clone());
+        // Such a row stands for all times of its file.
+        wanted.times.take_if(|_| kind == Kind::AdCampaign);
         let read = move |file: DayFile| {
             let (store, wanted) = (Arc::clone(&store), wanted.clone());
             async move { store.read(file, wanted).await }
@@ -119,11 +156,27 @@ pub(crate) async fn lend(
     selection: &Selection,
 ) -> Result<(), DatabaseError> {
     assert!(matches!(kind, Kind::Hour | Kind::Day), "the views have hours and days");
-    let table = format!("pg_temp.lent_{}", kind.name());
-    let empty = format!("CREATE TABLE IF NOT EXISTS {table} (LIKE reports.ad_hour) ON COMMIT DROP; TRUNCATE {table}");
-    sqlx::raw_sql(AssertSqlSafe(format!("SET LOCAL client_min_messages = warning; {empty}"))).execute(&mut *t).await?;
+    for table in ["pg_temp.lent_ad_hour", "pg_temp.lent_ad_day"] {
+        let empty =
+            format!("CREATE TABLE IF NOT EXISTS {table} (LIKE reports.ad_hour) ON COMMIT DROP; TRUNCATE {table}");
+        execute(t, format!("SET LOCAL client_min_messages = warning; {empty}")).await?;
+    }
     let tuples = selection.read(t, database, kind).await?;
-    copy_tuples(t, &format!("{table} ({})", kind.column_list()), tuples).await.map(drop)
+    let columns = kind.column_list();
+    copy_tuples(t, &format!("pg_temp.lent_{} ({columns})", kind.name()), tuples).await?;
+    // A day whose files are by hour has given its hours. The views sum those of the present day themselves, and show
+    // neither costs nor users by ad.
+    let sum_hours = format!(
+        "WITH hours AS (DELETE FROM pg_temp.lent_ad_day
+            WHERE date_trunc('day', begins, 'UTC') IN (SELECT since FROM reports.cold_span WHERE is_by_hour) RETURNING *),
+         moved AS (INSERT INTO pg_temp.lent_ad_hour TABLE hours)
+         INSERT INTO pg_temp.lent_ad_day ({columns})
+         SELECT campaign_id, ad_id, date_trunc('day', begins, 'UTC'), device_type, country, region, ad_format,
+            max(campaign_text), max(ad_text), sum(clicks), sum(invalid_clicks), least(sum(spend_micros), 9223372036854775807),
+            0, 0, max(revision), NULL, sum(sophisticated_clicks), 0, 0
+         FROM hours WHERE begins < (SELECT before FROM reports.rolled_up WHERE level = 'day') GROUP BY 1, 2, 3, 4, 5, 6, 7"
+    );
+    execute(t, sum_hours).await.map(drop)
 }
 
 /// A row of minutes, of sums or of unbilled amounts.
@@ -185,64 +238,4 @@ fn counts_of(fields: &mut Fields<'_>) -> Result<ReportCounts, DatabaseError> {
         sophisticated_clicks: number(fields.bigint())?,
         ..ReportCounts::default()
     })
-}
-
-/// Cuts the sorted rows of one kind and day into files.
-pub(super) struct FileWriter<'a> {
-    store: &'a dyn DayFiles,
-    day: Day,
-    kind: Kind,
-    tuples: Vec<u8>,
-    rows: i64,
-    /// The first and the last id of `tuples`.
-    ids: (i64, i64),
-    written: Vec<(WrittenFile, (i64, i64), i64)>,
-}
-
-impl<'a> FileWriter<'a> {
-    pub(super) fn new(database: &'a Database, day: Day, kind: Kind) -> Result<FileWriter<'a>, DatabaseError> {
-        let store = database.day_files()?.as_ref();
-        Ok(FileWriter { store, day, kind, tuples: Vec::new(), rows: 0, ids: (0, 0), written: Vec::new() })
-    }
-
-    pub(super) async fn add(&mut self, tuple: &[u8]) -> Result<(), DatabaseError> {
-        let id = Fields::of_tuple(tuple).bigint();
-        self.ids = (if self.rows == 0 { id } else { self.ids.0 }, id);
-        self.tuples.extend_from_slice(tuple);
-        self.rows += 1;
-        if self.rows == ROWS_PER_FILE { self.write().await } else { Ok(()) }
-    }
-
-    async fn write(&mut self) -> Result<(), DatabaseError> {
-        let name = format!("{}-{:05}", self.kind.name(), self.written.len());
-        let file = self.store.write(self.day, name, self.kind.columns(), std::mem::take(&mut self.tuples)).await?;
-        self.written.push((file, self.ids, std::mem::take(&mut self.rows)));
-        Ok(())
-    }
-
-    /// Writes the last file, and makes all of them part of the day's copy.
-    pub(super) async fn finish(mut self, t: &mut PgConnection) -> Result<(), DatabaseError> {
-        if self.rows > 0 {
-            self.write().await?;
-        }
-        for (part, (file, (first_id, last_id), rows)) in (0_i32..).zip(self.written) {
-            // An earlier copy may have had the same content.
-            sqlx::query(
-                "INSERT INTO reports.day_file VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)
-                 ON CONFLICT (file) DO UPDATE SET replaced_at = NULL",
-            )
-            .bind(file.file)
-            .bind(self.day.date())
-            .bind(self.kind.name())
-            .bind(part)
-            .bind(first_id)
-            .bind(last_id)
-            .bind(rows)
-            .bind(file.bytes)
-            .bind(file.sha256)
-            .execute(&mut *t)
-            .await?;
-        }
-        Ok(())
-    }
 }

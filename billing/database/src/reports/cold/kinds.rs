@@ -1,10 +1,13 @@
 //! The kinds of rows that a day's copy has, and their columns.
 
-use crate::day_files::{Column, ColumnType};
+use serde::{Deserialize, Serialize};
 
-/// The columns of each begin with two ids and a time. Its files are sorted by them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+use crate::day_files::{Column, ColumnType};
+use crate::error::DatabaseError;
+
+/// The columns of each begin with two ids and a time. Each file of a copy is sorted by them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Kind {
     Minute,
     Overruled,
     Restatement,
@@ -15,6 +18,8 @@ pub(crate) enum Kind {
     Day,
     /// The campaigns of each ad, for questions that name no campaign.
     AdCampaign,
+    /// The windows in which stream and batch differ. They belong to the reconciliation, and to no copy.
+    Difference,
 }
 
 macro_rules! keyed {
@@ -40,7 +45,7 @@ macro_rules! counted {
 pub(super) const SOPHISTICATED: &str = "reports.sophisticated_minute";
 
 impl Kind {
-    pub(super) const ALL: [Kind; 9] = [
+    pub(super) const ALL: [Kind; 10] = [
         Kind::Minute,
         Kind::Overruled,
         Kind::Restatement,
@@ -50,7 +55,16 @@ impl Kind {
         Kind::Hour,
         Kind::Day,
         Kind::AdCampaign,
+        Kind::Difference,
     ];
+
+    /// The kinds that a copy and PostgreSQL have alike. While a day has its minutes, PostgreSQL may have only some of
+    /// its quarter hours. Late clicks go on arriving.
+    pub(super) fn copied(has_minutes: bool) -> Vec<Kind> {
+        let finest: &[Kind] =
+            if has_minutes { &[Kind::Minute, Kind::Overruled, Kind::Restatement] } else { &[Kind::Quarter] };
+        [finest, &[Kind::Unbilled, Kind::Hour, Kind::Day, Kind::AdCampaign]].concat()
+    }
 
     /// That of its table in the schema `reports`.
     pub(crate) fn name(self) -> &'static str {
@@ -64,11 +78,12 @@ impl Kind {
             Kind::Hour => "ad_hour",
             Kind::Day => "ad_day",
             Kind::AdCampaign => "ad_campaign",
+            Kind::Difference => "difference",
         }
     }
 
     /// Files of earlier releases have these columns in this order. So a new column needs a new kind.
-    pub(super) fn column_list(self) -> &'static str {
+    pub(crate) fn column_list(self) -> &'static str {
         match self {
             Kind::Minute => counted!("minute", ", state, unique_users"),
             Kind::Overruled => keyed!("minute", "clicks, invalid_clicks, spend_micros, revision"),
@@ -84,6 +99,7 @@ impl Kind {
             Kind::Quarter => counted!("begins", ""),
             Kind::Hour | Kind::Day => counted!("begins", ", unbilled_micros, given_away_micros"),
             Kind::AdCampaign => "ad_id, campaign_id, begins",
+            Kind::Difference => "campaign_id, ad_id, minute, cause, stream_clicks, batch_clicks, clicks",
         }
     }
 
@@ -119,13 +135,22 @@ impl Kind {
 
     /// It expires with the minutes. The others expire with the sums.
     pub(super) fn is_by_minute(self) -> bool {
-        matches!(self, Kind::Minute | Kind::Overruled | Kind::Restatement | Kind::LateClick)
+        matches!(self, Kind::Minute | Kind::Overruled | Kind::Restatement | Kind::LateClick | Kind::Difference)
+    }
+}
+
+impl TryFrom<String> for Kind {
+    type Error = DatabaseError;
+
+    fn try_from(name: String) -> Result<Kind, DatabaseError> {
+        Kind::ALL.into_iter().find(|kind| kind.name() == name).ok_or(DatabaseError::OutOfRange("kind"))
     }
 }
 
 /// The tables that get no row of a copied day without outdating its copy, each with its time column. Late clicks go on
 /// arriving.
 pub(crate) fn copied_tables() -> impl Iterator<Item = (String, &'static str)> {
-    let kinds = Kind::ALL.into_iter().filter(|kind| !matches!(kind, Kind::LateClick | Kind::AdCampaign));
+    let kinds =
+        Kind::ALL.into_iter().filter(|kind| !matches!(kind, Kind::LateClick | Kind::AdCampaign | Kind::Difference));
     kinds.map(|kind| (format!("reports.{}", kind.name()), kind.time())).chain([(SOPHISTICATED.to_owned(), "minute")])
 }

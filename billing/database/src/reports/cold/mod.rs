@@ -1,26 +1,45 @@
-//! Finished days whose rows by ad have a copy in the archive (docs/decisions/094-cold-days.md).
+//! The rows by ad that have a copy in the archive (docs/decisions/094-cold-days.md).
 //!
 //! ```text
-//! in PostgreSQL ──copy──▶ in both ──cool──▶ cold: only in the archive
-//!        ◀──any change───┘      ◀───warm───┘
+//! in PostgreSQL ──tasks, or copy──▶ in both ──cool──▶ cold: only files answer ──tasks──▶ cold
+//!       │                              ▲───────load───────┘   ▲
+//!       └──────────each hour, with `postgres_hours`───────────┘
 //! ```
 //!
-//! *Promises*: each move is one transaction, so every snapshot has each row of a day exactly once. Only a day that is in
-//! PostgreSQL changes. *On restart*: a file without a row is deleted with the next copy of its day.
+//! *Promises*: each move is one transaction, so every snapshot has each row of a day exactly once. Rows that PostgreSQL
+//! still has of a cold time count for nothing, except late clicks. *On restart*: a file without a row is deleted with the
+//! next copy of its day.
 
 mod kinds;
 
+mod ad_row;
+mod writer;
+
 mod files;
 
+mod held;
+mod hours;
+mod late_clicks;
+mod lost;
 mod quarter_sums;
+mod tables;
 
 mod moves;
 
 mod schedule;
 
+pub use ad_row::{AdRow, Labels};
 pub use files::current_files;
-pub(crate) use files::{CountsRow, Selection, cold_days, lend};
-pub(crate) use kinds::{Kind, copied_tables};
-pub(super) use moves::forget_lost;
-pub use moves::{WarmDays, note_lost_files, warm};
-pub use schedule::{IncompleteDay, Move, count_cold, forget_incomplete, incomplete_days, make_move, next_move};
+pub(crate) use files::{CountsRow, Selection, cold_days, cold_spans, lend};
+pub use held::{DaySource, HeldDays};
+pub(super) use hours::{HourFiles, Summing, add_hour_partitions, summing_of};
+pub use kinds::Kind;
+pub(crate) use kinds::copied_tables;
+pub(super) use late_clicks::move_late_clicks;
+pub use late_clicks::{LateClicks, LateRecord, late_records};
+pub use lost::{has_its_files_again, note_lost_files};
+pub(super) use moves::remove_unlisted;
+pub use schedule::{IncompleteDay, Move, forget_incomplete, incomplete_days, make_move, next_move};
+pub(super) use tables::{delete_rows, load_tables};
+pub(crate) use writer::list_files;
+pub use writer::{FileRows, ReportFile};

@@ -1,4 +1,5 @@
-//! Sums the minutes of a copy by quarter hour, as `roll_up::split` does in PostgreSQL.
+//! Sums the minutes of a copy by quarter hour, as `roll_up::split` does in PostgreSQL. Tasks write these sums
+//! with the others, so only a day that was never restated needs this.
 
 use std::collections::BTreeMap;
 
@@ -6,9 +7,10 @@ use clicktally_proto::event_time::Minute;
 use futures::TryStreamExt;
 use sqlx::PgConnection;
 
-use super::files::{CountsRow, FileWriter, Selection};
+use super::files::{CountsRow, Selection};
 use super::kinds::Kind;
-use crate::binary_copy::{BinaryCopy, Fields};
+use super::writer::{FileWriter, list_files};
+use crate::binary_copy::Fields;
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
@@ -18,7 +20,7 @@ use crate::reports::report_parts::QUARTER_MINUTES;
 
 pub(super) async fn add_quarters(t: &mut PgConnection, database: &Database, day: Day) -> Result<(), DatabaseError> {
     let mut minutes = Selection::of_day(day).read(t, database, Kind::Minute).await?;
-    let mut writer = FileWriter::new(database, day, Kind::Quarter)?;
+    let mut writer = FileWriter::new(database, day, Kind::Quarter, "")?;
     // Those of one quarter of one ad, whose minutes follow each other.
     let mut sums: BTreeMap<ReportKey, ReportCounts> = BTreeMap::new();
     while let Some(tuples) = minutes.try_next().await? {
@@ -38,25 +40,14 @@ pub(super) async fn add_quarters(t: &mut PgConnection, database: &Database, day:
         }
     }
     write(&mut writer, sums).await?;
-    writer.finish(t).await?;
+    list_files(t, day, None, &writer.finish().await?).await?;
     sqlx::query("UPDATE reports.copied_day SET has_quarters = true WHERE day = $1").bind(day.date()).execute(t).await?;
     Ok(())
 }
 
 async fn write(writer: &mut FileWriter<'_>, sums: BTreeMap<ReportKey, ReportCounts>) -> Result<(), DatabaseError> {
-    const COLUMNS: i16 = 17;
     for (key, counts) in sums {
-        let mut tuple = BinaryCopy::tuple(COLUMNS);
-        tuple.counts([key.campaign_id, key.ad_id])?;
-        tuple.timestamptz(key.begins.start_ms())?;
-        key.dimensions.iter().chain([&counts.campaign_text, &counts.ad_text]).for_each(|text| tuple.text(text));
-        tuple.counts([counts.clicks, counts.invalid_clicks])?;
-        tuple.int8(counts.spend_micros);
-        tuple.int8(counts.costs.sum_micros);
-        tuple.counts([counts.costs.count, counts.revision])?;
-        tuple.nullable(counts.users.stored().as_deref(), BinaryCopy::bytea);
-        tuple.counts([counts.sophisticated_clicks])?;
-        writer.add(tuple.chunk()).await?;
+        writer.add_sum(&key, &counts).await?;
     }
     Ok(())
 }

@@ -16,6 +16,7 @@ use clicktally_archive::ArchiveStore;
 use clicktally_billing::batch::{self, BatchOptions};
 use clicktally_billing::executors::executor_service;
 use clicktally_billing::invoice::{FinalizedDay, Override};
+use clicktally_billing::recalculation::show_amounts;
 use clicktally_billing::repricing::reprice;
 use clicktally_billing::{BillingError, Day, Period, invoice, issue, proofs, reconcile};
 use clicktally_database::Database;
@@ -316,6 +317,12 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
                     }
                     outcome => outcome?,
                 };
+                let shown = async {
+                    anyhow::Ok(show_amounts(&database, &store().await?, day, &config.daytime_options()).await?)
+                };
+                if let Err(error) = shown.await {
+                    tracing::warn!(%day, %error, "reports do not show the billed amounts yet; the nodes retry");
+                }
                 show(&finalized, output)?;
             }
         }

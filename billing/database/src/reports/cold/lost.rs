@@ -1,0 +1,100 @@
+//! Finds the files of reports that are missing or damaged, and notes their days.
+
+use std::collections::BTreeSet;
+
+use chrono::NaiveDate;
+use sqlx::PgConnection;
+
+use super::files::{current_files, listed_files};
+use super::kinds::Kind;
+use super::writer::ReportFile;
+use crate::connection::Database;
+use crate::day::Day;
+use crate::day_files::Wanted;
+use crate::error::DatabaseError;
+use crate::locks::{AdvisoryLock, LockSession};
+
+/// Takes the missing files out of the list, and returns why one is lost. `reads`: it also takes the damaged ones.
+pub(super) async fn take_lost(
+    database: &Database,
+    day: Day,
+    files: &mut Vec<ReportFile>,
+    reads: bool,
+) -> Result<Option<DatabaseError>, DatabaseError> {
+    let store = database.day_files()?;
+    let stored = BTreeSet::from_iter(store.list(Some(day)).await?);
+    let mut lost = None;
+    for file in std::mem::take(files) {
+        if reads || !stored.contains(&file.stored.file) {
+            match store.read(file.stored.clone(), Wanted::default()).await {
+                Err(error @ DatabaseError::DayFileLost { .. }) => {
+                    lost = lost.or(Some(error));
+                    continue;
+                }
+                read => drop(read?),
+            }
+        }
+        files.push(file);
+    }
+    Ok(lost)
+}
+
+/// Whether an operator has put back the files that a day had lost. The day is then no longer incomplete.
+///
+/// # Errors
+/// `Sql`; `Archive`.
+pub async fn has_its_files_again(database: &Database, day: Day) -> Result<bool, DatabaseError> {
+    let mut files = listed_files(&mut *database.pool().acquire().await?, day, &Kind::ALL).await?;
+    for reads in [false, true] {
+        if take_lost(database, day, &mut files, reads).await?.is_some() {
+            return Ok(false);
+        }
+    }
+    let whole = sqlx::query("DELETE FROM reports.incomplete_day WHERE day = $1 AND lacks = 'files'");
+    whole.bind(day.date()).execute(database.pool()).await?;
+    Ok(true)
+}
+
+/// Returns the error, after the day is noted if it has lost a file.
+pub(super) async fn noting_loss(session: &mut LockSession, day: Day, error: DatabaseError) -> DatabaseError {
+    match error {
+        DatabaseError::DayFileLost { .. } => {
+            note_lost(session.connection(), &[day.date()]).await.err().unwrap_or(error)
+        }
+        _ => error,
+    }
+}
+
+pub(super) async fn note_lost(t: &mut PgConnection, days: &[NaiveDate]) -> Result<(), DatabaseError> {
+    let note = "INSERT INTO reports.incomplete_day SELECT day, 'files' FROM reports.copied_day WHERE is_cold AND day = ANY ($1)
+        ON CONFLICT (day) DO UPDATE SET lacks = 'files'";
+    let copy_again = "SELECT reports.forget_copy(day) FROM reports.copied_day WHERE NOT is_cold AND day = ANY ($1)";
+    for statement in [note, copy_again] {
+        sqlx::query(statement).bind(days).execute(&mut *t).await?;
+    }
+    Ok(())
+}
+
+/// Has the nodes replace the copies that lack a file, or have one of the `damaged` ones. Returns the days that must be
+/// counted again for it.
+///
+/// # Errors
+/// `Sql`; `Archive`.
+pub async fn note_lost_files(database: &Database, damaged: &[String]) -> Result<Vec<Day>, DatabaseError> {
+    let mut session = database.lock(AdvisoryLock::RollUps).await?;
+    let stored = BTreeSet::from_iter(database.day_files()?.list(None).await?);
+    let files = current_files(database).await?.into_iter().map(|file| file.file);
+    let lost = Vec::from_iter(files.filter(|file| !stored.contains(file) || damaged.contains(file)));
+    let days = sqlx::query_scalar(
+        // No report needs the differences of a day, and `billing reconcile` writes them again.
+        "WITH forgotten AS (DELETE FROM reports.day_file WHERE file = ANY ($1) AND kind = 'difference')
+         SELECT DISTINCT day FROM reports.day_file WHERE file = ANY ($1) AND kind <> 'difference'",
+    )
+    .bind(lost);
+    let days: Vec<NaiveDate> = days.fetch_all(session.connection()).await?;
+    note_lost(session.connection(), &days).await?;
+    let cold = sqlx::query_scalar("SELECT day FROM reports.copied_day WHERE day = ANY ($1) ORDER BY day").bind(days);
+    let cold: Vec<NaiveDate> = cold.fetch_all(session.connection()).await?;
+    session.unlock_all().await?;
+    Ok(cold.into_iter().map(Day::from).collect())
+}

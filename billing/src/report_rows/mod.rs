@@ -1,0 +1,14 @@
+//! The rows of reports within tasks: from files to records, and back. Reconciliation and recalculation share it.
+
+mod record;
+
+mod read;
+mod task_files;
+
+use clicktally_archive::work::Stage;
+
+pub(crate) use read::{ShownRows, late_clicks, take_late_click};
+pub(crate) use record::{RowRecord, Tag, Texts};
+pub(crate) use task_files::TaskFiles;
+
+pub(crate) const STAGES: [Stage; 1] = [Stage::of::<read::ReadRows>()];

@@ -1,0 +1,49 @@
+//! Gives reports the billed amounts of the final days that lack them, such as a day that was finalised before it was
+//! summed up.
+//!
+//! *Reads*, *writes* and *promises* what [`show_amounts`] does. *On restart* a day that broke off is still due.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use clicktally_billing::recalculation::show_amounts;
+use clicktally_database::audit::require_owner;
+use clicktally_database::reports::days_without_amounts;
+use clicktally_database::{AdvisoryLock, Database, LockSession};
+use clicktally_runtime::halts::Part;
+use clicktally_runtime::job::{JobError, Plan, Progress};
+use clicktally_runtime::retry::Backoff;
+
+use crate::jobs::archive::Archiving;
+use crate::jobs::cluster_job::ClusterJob;
+
+const PART: Part =
+    Part::Job { name: "billed amounts", consequence: "the reports of some final days lack their billed amounts" };
+const INTERVAL: Duration = Duration::from_secs(10);
+
+pub(crate) struct BilledAmounts(pub Archiving);
+
+#[async_trait]
+impl ClusterJob for BilledAmounts {
+    /// A day that is being moved could not get its amounts anyway.
+    const LOCK: AdvisoryLock = AdvisoryLock::ColdDays;
+    // The moves have the same interval, so a try might always miss the lock.
+    const WAITS_FOR_LOCK: bool = true;
+
+    fn plan(&self) -> Plan {
+        Plan::every(INTERVAL, PART).with_backoff(Backoff::growing(INTERVAL, Duration::from_secs(60 * 60)))
+    }
+
+    /// A nightly run gives its days their amounts when it restates them.
+    async fn is_due(&mut self, database: &Database) -> Result<bool, JobError> {
+        Ok(!days_without_amounts(database).await?.is_empty() && !database.is_taken(AdvisoryLock::Nights).await?)
+    }
+
+    async fn run(&mut self, database: &Database, _: &mut LockSession) -> Result<Progress, JobError> {
+        let Archiving { config, own, .. } = &self.0;
+        require_owner(database, own()).await?;
+        let Some(&day) = days_without_amounts(database).await?.first() else { return Ok(Progress::Done) };
+        show_amounts(database, &self.0.store().await?, day, &config.daytime_options()).await?;
+        Ok(Progress::Behind)
+    }
+}

@@ -115,6 +115,11 @@ resource "aws_iam_role_policy" "executors" {
         Action   = ["s3:PutObject", "s3:AbortMultipartUpload", "s3:DeleteObject"]
         Resource = [for folder in concat(local.derived_folders, ["archive/attribution/"]) : "${aws_s3_bucket.main["archive"].arn}/${folder}*"]
       },
+      {
+        Effect   = "Allow"
+        Action   = ["s3:PutObject", "s3:AbortMultipartUpload"]
+        Resource = ["${aws_s3_bucket.main["archive"].arn}/archive/verdicts/log=2147483646/*"] # The nightly verdicts.
+      },
       local.use_key_through_s3,
     ]
   })

@@ -41,3 +41,6 @@ pub struct JudgedClick {
 
 /// Apply looks each of them up, which takes about a microsecond.
 pub const JUDGED_PER_COMMAND_MAX: usize = 10_000;
+
+/// A record of the topic `verdicts` changes no budget if its click is older than two days.
+pub const CREDIT_MS_MAX: u64 = 48 * 60 * 60 * 1_000;

@@ -165,6 +165,9 @@ pub struct Verdict {
     /// Only a scorer sets it, for a click that the stream certainly charges.
     #[prost(message, optional, tag = "11")]
     pub charge: Option<ChargeNote>,
+    /// A nightly review has already archived and credited this verdict, so archivers and budgets skip the record.
+    #[prost(bool, tag = "12")]
+    pub is_copy: bool,
 }
 
 /// Why a record is no verdict.
@@ -252,6 +255,7 @@ mod tests {
             shard: Some(0),
             offset: Some(0),
             charge: Some(ChargeNote { ad_id: 9, price_micros: 0, fingerprint: 1 }),
+            is_copy: false,
         }
     }
 

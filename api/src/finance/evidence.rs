@@ -21,7 +21,7 @@ pub struct InvoiceEvidence {
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct InvoiceOffsets {
-    /// `raw_clicks`, `verdicts`, or `imports` for clicks that were never in the log.
+    /// `raw_clicks`, `verdicts`, or `imports` and `nightly_verdicts` for records that were never in the log.
     pub topic: String,
     /// How many times the topic had been recreated.
     pub generation: u32,

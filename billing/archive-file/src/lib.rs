@@ -34,4 +34,4 @@ pub use merge::{MergedFile, cut, merge};
 pub use ranked_verdict::RankedVerdict;
 pub use raw_record::RawRecord;
 pub use schema::schema;
-pub use verdicts::{Verdicts, encode_verdicts, verdict_batch, verdict_schema};
+pub use verdicts::{Verdicts, encode_nightly_verdicts, encode_verdicts, verdict_batch, verdict_schema};

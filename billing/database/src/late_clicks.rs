@@ -5,6 +5,7 @@
 
 use chrono::NaiveDate;
 use clicktally_proto::identity::ids::CampaignId;
+use serde::{Deserialize, Serialize};
 use sqlx::PgConnection;
 
 use crate::column::to_bigint;
@@ -15,7 +16,7 @@ use crate::error::DatabaseError;
 const KEPT_DAYS: i32 = 35;
 
 /// The clicks or verdicts of one file that arrived after the end of their day.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct LateRecords {
     pub day: Day,
     pub records: u64,

@@ -34,6 +34,10 @@ pub enum AdvisoryLock {
     Archiver = 0x6172_6368,
     /// Writes the archive of verdicts: "verd" in ASCII.
     VerdictArchiver = 0x7665_7264,
+    /// Adds the verdicts of a review to the archive: "revi" in ASCII.
+    NightlyVerdicts = 0x7265_7669,
+    /// Copies those verdicts to their topic: "vcop" in ASCII.
+    VerdictCopy = 0x7663_6f70,
     /// Writes the archive of conversions: "conv" in ASCII.
     ConversionArchiver = 0x636f_6e76,
     /// Begins a generation of an archived topic: "gene" in ASCII.

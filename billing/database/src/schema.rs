@@ -254,6 +254,10 @@ mod tests {
             (73, "f9e3e17cab9ff34f"),
             (74, "0b65b997ca1f239b"),
             (75, "bb95cb4f4673f0ac"),
+            (76, "90205cfb914ada3d"),
+            (77, "b54d138e455a2ec6"),
+            (78, "5c281279266e1965"),
+            (79, "cc04024cb554b3ab"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -184,7 +184,7 @@ pub struct Evidence {
 /// The records that the clicks were counted from, those of other advertisers included. Both offsets are inclusive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogRange {
-    /// `imports` for clicks that were never in the log.
+    /// `imports` and `nightly_verdicts` for records that were never in the log.
     pub topic: String,
     /// How often the topic had been made again before.
     pub generation: u32,

@@ -6,18 +6,16 @@ use std::convert::identity;
 
 use clicktally_archive::ArchiveError;
 use clicktally_archive::work::{Context, Task};
-use clicktally_archive_file::records::{Put, Take, click_id_of};
+use clicktally_archive_file::records::{Take, click_id_of};
 use clicktally_archive_file::rows::Place;
 use clicktally_archive_file::scan::PackedClick;
-use clicktally_fraud::finding::Finding;
 use clicktally_fraud::settings::Mode;
-use clicktally_proto::event_time::UnixMillis;
-use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
 use serde::{Deserialize, Serialize};
 
 use crate::erased::Erased;
 use crate::outcome::RateCounts;
-use crate::ruling::{Case, Found, NIGHTLY_JUDGE, RESCORE_JUDGE, Ruling};
+use crate::ruled::Ruled;
+use crate::ruling::{Case, Found, Ruling};
 use crate::sight::{CaseFacts, identity_of};
 use crate::verdicts::load_verdicts;
 
@@ -62,23 +60,6 @@ pub(crate) struct Rule {
     pub(crate) billed: BilledOffsets,
 }
 
-/// A ruling that changes something.
-pub(crate) struct Ruled<'a> {
-    pub(crate) click_id: u64,
-    pub(crate) facts: CaseFacts<'a>,
-    /// `None`: the click is valid again.
-    pub(crate) found: Option<Found>,
-    /// An earlier verdict would outrank one that is decided before this time.
-    earliest_ms: UnixMillis,
-}
-
-impl<'a> Ruled<'a> {
-    pub(crate) fn take(key: u64, mut fields: Take<'a>) -> Ruled<'a> {
-        let (facts, found) = (CaseFacts::take(&mut fields), Found::of_number(fields.narrow()));
-        Ruled { click_id: click_id_of(key), facts, found, earliest_ms: fields.number() }
-    }
-}
-
 impl Rule {
     /// Whether the ruling might be another one if no click had been erased since an earlier review.
     fn may_follow_from_erasure(
@@ -119,41 +100,6 @@ impl Rule {
         let is_withheld = self.may_follow_from_erasure(precedent, facts, case, ruling);
         case.found = case.found.filter(|_| !is_withheld);
         (!is_withheld).then_some(ruling)
-    }
-
-    /// Only offsets of `log_generation` are positions in the raw log.
-    pub(crate) fn verdict(&self, ruled: &Ruled<'_>, log_generation: u32, now_ms: UnixMillis) -> Verdict {
-        let Ruled { click_id, facts: CaseFacts { place, click, .. }, .. } = *ruled;
-        let (campaign_id, event_time_ms, shard, offset) =
-            (click.campaign_id, click.event_time_ms, place.partition.0.into(), place.offset);
-        let decided_at_ms = now_ms.max(ruled.earliest_ms);
-        let judge = if self.is_rescore { RESCORE_JUDGE } else { NIGHTLY_JUDGE };
-        let verdict = match ruled.found {
-            Some(Found { reason, is_candidate }) => Finding {
-                click_id,
-                campaign_id,
-                event_time_ms,
-                shard,
-                offset,
-                decided_at_ms,
-                reason,
-                is_candidate,
-                charge: None,
-            }
-            .verdict(self.mode, VerdictTier::Nightly, judge),
-            None => Verdict {
-                click_id,
-                campaign_id,
-                event_time_ms,
-                decided_at_ms,
-                traffic: TrafficClass::Valid.into(),
-                tier: VerdictTier::Nightly.into(),
-                judge: judge.to_owned(),
-                ..Verdict::default()
-            },
-        };
-        let offset = (place.generation == log_generation).then_some(offset);
-        Verdict { shard: Some(shard), offset, ..verdict }
     }
 }
 
@@ -203,11 +149,7 @@ impl Task for Rule {
                     Some(Ruling::Mark(found) | Ruling::Invalid(found)) => Some(found),
                     Some(Ruling::Valid) => None,
                 };
-                context.outputs.of(RULINGS).push(key, |fields| {
-                    facts.put(fields);
-                    fields.number(Found::number_of(found));
-                    fields.number(case.next_decision_ms(0));
-                });
+                Ruled::of(click_id_of(key), facts, found, case.next_decision_ms(0)).push(context.outputs.of(RULINGS));
             }
         }
         rates.write(context.outputs.of(RATES));

@@ -1,40 +1,51 @@
 //! The review of a whole day for fraud, the models that help with it, and the list of invalid clicks.
 //!
-//! *Reads* the day's clicks and verdicts in the archive. *Writes* verdicts of the tier `nightly` to their topic, the
+//! *Reads* the day's clicks and verdicts in the archive. *Writes* verdicts of the tier `nightly` to the archive, the
 //! day's rates, and models. *Promises*: a verdict is written only if it changes something, and never over a person's.
 //! Clicks that a final run has billed are judged again only by a rescore. An erasure changes no earlier ruling.
 //! *On restart*: run it again.
 
+mod budget_credits;
+mod campaign_sums;
 mod cases;
 mod day_files;
 mod erased;
 mod error;
+mod filing;
 mod invalid_clicks;
 mod listing;
 pub mod models;
 mod outcome;
+mod prices;
 mod review;
+mod ruled;
 mod ruling;
 mod search;
 mod sight;
 mod training;
+mod verdict_copy;
 mod verdicts;
 
+pub use budget_credits::credit_budgets;
 pub use error::FraudError;
 pub use invalid_clicks::{InvalidClickList, list_page};
 pub use outcome::{CampaignChange, ReviewedDay};
 pub use review::Reviewer;
 pub use training::{train, train_if_due};
+pub use verdict_copy::copy_next_verdicts;
 pub use verdicts::packed_verdicts;
 
 use clicktally_archive::work::Stage;
 
 /// The stages of this crate.
-pub const STAGES: [Stage; 6] = [
+pub const STAGES: [Stage; 9] = [
     Stage::of::<verdicts::PackVerdicts>(),
     Stage::of::<sight::Sight>(),
     Stage::of::<search::Networks>(),
     Stage::of::<search::Subjects>(),
     Stage::of::<search::FindErased>(),
     Stage::of::<cases::Rule>(),
+    Stage::of::<filing::FileVerdicts>(),
+    Stage::of::<budget_credits::ReadJudged>(),
+    Stage::of::<budget_credits::SumCredits>(),
 ];

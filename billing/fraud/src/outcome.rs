@@ -3,21 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_archive_file::records::{Put, Records, Take, checksum, click_key};
-use clicktally_database::billing::{TermsInterval, TermsTimeline};
+use clicktally_database::billing::TermsTimeline;
 use clicktally_database::catalog::written_all;
 use clicktally_database::{Database, Day};
 use clicktally_fraud::reason::Reason;
 use clicktally_fraud::settings::Mode;
 use clicktally_fraud::tally::{Dimension, OTHER_NAME, Tally};
 use clicktally_proto::money::{Currency, Money};
-use clicktally_proto::signed_price::click_price;
 use foldhash::HashMap;
 use serde::Serialize;
 
+use crate::campaign_sums::{CampaignSums, Effect};
 use crate::erased::Whereabouts;
 use crate::error::FraudError;
-use crate::ruling::Found;
-use crate::sight::CaseFacts;
 
 /// Senders choose the names of a dimension. Further ones are counted under [`OTHER_NAME`].
 const DAY_NAMES_MAX: usize = 100_000;
@@ -123,42 +121,28 @@ impl DayRates {
     }
 }
 
-pub(crate) struct Changes {
-    terms: TermsTimeline,
-    /// In order of campaign.
-    intervals: Vec<TermsInterval>,
-    changes: BTreeMap<(i64, Option<Currency>), CampaignChange>,
-}
-
-impl Changes {
-    pub(crate) fn new(terms: TermsTimeline) -> Changes {
-        Changes { intervals: terms.intervals(), terms, changes: BTreeMap::new() }
-    }
-
-    /// Sums saturate, because they are only shown.
-    pub(crate) fn add(&mut self, facts: &CaseFacts<'_>, found: Option<&Found>, mode: Mode) {
-        let campaign = facts.click.campaign_id.cast_signed();
-        let first = self.intervals.partition_point(|interval| interval.campaign_id < campaign);
-        let mut intervals = self.intervals[first..].iter().take_while(|interval| interval.campaign_id == campaign);
-        let interval = intervals.find(|interval| interval.holds(facts.click.event_time_ms, facts.arrival_ms));
-        let terms = interval.and_then(|interval| self.terms.get(campaign, interval.revision));
-        let change = self.changes.entry((campaign, terms.map(|terms| terms.currency))).or_default();
-        let (clicks, sign) = match found {
-            None => (&mut change.now_valid, 1),
-            Some(found) if found.counts(mode) => (&mut change.now_invalid, -1),
-            Some(_) => (&mut change.now_suspected, 0),
-        };
-        *clicks += 1;
-        if let Some(terms) = terms {
-            let price_micros = click_price(facts.signed_price, terms.cost_per_click_micros);
-            let sum = change.change.get_or_insert(Money { amount_micros: 0, currency: terms.currency });
-            sum.amount_micros = sum.amount_micros.saturating_add(price_micros.saturating_mul(sign));
+/// Amounts saturate, because they are only shown.
+pub(crate) async fn campaign_changes(
+    database: &Database,
+    terms: &TermsTimeline,
+    sums: CampaignSums,
+) -> Result<Vec<CampaignChange>, FraudError> {
+    let mut changes = BTreeMap::<(i64, Option<Currency>), CampaignChange>::new();
+    for (key, sum) in sums.0 {
+        let campaign = key.campaign_id.cast_signed();
+        let currency = terms.get(campaign, key.revision).map(|terms| terms.currency);
+        let change = changes.entry((campaign, currency)).or_default();
+        *match key.effect {
+            Effect::Invalid => &mut change.now_invalid,
+            Effect::Valid => &mut change.now_valid,
+            Effect::Suspected => &mut change.now_suspected,
+        } += sum.clicks.cast_unsigned();
+        if let Some(currency) = currency {
+            let money = change.change.get_or_insert(Money { amount_micros: 0, currency });
+            money.amount_micros = money.amount_micros.saturating_add(sum.micros * key.effect.sign());
         }
     }
-
-    pub(crate) async fn into_named(self, database: &Database) -> Result<Vec<CampaignChange>, FraudError> {
-        let names = written_all(database, &Vec::from_iter(self.changes.keys().map(|(campaign, _)| *campaign))).await?;
-        let named = names.into_iter().zip(self.changes.into_values());
-        Ok(named.map(|(campaign_id, change)| CampaignChange { campaign_id, ..change }).collect())
-    }
+    let campaigns = Vec::from_iter(changes.keys().map(|(campaign, _)| *campaign));
+    let named = written_all(database, &campaigns).await?.into_iter().zip(changes.into_values());
+    Ok(named.map(|(campaign_id, change)| CampaignChange { campaign_id, ..change }).collect())
 }

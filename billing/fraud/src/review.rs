@@ -2,58 +2,46 @@
 //!
 //! 1. One pass over the files writes each click for its network, its subject and its case.
 //! 2. The rules and models judge the networks, then the subjects.
-//! 3. Findings meet the cases and the archived verdicts, and the coordinator writes what changes to Kafka.
-//! 4. The review waits until its verdicts are archived, so that the batch reads them.
+//! 3. Findings meet the cases and the archived verdicts, and each click gets a ruling.
+//! 4. Tasks write the rulings that change something into the archive as verdicts, where the batch reads them.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use clicktally_archive::day::chunk_tasks;
 use clicktally_archive::work::{Dataset, Fold, Part, Work, pieces_of};
-use clicktally_archive::{verdict_end_offsets, wait_until_archived};
 use clicktally_archive_file::records::each_in_piece;
 use clicktally_database::billing::expired_files::{lacks_files, require_unexpired};
 use clicktally_database::billing::{
-    ArchivedStream, ManifestFile, TermsTimeline, files_between, files_for_day, files_of_newest_run, files_of_run,
-    log_generations, newest_final_revision,
+    ArchivedStream, ManifestFile, files_between, files_for_day, files_of_newest_run, files_of_run,
+    newest_final_revision,
 };
-use clicktally_database::catalog::terms_since;
 use clicktally_database::fraud::write_day_rates;
 use clicktally_database::{Database, Day};
 use clicktally_fraud::judges::Judges;
 use clicktally_fraud::lists::Lists;
 use clicktally_fraud::scorer::WARM_UP_MS;
 use clicktally_fraud::settings::{Mode, Thresholds};
-use clicktally_kafka::{KafkaConnection, log_error, topic_id};
-use clicktally_proto::click_log::{OutRecord, VERDICTS};
 use clicktally_proto::clock::Clock;
-use clicktally_proto::event_time::UnixMillis;
 use futures::TryStreamExt;
-use futures::future::try_join_all;
-use prost::Message;
 
-use crate::cases::{self, BilledOffsets, Precedent, RATES, RULINGS, Rule, Ruled};
+use crate::budget_credits::credit_budgets;
+use crate::cases::{self, BilledOffsets, Precedent, RATES, RULINGS, Rule};
 use crate::erased::Erased;
 use crate::error::FraudError;
+use crate::filing::{Filing, records_in};
 use crate::models;
-use crate::outcome::{CampaignChange, Changes, DayRates, ReviewedDay};
+use crate::outcome::{DayRates, ReviewedDay};
 use crate::search::{Findings, Sightings};
 use crate::sight::Sight;
 use crate::verdicts::packed_verdicts;
 
-const VERDICTS_PER_WRITE: usize = 10_000;
-const WRITES_AT_ONCE: usize = 4;
-
-/// What a review judges by, and where its verdicts go.
+/// What a review judges by.
 #[derive(Clone)]
 pub struct Reviewer {
     pub mode: Mode,
     pub thresholds: Thresholds,
     /// `Err`: why the files of the lists cannot be used. Every review fails then.
     pub lists: Result<Arc<Lists>, String>,
-    pub log: KafkaConnection,
-    /// How long to wait until the verdicts are archived.
-    pub deadline: Duration,
 }
 
 enum Purpose {
@@ -93,7 +81,7 @@ impl Reviewer {
     /// Judges every click of the day again, also if it is final. The next run of the day writes the memos.
     ///
     /// # Errors
-    /// `NotRescored`; `DayExpired`; any error of the archive, the log or the models. Repeating the call completes it.
+    /// `NotRescored`; `DayExpired`; any error of the archive or the models. Repeating the call completes it.
     #[clicktally_proto::boxed]
     pub async fn rescore(
         &self,
@@ -107,6 +95,11 @@ impl Reviewer {
             return Err(FraudError::NotRescored { day, reason: "[fraud] mode is off; set it to observe or enforce" });
         }
         let reviewed = self.review(work, day, Purpose::Rescore { is_dry_run }, clock).await?;
+        if !is_dry_run {
+            let mut files = files_for_day(&work.database, day, work.options.margin_ms).await?;
+            files.retain(|file| file.stream == ArchivedStream::Verdicts);
+            credit_budgets(work, day, &files).await?;
+        }
         let reviewed = reviewed.filter(|reviewed| reviewed.clicks > 0);
         reviewed.ok_or(FraudError::NotRescored { day, reason: "the archive has no clicks of that day (UTC)" })
     }
@@ -169,8 +162,9 @@ impl Reviewer {
             work.run(work.parts(day, inputs, cases::MEMORY_FACTOR).await?.into_iter().map(task).collect()).await?;
 
         let now_ms = clock.now_ms();
-        let (verdicts, campaigns) =
-            self.write_verdicts(work, &rule, day, &pieces_of(&ruled, RULINGS), is_dry_run, now_ms).await?;
+        let rulings = pieces_of(&ruled, RULINGS);
+        let verdicts = records_in(&rulings);
+        let campaigns = Filing { mode: self.mode, is_rescore, is_dry_run, now_ms }.write(work, day, rulings).await?;
         // The rates of a day hide those of its minutes, which scorers still write while it runs.
         if !is_dry_run && day.end_ms() <= now_ms {
             write_rates(work, day, pieces_of(&ruled, RATES)).await?;
@@ -180,51 +174,6 @@ impl Reviewer {
         tracing::info!(%day, mode = self.mode.as_str(), clicks, verdicts, is_dry_run, "reviewed for fraud");
         let mode = self.mode;
         Ok(Some(ReviewedDay { day, mode, is_dry_run, clicks, unjudged_clicks, withheld_clicks, verdicts, campaigns }))
-    }
-
-    /// Returns how many there are, and what they change. A dry run writes none.
-    async fn write_verdicts(
-        &self,
-        work: &Work,
-        rule: &Rule,
-        day: Day,
-        rulings: &Dataset,
-        is_dry_run: bool,
-        now_ms: UnixMillis,
-    ) -> Result<(u64, Vec<CampaignChange>), FraudError> {
-        if rulings.is_empty() {
-            return Ok((0, Vec::new()));
-        }
-        let (database, step) = (&work.database, work.options.progress.step("write verdicts", 1));
-        let log_generation = log_generations(database, ArchivedStream::Clicks).await?.newest();
-        let producer = if is_dry_run { None } else { Some(self.log.durable_producer().map_err(log_error)?) };
-        let (mut changes, mut read) =
-            (Changes::new(TermsTimeline::new(terms_since(database, day).await?)), work.read(rulings));
-        let (verdicts, mut unwritten) = (rulings.iter().map(|piece| piece.extent.records).sum(), Vec::new());
-        let mut is_last = false;
-        while !is_last {
-            let pieces = read.try_next().await?;
-            is_last = pieces.is_none();
-            for ruled in each_in_piece(&pieces.unwrap_or_default()).map(|(key, fields)| Ruled::take(key, fields)) {
-                changes.add(&ruled.facts, ruled.found.as_ref(), self.mode);
-                // All verdicts on a click are in one partition, in their order.
-                let key = ruled.click_id.to_be_bytes().to_vec();
-                let value = rule.verdict(&ruled, log_generation, now_ms).encode_to_vec();
-                unwritten.push(OutRecord { topic: VERDICTS, partition: None, key, value });
-            }
-            // A review has one verdict for a click, so the order of the writes does not matter.
-            if is_last || unwritten.len() >= VERDICTS_PER_WRITE * WRITES_AT_ONCE {
-                let writes = producer.iter().cycle().zip(unwritten.chunks(VERDICTS_PER_WRITE));
-                try_join_all(Vec::from_iter(writes.map(|(producer, records)| producer.write(records)))).await?;
-                unwritten.clear();
-            }
-        }
-        if !is_dry_run {
-            let (log_id, ends) = (topic_id(&self.log, VERDICTS).await?, verdict_end_offsets(&self.log).await?);
-            wait_until_archived(database, ArchivedStream::Verdicts, log_id, &ends, self.deadline).await?;
-        }
-        step.finish_task();
-        Ok((verdicts, changes.into_named(database).await?))
     }
 }
 

@@ -178,7 +178,13 @@ mod tests {
         for (sequence, &(traffic, tier, judge)) in (0..).zip(verdicts) {
             let verdict =
                 Verdict { decided_at_ms: 9, traffic: traffic.into(), tier: tier.into(), ..Verdict::default() };
-            let verdict = ArchivedVerdict { ranked: RankedVerdict::of(&verdict, sequence), reason: "velocity", judge };
+            let verdict = ArchivedVerdict {
+                ranked: RankedVerdict::of(&verdict, sequence),
+                reason: "velocity",
+                judge,
+                click_offset: None,
+                charged_micros: None,
+            };
             known.note_with(verdict.ranked, Grounds::of(&verdict));
         }
         Case { found, ..Case::of(&known, 0, 1, ShardId(0)) }

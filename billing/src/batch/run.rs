@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Work;
+use clicktally_billing_fraud::credit_budgets;
 use clicktally_database::billing::rewrites::as_first_written;
 use clicktally_database::billing::{ManifestFile, NewRun};
 use clicktally_database::catalog::{terms_since, written};
@@ -102,6 +103,8 @@ pub async fn run_in(
     };
     let CountedDay { totals, set_aside, claimed_clicks, .. } = counted;
 
+    // This comes before the results, because a day that is final with these files is not run again.
+    credit_budgets(work, day, &files.verdicts).await?;
     let mut files: Vec<ManifestFile> = files.clicks.into_iter().chain(files.verdicts).collect();
     as_first_written(database, &mut files).await?;
     let record = NewRun {

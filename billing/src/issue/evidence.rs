@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use clicktally_database::billing::{ArchivedStream, BooksEvidence, IMPORTS, LogPartition};
+use clicktally_database::billing::{ArchivedStream, BooksEvidence, IMPORTS, LogPartition, NIGHTLY_VERDICTS};
 use clicktally_database::{DatabaseError, Day};
 use clicktally_forms::{Evidence, LogRange};
 use clicktally_proof::Checkpoint;
@@ -37,6 +37,7 @@ fn range_of(((stream, generation, shard), offsets): (LogPartition, Range<u64>)) 
     let (topic, generation) = match (stream, generation) {
         (ArchivedStream::Clicks, IMPORTS) => ("imports", 0),
         (ArchivedStream::Clicks, _) => (RAW_CLICKS, generation),
+        (ArchivedStream::Verdicts, NIGHTLY_VERDICTS) => ("nightly_verdicts", 0),
         (ArchivedStream::Verdicts, _) => (VERDICTS, generation),
         (ArchivedStream::Conversions, _) => unreachable!("a billing run reads no conversions"),
     };

@@ -72,6 +72,8 @@ pub struct ComparedCampaign {
     pub(super) stream_clicks: i64,
     /// The differences of its windows: their sum, and the sum of their absolute values.
     pub(super) causes: BTreeMap<Cause, (i64, u64)>,
+    /// Its late clicks in minutes that no region has delayed.
+    pub(super) undelayed_late_clicks: i64,
     /// Of a campaign that is [`Repriced`].
     pub(super) by_minute: AmountSums,
     /// Of any other, under its last minute.
@@ -136,6 +138,7 @@ impl ComparedCampaign {
         self.batch_clicks += other.batch_clicks;
         self.stream_clicks = self.stream_clicks.saturating_add(other.stream_clicks);
         other.causes.into_iter().for_each(|(cause, sums)| self.add_cause(cause, sums));
+        self.undelayed_late_clicks += other.undelayed_late_clicks;
         self.by_minute.merge(other.by_minute);
         other.whole_day.into_iter().for_each(|more| self.add_to_day(more));
     }

@@ -5,7 +5,7 @@ use clicktally_archive::work::{Dataset, Part, Work, pieces_of};
 use clicktally_database::billing::known_files::lost_clicks;
 use clicktally_database::billing::{
     LogGap, Reconciliation, amounts_by_currency, backdatings, differing_clicks, files_of_run, final_windows, log_gaps,
-    newest_results, reconciled_before_loss,
+    newest_results, reconciled_before_loss, region_delays,
 };
 use clicktally_database::catalog::terms_since;
 use clicktally_database::reports::cold::{HeldDays, Kind};
@@ -89,6 +89,7 @@ async fn compare(
     let gaps = gaps_in(&files.clicks, log_gaps(database).await?);
     let inputs = vec![counted.cells, rows.records, evidence(work, day, &clicks, &gaps).await?];
     let repriced = ByCampaign::new(Repriced::all(day, &terms, &backdatings(database).await?));
+    let region_delays = region_delays(database, day).await?;
     let task = |part: Part| {
         let compare = Compare {
             day,
@@ -96,6 +97,7 @@ async fn compare(
             final_before: final_before.clone(),
             repriced: repriced.within(&part.keys),
             max_ahead_ms,
+            region_delays: region_delays.clone(),
         };
         part.with(day, compare)
     };

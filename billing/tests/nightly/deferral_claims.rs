@@ -52,7 +52,7 @@ async fn send(world: &World, days: impl IntoIterator<Item = u64>, minute: u64, c
 
 async fn billed(world: &World, today: u64, demanded_through: Option<Day>) -> Vec<u64> {
     let deferral = Some(Deferral::new(90, None, demanded_through));
-    let nightly = Nightly { deferral, restates_reports: false, ..nightly(world, None) };
+    let nightly = Nightly { deferral, restates_reports: false, ..nightly(None) };
     let days = run_night(&world.database, &world.store, &nightly, &batch_options(), &night_of(today)).await.unwrap();
     assert!(days.iter().all(|day| day.is_final), "{days:?}");
     numbers(days.iter().map(|billed| billed.day))

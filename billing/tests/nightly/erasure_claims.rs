@@ -170,7 +170,7 @@ pub(crate) async fn an_issued_month_stays_the_same_when_a_tenth_of_its_users_are
     assert_eq!(stored_files(database).await.unwrap(), []);
     let refused = run(database, store, days[0], &batch_options(), &SystemClock).await.unwrap_err();
     assert!(refused.to_string().contains("have expired"), "{refused}");
-    let refused = rescore(&world, &reviewer(&world, Mode::Enforce), days[0], true).await.unwrap_err();
+    let refused = rescore(&world, &reviewer(Mode::Enforce), days[0], true).await.unwrap_err();
     assert!(refused.to_string().contains("have expired"), "{refused}");
     assert_eq!(dump(&world).await, tables);
     // As if the days had never been proven. The setting turns triggers off.

@@ -32,21 +32,20 @@ const PRICE_MICROS: i64 = 100;
 const DRIP_CLICKS: u64 = 30;
 const HONEST_CLICKS: u64 = 10;
 
-pub(crate) fn reviewer(world: &World, mode: Mode) -> Reviewer {
-    let log = KafkaConnection::plaintext(&world.brokers).with_topic_prefix(&format!("{}_", world.topic));
-    Reviewer { mode, thresholds: Thresholds::default(), lists: Ok(Arc::default()), log, deadline: HANG_MAX }
+pub(crate) fn reviewer(mode: Mode) -> Reviewer {
+    Reviewer { mode, thresholds: Thresholds::default(), lists: Ok(Arc::default()) }
 }
 
 /// The topic of verdicts, with its archiver.
 pub(crate) struct VerdictLog {
-    log: KafkaConnection,
+    pub(crate) log: KafkaConnection,
     stop: watch::Sender<bool>,
     archiving: JoinHandle<Result<RunEnd, ArchiveError>>,
 }
 
 impl VerdictLog {
     pub(crate) async fn start(world: &World) -> VerdictLog {
-        let log = reviewer(world, Mode::Off).log;
+        let log = KafkaConnection::plaintext(&world.brokers).with_topic_prefix(&format!("{}_", world.topic));
         let (topic, admin) = (log.topic(VERDICTS), log.admin().unwrap());
         let new = NewTopic::new(&topic, VERDICT_PARTITIONS.into(), TopicReplication::Fixed(1));
         admin.create_topics([&new], &AdminOptions::new()).await.unwrap().remove(0).unwrap();
@@ -99,7 +98,7 @@ async fn day_with_a_drip(world: &World) -> (Day, Vec<Click>) {
     (Day::of(NOON_MS).unwrap(), drip(world, DRIP_CLICKS, NOON_MS).await)
 }
 
-async fn review(world: &World, reviewer: &Reviewer, day: Day) -> Result<Option<ReviewedDay>, FraudError> {
+pub(crate) async fn review(world: &World, reviewer: &Reviewer, day: Day) -> Result<Option<ReviewedDay>, FraudError> {
     // The ids are divided into parts.
     let options = BatchOptions { memory_bytes_max: 4_096, shards_at_once: 3.try_into().unwrap(), ..batch_options() };
     reviewer.before_billing(&options.open(&world.database, &world.store).await.unwrap(), day, &SystemClock).await
@@ -133,7 +132,7 @@ pub(crate) async fn a_review_writes_only_what_changes_and_never_over_a_person(en
         let verdict = Verdict { click_id, event_time_ms, traffic, tier, campaign_id, shard, ..Verdict::default() };
         verdicts.send(&world, &verdict).await;
     }
-    let (observing, enforcing) = (reviewer(&world, Mode::Observe), reviewer(&world, Mode::Enforce));
+    let (observing, enforcing) = (reviewer(Mode::Observe), reviewer(Mode::Enforce));
 
     let without_lists = |reviewer: &Reviewer| Reviewer { lists: Err("line 3".to_owned()), ..reviewer.clone() };
     assert_eq!(review(&world, &without_lists(&observing), day).await.unwrap(), None);
@@ -173,7 +172,7 @@ pub(crate) async fn a_final_day_changes_only_by_a_rescore_and_its_memos_match_th
     let (day, _) = day_with_a_drip(&world).await;
     run_day(&world, day).await;
     finalize_by_override(&world, day).await;
-    let enforcing = reviewer(&world, Mode::Enforce);
+    let enforcing = reviewer(Mode::Enforce);
     assert_eq!(review(&world, &enforcing, day).await.unwrap(), None);
     drip(&world, 1, NOON_MS + 6 * HOUR_MS).await;
     let late = review(&world, &enforcing, day).await.unwrap().unwrap();
@@ -207,7 +206,7 @@ pub(crate) async fn a_final_day_changes_only_by_a_rescore_and_its_memos_match_th
 pub(crate) async fn a_rescore_does_not_bill_the_clicks_of_an_erased_fraudster(environment: &Environment) {
     let world = environment.world().await;
     let verdicts = VerdictLog::start(&world).await;
-    let ((day, _), enforcing) = (day_with_a_drip(&world).await, reviewer(&world, Mode::Enforce));
+    let ((day, _), enforcing) = (day_with_a_drip(&world).await, reviewer(Mode::Enforce));
     // Two users drain the campaign. Half of the first one's clicks are erased, and a bystander of the second one.
     let click = |user_id: &str, address: u64, time_ms| {
         let click = valid_clicks(1, time_ms).remove(0).clicks.remove(0);
@@ -241,7 +240,7 @@ pub(crate) async fn a_model_learns_from_people_alone_and_observes_until_it_is_pr
     verdicts.judge(&world, &clicks[1], TrafficClass::GeneralInvalid, VerdictTier::Nightly).await;
     verdicts.stop().await;
     let (database, store, options) = (&world.database, &world.store, batch_options());
-    let reviewer = reviewer(&world, Mode::Enforce);
+    let reviewer = reviewer(Mode::Enforce);
     let model = train(database, store, &reviewer, &options.reading(), &SystemClock).await.unwrap();
     assert_eq!(model.reviewed_rows, 1);
     assert_eq!(train_if_due(database, store, &reviewer, &options.reading(), &SystemClock).await.unwrap(), None);

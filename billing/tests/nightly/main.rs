@@ -46,6 +46,7 @@ mod lock_claims;
 mod minute_table_claims;
 mod month_claims;
 mod night_claims;
+mod nightly_verdict_claims;
 mod payment_claims;
 mod price_claims;
 mod profile;
@@ -178,6 +179,8 @@ const CLAIMS: &[Claim] = claims![
     advertiser_sum_claims::a_chart_reads_as_many_rows_for_100_campaigns_as_for_10,
     fraud_claims::a_review_writes_only_what_changes_and_never_over_a_person,
     fraud_claims::a_final_day_changes_only_by_a_rescore_and_its_memos_match_the_dry_run,
+    nightly_verdict_claims::a_budget_gets_back_what_the_stream_charged_once_whatever_verdicts_come_before_or_after,
+    nightly_verdict_claims::nightly_verdicts_survive_a_crash_and_a_restore_and_their_copies_count_for_nothing,
     fraud_claims::a_model_learns_from_people_alone_and_observes_until_it_is_promoted,
     proof_claims::what_is_billed_is_proven_click_by_click,
     search_claims::the_rows_of_the_batch_can_be_read_in_the_words_of_users,

@@ -13,14 +13,14 @@ use crate::fraud_claims::{VerdictLog, reviewer};
 use crate::profile::{batch_options, fraud_mode};
 use crate::stream::stream_counts;
 
-pub(crate) fn nightly(world: &World, key: Option<SigningKey>) -> Nightly {
-    let (groups, reviewer) = (partitioner().groups(), reviewer(world, fraud_mode()));
+pub(crate) fn nightly(key: Option<SigningKey>) -> Nightly {
+    let (groups, reviewer) = (partitioner().groups(), reviewer(fraud_mode()));
     Nightly { groups, lateness_ms: 0, key, retain_final_ms: 0, restates_reports: true, reviewer, deferral: None }
 }
 
 /// Each day with the reason for which it is open.
 pub(crate) async fn bill(world: &World) -> Vec<(Day, Option<String>)> {
-    let nightly = nightly(world, SigningKey::of_seed("clicktally.example", &[7; 32]));
+    let nightly = nightly(SigningKey::of_seed("clicktally.example", &[7; 32]));
     let options = batch_options();
     let days = run_night(&world.database, &world.store, &nightly, &options, &SystemClock).await.unwrap();
     assert!(days.iter().all(|day| day.is_final == day.reason.is_none()), "{days:?}");

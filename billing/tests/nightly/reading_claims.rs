@@ -152,7 +152,7 @@ async fn compare_with_the_bill(environment: &Environment, seeds: &[u64]) {
 
         // With its only user denied, a review takes every valid click off the bill that no person has reviewed.
         let lists = Lists { denied_actors: [ActorKey::of_user(USER)].into_iter().collect(), ..Lists::default() };
-        let denying = Reviewer { lists: Ok(Arc::new(lists)), ..reviewer(&world, Mode::Enforce) };
+        let denying = Reviewer { lists: Ok(Arc::new(lists)), ..reviewer(Mode::Enforce) };
         let reviewed = rescore(&world, &denying, day(), true).await.unwrap();
         assert_eq!(reviewed.clicks, is_valid.len() as u64, "seed {seed}");
         let changes = reviewed.campaigns.into_iter().map(|change| (change.campaign_id, change.now_invalid));

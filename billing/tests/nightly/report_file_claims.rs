@@ -97,7 +97,7 @@ impl Installation {
 
     async fn night(&self) -> Vec<String> {
         let (World { database, store, .. }, options) = (&self.world, self.options());
-        let mut nightly = nightly(&self.world, None);
+        let mut nightly = nightly(None);
         nightly.reviewer.mode = Mode::Off;
         let days = run_night(database, store, &nightly, &options, &SystemClock).await.unwrap();
         assert!(days[0].is_final, "{days:?}");

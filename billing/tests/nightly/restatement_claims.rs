@@ -51,7 +51,7 @@ pub(crate) async fn one_scan_serves_the_bill_and_the_reports(environment: &Envir
     a_counted_day(&world).await;
     complete_before(&world, Minute::of(NOON_MS).0 + 2 * DAY).await;
     sqlx::query("UPDATE reports.ad_minute SET cost_count = 999").execute(&world.pool).await.unwrap();
-    let (nightly, options) = (nightly(&world, None), batch_options());
+    let (nightly, options) = (nightly(None), batch_options());
     let billing = hold(&world.database, AdvisoryLock::Billing).await;
     let remove_files = async {
         while !options.progress.stages().iter().any(|stage| stage.stage == "write bills") {

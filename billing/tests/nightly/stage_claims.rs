@@ -18,7 +18,6 @@ use clicktally_billing_fraud::Reviewer;
 use clicktally_database::billing::{StageReport, archived_days};
 use clicktally_database::{AdvisoryLock, Database};
 use clicktally_fraud::settings::Thresholds;
-use clicktally_kafka::KafkaConnection;
 use clicktally_privacy::{Subject, Subjects};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::SystemClock;
@@ -30,7 +29,7 @@ use tokio::process::Command;
 
 use crate::attribution_claims::{NextDay, archive, click, conversion};
 use crate::billing_claims::{count, finalize_by_override, reconcile_day, set_terms};
-use crate::clicks::{HANG_MAX, HOUR_MS, NOON_MS, produce, record};
+use crate::clicks::{HOUR_MS, NOON_MS, produce, record};
 use crate::environment::{Environment, World, child, create_topic, partitioner};
 use crate::fraud_claims::{VerdictLog, drip};
 use crate::profile::{batch_options, fraud_mode};
@@ -39,10 +38,10 @@ use crate::report_claims::{DAY, complete_before};
 use crate::restatement_claims::a_counted_day;
 use crate::stream::{counted_rows, write_rows};
 
-/// Set for a child process: `executor folder`, or `night folder database-url brokers topic`.
+/// Set for a child process: `executor folder`, or `night folder database-url`.
 const CHILD: &str = "CLICKTALLY_TEST_STAGES";
 /// Steps of the coordinator that have a point for a kill.
-const STEPS: [&str; 4] = ["write bills", "write differences", "write proofs", "write reports"];
+const STEPS: [&str; 5] = ["write verdicts", "write bills", "write differences", "write proofs", "write reports"];
 
 /// Without what depends on the clock, as the root of a line does, or on the ends of the files of verdicts.
 const RESULTS: &str = "SELECT (row - '{computed_at, finalized_at, manifest_sha256, posted_at}'::text[])::text FROM (
@@ -50,6 +49,7 @@ const RESULTS: &str = "SELECT (row - '{computed_at, finalized_at, manifest_sha25
     UNION ALL SELECT to_jsonb(t) FROM billing.invoice t
     UNION ALL SELECT to_jsonb(t) FROM billing.invoice_line t
     UNION ALL SELECT to_jsonb(t) FROM billing.reconciliation t
+    UNION ALL SELECT to_jsonb(t) FROM billing.billed_late_day t
     UNION ALL SELECT jsonb_build_array(left(record, -44)) FROM billing.proven_line
     UNION ALL SELECT to_jsonb(t) FROM billing.attribution_credit t
     UNION ALL SELECT to_jsonb(t) - 'revision' FROM reports.ad_minute t) rows ORDER BY 1";
@@ -60,12 +60,10 @@ fn options() -> BatchOptions {
 
 async fn night(
     (database, store): (&Database, &ArchiveStore),
-    (brokers, topic): (&str, &str),
     batch: BatchOptions,
 ) -> Result<Vec<StageReport>, BillingError> {
-    let log = KafkaConnection::plaintext(brokers).with_topic_prefix(&format!("{topic}_"));
     let (mode, thresholds) = (fraud_mode(), Thresholds::default());
-    let reviewer = Reviewer { mode, thresholds, lists: Ok(Arc::default()), log, deadline: HANG_MAX };
+    let reviewer = Reviewer { mode, thresholds, lists: Ok(Arc::default()) };
     let nightly = Nightly {
         groups: 1,
         lateness_ms: 0,
@@ -84,7 +82,7 @@ async fn night(
 }
 
 async fn night_of(world: &World, options: BatchOptions) -> Result<Vec<StageReport>, BillingError> {
-    night((&world.database, &world.store), (&world.brokers, &world.topic), options).await
+    night((&world.database, &world.store), options).await
 }
 
 /// If this process was started as an executor or a coordinator, it is one, and this returns true.
@@ -93,9 +91,9 @@ pub(crate) fn run_stages_as_child(runtime: &tokio::runtime::Runtime) -> bool {
     runtime.block_on(async {
         let words = Vec::from_iter(task.split(' '));
         let store = ArchiveStore::open(words[1]).unwrap();
-        if let ["night", _, database_url, brokers, topic] = words[..] {
+        if let ["night", _, database_url] = words[..] {
             let database = Database::connect_and_migrate(database_url).await.unwrap();
-            night((&database, &store), (brokers, topic), options()).await.unwrap();
+            night((&database, &store), options()).await.unwrap();
         } else {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             println!("{}", listener.local_addr().unwrap());
@@ -120,6 +118,8 @@ async fn two_days(environment: &Environment) -> (World, VerdictLog) {
     for campaign in 1..=3 {
         set_terms(&world, campaign, 1, 100, 1_000_000, 0).await;
     }
+    // No click is too late for the stream, so the verdicts credit a budget.
+    sqlx::query("INSERT INTO catalog.terms_export VALUES (0, now(), 0, 1e14)").execute(&world.pool).await.unwrap();
     let early_ms = NOON_MS - 24 * HOUR_MS;
     let early = Click { ad_id: id_of("banner").unwrap(), ad_text: "banner".to_owned(), ..click("buyer", 1, early_ms) };
     add_clicks(&world, [early.clone()]).await;
@@ -184,7 +184,7 @@ async fn kill_in_stages(environment: &Environment, is_chosen: fn(&str) -> bool) 
             assert!(error.to_string().contains("no executor can take part"), "{stage}: {error}");
         }
         if of_tasks.contains(stage) || STEPS.contains(&stage) {
-            let task = format!("night {folder} {} {} {}", world.database_url, world.brokers, world.topic);
+            let task = format!("night {folder} {}", world.database_url);
             let ended = start(task, format!("stage.{stage}")).wait().await.unwrap();
             assert_eq!(ended.code(), None, "the coordinator is killed in {stage}");
         }

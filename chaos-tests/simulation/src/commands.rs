@@ -56,4 +56,5 @@ commands! {
     SetCampaignStateBy
     SetBilledLate
     PublishBlocks
+    SetBilled
 }

@@ -91,8 +91,11 @@ impl Edition {
     pub const WINDOW_BLOCKS: Edition = Edition(31);
     /// Tier 1: nodes name no form of report rows, as with the profile. A cluster without older builds publishes blocks.
     pub const NODES_WITH_BLOCKS: Edition = Edition(32);
+    /// Tier 0: nightly verdicts credit budgets by an amount, and their copies are on the topic.
+    /// Tiers 0 and 1: there is an eighth command level.
+    pub const NIGHTLY_CREDITS: Edition = Edition(33);
     /// What fresh seeds are run with.
-    pub const NEWEST: Edition = Edition::NODES_WITH_BLOCKS;
+    pub const NEWEST: Edition = Edition::NIGHTLY_CREDITS;
 
     /// `None` for an edition that this build does not know.
     pub fn of(number: u16) -> Option<Edition> {
@@ -101,8 +104,11 @@ impl Edition {
 
     /// The newest command level that its stories draw from, so that a level which is added later shifts no draw.
     pub fn command_level(self) -> u16 {
-        if self >= Edition::BILLED_LATE {
+        if self >= Edition::NIGHTLY_CREDITS {
             return COMMAND_LEVEL;
+        }
+        if self >= Edition::BILLED_LATE {
+            return 7;
         }
         if self >= Edition::CAMPAIGN_STATES {
             return 6;

@@ -97,6 +97,8 @@ mutants! {
         OperatorPauseTaken = "operator-pause-taken": "an advertiser takes over an operator's pause by pausing again",
         BilledLateAdded = "billed-late-added": "what is billed for late clicks is added to the previous total instead of replacing it",
         BilledLateUnfenced = "billed-late-unfenced": "an older reading of what is billed for late clicks replaces a newer one",
+        NightlyCreditRepeated = "nightly-credit-repeated": "a verdict gives back a click that the nightly credit may cover already",
+        CopyCredited = "copy-credited": "the copy of a nightly verdict gives money back again",
         LastBlockLost = "last-block-lost": "the last block of a final window is not published",
         UsedPartFree = "used-part-free": "the used part of a settled lease is free before its clicks are counted",
         LeaseNotCharged = "lease-not-charged": "a click is spent, and its lease keeps its money",

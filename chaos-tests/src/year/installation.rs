@@ -23,7 +23,6 @@ use clicktally_database::reports::{self, BatchOutcome, RetentionDays, WindowBatc
 use clicktally_database::{AdvisoryLock, Database, Day};
 use clicktally_forms::Party;
 use clicktally_fraud::settings::{Mode, Thresholds};
-use clicktally_kafka::KafkaConnection;
 use clicktally_node::config::Config;
 use clicktally_proof::SigningKey;
 use clicktally_proto::click::encode::encode_record;
@@ -191,15 +190,7 @@ impl Installation {
 
     /// Bills, proves and restates the days before the newest one. Each must become final.
     pub async fn night(&self) -> anyhow::Result<()> {
-        // With the review off, nothing connects to it.
-        let log = KafkaConnection::plaintext("");
-        let reviewer = Reviewer {
-            mode: Mode::Off,
-            thresholds: Thresholds::default(),
-            lists: Ok(Arc::default()),
-            log,
-            deadline: Duration::ZERO,
-        };
+        let reviewer = Reviewer { mode: Mode::Off, thresholds: Thresholds::default(), lists: Ok(Arc::default()) };
         let key = SigningKey::of_seed("clicktally.example", &[7; 32]);
         let nightly = Nightly {
             groups: 1,

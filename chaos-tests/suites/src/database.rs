@@ -181,7 +181,7 @@ impl Database {
     /// How many offsets of the verdicts' topic are archived.
     pub async fn archived_verdicts(&self) -> anyhow::Result<u64> {
         let sum = "SELECT coalesce(sum(offset_to - offset_from), 0)::bigint FROM billing.archive_manifest \
-                   WHERE stream = 'verdicts'";
+                   WHERE stream = 'verdicts' AND file NOT LIKE 'verdicts/log=2147483646/%'";
         number(&self.one(sum).await?, 0)
     }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::oracle::{end_offsets, read_topic};
 use clicktally_chaos_tests::trial::Trial;
+use clicktally_database::Day;
 use clicktally_proto::click_log::VERDICTS;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::verdict::Verdict;
@@ -20,8 +21,8 @@ const BOT_CAMPAIGN: u64 = 7;
 const CROWD_CAMPAIGN: u64 = 8;
 const CLICKS: usize = 150;
 
-/// At once: `CLICKS` clicks of one user, and one click each of as many users behind one address.
-async fn send_wave(trial: &Trial, wave: u32) {
+/// At once: `CLICKS` clicks of one user, and one click each of as many users behind one address. Returns their day.
+async fn send_wave(trial: &Trial, wave: u32) -> Day {
     let timestamp = SystemClock.now_ms() / 1_000;
     let click = |campaign: u64, number: usize, user: String| {
         json!({
@@ -36,6 +37,7 @@ async fn send_wave(trial: &Trial, wave: u32) {
         .until("the clicks are accepted", async || trial.cluster.client.post("/v1/clicks", &clicks).await)
         .await
         .unwrap();
+    Day::of(timestamp * 1_000).unwrap()
 }
 
 /// The records of the topic from these offsets on, without repeats, by click.
@@ -74,7 +76,7 @@ pub(crate) async fn a_bot_gets_its_price_given_back_and_a_crowd_behind_one_addre
         });
         trial.until("the campaign is there", async || client.post("/v1/campaigns", &terms).await).await.unwrap();
     }
-    send_wave(trial, 0).await;
+    let day = send_wave(trial, 0).await;
 
     // No click follows, so the partitions are idle while the scorer decides. The crowd is judged no later than the bot.
     let is_given_back = async || {
@@ -93,6 +95,33 @@ pub(crate) async fn a_bot_gets_its_price_given_back_and_a_crowd_behind_one_addre
         Ok(())
     };
     trial.until("the bot's clicks are given back", is_given_back).await.unwrap();
+    a_rescore_gives_the_other_clicks_back_and_copies_its_verdicts_to_the_topic(trial, day).await;
+}
+
+async fn a_rescore_gives_the_other_clicks_back_and_copies_its_verdicts_to_the_topic(trial: &Trial, day: Day) {
+    let denied = trial.folder().join("denied.txt");
+    std::fs::write(&denied, "198.18.0.0/24\n").unwrap();
+    let files = json!([denied]).to_string();
+    let settings = [("CLICKTALLY_FRAUD__DENIED_ADDRESS_FILES", files.as_str())];
+    trial.cluster.run_verb("fraud", &["rescore", "--day", &day.to_string()], &settings).await.unwrap();
+    let is_given_back = async || {
+        let mut copied = BTreeSet::new();
+        read_topic(&trial.services.kafka.bootstrap(), VERDICTS, |record| {
+            let verdict = Verdict::read(record.payload().unwrap())?;
+            if verdict.campaign_id == CROWD_CAMPAIGN {
+                assert!(verdict.is_copy && verdict.position().is_some(), "{verdict:?}");
+                copied.insert(verdict.click_id);
+            }
+            Ok(())
+        })?;
+        anyhow::ensure!(copied.len() == CLICKS, "{} verdicts are copied", copied.len());
+        for campaign in [BOT_CAMPAIGN, CROWD_CAMPAIGN] {
+            let budget = trial.cluster.client.get(&format!("/v1/campaigns/{campaign}/budget")).await?;
+            anyhow::ensure!(budget["given_back_clicks"] == CLICKS && budget["spent"] == money(0), "{budget}");
+        }
+        Ok(())
+    };
+    trial.until("all clicks are given back", is_given_back).await.unwrap();
 }
 
 #[tokio::test]

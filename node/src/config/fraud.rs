@@ -7,7 +7,7 @@ use clicktally_fraud::settings::{Mode, Thresholds};
 use clicktally_proto::click::agent_rules::{AgentPattern, AgentRules};
 use clicktally_proto::limits::USER_ID_BYTES_MAX;
 
-use super::bound::Bound;
+use super::bound::{Bound, Switch};
 use super::error::ConfigError;
 use super::section::section;
 
@@ -17,6 +17,9 @@ section! {
         /// `observe` marks invalid clicks and changes no money. `enforce` takes them off budget and bill. Declared
         /// robots are never billed. All of `[fraud]` should be the same on every node.
         pub mode: Mode = Mode::Observe, in Modes;
+        /// The verdicts of nightly runs and rescores are also copied to the topic `verdicts`, for your own readers.
+        /// Bills and budgets do not need the copy. Verdicts from while this was off are not copied later.
+        pub publishes_nightly_verdicts: bool = true, in Switch;
         /// How many clicks of a minute the scorers judge in each of the 16 slices. The nightly run judges the rest.
         /// Take four times your clicks a second. The working scorer holds 26 KB for each click a second that it judges.
         pub slice_clicks_max: usize = SLICE_CLICKS_MAX, in 1_000..=10_000_000;

@@ -43,6 +43,7 @@ impl Finding {
             shard: Some(self.shard),
             offset: Some(self.offset),
             charge: None,
+            is_copy: false,
         }
     }
 }

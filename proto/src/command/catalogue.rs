@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::delivery::Delivery;
-use crate::event_time::UnixMillis;
+use crate::event_time::{Minute, UnixMillis};
 use crate::identity::id_text::TextSpan;
 use crate::identity::ids::{AdId, AdvertiserId, CampaignId};
 use crate::identity::text_list::TextList;
@@ -90,5 +90,17 @@ pub struct StateAuthor {
     pub at_ms: UnixMillis,
 }
 
-/// The most campaigns in one `SetBilledLate`.
+/// What the verdicts of all nightly reviews and rescores give back to a campaign, beyond the credits of the topic
+/// `verdicts`. It is negative if they have mostly cleared clicks that the topic had credited.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NightlyCredit {
+    pub clicks: i64,
+    pub micros: Micros,
+    /// All those clicks are in earlier minutes.
+    pub before: Minute,
+    /// Changes whenever a billing run has read their verdicts again, also if the amount stays the same.
+    pub version: i64,
+}
+
+/// The most amounts and credits in one `SetBilledLate` or `SetBilled`.
 pub const BILLED_LATE_PER_COMMAND_MAX: usize = 10_000;

@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 pub use self::catalogue::{
-    ADS_PER_COMMAND_MAX, AdEntry, BILLED_LATE_PER_COMMAND_MAX, CampaignTerms, DeliveredTerms, KeepTexts, PlannedTerms,
-    StateAuthor, TEXTS_PER_COMMAND_MAX,
+    ADS_PER_COMMAND_MAX, AdEntry, BILLED_LATE_PER_COMMAND_MAX, CampaignTerms, DeliveredTerms, KeepTexts, NightlyCredit,
+    PlannedTerms, StateAuthor, TEXTS_PER_COMMAND_MAX,
 };
 pub use self::outcome::{Outcome, Rejection};
 use crate::checkpoint::{Checkpoint, Epoch};
@@ -34,7 +34,7 @@ use crate::verdict::VerdictTier;
 
 /// This build applies the commands of this level and below. Increment it when adding commands, and give each new
 /// command its level in [`Command::level`].
-pub const COMMAND_LEVEL: u16 = 7;
+pub const COMMAND_LEVEL: u16 = 8;
 /// The level that every build applies, and that is assumed of a node which has announced none.
 pub const COMMAND_LEVEL_MIN: u16 = 1;
 
@@ -184,6 +184,12 @@ pub enum Command {
     PublishBlocks {
         is_on: bool,
     },
+    /// As `SetBilledLate`, and also replaces what nightly verdicts give back to campaigns.
+    SetBilled {
+        expected_revision: u64,
+        amounts: Vec<(CampaignId, Micros)>,
+        credits: Vec<(CampaignId, NightlyCredit)>,
+    },
 }
 
 impl Command {
@@ -332,6 +338,7 @@ impl Command {
             | Command::ExpectRegions { .. }
             | Command::RegionalCheckpoint { .. } => 6,
             Command::SetCampaignStateBy { .. } | Command::SetBilledLate { .. } | Command::PublishBlocks { .. } => 7,
+            Command::SetBilled { .. } => 8,
         }
     }
 }

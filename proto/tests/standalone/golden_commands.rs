@@ -6,7 +6,7 @@ use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use clicktally_proto::codec;
 use clicktally_proto::command::{
     AdEntry, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, DeliveredTerms, GroupSettings,
-    KeepTexts, NodeRecord, PlanMove, PlannedTerms, SkipOffsets, StateAuthor,
+    KeepTexts, NightlyCredit, NodeRecord, PlanMove, PlannedTerms, SkipOffsets, StateAuthor,
 };
 use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::cell_counts::{CellDelta, CellId, CellKey, Counts};
@@ -218,6 +218,14 @@ fn commands() -> Vec<(Command, &'static str)> {
         ),
         (Command::SetBilledLate { expected_revision: 9, amounts: vec![(7, 100), (8, 0)] }, "25090207c80800"),
         (Command::PublishBlocks { is_on: true }, "2601"),
+        (
+            Command::SetBilled {
+                expected_revision: 9,
+                amounts: vec![(7, 100)],
+                credits: vec![(8, NightlyCredit { clicks: -1, micros: -5, before: Minute(3), version: 2 })],
+            },
+            "27090107c8010801090304",
+        ),
     ]
 }
 

@@ -1,16 +1,29 @@
-//! What final bills charge each campaign for late and imported clicks, which the stream has not charged.
+//! What final bills charge each campaign for late and imported clicks, which the stream has not charged, and what
+//! nightly verdicts give back to it.
 //!
 //! The amounts are a copy of `billing.billed_late_total`. They count against the total budget alone.
 
 use std::collections::BTreeMap;
 
+use clicktally_proto::command::NightlyCredit;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::money::Micros;
+use serde::{Deserialize, Serialize};
 
 use crate::check::{BrokenInvariant, require};
 use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
 
 const REVISION: Field<u64> = Field { tag: Tag::BilledLate, before: u64::default };
+/// How many campaigns have a nightly credit. A count above 0 rules out the formats that lack their chunks.
+const CREDITS: Field<u64> = Field { tag: Tag::NightlyCredits, before: u64::default };
+
+/// A campaign's nightly credit, and how much is taken off its spend for it now.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AppliedCredit {
+    pub(crate) billed: NightlyCredit,
+    pub(crate) clicks: i64,
+    pub(crate) micros: Micros,
+}
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct BilledLate {
@@ -18,6 +31,7 @@ pub(crate) struct BilledLate {
     revision: u64,
     /// Only amounts above 0.
     amounts: BTreeMap<CampaignId, Micros>,
+    credits: BTreeMap<CampaignId, AppliedCredit>,
 }
 
 impl BilledLate {
@@ -33,8 +47,24 @@ impl BilledLate {
         &self.amounts
     }
 
-    pub(crate) fn set(&mut self, revision: u64, campaign: CampaignId, micros: Micros) {
+    pub(crate) fn credits(&self) -> &BTreeMap<CampaignId, AppliedCredit> {
+        &self.credits
+    }
+
+    pub(crate) fn credit(&self, campaign: CampaignId) -> AppliedCredit {
+        self.credits.get(&campaign).copied().unwrap_or_default()
+    }
+
+    /// Returns whether the campaign is new.
+    pub(crate) fn set_credit(&mut self, campaign: CampaignId, credit: AppliedCredit) -> bool {
+        self.credits.insert(campaign, credit).is_none()
+    }
+
+    pub(crate) fn set_revision(&mut self, revision: u64) {
         self.revision = revision;
+    }
+
+    pub(crate) fn set(&mut self, campaign: CampaignId, micros: Micros) {
         if micros == 0 {
             self.amounts.remove(&campaign);
         } else {
@@ -53,17 +83,20 @@ impl BilledLate {
             require(exists(*campaign), "a campaign that is billed late exists", told)?;
             require(*micros > 0, "an amount that is billed late is above 0", told)?;
         }
-        Ok(())
+        let unknown = self.credits.keys().find(|campaign| !exists(**campaign));
+        require(unknown.is_none(), "a campaign with a nightly credit exists", || format!("{unknown:?}"))
     }
 
-    /// The amounts have chunks of their own.
+    /// The amounts and the credits have chunks of their own.
     pub(crate) fn put(&self, head: &mut HeadWriter) -> Result<(), HeadError> {
-        let BilledLate { revision, amounts: _ } = self;
+        let BilledLate { revision, amounts: _, credits } = self;
+        head.put(&CREDITS, &(credits.len() as u64))?;
         head.put(&REVISION, revision)
     }
 
     pub(crate) fn take(head: &mut HeadReader) -> Result<BilledLate, HeadError> {
-        Ok(BilledLate { revision: head.take(&REVISION)?, amounts: BTreeMap::new() })
+        head.take(&CREDITS)?;
+        Ok(BilledLate { revision: head.take(&REVISION)?, ..BilledLate::default() })
     }
 }
 
@@ -75,7 +108,9 @@ mod tests {
     #[test]
     fn each_rule_is_broken_once() {
         let mut billed = BilledLate::default();
-        billed.set(1, 7, -1);
+        billed.set_credit(7, AppliedCredit::default());
+        assert_breaks(billed.check(|_| false), "a campaign with a nightly credit exists");
+        billed.set(7, -1);
         assert_breaks(billed.check(|_| false), "a campaign that is billed late exists");
         assert_breaks(billed.check(|_| true), "an amount that is billed late is above 0");
     }

@@ -281,7 +281,12 @@ impl GroupState {
 
     /// What verdicts have given back to a campaign. Its spend is without that.
     pub fn given_back(&self, campaign: CampaignId) -> GivenBack {
-        self.credits.given_back(campaign)
+        let live = self.credits.given_back(campaign);
+        let nightly = self.billed_late.credit(campaign);
+        GivenBack {
+            clicks: live.clicks.saturating_add_signed(nightly.clicks),
+            micros: live.micros.saturating_add(nightly.micros),
+        }
     }
 
     /// Clicks that were not given back, because the group remembers too many judged ones.

@@ -50,6 +50,7 @@ pub(crate) enum Tag {
     StateAuthors = 29,
     BilledLate = 30,
     PublishesBlocks = 31,
+    NightlyCredits = 32,
 }
 
 impl Tag {
@@ -83,6 +84,7 @@ impl Tag {
             | Tag::Credits => 4,
             Tag::CampaignStates | Tag::CreditBound | Tag::Regions => 5,
             Tag::StateAuthors | Tag::BilledLate | Tag::PublishesBlocks => 6,
+            Tag::NightlyCredits => 7,
         }
     }
 }

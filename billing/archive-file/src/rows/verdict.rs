@@ -1,6 +1,6 @@
 //! A row of a file of verdicts.
 
-use arrow::datatypes::{UInt32Type, UInt64Type};
+use arrow::datatypes::{Int64Type, UInt32Type, UInt64Type};
 use arrow::record_batch::RecordBatch;
 use clicktally_proto::verdict::{TrafficClass, VerdictTier};
 
@@ -13,6 +13,9 @@ pub struct ArchivedVerdict<'a> {
     pub ranked: RankedVerdict,
     pub reason: &'a str,
     pub judge: &'a str,
+    pub click_offset: Option<u64>,
+    /// What the stream charged for the click. `None`: the verdict came through the topic.
+    pub charged_micros: Option<i64>,
 }
 
 pub(super) struct VerdictColumns<'a> {
@@ -25,6 +28,8 @@ pub(super) struct VerdictColumns<'a> {
     tier: Texts<'a>,
     reason: Texts<'a>,
     judge: Texts<'a>,
+    click_offset: Numbers<'a, UInt64Type>,
+    charged_micros: Numbers<'a, Int64Type>,
 }
 
 impl<'a> VerdictColumns<'a> {
@@ -39,6 +44,8 @@ impl<'a> VerdictColumns<'a> {
             tier: Texts::required(rows, "tier")?,
             reason: Texts::of(rows, "reason")?,
             judge: Texts::of(rows, "judge")?,
+            click_offset: Numbers::of(rows, "click_offset")?,
+            charged_micros: Numbers::of(rows, "charged_micros")?,
         })
     }
 
@@ -54,6 +61,12 @@ impl<'a> VerdictColumns<'a> {
             decided_at_ms: self.decided_at_ms.at(row),
             sequence,
         };
-        Some(ArchivedVerdict { ranked, reason: self.reason.at(row), judge: self.judge.at(row) })
+        Some(ArchivedVerdict {
+            ranked,
+            reason: self.reason.at(row),
+            judge: self.judge.at(row),
+            click_offset: self.click_offset.get(row),
+            charged_micros: self.charged_micros.get(row),
+        })
     }
 }

@@ -1,14 +1,16 @@
 //! Writes the records of one partition of `verdicts` as an archive file: a row for each, in order. A record that is no
-//! verdict has a row with its bytes and a reason.
+//! verdict has a row with its bytes and a reason. The copy of a nightly verdict has no row, because its review has
+//! written it into a file of the same format.
 //!
 //! A published format, which only grows.
 
 use std::sync::{Arc, LazyLock};
 
-use arrow::array::{ArrayRef, BinaryArray, StringArray, UInt16Array, UInt32Array, UInt64Array};
+use arrow::array::{ArrayRef, BinaryArray, Int64Array, StringArray, UInt16Array, UInt32Array, UInt64Array};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
-use clicktally_proto::event_time::DAY_MS;
+use clicktally_proto::event_time::{DAY_MS, UnixMillis};
+use clicktally_proto::money::Micros;
 use clicktally_proto::verdict::{MalformedVerdict, Verdict, VerdictTier};
 use parquet::arrow::ArrowWriter;
 
@@ -41,10 +43,29 @@ static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
         verdict("click_campaign_id", DataType::UInt64),
         verdict("click_shard", DataType::UInt32),
         verdict("click_offset", DataType::UInt64),
+        // What the stream charged for the click. Only a review sets it, and older files lack it.
+        verdict("charged_micros", DataType::Int64),
     ]))
 });
 
-type ReadVerdict = Result<Verdict, MalformedVerdict>;
+struct Row<'a> {
+    offset: u64,
+    arrival_ms: UnixMillis,
+    read: Result<Verdict, MalformedVerdict>,
+    raw: &'a [u8],
+    charged_micros: Option<Micros>,
+}
+
+fn rows_of(records: &[RawRecord]) -> impl Iterator<Item = Row<'_>> {
+    let rows = records.iter().map(|RawRecord { offset, arrival_ms, value }| Row {
+        offset: *offset,
+        arrival_ms: *arrival_ms,
+        read: Verdict::read(value),
+        raw: value,
+        charged_micros: None,
+    });
+    rows.filter(|row| !row.read.as_ref().is_ok_and(|verdict| verdict.is_copy))
+}
 
 /// The columns of a file of verdicts.
 pub fn verdict_schema() -> SchemaRef {
@@ -56,26 +77,50 @@ pub fn verdict_schema() -> SchemaRef {
 /// # Errors
 /// `Parquet`; `Columns`.
 pub fn encode_verdicts(partition: u16, records: &[RawRecord]) -> Result<EncodedFile, FileError> {
+    encode_rows(partition, &mut rows_of(records))
+}
+
+/// The verdicts of a review as a file of partition 0, each with what the stream charged for its click.
+///
+/// # Errors
+/// `Parquet`; `Columns`.
+pub fn encode_nightly_verdicts(
+    first_offset: u64,
+    arrival_ms: UnixMillis,
+    verdicts: &mut dyn Iterator<Item = (Verdict, Micros)>,
+) -> Result<EncodedFile, FileError> {
+    let row = |(offset, (verdict, micros))| Row {
+        offset,
+        arrival_ms,
+        read: Ok(verdict),
+        raw: &[],
+        charged_micros: Some(micros),
+    };
+    encode_rows(0, &mut (first_offset..).zip(verdicts).map(row))
+}
+
+fn encode_rows(partition: u16, rows: &mut dyn Iterator<Item = Row<'_>>) -> Result<EncodedFile, FileError> {
     let mut writer = ArrowWriter::try_new(Vec::new(), verdict_schema(), Some(writer_properties()?))?;
     let mut file = EncodedFile::default();
-    for records in records.chunks(ROWS_PER_BATCH) {
-        let read: Vec<ReadVerdict> = records.iter().map(|record| Verdict::read(&record.value)).collect();
-        for (record, verdict) in records.iter().zip(&read) {
+    let mut unwritten = rows.peekable();
+    while unwritten.peek().is_some() {
+        let rows = Vec::from_iter(unwritten.by_ref().take(ROWS_PER_BATCH));
+        for row in &rows {
             file.rows += 1;
-            match verdict {
+            match &row.read {
                 Ok(verdict) => {
                     let time = verdict.event_time_ms;
                     let (earliest, latest) = file.event_times_ms.unwrap_or((time, time));
                     file.event_times_ms = Some((earliest.min(time), latest.max(time)));
                     file.days.insert(time - time % DAY_MS);
-                    if let Some(day) = file.late.count(time, record.arrival_ms) {
+                    if let Some(day) = file.late.count(time, row.arrival_ms) {
                         day.has_decision |= verdict.tier() != VerdictTier::Scoring;
                     }
                 }
                 Err(_) => file.malformed_rows += 1,
             }
         }
-        writer.write(&batch(partition, records, &read)?)?;
+        writer.write(&batch(partition, &rows)?)?;
     }
     file.content = writer.into_inner()?;
     Ok(file)
@@ -86,24 +131,24 @@ pub fn encode_verdicts(partition: u16, records: &[RawRecord]) -> Result<EncodedF
 /// # Errors
 /// `Columns`.
 pub fn verdict_batch(partition: u16, records: &[RawRecord]) -> Result<RecordBatch, FileError> {
-    batch(partition, records, &records.iter().map(|record| Verdict::read(&record.value)).collect::<Vec<_>>())
+    batch(partition, &Vec::from_iter(rows_of(records)))
 }
 
-fn batch(partition: u16, records: &[RawRecord], read: &[ReadVerdict]) -> Result<RecordBatch, FileError> {
-    let verdicts = || read.iter().map(|read| read.as_ref().ok());
+fn batch(partition: u16, rows: &[Row<'_>]) -> Result<RecordBatch, FileError> {
+    let verdicts = || rows.iter().map(|row| row.read.as_ref().ok());
     let numbers = |value: fn(&Verdict) -> u64| -> ArrayRef {
         Arc::new(verdicts().map(|verdict| verdict.map(value)).collect::<UInt64Array>())
     };
     let texts = |value: fn(&Verdict) -> &str| -> ArrayRef {
         Arc::new(verdicts().map(|verdict| verdict.map(value)).collect::<StringArray>())
     };
-    let reasons = read.iter().map(|read| read.as_ref().err().map(MalformedVerdict::to_string));
-    let raw = records.iter().zip(read).map(|(record, read)| read.is_err().then_some(record.value.as_slice()));
+    let reasons = rows.iter().map(|row| row.read.as_ref().err().map(MalformedVerdict::to_string));
+    let raw = rows.iter().map(|row| row.read.is_err().then_some(row.raw));
     let columns: Vec<ArrayRef> = vec![
-        Arc::new(UInt16Array::from_value(partition, records.len())),
-        Arc::new(UInt64Array::from_iter_values(records.iter().map(|record| record.offset))),
-        Arc::new(UInt32Array::from_value(0, records.len())),
-        Arc::new(UInt64Array::from_iter_values(records.iter().map(|record| record.arrival_ms))),
+        Arc::new(UInt16Array::from_value(partition, rows.len())),
+        Arc::new(UInt64Array::from_iter_values(rows.iter().map(|row| row.offset))),
+        Arc::new(UInt32Array::from_value(0, rows.len())),
+        Arc::new(UInt64Array::from_iter_values(rows.iter().map(|row| row.arrival_ms))),
         numbers(|verdict| verdict.click_id),
         numbers(|verdict| verdict.event_time_ms),
         texts(|verdict| verdict.traffic().as_str()),
@@ -116,6 +161,7 @@ fn batch(partition: u16, records: &[RawRecord], read: &[ReadVerdict]) -> Result<
         Arc::new(verdicts().map(|verdict| Some(verdict?.campaign_id).filter(|id| *id != 0)).collect::<UInt64Array>()),
         Arc::new(verdicts().map(|verdict| verdict?.shard).collect::<UInt32Array>()),
         Arc::new(verdicts().map(|verdict| verdict?.offset).collect::<UInt64Array>()),
+        Arc::new(rows.iter().map(|row| row.charged_micros).collect::<Int64Array>()),
     ];
     Ok(RecordBatch::try_new(verdict_schema(), columns)?)
 }

@@ -3,5 +3,5 @@
 mod encode;
 mod in_force;
 
-pub use encode::{encode_verdicts, verdict_batch, verdict_schema};
+pub use encode::{encode_nightly_verdicts, encode_verdicts, verdict_batch, verdict_schema};
 pub use in_force::Verdicts;

@@ -174,7 +174,7 @@ impl Task for FoldTask {
                 folded.push(key, |fields| {
                     fields.number(match self.0 {
                         Fold::Minimum => numbers.min().unwrap_or(0),
-                        Fold::Sum => numbers.sum(),
+                        Fold::Sum => numbers.fold(0, u64::saturating_add),
                     });
                     fields.extend_from_slice(equal[0].1);
                 });

@@ -11,7 +11,7 @@ use std::time::Duration;
 use chrono::{DateTime, TimeDelta, Utc};
 use clicktally_archive_file::{MergedFile, merge};
 use clicktally_database::billing::compaction::{Successor, forget_replaced, mergeable_files, replace_files};
-use clicktally_database::billing::{IMPORTS, ManifestFile};
+use clicktally_database::billing::{IMPORTS, ManifestFile, NIGHTLY_VERDICTS};
 use clicktally_database::{Database, LockSession};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault;
@@ -70,11 +70,11 @@ fn closed_hours(now_ms: UnixMillis) -> Result<Range<DateTime<Utc>>, ArchiveError
 }
 
 /// Files that follow each other within one hour of one shard; at least two in each group. `files` are in the order of
-/// the manifest. An import writes large files.
+/// the manifest. Imports and reviews write large files.
 fn groups(files: Vec<ManifestFile>, bytes_max: u64) -> Vec<Vec<ManifestFile>> {
     let place = |file: &ManifestFile| (file.stream, file.log_generation, file.shard, file.hour);
     let (mut groups, mut bytes) = (Vec::<Vec<ManifestFile>>::new(), 0_u64);
-    for file in files.into_iter().filter(|file| file.log_generation != IMPORTS) {
+    for file in files.into_iter().filter(|file| ![IMPORTS, NIGHTLY_VERDICTS].contains(&file.log_generation)) {
         bytes = bytes.saturating_add(file.bytes);
         let continues = |last: &ManifestFile| place(last) == place(&file) && last.offset_to == file.offset_from;
         match groups.last_mut() {

@@ -18,6 +18,7 @@ mod file_name;
 mod gap;
 mod importer;
 mod inventory;
+mod nightly_verdicts;
 mod offsets;
 mod options;
 mod pipeline;
@@ -36,6 +37,7 @@ pub(crate) use file_name::successor_name;
 pub use importer::{Imported, Importer};
 pub(crate) use inventory::delete_orphans;
 pub use inventory::remove_orphans;
+pub use nightly_verdicts::{NightlyVerdicts, describe_nightly_verdicts};
 pub use offsets::{
     log_end_offsets, lost_offsets, show_lag, verdict_end_offsets, wait_for_conversions, wait_until_archived,
 };

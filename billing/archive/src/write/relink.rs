@@ -12,7 +12,7 @@ use clicktally_archive_file::{FileError, cut, inspect};
 use clicktally_database::billing::compaction::Successor;
 use clicktally_database::billing::known_files::{HOLE_SHA256, KnownFile, forget_parts, give_up_file, relink_files};
 use clicktally_database::billing::rewrites::record_rewrite;
-use clicktally_database::billing::{ArchivedStream, NewFile};
+use clicktally_database::billing::{ArchivedStream, NIGHTLY_VERDICTS, NewFile};
 use clicktally_database::privacy::reopen_erasures;
 use clicktally_database::restoration::name_generation;
 use clicktally_database::{Database, Day, LockSession};
@@ -85,7 +85,9 @@ pub async fn relink<'a>(
         } else if options.restored_log.is_some() {
             // The id of a topic that came after the backup is lost. A made-up one keeps later topics apart from it.
             let made_up = LogId(u128::from(partition.generation).to_be_bytes());
-            name_generation(database, partition.stream, partition.generation, made_up).await?;
+            if partition.generation != NIGHTLY_VERDICTS {
+                name_generation(database, partition.stream, partition.generation, made_up).await?;
+            }
             files.writer = Writer::None;
         }
     }

@@ -86,6 +86,10 @@ pub async fn adopt_database(database: &Database, adoption: Adoption<'_>) -> Resu
         .bind(adoption.reason)
         .execute(&mut *t)
         .await?;
+    // The new cluster may never have charged the clicks that nightly verdicts have given back.
+    sqlx::query("UPDATE billing.billed_late_total SET credited_clicks = 0, credited_micros = 0")
+        .execute(&mut *t)
+        .await?;
     // What these tables report is how far the former cluster had come.
     sqlx::raw_sql(
         "DELETE FROM reports.sink_progress; DELETE FROM reports.complete_before; DELETE FROM catalog.terms_export;

@@ -41,6 +41,8 @@ pub struct CampaignAmounts {
     /// `None` for a campaign without terms, which nothing may be charged for.
     pub currency: Option<Currency>,
     pub amounts: Amounts,
+    /// Its late clicks in minutes that no region has delayed. No budget has paid for them.
+    pub undelayed_late_clicks: i64,
 }
 
 /// All campaigns of a day in one currency.

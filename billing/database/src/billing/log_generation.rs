@@ -12,6 +12,8 @@ use crate::locks::{AdvisoryLock, LockSession, lock_in_transaction};
 
 /// The generation of clicks that were imported, and never in the log. It is behind all others.
 pub const IMPORTS: u32 = i32::MAX.unsigned_abs();
+/// The generation of the verdicts that reviews write straight into the archive. It is behind those of the topic.
+pub const NIGHTLY_VERDICTS: u32 = IMPORTS - 1;
 
 /// All generations of a stream that the archive has read, oldest first. Empty if the brokers give topics no ids, or
 /// before the first archiver has begun.

@@ -62,7 +62,7 @@ macro_rules! select_files {
 pub(super) use select_files;
 
 /// A file that is in the object store and is to be in the manifest.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct NewFile {
     pub file: String,
     pub stream: ArchivedStream,

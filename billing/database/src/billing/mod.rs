@@ -12,6 +12,7 @@ pub mod known_files;
 pub mod log_gap;
 pub mod log_generation;
 pub mod manifest;
+pub mod nightly_verdicts;
 pub mod regions;
 
 pub mod compaction;
@@ -51,7 +52,9 @@ pub mod attribution;
 
 pub use amounts::{Amounts, CampaignAmounts, CurrencyAmounts};
 pub use archived_stream::ArchivedStream;
-pub use billed_late::{billed_late_totals, billed_late_version};
+pub use billed_late::{
+    DayCredit, billed_late_totals, billed_late_version, nightly_credit_totals, region_delays, set_day_credits,
+};
 pub use click_facts::{ClickFacts, click_facts, number_of_document};
 pub use closing::Decision;
 pub use conversion_files::{conversion_days, conversion_files};
@@ -65,7 +68,7 @@ pub use issued::{ClosedState, InvoiceState, IssuedInvoice, issued_invoice, issue
 pub use issuing::{CampaignActivity, Debtor, Issuing, NewInvoice, OpenLine};
 pub use local_days::{LocalDayAmount, LocalDaySpan};
 pub use log_gap::{LogGap, add_gaps, log_gaps};
-pub use log_generation::{CountedTopic, IMPORTS, LogGenerations, log_generations, take_generation};
+pub use log_generation::{CountedTopic, IMPORTS, LogGenerations, NIGHTLY_VERDICTS, log_generations, take_generation};
 pub use manifest::{
     ManifestFile, NewFile, all_files, archived_days, archived_offsets, files_arrived, files_between, files_for_day,
     files_of_newest_run, files_of_range, files_of_run,

@@ -224,6 +224,13 @@ pub(super) const KINDS: &[Kind] = &[
         every_ms: (1_000, 30_000),
         happen: publish_blocks,
     },
+    Kind {
+        name: "SetBilled",
+        since: Edition::NIGHTLY_CREDITS,
+        seeds_permille: 250,
+        every_ms: (2_000, 15_000),
+        happen: verdict_work::credit_nightly,
+    },
 ];
 
 /// A kind in a seed in which it occurs.

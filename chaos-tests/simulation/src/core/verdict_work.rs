@@ -9,7 +9,7 @@ use clicktally_proto::click::invalid_traffic::is_invalid;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click::view::decode_record_owned;
 use clicktally_proto::click_log::LogRecord;
-use clicktally_proto::command::Command;
+use clicktally_proto::command::{Command, NightlyCredit};
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use clicktally_proto::judged_clicks::JudgedClick;
@@ -78,6 +78,32 @@ pub(super) fn judge_many(world: &mut World, random: &mut Stream) {
     // such copies or a full group, and not both.
     let judged_max = Some(random.between(4, 24)).filter(|_| !has_two_minutes(written(world)));
     take_verdicts(world, random, judged_max);
+}
+
+/// A billing run raises or lowers a campaign's nightly credit, also beyond its bounds, and the command is repeated.
+/// Then the copy of a nightly verdict arrives among new verdicts.
+pub(super) fn credit_nightly(world: &mut World, random: &mut Stream) {
+    let state = &world.consensus.state;
+    let Some(settings) = state.settings().filter(|_| world.consensus.leader.is_some()) else { return };
+    let clicks = random.below(40).cast_signed() - 8;
+    // The credit may cover any click that is counted by now. An amount that gives nothing back covers none.
+    let newest = Minute::of(settings.event_time.newest_ms(world.log_ms()));
+    let credit = NightlyCredit {
+        clicks,
+        micros: clicks * world.plan.cost_per_click_micros,
+        before: Minute(if clicks > 0 { newest.0 + 1 } else { 0 }),
+        version: world.now_ms().cast_signed(),
+    };
+    let credits = vec![(random.between(1, 4), credit)];
+    let command = Command::SetBilled { expected_revision: state.billed_late_revision(), amounts: Vec::new(), credits };
+    world.commit_unannounced(command.clone());
+    world.commit_unannounced(command);
+    if let Some(mut copy) = a_named_click(world, random) {
+        copy.set_traffic(TrafficClass::SophisticatedInvalid);
+        copy.set_tier(VerdictTier::Nightly);
+        write(world, Verdict { is_copy: true, ..copy });
+    }
+    judge_clicks(world, random);
 }
 
 /// One of the newest clicks with its campaign, its position and a scorer's note. The first two may be wrong.
@@ -229,6 +255,7 @@ fn check_founded(world: &World, judged: &JudgedClick) -> Option<Violation> {
     let is_decided = written(world).any(|verdict| {
         (verdict.click_id, verdict.tier(), verdict.decided_at_ms)
             == (judged.click_id.0, judged.tier, judged.decided_at_ms)
+            && !verdict.is_copy
             && TrafficClass::ALL.contains(&verdict.traffic())
             && [0, judged.campaign_id].contains(&verdict.campaign_id)
     });

@@ -80,9 +80,11 @@ impl LeasesFit {
                 let is_taken = was_held && !author.is_operator && *state != CampaignState::Archived;
                 if is_taken { violation(format!("campaign {campaign_id} has lost an operator's pause")) } else { None }
             }
-            (Command::SetBilledLate { expected_revision, amounts }, Outcome::Done) => {
-                self.billed(state, *expected_revision, amounts)
-            }
+            (
+                Command::SetBilledLate { expected_revision, amounts }
+                | Command::SetBilled { expected_revision, amounts, .. },
+                Outcome::Done,
+            ) => self.billed(state, *expected_revision, amounts),
             (Command::DrawLeaseOnce(draw), Outcome::LeaseDrawn { lease, secret }) => {
                 self.repeated(draw, *lease).or_else(|| self.drawn(state, draw, *lease, *secret))
             }

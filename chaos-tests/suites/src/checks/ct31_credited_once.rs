@@ -1,13 +1,16 @@
 //! CT-31: each verdict is read once; a click that was charged is given back, once, while its verdict in force calls it
 //! invalid. All verdicts on it name one minute, so that its price returns to the day that got it back.
+//!
+//! A nightly credit replaces the previous one. Until the next one, no click that it may cover adds to what is given back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clicktally_proto::command::{Command, Outcome};
+use clicktally_proto::command::{Command, NightlyCredit, Outcome};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::judged_clicks::{JudgedClick, JudgedClicks};
 use clicktally_proto::verdict::VerdictTier;
+use clicktally_state::credits::GivenBack;
 use clicktally_state::group_state::GroupState;
 
 use super::{Invariant, Violation, ct5_budget};
@@ -38,10 +41,16 @@ pub struct CreditedOnce {
     in_force: BTreeMap<u64, InForce>,
     /// Where each shard was at the first verdict. The group does not know what was charged before.
     begins: BTreeMap<ShardId, u64>,
+    /// By campaign: what it must have got back beyond its invalid clicks.
+    nightly: BTreeMap<u64, NightlyCredit>,
 }
 
 fn violation(detail: String) -> Violation {
     Violation { invariant: Invariant::CreditedOnce, detail }
+}
+
+fn price_of(state: &GroupState, campaign: u64) -> i64 {
+    state.campaign(campaign).map_or(0, |known| known.terms.cost_per_click_micros)
 }
 
 impl CreditedOnce {
@@ -52,6 +61,17 @@ impl CreditedOnce {
         command: &Command,
         outcome: &Outcome,
     ) -> (Vec<Credited>, Option<Violation>) {
+        if let (Command::SetBilled { credits, .. }, Outcome::Done) = (command, outcome) {
+            for &(campaign, credit) in credits {
+                let spend = state.campaign(campaign).map_or(0, |known| known.spend_micros);
+                // CT-5 compares this sum with the cost of the clicks.
+                let charged = spend + state.given_back(campaign).micros;
+                let live = self.invalid_of(state, campaign).micros;
+                let micros = (live + credit.micros).clamp(0, charged) - live;
+                self.nightly.insert(campaign, NightlyCredit { micros, ..credit });
+            }
+            return (Vec::new(), self.compare(state));
+        }
         let (Some(judged), Outcome::Done) = (command.judged(), outcome) else { return (Vec::new(), None) };
         let JudgedClicks { partition, from, to, clicks, .. } = judged;
         let read = self.read.insert(*partition, *to).unwrap_or(0);
@@ -106,16 +126,35 @@ impl CreditedOnce {
         let (click, signed_micros) = known.map_or((*click, signed_micros), |known| (known.click, known.signed_micros));
         self.in_force.insert(click.click_id.0, InForce { rank, is_invalid, click, signed_micros });
         let was_invalid = known.is_some_and(|known| known.is_invalid);
-        (was_invalid != is_invalid).then_some(Credited { click, signed_micros, is_given_back: is_invalid })
+        let credited = Credited { click, signed_micros, is_given_back: is_invalid };
+        (was_invalid != is_invalid).then_some(credited).inspect(|credited| self.offset_nightly(state, credited))
+    }
+
+    fn offset_nightly(&mut self, state: &GroupState, credited: &Credited) {
+        let campaign = credited.click.campaign_id;
+        let Some(mut nightly) = self.nightly.get(&campaign).copied() else { return };
+        if credited.is_given_back && credited.click.minute < nightly.before {
+            nightly.clicks -= 1;
+            nightly.micros -= ct5_budget::price(credited.signed_micros, price_of(state, campaign));
+        }
+        nightly.micros = nightly.micros.max(-self.invalid_of(state, campaign).micros);
+        self.nightly.insert(campaign, nightly);
+    }
+
+    /// The campaign's clicks that the topic's verdicts call invalid, with their cost.
+    fn invalid_of(&self, state: &GroupState, campaign: u64) -> GivenBack {
+        let invalid = self.in_force.values().filter(|judged| judged.click.campaign_id == campaign && judged.is_invalid);
+        let prices = invalid.clone().map(|judged| ct5_budget::price(judged.signed_micros, price_of(state, campaign)));
+        GivenBack { clicks: invalid.count() as u64, micros: prices.sum() }
     }
 
     fn compare(&self, state: &GroupState) -> Option<Violation> {
         state.campaigns().iter().find_map(|(campaign, known)| {
-            let is_its = |judged: &&InForce| judged.click.campaign_id == *campaign && judged.is_invalid;
-            let invalid = self.in_force.values().filter(is_its).count() as u64;
+            let live = self.invalid_of(state, *campaign);
+            let nightly = self.nightly.get(campaign).copied().unwrap_or_default();
+            let invalid = live.clicks.saturating_add_signed(nightly.clicks);
+            let cost = live.micros + nightly.micros;
             let price_micros = known.terms.cost_per_click_micros;
-            let prices = self.in_force.values().filter(is_its).map(|judged| judged.signed_micros);
-            let cost: i64 = prices.map(|signed| ct5_budget::price(signed, price_micros)).sum();
             let found = state.given_back(*campaign);
             let is_right = price_micros == 0 || (found.clicks, found.micros) == (invalid, cost);
             (!is_right).then(|| {

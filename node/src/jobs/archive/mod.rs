@@ -5,6 +5,7 @@ mod compaction;
 mod journal;
 mod lag;
 mod roll_call;
+mod verdict_copy;
 
 use std::sync::Arc;
 
@@ -24,6 +25,7 @@ pub(super) fn start(jobs: &Jobs, archiving: &Archiving, tasks: &mut JoinSet<()>)
     start_locked(jobs, &archiving.database, compaction::Compactor(archiving.clone()));
     if !archiving.config.region.is_secondary() {
         jobs.start(journal::JournalWriter::new(archiving.clone()));
+        start_locked(jobs, &archiving.database, verdict_copy::VerdictCopy(archiving.clone()));
     }
     let metrics = match ArchiveMetrics::register(prometheus::default_registry()) {
         Ok(metrics) => metrics,

@@ -1,7 +1,8 @@
-//! Makes budgets count the late and imported clicks that final bills charge, in the groups that this node leads.
+//! Makes budgets count the late and imported clicks that final bills charge, and what nightly verdicts give back, in
+//! the groups that this node leads.
 //!
 //! *Reads* the version of `billing.billed_late_total`, and its rows after a change. *Proposes*
-//! [`Command::SetBilledLate`] where a group has other amounts. *Promises*: a group never goes back to an older reading
+//! [`Command::SetBilled`] where a group has other amounts. *Promises*: a group never goes back to an older reading
 //! of PostgreSQL. *On restart* it compares all amounts once.
 
 use std::collections::BTreeMap;
@@ -11,7 +12,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use clicktally_database::Database;
 use clicktally_database::audit::require_owner;
-use clicktally_database::billing::{billed_late_totals, billed_late_version};
+use clicktally_database::billing::{billed_late_totals, billed_late_version, nightly_credit_totals};
 use clicktally_proto::command::{Command, Outcome, Rejection};
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_raft_store::group::Group;
@@ -20,7 +21,8 @@ use clicktally_runtime::job::{Job, JobError, Plan, Progress};
 use clicktally_state::group_state::GroupState;
 use clicktally_stream::sink::postgres_tables::OwnCluster;
 
-const PART: Part = Part::Job { name: "billed late", consequence: "budgets lack billed late and imported clicks" };
+const PART: Part =
+    Part::Job { name: "billed late", consequence: "budgets lack billed late and imported clicks, and nightly credits" };
 
 pub(crate) struct BilledLate {
     database: Database,
@@ -35,13 +37,19 @@ pub(crate) struct BilledLate {
 struct GroupMark {
     revision: u64,
     campaigns: usize,
+    /// Nightly credits wait in PostgreSQL until the upgrade from 0.2.0 is finalised.
+    takes_credits: bool,
 }
 
 impl GroupMark {
-    /// `None` until the upgrade is finalised.
+    /// `None` until the upgrade to 0.2.0 is finalised.
     fn of(state: &GroupState) -> Option<GroupMark> {
         let level = Command::SetBilledLate { expected_revision: 0, amounts: Vec::new() }.level();
-        let mark = GroupMark { revision: state.billed_late_revision(), campaigns: state.campaigns().len() };
+        let mark = GroupMark {
+            revision: state.billed_late_revision(),
+            campaigns: state.campaigns().len(),
+            takes_credits: state.takes_nightly_credits(),
+        };
         (state.common_level() >= level).then_some(mark)
     }
 }
@@ -81,18 +89,28 @@ impl Job for BilledLate {
         }
         require_owner(&self.database, cluster).await.map_err(JobError::retry)?;
         let totals = billed_late_totals(&self.database).await.map_err(JobError::retry)?;
+        let credit_totals = nightly_credit_totals(&self.database).await.map_err(JobError::retry)?;
         for (group, mark) in due {
             let amounts = group.read(|state| state.billed_late_changes(&totals));
-            if amounts.is_empty() {
+            let credits = if mark.takes_credits {
+                group.read(|state| state.nightly_credit_changes(&credit_totals))
+            } else {
+                Vec::new()
+            };
+            if amounts.is_empty() && credits.is_empty() {
                 self.agreed.insert(group.id(), (version, mark));
                 continue;
             }
-            let command = Command::SetBilledLate { expected_revision: mark.revision, amounts };
+            let command = if credits.is_empty() {
+                Command::SetBilledLate { expected_revision: mark.revision, amounts }
+            } else {
+                Command::SetBilled { expected_revision: mark.revision, amounts, credits }
+            };
             match group.propose(&command).await.map_err(JobError::retry)? {
                 // The next run compares again, also after a success.
                 Outcome::Rejected(Rejection::RevisionMoved(_) | Rejection::NeedsUpgrade { .. }) => {}
                 Outcome::Rejected(reason) => return Err(JobError::retry(reason)),
-                _ => tracing::info!(group = group.id().0, "budgets count what is billed for late and imported clicks"),
+                _ => tracing::info!(group = group.id().0, "budgets follow the bills"),
             }
         }
         Ok(Progress::Done)

@@ -117,7 +117,7 @@ pub async fn bill_night(
             key: if key_file.is_empty() { None } else { Some(proofs::read_key(key_file.as_ref())?) },
             retain_final_ms: config.event_time.retain_final_ms,
             restates_reports: config.reports.follows_batch,
-            reviewer: reviewer(config, deadline).await,
+            reviewer: reviewer(config).await,
             deferral: config.nightly.defers_late_clicks.then_some(deferral),
         };
         let store = ArchiveStore::open_own(&config.archive_location(), database).await?;
@@ -139,10 +139,10 @@ pub fn list_source(config: &Config) -> work::ListSource {
 }
 
 /// The review for fraud that `[fraud]` describes, with the lists as their files have them now.
-pub async fn reviewer(config: &Config, deadline: Duration) -> Reviewer {
+pub async fn reviewer(config: &Config) -> Reviewer {
     let (mode, load) = (config.fraud.mode(), list_source(config));
     let lists = tokio::task::spawn_blocking(move || load()).await.unwrap_or_else(|error| Err(error.to_string()));
-    Reviewer { mode, thresholds: config.fraud.thresholds(), lists, log: config.log.connection(), deadline }
+    Reviewer { mode, thresholds: config.fraud.thresholds(), lists }
 }
 
 /// 0 for none.

@@ -121,6 +121,8 @@ impl RecentMarks {
             }
         }
         read.retain(|verdict| !verdict.is_observed() && Minute::of(verdict.event_time_ms) >= oldest);
+        // Unlike budgets, the feed learns of a nightly verdict only from its copy.
+        read.iter_mut().for_each(|verdict| verdict.is_copy = false);
         for group in &*self.groups {
             if read.is_empty() {
                 break;

@@ -59,7 +59,8 @@ pub(super) fn partitioner_of(state: &GroupState) -> Partitioner {
 /// Whether the verdict can change a budget of this group. One that names no campaign may be for any group.
 pub(super) fn is_for(verdict: &Verdict, group: GroupId, partitioner: Partitioner) -> bool {
     let is_enforced = !verdict.is_observed() || is_broken("observed-credited");
-    is_enforced && (verdict.campaign_id == 0 || partitioner.group(verdict.campaign_id) == group)
+    let is_new = !verdict.is_copy || is_broken("copy-credited");
+    is_enforced && is_new && (verdict.campaign_id == 0 || partitioner.group(verdict.campaign_id) == group)
 }
 
 impl GroupVerdicts {

@@ -112,8 +112,8 @@ impl VerdictReader {
         };
         let mut verdicts = Vec::new();
         let read = open.reader.drain(JUDGED_PER_COMMAND_MAX, &mut |record| {
-            // Other records and observed marks count for nothing, also on invoices.
-            let verdict = Verdict::read(record.value).ok().filter(|verdict| !verdict.is_observed());
+            // Other records and observed marks count for nothing, also on invoices. Copies are credited already.
+            let verdict = Verdict::read(record.value).ok().filter(|verdict| !verdict.is_observed() && !verdict.is_copy);
             verdicts.extend(verdict.map(|verdict| (record.offset, verdict)));
         })?;
         if read > 0 {

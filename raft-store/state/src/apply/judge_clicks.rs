@@ -68,7 +68,7 @@ impl GroupState {
             let charge = charge.map(|charge| Charge { micros: click_price(signed, charge.micros), ..charge });
             if let Some(change) = charge.and_then(|charge| self.credits.judge(click, charge, judged_max)) {
                 debug_assert!(self.catalogue.get(click.campaign_id).is_some(), "a click with a price has a campaign");
-                self.catalogue.credit(click.campaign_id, click.minute, change);
+                self.credit_click(click, change);
             }
         }
         self.credits.forget_before(oldest, index);

@@ -138,7 +138,10 @@ impl GroupState {
                 self.set_campaign_state_by(campaign_id, state, author)
             }
             Command::SetBilledLate { expected_revision, amounts } => {
-                self.set_billed_late(index, expected_revision, &amounts)
+                self.set_billed_late(index, expected_revision, &amounts, &[])
+            }
+            Command::SetBilled { expected_revision, amounts, credits } => {
+                self.set_billed_late(index, expected_revision, &amounts, &credits)
             }
             Command::PublishBlocks { is_on } => Ok(self.publish_blocks(is_on)),
         };

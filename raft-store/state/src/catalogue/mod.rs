@@ -261,6 +261,14 @@ impl Catalogue {
         }
     }
 
+    /// Lowers the total spend, but not below 0, and returns by how much. A negative amount raises it.
+    pub(crate) fn credit_total(&mut self, campaign_id: CampaignId, micros: Micros) -> Micros {
+        let Some(campaign) = self.campaigns.get_mut(&campaign_id).map(Arc::make_mut) else { return 0 };
+        let before_micros = campaign.spend_micros;
+        campaign.spend_micros = before_micros.saturating_sub(micros).max(0);
+        before_micros - campaign.spend_micros
+    }
+
     /// For the reader of a snapshot. Returns whether the campaign is new.
     pub(crate) fn restore(&mut self, id: CampaignId, campaign: Arc<Campaign>) -> bool {
         self.newest_revision = self.newest_revision.max(campaign.revision);

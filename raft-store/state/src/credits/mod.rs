@@ -14,6 +14,7 @@ use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::{CampaignId, ClickId};
 use clicktally_proto::identity::log_id::LogId;
+pub use clicktally_proto::judged_clicks::CREDIT_MS_MAX;
 use clicktally_proto::judged_clicks::JudgedClick;
 use clicktally_proto::money::Micros;
 use clicktally_proto::verdict::{Verdict, VerdictTier};
@@ -24,10 +25,6 @@ use self::judged_table::{JudgedTable, SHELVES};
 use crate::check::{BrokenInvariant, require};
 use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
 use crate::limits::JUDGED_CLICKS_MAX;
-
-/// Verdicts on clicks that are older than two days change no budget. So a review of a whole day, made on the next one,
-/// still does.
-pub const CREDIT_MS_MAX: u64 = 48 * 60 * 60 * 1_000;
 
 /// How many shelves of the table one apply looks through for clicks to forget.
 const SHELVES_PER_APPLY: u64 = 64;

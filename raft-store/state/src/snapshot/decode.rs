@@ -18,6 +18,7 @@ use clicktally_proto::money::Micros;
 use super::chunk_reader::{Chunk, ChunkReader};
 use super::{ChunkKind, RunPart, SnapshotCounts, SnapshotError, damaged, format_3};
 use crate::ads::Ad;
+use crate::billed_late::AppliedCredit;
 use crate::catalogue::{Campaign, Delivered};
 use crate::credits::{GivenBack, Judged};
 use crate::escrow::Lease;
@@ -174,6 +175,14 @@ fn take(
             for (id, micros) in amounts {
                 if !state.billed_late.restore(id, micros) {
                     return Err(damaged(format!("what campaign {id} is billed late occurs twice")));
+                }
+            }
+        }
+        ChunkKind::NightlyCredits => {
+            let credits: Vec<(CampaignId, AppliedCredit)> = chunks.contents(chunk)?;
+            for (id, credit) in credits {
+                if !state.billed_late.set_credit(id, credit) {
+                    return Err(damaged(format!("the nightly credit of campaign {id} occurs twice")));
                 }
             }
         }

@@ -100,6 +100,7 @@ fn put_chunks(state: &GroupState, head: &[u8], chunks: &mut ChunkWriter<'_>) -> 
     put_campaigns(state, chunks)?;
     put_by_campaign(ChunkKind::StateAuthors, state.catalogue.authors(), chunks)?;
     put_by_campaign(ChunkKind::BilledLate, state.billed_late.all(), chunks)?;
+    put_by_campaign(ChunkKind::NightlyCredits, state.billed_late.credits(), chunks)?;
     put_seen(state, chunks)?;
     put_windows(state, chunks)
 }

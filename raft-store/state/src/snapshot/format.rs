@@ -14,7 +14,7 @@ struct Format {
 /// Oldest first. Append a format when a chunk changes its contents or the head gets a field ([`crate::head`]). Its
 /// level is that of the build that introduces it, which must be above the newest released level. Add a golden file of
 /// the new format; the tests in `golden.rs` fail without it.
-const FORMATS: [Format; 4] = [
+const FORMATS: [Format; 5] = [
     // The head is one record.
     Format { number: 3, level: 1 },
     // The head has tagged fields.
@@ -23,6 +23,8 @@ const FORMATS: [Format; 4] = [
     Format { number: 5, level: 6 },
     // Chunks hold who has stopped a campaign, and what campaigns are billed late.
     Format { number: 6, level: 7 },
+    // Chunks hold what nightly verdicts give back to campaigns.
+    Format { number: 7, level: 8 },
 ];
 
 /// The newest format that this build reads.

@@ -9,7 +9,7 @@ use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use clicktally_proto::codec;
 use clicktally_proto::command::{
     AdEntry, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, DeliveredTerms, GroupSettings,
-    KeepTexts, NodeRecord, Outcome, PlanMove, PlannedTerms, SkipOffsets, StateAuthor,
+    KeepTexts, NightlyCredit, NodeRecord, Outcome, PlanMove, PlannedTerms, SkipOffsets, StateAuthor,
 };
 use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::cell_counts::{CellDelta, CellId, CellKey, CostSum, Counts};
@@ -43,6 +43,7 @@ const GOLDEN: &[(u16, &[u8])] = &[
     (4, include_bytes!("../../tests/golden/format-4.snapshot")),
     (5, include_bytes!("../../tests/golden/format-5.snapshot")),
     (6, include_bytes!("../../tests/golden/format-6.snapshot")),
+    (7, include_bytes!("../../tests/golden/format-7.snapshot")),
 ];
 /// The level that the fixture's node announces. It is not that of this build, which grows with each new command.
 const ANNOUNCED: u16 = 2;
@@ -267,6 +268,11 @@ fn fixture(format: u16) -> GroupState {
         fixture.apply(&Command::SetCampaignStateBy { campaign_id: 3, state: CampaignState::Paused, author });
         fixture.apply(&Command::SetBilledLate { expected_revision: 0, amounts: vec![(5, 750_000)] });
     }
+    if format >= 7 {
+        let expected_revision = fixture.state.billed_late_revision();
+        let credits = vec![(3, NightlyCredit { clicks: 2, micros: 9, before: Minute(FIRST_MINUTE), version: 4 })];
+        fixture.apply(&Command::SetBilled { expected_revision, amounts: Vec::new(), credits });
+    }
     fixture.state
 }
 
@@ -295,7 +301,7 @@ fn the_fixture_has_something_in_every_field() {
     assert!(state.planned_terms(5).len() == 1 && state.leased_micros(5) == 30);
     assert!(state.campaign_state(3) == CampaignState::Paused);
     assert!(state.state_author(3).is_some() && state.billed_late_micros(5) > 0);
-    assert!(state.notes_prices() && state.given_back(3).clicks == 1);
+    assert!(state.notes_prices() && state.given_back(3).clicks == 1 + 2);
     let plan = PlannedTerms { campaign_id: 5, effective_from_ms: 9_000 };
     assert!(state.delivered(5).is_some() && state.planned_delivery(&plan).is_some());
     assert!(state.replaced_terms().keys().any(|revision| state.delivery_of(5, *revision).is_some()));

@@ -9,9 +9,9 @@
 //! Numbers are little-endian; a chunk's CRC-32 covers its head and its bytes as stored, which are one compressed frame
 //! of the codec. The chunks, in this order: meta (the log id and members a snapshot stands for), head (everything
 //! small: settings, nodes, shards, watermarks), texts of ids, ads, leases, judged clicks, what campaigns got back,
-//! deliveries, campaigns, the authors of their states, what they are billed late, seen ids, then each window followed
-//! by its runs of cells, and the end. The end counts what came before and carries its SHA-256: without it nothing
-//! before it is valid, so a torn file never passes for a shorter state.
+//! deliveries, campaigns, the authors of their states, what they are billed late, their nightly credits, seen ids, then
+//! each window followed by its runs of cells, and the end. The end counts what came before and carries its SHA-256:
+//! without it nothing before it is valid, so a torn file never passes for a shorter state.
 //!
 //! The head has tagged fields, so it can be extended ([`crate::head`]). The records in the other chunks have none: a
 //! fact about a campaign or a window that is added later is a field of the head, or a chunk of a new kind, by id.
@@ -100,10 +100,12 @@ enum ChunkKind {
     StateAuthors = 15,
     /// Since format 6.
     BilledLate = 16,
+    /// Since format 7.
+    NightlyCredits = 17,
 }
 
 impl ChunkKind {
-    const ALL: [ChunkKind; 16] = [
+    const ALL: [ChunkKind; 17] = [
         ChunkKind::Meta,
         ChunkKind::Head,
         ChunkKind::Campaigns,
@@ -120,6 +122,7 @@ impl ChunkKind {
         ChunkKind::GivenBack,
         ChunkKind::StateAuthors,
         ChunkKind::BilledLate,
+        ChunkKind::NightlyCredits,
     ];
 
     fn of(number: u8) -> Option<ChunkKind> {

@@ -1,8 +1,8 @@
 use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use clicktally_proto::codec;
 use clicktally_proto::command::{
-    AdEntry, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, DeliveredTerms, GroupSettings, KeepTexts, NodeRecord,
-    Outcome, StateAuthor,
+    AdEntry, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, DeliveredTerms, GroupSettings, KeepTexts,
+    NightlyCredit, NodeRecord, Outcome, StateAuthor,
 };
 use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::cell_counts::{CellDelta, CellId, CellKey, Counts};
@@ -90,7 +90,11 @@ fn state() -> GroupState {
     assert_eq!(apply(judged(0, 1, vec![click])), Outcome::Done);
     let author = StateAuthor { name: "ops".to_owned(), is_operator: true, at_ms: 1 };
     apply(Command::SetCampaignStateBy { campaign_id: 3, state: CampaignState::Paused, author });
-    apply(Command::SetBilledLate { expected_revision: 0, amounts: vec![(3, 10)] });
+    apply(Command::SetBilled {
+        expected_revision: 0,
+        amounts: vec![(3, 10)],
+        credits: vec![(3, NightlyCredit { version: 1, ..NightlyCredit::default() })],
+    });
     apply(Command::PublishBlocks { is_on: true });
     state
 }

@@ -53,7 +53,7 @@ pub(super) async fn run_days(
     } else if output == Output::Table {
         say(&line("day", HEADER, "amount"));
     }
-    let reviewer = reviewer(config, deadline).await;
+    let reviewer = reviewer(config).await;
     let mut runs = Vec::new();
     for day in days {
         let work = options.open(database, &store).await?;

@@ -135,7 +135,7 @@ async fn train(config: &Config, output: Output) -> anyhow::Result<()> {
     let mut options = config.batch_options();
     use_exported_rules(&mut options, &database, config).await?;
     // Training writes no verdicts, so it waits for none.
-    let reviewer = reviewer(config, Duration::ZERO).await;
+    let reviewer = reviewer(config).await;
     let stored =
         clicktally_billing_fraud::train(&database, &store, &reviewer, &options.reading(), &SystemClock).await?;
     let chosen = ChosenModels { in_force: Some(stored.hash.clone()), observing: None };
@@ -166,9 +166,10 @@ async fn rescore(
     output: Output,
 ) -> anyhow::Result<()> {
     let (database, store) = open(config, is_dry_run).await?;
-    let (reviewer, groups) = (reviewer(config, deadline).await, config.cluster.groups);
+    let (reviewer, groups) = (reviewer(config).await, config.cluster.groups);
     let options =
-        wait_for_inputs(&database, &reviewer.log, groups, deadline, config.batch_options(), &SystemClock).await?;
+        wait_for_inputs(&database, &config.log.connection(), groups, deadline, config.batch_options(), &SystemClock)
+            .await?;
     let work = options.open(&database, &store).await?;
     let reviewed = with_stage_bar(&options.progress, reviewer.rescore(&work, day, is_dry_run, &SystemClock)).await?;
     work.close().await;

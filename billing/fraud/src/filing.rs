@@ -1,0 +1,149 @@
+//! The stage that writes a review's rulings into the archive as verdicts.
+//!
+//! *Reads* the rulings, and the terms. *Writes* one file in each task; the coordinator only lists the files.
+//! *Promises* and *on restart*: see [`NightlyVerdicts`].
+
+use std::convert::identity;
+
+use clicktally_archive::work::{Context, Dataset, Task, Work, pieces_of};
+use clicktally_archive::{ArchiveError, NightlyVerdicts, describe_nightly_verdicts};
+use clicktally_archive_file::encode_nightly_verdicts;
+use clicktally_database::Day;
+use clicktally_database::billing::{ArchivedStream, NewFile, TermsTimeline, log_generations};
+use clicktally_database::catalog::terms_since;
+use clicktally_fraud::settings::Mode;
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::fault;
+use clicktally_proto::signed_price::click_price;
+use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
+use serde::{Deserialize, Serialize};
+
+use crate::campaign_sums::{CampaignSums, Effect, NO_TERMS, SumKey};
+use crate::error::FraudError;
+use crate::outcome::{CampaignChange, campaign_changes};
+use crate::prices::Prices;
+use crate::ruled::Ruled;
+use crate::ruling::{NIGHTLY_JUDGE, RESCORE_JUDGE};
+
+/// The records with their index, the file, and its open row group.
+const MEMORY_FACTOR: u64 = 8;
+const RULINGS: usize = 0;
+const PRICES: usize = 1;
+
+/// What all verdicts of a review have in common.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Filing {
+    pub(crate) mode: Mode,
+    pub(crate) is_rescore: bool,
+    /// No file is written.
+    pub(crate) is_dry_run: bool,
+    pub(crate) now_ms: UnixMillis,
+}
+
+pub(crate) fn records_in(dataset: &Dataset) -> u64 {
+    dataset.iter().map(|piece| piece.extent.records).sum()
+}
+
+impl Filing {
+    /// Returns what the verdicts change.
+    #[clicktally_proto::boxed]
+    pub(crate) async fn write(
+        &self,
+        work: &Work,
+        day: Day,
+        rulings: Dataset,
+    ) -> Result<Vec<CampaignChange>, FraudError> {
+        if rulings.is_empty() {
+            return Ok(Vec::new());
+        }
+        let database = &work.database;
+        let terms = TermsTimeline::new(terms_since(database, day).await?);
+        let prices = work.share(day, &Prices::load(database, &terms).await?).await?;
+        let log_generation = log_generations(database, ArchivedStream::Clicks).await?.newest();
+        let parts = work.parts(day, vec![rulings], MEMORY_FACTOR).await?;
+
+        let archive = if self.is_dry_run { None } else { Some(NightlyVerdicts::begin(database).await?) };
+        let mut first_offset = archive.as_ref().map_or(0, |archive| archive.first_offset);
+        let mut tasks = Vec::new();
+        for mut part in parts {
+            let task = FileVerdicts { filing: *self, log_generation, first_offset };
+            first_offset += records_in(&part.inputs[RULINGS]);
+            part.inputs.push(prices.clone());
+            tasks.push(part.with(day, task));
+        }
+        let filed = work.run(tasks).await?;
+        let sums = CampaignSums::fold(work, day, "changes", pieces_of(&filed, (0, 0))).await?;
+        if let Some(archive) = archive {
+            let step = work.options.progress.step("write verdicts", 1);
+            let files = Vec::from_iter(filed.into_iter().filter_map(|task| task.output));
+            fault::point("stage.write verdicts");
+            archive.commit(&work.store, &files).await?;
+            step.finish_task();
+        }
+        campaign_changes(database, &terms, sums).await
+    }
+}
+
+/// It also writes [`CampaignSums`] at the prices of the bill.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct FileVerdicts {
+    filing: Filing,
+    /// Only offsets of this generation are positions in the raw topic.
+    log_generation: u32,
+    first_offset: u64,
+}
+
+impl FileVerdicts {
+    fn effect(&self, ruled: &Ruled) -> Effect {
+        match ruled.found {
+            None => Effect::Valid,
+            Some(found) if found.counts(self.filing.mode) => Effect::Invalid,
+            Some(_) => Effect::Suspected,
+        }
+    }
+
+    fn verdict(&self, ruled: &Ruled) -> Verdict {
+        let class = ruled.found.map_or(TrafficClass::Valid, |found| found.reason.class());
+        Verdict {
+            click_id: ruled.click_id,
+            event_time_ms: ruled.event_time_ms,
+            traffic: if self.effect(ruled) == Effect::Suspected { class.observed() } else { class }.into(),
+            tier: VerdictTier::Nightly.into(),
+            decided_at_ms: self.filing.now_ms.max(ruled.earliest_ms),
+            reason: ruled.found.map_or("", |found| found.reason.as_str()).to_owned(),
+            judge: if self.filing.is_rescore { RESCORE_JUDGE } else { NIGHTLY_JUDGE }.to_owned(),
+            campaign_id: ruled.campaign_id,
+            shard: Some(ruled.place.partition.0.into()),
+            offset: (ruled.place.generation == self.log_generation).then_some(ruled.place.offset),
+            ..Verdict::default()
+        }
+    }
+}
+
+impl Task for FileVerdicts {
+    const STAGE: &'static str = "file";
+    const IS_KEPT: bool = false;
+    type Output = Option<NewFile>;
+
+    fn run(self, context: &mut Context<'_>) -> Result<Option<NewFile>, ArchiveError> {
+        let prices = context.shared(PRICES, identity::<Prices>)?;
+        let mut records = context.load(&[RULINGS])?;
+        let rulings = records.sorted().map(Ruled::take);
+        let mut sums = CampaignSums::default();
+        for ruled in rulings.clone() {
+            let terms = prices.terms_at(&ruled, ruled.event_time_ms);
+            let revision = terms.map_or(NO_TERMS, |terms| terms.revision);
+            let key = SumKey { campaign_id: ruled.campaign_id, revision, effect: self.effect(&ruled) };
+            sums.add_click(key, terms.map_or(0, |terms| click_price(ruled.signed_price, terms.price_micros)));
+        }
+        sums.write(context.outputs.of((0, 0)));
+        if self.filing.is_dry_run {
+            return Ok(None);
+        }
+        let mut verdicts = rulings.map(|ruled| (self.verdict(&ruled), prices.charged_micros(&ruled)));
+        let encoded = encode_nightly_verdicts(self.first_offset, self.filing.now_ms, &mut verdicts)?;
+        let new = describe_nightly_verdicts(&encoded, self.first_offset, self.filing.now_ms);
+        context.put_file(&new.file, encoded.content)?;
+        Ok(Some(new))
+    }
+}

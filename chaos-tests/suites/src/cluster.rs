@@ -136,7 +136,7 @@ impl Cluster {
     ) -> anyhow::Result<String> {
         let config = self.nodes.first().context("there is no node")?.config();
         let mut command = tokio::process::Command::new(self.binary()?);
-        command.args([verb, "--config"]).arg(config).args(arguments).envs(environment.iter().copied());
+        command.args(verb.split(' ')).arg("--config").arg(config).args(arguments).envs(environment.iter().copied());
         let output = command.kill_on_drop(true).output().await?;
         let (printed, said) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
         anyhow::ensure!(

@@ -103,7 +103,7 @@ async fn a_rescore_gives_the_other_clicks_back_and_copies_its_verdicts_to_the_to
     std::fs::write(&denied, "198.18.0.0/24\n").unwrap();
     let files = json!([denied]).to_string();
     let settings = [("CLICKTALLY_FRAUD__DENIED_ADDRESS_FILES", files.as_str())];
-    trial.cluster.run_verb("fraud", &["rescore", "--day", &day.to_string()], &settings).await.unwrap();
+    trial.cluster.run_verb("fraud rescore", &["--day", &day.to_string()], &settings).await.unwrap();
     let is_given_back = async || {
         let mut copied = BTreeSet::new();
         read_topic(&trial.services.kafka.bootstrap(), VERDICTS, |record| {

@@ -150,7 +150,7 @@ impl Tally {
         copies
             .sorted()
             .for_each(|copy| sums.add(copy, &|campaign, time_ms, _| revision_of(&terms_of, campaign, time_ms)));
-        for cell in sums.into_sorted() {
+        for cell in sums.drain_sorted() {
             self.cells += 1;
             self.clicks += cell.clicks;
             self.invalid += cell.invalid_clicks;

@@ -1,6 +1,6 @@
 //! A part of all click ids. Copies of a click are in the same part, because they have the same id.
 
-use crate::records::click_key;
+use crate::records::spread_key;
 
 /// The ids whose key begins with certain bits. The default is all ids.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -14,7 +14,7 @@ const BITS_MAX: u32 = 12;
 
 impl IdentityPart {
     pub fn holds(self, click_id: u64) -> bool {
-        self.bits == 0 || click_key(click_id) >> (u64::BITS - self.bits) == self.prefix
+        self.bits == 0 || spread_key(click_id) >> (u64::BITS - self.bits) == self.prefix
     }
 
     /// `None`: dividing this part further would not help. Then one click has very many verdicts.

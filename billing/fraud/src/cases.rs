@@ -1,14 +1,17 @@
 //! Meets each click with its finding and its archived verdicts, and rules on it.
 
 use clicktally_fraud::review::rank;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::identity;
 
 use clicktally_archive::ArchiveError;
 use clicktally_archive::work::{Context, Task};
-use clicktally_archive_file::records::{Take, click_id_of};
+use clicktally_archive_file::Verdicts;
+use clicktally_archive_file::records::{Cursor, Take, click_key};
 use clicktally_archive_file::rows::Place;
-use clicktally_archive_file::scan::PackedClick;
+use clicktally_archive_file::scan::{CountedCopy, each_click_id};
+use clicktally_database::Day;
+use clicktally_fraud::reason::Reason;
 use clicktally_fraud::settings::Mode;
 use serde::{Deserialize, Serialize};
 
@@ -16,17 +19,18 @@ use crate::erased::Erased;
 use crate::outcome::RateCounts;
 use crate::ruled::Ruled;
 use crate::ruling::{Case, Found, Ruling};
-use crate::sight::{CaseFacts, identity_of};
+use crate::sight::CaseFacts;
 use crate::verdicts::load_verdicts;
 
 /// The records with their index, the table of verdicts, and the rulings.
 pub(crate) const MEMORY_FACTOR: u64 = 5;
 // The inputs, in the order of `Reviewer::review`.
-const CASES: usize = 0;
+const CLICKS: usize = 0;
 const OTHER_COPIES: usize = 1;
 const VERDICTS: usize = 2;
 const FINDINGS: usize = 3;
-const PRECEDENT: usize = 4;
+const DENIALS: usize = 4;
+const PRECEDENT: usize = 5;
 /// Each record is a [`Ruled`].
 pub(crate) const RULINGS: (u8, u64) = (0, 0);
 pub(crate) const RATES: (u8, u64) = (1, 0);
@@ -53,6 +57,7 @@ pub(crate) struct Precedent {
 /// What all rulings of a review go by.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Rule {
+    pub(crate) day: Day,
     pub(crate) mode: Mode,
     pub(crate) may_clear: bool,
     pub(crate) is_rescore: bool,
@@ -103,15 +108,24 @@ impl Rule {
     }
 }
 
-/// Leaves the cases that are the first copy of their click. `others`: its copies on other days.
-fn keep_first_copies<'a>(cases: &mut Vec<CaseFacts<'_>>, others: impl Iterator<Item = PackedClick<'a>>) {
-    let mut all = Vec::from_iter(others.map(|copy| (identity_of(copy.source, copy.event_id), copy.place)));
-    if all.len() + cases.len() > 1 {
-        all.extend(cases.iter().map(|case| (case.identity, case.place)));
-        all.sort_unstable();
-        all.dedup_by_key(|(identity, place)| (*identity, place.partition));
-        let firsts = BTreeSet::from_iter(all);
-        cases.retain(|case| firsts.contains(&(case.identity, case.place)));
+/// What the rules, the models and the lists have against the clicks. Click ids are asked for in the order of their keys.
+struct Suspicions<'a> {
+    findings: Cursor<'a>,
+    denials: Cursor<'a>,
+}
+
+impl Suspicions<'_> {
+    fn found(&mut self, key: u64, campaign_id: u64, place: Place) -> Option<Found> {
+        let of_click = |mut fields: Take<'_>| {
+            let is_it = fields.number() == campaign_id && fields.narrow::<u16>() == place.partition.0;
+            is_it.then(|| Found::of_number(fields.narrow()))?
+        };
+        self.findings.seek(key).filter_map(of_click).min_by_key(|found| rank(found.reason))
+    }
+
+    fn denial(&mut self, key: u64, place: Place) -> Option<Reason> {
+        let of_copy = |mut fields: Take<'_>| (Place::take(&mut fields) == place).then(|| fields.narrow());
+        self.denials.seek(key).find_map(of_copy).and_then(Reason::of_number)
     }
 }
 
@@ -124,22 +138,19 @@ impl Task for Rule {
     fn run(self, context: &mut Context<'_>) -> Result<(u64, u64), ArchiveError> {
         let (precedent, verdicts) =
             (context.shared(PRECEDENT, identity::<Precedent>)?, load_verdicts(context, VERDICTS)?);
-        let mut inputs = [context.load(&[CASES])?, context.load(&[OTHER_COPIES])?, context.load(&[FINDINGS])?];
-        let [mut cases, mut others, mut findings] = inputs.each_mut().map(|input| input.sorted());
-        let (mut rates, mut of_id, mut clicks, mut withheld_clicks) = (RateCounts::default(), Vec::new(), 0, 0);
-        while let Some(key) = cases.key() {
-            of_id.clear();
-            of_id.extend(cases.take_key(key).map(|mut fields| CaseFacts::take(&mut fields)));
-            keep_first_copies(&mut of_id, others.take_key(key).map(|fields| PackedClick::take(key, fields)));
-            let finding =
-                |mut fields: Take<'_>| ((fields.number(), fields.narrow::<u16>()), Found::of_number(fields.narrow()));
-            let mut found = Vec::from_iter(findings.take_key(key).map(finding));
-            found.sort_by_key(|(_, found)| found.map(|found| rank(found.reason)));
-            for facts in &of_id {
-                let (campaign_id, shard) = (facts.click.campaign_id, facts.place.partition);
-                let mut case = Case::of(&verdicts, click_id_of(key), campaign_id, shard);
-                case.found =
-                    found.iter().find(|(click, _)| *click == (campaign_id, shard.0)).and_then(|(_, found)| *found);
+        let mut packed = context.load(&[CLICKS, OTHER_COPIES])?;
+        let [mut findings, mut denials] = [context.load(&[FINDINGS])?, context.load(&[DENIALS])?];
+        let mut suspicions = Suspicions { findings: findings.sorted(), denials: denials.sorted() };
+        let span = self.day.start_ms()..self.day.end_ms();
+        let (mut rates, mut clicks, mut withheld_clicks) = (RateCounts::default(), 0, 0);
+        each_click_id(&mut packed, &Verdicts::default(), &mut |copies| {
+            for CountedCopy { click, .. } in
+                copies.iter().filter(|copy| copy.is_first() && span.contains(&copy.click.event_time_ms))
+            {
+                let key = click_key(click.click_id);
+                let facts = &CaseFacts::of(click, suspicions.denial(key, click.place), self.is_rescore);
+                let mut case = Case::of(&verdicts, click.click_id, click.campaign_id, click.place.partition);
+                case.found = suspicions.found(key, click.campaign_id, click.place);
                 let ruling = self.rule(&precedent, facts, &mut case);
                 clicks += 1;
                 withheld_clicks += u64::from(ruling.is_none());
@@ -149,9 +160,9 @@ impl Task for Rule {
                     Some(Ruling::Mark(found) | Ruling::Invalid(found)) => Some(found),
                     Some(Ruling::Valid) => None,
                 };
-                Ruled::of(click_id_of(key), facts, found, case.next_decision_ms(0)).push(context.outputs.of(RULINGS));
+                Ruled::of(click.click_id, facts, found, case.next_decision_ms(0)).push(context.outputs.of(RULINGS));
             }
-        }
+        });
         rates.write(context.outputs.of(RATES));
         Ok((clicks, withheld_clicks))
     }

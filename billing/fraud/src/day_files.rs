@@ -74,7 +74,7 @@ impl<'a> DayFiles<'a> {
     }
 }
 
-pub(crate) fn sighting_of<'a>(copy: &Logged<ArchivedClick<'a>>, publisher: &'a str) -> Sighting<'a> {
+fn sighting_of<'a>(copy: &Logged<ArchivedClick<'a>>, publisher: &'a str) -> Sighting<'a> {
     let click = &copy.value;
     Sighting {
         click_id: click.click_id,

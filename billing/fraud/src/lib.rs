@@ -38,9 +38,10 @@ pub use verdicts::packed_verdicts;
 use clicktally_archive::work::Stage;
 
 /// The stages of this crate.
-pub const STAGES: [Stage; 9] = [
+pub const STAGES: [Stage; 10] = [
     Stage::of::<verdicts::PackVerdicts>(),
     Stage::of::<sight::Sight>(),
+    Stage::of::<search::Popularity>(),
     Stage::of::<search::Networks>(),
     Stage::of::<search::Subjects>(),
     Stage::of::<search::FindErased>(),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clicktally_archive_file::records::{Put, Records, Take, checksum, click_key};
+use clicktally_archive_file::records::{Put, Records, Take, checksum, spread_key};
 use clicktally_database::billing::TermsTimeline;
 use clicktally_database::catalog::written_all;
 use clicktally_database::{Database, Day};
@@ -78,7 +78,7 @@ impl<'a> RateCounts<'a> {
         campaigns.chain(names).for_each(|(dimension, id, name, mark, clicks)| {
             let (reason, is_enforced) = mark.unzip();
             let kind = [dimension as u8, Reason::number_of(reason), u8::from(is_enforced == Some(true))];
-            records.push(click_key(id) ^ checksum(name.as_bytes()).rotate_left(1) ^ checksum(&kind), |fields| {
+            records.push(spread_key(id) ^ checksum(name.as_bytes()).rotate_left(1) ^ checksum(&kind), |fields| {
                 fields.number(clicks);
                 kind.into_iter().for_each(|number| fields.number(number.into()));
                 fields.number(id);

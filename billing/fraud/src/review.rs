@@ -1,14 +1,15 @@
 //! One review of one day, from the manifest to the archived verdicts.
 //!
-//! 1. One pass over the files writes each click for its network, its subject and its case.
+//! 1. One pass over the files writes each click for its network, its subject and the bill.
 //! 2. The rules and models judge the networks, then the subjects.
-//! 3. Findings meet the cases and the archived verdicts, and each click gets a ruling.
+//! 3. Findings meet the packed clicks and the archived verdicts, and each click gets a ruling.
 //! 4. Tasks write the rulings that change something into the archive as verdicts, where the batch reads them.
 
 use std::sync::Arc;
 
-use clicktally_archive::day::chunk_tasks;
+use clicktally_archive::day::{Pack, chunk_tasks};
 use clicktally_archive::work::{Dataset, Fold, Part, Work, pieces_of};
+use clicktally_archive_file::CopyRules;
 use clicktally_archive_file::records::each_in_piece;
 use clicktally_database::billing::expired_files::{lacks_files, require_unexpired};
 use clicktally_database::billing::{
@@ -32,7 +33,7 @@ use crate::filing::{Filing, records_in};
 use crate::models;
 use crate::outcome::{DayRates, ReviewedDay};
 use crate::search::{Findings, Sightings};
-use crate::sight::Sight;
+use crate::sight::SightInput;
 use crate::verdicts::packed_verdicts;
 
 /// What a review judges by.
@@ -135,15 +136,18 @@ impl Reviewer {
         // The bill reads the same files, so it finds their tasks finished.
         let files = files_for_day(database, day, work.options.margin_ms.max(WARM_UP_MS)).await?;
         let (clicks, verdicts): (Vec<_>, Vec<_>) = files.into_iter().partition(is_of_clicks);
+        let lists = work.worker.use_lists(lists).await;
+        let chunks = |rules: &CopyRules| {
+            let input =
+                |files| SightInput { pack: Pack { files, rules: rules.clone() }, lists: lists.clone(), is_rescore };
+            chunk_tasks(&clicks, work.options.memory_bytes_max, input)
+        };
+        let mut sightings = Sightings::of(work, day, chunks(&work.options.copy_rules()), &is_unbilled).await?;
         let packed = work.packed(day, &work.with_repeats(day, clicks.clone()).await?, !is_dry_run).await?;
-        let (verdicts, lists) = (packed_verdicts(work, &verdicts).await?, work.worker.use_lists(lists).await);
-        let sight = |files| Sight { files, rules: packed.rules.clone(), lists: lists.clone(), is_rescore };
-        let tasks = chunk_tasks(&clicks, work.options.memory_bytes_max, sight);
-        let has_unbilled = Vec::from_iter(tasks.iter().map(|planned| planned.task.files.iter().any(is_unbilled)));
-        let mut sightings = Sightings { day, unbilled: Vec::new(), billed: Vec::new() };
-        for (task, has_unbilled) in work.run(tasks).await?.into_iter().zip(has_unbilled) {
-            if has_unbilled { &mut sightings.unbilled } else { &mut sightings.billed }.push(task);
+        if !packed.rules.texts_without_id.is_empty() {
+            sightings = Sightings::of(work, day, chunks(&packed.rules), &is_unbilled).await?;
         }
+        let verdicts = packed_verdicts(work, &verdicts).await?;
         let Findings { records: findings, unjudged_clicks } = sightings.find(work, self.thresholds, models).await?;
         if unjudged_clicks > 0 {
             tracing::warn!(%day, unjudged_clicks, "some clicks were not reviewed for fraud, so none is called valid \
@@ -152,8 +156,8 @@ impl Reviewer {
 
         let precedent = precedent(work, &sightings, &verdicts, (!is_rescore).then_some(&billed)).await?;
         let precedent = work.share(day, &precedent).await?;
-        let rule = Rule { mode: self.mode, may_clear: is_rescore && unjudged_clicks == 0, is_rescore, billed };
-        let inputs = vec![sightings.cases(), packed.copies.clone(), verdicts, findings];
+        let rule = Rule { day, mode: self.mode, may_clear: is_rescore && unjudged_clicks == 0, is_rescore, billed };
+        let inputs = vec![packed.clicks.clone(), packed.copies.clone(), verdicts, findings, sightings.denials()];
         let task = |mut part: Part| {
             part.inputs.push(precedent.clone());
             part.with(day, rule.clone())

@@ -7,20 +7,20 @@ use std::convert::identity;
 
 use clicktally_archive::ArchiveError;
 use clicktally_archive::day::label_of_day;
-use clicktally_archive::work::{Context, Dataset, Finished, Fold, Part, Task, Work, pieces_of};
-use clicktally_archive_file::records::{Put, click_id_of, click_key, each_in_piece};
+use clicktally_archive::work::{Context, Dataset, Finished, Part, Planned, Task, Work, pieces_of};
+use clicktally_archive_file::records::{Label, Put, click_id_of, click_key};
 use clicktally_database::Day;
+use clicktally_database::billing::ManifestFile;
 use clicktally_fraud::judges::{Judged, Judges};
 use clicktally_fraud::review::{COUNTERS, KeyReview};
 use clicktally_fraud::settings::Thresholds;
-use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
 
 use crate::erased::Erased;
 use crate::error::FraudError;
 use crate::models::{self, ChosenModels};
 use crate::ruling::{Case, Found};
-use crate::sight::{CASES, CaseFacts, ERASED, NETWORKS, POPULARITY, SUBJECTS, Sight};
+use crate::sight::{CaseFacts, DENIALS, ERASED, NETWORKS, POPULARITY, SUBJECTS, Sight, SightInput, SightSummary};
 use crate::verdicts::load_verdicts;
 
 /// The records with their index, and the findings.
@@ -31,14 +31,14 @@ const BILLED: usize = 1;
 /// Of the networks alone.
 const POOLED: usize = 2;
 
-type Sighted = Finished<<Sight as Task>::Output>;
+type Sighted = Finished<SightSummary>;
 
 /// What the pass over the files has written of a day.
 pub(crate) struct Sightings {
     pub(crate) day: Day,
     /// The tasks with a file that no final run has billed.
-    pub(crate) unbilled: Vec<Sighted>,
-    pub(crate) billed: Vec<Sighted>,
+    unbilled: Vec<Sighted>,
+    billed: Vec<Sighted>,
 }
 
 pub(crate) struct Findings {
@@ -49,12 +49,44 @@ pub(crate) struct Findings {
 }
 
 impl Sightings {
+    /// Decodes the chunks of files whose kept strays do not cover the day.
+    pub(crate) async fn of(
+        work: &Work,
+        day: Day,
+        chunks: Vec<Planned<SightInput>>,
+        is_unbilled: &(dyn Fn(&ManifestFile) -> bool + Sync),
+    ) -> Result<Sightings, ArchiveError> {
+        let number = label_of_day(SUBJECTS, day).1;
+        let is_of_day = |(_, other): Label| other == number;
+        let names = chunks.iter().map(|chunk| chunk.kept_name("strays")).collect::<Result<Vec<_>, _>>()?;
+        let mut kept = work.find::<SightSummary>(&names, &is_of_day).await?;
+        let files = Vec::from_iter(chunks.iter().map(|chunk| chunk.task.pack.files.clone()));
+        let mut due = Vec::new();
+        for ((chunk, strays), kept) in chunks.into_iter().zip(names).zip(&mut kept) {
+            kept.take_if(|kept| kept.output.large_days.contains(&number));
+            if kept.is_none() {
+                let task = Sight { input: chunk.task, day, strays };
+                due.push(Planned { task, inputs: Vec::new(), day: chunk.day, place: chunk.place });
+            }
+        }
+        let mut decoded = work.run(due).await?.into_iter();
+        let mut sightings = Sightings { day, unbilled: Vec::new(), billed: Vec::new() };
+        for (files, kept) in files.iter().zip(kept) {
+            let task = kept.or_else(|| decoded.next()).expect("each chunk without strays was decoded");
+            if !task.is_reused {
+                work.options.verified.lock().extend(files.iter().map(|file| file.sha256.clone()));
+            }
+            if files.iter().any(is_unbilled) { &mut sightings.unbilled } else { &mut sightings.billed }.push(task);
+        }
+        Ok(sightings)
+    }
+
     fn pieces(&self, kind: u8) -> Vec<Dataset> {
         [&self.unbilled, &self.billed].map(|tasks| pieces_of(tasks, label_of_day(kind, self.day))).into()
     }
 
-    pub(crate) fn cases(&self) -> Dataset {
-        self.pieces(CASES).concat()
+    pub(crate) fn denials(&self) -> Dataset {
+        self.pieces(DENIALS).concat()
     }
 
     /// The parts that have a click which is not billed.
@@ -65,13 +97,10 @@ impl Sightings {
     }
 
     async fn popularity(&self, work: &Work) -> Result<Vec<u64>, ArchiveError> {
-        let sums = work.fold(self.day, "popularity", self.pieces(POPULARITY).concat(), Fold::Sum).await?;
-        let (mut popularity, mut read) = (vec![0; COUNTERS], work.read(&sums));
-        while let Some(pieces) = read.try_next().await? {
-            for (_, mut fields) in each_in_piece(&pieces) {
-                let clicks = fields.number();
-                popularity[fields.narrow::<usize>()] = clicks;
-            }
+        let parts = work.parts(self.day, vec![self.pieces(POPULARITY).concat()], 1).await?;
+        let mut popularity = vec![0; COUNTERS];
+        for task in work.run(parts.into_iter().map(|part| part.with(self.day, Popularity)).collect()).await? {
+            popularity.iter_mut().zip(task.output).for_each(|(sum, clicks)| *sum += clicks);
         }
         Ok(popularity)
     }
@@ -99,7 +128,7 @@ impl Sightings {
             return Ok(found);
         }
         let number = label_of_day(ERASED, self.day).1;
-        for arrivals in self.unbilled.iter().chain(&self.billed).filter_map(|task| task.output.get(&number)) {
+        for arrivals in self.unbilled.iter().chain(&self.billed).filter_map(|task| task.output.arrivals.get(&number)) {
             found.iter_mut().for_each(|found| found.merge(arrivals.clone()));
         }
         let mut parts = work.parts(self.day, vec![cases, verdicts.clone()], MEMORY_FACTOR).await?;
@@ -108,6 +137,28 @@ impl Sightings {
             found.iter_mut().zip(task.output).for_each(|(found, more)| found.merge(more));
         }
         Ok(found)
+    }
+}
+
+/// Sums the counters that the tasks of `sight` have written.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Popularity;
+
+impl Task for Popularity {
+    const STAGE: &'static str = "popularity";
+    const IS_KEPT: bool = false;
+    type Output = Vec<u64>;
+
+    fn run(self, context: &mut Context<'_>) -> Result<Vec<u64>, ArchiveError> {
+        let mut popularity = vec![0; COUNTERS];
+        context.each_record(0, &mut |_, mut fields| {
+            let mut counter = 0;
+            while !fields.0.is_empty() {
+                counter += fields.narrow::<usize>();
+                popularity[counter] += fields.number();
+            }
+        })?;
+        Ok(popularity)
     }
 }
 

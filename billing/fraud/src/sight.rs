@@ -1,72 +1,63 @@
-//! The one pass of the review over the files. It writes each click three times: for its subject, for its network, and as
-//! a case that the rulings go by.
+//! The one pass of a night over the files. It writes each click for its subject and for its network, and finishes
+//! `pack` and `ids` as by-products.
+//!
+//! Its records are too large to keep, so a day that is reviewed again decodes its own files again. But late clicks put a
+//! day into the files of the whole next week. So the records of each day that has only a few clicks in the files are kept,
+//! as the by-product `strays`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_archive::ArchiveError;
-use clicktally_archive::work::{Context, Task};
-use clicktally_archive_file::CopyRules;
+use clicktally_archive::day::Pack;
+use clicktally_archive::work::{Context, KEPT_BYTES_PER_CLICK, Task, TaskName, WORK_BYTES_PER_CLICK};
 use clicktally_archive_file::records::{Outputs, Put, Take, checksum, click_key};
-use clicktally_archive_file::rows::{ArchivedClick, Fields, Filter, Logged, Origin, Place, Rows, Selection};
-use clicktally_archive_file::scan::day_number;
-use clicktally_database::billing::ManifestFile;
+use clicktally_archive_file::rows::Place;
+use clicktally_archive_file::scan::{PackedClick, Sender, day_number};
+use clicktally_database::Day;
+use clicktally_database::billing::IMPORTS;
 use clicktally_fraud::evidence::{BITS, of_evidence};
 use clicktally_fraud::lists::Lists;
 use clicktally_fraud::reason::Reason;
-use clicktally_fraud::review::Packer;
+use clicktally_fraud::review::{Packed, Packer};
 use clicktally_fraud::scorer::WARM_UP_MS;
-use clicktally_fraud::sighting::{Sighting, publisher_of};
-use clicktally_proto::click::invalid_traffic::is_invalid;
+use clicktally_fraud::sender::tag_of;
+use clicktally_fraud::sighting::Sighting;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::signed_price::SignedPrice;
 use foldhash::HashMap;
 use serde::{Deserialize, Serialize};
 
-use crate::day_files::sighting_of;
 use crate::erased::{Erased, Whereabouts};
 use crate::ruling::Captured;
 
-// The kinds of output. Each is written under the number of a day. All but the cases also have the clicks near the day,
-// because a wave that crosses midnight must look as it did to the scorers.
+// The kinds of output. Each is written under the number of a day, and also has the clicks near the day, because a wave
+// that crosses midnight must look as it did to the scorers.
 pub(crate) const SUBJECTS: u8 = 0;
 pub(crate) const NETWORKS: u8 = 1;
-/// A number of clicks, and the number of the popularity that they raise.
+/// One record for each task. It has each counter of popularity as its distance from the previous one, with its clicks.
 pub(crate) const POPULARITY: u8 = 2;
-pub(crate) const CASES: u8 = 3;
-/// The cases of erased clicks.
+/// The place and the reason of each copy that a list denies, keyed by click id.
+pub(crate) const DENIALS: u8 = 3;
+/// The [`CaseFacts`] of erased clicks.
 pub(crate) const ERASED: u8 = 4;
 
-/// Beyond so many counters, all are written.
-const COUNTERS_HELD_MAX: usize = 1 << 18;
-
-fn denial(click: &Sighting<'_>, lists: &Lists) -> Option<Reason> {
-    lists.denies(click.user_id, click.ip_address.parse::<std::net::IpAddr>().ok())
-}
+/// The strays of one day are at most one in so many rows of a task. Those of all days are at most twice as many.
+const ROWS_PER_STRAY: u64 = 32;
 
 fn is_of_lists(reason: Reason) -> bool {
     matches!(reason, Reason::DeniedAddress | Reason::DeniedUser)
 }
 
-/// The evidence of capture, without that of lists which no longer deny the click.
-fn evidence_today(click: &Sighting<'_>, todays_lists: Option<&Lists>) -> u32 {
-    let Some(lists) = todays_lists.filter(|_| click.evidence != 0) else { return click.evidence };
-    if denial(click, lists).is_some() {
-        return click.evidence;
-    }
-    let of_lists = BITS.into_iter().filter(|(reason, _)| is_of_lists(*reason));
-    of_lists.fold(click.evidence, |evidence, (_, bit)| evidence & !bit)
-}
-
-/// What the copies of one click have in common, besides their id and their shard.
-pub(crate) fn identity_of(source: &[u8], event_id: &[u8]) -> u64 {
-    checksum(source).rotate_left(1) ^ checksum(event_id)
+/// The evidence of capture. A rescore leaves out that of lists which no longer deny the click.
+fn evidence_today(evidence: u32, denial: Option<Reason>, is_rescore: bool) -> u32 {
+    let outdated = BITS.into_iter().filter(|(reason, _)| is_rescore && denial.is_none() && is_of_lists(*reason));
+    outdated.fold(evidence, |evidence, (_, bit)| evidence & !bit)
 }
 
 /// A copy of a click, with all that a ruling needs besides findings and verdicts.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CaseFacts<'a> {
     pub(crate) place: Place,
-    pub(crate) identity: u64,
     pub(crate) arrival_ms: UnixMillis,
     pub(crate) signed_price: Option<SignedPrice>,
     pub(crate) captured: Captured,
@@ -80,26 +71,32 @@ pub(crate) struct CaseFacts<'a> {
 }
 
 impl<'a> CaseFacts<'a> {
-    /// `evidence`: that of capture, as today's lists leave it.
-    fn of(click: &Sighting<'a>, copy: &Logged<ArchivedClick<'_>>, evidence: u32, lists: &Lists) -> CaseFacts<'a> {
-        let is_invalid_with = |evidence| is_invalid(evidence, click.user_agent.as_bytes());
-        let captured =
-            match is_invalid_with(click.evidence).then(|| of_evidence(click.evidence).unwrap_or(Reason::Robot)) {
-                None => Captured::Valid,
-                Some(reason) if is_invalid_with(evidence) => Captured::Invalid(reason),
-                Some(reason) => Captured::Delisted(reason),
-            };
+    /// `denial`: what today's lists have against it.
+    pub(crate) fn of(click: &PackedClick<'a>, denial: Option<Reason>, is_rescore: bool) -> CaseFacts<'a> {
+        let text = |bytes| str::from_utf8(bytes).expect("the bytes were a string");
+        let captured = match of_evidence(click.evidence).or(click.is_robot.then_some(Reason::Robot)) {
+            None => Captured::Valid,
+            Some(reason) if click.is_robot || evidence_today(click.evidence, denial, is_rescore) != 0 => {
+                Captured::Invalid(reason)
+            }
+            Some(reason) => Captured::Delisted(reason),
+        };
         CaseFacts {
-            place: copy.place,
-            identity: identity_of(click.source.as_bytes(), copy.value.event_id.as_bytes()),
-            arrival_ms: copy.arrival_ms,
-            signed_price: SignedPrice::of_token(copy.value.impression_token),
+            place: click.place,
+            arrival_ms: click.arrival_ms,
+            signed_price: click.signed_price,
             captured,
-            unproven: click.suspected.filter(|reason| !is_of_lists(*reason)).or_else(|| denial(click, lists)),
+            unproven: click.suspected.filter(|reason| !is_of_lists(*reason)).or(denial),
             is_suspected: click.suspected.is_some(),
-            is_erased: copy.value.is_erased,
-            is_anonymous: click.user_id.is_empty() && click.ip_address.is_empty(),
-            click: click.into(),
+            is_erased: click.is_erased || click.is_address_erased,
+            is_anonymous: click.is_anonymous,
+            click: Whereabouts {
+                event_time_ms: click.event_time_ms,
+                campaign_id: click.campaign_id,
+                source: text(click.source),
+                publisher: text(click.publisher),
+                has_user: !click.user_sketch.is_empty(),
+            },
         }
     }
 
@@ -111,7 +108,6 @@ impl<'a> CaseFacts<'a> {
         };
         let flags = [is_delisted, self.is_suspected, self.is_erased, self.is_anonymous, self.click.has_user];
         self.place.put(fields);
-        fields.hash(self.identity);
         fields.number(self.click.event_time_ms);
         fields.number(self.arrival_ms ^ self.click.event_time_ms);
         fields.number(self.click.campaign_id);
@@ -124,7 +120,7 @@ impl<'a> CaseFacts<'a> {
     }
 
     pub(crate) fn take(fields: &mut Take<'a>) -> CaseFacts<'a> {
-        let (place, identity, event_time_ms) = (Place::take(fields), fields.hash(), fields.number());
+        let (place, event_time_ms) = (Place::take(fields), fields.number());
         let (arrival_ms, campaign_id) = (fields.number() ^ event_time_ms, fields.number());
         let signed_price = SignedPrice::of_micros(fields.number().cast_signed());
         let (captured, unproven) = (Reason::of_number(fields.narrow()), Reason::of_number(fields.narrow()));
@@ -135,104 +131,194 @@ impl<'a> CaseFacts<'a> {
             captured.map_or(Captured::Valid, if is_delisted { Captured::Delisted } else { Captured::Invalid });
         let click =
             Whereabouts { event_time_ms, campaign_id, source: fields.text(), publisher: fields.text(), has_user };
-        CaseFacts {
-            place,
-            identity,
-            arrival_ms,
-            signed_price,
-            captured,
-            unproven,
-            is_suspected,
-            is_erased,
-            is_anonymous,
-            click,
-        }
+        CaseFacts { place, arrival_ms, signed_price, captured, unproven, is_suspected, is_erased, is_anonymous, click }
     }
 }
 
+/// What the records of all days depend on.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Sight {
-    pub(crate) files: Vec<ManifestFile>,
-    pub(crate) rules: CopyRules,
+pub(crate) struct SightInput {
+    pub(crate) pack: Pack,
     /// The fingerprint of the lists.
     pub(crate) lists: String,
     /// A list that no longer denies a click clears it.
     pub(crate) is_rescore: bool,
 }
 
-#[derive(Default)]
-struct Sighted {
-    packer: Packer,
-    popularity: HashMap<(u64, usize), u64>,
-    /// For each day, which hours of arrival are erased whole.
-    arrivals: BTreeMap<u64, Erased>,
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Sight {
+    pub(crate) input: SightInput,
+    pub(crate) day: Day,
+    pub(crate) strays: TaskName,
 }
 
-impl Sighted {
-    fn see(&mut self, copy: &Logged<ArchivedClick<'_>>, lists: &Lists, is_rescore: bool, outputs: &mut Outputs) {
-        let publisher = publisher_of(copy.value.attributes);
-        let click = sighting_of(copy, &publisher);
-        let evidence = evidence_today(&click, is_rescore.then_some(lists));
-        let (case, key) = (CaseFacts::of(&click, copy, evidence, lists), click_key(click.click_id));
-        outputs.of((CASES, day_number(click.event_time_ms))).push(key, |fields| case.put(fields));
-        let packed = self.packer.pack(&Sighting { evidence, ..click }, lists);
-        let time_ms = click.event_time_ms;
-        for day in day_number(time_ms.saturating_sub(WARM_UP_MS))..=day_number(time_ms.saturating_add(WARM_UP_MS)) {
-            outputs.of((SUBJECTS, day)).push(packed.subject, |fields| fields.extend_from_slice(packed.bytes));
-            if let Some(network) = packed.network {
-                outputs.of((NETWORKS, day)).push(network, |fields| fields.extend_from_slice(packed.bytes));
-            }
-            packed
-                .counters
-                .into_iter()
-                .flatten()
-                .for_each(|counter| *self.popularity.entry((day, counter)).or_default() += 1);
-            if case.is_erased || !case.is_anonymous {
-                self.arrivals.entry(day).or_default().note_arrival(copy.arrival_ms, case.is_erased);
-            }
-            if case.is_erased {
-                outputs.of((ERASED, day)).push(key, |fields| case.put(fields));
-            }
+/// The output of the task, and of its strays.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct SightSummary {
+    /// For each day, which hours of arrival are erased whole.
+    pub(crate) arrivals: BTreeMap<u64, Erased>,
+    /// The days that have too many clicks to be among the strays.
+    pub(crate) large_days: BTreeSet<u64>,
+}
+
+/// A click in the forms that are written.
+struct SightedClick<'a> {
+    click: &'a PackedClick<'a>,
+    packed: Packed<'a>,
+    denial: Option<Reason>,
+}
+
+impl SightInput {
+    fn see<'a>(
+        &self,
+        click: &'a PackedClick<'a>,
+        sender: &Sender<'_>,
+        lists: &Lists,
+        packer: &'a mut Packer,
+    ) -> SightedClick<'a> {
+        let Sender { source, publisher, user_id, ip_address, user_agent, country, attributes } = *sender;
+        let ip = ip_address.parse::<std::net::IpAddr>().ok();
+        let denial = lists.denies(user_id, ip);
+        let sighting = Sighting {
+            click_id: click.click_id,
+            event_time_ms: click.event_time_ms,
+            campaign_id: click.campaign_id,
+            ad_id: click.ad_id,
+            shard: click.place.partition.0.into(),
+            offset: click.place.offset,
+            evidence: evidence_today(click.evidence, denial, self.is_rescore),
+            sender_tag: tag_of(attributes),
+            source,
+            publisher,
+            user_id,
+            ip_address,
+            user_agent,
+            country,
+            ..Sighting::default()
+        };
+        SightedClick { click, packed: packer.pack(&sighting, ip, lists), denial }
+    }
+}
+
+/// Writes the records of one day.
+#[derive(Default)]
+struct DayWriter {
+    clicks: u64,
+    popularity: HashMap<usize, u64>,
+    arrivals: Erased,
+}
+
+impl DayWriter {
+    fn add(&mut self, day: u64, sighted: &SightedClick<'_>, outputs: &mut Outputs) {
+        let SightedClick { click, packed, denial } = sighted;
+        self.clicks += 1;
+        outputs.of((SUBJECTS, day)).push(packed.subject, |fields| fields.extend_from_slice(packed.for_subject));
+        if let Some(network) = packed.network {
+            outputs.of((NETWORKS, day)).push(network, |fields| fields.extend_from_slice(packed.for_network));
+        }
+        packed.counters.into_iter().flatten().for_each(|counter| *self.popularity.entry(counter).or_default() += 1);
+        if denial.is_some() {
+            outputs.of((DENIALS, day)).push(click_key(click.click_id), |fields| {
+                click.place.put(fields);
+                fields.number(Reason::number_of(*denial).into());
+            });
+        }
+        let is_erased = click.is_erased || click.is_address_erased;
+        if is_erased || !click.is_anonymous {
+            self.arrivals.note_arrival(click.arrival_ms, is_erased);
+        }
+        if is_erased {
+            outputs
+                .of((ERASED, day))
+                .push(click_key(click.click_id), |fields| CaseFacts::of(click, None, false).put(fields));
         }
     }
 
-    /// Each counter has a key of its own, so the order of the table does not reach the records.
-    fn write_popularity(&mut self, outputs: &mut Outputs) {
-        self.popularity.drain().for_each(|((day, counter), clicks)| {
-            outputs.of((POPULARITY, day)).push(click_key(counter as u64), |fields| {
-                fields.number(clicks);
-                fields.number(counter as u64);
-            });
-        });
+    fn finish(self, day: u64, outputs: &mut Outputs, summary: &mut SightSummary) {
+        let mut counters = Vec::from_iter(self.popularity);
+        counters.sort_unstable();
+        let mut record = Vec::new();
+        let mut previous = 0;
+        for (counter, clicks) in counters {
+            record.number((counter - std::mem::replace(&mut previous, counter)) as u64);
+            record.number(clicks);
+        }
+        outputs.of((POPULARITY, day)).push(checksum(&record), |fields| fields.extend_from_slice(&record));
+        summary.arrivals.insert(day, self.arrivals);
+    }
+}
+
+/// Holds the records of every day until the day turns out to be large.
+struct Strays<'a> {
+    context: Context<'a>,
+    days: BTreeMap<u64, DayWriter>,
+    summary: SightSummary,
+    clicks: u64,
+}
+
+impl Strays<'_> {
+    fn add(&mut self, day: u64, sighted: &SightedClick<'_>, day_clicks_max: u64) {
+        if self.summary.large_days.contains(&day) {
+            return;
+        }
+        let writer = self.days.entry(day).or_default();
+        writer.add(day, sighted, &mut self.context.outputs);
+        self.clicks += 1;
+        if writer.clicks > day_clicks_max {
+            self.clicks -= writer.clicks;
+            self.days.remove(&day);
+            self.context.outputs.0.retain(|(_, other), _| *other != day);
+            self.summary.large_days.insert(day);
+        }
+    }
+
+    fn finish(mut self, context: &mut Context<'_>) -> Result<(), ArchiveError> {
+        for (day, writer) in self.days {
+            writer.finish(day, &mut self.context.outputs, &mut self.summary);
+        }
+        context.finish(self.context, &self.summary)
     }
 }
 
 impl Task for Sight {
     const STAGE: &'static str = "sight";
-    const IS_KEPT: bool = true;
-    type Output = BTreeMap<u64, Erased>;
+    const IS_KEPT: bool = false;
+    type Output = SightSummary;
 
-    fn run(self, context: &mut Context<'_>) -> Result<Self::Output, ArchiveError> {
-        let mut sighted = Sighted::default();
-        context.each_file(&self.files, &mut |context, file, content| {
-            for batch in (Selection { filter: Filter::All, fields: Fields::Review }).of_file(content)? {
-                let origin = Origin { partition: file.shard, generation: file.log_generation, file: None };
-                let rows = Rows::new(origin, batch?);
-                for copy in rows.clicks()?.filter(|copy| self.rules.sets_aside(copy).is_none()) {
-                    sighted.see(&copy, &context.lists, self.is_rescore, &mut context.outputs);
+    fn run(self, context: &mut Context<'_>) -> Result<SightSummary, ArchiveError> {
+        let own_day = day_number(self.day.start_ms());
+        let lists = context.lists.clone();
+        let day_strays_max = self.input.pack.rows() / ROWS_PER_STRAY;
+        let new_strays =
+            |context| Strays { context, days: BTreeMap::new(), summary: SightSummary::default(), clicks: 0 };
+        let mut strays = context.by_product(&self.strays)?.map(new_strays);
+        let mut packer = Packer::default();
+        let mut writer = DayWriter::default();
+        self.input.pack.run_beside(context, &mut |click, sender, outputs| {
+            let sighted = self.input.see(click, sender, &lists, &mut packer);
+            let time_ms = click.event_time_ms;
+            for day in day_number(time_ms.saturating_sub(WARM_UP_MS))..=day_number(time_ms.saturating_add(WARM_UP_MS)) {
+                if day == own_day {
+                    writer.add(day, &sighted, outputs);
                 }
-                if sighted.popularity.len() > COUNTERS_HELD_MAX {
-                    sighted.write_popularity(&mut context.outputs);
-                }
-                context.write_if_full()?;
+                strays.iter_mut().for_each(|strays| strays.add(day, &sighted, day_strays_max));
             }
-            Ok(())
+            strays.take_if(|strays| strays.clicks > 2 * day_strays_max);
         })?;
-        sighted.write_popularity(&mut context.outputs);
-        Ok(sighted.arrivals)
+        strays.map_or(Ok(()), |strays| strays.finish(context))?;
+        let mut summary = SightSummary::default();
+        writer.finish(own_day, &mut context.outputs, &mut summary);
+        Ok(summary)
+    }
+
+    /// Files that arrived after the day have few of its clicks, so they add little but their kept records.
+    fn room_bytes(&self) -> u64 {
+        let first = &self.input.pack.files[0];
+        let is_later = Day::from(first.hour.date_naive()) > self.day && first.log_generation != IMPORTS;
+        self.input.pack.rows() * if is_later { KEPT_BYTES_PER_CLICK } else { WORK_BYTES_PER_CLICK }
     }
 
     fn lists(&self) -> Option<String> {
-        Some(self.lists.clone())
+        Some(self.input.lists.clone())
     }
 }

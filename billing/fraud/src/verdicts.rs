@@ -23,7 +23,7 @@ pub(crate) struct PackVerdicts(Vec<ManifestFile>);
 
 impl Task for PackVerdicts {
     const STAGE: &'static str = "verdicts";
-    const IS_KEPT: bool = true;
+    const IS_KEPT: bool = false;
     type Output = ();
 
     fn run(self, context: &mut Context<'_>) -> Result<(), ArchiveError> {

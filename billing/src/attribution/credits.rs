@@ -54,7 +54,7 @@ impl Task for Credits {
         let windows: Arc<Windows> = context.shared(1, identity)?;
         let mut rows = ResultRows::new(self.day);
         let extents = || context.input(0).iter().map(|piece| piece.extent);
-        let bytes: u64 = extents().map(|extent| extent.bytes).sum();
+        let bytes: u64 = extents().map(|extent| extent.planned_bytes()).sum();
         let only_key = extents().flat_map(|extent| [extent.first_key, extent.last_key]).all_equal_value().ok();
         if let Some(advertiser_id) = only_key.filter(|_| bytes > context.memory_bytes_max() as u64 / MEMORY_FACTOR) {
             rows.advertiser_id = advertiser_id;

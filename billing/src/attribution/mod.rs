@@ -29,7 +29,9 @@ mod weekly;
 
 use clicktally_archive::work::Stage;
 pub use run::{AttributedDay, AttributionOptions, attribute};
+pub(crate) use touch_file::TouchFile;
 pub use touch_files::remove_outdated_touches;
+pub(crate) use write_touches::{ByClick, TOUCHES, TouchPlan};
 
 pub(crate) const STAGES: [Stage; 8] = [
     Stage::of::<write_touches::ByClick>(),

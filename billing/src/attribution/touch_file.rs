@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub(super) const INDEX: &str = "0-index.json";
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct TouchFile {
+pub(crate) struct TouchFile {
     pub(super) name: String,
     /// Those of click ids, or encrypted users.
     pub(super) keys: RangeInclusive<u64>,

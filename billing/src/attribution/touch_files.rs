@@ -1,19 +1,21 @@
-//! Files of touches in the archive: `touches/DAY/ranged-2-HASH/`. They are a cache, and PostgreSQL has no row for them.
+//! Files of touches in the archive: `touches/DAY/ranged-3-HASH/`. They are a cache, and PostgreSQL has no row for them.
 //!
 //! The hash covers all that they are made from. A late verdict, an erasure or an expiry changes it, so outdated files
 //! are never read again. The index is written last, and lists the files with their checksums.
 
 use std::collections::BTreeMap;
 
+use clicktally_archive::work::{Dataset, Work, pieces_of};
 use clicktally_archive::{ArchiveStore, sha256_of};
 use clicktally_archive_file::touches::{TOUCHES_FOLDER, UserCipher};
+use clicktally_billing_privacy::PrivacyRequests;
 use clicktally_database::billing::attribution::advertisers_of_day;
-use clicktally_database::billing::{ManifestFile, files_of_newest_run};
+use clicktally_database::billing::{ManifestFile, conversion_files, files_of_newest_run};
 use clicktally_database::{Database, DatabaseError, Day};
 use serde::{Deserialize, Serialize};
 
 use super::touch_file::{INDEX, TouchFile};
-use super::write_touches::write_touches;
+use super::write_touches::{TOUCHES, TouchPlan};
 use crate::batch::{BatchOptions, DayClicks, RunFiles};
 use crate::error::BillingError;
 
@@ -38,15 +40,20 @@ impl TouchInputs {
         Ok(Some(TouchInputs { day, files, advertisers, sha256: sha256_of(text.as_bytes()) }))
     }
 
+    async fn plan(&self, work: &Work, cipher: UserCipher) -> Result<TouchPlan, BillingError> {
+        let advertisers = work.share(self.day, &self.advertisers).await?;
+        Ok(TouchPlan { day: self.day, folder: self.folder(), cipher, advertisers })
+    }
+
     /// The files of earlier releases have folders with other prefixes, and so count as outdated.
     fn folder(&self) -> String {
-        format!("{TOUCHES_FOLDER}/{}/ranged-2-{}", self.day, self.sha256)
+        format!("{TOUCHES_FOLDER}/{}/ranged-3-{}", self.day, self.sha256)
     }
 }
 
 /// The files of one day, in the order of their keys.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct DayTouches {
+pub(crate) struct DayTouches {
     /// The encryption of 0, which tells whether the files have this installation's key.
     key_check: u64,
     pub(super) by_click: Vec<TouchFile>,
@@ -75,11 +82,48 @@ impl DayTouches {
         }
         // The objects of each day are deleted before the next one begins.
         let work = options.open(database, store).await?;
+        let plan = inputs.plan(&work, cipher).await?;
         let clicks = DayClicks::of(&work, day, &RunFiles::of(inputs.files), false).await?;
-        let [by_click, by_user] = write_touches(&work, (day, &folder), &clicks, &inputs.advertisers, cipher).await?;
-        let made = DayTouches { key_check, by_click, by_user };
-        store.put(&index, serde_json::to_vec(&made).expect("numbers can be serialised")).await?;
+        let tasks = plan.write_by_click(&work, &clicks).await?;
+        let touches = pieces_of(&tasks, TOUCHES);
+        let made = plan.finish(&work, tasks.into_iter().map(|task| task.output).collect(), touches).await?;
         work.close().await;
+        Ok(made)
+    }
+}
+
+impl TouchPlan {
+    /// For a stage that reads these files of a run anyway. `None`: the touches exist, they rest on other files, or neither
+    /// the day nor the next one has conversions, so that attribution may never need them.
+    pub(crate) async fn if_due(
+        work: &Work,
+        day: Day,
+        files: &[ManifestFile],
+    ) -> Result<Option<TouchPlan>, BillingError> {
+        let Work { database, store, .. } = work;
+        let next_day = Day::of(day.end_ms()).unwrap_or(day);
+        if conversion_files(database, day..=next_day).await?.is_empty() {
+            return Ok(None);
+        }
+        let Some(inputs) = TouchInputs::of(database, day).await? else { return Ok(None) };
+        if inputs.files != files || store.read_if_present(&format!("{}/{INDEX}", inputs.folder())).await?.is_some() {
+            return Ok(None);
+        }
+        let cipher = UserCipher(PrivacyRequests { database, store }.secret().await?.subject_key());
+        Ok(Some(inputs.plan(work, cipher).await?))
+    }
+
+    /// Takes what the tasks by click have written. Writes the files by user, and then the index.
+    pub(crate) async fn finish(
+        &self,
+        work: &Work,
+        by_click: Vec<TouchFile>,
+        touches: Dataset,
+    ) -> Result<DayTouches, BillingError> {
+        let by_user = self.write_by_user(work, touches).await?;
+        let made = DayTouches { key_check: self.cipher.encrypt(0), by_click, by_user };
+        let index = serde_json::to_vec(&made).expect("numbers can be serialised");
+        work.store.put(&format!("{}/{INDEX}", self.folder), index).await?;
         Ok(made)
     }
 }

@@ -1,19 +1,19 @@
 //! The stages that write a day's touches twice: `touches` in ranges of click ids, and `users` in ranges of users.
 //! So a search hands each file only the keys of its range.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use clicktally_archive::ArchiveError;
-use clicktally_archive::work::{Context, Part, Task, Work, pieces_of};
-use clicktally_archive_file::records::{Put, Take};
+use clicktally_archive::work::{Context, Dataset, Finished, Part, Task, Work};
+use clicktally_archive_file::records::{Label, Outputs, Put, Take};
+use clicktally_archive_file::scan::CountedCopy;
 use clicktally_archive_file::touches::{Touch, UserCipher, encode_touches};
 use clicktally_database::Day;
 use foldhash::HashMap;
 use serde::{Deserialize, Serialize};
 
 use super::touch_file::TouchFile;
-use crate::batch::{DayClicks, OWN_INPUT, each_copy};
+use crate::batch::{DayClicks, each_copy};
 
 /// The touches, their columns, and their file.
 const MEMORY_FACTOR: u64 = 6;
@@ -32,35 +32,51 @@ fn take_touch(user_key: u64, mut fields: Take<'_>) -> Touch {
     Touch { advertiser_id, user_key, event_time_ms, click_id, campaign_id, ad_id }
 }
 
-/// Returns the files by click, and those by user. `advertisers`: by campaign; clicks of others are left out.
-pub(super) async fn write_touches(
-    work: &Work,
-    (day, folder): (Day, &str),
-    clicks: &DayClicks,
-    advertisers: &BTreeMap<u64, u64>,
-    cipher: UserCipher,
-) -> Result<[Vec<TouchFile>; 2], ArchiveError> {
-    let file = |kind: &str, part: &Part| TouchFile {
-        name: format!("{folder}/{kind}-{:016x}.parquet", part.keys.start()),
-        keys: part.keys.clone(),
-        touches: 0,
-        checksum: 0,
-    };
-    let table = work.share(day, advertisers).await?;
-    let task = |mut part: Part| {
-        let by_click = ByClick { day, cipher, file: file("clicks", &part) };
-        part.inputs.push(table.clone());
-        part.with(day, by_click)
-    };
-    let by_click = work.run(clicks.parts(work, None).await?.into_iter().map(task).collect()).await?;
-    let task = |part: Part| {
-        let by_user = ByUser(file("users", &part));
-        part.with(day, by_user)
-    };
-    let parts = work.parts(day, vec![pieces_of(&by_click, (0, 0))], MEMORY_FACTOR).await?;
-    let by_user = work.run(parts.into_iter().map(task).collect()).await?;
-    let by_user = by_user.into_iter().flat_map(|task| task.output).collect();
-    Ok([by_click.into_iter().map(|task| task.output).collect(), by_user])
+/// The records that [`ByClick`] writes for [`ByUser`].
+pub(crate) const TOUCHES: Label = (1, 0);
+
+/// Plans the tasks of one day. Another stage that goes by click id may do the work of the first ones.
+pub(crate) struct TouchPlan {
+    pub(super) day: Day,
+    pub(super) folder: String,
+    pub(super) cipher: UserCipher,
+    /// The advertiser of each campaign. Clicks of other campaigns are left out.
+    pub(super) advertisers: Dataset,
+}
+
+impl TouchPlan {
+    fn file(&self, kind: &str, part: &Part) -> TouchFile {
+        let name = format!("{}/{kind}-{:016x}.parquet", self.folder, part.keys.start());
+        TouchFile { name, keys: part.keys.clone(), touches: 0, checksum: 0 }
+    }
+
+    /// Adds an input to the part, which is one of [`DayClicks::parts`].
+    pub(crate) fn by_click(&self, part: &mut Part) -> ByClick {
+        let advertisers_input = part.inputs.len();
+        part.inputs.push(self.advertisers.clone());
+        ByClick { day: self.day, cipher: self.cipher, file: self.file("clicks", part), advertisers_input }
+    }
+
+    pub(super) async fn write_by_click(
+        &self,
+        work: &Work,
+        clicks: &DayClicks,
+    ) -> Result<Vec<Finished<TouchFile>>, ArchiveError> {
+        let task = |mut part: Part| {
+            let by_click = self.by_click(&mut part);
+            part.with(self.day, by_click)
+        };
+        work.run(clicks.parts(work, None).await?.into_iter().map(task).collect()).await
+    }
+
+    pub(super) async fn write_by_user(&self, work: &Work, touches: Dataset) -> Result<Vec<TouchFile>, ArchiveError> {
+        let task = |part: Part| {
+            let by_user = ByUser(self.file("users", &part));
+            part.with(self.day, by_user)
+        };
+        let parts = work.parts(self.day, vec![touches], MEMORY_FACTOR).await?;
+        Ok(work.run(parts.into_iter().map(task).collect()).await?.into_iter().flat_map(|task| task.output).collect())
+    }
 }
 
 fn write(file: TouchFile, stored: &[Touch], context: &Context<'_>) -> Result<TouchFile, ArchiveError> {
@@ -72,10 +88,36 @@ fn write(file: TouchFile, stored: &[Touch], context: &Context<'_>) -> Result<Tou
 
 /// Its records are keyed by the encrypted user, so the order of a file tells nothing about a person.
 #[derive(Serialize, Deserialize)]
-pub(super) struct ByClick {
+pub(crate) struct ByClick {
     day: Day,
     cipher: UserCipher,
     file: TouchFile,
+    advertisers_input: usize,
+}
+
+impl ByClick {
+    /// Writes the touches, and hands each copy of the day to another stage as well.
+    pub(crate) fn run_beside(
+        self,
+        context: &mut Context<'_>,
+        see: &mut dyn FnMut(&CountedCopy<'_>, &mut Outputs),
+    ) -> Result<TouchFile, ArchiveError> {
+        let (advertisers, mut stored): (Arc<HashMap<u64, u64>>, _) =
+            (context.shared(self.advertisers_input, std::convert::identity)?, Vec::new());
+        each_copy(context, self.day, &mut |copy, outputs| {
+            see(copy, outputs);
+            let advertiser = advertisers.get(&copy.click.campaign_id).filter(|_| copy.is_first() && copy.is_valid());
+            let Some(&advertiser_id) = advertiser else { return };
+            let (user_key, click) = (self.cipher.encrypt(copy.click.user_key), &copy.click);
+            let (event_time_ms, click_id, campaign_id, ad_id) =
+                (click.event_time_ms, click.click_id, click.campaign_id, click.ad_id);
+            let touch = Touch { advertiser_id, user_key, event_time_ms, click_id, campaign_id, ad_id };
+            outputs.of(TOUCHES).push(user_key, |fields| put_touch(&touch, fields));
+            // A named click only leads to its user.
+            stored.push(Touch { campaign_id: 0, ad_id: 0, ..touch });
+        })?;
+        write(self.file, &stored, context)
+    }
 }
 
 impl Task for ByClick {
@@ -84,20 +126,7 @@ impl Task for ByClick {
     type Output = TouchFile;
 
     fn run(self, context: &mut Context<'_>) -> Result<TouchFile, ArchiveError> {
-        let (advertisers, mut stored): (Arc<HashMap<u64, u64>>, _) =
-            (context.shared(OWN_INPUT, std::convert::identity)?, Vec::new());
-        each_copy(context, self.day, &mut |copy, outputs| {
-            let advertiser = advertisers.get(&copy.click.campaign_id).filter(|_| copy.is_first() && copy.is_valid());
-            let Some(&advertiser_id) = advertiser else { return };
-            let (user_key, click) = (self.cipher.encrypt(copy.click.user_key), &copy.click);
-            let (event_time_ms, click_id, campaign_id, ad_id) =
-                (click.event_time_ms, click.click_id, click.campaign_id, click.ad_id);
-            let touch = Touch { advertiser_id, user_key, event_time_ms, click_id, campaign_id, ad_id };
-            outputs.of((0, 0)).push(user_key, |fields| put_touch(&touch, fields));
-            // A named click only leads to its user.
-            stored.push(Touch { campaign_id: 0, ad_id: 0, ..touch });
-        })?;
-        write(self.file, &stored, context)
+        self.run_beside(context, &mut |_, _| ())
     }
 }
 

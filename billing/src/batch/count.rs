@@ -1,10 +1,12 @@
 //! The two stages that make cells: `count` decides what each copy is, and `merge` sums the copies by campaign.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use clicktally_archive::ArchiveError;
 use clicktally_archive::work::{Context, Dataset, Part, Task, Work, pieces_of};
-use clicktally_archive_file::scan::{CellSums, ScannedCell, SetAside, put_copy};
+use clicktally_archive_file::records::{Outputs, Records, Take, campaign_keys_around};
+use clicktally_archive_file::scan::{CellSums, CountedCopy, ScannedCell, SetAside, put_copy};
 use clicktally_database::Day;
 use clicktally_database::billing::LocalDaySpan;
 use serde::{Deserialize, Serialize};
@@ -13,7 +15,7 @@ use super::by_campaign::ByCampaign;
 use super::day_clicks::{DayClicks, each_copy};
 use crate::bill::{TermsInterval, TermsTimeline, Usage};
 
-/// A cell in memory is several times its record, and there may be one for each click.
+/// The copies and their cells, each with an index that is about as large. With signed prices, each cell may have a usage.
 const MERGE_MEMORY_FACTOR: u64 = 8;
 
 /// Clicks over all cells, for the run's row.
@@ -51,17 +53,24 @@ pub(crate) struct UsageSum {
     pub(super) sophisticated_clicks: u64,
 }
 
+impl UsageSum {
+    fn key(&self) -> impl Ord + use<> {
+        (self.usage.line(), self.usage.local_day)
+    }
+
+    fn add(&mut self, more: UsageSum) {
+        self.usage.clicks += more.usage.clicks;
+        self.usage.invalid_clicks += more.usage.invalid_clicks;
+        self.duplicates += more.duplicates;
+        self.sophisticated_clicks += more.sophisticated_clicks;
+    }
+}
+
 /// One for each line and local day, in their order.
 fn summed(sums: impl Iterator<Item = UsageSum>) -> Vec<UsageSum> {
-    let mut by_line = BTreeMap::new();
+    let mut by_line = BTreeMap::<_, UsageSum>::new();
     for more in sums {
-        let add = |sum: &mut UsageSum| {
-            sum.usage.clicks += more.usage.clicks;
-            sum.usage.invalid_clicks += more.usage.invalid_clicks;
-            sum.duplicates += more.duplicates;
-            sum.sophisticated_clicks += more.sophisticated_clicks;
-        };
-        by_line.entry((more.usage.line(), more.usage.local_day)).and_modify(add).or_insert(more);
+        by_line.entry(more.key()).and_modify(|sum| sum.add(more)).or_insert(more);
     }
     by_line.into_values().collect()
 }
@@ -99,9 +108,9 @@ impl CountedDay {
         (set_aside, claimed_clicks): (SetAside, u64),
     ) -> Result<CountedDay, ArchiveError> {
         let local_days = ByCampaign::new(terms.local_days(day).into_iter().map(|span| (span.campaign_id, span)));
-        let terms = ByCampaign::terms_of(day, terms);
+        let all = Merge { terms: ByCampaign::terms_of(day, terms), local_days };
         let task = |part: Part| {
-            let merge = Merge { terms: terms.within(&part.keys), local_days: local_days.within(&part.keys) };
+            let merge = all.within(&part.keys);
             part.with(day, merge)
         };
         let merged = work
@@ -116,15 +125,22 @@ impl CountedDay {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Count(Day);
+pub(crate) struct Count(pub(crate) Day);
+
+impl Count {
+    /// Takes a copy that is dated on the day.
+    pub(crate) fn add(copy: &CountedCopy<'_>, outputs: &mut Outputs) {
+        put_copy(copy, outputs.of((0, 0)));
+    }
+}
 
 impl Task for Count {
     const STAGE: &'static str = "count";
-    const IS_KEPT: bool = true;
+    const IS_KEPT: bool = false;
     type Output = u64;
 
     fn run(self, context: &mut Context<'_>) -> Result<u64, ArchiveError> {
-        each_copy(context, self.0, &mut |copy, outputs| put_copy(copy, outputs.of((0, 0))))
+        each_copy(context, self.0, &mut Count::add)
     }
 }
 
@@ -135,6 +151,29 @@ pub(crate) struct Merge {
 }
 
 impl Merge {
+    fn within(&self, keys: &RangeInclusive<u64>) -> Merge {
+        Merge { terms: self.terms.within(keys), local_days: self.local_days.within(keys) }
+    }
+
+    fn add(&self, record: Take<'_>, sums: &mut CellSums) {
+        sums.add(record, &|campaign, time_ms, arrival_ms| {
+            self.terms.in_force(campaign, time_ms, arrival_ms).map_or(0, |terms| terms.revision)
+        });
+    }
+
+    /// Writes the cells of one key, and adds them to the task's output.
+    fn end_key(&self, sums: &mut CellSums, records: &mut Records, (totals, usages): &mut (Totals, Vec<UsageSum>)) {
+        for cell in sums.drain_sorted() {
+            let usage = self.usage_of(&cell);
+            match usages.last_mut() {
+                Some(last) if last.key() == usage.key() => last.add(usage),
+                _ => usages.push(usage),
+            }
+            totals.add(Totals::of(&cell));
+            cell.put(records);
+        }
+    }
+
     /// Clicks outside the spans have no local day.
     fn usage_of(&self, cell: &ScannedCell) -> UsageSum {
         let ScannedCell {
@@ -150,21 +189,28 @@ impl Merge {
 
 impl Task for Merge {
     const STAGE: &'static str = "merge";
-    const IS_KEPT: bool = true;
+    const IS_KEPT: bool = false;
     type Output = (Totals, Vec<UsageSum>);
 
     fn run(self, context: &mut Context<'_>) -> Result<Self::Output, ArchiveError> {
-        let revision_of = |campaign, time_ms, arrival_ms| {
-            self.terms.in_force(campaign, time_ms, arrival_ms).map_or(0, |terms| terms.revision)
-        };
-        let (mut sums, mut totals) = (CellSums::default(), Totals::default());
-        context.each_record(0, &mut |_, fields| sums.add(fields, &revision_of))?;
-        let (cells, records) = (sums.into_sorted(), context.outputs.of((0, 0)));
-        let usages = summed(cells.iter().map(|cell| self.usage_of(cell)));
-        for cell in cells {
-            totals.add(Totals::of(&cell));
-            cell.put(records);
+        let mut sums = CellSums::default();
+        let mut output = Self::Output::default();
+        let mut keys = context.input(0).iter().flat_map(|piece| [piece.extent.first_key, piece.extent.last_key]);
+        if keys.next().is_none_or(|first| keys.all(|key| key == first)) {
+            // The copies of one key may exceed the memory, and need no sorting.
+            context.each_record(0, &mut |_, record| self.add(record, &mut sums))?;
+            self.end_key(&mut sums, context.outputs.of((0, 0)), &mut output);
+        } else {
+            let mut records = context.load(&[0])?;
+            let mut sorted = records.sorted();
+            while let Some(keys) = sorted.key().map(campaign_keys_around) {
+                let campaign = self.within(&keys);
+                while let Some(key) = sorted.key().filter(|key| keys.contains(key)) {
+                    sorted.take_key(key).for_each(|record| campaign.add(record, &mut sums));
+                    campaign.end_key(&mut sums, context.outputs.of((0, 0)), &mut output);
+                }
+            }
         }
-        Ok((totals, usages))
+        Ok((output.0, summed(output.1.into_iter())))
     }
 }

@@ -27,7 +27,7 @@ pub(crate) use by_campaign::ByCampaign;
 pub(crate) use cell_columns::{mistyped, numbers, texts};
 pub(crate) use clicks_sql::{BilledCount, ShardQuery, by_shard};
 use clicktally_archive::work::Stage;
-pub(crate) use count::CountedDay;
+pub(crate) use count::{Count, CountedDay};
 pub use day_bill::{DayBill, UnbilledDay};
 pub(crate) use day_clicks::{DayClicks, OWN_INPUT, each_copy, each_id};
 pub(crate) use day_verdicts::DayVerdicts;

@@ -36,7 +36,7 @@ pub struct BatchOptions {
     pub counting: Counting,
     /// Where tasks run. `None`: in this program.
     pub executors: Option<Arc<dyn Executors>>,
-    /// For how many days finished tasks are kept, so that late clicks repeat only some.
+    /// For how many days packed clicks and their ids are kept, so that later runs decode fewer files.
     pub kept_days: u32,
     /// A run fills `billing.batch_ad_minute` and `billing.batch_signed_price`. Nothing of ours reads them.
     pub writes_minutes: bool,

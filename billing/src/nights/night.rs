@@ -18,7 +18,7 @@ use crate::error::BillingError;
 use crate::invoice::finalize;
 use crate::proofs::prove_in;
 use crate::recalculation::{recalculate_in, require_released, show_amounts_in};
-use crate::reconcile::reconcile_in;
+use crate::reconcile::{count_with_evidence, reconcile_in};
 
 /// What a night needs besides PostgreSQL and the archive.
 pub struct Nightly {
@@ -121,6 +121,7 @@ async fn bill_day(
 ) -> Result<(), BillingError> {
     let day = of_night.day;
     nightly.reviewer.before_billing(work, day, clock).await?;
+    count_with_evidence(work, day).await?;
     of_night.clicks = run_in(work, day, options, clock).await?.unique_valid_clicks;
     let found = reconcile_in(work, day, Partitioner::new(nightly.groups), options.fills_tables).await?;
     if !found.is_whole() {

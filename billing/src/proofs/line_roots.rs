@@ -1,4 +1,5 @@
-//! The root over the billed clicks of each line: `leaves` hashes the clicks, and `roots` orders them by their arrival.
+//! The root over the billed clicks of each line: `leaves` finds the line of each click, and `roots` orders the clicks by
+//! their arrival and hashes them.
 //!
 //! A memo has only the lines that changed, so only their clicks are hashed.
 
@@ -7,7 +8,7 @@ use std::fmt::Write;
 
 use clicktally_archive::ArchiveError;
 use clicktally_archive::work::{Context, Part, Stage, Task, Work, pieces_of};
-use clicktally_archive_file::records::{Put, Take};
+use clicktally_archive_file::records::{Label, Outputs, Put, Take};
 use clicktally_archive_file::scan::{CountedCopy, Finding, PackedClick};
 use clicktally_database::Day;
 use clicktally_database::billing::FinalLine;
@@ -21,14 +22,17 @@ use sha2::{Digest, Sha256};
 
 use super::billed_clicks::billed_clicks;
 use super::subtrees::Subtrees;
+use crate::attribution::{ByClick, TOUCHES, TouchFile, TouchPlan};
 use crate::batch::{ByCampaign, DayClicks, OWN_INPUT, each_copy};
 use crate::bill::TermsInterval;
 use crate::error::BillingError;
 
 pub(crate) const STAGES: [Stage; 2] = [Stage::of::<Leaves>(), Stage::of::<Roots>()];
 
+const LEAVES: Label = (0, 0);
 /// The key of a leaf is its line, and then its arrival in so many bits. They last until 2109.
 const ARRIVAL_BITS: u32 = 42;
+const ARRIVAL_MS_MAX: u64 = (1 << ARRIVAL_BITS) - 1;
 /// Each worker holds a table of the lines.
 pub(super) const LINES_AT_ONCE: usize = 1 << 20;
 const _: () = assert!(LINES_AT_ONCE <= 1 << (u64::BITS - ARRIVAL_BITS));
@@ -39,7 +43,7 @@ fn line_of(key: u64) -> usize {
     (key >> ARRIVAL_BITS) as usize
 }
 
-/// `lines`: at most [`LINES_AT_ONCE`], of the run that has counted `clicks`.
+/// `lines`: at most [`LINES_AT_ONCE`], of the run that has counted `clicks`. `touches`: they are written in the same pass.
 ///
 /// # Errors
 /// `ClicksMissing`; `Regrouped`; those of the tasks.
@@ -48,19 +52,28 @@ pub(super) async fn line_roots(
     day: Day,
     (clicks, terms): (&DayClicks, &ByCampaign<TermsInterval>),
     lines: &[FinalLine],
+    touches: Option<TouchPlan>,
 ) -> Result<Vec<Hash>, BillingError> {
     let billed: Vec<u64> = lines.iter().map(billed_clicks).collect::<Result<_, _>>()?;
     let wanted = |line: &FinalLine| {
         let mut of_campaign = terms.of(line.campaign_id.cast_unsigned());
         let terms = of_campaign.find(|terms| terms.revision == line.terms_revision).copied();
-        WantedLine { terms, price_micros: line.price_micros, campaign: line.campaign.clone() }
+        WantedLine { terms, price_micros: line.price_micros }
     };
     let table = work.share(day, &Vec::from_iter(lines.iter().map(wanted))).await?;
     let task = |mut part: Part| {
         part.inputs.push(table.clone());
-        part.with(day, Leaves(day))
+        let touches = touches.as_ref().map(|plan| plan.by_click(&mut part));
+        part.with(day, Leaves { day, touches })
     };
-    let leaves = pieces_of(&work.run(clicks.parts(work, None).await?.into_iter().map(task).collect()).await?, (0, 0));
+    let passed = work.run(clicks.parts(work, None).await?.into_iter().map(task).collect()).await?;
+    let [leaves, by_user] = [LEAVES, TOUCHES].map(|label| pieces_of(&passed, label));
+    let by_click = Vec::from_iter(passed.into_iter().filter_map(|task| task.output));
+    if let Some(plan) = &touches
+        && let Err(error) = plan.finish(work, by_click, by_user).await
+    {
+        tracing::warn!(%day, %error, "the touches of this day are left to attribution");
+    }
 
     // Ranges are halves of halves. So a part that has some of a line's keys has no other line.
     let (mut tasks, mut open) = (Vec::new(), (0, 0));
@@ -68,7 +81,10 @@ pub(super) async fn line_roots(
         let (first_line, last_line) = (line_of(*part.keys.start()), line_of(*part.keys.end()).min(lines.len() - 1));
         let first_leaf = if open.0 == first_line { open.1 } else { 0 };
         open = (first_line, first_leaf + part.inputs[0].iter().map(|piece| piece.extent.records).sum::<u64>());
-        tasks.push(part.with(day, Roots { first_line, first_leaf, billed: billed[first_line..=last_line].to_vec() }));
+        let line = |line: usize| BilledLine { campaign: lines[line].campaign.clone(), clicks: billed[line] };
+        tasks.push(
+            part.with(day, Roots { first_line, first_leaf, lines: (first_line..=last_line).map(line).collect() }),
+        );
     }
     let mut trees = vec![LineTree::default(); lines.len()];
     for (line, more) in work.run(tasks).await?.into_iter().flat_map(|task| task.output) {
@@ -92,13 +108,10 @@ struct WantedLine {
     /// `None`: they no longer cover the day.
     terms: Option<TermsInterval>,
     price_micros: Micros,
-    /// As its user writes it.
-    campaign: String,
 }
 
 #[derive(Default)]
 struct LineTable {
-    lines: Vec<WantedLine>,
     /// By campaign.
     terms: HashMap<u64, Vec<TermsInterval>>,
     /// By campaign, revision of the terms, and price.
@@ -108,13 +121,13 @@ struct LineTable {
 impl LineTable {
     fn new(lines: Vec<WantedLine>) -> LineTable {
         let mut table = LineTable::default();
-        for (index, line) in lines.iter().enumerate() {
+        for (index, line) in lines.into_iter().enumerate() {
             let Some(own) = line.terms else { continue };
             let of_campaign = table.terms.entry(own.campaign_id.cast_unsigned()).or_insert_with(|| vec![own]);
             of_campaign.extend(Some(own).filter(|own| !of_campaign.contains(own)));
             table.indexes.insert((own.campaign_id, own.revision, line.price_micros), index);
         }
-        LineTable { lines, ..table }
+        table
     }
 
     fn line_of(&self, click: &PackedClick<'_>) -> Option<&usize> {
@@ -127,49 +140,66 @@ impl LineTable {
     }
 }
 
-/// Writes the place in the log and the hash of each valid click of the lines.
+/// Writes each valid click of the lines. The fields of its leaf are shorter than their hash.
 #[derive(Serialize, Deserialize)]
-struct Leaves(Day);
+struct Leaves {
+    day: Day,
+    touches: Option<ByClick>,
+}
 
-fn leaf_of(copy: &CountedCopy<'_>, campaign: &str, record: &mut ClickRecord, text: &mut String) -> Hash {
-    let (click, event) =
-        (&copy.click, || Sha256::digest([copy.click.source, b"\n", copy.click.event_id].concat()).into());
-    (record.arrival_ms, record.click_id, record.event_time_ms) =
-        (click.arrival_ms, click.click_id, click.event_time_ms);
-    (record.partition, record.offset, record.place) =
-        (click.place.partition.0, click.place.offset, click.place.position);
-    record.event_hash = (copy.finding == Finding::Collision).then(event);
-    campaign.clone_into(&mut record.campaign);
-    record.ad.clear();
-    text.clear();
-    let _infallible = match String::from_utf8_lossy(click.ad_text) {
-        ad if ad.is_empty() => write!(record.ad, "{}", click.ad_id),
-        ad => record.ad.write_str(&ad),
-    };
-    let _infallible = write!(text, "{record}");
-    leaf_hash(text.as_bytes())
+fn put_leaf(copy: &CountedCopy<'_>, line: usize, outputs: &mut Outputs) {
+    let click = &copy.click;
+    outputs.of(LEAVES).push((line as u64) << ARRIVAL_BITS | click.arrival_ms.min(ARRIVAL_MS_MAX), |fields| {
+        fields.number(click.arrival_ms.saturating_sub(ARRIVAL_MS_MAX));
+        fields.number(click.event_time_ms ^ click.arrival_ms);
+        fields.number(click.place.partition.0.into());
+        fields.number(click.place.offset);
+        fields.number(click.place.position.into());
+        fields.bytes(click.ad_text);
+        if click.ad_text.is_empty() {
+            fields.number(click.ad_id);
+        }
+        fields.hash(click.click_id);
+        if copy.finding == Finding::Collision {
+            fields.extend(Sha256::digest([click.source, b"\n", &click.event_id.to_text()].concat()));
+        }
+    });
+}
+
+/// Fills in all but the campaign.
+fn take_leaf(key: u64, mut fields: Take<'_>, record: &mut ClickRecord) {
+    record.arrival_ms = (key & ARRIVAL_MS_MAX) + fields.number();
+    record.event_time_ms = fields.number() ^ record.arrival_ms;
+    record.partition = fields.narrow();
+    record.offset = fields.number();
+    record.place = fields.narrow();
+    fields.text().clone_into(&mut record.ad);
+    if record.ad.is_empty() {
+        let _infallible = write!(record.ad, "{}", fields.number());
+    }
+    record.click_id = fields.hash();
+    record.event_hash = Hash::try_from(fields.0).ok();
 }
 
 impl Task for Leaves {
     const STAGE: &'static str = "leaves";
     const IS_KEPT: bool = false;
-    type Output = ();
+    type Output = Option<TouchFile>;
 
-    fn run(self, context: &mut Context<'_>) -> Result<(), ArchiveError> {
+    fn run(self, context: &mut Context<'_>) -> Result<Option<TouchFile>, ArchiveError> {
         let table = context.shared(OWN_INPUT, LineTable::new)?;
-        let (mut record, mut text) = (ClickRecord::default(), String::new());
-        let counted = each_copy(context, self.0, &mut |copy, outputs| {
-            let Some(&line) = table.line_of(&copy.click).filter(|_| copy.is_first() && copy.is_valid()) else { return };
-            let key = (line as u64) << ARRIVAL_BITS | copy.click.arrival_ms.min((1 << ARRIVAL_BITS) - 1);
-            outputs.of((0, 0)).push(key, |fields| {
-                let place = copy.click.place;
-                [place.partition.0.into(), place.offset, place.position.into()]
-                    .into_iter()
-                    .for_each(|n| fields.number(n));
-                fields.extend_from_slice(&leaf_of(copy, &table.lines[line].campaign, &mut record, &mut text));
-            });
-        });
-        counted.map(drop)
+        let mut see = |copy: &CountedCopy<'_>, outputs: &mut Outputs| {
+            if copy.is_first()
+                && copy.is_valid()
+                && let Some(&line) = table.line_of(&copy.click)
+            {
+                put_leaf(copy, line, outputs);
+            }
+        };
+        match self.touches {
+            Some(touches) => touches.run_beside(context, &mut see).map(Some),
+            None => each_copy(context, self.day, &mut see).map(|_| None),
+        }
     }
 }
 
@@ -179,8 +209,15 @@ struct Roots {
     first_line: usize,
     /// So many clicks of the first line are in earlier parts.
     first_leaf: u64,
-    /// The billed clicks of each line from the first one on.
-    billed: Vec<u64>,
+    /// From the first one on.
+    lines: Vec<BilledLine>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct BilledLine {
+    /// As its user writes it.
+    campaign: String,
+    clicks: u64,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -197,6 +234,8 @@ impl Task for Roots {
     fn run(self, context: &mut Context<'_>) -> Result<Self::Output, ArchiveError> {
         let (mut records, mut trees, mut of_key) = (context.load(&[0])?, Self::Output::new(), Vec::new());
         let mut sorted = records.sorted();
+        let mut record = ClickRecord::default();
+        let mut text = String::new();
         while let Some(key) = sorted.key() {
             let line = line_of(key);
             let begin = || {
@@ -204,14 +243,17 @@ impl Task for Roots {
                 (line, LineTree { subtrees, ..LineTree::default() })
             };
             let (_, mut tree) = trees.pop_if(|(open, _)| *open == line).unwrap_or_else(begin);
-            let placed = |mut fields: Take<'_>| {
-                let place = (ShardId(fields.narrow()), fields.number(), fields.number());
-                (place, Hash::try_from(fields.0).expect("a hash follows"))
-            };
-            of_key.extend(sorted.take_key(key).map(placed));
+            let billed = &self.lines[line - self.first_line];
+            record.campaign.clone_from(&billed.campaign);
+            for fields in sorted.take_key(key).filter(|_| tree.subtrees.end < billed.clicks) {
+                take_leaf(key, fields, &mut record);
+                text.clear();
+                let _infallible = write!(text, "{record}");
+                of_key.push(((ShardId(record.partition), record.offset, record.place), leaf_hash(text.as_bytes())));
+            }
             of_key.sort_unstable();
             for ((shard, ..), leaf) in of_key.drain(..) {
-                if tree.subtrees.end < self.billed[line - self.first_line] {
+                if tree.subtrees.end < billed.clicks {
                     tree.groups.insert(shard.group());
                     tree.subtrees.push(1, leaf);
                 }

@@ -15,6 +15,7 @@ use super::billed_clicks::{billed_clicks, record_of};
 use super::line_roots::{LINES_AT_ONCE, line_roots};
 use super::root_marks::RootMarks;
 use super::stored_tree::read_tree;
+use crate::attribution::TouchPlan;
 use crate::batch::{BatchOptions, ByCampaign, DayClicks, RunFiles};
 use crate::bill::TermsTimeline;
 use crate::error::BillingError;
@@ -85,7 +86,7 @@ pub(crate) async fn prove_in(work: &Work, key: &SigningKey, only: Option<Day>) -
         run.left_out.iter().all(|expired| expired.day != *day) && only.is_none_or(|only| only == *day)
     });
     for (day, revision) in due {
-        match leaves_of(work, day, revision).await {
+        match leaves_of(work, day, revision, only.is_some()).await {
             Ok((leaves, clicks)) => run.proven.extend(sign(work, (day, revision), &leaves, clicks, key).await?),
             Err(error) if error.next_move() == NextMove::Retry => return Err(error),
             Err(error) => {
@@ -97,13 +98,20 @@ pub(crate) async fn prove_in(work: &Work, key: &SigningKey, only: Option<Day>) -
     Ok(run)
 }
 
-/// A leaf for each line of the run, and the number of their clicks.
-async fn leaves_of(work: &Work, day: Day, revision: i32) -> Result<(Vec<Leaf>, u64), BillingError> {
+/// A leaf for each line of the run, and the number of their clicks. `is_nightly`: attribution follows, so the same pass
+/// writes its touches.
+async fn leaves_of(work: &Work, day: Day, revision: i32, is_nightly: bool) -> Result<(Vec<Leaf>, u64), BillingError> {
     let (lines, mut roots) = (final_lines(&work.database, day, revision).await?, Vec::new());
     for lines in lines.chunks(LINES_AT_ONCE) {
-        let files = RunFiles::of(files_of_run(&work.database, day, revision).await?);
+        let files = files_of_run(&work.database, day, revision).await?;
+        let touches = if is_nightly { TouchPlan::if_due(work, day, &files).await } else { Ok(None) };
+        let touches = touches.unwrap_or_else(|error| {
+            tracing::warn!(%day, %error, "the touches of this day are left to attribution");
+            None
+        });
+        let clicks = DayClicks::of(work, day, &RunFiles::of(files), false).await?;
         let terms = ByCampaign::terms_of(day, &TermsTimeline::new(terms_since(&work.database, day).await?));
-        roots.extend(line_roots(work, day, (&DayClicks::of(work, day, &files, false).await?, &terms), lines).await?);
+        roots.extend(line_roots(work, day, (&clicks, &terms), lines, touches).await?);
     }
     let leaf = |(line, root): (&FinalLine, Hash)| {
         let record = record_of(line, root)?.to_string();

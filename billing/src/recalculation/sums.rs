@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use clicktally_archive::ArchiveError;
 use clicktally_archive::work::{Context, Task};
-use clicktally_archive_file::records::{Label, Outputs, click_key};
+use clicktally_archive_file::records::{Label, Outputs, spread_key};
 use clicktally_database::Day;
 use clicktally_database::reports::cold::{AdRow, Kind, ReportFile};
 use clicktally_database::reports::quarters::is_kept_by_quarter;
@@ -156,8 +156,8 @@ fn owner_of(tag: Tag, sum: &AdRow) -> CampaignId {
 
 /// All hours of a day have one key. The keys of a campaign are close, so few files have its sums.
 fn put_part(tag: Tag, sum: &AdRow, texts: [&str; 2], outputs: &mut Outputs) {
-    let within = click_key(click_key(sum.ad_id) ^ u64::from(sum.dimensions.number())) >> 32;
-    RowRecord::put(outputs.of(PARTS), click_key(owner_of(tag, sum)) ^ within, tag, sum, texts);
+    let within = spread_key(spread_key(sum.ad_id) ^ u64::from(sum.dimensions.number())) >> 32;
+    RowRecord::put(outputs.of(PARTS), spread_key(owner_of(tag, sum)) ^ within, tag, sum, texts);
 }
 
 /// Billed amounts have rows of their own, because the previous release deletes every row with amounts to replace them.

@@ -2,10 +2,10 @@
 //!
 //! `clicktally billing differences` lists the same clicks by SQL, as a second opinion.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_archive::ArchiveError;
-use clicktally_archive::work::{Context, Task};
+use clicktally_archive::work::{Context, Dataset, Part, Planned, Task, TaskName, Work, pieces_of};
 use clicktally_archive_file::records::{Put, Take, window_key};
 use clicktally_archive_file::scan::CountedCopy;
 use clicktally_database::Day;
@@ -17,10 +17,10 @@ use foldhash::HashSet;
 use serde::{Deserialize, Serialize};
 
 use super::compare::OneSided;
-use crate::batch::{OWN_INPUT, each_id};
+use crate::batch::{Count, DayClicks, OWN_INPUT, each_id};
 use crate::report_rows::take_late_click;
 
-/// Its own input has the late clicks.
+/// What the stream went by.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct FindEvidence {
     pub(super) day: Day,
@@ -28,6 +28,13 @@ pub(super) struct FindEvidence {
     pub(super) gaps: Vec<(u32, ShardId, std::ops::Range<u64>)>,
     /// The stream knows an id until so long after the end of its minute.
     pub(super) allowed_lateness_ms: u64,
+}
+
+/// Its own input has the late clicks. It finishes `count` as a by-product.
+#[derive(Serialize, Deserialize)]
+pub(super) struct EvidenceTask {
+    find: FindEvidence,
+    count: TaskName,
 }
 
 /// The campaign and the ad of a record of its output, and the evidence.
@@ -49,13 +56,25 @@ struct Streamed {
 }
 
 impl FindEvidence {
+    /// `late`: the late clicks, keyed by click id.
+    pub(super) async fn run(self, work: &Work, clicks: &DayClicks, late: Dataset) -> Result<Dataset, ArchiveError> {
+        let task = |part: Part| {
+            let counted = Part { keys: part.keys.clone(), inputs: part.inputs[..OWN_INPUT].to_vec() };
+            let count = counted.with(self.day, Count(self.day)).name()?;
+            Ok(part.with(self.day, EvidenceTask { find: self.clone(), count }))
+        };
+        let tasks: Result<Vec<Planned<_>>, ArchiveError> =
+            clicks.parts(work, Some(late)).await?.into_iter().map(task).collect();
+        Ok(pieces_of(&work.run(tasks?).await?, (0, 0)))
+    }
+
     /// The stream knows an id, under every minute, until the minute of the first record is final. The archive has no
     /// watermarks, so `is_known` holds only where that is certain:
     ///
     /// * Minutes become final in order. A record that is not late finds the id of its own minute, and of a later one.
     /// * A watermark never passes the time of the log. So no minute is final before its lateness has passed there.
     fn stream(&self, copies: &[CountedCopy<'_>], late: &HashSet<LateRecord>, streamed: &mut Vec<Streamed>) {
-        let (mut first, mut later_minutes) = (None::<Minute>, HashSet::default());
+        let (mut first, mut later_minutes) = (None::<Minute>, BTreeSet::new());
         streamed.clear();
         for CountedCopy { click, .. } in copies {
             let (place, minute) = (click.place, Minute::of(click.event_time_ms));
@@ -79,13 +98,13 @@ impl FindEvidence {
 }
 
 /// Selects one of the counts.
-type Count = fn(&mut OneSided) -> &mut i64;
+type Counter = fn(&mut OneSided) -> &mut i64;
 
 /// A click differs only once, and gets its first cause. If it were evidence twice, it would explain another click that
 /// was lost.
-fn cause_of(index: usize, copies: &[CountedCopy<'_>], streamed: &[Streamed]) -> Option<Count> {
+fn cause_of(index: usize, copies: &[CountedCopy<'_>], streamed: &[Streamed]) -> Option<Counter> {
     let (copy, own) = (&copies[index], streamed[index]);
-    let is_overruled = copy.is_valid() != copy.click.is_valid_by_rules;
+    let is_overruled = copy.is_valid() != copy.click.is_valid_by_rules();
     let counts_it = |(other, streamed): (&CountedCopy<'_>, &Streamed)| {
         streamed.is_taken && other.first == index && other.window() == copy.window()
     };
@@ -97,26 +116,33 @@ fn cause_of(index: usize, copies: &[CountedCopy<'_>], streamed: &[Streamed]) -> 
         (true, true) if is_overruled => |found| &mut found.made_valid,
         (true, false) if is_overruled => |found| &mut found.made_invalid,
         // The stream goes by the rules, whatever a verdict says.
-        (false, _) if own.is_taken && copy.click.is_valid_by_rules && copy.window() != copies[copy.first].window() => {
+        (false, _)
+            if own.is_taken && copy.click.is_valid_by_rules() && copy.window() != copies[copy.first].window() =>
+        {
             |found| &mut found.strayed_copies
         }
         _ => return None,
     })
 }
 
-impl Task for FindEvidence {
+impl Task for EvidenceTask {
     const STAGE: &'static str = "evidence";
-    const IS_KEPT: bool = true;
+    const IS_KEPT: bool = false;
     type Output = ();
 
     fn run(self, context: &mut Context<'_>) -> Result<(), ArchiveError> {
-        let (mut late, mut streamed, span) = (HashSet::default(), Vec::new(), self.day.start_ms()..self.day.end_ms());
+        let day = self.find.day;
+        let span = day.start_ms()..day.end_ms();
+        let mut counted = context.by_product(&self.count)?;
+        let mut late = HashSet::default();
+        let mut streamed = Vec::new();
         context.each_record(OWN_INPUT, &mut |key, fields| late.extend([take_late_click(key, fields)]))?;
         let mut windows: BTreeMap<(u64, u64, Minute), OneSided> = BTreeMap::new();
-        each_id(context, self.day, &mut |copies, _| {
-            self.stream(copies, &late, &mut streamed);
+        let claimed_clicks = each_id(context, day, &mut |copies, _| {
+            self.find.stream(copies, &late, &mut streamed);
             for (index, copy) in copies.iter().enumerate().filter(|(_, copy)| span.contains(&copy.click.event_time_ms))
             {
+                counted.iter_mut().for_each(|counted| Count::add(copy, &mut counted.outputs));
                 if let Some(count) = cause_of(index, copies, &streamed) {
                     *count(windows.entry(copy.window()).or_default()) += 1;
                 }
@@ -129,6 +155,6 @@ impl Task for FindEvidence {
                 evidence.counts().into_iter().for_each(|count| fields.number(count.cast_unsigned()));
             });
         }
-        Ok(())
+        counted.map_or(Ok(()), |counted| context.finish(counted, &claimed_clicks))
     }
 }

@@ -28,7 +28,7 @@ pub use figures::{DAYS_SHOWN, ReconciliationFigures};
 pub use final_before::FinalBefore;
 pub use judgement::{ComparedDay, Judgement};
 pub use run::reconcile;
-pub(crate) use run::reconcile_in;
+pub(crate) use run::{count_with_evidence, reconcile_in};
 pub use summary::ReconciliationSummary;
 
-pub(crate) const STAGES: [Stage; 2] = [Stage::of::<evidence::FindEvidence>(), Stage::of::<windows::Compare>()];
+pub(crate) const STAGES: [Stage; 2] = [Stage::of::<evidence::EvidenceTask>(), Stage::of::<windows::Compare>()];

@@ -1,7 +1,7 @@
 //! One reconciliation of one day.
 
 use clicktally_archive::ArchiveStore;
-use clicktally_archive::work::{Dataset, Part, Work, pieces_of};
+use clicktally_archive::work::{Dataset, Part, Work};
 use clicktally_database::billing::known_files::lost_clicks;
 use clicktally_database::billing::{
     LogGap, Reconciliation, amounts_by_currency, backdatings, differing_clicks, files_of_run, final_windows, log_gaps,
@@ -13,6 +13,7 @@ use clicktally_database::reports::kept;
 use clicktally_database::{Database, Day};
 use clicktally_proto::fault;
 use clicktally_proto::identity::shard_key::Partitioner;
+use clicktally_proto::next_move::NextMove;
 
 use super::compare::Repriced;
 use super::day_evidence::{allowed_lateness_ms, gaps_in};
@@ -158,6 +159,18 @@ async fn before_loss(
 async fn evidence(work: &Work, day: Day, clicks: &DayClicks, gaps: &[LogGap]) -> Result<Dataset, BillingError> {
     let gaps = gaps.iter().map(|gap| (gap.log_generation, gap.shard, gap.offset_from..gap.offset_to)).collect();
     let task = FindEvidence { day, gaps, allowed_lateness_ms: allowed_lateness_ms(&work.database).await? };
-    let parts = clicks.parts(work, Some(late_clicks(work, day).await?)).await?;
-    Ok(pieces_of(&work.run(parts.into_iter().map(|part| part.with(day, task.clone())).collect()).await?, (0, 0)))
+    Ok(task.run(work, clicks, late_clicks(work, day).await?).await?)
+}
+
+/// Counts a day and finds its evidence in one pass. The bill and the reconciliation then find those tasks finished,
+/// unless their inputs have changed. They also report any error that needs an operator.
+#[clicktally_proto::boxed]
+pub(crate) async fn count_with_evidence(work: &Work, day: Day) -> Result<(), BillingError> {
+    let files = RunFiles::of_day(work, day).await?;
+    let clicks = DayClicks::of(work, day, &files, true).await?;
+    let gaps = gaps_in(&files.clicks, log_gaps(&work.database).await?);
+    match evidence(work, day, &clicks, &gaps).await {
+        Err(error) if error.next_move() == NextMove::Retry => Err(error),
+        _ => Ok(()),
+    }
 }

@@ -75,6 +75,7 @@ mod tripwire;
 mod verdict_claims;
 mod verdict_volume_claims;
 mod view_claims;
+mod work_bytes_claims;
 
 use std::process::ExitCode;
 
@@ -146,7 +147,9 @@ const CLAIMS: &[Claim] = claims![
     stage_claims::a_kill_in_a_task_and_in_a_commit_changes_no_result_and_leaves_nothing,
     #[long]
     stage_claims::a_kill_in_each_stage_changes_no_result_and_leaves_nothing,
-    stage_claims::a_late_click_repeats_few_tasks_and_an_erasure_leaves_no_hash_in_them,
+    stage_claims::a_late_click_repacks_few_files_and_an_erasure_leaves_no_hash_in_tasks,
+    work_bytes_claims::a_night_decodes_each_click_once_and_writes_and_keeps_few_bytes,
+    work_bytes_claims::a_review_decodes_no_file_again_for_its_few_clicks_of_the_day,
     stage_claims::a_day_whose_file_is_given_up_keeps_its_reconciliation,
     billing_claims::a_file_that_changed_stops_the_batch,
     billing_claims::a_table_changed_by_hand_is_an_error_that_names_it,

@@ -81,7 +81,7 @@ async fn night(
     Ok(options.batch.progress.stages())
 }
 
-async fn night_of(world: &World, options: BatchOptions) -> Result<Vec<StageReport>, BillingError> {
+pub(crate) async fn night_of(world: &World, options: BatchOptions) -> Result<Vec<StageReport>, BillingError> {
     night((&world.database, &world.store), options).await
 }
 
@@ -149,7 +149,7 @@ pub(crate) async fn a_kill_in_each_stage_changes_no_result_and_leaves_nothing(en
 }
 
 pub(crate) async fn a_kill_in_a_task_and_in_a_commit_changes_no_result_and_leaves_nothing(environment: &Environment) {
-    kill_in_stages(environment, |stage| ["count", "write bills", "write reports", "credits"].contains(&stage)).await;
+    kill_in_stages(environment, |stage| ["evidence", "write bills", "write reports", "credits"].contains(&stage)).await;
 }
 
 async fn kill_in_stages(environment: &Environment, is_chosen: fn(&str) -> bool) {
@@ -170,8 +170,10 @@ async fn kill_in_stages(environment: &Environment, is_chosen: fn(&str) -> bool) 
         let mut command = Command::from(child(CHILD, &task));
         command.env("CLICKTALLY_FAIL_AT", point).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap()
     };
-    let mut in_turn = Vec::from_iter(all.iter().map(|stage| stage.stage.as_str()));
-    in_turn.insert(in_turn.iter().position(|stage| *stage == "pack").unwrap() + 1, "verify");
+    // A by-product has no task of its own to kill.
+    let mut in_turn =
+        Vec::from_iter(all.iter().filter(|stage| stage.reused_tasks < stage.tasks).map(|stage| stage.stage.as_str()));
+    in_turn.insert(in_turn.iter().position(|stage| *stage == "sight").unwrap() + 1, "verify");
     for stage in in_turn.into_iter().filter(|stage| is_chosen(stage)) {
         if of_tasks.contains(stage) {
             let mut executor = start(format!("executor {folder}"), format!("task.{stage}"));
@@ -199,7 +201,7 @@ async fn kill_in_stages(environment: &Environment, is_chosen: fn(&str) -> bool) 
     assert_eq!(world.store.files(WORK_FOLDER).await.unwrap(), Vec::<String>::new());
 }
 
-pub(crate) async fn a_late_click_repeats_few_tasks_and_an_erasure_leaves_no_hash_in_them(environment: &Environment) {
+pub(crate) async fn a_late_click_repacks_few_files_and_an_erasure_leaves_no_hash_in_tasks(environment: &Environment) {
     let (world, verdicts) = two_days(environment).await;
     night_of(&world, options()).await.unwrap();
     let late = click("latecomer", 2, NOON_MS + HOUR_MS);
@@ -209,13 +211,16 @@ pub(crate) async fn a_late_click_repeats_few_tasks_and_an_erasure_leaves_no_hash
         WHERE stream = 'clicks' AND min_event_time_ms = $2 AND rows = 1";
     let noted = sqlx::query(note).bind(late.click_id.cast_signed()).bind(late.event_time_ms.cast_signed());
     noted.execute(&world.pool).await.unwrap();
-    let again = night_of(&world, options()).await.unwrap();
+    let packed = async || {
+        let names = world.store.files(WORK_FOLDER).await.unwrap().into_iter();
+        BTreeSet::from_iter(names.filter(|name| name.contains(".pack.") && name.ends_with(".done")))
+    };
+    let packed_before = packed().await;
+    night_of(&world, options()).await.unwrap();
     verdicts.stop().await;
     assert_eq!(count(&world, "SELECT sum(amount_micros)::bigint FROM billing.invoice WHERE revision = 2").await, 100);
-    for name in ["pack", "sight", "count"] {
-        let stage = again.iter().find(|stage| stage.stage == name).unwrap();
-        assert!((1..=stage.tasks / 4).contains(&(stage.tasks - stage.reused_tasks)), "{stage:?}");
-    }
+    let repacked = packed().await.difference(&packed_before).count();
+    assert!((1..=packed_before.len() / 4).contains(&repacked), "{repacked} of {}", packed_before.len());
 
     let has_hash = async |user_id: &str| {
         let contents = world.store.files(WORK_FOLDER).await.unwrap().into_iter();

@@ -33,8 +33,8 @@ section! {
         pub executors: String = String::new(), in OPTIONAL_ADDRESSES;
         /// If no executor answers, a run fails and is tried again. `false`: it warns, and does the work itself.
         pub executors_required: bool = true, in Switch;
-        /// For how many days finished tasks stay under `work/` in the archive, so that late clicks repeat only the tasks
-        /// that they touch. 0: nothing stays after a run.
+        /// For how many days packed clicks and their ids stay under `work/` in the archive, so that later runs decode
+        /// fewer files. 0: nothing stays after a run.
         pub work_days: u32 = 8, in 0..=WORK_DAYS_MAX;
         /// A run fills `billing.batch_ad_minute` and `billing.batch_signed_price`, with up to one row for each click.
         /// Set it to `false` unless your own queries read them. A run then empties them for its day.

@@ -17,6 +17,7 @@ use clicktally_proto::clock::Clock;
 use clicktally_proto::identity::shard_key::Partitioner;
 use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{Job, JobError, Plan, Progress};
+use futures::future::OptionFuture;
 use prometheus::{IntGaugeVec, Opts};
 
 use crate::config::{Config, Role};
@@ -78,7 +79,10 @@ impl Job for StoreSizes {
         let (own, archive) = known_bytes(&self.database).await.map_err(JobError::retry)?;
         self.show("postgres", own, rest_of(config.postgres.disk_gib, own)).await?;
         let store = ArchiveStore::open(&config.archive_location()).ok();
-        self.show("archive", archive, store.and_then(|store| store.free_bytes())).await?;
+        match OptionFuture::from(store.as_ref().map(ArchiveStore::work_bytes)).await.unwrap_or(Ok(0)) {
+            Ok(work) => self.show("archive", archive + work, store.as_ref().and_then(ArchiveStore::free_bytes)).await?,
+            Err(error) => tracing::warn!(%error, "the archive cannot be listed, so the metrics keep its previous size"),
+        }
         let admin = TopicAdmin::new(config.log.connection(), Partitioner::new(config.cluster.groups), None);
         match admin.sizes().await {
             Ok((bytes, free_bytes)) => {

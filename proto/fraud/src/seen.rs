@@ -79,6 +79,12 @@ impl Name {
         let text = text[..text.floor_char_boundary(NAME_BYTES_MAX)].replace(char::is_control, "?");
         Name { hash: hash_or_zero(&text), text }
     }
+
+    /// Allocates nothing for an ordinary name.
+    pub(crate) fn hash_of(text: &str) -> u64 {
+        let is_ordinary = text.len() <= NAME_BYTES_MAX && text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+        if is_ordinary { hash_or_zero(text) } else { Name::of(text).hash }
+    }
 }
 
 fn hash_or_zero(text: &str) -> u64 {
@@ -147,16 +153,36 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    pub(crate) fn origin(&mut self, source: &str, publisher: &str) -> Arc<Origin> {
+    fn origin(&mut self, key: u64, new: impl FnOnce() -> Origin) -> Arc<Origin> {
         if self.origins.len() >= ORIGINS_MAX {
             self.origins.clear();
         }
-        let new = || Arc::new(Origin { source: Name::of(source), publisher: Name::of(publisher) });
-        Arc::clone(self.origins.entry(hash(hash(0, source), publisher)).or_insert_with(new))
+        Arc::clone(self.origins.entry(key).or_insert_with(|| Arc::new(new())))
+    }
+
+    /// An origin with only the hash of its publisher. Rules and models read no more of it; tallies do.
+    pub(crate) fn unnamed_origin(&mut self, publisher: u64) -> Arc<Origin> {
+        let unnamed = |hash| Name { hash, text: String::new() };
+        self.origin(publisher, || Origin { source: unnamed(0), publisher: unnamed(publisher) })
     }
 
     pub(crate) fn read(&mut self, click: &Sighting<'_>, subject: u64, lists: &Lists) -> Seen {
-        let (ip, standing) = standing_of(click, lists);
+        let new = || Origin { source: Name::of(click.source), publisher: Name::of(click.publisher) };
+        let origin = self.origin(hash(hash(0, click.source), click.publisher), new);
+        Seen::of(click, subject, click.ip_address.parse().ok(), origin, lists)
+    }
+}
+
+impl Seen {
+    #[inline]
+    pub(crate) fn of(
+        click: &Sighting<'_>,
+        subject: u64,
+        ip: Option<IpAddr>,
+        origin: Arc<Origin>,
+        lists: &Lists,
+    ) -> Seen {
+        let ip = ip.map(|ip| ip.to_canonical());
         Seen {
             subject,
             event_time_ms: click.event_time_ms,
@@ -166,7 +192,7 @@ impl Reader {
             charge: click.charge,
             network: ip.map_or(0, network_of),
             sender: sender(click, ip, lists),
-            origin: self.origin(click.source, click.publisher),
+            origin,
             shard: click.shard,
             ad: (click.ad_id ^ (click.ad_id >> 32)) as u32,
             address: hash_or_zero(click.ip_address) as u32,
@@ -182,22 +208,20 @@ impl Reader {
             has_user: click.has_user(),
             is_untimely: false,
             is_warm_up: false,
-            standing,
+            standing: standing_of(click, ip, lists),
             suspected: click.suspected,
         }
     }
 }
 
-fn standing_of(click: &Sighting<'_>, lists: &Lists) -> (Option<IpAddr>, Standing) {
-    let ip = click.ip_address.parse().ok().map(|ip: IpAddr| ip.to_canonical());
-    let standing = if is_invalid(click.evidence, click.user_agent.as_bytes()) {
+fn standing_of(click: &Sighting<'_>, ip: Option<IpAddr>, lists: &Lists) -> Standing {
+    if is_invalid(click.evidence, click.user_agent.as_bytes()) {
         Standing::Captured(of_evidence(click.evidence).unwrap_or(Reason::Robot))
     } else if lists.is_allowed(click.user_id, ip) {
         Standing::Allowed
     } else {
         Standing::Open
-    };
-    (ip, standing)
+    }
 }
 
 fn sender(click: &Sighting<'_>, ip: Option<IpAddr>, lists: &Lists) -> u64 {

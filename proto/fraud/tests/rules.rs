@@ -86,10 +86,10 @@ fn review_by_key(memory_bytes: usize, clicks: &[Sighting<'_>]) -> Judged {
     let (mut packer, mut popularity, lists) = (Packer::default(), vec![0; COUNTERS], judges().lists);
     let [mut networks, mut subjects]: [BTreeMap<u64, Vec<Vec<u8>>>; 2] = Default::default();
     for click in clicks {
-        let packed = packer.pack(click, &lists);
+        let packed = packer.pack(click, click.ip_address.parse().ok(), &lists);
         packed.counters.into_iter().flatten().for_each(|counter| popularity[counter] += 1);
-        packed.network.into_iter().for_each(|key| networks.entry(key).or_default().push(packed.bytes.to_vec()));
-        subjects.entry(packed.subject).or_default().push(packed.bytes.to_vec());
+        packed.network.into_iter().for_each(|key| networks.entry(key).or_default().push(packed.for_network.to_vec()));
+        subjects.entry(packed.subject).or_default().push(packed.for_subject.to_vec());
     }
     let mut all = Judged::default();
     let mut judge = |mut review: KeyReview, keys: BTreeMap<u64, Vec<Vec<u8>>>| {

@@ -4,18 +4,36 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::fields::Take;
+use super::fields::{Put, Take};
 use super::keys::checksum;
+use super::sort::{Entry, sort};
 
-/// A piece has at most this share of a buffer's records. Evenly spread keys then make 128 pieces.
-const PIECES_MIN: usize = 96;
-/// So few records are not divided, because each piece costs its reader a request.
-const PIECE_RECORDS_MIN: usize = 256;
-/// In place of a record's length of one byte. The length follows in eight bytes.
+// A record is a tag, its key and its fields. A tag below `NEAR` is the length of the fields.
+/// The tag is this plus the length. Only the key's two low bytes follow; the others are those of the previous key.
+const NEAR: u8 = SAME - SHORT;
+/// The tag is this plus the length. The key is that of the previous record.
+const SAME: u8 = LONG - SHORT;
+/// The length follows the key.
 const LONG: u8 = u8::MAX;
+/// Only a record with fewer bytes of fields shortens its key. The first record of a piece never does.
+const SHORT: u8 = 64;
 
-/// The key of a record, and where the record begins.
-type Entry = (u64, usize);
+/// Where the records of a buffer are cut into pieces.
+#[derive(Debug, Clone)]
+pub struct Borders {
+    /// Sorted keys at which a piece must begin.
+    pub starts: Vec<u64>,
+    /// How many pieces evenly spread keys make. A power of two.
+    pub pieces: usize,
+    /// So few records are not cut further, because each piece may cost its reader a request.
+    pub records_min: usize,
+}
+
+impl Default for Borders {
+    fn default() -> Borders {
+        Borders { starts: Vec::new(), pieces: 128, records_min: 256 }
+    }
+}
 
 /// A piece of an object: sorted records. All records of a buffer with one key are in the same piece.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,29 +46,62 @@ pub struct Extent {
     pub checksum: u64,
 }
 
-/// Each record is its key, its length and its fields.
+impl Extent {
+    /// At least the bytes of its records with their whole keys. The memory of tasks is planned by it.
+    pub fn planned_bytes(&self) -> u64 {
+        self.bytes + 8 * self.records
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct Records {
     bytes: Vec<u8>,
     index: Vec<Entry>,
 }
 
-/// The key, the fields, and what follows the record.
 #[inline]
-fn split(record: &[u8]) -> (u64, &[u8], &[u8]) {
-    let key = Take(record).hash();
-    let (length, rest) = match record[8] {
-        LONG => (Take(&record[9..]).hash() as usize, &record[17..]),
-        length => (length.into(), &record[9..]),
+fn put_record(previous_key: u64, key: u64, fields: &[u8], piece: &mut Vec<u8>) {
+    match (u8::try_from(fields.len()), previous_key ^ key) {
+        (Ok(length @ ..SHORT), 0) => piece.push(SAME + length),
+        (Ok(length @ ..SHORT), ..=0xffff) => piece.extend([NEAR + length, key as u8, (key >> 8) as u8]),
+        (Ok(length @ ..NEAR), _) => {
+            piece.push(length);
+            piece.hash(key);
+        }
+        _ => {
+            piece.push(LONG);
+            piece.hash(key);
+            piece.number(fields.len() as u64);
+        }
+    }
+    piece.extend_from_slice(fields);
+}
+
+/// Takes the first record off, and returns its fields. `key` changes from the previous record's key to its own.
+#[inline]
+fn take_record<'a>(records: &mut &'a [u8], key: &mut u64) -> &'a [u8] {
+    let mut rest = Take(&records[1..]);
+    let length = match records[0] {
+        tag @ SAME.. if tag != LONG => usize::from(tag - SAME),
+        tag @ NEAR..SAME => {
+            *key = *key & !0xffff | u64::from(u16::from_le_bytes([records[1], records[2]]));
+            rest.0 = &records[3..];
+            usize::from(tag - NEAR)
+        }
+        tag => {
+            *key = rest.hash();
+            if tag == LONG { rest.narrow() } else { usize::from(tag) }
+        }
     };
-    (key, &rest[..length], &rest[length..])
+    *records = &rest.0[length..];
+    &rest.0[..length]
 }
 
 /// The key and the fields of each record.
 pub fn each_in_piece(mut piece: &[u8]) -> impl Iterator<Item = (u64, Take<'_>)> {
+    let mut key = 0;
     std::iter::from_fn(move || {
-        let (key, fields, rest) = (!piece.is_empty()).then(|| split(piece))?;
-        piece = rest;
+        let fields = (!piece.is_empty()).then(|| take_record(&mut piece, &mut key))?;
         Some((key, Take(fields)))
     })
 }
@@ -65,22 +116,26 @@ impl Records {
     pub fn push(&mut self, key: u64, fields: impl FnOnce(&mut Vec<u8>)) {
         let start = self.bytes.len();
         self.index.push((key, start));
-        self.bytes.extend_from_slice(&key.to_le_bytes());
         self.bytes.push(LONG);
+        self.bytes.hash(key);
         fields(&mut self.bytes);
         let length = self.bytes.len() - start - 9;
         match u8::try_from(length) {
-            Ok(length) if length < LONG => self.bytes[start + 8] = length,
-            _ => drop(self.bytes.splice(start + 9..start + 9, (length as u64).to_le_bytes())),
+            Ok(length) if length < NEAR => self.bytes[start] = length,
+            _ => {
+                self.bytes.number(length as u64);
+                self.bytes[start + 9..].rotate_left(length);
+            }
         }
     }
 
     pub fn add_piece(&mut self, piece: &[u8]) {
         let (end, mut rest) = (self.bytes.len() + piece.len(), piece);
+        let mut key = 0;
         while !rest.is_empty() {
-            let (key, _, next) = split(rest);
-            self.index.push((key, end - rest.len()));
-            rest = next;
+            let start = end - rest.len();
+            take_record(&mut rest, &mut key);
+            self.index.push((key, start));
         }
         self.bytes.extend_from_slice(piece);
     }
@@ -91,16 +146,17 @@ impl Records {
 
     /// Reads them in the order of their keys. Records with one key keep their order.
     pub fn sorted(&mut self) -> Cursor<'_> {
-        self.index.sort_unstable();
+        sort(&mut self.index);
         Cursor { bytes: &self.bytes, index: &self.index }
     }
 
-    /// Appends the records as pieces. A piece begins at each of `starts`, which are sorted, and at round binary keys. So
+    /// Appends the records as pieces. A piece begins at each of the starts, and at round binary keys. So
     /// the pieces of different buffers have the same borders.
-    pub fn write_pieces(mut self, starts: &[u64], object: &mut Vec<u8>) -> Vec<Extent> {
-        self.index.sort_unstable();
+    pub fn write_pieces(mut self, borders: &Borders, object: &mut Vec<u8>) -> Vec<Extent> {
+        let Borders { starts, pieces, records_min } = borders;
+        sort(&mut self.index);
         object.reserve(self.bytes.len());
-        let records_max = (self.index.len() / PIECES_MIN).max(PIECE_RECORDS_MIN);
+        let records_max = (self.index.len() / (pieces / 4 * 3)).max(*records_min);
         let (mut extents, mut unwritten) = (Vec::new(), vec![self.index.as_slice()]);
         while let Some(entries) = unwritten.pop() {
             let (Some(&(first_key, _)), Some(&(last_key, _))) = (entries.first(), entries.last()) else { continue };
@@ -113,9 +169,10 @@ impl Records {
                 continue;
             }
             let offset = object.len();
-            for &(_, start) in entries {
-                let record = &self.bytes[start..];
-                object.extend_from_slice(&record[..record.len() - split(record).2.len()]);
+            let mut previous_key = !first_key;
+            for &(key, start) in entries {
+                let fields = take_record(&mut &self.bytes[start..], &mut 0);
+                put_record(std::mem::replace(&mut previous_key, key), key, fields, object);
             }
             let piece = &object[offset..];
             extents.push(Extent {
@@ -145,14 +202,20 @@ impl<'a> Cursor<'a> {
         self.index.first().map(|(key, _)| *key)
     }
 
+    /// Skips the records of lower keys, and returns those of this key without taking them off.
+    #[inline]
+    pub fn seek(&mut self, key: u64) -> Cursor<'a> {
+        self.index = &self.index[self.index.iter().take_while(|(own, _)| *own < key).count()..];
+        let count = self.index.iter().take_while(|(own, _)| *own == key).count();
+        Cursor { bytes: self.bytes, index: &self.index[..count] }
+    }
+
     /// Takes the records of a key off, and skips those of lower keys.
     #[inline]
     pub fn take_key(&mut self, key: u64) -> Cursor<'a> {
-        let from = self.index.iter().take_while(|(own, _)| *own < key).count();
-        let count = self.index[from..].iter().take_while(|(own, _)| *own == key).count();
-        let (index, rest) = self.index[from..].split_at(count);
-        self.index = rest;
-        Cursor { bytes: self.bytes, index }
+        let of_key = self.seek(key);
+        self.index = &self.index[of_key.len()..];
+        of_key
     }
 }
 
@@ -162,7 +225,7 @@ impl<'a> Iterator for Cursor<'a> {
     #[inline]
     fn next(&mut self) -> Option<Take<'a>> {
         let (_, start) = self.index.split_off_first()?;
-        Some(Take(split(&self.bytes[*start..]).1))
+        Some(Take(take_record(&mut &self.bytes[*start..], &mut 0)))
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -180,6 +243,7 @@ pub type Label = (u8, u64);
 pub struct Outputs(pub BTreeMap<Label, Records>);
 
 impl Outputs {
+    #[inline]
     pub fn of(&mut self, label: Label) -> &mut Records {
         self.0.entry(label).or_default()
     }
@@ -192,7 +256,21 @@ impl Outputs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::{Put, click_id_of, click_key};
+    use crate::records::{click_id_of, click_key};
+
+    #[test]
+    fn equal_and_near_keys_take_less_room_and_are_read_back() {
+        let keys = [1 << 40, 1 << 40, (1 << 40) + 0xffff, (1 << 40) + 0x1_0000];
+        for (length, key_bytes) in [(0, 18), (63, 18), (64, 32), (126, 32)] {
+            let (mut records, mut object) = (Records::default(), Vec::new());
+            keys.iter().for_each(|key| records.push(*key, |fields| fields.extend(vec![7; length])));
+            records.write_pieces(&Borders::default(), &mut object);
+            assert_eq!(object.len(), key_bytes + keys.len() * (1 + length));
+            assert!(
+                each_in_piece(&object).map(|(key, fields)| (key, fields.0.len())).eq(keys.map(|key| (key, length)))
+            );
+        }
+    }
 
     #[test]
     fn pieces_hold_every_record_in_order_and_begin_at_each_start() {
@@ -201,7 +279,7 @@ mod tests {
             records.push(click_key(id), |fields| fields.bytes(&vec![7; id as usize % 300]));
         }
         let start = u64::MAX / 3;
-        let extents = records.write_pieces(&[start], &mut object);
+        let extents = records.write_pieces(&Borders { starts: vec![start], ..Borders::default() }, &mut object);
         assert_eq!(extents.len(), 129);
         assert!(extents.iter().all(|piece| (piece.first_key < start) == (piece.last_key < start)));
         let mut read = Records::default();

@@ -1,7 +1,8 @@
 //! The fields of a record.
 
 pub trait Put {
-    /// Seven bits in a byte, so a small number is short.
+    /// Seven bits in a byte, so a small number is short. The trailing zeros of the first byte count the further
+    /// bytes, so a number is written and read as one word.
     fn number(&mut self, number: u64);
     fn hash(&mut self, hash: u64);
     fn bytes(&mut self, bytes: &[u8]);
@@ -9,12 +10,15 @@ pub trait Put {
 
 impl Put for Vec<u8> {
     #[inline]
-    fn number(&mut self, mut number: u64) {
-        while number >= 0x80 {
-            self.push(number as u8 | 0x80);
-            number >>= 7;
+    fn number(&mut self, number: u64) {
+        let length = (number | 1).ilog2() as usize / 7 + 1;
+        if length > 8 {
+            self.push(0);
+            return self.hash(number);
         }
-        self.push(number as u8);
+        let end = self.len() + length;
+        self.hash((number << 1 | 1) << (length - 1));
+        self.truncate(end);
     }
 
     #[inline]
@@ -39,16 +43,17 @@ pub struct Take<'a>(pub &'a [u8]);
 impl<'a> Take<'a> {
     #[inline]
     pub fn number(&mut self) -> u64 {
-        let (mut number, mut length) = (0, 0);
-        loop {
-            let byte = self.0[length];
-            number |= u64::from(byte & 0x7f) << (7 * length);
-            length += 1;
-            if byte < 0x80 {
-                self.0 = &self.0[length..];
-                return number;
-            }
+        let length = self.0[0].trailing_zeros() as usize + 1;
+        if length > 8 {
+            self.0 = &self.0[1..];
+            return self.hash();
         }
+        let word = match self.0.first_chunk() {
+            Some(bytes) => u64::from_le_bytes(*bytes) & u64::MAX >> (64 - 8 * length),
+            None => self.0[..length].iter().rfold(0, |word, byte| word << 8 | u64::from(*byte)),
+        };
+        self.0 = &self.0[length..];
+        word >> length
     }
 
     /// A number that was widened from a narrower type.
@@ -75,5 +80,20 @@ impl<'a> Take<'a> {
     #[inline]
     pub fn text(&mut self) -> &'a str {
         str::from_utf8(self.bytes()).expect("the bytes were a string")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_of_any_length_is_read_back_before_another_and_at_the_end() {
+        for number in (0..64).flat_map(|bit| [1 << bit, u64::MAX >> bit, 0]) {
+            let mut fields = Vec::new();
+            (0..9).for_each(|_| fields.number(number));
+            let mut read = Take(&fields);
+            assert!((0..9).all(|_| read.number() == number) && read.0.is_empty(), "{number}");
+        }
     }
 }

@@ -3,6 +3,8 @@
 use std::ops::RangeInclusive;
 
 use clicktally_proto::event_time::Minute;
+use clicktally_proto::identity::ids::ClickId;
+use clicktally_proto::identity::shard_key::{SALTS, salt};
 use twox_hash::XxHash64;
 
 /// 2^64 divided by the golden ratio. It is odd, so a product with it loses no bit.
@@ -13,22 +15,41 @@ const _: () = assert!(MIXER.wrapping_mul(INVERSE) == 1);
 const DAY_MINUTES: u32 = 24 * 60;
 const MINUTE_BITS: u64 = DAY_MINUTES.next_power_of_two() as u64 - 1;
 
-/// Each id has a key of its own. Ids of one shard share some bits, and minted ids begin with the time.
+const SALT_BITS: u32 = SALTS.ilog2();
+/// The bits of a click's key that follow its salt.
+const MIXED_BITS: u32 = u64::BITS - SALT_BITS;
+const MIXED: u64 = u64::MAX >> SALT_BITS;
+
+/// Each number has a key of its own.
+#[inline]
+pub fn spread_key(number: u64) -> u64 {
+    (number ^ (number >> 32)).wrapping_mul(MIXER)
+}
+
+/// Each id has a key of its own, which begins with its salt. A shard has one salt, so the clicks of a file go to only a
+/// sixteenth of the next stage's tasks, in pieces that are sixteen times as large.
 #[inline]
 pub fn click_key(click_id: u64) -> u64 {
-    (click_id ^ (click_id >> 32)).wrapping_mul(MIXER)
+    u64::from(salt(ClickId(click_id))) << MIXED_BITS | spread_key(click_id >> SALT_BITS) & MIXED
 }
 
 #[inline]
 pub fn click_id_of(click_key: u64) -> u64 {
-    let folded = click_key.wrapping_mul(INVERSE);
-    folded ^ (folded >> 32)
+    let folded = click_key.wrapping_mul(INVERSE) & MIXED;
+    let high_bits = (folded ^ (folded >> 32)) << SALT_BITS;
+    // The salt is the sum of the id's low bits and of the salt of its other bits.
+    high_bits | ((click_key >> MIXED_BITS).wrapping_sub(salt(ClickId(high_bits)).into()) % u64::from(SALTS))
 }
 
 /// The keys of all minutes of a campaign. A campaign that outgrows a task is divided by minute.
 #[inline]
 pub fn campaign_keys(campaign_id: u64) -> RangeInclusive<u64> {
-    let key = click_key(campaign_id);
+    campaign_keys_around(spread_key(campaign_id))
+}
+
+/// The same, given one of those keys.
+#[inline]
+pub fn campaign_keys_around(key: u64) -> RangeInclusive<u64> {
     key & !MINUTE_BITS..=key | MINUTE_BITS
 }
 
@@ -47,4 +68,16 @@ pub fn whole_campaigns(keys: &RangeInclusive<u64>) -> RangeInclusive<u64> {
 #[inline]
 pub fn checksum(bytes: &[u8]) -> u64 {
     XxHash64::oneshot(0, bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_gives_its_click_id_back_whether_that_is_minted_or_foreign() {
+        for click_id in (0..10_000).flat_map(|number| [number, !number, spread_key(number)]) {
+            assert_eq!(click_id_of(click_key(click_id)), click_id);
+        }
+    }
 }

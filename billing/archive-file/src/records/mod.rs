@@ -5,11 +5,14 @@
 
 mod fields;
 mod keys;
+mod sort;
 
 mod buffer;
 mod ranges;
 
-pub use buffer::{Cursor, Extent, Label, Outputs, Records, each_in_piece};
+pub use buffer::{Borders, Cursor, Extent, Label, Outputs, Records, each_in_piece};
 pub use fields::{Put, Take};
-pub use keys::{campaign_keys, checksum, click_id_of, click_key, whole_campaigns, window_key};
+pub use keys::{
+    campaign_keys, campaign_keys_around, checksum, click_id_of, click_key, spread_key, whole_campaigns, window_key,
+};
 pub use ranges::range_starts;

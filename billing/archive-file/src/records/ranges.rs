@@ -11,8 +11,11 @@ pub fn range_starts(pieces: Vec<&Extent>, bytes_max: u64, starts: &mut BTreeSet<
     while let Some((first, last, mut pieces)) = ranges.pop() {
         pieces.retain(|piece| piece.first_key <= last && piece.last_key >= first);
         let within = |piece: &&Extent| {
+            if first <= piece.first_key && piece.last_key <= last {
+                return piece.planned_bytes().into();
+            }
             let keys = u128::from(piece.last_key.min(last) - piece.first_key.max(first)) + 1;
-            u128::from(piece.bytes) * keys / (u128::from(piece.last_key - piece.first_key) + 1)
+            u128::from(piece.planned_bytes()) * keys / (u128::from(piece.last_key - piece.first_key) + 1)
         };
         starts.insert(first);
         if first < last && pieces.iter().map(within).sum::<u128>() > bytes_max.into() {

@@ -43,8 +43,6 @@ pub enum Fields {
     Ids,
     /// What tells whether a copy counts and is valid. No user or address, and no dimension but the country.
     Counting,
-    /// What the review for fraud judges by. No dimension but the country, and no cost.
-    Review,
     /// What tells which verdict is in force. No reason or judge.
     Ranking,
 }
@@ -109,19 +107,12 @@ impl Fields {
             "attributes",
             "country",
         ];
-        const REVIEW: [&str; 20] = {
-            let mut columns = ["user_id"; 20];
-            columns.split_at_mut(COUNTING.len()).0.copy_from_slice(&COUNTING);
-            (columns[18], columns[19]) = ("ip_address", "impression_token");
-            columns
-        };
         const RANKING: [&str; 7] =
             ["click_id", "event_time_ms", "traffic", "tier", "decided_at_ms", "click_campaign_id", "click_shard"];
         match self {
             Fields::All => None,
             Fields::Ids => Some(&["click_id", "event_time_ms"]),
             Fields::Counting => Some(&COUNTING),
-            Fields::Review => Some(&REVIEW),
             Fields::Ranking => Some(&RANKING),
         }
     }

@@ -50,6 +50,8 @@ pub struct ScannedCell {
 /// Names the terms of a click by its campaign, event time and arrival, and 0 if there are none.
 pub(super) type RevisionOf<'a> = &'a dyn Fn(CampaignId, UnixMillis, UnixMillis) -> i64;
 
+const TABLE_CELLS_KEPT: usize = 100;
+
 type CellKey = (CampaignId, Minute, AdId, Dimensions, i64, Option<SignedPrice>);
 
 /// Writes one copy as a cell whose terms are not known yet.
@@ -124,25 +126,29 @@ impl ScannedCell {
         });
     }
 
-    /// `times`: the event time and the arrival that stand in for the terms. Most counts are 0, and take one bit.
+    /// `times`: the event time and the arrival that stand in for the terms. Most counts are 0 or 1, and take one bit.
     fn put_numbers(&mut self, times: Option<(UnixMillis, UnixMillis)>, fields: &mut Vec<u8>) {
+        let counts = self.counts().map(|count| *count);
+        let price = self.signed_price.map_or(0, SignedPrice::micros).cast_unsigned();
+        let amounts = [price, self.costs.sum_micros.cast_unsigned(), self.costs.count];
+        let has_amounts = amounts != [0; 3];
+        let has_sums = counts.iter().any(|count| *count > 1);
+        let flags = [times.is_some(), has_amounts, has_sums].into_iter().chain(counts.map(|count| count > 0));
+        fields.number(flags.rfold(0, |bits, flag| bits << 1 | u64::from(flag)));
         fields.number(self.campaign_id);
-        fields.number(self.minute.0.into());
         fields.number(self.ad_id);
         fields.number(self.dimensions.number().into());
-        fields.number(self.signed_price.map_or(0, SignedPrice::micros).cast_unsigned());
-        fields.number(self.costs.sum_micros.cast_unsigned());
-        fields.number(self.costs.count);
-        match times {
-            Some((event_time_ms, arrival_ms)) => {
-                fields.number(1 + event_time_ms - self.minute.start_ms());
-                fields.number(arrival_ms ^ event_time_ms);
-            }
-            None => [0, self.terms_revision.cast_unsigned()].into_iter().for_each(|number| fields.number(number)),
+        let when = match times {
+            Some((event_time_ms, arrival_ms)) => [event_time_ms, arrival_ms ^ event_time_ms],
+            None => [self.minute.0.into(), self.terms_revision.cast_unsigned()],
+        };
+        when.into_iter().for_each(|number| fields.number(number));
+        if has_amounts {
+            amounts.into_iter().for_each(|amount| fields.number(amount));
         }
-        let counts = self.counts().map(|count| *count);
-        fields.number(counts.iter().rev().fold(0, |bits, count| bits << 1 | u64::from(*count > 0)));
-        counts.into_iter().filter(|count| *count > 0).for_each(|count| fields.number(count));
+        if has_sums {
+            counts.into_iter().filter(|count| *count > 0).for_each(|count| fields.number(count));
+        }
     }
 
     /// Reads what [`ScannedCell::put`] wrote.
@@ -151,24 +157,29 @@ impl ScannedCell {
     }
 
     fn take_with(mut fields: Take<'_>, revision_of: RevisionOf<'_>) -> ScannedCell {
+        let flags = fields.number();
+        let [has_times, has_amounts, has_sums, has_counts @ ..]: [bool; 12] =
+            std::array::from_fn(|bit| flags >> bit & 1 == 1);
         let mut cell = ScannedCell {
             campaign_id: fields.number(),
-            minute: Minute(fields.narrow()),
             ad_id: fields.number(),
             dimensions: Dimensions::from_number(fields.narrow()).expect("the number was that of dimensions"),
-            signed_price: SignedPrice::of_micros(fields.number().cast_signed()),
-            costs: CostSum { sum_micros: fields.number().cast_signed(), count: fields.number() },
             ..ScannedCell::default()
         };
-        cell.terms_revision = match fields.number().checked_sub(1).map(|ms| cell.minute.start_ms() + ms) {
-            Some(event_time_ms) => revision_of(cell.campaign_id, event_time_ms, fields.number() ^ event_time_ms),
-            None => fields.number().cast_signed(),
-        };
-        let present = fields.number();
-        for (bit, count) in cell.counts().into_iter().enumerate() {
-            if present >> bit & 1 == 1 {
-                *count = fields.number();
-            }
+        if has_times {
+            let event_time_ms = fields.number();
+            cell.minute = Minute::of(event_time_ms);
+            cell.terms_revision = revision_of(cell.campaign_id, event_time_ms, fields.number() ^ event_time_ms);
+        } else {
+            cell.minute = Minute(fields.narrow());
+            cell.terms_revision = fields.number().cast_signed();
+        }
+        if has_amounts {
+            cell.signed_price = SignedPrice::of_micros(fields.number().cast_signed());
+            cell.costs = CostSum { sum_micros: fields.number().cast_signed(), count: fields.number() };
+        }
+        for (count, is_present) in cell.counts().into_iter().zip(has_counts) {
+            *count = if is_present && has_sums { fields.number() } else { is_present.into() };
         }
         cell.users = UserSketch::from_bytes(fields.0).expect("the bytes were a sketch");
         cell
@@ -197,13 +208,12 @@ impl CellSums {
         }
     }
 
-    /// By key, and then in the order of their fields.
-    pub fn into_sorted(self) -> Vec<ScannedCell> {
-        let CellSums { mut cells, .. } = self;
-        cells.sort_by_cached_key(ScannedCell::key);
-        for of_key in cells.chunk_by_mut(|one, next| one.key() == next.key()) {
-            of_key.sort_unstable_by_key(ScannedCell::identity);
-        }
-        cells
+    /// Takes all cells out, in the order of their fields.
+    pub fn drain_sorted(&mut self) -> impl Iterator<Item = ScannedCell> {
+        self.table.clear();
+        // Clearing takes time for all of a table's room, so one large window must not slow down the later ones.
+        self.table.shrink_to(self.cells.len().max(TABLE_CELLS_KEPT), |(hash, _)| *hash);
+        self.cells.sort_unstable_by_key(ScannedCell::identity);
+        self.cells.drain(..)
     }
 }

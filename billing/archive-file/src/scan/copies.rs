@@ -5,6 +5,7 @@ use clicktally_proto::verdict::TrafficClass;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
+use super::event_id::EventId;
 use super::packed_click::PackedClick;
 use crate::records::Records;
 use crate::verdicts::Verdicts;
@@ -48,7 +49,7 @@ impl<'a> CountedCopy<'a> {
         let validity = match verdict {
             Some(TrafficClass::Valid) => Validity::Valid,
             Some(TrafficClass::SophisticatedInvalid) => Validity::SophisticatedInvalid,
-            None if click.is_valid_by_rules => Validity::Valid,
+            None if click.is_valid_by_rules() => Validity::Valid,
             _ => Validity::GeneralInvalid,
         };
         CountedCopy { click, validity, is_judged: verdict.is_some(), finding: Finding::Click, first: 0 }
@@ -82,7 +83,7 @@ impl<'a> CountedCopy<'a> {
 
 /// Hands over the records that one shard has with one click id, in the order of the log. Ids come in the order of their
 /// keys.
-pub fn each_click_id(clicks: &mut Records, verdicts: &Verdicts, see: &mut dyn FnMut(&[CountedCopy<'_>])) {
+pub fn each_click_id<'a>(clicks: &'a mut Records, verdicts: &Verdicts, see: &mut dyn FnMut(&[CountedCopy<'a>])) {
     let (mut sorted, mut of_id) = (clicks.sorted(), Vec::new());
     while let Some(key) = sorted.key() {
         of_id.clear();
@@ -99,7 +100,7 @@ pub fn each_click_id(clicks: &mut Records, verdicts: &Verdicts, see: &mut dyn Fn
 
 /// The click id alone is a hash, which two clicks may share.
 fn find_copies(copies: &mut [CountedCopy<'_>]) {
-    let mut first_of_event: HashMap<(&[u8], &[u8]), usize, FixedState> = HashMap::default();
+    let mut first_of_event: HashMap<(&[u8], EventId<'_>), usize, FixedState> = HashMap::default();
     for index in 0..copies.len() {
         let PackedClick { source, event_id, .. } = copies[index].click;
         let first = *first_of_event.entry((source, event_id)).or_insert(index);

@@ -11,6 +11,7 @@
 //! * Its verdict decides whether it is valid. Without one, the rules at capture do.
 
 mod agents;
+mod event_id;
 mod labels;
 mod pack;
 mod packed_click;
@@ -22,6 +23,7 @@ mod cells;
 
 pub use cells::{CellSums, ScannedCell, put_copy};
 pub use copies::{CountedCopy, Finding, Validity, each_click_id};
-pub use pack::{CLICKS, ClickPacker, SetAside, TEXTS, batches_to_pack, day_number};
+pub use event_id::EventId;
+pub use pack::{CLICKS, ClickPacker, Sender, SetAside, TEXTS, batches_to_pack, day_number};
 pub use packed_click::PackedClick;
 pub use packed_verdict::{each_verdict, put_verdict};

@@ -1,12 +1,15 @@
 //! The pass over the rows of files.
 
+use std::collections::BTreeSet;
 use std::ops::AddAssign;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrowPrimitiveType, AsArray, PrimitiveArray};
+use arrow::array::{Array, ArrayAccessor, ArrowPrimitiveType, AsArray, PrimitiveArray, StringArray};
 use arrow::datatypes::{DataType, Field, Int32Type, Int64Type, Schema, UInt16Type, UInt32Type, UInt64Type};
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
+use clicktally_fraud_marks::evidence::observed;
+use clicktally_proto::click::publisher::publisher_of;
 use clicktally_proto::click::shared_id::unique_user;
 use clicktally_proto::counts::dimensions::{Dimension, Dimensions};
 use clicktally_proto::counts::user_sketch::UserSketch;
@@ -22,6 +25,7 @@ use parquet::file::metadata::RowGroupMetaData;
 use serde::{Deserialize, Serialize};
 
 use super::agents::Agents;
+use super::event_id::EventId;
 use super::labels::Labels;
 use super::packed_click::PackedClick;
 use crate::copy_rules::{CopyFacts, CopyRole, CopyRules};
@@ -54,7 +58,7 @@ const NUMBERS: [&str; 10] = [
 const COST: &str = "cost_per_click_micros";
 /// Each text of their dictionaries is judged once.
 const LABELS: [&str; 5] = ["user_agent", "device_type", "country", "region", "ad_format"];
-const VIEWS: [&str; 5] = ["source", "event_id", "user_id", "ad_text", "campaign_text"];
+const VIEWS: [&str; 7] = ["source", "event_id", "user_id", "ip_address", "attributes", "ad_text", "campaign_text"];
 /// It is decoded only where it may have a price.
 const TOKEN: &str = "impression_token";
 /// Beyond so many texts, all are forgotten, and are written again.
@@ -108,11 +112,25 @@ pub fn batches_to_pack(content: Bytes) -> Result<impl Iterator<Item = Result<Rec
     Ok((0..row_groups).flat_map(of_row_group))
 }
 
+/// The texts of a click that the review for fraud judges by. Some are personal, so no record has them.
+#[derive(Clone, Copy)]
+pub struct Sender<'a> {
+    pub source: &'a str,
+    pub publisher: &'a str,
+    pub user_id: &'a str,
+    pub ip_address: &'a str,
+    pub user_agent: &'a str,
+    pub country: &'a str,
+    pub attributes: &'a str,
+}
+
 /// Turns rows into the records of [`CLICKS`] and [`TEXTS`].
 #[derive(Debug, Default)]
 pub struct ClickPacker {
     rules: CopyRules,
     pub aside: SetAside,
+    /// The numbers of the days that have clicks.
+    pub days: BTreeSet<u64>,
     agents: Agents,
     is_robot: Labels<bool>,
     /// In the order of [`Dimension::ALL`].
@@ -131,6 +149,20 @@ impl ClickPacker {
     /// # Errors
     /// `Mistyped`: this is no file of clicks.
     pub fn add(&mut self, rows: &RecordBatch, generation: u32, outputs: &mut Outputs) -> Result<(), FileError> {
+        self.add_and_show(rows, generation, outputs, &mut |_, _| ())
+    }
+
+    /// As [`ClickPacker::add`], and hands over each click that it packs.
+    ///
+    /// # Errors
+    /// `Mistyped`: this is no file of clicks.
+    pub fn add_and_show(
+        &mut self,
+        rows: &RecordBatch,
+        generation: u32,
+        outputs: &mut Outputs,
+        see: &mut dyn FnMut(&PackedClick<'_>, &Sender<'_>),
+    ) -> Result<(), FileError> {
         let (shard, home_shard) = (numbers::<UInt16Type>(rows, "shard")?, numbers::<UInt16Type>(rows, "home_shard")?);
         let wide = |name| numbers::<UInt64Type>(rows, name);
         let (offset, position) = (wide("log_offset")?, numbers::<UInt32Type>(rows, "position")?);
@@ -150,7 +182,9 @@ impl ClickPacker {
         if self.texts.len() > TEXTS_KNOWN_MAX {
             self.texts.clear();
         }
+        let sent = ["user_agent", "country"].map(|name| labelled(name)?.downcast_dict::<StringArray>());
         let mut user_sketch = Vec::new();
+        let mut event_bytes = Vec::new();
         self.aside.rows_read += rows.num_rows() as u64;
         for row in 0..rows.num_rows() {
             if ids.is_null(row) {
@@ -158,7 +192,8 @@ impl ClickPacker {
                 continue;
             }
             let texts = views.map(|view| view.filter(|view| view.is_valid(row)).map(|view| view.value(row)));
-            let [source, event_id, user_id, ad_text, campaign_text] = texts.map(Option::unwrap_or_default);
+            let [source, event_id, user_id, ip_address, attributes, ad_text, campaign_text] =
+                texts.map(Option::unwrap_or_default);
             let (event_time_ms, arrival_ms) = (times.value(row), arrivals.value(row));
             let names = [(campaigns.value(row), campaign_text), (ads.value(row), ad_text)];
             for (id, text) in names.into_iter().filter(|(id, text)| *id <= ID_MAX && !text.is_empty()) {
@@ -180,6 +215,7 @@ impl ClickPacker {
                 None => {
                     write_sketch(user_id, &mut user_sketch);
                     let (partition, click_id) = (ShardId(shard.value(row)), ids.value(row));
+                    let publisher = &*publisher_of(attributes);
                     let click = PackedClick {
                         click_id,
                         place: Place {
@@ -194,19 +230,28 @@ impl ClickPacker {
                         arrival_ms,
                         dimensions: dimensions.iter_mut().fold(Dimensions::NONE, |all, part| all.with(*part.at(row))),
                         signed_price: tokens.and_then(|tokens| SignedPrice::of_token(tokens.value(row))),
-                        is_valid_by_rules: evidence.value(row) == 0 && !*is_robot.at(row),
+                        evidence: evidence.value(row),
+                        is_robot: *is_robot.at(row),
+                        suspected: observed(attributes),
+                        is_anonymous: user_id.is_empty() && ip_address.is_empty(),
+                        is_address_erased: texts[3].is_none(),
                         is_erased: texts[2].is_none(),
                         cost_micros: costs.filter(|costs| costs.is_valid(row)).map_or(0, |costs| costs.value(row)),
                         user_key: user_key_of_click(user_id, click_id),
                         user_sketch: &user_sketch,
                         source: source.as_bytes(),
-                        event_id: event_id.as_bytes(),
+                        event_id: EventId::of(event_id.as_bytes(), &mut event_bytes),
+                        publisher: publisher.as_bytes(),
                         ad_text: ad_text.as_bytes(),
                     };
                     click.put(outputs.of((CLICKS, day_number(event_time_ms))));
+                    let [user_agent, country] = sent
+                        .map(|texts| texts.filter(|texts| texts.is_valid(row)).map_or("", |texts| texts.value(row)));
+                    see(&click, &Sender { source, publisher, user_id, ip_address, user_agent, country, attributes });
                 }
             }
         }
+        self.days.extend(outputs.0.keys().filter(|(kind, _)| *kind == CLICKS).map(|(_, day)| day));
         Ok(())
     }
 }
@@ -291,7 +336,7 @@ mod tests {
             of_id.iter().for_each(|copy| put_copy(copy, &mut copies));
         });
         copies.sorted().for_each(|copy| sums.add(copy, &|_, _, _| 1));
-        let cells = sums.into_sorted();
+        let cells = Vec::from_iter(sums.drain_sorted());
         let sum = |count: fn(&crate::scan::ScannedCell) -> u64| cells.iter().map(count).sum::<u64>();
         let counts = [sum(|cell| cell.clicks), sum(|cell| cell.duplicates), sum(|cell| cell.conflicts)];
         assert_eq!((packer.aside.rows_read, counts), (2_000, [1_000, 1_000, 100]));

@@ -1,5 +1,6 @@
-//! One copy of a click, with what counting, proofs and attribution need of it.
+//! One copy of a click, with what rulings, counting, proofs and attribution need of it.
 
+use clicktally_fraud_marks::reason::Reason;
 use clicktally_proto::counts::dimensions::Dimensions;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::{AdId, CampaignId};
@@ -7,6 +8,7 @@ use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::money::Micros;
 use clicktally_proto::signed_price::SignedPrice;
 
+use super::event_id::EventId;
 use crate::records::{Put, Records, Take, click_id_of, click_key};
 use crate::rows::Place;
 
@@ -20,17 +22,24 @@ pub struct PackedClick<'a> {
     pub arrival_ms: UnixMillis,
     pub dimensions: Dimensions,
     pub signed_price: Option<SignedPrice>,
-    /// By the rules at capture.
-    pub is_valid_by_rules: bool,
+    pub evidence: u32,
+    /// Its user agent declares a robot.
+    pub is_robot: bool,
+    /// What capture found while it only observed.
+    pub suspected: Option<Reason>,
+    /// It has neither a user id nor an address.
+    pub is_anonymous: bool,
+    pub is_address_erased: bool,
     /// Its user id was removed.
     pub is_erased: bool,
     pub cost_micros: Micros,
     /// A hash of a person: see [`crate::touches::user_key`].
     pub user_key: u64,
-    /// The sketch of its user alone.
+    /// The sketch of its user alone. Empty without a user id, or with a placeholder.
     pub user_sketch: &'a [u8],
     pub source: &'a [u8],
-    pub event_id: &'a [u8],
+    pub event_id: EventId<'a>,
+    pub publisher: &'a [u8],
     pub ad_text: &'a [u8],
 }
 
@@ -50,45 +59,89 @@ impl Place {
 }
 
 impl<'a> PackedClick<'a> {
+    /// By the rules at capture.
+    #[inline]
+    pub fn is_valid_by_rules(&self) -> bool {
+        self.evidence == 0 && !self.is_robot
+    }
+
+    /// A field that the click lacks takes one bit.
     pub(super) fn put(&self, records: &mut Records) {
+        let price = self.signed_price.map_or(0, SignedPrice::micros).cast_unsigned();
+        let cost = self.cost_micros.cast_unsigned();
+        let marks = u64::from(self.evidence) << u8::BITS | u64::from(Reason::number_of(self.suspected));
+        // The first seven flags are the usual ones, and fit into one byte.
+        let flags = [
+            self.event_id.has_nibbles,
+            price != 0,
+            cost != 0,
+            marks != 0,
+            !self.ad_text.is_empty(),
+            !self.publisher.is_empty(),
+            self.is_anonymous,
+            self.is_robot,
+            self.is_erased,
+            self.is_address_erased,
+        ];
         records.push(click_key(self.click_id), |fields| {
+            fields.number(flags.into_iter().rfold(0, |bits, flag| bits << 1 | u64::from(flag)));
+            fields.number(self.event_time_ms);
+            [marks, price, cost].into_iter().filter(|number| *number != 0).for_each(|number| fields.number(number));
             self.place.put(fields);
             fields.number(self.campaign_id);
             fields.number(self.ad_id);
-            fields.number(self.event_time_ms);
             fields.number(self.arrival_ms ^ self.event_time_ms);
             fields.number(self.dimensions.number().into());
-            fields.number(self.signed_price.map_or(0, SignedPrice::micros).cast_unsigned());
-            fields.number(self.is_valid_by_rules.into());
-            fields.number(self.is_erased.into());
-            fields.number(self.cost_micros.cast_unsigned());
+            fields.bytes(self.user_sketch);
+            fields.bytes(self.source);
+            [self.ad_text, self.publisher]
+                .into_iter()
+                .filter(|text| !text.is_empty())
+                .for_each(|text| fields.bytes(text));
             fields.hash(self.user_key);
-            for bytes in [self.user_sketch, self.source, self.event_id, self.ad_text] {
-                fields.bytes(bytes);
-            }
+            fields.extend_from_slice(self.event_id.bytes);
         });
     }
 
+    #[inline]
     pub fn take(key: u64, mut fields: Take<'a>) -> PackedClick<'a> {
-        let place = Place::take(&mut fields);
-        let (campaign_id, ad_id, event_time_ms) = (fields.number(), fields.number(), fields.number());
+        let flags = fields.number();
+        let [
+            has_nibbles,
+            has_price,
+            has_cost,
+            has_marks,
+            has_ad_text,
+            has_publisher,
+            is_anonymous,
+            is_robot,
+            is_erased,
+            is_address_erased,
+        ] = std::array::from_fn(|bit| flags >> bit & 1 == 1);
+        let event_time_ms = fields.number();
+        let [marks, price, cost] = [has_marks, has_price, has_cost].map(|has| if has { fields.number() } else { 0 });
         PackedClick {
             click_id: click_id_of(key),
-            place,
-            campaign_id,
-            ad_id,
             event_time_ms,
+            evidence: (marks >> u8::BITS) as u32,
+            suspected: if has_marks { Reason::of_number(marks as u8) } else { None },
+            signed_price: SignedPrice::of_micros(price.cast_signed()),
+            cost_micros: cost.cast_signed(),
+            is_anonymous,
+            is_robot,
+            is_erased,
+            is_address_erased,
+            place: Place::take(&mut fields),
+            campaign_id: fields.number(),
+            ad_id: fields.number(),
             arrival_ms: fields.number() ^ event_time_ms,
             dimensions: Dimensions::from_number(fields.narrow()).expect("the number was that of dimensions"),
-            signed_price: SignedPrice::of_micros(fields.number().cast_signed()),
-            is_valid_by_rules: fields.number() != 0,
-            is_erased: fields.number() != 0,
-            cost_micros: fields.number().cast_signed(),
-            user_key: fields.hash(),
             user_sketch: fields.bytes(),
             source: fields.bytes(),
-            event_id: fields.bytes(),
-            ad_text: fields.bytes(),
+            ad_text: if has_ad_text { fields.bytes() } else { &[] },
+            publisher: if has_publisher { fields.bytes() } else { &[] },
+            user_key: fields.hash(),
+            event_id: EventId { bytes: fields.0, has_nibbles },
         }
     }
 }

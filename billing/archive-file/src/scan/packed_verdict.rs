@@ -1,7 +1,7 @@
 //! A verdict as a record, keyed by its click id.
 
 use crate::ranked_verdict::RankedVerdict;
-use crate::records::{Put, Records, Take, click_key};
+use crate::records::{Put, Records, Take, click_id_of, click_key};
 use crate::rows::Place;
 
 /// `grounds`: what the caller keeps of the verdict's texts.
@@ -9,9 +9,29 @@ pub fn put_verdict(verdict: &RankedVerdict, place: Place, grounds: u8, records: 
     records.push(click_key(verdict.click_id), |fields| {
         place.put(fields);
         fields.number(grounds.into());
-        // The place takes the role of the sequence number, which depends on the other files.
-        RankedVerdict { sequence: 0, ..*verdict }.put(fields);
+        fields.number(verdict.campaign_id.unwrap_or(0));
+        fields.number(verdict.shard.map_or(0, |shard| u64::from(shard) + 1));
+        fields.number(verdict.traffic as u64);
+        fields.number(verdict.tier as u64);
+        fields.number(verdict.event_time_ms);
+        fields.number(verdict.decided_at_ms ^ verdict.event_time_ms);
     });
+}
+
+/// The record has a place instead of the sequence number, which depends on the other files.
+fn take_verdict(key: u64, mut fields: Take<'_>) -> RankedVerdict {
+    let mut verdict = RankedVerdict {
+        click_id: click_id_of(key),
+        campaign_id: Some(fields.number()).filter(|id| *id != 0),
+        shard: fields.number().checked_sub(1).map(|shard| shard as u32),
+        traffic: fields.narrow::<i32>().try_into().expect("the number was that of a class"),
+        tier: fields.narrow::<i32>().try_into().expect("the number was that of a tier"),
+        event_time_ms: fields.number(),
+        decided_at_ms: fields.number(),
+        sequence: 0,
+    };
+    verdict.decided_at_ms ^= verdict.event_time_ms;
+    verdict
 }
 
 /// Hands over each verdict with its grounds. Those on one click id are numbered in the order of the log.
@@ -20,7 +40,7 @@ pub fn each_verdict(mut records: Records, take: &mut dyn FnMut(RankedVerdict, u8
     while let Some(key) = sorted.key() {
         let read = |mut fields: Take<'_>| {
             let (place, grounds) = (Place::take(&mut fields), fields.narrow());
-            (place, grounds, RankedVerdict::all_in(fields.0).next().expect("the record has a verdict"))
+            (place, grounds, take_verdict(key, fields))
         };
         of_id.extend(sorted.take_key(key).map(read));
         of_id.sort_unstable_by_key(|(place, ..)| *place);

@@ -7,7 +7,7 @@ use clicktally_database::billing::ManifestFile;
 use serde::{Deserialize, Serialize};
 
 use crate::error::ArchiveError;
-use crate::work::{Context, Finished, Planned, Task, Work};
+use crate::work::{Context, Finished, Planned, Task, Wanted, Work};
 
 /// What a row takes in the outputs of a task, with their copy in an object.
 const ROW_BYTES: u64 = 512;
@@ -29,18 +29,23 @@ pub fn chunk_tasks<T>(
     let mut chunks: Vec<(Vec<ManifestFile>, u64)> = Vec::new();
     for file in files {
         let has_room = |(chunk, rows): &mut (Vec<ManifestFile>, u64)| {
-            origin(&chunk[0]) == origin(file) && *rows + file.rows <= memory_bytes_max as u64 / ROW_BYTES
+            origin(&chunk[0]) == origin(file) && *rows + file.rows <= chunk_rows_max(memory_bytes_max)
         };
         let (mut chunk, rows) = chunks.pop_if(has_room).unwrap_or_default();
         chunk.push(file.clone());
         chunks.push((chunk, rows + file.rows));
     }
-    let planned = |(chunk, _): (Vec<ManifestFile>, u64)| {
-        let (shard, generation, day) = origin(&chunk[0]);
-        let place = format!("{}-{generation}-{}", shard.0, chunk[0].offset_from);
-        Planned { task: task(chunk), inputs: Vec::new(), day: day.into(), place }
-    };
-    chunks.into_iter().map(planned).collect()
+    chunks.into_iter().map(|(chunk, _)| plan_chunk(chunk, &task)).collect()
+}
+
+pub(super) fn plan_chunk<T>(chunk: Vec<ManifestFile>, task: impl FnOnce(Vec<ManifestFile>) -> T) -> Planned<T> {
+    let ManifestFile { shard, log_generation, offset_from, hour, .. } = chunk[0];
+    let place = format!("{}-{log_generation}-{offset_from}", shard.0);
+    Planned { task: task(chunk), inputs: Vec::new(), day: hour.date_naive().into(), place }
+}
+
+pub(super) fn chunk_rows_max(memory_bytes_max: usize) -> u64 {
+    (memory_bytes_max as u64 / ROW_BYTES).max(1)
 }
 
 /// Compares files with their hashes.
@@ -68,7 +73,16 @@ impl Work {
         files: &[ManifestFile],
         task: impl Fn(Vec<ManifestFile>) -> T,
     ) -> Result<Vec<Finished<T::Output>>, ArchiveError> {
-        let finished = self.run(chunk_tasks(files, self.options.memory_bytes_max, task)).await?;
+        self.read_files_for(files, task, &|_| true).await
+    }
+
+    pub(super) async fn read_files_for<T: Task>(
+        &self,
+        files: &[ManifestFile],
+        task: impl Fn(Vec<ManifestFile>) -> T,
+        wanted: Wanted<'_>,
+    ) -> Result<Vec<Finished<T::Output>>, ArchiveError> {
+        let finished = self.run_for(chunk_tasks(files, self.options.memory_bytes_max, task), wanted).await?;
         let chunks = chunk_tasks(files, self.options.memory_bytes_max, Verify).into_iter().zip(&finished);
         let mut checks = Vec::from_iter(chunks.filter_map(|(check, task)| task.is_reused.then_some(check)));
         checks.retain(|check| check.task.0.iter().any(|file| !self.options.verified.lock().contains(&file.sha256)));

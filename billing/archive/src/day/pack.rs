@@ -1,42 +1,103 @@
 //! The tasks that turn files of clicks into records.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
+use arrow::record_batch::RecordBatch;
 use clicktally_archive_file::CopyRules;
 use clicktally_archive_file::records::{Outputs, Records};
-use clicktally_archive_file::scan::{CLICKS, ClickPacker, SetAside, batches_to_pack};
+use clicktally_archive_file::scan::{CLICKS, ClickPacker, PackedClick, Sender, SetAside, batches_to_pack};
 use clicktally_database::billing::ManifestFile;
 use foldhash::fast::FixedState;
 use serde::{Deserialize, Serialize};
 
+use super::chunks::{chunk_rows_max, plan_chunk};
+use super::ids::{Ids, put_ids};
 use crate::error::ArchiveError;
 use crate::work::{Context, Task, WORK_BYTES_PER_CLICK};
 
-/// Writes what [`ClickPacker`] does, for every day that the files have.
+/// The pieces of a large task. With the 16 salts they serve 8,192 parts without `divide`: ten billion clicks in 512 MiB.
+const PIECES_OF_LARGE_TASK: usize = 512;
+
+type See<'a> = &'a mut dyn FnMut(&PackedClick<'_>, &Sender<'_>, &mut Outputs);
+
+/// Writes what [`ClickPacker`] does, for every day that the files have. `ids` is its by-product.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Pack {
+    pub files: Vec<ManifestFile>,
+    pub rules: CopyRules,
+}
+
 #[derive(Serialize, Deserialize)]
-pub(super) struct Pack {
-    pub(super) files: Vec<ManifestFile>,
-    pub(super) rules: CopyRules,
+pub struct PackSummary {
+    pub(super) set_aside: SetAside,
+    /// The numbers of the days that have clicks.
+    pub(super) days: BTreeSet<u64>,
+}
+
+impl Pack {
+    pub fn rows(&self) -> u64 {
+        self.files.iter().map(|file| file.rows).sum()
+    }
+
+    /// Decodes the files for another task, and finishes this task as its by-product. `see` gets each click that is not
+    /// set aside, and the other task's outputs.
+    ///
+    /// # Errors
+    /// Those of the context.
+    pub fn run_beside(&self, context: &mut Context<'_>, see: See<'_>) -> Result<(), ArchiveError> {
+        let mut own = context.by_product(&plan_chunk(self.files.clone(), |_| self.clone()).name()?)?;
+        own.iter_mut().for_each(|own| self.set_borders(own));
+        let summary = self.decode(context, &mut |packer, rows, generation, context| {
+            let mut unused = Outputs::default();
+            let outputs = own.as_mut().map_or(&mut unused, |own| &mut own.outputs);
+            packer.add_and_show(rows, generation, outputs, &mut |click, sender| {
+                see(click, sender, &mut context.outputs)
+            })?;
+            own.as_mut().map_or(Ok(()), Context::write_if_full)
+        })?;
+        own.map_or(Ok(()), |own| context.finish(own, &summary))
+    }
+
+    fn set_borders(&self, context: &mut Context<'_>) {
+        if self.rows() >= chunk_rows_max(context.memory_bytes_max()) / 4 {
+            context.borders.pieces = PIECES_OF_LARGE_TASK;
+        }
+    }
+
+    fn decode(
+        &self,
+        context: &mut Context<'_>,
+        pack: &mut impl FnMut(&mut ClickPacker, &RecordBatch, u32, &mut Context<'_>) -> Result<(), ArchiveError>,
+    ) -> Result<PackSummary, ArchiveError> {
+        let mut packer = ClickPacker::new(self.rules.clone());
+        let mut ids = context.by_product(&plan_chunk(self.files.clone(), Ids).name()?)?;
+        context.each_file(&self.files, &mut |context, file, content| {
+            batches_to_pack(content)?.try_for_each(|rows| {
+                let rows = rows?;
+                pack(&mut packer, &rows, file.log_generation, context)?;
+                ids.as_mut().map_or(Ok(()), |ids| put_ids(rows, file, ids))?;
+                context.write_if_full()
+            })
+        })?;
+        ids.map_or(Ok(()), |ids| context.finish(ids, &()))?;
+        Ok(PackSummary { set_aside: packer.aside, days: packer.days })
+    }
 }
 
 impl Task for Pack {
     const STAGE: &'static str = "pack";
     const IS_KEPT: bool = true;
-    type Output = SetAside;
+    type Output = PackSummary;
 
-    fn run(self, context: &mut Context<'_>) -> Result<SetAside, ArchiveError> {
-        let mut packer = ClickPacker::new(self.rules);
-        context.each_file(&self.files, &mut |context, file, content| {
-            batches_to_pack(content)?.try_for_each(|rows| {
-                packer.add(&rows?, file.log_generation, &mut context.outputs)?;
-                context.write_if_full()
-            })
-        })?;
-        Ok(packer.aside)
+    fn run(self, context: &mut Context<'_>) -> Result<PackSummary, ArchiveError> {
+        self.set_borders(context);
+        self.decode(context, &mut |packer, rows, generation, context| {
+            Ok(packer.add(rows, generation, &mut context.outputs)?)
+        })
     }
 
     fn room_bytes(&self) -> u64 {
-        self.files.iter().map(|file| file.rows * WORK_BYTES_PER_CLICK).sum()
+        self.rows() * WORK_BYTES_PER_CLICK
     }
 }
 

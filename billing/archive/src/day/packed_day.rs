@@ -48,11 +48,13 @@ impl Work {
         if let Some(packed) = self.packed.lock().clone().and_then(|packed| packed.downcast().ok()).filter(is_it) {
             return Ok(packed);
         }
-        let mut rules = CopyRules { max_ahead_ms: self.options.max_ahead_ms, ..CopyRules::default() };
+        let mut rules = self.options.copy_rules();
         // Two texts share an id once in 2^62 pairs. So the clicks are packed first, and packed again if it happened.
         let (tasks, names) = loop {
             let pack = |files| Pack { files, rules: rules.clone() };
-            let tasks = self.read_files(files, pack).await?;
+            let tasks = self
+                .read_files_for(files, pack, &|(kind, of)| kind != CLICKS || of == day_number(day.start_ms()))
+                .await?;
             let names = self.names(day, pieces_of(&tasks, (TEXTS, 0)), keeps_texts).await?;
             if names.without_id == rules.texts_without_id {
                 break (tasks, names.by_campaign);
@@ -60,9 +62,8 @@ impl Work {
             rules.texts_without_id = names.without_id;
         };
         let (label, mut set_aside) = (label_of_day(CLICKS, day), SetAside::default());
-        tasks.iter().for_each(|task| set_aside += task.output);
-        let mut labels = tasks.iter().flat_map(|task| task.datasets.keys());
-        let has_other_days = labels.any(|other| other.0 == CLICKS && *other != label);
+        tasks.iter().for_each(|task| set_aside += task.output.set_aside);
+        let has_other_days = tasks.iter().any(|task| task.output.days.iter().any(|other| *other != label.1));
         let packed = Arc::new(PackedDay {
             day,
             files: files.to_vec(),
@@ -79,8 +80,7 @@ impl Work {
 
     /// Late clicks put a day into the files of the whole next week. Only the few that share an id matter to it.
     async fn copies(&self, day: Day, files: &[ManifestFile], rules: &CopyRules) -> Result<Dataset, ArchiveError> {
-        let ids = self.ids(files).await?;
-        let mut shared = self.shared_ids(day, "within", &ids, &ids).await?;
+        let mut shared = self.shared_ids(day, "within", files, files).await?;
         let task = |file: &ManifestFile| {
             let (inputs, (shard, generation, offset)) = (vec![shared.remove(&order(file))?], order(file));
             let task = Copies { file: file.clone(), rules: rules.clone(), day_number: day_number(day.start_ms()) };

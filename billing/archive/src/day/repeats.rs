@@ -6,24 +6,24 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use clicktally_archive_file::records::{Put, Take, click_key};
-use clicktally_archive_file::rows::{Fields, Filter, Origin, Rows, Selection};
-use clicktally_archive_file::scan::day_number;
 use clicktally_database::Day;
 use clicktally_database::billing::{ManifestFile, files_arrived};
 use foldhash::fast::FixedState;
 use serde::{Deserialize, Serialize};
 
-use super::chunks::{chunk_tasks, label_of_day};
+use super::chunks::{chunk_rows_max, chunk_tasks, label_of_day};
+use super::ids::{IDS, IdRecord, Ids};
+use super::pack::Pack;
 use crate::error::ArchiveError;
-use crate::work::{Context, Dataset, Finished, Part, Planned, Task, Work, pieces_of};
+use crate::work::{Context, Dataset, Finished, Part, Planned, Task, Wanted, Work};
 
-const IDS: u8 = 0;
-/// The key of an id begins with its shard, which pushes so many bits into its record.
-const SHARD_BITS: u32 = u16::BITS;
+/// The coordinator holds the pieces of about so many full tasks at once, some 30 MB. Copies of a click are in one shard,
+/// so a larger week is searched in turns of shards.
+const TASKS_PER_TURN: u64 = 4_096;
 /// An id takes some 15 bytes as a record, and up to 40 in a table.
 const MEMORY_FACTOR: u64 = 4;
 
@@ -35,32 +35,12 @@ pub(super) fn order(file: &ManifestFile) -> FileOrder {
     (file.shard.0, file.log_generation, file.offset_from)
 }
 
-/// Writes the id of every row, with its file, under its day.
-#[derive(Serialize, Deserialize)]
-pub(super) struct Ids(Vec<ManifestFile>);
-
-impl Task for Ids {
-    const STAGE: &'static str = "ids";
-    const IS_KEPT: bool = true;
-    type Output = ();
-
-    fn run(self, context: &mut Context<'_>) -> Result<(), ArchiveError> {
-        context.each_file(&self.0, &mut |context, file, content| {
-            let shard = u64::from(file.shard.0) << (u64::BITS - SHARD_BITS);
-            for batch in (Selection { filter: Filter::All, fields: Fields::Ids }).of_file(content)? {
-                for (time_ms, id) in Rows::new(Origin::default(), batch?).times_and_ids()? {
-                    let key = click_key(id);
-                    context.outputs.of((IDS, day_number(time_ms))).push(shard | key >> SHARD_BITS, |fields| {
-                        fields.number(key % (1 << SHARD_BITS));
-                        fields.number(file.log_generation.into());
-                        fields.number(file.offset_from);
-                    });
-                }
-                context.write_if_full()?;
-            }
-            Ok(())
-        })
-    }
+/// A search for repeats, and the files that it has found.
+struct Searched {
+    day: Day,
+    files: Vec<ManifestFile>,
+    earlier: Vec<ManifestFile>,
+    found: BTreeSet<FileOrder>,
 }
 
 /// Joins the ids of a day with others. Returns the files of the others that share an id, and writes the keys of those
@@ -74,16 +54,19 @@ impl Task for Repeats {
     type Output = Vec<FileOrder>;
 
     fn run(self, context: &mut Context<'_>) -> Result<Vec<FileOrder>, ArchiveError> {
-        let mut of_day = HashSet::with_hasher(FixedState::default());
-        let id_of = |key: u64, fields: &mut Take<'_>| {
-            ((key >> (u64::BITS - SHARD_BITS)) as u16, key << SHARD_BITS | fields.number())
-        };
-        context.each_record(0, &mut |key, mut fields| of_day.extend([id_of(key, &mut fields)]))?;
+        let ids = context.input(0).iter().map(|piece| piece.extent.records as usize).sum::<usize>();
+        // The copies of one id may outnumber the memory, and take one entry.
+        let room = if context.fits(&[0]) { ids } else { 0 };
+        let mut of_day = HashSet::with_capacity_and_hasher(room, FixedState::default());
+        context.each_record(0, &mut |key, fields| {
+            let IdRecord { shard, click_key, .. } = IdRecord::take(key, fields);
+            of_day.insert((shard, click_key));
+        })?;
         let mut shared: BTreeMap<FileOrder, BTreeSet<u64>> = BTreeMap::new();
-        context.each_record(1, &mut |key, mut fields| {
-            let (shard, key) = id_of(key, &mut fields);
-            if of_day.contains(&(shard, key)) {
-                shared.entry((shard, fields.narrow(), fields.number())).or_default().insert(key);
+        context.each_record(1, &mut |key, fields| {
+            let IdRecord { click_key, shard, generation, offset_from } = IdRecord::take(key, fields);
+            if of_day.contains(&(shard, click_key)) {
+                shared.entry((shard, generation, offset_from)).or_default().insert(click_key);
             }
         })?;
         for (index, keys) in (0..).zip(shared.values()) {
@@ -113,15 +96,27 @@ impl Work {
             return Ok(files);
         }
         earlier.sort_by_key(order);
-        let (own, others) = (self.ids(&files).await?, self.ids(&earlier).await?);
-        let found = self.shared_ids(day, "earlier", &own, &others).await?;
-        files.extend(earlier.into_iter().filter(|file| found.contains_key(&order(file))));
+        let known = self.repeats.lock().clone().and_then(|searched| searched.downcast::<Searched>().ok());
+        let searched = match known.filter(|known| known.day == day && known.files == files && known.earlier == earlier)
+        {
+            Some(known) => known,
+            None => {
+                // The day's files are packed anyway, and that pass writes their ids too.
+                self.read_files_for(&files, |files| Pack { files, rules: self.options.copy_rules() }, &|_| false)
+                    .await?;
+                let found = self.shared_ids(day, "earlier", &files, &earlier).await?.into_keys().collect();
+                Arc::new(Searched { day, files: files.clone(), earlier, found })
+            }
+        };
+        files.extend(searched.earlier.iter().filter(|file| searched.found.contains(&order(file))).cloned());
         files.sort_by_key(order);
+        *self.repeats.lock() = Some(searched);
         Ok(files)
     }
 
-    pub(super) async fn ids(&self, files: &[ManifestFile]) -> Result<Vec<Finished<()>>, ArchiveError> {
-        self.run(chunk_tasks(files, self.options.memory_bytes_max, Ids)).await
+    async fn ids(&self, files: Vec<ManifestFile>, wanted: Wanted<'_>) -> Result<Dataset, ArchiveError> {
+        let tasks = self.run_for(chunk_tasks(&files, self.options.memory_bytes_max, Ids), wanted).await?;
+        Ok(tasks.into_iter().flat_map(|task| task.datasets.into_values()).flatten().collect())
     }
 
     /// For each file of `others`, the keys of those clicks of other days whose ids the day has in `own`.
@@ -129,22 +124,28 @@ impl Work {
         &self,
         day: Day,
         name: &str,
-        own: &[Finished<()>],
-        others: &[Finished<()>],
+        own: &[ManifestFile],
+        others: &[ManifestFile],
     ) -> Result<BTreeMap<FileOrder, Dataset>, ArchiveError> {
         let label = label_of_day(IDS, day);
-        let others = others.iter().flat_map(|task| &task.datasets).filter(|(other, _)| **other != label);
-        let inputs = vec![pieces_of(own, label), others.flat_map(|(_, pieces)| pieces).cloned().collect()];
-        let mut parts = self.parts(day, inputs, MEMORY_FACTOR).await?;
-        parts.retain(|part| part.inputs.iter().all(|input| !input.is_empty()));
-        let task = |part: Part| {
-            let planned = part.with(day, Repeats);
-            Planned { place: format!("{name}-{}", planned.place), ..planned }
-        };
+        let rows = own.iter().chain(others).map(|file| file.rows).sum::<u64>();
+        let turns = (rows / chunk_rows_max(self.options.memory_bytes_max)).div_ceil(TASKS_PER_TURN).next_power_of_two();
         let mut shared: BTreeMap<FileOrder, Dataset> = BTreeMap::new();
-        for Finished { output, datasets, .. } in self.run(parts.into_iter().map(task).collect()).await? {
-            for (file, keys) in output.into_iter().zip(datasets.into_values()) {
-                shared.entry(file).or_default().extend(keys);
+        for turn in 0..turns {
+            let [own, others] = [own, others].map(|files| {
+                Vec::from_iter(files.iter().filter(|file| u64::from(file.shard.0) % turns == turn).cloned())
+            });
+            let inputs = vec![self.ids(own, &|of| of == label).await?, self.ids(others, &|of| of != label).await?];
+            let mut parts = self.parts(day, inputs, MEMORY_FACTOR).await?;
+            parts.retain(|part| part.inputs.iter().all(|input| !input.is_empty()));
+            let task = |part: Part| {
+                let planned = part.with(day, Repeats);
+                Planned { place: format!("{name}-{turn}-{}", planned.place), ..planned }
+            };
+            for Finished { output, datasets, .. } in self.run(parts.into_iter().map(task).collect()).await? {
+                for (file, keys) in output.into_iter().zip(datasets.into_values()) {
+                    shared.entry(file).or_default().extend(keys);
+                }
             }
         }
         Ok(shared)

@@ -2,22 +2,24 @@
 
 use object_store::ObjectStoreExt;
 use std::any::Any;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use clicktally_archive_file::FileError;
-use clicktally_archive_file::records::{Outputs, Records, Take, each_in_piece};
+use clicktally_archive_file::records::{Borders, Outputs, Records, Take, each_in_piece};
 use clicktally_database::billing::ManifestFile;
 use clicktally_fraud_marks::lists::Lists;
 use clicktally_proto::fault;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 
 use super::job::{Job, Piece, Receipt, decode, encode};
 use super::objects::{READS_AT_ONCE, RECEIPT, bytes_of, object_of, requests};
+use super::task::TaskName;
 use crate::error::ArchiveError;
 use crate::store::{ArchiveStore, require_hash, sha256_of};
 
@@ -33,16 +35,17 @@ const RANGE_GAP_BYTES: u64 = 4 << 10;
 
 type Done = Result<(), ArchiveError>;
 
-/// A prepared input with its checksum.
-pub(super) type NewestShared = parking_lot::Mutex<Option<(u64, Arc<dyn Any + Send + Sync>)>>;
+/// The newest prepared input of each index, with its checksum.
+pub(super) type NewestShared = parking_lot::Mutex<BTreeMap<usize, (u64, Arc<dyn Any + Send + Sync>)>>;
 
 pub struct Context<'a> {
     pub store: &'a ArchiveStore,
     /// Those that the task has asked for.
     pub lists: Arc<Lists>,
     pub outputs: Outputs,
-    /// Keys at which a piece must begin.
-    pub(super) starts: Vec<u64>,
+    pub borders: Borders,
+    /// The name of the job, or of its by-product.
+    name: String,
     job: &'a Job,
     receipt: Receipt,
     is_abandoned: &'a AtomicBool,
@@ -59,14 +62,36 @@ impl<'a> Context<'a> {
         is_abandoned: &AtomicBool,
         newest_shared: &NewestShared,
     ) -> Done {
-        let (outputs, starts, receipt) = Default::default();
-        let mut context = Context { store, lists, outputs, starts, job, receipt, is_abandoned, newest_shared };
+        let (outputs, borders, receipt) = Default::default();
+        let name = job.name.clone();
+        let mut context = Context { store, lists, outputs, borders, name, job, receipt, is_abandoned, newest_shared };
         let cpu_before = thread_cpu_micros();
         context.receipt.output = run_task(&job.task, &mut context)?;
         context.write_outputs()?;
         context.receipt.cpu_micros = thread_cpu_micros().saturating_sub(cpu_before);
         fault::point(&format!("task.{}", job.stage));
         context.put(&format!("{}{RECEIPT}", job.name), encode(&context.receipt)?)
+    }
+
+    /// A context for the outputs of a by-product. `None`: that task is finished already.
+    ///
+    /// # Errors
+    /// `Store`.
+    pub fn by_product(&self, TaskName(name): &TaskName) -> Result<Option<Context<'a>>, ArchiveError> {
+        let is_due = self.block_on(self.store.receipt(name))?.is_none();
+        let (lists, outputs, borders, receipt) = Default::default();
+        Ok(is_due.then(|| Context { name: name.clone(), lists, outputs, borders, receipt, ..*self }))
+    }
+
+    /// Writes the receipt of a by-product. It names the files that this task has read, so that an erasure finds it.
+    ///
+    /// # Errors
+    /// `Store`; `Folder`.
+    pub fn finish(&mut self, mut by_product: Context<'_>, output: &impl Serialize) -> Done {
+        by_product.write_outputs()?;
+        let receipt = Receipt { files: self.receipt.files.clone(), output: encode(output)?, ..by_product.receipt };
+        self.receipt.bytes_written += receipt.bytes_written;
+        self.put(&format!("{}{RECEIPT}", by_product.name), encode(&receipt)?)
     }
 
     pub fn memory_bytes_max(&self) -> usize {
@@ -167,7 +192,7 @@ impl<'a> Context<'a> {
     }
 
     fn bytes_of(&self, inputs: &[usize]) -> usize {
-        inputs.iter().map(|input| bytes_of(self.input(*input)) as usize).sum()
+        inputs.iter().flat_map(|input| self.input(*input)).map(|piece| piece.extent.planned_bytes() as usize).sum()
     }
 
     /// All records of some inputs.
@@ -199,7 +224,8 @@ impl<'a> Context<'a> {
         prepare: fn(T) -> P,
     ) -> Result<Arc<P>, ArchiveError> {
         let (checksum, mut newest) = (self.input(input)[0].extent.checksum, self.newest_shared.lock());
-        let known = newest.take().filter(|(of, _)| *of == checksum).and_then(|(_, prepared)| prepared.downcast().ok());
+        let known =
+            newest.remove(&input).filter(|(of, _)| *of == checksum).and_then(|(_, prepared)| prepared.downcast().ok());
         let prepared: Arc<P> = match known {
             Some(prepared) => prepared,
             None => {
@@ -208,7 +234,7 @@ impl<'a> Context<'a> {
                 Arc::new(prepare(value.expect("a shared value is one record")?))
             }
         };
-        *newest = Some((checksum, Arc::<P>::clone(&prepared)));
+        newest.insert(input, (checksum, Arc::<P>::clone(&prepared)));
         Ok(prepared)
     }
 
@@ -222,9 +248,10 @@ impl<'a> Context<'a> {
     }
 
     fn write_outputs(&mut self) -> Done {
-        let (content, ending, pieces) = object_of(std::mem::take(&mut self.outputs.0), &self.starts);
+        let (content, ending, pieces) = object_of(std::mem::take(&mut self.outputs.0), &self.borders);
         if !pieces.is_empty() {
             let object = self.own_name(&ending);
+            self.receipt.bytes_written += content.len() as u64;
             self.put(&object, content)?;
             self.receipt.objects.push((object, pieces));
         }
@@ -238,7 +265,7 @@ impl<'a> Context<'a> {
 
     /// A name that is deleted with the task's objects.
     pub fn own_name(&self, ending: &str) -> String {
-        format!("{}.{ending}", self.job.name)
+        format!("{}.{ending}", self.name)
     }
 
     /// Writes a file durably, also outside `work/`.

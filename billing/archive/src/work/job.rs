@@ -44,13 +44,20 @@ pub(super) struct Receipt {
     pub(super) output: Vec<u8>,
     pub(super) cpu_micros: u64,
     pub(super) bytes_read: u64,
+    /// Its by-products are included.
+    pub(super) bytes_written: u64,
     #[serde(skip)]
     pub(super) is_new: bool,
 }
 
 impl Receipt {
-    pub(super) fn bytes_written(&self) -> u64 {
-        self.objects.iter().flat_map(|(_, pieces)| pieces).map(|(_, extent)| extent.bytes).sum()
+    /// Forgets the pieces of other labels, and frees their memory.
+    pub(super) fn narrowed(mut self, is_wanted: &dyn Fn(Label) -> bool) -> Receipt {
+        for (_, pieces) in &mut self.objects {
+            pieces.retain(|(label, _)| is_wanted(*label));
+            pieces.shrink_to_fit();
+        }
+        Receipt { files: Vec::new(), ..self }
     }
 
     pub(super) fn datasets(&self) -> BTreeMap<Label, Dataset> {

@@ -5,6 +5,10 @@
 //! is not run again. So a failure costs one task, and new input costs the tasks whose records it changes. *On restart*:
 //! repeat the work.
 //!
+//! Tasks of several stages may read the same input. One of them can then finish the others as *by-products*, under
+//! their own names, so the input is decoded and sorted once. A stage whose inputs have changed since does not find those
+//! names, and runs by itself.
+//!
 //! In data-path order.
 
 mod job;
@@ -23,12 +27,12 @@ mod sweep;
 
 pub use context::Context;
 pub use job::{Dataset, Job, Piece};
-pub use objects::{WORK_BYTES_PER_CLICK, WORK_FOLDER, disk_bytes};
+pub use objects::{KEPT_BYTES_PER_CLICK, WORK_BYTES_PER_CLICK, WORK_FOLDER, disk_bytes};
 pub use options::{Executors, ReadOptions, Verified};
 pub use progress::{Progress, Step};
-pub use session::Work;
+pub use session::{Wanted, Work};
 pub(crate) use shuffle::{Divide, FoldTask};
 pub use shuffle::{Fold, Part};
 pub use sweep::{forget_rewritten, forget_until};
-pub use task::{Finished, Planned, Stage, Task, edition, pieces_of};
+pub use task::{Finished, Planned, Stage, Task, TaskName, edition, pieces_of};
 pub use worker::{ListSource, Worker};

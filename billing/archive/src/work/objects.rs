@@ -9,7 +9,8 @@ use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use clicktally_archive_file::records::{Extent, Label, Put, Records, checksum};
+use clicktally_archive_file::records::{Borders, Extent, Label, Put, Records, checksum};
+use clicktally_archive_file::touches::TOUCHES_FOLDER;
 use clicktally_database::Day;
 use futures::TryStreamExt;
 use object_store::ObjectStoreExt;
@@ -20,8 +21,10 @@ use crate::off_thread::off_thread;
 use crate::store::ArchiveStore;
 
 pub const WORK_FOLDER: &str = "work";
-/// What all stages of a day write for each click, at most. About half is deleted when the day is billed.
-pub const WORK_BYTES_PER_CLICK: u64 = 900;
+/// What all stages of a day write for each click, at most. A day that needs no `divide` writes up to 400 bytes.
+pub const WORK_BYTES_PER_CLICK: u64 = 650;
+/// How much of that stays when the day is billed.
+pub const KEPT_BYTES_PER_CLICK: u64 = 100;
 /// Objects that later runs may use.
 pub(super) const KEPT: &str = "work/kept";
 /// Objects that are deleted when no run is left.
@@ -49,11 +52,14 @@ pub(super) fn day_of(object: &str) -> &str {
 }
 
 /// The content of an object, the end of its name, and its pieces.
-pub(super) fn object_of(outputs: BTreeMap<Label, Records>, starts: &[u64]) -> (Vec<u8>, String, Vec<(Label, Extent)>) {
+pub(super) fn object_of(
+    outputs: BTreeMap<Label, Records>,
+    borders: &Borders,
+) -> (Vec<u8>, String, Vec<(Label, Extent)>) {
     let (mut content, mut pieces, mut checksums) = (Vec::new(), Vec::new(), Vec::new());
     content.reserve(outputs.values().map(Records::memory_bytes).sum());
     for (label, records) in outputs {
-        pieces.extend(records.write_pieces(starts, &mut content).into_iter().map(|extent| (label, extent)));
+        pieces.extend(records.write_pieces(borders, &mut content).into_iter().map(|extent| (label, extent)));
     }
     pieces.iter().for_each(|(_, extent)| checksums.hash(extent.checksum));
     (content, format!("{:016x}", checksum(&checksums)), pieces)
@@ -149,6 +155,15 @@ impl ArchiveStore {
     pub(crate) async fn remove_all(&self, names: Vec<String>) -> Result<(), ArchiveError> {
         let names = futures::stream::iter(names.into_iter().map(Ok));
         names.try_for_each_concurrent(READS_AT_ONCE, |name| async move { self.remove(&name).await }).await
+    }
+
+    /// The bytes that tasks have left and that PostgreSQL does not list: their objects, and the files of touches.
+    ///
+    /// # Errors
+    /// `Store`.
+    pub async fn work_bytes(&self) -> Result<u64, ArchiveError> {
+        let folders = [WORK_FOLDER, TOUCHES_FOLDER].map(|folder| self.objects().list(Some(&self.path(folder))));
+        Ok(futures::stream::select_all(folders).try_fold(0, |bytes, file| async move { Ok(bytes + file.size) }).await?)
     }
 
     /// `None` for a bucket.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use clicktally_archive_file::CopyRules;
 
 use super::job::Job;
 use super::progress::Progress;
@@ -44,4 +45,11 @@ pub struct ReadOptions {
     pub kept_days: u32,
     pub progress: Arc<Progress>,
     pub verified: Verified,
+}
+
+impl ReadOptions {
+    /// The rules of a day on which no two strings share an id.
+    pub fn copy_rules(&self) -> CopyRules {
+        CopyRules { max_ahead_ms: self.max_ahead_ms, ..CopyRules::default() }
+    }
 }

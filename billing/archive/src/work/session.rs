@@ -6,23 +6,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use clicktally_archive_file::records::Records;
+use clicktally_archive_file::records::{Borders, Label, Records};
 use clicktally_database::{Database, Day, LockSession};
 use clicktally_proto::fault;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
-use super::job::{Dataset, Job, Piece, Receipt, decode, encode};
+use super::job::{Dataset, Job, Piece, Receipt, encode};
 use super::objects::{READS_AT_ONCE, day_of, object_of, requests, task_name};
 use super::options::ReadOptions;
 use super::progress::Step;
 use super::sweep::{sweep_kept, sweep_transient};
-use super::task::{Finished, Planned, Stage, Task};
+use super::task::{Finished, Planned, Stage, Task, TaskName};
 use super::worker::Worker;
 use crate::error::ArchiveError;
 use crate::off_thread::off_thread;
 use crate::store::{ArchiveStore, sha256_of};
+
+/// Selects the datasets that the coordinator holds in its memory.
+pub type Wanted<'a> = &'a (dyn Fn(Label) -> bool + Sync);
 
 /// While it is open, no file of the archive and no object of a task is deleted.
 pub struct Work {
@@ -32,6 +36,8 @@ pub struct Work {
     pub worker: Worker,
     /// The packed day that the stages share.
     pub(crate) packed: parking_lot::Mutex<Option<Arc<dyn Any + Send + Sync>>>,
+    /// The newest search for repeats, which the review and the bill share.
+    pub(crate) repeats: parking_lot::Mutex<Option<Arc<dyn Any + Send + Sync>>>,
     /// Those in the names of its objects.
     days: parking_lot::Mutex<BTreeSet<String>>,
     lease: tokio::sync::Mutex<LockSession>,
@@ -48,6 +54,7 @@ impl Work {
             store: store.clone(),
             options,
             packed: Default::default(),
+            repeats: Default::default(),
             days: Default::default(),
         })
     }
@@ -86,13 +93,37 @@ impl Work {
     /// # Errors
     /// `NoRoom`; those of the tasks and of the executors.
     pub async fn run<T: Task>(&self, tasks: Vec<Planned<T>>) -> Result<Vec<Finished<T::Output>>, ArchiveError> {
+        self.run_for(tasks, &|_| true).await
+    }
+
+    /// As [`Work::run`], and returns only some of their datasets.
+    ///
+    /// # Errors
+    /// As [`Work::run`].
+    pub async fn run_for<T: Task>(
+        &self,
+        tasks: Vec<Planned<T>>,
+        wanted: Wanted<'_>,
+    ) -> Result<Vec<Finished<T::Output>>, ArchiveError> {
         let room_bytes = tasks.iter().map(|planned| planned.task.room_bytes()).collect();
         let job = |planned| Job::of(planned, self.options.memory_bytes_max).map(Arc::new);
         let jobs = tasks.into_iter().map(job).collect::<Result<_, _>>()?;
-        let finished = |receipt: Receipt| {
-            Ok(Finished { output: decode(&receipt.output)?, is_reused: !receipt.is_new, datasets: receipt.datasets() })
-        };
-        self.run_jobs(Stage::of::<T>(), jobs, room_bytes).await?.into_iter().map(finished).collect()
+        let receipts = self.run_jobs(Stage::of::<T>(), jobs, room_bytes, wanted).await?;
+        receipts.into_iter().map(|receipt| Finished::of(&receipt)).collect()
+    }
+
+    /// Looks for by-products, and runs nothing.
+    ///
+    /// # Errors
+    /// `Store`.
+    pub async fn find<O: DeserializeOwned>(
+        &self,
+        names: &[TaskName],
+        wanted: Wanted<'_>,
+    ) -> Result<Vec<Option<Finished<O>>>, ArchiveError> {
+        let names = Vec::from_iter(names.iter().map(|name| name.0.as_str()));
+        let receipts = self.receipts(names, wanted).await?;
+        receipts.into_iter().map(|receipt| receipt.as_ref().map(Finished::of).transpose()).collect()
     }
 
     #[clicktally_proto::boxed]
@@ -101,13 +132,14 @@ impl Work {
         stage: Stage,
         jobs: Vec<Arc<Job>>,
         room_bytes: Vec<u64>,
+        wanted: &(dyn Fn(Label) -> bool + Sync),
     ) -> Result<Vec<Receipt>, ArchiveError> {
         if jobs.is_empty() {
             return Ok(Vec::new());
         }
         self.days.lock().extend(jobs.iter().map(|job| day_of(&job.name).to_owned()));
         let step = self.options.progress.step(stage.name, jobs.len() as u64);
-        let mut receipts = self.receipts(&jobs).await?;
+        let mut receipts = self.receipts(names_of(&jobs), wanted).await?;
         let due = Vec::from_iter((0..jobs.len()).filter(|index| receipts[*index].is_none()));
         let reused = (jobs.len() - due.len()) as u64;
         step.update(|stage| {
@@ -121,14 +153,14 @@ impl Work {
         }
         let due_jobs = Vec::from_iter(due.iter().map(|index| Arc::clone(&jobs[*index])));
         self.dispatch(stage, due_jobs.clone(), &step).await?;
-        let (mut cpu_micros, written) = (0, self.receipts(&due_jobs).await?);
+        let (mut cpu_micros, written) = (0, self.receipts(names_of(&due_jobs), wanted).await?);
         for (index, receipt) in due.into_iter().zip(written) {
             let detail = || format!("an executor has finished {}, which is not found here", jobs[index].name);
             let receipt = receipt.ok_or_else(|| self.store.other_archive(detail()))?;
             cpu_micros += receipt.cpu_micros;
             step.update(|stage| {
                 stage.bytes_read += receipt.bytes_read;
-                stage.bytes_written += receipt.bytes_written();
+                stage.bytes_written += receipt.bytes_written;
             });
             receipts[index] = Some(Receipt { is_new: true, ..receipt });
         }
@@ -136,8 +168,9 @@ impl Work {
         Ok(receipts.into_iter().flatten().collect())
     }
 
-    async fn receipts(&self, jobs: &[Arc<Job>]) -> Result<Vec<Option<Receipt>>, ArchiveError> {
-        let reads = Vec::from_iter(jobs.iter().map(|job| self.store.receipt(&job.name)));
+    async fn receipts(&self, names: Vec<&str>, wanted: Wanted<'_>) -> Result<Vec<Option<Receipt>>, ArchiveError> {
+        let narrowed = |receipt: Option<Receipt>| Some(receipt?.narrowed(wanted));
+        let reads = Vec::from_iter(names.into_iter().map(|name| self.store.receipt(name).map_ok(narrowed)));
         stream::iter(reads).buffered(READS_AT_ONCE).try_collect().await
     }
 
@@ -162,7 +195,7 @@ impl Work {
         self.days.lock().insert(day.to_string());
         let store = self.store.clone();
         off_thread(move || {
-            let (content, ending, pieces) = object_of(BTreeMap::from([((0, 0), records)]), &[]);
+            let (content, ending, pieces) = object_of(BTreeMap::from([((0, 0), records)]), &Borders::default());
             let object: Arc<str> = task_name(false, day, "upload", "0", &sha256_of(ending.as_bytes())).into();
             if !pieces.is_empty() {
                 store.put_work(&object, content)?;
@@ -193,4 +226,8 @@ impl Work {
         let read = stream::iter(requests).map(|request| self.store.clone().read_request(request));
         read.buffered(READS_AT_ONCE).or_else(|error| async { Err(self.store.after_error(error).await) }).boxed()
     }
+}
+
+fn names_of(jobs: &[Arc<Job>]) -> Vec<&str> {
+    jobs.iter().map(|job| job.name.as_str()).collect()
 }

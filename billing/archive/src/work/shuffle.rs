@@ -6,22 +6,24 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use clicktally_archive_file::records::{Put, Take, range_starts};
+use clicktally_archive_file::records::{Borders, Put, Take, range_starts};
 use clicktally_database::Day;
 use serde::{Deserialize, Serialize};
 
 use super::context::Context;
 use super::job::{Dataset, Piece};
-use super::objects::{bytes_of, name_up_to};
+use super::objects::name_up_to;
 use super::session::Work;
 use super::task::{Planned, Task, pieces_of};
 use crate::error::ArchiveError;
 
-/// A stage has about so many tasks at least, so that many cores share it, and few late clicks repeat little of it.
+/// A stage has about so many tasks at least, so that many cores share it.
 const PARTS_MIN: u64 = 24;
 /// A smaller task costs more than its records.
 const PART_BYTES_USEFUL: u64 = 1 << 20;
 const PART_BYTES_MIN: u64 = 8 << 10;
+/// Small pieces show where keys are dense, so that few records are divided twice.
+const DIVIDED_RECORDS_MIN: usize = 4;
 /// Its input, the index of that, and its output.
 const DIVIDE_MEMORY_FACTOR: u64 = 4;
 
@@ -55,8 +57,8 @@ impl Work {
         mut inputs: Vec<Dataset>,
         memory_factor: u64,
     ) -> Result<Vec<Part>, ArchiveError> {
-        let share = inputs.iter().map(|input| bytes_of(input)).sum::<u64>() / PARTS_MIN;
-        let bytes_max = share.max(PART_BYTES_USEFUL).min(self.part_bytes_max(memory_factor));
+        let share = inputs.iter().flatten().map(|piece| piece.extent.planned_bytes()).sum::<u64>() / PARTS_MIN;
+        let mut bytes_max = share.max(PART_BYTES_USEFUL).min(self.part_bytes_max(memory_factor));
         let mut found = BTreeSet::new();
         // Divided pieces tell more exactly where their records are. A range may turn out too large then.
         let starts = loop {
@@ -73,6 +75,8 @@ impl Work {
             if is_aligned {
                 break starts;
             }
+            // Only a lack of memory is worth writing records a third time.
+            bytes_max = self.part_bytes_max(memory_factor);
         };
         let lasts = starts.iter().skip(1).map(|next| next - 1).chain([u64::MAX]);
         let part = |(first, last): (&u64, u64)| Part { keys: *first..=last, inputs: vec![Vec::new(); inputs.len()] };
@@ -94,11 +98,11 @@ impl Work {
         let (mut batches, bytes_max) = (Vec::<(Dataset, u64)>::new(), self.part_bytes_max(DIVIDE_MEMORY_FACTOR));
         for piece in pieces {
             let has_room = |(batch, bytes): &mut (Dataset, u64)| {
-                *bytes + piece.extent.bytes <= bytes_max
+                *bytes + piece.extent.planned_bytes() <= bytes_max
                     && name_up_to(&batch[0].object, 1) == name_up_to(&piece.object, 1)
             };
             let (mut batch, bytes) = batches.pop_if(has_room).unwrap_or_default();
-            let bytes = bytes + piece.extent.bytes;
+            let bytes = bytes + piece.extent.planned_bytes();
             batch.push(piece);
             batches.push((batch, bytes));
         }
@@ -143,7 +147,7 @@ impl Task for Divide {
 
     fn run(self, context: &mut Context<'_>) -> Result<(), ArchiveError> {
         *context.outputs.of((0, 0)) = context.load(&[0])?;
-        context.starts = self.starts;
+        context.borders = Borders { starts: self.starts, records_min: DIVIDED_RECORDS_MIN, ..Borders::default() };
         Ok(())
     }
 }

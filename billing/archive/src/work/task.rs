@@ -7,11 +7,11 @@ use std::sync::LazyLock;
 use clicktally_archive_file::records::{Label, Put, checksum};
 use clicktally_database::Day;
 use clicktally_proto::click::robots::ROBOT_LIST;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use super::context::Context;
-use super::job::{Dataset, Job, decode, encode};
+use super::job::{Dataset, Job, Receipt, decode, encode};
 use super::objects::task_name;
 use crate::error::ArchiveError;
 use crate::store::sha256_of;
@@ -72,23 +72,50 @@ pub struct Planned<T> {
     pub place: String,
 }
 
-impl Job {
+/// The name of a task, for another task that finishes it as a by-product.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct TaskName(pub(super) String);
+
+impl<T: Task> Planned<T> {
+    /// # Errors
+    /// `TaskCodec`.
+    pub fn name(&self) -> Result<TaskName, ArchiveError> {
+        Ok(TaskName(self.name_of(T::STAGE, T::IS_KEPT, &encode(&self.task)?)))
+    }
+}
+
+impl<T: Serialize> Planned<T> {
+    /// The name of a kept by-product that no task makes by itself. The rule of [`Task::IS_KEPT`] holds for it too.
+    ///
+    /// # Errors
+    /// `TaskCodec`.
+    pub fn kept_name(&self, stage: &str) -> Result<TaskName, ArchiveError> {
+        Ok(TaskName(self.name_of(stage, true, &encode(&self.task)?)))
+    }
+
     /// Where an input is stored is no part of the name. So a task that was run again, and wrote the same records for this
     /// one, does not make this one run again.
-    pub(super) fn of<T: Task>(planned: Planned<T>, memory_bytes_max: usize) -> Result<Job, ArchiveError> {
-        let Planned { task, inputs, day, place } = planned;
-        let (mut named, lists, task) = (Vec::new(), task.lists(), encode(&task)?);
+    fn name_of(&self, stage: &str, is_kept: bool, task: &[u8]) -> String {
+        let mut named = Vec::new();
         named.bytes(edition().as_bytes());
-        named.bytes(&task);
-        for input in &inputs {
+        named.bytes(task);
+        for input in &self.inputs {
             named.number(input.len() as u64);
             input
                 .iter()
                 .flat_map(|piece| [piece.extent.bytes, piece.extent.checksum])
                 .for_each(|fact| named.hash(fact));
         }
-        let name = task_name(T::IS_KEPT, day, T::STAGE, &place, &sha256_of(&named));
-        Ok(Job { name, stage: T::STAGE.to_owned(), task, inputs, lists, memory_bytes_max })
+        task_name(is_kept, self.day, stage, &self.place, &sha256_of(&named))
+    }
+}
+
+impl Job {
+    pub(super) fn of<T: Task>(planned: Planned<T>, memory_bytes_max: usize) -> Result<Job, ArchiveError> {
+        let task = encode(&planned.task)?;
+        let name = planned.name_of(T::STAGE, T::IS_KEPT, &task);
+        let lists = planned.task.lists();
+        Ok(Job { name, stage: T::STAGE.to_owned(), task, inputs: planned.inputs, lists, memory_bytes_max })
     }
 }
 
@@ -111,6 +138,12 @@ pub struct Finished<T> {
     /// It had finished before.
     pub is_reused: bool,
     pub datasets: BTreeMap<Label, Dataset>,
+}
+
+impl<T: DeserializeOwned> Finished<T> {
+    pub(super) fn of(receipt: &Receipt) -> Result<Finished<T>, ArchiveError> {
+        Ok(Finished { output: decode(&receipt.output)?, is_reused: !receipt.is_new, datasets: receipt.datasets() })
+    }
 }
 
 /// What all of them have written under a label, in their order.

@@ -6,19 +6,22 @@
 //!
 //! The findings are then those of [`super::DayReview`]. There are no tallies.
 
+use std::net::IpAddr;
+
 use super::networks::counters_of;
 use super::share::Share;
 use super::{Bench, CLICK_BYTES, packed, senders};
 use crate::judges::{Judged, Judges};
 use crate::lists::Lists;
 use crate::rules::exceeds;
-use crate::seen::{Reader, Seen};
+use crate::seen::{Name, Reader, Seen};
 use crate::sighting::Sighting;
 
 #[derive(Default)]
 pub struct Packer {
     reader: Reader,
-    bytes: Vec<u8>,
+    for_subject: Vec<u8>,
+    for_network: Vec<u8>,
 }
 
 pub struct Packed<'a> {
@@ -27,19 +30,26 @@ pub struct Packed<'a> {
     pub network: Option<u64>,
     /// The numbers of the popularity that it raises by one.
     pub counters: Option<[usize; 2]>,
-    pub bytes: &'a [u8],
+    pub for_subject: &'a [u8],
+    pub for_network: &'a [u8],
 }
 
 impl Packer {
-    pub fn pack(&mut self, click: &Sighting<'_>, lists: &Lists) -> Packed<'_> {
-        let seen = self.reader.read(click, click.subject(), lists);
-        self.bytes.clear();
-        packed::pack(&seen, &mut self.bytes);
+    /// `ip`: the click's address, which the caller has parsed.
+    pub fn pack(&mut self, click: &Sighting<'_>, ip: Option<IpAddr>, lists: &Lists) -> Packed<'_> {
+        let seen = Seen::of(click, click.subject(), ip, self.reader.unnamed_origin(0), lists);
+        let publisher = Name::hash_of(click.publisher);
+        self.for_subject.clear();
+        packed::pack_shared(&seen, publisher, &mut self.for_subject);
+        self.for_network.clone_from(&self.for_subject);
+        packed::pack_for_subject(&seen, click, &mut self.for_subject);
+        packed::pack_for_network(&seen, click, &mut self.for_network);
         Packed {
             subject: seen.subject,
             network: Some(seen.network_key()).filter(|key| *key != 0),
-            counters: seen.is_judged().then(|| counters_of(&seen)),
-            bytes: &self.bytes,
+            counters: seen.is_judged().then(|| counters_of([seen.campaign_id, publisher])),
+            for_subject: &self.for_subject,
+            for_network: &self.for_network,
         }
     }
 }
@@ -73,8 +83,14 @@ impl KeyReview {
             || senders::may_find(clicks, limits.address_clicks_per_minute)
     }
 
-    pub fn see(&mut self, mut packed: &[u8]) {
-        self.rows.push(packed::unpack(&mut packed, &mut self.reader).expect("a packer has written these bytes"));
+    pub fn see(&mut self, packed: &[u8]) {
+        let Judges { model, candidate, .. } = &self.bench.judges;
+        let click = if self.is_of_networks {
+            packed::unpack_for_network(packed, &mut self.reader)
+        } else {
+            packed::unpack_for_subject(packed, &mut self.reader, model.is_some() || candidate.is_some())
+        };
+        self.rows.push(click.expect("a packer has written these bytes"));
     }
 
     /// Adds the findings, and the clicks that had no room.

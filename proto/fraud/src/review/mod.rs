@@ -62,6 +62,8 @@ struct Bench {
     found: HashMap<(u64, u64), (Reason, UnixMillis)>,
     rules: MinuteRules,
     risks: Risks,
+    /// 0, 1, 2 and so on, for as many clicks as a minute has had.
+    indexes: Vec<usize>,
     /// The tallies of `slice`, which may take several passes. `None`: none are wanted.
     tallier: Option<Tallier>,
     slice: u16,
@@ -140,8 +142,18 @@ impl DayReview {
 
 impl Bench {
     fn new(judges: Judges) -> Bench {
-        let (found, rules, risks) = Default::default();
-        Bench { judges, networks: Networks::new(), found, rules, risks, tallier: None, slice: 0, rows_one_in: 0 }
+        let (found, rules, risks, indexes) = Default::default();
+        Bench {
+            judges,
+            networks: Networks::new(),
+            found,
+            rules,
+            risks,
+            indexes,
+            tallier: None,
+            slice: 0,
+            rows_one_in: 0,
+        }
     }
 
     /// `day` has the distinct judged clicks of one network.
@@ -193,12 +205,13 @@ impl Bench {
             }
         }
         for clicks in day.chunk_by_mut(|a, b| a.minute_ms() == b.minute_ms()) {
-            let minute: Vec<usize> = (0..clicks.len()).collect();
-            self.risks.judge(clicks, &minute, &self.judges, &mut judged.findings);
+            self.indexes.extend(self.indexes.len()..clicks.len());
+            let minute = &self.indexes[..clicks.len()];
+            self.risks.judge(clicks, minute, &self.judges, &mut judged.findings);
             if clicks[0].subject.checked_rem(self.rows_one_in) == Some(0) {
                 judged.rows.push(FeatureRow {
                     minute_ms: clicks[0].minute_ms(),
-                    features: features::of(clicks, &minute, &mut Vec::new()),
+                    features: features::of(clicks, minute, &mut Vec::new()),
                     click_ids: clicks.iter().map(|click| click.click_id).collect(),
                 });
             }

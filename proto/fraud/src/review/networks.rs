@@ -15,6 +15,10 @@ use crate::rules::exceeds;
 use crate::seen::Seen;
 
 const COUNTER_BITS: u32 = 14;
+/// Spreads the targets over the counters.
+pub(super) const MIXER: u64 = 0x9e37_79b9_7f4a_7c15;
+pub(super) const UNMIXER: u64 = 0xf1de_83e1_9937_733d;
+const _: () = assert!(MIXER.wrapping_mul(UNMIXER) == 1);
 /// The target's share of the network's clicks must be so many times its share elsewhere.
 const LIFT_MIN: u128 = 4;
 
@@ -33,12 +37,12 @@ pub(super) struct Networks {
 }
 
 fn counter(target: u64) -> usize {
-    (target.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - COUNTER_BITS)) as usize
+    (target.wrapping_mul(MIXER) >> (u64::BITS - COUNTER_BITS)) as usize
 }
 
-/// The numbers of the popularity that a click raises.
-pub(super) fn counters_of(click: &Seen) -> [usize; TARGETS.len()] {
-    std::array::from_fn(|kind| counter(TARGETS[kind](click)) * TARGETS.len() + kind)
+/// The numbers of the popularity that a click raises, given its campaign and the hash of its publisher.
+pub(super) fn counters_of(targets: [u64; TARGETS.len()]) -> [usize; TARGETS.len()] {
+    std::array::from_fn(|kind| counter(targets[kind]) * TARGETS.len() + kind)
 }
 
 impl Networks {
@@ -49,7 +53,9 @@ impl Networks {
     /// Takes each judged click of the first pass.
     pub(super) fn count(&mut self, click: &Seen) {
         self.clicks += 1;
-        counters_of(click).into_iter().for_each(|counter| self.popularity.as_flattened_mut()[counter] += 1);
+        for counter in counters_of(TARGETS.map(|target_of| target_of(click))) {
+            self.popularity.as_flattened_mut()[counter] += 1;
+        }
     }
 
     /// Takes the whole day at once, as [`COUNTERS`] numbers.

@@ -165,6 +165,8 @@ async fn kill_in_stages(environment: &Environment, is_chosen: fn(&str) -> bool) 
     assert_eq!(unused, [&"erased", &"people", &"rewrite", &"verify"], "nobody is erased, and no file was read before");
 
     let (world, verdicts) = two_days(environment).await;
+    // The killed `fold` would write the deleted copy of the string ids again, and leave no task for the next kill.
+    sqlx::query("DELETE FROM catalog.id_text_copy").execute(&world.pool).await.unwrap();
     let folder = world.folder.path().display();
     let start = |task: String, point: String| {
         let mut command = Command::from(child(CHILD, &task));
@@ -173,7 +175,12 @@ async fn kill_in_stages(environment: &Environment, is_chosen: fn(&str) -> bool) 
     // A by-product has no task of its own to kill.
     let mut in_turn =
         Vec::from_iter(all.iter().filter(|stage| stage.reused_tasks < stage.tasks).map(|stage| stage.stage.as_str()));
-    in_turn.insert(in_turn.iter().position(|stage| *stage == "sight").unwrap() + 1, "verify");
+    // These stages are sure to run a task only later than they are listed: `pack` for the file that `repeats` finds,
+    // `count` for the reports of the first day, and `users` because a resumed night leaves the touches to attribution.
+    for (stage, after) in [("verify", "sight"), ("pack", "repeats"), ("count", "write proofs"), ("users", "touches")] {
+        in_turn.retain(|other| *other != stage);
+        in_turn.insert(in_turn.iter().position(|other| *other == after).unwrap() + 1, stage);
+    }
     for stage in in_turn.into_iter().filter(|stage| is_chosen(stage)) {
         if of_tasks.contains(stage) {
             let mut executor = start(format!("executor {folder}"), format!("task.{stage}"));

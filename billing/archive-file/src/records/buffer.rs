@@ -278,7 +278,7 @@ mod tests {
         for id in 0..50_000 {
             records.push(click_key(id), |fields| fields.bytes(&vec![7; id as usize % 300]));
         }
-        let start = u64::MAX / 3;
+        let start = u64::MAX / 5;
         let extents = records.write_pieces(&Borders { starts: vec![start], ..Borders::default() }, &mut object);
         assert_eq!(extents.len(), 129);
         assert!(extents.iter().all(|piece| (piece.first_key < start) == (piece.last_key < start)));

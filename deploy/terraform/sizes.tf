@@ -64,8 +64,12 @@ locals {
   # Overrides arrive as strings.
   size = { for key, value in merge(local.sizes[var.clicks_per_s], var.size_overrides) : key => try(tonumber(value), value) }
 
-  # The largest size keeps fewer days in PostgreSQL than the profile does, as with `config init`: a week exceeds its disk.
-  reports_config = var.profile != "" && var.clicks_per_s == 500000 ? { postgres_days = 4 } : {}
+  # The larger sizes get the settings for large days, as with `config init`. These change what SQL and the topic
+  # `verdicts` show, so an installation without a profile does not get them by an upgrade.
+  has_large_days = var.profile != "" && var.clicks_per_s > 10000
+  reports_config = local.has_large_days ? { postgres_hours = 6 } : {}
+  fraud_config   = local.has_large_days ? { publishes_nightly_verdicts = false } : {}
+  nightly_config = local.has_large_days ? { defers_late_clicks = true } : {}
 
   # One scorer works at a time, on any node. It holds 6.5 KB for each unit of `slice_clicks_max`.
   scorer_memory_gib = ceil(local.size.slice_clicks_max * 6500 / pow(1024, 3))

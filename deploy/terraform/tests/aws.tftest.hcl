@@ -146,7 +146,7 @@ run "clients_keep_their_addresses" {
   }
 }
 
-# render-chart compares these two with `config init`, for the rate that ends their names.
+# render-chart compares these three with `config init`, for the rate that ends their names.
 run "first_installation_10000" {
   variables {
     profile      = "0.3"
@@ -157,6 +157,19 @@ run "first_installation_10000" {
   assert {
     condition     = output.helm_values.profile == "0.3"
     error_message = "The chart gets no profile."
+  }
+}
+
+run "first_installation_100000" {
+  variables {
+    profile      = "0.3"
+    lifetimes    = true
+    clicks_per_s = 100000
+  }
+
+  assert {
+    condition     = output.helm_values.config.reports.postgres_hours == 6
+    error_message = "PostgreSQL keeps days of rows by ad."
   }
 }
 

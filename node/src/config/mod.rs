@@ -87,6 +87,8 @@ pub use self::webhooks::WebhooksSection;
 
 /// What `config init` prints.
 pub const PRODUCTION: &str = include_str!("production.toml");
+/// What `config init` adds for its larger sizes.
+pub const LARGE_DAYS: &str = include_str!("large_days.toml");
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]

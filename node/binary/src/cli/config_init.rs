@@ -1,7 +1,8 @@
 //! `clicktally config init`: the configuration for production, in one of the manual's sizes.
 
-use clicktally_node::config::PRODUCTION;
-use toml_edit::{DocumentMut, table, value};
+use anyhow::Context;
+use clicktally_node::config::{LARGE_DAYS, PRODUCTION};
+use toml_edit::{DocumentMut, Table, table, value};
 
 use super::{Output, say};
 
@@ -13,8 +14,8 @@ pub struct Size {
     group_state_gib: i64,
     shards_at_once: i64,
     slice_clicks_max: i64,
-    /// `None`: the value of the profile.
-    postgres_days: Option<i64>,
+    /// Whether the nightly run keeps rows by ad and verdicts out of PostgreSQL and Kafka, and defers late clicks.
+    has_large_days: bool,
 }
 
 const SMALL: Size = Size {
@@ -23,7 +24,7 @@ const SMALL: Size = Size {
     group_state_gib: 2,
     shards_at_once: 1,
     slice_clicks_max: 250_000,
-    postgres_days: None,
+    has_large_days: false,
 };
 const MEDIUM: Size = Size {
     clicks_per_s_max: 100_000,
@@ -31,7 +32,7 @@ const MEDIUM: Size = Size {
     group_state_gib: 3,
     shards_at_once: 4,
     slice_clicks_max: 400_000,
-    postgres_days: None,
+    has_large_days: true,
 };
 const LARGE: Size = Size {
     clicks_per_s_max: 500_000,
@@ -39,7 +40,7 @@ const LARGE: Size = Size {
     group_state_gib: 3,
     shards_at_once: 8,
     slice_clicks_max: 2_000_000,
-    postgres_days: Some(4),
+    has_large_days: true,
 };
 
 /// The smallest size that takes this many clicks a second.
@@ -67,14 +68,25 @@ pub(super) fn run(size: Option<Size>, output: Output) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Adds the keys of [`LARGE_DAYS`] with their comments.
+fn set_for_large_days(file: &mut DocumentMut) -> anyhow::Result<()> {
+    for (name, section) in LARGE_DAYS.parse::<DocumentMut>()?.iter() {
+        let target = file[name].or_insert(table()).as_table_mut().context("a section is not a table")?;
+        for (key, chosen) in section.as_table().into_iter().flat_map(Table::get_values) {
+            target.insert_formatted(key[0], value(chosen.clone()));
+        }
+    }
+    Ok(())
+}
+
 fn sized(size: Size) -> anyhow::Result<String> {
     let mut file: DocumentMut = PRODUCTION.parse()?;
     file["cluster"]["groups"] = value(size.groups);
     file["cluster"]["state_bytes_max"] = value(size.group_state_gib << 30);
     file["billing"].or_insert(table())["shards_at_once"] = value(size.shards_at_once);
     file["fraud"].or_insert(table())["slice_clicks_max"] = value(size.slice_clicks_max);
-    if let Some(days) = size.postgres_days {
-        file["reports"]["postgres_days"] = value(days);
+    if size.has_large_days {
+        set_for_large_days(&mut file)?;
     }
     Ok(format!(
         "# Sized for up to {} clicks a second. docs/operating/deployment.md lists the machines for that.\n{file}",

@@ -23,7 +23,7 @@ pub(crate) fn profile_gaps(config: &Config) -> Vec<ProfileGap> {
         let consequence = format!("no nightly run starts before {}", format_time(config.nightly.not_before_ms));
         gaps.push(gap("nightly.not_before_ms", 0, &consequence));
     }
-    if config.reports.postgres_days == 0 {
+    if config.reports.postgres_days == 0 && config.reports.postgres_hours == 0 {
         gaps.push(gap("reports.postgres_days", u32::from(reports.postgres_days), "PostgreSQL keeps all rows by ad"));
     }
     if region_bills && config.billing.writes_minutes != billing.writes_minutes {

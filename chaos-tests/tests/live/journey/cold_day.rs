@@ -1,7 +1,7 @@
 //! A billed day whose rows by ad are only in the archive, and a click that changes it.
 
 use super::calendar::{self, FIRST_DAY, INVOICE_DAY, SECOND_DAY};
-use super::installation::Journey;
+use super::installation::{Journey, has_large_days};
 use super::model::Clicker::Person;
 use super::reports;
 use super::senders::{clicks, post};
@@ -23,7 +23,12 @@ pub(super) async fn a_late_click_arrives(journey: &mut Journey) {
     let mut late = clicks(Person, 50..51, "autumn", "coat");
     late[0].time = format!("{FIRST_DAY}T23:59:59Z");
     post(journey, &late).await;
-    journey.until_true("EXISTS (SELECT FROM reports.late_click)").await;
+    let is_noted = if has_large_days() {
+        "EXISTS (SELECT FROM reports.day_file WHERE kind = 'late_click')"
+    } else {
+        "EXISTS (SELECT FROM reports.late_click)"
+    };
+    journey.until_true(is_noted).await;
 }
 
 pub(super) async fn the_cold_day_has_its_late_click(journey: &mut Journey) {

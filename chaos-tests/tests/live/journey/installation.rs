@@ -3,6 +3,7 @@
 use clicktally_chaos::executor::Executor;
 use clicktally_chaos_tests::cluster::{Cluster, ClusterOptions};
 use clicktally_chaos_tests::trial::Trial;
+use clicktally_node::config::LARGE_DAYS;
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 
@@ -17,6 +18,22 @@ const STORAGE: &str = r#"
 archive.location = "s3://clicks/archive"
 reports.postgres_days = 1
 "#;
+
+/// The settings that `config init` adds for its larger sizes.
+pub(super) fn variables_for_large_days() -> Vec<(String, String)> {
+    let mut variables = Vec::new();
+    for (section, keys) in LARGE_DAYS.parse::<toml::Table>().unwrap() {
+        for (key, value) in keys.as_table().unwrap() {
+            variables.push((format!("CLICKTALLY_{section}__{key}").to_uppercase(), value.to_string()));
+        }
+    }
+    variables
+}
+
+/// Whether this journey runs with those settings.
+pub(super) fn has_large_days() -> bool {
+    variables_for_large_days().into_iter().all(|(name, value)| std::env::var(name) == Ok(value))
+}
 
 pub(super) struct Journey {
     pub(super) executors: [Executor; 2],

@@ -51,6 +51,7 @@ async fn run_steps() {
         cold_day::the_first_day_turns_cold,
         cold_day::a_late_click_arrives,
         nightly::executors_bill_the_finished_days,
+        nightly::deferred_clicks_are_billed_on_demand,
         cold_day::the_cold_day_has_its_late_click,
         budgets::budgets_count_only_valid_clicks,
         restore::a_backup_is_taken,
@@ -69,6 +70,16 @@ async fn clicks_become_a_paid_invoice() {
     if calendar::is_in_force() {
         run_steps().await;
     } else if let Err(failure) = launch::journey_with(&[]).await {
+        panic!("the journey failed at {}", failure.step);
+    }
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn it_also_passes_with_the_settings_for_large_days() {
+    let variables = installation::variables_for_large_days();
+    let settings = Vec::from_iter(variables.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    if let Err(failure) = launch::journey_with(&settings).await {
         panic!("the journey failed at {}", failure.step);
     }
 }

@@ -101,9 +101,11 @@ impl Model {
     }
 
     /// Returns the days that a nightly run bills `today`, each with all its valid clicks.
-    pub(super) fn run_night(&mut self, today: &str) -> BTreeMap<String, usize> {
+    pub(super) fn run_night(&mut self, today: &str, defers_late_clicks: bool) -> BTreeMap<String, usize> {
+        // The journey's late clicks are few, and belong to a day that was billed less than a week ago.
+        let is_due = |entry: &Entry| entry.click.day() < today && !(entry.is_late && defers_late_clicks);
         let mut days = BTreeSet::new();
-        for entry in self.entries.iter_mut().filter(|entry| !entry.is_in_batch && entry.click.day() < today) {
+        for entry in self.entries.iter_mut().filter(|entry| !entry.is_in_batch && is_due(entry)) {
             entry.is_in_batch = true;
             days.insert(entry.click.day().to_owned());
         }

@@ -3,16 +3,29 @@
 use clicktally_chaos::executor::Executor;
 use serde_json::{Value, json};
 
-use super::calendar;
-use super::installation::Journey;
+use super::calendar::{self, END, FIRST_DAY};
+use super::installation::{Journey, has_large_days};
 use super::reports;
 use crate::backup::succeed;
 
 pub(super) async fn executors_bill_the_finished_days(journey: &mut Journey) {
-    let tasks_before = journey.executors.each_ref().map(Executor::tasks_run);
-    let night = succeed(&journey.trial, &["billing", "night"]).await;
+    bill(journey, &["billing", "night"], has_large_days()).await;
+}
 
-    let days = journey.model.run_night(&calendar::today());
+pub(super) async fn deferred_clicks_are_billed_on_demand(journey: &mut Journey) {
+    if has_large_days() {
+        reports::assert_as_modelled(journey).await;
+        let report = journey.get(&format!("/v1/reports?advertiser_id=acme&from={FIRST_DAY}&to={END}")).await;
+        assert_eq!(report["late_click_days"], json!([FIRST_DAY]), "{report}");
+        bill(journey, &["billing", "night", "--late-clicks"], false).await;
+    }
+}
+
+async fn bill(journey: &mut Journey, command: &[&str], defers_late_clicks: bool) {
+    let tasks_before = journey.executors.each_ref().map(Executor::tasks_run);
+    let night = succeed(&journey.trial, command).await;
+
+    let days = journey.model.run_night(&calendar::today(), defers_late_clicks);
     let expected = days.iter().map(|(day, clicks)| json!([day, clicks, true]));
     let billed =
         night["days"].as_array().unwrap().iter().map(|day| json!([day["day"], day["clicks"], day["is_final"]]));
@@ -27,5 +40,7 @@ pub(super) async fn executors_bill_the_finished_days(journey: &mut Journey) {
 }
 
 pub(super) async fn reports_show_what_was_billed(journey: &mut Journey) {
+    let has_sums_by_ad = journey.select("SELECT EXISTS (SELECT FROM reports.ad_day)").await;
+    assert_eq!(has_sums_by_ad, !has_large_days());
     reports::assert_as_modelled(journey).await;
 }

@@ -10,6 +10,7 @@ mod identity;
 #[cfg(test)]
 mod sample_file;
 mod store;
+mod traffic;
 
 mod catalogue_journal;
 mod roll_call;
@@ -32,5 +33,6 @@ pub use read::*;
 pub use report_files::{ReportFiles, encode_rows};
 pub use roll_call::ROLL_CALL_POLL;
 pub use store::{ArchiveStore, require_hash, sha256_of};
+pub use traffic::Traffic;
 pub use work::ReadOptions;
 pub use write::*;

@@ -1,6 +1,7 @@
 //! Where archive files live: a local folder or an S3 bucket, behind one durable write.
 
 use std::io::Write;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -18,6 +19,7 @@ use ring::digest;
 
 use crate::error::ArchiveError;
 use crate::off_thread::off_thread;
+use crate::traffic::Traffic;
 
 /// In hexadecimal. This implementation takes half the time of `sha2` on processors that have no instructions for it.
 pub fn sha256_of(content: &[u8]) -> String {
@@ -51,6 +53,8 @@ pub struct ArchiveStore {
     location: Arc<str>,
     /// What PostgreSQL knows the archive by. `None`: it is not compared.
     identity: Option<Arc<ArchiveIdentity>>,
+    /// Clones share it.
+    traffic: Arc<Traffic>,
 }
 
 impl ArchiveStore {
@@ -76,6 +80,7 @@ impl ArchiveStore {
             folder: None,
             location: location.into(),
             identity: None,
+            traffic: Arc::default(),
         })
     }
 
@@ -84,7 +89,14 @@ impl ArchiveStore {
         let folder = folder.canonicalize().map_err(|e| e.to_string())?;
         let objects = LocalFileSystem::new_with_prefix(&folder).map_err(|e| e.to_string())?;
         let (prefix, location) = (ObjectPath::default(), folder.display().to_string().into());
-        Ok(ArchiveStore { objects: Arc::new(objects), prefix, folder: Some(folder), location, identity: None })
+        Ok(ArchiveStore {
+            objects: Arc::new(objects),
+            prefix,
+            folder: Some(folder),
+            location,
+            identity: None,
+            traffic: Arc::default(),
+        })
     }
 
     pub(crate) fn is_absent_folder(location: &str) -> bool {
@@ -102,6 +114,14 @@ impl ArchiveStore {
 
     pub(crate) fn with_identity(self, identity: ArchiveIdentity) -> ArchiveStore {
         ArchiveStore { identity: Some(Arc::new(identity)), ..self }
+    }
+
+    pub fn traffic(&self) -> &Traffic {
+        &self.traffic
+    }
+
+    pub(crate) fn with_own_traffic(self) -> ArchiveStore {
+        ArchiveStore { traffic: Arc::default(), ..self }
     }
 
     /// The id that this location holds now.
@@ -155,6 +175,7 @@ impl ArchiveStore {
     /// Callers name files by what they hold, and hold the lock of their writer: what is replaced can only be an orphan.
     pub async fn put(&self, name: &str, content: Vec<u8>) -> Result<(), ArchiveError> {
         self.require_identity().await?;
+        self.traffic.add_file(name, content.len() as u64);
         let Some(folder) = &self.folder else { return Ok(self.upload(&self.path(name), content.into()).await?) };
         let path = folder.join(name);
         let root = folder.clone();
@@ -177,8 +198,9 @@ impl ArchiveStore {
     pub async fn sha256(&self, name: &str) -> Result<String, ArchiveError> {
         let mut pieces = self.objects.get(&self.path(name)).await?.into_stream();
         let mut hasher = digest::Context::new(&digest::SHA256);
-        while let Some(piece) = pieces.next().await {
-            hasher.update(&piece?);
+        while let Some(piece) = pieces.try_next().await? {
+            self.traffic.add_file(name, piece.len() as u64);
+            hasher.update(&piece);
         }
         Ok(hex::encode(hasher.finish()))
     }
@@ -236,7 +258,18 @@ impl ArchiveStore {
 
     /// A whole file, as it is stored now.
     pub async fn read(&self, name: &str) -> Result<Bytes, ArchiveError> {
-        Ok(self.objects.get(&self.path(name)).await?.bytes().await?)
+        Ok(self.get(name).await?)
+    }
+
+    pub(crate) async fn get(&self, name: &str) -> object_store::Result<Bytes> {
+        let content = self.objects.get(&self.path(name)).await?.bytes().await?;
+        self.traffic.add_file(name, content.len() as u64);
+        Ok(content)
+    }
+
+    pub(crate) async fn get_ranges(&self, name: &str, ranges: &[Range<u64>]) -> object_store::Result<Vec<Bytes>> {
+        self.traffic.add_file(name, ranges.iter().map(|range| range.end.saturating_sub(range.start)).sum());
+        self.objects.get_ranges(&self.path(name), ranges).await
     }
 
     /// `None`: the store has no such file.

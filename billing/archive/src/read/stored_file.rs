@@ -7,8 +7,6 @@ use bytes::Bytes;
 use clicktally_database::billing::ManifestFile;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryFutureExt};
-use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt};
 use parquet::arrow::arrow_reader::ArrowReaderOptions;
 use parquet::arrow::async_reader::AsyncFileReader;
 use parquet::errors::{ParquetError, Result};
@@ -17,14 +15,14 @@ use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 use crate::store::ArchiveStore;
 
 pub(super) struct StoredFile {
-    objects: Arc<dyn ObjectStore>,
-    path: Path,
+    store: ArchiveStore,
+    name: String,
     bytes: u64,
 }
 
 impl StoredFile {
     pub(super) fn new(store: &ArchiveStore, file: &ManifestFile) -> StoredFile {
-        StoredFile { objects: store.objects(), path: store.path(&file.file), bytes: file.bytes }
+        StoredFile { store: store.clone(), name: file.file.clone(), bytes: file.bytes }
     }
 }
 
@@ -34,11 +32,11 @@ fn unread(error: object_store::Error) -> ParquetError {
 
 impl AsyncFileReader for StoredFile {
     fn get_bytes(&mut self, range: Range<u64>) -> BoxFuture<'_, Result<Bytes>> {
-        self.objects.get_range(&self.path, range).map_err(unread).boxed()
+        self.get_byte_ranges(vec![range]).map_ok(|mut one| one.remove(0)).boxed()
     }
 
     fn get_byte_ranges(&mut self, ranges: Vec<Range<u64>>) -> BoxFuture<'_, Result<Vec<Bytes>>> {
-        async move { self.objects.get_ranges(&self.path, &ranges).await.map_err(unread) }.boxed()
+        async move { self.store.get_ranges(&self.name, &ranges).await.map_err(unread) }.boxed()
     }
 
     fn get_metadata<'a>(

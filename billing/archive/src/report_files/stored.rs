@@ -9,7 +9,6 @@ use clicktally_database::day_files::{Column, DayFile, DayFiles, Wanted, WrittenF
 use clicktally_database::{Database, DatabaseError, Day};
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryFutureExt};
-use object_store::ObjectStoreExt;
 use parquet::arrow::arrow_reader::ArrowReaderOptions;
 use parquet::arrow::async_reader::AsyncFileReader;
 use parquet::errors::ParquetError;
@@ -137,8 +136,7 @@ async fn read_rows(store: ArchiveStore, file: DayFile, wanted: Wanted) -> Result
     if file.bytes > WHOLE_BYTES_MAX && wanted != Wanted::default() {
         return decode(Box::new(Ranges { store, file }), wanted).await;
     }
-    let content =
-        store.objects().get(&store.path(&file.file)).await.map_err(external)?.bytes().await.map_err(external)?;
+    let content = store.get(&file.file).await.map_err(external)?;
     if sha256_of(&content) != file.sha256 {
         return Err(ParquetError::General("it differs from its hash".to_owned()));
     }
@@ -160,9 +158,7 @@ impl AsyncFileReader for Ranges {
     }
 
     fn get_byte_ranges(&mut self, ranges: Vec<Range<u64>>) -> BoxFuture<'_, Result<Vec<Bytes>, ParquetError>> {
-        Box::pin(async move {
-            self.store.objects().get_ranges(&self.store.path(&self.file.file), &ranges).await.map_err(external)
-        })
+        Box::pin(async move { self.store.get_ranges(&self.file.file, &ranges).await.map_err(external) })
     }
 
     fn get_metadata<'a>(

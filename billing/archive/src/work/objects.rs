@@ -99,6 +99,7 @@ impl ArchiveStore {
     /// It appears whole or not at all. Blocks, and must be called off the threads that serve.
     pub(super) fn put_work(&self, name: &str, content: Vec<u8>) -> Result<(), ArchiveError> {
         static WRITES: AtomicU64 = AtomicU64::new(0);
+        self.traffic().add_work("records", name, content.len() as u64);
         let Some(folder) = self.folder() else {
             return Ok(tokio::runtime::Handle::current().block_on(self.upload(&self.path(name), content.into()))?);
         };
@@ -126,6 +127,7 @@ impl ArchiveStore {
 
     /// Reads one of [`requests`].
     pub(super) async fn read_request(self, request: Vec<Piece>) -> Result<Bytes, ArchiveError> {
+        self.traffic().add_work("records", &request[0].object, bytes_of(&request));
         if self.folder().is_some() {
             return off_thread(move || self.read_local(&request).expect("the archive is a folder")).await;
         }
@@ -138,7 +140,10 @@ impl ArchiveStore {
 
     /// `None`: the task is not finished, or its receipt is damaged.
     pub(super) async fn receipt(&self, task: &str) -> Result<Option<Receipt>, ArchiveError> {
-        Ok(self.read_if_present(&format!("{task}{RECEIPT}")).await?.and_then(|content| decode(&content).ok()))
+        // The rest of a receipt lists files and pieces, so only the output counts as traffic.
+        let content = self.clone().with_own_traffic().read_if_present(&format!("{task}{RECEIPT}")).await?;
+        let receipt = content.and_then(|content| decode::<Receipt>(&content).ok());
+        Ok(receipt.inspect(|receipt| self.traffic().add_work("outputs", task, receipt.output.len() as u64)))
     }
 
     /// After `WorkLost`, makes the next run repeat the stage of that object. What damaged it may have damaged others.

@@ -138,6 +138,7 @@ impl Work {
             return Ok(Vec::new());
         }
         self.days.lock().extend(jobs.iter().map(|job| day_of(&job.name).to_owned()));
+        jobs.iter().for_each(|job| self.store.traffic().add_work("tasks", &job.name, job.task.len() as u64));
         let step = self.options.progress.step(stage.name, jobs.len() as u64);
         let mut receipts = self.receipts(names_of(&jobs), wanted).await?;
         let due = Vec::from_iter((0..jobs.len()).filter(|index| receipts[*index].is_none()));

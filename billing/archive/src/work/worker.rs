@@ -38,7 +38,7 @@ impl Drop for Waiting {
 impl Worker {
     pub fn new(store: ArchiveStore, tasks_at_once: NonZero<usize>, source: Option<ListSource>) -> Worker {
         Worker {
-            store,
+            store: store.with_own_traffic(),
             threads: Arc::new(Semaphore::new(tasks_at_once.get())),
             source,
             lists: Mutex::default(),

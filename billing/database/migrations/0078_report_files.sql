@@ -12,6 +12,7 @@ ALTER TABLE reports.day_file
     -- If set, the file has only this hour.
     ADD COLUMN hour       timestamptz,
     ADD COLUMN written_at timestamptz NOT NULL DEFAULT now();
+CREATE INDEX day_file_current ON reports.day_file (kind, day) WHERE replaced_at IS NULL;
 
 -- The part of each day for which files answer.
 CREATE VIEW reports.cold_span AS

@@ -75,6 +75,8 @@ pub enum AdvisoryLock {
     /// Moves reports to the archive and back, and counts incomplete days again: "cold" in ASCII. With the number of a
     /// day as a second key, it is owned by what compares, replaces or moves the rows of that day.
     ColdDays = 0x636f_6c64,
+    /// Gives reports the billed amounts that no nightly run has given them: "amnt" in ASCII.
+    BilledAmounts = 0x616d_6e74,
     /// Erases people from the archive, and keeps the index that finds them: "eras" in ASCII.
     Erasure = 0x6572_6173,
     /// Appends the record of a subcommand to the audit log: "audi" in ASCII.

@@ -90,7 +90,10 @@ impl Database {
     }
 
     /// Whether a release may still run, or come back, that takes the files of some hours for a whole day.
-    pub(crate) async fn may_run_release_without_hour_files(&self) -> Result<bool, DatabaseError> {
+    ///
+    /// # Errors
+    /// `Sql`.
+    pub async fn may_run_release_without_hour_files(&self) -> Result<bool, DatabaseError> {
         const REPORT_FILES_MIGRATION: i64 = 78;
         Ok(self.newest_in(FINALIZED).await? < REPORT_FILES_MIGRATION)
     }

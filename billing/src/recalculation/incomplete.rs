@@ -1,14 +1,17 @@
 //! Counts the days again whose reports have lost rows.
 
-use clicktally_archive::{ArchiveStore, ReportFiles};
-use clicktally_database::Database;
-use clicktally_database::reports::cold::{IncompleteDay, forget_incomplete, has_its_files_again, incomplete_days};
+use clicktally_archive::ArchiveStore;
+use clicktally_database::reports::cold::{
+    HeldDays, IncompleteDay, files_of_day, forget_incomplete, incomplete_days, note_files_found,
+};
 use clicktally_database::reports::{Decision, Purpose};
+use clicktally_database::{Database, Day};
 use clicktally_proto::next_move::NextMove;
 
 use super::released::require_released;
 use super::run::{RecalculationOptions, recalculate};
 use crate::error::BillingError;
+use crate::report_rows::unreadable_files;
 
 /// Leaves out a day for which nodes still answer: see [`require_released`].
 ///
@@ -21,9 +24,9 @@ pub async fn count_incomplete_days(
     options: &RecalculationOptions,
     (groups, retain_final_ms): (u16, u64),
 ) -> Result<(), BillingError> {
-    let (database, mut failure) = (&ReportFiles::attach(database, store), None);
+    let mut failure = None;
     for IncompleteDay { day, lacks_files } in incomplete_days(database).await? {
-        if lacks_files && has_its_files_again(database, day).await? {
+        if lacks_files && has_its_files_again(database, store, options, day).await? {
             continue;
         }
         match require_released(database, day, groups, retain_final_ms).await {
@@ -44,4 +47,22 @@ pub async fn count_incomplete_days(
         }
     }
     failure.map_or(Ok(()), Err)
+}
+
+/// Whether an operator has put back the files that a day had lost. The day is then no longer incomplete.
+async fn has_its_files_again(
+    database: &Database,
+    store: &ArchiveStore,
+    options: &RecalculationOptions,
+    day: Day,
+) -> Result<bool, BillingError> {
+    let work = options.batch.open(database, store).await?;
+    let held = HeldDays::hold(&work.database, &[day]).await?;
+    let is_whole = unreadable_files(&work, day, files_of_day(database, day).await?, held.since_ms).await?.is_empty();
+    if is_whole {
+        note_files_found(database, day).await?;
+    }
+    held.release().await;
+    work.close_part().await;
+    Ok(is_whole)
 }

@@ -8,6 +8,7 @@ use clicktally_database::billing::expired_files::require_unexpired;
 use clicktally_database::billing::known_files::lost_clicks;
 use clicktally_database::billing::{archived_days, files_of_run, log_gaps};
 use clicktally_database::catalog::terms_since;
+use clicktally_database::reports::billed::mark_if_billed_as_spent;
 use clicktally_database::reports::cold::HeldDays;
 use clicktally_database::reports::{Purpose, Recalculated, days_without_amounts, reports_have_clicks, roll_up_day};
 use clicktally_database::{Database, Day};
@@ -108,7 +109,9 @@ pub async fn show_amounts(
 pub(crate) async fn show_amounts_in(work: &Work, day: Day, fills_tables: bool) -> Result<(), BillingError> {
     let mut held = HeldDays::hold(&work.database, &[day]).await?;
     let mut shown = Ok(());
-    if days_without_amounts(&work.database).await?.contains(&day) {
+    if days_without_amounts(&work.database).await?.contains(&day)
+        && !mark_if_billed_as_spent(&work.database, day).await?
+    {
         let replacement = Replacement { days: &[day], purpose: None, counted: Vec::new(), fills_tables };
         shown = replacement.run(work, &mut held).await.map(drop);
     }

@@ -54,6 +54,7 @@ pub(crate) async fn reconcile_in(
     partitioner: Partitioner,
     fills_tables: bool,
 ) -> Result<ReconciliationSummary, BillingError> {
+    let fills_tables = fills_tables || work.database.may_run_release_without_hour_files().await?;
     let mut held = HeldDays::hold(&work.database, &[day]).await?;
     let summary = compare(work, &mut held, day, partitioner, fills_tables).await;
     held.release().await;

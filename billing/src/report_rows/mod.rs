@@ -7,8 +7,8 @@ mod task_files;
 
 use clicktally_archive::work::Stage;
 
-pub(crate) use read::{ShownRows, late_clicks, take_late_click};
+pub(crate) use read::{ShownRows, late_clicks, take_late_click, unreadable_files};
 pub(crate) use record::{RowRecord, Tag, Texts};
 pub(crate) use task_files::TaskFiles;
 
-pub(crate) const STAGES: [Stage; 1] = [Stage::of::<read::ReadRows>()];
+pub(crate) const STAGES: [Stage; 2] = [Stage::of::<read::CheckRows>(), Stage::of::<read::ReadRows>()];

@@ -1,12 +1,13 @@
-//! The stage that turns files of reports into records.
+//! The stages that read files of reports: to turn them into records, or to find the damaged ones.
 
 use clicktally_archive::work::{Context, Dataset, Planned, Task, Work, pieces_of};
 use clicktally_archive::{ArchiveError, ReportFiles};
 use clicktally_archive_file::records::{Put, Records, Take, click_id_of, click_key, window_key};
-use clicktally_database::Day;
 use clicktally_database::day_files::{DayFiles, Wanted};
 use clicktally_database::reports::cold::{AdRow, DaySource, HeldDays, Kind, LateClicks, LateRecord, ReportFile};
 use clicktally_database::reports::quarters::is_kept_by_quarter;
+use clicktally_database::{DatabaseError, Day};
+use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::next_move::NextMove;
 use serde::{Deserialize, Serialize};
 
@@ -51,13 +52,33 @@ impl Task for ReadRows {
     }
 }
 
-/// The records of the files, and their highest revision.
-async fn read(
-    work: &Work,
-    day: Day,
+/// Returns the names of the files that are missing or damaged.
+#[derive(Serialize, Deserialize)]
+pub(super) struct CheckRows {
     files: Vec<ReportFile>,
-    has_quarters: bool,
-) -> Result<(Dataset, i64), ArchiveError> {
+    /// A file may be put back, so no later attempt reuses the task.
+    at_ms: UnixMillis,
+}
+
+impl Task for CheckRows {
+    const STAGE: &'static str = "check";
+    const IS_KEPT: bool = false;
+    type Output = Vec<String>;
+
+    fn run(self, context: &mut Context<'_>) -> Result<Vec<String>, ArchiveError> {
+        let store = ReportFiles::in_task(context.store);
+        let mut lost = Vec::new();
+        for file in self.files {
+            match context.block_on(store.read(file.stored, Wanted::default())) {
+                Err(DatabaseError::DayFileLost { file, .. }) => lost.push(file),
+                read => drop(read?),
+            }
+        }
+        Ok(lost)
+    }
+}
+
+fn tasks_of<T>(work: &Work, day: Day, files: Vec<ReportFile>, task: impl Fn(Vec<ReportFile>) -> T) -> Vec<Planned<T>> {
     let rows_max = i64::try_from(work.options.memory_bytes_max / ROW_BYTES).unwrap_or(i64::MAX);
     let mut chunks: Vec<(Vec<ReportFile>, i64)> = Vec::new();
     for file in files {
@@ -66,9 +87,29 @@ async fn read(
         chunk.push(file);
         chunks.push((chunk, rows + more));
     }
-    let task =
-        |(files, _)| Planned { task: ReadRows { files, has_quarters }, inputs: Vec::new(), day, place: "0".to_owned() };
-    let read = work.run(chunks.into_iter().map(task).collect()).await?;
+    let planned = |(files, _)| Planned { task: task(files), inputs: Vec::new(), day, place: "0".to_owned() };
+    chunks.into_iter().map(planned).collect()
+}
+
+/// The names of the files that are missing or damaged at this time.
+pub(crate) async fn unreadable_files(
+    work: &Work,
+    day: Day,
+    files: Vec<ReportFile>,
+    at_ms: UnixMillis,
+) -> Result<Vec<String>, ArchiveError> {
+    let checked = work.run(tasks_of(work, day, files, |files| CheckRows { files, at_ms })).await?;
+    Ok(checked.into_iter().flat_map(|task| task.output).collect())
+}
+
+/// The records of the files, and their highest revision.
+async fn read(
+    work: &Work,
+    day: Day,
+    files: Vec<ReportFile>,
+    has_quarters: bool,
+) -> Result<(Dataset, i64), ArchiveError> {
+    let read = work.run(tasks_of(work, day, files, |files| ReadRows { files, has_quarters })).await?;
     Ok((pieces_of(&read, (0, 0)), read.iter().map(|task| task.output).max().unwrap_or(0)))
 }
 
@@ -96,7 +137,9 @@ impl ShownRows {
         drop(step);
         let mut may_be_damaged = source.lacks_files;
         loop {
-            if let Some(lost) = held.take_lost(&mut source, may_be_damaged).await?.filter(|_| !skips_lost) {
+            let doubted = if may_be_damaged { source.files.clone() } else { Vec::new() };
+            let unreadable = unreadable_files(work, day, doubted, held.since_ms).await?;
+            if let Some(lost) = held.take_lost(&mut source, &unreadable).await?.filter(|_| !skips_lost) {
                 return Err(lost.into());
             }
             let mut files = source.files.clone();

@@ -162,7 +162,11 @@ async fn kill_in_stages(environment: &Environment, is_chosen: fn(&str) -> bool) 
     );
     let of_tasks = BTreeSet::from_iter(stages().map(|stage| stage.name));
     let unused = Vec::from_iter(of_tasks.iter().filter(|name| all.iter().all(|stage| stage.stage != **name)));
-    assert_eq!(unused, [&"erased", &"people", &"rewrite", &"verify"], "nobody is erased, and no file was read before");
+    assert_eq!(
+        unused,
+        [&"check", &"erased", &"people", &"rewrite", &"verify"],
+        "nobody is erased, and no file was read before"
+    );
 
     let (world, verdicts) = two_days(environment).await;
     // The killed `fold` would write the deleted copy of the string ids again, and leave no task for the next kill.

@@ -65,7 +65,8 @@ pub async fn forget_lost_files(database: &Database, lost: &[String]) -> Result<V
             UPDATE billing.attribution_file SET replaced_at = now() WHERE replaced_at IS NULL AND (day, kind, last_id) IN (
                 SELECT day, kind, last_id FROM billing.attribution_file WHERE file = ANY ($1) AND replaced_at IS NULL)
             RETURNING day, is_copied)
-         UPDATE billing.attribution_day SET inputs_sha256 = '' WHERE day IN (SELECT day FROM lost WHERE NOT is_copied)
+         UPDATE billing.attribution_day SET inputs_sha256 = '', weekly_stamp = NULL
+         WHERE day IN (SELECT day FROM lost WHERE NOT is_copied)
          RETURNING day",
     );
     let days: Vec<NaiveDate> = forget.bind(lost).fetch_all(database.pool()).await?;

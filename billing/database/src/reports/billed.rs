@@ -56,6 +56,25 @@ pub async fn final_bills(database: &Database, day: Day) -> Result<Option<(i32, V
     Ok(Some((revision, bills)))
 }
 
+/// Marks a day as billed if no row of it needs an amount or has one, so that no task need write the day. Returns
+/// whether it did. A cold day is left to tasks, because the mark outdates the day's copy.
+///
+/// # Errors
+/// `Sql`.
+pub async fn mark_if_billed_as_spent(database: &Database, day: Day) -> Result<bool, DatabaseError> {
+    let mark = sqlx::query(
+        "INSERT INTO reports.billed_day SELECT day, max(revision) FROM billing.batch_run
+         WHERE day = $1 AND state = 'final' AND NOT EXISTS (SELECT FROM reports.cold_span WHERE day = $1)
+            AND NOT EXISTS (SELECT FROM reports.unbilled_minute WHERE minute >= $2 AND minute < $2 + interval '24 hours')
+            AND NOT EXISTS (SELECT FROM (
+                    SELECT campaign_id, billed, given_away FROM billing.final_amounts($1)
+                    UNION ALL SELECT campaign_id, -spend_micros, 0 FROM reports.campaign_day WHERE begins = $2) sides
+                GROUP BY campaign_id HAVING sum(billed) <> 0 OR sum(given_away) <> 0)
+         GROUP BY day ON CONFLICT (day) DO UPDATE SET revision = excluded.revision",
+    );
+    Ok(mark.bind(day.date()).bind(day.start()).execute(database.pool()).await?.rows_affected() > 0)
+}
+
 /// Each campaign of the catalogue, with the lowest campaign that has its currency.
 ///
 /// # Errors

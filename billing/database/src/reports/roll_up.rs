@@ -14,7 +14,7 @@ use clicktally_proto::identity::cluster_id::ClusterId;
 use sqlx::postgres::PgRow;
 use sqlx::{Connection, PgConnection, Row};
 
-use super::cold::{HourFiles, Summing, add_hour_partitions, summing_of};
+use super::cold::{HourFiles, Summing, add_partitions, summing_of};
 use super::cube::Cube;
 use super::report_parts::{HOUR_MINUTES, QUARTER_MINUTES, RolledUp};
 use super::spans::{WITHOUT_TIMEOUTS, execute};
@@ -65,17 +65,20 @@ pub async fn roll_up_next(
     wants_files: bool,
 ) -> Result<bool, DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::RollUps, "the duty has a lock of its own");
-    let wants_files = wants_files && !database.may_run_release_without_hour_files().await?;
-    let mut transaction = session.connection().begin().await?;
-    let t = &mut *transaction;
-    claim(t, cluster).await?;
-    let complete = complete_for_all(t, groups).await?;
-    let has_worked =
-        step(t, database, Level::Hour.begin(complete), wants_files).await? || keep_lists(t, complete).await?;
-    transaction.commit().await?;
-    if wants_files && !has_worked {
-        add_hour_partitions(session.connection()).await?;
+    let may_file = wants_files && !database.may_run_release_without_hour_files().await?;
+    let mut t = session.connection().begin().await?;
+    claim(&mut t, cluster).await?;
+    let complete = complete_for_all(&mut t, groups).await?;
+    // Partitions have a transaction of their own, which is short, and comes first, so that no backlog holds it up.
+    if wants_files {
+        add_partitions(&mut t, may_file.then_some(complete)).await?;
+        t.commit().await?;
+        t = session.connection().begin().await?;
+        claim(&mut t, cluster).await?;
     }
+    let has_worked =
+        step(&mut t, database, Level::Hour.begin(complete), may_file).await? || keep_lists(&mut t, complete).await?;
+    t.commit().await?;
     Ok(has_worked)
 }
 

@@ -169,16 +169,18 @@ async fn switch_day(
         move_late_clicks(t, database, day).await?;
         return delete_rows(t, day, !fills_tables).await;
     }
-    if recount.is_some_and(|recount| recount.difference.changed_windows > 0) {
-        // The roll-up and the retention make these again from the new minutes.
-        let outdated = format!(
-            "DELETE FROM reports.top_ads WHERE {}; DELETE FROM reports.ad_quarter WHERE {}",
-            within(&day.minutes(), "minute"),
-            within(&day.minutes(), "begins")
-        );
-        execute(t, outdated).await?;
+    if recount.is_some() {
+        // Retention sums the quarter hours again from the new minutes.
+        execute(t, format!("DELETE FROM reports.ad_quarter WHERE {}", within(&day.minutes(), "begins"))).await?;
     }
-    load_tables(t, database, day).await
+    load_tables(t, database, day).await?;
+    let Some(Recount { revision, .. }) = recount else { return Ok(()) };
+    let outdated = format!(
+        "DELETE FROM reports.top_ads list WHERE {}
+            AND EXISTS (SELECT FROM reports.ad_minute WHERE minute = list.minute AND revision = {revision} OFFSET 0)",
+        within(&day.minutes(), "minute")
+    );
+    execute(t, outdated).await.map(drop)
 }
 
 async fn replace_sums(t: &mut PgConnection, restated: &RestatedDay) -> Result<(), DatabaseError> {

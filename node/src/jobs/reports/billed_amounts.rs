@@ -25,10 +25,7 @@ pub(crate) struct BilledAmounts(pub Archiving);
 
 #[async_trait]
 impl ClusterJob for BilledAmounts {
-    /// A day that is being moved could not get its amounts anyway.
-    const LOCK: AdvisoryLock = AdvisoryLock::ColdDays;
-    // The moves have the same interval, so a try might always miss the lock.
-    const WAITS_FOR_LOCK: bool = true;
+    const LOCK: AdvisoryLock = AdvisoryLock::BilledAmounts;
 
     fn plan(&self) -> Plan {
         Plan::every(INTERVAL, PART).with_backoff(Backoff::growing(INTERVAL, Duration::from_secs(60 * 60)))
@@ -42,8 +39,12 @@ impl ClusterJob for BilledAmounts {
     async fn run(&mut self, database: &Database, _: &mut LockSession) -> Result<Progress, JobError> {
         let Archiving { config, own, .. } = &self.0;
         require_owner(database, own()).await?;
-        let Some(&day) = days_without_amounts(database).await?.first() else { return Ok(Progress::Done) };
-        show_amounts(database, &self.0.store().await?, day, &config.daytime_options()).await?;
-        Ok(Progress::Behind)
+        let store = self.0.store().await?;
+        // One day's failure holds up no other day.
+        let mut outcome = Ok(());
+        for day in days_without_amounts(database).await? {
+            outcome = outcome.and(show_amounts(database, &store, day, &config.daytime_options()).await);
+        }
+        Ok(outcome.map(|()| Progress::Done)?)
     }
 }

@@ -16,7 +16,8 @@ use clicktally_stream::sink::postgres_tables::OwnCluster;
 
 use crate::jobs::cluster_job::ClusterJob;
 
-const PART: Part = Part::Job { name: "roll-ups", consequence: "reports over long ranges get slower" };
+const PART: Part =
+    Part::Job { name: "roll-ups", consequence: "reports over long ranges get slower, and no row leaves PostgreSQL" };
 /// Hours or days that one run sums up. After a run, a recalculation that waits for the lock gets it.
 const STEPS_PER_RUN: usize = 24;
 /// Grouping reads the whole catalogue, so it happens about once a minute.

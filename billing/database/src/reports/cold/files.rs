@@ -25,6 +25,7 @@ use crate::reports::spans::execute;
 /// So many files are read at once, and four times as many if all are small.
 const READS_AT_ONCE: usize = 4;
 const SMALL_FILE_ROWS: i64 = 1 << 16;
+const REMOVALS_AT_ONCE: usize = 32;
 
 /// The files of all copies.
 ///
@@ -33,6 +34,19 @@ const SMALL_FILE_ROWS: i64 = 1 << 16;
 pub async fn current_files(database: &Database) -> Result<Vec<DayFile>, DatabaseError> {
     let all = "SELECT * FROM reports.day_file WHERE replaced_at IS NULL ORDER BY file";
     Ok(sqlx::query_as(all).fetch_all(database.pool()).await?)
+}
+
+/// The current files of a day.
+///
+/// # Errors
+/// `Sql`.
+pub async fn files_of_day(database: &Database, day: Day) -> Result<Vec<ReportFile>, DatabaseError> {
+    listed_files(&mut *database.pool().acquire().await?, day, &Kind::ALL).await
+}
+
+pub(super) async fn remove_files(database: &Database, names: Vec<String>) -> Result<(), DatabaseError> {
+    let store = database.day_files()?;
+    stream::iter(names).map(Ok).try_for_each_concurrent(REMOVALS_AT_ONCE, |name| store.remove(name)).await
 }
 
 /// The current files of some kinds.

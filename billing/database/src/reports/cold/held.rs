@@ -4,7 +4,7 @@ use chrono::{DateTime, Utc};
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use sqlx::PgConnection;
 
-use super::files::listed_files;
+use super::files::{listed_files, remove_files};
 use super::kinds::Kind;
 use super::lost::{note_lost, take_lost};
 use super::tables::has_minutes;
@@ -90,16 +90,16 @@ impl HeldDays {
     }
 
     /// Takes the missing files out of the source, and notes its day as incomplete. Returns why one of them is lost.
-    /// `reads`: it also finds damaged files, for which it reads them all.
+    /// `unreadable`: files that it also takes, if it cannot read them either.
     ///
     /// # Errors
     /// `Sql`; `Archive`.
     pub async fn take_lost(
         &mut self,
         source: &mut DaySource,
-        reads: bool,
+        unreadable: &[String],
     ) -> Result<Option<DatabaseError>, DatabaseError> {
-        let lost = take_lost(&self.database, source.day, &mut source.files, reads).await?;
+        let lost = take_lost(&self.database, source.day, &mut source.files, unreadable).await?;
         if lost.is_some() {
             note_lost(self.session.connection(), &[source.day.date()]).await?;
         }
@@ -112,9 +112,7 @@ impl HeldDays {
                 "SELECT name FROM unnest($1::text[]) name WHERE NOT EXISTS (SELECT FROM reports.day_file WHERE file = name)",
             );
             let names = Vec::from_iter(self.scratch.into_iter().map(|file| file.stored.file));
-            for file in unlisted.bind(names).fetch_all(self.session.connection()).await? {
-                self.database.day_files()?.remove(file).await?;
-            }
+            remove_files(&self.database, unlisted.bind(names).fetch_all(self.session.connection()).await?).await?;
             self.session.unlock_all().await
         };
         if let Err(error) = released.await {

@@ -110,20 +110,25 @@ impl<'a> HourFiles<'a> {
     }
 }
 
-/// Adds the partitions of the hours that follow the sums. Where writers have not reported yet, they follow the clock.
-pub(in crate::reports) async fn add_hour_partitions(t: &mut PgConnection) -> Result<(), DatabaseError> {
-    let add = "SELECT reports.add_hour_partitions(present) FROM (
-            SELECT coalesce(nullif(before, 'epoch'), now() - interval '1 hour') AS present
-            FROM reports.rolled_up WHERE level = 'hour') sums
+/// Adds partitions for the hours that follow the final minutes, or the clock while no group has reported any.
+/// `None`: an upgrade is not finalised, so the partitions still have weeks.
+pub(in crate::reports) async fn add_partitions(
+    t: &mut PgConnection,
+    complete: Option<Minute>,
+) -> Result<(), DatabaseError> {
+    let Some(complete) = complete else {
+        return Ok(sqlx::query("SELECT reports.add_partitions(now())").execute(t).await.map(drop)?);
+    };
+    let add = "SELECT reports.add_hour_partitions(present) FROM coalesce(nullif($1, 'epoch'), now() - interval '1 hour') present
         WHERE NOT EXISTS (SELECT FROM reports.minute_partition
-            HAVING max(before) BETWEEN present + interval '24 hours' AND present + interval '25 hours')";
-    Ok(sqlx::query(add).execute(t).await.map(drop)?)
+            HAVING max(before) BETWEEN present + interval '18 hours' AND present + interval '25 hours')";
+    Ok(sqlx::query(add).bind(to_timestamp(complete.start_ms())?).execute(t).await.map(drop)?)
 }
 
 /// A query for the cold days that have an hour to drop. `$3`: the hours that PostgreSQL keeps, or 0.
 ///
-/// An hour stays until its top ads are listed. A dropped partition disappears from every snapshot, so it also stays
-/// while a report or a backup runs that began before the hour had its files.
+/// An hour stays until its top ads are listed, and while its day lacks a file. A dropped partition disappears from
+/// every snapshot, so it also stays while a report or a backup runs that began before the hour had its files.
 pub(super) const DAYS_TO_DROP: &str = "SELECT day FROM reports.cold_span span JOIN reports.copied_day copy USING (day),
         (SELECT before AS summed FROM reports.rolled_up WHERE level = 'hour') sums,
         LATERAL (SELECT date_trunc('hour', min(minute), 'UTC') AS hour FROM reports.ad_minute
@@ -131,6 +136,7 @@ pub(super) const DAYS_TO_DROP: &str = "SELECT day FROM reports.cold_span span JO
     WHERE $3 > 0 AND before > (SELECT min(minute) FROM reports.ad_minute) AND hour < summed - $3 * interval '1 hour'
         AND (hour < summed - interval '24 hours'
             OR (SELECT count(*) FROM reports.top_ads WHERE minute >= hour AND minute < hour + interval '1 hour') = 60)
+        AND day NOT IN (SELECT day FROM reports.incomplete_day WHERE lacks = 'files')
         AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND usename = current_user
             AND pid <> pg_backend_pid() AND backend_type = 'client backend' AND age(backend_xmin) >= age(copy.xmin))";
 

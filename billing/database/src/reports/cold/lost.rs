@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use chrono::NaiveDate;
 use sqlx::PgConnection;
 
-use super::files::{current_files, listed_files};
-use super::kinds::Kind;
+use super::files::current_files;
 use super::writer::ReportFile;
 use crate::connection::Database;
 use crate::day::Day;
@@ -14,18 +13,18 @@ use crate::day_files::Wanted;
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, LockSession};
 
-/// Takes the missing files out of the list, and returns why one is lost. `reads`: it also takes the damaged ones.
+/// Takes the missing files and the `unreadable` ones out of the list, and returns why one is lost.
 pub(super) async fn take_lost(
     database: &Database,
     day: Day,
     files: &mut Vec<ReportFile>,
-    reads: bool,
+    unreadable: &[String],
 ) -> Result<Option<DatabaseError>, DatabaseError> {
     let store = database.day_files()?;
     let stored = BTreeSet::from_iter(store.list(Some(day)).await?);
     let mut lost = None;
     for file in std::mem::take(files) {
-        if reads || !stored.contains(&file.stored.file) {
+        if unreadable.contains(&file.stored.file) || !stored.contains(&file.stored.file) {
             match store.read(file.stored.clone(), Wanted::default()).await {
                 Err(error @ DatabaseError::DayFileLost { .. }) => {
                     lost = lost.or(Some(error));
@@ -39,20 +38,14 @@ pub(super) async fn take_lost(
     Ok(lost)
 }
 
-/// Whether an operator has put back the files that a day had lost. The day is then no longer incomplete.
+/// For a day whose lost files an operator has put back.
 ///
 /// # Errors
-/// `Sql`; `Archive`.
-pub async fn has_its_files_again(database: &Database, day: Day) -> Result<bool, DatabaseError> {
-    let mut files = listed_files(&mut *database.pool().acquire().await?, day, &Kind::ALL).await?;
-    for reads in [false, true] {
-        if take_lost(database, day, &mut files, reads).await?.is_some() {
-            return Ok(false);
-        }
-    }
+/// `Sql`.
+pub async fn note_files_found(database: &Database, day: Day) -> Result<(), DatabaseError> {
     let whole = sqlx::query("DELETE FROM reports.incomplete_day WHERE day = $1 AND lacks = 'files'");
     whole.bind(day.date()).execute(database.pool()).await?;
-    Ok(true)
+    Ok(())
 }
 
 /// Returns the error, after the day is noted if it has lost a file.

@@ -29,15 +29,15 @@ mod moves;
 mod schedule;
 
 pub use ad_row::{AdRow, Labels};
-pub use files::current_files;
 pub(crate) use files::{CountsRow, Selection, cold_days, cold_spans, lend};
+pub use files::{current_files, files_of_day};
 pub use held::{DaySource, HeldDays};
-pub(super) use hours::{HourFiles, Summing, add_hour_partitions, summing_of};
+pub(super) use hours::{HourFiles, Summing, add_partitions, summing_of};
 pub use kinds::Kind;
 pub(crate) use kinds::copied_tables;
 pub(super) use late_clicks::move_late_clicks;
 pub use late_clicks::{LateClicks, LateRecord, late_records};
-pub use lost::{has_its_files_again, note_lost_files};
+pub use lost::{note_files_found, note_lost_files};
 pub(super) use moves::remove_unlisted;
 pub use schedule::{IncompleteDay, Move, forget_incomplete, incomplete_days, make_move, next_move};
 pub(super) use tables::{delete_rows, load_tables};

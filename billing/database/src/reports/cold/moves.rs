@@ -3,7 +3,7 @@
 use clicktally_proto::fault;
 use sqlx::PgConnection;
 
-use super::files::listed_files;
+use super::files::{listed_files, remove_files};
 use super::kinds::Kind;
 use super::late_clicks::move_late_clicks;
 use super::tables::{delete_rows, has_minutes, load_tables};
@@ -118,8 +118,6 @@ pub(in crate::reports) async fn remove_unlisted(
     let store = database.day_files()?;
     let unlisted =
         sqlx::query_scalar("SELECT unnest($1::text[]) EXCEPT SELECT file FROM reports.day_file WHERE day = $2");
-    for file in unlisted.bind(store.list(Some(day)).await?).bind(day.date()).fetch_all(session.connection()).await? {
-        store.remove(file).await?;
-    }
-    Ok(())
+    let unlisted = unlisted.bind(store.list(Some(day)).await?).bind(day.date());
+    remove_files(database, unlisted.fetch_all(session.connection()).await?).await
 }

@@ -19,12 +19,13 @@ use crate::reports::spans::begin;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Move {
-    /// Frees room, so it comes first.
+    /// Frees room, so it comes before the other moves of whole days.
     Cool,
     Load,
     Copy,
     SumQuarters,
     RemoveFiles,
+    /// This move and the next are quick and keep PostgreSQL small, so they come first.
     FileLateClicks,
     DropHour,
 }
@@ -63,7 +64,8 @@ const NEXT: &str = "WITH today AS (
             END AS next FROM known
         UNION ALL (SELECT day, 4 FROM reports.day_file WHERE {needless} LIMIT 1)
         UNION ALL SELECT day, 5 FROM ({late}) late UNION ALL SELECT day, 6 FROM ({dropped}) dropped) moves
-    WHERE next IS NOT NULL AND day NOT IN ({owned}) ORDER BY next, CASE WHEN next = 1 THEN day END DESC, day LIMIT 1";
+    WHERE next IS NOT NULL AND day NOT IN ({owned})
+    ORDER BY next < 5, next, CASE WHEN next = 1 THEN day END DESC, day LIMIT 1";
 
 /// `None`: every day is where it belongs, or an upgrade is not finalised yet.
 ///

@@ -135,7 +135,7 @@ executors:
   # How long they exist. A node finishes a run that takes longer.
   hours: 3
   # For the account NAME-executor: a cloud role that reads the archive, and writes and deletes in work/, touches/, attribution/ and people/.
-  # It also writes the nightly verdicts, in verdicts/log=2147483646/.
+  # It also writes in reports/, and the nightly verdicts in verdicts/log=2147483646/.
   serviceAccountAnnotations: {}
   nodeSelector: {}
   tolerations: []

@@ -118,7 +118,7 @@ resource "aws_iam_role_policy" "executors" {
       {
         Effect   = "Allow"
         Action   = ["s3:PutObject", "s3:AbortMultipartUpload"]
-        Resource = ["${aws_s3_bucket.main["archive"].arn}/archive/verdicts/log=2147483646/*"] # The nightly verdicts.
+        Resource = [for folder in ["reports", "verdicts/log=2147483646"] : "${aws_s3_bucket.main["archive"].arn}/archive/${folder}/*"] # Report rows, and the nightly verdicts.
       },
       local.use_key_through_s3,
     ]

@@ -307,7 +307,7 @@ run "executors_exist_only_at_night" {
   assert {
     condition = toset(flatten([for rule in jsondecode(aws_iam_role_policy.executors[0].policy).Statement :
       rule.Resource if length(setintersection(rule.Action, ["s3:PutObject", "s3:DeleteObject"])) > 0
-    ])) == toset(["arn:aws:s3:::mock/archive/work/*", "arn:aws:s3:::mock/archive/touches/*", "arn:aws:s3:::mock/archive/people/*", "arn:aws:s3:::mock/archive/attribution/*", "arn:aws:s3:::mock/archive/verdicts/log=2147483646/*"])
+    ])) == toset(["arn:aws:s3:::mock/archive/work/*", "arn:aws:s3:::mock/archive/touches/*", "arn:aws:s3:::mock/archive/people/*", "arn:aws:s3:::mock/archive/attribution/*", "arn:aws:s3:::mock/archive/reports/*", "arn:aws:s3:::mock/archive/verdicts/log=2147483646/*"])
     error_message = "Executors cannot write exactly their own folders."
   }
 

@@ -18,6 +18,13 @@ CREATE TABLE billing.published_verdicts (
 );
 INSERT INTO billing.published_verdicts DEFAULT VALUES;
 
+-- Nightly verdicts have the generation 2147483646, which is no topic. A restore by release 0.2.0 records it as one, and
+-- the next topic would then get the generation of imports.
+DELETE FROM billing.log_generation WHERE generation = 2147483646;
+CREATE FUNCTION billing.skip_generation() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NULL; END $$;
+CREATE TRIGGER only_topics BEFORE INSERT ON billing.log_generation
+    FOR EACH ROW WHEN (NEW.generation = 2147483646) EXECUTE FUNCTION billing.skip_generation();
+
 -- The campaign's late clicks in minutes outside billing.region_delay. Null if release 0.2.0 has reconciled the day.
 ALTER TABLE billing.reconciled_amount ADD COLUMN undelayed_late_clicks bigint;
 

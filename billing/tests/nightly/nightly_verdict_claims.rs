@@ -94,6 +94,9 @@ pub(crate) async fn nightly_verdicts_survive_a_crash_and_a_restore_and_their_cop
     let options = RelinkOptions { restored_log: Some(LogId([7; 16])), ..RelinkOptions::default() };
     let relinked = relink(database, &mut hold(database, AdvisoryLock::Compactor).await, store, options).await.unwrap();
     assert_eq!(relinked.added, store.files("verdicts").await.unwrap().len(), "the first review's files are gone");
+    // A restore by release 0.2.0 does this.
+    let named = "INSERT INTO billing.log_generation (stream, generation, log_id) VALUES ('verdicts', 2147483646, 'x')";
+    run(&world.pool, named).await.unwrap();
     assert_eq!(log_generations(database, ArchivedStream::Verdicts).await.unwrap().newest(), 0);
     assert_eq!(run_day(&world, day).await.billed_clicks, 0);
 

@@ -247,7 +247,7 @@ impl<'a> Run<'a> {
         let held = database.hold_archive_files().await?;
         let (mut touches, mut unbilled_days) = (Vec::new(), Vec::new());
         for day in days_of_window(day) {
-            touches.push(DayTouches::of(database, store, day, cipher, self.options).await?);
+            touches.push(DayTouches::of(database, store, day, cipher, self.options, None).await?);
             if self.days_with_clicks.contains(&day) && self.touch_inputs.get(&day) == Some(&None) {
                 unbilled_days.insert(0, day);
             }
@@ -256,7 +256,7 @@ impl<'a> Run<'a> {
         let conversions = DayConversions::of(&work, day, cipher).await?;
         let DayFacts { unmatched_retractions, needs_next_day } = conversions.facts;
         let (next_day, inputs_sha256) = if needs_next_day {
-            (DayTouches::of(database, store, day_after(day), cipher, self.options).await?, with_next_day)
+            (DayTouches::of(database, store, day_after(day), cipher, self.options, Some(&work)).await?, with_next_day)
         } else {
             (DayTouches::default(), of_window)
         };

@@ -45,6 +45,14 @@ impl TouchInputs {
         Ok(TouchPlan { day: self.day, folder: self.folder(), cipher, advertisers })
     }
 
+    async fn write(self, work: &Work, cipher: UserCipher) -> Result<DayTouches, BillingError> {
+        let plan = self.plan(work, cipher).await?;
+        let clicks = DayClicks::of(work, self.day, &RunFiles::of(self.files), false).await?;
+        let tasks = plan.write_by_click(work, &clicks).await?;
+        let touches = pieces_of(&tasks, TOUCHES);
+        plan.finish(work, tasks.into_iter().map(|task| task.output).collect(), touches).await
+    }
+
     /// The files of earlier releases have folders with other prefixes, and so count as outdated.
     fn folder(&self) -> String {
         format!("{TOUCHES_FOLDER}/{}/ranged-3-{}", self.day, self.sha256)
@@ -64,12 +72,15 @@ impl DayTouches {
     /// Writes the files unless they exist. A day without a billing run has none.
     ///
     /// The caller holds the archive's files. So an erasure ends only after these are written, and then finds them.
+    ///
+    /// A caller with open work must pass it. A second one would queue behind an erasure that waits for the first.
     pub(super) async fn of(
         database: &Database,
         store: &ArchiveStore,
         day: Day,
         cipher: UserCipher,
         options: &BatchOptions,
+        open_work: Option<&Work>,
     ) -> Result<DayTouches, BillingError> {
         let Some(inputs) = TouchInputs::of(database, day).await? else { return Ok(DayTouches::default()) };
         let folder = inputs.folder();
@@ -80,13 +91,12 @@ impl DayTouches {
         if let Some(stored) = stored.filter(|stored| stored.key_check == key_check) {
             return Ok(stored);
         }
+        if let Some(work) = open_work {
+            return inputs.write(work, cipher).await;
+        }
         // The objects of each day are deleted before the next one begins.
         let work = options.open(database, store).await?;
-        let plan = inputs.plan(&work, cipher).await?;
-        let clicks = DayClicks::of(&work, day, &RunFiles::of(inputs.files), false).await?;
-        let tasks = plan.write_by_click(&work, &clicks).await?;
-        let touches = pieces_of(&tasks, TOUCHES);
-        let made = plan.finish(&work, tasks.into_iter().map(|task| task.output).collect(), touches).await?;
+        let made = inputs.write(&work, cipher).await?;
         work.close().await;
         Ok(made)
     }

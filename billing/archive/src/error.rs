@@ -95,6 +95,10 @@ pub enum ArchiveError {
          repair`, and then `clicktally archive give-up` if the file remains"
     )]
     Leftover { file: String },
+    #[error(
+        "PostgreSQL has lost nightly verdicts that the archive has, such as {file}: run `clicktally archive repair`"
+    )]
+    UnlistedVerdicts { file: String },
     #[error(transparent)]
     File(#[from] FileError),
     #[error("an amount or a count overflows: {0}")]
@@ -154,6 +158,7 @@ impl ArchiveError {
             | E::NotArchived { .. }
             | E::FileChanged { .. }
             | E::Leftover { .. }
+            | E::UnlistedVerdicts { .. }
             | E::File(_)
             | E::Overflow(_)
             | E::Worker(_)

@@ -62,7 +62,7 @@ impl Filing {
         let log_generation = log_generations(database, ArchivedStream::Clicks).await?.newest();
         let parts = work.parts(day, vec![rulings], MEMORY_FACTOR).await?;
 
-        let archive = if self.is_dry_run { None } else { Some(NightlyVerdicts::begin(database).await?) };
+        let archive = if self.is_dry_run { None } else { Some(NightlyVerdicts::begin(database, &work.store).await?) };
         let mut first_offset = archive.as_ref().map_or(0, |archive| archive.first_offset);
         let mut tasks = Vec::new();
         for mut part in parts {

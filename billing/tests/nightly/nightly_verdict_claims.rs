@@ -1,6 +1,8 @@
 //! Tasks write nightly verdicts into the archive. Budgets get their sums, and the topic gets copies.
 
-use clicktally_archive::{Reader, RelinkOptions, relink, verdict_end_offsets, verify_archive};
+use clicktally_archive::{
+    ArchiveError, NightlyVerdicts, Reader, RelinkOptions, relink, verdict_end_offsets, verify_archive,
+};
 use clicktally_billing::Day;
 use clicktally_billing_fraud::{Reviewer, copy_next_verdicts};
 use clicktally_database::AdvisoryLock;
@@ -86,14 +88,24 @@ pub(crate) async fn nightly_verdicts_survive_a_crash_and_a_restore_and_their_cop
     let clicks = drip(&world, 30, NOON_MS).await;
     let unlist =
         "SET LOCAL session_replication_role = replica; DELETE FROM billing.archive_manifest WHERE stream = 'verdicts'";
-    // The first review leaves its files as a crash does, and the second as the restore of an older backup does.
-    for mode in [Mode::Observe, Mode::Enforce] {
-        review(&world, &reviewer(mode), day).await.unwrap();
+    let restore = RelinkOptions { restored_log: Some(LogId([7; 16])), ..RelinkOptions::default() };
+    // The first review leaves its files as a crash does.
+    review(&world, &reviewer(Mode::Observe), day).await.unwrap();
+    run(&world.pool, unlist).await.unwrap();
+    store.remove("verdicts/_nightly_end").await.unwrap();
+    let mut compactor = hold(database, AdvisoryLock::Compactor).await;
+    assert_eq!(relink(database, &mut compactor, store, restore).await.unwrap().added, 0);
+    review(&world, &reviewer(Mode::Enforce), day).await.unwrap();
+    // PostgreSQL loses the second review in a failover, and again in a restore.
+    for options in [RelinkOptions::default(), restore] {
         run(&world.pool, unlist).await.unwrap();
+        let refused = NightlyVerdicts::begin(database, store).await.err();
+        assert!(matches!(refused, Some(ArchiveError::UnlistedVerdicts { .. })), "{refused:?}");
+        let relinked = relink(database, &mut compactor, store, options).await.unwrap();
+        let stored = store.files("verdicts/log=2147483646").await.unwrap();
+        assert_eq!(relinked.added, stored.len(), "the first review's files are gone");
     }
-    let options = RelinkOptions { restored_log: Some(LogId([7; 16])), ..RelinkOptions::default() };
-    let relinked = relink(database, &mut hold(database, AdvisoryLock::Compactor).await, store, options).await.unwrap();
-    assert_eq!(relinked.added, store.files("verdicts").await.unwrap().len(), "the first review's files are gone");
+    drop(compactor);
     // A restore by release 0.2.0 does this.
     let named = "INSERT INTO billing.log_generation (stream, generation, log_id) VALUES ('verdicts', 2147483646, 'x')";
     run(&world.pool, named).await.unwrap();

@@ -29,7 +29,7 @@ pub(super) enum Writer {
     Archiver,
     /// Another import may have had the same offsets, so only a version of a file has its records.
     Importer,
-    /// The topic is of an earlier generation, or the cluster is being restored.
+    /// The topic is of an earlier generation, the cluster is being restored, or the files are of committed reviews.
     None,
 }
 
@@ -186,7 +186,7 @@ impl PartitionFiles {
     }
 
     /// Where the manifest ends.
-    fn end(&self) -> u64 {
+    pub(super) fn end(&self) -> u64 {
         self.known.iter().map(|known| known.file.offset_to).max().unwrap_or(0)
     }
 }

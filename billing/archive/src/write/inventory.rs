@@ -8,6 +8,7 @@ use clicktally_database::{AdvisoryLock, Database, LockSession};
 
 use super::file_life::{PartitionFiles, Unnamed, Writer};
 use super::file_name::{FileName, Partition, folder_of};
+use super::nightly_verdicts;
 use crate::error::ArchiveError;
 use crate::store::ArchiveStore;
 
@@ -23,6 +24,8 @@ impl Inventory {
         for stream in ArchivedStream::ALL {
             newest.insert(stream, log_generations(database, stream).await?.newest());
         }
+        // Read before the rows, so that a review which commits meanwhile does not look lost.
+        let nightly_end = nightly_verdicts::committed_end(store).await?;
         let known = known_files(database).await?;
         for stream in ArchivedStream::ALL {
             sizes.extend(store.sizes(folder_of(stream)).await?);
@@ -45,6 +48,12 @@ impl Inventory {
                 generation if generation < newest[&partition.stream] => Writer::None,
                 _ => Writer::Archiver,
             };
+        }
+        if let Some(files) = partitions.get_mut(&nightly_verdicts::PARTITION) {
+            // Later files are those of a review that still runs or broke off.
+            let end = files.end().max(nightly_end);
+            files.stored.retain(|_, name| name.offsets.end <= end);
+            files.writer = Writer::None;
         }
         Ok(Inventory(partitions))
     }

@@ -2,9 +2,11 @@
 //! readers, erasure, expiry and repair treat them as any other file of verdicts.
 //!
 //! *Promises*: all files of a review enter the manifest together. *On restart*: the files of a review that broke off
-//! count for nothing, and the next review deletes them.
+//! count for nothing, and the next review deletes them. The store remembers where the committed files end, so those
+//! that PostgreSQL has lost are relinked and never deleted.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use clicktally_archive_file::EncodedFile;
 use clicktally_database::billing::manifest::archived_offsets_of;
@@ -19,7 +21,10 @@ use super::file_name::{FileName, Partition, folder_of, successor_name};
 use crate::error::ArchiveError;
 use crate::store::{ArchiveStore, sha256_of};
 
-const PARTITION: Partition =
+/// Holds the offset at which the committed files end. Parquet tools skip a name with a leading underscore.
+const END_FILE: &str = "verdicts/_nightly_end";
+
+pub(super) const PARTITION: Partition =
     Partition { stream: ArchivedStream::Verdicts, generation: NIGHTLY_VERDICTS, shard: ShardId(0) };
 
 /// The right to continue the partition. One review holds it at a time.
@@ -32,28 +37,52 @@ impl NightlyVerdicts {
     /// Waits while another review writes its verdicts.
     ///
     /// # Errors
-    /// `Database`.
-    pub async fn begin(database: &Database) -> Result<NightlyVerdicts, ArchiveError> {
+    /// `Database`; `Store`; `UnlistedVerdicts`.
+    pub async fn begin(database: &Database, store: &ArchiveStore) -> Result<NightlyVerdicts, ArchiveError> {
         let mut session = database.lock(AdvisoryLock::NightlyVerdicts).await?;
         let ends = archived_offsets_of(&mut session, PARTITION.stream, PARTITION.generation).await?;
-        Ok(NightlyVerdicts { session, first_offset: ends.get(&PARTITION.shard).copied().unwrap_or(0) })
+        let first_offset = ends.get(&PARTITION.shard).copied().unwrap_or(0);
+        let end = committed_end(store).await?;
+        if end != first_offset {
+            if let Some(file) = files_ending_in(store, first_offset + 1..=end).await?.pop() {
+                return Err(ArchiveError::UnlistedVerdicts { file });
+            }
+            // The last review broke off just after its commit, or the store has lost its files too.
+            note_end(store, first_offset).await?;
+        }
+        Ok(NightlyVerdicts { session, first_offset })
     }
 
     /// Lists the files, which are durable and follow each other from the first offset on.
     ///
     /// # Errors
-    /// `Database`; `Store`. No file is listed then.
+    /// `Database`; `Store`. All files are listed then, or none.
     pub async fn commit(mut self, store: &ArchiveStore, files: &[NewFile]) -> Result<(), ArchiveError> {
         // An earlier attempt had other verdicts at these offsets, so a repair must never find its files.
         let own = BTreeSet::from_iter(files.iter().map(|new| &new.file));
-        let mut abandoned = store.files(&format!("{}/log={NIGHTLY_VERDICTS}", folder_of(PARTITION.stream))).await?;
-        abandoned.retain(|file| {
-            !own.contains(file) && FileName::parse(file).is_some_and(|name| name.offsets.end > self.first_offset)
-        });
+        let mut abandoned = files_ending_in(store, self.first_offset + 1..=u64::MAX).await?;
+        abandoned.retain(|file| !own.contains(file));
         self.session.require_held().await?;
         store.remove_all(abandoned).await?;
-        Ok(add_files(&mut self.session, files).await?)
+        add_files(&mut self.session, files).await?;
+        note_end(store, files.last().map_or(self.first_offset, |last| last.offset_to)).await
     }
+}
+
+/// It is written after each commit, so it is beyond the manifest only if PostgreSQL has lost commits.
+pub(super) async fn committed_end(store: &ArchiveStore) -> Result<u64, ArchiveError> {
+    let text = store.read_if_present(END_FILE).await?.unwrap_or_default();
+    Ok(String::from_utf8_lossy(&text).parse().unwrap_or(0))
+}
+
+async fn note_end(store: &ArchiveStore, end: u64) -> Result<(), ArchiveError> {
+    store.put(END_FILE, end.to_string().into_bytes()).await
+}
+
+async fn files_ending_in(store: &ArchiveStore, ends: RangeInclusive<u64>) -> Result<Vec<String>, ArchiveError> {
+    let mut files = store.files(&format!("{}/log={NIGHTLY_VERDICTS}", folder_of(PARTITION.stream))).await?;
+    files.retain(|file| FileName::parse(file).is_some_and(|name| ends.contains(&name.offsets.end)));
+    Ok(files)
 }
 
 /// The manifest's row for a file. Its name depends on its content, so a task of an abandoned attempt that still runs

@@ -16,8 +16,9 @@ use clicktally_archive_file::RankedVerdict;
 use clicktally_archive_file::records::{Put, Take, click_id_of, click_key};
 use clicktally_archive_file::rows::{Origin, Place, Rows, Selection};
 use clicktally_database::Day;
+use clicktally_database::audit::adopted_at_ms;
 use clicktally_database::billing::{DayCredit, ManifestFile, NIGHTLY_VERDICTS, set_day_credits};
-use clicktally_proto::event_time::Minute;
+use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::judged_clicks::CREDIT_MS_MAX;
 use clicktally_proto::money::Micros;
@@ -37,7 +38,8 @@ const MEMORY_FACTOR: u64 = 4;
 pub async fn credit_budgets(work: &Work, day: Day, files: &[ManifestFile]) -> Result<(), ArchiveError> {
     let (nightly, of_topic): (Vec<_>, Vec<_>) =
         files.iter().cloned().partition(|file| file.log_generation == NIGHTLY_VERDICTS);
-    let tasks = |files| chunk_tasks(files, work.options.memory_bytes_max, |files| ReadJudged { day, files });
+    let from_ms = day.start_ms().max(adopted_at_ms(&work.database).await?);
+    let tasks = |files| chunk_tasks(files, work.options.memory_bytes_max, |files| ReadJudged { day, from_ms, files });
     let mut read = work.run(tasks(&nightly)).await?;
     let newest = read.iter().filter_map(|task| task.output).max();
     if newest.is_some() {
@@ -127,6 +129,8 @@ fn correction(nightly: &RankedVerdict, of_id: &[Judged]) -> Option<SumKey> {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ReadJudged {
     day: Day,
+    /// The start of the day, or a later adoption of the database: the former cluster charged the clicks before that.
+    from_ms: UnixMillis,
     files: Vec<ManifestFile>,
 }
 
@@ -137,7 +141,7 @@ impl Task for ReadJudged {
     type Output = Option<Minute>;
 
     fn run(self, context: &mut Context<'_>) -> Result<Option<Minute>, ArchiveError> {
-        let span_ms = self.day.start_ms()..self.day.end_ms();
+        let span_ms = self.from_ms..self.day.end_ms();
         let mut newest = None;
         context.each_file(&self.files, &mut |context, file, content| {
             for batch in Selection::ALL.of_file(content)? {

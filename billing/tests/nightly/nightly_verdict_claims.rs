@@ -6,11 +6,13 @@ use clicktally_archive::{
 use clicktally_billing::Day;
 use clicktally_billing_fraud::{Reviewer, copy_next_verdicts};
 use clicktally_database::AdvisoryLock;
+use clicktally_database::audit::{Adoption, adopt_database};
 use clicktally_database::billing::{ArchivedStream, log_generations, nightly_credit_totals};
 use clicktally_fraud::settings::{Mode, Thresholds};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::command::NightlyCredit;
 use clicktally_proto::event_time::{DAY_MS, Minute};
+use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::verdict::TrafficClass::{SophisticatedInvalid, Valid};
 use clicktally_proto::verdict::VerdictTier::{Review, Scoring};
@@ -74,6 +76,11 @@ pub(crate) async fn a_budget_gets_back_what_the_stream_charged_once_whatever_ver
     assert_eq!(night(old_ms).await.clicks, 29, "no group credits so old a click");
     drip(&world, 30, NOON_MS).await;
     assert_eq!(night(NOON_MS).await.clicks, 29, "the stream has not charged late clicks");
+
+    let adoption = Adoption { cluster: ClusterId::from_bytes(&[7; 16]).unwrap(), by: "operator", reason: "lost disks" };
+    adopt_database(&world.database, adoption).await.unwrap();
+    rescore(&world, &reviewer(Mode::Enforce), Day::of(recent_ms).unwrap(), false).await.unwrap();
+    assert_eq!(credit(&world).await.clicks, 0, "the former cluster has charged these clicks");
     verdicts.stop().await;
 }
 

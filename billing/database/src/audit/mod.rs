@@ -7,7 +7,7 @@ pub mod last_backup;
 pub mod request;
 pub mod sessions;
 
-pub use cluster::{Adoption, adopt_database, require_owner};
+pub use cluster::{Adoption, adopt_database, adopted_at_ms, require_owner};
 pub use generation::{Generation, REVISION_END};
 pub use heartbeat::{Heartbeat, send_heartbeat};
 pub use request::{

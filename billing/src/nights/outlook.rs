@@ -2,9 +2,10 @@
 
 use clicktally_database::billing::StageReport;
 
-/// A first run takes about so many times as long as it needs to read its files.
-const RUN_PER_READING: u64 = 12;
-const READING: &str = "pack";
+/// A first run takes about so many times as long as it needs to read its files. The stage `sight` reads them, or `pack`
+/// in a run without a review.
+const RUN_PER_SIGHT: u64 = 5;
+const RUN_PER_PACK: u64 = 12;
 
 /// Each stage takes as long as in the run `before`, or as its finished tasks suggest if that is longer. `None`: nothing
 /// tells yet.
@@ -16,7 +17,10 @@ pub fn remaining_ms(now: &[StageReport], before: &[StageReport]) -> Option<u64> 
     let own_rest = |stage: &StageReport| whole_ms(stage).map_or(0, |whole_ms| whole_ms - stage.elapsed_ms);
     let of_running: u64 = now.iter().filter(|stage| stage.is_running).map(own_rest).sum();
     if before.is_empty() {
-        let whole_ms = whole_ms(now.iter().find(|stage| stage.stage == READING)?)?.saturating_mul(RUN_PER_READING);
+        let run_ms = |name: &str, factor: u64| {
+            Some(whole_ms(now.iter().find(|stage| stage.stage == name)?)?.saturating_mul(factor))
+        };
+        let whole_ms = run_ms("sight", RUN_PER_SIGHT).or_else(|| run_ms("pack", RUN_PER_PACK))?;
         return Some(whole_ms.saturating_sub(now.iter().map(|stage| stage.elapsed_ms).sum()).max(of_running));
     }
     let rest = |earlier: &StageReport| {
@@ -42,7 +46,9 @@ mod tests {
         assert_eq!(remaining_ms(&[], &before), Some(400));
         assert_eq!(remaining_ms(&[stage("pack", 5, 50)], &before), Some(350));
         assert_eq!(remaining_ms(&[stage("pack", 5, 500)], &before), Some(800));
-        assert_eq!(remaining_ms(&[stage("pack", 5, 50)], &[]), Some(100 * RUN_PER_READING - 50));
+        assert_eq!(remaining_ms(&[stage("pack", 5, 50)], &[]), Some(100 * RUN_PER_PACK - 50));
+        let reviewed = [stage("sight", 10, 100), StageReport { reused_tasks: 10, ..stage("pack", 10, 0) }];
+        assert_eq!(remaining_ms(&reviewed, &[]), Some(100 * RUN_PER_SIGHT - 100));
         assert_eq!(remaining_ms(&[stage("pack", 0, 50)], &[]), None);
     }
 }

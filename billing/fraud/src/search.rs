@@ -53,11 +53,13 @@ impl Sightings {
     pub(crate) async fn of(
         work: &Work,
         day: Day,
-        chunks: Vec<Planned<SightInput>>,
+        mut chunks: Vec<Planned<SightInput>>,
         is_unbilled: &(dyn Fn(&ManifestFile) -> bool + Sync),
     ) -> Result<Sightings, ArchiveError> {
         let number = label_of_day(SUBJECTS, day).1;
         let is_of_day = |(_, other): Label| other == number;
+        // A place keeps only its newest task, and the nightly run still needs its own strays.
+        chunks.iter_mut().filter(|chunk| chunk.task.is_rescore).for_each(|chunk| chunk.place.push_str("-rescore"));
         let names = chunks.iter().map(|chunk| chunk.kept_name("strays")).collect::<Result<Vec<_>, _>>()?;
         let mut kept = work.find::<SightSummary>(&names, &is_of_day).await?;
         let files = Vec::from_iter(chunks.iter().map(|chunk| chunk.task.pack.files.clone()));

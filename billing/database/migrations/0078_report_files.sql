@@ -153,3 +153,27 @@ CREATE OR REPLACE VIEW catalog.current_campaign_day AS
         SELECT minute, campaign_id, campaign_text, clicks, invalid_clicks, spend_micros FROM catalog.own_ad_minute
         WHERE minute >= (SELECT before FROM reports.rolled_up WHERE level = 'hour')) recent
     GROUP BY 1, 2;
+
+-- Lines and results are grouped, not joined. Statistics do not know a day that was just billed, so PostgreSQL might
+-- compare each of its lines with each of its results.
+CREATE OR REPLACE FUNCTION billing.final_amounts(of_day date)
+RETURNS TABLE (campaign_id bigint, terms_revision bigint, billed numeric, given_away numeric) LANGUAGE sql STABLE AS $$
+    WITH side AS (
+        SELECT line.*, revision FROM billing.invoice, LATERAL (
+            SELECT campaign_id, terms_revision, price_micros, amount_micros, unbilled_clicks FROM billing.invoice_line
+            WHERE invoice_id = invoice.invoice_id OFFSET 0) line
+        WHERE day = of_day AND state = 'final'
+        UNION ALL
+        SELECT campaign_id, terms_revision, price_micros, NULL, clicks - billed_clicks, NULL
+        FROM billing.batch_campaign_day WHERE day = of_day AND clicks <> billed_clicks),
+    line AS (
+        SELECT campaign_id, terms_revision, price_micros, sum(amount_micros) AS billed,
+            (max(ARRAY[revision, unbilled_clicks]) FILTER (WHERE revision IS NOT NULL))[2] AS free_by_documents,
+            coalesce(sum(unbilled_clicks) FILTER (WHERE revision IS NULL), 0) AS free_by_results
+        FROM side GROUP BY 1, 2, 3 HAVING count(revision) > 0)
+    -- A memo has no line if only free clicks change. The results of the run know them, unless a draft has replaced those.
+    SELECT campaign_id, terms_revision, sum(billed), sum(price_micros::numeric * CASE
+        WHEN EXISTS (SELECT FROM billing.batch_run WHERE day = of_day AND state = 'draft') THEN free_by_documents
+        ELSE free_by_results END)
+    FROM line GROUP BY 1, 2
+$$;

@@ -17,9 +17,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 
-use super::job::{Job, Piece, Receipt, decode, encode};
+use super::job::{Job, Piece, Receipt, TaskName, decode, encode};
 use super::objects::{READS_AT_ONCE, RECEIPT, bytes_of, object_of, requests};
-use super::task::TaskName;
 use crate::error::ArchiveError;
 use crate::store::{ArchiveStore, require_hash, sha256_of};
 

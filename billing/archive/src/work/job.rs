@@ -20,6 +20,10 @@ pub struct Piece {
 /// Records of one kind. Their pieces may overlap in their keys.
 pub type Dataset = Vec<Piece>;
 
+/// The name of a task, for another task that finishes it as a by-product.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct TaskName(pub(super) String);
+
 /// A task as a worker gets it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Job {

@@ -26,7 +26,7 @@ mod shuffle;
 mod sweep;
 
 pub use context::Context;
-pub use job::{Dataset, Job, Piece};
+pub use job::{Dataset, Job, Piece, TaskName};
 pub use objects::{KEPT_BYTES_PER_CLICK, WORK_BYTES_PER_CLICK, WORK_FOLDER, disk_bytes};
 pub use options::{Executors, ReadOptions, Verified};
 pub use progress::{Progress, Step};
@@ -34,5 +34,5 @@ pub use session::{Wanted, Work};
 pub(crate) use shuffle::{Divide, FoldTask};
 pub use shuffle::{Fold, Part};
 pub use sweep::{forget_rewritten, forget_until};
-pub use task::{Finished, Planned, Stage, Task, TaskName, edition, pieces_of};
+pub use task::{Finished, Planned, Stage, Task, edition, pieces_of};
 pub use worker::{ListSource, Worker};

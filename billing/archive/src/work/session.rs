@@ -14,12 +14,12 @@ use futures::{StreamExt, TryFutureExt, TryStreamExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::job::{Dataset, Job, Piece, Receipt, encode};
+use super::job::{Dataset, Job, Piece, Receipt, TaskName, encode};
 use super::objects::{READS_AT_ONCE, day_of, object_of, requests, task_name};
 use super::options::ReadOptions;
 use super::progress::Step;
 use super::sweep::{sweep_kept, sweep_transient};
-use super::task::{Finished, Planned, Stage, Task, TaskName};
+use super::task::{Finished, Planned, Stage, Task};
 use super::worker::Worker;
 use crate::error::ArchiveError;
 use crate::off_thread::off_thread;

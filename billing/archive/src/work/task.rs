@@ -7,11 +7,11 @@ use std::sync::LazyLock;
 use clicktally_archive_file::records::{Label, Put, checksum};
 use clicktally_database::Day;
 use clicktally_proto::click::robots::ROBOT_LIST;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 use super::context::Context;
-use super::job::{Dataset, Job, Receipt, decode, encode};
+use super::job::{Dataset, Job, Receipt, TaskName, decode, encode};
 use super::objects::task_name;
 use crate::error::ArchiveError;
 use crate::store::sha256_of;
@@ -71,10 +71,6 @@ pub struct Planned<T> {
     pub day: Day,
     pub place: String,
 }
-
-/// The name of a task, for another task that finishes it as a by-product.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct TaskName(pub(super) String);
 
 impl<T: Task> Planned<T> {
     /// # Errors

@@ -14,6 +14,7 @@ use url::Url;
 pub(crate) enum Trip {
     /// Counted from 1, over all connections. A request is what a client says first after an answer.
     AtRequest(u32),
+    /// The first commit under an advisory lock, as each transaction that changes the books has one.
     AtCommit,
 }
 
@@ -92,13 +93,15 @@ async fn relay(
     client.set_nodelay(true).and_then(|()| server.set_nodelay(true)).ok()?;
     let (mut asked, mut answered) = (vec![0; 1 << 16], vec![0; 1 << 16]);
     let mut is_answered = true;
+    let mut has_locked = false;
     loop {
         tokio::select! {
             read = client.read(&mut asked) => {
                 let bytes = &asked[..read.ok().filter(|read| *read > 0)?];
+                has_locked |= String::from_utf8_lossy(bytes).contains("pg_try_advisory_xact_lock");
                 let is_at_wire = match trip {
                     Trip::AtRequest(number) => is_answered && requests.fetch_add(1, Ordering::Relaxed) + 1 == number,
-                    Trip::AtCommit => bytes.ends_with(b"COMMIT\0"),
+                    Trip::AtCommit => has_locked && bytes.ends_with(b"COMMIT\0"),
                 };
                 if is_at_wire {
                     return Some(HeldRequest { bytes: bytes.to_vec(), client: Some(client), server });

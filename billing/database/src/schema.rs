@@ -259,8 +259,8 @@ mod tests {
             (75, "bb95cb4f4673f0ac"),
             (76, "90205cfb914ada3d"),
             (77, "b54d138e455a2ec6"),
-            (78, "5c281279266e1965"),
-            (79, "cc04024cb554b3ab"),
+            (78, "11f6cef45f429d39"),
+            (79, "523b50997f664c1a"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

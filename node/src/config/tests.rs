@@ -33,7 +33,7 @@ fn impossible_values_say_what_is_possible() {
         ("[capture]\nallowed_origins = ['https://shop.example.com/']", "without a path"),
         ("[capture]\nallowed_origins = ['*']", "wildcard"),
         ("[fraud]\nmode = 'block'", "block"),
-        ("[fraud]\npublishes_nightly_verdicts = 'sometimes'", "sometimes"),
+        ("[fraud]\npublishes_nightly_verdicts = 'sometimes'", "expected a boolean"),
         ("[fraud]\nrisk_percent = 101", "fraud.risk_percent"),
         ("[fraud]\nallowed_addresses = ['10.0.0.0/8', '10.0.0']", "a list with '10.0.0'"),
         ("[fraud]\ntoken_sources = ['anonymous']", "needs capture.link_keys"),

@@ -39,11 +39,16 @@ pub(crate) const ID_FILE: &str = "archive-id";
 /// A larger file goes to a bucket in parts of this size. Each request has a deadline and retries of its own.
 const PART_BYTES: usize = 8 << 20;
 const PARTS_AT_ONCE: usize = 4;
+/// Files in these folders have checksums of their own, or are read back. Signing their content would hash every byte of
+/// a nightly run with SHA-256 once more.
+const UNSIGNED_FOLDERS: [&str; 3] = ["work/", "reports/", "touches/"];
 
 /// Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct ArchiveStore {
     objects: Arc<dyn ObjectStore>,
+    /// The same objects, for uploads into [`UNSIGNED_FOLDERS`].
+    unsigned: Arc<dyn ObjectStore>,
     /// Where the archive is within them. `PrefixStore` of `object_store` 0.13 leaves its prefix in the answer to a
     /// HEAD. DataFusion then takes the file for another one, and reads no row of it.
     prefix: ObjectPath,
@@ -72,10 +77,16 @@ impl ArchiveStore {
         if bucket.is_empty() {
             return Err(refused("the bucket's name is missing".to_owned()));
         }
-        let bucket =
-            AmazonS3Builder::from_env().with_bucket_name(bucket).build().map_err(|e| refused(e.to_string()))?;
+        let builder = AmazonS3Builder::from_env().with_bucket_name(bucket);
+        let bucket = builder.clone().build().map_err(|e| refused(e.to_string()))?;
+        let mut unsigned = builder.with_credentials(Arc::clone(bucket.credentials()));
+        // A bucket's policy may demand signed content, so an operator's own value counts.
+        if std::env::var_os("AWS_UNSIGNED_PAYLOAD").is_none() {
+            unsigned = unsigned.with_unsigned_payload(true);
+        }
         Ok(ArchiveStore {
             objects: Arc::new(bucket),
+            unsigned: Arc::new(unsigned.build().map_err(|e| refused(e.to_string()))?),
             prefix: prefix.into(),
             folder: None,
             location: location.into(),
@@ -87,10 +98,11 @@ impl ArchiveStore {
     fn open_folder(folder: &Path) -> Result<ArchiveStore, String> {
         std::fs::create_dir_all(folder).map_err(|e| e.to_string())?;
         let folder = folder.canonicalize().map_err(|e| e.to_string())?;
-        let objects = LocalFileSystem::new_with_prefix(&folder).map_err(|e| e.to_string())?;
+        let objects = Arc::new(LocalFileSystem::new_with_prefix(&folder).map_err(|e| e.to_string())?);
         let (prefix, location) = (ObjectPath::default(), folder.display().to_string().into());
         Ok(ArchiveStore {
-            objects: Arc::new(objects),
+            unsigned: objects.clone(),
+            objects,
             prefix,
             folder: Some(folder),
             location,
@@ -152,11 +164,13 @@ impl ArchiveStore {
         }
     }
 
-    pub(crate) async fn upload(&self, path: &ObjectPath, content: Bytes) -> object_store::Result<()> {
+    pub(crate) async fn upload(&self, name: &str, content: Bytes) -> object_store::Result<()> {
+        let is_unsigned = UNSIGNED_FOLDERS.iter().any(|folder| name.starts_with(folder));
+        let (objects, path) = (if is_unsigned { &self.unsigned } else { &self.objects }, &self.path(name));
         if content.len() <= PART_BYTES {
-            return self.objects.put(path, content.into()).await.map(drop);
+            return objects.put(path, content.into()).await.map(drop);
         }
-        let mut upload = self.objects.put_multipart(path).await?;
+        let mut upload = objects.put_multipart(path).await?;
         let parts: Vec<_> =
             content.chunks(PART_BYTES).map(|part| upload.put_part(content.slice_ref(part).into())).collect();
         let mut sent = futures::stream::iter(parts).buffer_unordered(PARTS_AT_ONCE).try_collect::<()>().await;
@@ -176,7 +190,7 @@ impl ArchiveStore {
     pub async fn put(&self, name: &str, content: Vec<u8>) -> Result<(), ArchiveError> {
         self.require_identity().await?;
         self.traffic.add_file(name, content.len() as u64);
-        let Some(folder) = &self.folder else { return Ok(self.upload(&self.path(name), content.into()).await?) };
+        let Some(folder) = &self.folder else { return Ok(self.upload(name, content.into()).await?) };
         let path = folder.join(name);
         let root = folder.clone();
         tokio::task::spawn_blocking(move || write_synced(&root, &path, &content))
@@ -250,10 +264,22 @@ impl ArchiveStore {
     /// # Errors
     /// `Store`.
     pub async fn remove(&self, name: &str) -> Result<(), ArchiveError> {
-        match self.objects.delete(&self.path(name)).await {
-            Err(object_store::Error::NotFound { .. }) => Ok(()),
-            deleted => Ok(deleted?),
+        self.remove_all(vec![name.to_owned()]).await
+    }
+
+    /// As [`ArchiveStore::remove`], in no order. A bucket deletes a thousand files in one request.
+    ///
+    /// # Errors
+    /// `Store`.
+    pub async fn remove_all(&self, names: Vec<String>) -> Result<(), ArchiveError> {
+        let paths = Vec::from_iter(names.iter().map(|name| Ok(self.path(name))));
+        let mut deleted = self.objects.delete_stream(futures::stream::iter(paths).boxed());
+        while let Some(outcome) = deleted.next().await {
+            if !matches!(outcome, Err(object_store::Error::NotFound { .. })) {
+                outcome?;
+            }
         }
+        Ok(())
     }
 
     /// A whole file, as it is stored now.

@@ -1,16 +1,24 @@
 //! The tree of RFC 6962, section 2.1, and its proofs. Leaves are hashed apart from nodes, so no node passes for a leaf.
 
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 
 pub type Hash = [u8; 32];
 
+/// `ring` takes about half the time of `sha2` on processors that have no instructions for SHA-256.
+fn sha256(parts: &[&[u8]]) -> Hash {
+    let mut hasher = Context::new(&SHA256);
+    parts.iter().for_each(|part| hasher.update(part));
+    let digest = hasher.finish();
+    std::array::from_fn(|byte| digest.as_ref()[byte])
+}
+
 /// The hash of a record.
 pub fn leaf_hash(record: &[u8]) -> Hash {
-    Sha256::new().chain_update([0]).chain_update(record).finalize().into()
+    sha256(&[&[0], record])
 }
 
 pub(crate) fn node_hash(left: &Hash, right: &Hash) -> Hash {
-    Sha256::new().chain_update([1]).chain_update(left).chain_update(right).finalize().into()
+    sha256(&[&[1], left, right])
 }
 
 /// The largest power of two below the number of leaves: so many are in the left half. There are at least two leaves.
@@ -22,7 +30,7 @@ fn left_half(leaves: usize) -> usize {
 /// Takes the hashes of all leaves.
 pub fn root(leaves: &[Hash]) -> Hash {
     match leaves {
-        [] => Sha256::digest([]).into(),
+        [] => sha256(&[]),
         [leaf] => *leaf,
         _ => {
             let (left, right) = leaves.split_at(left_half(leaves.len()));

@@ -87,11 +87,11 @@ impl DayFiles for ReportFiles {
             let (sha256, content) = self.compute(hashed.boxed()).await?.map_err(unusable)?;
             let file = format!("{FOLDER}/day={day}/{name}-{}.parquet", &sha256[..16]);
             let (store, bytes) = (self.store().await?, i64::try_from(content.len()).map_err(unusable)?);
-            store.put(&file, content).await.map_err(unusable)?;
+            store.put(&file, content.clone()).await.map_err(unusable)?;
             // PostgreSQL deletes its rows on the strength of this file.
-            let found = store.sha256(&file).await.map_err(unusable)?;
-            if found != sha256 {
-                return Err(unusable(ArchiveError::FileChanged { file, expected: sha256, found }));
+            let found = store.read(&file).await.map_err(unusable)?;
+            if found != content {
+                return Err(unusable(ArchiveError::FileChanged { file, expected: sha256, found: sha256_of(&found) }));
             }
             Ok(WrittenFile { file, bytes, sha256 })
         })

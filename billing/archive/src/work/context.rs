@@ -69,7 +69,7 @@ impl<'a> Context<'a> {
         context.write_outputs()?;
         context.receipt.cpu_micros = thread_cpu_micros().saturating_sub(cpu_before);
         fault::point(&format!("task.{}", job.stage));
-        context.put(&format!("{}{RECEIPT}", job.name), encode(&context.receipt)?)
+        context.put(&format!("{}{RECEIPT}", job.name), context.receipt.to_stored()?)
     }
 
     /// A context for the outputs of a by-product. `None`: that task is finished already.
@@ -90,7 +90,7 @@ impl<'a> Context<'a> {
         by_product.write_outputs()?;
         let receipt = Receipt { files: self.receipt.files.clone(), output: encode(output)?, ..by_product.receipt };
         self.receipt.bytes_written += receipt.bytes_written;
-        self.put(&format!("{}{RECEIPT}", by_product.name), encode(&receipt)?)
+        self.put(&format!("{}{RECEIPT}", by_product.name), receipt.to_stored()?)
     }
 
     pub fn memory_bytes_max(&self) -> usize {

@@ -15,7 +15,7 @@ use clicktally_database::Day;
 use futures::TryStreamExt;
 use object_store::ObjectStoreExt;
 
-use super::job::{Piece, Receipt, decode};
+use super::job::{Piece, Receipt};
 use crate::error::ArchiveError;
 use crate::off_thread::off_thread;
 use crate::store::ArchiveStore;
@@ -101,7 +101,7 @@ impl ArchiveStore {
         static WRITES: AtomicU64 = AtomicU64::new(0);
         self.traffic().add_work("records", name, content.len() as u64);
         let Some(folder) = self.folder() else {
-            return Ok(tokio::runtime::Handle::current().block_on(self.upload(&self.path(name), content.into()))?);
+            return Ok(tokio::runtime::Handle::current().block_on(self.upload(name, content.into()))?);
         };
         let (path, write) = (folder.join(name), WRITES.fetch_add(1, Ordering::Relaxed));
         let temporary = folder.join(format!("{name}.{}-{write}.partial", std::process::id()));
@@ -142,7 +142,7 @@ impl ArchiveStore {
     pub(super) async fn receipt(&self, task: &str) -> Result<Option<Receipt>, ArchiveError> {
         // The rest of a receipt lists files and pieces, so only the output counts as traffic.
         let content = self.clone().with_own_traffic().read_if_present(&format!("{task}{RECEIPT}")).await?;
-        let receipt = content.and_then(|content| decode::<Receipt>(&content).ok());
+        let receipt = content.and_then(|content| Receipt::of_stored(&content));
         Ok(receipt.inspect(|receipt| self.traffic().add_work("outputs", task, receipt.output.len() as u64)))
     }
 
@@ -155,11 +155,6 @@ impl ArchiveStore {
             self.remove_all(names.filter(of_stage).collect()).await
         };
         forget.await.err().unwrap_or(error)
-    }
-
-    pub(crate) async fn remove_all(&self, names: Vec<String>) -> Result<(), ArchiveError> {
-        let names = futures::stream::iter(names.into_iter().map(Ok));
-        names.try_for_each_concurrent(READS_AT_ONCE, |name| async move { self.remove(&name).await }).await
     }
 
     /// The bytes that tasks have left and that PostgreSQL does not list: their objects, and the files of touches.

@@ -81,20 +81,29 @@ pub async fn all_terms(database: &Database) -> Result<Vec<Terms>, DatabaseError>
 /// # Errors
 /// As [`all_terms`].
 pub async fn terms_since(database: &Database, day: Day) -> Result<Vec<Terms>, DatabaseError> {
+    // The walk goes down the index with one look-up for each row. A revision in force ends its campaign.
     let rows = sqlx::query(select_terms!(
-        "(WITH RECURSIVE campaign (id) AS (
-            SELECT min(campaign_id) FROM catalog.campaign_terms
+        "(WITH RECURSIVE recent AS (
+            (SELECT * FROM catalog.campaign_terms ORDER BY campaign_id DESC, revision DESC LIMIT 1)
             UNION ALL
-            SELECT (SELECT min(campaign_id) FROM catalog.campaign_terms WHERE campaign_id > id) FROM campaign WHERE id IS NOT NULL),
+            SELECT previous.* FROM recent, LATERAL (
+                SELECT * FROM catalog.campaign_terms
+                WHERE (campaign_id, revision) < (recent.campaign_id,
+                    CASE WHEN recent.effective_from <= ($1 - 1)::timestamp AT TIME ZONE 'UTC' THEN 0 ELSE recent.revision END)
+                ORDER BY campaign_id DESC, revision DESC LIMIT 1) previous),
          named AS (
-            SELECT campaign_id AS id, min(terms_revision) AS revision
-            FROM billing.invoice, LATERAL (SELECT * FROM billing.invoice_line WHERE invoice_id = invoice.invoice_id OFFSET 0) line
-            WHERE day >= $1 GROUP BY 1)
-         SELECT later.* FROM campaign LEFT JOIN named USING (id), LATERAL (
-            SELECT * FROM catalog.campaign_terms WHERE campaign_id = id AND revision >= least(named.revision, coalesce((
-                SELECT revision FROM catalog.campaign_terms
-                WHERE campaign_id = id AND effective_from <= ($1 - 1)::timestamp AT TIME ZONE 'UTC'
-                ORDER BY revision DESC LIMIT 1), 0)) OFFSET 0) later) terms"
+            SELECT campaign_id AS id, min(named) AS since, min(found) AS before FROM (
+                SELECT campaign_id, terms_revision AS named, NULL::bigint AS found
+                FROM billing.invoice, LATERAL (SELECT * FROM billing.invoice_line WHERE invoice_id = invoice.invoice_id OFFSET 0) line
+                WHERE day >= $1
+                UNION ALL
+                SELECT campaign_id, NULL, revision FROM recent) revisions
+            GROUP BY 1 HAVING min(named) < min(found))
+         TABLE recent
+         UNION ALL
+         SELECT older.* FROM named, LATERAL (
+            SELECT * FROM catalog.campaign_terms WHERE campaign_id = id AND revision >= since AND revision < before OFFSET 0) older
+        ) terms"
     ));
     terms_of(&rows.bind(day.date()).fetch_all(database.pool()).await?)
 }

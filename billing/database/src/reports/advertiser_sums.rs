@@ -78,14 +78,18 @@ pub async fn sum_advertisers_next(session: &mut LockSession) -> Result<bool, Dat
     let mut transaction = session.connection().begin().await?;
     let t = &mut *transaction;
     let mut next: Option<(DateTime<Utc>, Vec<i64>)> = sqlx::query_as(TAKE_CHANGED).fetch_optional(&mut *t).await?;
-    if next.is_none() {
+    let is_for_all_sets = next.is_some();
+    if is_for_all_sets {
+        // Statistics do not know a new hour, so PostgreSQL might compare each of its rows with each campaign.
+        sqlx::raw_sql("SET LOCAL enable_nestloop = off; SET LOCAL jit = off").execute(&mut *t).await?;
+    } else {
         next = sqlx::query_as(TAKE_MISSING).fetch_optional(&mut *t).await?;
     }
     if let Some((hour, sets)) = &next {
         for sets in sets.chunks(SETS_AT_ONCE) {
             let outdated = sqlx::query("DELETE FROM reports.advertiser_hour WHERE begins = $1 AND set_id = ANY ($2)");
             outdated.bind(hour).bind(sets).execute(&mut *t).await?;
-            let sums = sums_of(t, *hour, sets).await?;
+            let sums = sums_of(t, *hour, sets, is_for_all_sets).await?;
             insert(t, *hour, &sums).await?;
         }
     }
@@ -93,15 +97,18 @@ pub async fn sum_advertisers_next(session: &mut LockSession) -> Result<bool, Dat
     Ok(next.is_some())
 }
 
+/// `scans_hour`: it reads all rows of the hour, which is quicker than looking up most campaigns one by one.
 async fn sums_of(
     t: &mut PgConnection,
     hour: DateTime<Utc>,
     sets: &[i64],
+    scans_hour: bool,
 ) -> Result<BTreeMap<i64, ReportCounts>, DatabaseError> {
+    let fence = if scans_hour { "" } else { "OFFSET 0" };
     let of_campaigns = format!(
-        "SELECT set_id, found.* FROM reports.campaign_set, unnest(campaign_ids) id,
-            LATERAL (SELECT {COUNTS} FROM reports.campaign_hour WHERE begins = $1 AND campaign_id = id OFFSET 0) found
-         WHERE set_id = ANY ($2)"
+        "SELECT set_id, found.*
+         FROM (SELECT set_id, unnest(campaign_ids) AS id FROM reports.campaign_set WHERE set_id = ANY ($2)) member,
+            LATERAL (SELECT {COUNTS} FROM reports.campaign_hour WHERE begins = $1 AND campaign_id = id {fence}) found"
     );
     let mut rows = yielding(sqlx::query(AssertSqlSafe(of_campaigns)).bind(hour).bind(sets).fetch(t));
     let mut sums = BTreeMap::<i64, ReportCounts>::new();

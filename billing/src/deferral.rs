@@ -8,6 +8,7 @@ use clicktally_attribution::WINDOW_DAYS_MAX;
 use clicktally_database::Day;
 use clicktally_database::billing::deferral::ChangeSinceRun;
 use clicktally_proto::event_time::{DAY_MS, UnixMillis};
+use clicktally_proto::fault::is_broken;
 
 const WEEK_MS: u64 = 7 * DAY_MS;
 /// Late records are few up to this share of the day's clicks, or up to [`FEW_RECORDS`] if that is more.
@@ -26,7 +27,7 @@ pub struct Deferral {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Turn {
+pub enum Turn {
     Now,
     WeekEnded,
     Later,
@@ -45,10 +46,16 @@ impl Deferral {
         Deferral { kept_days: attributed_days.min(minutes_kept_days.into()), demanded_through }
     }
 
+    /// Whether days are kept long enough for their late clicks to wait at all.
+    pub fn is_possible(self) -> bool {
+        DAY_MS + WEEK_MS + SPARE_MS <= u64::from(self.kept_days) * DAY_MS
+    }
+
     /// Decides about a final day that is due.
-    pub(crate) fn turn(self, day: Day, change: ChangeSinceRun, now_ms: UnixMillis) -> Turn {
+    pub fn turn(self, day: Day, change: ChangeSinceRun, now_ms: UnixMillis) -> Turn {
         let are_few = change.late_records <= FEW_RECORDS.max(change.counted_clicks / 100 * FEW_PERCENT);
-        let week_end_ms = day.end_ms() + (weeks_after(day, change.computed_at_ms.min(now_ms)) + 1) * WEEK_MS;
+        let billed_ms = if is_broken("deferred-for-ever") { now_ms } else { change.computed_at_ms.min(now_ms) };
+        let week_end_ms = day.end_ms() + (weeks_after(day, billed_ms) + 1) * WEEK_MS;
         let expires_ms = day.start_ms() + u64::from(self.kept_days) * DAY_MS;
         if change.has_other_changes || !are_few || Some(day) <= self.demanded_through {
             Turn::Now
@@ -85,5 +92,6 @@ mod tests {
         assert_eq!(Deferral { demanded_through: Some(day), ..rule }.turn(day, few, night(2)), Turn::Now);
         let kept = |personal_days| Deferral::new(90, Some(personal_days), None).turn(day, few, night(2));
         assert_eq!([39, 40].map(kept), [Turn::Now, Turn::Later]);
+        assert_eq!([39, 40].map(|days| Deferral::new(90, Some(days), None).is_possible()), [false, true]);
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::WORK_BYTES_PER_CLICK;
+use clicktally_billing::deferral::Deferral;
 use clicktally_billing_privacy::log_lifetime;
 use clicktally_database::billing::{ArchivedStream, files_for_day};
 use clicktally_database::{Database, Day};
@@ -286,6 +287,13 @@ pub fn advice(config: &Config) -> Vec<String> {
     }
     if config.privacy.archive_days == 0 {
         propose("the archive keeps every click", "[privacy] archive_days", privacy.archive_days);
+    }
+    if config.nightly.defers_late_clicks
+        && !Deferral::new(config.reports.minutes_kept_days, config.personal_days(), None).is_possible()
+    {
+        let text = "[nightly] defers_late_clicks has no effect, because days would expire while they wait: set \
+                    [reports] minutes_kept_days to at least 10, and [privacy] personal_days and archive_days to at least 40";
+        advice.push(text.to_owned());
     }
     if config.node.roles == [Role::Capture] && config.cluster.joins {
         let text = "this node only captures, but holds every replica: set [cluster] holds_replicas = false, and \

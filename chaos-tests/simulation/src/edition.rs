@@ -94,8 +94,10 @@ impl Edition {
     /// Tier 0: nightly verdicts credit budgets by an amount, and their copies are on the topic.
     /// Tiers 0 and 1: there is an eighth command level.
     pub const NIGHTLY_CREDITS: Edition = Edition(33);
+    /// Tier 2: final days get late clicks for some weeks, and the nightly run defers them.
+    pub const DEFERRAL: Edition = Edition(34);
     /// What fresh seeds are run with.
-    pub const NEWEST: Edition = Edition::NIGHTLY_CREDITS;
+    pub const NEWEST: Edition = Edition::DEFERRAL;
 
     /// `None` for an edition that this build does not know.
     pub fn of(number: u16) -> Option<Edition> {

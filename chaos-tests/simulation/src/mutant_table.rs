@@ -199,6 +199,7 @@ mutants! {
         ReconciledEarly = "reconciled-early": "a day becomes final by a reconciliation from before its end (this happened once)",
         PageIgnored = "page-ignored": "a day becomes final although its reconciliation pages",
         LateClicksUnbilled = "late-clicks-unbilled": "clicks that come after the invoice of their month are on no invoice",
+        DeferredForEver = "deferred-for-ever": "the week for which late clicks wait begins again every night",
         CreditUnsent = "credit-unsent": "what an invoice billed too much is not given back",
         CreditTaxedAnew = "credit-taxed-anew": "a credit note has today's tax, and not that of its invoice (this happened once)",
         NumberReused = "number-reused": "two invoices get the same number",

@@ -15,6 +15,7 @@ mod tables;
 mod faults;
 mod issuer;
 mod judges;
+mod late_nights;
 mod operator;
 mod second_region;
 mod traffic;

@@ -215,6 +215,9 @@ impl World {
                 return Err(Violation { invariant: Invariant::Liveness, detail });
             }
         }
+        if self.story.edition >= Edition::DEFERRAL {
+            self.late_nights_pass(&mut self.story.seed.stream("billing late nights"))?;
+        }
         if self.story.edition >= Edition::NUMBERED_INVOICES {
             self.everything_is_issued()?;
         }

@@ -134,6 +134,9 @@ impl Config {
                 .map_err(|source| ConfigError::Unreadable { path: path.display().to_string(), source })?;
             chosen = chosen.merge(layer_of(&text)?);
         }
+        if Env::var("CLICKTALLY__PROFILE").is_some() {
+            return invalid("CLICKTALLY__PROFILE is no setting: name the variable CLICKTALLY_PROFILE, with one underscore");
+        }
         // Read only keys with a section: CLICKTALLY_URL and the like are not configuration.
         let environment = Env::prefixed("CLICKTALLY_").filter(|key| key.as_str().contains("__")).split("__");
         let mut texts = texts_of(&environment);

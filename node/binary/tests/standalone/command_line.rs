@@ -83,6 +83,8 @@ fn the_environment_overrides_the_file_and_the_file_overrides_the_profile() {
     assert_eq!(shown("profile = '0.3'", "CLICKTALLY_PROFILE", ""), "0.3 enforce 7");
     assert_eq!(shown("fraud.mode = 'observe'", "CLICKTALLY_PROFILE", "0.3"), "0.3 observe 7");
     assert_eq!(shown("profile = '0.3'\nfraud.mode = 'observe'", "CLICKTALLY_FRAUD__MODE", "off"), "0.3 off 7");
+    let mistyped = Command::new(PROGRAM).args(["config", "show"]).env("CLICKTALLY__PROFILE", "0.3").output().unwrap();
+    assert!(String::from_utf8_lossy(&mistyped.stderr).contains("CLICKTALLY_PROFILE"), "{mistyped:?}");
 }
 
 #[test]
